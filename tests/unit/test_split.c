@@ -403,6 +403,15 @@ static void
 requests_do_not_move_to_a_version_that_is_down(void **state)
 {
 #define ONLY(path, name) "{matches: [{path: {value: " path "}}], backendRefs: [" B(name, "1") "]},"
+#define IF(conditions) "{match: [{" conditions "}], "
+#define REGEX(text) IF("uri: {regex: '" text "'}")
+#define NOT_TESTERS IF("withoutHeaders: {x: {exact: a}}")
+#define DOWN(match) VS("web", match TO("v1") REST TO("v2"))
+#define WHEN(conditions, name) "{matches: [{" conditions "}], backendRefs: [" B(name, "1") "]},"
+#define HEADER "headers: [{name: x, value: a}]"
+#define SUBNET(range)                                                                              \
+    "{apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: {name: web}, spec: "     \
+    "{hosts: [web], tcp: [" IF("destinationSubnets: [" range "]") TO("v1") REST TO("v2") "]}}"
 #define GONE(a, b) HTTP_ROUTE("web", "{backendRefs: [" B("gone", a) "," B("web-v2", b) "]}")
     static const struct {
         const char *before, *after;
@@ -444,6 +453,43 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         { HTTP_ROUTE("web", ONLY("/", "web-v2")), HTTP_ROUTE("web", ONLY("/", "gone")), true },
         { HTTP_ROUTE("web", ONLY("/", "web-v1") ONLY("/a", "web-v2")),
           HTTP_ROUTE("web", ONLY("/", "web-v1")), true },
+        /* Matches that overlap in part. */
+        { VS("web", PATH("/a") TO("v2") TESTERS TO("v1")),
+          VS("web", TESTERS TO("v1") PATH("/a") TO("v2")), true },
+        { VS("web", REGEX(".*x") TO("v2") PATH("/a") TO("v1")),
+          VS("web", PATH("/a") TO("v1") REGEX(".*x") TO("v2")), true },
+        { VS("web", REGEX("/[0-9]+") TO("v2") PATH("/a") TO("v1")),
+          VS("web", PATH("/a") TO("v1") REGEX("/[0-9]+") TO("v2")), false },
+        { VS("web", IF("port: 80") TO("v2") IF("port: 81") TO("v1")),
+          VS("web", IF("port: 81") TO("v1") IF("port: 80") TO("v2")), false },
+        { VS("web", NOT_TESTERS TO("v2") TESTERS TO("v1")),
+          VS("web", TESTERS TO("v1") NOT_TESTERS TO("v2")), false },
+        { VS("web", IF("sourceLabels: {a: b}") TO("v2") IF("sourceLabels: {c: d}") TO("v1")),
+          VS("web", IF("sourceLabels: {c: d}") TO("v1") IF("sourceLabels: {a: b}") TO("v2")),
+          true },
+        { HTTP_ROUTE("web", WHEN("method: GET", "web-v2") WHEN(HEADER, "web-v1")),
+          HTTP_ROUTE("web", WHEN("method: GET", "web-v2") WHEN(HEADER ", method: GET", "web-v1")),
+          true },
+        { HTTP_ROUTE("web", WHEN(HEADER, "web-v2") WHEN("path: {value: /a}", "web-v1")),
+          HTTP_ROUTE("web", WHEN(HEADER, "web-v2") WHEN("path: {value: /a/b}", "web-v1")), false },
+        /* The rule for the version that is down gets narrower, or wider. */
+        { DOWN(REGEX("/v[0-9]+/.*")), DOWN(REGEX("/v[12]/.*")), false },
+        { DOWN(REGEX("/v[12]/.*")), DOWN(REGEX("/v[0-9]+/.*")), true },
+        { DOWN(REGEX("/(a|b)/.*")), DOWN(PATH("/a/")), false },
+        { DOWN(REGEX("/(a|b)/.*")), DOWN(PATH("/a")), true },
+        { DOWN(PATH("/a") TO("v1") PATH("/b")), DOWN(REGEX("/(a|b)c+")), false },
+        { DOWN(PATH("/a")), DOWN(PATH("/a/b") TO("v1") PATH("/a/c")), false },
+        { DOWN(PATH("/a")), DOWN(IF("uri: {prefix: /a}, ignoreUriCase: true")), true },
+        { DOWN(IF("uri: {prefix: /a}, ignoreUriCase: true")), DOWN(PATH("/A")), false },
+        { DOWN(IF("headers: {x: {regex: 'a|b'}}")), DOWN(TESTERS), false },
+        { DOWN(TESTERS), DOWN(IF("headers: {x: {regex: 'a|b'}}")), true },
+        { DOWN(NOT_TESTERS), DOWN(IF("withoutHeaders: {x: {prefix: a}}")), false },
+        { DOWN(IF("withoutHeaders: {x: {prefix: a}}")), DOWN(NOT_TESTERS), true },
+        { DOWN(REGEX("/.*a.{30}")), DOWN(REGEX("/.*a.{29}b")), true }, /* too hard to decide */
+        { VS("web", REGEX("/ab?c") TO("v2") PATH("/ac") TO("v1")),
+          VS("web", PATH("/ac") TO("v1") REGEX("/ab?c") TO("v2")), true },
+        { SUBNET("10.0.0.0/8"), SUBNET("10.1.0.0/16"), false },
+        { SUBNET("10.1.0.0/16"), SUBNET("10.0.0.0/8"), true },
     };
 
     (void)state;

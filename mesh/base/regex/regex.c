@@ -11,6 +11,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
+#include <gossamer/base/regex_sets.h>
 #include <gossamer/limits.h>
 
 #include "mesh/base/regex/parse.h"
@@ -226,4 +227,87 @@ gs_regex_match(const struct gs_regex *re, struct gs_slice value, uint64_t *steps
         *steps += own;
     gs_pulse_beat(); /* one read can bring many requests, and each may meet many expressions */
     return matches;
+}
+
+/* ---- comparing ----
+ *
+ * All automata read the same values. A state has the positions of the next byte, of one automaton
+ * after the other. The search visits each state once. */
+
+#define SEARCH_STATES_MAX 2048
+
+struct search {
+    const struct gs_regex_term *terms;
+    size_t count, words; /* words: of one state */
+    uint64_t *states;
+    size_t state_count;
+};
+
+enum search_result { SEARCH_DEAD_END, SEARCH_GOES_ON, SEARCH_FOUND };
+
+static enum search_result
+read_byte(const struct search *s, const uint64_t *from, size_t byte, uint64_t *to)
+{
+    bool meets_all = true;
+
+    for (const struct gs_regex_term *t = s->terms; t < s->terms + s->count; t++) {
+        uint64_t active[REGEX_STATES_MAX / 64], any = 0, last = 0;
+
+        for (size_t w = 0; w < t->re->words; w++) {
+            active[w] = from[w] & t->re->accept[byte * t->re->words + w];
+            any |= active[w];
+            last |= active[w] & t->re->last[w];
+        }
+        if (any == 0 && !t->is_negated)
+            return SEARCH_DEAD_END;
+        meets_all = meets_all && (last != 0) != t->is_negated;
+        (void)advance(t->re, active, to);
+        from += t->re->words;
+        to += t->re->words;
+    }
+    return meets_all ? SEARCH_FOUND : SEARCH_GOES_ON;
+}
+
+/* False: there may be a value. */
+static bool
+search_all(struct search *s, uint64_t *steps)
+{
+    for (size_t at = 0; at < s->state_count; at++) {
+        gs_pulse_beat();
+        for (size_t byte = ' '; byte < 256; byte++) {
+            uint64_t *next = &s->states[s->state_count * s->words];
+            enum search_result r = read_byte(s, &s->states[at * s->words], byte, next);
+            size_t unseen = r == SEARCH_GOES_ON ? s->state_count : 0;
+            uint64_t cost = s->words + unseen / 4;
+
+            *steps -= cost < *steps ? cost : *steps;
+            while (unseen > 0 &&
+                   memcmp(&s->states[(unseen - 1) * s->words], next, s->words * sizeof(*next)) != 0)
+                unseen--;
+            s->state_count += r == SEARCH_GOES_ON && unseen == 0;
+            if (r == SEARCH_FOUND || *steps == 0 || s->state_count == SEARCH_STATES_MAX)
+                return false;
+        }
+    }
+    return true;
+}
+
+bool
+gs_regex_excludes_all(const struct gs_regex_term *terms, size_t count, uint64_t *steps)
+{
+    struct search s = { terms, count, .state_count = 1 };
+    bool is_empty_met = true, excludes;
+
+    for (size_t i = 0; i < count; i++) {
+        s.words += terms[i].re->words;
+        is_empty_met = is_empty_met && terms[i].re->empty != terms[i].is_negated;
+    }
+    if (is_empty_met)
+        return false;
+    s.states = gs_alloc(SEARCH_STATES_MAX * s.words * sizeof(*s.states));
+    for (size_t i = 0, at = 0; i < count; at += terms[i++].re->words)
+        memcpy(&s.states[at], terms[i].re->first, terms[i].re->words * sizeof(*s.states));
+    excludes = search_all(&s, steps);
+    gs_free(s.states);
+    return excludes;
 }

@@ -167,6 +167,13 @@ void http_routes_find(const struct model *m, const struct catalog_service *s,
 uint32_t http_routes_build(const struct model *m, const struct catalog_service *s,
                            const struct object_list *routes, struct gs_arena *a,
                            struct route_table *out);
+struct ordered_match {
+    const struct route_match *match;
+    size_t rule; /* its index in the route */
+};
+/* The matches of one route, in the order in which they are tried. They are in the arena. */
+struct ordered_match *http_routes_order(const struct http_route *route, struct gs_arena *a,
+                                        size_t *count);
 struct http_building {
     const struct model *m;
     struct gs_slice ns; /* of the route */

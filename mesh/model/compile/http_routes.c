@@ -206,6 +206,7 @@ build_rule(const struct http_building *b, const struct hr_rule *from)
 struct ranked {
     struct route_rule rule;
     size_t ranks[8]; /* the first one that differs decides; the higher one comes first */
+    size_t index;    /* of the rule in its route; only for http_routes_order() */
 };
 
 struct ranking { /* vec.h */
@@ -245,12 +246,13 @@ add_match(struct gs_arena *a, struct route_rule rule, const struct hr_match *fro
                            age } };
 }
 
+static const struct hr_match empty_match;
+
 /* A route without rules has an empty one, and a rule without matches, too. */
 static void
 add_route(const struct http_building *b, const struct object *o, struct ranking *out)
 {
     static const struct hr_rule empty_rule;
-    static const struct hr_match empty_match;
     const struct http_route *route = &o->active->object->route;
 
     for (size_t i = 0; i == 0 || i < route->rules.count; i++) {
@@ -263,6 +265,31 @@ add_route(const struct http_building *b, const struct object *o, struct ranking 
             add_match(b->arena, rule,
                       from->matches.count > 0 ? &from->matches.items[k] : &empty_match, out);
     }
+}
+
+struct ordered_match *
+http_routes_order(const struct http_route *route, struct gs_arena *a, size_t *count)
+{
+    struct ranking all = { 0 };
+    struct ordered_match *out;
+
+    for (size_t i = 0; i < route->rules.count; i++) {
+        const struct hr_rule *from = &route->rules.items[i];
+
+        for (size_t k = 0; k == 0 || k < from->matches.count; k++) {
+            add_match(a, (struct route_rule){ 0 },
+                      from->matches.count > 0 ? &from->matches.items[k] : &empty_match, &all);
+            all.items[all.count - 1].index = i;
+        }
+    }
+    if (all.count > 0)
+        qsort(all.items, all.count, sizeof(*all.items), compare_ranks);
+    out = gs_arena_alloc(a, all.count * sizeof(*out));
+    for (size_t i = 0; i < all.count; i++)
+        out[i] = (struct ordered_match){ all.items[i].rule.matches, all.items[i].index };
+    gs_free(all.items);
+    *count = all.count;
+    return out;
 }
 
 /* From the routes in the namespace of `first`. */

@@ -56,11 +56,6 @@ void analyze_run(const struct analyze_set *s, struct gs_problems *problems);
 void analyze_reader(struct reader *r, const struct policy_object *o, struct gs_problems *problems);
 /* analyze_match.c: rules of a VirtualService that no request reaches. The path of r is "spec". */
 void analyze_matches(struct reader *r, const struct virtual_service *vs);
-/* The rule of `o` that gets the requests of a match of `of`, apart from those that narrower matches
- * take. Both routes are of one kind. SIZE_MAX: there is no such rule. */
-typedef size_t analyze_rule_fn(const struct policy_object *o, const struct policy_object *of,
-                               size_t rule, size_t match);
-analyze_rule_fn analyze_vs_rule_for, analyze_route_rule_for;
 /* Warns if no service has the host. effect: ends the message. needed false: only if it looks like a
  * typo. */
 void analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,

@@ -185,11 +185,11 @@ covers(const struct vs_match *a, const struct vs_match *b)
 
 static const struct vs_match everything;
 
-/* The first of these rules that has a match covering m; SIZE_MAX: none. */
+/* The first rule before `end` that is of its sort, and has a match covering m; SIZE_MAX: none. */
 static size_t
-find_cover(const struct virtual_service *vs, size_t first, size_t end, const struct vs_match *m)
+covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *m)
 {
-    for (size_t i = first; i < end && vs_rule_at(vs, i); i++) {
+    for (size_t i = end < vs->rules.count ? 0 : vs->rules.count; i < end; i++) {
         const struct vs_rule *r = vs_rule_at(vs, i);
 
         if (r->matches.count == 0 && covers(&everything, m))
@@ -200,24 +200,6 @@ find_cover(const struct virtual_service *vs, size_t first, size_t end, const str
         }
     }
     return SIZE_MAX;
-}
-
-/* Searches the rules before `end` that are of its sort. */
-static size_t
-covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *m)
-{
-    return find_cover(vs, end < vs->rules.count ? 0 : vs->rules.count, end, m);
-}
-
-size_t
-analyze_vs_rule_for(const struct policy_object *o, const struct policy_object *of, size_t rule,
-                    size_t match)
-{
-    const struct vs_rule *r = vs_rule_at(&of->vs, rule);
-    const struct vs_match *m = r->matches.count > 0 ? &r->matches.items[match] : &everything;
-
-    return rule < of->vs.rules.count ? find_cover(&o->vs, 0, o->vs.rules.count, m)
-                                     : find_cover(&o->vs, o->vs.rules.count, SIZE_MAX, m);
 }
 
 static void

@@ -217,24 +217,6 @@ rule_with(const struct http_route *route, size_t end, const struct hr_match *m)
     return SIZE_MAX;
 }
 
-/* Without an equal match, the longest path prefix that has no other condition applies. */
-size_t
-analyze_route_rule_for(const struct policy_object *o, const struct policy_object *of, size_t rule,
-                       size_t match)
-{
-    const struct hr_rule *r = &of->route.rules.items[rule];
-    const struct hr_match *m = r->matches.count > 0 ? &r->matches.items[match] : &every_request;
-    struct hr_match wider = { .path.value = { path_of(&m->path), { .given = true } } };
-    size_t found = rule_with(&o->route, o->route.rules.count, m);
-
-    for (ptrdiff_t len = (ptrdiff_t)wider.path.value.text.len; found == SIZE_MAX && len >= 0;
-         len = gs_slice_rfind(wider.path.value.text, '/')) {
-        wider.path.value.text.len = (size_t)len;
-        found = rule_with(&o->route, o->route.rules.count, &wider);
-    }
-    return found;
-}
-
 /* Does b come before a, wherever a applies? The order of two new routes is not known yet. */
 static bool
 precedes(const struct analyze_object *b, const struct analyze_object *a)

@@ -15,6 +15,7 @@ model_operator_lib = static_library('model_operator', files(
     'listing.c',
     'maintain.c',
     'maintain_target.c',
+    'moves.c',
     'rollout.c',
     'shares.c',
     'split.c',

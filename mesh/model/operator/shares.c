@@ -4,6 +4,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
+#include "mesh/model/operator/moves.h"
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
@@ -199,60 +200,56 @@ has_entry(const struct analyze_set *s, struct gs_slice host)
     return false;
 }
 
-/* Requests go from one rule to another. Returns a destination that fails more of them, or NULL. */
-static const struct route_share *
-compare_rules(const struct routing *was, size_t from, const struct routing *is, size_t to)
+static bool
+is_down(const struct routing *r, const struct route_share *to)
 {
-    const struct route_share *old = was->shares.items, *new = is->shares.items;
-    double failing = 1;
+    enum health health = health_of(r, to);
 
-    for (size_t i = GS_VEC_LOWER_BOUND(&was->shares, s, s->rule < from);
-         i < was->shares.count && old[i].rule == from; i++)
-        failing -= health_of(was, &old[i]) == HEALTHY ? old[i].part : 0;
-    for (size_t i = GS_VEC_LOWER_BOUND(&is->shares, s, s->rule < to);
-         i < is->shares.count && new[i].rule == to; i++) {
-        enum health health = health_of(is, &new[i]);
-
-        if (health == UNHEALTHY || (health == NO_INSTANCE && !has_entry(is->set, new[i].host)))
-            failing -= new[i].part;
-        if (failing < -ROUNDING)
-            return &new[i];
-    }
-    return NULL;
+    return health == UNHEALTHY || (health == NO_INSTANCE && !has_entry(r->set, to->host));
 }
 
-/* Follows the requests of each match of `o` through the route, before and after the change. */
-static const struct route_share *
-follow_matches(const struct routing *was, const struct routing *is, const struct policy_object *o)
+/* For each rule, the part of its requests that got no healthy instance. */
+static double *
+failing_parts(const struct routing *was, size_t rule_count, struct gs_arena *a)
 {
-    bool is_vs = o->kind == POLICY_VIRTUAL_SERVICE;
-    analyze_rule_fn *rule_for = is_vs ? analyze_vs_rule_for : analyze_route_rule_for;
-    const struct route_share *found = NULL;
+    double *parts = gs_arena_alloc(a, rule_count * sizeof(*parts));
 
-    for (size_t i = 0; is_vs ? vs_rule_at(&o->vs, i) != NULL : i < o->route.rules.count; i++) {
-        size_t count =
-            is_vs ? vs_rule_at(&o->vs, i)->matches.count : o->route.rules.items[i].matches.count;
+    for (size_t i = 0; i < rule_count; i++)
+        parts[i] = 1;
+    for (size_t i = 0; i < was->shares.count; i++) {
+        const struct route_share *s = &was->shares.items[i];
 
-        gs_pulse_beat();
-        for (size_t k = 0; !found && (k == 0 || k < count); k++)
-            found = compare_rules(was, rule_for(was->o, o, i, k), is, rule_for(is->o, o, i, k));
+        parts[s->rule] -= health_of(was, s) == HEALTHY ? s->part : 0;
     }
-    return found;
+    return parts;
 }
 
+/* Looks for a rule that takes requests from one that failed fewer of them. Requests that no rule
+ * has matched may have had another route, so for those only the sums can be compared. */
 static const struct route_share *
-find_harmful(const struct routing *was, const struct routing *is)
+find_harmful(const struct routing *was, const struct routing *is, struct gs_arena *a)
 {
-    const struct route_share *found;
+    struct moves *moves = was->o ? moves_new(was->o, is->o, a) : NULL;
+    size_t rule_count = was->o ? was->shares.items[was->shares.count - 1].rule + 1 : 0;
+    const double *failed = failing_parts(was, rule_count, a);
+    double failing = 0;
 
     for (size_t i = 0; i < is->shares.count; i++) {
-        if (is_harmful(was, is, &is->shares.items[i]))
-            return &is->shares.items[i];
+        const struct route_share *to = &is->shares.items[i];
+
+        if (is_harmful(was, is, to) && (!moves || moves_between(moves, MOVES_NO_RULE, to->rule)))
+            return to;
+        if (i > 0 && to[-1].rule != to->rule)
+            failing = 0;
+        if (to->part == 0 || !is_down(is, to))
+            continue;
+        failing += to->part;
+        for (size_t from = 0; from < rule_count; from++) {
+            if (failing > failed[from] + ROUNDING && moves_between(moves, from, to->rule))
+                return to;
+        }
     }
-    if (!was->o)
-        return NULL;
-    found = follow_matches(was, is, was->o);
-    return found ? found : follow_matches(was, is, is->o);
+    return NULL;
 }
 
 void
@@ -269,7 +266,7 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     add_up(&is);
     if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0)
         read_former(&was, route, &a);
-    if (was.shares.count > 0 && (to = find_harmful(&was, &is))) {
+    if (was.shares.count > 0 && (to = find_harmful(&was, &is, &a))) {
         struct gs_problem *item =
             gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
                             route->o->file, to->name.place.line, to->name.place.column, NULL,

@@ -1,0 +1,16 @@
+/* moves.h - which requests go from one rule to another when a route changes. */
+#pragma once
+
+#include <gossamer/base/arena.h>
+#include <gossamer/policy.h>
+
+#define MOVES_NO_RULE SIZE_MAX
+
+struct moves;
+
+/* Two versions of a VirtualService, HTTPRoute or GRPCRoute. The result is in the arena. */
+struct moves *moves_new(const struct policy_object *before, const struct policy_object *after,
+                        struct gs_arena *a);
+/* May rule `to` now get a request that rule `from` got before? If in doubt, the result is true.
+ * Rules of a VirtualService are numbered as for vs_rule_at(). `from` may be MOVES_NO_RULE. */
+bool moves_between(struct moves *m, size_t from, size_t to);
