@@ -19,7 +19,7 @@ struct canary_watch { /* in the arena of the exchange */
 
 /* ---- the brake ---- */
 
-#define BRAKE_FAILURES 5
+#define BRAKE_FAILURES 3
 #define BRAKE_MS 4000       /* the judge looks twice in this time */
 #define BRAKE_RELIEF_MS 500 /* for each failure of the stable version */
 

@@ -446,7 +446,8 @@ flood(struct mesh *m, unsigned seconds)
 
     GS_ASSERT(seconds * 1000 <= GS_COUNT(calls));
     for (unsigned i = 0; i < seconds * 1000; i++) {
-        calls[i] = ask_start(m, &(struct ask){ .node = &m->nodes[i % NODES], .leaves_ms = 20000 });
+        calls[i] =
+            ask_start(m, &(struct ask){ .node = &m->nodes[i % m->node_count], .leaves_ms = 20000 });
         mesh_run(m, MS);
     }
     mesh_until(m, m->calls_open == 0);
@@ -622,6 +623,8 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.an_operator_changes_the_weights", an_operator_changes_the_weights, FIVE },
     { "rollout.two_start_at_once", two_start_at_once, FIVE },
     { "rollout.a_broken_canary_costs_little", a_broken_canary_costs_little, FIVE, .seeds = 2 },
+    { "rollout.a_broken_canary_with_20_callers", a_broken_canary_costs_little,
+      .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 20, .instances = 2 * NODES } },
     { "rollout.a_hanging_canary_costs_little", a_hanging_canary_costs_little, FIVE },
     { "rollout.a_refusing_canary_costs_little", a_refusing_canary_costs_little, FIVE },
     { "rollout.too_many_fields_count_for_no_version", too_many_fields_count_for_no_version, FIVE },
