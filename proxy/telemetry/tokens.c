@@ -27,7 +27,11 @@ enum key {
     KEY_TYPE,
     KEY_RPC,
     KEY_RESULT,
-    KEY_CODE, /* from here on, the value may be a number */
+    KEY_METHOD,
+    KEY_PARAMS,
+    KEY_NAME,
+    KEY_CODE, /* from here on, the value may be a number or a word */
+    KEY_IS_ERROR,
     KEY_COUNT
 };
 
@@ -53,6 +57,10 @@ static const struct {
     { NAME("code"), KEY_CODE },
     { NAME("jsonrpc"), KEY_RPC },
     { NAME("result"), KEY_RESULT },
+    { NAME("method"), KEY_METHOD },
+    { NAME("params"), KEY_PARAMS },
+    { NAME("name"), KEY_NAME },
+    { NAME("isError"), KEY_IS_ERROR },
     { NAME("content"), KEY_TEXT },
     { NAME("text"), KEY_TEXT },
     { NAME("delta"), KEY_TEXT },
@@ -71,6 +79,66 @@ static const struct {
     { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
     { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
 };
+
+/* ---- JSON-RPC, only with t->rpc. Of two equal keys the last one wins, as in MCP's SDKs. ---- */
+
+static bool
+is_at(const struct tokens_document *d, enum key member, enum key key)
+{
+    return d->depth == 2 && d->member == member && d->key == key;
+}
+
+static bool
+is_tool_name(struct gs_slice name)
+{
+    static const bool is_usual[UINT8_MAX + 1] = {
+        ['-' ... ':'] = true, ['A' ... 'Z'] = true, ['_'] = true, ['a' ... 'z'] = true
+    };
+
+    for (size_t i = 0; i < name.len; i++) {
+        if (!is_usual[(uint8_t)name.ptr[i]])
+            return false;
+    }
+    return name.len < STAT_MODEL_BYTES;
+}
+
+static void
+read_rpc_string(struct tokens_rpc *r, const struct tokens_document *d, struct gs_slice text)
+{
+    if (d->depth == 1 && d->key == KEY_METHOD)
+        r->is_call = gs_slice_eq(text, GS_SLICE("tools/call"));
+    if (!is_at(d, KEY_PARAMS, KEY_NAME))
+        return;
+    memset(r->tool, 0, sizeof(r->tool));
+    if (is_tool_name(text))
+        memcpy(r->tool, text.ptr, text.len);
+}
+
+/* Gets the first character of a word. True: it is the sign of a number that follows. */
+static bool
+read_rpc_word(struct tokens_rpc *r, const struct tokens_document *d, char c)
+{
+    if (is_at(d, KEY_RESULT, KEY_IS_ERROR) && c >= 'a' && c <= 'z')
+        r->is_error = c == 't';
+    if (c != '-' || !is_at(d, KEY_ERROR, KEY_CODE))
+        return false;
+    r->is_negative = true;
+    return true;
+}
+
+/* A stream may have requests and notifications of the server before the result. */
+static void
+end_rpc(struct tokens *t)
+{
+    struct tokens_rpc *r = t->rpc;
+
+    if (t->events && (!t->doc.is_answer || t->is_bare))
+        return;
+    if (t->doc.is_answer)
+        r->result = t->doc.has_error ? RPC_ERROR : r->is_error ? RPC_TOOL_ERROR : RPC_SUCCESS;
+    r->is_complete = true;
+    t->rpc = NULL;
+}
 
 /* ---- JSON ---- */
 
@@ -131,8 +199,9 @@ end_document(struct tokens *t)
 }
 
 static void
-enter(struct tokens_document *d)
+enter(struct tokens *t)
 {
+    struct tokens_document *d = &t->doc;
     enum scope inner = SCOPE_OTHER;
 
     if (d->depth == 0)
@@ -146,6 +215,9 @@ enter(struct tokens_document *d)
     else if (d->key == KEY_DETAILS && scope_of(d) == SCOPE_USAGE)
         inner = SCOPE_DETAILS;
     if (d->depth == 1) {
+        if (d->key == KEY_PARAMS && t->rpc)
+            t->rpc->tool[0] = '\0';
+        d->member = d->key;
         d->is_start = d->key == KEY_MESSAGE;
         d->is_answer = d->is_answer || d->key == KEY_RESULT || d->key == KEY_ERROR;
     }
@@ -183,6 +255,8 @@ leave(struct tokens *t)
     }
     d->depth -= d->depth > 0;
     if (d->depth == 0) {
+        if (t->rpc)
+            end_rpc(t);
         end_document(t);
         t->is_bare = false;
     }
@@ -194,6 +268,8 @@ end_string(struct tokens *t, struct gs_slice text)
     struct tokens_document *d = &t->doc;
 
     d->state = IN_SPACE;
+    if (t->rpc)
+        read_rpc_string(t->rpc, d, text);
     if (d->key == KEY_TEXT && text.len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
         d->has_text = true;
     if (scope_of(d) == SCOPE_ERROR) /* not "error": null, {} or [] */
@@ -216,18 +292,19 @@ end_string(struct tokens *t, struct gs_slice text)
 }
 
 static void
-end_number(struct tokens_document *d)
+end_number(struct tokens *t)
 {
+    struct tokens_document *d = &t->doc;
     int field = d->key - KEY_COUNT;
 
     d->state = IN_SPACE;
     if (d->key == KEY_CODE) {
         if (may_describe_error(d) && (d->number == 400 || d->number == 413 || d->number == 422))
             d->blames_request = true;
-        return;
+        if (t->rpc && is_at(d, KEY_ERROR, KEY_CODE))
+            t->rpc->code = t->rpc->is_negative ? -(int64_t)d->number : (int64_t)d->number;
     }
-    GS_ASSERT(field >= 0);
-    if (d->number > UINT32_MAX ||
+    if (field < 0 || d->number > UINT32_MAX ||
         scope_of(d) != (field == USAGE_CACHED ? SCOPE_DETAILS : SCOPE_USAGE))
         return;
     d->usage[field] = (uint32_t)d->number;
@@ -254,7 +331,7 @@ static inline void
 feed_mark(struct tokens *t, char c)
 {
     if (c == '{' || c == '[')
-        enter(&t->doc);
+        enter(t);
     else if (c == '}' || c == ']')
         leave(t);
     t->doc.key = KEY_NONE;
@@ -278,13 +355,13 @@ feed_json(struct tokens *t, char c)
         return;
     }
     if (d->state == IN_NUMBER)
-        end_number(d);
+        end_number(t);
     if (c == '"') {
         d->state = IN_STRING;
         d->len = 0;
     } else if (c == ':') {
         d->key = key_of(gs_slice(t->text, d->len));
-    } else if ((unsigned char)c > ' ') {
+    } else if ((unsigned char)c > ' ' && !(t->rpc && read_rpc_word(t->rpc, d, c))) {
         feed_mark(t, c);
     }
 }

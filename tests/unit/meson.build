@@ -139,6 +139,7 @@ unit_tests = {
     'tenants': [config_dep, model_dep, proxy_dep],
     'timers': base_dep,
     'tokens': proxy_dep,
+    'tokens_rpc': proxy_dep,
     'corporate': proxy_dep,
     'traffic': [config_dep, model_dep],
     'wire': gossip_dep,
