@@ -119,6 +119,7 @@ proxy_sources = files(
     'telemetry/details.c',
     'telemetry/estimate.c',
     'telemetry/llm.c',
+    'telemetry/mcp.c',
     'telemetry/relayed.c',
     'telemetry/tap.c',
     'telemetry/tokens.c',

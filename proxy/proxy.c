@@ -26,6 +26,7 @@ free_parts(struct proxy *p)
     gs_free(p->sticky);
     gs_free(p->counted);
     gs_free(p->brakes);
+    gs_free(p->mcp_names);
     gs_free(p->ages);
     stat_table_free(p->inherited);
     gs_free(p->outbound);

@@ -251,6 +251,9 @@
 #define STAT_CALLERS_MAX 32   /* per subset, direction and worker */
 #define STAT_MODELS_MAX 32    /* for each of those callers */
 #define STAT_MODEL_BYTES 96
+#define STAT_TOOLS_MAX 64          /* names of MCP tools, per service */
+#define STAT_TOOL_SERVICES_MAX 256 /* further services share the names of these: 130 KiB */
+#define STAT_TOOL_CELLS_MAX 4096   /* tools by caller and version, per worker: 4 MiB */
 #define STAT_LABELS_MAX 4096       /* callers and models of a worker together: 11 MiB */
 #define TRAFFIC_ROWS_MAX 16384     /* of one `gossamer stat`: about 20 MiB while it runs */
 #define TAPS_MAX 16                /* `gossamer tap` at the same time */

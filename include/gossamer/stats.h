@@ -70,6 +70,15 @@ struct stat_model { /* responses of one language model */
     struct gs_hist times[TIMINGS];
 };
 
+struct stat_tool { /* calls of one MCP tool */
+    struct stat_tool *next;
+    void *sampled; /* as in struct stat_cell */
+    char name[STAT_MODEL_BYTES];
+    _Atomic uint64_t results[RESULT_FAILURE + 1]; /* by enum request_result */
+    _Atomic uint64_t errors;                      /* the failures inside a 200 response */
+    struct gs_hist time;                          /* until the result, or else the end */
+};
+
 /* STAT_ROLLOUT counts attempts that were still open after STAT_OPEN_MS << i, in marks[i]. */
 #define STAT_OPEN_MS 250
 enum { STAT_MARK_SLOW = 12, STAT_MARKS };
@@ -135,6 +144,7 @@ struct stat_cell { /* one worker writes with relaxed stores */
     _Atomic uint64_t outcome_counts[STAT_OUTCOMES];
     /* In both directions: from the request headers to the response headers, and to the end. */
     struct gs_hist latency, total;
+    struct stat_tool *_Atomic tools;
 };
 
 struct stat_label {
@@ -184,6 +194,7 @@ size_t stat_table_labels(const struct stat_table *t); /* of STAT_LABELS_MAX */
 bool stat_table_is_used(const struct stat_table *t, uint32_t id);
 /* For the worker. name: copied; shorter than STAT_MODEL_BYTES. */
 struct stat_model *stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name);
+struct stat_tool *stat_table_tool(struct stat_table *t, struct stat_cell *c, const char *name);
 bool stat_is_label(struct gs_slice s); /* printable ASCII that needs no escapes */
 /* Control thread: for (c = stat_table_peek(t, id); c; c = stat_cell_next(c)) */
 struct stat_cell *stat_table_peek(const struct stat_table *t, uint32_t id);

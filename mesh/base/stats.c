@@ -274,6 +274,7 @@ stat_names_reap(struct stat_names *n, uint64_t now_ms, stat_gone_cb gone, void *
 
 struct stat_table {
     _Atomic uint32_t labels; /* cells and models, without the first cell of each number */
+    _Atomic uint32_t tools;  /* counted apart, so that they displace no caller */
     struct stat_cell *_Atomic unlinked;
     struct {
         struct stat_cell *_Atomic first;
@@ -441,6 +442,25 @@ stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name)
     return m;
 }
 
+struct stat_tool *
+stat_table_tool(struct stat_table *t, struct stat_cell *c, const char *name)
+{
+    struct stat_tool *tool;
+
+    for (tool = c->tools; tool; tool = tool->next) {
+        if (strcmp(tool->name, name) == 0)
+            return tool;
+    }
+    if (t->tools >= STAT_TOOL_CELLS_MAX && strcmp(name, STAT_OTHER) != 0)
+        return stat_table_tool(t, c, STAT_OTHER);
+    t->tools++;
+    tool = gs_zalloc(sizeof(*tool));
+    (void)snprintf(tool->name, sizeof(tool->name), "%s", name);
+    tool->next = c->tools;
+    atomic_store(&c->tools, tool);
+    return tool;
+}
+
 bool
 stat_is_label(struct gs_slice s)
 {
@@ -492,6 +512,11 @@ free_cell(struct stat_table *t, struct stat_cell *c)
         c->models = m->next;
         gs_free(m->sampled);
         gs_free(m);
+    }
+    for (struct stat_tool *tool; (tool = c->tools); t->tools--) {
+        c->tools = tool->next;
+        gs_free(tool->sampled);
+        gs_free(tool);
     }
     gs_free(c->sampled);
     gs_free(c);

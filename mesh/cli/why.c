@@ -49,6 +49,8 @@ print_request(struct ask *a, const struct tree *r)
                  ask_text_or(r, "status", "?"), has_flag ? " " : "",
                  has_flag ? ask_text(r, "flag") : "");
     (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
+    if (ask_text(r, "tool"))
+        (void)printf("    MCP tool: %s\n", ask_text(r, "tool"));
     if (ask_text(r, "retried"))
         (void)printf("    retried after: %s\n", ask_text(r, "retried"));
     if (ask_text(r, "not_retried"))

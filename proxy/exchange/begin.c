@@ -8,6 +8,7 @@
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/mcp.h"
 #include "proxy/telemetry/trace.h"
 
 static const struct failover_actions failover_actions = {
@@ -149,10 +150,13 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         exchange_fail(x, REASON_MEMORY, NULL);
         return &x->request;
     }
-    if (h->is_grpc)
+    if (h->is_grpc) {
         call_begin(x);
-    else if (!h->idempotent)
+    } else if (!h->idempotent) {
         llm_on_request(x);
+        if (!x->llm)
+            mcp_on_request(x);
+    }
     if (route->service->kind == SERVICE_TARGETS)
         failover_begin(x, &failover_actions);
     fault = rule_fault(route->rule, &w->loop->rng);

@@ -27,6 +27,7 @@
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/mcp.h"
 #include "proxy/telemetry/trace.h"
 
 static const char *const state_names[] = { "waiting",    "sent",   "paused",
@@ -157,6 +158,8 @@ exchange_done(struct exchange *x)
         counter_sub(&w->counters.egress_open, 1);
     if (x->llm)
         llm_end(x);
+    if (x->mcp)
+        mcp_end(x);
     if (x->trace)
         trace_end(x);
     if (!x->route.to_own_pod)
@@ -309,6 +312,8 @@ request_data(struct side *to, struct gs_slice bytes)
     struct exchange *x = of_request(to);
     struct side *up = x->attempt.upstream;
 
+    if (x->mcp)
+        mcp_on_body(x, bytes);
     if (x->received == 0 && bytes.len > 0 && bytes.ptr[0] == '{')
         llm_on_body(x, bytes);
     if (x->llm || x->has_prompt)
@@ -508,7 +513,8 @@ response_head(struct side *to, struct head *h)
         origin_fix_location(x, h);
     if (x->head.is_grpc)
         call_on_head(x, h);
-    else if (!x->head.idempotent || h->framing >= FRAMING_CHUNKED)
+    else if ((!x->head.idempotent || h->framing >= FRAMING_CHUNKED) &&
+             !(x->mcp && mcp_on_response(x, h)))
         llm_on_response(x, h);
     if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
         h->tunnel == TUNNEL_NONE && !x->route.inbound)
@@ -533,6 +539,8 @@ response_data(struct side *to, struct gs_slice bytes)
         tunnel_sent(x->tunnel, bytes);
     if (x->llm)
         llm_on_data(x, bytes);
+    else if (x->mcp)
+        mcp_on_data(x, bytes);
     if (x->affinity.announcement && (bytes = affinity_on_data(x, bytes)).len == 0)
         return;
     side_data(x->downstream, bytes);

@@ -81,6 +81,7 @@ struct exchange {
     const char *caller_version;  /* NULL: unknown */
     uint32_t *alike;             /* see budget_admits(); NULL: not counted */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    struct mcp_watch *mcp;       /* NULL: it is no call of an MCP tool */
     struct failover *failover;   /* NULL: it is no model call to a target */
     struct canary_watch *canary; /* NULL: no rollout judges it */
     struct trace *trace;         /* NULL: it is not sampled */

@@ -13,6 +13,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/mcp.h"
 
 #define FLUSH_MS 200
 #define FLUSH_BYTES (256u << 10) /* each flush costs two thread switches */
@@ -322,7 +323,8 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
                                            .to = x->attempts > 0 ? &x->to : NULL,
                                            .tries = x->tries,
                                            .last_try = details_last_try(x, &last) ? &last : NULL,
-                                           .tokens = llm_tokens(x) });
+                                           .tokens = llm_tokens(x),
+                                           .tool = x->mcp ? mcp_tool(x) : NULL });
 }
 
 void

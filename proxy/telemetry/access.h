@@ -63,6 +63,7 @@ struct access_entry {                  /* all borrowed */
     const struct access_target *to;            /* of the last attempt; NULL: none */
     const struct access_try *tries, *last_try; /* those that were retried; the other one, or NULL */
     const struct tokens *tokens;               /* NULL: the response had none */
+    const char *tool;                          /* of MCP; NULL: none */
     uint32_t stat;                             /* the number of its counters; NO_ID: none */
     /* Set by access.c. */
     const char *time, *node;

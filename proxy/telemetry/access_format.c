@@ -245,6 +245,8 @@ write_text(struct gs_buf *out, const struct access_entry *e)
         put_number(out, " input_tokens=", tokens_count(e->tokens, TOKENS_INPUT), 0);
         put_number(out, " output_tokens=", tokens_count(e->tokens, TOKENS_OUTPUT), 0);
     }
+    if (e->tool)
+        put_text(out, " tool=", gs_slice_str(e->tool));
     if (e->details) {
         put_text(out, " why=\"", gs_slice_str(e->details));
         PUT(out, "\"");
@@ -366,6 +368,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
     put_number(out, KEY("sent"), e->sent, 0);
     if (e->state != ACCESS_ENDED)
         PUT(out, KEY("open") "true");
+    if (e->tool)
+        put_member(out, KEY("tool"), gs_slice_str(e->tool));
     if (e->tokens) {
         put_member(out, KEY("model"), gs_slice_str(e->tokens->model));
         put_number(out, KEY("input_tokens"), tokens_count(e->tokens, TOKENS_INPUT), 0);

@@ -86,6 +86,12 @@ llm_is_signed(const struct head *h)
            head_find(h, GS_SLICE("signature"));
 }
 
+bool
+llm_is_event_stream(const struct head *response)
+{
+    return field_starts(response, GS_SLICE("content-type"), GS_SLICE("text/event-stream"));
+}
+
 void
 llm_ask_uncompressed(struct head *h)
 {
@@ -227,7 +233,7 @@ llm_on_response(struct exchange *x, struct head *h)
         x->llm = x->llm == &reporting ? x->llm : NULL;
         return;
     }
-    events = field_starts(h, GS_SLICE("content-type"), GS_SLICE("text/event-stream"));
+    events = llm_is_event_stream(h);
     coding = events || x->llm || x->has_prompt ? head_find(h, GS_SLICE("content-encoding")) : NULL;
     is_compressed = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
     if (!events && !x->llm && !is_compressed) {

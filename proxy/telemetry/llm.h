@@ -6,6 +6,7 @@
 
 bool llm_is_model_path(struct gs_slice path);
 bool llm_is_signed(const struct head *h); /* its signature may cover any header */
+bool llm_is_event_stream(const struct head *response);
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
 /* Gets the beginning of a JSON body. It shows whether a request on another path is for a model. */

@@ -8,6 +8,7 @@
 
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/mcp.h"
 #include "proxy/telemetry/tokens.h"
 #include "proxy/telemetry/trace_context.h"
 
@@ -215,6 +216,16 @@ put_model(const struct draft *d, const struct exchange *x, bool is_last)
     put_number(d, "gen_ai.usage.output_tokens", tokens_count(tokens, TOKENS_OUTPUT));
 }
 
+/* As in OpenTelemetry's conventions for MCP. */
+static void
+put_tool(const struct draft *d, const char *tool)
+{
+    d->span->name = gs_arena_printf(d->arena, "tools/call %s", tool);
+    put_text(d, "mcp.method.name", "tools/call");
+    put_text(d, "gen_ai.operation.name", "execute_tool");
+    put_text(d, "gen_ai.tool.name", tool);
+}
+
 static void
 put_peer(const struct draft *d, const struct exchange *x, const struct access_try *t)
 {
@@ -296,7 +307,9 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
         put_rpc(&d, &x->head, t);
     else
         put_http(&d, &x->head, t->status);
-    if (kind == SPAN_CLIENT && !x->head.idempotent && llm_is_model_path(x->head.path))
+    if (x->mcp && mcp_tool(x))
+        put_tool(&d, mcp_tool(x));
+    else if (kind == SPAN_CLIENT && !x->head.idempotent && llm_is_model_path(x->head.path))
         put_model(&d, x, gs_fsm_is(&x->fsm, X_DONE));
     put_peer(&d, x, t);
     put_error(&d, t);

@@ -22,6 +22,7 @@ static struct traffic {
     uint64_t generation; /* ends the requests of an earlier start */
     unsigned nodes;      /* that send */
     uint32_t turn;
+    bool calls_tool;
     const void *heard_by[NODES]; /* the process that knows of the rollback */
     uint64_t heard_ns[NODES];
     struct call *late[8192]; /* sent by such a process */
@@ -49,6 +50,7 @@ send_next(void *arg, uint64_t generation)
 {
     struct traffic *t = arg;
     uint32_t i = t->turn++ % NODES;
+    struct ask a = { NULL };
     struct node *n;
     struct call *c;
 
@@ -62,7 +64,11 @@ send_next(void *arg, uint64_t generation)
     }
     if (!n->process || !(t->nodes >> i & 1))
         return;
-    c = ask_start(t->mesh, &(struct ask){ .node = n, .leaves_ms = t->turn % 3 == 0 ? 700 : 30000 });
+    if (t->calls_tool)
+        a = (struct ask){ "POST", .fields = MCP_FIELDS, .text = MCP_CALL("add") };
+    a.node = n;
+    a.leaves_ms = t->turn % 3 == 0 ? 700 : 30000;
+    c = ask_start(t->mesh, &a);
     if (machines.now_ns > t->heard_ns[i] + ADOPT_NS && t->late_count < GS_COUNT(t->late))
         t->late[t->late_count++] = c;
 }
@@ -192,6 +198,28 @@ harm_is_rolled_back(struct mesh *m)
         set_mood(m, 2, "ok");
     }
     expect_version(m, 1);
+}
+
+/* Every response has the status 200. Errors that both versions report are the callers' own. */
+static void
+a_broken_tool_is_rolled_back(struct mesh *m)
+{
+    static const struct {
+        const char *stable, *canary, *state;
+    } cases[] = { { "tool_result", "tool_error", "rolled-back" },
+                  { "tool_result", "rpc_error", "rolled-back" },
+                  { "tool_error", "tool_error", "running" } };
+
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        set_mood(m, 1, cases[i].stable);
+        set_mood(m, 2, cases[i].canary);
+        start_rollout(m, i % 2 == 0 ? ROLLOUT("tools", ", from: v1") : ROLLOUT("tools", ""));
+        start_traffic(m, ALL);
+        traffic.calls_tool = true;
+        mesh_run(m, 15 * SECOND);
+        expect(m, are_all(m, ALL, cases[i].state));
+        stop_traffic(m);
+    }
 }
 
 static void
@@ -608,6 +636,7 @@ chaos(struct mesh *m)
 const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.harm_is_rolled_back", harm_is_rolled_back, FIVE },
     { "rollout.harm_with_http2", harm_is_rolled_back, FIVE, .setup.protocol = WORKLOAD_HTTP2 },
+    { "rollout.a_broken_tool_is_rolled_back", a_broken_tool_is_rolled_back, FIVE },
     { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
     { "rollout.a_canary_keeps_crashing", a_canary_keeps_crashing, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },

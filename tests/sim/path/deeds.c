@@ -274,17 +274,45 @@ do_error_event(struct visit *v)
 }
 
 static void
-write_error(struct visit *v, const char *code)
+write_text(struct visit *v, unsigned status, const char *fields, const char *body)
 {
-    char body[128], framing[64];
-    int len = snprintf(body, sizeof(body), "{\"error\":{\"code\":\"%s\"}}", code);
+    char framing[128];
 
-    v->arrival->length = (uint64_t)len;
+    v->arrival->length = strlen(body);
     v->arrival->answered = v->arrival->is_text = true;
-    (void)snprintf(framing, sizeof(framing), "content-length: %d", len);
-    write_head(v, (unsigned)v->deed.number, framing);
+    (void)snprintf(framing, sizeof(framing), "%scontent-length: %zu", fields, strlen(body));
+    write_head(v, status, framing);
     visit_write(v, body);
     visit_next(v);
+}
+
+static void
+write_error(struct visit *v, const char *code)
+{
+    char body[128];
+
+    (void)snprintf(body, sizeof(body), "{\"error\":{\"code\":\"%s\"}}", code);
+    write_text(v, (unsigned)v->deed.number, "", body);
+}
+
+static void
+do_tool_result(struct visit *v)
+{
+    write_text(v, 200, "", "{\"result\":{\"content\":[{\"isError\":true}]}}");
+}
+
+static void
+do_tool_error(struct visit *v)
+{
+    write_text(v, 200, "content-type: text/event-stream\r\n",
+               "data: {\"method\":\"ping\"}\n\n"
+               "data: {\"jsonrpc\":\"2.0\",\"result\":{\"content\":[],\"isError\":true}}\n\n");
+}
+
+static void
+do_rpc_error(struct visit *v)
+{
+    write_text(v, 200, "", "{\"jsonrpc\":\"2.0\",\"error\":{\"code\":-32602}}");
 }
 
 static void
@@ -511,6 +539,9 @@ static const struct deed_kind kinds[] = {
     { "chunked", do_chunked, false, true },
     { "error_event", do_error_event, false, true },
     { "model_event", do_model_event, false, true, true },
+    { "tool_result", do_tool_result, false, true }, /* these three are responses of MCP */
+    { "tool_error", do_tool_error, false, true },
+    { "rpc_error", do_rpc_error, false, true },
     { "no_credit", do_no_credit, false, true }, /* these five have a status */
     { "no_model", do_no_model, false, true },
     { "not_stored", do_not_stored, false, true },

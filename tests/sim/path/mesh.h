@@ -126,13 +126,14 @@ struct call {
 };
 
 #define GRPC_FIELDS "content-type: application/grpc\r\n" /* of a POST, with protocol grpc */
+#define MCP_FIELDS "accept: application/json, text/event-stream\r\n"
+#define MCP_CALL(tool) "{\"method\":\"tools/call\",\"params\":{\"name\":\"" tool "\"}}"
 
 struct ask {
     const char *method;     /* NULL: GET */
     const char *path;       /* NULL: /call */
     const char *how, *then; /* deeds; NULL: the instance's mood */
     uint64_t body;
-    const char *text; /* is sent as the body, instead of so many bytes of a pattern */
     bool chunked;
     struct node *node;  /* NULL: the first one */
     uint64_t leaves_ms; /* the client resets its connection after that; 0: it does not */
@@ -140,7 +141,8 @@ struct ask {
     bool trickles;      /* it pauses after each byte of the second half, too */
     const char *fields; /* further header lines, each with its CRLF; NULL: none */
     uint32_t caller;
-    bool expects; /* 100-continue, before it sends the body */
+    const char *text; /* replaces `body`; it must last as long as the request */
+    bool expects;     /* 100-continue, before it sends the body */
 };
 
 /* Clients that each send one request after the other. */

@@ -1,0 +1,191 @@
+/* mcp.c - see mcp.h. One lexer reads the request, and then the response. */
+#include "proxy/telemetry/mcp.h"
+
+#include <inttypes.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/tokens.h"
+
+struct mcp_watch {       /* in the arena of the exchange */
+    struct tokens lexer; /* its `rpc` is NULL while there is nothing to read */
+    struct tokens_rpc request, response;
+    uint64_t service;   /* a hash of its name, never 0 */
+    uint64_t result_ns; /* 0: no result has arrived */
+};
+
+/* ---- the request ---- */
+
+/* Every POST comes here, so it compares lengths first. */
+static bool
+accepts_events(const struct head *h)
+{
+    for (const struct field *f = h->fields, *end = f + h->count; f < end; f++) {
+        if (f->name.len == strlen("accept") && f->value.len >= strlen("text/event-stream") &&
+            gs_slice_eq_nocase(f->name, GS_SLICE("accept")) &&
+            memmem(f->value.ptr, f->value.len, "text/event-stream", strlen("text/event-stream")))
+            return true;
+    }
+    return false;
+}
+
+static uint64_t
+hash_of(struct gs_slice text, uint64_t seed)
+{
+    return gs_hash(text.ptr, text.len, seed) | 1;
+}
+
+void
+mcp_on_request(struct exchange *x)
+{
+    const struct service *s = x->route.service;
+    struct head *h = &x->head;
+
+    if (!accepts_events(h) || x->route.egress || !gs_slice_eq(h->method, GS_SLICE("POST")))
+        return;
+    x->mcp = gs_arena_zalloc(&x->arena, sizeof(*x->mcp));
+    x->mcp->lexer.rpc = &x->mcp->request;
+    x->mcp->service = hash_of(s->name, hash_of(s->ns, 0));
+    if (!llm_is_signed(h))
+        llm_ask_uncompressed(h);
+}
+
+void
+mcp_on_body(struct exchange *x, struct gs_slice bytes)
+{
+    struct mcp_watch *m = x->mcp;
+
+    if (m->request.is_complete)
+        return;
+    if (x->received == 0 && bytes.len > 0 && bytes.ptr[0] != '{' && (uint8_t)bytes.ptr[0] > ' ') {
+        x->mcp = NULL;
+        return;
+    }
+    (void)tokens_feed(&m->lexer, bytes);
+    if (m->request.is_complete && !m->request.is_call)
+        x->mcp = NULL;
+}
+
+const char *
+mcp_tool(const struct exchange *x)
+{
+    const struct tokens_rpc *r = &x->mcp->request;
+
+    return !r->is_complete ? NULL : r->tool[0] ? r->tool : STAT_OTHER;
+}
+
+/* ---- the response ---- */
+
+bool
+mcp_on_response(struct exchange *x, const struct head *h)
+{
+    const struct field *coding = head_find(h, GS_SLICE("content-encoding"));
+    struct mcp_watch *m = x->mcp;
+
+    if (!m->request.is_complete) {
+        x->mcp = NULL;
+        return false;
+    }
+    if (h->status == 200 && (!coding || gs_slice_eq_nocase(coding->value, GS_SLICE("identity"))))
+        m->lexer = (struct tokens){ .events = llm_is_event_stream(h), .rpc = &m->response };
+    return true;
+}
+
+/* The text of an error may repeat the arguments, so the details leave it out. */
+void
+mcp_on_data(struct exchange *x, struct gs_slice bytes)
+{
+    struct mcp_watch *m = x->mcp;
+
+    if (!m->lexer.rpc)
+        return;
+    (void)tokens_feed(&m->lexer, bytes);
+    if (m->response.result == RPC_NONE)
+        return;
+    m->result_ns = x->worker->loop->now_ns;
+    if (m->response.result == RPC_TOOL_ERROR) {
+        x->reason = REASON_TOOL_ERROR;
+        x->details = gs_arena_printf(&x->arena, "the MCP tool %s reported an error", mcp_tool(x));
+    } else if (m->response.result == RPC_ERROR) {
+        x->reason = REASON_RPC_ERROR;
+        x->details = gs_arena_printf(&x->arena, "JSON-RPC error %" PRId64 " for the MCP tool %s",
+                                     m->response.code, mcp_tool(x));
+    }
+}
+
+/* ---- counting ---- */
+
+struct mcp_names { /* hashes; workers only add to them */
+    _Atomic uint64_t services[STAT_TOOL_SERVICES_MAX];
+    _Atomic uint64_t tools[STAT_TOOL_SERVICES_MAX][STAT_TOOLS_MAX];
+};
+
+/* Finds or adds the hash. Returns its index, or `count` if the set is full. */
+static size_t
+claim(_Atomic uint64_t *set, size_t count, uint64_t hash)
+{
+    for (size_t i = 0; i < count; i++) {
+        uint64_t have = atomic_load_explicit(&set[i], memory_order_relaxed);
+
+        if ((have == 0 && atomic_compare_exchange_strong(&set[i], &have, hash)) || have == hash)
+            return i;
+    }
+    return count;
+}
+
+static struct mcp_names *
+names_of(struct proxy *p)
+{
+    struct mcp_names *names = p->mcp_names, *fresh;
+
+    if (names)
+        return names;
+    fresh = gs_zalloc(sizeof(*fresh));
+    if (atomic_compare_exchange_strong(&p->mcp_names, &names, fresh))
+        return fresh;
+    gs_free(fresh);
+    return names;
+}
+
+/* All workers, callers and versions of a service share its STAT_TOOLS_MAX names. */
+static const char *
+counted_name(const struct exchange *x)
+{
+    struct mcp_names *names = names_of(x->worker->proxy);
+    size_t row = claim(names->services, STAT_TOOL_SERVICES_MAX, x->mcp->service);
+    const char *tool = x->mcp->request.tool;
+
+    if (row == STAT_TOOL_SERVICES_MAX)
+        row = x->mcp->service / 2 % STAT_TOOL_SERVICES_MAX;
+    return tool[0] && claim(names->tools[row], STAT_TOOLS_MAX,
+                            hash_of(gs_slice_str(tool), x->worker->opts->seed)) < STAT_TOOLS_MAX
+               ? tool
+               : STAT_OTHER;
+}
+
+/* A stream has its 200 long before its result. So a caller that leaves in between has cancelled. */
+static enum request_result
+result_of(const struct exchange *x)
+{
+    bool was_waiting = x->mcp->lexer.rpc && x->reason == REASON_CLIENT_LEFT;
+
+    return result_classify(was_waiting ? 0 : x->status, x->reason);
+}
+
+void
+mcp_end(struct exchange *x)
+{
+    const struct mcp_watch *m = x->mcp;
+    struct worker *w = x->worker;
+    struct stat_tool *t;
+
+    if (x->reason == REASON_CLIENT_LEFT && m->result_ns > 0) /* SDKs do not wait for the end */
+        x->reason = REASON_NONE;
+    if (!m->request.is_complete || !x->cell || x->route.inbound)
+        return;
+    t = stat_table_tool(w->stats, x->cell, counted_name(x));
+    stat_add(&t->results[result_of(x)], 1);
+    stat_add(&t->errors, x->reason == REASON_TOOL_ERROR || x->reason == REASON_RPC_ERROR);
+    gs_hist_add(&t->time, ((m->result_ns ? m->result_ns : w->loop->now_ns) - x->started_ns) / 1000);
+}
