@@ -57,7 +57,7 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
 
 /* ---- stat, edges, top and history ----
  *
- *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version]   of this node, or of all
+ *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version|tool]   of this node, or of all
  *     GET /api/v1/edges, /api/v1/top[?mesh=false]                   of all nodes
  *
  * Counts are from the start of each process. Rates and quantiles cover window_s. With ?since= or
@@ -242,8 +242,9 @@ read_period(struct admin_call *c, const struct admin_request *r, struct counting
 static bool
 read_grouping(struct admin_call *c, const struct admin_request *r, struct view *v)
 {
-    static const struct value_type words = { VALUE_WORD, "service|node|caller|version" };
-    static const unsigned by_word[] = { 0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER, TRAFFIC_BY_VERSION };
+    static const struct value_type words = { VALUE_WORD, "service|node|caller|version|tool" };
+    static const unsigned by_word[] = { 0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER, TRAFFIC_BY_VERSION,
+                                        TRAFFIC_BY_TOOL };
     uint32_t by = v->directions == OUTBOUND ? 0 : 1;
 
     if (!params_value(c, r, "by", &words, &by))
@@ -257,9 +258,9 @@ read_grouping(struct admin_call *c, const struct admin_request *r, struct view *
 static bool
 read_history_view(struct admin_call *c, const struct admin_request *r, struct view *v)
 {
-    /* In the order of enum traffic_option, and of enum stat_direction. */
+    /* In the order of enum traffic_option, except for the last one, and of enum stat_direction. */
     static const struct value_type keys = {
-        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model"
+        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model|tool"
     };
     static const struct value_type directions = { VALUE_WORD, "outbound|inbound|target|all" };
     struct gs_slice rest = GS_SLICE(""), word;
@@ -277,7 +278,7 @@ read_history_view(struct admin_call *c, const struct admin_request *r, struct vi
             admin_error(c, 400, "GS0400", error.hint.text, "by: %s", error.why.text);
             return false;
         }
-        v->options |= 1u << index;
+        v->options |= gs_slice_eq(word, GS_SLICE("tool")) ? TRAFFIC_BY_TOOL : 1u << index;
     }
     return true;
 }

@@ -20,6 +20,27 @@ struct list_command {
     enum list_kind kind;
 };
 
+#define BY_TOOL 4 /* the index of that word of --by */
+
+static const struct list_column tool_columns[] = {
+    { "CALLER", "caller", LIST_TEXT, false },
+    { "SERVICE", "service", LIST_TEXT, false },
+    { "NAMESPACE", "namespace", LIST_TEXT, false },
+    { "SUBSET", "subset", LIST_TEXT, false },
+    { "TOOL", "tool", LIST_TEXT, false },
+    { "CALLS", "requests", LIST_TEXT, false },
+    { "FAILED", "failed", LIST_TEXT, false },
+    { "TOOL ERRORS", "tool_errors", LIST_TEXT, false },
+    { "4XX", "client_errors", LIST_TEXT, true },
+    { "CANCELLED", "cancelled", LIST_TEXT, true },
+    { "SUCCESS", "success_rate", LIST_PERCENT, false },
+    { "RPS", "rps", LIST_RATE, true },
+    { "P50", "p50_ms", LIST_MS, false },
+    { "P95", "p95_ms", LIST_MS, true },
+    { "P99", "p99_ms", LIST_MS, false },
+    { "CALLERS", "callers", LIST_ITEMS, true },
+};
+
 struct listing {
     const struct list_command *command;
     struct ask ask;
@@ -38,7 +59,7 @@ fetch(struct listing *l, const char *what, const char *ns, const char *operand)
     path = ask_param(&l->ask, path, "namespace", ns);
     path = ask_param(&l->ask, path, node ? "node" : "service", operand);
     if (l->command->kind != LIST_PLAIN) {
-        static const char *const words[] = { "service", "node", "caller", "version" };
+        static const char *const words[] = { "service", "node", "caller", "version", "tool" };
 
         path = ask_param(&l->ask, path, "mesh", l->local ? "false" : "true");
         path = ask_param(&l->ask, path, "by", words[l->by]);
@@ -253,6 +274,7 @@ static int
 run(const struct list_command *command, int argc, char **argv)
 {
     struct listing l = { .command = command, .by = UINT32_MAX };
+    struct list_command by_tool = *command;
     bool has_service = command->operand && strcmp(command->operand, "SERVICE") == 0;
     struct cli_option table[] = {
         ASK_OPTIONS(l.ask),
@@ -262,8 +284,8 @@ run(const struct list_command *command, int argc, char **argv)
           CLI_VALUE,
           &l.by,
           "WHAT",
-          "a row for each service, node, caller or version",
-          { .kind = VALUE_WORD, .words = "service|node|caller|version" } },
+          "a row for each service, node, caller, version or MCP tool",
+          { .kind = VALUE_WORD, .words = "service|node|caller|version|tool" } },
         { 0, "local", CLI_SWITCH, &l.local, NULL, "only this node", { 0 } },
         { 0, "once", CLI_SWITCH, &l.once, NULL, "print one table, also on a terminal", { 0 } },
         { 0 },
@@ -292,6 +314,12 @@ run(const struct list_command *command, int argc, char **argv)
     l.operand = operands > 0 ? argv[1] : NULL;
     if (l.by == UINT32_MAX)
         l.by = command->kind == LIST_STAT && l.ask.format != CLI_TABLE ? 1 : 0;
+    if (l.by == BY_TOOL) {
+        by_tool.columns = tool_columns;
+        by_tool.column_count = GS_COUNT(tool_columns);
+        by_tool.empty = "there were no calls of MCP tools yet";
+        l.command = &by_tool;
+    }
     if (command->kind == LIST_TOP && !l.once && l.ask.format <= CLI_WIDE && isatty(STDOUT_FILENO))
         return watch(&l);
     ask_open(&l.ask);
@@ -413,6 +441,8 @@ cmd_stat(int argc, char **argv)
         "to connect. RECEIVED is from clients. DURATION is the mean of the closed connections.\n"
         "Language models get a second table, with their tokens and the time to the first one.\n"
         "~ marks an estimate for responses without a final count. PARTIAL: streams that broke.\n"
+        "--by tool lists calls of MCP tools, with the time until their results. TOOL ERRORS are\n"
+        "the failures inside a 200 response: `isError`, or an error of JSON-RPC.\n"
         "With -o wide, json or yaml, the default is --by node.",
         columns,
         GS_COUNT(columns),

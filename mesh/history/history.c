@@ -74,11 +74,13 @@ encode_key(const struct history_key *key, struct gs_buf *out)
 {
     tally_put_number(out, key->port);
     tally_put_number(out, (unsigned)key->direction << 1 | key->is_weighted);
-    for (unsigned i = 0; i < HISTORY_TEXTS; i++)
+    for (unsigned i = 0; i < HISTORY_TOOL; i++)
         tally_put_bytes(out, key->texts[i]);
+    if (key->texts[HISTORY_TOOL].len > 0)
+        tally_put_bytes(out, key->texts[HISTORY_TOOL]);
 }
 
-/* A later version may append more texts. */
+/* The tool is optional, and a later version may append more texts. */
 bool
 history_key_decode(struct gs_slice bytes, struct history_key *out)
 {
@@ -92,7 +94,9 @@ history_key_decode(struct gs_slice bytes, struct history_key *out)
     key.direction = (enum stat_direction)(flags >> 1);
     key.is_weighted = flags & 1;
     for (unsigned i = 0; i < HISTORY_TEXTS; i++) {
-        if (!tally_take_bytes(&bytes, &key.texts[i]))
+        if (i == HISTORY_TOOL && bytes.len == 0)
+            key.texts[i] = GS_SLICE("");
+        else if (!tally_take_bytes(&bytes, &key.texts[i]))
             return false;
     }
     *out = key;
@@ -319,7 +323,9 @@ weight_of(struct gs_slice bytes, struct tally *t)
     if (!tally_decode(t, bytes))
         return 0;
     return tally_get(t, TALLY_REQUESTS) + tally_get(t, TALLY_MODEL_RESPONSES) +
-           FAILURE_WEIGHT * (tally_get(t, TALLY_FAILED) + tally_get(t, TALLY_FIRST_FAILED));
+           tally_get(t, TALLY_TOOL + TALLY_REQUESTS) +
+           FAILURE_WEIGHT * (tally_get(t, TALLY_FAILED) + tally_get(t, TALLY_FIRST_FAILED) +
+                             tally_get(t, TALLY_TOOL + TALLY_FAILED));
 }
 
 /* Measures each series in the steps before until_s, and removes series that no step has. */

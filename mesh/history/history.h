@@ -23,6 +23,7 @@ enum history_text {
     HISTORY_CALLER,
     HISTORY_CALLER_VERSION,
     HISTORY_MODEL, /* such a series has only the tokens and their times */
+    HISTORY_TOOL,  /* such a series has only the ids from TALLY_TOOL on */
     HISTORY_TEXTS
 };
 

@@ -1,4 +1,4 @@
-/* sampler.c - see sampler.h. Each cell and model keeps the encoded tally of its last sample. */
+/* sampler.c - see sampler.h. Each cell, model and tool keeps its last sample, encoded. */
 #include "mesh/history/sampler.h"
 
 #include <stdio.h>
@@ -101,6 +101,14 @@ read_cell(struct reading *r, const struct stat_label *l, struct stat_cell *c)
         if (r->only_changes)
             (void)take_change(r, &m->sampled);
         sample.key.texts[HISTORY_MODEL] = gs_slice_str(m->name);
+        r->each(r->arg, &sample);
+    }
+    sample.key.texts[HISTORY_MODEL] = GS_SLICE("");
+    for (struct stat_tool *t = c->tools; t; t = t->next) {
+        tally_read_tool(&r->now, t);
+        if (r->only_changes)
+            (void)take_change(r, &t->sampled);
+        sample.key.texts[HISTORY_TOOL] = gs_slice_str(t->name);
         r->each(r->arg, &sample);
     }
 }

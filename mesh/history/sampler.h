@@ -10,7 +10,7 @@ struct sampler_source {
     const struct proxy *proxy; /* NULL: there are no counters */
 };
 
-struct sample { /* of one cell of one worker, or of one of its models; all borrowed */
+struct sample { /* of one cell of one worker, or of one of its models or tools; all borrowed */
     struct history_key key;
     const struct tally *tally;
     uint64_t active, open; /* requests and TCP connections that are in flight now */

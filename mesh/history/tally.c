@@ -5,6 +5,7 @@
 
 _Static_assert(TALLY_TOKENS + TOKENS <= TALLY_RETRIES, "ranges of ids");
 _Static_assert(TALLY_RETRIES + RETRY_CAUSES <= TALLY_LATENCY, "ranges of ids");
+_Static_assert(TALLY_TOOL + TALLY_TOTAL <= TALLY_CODES, "ranges of ids");
 _Static_assert(HIST_BUCKETS == 208, "stored histograms have these buckets");
 
 static size_t
@@ -54,6 +55,13 @@ tally_add(struct tally *t, const struct tally *more)
     }
 }
 
+static bool
+is_bucket(unsigned id)
+{
+    return (id >= TALLY_LATENCY && id < TALLY_HISTOGRAMS_END) ||
+           (id >= TALLY_TOOL + TALLY_LATENCY && id < TALLY_TOOL + TALLY_TOTAL);
+}
+
 void
 tally_subtract(struct tally *t, const struct tally *before)
 {
@@ -63,7 +71,7 @@ tally_subtract(struct tally *t, const struct tally *before)
         struct tally_item item = t->items[i];
 
         item.count -= tally_get(before, item.id);
-        if (item.id >= TALLY_LATENCY && item.id < TALLY_HISTOGRAMS_END)
+        if (is_bucket(item.id))
             item.count &= UINT32_MAX;
         if (item.count > 0)
             t->items[kept++] = item;
@@ -189,6 +197,33 @@ tally_read_model(struct tally *t, const struct stat_model *m)
     for (unsigned i = 0; i < TOKENS; i++)
         tally_put(t, TALLY_TOKENS + i, LOAD(m->tokens[i]));
     put_histogram(t, TALLY_FIRST_TOKEN, &m->times[TIME_FIRST_TOKEN]);
+}
+
+void
+tally_read_tool(struct tally *t, const struct stat_tool *tool)
+{
+    static const unsigned ids[] = { [RESULT_CLIENT_ERROR] = TALLY_CLIENT_ERRORS,
+                                    [RESULT_CANCELLED] = TALLY_CANCELLED,
+                                    [RESULT_FAILURE] = TALLY_FAILED };
+
+    t->count = 0;
+    for (enum request_result r = 0; r < GS_COUNT(ids); r++) {
+        uint64_t count = LOAD(tool->results[r]);
+
+        tally_put(t, TALLY_TOOL + TALLY_REQUESTS, count);
+        if (r != RESULT_SUCCESS)
+            tally_put(t, TALLY_TOOL + ids[r], count);
+    }
+    tally_put(t, TALLY_TOOL + TALLY_TOOL_ERRORS, LOAD(tool->errors));
+    put_histogram(t, TALLY_TOOL + TALLY_LATENCY, &tool->time);
+}
+
+void
+tally_extract_tool(struct tally *t, const struct tally *from)
+{
+    t->count = 0;
+    for (size_t i = position(from, TALLY_TOOL); i < position(from, TALLY_TOOL + TALLY_TOTAL); i++)
+        tally_put(t, (unsigned)from->items[i].id - TALLY_TOOL, from->items[i].count);
 }
 
 /* ---- bytes ---- */

@@ -23,6 +23,7 @@ enum tally_id {
     TALLY_RANDOM,
     TALLY_TCP_RECEIVED, /* the part of TALLY_RECEIVED that is from TCP clients */
     TALLY_TCP_SENT,
+    TALLY_TOOL_ERRORS,  /* the part of TALLY_FAILED that MCP reports in a 200 response */
     TALLY_SCORES = 20,  /* + enum stat_score */
     TALLY_SQUARES = 28, /* + TOKENS_INPUT or TOKENS_OUTPUT */
     TALLY_TOKENS = 32,  /* + enum stat_tokens */
@@ -31,7 +32,10 @@ enum tally_id {
     TALLY_TOTAL = TALLY_LATENCY + HIST_BUCKETS,
     TALLY_FIRST_TOKEN = TALLY_TOTAL + HIST_BUCKETS,
     TALLY_HISTOGRAMS_END = TALLY_FIRST_TOKEN + HIST_BUCKETS,
-    TALLY_MARKS = 1024,   /* + an index of stat_cell.marks */
+    TALLY_MARKS = 1024, /* + an index of stat_cell.marks */
+    /* + an id below TALLY_TOTAL, for the calls of one MCP tool. Their service has counted them too.
+     * Version 0.2.0 does not keep the two series apart, so they need different ids. */
+    TALLY_TOOL = 1280,
     TALLY_CODES = 2048,   /* + an HTTP status */
     TALLY_REASONS = 4096, /* tally_id_of() */
 };
@@ -58,6 +62,9 @@ unsigned tally_id_of(enum reason r);
 /* Replace t with all that a worker has counted there. */
 void tally_read_cell(struct tally *t, const struct stat_cell *c);
 void tally_read_model(struct tally *t, const struct stat_model *m);
+void tally_read_tool(struct tally *t, const struct stat_tool *tool);
+/* Replaces t with the calls of tools in `from`, under the ids of requests. */
+void tally_extract_tool(struct tally *t, const struct tally *from);
 /* Adds the requests with their results, statuses, reasons and retries to the cell, and the bytes
  * and durations of TCP connections. */
 void tally_write_cell(const struct tally *t, struct stat_cell *c);

@@ -16,6 +16,7 @@ enum key {
     VERSION,
     PROVIDER,
     MODEL,
+    TOOL,
     DIRECTION,
     CALLER,
     CALLER_VERSION,
@@ -33,6 +34,7 @@ static const struct {
     { "version", TRAFFIC_BY_VERSION },
     { "provider", TRAFFIC_BY_PROVIDER },
     { "model", TRAFFIC_BY_MODEL },
+    { "tool", TRAFFIC_BY_TOOL },
     { "direction", 0 },
     { "caller", TRAFFIC_BY_CALLER },
     { "caller_version", TRAFFIC_BY_CALLER_VERSION },
@@ -45,6 +47,7 @@ enum count {
     FAILED,
     CLIENT_ERRORS,
     CANCELLED,
+    TOOL_ERRORS,
     RETRIES,
     DENIED,
     ACTIVE,
@@ -79,7 +82,7 @@ enum count {
 };
 
 /* Other nodes get all that are not 0. */
-enum shown { ALWAYS = 1, FOR_TCP = 2, IN_DETAIL = 4, AS_SAMPLES = 8 };
+enum shown { ALWAYS = 1, FOR_TCP = 2, IN_DETAIL = 4, AS_SAMPLES = 8, FOR_TOOL = 16 };
 #define DERIVED (-1)
 
 static const struct {
@@ -87,10 +90,11 @@ static const struct {
     int id; /* in a tally */
     unsigned shown;
 } counts[COUNTS] = {
-    { "requests", TALLY_REQUESTS, ALWAYS },
-    { "failed", TALLY_FAILED, ALWAYS },
-    { "client_errors", TALLY_CLIENT_ERRORS, ALWAYS },
-    { "cancelled", TALLY_CANCELLED, ALWAYS },
+    { "requests", TALLY_REQUESTS, ALWAYS | FOR_TOOL },
+    { "failed", TALLY_FAILED, ALWAYS | FOR_TOOL },
+    { "client_errors", TALLY_CLIENT_ERRORS, ALWAYS | FOR_TOOL },
+    { "cancelled", TALLY_CANCELLED, ALWAYS | FOR_TOOL },
+    { "tool_errors", TALLY_TOOL_ERRORS, FOR_TOOL },
     { "retries", DERIVED, ALWAYS },
     { "retries_denied", TALLY_RETRIES_DENIED, ALWAYS },
     { "active", DERIVED, ALWAYS },
@@ -271,6 +275,7 @@ key_of(const struct traffic_input *in)
           [VERSION] = texts[has_subset ? HISTORY_SUBSET : HISTORY_VERSION],
           [PROVIDER] = texts[HISTORY_PROVIDER],
           [MODEL] = texts[HISTORY_MODEL],
+          [TOOL] = texts[HISTORY_TOOL].len > 0 ? texts[HISTORY_TOOL] : GS_SLICE(STAT_OTHER),
           [DIRECTION] = gs_slice_str(stat_direction_text(k->direction)),
           [CALLER] = texts[HISTORY_CALLER],
           [CALLER_VERSION] = texts[HISTORY_CALLER_VERSION],
@@ -281,10 +286,9 @@ key_of(const struct traffic_input *in)
     };
 }
 
-void
-traffic_add(struct traffic *t, const struct traffic_input *in)
+static void
+add_sample(struct traffic *t, const struct traffic_input *in, const struct sample *s)
 {
-    const struct sample *s = in->sample;
     struct row *r = row_of(t, key_of(in), false);
     uint64_t requests = tally_get(s->tally, TALLY_REQUESTS);
 
@@ -302,6 +306,21 @@ traffic_add(struct traffic *t, const struct traffic_input *in)
     count_name(t, r, MODELS, s->key.texts[HISTORY_MODEL],
                tally_get(s->tally, TALLY_TOKENS + TOKENS_INPUT) +
                    tally_get(s->tally, TALLY_TOKENS + TOKENS_OUTPUT));
+}
+
+void
+traffic_add(struct traffic *t, const struct traffic_input *in)
+{
+    struct tally calls = { NULL };
+
+    if (!has_key(t, TOOL)) {
+        add_sample(t, in, in->sample);
+        return;
+    }
+    tally_extract_tool(&calls, in->sample->tally);
+    if (calls.count > 0)
+        add_sample(t, in, &(struct sample){ in->sample->key, &calls });
+    gs_free(calls.items);
 }
 
 static void
@@ -399,6 +418,8 @@ traffic_merge(struct traffic *t, const struct tree *row)
     settle(t);
     for (unsigned k = 0; k < KEYS; k++)
         key.texts[k] = text_of(tree_find(row, keys[k].name));
+    if (has_key(t, TOOL) && !tree_find(row, "tool"))
+        return; /* version 0.2.0 ignores the option, and sends all requests */
     r = row_of(t, key, false);
     for (unsigned k = 0; k < COUNTS; k++) /* sums of squares are larger */
         r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)),
@@ -442,7 +463,7 @@ write_histograms(const struct row *r, struct json_out *j)
 }
 
 static void
-write_quantiles(const struct row *r, struct json_out *j)
+write_quantiles(const struct traffic *t, const struct row *r, struct json_out *j)
 {
     static const unsigned percents[] = { 50, 95, 99 };
     char name[32];
@@ -451,7 +472,7 @@ write_quantiles(const struct row *r, struct json_out *j)
         struct gs_hist_sum h = { .count = 0 };
 
         tally_histogram(&r->recent, times[k].id, &h);
-        if (h.count == 0 && times[k].id == TALLY_FIRST_TOKEN)
+        if (h.count == 0 && (times[k].id == TALLY_FIRST_TOKEN || has_key(t, TOOL)))
             continue;
         for (size_t i = 0; i < GS_COUNT(percents); i++) {
             (void)snprintf(name, sizeof(name), "%sp%u_ms", times[k].prefix, percents[i]);
@@ -461,7 +482,7 @@ write_quantiles(const struct row *r, struct json_out *j)
 }
 
 static void
-write_rates(const struct row *r, struct json_out *j)
+write_rates(const struct traffic *t, const struct row *r, struct json_out *j)
 {
     /* Without recent requests, all count. Otherwise an outage would end as 100 % success. */
     bool is_idle = r->counts[RECENT] == 0;
@@ -470,7 +491,7 @@ write_rates(const struct row *r, struct json_out *j)
     char rate[32];
 
     json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
-    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")))
+    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")) && !has_key(t, TOOL))
         json_kbool(j, "secured",
                    r->counts[PLAINTEXT] == 0 &&
                        r->counts[SECURED] == r->counts[REQUESTS] + r->counts[OPEN]);
@@ -482,7 +503,7 @@ write_rates(const struct row *r, struct json_out *j)
                    all > (double)bad ? 1 - (double)bad / all : all == 0);
     json_key(j, "success_rate");
     json_raw(j, gs_slice_str(rate)); /* json_double() would show one failure in 2,001 as none */
-    write_quantiles(r, j);
+    write_quantiles(t, r, j);
 }
 
 static void
@@ -493,6 +514,8 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
                      (t->options & TRAFFIC_SAMPLES ? AS_SAMPLES : 0) |
                      (r->counts[CONNECTIONS] + r->counts[OPEN] > 0 ? FOR_TCP : 0);
 
+    if (has_key(t, TOOL))
+        shown = FOR_TOOL;
     json_obj(j);
     if (t->options & TRAFFIC_BY_TIME)
         json_ku64(j, "time", r->key.time_s);
@@ -509,9 +532,10 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
     if (for_node || (shown & AS_SAMPLES))
         write_histograms(r, j);
     if (!for_node)
-        write_rates(r, j);
+        write_rates(t, r, j);
     for (unsigned k = 0; k < LISTS; k++) {
-        if (r->lists[k].count == 0 && (for_node || (k == REASONS && !(shown & IN_DETAIL))))
+        if (r->lists[k].count == 0 &&
+            (for_node || shown == FOR_TOOL || (k == REASONS && !(shown & IN_DETAIL))))
             continue;
         json_key(j, list_names[k]);
         json_obj(j);

@@ -24,6 +24,7 @@ enum traffic_option {
     TRAFFIC_FOR_NODE = 1 << 11,     /* write what traffic_merge() needs */
     /* By the label of the instance too, with histograms and sums of squares: for `compare`. */
     TRAFFIC_SAMPLES = 1 << 12,
+    TRAFFIC_BY_TOOL = 1 << 13, /* only calls of MCP tools; their latency ends with the result */
 };
 
 enum traffic_part { /* the figures of a row that a tally adds to */

@@ -6,7 +6,8 @@
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct traffic *t = traffic_new(size % (2 * TRAFFIC_FOR_NODE));
+    struct traffic *t =
+        traffic_new(size % (2 * TRAFFIC_FOR_NODE) | (size % 3 == 0 ? TRAFFIC_BY_TOOL : 0));
     struct gs_problems problems;
     struct gs_arena arena;
     struct tree *rows;

@@ -10,6 +10,7 @@ import pytest
 from lib import http1
 from lib.addresses import new_address
 from lib.app import App
+from lib.collector import Collector
 from lib.gossamer import manifest, routes, service
 from lib.wait import wait_for
 from test_external import tls_app
@@ -327,6 +328,38 @@ def test_equal_counts_are_a_relay_only_if_the_service_has_made_the_call(mesh, is
     n.ask("POST", "/raw/v1/chat/completions", host="agent", body=b"{}")
     wait_for("the edges", lambda: {e["service"]: e["input_tokens"] for e in n.json("edges")["edges"]}
              == {"llm": 100, "agent": 0 if is_identified else 100})
+
+
+def test_results_of_mcp_tools(mesh):
+    collector, app = Collector(), mesh.app("a")
+    tracing = {"endpoint": f"http://{collector.address}", "sample": "100%"}
+    far, near = mesh.node([service("tools", v1=app)], tracing=tracing), mesh.node(tracing=tracing)
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    failed = {"result": {"content": [{"text": "hush"}], "isError": True}}
+    for tool, app.raw in (("add", response({"method": "ping"}, failed)), ("add", response({"result": {}})),
+                          ("find", response({"error": {"code": -32602, "message": "hush"}}))):
+        near.call_tool(tool, {"text": "hush" * 250000}, [("Accept-Encoding", "gzip"), ("Mcp-Name", "lie")])
+    assert {r.get("Accept-Encoding") for r in app.requests} == {"identity"}
+
+    def by_tool(*args):
+        return [(r["tool"], r["requests"], r["failed"], r["tool_errors"])
+                for r in far.json("stat", "tools", "--by", "tool", *args)["stat"]]
+
+    wait_for("the tools", lambda: by_tool() == [("add", 2, 1, 1), ("find", 1, 1, 1)])
+    assert re.search(r"add +2 +1 +1 +50.00%", far.cli("stat", "--by", "tool")[0])
+    assert near.stat("tools") == far.stat("tools", "inbound") == {"200": 3, "TE": 2}
+    why = far.json("why")["why"]
+    assert {(r["tool"], r["why"]) for r in why} == {("add", "the MCP tool add reported an error"),
+                                                    ("find", "JSON-RPC error -32602 for the MCP tool find")}
+    wait_for("the spans", lambda: len(collector.spans) == 6)
+    assert {(s.kind, s.attributes["gen_ai.tool.name"], s.attributes.get("error.type"))
+            for s in collector.spans if s.name == "tools/call add"} == {
+        (kind, "add", error) for kind in ("client", "server") for error in (None, "tool_error")}
+    assert "hush" not in json.dumps(why) and b"hush" not in collector.bodies
+    near.stop()
+    near.start()
+    wait_for("the history", lambda: by_tool("--since", "10m") == [("add", 2, 1, 1), ("find", 1, 1, 1)])
+    assert [r["requests"] for r in near.json("edges", "--since", "10m")["edges"]] == [3]
 
 
 def test_a_session_of_mcp_with_sse(mesh):

@@ -1,12 +1,11 @@
 #!/usr/bin/python3
-"""Installs the SDKs, and runs agents_scenarios.py with them. All parts together take about 5 minutes.
+"""Installs the SDKs, and runs agents_scenarios.py with them. All parts together take about 8 minutes.
 
     errors, silence   the first target fails, hangs or stalls; after 20 calls, 95 of 100 must succeed
     tokens            the node's counts equal those of llama.cpp
     conversations     follow-ups with previous_response_id
     replies           the node's own errors, and a long Retry-After
-    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`. It runs only if named,
-                      and still fails, because nodes do not read the results of tools yet
+    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`.
 
 The first four parts need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
 """

@@ -252,11 +252,10 @@ def tool_errors(mode, count, tool, **arguments):
 
 def check_canary(node, mode, wanted):
     node.cli("rollout", "start", "tools", "--to", "v2", "--steps", "25,50", "--step-time", "2s", "--no-wait")
-    end = time.monotonic() + DEADLINE_S
-    while True:
+    for _ in range(1000):  # a rollout counts sessions, not calls, and a promotion takes about 300
         tool_errors(mode, 5, "double", number=1)
         rollout, = node.json("rollout", "status")["rollouts"]
-        if rollout["state"] in ("promoted", "rolled-back") or time.monotonic() > end:
+        if rollout["state"] in ("promoted", "rolled-back"):
             break
     report(f"MCP {mode}: the canary is {wanted}", rollout["state"] == wanted and not tool_errors(mode, 20, "double", number=1),
            f"{rollout['state']}: {rollout['reason']}")
@@ -298,7 +297,7 @@ def main(names):
         print("usage: ./run outside agents", *(f"[{name}]" for name in PARTS), file=sys.stderr)
         return 2
     skipped = False
-    for name in names or [name for name in PARTS if name != "mcp"]:
+    for name in names or PARTS:
         try:
             with reported(name):
                 PARTS[name]()

@@ -101,6 +101,20 @@ def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
         assert page.texts(".causes tbody td")[:4] == [bad.address, "n1", "v2", "500: the service sent this status"]
 
 
+def test_a_service_lists_its_mcp_tools(page, mesh):
+    app = mesh.app("v1")
+    node = mesh.node([service("tools", v1=app)])
+    for tool, is_error in ("add", b"true"), ("add", b"false"), (MARKUP, b"false"):
+        app.raw = b'HTTP/1.1 200 S\r\n\r\n{"result": {"isError": %b}}' % is_error
+        node.call_tool(tool)
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.click(".problem.failing", "tools")
+        page.wait(".causes tbody tr", "200 TE: the MCP tool reported an error")
+        assert page.texts('tr[data-key="add"] td')[:4] == ["add", "2 calls", "50%", "1 call"]
+        assert page.texts('tr[data-key="other"] td')[:2] == ["other", "1 call"]
+
+
 def test_markup_is_shown_as_text(page, mesh):
     """Nodes refuse markup in a service's name, so the test puts it into their responses."""
     node = mesh.node([service("renamed", v1=mesh.app("v1"))])

@@ -9,9 +9,11 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "mesh/config/json.h"
 #include "mesh/history/examples.h"
 #include "mesh/history/frames.h"
 #include "mesh/history/period.h"
+#include "mesh/history/traffic.h"
 
 #define START_S UINT64_C(1800000000) /* a multiple of 5 minutes */
 #define PLENTY (64u << 20)
@@ -328,6 +330,84 @@ periods_are_whole_steps(void **state)
     }
 }
 
+/* ---- MCP tools in a mesh with version 0.2.0 ---- */
+
+static void
+copy_key(void *out, const struct history_entry *e)
+{
+    *(struct gs_slice *)out = e->key_bytes;
+}
+
+/* That version requires eight texts, and ignores further ones. */
+static void
+a_tool_is_appended_to_the_key(void **state)
+{
+    const struct gs_slice keys[] = { GS_SLICE("P\0\0\1s\0\0\0\0\0\0"),
+                                     GS_SLICE("P\0\0\1s\0\0\0\0\0\0\1t") };
+    struct history *h = history_new();
+    struct tally t = { 0 };
+
+    (void)state;
+    tally_put(&t, TALLY_REQUESTS, 1);
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        struct gs_slice written;
+        struct history_key key;
+
+        assert_true(history_key_decode(keys[i], &key));
+        assert_int_equal(key.texts[HISTORY_TOOL].len, i);
+        history_add(h, START_S, &key, &t);
+        history_each(h, 0, UINT64_MAX, copy_key, &written);
+        assert_true(gs_slice_eq(written, keys[i]));
+    }
+    gs_free(t.items);
+    history_free(h);
+}
+
+static void
+tools_and_requests_are_never_added_up(void **state)
+{
+    static const struct {
+        unsigned options;
+        const char *row; /* its beginning */
+    } cases[] = { { 0, "[{\"direction\":\"outbound\",\"requests\":100}]" },
+                  { TRAFFIC_BY_TOOL, "[{\"tool\":\"t\",\"direction\":\"outbound\",\"requests\":5,"
+                                     "\"failed\":2,\"tool_errors\":1," } };
+    const struct stat_tool tool = { .results = { [RESULT_SUCCESS] = 3, [RESULT_FAILURE] = 2 },
+                                    .errors = 1 };
+    struct gs_slice old = GS_SLICE("{\"direction\":\"outbound\",\"requests\":100}");
+    struct tally calls = { 0 };
+    struct sample s = { .key.texts[HISTORY_TOOL] = GS_SLICE("t"), .tally = &calls };
+    struct gs_problems problems;
+    struct gs_arena arena;
+    struct tree *row;
+
+    (void)state;
+    gs_problems_init(&problems);
+    gs_arena_init(&arena, NULL, 0, 4096);
+    assert_int_equal(tree_parse_json(old, NULL, &arena, &row, &problems), GS_E_OK);
+    tally_read_tool(&calls, &tool);
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        struct traffic *t = traffic_new(cases[i].options | TRAFFIC_ALL_SERVICES | TRAFFIC_FOR_NODE);
+        struct json_out j;
+        struct gs_buf out;
+
+        traffic_add(t, &(struct traffic_input){ "n", &s, TRAFFIC_COUNTS });
+        traffic_merge(t, row);
+        gs_buf_init(&out, 4096);
+        json_init(&j, &out);
+        json_arr(&j);
+        traffic_write(t, &j);
+        json_arr_end(&j);
+        if (!gs_slice_starts(gs_buf_slice(&out), gs_slice_str(cases[i].row)))
+            fail_msg("%.*s", GS_SLICE_FMT(gs_buf_slice(&out)));
+        gs_buf_fini(&out);
+        traffic_free(t);
+    }
+    gs_free(calls.items);
+    gs_arena_fini(&arena);
+    gs_problems_fini(&problems);
+}
+
 int
 main(void)
 {
@@ -341,6 +421,8 @@ main(void)
         cmocka_unit_test(a_torn_file_keeps_its_whole_frames),
         cmocka_unit_test(times_are_read),
         cmocka_unit_test(periods_are_whole_steps),
+        cmocka_unit_test(a_tool_is_appended_to_the_key),
+        cmocka_unit_test(tools_and_requests_are_never_added_up),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

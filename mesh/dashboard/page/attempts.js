@@ -49,6 +49,7 @@ export function requestDetails(request) {
     ['Size', `${bytes(request.received ?? 0)} from the caller, ${bytes(request.sent ?? 0)} to it`],
     ['Model', request.model
       && `${request.model}: ${count(request.input_tokens, 'token')} in, ${count(request.output_tokens, 'token')} out`],
+    ['MCP tool', request.tool],
     ['Not retried', request.not_retried],
   ];
   return h('div.details',

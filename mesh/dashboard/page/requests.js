@@ -18,7 +18,7 @@ const keyOf = (r) => [r.time, r.at, r.direction, r.host, r.id].join(' ');
 
 function matches(r) {
   const attempts = attemptsOf(r).flatMap((a) => [a.endpoint, a.why]);
-  return matchesSearch(r.id, r.trace, r.caller, r.method, target(r), outcome(r), ...attempts);
+  return matchesSearch(r.id, r.trace, r.caller, r.method, r.tool, target(r), outcome(r), ...attempts);
 }
 
 function rowsOf(r) {

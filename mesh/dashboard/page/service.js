@@ -162,6 +162,17 @@ function callerPanel(service, rows) {
   ]);
 }
 
+function toolPanel(service, rows) {
+  const [, successColumn, latencyColumn] = trafficColumns(() => service.protocol);
+  return trafficPanel('MCP tools', sumBy(rows, (row) => row.tool), [
+    { title: 'Tool', cell: ({ name }) => h('strong', name) },
+    { title: 'Total', number: true, cell: ({ row }) => count(row.requests, 'call') },
+    successColumn,
+    { title: 'Tool errors', number: true, cell: ({ row }) => count(row.tool_errors, 'call') },
+    { ...latencyColumn, title: 'p95 time to result' },
+  ]);
+}
+
 function versionPanel(service, versions, total) {
   const share = ({ row }) => (row?.requests && total ? percent(Math.min(row.requests / total.requests, 1)) : null);
   return trafficPanel('Versions', versions, [
@@ -194,7 +205,7 @@ function heading({ namespace, service, ports }, health) {
 
 export function serviceView(namespace = '', name = '') {
   const filter = { namespace, service: name };
-  const traffic = new Feed(1000, () => [undefined, 'version', 'caller', 'provider', 'model']
+  const traffic = new Feed(1000, () => [undefined, 'version', 'caller', 'provider', 'model', 'tool']
     .map((by) => figures({ ...filter, by, direction: by === 'provider' && 'target' })));
   const series = new Feed(5000, () => {
     const { since, step } = chartWindow();
@@ -265,7 +276,7 @@ export function serviceView(namespace = '', name = '') {
 
   function draw(root) {
     if (!traffic.data) return patch(root, loading());
-    const [totals, versionRows, callers, providers, models] = traffic.data.map((response) => response.history);
+    const [totals, versionRows, callers, providers, models, tools] = traffic.data.map((response) => response.history);
     const known = services().get(`${namespace}/${name}`);
     const service = known ?? { ...filter, subsets: [], ports: [] };
     const total = sum(totals);
@@ -289,6 +300,7 @@ export function serviceView(namespace = '', name = '') {
         byProvider.size > 0 && providerPanel(service, byProvider),
         [...versions.keys()].some(Boolean) && versionPanel(service, versions, total),
         policy.data && split.draw(service, objects, instances),
+        tools.length > 0 && toolPanel(service, tools),
         callerPanel(service, callers),
         tokenPanel(models)),
       known && endpoints.data && endpointPanel(instances),

@@ -7,7 +7,7 @@ import { period } from './route.js';
 const FAILING_SHARE = 0.05;
 const DEGRADED_SHARE = 0.001;
 
-const COUNTS = ['requests', 'failed', 'cancelled', 'client_errors', 'retries', 'first_attempts',
+const COUNTS = ['requests', 'failed', 'cancelled', 'client_errors', 'tool_errors', 'retries', 'first_attempts',
   'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
   'open_connections', 'active', 'usage_unknown', 'usage_partial', 'estimated_input_tokens',
   'estimated_output_tokens'];

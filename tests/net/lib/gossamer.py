@@ -222,6 +222,12 @@ class Node:
         with self.client() as c:
             return c.ask(*args, **kw)
 
+    def call_tool(self, name, arguments=None, fields=()):
+        """A call as in MCP. An App responds to it with its .raw."""
+        call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"arguments": arguments, "name": name}}
+        return self.ask("POST", "/raw", fields=[("Accept", "application/json, text/event-stream"), *fields],
+                        body=json.dumps(call).encode())
+
 
 class Mesh:
     """Nodes that share a key, and applications. Leaving it ends them all and looks for complaints."""
