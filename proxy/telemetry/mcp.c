@@ -121,13 +121,15 @@ struct mcp_names { /* hashes; workers only add to them */
     _Atomic uint64_t tools[STAT_TOOL_SERVICES_MAX][STAT_TOOLS_MAX];
 };
 
-/* Finds or adds the hash. Returns its index, or `count` if the set is full. */
+/* Finds the hash, or adds it if the set has fewer than `most`. Returns its index, or `count`. */
 static size_t
-claim(_Atomic uint64_t *set, size_t count, uint64_t hash)
+claim(_Atomic uint64_t *set, size_t count, size_t most, uint64_t hash)
 {
     for (size_t i = 0; i < count; i++) {
         uint64_t have = atomic_load_explicit(&set[i], memory_order_relaxed);
 
+        if (have == 0 && i >= most)
+            break;
         if ((have == 0 && atomic_compare_exchange_strong(&set[i], &have, hash)) || have == hash)
             return i;
     }
@@ -148,17 +150,20 @@ names_of(struct proxy *p)
     return names;
 }
 
-/* All workers, callers and versions of a service share its STAT_TOOLS_MAX names. */
+/* All workers, callers and versions of a service share its STAT_TOOLS_MAX names. A caller can
+ * invent names, so half of them are reserved for tools that have returned a result. */
 static const char *
 counted_name(const struct exchange *x)
 {
     struct mcp_names *names = names_of(x->worker->proxy);
-    size_t row = claim(names->services, STAT_TOOL_SERVICES_MAX, x->mcp->service);
+    size_t row =
+        claim(names->services, STAT_TOOL_SERVICES_MAX, STAT_TOOL_SERVICES_MAX, x->mcp->service);
+    size_t most = x->mcp->response.result == RPC_SUCCESS ? STAT_TOOLS_MAX : STAT_TOOLS_MAX / 2;
     const char *tool = x->mcp->request.tool;
 
     if (row == STAT_TOOL_SERVICES_MAX)
         row = x->mcp->service / 2 % STAT_TOOL_SERVICES_MAX;
-    return tool[0] && claim(names->tools[row], STAT_TOOLS_MAX,
+    return tool[0] && claim(names->tools[row], STAT_TOOLS_MAX, most,
                             hash_of(gs_slice_str(tool), x->worker->opts->seed)) < STAT_TOOLS_MAX
                ? tool
                : STAT_OTHER;

@@ -99,6 +99,22 @@ names_are_capped(struct mesh *m)
     expect(m, sum_of(m, "t0").results[RESULT_SUCCESS] == 2);
 }
 
+static void
+invented_names_displace_no_tool(struct mesh *m)
+{
+    char text[128];
+
+    for (int i = 0; i < 100; i++) {
+        (void)snprintf(text, sizeof(text), MCP_CALL("t%d"), i);
+        (void)call(m, text, "tool_error");
+    }
+    (void)call(m, MCP_CALL("add"), "tool_result");
+    (void)call(m, MCP_CALL("add"), "tool_error");
+    mesh_run(m, SECOND);
+    expect(m, sum_of(m, "add").results[RESULT_SUCCESS] == 1 && sum_of(m, "add").errors == 1);
+    expect(m, sum_of(m, STAT_OTHER).errors == 100 - STAT_TOOLS_MAX / 2);
+}
+
 /* The stream begins at once, has this event after 3 s, and stays open until the caller leaves. */
 static void
 call_slowly(struct mesh *m, const char *text, const char *event)
@@ -137,6 +153,7 @@ const struct scenario_of_path tool_scenarios[] = {
       .setup = { .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS } },
     { "tools.only_tool_calls_count", only_tool_calls_count },
     { "tools.names_are_capped", names_are_capped, .setup = { .two_callers = true } },
+    { "tools.invented_names_displace_no_tool", invented_names_displace_no_tool },
     { "tools.time_ends_with_the_result", time_ends_with_the_result, .setup = { .instances = 1 } },
     { NULL },
 };
