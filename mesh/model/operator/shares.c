@@ -230,7 +230,7 @@ static const struct route_share *
 find_harmful(const struct routing *was, const struct routing *is, struct gs_arena *a)
 {
     struct moves *moves = was->o ? moves_new(was->o, is->o, a) : NULL;
-    size_t rule_count = was->o ? was->shares.items[was->shares.count - 1].rule + 1 : 0;
+    size_t rule_count = was->shares.items[was->shares.count - 1].rule + 1;
     const double *failed = failing_parts(was, rule_count, a);
     double failing = 0;
 
@@ -244,7 +244,7 @@ find_harmful(const struct routing *was, const struct routing *is, struct gs_aren
         if (to->part == 0 || !is_down(is, to))
             continue;
         failing += to->part;
-        for (size_t from = 0; from < rule_count; from++) {
+        for (size_t from = 0; moves && from < rule_count; from++) {
             if (failing > failed[from] + ROUNDING && moves_between(moves, from, to->rule))
                 return to;
         }
