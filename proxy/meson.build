@@ -67,6 +67,7 @@ proxy_sources = files(
     'exchange/egress.c',
     'exchange/exchange.c',
     'exchange/failover.c',
+    'exchange/memory.c',
     'exchange/mirror.c',
     'exchange/origin.c',
     'exchange/pod_path.c',

@@ -14,7 +14,6 @@
  * cannot be sent yet, and while it may have to be sent again. */
 #include "proxy/exchange/exchange.h"
 
-#include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
 #include "proxy/exchange/body.h"
@@ -84,45 +83,6 @@ exchange_check(const struct exchange *x)
 
 /* ---- life ---- */
 
-static bool
-is_tight(const struct exchange *x)
-{
-    return x->worker->loop->blocks.pressure != GS_PRESSURE_NONE;
-}
-
-static void
-do_free(struct gs_defer *g)
-{
-    struct exchange *x = GS_CONTAINER(g, struct exchange, deferred_free);
-    struct worker *w = x->worker;
-
-    gs_arena_fini(&x->arena);
-    body_drop(x, BODY_GONE);
-    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
-        is_tight(x)) {
-        gs_free(x);
-        return;
-    }
-    GS_ASSERT(gs_fsm_is(&x->fsm, X_DONE));
-    GS_ASSERT(!x->root);
-    GS_ASSERT(!gs_list_linked(&x->attempt.link));
-    x->next_free = w->free_exchanges;
-    w->free_exchanges = x;
-    w->free_exchange_count++;
-}
-
-void
-exchange_pool_free(struct worker *w)
-{
-    while (w->free_exchanges) {
-        struct exchange *x = w->free_exchanges;
-
-        w->free_exchanges = x->next_free;
-        gs_free(x);
-    }
-    w->free_exchange_count = 0;
-}
-
 void
 exchange_release_root(struct exchange *x)
 {
@@ -165,7 +125,7 @@ exchange_done(struct exchange *x)
     if (!x->route.to_own_pod)
         access_log_add(w->access, x);
     result_count(x);
-    gs_loop_free_later(w->loop, &x->deferred_free, do_free);
+    exchange_free_later(x);
 }
 
 static void
@@ -411,7 +371,9 @@ request_room(struct side *to)
     size_t room;
 
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED))
-        return x->body.len < REPLAY_BYTES_MAX && !is_tight(x) ? REPLAY_BYTES_MAX - x->body.len : 0;
+        return x->body.len < REPLAY_BYTES_MAX && !exchange_is_tight(x)
+                   ? REPLAY_BYTES_MAX - x->body.len
+                   : 0;
     room = up && x->body_unsent == 0 ? side_room(up) : 0;
     if (room == 0)
         x->attempt.is_full = true;
@@ -727,42 +689,14 @@ on_stall(struct gs_timer *t)
 
 /* ---- begin ---- */
 
-#define MANY_EXCHANGES 256    /* in flight on one worker: most of them are long streams */
-#define ARENA_SPARE_BYTES 160 /* beside the head, for our own fields */
-#define ARENA_MORE_BYTES 512  /* each further chunk of such an arena */
-
-/* With many streams, memory matters more than the reuse of an exchange. */
-static struct exchange *
-allocate(const struct worker *w, const struct head *h)
-{
-    size_t bytes = EXCHANGE_ARENA_BYTES;
-    struct exchange *x;
-
-    if (w->counters.exchanges_open > MANY_EXCHANGES) {
-        bytes = ARENA_SPARE_BYTES + h->target.len + h->authority.len + h->path.len;
-        for (size_t i = 0; i < h->count; i++)
-            bytes += sizeof(struct field) + h->fields[i].name.len + h->fields[i].value.len + 4;
-        if (bytes > 2 * EXCHANGE_ARENA_BYTES) /* then the budget has to count it */
-            bytes = ARENA_SPARE_BYTES;
-    }
-    x = gs_alloc(sizeof(*x) + bytes);
-    x->arena_size = (uint32_t)bytes;
-    return x;
-}
+#define ARENA_MORE_BYTES 512 /* each further chunk of an arena that is fitted to its request */
 
 struct exchange *
 exchange_new(struct worker *w, struct side *downstream, const struct head *h)
 {
-    struct exchange *x = w->free_exchanges;
+    struct exchange *x = exchange_alloc(w, h);
 
     gs_pulse_beat(); /* one read can bring hundreds of requests with large heads */
-    if (x) {
-        w->free_exchanges = x->next_free;
-        w->free_exchange_count--;
-        gs_cache_prefetch(x->next_free, offsetof(struct exchange, to));
-    } else {
-        x = allocate(w, h);
-    }
     memset(x, 0, offsetof(struct exchange, to));
     x->request.ops = &request_ops;
     x->response.ops = &response_ops;

@@ -130,6 +130,13 @@ same_service(const struct service *a, const struct service *b)
     return a->port == b->port && gs_slice_eq(a->name, b->name) && gs_slice_eq(a->ns, b->ns);
 }
 
+/* Is the budget for memory under pressure? */
+static inline bool
+exchange_is_tight(const struct exchange *x)
+{
+    return x->worker->loop->blocks.pressure != GS_PRESSURE_NONE;
+}
+
 /* Does this node choose among endpoints for it, and so keep track of their health? */
 static inline bool
 exchange_is_balanced(const struct exchange *x)
@@ -171,6 +178,11 @@ exchange_id(const struct exchange *x)
     f = head_find(&x->head, GS_SLICE("x-request-id"));
     return f ? f->value : GS_SLICE_NONE;
 }
+
+/* memory.c */
+struct exchange *exchange_alloc(struct worker *w,
+                                const struct head *h); /* only arena_size is set */
+void exchange_free_later(struct exchange *x);          /* at the end of the loop's turn */
 
 /* exchange.c, for begin.c */
 struct exchange *exchange_new(struct worker *w, struct side *downstream, const struct head *h);

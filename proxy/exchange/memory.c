@@ -1,0 +1,79 @@
+/* memory.c - allocates exchanges, and keeps freed ones for the next requests of the worker. */
+#include <gossamer/base/alloc.h>
+
+#include "proxy/exchange/body.h"
+#include "proxy/exchange/exchange.h"
+
+#define MANY_EXCHANGES 256    /* in flight on one worker: most of them are long streams */
+#define ARENA_SPARE_BYTES 160 /* beside the head, for our own fields */
+
+/* With many streams, memory matters more than the reuse of an exchange. */
+static struct exchange *
+allocate(const struct worker *w, const struct head *h)
+{
+    size_t bytes = EXCHANGE_ARENA_BYTES;
+    struct exchange *x;
+
+    if (w->counters.exchanges_open > MANY_EXCHANGES) {
+        bytes = ARENA_SPARE_BYTES + h->target.len + h->authority.len + h->path.len;
+        for (size_t i = 0; i < h->count; i++)
+            bytes += sizeof(struct field) + h->fields[i].name.len + h->fields[i].value.len + 4;
+        if (bytes > 2 * EXCHANGE_ARENA_BYTES) /* then the budget has to count it */
+            bytes = ARENA_SPARE_BYTES;
+    }
+    x = gs_alloc(sizeof(*x) + bytes);
+    x->arena_size = (uint32_t)bytes;
+    return x;
+}
+
+struct exchange *
+exchange_alloc(struct worker *w, const struct head *h)
+{
+    struct exchange *x = w->free_exchanges;
+
+    if (!x)
+        return allocate(w, h);
+    w->free_exchanges = x->next_free;
+    w->free_exchange_count--;
+    gs_cache_prefetch(x->next_free, offsetof(struct exchange, to));
+    return x;
+}
+
+static void
+do_free(struct gs_defer *g)
+{
+    struct exchange *x = GS_CONTAINER(g, struct exchange, deferred_free);
+    struct worker *w = x->worker;
+
+    gs_arena_fini(&x->arena);
+    body_drop(x, BODY_GONE);
+    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
+        exchange_is_tight(x)) {
+        gs_free(x);
+        return;
+    }
+    GS_ASSERT(gs_fsm_is(&x->fsm, X_DONE));
+    GS_ASSERT(!x->root);
+    GS_ASSERT(!gs_list_linked(&x->attempt.link));
+    x->next_free = w->free_exchanges;
+    w->free_exchanges = x;
+    w->free_exchange_count++;
+}
+
+void
+exchange_free_later(struct exchange *x)
+{
+    gs_loop_free_later(x->worker->loop, &x->deferred_free, do_free);
+}
+
+void
+exchange_pool_free(struct worker *w)
+{
+    while (w->free_exchanges) {
+        struct exchange *x = w->free_exchanges;
+
+        w->free_exchanges = x->next_free;
+        gs_free(x);
+    }
+    w->free_exchange_count = 0;
+}
