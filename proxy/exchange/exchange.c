@@ -531,6 +531,8 @@ response_end(struct side *to)
         call_on_end(x);
     else if (x->llm)
         llm_before_end(x);
+    if (x->mcp)
+        mcp_on_end(x);
     x->response_ended = true;
     gs_loop_disarm(x->worker->loop, &x->timer);
     if (x->request_ended && x->body_unsent == 0)

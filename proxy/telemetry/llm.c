@@ -65,7 +65,11 @@ llm_is_model_path(struct gs_slice path)
 static bool
 is_provider_path(const struct exchange *x)
 {
-    static const char *const ends[] = { "/messages", "/responses", "awPredict" /* Vertex AI */ };
+    static const char *const ends[] = {
+        "/messages",           "/responses",    "/responses/compact",
+        "/images/generations", "/images/edits", "awPredict", /* Vertex AI */
+        "enerateContent",                                    /* Gemini */
+    };
 
     return x->route.service->kind != SERVICE_MESH && path_ends(x->head.path, ends, GS_COUNT(ends));
 }
@@ -118,8 +122,9 @@ llm_on_request(struct exchange *x)
 static bool
 is_prompt(struct gs_slice body)
 {
-    static const char *const keys[] = { "model", "messages", "role",       "prompt",
-                                        "input", "inputs",   "max_tokens", "anthropic_version" };
+    static const char *const keys[] = { "model",    "messages", "role",       "prompt",
+                                        "input",    "inputs",   "max_tokens", "anthropic_version",
+                                        "contents", "parts" };
     struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
     struct gs_slice text;
     unsigned found = 0;
@@ -221,6 +226,14 @@ llm_on_trailers(struct exchange *x, const struct head *t)
     return !read_report(x, t);
 }
 
+/* A stored response has the usage of the call that created it. */
+static bool
+is_replay(const struct head *h)
+{
+    return h->idempotent && h->path.len > 0 &&
+           memmem(h->path.ptr, h->path.len, "/responses/resp", strlen("/responses/resp"));
+}
+
 void
 llm_on_response(struct exchange *x, struct head *h)
 {
@@ -229,7 +242,7 @@ llm_on_response(struct exchange *x, struct head *h)
 
     if (h->status == 200 && exchange_is_for_node(x) && h->tunnel == TUNNEL_NONE)
         begin_report(x, h);
-    if (h->status != 200 || !is_wanted(x)) {
+    if (h->status != 200 || !is_wanted(x) || is_replay(&x->head)) {
         x->llm = x->llm == &reporting ? x->llm : NULL;
         return;
     }
@@ -349,7 +362,7 @@ expects_usage(const struct exchange *x)
     const struct llm_watch *l = x->llm;
 
     if (!l->is_model)
-        return l->tokens.has_model && (l->tokens.events || l->tokens.has_usage);
+        return l->tokens.has_usage || (l->tokens.has_model && l->tokens.events);
     if (x->status == 200)
         return !l->tokens.has_error || l->model;
     return x->attempts > 0 &&

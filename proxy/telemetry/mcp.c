@@ -13,6 +13,7 @@ struct mcp_watch {       /* in the arena of the exchange */
     struct tokens_rpc request, response;
     uint64_t service;   /* a hash of its name, never 0 */
     uint64_t result_ns; /* 0: no result has arrived */
+    bool is_readable;   /* the response is a 200 without compression */
 };
 
 /* ---- the request ---- */
@@ -87,7 +88,9 @@ mcp_on_response(struct exchange *x, const struct head *h)
         x->mcp = NULL;
         return false;
     }
-    if (h->status == 200 && (!coding || gs_slice_eq_nocase(coding->value, GS_SLICE("identity"))))
+    m->is_readable =
+        h->status == 200 && (!coding || gs_slice_eq_nocase(coding->value, GS_SLICE("identity")));
+    if (m->is_readable)
         m->lexer = (struct tokens){ .events = llm_is_event_stream(h), .rpc = &m->response };
     return true;
 }
@@ -112,6 +115,19 @@ mcp_on_data(struct exchange *x, struct gs_slice bytes)
         x->details = gs_arena_printf(&x->arena, "JSON-RPC error %" PRId64 " for the MCP tool %s",
                                      m->response.code, mcp_tool(x));
     }
+}
+
+/* A server may end a stream that has event ids early, because its client then resumes it. */
+void
+mcp_on_end(struct exchange *x)
+{
+    const struct mcp_watch *m = x->mcp;
+
+    if (!m->is_readable || m->result_ns > 0 || m->lexer.has_event_id || x->reason != REASON_NONE)
+        return;
+    x->reason = REASON_TOOL_ERROR;
+    x->details = gs_arena_printf(
+        &x->arena, "the response for the MCP tool %s ended without a result", mcp_tool(x));
 }
 
 /* ---- counting ---- */

@@ -78,6 +78,13 @@ static const struct {
     { NAME("cached_tokens"), KEY_COUNT + USAGE_CACHED },
     { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
     { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
+    { NAME("modelVersion"), KEY_MODEL }, /* Gemini's own API, from here on */
+    { NAME("usageMetadata"), KEY_USAGE },
+    { NAME("promptTokenCount"), KEY_COUNT + USAGE_PROMPT },
+    { NAME("toolUsePromptTokenCount"), KEY_COUNT + USAGE_TOOL_PROMPT },
+    { NAME("cachedContentTokenCount"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("candidatesTokenCount"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("totalTokenCount"), KEY_COUNT + USAGE_TOTAL },
 };
 
 /* ---- JSON-RPC, only with t->rpc. Of two equal keys the last one wins, as in MCP's SDKs. ---- */
@@ -488,6 +495,13 @@ feed_event_name(struct tokens *t, char c)
                                                                  : LINE_OTHER;
 }
 
+/* A byte of UTF-8's byte order mark, with which a stream may begin. */
+static bool
+is_order_mark(char c)
+{
+    return (uint8_t)c == 0xef || (uint8_t)c == 0xbb || (uint8_t)c == 0xbf;
+}
+
 /* True: an event that counts has ended. */
 static bool
 feed_event(struct tokens *t, char c)
@@ -521,7 +535,10 @@ feed_event(struct tokens *t, char c)
         feed_json(t, c);
     } else if (t->column >= LINE_EVENT || (t->column == 0 && c == EVENT_ERROR[0])) {
         feed_event_name(t, c);
-    } else if (t->column < LINE_DATA) {
+    } else if (t->column == 0 && c == 'i') {
+        t->has_event_id = true;
+        t->column = LINE_OTHER;
+    } else if (t->column < LINE_DATA && (t->column > 0 || !is_order_mark(c))) {
         t->column = c == "data:"[t->column] ? (uint8_t)(t->column + 1) : LINE_OTHER;
     }
     return counts;
@@ -547,7 +564,8 @@ uint64_t
 tokens_count(const struct tokens *t, enum stat_tokens kind)
 {
     const uint32_t *u = t->usage;
-    uint64_t input = u[USAGE_PROMPT] > 0 ? u[USAGE_PROMPT] : u[USAGE_INPUT];
+    uint64_t input =
+        u[USAGE_PROMPT] > 0 ? (uint64_t)u[USAGE_PROMPT] + u[USAGE_TOOL_PROMPT] : u[USAGE_INPUT];
 
     if (kind == TOKENS_CACHED)
         return u[USAGE_CACHED] > 0 ? u[USAGE_CACHED] : u[USAGE_CACHE_READ];
@@ -555,7 +573,8 @@ tokens_count(const struct tokens *t, enum stat_tokens kind)
         return u[USAGE_PROMPT] > 0 && u[USAGE_TOTAL] > input + u[USAGE_OUTPUT]
                    ? u[USAGE_TOTAL] - input
                    : u[USAGE_OUTPUT];
-    if (u[USAGE_PROMPT] > 0 || t->has_details) /* gateways may add Anthropic's fields to OpenAI's */
+    /* Gateways may add Anthropic's fields to OpenAI's, or OpenAI's details to Anthropic's. */
+    if (u[USAGE_PROMPT] > 0 || (t->has_details && input >= u[USAGE_CACHE_READ]))
         return input;
     if (input + u[USAGE_OUTPUT] == 0 && u[USAGE_TOTAL] > 0) /* some embeddings */
         return u[USAGE_TOTAL];

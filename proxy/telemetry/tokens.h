@@ -1,15 +1,16 @@
 /* tokens.h - finds model, token usage and errors in a response of a language model while it passes.
  * Keeps only a few hundred bytes, and accepts any bytes in any pieces.
  *
- * Shapes: OpenAI (chat, completions, embeddings, responses) and Anthropic (messages), as one JSON
- * document or as server-sent events (WHATWG HTML 9.2). With `rpc`, it also reads the call of an MCP
- * tool, or its result. */
+ * Shapes: OpenAI (chat, completions, embeddings, responses), Anthropic (messages) and Gemini, as one
+ * JSON document or as server-sent events (WHATWG HTML 9.2). With `rpc`, it also reads the call of an
+ * MCP tool, or its result. */
 #pragma once
 
 #include <gossamer/stats.h>
 
 enum tokens_field {
     USAGE_PROMPT,
+    USAGE_TOOL_PROMPT,
     USAGE_TOTAL,
     USAGE_INPUT,
     USAGE_OUTPUT,
@@ -36,6 +37,7 @@ struct tokens {  /* initially all zero, except `events` */
     bool is_answered;      /* the last event was a JSON-RPC response, or had the final usage */
     bool is_first_count;   /* a later event must complete the usage, as with Anthropic */
     bool is_running_count; /* the usage came with generated text, so more may follow */
+    bool has_event_id;     /* so the client can resume the stream */
     bool has_error;        /* the response, or one of its events, reports an error */
     bool blames_request;   /* that error is like a 400: a prompt that is too long, say */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */

@@ -278,6 +278,18 @@ def test_only_a_prompt_has_an_unknown_count(mesh):
              == {name: case[3] for name, case in cases.items()})
 
 
+def test_usage_on_other_paths_counts_once(mesh):
+    app = Canned("a")
+    mesh.apps.append(app)
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}"]}])
+    for method, path, app.raw in (
+            ("GET", "/v1/responses/resp_1?stream=true", response({}, USAGE)),
+            ("POST", "/v1/images/edits", response({"usage": {"input_tokens": 1}})),
+            ("POST", "/v1beta/models/m:generateContent", response({"usageMetadata": {"promptTokenCount": 10}}))):
+        n.ask(method, path, host="llm", body=b"{}" if method == "POST" else None)
+    wait_for("the edge", lambda: [e["input_tokens"] for e in n.json("edges")["edges"] if e["requests"] == 3] == [11])
+
+
 def test_an_abandoned_prompt_has_an_unknown_count(mesh):
     app = mesh.app("llm")
     n = mesh.node([service("tools", v1=app)])
@@ -360,6 +372,15 @@ def test_results_of_mcp_tools(mesh):
     near.start()
     wait_for("the history", lambda: by_tool("--since", "10m") == [("add", 2, 1, 1), ("find", 1, 1, 1)])
     assert [r["requests"] for r in near.json("edges", "--since", "10m")["edges"]] == [3]
+
+
+def test_a_tool_call_without_a_result_has_failed_unless_it_can_be_resumed(mesh):
+    app = mesh.app("a")
+    n = mesh.node([service("tools", v1=app)])
+    for tool, app.raw in (("cut", response({}, {})), ("odd", response({})), ("resumed", response({}, {}) + b"id: 1\n\n")):
+        n.call_tool(tool, {}, [])
+    wait_for("the tools", lambda: {r["tool"]: r["failed"] for r in n.json("stat", "tools", "--by", "tool")["stat"]}
+             == {"cut": 1, "odd": 1, "resumed": 0})
 
 
 def test_a_session_of_mcp_with_sse(mesh):

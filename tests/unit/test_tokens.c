@@ -77,6 +77,17 @@ static const struct row {
       "{\"usage\":{\"prompt_tokens\":50,\"completion_tokens\":2,\"total_tokens\":52,"
       "\"prompt_cache_hit_tokens\":40,\"prompt_cache_miss_tokens\":10}}",
       "", 50, 2, 40, 0 },
+    { "Gemini", false,
+      "{\"usageMetadata\":{\"promptTokenCount\":15,\"toolUsePromptTokenCount\":5,"
+      "\"cachedContentTokenCount\":4,\"candidatesTokenCount\":30,\"thoughtsTokenCount\":50,"
+      "\"totalTokenCount\":100},\"modelVersion\":\"m\"}",
+      "m", 20, 80, 4, 0 },
+    { "OpenAI's details in Anthropic's usage", false,
+      "{\"usage\":{\"input_tokens\":6,\"cache_read_input_tokens\":40,"
+      "\"prompt_tokens_details\":{\"cached_tokens\":40}}}",
+      "", 46, 0, 40, 0 },
+    { "byte order mark", true, "\357\273\277data: {\"usage\":{\"input_tokens\":6}}\n\n", "", 6, 0,
+      0, 1 },
     { "other events", true, "data: \"{\n\nid: 1\n\ndata: a\ndata: b\n\n", "", 0, 0, 0, 2 },
     { "cut off", false, "{\"model\":\"a\\/b\",\"usage\":{\"input_tokens\":5,", "a/b", 0, 0, 0, 0 },
     { "hostile", false,
