@@ -309,10 +309,7 @@ connection_for(const struct exchange *x)
         (x->route.egress && !h->http2 &&
          (!h->idempotent || h->framing == FRAMING_CHUNKED || h->length > BUDGET_SMALL_BYTES)))
         return POOL_NEW;
-    if (h->idempotent)
-        return POOL_ANY;
-    return h->framing != FRAMING_CHUNKED && h->length <= BUDGET_SMALL_BYTES ? POOL_RESENDABLE
-                                                                            : POOL_CHECKED;
+    return h->idempotent ? POOL_ANY : POOL_CHECKED;
 }
 
 void

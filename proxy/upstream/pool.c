@@ -419,22 +419,15 @@ start_connect(struct pool *p, struct pool_queue *q, const struct upstream_option
     return CONNECT_STARTED;
 }
 
-/* Even if it was released in this turn of the loop, because its FIN may have arrived in the same
- * turn. The check is a fifth of a request's system calls. A server that has kept the connection
- * once will hardly close it right after a response, without announcing that. */
-static bool
-is_always_checked(const struct upstream *c, enum pool_want want)
-{
-    return c->doubtful || want == POOL_CHECKED ||
-           (want == POOL_RESENDABLE && (c->requests < 2 || !c->stream->ops->unread));
-}
-
 /* A connection with a free stream that is not stale, or NULL. */
 static struct upstream *
 find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
                const struct upstream_options *l)
 {
     uint64_t now = p->worker->loop->now_ms;
+    /* POOL_CHECKED must check even a connection that was released in this turn of the loop, because
+     * its FIN may have arrived in the same turn. */
+    uint64_t check_after_ms = want == POOL_CHECKED ? 0 : POOL_CHECK_AFTER_MS;
 
     GS_ASSERT(want != POOL_NEW);
     while (!gs_list_empty(&q->available)) {
@@ -444,8 +437,7 @@ find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
             return NULL;
         /* Look for a FIN that the loop has not read yet. */
         if (GS_HOLDS(is_available(c)) &&
-            ((now - c->idle_since_ms < POOL_CHECK_AFTER_MS && !is_always_checked(c, want)) ||
-             !upstream_is_stale(c)))
+            ((now - c->idle_since_ms < check_after_ms && !c->doubtful) || !upstream_is_stale(c)))
             return c;
         pool_retire(p, c);
     }
@@ -607,7 +599,7 @@ pool_stream_freed(struct pool *p, struct upstream *c)
 {
     struct pool_queue *q = c->queue;
     struct pool_waiter *w = find_waiter(q, c->reused);
-    bool checked = w && c->reused && w->want != POOL_ANY;
+    bool checked = w && c->reused && w->want == POOL_CHECKED;
 
     if (c->last || upstream_is_closing(c) || ((checked || c->doubtful) && upstream_is_stale(c))) {
         pool_retire(p, c);

@@ -7,9 +7,6 @@ enum pool_want {
     POOL_ANY,
     /* If it is an idle connection, check for a FIN first: the request must not be repeated. */
     POOL_CHECKED,
-    /* The same for a request whose body is always kept. It is sent again if a FIN proves that the
-     * instance has not read it. */
-    POOL_RESENDABLE,
     POOL_NEW, /* not a reused connection */
 };
 
