@@ -17,7 +17,7 @@
 
 #include "mesh/base/os/peer.h"
 
-#define VICTIM_SAMPLE 64 /* closed sockets whose peers are compared */
+#define VICTIM_SAMPLE 4096 /* closed sockets whose peers are compared */
 
 struct closed_socket {
     struct stream_remains remains;
@@ -230,15 +230,15 @@ peer_of(struct gs_list *link)
     return GS_LIST_ENTRY(link, struct stream_remains, link)->peer_hash(link);
 }
 
-/* The oldest socket of the peer that has most of the newest ones, so that a flood ends only its own
+/* The oldest socket of the peer that has most of the oldest ones, so that a flood ends only its own
  * connections. This is the majority vote of Boyer and Moore. */
 static struct gs_list *
 pick_victim(struct gs_loop *l)
 {
-    struct gs_list *n = l->remains.prev;
-    uint64_t peer = 0;
+    struct gs_list *n = l->remains.next;
+    uint64_t peer = peer_of(l->remains.prev); /* in a tie, the newest socket decides */
 
-    for (int lead = 0, i = 0; i < VICTIM_SAMPLE && n != &l->remains; i++, n = n->prev) {
+    for (int lead = 1, i = 0; i < VICTIM_SAMPLE && n != &l->remains; i++, n = n->next) {
         if (lead == 0)
             peer = peer_of(n);
         lead += peer_of(n) == peer ? 1 : -1;
