@@ -96,7 +96,7 @@ sum_set(struct holder *set, size_t count, enum set_key key)
     for (const struct holder *h = set; h < set + count; h++) {
         bytes += h->usage.bytes;
         stalled += h->usage.stalled_ms > 0 ? h->usage.bytes : 0;
-        waited += h->usage.bytes * quiet_ms_of(&h->usage);
+        waited += h->usage.stalled_ms > 0 ? 0 : h->usage.bytes * quiet_ms_of(&h->usage);
         order = h->order < order ? h->order : order;
     }
     for (struct holder *h = set; h < set + count; h++) {
