@@ -308,6 +308,9 @@ may_move(struct moves *m, size_t from, size_t to)
 
     if (both[0]->twin < to || both[1]->twin < from || are_disjoint(m, both))
         return false;
+    if (m->steps == 0) /* the search below would take cubic time */
+        return true;
+    m->steps -= m->steps < from + to ? m->steps : from + to;
     begin_question(&paths, both, PATH);
     for (size_t i = 0; i < from + to && !paths.is_refuted; i++) {
         const struct match *earlier =
