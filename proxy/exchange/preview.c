@@ -89,6 +89,7 @@ on_head(struct side *to, struct head *h)
     struct preview *p = of_side(to);
     struct exchange *x = p->exchange;
     const struct field *coding = head_find(h, GS_SLICE("content-encoding"));
+    const struct field *type = head_find(h, GS_SLICE("content-type"));
 
     if (head_is_interim(h)) {
         side_head(&x->response, h);
@@ -96,8 +97,9 @@ on_head(struct side *to, struct head *h)
     }
     p->head.status = h->status;
     p->is_compressed = coding && !field_starts(coding, GS_SLICE("identity"));
-    p->tokens.events =
-        field_starts(head_find(h, GS_SLICE("content-type")), GS_SLICE("text/event-stream"));
+    p->tokens.events = field_starts(type, GS_SLICE("text/event-stream"));
+    p->is_opaque = x->head.idempotent ||
+                   (type && !p->tokens.events && !field_starts(type, GS_SLICE("application/json")));
     if (!gs_timer_armed(&p->timer))
         p->limit_ms = 0;
     if (h->status < 400 && (h->status != 200 || (p->limit_ms == 0 && !p->has_alternative))) {
@@ -120,7 +122,7 @@ on_head(struct side *to, struct head *h)
 static bool
 find_content(struct preview *p, struct gs_slice bytes)
 {
-    if (p->is_compressed)
+    if (p->is_compressed || p->is_opaque)
         return true;
     if (p->tokens.events)
         return tokens_feed(&p->tokens, bytes) > 0 && !p->tokens.has_error;

@@ -11,13 +11,14 @@
 #include "proxy/telemetry/llm.h"
 
 #define ESCAPED_MAX (6 * MODEL_NAME_MAX) /* with \uXXXX for each character */
+#define NAMES_MAX 4                      /* `model`, and OpenRouter's longest list */
 
 struct rename {
     struct side side;
     struct side *upstream;
     struct gs_slice models;
     size_t padding; /* bytes that the announced length has beyond what is sent so far */
-    size_t longest; /* of the target's names; more padding than this is sent at once */
+    size_t longest; /* room for NAMES_MAX names; more padding than this is sent at once */
     bool is_padded; /* the request has a length */
     enum { SEARCHING, BEFORE_NAME, IN_NAME } state;
     enum { BODY_NEW, BODY_BRACE, BODY_JSON, BODY_OTHER } body; /* see sniff() */
@@ -101,7 +102,7 @@ pad(struct rename *r, size_t left)
     r->padding = left;
 }
 
-/* The announced length has room for one name. A further one that does not fit becomes empty. */
+/* The announced length has room for NAMES_MAX names. A name that does not fit becomes empty. */
 static void
 send_name(struct rename *r)
 {
@@ -370,7 +371,7 @@ rename_new(const struct origin *target, const struct head **h, struct gs_arena *
                           .is_padded = (*h)->framing == FRAMING_LENGTH,
                           .body = is_json ? BODY_JSON : BODY_NEW };
     while (is_json && gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to))
-        r->padding = to.len > r->padding ? to.len : r->padding;
+        r->padding = NAMES_MAX * to.len > r->padding ? NAMES_MAX * to.len : r->padding;
     r->longest = r->padding;
     *h = longer = memcpy(gs_arena_alloc(arena, sizeof(*longer)), *h, sizeof(*longer));
     longer->length += r->is_padded ? r->padding : 0;

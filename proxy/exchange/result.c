@@ -16,6 +16,7 @@
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/telemetry/details.h"
+#include "proxy/telemetry/mcp.h"
 
 #define SLOW_CALLER_MS 1000 /* an endpoint may give up on a caller that keeps it waiting so long */
 
@@ -512,7 +513,7 @@ result_end(struct exchange *x, enum reason r)
     uint64_t now_ns = x->worker->loop->now_ns;
 
     if (x->canary)
-        judge(x, x->status, r);
+        judge(x, x->mcp ? mcp_status(x, r) : x->status, r);
     if (a->undecided && !x->tunnel)
         decide(x, a->undecided, r);
     a->undecided = NULL;

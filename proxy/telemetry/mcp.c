@@ -18,7 +18,7 @@ struct mcp_watch {       /* in the arena of the exchange */
 
 /* ---- the request ---- */
 
-/* Every POST comes here, so it compares lengths first. */
+/* Every POST comes here, so it compares lengths first. GraphQL clients keep their compression. */
 static bool
 accepts_events(const struct head *h)
 {
@@ -26,7 +26,7 @@ accepts_events(const struct head *h)
         if (f->name.len == strlen("accept") && f->value.len >= strlen("text/event-stream") &&
             gs_slice_eq_nocase(f->name, GS_SLICE("accept")) &&
             memmem(f->value.ptr, f->value.len, "text/event-stream", strlen("text/event-stream")))
-            return true;
+            return !memmem(f->value.ptr, f->value.len, "graphql", strlen("graphql"));
     }
     return false;
 }
@@ -186,12 +186,10 @@ counted_name(const struct exchange *x)
 }
 
 /* A stream has its 200 long before its result. So a caller that leaves in between has cancelled. */
-static enum request_result
-result_of(const struct exchange *x)
+unsigned
+mcp_status(const struct exchange *x, enum reason r)
 {
-    bool was_waiting = x->mcp->lexer.rpc && x->reason == REASON_CLIENT_LEFT;
-
-    return result_classify(was_waiting ? 0 : x->status, x->reason);
+    return x->mcp->lexer.rpc && r == REASON_CLIENT_LEFT ? 0 : x->status;
 }
 
 void
@@ -206,7 +204,7 @@ mcp_end(struct exchange *x)
     if (!m->request.is_complete || !x->cell || x->route.inbound)
         return;
     t = stat_table_tool(w->stats, x->cell, counted_name(x));
-    stat_add(&t->results[result_of(x)], 1);
+    stat_add(&t->results[result_classify(mcp_status(x, x->reason), x->reason)], 1);
     stat_add(&t->errors, x->reason == REASON_TOOL_ERROR || x->reason == REASON_RPC_ERROR);
     gs_hist_add(&t->time, ((m->result_ns ? m->result_ns : w->loop->now_ns) - x->started_ns) / 1000);
 }

@@ -14,6 +14,8 @@ void mcp_on_body(struct exchange *x, struct gs_slice bytes);
 bool mcp_on_response(struct exchange *x, const struct head *h); /* false: x->mcp was cleared */
 void mcp_on_data(struct exchange *x, struct gs_slice bytes);    /* of the response */
 void mcp_on_end(struct exchange *x);                            /* the response is complete */
+/* The status by which to judge a call that ends with r; 0: the caller left before the result. */
+unsigned mcp_status(const struct exchange *x, enum reason r);
 void mcp_end(struct exchange *x);
 /* The tool's name, which needs no escapes in any output. NULL: no call was read so far. */
 const char *mcp_tool(const struct exchange *x);

@@ -1,9 +1,9 @@
 /* tokens.h - finds model, token usage and errors in a response of a language model while it passes.
  * Keeps only a few hundred bytes, and accepts any bytes in any pieces.
  *
- * Shapes: OpenAI (chat, completions, embeddings, responses), Anthropic (messages) and Gemini, as one
- * JSON document or as server-sent events (WHATWG HTML 9.2). With `rpc`, it also reads the call of an
- * MCP tool, or its result. */
+ * Shapes: OpenAI (chat, completions, embeddings, responses), Anthropic (messages) and Gemini, as
+ * one JSON document or as server-sent events (WHATWG HTML 9.2). With `rpc`, it also reads the call
+ * of an MCP tool, or its result. */
 #pragma once
 
 #include <gossamer/stats.h>

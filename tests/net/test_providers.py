@@ -45,6 +45,13 @@ def test_a_target_has_its_own_path_and_model_names(mesh):
     assert [r.get("X-Api-Key") for r in b.requests[-2:]] == ["secret", None]
 
 
+def test_each_name_of_a_list_of_models_is_mapped(mesh):
+    app, name = mesh.app("a"), "provider/a-long-name"
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}", "models": {"*": name}}]}])
+    n.ask("POST", "/v1/chat/completions", host="llm", body=b'{"models": ["a", "b", "c"], "model": "d"}')
+    assert json.loads(app.requests[0].body) == {"models": [name] * 3, "model": name}
+
+
 def test_a_target_has_a_query_and_a_name(mesh):
     a = mesh.app("a")
     n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{a.address}/d/?api-version=1", "name": "azure"}]}])
@@ -76,7 +83,8 @@ def test_a_caller_cannot_avoid_the_map_of_models(mesh):
     n = mesh.node(external=[{"name": "llm", "targets": [
         {"url": f"http://{app.address}/echo", "models": {"meta/big": "B", "*": "small"}}]}])
     for sent, names in ((r'"model":"meta\/big"', ["B"]), (r'"mod\u0065l":"m\u0065ta\u002Fbig"', ["B"]),
-                        ('"model":"x","Model":"dear"', ["small"] * 2), ('"model":"","model":"x"', ["small", ""]),
+                        ('"model":"x","Model":"dear"', ["small"] * 2),
+                        (",".join(['"model":""'] * 5), ["small"] * 4 + [""]),
                         ('"model":"%s"' % (r"\u0065" * 200), ["small"]),
                         (",".join(['"model":"%s"' % ("x" * 200)] * 20), ["small"] * 20)):
         seen = json.loads(n.ask("POST", host="llm", fields=JSON, body=b"{%b}" % sent.encode()).body)["body"]
@@ -259,6 +267,26 @@ def test_an_error_does_not_reveal_the_key(mesh):
     app.raw = response({"error": {"message": f"api_key:{key} is suspended"}}).replace(b"200", b"403", 1)
     r = n.ask("POST", "/v1/images/edits", host="llm", body=b"{}")
     assert (r.status, json.loads(r.body)) == (403, {"error": {"message": f"api_key:{'*' * 39} is suspended"}})
+
+
+def test_a_signature_does_not_make_errors_unreadable(mesh):
+    app, headers = Canned("a"), mesh.folder / "headers"
+    mesh.apps.append(app)
+    headers.touch(0o600)
+    headers.write_text("Authorization: Bearer key\n")
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}", "headers_file": str(headers)}]}])
+    app.raw = response(USAGE)
+    n.ask("POST", "/v1/messages", host="llm", fields=[("Signature", "x"), ("Accept-Encoding", "gzip")], body=b"{}")
+    assert [r.get("Accept-Encoding") for r in app.requests] == ["identity"]
+
+
+def test_a_stored_file_is_no_error_of_its_provider(mesh):
+    apps = [Canned("a"), Canned("b")]
+    mesh.apps += apps
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}" for app in apps]}])
+    apps[0].raw, apps[1].raw = response({"error": {"code": "insufficient_quota"}}), response({})
+    r = n.ask("GET", "/v1/files/1/content", host="llm", fields=[("Anthropic-Version", "1")])
+    assert b"insufficient_quota" in r.body and not apps[1].requests
 
 
 def test_only_a_prompt_has_an_unknown_count(mesh):
