@@ -107,7 +107,7 @@ sum_set(struct holder *set, size_t count, enum set_key key)
         if (key == SAME_CALLER && stalled > bytes / 2)
             h->usage.quiet_ms = 0;
         else if (key == SAME_ENDPOINT && h->usage.endpoint != 0)
-            h->usage.quiet_ms = waited / bytes;
+            h->usage.quiet_ms = waited / (bytes - stalled);
     }
 }
 
