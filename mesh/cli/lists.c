@@ -246,6 +246,22 @@ print_tokens(struct listing *l)
         (void)printf("\n~ marks an estimate. Responses without a final count: %.0f.\n", uncounted);
 }
 
+static void
+explain_other_tools(const struct listing *l)
+{
+    const struct tree *list = ask_list(l->ask.root, "stat");
+
+    for (size_t i = 0; i < list->count; i++) {
+        if (strcmp(ask_text(list->items[i], "tool"), STAT_OTHER) != 0)
+            continue;
+        (void)printf(
+            "\n\"%s\" stands for tools with an unusual name, and for those beyond a limit:\n"
+            "%d for each service, and %d combinations of tool, caller and version.\n",
+            STAT_OTHER, STAT_TOOLS_MAX, STAT_TOOL_CELLS_MAX);
+        return;
+    }
+}
+
 /* Redraws the terminal every second, until a signal or an error ends it. */
 static int
 watch(const struct listing *first)
@@ -328,6 +344,8 @@ run(const struct list_command *command, int argc, char **argv)
         print_table(&l, SIZE_MAX);
         if (command->kind == LIST_STAT && count(&l) > 0)
             print_tokens(&l);
+        if (l.by == BY_TOOL && command->kind == LIST_STAT)
+            explain_other_tools(&l);
         if (command->kind != LIST_PLAIN)
             print_period(&l);
     }

@@ -61,22 +61,8 @@ names_stored_object(const struct head *h)
 bool
 failover_is_model_call(const struct head *h)
 {
-    static const char *const ends[] = { ":generateContent",      ":streamGenerateContent",
-                                        ":rawPredict",           ":streamRawPredict",
-                                        "/images/generations",   "/audio/speech",
-                                        "/audio/transcriptions", "/responses/compact",
-                                        ":embedContent",         ":batchEmbedContents",
-                                        "/images/edits",         "/audio/translations",
-                                        "/v1/moderations",       "/rerank" };
-    struct gs_slice path = path_of(h);
-
-    if (llm_is_model_path(path) || gs_slice_eq(path, GS_SLICE("/responses")))
-        return true;
-    for (size_t i = 0; i < GS_COUNT(ends); i++) {
-        if (gs_slice_ends(path, gs_slice_str(ends[i])))
-            return true;
-    }
-    return names_stored_object(h) || head_find(h, GS_SLICE("anthropic-version"));
+    return llm_path_of(h->path) >= LLM_PATH_PROVIDER || names_stored_object(h) ||
+           head_find(h, GS_SLICE("anthropic-version"));
 }
 
 /* Applications without an identity share one name. Their SDK and the magnitude of its timeout,
@@ -249,7 +235,7 @@ failover_on_retry(struct exchange *x, enum reason r)
     bool is_judged = p && p->blame != BLAME_NOBODY;
     struct kept_error e = { is_judged ? rank_of(p) : RANK_RETRYABLE, NULL, r, x->to.origin };
 
-    if (is_judged && (p->has_ended || p->tokens.has_error))
+    if (is_judged && preview_complete_error(p))
         e.response = p;
     else if (reason_info(r)->status == 0)
         e.reason = REASON_UPSTREAM_BROKE;
@@ -280,6 +266,7 @@ send_kept(struct exchange *x, enum reason r)
     }
     x->failover->actions->begin_response(x, e.reason);
     x->is_own_response = false;
+    x->llm = NULL; /* an error has no tokens */
     x->status = h->status;
     x->sent = e.response->len;
     if (h->framing != FRAMING_NONE) {

@@ -339,20 +339,20 @@ origin_head(struct exchange *x)
     return h;
 }
 
-void
-origin_mask_key(const struct exchange *x, char *text, size_t len)
+struct gs_slice
+origin_keys(struct exchange *x)
 {
     const struct origin *o = x->attempt.has_key ? x->attempt.endpoint->origin : NULL;
+    const char *keys = "";
 
-    for (uint32_t i = 0; o && len > 0 && i < o->header_count; i++) {
+    for (uint32_t i = 0; o && i < o->header_count; i++) {
         struct gs_slice key = o->headers[i].value;
-        char *at = text;
 
         key = gs_slice_from(key, (size_t)(gs_slice_find(key, ' ') + 1)); /* after "Bearer" */
-        while (key.len > 0 && secrets_is_credential(o->headers[i].name) &&
-               (at = memmem(at, len - (size_t)(at - text), key.ptr, key.len)))
-            at = (char *)memset(at, '*', key.len) + key.len;
+        if (key.len > 0 && secrets_is_credential(o->headers[i].name))
+            keys = gs_arena_printf(&x->arena, "%s%.*s\n", keys, (int)key.len, key.ptr);
     }
+    return gs_slice_str(keys);
 }
 
 /* Removes the prefix if it ends with a whole segment of the URL. */

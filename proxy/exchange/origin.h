@@ -12,8 +12,8 @@ bool origin_logs_in(const struct head *h);
 struct head origin_without_secrets(const struct exchange *x, struct gs_arena *arena);
 /* The request as this origin may see it: with its Host and its own credentials. */
 const struct head *origin_head(struct exchange *x);
-/* Overwrites the target's key with asterisks. Some providers quote it in their errors. */
-void origin_mask_key(const struct exchange *x, char *text, size_t len);
+/* The keys that the target got from the node, each followed by a newline; in the arena. */
+struct gs_slice origin_keys(struct exchange *x);
 
 struct origin_url { /* the URL by which the node calls a server, if the client uses another one */
     struct gs_slice authority; /* "//HOST[:PORT]" without a default port; empty: it uses the same */

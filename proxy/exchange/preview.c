@@ -50,12 +50,34 @@ hold(struct preview *p, struct gs_slice bytes)
     return gs_slice_from(bytes, n);
 }
 
+/* Some providers quote the key in their errors. */
 static void
-judge(struct preview *p, struct gs_slice body)
+mask_keys(struct preview *p)
 {
+    struct gs_slice rest = p->keys, key;
+
+    while (p->len > 0 && gs_slice_cut(&rest, '\n', &key)) {
+        char *at = p->body;
+
+        while (key.len > 0 && (at = memmem(at, p->len - (size_t)(at - p->body), key.ptr, key.len)))
+            at = (char *)memset(at, '*', key.len) + key.len;
+    }
+}
+
+/* A caller can make an error too long to read, if its provider repeats the request. So such an
+ * error ejects nothing. */
+static void
+judge(struct preview *p)
+{
+    struct gs_slice body = gs_slice(p->body, p->len);
+    bool is_cut = p->len == HELD_BYTES_MAX && (p->head.status < 400 || p->body[0] == '{');
+
     p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
     if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
         p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
+    if (is_cut && p->blame == BLAME_SERVER)
+        p->blame = BLAME_MODEL;
+    mask_keys(p);
 }
 
 /* Passes on what is held. True: the exchange wants the rest, too. */
@@ -66,10 +88,9 @@ release(struct preview *p)
         return p->state != PREVIEW_STOPPED;
     p->state = PREVIEW_PASSING;
     gs_loop_disarm(loop_of(p), &p->timer);
-    if (p->head.status >= 400 || p->tokens.has_error) {
-        judge(p, gs_slice(p->body, p->len));
-        origin_mask_key(p->exchange, p->body, p->len);
-    }
+    if (p->head.status >= 400 || p->tokens.has_error ||
+        (p->len == HELD_BYTES_MAX && tokens_is_in_error(&p->tokens)))
+        judge(p);
     side_head(&p->exchange->response, &p->head);
     if (p->state == PREVIEW_PASSING && p->len > 0)
         side_data(&p->exchange->response, gs_slice(p->body, p->len));
@@ -96,6 +117,7 @@ on_head(struct side *to, struct head *h)
         return;
     }
     p->head.status = h->status;
+    p->keys = origin_keys(x); /* the target may be gone once the response passes */
     p->is_compressed = coding && !field_starts(coding, GS_SLICE("identity"));
     p->tokens.events = field_starts(type, GS_SLICE("text/event-stream"));
     p->is_opaque = x->head.idempotent ||
@@ -118,6 +140,23 @@ on_head(struct side *to, struct head *h)
                     h->status == 200 && p->tokens.events ? ERROR_EVENT_MS : ERROR_BODY_MS);
 }
 
+/* The first bytes of a document show whether it is an error. Most are not even lexed. */
+static bool
+find_in_document(struct preview *p, struct gs_slice bytes)
+{
+    while (p->lexed == 0 && bytes.len > 0 && (unsigned char)bytes.ptr[0] <= ' ')
+        bytes = gs_slice_from(bytes, 1);
+    if (p->lexed == 0 && bytes.len >= ERROR_KEY_BYTES &&
+        !memmem(bytes.ptr, ERROR_KEY_BYTES, "\"error\"", 7))
+        return true;
+    p->lexed += bytes.len;
+    (void)tokens_feed(&p->tokens, bytes);
+    if (p->tokens.has_error || tokens_is_in_error(&p->tokens))
+        return false;
+    return p->lexed >= ERROR_KEY_BYTES || p->tokens.doc.has_text ||
+           (p->lexed > 0 && p->tokens.doc.depth == 0);
+}
+
 /* Providers keep a connection alive with comments, empty events, or blanks before a document. */
 static bool
 find_content(struct preview *p, struct gs_slice bytes)
@@ -126,25 +165,25 @@ find_content(struct preview *p, struct gs_slice bytes)
         return true;
     if (p->tokens.events)
         return tokens_feed(&p->tokens, bytes) > 0 && !p->tokens.has_error;
-    while (bytes.len > 0 && (unsigned char)bytes.ptr[0] <= ' ')
-        bytes = gs_slice_from(bytes, 1);
-    if (memmem(bytes.ptr, bytes.len < ERROR_KEY_BYTES ? bytes.len : ERROR_KEY_BYTES, "\"error\"",
-               7))
-        (void)tokens_feed(&p->tokens, bytes);
-    return bytes.len > 0 && !p->tokens.has_error;
+    return find_in_document(p, bytes);
 }
 
-/* For a response that passes. An error may arrive in pieces, so an incomplete event is kept. */
-static void
+/* For a response that passes. An error may arrive in pieces, so an incomplete event is kept.
+ * Returns the bytes to pass on. */
+static struct gs_slice
 follow_event(struct preview *p, struct gs_slice bytes)
 {
+    bool fits;
+
     if (!p->tokens.has_error && gs_slice_ends(bytes, GS_SLICE("\n\n"))) {
         p->len = 0;
-        return;
+        return bytes;
     }
-    (void)hold(p, bytes);
-    if (p->tokens.has_error)
-        judge(p, gs_slice(p->body, p->len));
+    fits = hold(p, bytes).len == 0;
+    if (!p->tokens.has_error)
+        return bytes;
+    judge(p);
+    return fits ? gs_slice(p->body + p->len - bytes.len, bytes.len) : bytes;
 }
 
 static void
@@ -155,7 +194,7 @@ on_data(struct side *to, struct gs_slice bytes)
     if (!p->has_content && p->head.status < 400 && !p->tokens.has_error && bytes.len > 0) {
         p->has_content = find_content(p, bytes);
         if (p->state == PREVIEW_PASSING && !p->has_content)
-            follow_event(p, bytes);
+            bytes = follow_event(p, bytes);
     }
     if (p->has_content) {
         if (loop_of(p)->now_ms - p->content_ms > p->longest_ms &&
@@ -291,6 +330,17 @@ preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
     if (limit_ms > 0)
         gs_loop_arm(loop_of(p), &p->timer, limit_ms);
     return p;
+}
+
+/* An error is judged at its last brace, so the blank line after its event may be missing. */
+bool
+preview_complete_error(struct preview *p)
+{
+    if (p->has_ended || !p->tokens.has_error)
+        return p->has_ended;
+    if (p->tokens.events && !gs_slice_ends(gs_slice(p->body, p->len), GS_SLICE("\n\n")))
+        (void)hold(p, GS_SLICE("\n\n"));
+    return p->len < HELD_BYTES_MAX;
 }
 
 void

@@ -19,6 +19,8 @@ struct preview { /* of one attempt; in the arena of the exchange */
     struct head head; /* only its status, unless it was held */
     char *body;       /* the part that was held */
     size_t len, cap;
+    struct gs_slice keys; /* see origin_keys() */
+    size_t lexed;         /* bytes of a document */
     enum blame blame;
     bool has_content, has_ended;
     bool is_compressed;
@@ -33,5 +35,7 @@ struct preview { /* of one attempt; in the arena of the exchange */
 };
 
 struct preview *preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late);
+/* True: `body` is a whole response, which can be sent later. */
+bool preview_complete_error(struct preview *p);
 void preview_stop(struct preview *p);
 uint64_t preview_waited_ms(const struct preview *p); /* for content, since the request was sent */

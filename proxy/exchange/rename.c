@@ -17,7 +17,7 @@ struct rename {
     struct side side;
     struct side *upstream;
     struct gs_slice models;
-    size_t padding; /* bytes that the announced length has beyond what is sent so far */
+    size_t padding; /* by how many bytes the body may still grow */
     size_t longest; /* room for NAMES_MAX names; more padding than this is sent at once */
     bool is_padded; /* the request has a length */
     enum { SEARCHING, BEFORE_NAME, IN_NAME } state;
@@ -95,22 +95,24 @@ pad(struct rename *r, size_t left)
 {
     char spaces[ESCAPED_MAX + 1];
 
-    if (!r->is_padded || r->padding <= left)
+    if (r->padding <= left)
         return;
     GS_ASSERT(r->padding - left <= sizeof(spaces));
-    pass(r, gs_slice(memset(spaces, ' ', r->padding - left), r->padding - left));
+    if (r->is_padded)
+        pass(r, gs_slice(memset(spaces, ' ', r->padding - left), r->padding - left));
     r->padding = left;
 }
 
-/* The announced length has room for NAMES_MAX names. A name that does not fit becomes empty. */
+/* A body may grow by NAMES_MAX names, also without a length: the caller's read is limited, but not
+ * what the names add. A further name becomes empty, so the provider refuses the request. */
 static void
 send_name(struct rename *r)
 {
     struct gs_slice name = name_for(r);
 
-    if (r->is_padded && name.len > r->padding + r->len)
+    if (name.len > r->padding + r->len)
         name.len = 0;
-    r->padding += r->is_padded ? r->len - name.len : 0;
+    r->padding += r->len - name.len;
     pass(r, name);
     pass(r, GS_SLICE("\""));
     pad(r, r->longest);
@@ -351,7 +353,8 @@ is_declared_json(const struct head *h)
     struct gs_slice type = f && f->value.len > 0 ? f->value : GS_SLICE("");
 
     return memmem(type.ptr, type.len, "json", 4) ||
-           (llm_is_model_path(h->path) && !gs_slice_starts(type, GS_SLICE("multipart/")));
+           (llm_path_of(h->path) == LLM_PATH_MODEL &&
+            !gs_slice_starts(type, GS_SLICE("multipart/")));
 }
 
 /* Spaces would damage a body that is no JSON. So an undeclared one gets no more room. */
@@ -370,7 +373,8 @@ rename_new(const struct origin *target, const struct head **h, struct gs_arena *
                           .models = gs_arena_copy(arena, models),
                           .is_padded = (*h)->framing == FRAMING_LENGTH,
                           .body = is_json ? BODY_JSON : BODY_NEW };
-    while (is_json && gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to))
+    while ((is_json || !r->is_padded) && gs_slice_cut(&models, '\0', &from) &&
+           gs_slice_cut(&models, '\0', &to))
         r->padding = NAMES_MAX * to.len > r->padding ? NAMES_MAX * to.len : r->padding;
     r->longest = r->padding;
     *h = longer = memcpy(gs_arena_alloc(arena, sizeof(*longer)), *h, sizeof(*longer));

@@ -15,6 +15,7 @@ struct llm_watch { /* in the arena of the exchange */
     bool is_model;                /* the request is for a model, so a usage is expected */
     bool is_provider;             /* other applications use events named "error" as they like */
     bool is_unreadable, is_complete;
+    bool is_error_split;            /* an error began in an earlier piece of the stream */
     struct relayed_usage announced; /* the last usage that relayed_put() got */
     uint64_t token_ns;              /* the last one */
     uint64_t text_events;
@@ -36,42 +37,55 @@ is_wanted(const struct exchange *x)
     return x->stat != NO_ID && !x->route.inbound && !x->worker->root->settings.llm_ignored;
 }
 
-static bool
-path_ends(struct gs_slice path, const char *const *ends, size_t count)
+#define ROW(end, kind)                                                                             \
+    {                                                                                              \
+        { end, sizeof(end) - 1 }, kind                                                             \
+    }
+
+static const struct {
+    struct gs_slice end;
+    enum llm_path kind;
+} paths[] = {
+    ROW("/completions", LLM_PATH_MODEL),
+    ROW("/embeddings", LLM_PATH_MODEL),
+    ROW("/v1/messages", LLM_PATH_MODEL),
+    ROW("/v1/responses", LLM_PATH_MODEL),
+    ROW("/openai/responses", LLM_PATH_MODEL),
+    ROW("/responses/compact", LLM_PATH_PROVIDER),
+    ROW("/images/generations", LLM_PATH_PROVIDER),
+    ROW("/images/edits", LLM_PATH_PROVIDER),
+    ROW("/audio/speech", LLM_PATH_PROVIDER),
+    ROW("/audio/transcriptions", LLM_PATH_PROVIDER),
+    ROW("/audio/translations", LLM_PATH_PROVIDER),
+    ROW("/v1/moderations", LLM_PATH_PROVIDER),
+    ROW("/rerank", LLM_PATH_PROVIDER),
+    ROW(":generateContent", LLM_PATH_PROVIDER), /* Gemini */
+    ROW(":streamGenerateContent", LLM_PATH_PROVIDER),
+    ROW(":embedContent", LLM_PATH_PROVIDER),
+    ROW(":batchEmbedContents", LLM_PATH_PROVIDER),
+    ROW(":rawPredict", LLM_PATH_PROVIDER), /* Vertex AI */
+    ROW(":streamRawPredict", LLM_PATH_PROVIDER),
+    ROW("/messages", LLM_PATH_MAYBE),
+    ROW("/responses", LLM_PATH_MAYBE),
+};
+
+enum llm_path
+llm_path_of(struct gs_slice path)
 {
     ptrdiff_t query = gs_slice_find(path, '?');
 
     if (query >= 0)
         path.len = (size_t)query;
-    for (size_t i = 0; path.len > 0 && i < count; i++) {
-        if (gs_slice_ends(path, gs_slice_str(ends[i])))
-            return true;
+    if (gs_slice_eq(path, GS_SLICE("/responses"))) /* the target has the "/v1" in its own path */
+        return LLM_PATH_PROVIDER;
+#pragma GCC unroll 32 /* leaves comparisons with constants */
+    for (size_t i = 0; i < GS_COUNT(paths); i++) {
+        struct gs_slice end = paths[i].end;
+
+        if (path.len >= end.len && memcmp(path.ptr + path.len - end.len, end.ptr, end.len) == 0)
+            return paths[i].kind;
     }
-    return false;
-}
-
-bool
-llm_is_model_path(struct gs_slice path)
-{
-    static const char *const ends[] = { "/completions", "/embeddings", "/v1/messages",
-                                        "/v1/responses", "/openai/responses" };
-    ptrdiff_t query = gs_slice_find(path, '?');
-    size_t len = query >= 0 ? (size_t)query : path.len;
-
-    return len > 0 && path.ptr[len - 1] == 's' && path_ends(path, ends, GS_COUNT(ends));
-}
-
-/* Other applications have these paths, too. A target may have the "/v1" in its own path. */
-static bool
-is_provider_path(const struct exchange *x)
-{
-    static const char *const ends[] = {
-        "/messages",           "/responses",    "/responses/compact",
-        "/images/generations", "/images/edits", "awPredict", /* Vertex AI */
-        "enerateContent",                                    /* Gemini */
-    };
-
-    return x->route.service->kind != SERVICE_MESH && path_ends(x->head.path, ends, GS_COUNT(ends));
+    return LLM_PATH_OTHER;
 }
 
 static bool
@@ -109,11 +123,13 @@ void
 llm_on_request(struct exchange *x)
 {
     struct head *h = &x->head;
+    enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
 
-    if (!is_wanted(x) || !(llm_is_model_path(h->path) || (!x->route.egress && is_provider_path(x))))
+    if (path == LLM_PATH_OTHER ||
+        (path != LLM_PATH_MODEL && (x->route.egress || x->route.service->kind == SERVICE_MESH)))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
-    x->llm->is_model = llm_is_model_path(h->path); /* else llm_on_body() decides */
+    x->llm->is_model = path == LLM_PATH_MODEL; /* else llm_on_body() decides */
     if (!llm_is_signed(h))
         llm_ask_uncompressed(h);
 }
@@ -328,10 +344,12 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
     if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
         announce(x); /* before the relay gets these bytes */
     if (l->tokens.has_error && l->is_provider && x->reason != REASON_STREAM_ERROR) {
+        /* A caller can make an error too long for one read, so such an error ejects nothing. */
         x->reason = REASON_STREAM_ERROR;
         x->attempt.caller_erred =
-            l->tokens.blames_request || blame_error(200, bytes) == BLAME_MODEL;
+            l->tokens.blames_request || l->is_error_split || blame_error(200, bytes) == BLAME_MODEL;
     }
+    l->is_error_split = tokens_is_in_error(&l->tokens);
 }
 
 /* A stream that has ended early, or without a count, is taken to be like the previous one. */

@@ -4,8 +4,15 @@
 
 #include "proxy/exchange/exchange.h"
 
-bool llm_is_model_path(struct gs_slice path);
-bool llm_is_signed(const struct head *h); /* its signature may cover any header */
+enum llm_path {
+    LLM_PATH_OTHER,
+    LLM_PATH_MAYBE,    /* other applications have it, too */
+    LLM_PATH_PROVIDER, /* a model call, whose response may have a usage */
+    LLM_PATH_MODEL,    /* a model call, whose response should have one */
+};
+
+enum llm_path llm_path_of(struct gs_slice path); /* may have a query */
+bool llm_is_signed(const struct head *h);        /* its signature may cover any header */
 bool llm_is_event_stream(const struct head *response);
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);

@@ -135,18 +135,25 @@ mcp_on_end(struct exchange *x)
 struct mcp_names { /* hashes; workers only add to them */
     _Atomic uint64_t services[STAT_TOOL_SERVICES_MAX];
     _Atomic uint64_t tools[STAT_TOOL_SERVICES_MAX][STAT_TOOLS_MAX];
+    _Atomic uint8_t unproven[STAT_TOOL_SERVICES_MAX]; /* names that a failed call has added */
 };
 
-/* Finds the hash, or adds it if the set has fewer than `most`. Returns its index, or `count`. */
+/* Finds the hash, or adds it. Returns its index, or `count`. unproven: NULL, or a count of such
+ * additions, which may fill half of the set. */
 static size_t
-claim(_Atomic uint64_t *set, size_t count, size_t most, uint64_t hash)
+claim(_Atomic uint64_t *set, size_t count, _Atomic uint8_t *unproven, uint64_t hash)
 {
     for (size_t i = 0; i < count; i++) {
         uint64_t have = atomic_load_explicit(&set[i], memory_order_relaxed);
 
-        if (have == 0 && i >= most)
+        if (have == 0 && unproven && *unproven >= count / 2)
             break;
-        if ((have == 0 && atomic_compare_exchange_strong(&set[i], &have, hash)) || have == hash)
+        if (have == 0 && atomic_compare_exchange_strong(&set[i], &have, hash)) {
+            if (unproven)
+                ++*unproven;
+            return i;
+        }
+        if (have == hash)
             return i;
     }
     return count;
@@ -172,15 +179,15 @@ static const char *
 counted_name(const struct exchange *x)
 {
     struct mcp_names *names = names_of(x->worker->proxy);
-    size_t row =
-        claim(names->services, STAT_TOOL_SERVICES_MAX, STAT_TOOL_SERVICES_MAX, x->mcp->service);
-    size_t most = x->mcp->response.result == RPC_SUCCESS ? STAT_TOOLS_MAX : STAT_TOOLS_MAX / 2;
+    size_t row = claim(names->services, STAT_TOOL_SERVICES_MAX, NULL, x->mcp->service);
+    bool exists = x->mcp->response.result == RPC_SUCCESS && x->mcp->response.has_content;
     const char *tool = x->mcp->request.tool;
 
     if (row == STAT_TOOL_SERVICES_MAX)
         row = x->mcp->service / 2 % STAT_TOOL_SERVICES_MAX;
-    return tool[0] && claim(names->tools[row], STAT_TOOLS_MAX, most,
-                            hash_of(gs_slice_str(tool), x->worker->opts->seed)) < STAT_TOOLS_MAX
+    return tool[0] &&
+                   claim(names->tools[row], STAT_TOOLS_MAX, exists ? NULL : &names->unproven[row],
+                         hash_of(gs_slice_str(tool), x->worker->opts->seed)) < STAT_TOOLS_MAX
                ? tool
                : STAT_OTHER;
 }

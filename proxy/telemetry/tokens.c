@@ -228,6 +228,8 @@ enter(struct tokens *t)
         d->is_start = d->key == KEY_MESSAGE;
         d->is_answer = d->is_answer || d->key == KEY_RESULT || d->key == KEY_ERROR;
     }
+    if (t->rpc && is_at(d, KEY_RESULT, KEY_TEXT))
+        t->rpc->has_content = true;
     d->has_details = d->has_details || inner == SCOPE_DETAILS;
     if (++d->depth < GS_COUNT(d->scopes))
         d->scopes[d->depth] = (uint8_t)inner;
@@ -558,6 +560,15 @@ tokens_feed(struct tokens *t, struct gs_slice bytes)
             feed_json(t, bytes.ptr[i]);
     }
     return events;
+}
+
+bool
+tokens_is_in_error(const struct tokens *t)
+{
+    const struct tokens_document *d = &t->doc;
+
+    return d->depth > 0 && !d->is_rpc &&
+           (d->has_error || (d->depth == 1 && d->key == KEY_ERROR && d->state != IN_SPACE));
 }
 
 uint64_t

@@ -25,6 +25,7 @@ enum rpc_result { RPC_NONE, RPC_SUCCESS, RPC_TOOL_ERROR, RPC_ERROR };
 struct tokens_rpc {   /* a JSON document, or the first event with a result; initially all zero */
     bool is_complete; /* it has ended, so nothing here changes any more */
     bool is_call;     /* its method is tools/call */
+    bool has_content; /* its result has the shape of a tool's */
     bool is_error, is_negative; /* private to tokens.c */
     enum rpc_result result;
     int64_t code;                /* of RPC_ERROR */
@@ -74,6 +75,7 @@ struct tokens_prefix { /* the beginning of an earlier event, and the state after
 /* Returns how many events with generated text have ended in these bytes. In a stream that names no
  * model, every event with data counts. */
 size_t tokens_feed(struct tokens *t, struct gs_slice bytes);
+bool tokens_is_in_error(const struct tokens *t); /* the bytes so far end in the middle of one */
 /* So far; kind: up to TOKENS_CACHED. The input includes cached tokens, which Anthropic reports
  * separately. The output includes reasoning, which some providers report only in the total. */
 uint64_t tokens_count(const struct tokens *t, enum stat_tokens kind);

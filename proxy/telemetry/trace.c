@@ -309,7 +309,8 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
         put_http(&d, &x->head, t->status);
     if (x->mcp && mcp_tool(x))
         put_tool(&d, mcp_tool(x));
-    else if (kind == SPAN_CLIENT && !x->head.idempotent && llm_is_model_path(x->head.path))
+    else if (kind == SPAN_CLIENT && !x->head.idempotent &&
+             llm_path_of(x->head.path) == LLM_PATH_MODEL)
         put_model(&d, x, gs_fsm_is(&x->fsm, X_DONE));
     put_peer(&d, x, t);
     put_error(&d, t);

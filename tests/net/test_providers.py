@@ -50,6 +50,10 @@ def test_each_name_of_a_list_of_models_is_mapped(mesh):
     n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}", "models": {"*": name}}]}])
     n.ask("POST", "/v1/chat/completions", host="llm", body=b'{"models": ["a", "b", "c"], "model": "d"}')
     assert json.loads(app.requests[0].body) == {"models": [name] * 3, "model": name}
+    with n.client() as c:
+        c.send(http1.request("POST", host="llm", fields=[*JSON, ("Transfer-Encoding", "chunked")]) +
+               http1.chunked(json.dumps({"models": [""] * 100}).encode())).response()
+    assert json.loads(app.requests[1].body) == {"models": [name] * 4 + [""] * 96}  # the body does not multiply
 
 
 def test_a_target_has_a_query_and_a_name(mesh):
@@ -264,9 +268,9 @@ def test_an_error_does_not_reveal_the_key(mesh):
     headers.touch(0o600)
     headers.write_text(f"Authorization: Bearer {key}\n")
     n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}", "headers_file": str(headers)}]}])
-    app.raw = response({"error": {"message": f"api_key:{key} is suspended"}}).replace(b"200", b"403", 1)
-    r = n.ask("POST", "/v1/images/edits", host="llm", body=b"{}")
-    assert (r.status, json.loads(r.body)) == (403, {"error": {"message": f"api_key:{'*' * 39} is suspended"}})
+    error = {"error": {"message": f"api_key:{key} is suspended"}}
+    for app.raw in response(error).replace(b"200", b"403", 1), response(error), response(error, {}):
+        assert b"api_key:%b is suspended" % (b"*" * 39) in n.ask("POST", "/v1/images/edits", host="llm", body=b"{}").body
 
 
 def test_a_signature_does_not_make_errors_unreadable(mesh):

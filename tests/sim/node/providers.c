@@ -87,6 +87,8 @@ no_caller_ejects_a_target(struct mesh *m)
         { CHAT, .how = "no_model:503" },
         { CHAT, .how = "no_model:200" },
         { CHAT, .how = "model_event:50" },
+        { CHAT, .how = "model_pieces:0" },
+        { CHAT, .how = "model_pieces:140000" },
         { CHAT, .how = "not_stored:400" },
         { CHAT, .how = "402", .fields = "authorization: mine\r\n" },
         { CHAT, .how = "no_credit:429", .fields = "openai-project: empty\r\n" },
@@ -97,6 +99,8 @@ no_caller_ejects_a_target(struct mesh *m)
     for (size_t i = 0; i < GS_COUNT(asks); i++)
         expect(m, repeat(m, 20, asks[i]) == 20 && first_is_used(m));
     expect(m, repeat(m, 20, (struct ask){ CHAT, .how = "400" }) == 0 && first_is_used(m));
+    (void)repeat(m, 20, (struct ask){ CHAT, .how = "model_event:1", .fields = IMPATIENT });
+    expect(m, first_is_used(m));
 }
 
 static void

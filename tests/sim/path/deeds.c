@@ -302,6 +302,12 @@ do_tool_result(struct visit *v)
 }
 
 static void
+do_no_result(struct visit *v)
+{
+    write_text(v, 200, "", "{\"result\":{}}");
+}
+
+static void
 do_tool_error(struct visit *v)
 {
     write_text(v, 200, "content-type: text/event-stream\r\n",
@@ -350,34 +356,61 @@ do_one_token(struct visit *v)
 }
 
 static void
-write_model_event(struct visit *v)
+write_piece(struct visit *v, const char *piece)
 {
-    static const char *const pieces[][2] = {
-        { "data: {\"error\":{\"code\":\"model_", "not_found\"}}\n\n" },
-        { "data: {\"text\":\"a\"}\n\n", "data: {\"error\":{\"code\":\"model_not_found\"}}\n\n" },
-    };
     char chunk[128];
 
-    v->arrival->answered = true;
-    v->arrival->length = 0;
-    for (size_t i = 0; i < 2; i++) {
-        const char *piece = pieces[v->deed.number == 0][i];
+    v->arrival->length += strlen(piece);
+    (void)snprintf(chunk, sizeof(chunk), "%zx\r\n%s\r\n", strlen(piece), piece);
+    visit_write(v, chunk);
+}
 
-        v->arrival->length += strlen(piece);
-        (void)snprintf(chunk, sizeof(chunk), "%zx\r\n%s\r\n", strlen(piece), piece);
-        visit_write(v, chunk);
-    }
+static void
+end_pieces(struct visit *v)
+{
+    v->arrival->answered = true;
     visit_write(v, "0\r\n\r\n");
     visit_next(v);
 }
 
-/* An error about one model in a stream: in two chunks after so many ms. With 0, after a token. */
+static void
+write_model_event(struct visit *v)
+{
+    v->arrival->length = 0;
+    if (v->deed.number <= 1)
+        write_piece(v, "data: {\"text\":\"a\"}\n\n");
+    if (v->deed.number == 0) {
+        write_piece(v, "data: {\"error\":{\"code\":\"model_not_found\"}}\n\n");
+    } else {
+        write_piece(v, "data: {\"error\":{\"code\":\"model_");
+        write_piece(v, "not_found\"}}\n\n");
+    }
+    end_pieces(v);
+}
+
+/* An error about one model in a stream, after so many ms. With 0 or 1, a token precedes it. Except
+ * with 0, it has two chunks. */
 static void
 do_model_event(struct visit *v)
 {
     v->arrival->is_text = true;
     write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
     visit_later(v, v->deed.number);
+}
+
+/* The same error as a document in three chunks. So many bytes of a message precede its code. */
+static void
+do_model_pieces(struct visit *v)
+{
+    v->arrival->is_text = true;
+    v->arrival->length = 0;
+    write_head(v, 200, "transfer-encoding: chunked");
+    write_piece(v, "{\"err");
+    write_piece(v, "or\":{\"message\":\"");
+    for (uint64_t sent = 0; sent < v->deed.number; sent += 50)
+        write_piece(v, "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
+    write_piece(v, "\",\"code\":\"model_not_found\"}}");
+    end_pieces(v);
 }
 
 /* Announces keep-alive, but closes after the response: the next request may be in transit. */
@@ -539,7 +572,9 @@ static const struct deed_kind kinds[] = {
     { "chunked", do_chunked, false, true },
     { "error_event", do_error_event, false, true },
     { "model_event", do_model_event, false, true, true },
-    { "tool_result", do_tool_result, false, true }, /* these three are responses of MCP */
+    { "model_pieces", do_model_pieces, false, true },
+    { "tool_result", do_tool_result, false, true }, /* these four are responses of MCP */
+    { "no_result", do_no_result, false, true },     /* as for a ping */
     { "tool_error", do_tool_error, false, true },
     { "rpc_error", do_rpc_error, false, true },
     { "no_credit", do_no_credit, false, true }, /* these five have a status */

@@ -106,13 +106,27 @@ invented_names_displace_no_tool(struct mesh *m)
 
     for (int i = 0; i < 100; i++) {
         (void)snprintf(text, sizeof(text), MCP_CALL("t%d"), i);
-        (void)call(m, text, "tool_error");
+        (void)call(m, text, i % 2 ? "tool_error" : "no_result");
     }
     (void)call(m, MCP_CALL("add"), "tool_result");
     (void)call(m, MCP_CALL("add"), "tool_error");
     mesh_run(m, SECOND);
     expect(m, sum_of(m, "add").results[RESULT_SUCCESS] == 1 && sum_of(m, "add").errors == 1);
-    expect(m, sum_of(m, STAT_OTHER).errors == 100 - STAT_TOOLS_MAX / 2);
+    expect(m, sum_of(m, STAT_OTHER).errors == (100 - STAT_TOOLS_MAX / 2) / 2);
+}
+
+static void
+a_broken_tool_among_many_has_its_name(struct mesh *m)
+{
+    char text[128];
+
+    for (int i = 0; i < STAT_TOOLS_MAX - 1; i++) {
+        (void)snprintf(text, sizeof(text), MCP_CALL("t%d"), i);
+        (void)call(m, text, "tool_result");
+    }
+    (void)call(m, MCP_CALL("add"), "tool_error");
+    mesh_run(m, SECOND);
+    expect(m, sum_of(m, "add").errors == 1);
 }
 
 /* The stream begins at once, has this event after 3 s, and stays open until the caller leaves. */
@@ -154,6 +168,7 @@ const struct scenario_of_path tool_scenarios[] = {
     { "tools.only_tool_calls_count", only_tool_calls_count },
     { "tools.names_are_capped", names_are_capped, .setup = { .two_callers = true } },
     { "tools.invented_names_displace_no_tool", invented_names_displace_no_tool },
+    { "tools.a_broken_tool_among_many_has_its_name", a_broken_tool_among_many_has_its_name },
     { "tools.time_ends_with_the_result", time_ends_with_the_result, .setup = { .instances = 1 } },
     { NULL },
 };
