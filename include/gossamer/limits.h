@@ -158,6 +158,7 @@
 #define POOL_IDLE_MS 1500        /* shorter than the keep-alive timeout of common servers */
 #define POOL_TLS_IDLE_MS 20000   /* a handshake with a distant server is slow */
 #define POOL_HTTP2_IDLE_MS 60000 /* the server announces its close, so there is no race */
+#define POOL_QUIET_SEARCH 32     /* connections that are searched for one that needs no check */
 #define POOL_CHECK_AFTER_MS 2    /* after a longer idle time, look for a FIN before reuse */
 #define FAIR_CALLERS 64          /* with a share of their own in a connectionPool; bits of a word */
 #define FAIR_ACTIVE_MS 10000     /* a caller has a share for this time after its last request */

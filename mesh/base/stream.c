@@ -104,6 +104,12 @@ stream_stale(struct stream *s)
 }
 
 bool
+stream_was_quiet(struct stream *s)
+{
+    return !s->closing && !s->failed && s->ops->quiet && s->ops->quiet(s);
+}
+
+bool
 stream_was_unread(const struct stream *s, uint64_t since)
 {
     if (s->sent <= since) /* not sent yet */

@@ -419,25 +419,45 @@ start_connect(struct pool *p, struct pool_queue *q, const struct upstream_option
     return CONNECT_STARTED;
 }
 
+static bool
+is_recent(const struct upstream *c)
+{
+    return c->worker->loop->now_ms - c->idle_since_ms < POOL_CHECK_AFTER_MS && !c->doubtful;
+}
+
+/* A FIN that follows a response shows in the next poll. So a recent connection that this poll has
+ * found quiet needs no check, which is a fifth of a request's system calls. NULL: there is none. */
+static struct upstream *
+find_quiet(const struct pool_queue *q)
+{
+    unsigned seen = 0;
+
+    GS_LIST_EACH(n, &q->available) {
+        struct upstream *c = GS_LIST_ENTRY(n, struct upstream, available);
+
+        if (seen++ == POOL_QUIET_SEARCH || !is_recent(c) || c->streams_max > 1)
+            break;
+        if (stream_was_quiet(c->stream))
+            return c;
+    }
+    return NULL;
+}
+
 /* A connection with a free stream that is not stale, or NULL. */
 static struct upstream *
 find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
                const struct upstream_options *l)
 {
-    uint64_t now = p->worker->loop->now_ms;
-    /* POOL_CHECKED must check even a connection that was released in this turn of the loop, because
-     * its FIN may have arrived in the same turn. */
-    uint64_t check_after_ms = want == POOL_CHECKED ? 0 : POOL_CHECK_AFTER_MS;
-
     GS_ASSERT(want != POOL_NEW);
     while (!gs_list_empty(&q->available)) {
-        struct upstream *c = first_available(q);
+        struct upstream *quiet = want == POOL_CHECKED ? find_quiet(q) : NULL;
+        struct upstream *c = quiet ? quiet : first_available(q);
 
         if (!move_connection(c, l, false))
             return NULL;
         /* Look for a FIN that the loop has not read yet. */
         if (GS_HOLDS(is_available(c)) &&
-            ((now - c->idle_since_ms < check_after_ms && !c->doubtful) || !upstream_is_stale(c)))
+            (quiet || (want == POOL_ANY && is_recent(c)) || !upstream_is_stale(c)))
             return c;
         pool_retire(p, c);
     }

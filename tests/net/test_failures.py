@@ -6,10 +6,12 @@ import concurrent.futures
 import pathlib
 import re
 import signal
+import socket
 import threading
 
 import pytest
 
+from lib.app import App
 from lib.gossamer import CHECK, routes, service, subsets
 from lib.http1 import Cut, head, request
 from lib.wait import BIN, wait_for
@@ -148,6 +150,33 @@ def test_a_request_that_never_ends_is_408(mesh, part):
     with n.client() as c:
         assert c.send(data if part == "body" else data[:30]).response().status == 408
         assert c.until_closed() == b""
+
+
+class Lingering(App):
+    """Sends a FIN with the third response of a connection, without announcing it, and reads on."""
+    late = b""
+
+    def _respond(self, stream, m):
+        stream.body(m)
+        stream.responses = getattr(stream, "responses", 0) + 1
+        stream.sock.send(head("HTTP/1.1 200 OK", [("Content-Length", 0)]), socket.MSG_MORE * (stream.responses == 3))
+        if stream.responses == 3:
+            stream.sock.shutdown(socket.SHUT_WR)
+            self.late += stream.sock.recv(100)
+        return stream.responses < 3
+
+
+def test_no_post_follows_a_fin_that_has_arrived(mesh):
+    app = Lingering("a")
+    mesh.apps.append(app)
+    n = mesh.node([service("tools", ON_DEMAND, v1=app)], proxy={"workers": 1})
+
+    def post(_):
+        with n.client() as c:
+            return [c.ask("POST", body=b"x").status for _ in range(50)]
+
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        assert sum(pool.map(post, range(8)), []) == [200] * 400 and app.late == b""
 
 
 def test_an_idle_connection_is_closed(mesh):

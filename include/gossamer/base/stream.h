@@ -49,6 +49,7 @@ struct stream_ops {
     /* Sends RST, so that the peer cannot mistake it for a normal end. */
     void (*abort)(struct stream *s);
     bool (*stale)(struct stream *s);
+    bool (*quiet)(struct stream *s); /* see stream_was_quiet(); NULL: unknown */
     /* See stream_was_unread(); NULL: unknown. */
     bool (*unread)(const struct stream *s, uint64_t since);
     bool (*left)(const struct stream *s); /* see stream_peer_left(); NULL: unknown */
@@ -102,6 +103,8 @@ int stream_detach(struct stream *s);
 /* True if an idle stream must not be reused: the peer has closed it, sent data or caused an error
  * that was not reported yet, or the stream accepts no new requests. */
 bool stream_stale(struct stream *s);
+/* True if the loop's latest poll found no input, and no end. It needs no system call. */
+bool stream_was_quiet(struct stream *s);
 /* After the end of the stream: is it certain that the peer has read nothing after the first `since`
  * bytes? */
 bool stream_was_unread(const struct stream *s, uint64_t since);

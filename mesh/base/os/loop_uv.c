@@ -46,7 +46,16 @@ gs_poll_set(struct gs_loop *l, struct gs_poll *p, int events)
     }
     uv->polls += (uint32_t)((op == EPOLL_CTL_ADD) - (op == EPOLL_CTL_DEL));
     p->events = (uint8_t)events;
+    p->poll_number = uv->poll_number; /* that poll did not ask for these events */
     return true;
+}
+
+bool
+gs_poll_was_quiet(struct gs_loop *l, const struct gs_poll *p)
+{
+    const struct gs_loop_uv *uv = gs_loop_uv_of(l);
+
+    return uv->is_poll_complete && (p->events & UV_READABLE) && p->poll_number != uv->poll_number;
 }
 
 void
@@ -99,9 +108,13 @@ poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
     struct epoll_event events[EVENTS_MAX];
     int count = epoll_wait(uv->epoll_fd, events, EVENTS_MAX, wait_ms);
 
+    uv->poll_number++;
+    uv->is_poll_complete = count >= 0 && count < EVENTS_MAX;
     for (int i = 0; i < count; i++) {
-        if (i + 1 < count)
-            __builtin_prefetch(events[i + 1].data.ptr);
+        if (events[i].data.ptr)
+            ((struct gs_poll *)events[i].data.ptr)->poll_number = uv->poll_number;
+    }
+    for (int i = 0; i < count; i++) {
         gs_pulse_beat();
         if (events[i].data.ptr)
             report(&uv->loop, events[i].data.ptr, events[i].events);

@@ -13,6 +13,8 @@ struct gs_loop_uv {
     uint32_t polls;        /* that wait for events */
     struct gs_list closed; /* struct gs_poll, whose callback is due */
     unsigned full_turns;   /* in a row, in which timers were put off */
+    uint16_t poll_number;  /* of the latest poll; it wraps */
+    bool is_poll_complete; /* that poll has returned every event */
     bool stopping;
 };
 
@@ -38,11 +40,14 @@ struct gs_poll {
     void (*ready)(struct gs_poll *p, int status, int events); /* status < 0: it polls no more */
     void (*closed)(struct gs_poll *p);
     int fd;
-    uint8_t events; /* enum uv_poll_event */
+    uint8_t events;       /* enum uv_poll_event */
+    uint16_t poll_number; /* of the last poll that had an event for it */
 };
 
 /* False: the kernel has no room for it. Polling ends with events 0. */
 bool gs_poll_set(struct gs_loop *l, struct gs_poll *p, int events) GS_MUST_CHECK;
+/* Has the latest poll found no input for it? */
+bool gs_poll_was_quiet(struct gs_loop *l, const struct gs_poll *p);
 /* Ends polling, and calls p->closed at the end of the turn. The caller closes the descriptor. */
 void gs_poll_close(struct gs_loop *l, struct gs_poll *p);
 

@@ -55,9 +55,9 @@ struct tcp {
 };
 
 static struct tcp *
-tcp_of(struct stream *s)
+tcp_of(const struct stream *s)
 {
-    return GS_CONTAINER(s, struct tcp, base);
+    return GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base);
 }
 
 /* Without room in the kernel, the stream fails as after a reset. */
@@ -365,13 +365,19 @@ tcp_stale(struct stream *s)
     return n >= 0 || errno != EAGAIN;
 }
 
+static bool
+tcp_quiet(struct stream *s)
+{
+    return !tcp_of(s)->broken && gs_poll_was_quiet(s->loop, &tcp_of(s)->poll);
+}
+
 /* The peer's FIN acknowledges all data that its kernel had received when it was sent.
  * Unacknowledged data arrived after the peer's socket was closed, so the application has not read
  * it. A reset proves nothing, because the last acknowledgement may have been lost with it. */
 static bool
 tcp_unread(const struct stream *s, uint64_t since)
 {
-    const struct tcp *t = GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base);
+    const struct tcp *t = tcp_of(s);
     int unacknowledged = 0;
 
     GS_ASSERT(s->sent > since);
@@ -383,13 +389,13 @@ tcp_unread(const struct stream *s, uint64_t since)
 static bool
 tcp_left(const struct stream *s)
 {
-    return peer_has_closed(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->poll.fd);
+    return peer_has_closed(tcp_of(s)->poll.fd);
 }
 
 static bool
 tcp_here(const struct stream *s)
 {
-    return peer_is_here(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->poll.fd);
+    return peer_is_here(tcp_of(s)->poll.fd);
 }
 
 static struct gs_addr
@@ -420,7 +426,7 @@ tcp_keep_alive(struct stream *s, const struct keep_alive *k)
 static struct gs_owner
 tcp_owner(const struct stream *s)
 {
-    return peer_owner(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->poll.fd);
+    return peer_owner(tcp_of(s)->poll.fd);
 }
 
 static void
@@ -432,7 +438,7 @@ tcp_ack(struct stream *s)
 static size_t
 tcp_held(const struct stream *s)
 {
-    return GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->memory.charged;
+    return tcp_of(s)->memory.charged;
 }
 
 static const struct stream_ops tcp_ops = {
@@ -444,6 +450,7 @@ static const struct stream_ops tcp_ops = {
     .detach = tcp_detach,
     .abort = tcp_abort,
     .stale = tcp_stale,
+    .quiet = tcp_quiet,
     .unread = tcp_unread,
     .left = tcp_left,
     .here = tcp_here,
@@ -786,9 +793,8 @@ void
 stream_tcp_watch_peer(struct stream *s)
 {
     int fd = tcp_of(s)->poll.fd;
-    unsigned unacknowledged_ms = STREAM_DEAD_MS;
 
     tcp_of(s)->memory.is_always_read = true;
     keep_alive(fd, STREAM_DEAD_MS / 2000, STREAM_DEAD_MS / 8000, 4);
-    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unacknowledged_ms, sizeof(unacknowledged_ms));
+    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){ STREAM_DEAD_MS }, sizeof(int));
 }
