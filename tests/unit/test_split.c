@@ -453,6 +453,10 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         { HTTP_ROUTE("web", ONLY("/", "web-v2")), HTTP_ROUTE("web", ONLY("/", "gone")), true },
         { HTTP_ROUTE("web", ONLY("/", "web-v1") ONLY("/a", "web-v2")),
           HTTP_ROUTE("web", ONLY("/", "web-v1")), true },
+        { VS("web", PATH("/a") "redirect: {uri: /b}}," REST TO("v2")), DOWN(PATH("/a")), true },
+        { VS("web", REST "redirect: {uri: /b}},"), VS("web", REST TO("v1")), true },
+        { VS("web", REST TO("v1")),
+          VS_HEAD("web") "  hosts: [web, web-v2]\n  http: [" REST TO("v1") "]", true },
         /* Matches that overlap in part. */
         { VS("web", PATH("/a") TO("v2") TESTERS TO("v1")),
           VS("web", TESTERS TO("v1") PATH("/a") TO("v2")), true },

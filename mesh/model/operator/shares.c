@@ -148,20 +148,46 @@ find_part(const struct routing *r, const struct route_share *to, double *part)
     return found;
 }
 
-/* Without an earlier version of the route, requests went to its host. */
 static void
-read_former(struct routing *was, const struct analyze_object *route, struct gs_arena *a)
+read_former(struct routing *was, const struct policy_object *o, struct gs_arena *a)
 {
-    const struct policy_object *o = route->o;
     struct model_object stored;
 
-    if (model_find_object(was->set->m, o->kind, o->ns, o->name, &stored) && stored.active)
-        was->o = stored.active;
-    if (was->o)
-        shares_add(&was->shares, was->o, a);
-    else if (route->host_count > 0)
-        *GS_VEC_PUSH(&was->shares) = (struct route_share){ .host = route->hosts[0], .part = 1 };
+    if (!model_find_object(was->set->m, o->kind, o->ns, o->name, &stored) || !stored.active)
+        return;
+    was->o = stored.active;
+    shares_add(&was->shares, was->o, a);
     add_up(was);
+}
+
+static bool
+had_host(const struct routing *was, struct gs_slice host)
+{
+    for (size_t i = analyze_next_of(was->set, host, 0); was->o && i < was->set->count;
+         i = analyze_next_of(was->set, host, i + 1)) {
+        const struct policy_object *o = was->set->items[i].o;
+
+        if (o->kind == was->o->kind && gs_slice_eq(o->ns, was->o->ns) &&
+            gs_slice_eq(o->name, was->o->name))
+            return true;
+    }
+    return false;
+}
+
+/* Requests for a host that the route did not have went to that host. False: no such host works. */
+static bool
+read_unrouted(struct routing *to, const struct routing *was, const struct analyze_object *route)
+{
+    for (size_t i = 0; i < route->host_count; i++) {
+        struct route_share share = { .host = route->hosts[i], .part = 1 };
+
+        if (!had_host(was, share.host) && health_of(to, &share) == HEALTHY) {
+            *GS_VEC_PUSH(&to->shares) = share;
+            add_up(to);
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Compares the sums over all rules. A new route may have a destination without any instance, which
@@ -208,6 +234,31 @@ is_down(const struct routing *r, const struct route_share *to)
     return health == UNHEALTHY || (health == NO_INSTANCE && !has_entry(r->set, to->host));
 }
 
+static size_t
+count_rules(const struct policy_object *o)
+{
+    size_t count = 0;
+
+    if (o->kind != POLICY_VIRTUAL_SERVICE)
+        return o->route.rules.count;
+    while (vs_rule_at(&o->vs, count))
+        count++;
+    return count;
+}
+
+/* With a redirect or a direct response. */
+static bool
+responds_itself(const struct policy_object *o, size_t rule)
+{
+    if (o->kind == POLICY_VIRTUAL_SERVICE)
+        return vs_rule_at(&o->vs, rule)->destinations.count == 0;
+    for (size_t i = 0; i < o->route.rules.items[rule].filters.count; i++) {
+        if (o->route.rules.items[rule].filters.items[i].redirect.place.given)
+            return true;
+    }
+    return false;
+}
+
 /* For each rule, the part of its requests that got no healthy instance. */
 static double *
 failing_parts(const struct routing *was, size_t rule_count, struct gs_arena *a)
@@ -215,7 +266,7 @@ failing_parts(const struct routing *was, size_t rule_count, struct gs_arena *a)
     double *parts = gs_arena_alloc(a, rule_count * sizeof(*parts));
 
     for (size_t i = 0; i < rule_count; i++)
-        parts[i] = 1;
+        parts[i] = was->o && responds_itself(was->o, i) ? 0 : 1;
     for (size_t i = 0; i < was->shares.count; i++) {
         const struct route_share *s = &was->shares.items[i];
 
@@ -230,7 +281,7 @@ static const struct route_share *
 find_harmful(const struct routing *was, const struct routing *is, struct gs_arena *a)
 {
     struct moves *moves = was->o ? moves_new(was->o, is->o, a) : NULL;
-    size_t rule_count = was->shares.items[was->shares.count - 1].rule + 1;
+    size_t rule_count = was->o ? count_rules(was->o) : 1;
     const double *failed = failing_parts(was, rule_count, a);
     double failing = 0;
 
@@ -258,15 +309,21 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
                     struct gs_problems *problems)
 {
     struct routing was = { before, route->o->ns }, is = { after, route->o->ns, route->o };
-    const struct route_share *to;
+    struct routing unrouted = was;
+    const struct route_share *to = NULL;
     struct gs_arena a;
 
     gs_arena_init(&a, NULL, 0, 1024);
     shares_add(&is.shares, route->o, &a);
     add_up(&is);
-    if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0)
-        read_former(&was, route, &a);
-    if (was.shares.count > 0 && (to = find_harmful(&was, &is, &a))) {
+    if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0) {
+        read_former(&was, route->o, &a);
+        if (was.o)
+            to = find_harmful(&was, &is, &a);
+        if (!to && read_unrouted(&unrouted, &was, route))
+            to = find_harmful(&unrouted, &is, &a);
+    }
+    if (to) {
         struct gs_problem *item =
             gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
                             route->o->file, to->name.place.line, to->name.place.column, NULL,
@@ -278,6 +335,7 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
                             "start an instance, correct the weights, or use --force");
     }
     gs_free(was.shares.items);
+    gs_free(unrouted.shares.items);
     gs_free(is.shares.items);
     gs_arena_fini(&a);
 }
