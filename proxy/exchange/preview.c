@@ -5,8 +5,9 @@
 
 #define HELD_BYTES_MAX (128 * 1024) /* the first events of a response may repeat all its tools */
 #define ERROR_BODY_MS 1000          /* after that, an error is judged by what has arrived */
-#define ERROR_EVENT_MS 100  /* the same for a stream, whose client may wait for the headers */
-#define ERROR_KEY_BYTES 512 /* an error in a 200 response shows within its first bytes */
+#define ERROR_EVENT_MS 100   /* the same for a stream, whose client may wait for the headers */
+#define ERROR_START_BYTES 16 /* fewer may be the beginning of {"type":"error" */
+#define ERROR_KEY_BYTES 512  /* an error in a 200 response shows within its first bytes */
 
 static struct preview *
 of_side(struct side *s)
@@ -153,8 +154,7 @@ find_in_document(struct preview *p, struct gs_slice bytes)
     (void)tokens_feed(&p->tokens, bytes);
     if (p->tokens.has_error || tokens_is_in_error(&p->tokens))
         return false;
-    return p->lexed >= ERROR_KEY_BYTES || p->tokens.doc.has_text ||
-           (p->lexed > 0 && p->tokens.doc.depth == 0);
+    return p->lexed >= ERROR_START_BYTES || (p->lexed > 0 && p->tokens.doc.depth == 0);
 }
 
 /* Providers keep a connection alive with comments, empty events, or blanks before a document. */

@@ -5,6 +5,7 @@
 #include "proxy/telemetry/tokens.h"
 
 #define PROMPT_BYTES 256
+#define ERROR_BYTES 2048
 #define BUSY_GAP_NS 1000000000 /* for a slower stream, memory matters more than speed */
 
 struct llm_watch { /* in the arena of the exchange */
@@ -15,10 +16,11 @@ struct llm_watch { /* in the arena of the exchange */
     bool is_model;                /* the request is for a model, so a usage is expected */
     bool is_provider;             /* other applications use events named "error" as they like */
     bool is_unreadable, is_complete;
-    bool is_error_split;            /* an error began in an earlier piece of the stream */
     struct relayed_usage announced; /* the last usage that relayed_put() got */
     uint64_t token_ns;              /* the last one */
     uint64_t text_events;
+    char *error;      /* the pieces of an error that needs several reads; ERROR_BYTES, or NULL */
+    size_t error_len; /* of all pieces, also if they do not fit */
 };
 
 /* These are never written. They spare most requests the memory of a watch. */
@@ -54,15 +56,15 @@ static const struct {
     ROW("/responses/compact", LLM_PATH_PROVIDER),
     ROW("/images/generations", LLM_PATH_PROVIDER),
     ROW("/images/edits", LLM_PATH_PROVIDER),
-    ROW("/audio/speech", LLM_PATH_PROVIDER),
-    ROW("/audio/transcriptions", LLM_PATH_PROVIDER),
-    ROW("/audio/translations", LLM_PATH_PROVIDER),
-    ROW("/v1/moderations", LLM_PATH_PROVIDER),
-    ROW("/rerank", LLM_PATH_PROVIDER),
+    ROW("/audio/speech", LLM_PATH_UNCOUNTED),
+    ROW("/audio/transcriptions", LLM_PATH_UNCOUNTED),
+    ROW("/audio/translations", LLM_PATH_UNCOUNTED),
+    ROW("/v1/moderations", LLM_PATH_UNCOUNTED),
+    ROW("/rerank", LLM_PATH_UNCOUNTED),
     ROW(":generateContent", LLM_PATH_PROVIDER), /* Gemini */
     ROW(":streamGenerateContent", LLM_PATH_PROVIDER),
-    ROW(":embedContent", LLM_PATH_PROVIDER),
-    ROW(":batchEmbedContents", LLM_PATH_PROVIDER),
+    ROW(":embedContent", LLM_PATH_UNCOUNTED),
+    ROW(":batchEmbedContents", LLM_PATH_UNCOUNTED),
     ROW(":rawPredict", LLM_PATH_PROVIDER), /* Vertex AI */
     ROW(":streamRawPredict", LLM_PATH_PROVIDER),
     ROW("/messages", LLM_PATH_MAYBE),
@@ -125,7 +127,7 @@ llm_on_request(struct exchange *x)
     struct head *h = &x->head;
     enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
 
-    if (path == LLM_PATH_OTHER ||
+    if (path == LLM_PATH_OTHER || path == LLM_PATH_UNCOUNTED ||
         (path != LLM_PATH_MODEL && (x->route.egress || x->route.service->kind == SERVICE_MESH)))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
@@ -315,6 +317,26 @@ llm_prefetch(const struct exchange *x)
     gs_cache_prefetch(x->llm->tokens.prefix, sizeof(*x->llm->tokens.prefix));
 }
 
+/* A caller can make an error too long to keep, if its provider repeats the request. So such an
+ * error ejects nothing. */
+static void
+read_error(struct exchange *x, struct gs_slice bytes)
+{
+    struct llm_watch *l = x->llm;
+
+    if (!l->error && !l->tokens.has_error)
+        l->error = gs_arena_bytes(&x->arena, ERROR_BYTES);
+    if (l->error && (l->error_len += bytes.len) <= ERROR_BYTES) {
+        memcpy(l->error + l->error_len - bytes.len, bytes.ptr, bytes.len);
+        bytes = gs_slice(l->error, l->error_len);
+    }
+    if (!l->tokens.has_error)
+        return;
+    x->reason = REASON_STREAM_ERROR;
+    x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
+                              blame_error(200, bytes) == BLAME_MODEL;
+}
+
 void
 llm_on_data(struct exchange *x, struct gs_slice bytes)
 {
@@ -343,13 +365,9 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
     }
     if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
         announce(x); /* before the relay gets these bytes */
-    if (l->tokens.has_error && l->is_provider && x->reason != REASON_STREAM_ERROR) {
-        /* A caller can make an error too long for one read, so such an error ejects nothing. */
-        x->reason = REASON_STREAM_ERROR;
-        x->attempt.caller_erred =
-            l->tokens.blames_request || l->is_error_split || blame_error(200, bytes) == BLAME_MODEL;
-    }
-    l->is_error_split = tokens_is_in_error(&l->tokens);
+    if ((l->tokens.has_error || tokens_is_in_error(&l->tokens)) && l->is_provider &&
+        x->reason != REASON_STREAM_ERROR)
+        read_error(x, bytes);
 }
 
 /* A stream that has ended early, or without a count, is taken to be like the previous one. */

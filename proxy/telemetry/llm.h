@@ -6,9 +6,10 @@
 
 enum llm_path {
     LLM_PATH_OTHER,
-    LLM_PATH_MAYBE,    /* other applications have it, too */
-    LLM_PATH_PROVIDER, /* a model call, whose response may have a usage */
-    LLM_PATH_MODEL,    /* a model call, whose response should have one */
+    LLM_PATH_MAYBE,     /* other applications have it, too */
+    LLM_PATH_UNCOUNTED, /* a model call that is not billed by tokens, or reports none */
+    LLM_PATH_PROVIDER,  /* a model call, whose response may have a usage */
+    LLM_PATH_MODEL,     /* a model call, whose response should have one */
 };
 
 enum llm_path llm_path_of(struct gs_slice path); /* may have a query */

@@ -568,7 +568,8 @@ tokens_is_in_error(const struct tokens *t)
     const struct tokens_document *d = &t->doc;
 
     return d->depth > 0 && !d->is_rpc &&
-           (d->has_error || (d->depth == 1 && d->key == KEY_ERROR && d->state != IN_SPACE));
+           (d->has_error || scope_of(d) == SCOPE_ERROR ||
+            (d->depth == 1 && d->key == KEY_ERROR && d->state != IN_SPACE));
 }
 
 uint64_t

@@ -273,6 +273,17 @@ def test_an_error_does_not_reveal_the_key(mesh):
         assert b"api_key:%b is suspended" % (b"*" * 39) in n.ask("POST", "/v1/images/edits", host="llm", body=b"{}").body
 
 
+def test_speech_has_no_tokens(mesh):
+    app = Canned("a")
+    mesh.apps.append(app)
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}"]}])
+    app.raw = response({})
+    for path in "/v1/audio/speech", "/v1/chat/completions":
+        n.ask("POST", path, host="llm", body=b'{"model": "m", "input": "a"}')
+    wait_for("both calls", lambda: n.stat("llm") == {"200": 2})
+    wait_for("one count", lambda: n.counter("gossamer_llm_uncounted_responses_total", type="unknown") == 1)
+
+
 def test_a_signature_does_not_make_errors_unreadable(mesh):
     app, headers = Canned("a"), mesh.folder / "headers"
     mesh.apps.append(app)

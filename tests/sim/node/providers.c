@@ -163,6 +163,18 @@ a_broken_model_moves_only_its_caller(struct mesh *m)
 }
 
 static void
+pieces_change_no_judgement(struct mesh *m)
+{
+    use_providers(m, "1s");
+    set_moods(m, "open_document", "ok");
+    (void)ask(m, &(struct ask){ CHAT, .leaves_ms = 3000 });
+    expect(m, m->instances[1].asked == 0);
+    set_moods(m, "split_error", "ok");
+    (void)repeat(m, 20, (struct ask){ CHAT });
+    expect(m, m->instances[0].asked <= OUTLIER_ERRORS + 2);
+}
+
+static void
 a_silent_target_is_the_last_resort(struct mesh *m)
 {
     use_providers(m, "0s");
@@ -294,6 +306,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(the_caller_gets_the_useful_error, "_h2", WORKLOAD_HTTP2),
     SCENARIO(a_silent_target_is_passed_over, "", WORKLOAD_HTTP),
     SCENARIO(a_broken_model_moves_only_its_caller, "", WORKLOAD_HTTP),
+    SCENARIO(pieces_change_no_judgement, "", WORKLOAD_HTTP),
     SCENARIO(a_silent_target_is_the_last_resort, "", WORKLOAD_HTTP),
     SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),
     SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),

@@ -413,6 +413,28 @@ do_model_pieces(struct visit *v)
     end_pieces(v);
 }
 
+/* A token, and then an error of the server in two chunks. */
+static void
+do_split_error(struct visit *v)
+{
+    v->arrival->is_text = true;
+    v->arrival->length = 0;
+    write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    write_piece(v, "data: {\"text\":\"a\"}\n\n");
+    write_piece(v, "data: {\"error\":{\"type\":\"server_");
+    write_piece(v, "error\"}}\n\n");
+    end_pieces(v);
+}
+
+/* The beginning of a good document, as from Gemini. Then it hangs. */
+static void
+do_open_document(struct visit *v)
+{
+    v->arrival->is_text = true;
+    write_head(v, 200, "transfer-encoding: chunked");
+    write_piece(v, "[{\"candidates\":[{\"functionCall\":{}}]}");
+}
+
 /* Announces keep-alive, but closes after the response: the next request may be in transit. */
 static void
 do_goodbye(struct visit *v)
@@ -573,6 +595,8 @@ static const struct deed_kind kinds[] = {
     { "error_event", do_error_event, false, true },
     { "model_event", do_model_event, false, true, true },
     { "model_pieces", do_model_pieces, false, true },
+    { "split_error", do_split_error, false, true },
+    { "open_document", do_open_document, false, true, true },
     { "tool_result", do_tool_result, false, true }, /* these four are responses of MCP */
     { "no_result", do_no_result, false, true },     /* as for a ping */
     { "tool_error", do_tool_error, false, true },
