@@ -144,6 +144,18 @@ MEMORY_HOME = 'mesh/base/alloc.c'
 
 NAMELESS = re.compile(r'(utils?|common|helpers?|misc.*)\.(c|h)$')
 
+# Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
+# raises a ceiling says why. Lower one when its folder shrinks.
+PRODUCT_MAX = 164500
+CEILINGS = {
+    'gossip': 13500, 'include': 7300, 'mesh': 100, 'mesh/api': 11700, 'mesh/base': 14800,
+    'mesh/capture': 3100, 'mesh/cli': 7900, 'mesh/config': 5600, 'mesh/dashboard': 900,
+    'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 3200, 'mesh/host': 3300,
+    'mesh/identity': 3600, 'mesh/install': 400, 'mesh/kube': 4900, 'mesh/model': 25200,
+    'mesh/node': 10500, 'mesh/peers': 2300, 'mesh/pods': 3800, 'mesh/rollout': 2100,
+    'mesh/takeover': 1700, 'mesh/telemetry': 1600, 'proxy': 34700,
+}
+
 FILE_MAX = 800
 FOLDER_MAX = 35  # .c files in a folder of the product
 FUNCTION_LOOK, FUNCTION_MAX = 70, 150
@@ -179,6 +191,7 @@ RULES = {
     'final-newline': 'a file ends with a newline',
     'file-size': 'at most %d lines' % FILE_MAX,
     'folder-size': 'at most %d .c files in a folder' % FOLDER_MAX,
+    'ceiling': 'the product and each of its folders grow only on purpose',
     'function-size': 'fewer than %d lines' % FUNCTION_MAX,
     'function-shape': 'return type, name and brace each start a line',
     'readme': 'every folder has a README that states its purpose',
@@ -569,6 +582,19 @@ def density(tree):
     return [(folder, *figures) for folder, figures in sorted(folders.items())]
 
 
+def check_ceilings(tree):
+    sizes = {}
+    for folder, lines, _ in density(tree):
+        part = '/'.join(folder.split('/')[:2 if folder.startswith('mesh/') else 1])
+        sizes[part] = sizes.get(part, 0) + lines
+    rows = [(part + '/', lines, CEILINGS.get(part, 0)) for part, lines in sizes.items()]
+    for prefix, lines, ceiling in rows + [('', sum(sizes.values()), PRODUCT_MAX)]:
+        if lines > ceiling:
+            yield Finding(prefix + 'README.md', 1, 'ceiling', '%d lines, and the ceiling is %d: find '
+                          'a smaller structure, or raise it in tests/tidy.py and give the reason in '
+                          'the commit' % (lines, ceiling))
+
+
 def check(tree, notes):
     found = []
     for path in tree.paths:
@@ -583,6 +609,7 @@ def check(tree, notes):
         found += check_form(tree, f)
         found += check_sizes(f, notes)
     found += check_folders(tree)
+    found += check_ceilings(tree)
     found += check_references(tree)
     return found
 
@@ -772,6 +799,10 @@ def cases():
     many = ['many%d.c' % i for i in range(FOLDER_MAX)]
     yield ('folder-size', {'proxy/README.md': GOOD['proxy/README.md'] + ' '.join(many) + '\n',
                            **{'proxy/' + name: 'int x;\n' for name in many}}, 'proxy/README.md', 1)
+    yield ('ceiling', {'mesh/main.c': GOOD['mesh/main.c'] + 'int x;\n' * CEILINGS['mesh']},
+           'mesh/README.md', 1)
+    yield ('ceiling', {'mesh/new/README.md': 'new.c\n', 'mesh/new/new.c': 'int x;\n'},
+           'mesh/new/README.md', 1)
     yield 'readme', {'proxy/README.md': None}, 'proxy/README.md', 1
     yield 'readme', {'tests/unit/README.md': None}, 'tests/unit/README.md', 1
     yield 'readme', {'examples/canary/run.sh': ':\n'}, 'examples/canary/README.md', 1
