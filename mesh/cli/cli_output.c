@@ -224,24 +224,30 @@ column_width(const struct cli_table *t, size_t column)
 }
 
 static void
-render_row(const struct cli_table *t, const char *const *cells, struct gs_buf *out)
+render_row(const struct cli_table *t, const size_t *widths, const char *const *cells,
+           struct gs_buf *out)
 {
     for (size_t i = 0; i < t->columns; i++) {
         (void)gs_buf_put_str(out, cells[i]);
         if (i + 1 < t->columns) /* no trailing blanks */
-            (void)gs_buf_printf(out, "%*s", (int)(column_width(t, i) - width_of(cells[i]) + 2), "");
+            (void)gs_buf_printf(out, "%*s", (int)(widths[i] - width_of(cells[i]) + 2), "");
     }
 }
 
 void
 cli_table_render(const struct cli_table *t, bool colour, struct gs_buf *out)
 {
+    size_t *widths = gs_alloc(t->columns * sizeof(*widths));
+
     GS_ASSERT(t->count % t->columns == 0);
+    for (size_t i = 0; i < t->columns; i++)
+        widths[i] = column_width(t, i);
     (void)gs_buf_put_str(out, colour ? "\x1b[1m" : "");
-    render_row(t, t->headers, out);
+    render_row(t, widths, t->headers, out);
     (void)gs_buf_put_str(out, colour ? "\x1b[0m\n" : "\n");
     for (size_t i = 0; i < t->count; i += t->columns) {
-        render_row(t, t->items + i, out);
+        render_row(t, widths, t->items + i, out);
         (void)gs_buf_put_str(out, "\n");
     }
+    gs_free(widths);
 }
