@@ -1,14 +1,11 @@
 /* analyze.c - `gossamer analyze`: problems of manifests in files, without a node; or of the policy
  * that a node has. The findings are the data, so they go to standard output. */
-#include <ctype.h>
-
 #include <gossamer/base/json_out.h>
 #include <gossamer/model.h>
 #include <gossamer/policy.h>
 
 #include "mesh/api/server.h"
 #include "mesh/cli/files.h"
-#include "mesh/host/build_text.h"
 
 #define OUTPUT_BYTES_MAX (8u << 20)
 
@@ -29,93 +26,6 @@ read_file(struct manifest *m, struct gs_problems *problems, const struct files_i
     gs_arena_fini(&arena);
 }
 
-/* ---- SARIF 2.1.0, which code review tools show beside the lines ---- */
-
-static void
-open_object(struct json_out *j, const char *key)
-{
-    json_key(j, key);
-    json_obj(j);
-}
-
-static void
-write_location(struct json_out *j, const struct gs_problem *p)
-{
-    struct gs_buf uri;
-
-    gs_buf_init(&uri, OUTPUT_BYTES_MAX);
-    (void)gs_buf_put_str(&uri, p->file[0] == '/' ? "file://" : "");
-    for (const char *c = p->file; *c; c++)
-        (void)gs_buf_printf(&uri,
-                            isalnum((unsigned char)*c) || strchr("/._-", *c) ? "%c" : "%%%02X",
-                            (unsigned char)*c);
-    json_obj(j);
-    open_object(j, "physicalLocation");
-    open_object(j, "artifactLocation");
-    json_kslice(j, "uri", gs_buf_slice(&uri));
-    json_obj_end(j);
-    open_object(j, "region");
-    json_ku64(j, "startLine", p->line > 0 ? p->line : 1);
-    json_ku64(j, "startColumn", p->column > 0 ? p->column : 1);
-    json_obj_end(j);
-    json_obj_end(j);
-    json_obj_end(j);
-    gs_buf_fini(&uri);
-}
-
-static void
-write_result(struct json_out *j, const struct gs_problem *p)
-{
-    static const char *const levels[] = {
-        [GS_SEV_ERROR] = "error", [GS_SEV_WARNING] = "warning", [GS_SEV_NOTE] = "note"
-    };
-    struct gs_buf text;
-
-    gs_buf_init(&text, OUTPUT_BYTES_MAX);
-    (void)gs_buf_printf(&text, "%s%s%s%s%s", p->field ? p->field : "", p->field ? ": " : "",
-                        p->message, p->hint ? "\nhint: " : "", p->hint ? p->hint : "");
-    json_obj(j);
-    json_kstr(j, "ruleId", p->code);
-    json_kstr(j, "level", levels[p->severity]);
-    open_object(j, "message");
-    json_kslice(j, "text", gs_buf_slice(&text));
-    json_obj_end(j);
-    json_key(j, "locations");
-    json_arr(j);
-    if (p->file)
-        write_location(j, p);
-    json_arr_end(j);
-    json_obj_end(j);
-    gs_buf_fini(&text);
-}
-
-static void
-write_sarif(struct json_out *j, const struct gs_problems *problems)
-{
-    json_obj(j);
-    json_kstr(j, "$schema", "https://json.schemastore.org/sarif-2.1.0.json");
-    json_kstr(j, "version", "2.1.0");
-    json_key(j, "runs");
-    json_arr(j);
-    json_obj(j);
-    open_object(j, "tool");
-    open_object(j, "driver");
-    json_kstr(j, "name", "gossamer");
-    json_kstr(j, "version", build_version());
-    json_obj_end(j);
-    json_obj_end(j);
-    json_key(j, "results");
-    json_arr(j);
-    for (size_t i = 0; i < problems->count; i++)
-        write_result(j, &problems->items[i]);
-    json_arr_end(j);
-    json_obj_end(j);
-    json_arr_end(j);
-    json_obj_end(j);
-}
-
-/* ---- the command ---- */
-
 static void
 print_findings(const struct manifest *m, const struct gs_problems *problems, enum cli_format format)
 {
@@ -123,11 +33,7 @@ print_findings(const struct manifest *m, const struct gs_problems *problems, enu
     struct gs_buf out;
 
     gs_buf_init(&out, OUTPUT_BYTES_MAX);
-    if (format == CLI_SARIF) {
-        json_init(&j, &out);
-        write_sarif(&j, problems);
-        cli_print_json(CLI_JSON, gs_buf_slice(&out));
-    } else if (format == CLI_JSON || format == CLI_YAML) {
+    if (format == CLI_JSON || format == CLI_YAML) {
         json_init(&j, &out);
         json_obj(&j);
         admin_problems_json(&j, problems);
@@ -199,14 +105,7 @@ cmd_analyze(int argc, char **argv)
         { 'f', "file", CLI_TEXTS, &names, "FILE", "file, folder, or - for standard input", { 0 } },
         { 'n', "namespace", CLI_TEXT, &ns, "NS", "namespace for the files (default)", { 0 } },
         FILES_UNSUPPORTED_OPTION(o.allow_unsupported),
-        CLI_SOCKET_OPTION(a.socket),
-        { 'o',
-          "output",
-          CLI_VALUE,
-          &a.format,
-          "FORMAT",
-          "table, wide, json, yaml or sarif",
-          { .kind = VALUE_WORD, .words = "table|wide|json|yaml|sarif" } },
+        ASK_OPTIONS(a),
     };
     const struct cli_command cmd = {
         .name = "analyze",
@@ -224,9 +123,6 @@ cmd_analyze(int argc, char **argv)
 
     if (code != CLI_GO_ON)
         return code;
-    if (operands == 0 && names.count == 0 && a.format == CLI_SARIF)
-        return cli_fail(CLI_USAGE, "gossamer analyze -o sarif FILE...",
-                        "analyze: SARIF needs files");
     if (operands == 0 && names.count == 0 && (ns || o.allow_unsupported))
         return cli_fail(CLI_USAGE, "gossamer analyze, for all namespaces of the node",
                         "analyze: %s needs files", ns ? "-n" : "--allow-unsupported");

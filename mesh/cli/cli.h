@@ -86,7 +86,7 @@ int cli_refuse_both(const char *command, const char *one, const char *other);
 
 /* ---- output ---- */
 
-enum cli_format { CLI_TABLE, CLI_WIDE, CLI_JSON, CLI_YAML, CLI_SARIF /* only analyze */ };
+enum cli_format { CLI_TABLE, CLI_WIDE, CLI_JSON, CLI_YAML };
 
 /* A row of a table, not code. */
 /* clang-format off */

@@ -312,13 +312,11 @@ def test_a_folder_with_other_files(node, tmp_path):
         node.cli("analyze", "--allow-unsupported", "-", stdin=text, code=1)
 
 
-def test_sarif_without_a_node(tmp_path):
+def test_findings_as_json_without_a_node(tmp_path):
     file = tmp_path / "a b.yaml"
     file.write_text("apiVersion: gossamer.dev/v1\nkind: Note\nmetadata: { name: a }\nspec: { text: a, txet: b }\n")
-    result, = json.loads(cli("analyze", "-o", "sarif", str(file), code=1)[0])["runs"][0]["results"]
-    assert (result["ruleId"], result["level"]) == ("GS0102", "error")
-    assert result["locations"][0]["physicalLocation"] == {"artifactLocation": {"uri": file.as_uri()},
-                                                          "region": {"startLine": 4, "startColumn": 18}}
+    error, = json.loads(cli("analyze", "-o", "json", str(file), code=1)[0])["errors"]
+    assert [error[key] for key in ("code", "file", "line", "column")] == ["GS0102", str(file), 4, 18]
 
 
 def test_explain_for_a_caller(node, one):
