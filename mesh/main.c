@@ -45,7 +45,6 @@ static const struct cli_entry commands[] = {
     { "weight", cmd_weight, "give an instance a larger or smaller share" },
     { .help = "Manage nodes" },
     { "members", cmd_members, "list the nodes of the mesh" },
-    { "rtt", cmd_rtt, "show round-trip times between the nodes" },
     { "leave", cmd_leave, "remove this node from the mesh, and stop it" },
     { "forget", cmd_forget, "remove a dead node from the mesh" },
     { "open", cmd_open, "make this node ready without waiting for others" },

@@ -1,7 +1,6 @@
 /* members.c - the nodes of the mesh.
  *
  *     GET  /api/v1/members       {"members": [...], "standing": "open", "missing": []}
- *     GET  /api/v1/rtt[?node=]   {"rtt": [...], "from": this node}
  *     POST /api/v1/leave         {"left": true, ...} when the others know it; then the node stops
  *
  * The roster has what nodes publish about themselves. Round trips and the like come from the
@@ -27,27 +26,7 @@ struct asking {
     struct core_view view;
     struct node *node;
     struct admin_call *call;
-    char *name; /* only this node; NULL: all */
 };
-
-static void
-ask(struct node *n, struct admin_call *c, const char *name, void (*done)(struct core_view *v))
-{
-    struct asking *a = gs_zalloc(sizeof(*a));
-
-    a->node = n;
-    a->call = c;
-    a->name = name ? gs_strdup(name) : NULL;
-    core_view_get(&n->peers, &a->view, done);
-}
-
-static void
-asking_free(struct asking *a)
-{
-    core_view_fini(&a->view);
-    gs_free(a->name);
-    gs_free(a);
-}
 
 /* ---- rows ---- */
 
@@ -245,102 +224,19 @@ on_members(struct core_view *v)
     json_obj_end(&j);
     gs_free(rows);
     admin_reply_json(a->call, 200, &out);
-    asking_free(a);
+    core_view_fini(&a->view);
+    gs_free(a);
 }
 
 void
 api_members(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
+    struct asking *a = gs_zalloc(sizeof(*a));
+
     (void)r;
-    ask(n, c, NULL, on_members);
-}
-
-/* ---- rtt ---- */
-
-static void
-rtt_row_json(struct json_out *j, const struct row *r)
-{
-    char addr[GS_ADDR_TEXT];
-
-    json_obj(j);
-    json_kslice(j, "node", r->n->name);
-    json_kstr(j, "address", gs_addr_text(&r->n->address, addr));
-    json_kstr(j, "state", gossip_state_name(state_of(r)));
-    rtt_json(j, r);
-    json_kslice(j, "zone", r->n->zone);
-    json_obj_end(j);
-}
-
-static bool
-is_there(const struct row *r)
-{
-    return state_of(r) == GOSSIP_ALIVE || state_of(r) == GOSSIP_SUSPECT;
-}
-
-static void
-refuse_name(const struct asking *a, const struct row *rows, size_t count)
-{
-    const char *near = NULL;
-    unsigned best = 3;
-    char hint[GOSSIP_NAME_MAX + 32];
-
-    for (size_t i = 0; i < count; i++) {
-        unsigned d = gs_slice_distance(rows[i].n->name, gs_slice_str(a->name), 2);
-
-        if (d >= best)
-            continue;
-        best = d;
-        (void)snprintf(hint, sizeof(hint), "did you mean %.*s?", GS_SLICE_FMT(rows[i].n->name));
-        near = hint;
-    }
-    admin_error(a->call, 404, "GS0404", near ? near : "gossamer members lists them",
-                "there is no other node %s", a->name);
-}
-
-/* Live nodes, or the named one in any state. */
-static void
-on_rtt(struct core_view *v)
-{
-    struct asking *a = GS_CONTAINER(v, struct asking, view);
-    struct gs_buf out;
-    struct json_out j;
-    struct row *rows;
-    size_t count, found = 0;
-
-    rows = list_rows(a, &count);
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "rtt");
-    json_arr(&j);
-    for (size_t i = 0; i < count; i++) {
-        bool named = a->name && roster_means(a->node->peers.members, gs_slice_str(a->name),
-                                             rows[i].n->name, &rows[i].n->id);
-
-        if (!named && (a->name || !is_there(&rows[i])))
-            continue;
-        rtt_row_json(&j, &rows[i]);
-        found++;
-    }
-    json_arr_end(&j);
-    json_kstr(&j, "from", a->node->config->node);
-    json_obj_end(&j);
-    if (a->name && found == 0) {
-        gs_buf_fini(&out);
-        refuse_name(a, rows, count);
-    } else {
-        admin_reply_json(a->call, 200, &out);
-    }
-    gs_free(rows);
-    asking_free(a);
-}
-
-void
-api_rtt(struct node *n, struct admin_call *c, const struct admin_request *r)
-{
-    struct gs_slice name;
-
-    ask(n, c, admin_query(r, "node", &name) ? name.ptr : NULL, on_rtt);
+    a->node = n;
+    a->call = c;
+    core_view_get(&n->peers, &a->view, on_members);
 }
 
 /* ---- leave ---- */

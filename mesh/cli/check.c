@@ -298,7 +298,7 @@ check_members(struct check *c)
         check_put(&c->lines, "mesh", "members", CHECK_OK, NULL, "%u node%s alive",
                   c->members[ALIVE], c->members[ALIVE] == 1 ? " is" : "s are");
     if (c->members[SUSPECT] > 0)
-        check_put(&c->lines, "mesh", "suspect", CHECK_WARNING, "gossamer rtt",
+        check_put(&c->lines, "mesh", "suspect", CHECK_WARNING, "gossamer members",
                   "nodes do not respond: %s", check_names_text(&by_state[SUSPECT]));
     put_dead(c, list);
     if (c->twins)

@@ -227,7 +227,6 @@ int cmd_state(int argc, char **argv);
 int cmd_members(int argc, char **argv);
 int cmd_register(int argc, char **argv);
 int cmd_deregister(int argc, char **argv);
-int cmd_rtt(int argc, char **argv);
 int cmd_run(int argc, char **argv);
 int cmd_services(int argc, char **argv);
 int cmd_split(int argc, char **argv);

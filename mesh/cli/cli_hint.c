@@ -59,10 +59,9 @@ static bool
 asks_a_node(struct gs_slice command)
 {
     static const char *const commands[] = {
-        "analyze",  "apply",   "check",  "debug",   "delete",  "drain",    "endpoints",
-        "events",   "explain", "get",    "leave",   "members", "rollback", "rtt",
-        "services", "split",   "stat",   "undrain", "weight",  "why",      "edges",
-        "tap",      "top",     "forget", "open"
+        "analyze", "apply",  "check", "debug",   "delete",   "drain",    "endpoints", "events",
+        "explain", "get",    "leave", "members", "rollback", "services", "split",     "stat",
+        "undrain", "weight", "why",   "edges",   "tap",      "top",      "forget",    "open"
     };
 
     for (size_t i = 0; i < GS_COUNT(commands); i++) {

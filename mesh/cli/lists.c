@@ -12,7 +12,7 @@ enum list_kind { LIST_PLAIN, LIST_STAT, LIST_EDGES, LIST_TOP }; /* the last thre
 
 struct list_command {
     const char *name;    /* also of the request and the list in its response */
-    const char *operand; /* what narrows the list: "SERVICE", "NODE"; NULL: nothing does */
+    const char *operand; /* what narrows the list: "SERVICE"; NULL: nothing does */
     const char *help;
     const struct list_column *columns;
     size_t column_count;
@@ -54,10 +54,9 @@ static int
 fetch(struct listing *l, const char *what, const char *ns, const char *operand)
 {
     const char *path = gs_arena_printf(&l->ask.arena, "/api/v1/%s", what);
-    bool node = l->command->operand && strcmp(l->command->operand, "NODE") == 0;
 
     path = ask_param(&l->ask, path, "namespace", ns);
-    path = ask_param(&l->ask, path, node ? "node" : "service", operand);
+    path = ask_param(&l->ask, path, "service", operand);
     if (l->command->kind != LIST_PLAIN) {
         static const char *const words[] = { "service", "node", "caller", "version", "tool" };
 
@@ -601,27 +600,6 @@ cmd_members(int argc, char **argv)
         columns,
         GS_COUNT(columns),
         "there are no members",
-    };
-
-    return run(&command, argc, argv);
-}
-
-int
-cmd_rtt(int argc, char **argv)
-{
-    static const struct list_column columns[] = {
-        { "NODE", "node", LIST_TEXT, false },   { "ADDRESS", "address", LIST_TEXT, false },
-        { "STATE", "state", LIST_TEXT, false }, { "RTT", "rtt_ms", LIST_MS, false },
-        { "ZONE", "zone", LIST_TEXT, false },
-    };
-    static const struct list_command command = {
-        "rtt",
-        "NODE",
-        "Show the average round-trip times from this node to the others. In a large mesh some may\n"
-        "not be measured yet.",
-        columns,
-        GS_COUNT(columns),
-        "there are no other nodes",
     };
 
     return run(&command, argc, argv);

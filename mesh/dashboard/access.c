@@ -77,9 +77,9 @@ is_route_kind(struct gs_slice name)
 static bool
 is_readable(struct gs_slice path)
 {
-    static const char *const names[] = { "version",   "members", "rtt",     "events",  "services",
-                                         "endpoints", "stat",    "edges",   "history", "tap",
-                                         "why",       "check",   "analyze", "objects", "rollouts" };
+    static const char *const names[] = { "version", "members", "events",  "services", "endpoints",
+                                         "stat",    "edges",   "history", "tap",      "why",
+                                         "check",   "analyze", "objects", "rollouts" };
     struct gs_slice api = GS_SLICE("/api/v1/");
 
     for (size_t i = 0; i < GS_COUNT(names) && gs_slice_starts(path, api); i++) {

@@ -14,7 +14,7 @@ from lib.gossamer import documents, note, routes, service, subsets
 from lib.http1 import Client, request
 from lib.wait import wait_for
 
-READS = ["version", "config", "members", "rtt", "events", "services", "endpoints", "stat", "objects",
+READS = ["version", "config", "members", "events", "services", "endpoints", "stat", "objects",
          "analyze", "check", "debug/blocks", "debug/log"]
 WRITES = ["apply", "delete", "split", "drain", "undrain", "weight", "leave", "debug/block",
           "debug/unblock", "debug/log"]

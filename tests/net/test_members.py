@@ -50,9 +50,7 @@ def test_members(three):
 
 def test_round_trips(three):
     n = three.nodes[0]
-    wait_for("both to be measured", lambda: all(r["rtt_ms"] for r in n.api("GET", "rtt")["rtt"]))
-    assert {r["node"] for r in n.json("rtt")["rtt"]} == {"n2", "n3"}
-    assert "n2" in n.cli("rtt", "n22", code=1)[1]
+    wait_for("both to be measured", lambda: {m["name"] for m in n.json("members")["members"] if m["rtt_ms"]} == {"n2", "n3"})
 
 
 def test_endpoints_of_all_nodes(three):
@@ -318,7 +316,6 @@ def test_an_id_never_means_the_node_that_has_it_as_its_name(mesh):
     (meant, ) = ids("name", victim.name)
     thief = mesh.node(name=meant)
     (other, ) = ids("name", meant)
-    assert [r["node"] for r in n1.json("rtt", meant)["rtt"]] == [victim.name]
     for operand in meant, other:
         n1.cli("drain", operand)
         assert ids("maintenance") == [operand]

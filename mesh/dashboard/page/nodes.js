@@ -43,7 +43,7 @@ function findingsOf(check, analysis) {
     named('dead') && { level: 'failing', message: `nodes are dead: ${named('dead')}`,
       hint: 'start gossamer there; if a machine is gone for good: gossamer forget NAME' },
     named('suspect')
-      && { level: 'degraded', message: `nodes do not respond: ${named('suspect')}`, hint: 'gossamer rtt' },
+      && { level: 'degraded', message: `nodes do not respond: ${named('suspect')}`, hint: 'gossamer members' },
     versions.length > 1 && { level: 'degraded', message: `nodes run different versions: ${list(versions)}` },
     ...check.check.map((f) => ({ ...f, level: RESULTS[f.result] ?? 'idle' })),
     ...analysis.errors.map((f) => ({ ...f, level: 'failing' })),
