@@ -18,8 +18,7 @@ async def run(seed, count, nodes, stop):
     """Copies their counts and faults to the ledger of this process, until they have stopped."""
     context = multiprocessing.get_context("spawn")
     pipe, theirs = context.Pipe()
-    nodes = [types.SimpleNamespace(name=n.name, outbound=n.outbound, own_port=n.own_port, forwards=n.forwards)
-             for n in nodes]
+    nodes = [types.SimpleNamespace(name=n.name, outbound=n.outbound, forwards=n.forwards) for n in nodes]
     process = context.Process(target=main, args=(theirs, seed, count, nodes), daemon=True)
     process.start()
     theirs.close()

@@ -42,11 +42,9 @@ class Caller:
         self.link, self.session, self.tasks, self.reusable = None, None, set(), True
         self.timeouts = {}
         self.entry = rng.choice(("forward", "connect") + ("proxy", "proxy") * (protocol != "tcp"))
-        self.is_own_caller = sort == "checked" and self.entry != "forward" and rng.random() < 0.7
 
     def __str__(self):
-        return (f"{self.protocol} to {self.service} through the {self.entry} entry of {self.node.name}" +
-                " for the checker" * self.is_own_caller)
+        return f"{self.protocol} to {self.service} through the {self.entry} entry of {self.node.name}"
 
     def __enter__(self):
         return self
@@ -58,8 +56,7 @@ class Caller:
             self.link.reset() if self.sort == "hostile" else self.link.close()
 
     async def connect(self):
-        self.link = await Link.connect(self.node.forwards[self.service] if self.entry == "forward" else
-                                       self.node.own_port if self.is_own_caller else self.node.outbound)
+        self.link = await Link.connect(self.node.forwards[self.service] if self.entry == "forward" else self.node.outbound)
         if self.entry == "connect":
             to, message = f"{self.service}:80", Http1(self.link)
             message.send_head({":method": "CONNECT", ":path": to, ":authority": to}, end=True)
@@ -107,7 +104,6 @@ class Caller:
             where = "provider" if "@" not in server else "local" if server.endswith(self.node.name) else "remote"
             offered["checked", where, self.protocol] += 1
             offered["checked", self.service, self.protocol] += 1
-            offered["checked", "own caller" if self.is_own_caller else "hostile caller", self.protocol] += 1
 
     async def call(self, call):
         if self.protocol in BYTES:
@@ -209,9 +205,7 @@ class Caller:
         except Wrong as e:
             fault("checked calls" if self.sort == "checked" else "delivery", str(e), f"{call}, {self}")
         except ENDED as e:  # includes the timeout
-            if self.sort == "checked" and not self.is_own_caller and 'details="OM ' in str(e):
-                offered["checked", "shed with a flood", self.protocol] += 1
-            elif self.sort == "checked":
+            if self.sort == "checked":
                 fault("checked calls", f"{type(e).__name__}: {e}", f"{call}, {self}")
         self.reusable = False
 

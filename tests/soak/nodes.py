@@ -31,7 +31,7 @@ class Cluster:
         self.mesh, self.dealer, self.servers = Mesh(), dealer, []
         self.folder, self.nodes = self.mesh.folder, self.mesh.nodes
         self.spares, self.registered = {}, set()
-        self.idle, self.peaks, self.spikes, self.previous, self.owners = {}, {}, {}, {}, {}
+        self.idle, self.peaks, self.owners = {}, {}, {}
 
     def server(self, name, **more):
         host = more.pop("host", None) or new_address()
@@ -82,15 +82,13 @@ class Cluster:
         for server in self.servers:
             await server.start()
         for name, workers in WORKERS.items():
-            own_port = (new_address(), 5141)
-            checker = {"name": "checker", "outbound": "%s:%d" % own_port}
-            n = self.mesh.node([*services[name], checker], start=False, name=name, external=external, timeouts=TIMEOUTS,
+            n = self.mesh.node(services[name], start=False, name=name, external=external, timeouts=TIMEOUTS,
                                proxy={"workers": workers, "buffer_mb": BUFFER_MB}, history={"memory_mb": 1},
                                access_log={"format": "json", "percent": 0, "keep": 1,
                                            "file": str(self.folder / name / "failed-requests")})
             n.forwards = {s: (n.host, 6000 + i) for i, s in enumerate([*self.spares, *(e["name"] for e in external)])}
             n.config["proxy"]["forward"] = [{"listen": "%s:%d" % at, "to": f"{s}:80"} for s, at in n.forwards.items()]
-            n.own_port, n.starting = own_port, False
+            n.starting = False
             n.write()
             await asyncio.to_thread(n.start)
         await asyncio.to_thread(self.settle, [s for listed in services.values() for s in listed])
@@ -180,10 +178,7 @@ class Cluster:
         for pid, n in pids.items():
             now, most = (status_mb(pid, field) - self.idle[n.name][0] for field in ("VmRSS", "VmHWM"))
             now = min(now, before[pid] - self.idle[n.name][0])  # memory may have moved since the sockets were listed
-            lasting = min((now, kernel[pid]), self.previous.get(pid, (0, 0)), key=sum)
-            self.previous[pid] = now, kernel[pid]
-            self.peaks[n.name] = max(self.peaks.get(n.name, (0, 0)), lasting, (most, 0), key=sum)
-            self.spikes[n.name] = max(self.spikes.get(n.name, 0), now + kernel[pid])
+            self.peaks[n.name] = max(self.peaks.get(n.name, (0, 0)), (now, kernel[pid]), (most, 0), key=sum)
 
     def leftovers(self):
         """What the nodes still hold without traffic. Connections between nodes stay open for a minute."""

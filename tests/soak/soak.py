@@ -110,14 +110,11 @@ async def run(args, cluster):
         for server in cluster.servers:
             server.disconnect()
         await asyncio.to_thread(cluster.stop)
-    shed = sum(count for (_, name, _), count in offered.items() if name == "shed with a flood")
-    if shed > 1 + totals()["checked"] // 20000:
-        fault("checked calls", "the budget has closed too many calls of the hostile caller", shed)
     if args.is_sanitized:
         return {"memory"}
     for name, (heap, sockets) in cluster.peaks.items():
         text = f"{name} grew by {heap:.1f} MiB while its sockets held {sockets:.1f} MiB"
-        log(f"{text}; the limit is {BUFFER_MB} + {ALLOWANCE_MB} MiB. One sample had {cluster.spikes[name]:.1f} MiB")
+        log(f"{text}; the limit is {BUFFER_MB} + {ALLOWANCE_MB} MiB")
         if heap + sockets > BUFFER_MB + ALLOWANCE_MB:
             fault("memory", f"{name} has exceeded its budget", text)
     return set()
