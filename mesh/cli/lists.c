@@ -251,7 +251,7 @@ explain_other_tools(const struct listing *l)
     const struct tree *list = ask_list(l->ask.root, "stat");
 
     for (size_t i = 0; i < list->count; i++) {
-        if (strcmp(ask_text(list->items[i], "tool"), STAT_OTHER) != 0)
+        if (strcmp(ask_text_or(list->items[i], "tool", ""), STAT_OTHER) != 0)
             continue;
         (void)printf(
             "\n\"%s\" stands for tools with an unusual name, and for those beyond a limit:\n"

@@ -424,6 +424,9 @@ def test_a_tool_call_without_a_result_has_failed_unless_it_can_be_resumed(mesh):
         n.call_tool(tool, {}, [])
     wait_for("the tools", lambda: {r["tool"]: r["failed"] for r in n.json("stat", "tools", "--by", "tool")["stat"]}
              == {"cut": 1, "odd": 1, "resumed": 0})
+    assert "beyond a limit" not in n.cli("stat", "--by", "tool")[0]
+    n.call_tool("<b>", {}, [])
+    wait_for("the note on other tools", lambda: "beyond a limit" in n.cli("stat", "--by", "tool")[0])
 
 
 def test_a_session_of_mcp_with_sse(mesh):
