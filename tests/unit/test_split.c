@@ -412,6 +412,8 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
 #define SUBNET(range)                                                                              \
     "{apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: {name: web}, spec: "     \
     "{hosts: [web], tcp: [" IF("destinationSubnets: [" range "]") TO("v1") REST TO("v2") "]}}"
+#define AT(host, weight) "{destination: {host: " host "}, weight: " weight "},"
+#define ELSEWHERE(a, b) VS("web", REST "route: [" AT("web-v1", a) AT("web-v2", b) "]}")
 #define GONE(a, b) HTTP_ROUTE("web", "{backendRefs: [" B("gone", a) "," B("web-v2", b) "]}")
     static const struct {
         const char *before, *after;
@@ -457,6 +459,9 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         { VS("web", REST "redirect: {uri: /b}},"), VS("web", REST TO("v1")), true },
         { VS("web", REST TO("v1")),
           VS_HEAD("web") "  hosts: [web, web-v2]\n  http: [" REST TO("v1") "]", true },
+        { ELSEWHERE("90", "10"), ELSEWHERE("90", "10"), false },
+        { ELSEWHERE("90", "10"), ELSEWHERE("10", "90"), false },
+        { ELSEWHERE("10", "90"), ELSEWHERE("90", "10"), true },
         /* Matches that overlap in part. */
         { VS("web", PATH("/a") TO("v2") TESTERS TO("v1")),
           VS("web", TESTERS TO("v1") PATH("/a") TO("v2")), true },

@@ -178,7 +178,10 @@ had_host(const struct routing *was, struct gs_slice host)
 static bool
 read_unrouted(struct routing *to, const struct routing *was, const struct analyze_object *route)
 {
-    for (size_t i = 0; i < route->host_count; i++) {
+    const struct policy_object *o = route->o;
+    size_t count = o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : route->host_count;
+
+    for (size_t i = 0; i < count; i++) { /* the rest of `hosts` are its destinations */
         struct route_share share = { .host = route->hosts[i], .part = 1 };
 
         if (!had_host(was, share.host) && health_of(to, &share) == HEALTHY) {
