@@ -6,6 +6,7 @@
 /* 16 KiB reads cost 4x the CPU time of 256 KiB reads per GiB. */
 #define LOOP_SCRATCH_BYTES (256 * 1024)
 #define LOOP_TICK_MS 10       /* resolution of the timer wheel; no timeout needs a finer one */
+#define LOOP_SLICE_MS 20      /* a longer turn pauses to measure and to free memory */
 #define LOOP_WHEEL_SLOTS 1024 /* one round takes 10.24 s; longer timers wait for later rounds */
 #define BLOCK_BYTES 16384     /* one block of a queue */
 #define BLOCK_SMALL_BYTES 512 /* the first block of a queue, if the first write fits */

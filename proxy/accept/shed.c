@@ -46,7 +46,7 @@ list_holders(struct worker *w, struct holders *to)
 static size_t
 shed(struct worker *w, size_t bytes)
 {
-    struct holders holders = { 0 };
+    struct holders holders = { .late_ms = w->loop->late_ms };
     size_t closed = 0, most;
 
     list_holders(w, &holders);

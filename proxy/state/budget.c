@@ -263,6 +263,7 @@ budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
     gs_defer_init(&w->budget.shed, on_excess);
     gs_timer_init(&w->budget.timer, on_timer);
     gs_timer_init(&w->budget.trim, on_trim);
+    w->loop->trim_timer = &w->budget.trim;
     h1_pool_charge_to(w->h1, &w->loop->blocks);
     w->loop->blocks.on_change = on_change;
     w->loop->blocks.arg = w;
@@ -277,6 +278,7 @@ budget_stop(struct worker *w)
     gs_defer_cancel(&w->budget.shed);
     gs_loop_disarm(w->loop, &w->budget.timer);
     gs_loop_disarm(w->loop, &w->budget.trim);
+    w->loop->trim_timer = NULL;
     (void)report(w, 0, 0);
     p->on_change = NULL;
     p->overrun = p->frugal = false;

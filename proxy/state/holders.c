@@ -19,6 +19,8 @@ holders_add(struct holders *to, uint64_t caller, struct conn_usage u, struct gs_
 {
     struct holder h = { u, caller, link, shed, .order = to->all.count };
 
+    h.usage.stalled_ms -= u.stalled_ms < to->late_ms ? u.stalled_ms : to->late_ms;
+    h.usage.quiet_ms -= u.quiet_ms < to->late_ms ? u.quiet_ms : to->late_ms;
     if (u.bytes > 0)
         *GS_VEC_PUSH(&to->all) = h;
 }
@@ -85,7 +87,7 @@ by_rank(const void *a, const void *b)
     return COMPARE(y_rank, x_rank) ?: COMPARE(x->order, y->order);
 }
 
-enum set_key { SAME_CALLER, SAME_ENDPOINT };
+enum set_key { SAME_CALLER, SAME_ENDPOINT, ALONE };
 
 static void
 sum_set(struct holder *set, size_t count, enum set_key key)
@@ -104,7 +106,7 @@ sum_set(struct holder *set, size_t count, enum set_key key)
         h->set_order = order;
         if (h->usage.stalled_ms > 0)
             continue;
-        if (key == SAME_CALLER && stalled > bytes / 2)
+        if (key == SAME_CALLER && stalled > bytes / 4)
             h->usage.quiet_ms = 0;
         else if (key == SAME_ENDPOINT && h->usage.endpoint != 0)
             h->usage.quiet_ms = waited / (bytes - stalled);
@@ -120,7 +122,8 @@ spare_small_sets(struct holder *items, size_t count, enum set_key key, size_t mo
     qsort(items, count, sizeof(*items), by_caller_and_endpoint);
     for (size_t first = 0, end; first < count; first = end) {
         for (end = first; end < count && items[end].caller == items[first].caller; end++) {
-            if (key == SAME_ENDPOINT && items[end].usage.endpoint != items[first].usage.endpoint)
+            if ((key == ALONE && end > first) ||
+                (key == SAME_ENDPOINT && items[end].usage.endpoint != items[first].usage.endpoint))
                 break;
         }
         sum_set(items + first, end - first, key);
@@ -148,6 +151,7 @@ holders_sort(struct holders *h, size_t held_bytes)
         items[i].group = items[i].caller == HOLDER_STRANGER ? GROUP_STRANGERS : GROUP_LARGE;
     spare_small_sets(items, count, SAME_CALLER, held_bytes / 4);
     spare_small_sets(items, count, SAME_ENDPOINT, held_bytes / 8);
+    spare_small_sets(items, count, ALONE, held_bytes / 16);
     qsort(items, count, sizeof(*items), by_rank);
     for (size_t i = 0; i < count; i++)
         spared += items[i].group == GROUP_SMALL;

@@ -5,14 +5,15 @@
  *
  * The smallest callers are spared, as long as they hold at most a quarter together. The same rule
  * then applies to what each remaining caller sends to one endpoint, up to an eighth. So a flood to
- * one endpoint does not end its caller's requests to others.
+ * one endpoint does not end its caller's requests to others. Last, it applies to single holders, up
+ * to a sixteenth, because closing the smallest ones would free little.
  *
  * Within each group, the rank is the bytes times the time that they have waited. So a flood is
  * recognized after a few milliseconds, and a large transfer that moves ranks low. Tor also closes
  * by the age of queued data (Jansen et al., "The Sniper Attack", NDSS 2014).
  * A caller's requests to one endpoint all get their mean wait for it, because the oldest is no more
- * to blame than the newest. If most of a caller's bytes wait for the caller itself, these waits do
- * not count. */
+ * to blame than the newest. If over a quarter of a caller's bytes wait for the caller itself, these
+ * waits do not count. */
 #pragma once
 
 #include <gossamer/base/vec.h>
@@ -30,12 +31,13 @@ struct holder {
     conn_shed_cb shed; /* gets `link` */
     /* Private to holders.c. */
     size_t order;
-    size_t set_order, set_bytes; /* of all with its caller, or with its caller and endpoint */
+    size_t set_order, set_bytes; /* of the set that is being judged */
     enum { GROUP_STRANGERS, GROUP_LARGE, GROUP_SMALL } group;
 };
 
 struct holders { /* zeroed at first; the owner frees all.items */
     GS_VEC(struct holder) all;
+    uint64_t late_ms; /* since the last poll; that part of a wait is due to the worker itself */
 };
 
 /* shed(link) would free u.bytes. Does nothing if that is 0. */

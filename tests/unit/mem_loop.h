@@ -29,7 +29,6 @@ mem_loop_init(struct gs_loop *l)
 static inline void
 mem_loop_turn(struct gs_loop *l)
 {
-    l->turn++;
     gs_loop_settle(l);
 }
 

@@ -24,7 +24,7 @@ holders_are_ordered(void **state)
             uint64_t caller;
             struct conn_usage usage;
         } holders[4]; /* in the order of closing */
-        size_t spared, unlisted_bytes;
+        size_t spared, unlisted_bytes, late_ms;
     } rows[] = {
         { "a fresh hoarder goes before a larger transfer that moves",
           { { A, { 100 * KIB, .stalled_ms = 60 } }, { A, { 500 * KIB, .stalled_ms = 1 } } } },
@@ -58,8 +58,20 @@ holders_are_ordered(void **state)
             { A, { 500 * KIB, .endpoint = 2 } } } },
         { "unread downloads do not shorten the wait of uploads to their endpoint",
           { { A, { 400 * KIB, .stalled_ms = 900, .endpoint = 1 } },
-            { A, { 200 * KIB, .quiet_ms = 2000, .endpoint = 1 } },
+            { A, { 250 * KIB, .quiet_ms = 2000, .endpoint = 1 } },
             { A, { 3000 * KIB, .endpoint = 2 } } } },
+        { "a flood that has only begun to stall does not end an upload that waits",
+          { { A, { 400 * KIB, .stalled_ms = 20, .endpoint = 1 } },
+            { A, { 500 * KIB, .quiet_ms = 400, .endpoint = 1 } },
+            { A, { 300 * KIB, .quiet_ms = 3300, .endpoint = 1 } } } },
+        { "the smallest holders keep a sixteenth together",
+          { { A, { 20 * KIB, .stalled_ms = 900 } },
+            { A, { 300 * KIB, .stalled_ms = 50 } },
+            { A, { 19 * KIB, .stalled_ms = 9000 } } },
+          1 },
+        { "a long turn of the worker is no wait of a peer",
+          { { A, { 200 * KIB, .stalled_ms = 50 } }, { A, { 100 * KIB, .stalled_ms = 1000 } } },
+          .late_ms = 1000 },
         { "a small request may wait for its server",
           { { A, { 17 * KIB } }, { A, { 16 * KIB, .quiet_ms = 600000 } } } },
         { "a busy shared connection goes last, and a dead one first",
@@ -67,7 +79,7 @@ holders_are_ordered(void **state)
             { A, { 500 * KIB } },
             { HOLDER_NODE, { 500 * KIB, .stalled_ms = 1000, .shared = true } } } },
         { "a small caller is spared, however long it has waited",
-          { { A, { 300 * KIB } }, { A, { 1 * KIB } }, { B, { 100 * KIB, .stalled_ms = 600000 } } },
+          { { A, { 300 * KIB } }, { A, { 30 * KIB } }, { B, { 100 * KIB, .stalled_ms = 600000 } } },
           1 },
         { "small callers keep only a quarter together",
           { { C, { 21 * KIB, .stalled_ms = 500 } },
@@ -85,7 +97,7 @@ holders_are_ordered(void **state)
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct holders h = { 0 };
+        struct holders h = { .late_ms = rows[i].late_ms };
         size_t held = rows[i].unlisted_bytes;
 
         for (size_t k = GS_COUNT(links); k-- > 0;) {

@@ -4,7 +4,9 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <sys/eventfd.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -12,6 +14,7 @@
 #include <gossamer/base/loop.h>
 #include <gossamer/base/resolve.h>
 
+#include "mesh/base/os/loop_uv.h"
 #include "mesh/base/os/silence.h"
 
 #define DEADLINE_MS 20
@@ -323,6 +326,70 @@ only_a_peer_that_owes_an_acknowledgement_is_suspect(void **state)
     }
 }
 
+static struct long_turn {
+    struct gs_loop *loop;
+    struct gs_timer trim, timeout;
+    struct gs_defer shed;
+    int events;
+} turn;
+
+static void
+on_shed(struct gs_defer *d)
+{
+    (void)d;
+}
+
+static void
+on_slow_event(struct gs_poll *p, int status, int events)
+{
+    struct gs_loop *l = turn.loop;
+
+    (void)status;
+    (void)events;
+    assert_true(gs_poll_set(l, p, 0));
+    if (turn.events++ == 0) {
+        gs_loop_arm(l, &l->socket_timer, 1);
+        gs_loop_arm(l, &turn.trim, 1);
+        gs_loop_arm(l, &turn.timeout, 1);
+        gs_loop_defer(l, &turn.shed);
+        stand_for(STANDSTILL_MS);
+        gs_loop_clock(l);
+        return;
+    }
+    assert_false(gs_timer_armed(&l->socket_timer) || gs_timer_armed(&turn.trim));
+    assert_false(gs_list_linked(&turn.shed.link));
+    assert_true(gs_timer_armed(&turn.timeout));
+    assert_true(l->late_ms >= STANDSTILL_MS);
+}
+
+/* Given  two events in one poll
+ * When   the first one takes long
+ * Then   the timers of the budget and deferred calls run before the second one, but no timeout */
+static void
+the_budget_does_not_wait_for_a_long_turn(void **state)
+{
+    struct gs_loop *l = turn.loop = gs_loop_new("test", 1);
+    struct gs_poll polls[2];
+
+    (void)state;
+    gs_timer_init(&l->socket_timer, on_other);
+    gs_timer_init(l->trim_timer = &turn.trim, on_other);
+    gs_timer_init(&turn.timeout, on_other);
+    gs_defer_init(&turn.shed, on_shed);
+    for (size_t i = 0; i < GS_COUNT(polls); i++) {
+        polls[i] = (struct gs_poll){ .ready = on_slow_event, .fd = eventfd(1, 0) };
+        assert_true(gs_poll_set(l, &polls[i], UV_READABLE));
+    }
+    assert_true(gs_loop_turn(l, false));
+    assert_int_equal(turn.events, 2);
+    gs_loop_disarm(l, &turn.timeout);
+    gs_loop_stop(l);
+    gs_loop_run(l);
+    gs_loop_free(l);
+    for (size_t i = 0; i < GS_COUNT(polls); i++)
+        close(polls[i].fd);
+}
+
 int
 main(void)
 {
@@ -332,6 +399,7 @@ main(void)
         cmocka_unit_test(a_timeout_fires_without_input),
         cmocka_unit_test(idle_time_does_not_count_as_lag),
         cmocka_unit_test(no_timer_fires_early),
+        cmocka_unit_test(the_budget_does_not_wait_for_a_long_turn),
         cmocka_unit_test(only_a_peer_that_owes_an_acknowledgement_is_suspect),
         cmocka_unit_test(names_are_resolved),
     };

@@ -13,11 +13,11 @@ struct gs_defer {
     void (*run)(struct gs_defer *d);
 };
 
-struct gs_loop {     /* embedded in the struct that drives it */
-    char *scratch;   /* LOOP_SCRATCH_BYTES; reads go here, and sinks borrow it */
-    uint64_t now_ms; /* monotonic; read once per batch of callbacks */
-    uint64_t now_ns; /* the same time in ns */
-    uint64_t turn;   /* number of turns */
+struct gs_loop {      /* embedded in the struct that drives it */
+    char *scratch;    /* LOOP_SCRATCH_BYTES; reads go here, and sinks borrow it */
+    uint64_t now_ms;  /* monotonic; read once per batch of callbacks */
+    uint64_t now_ns;  /* the same time in ns */
+    uint64_t late_ms; /* how long this turn has lasted, in steps of LOOP_SLICE_MS */
     struct gs_wheel wheel;
     struct gs_block_pool blocks;
     struct gs_list defers;
@@ -26,6 +26,7 @@ struct gs_loop {     /* embedded in the struct that drives it */
     struct gs_list event_ends, turn_ends;
     struct gs_list sockets;       /* see mesh/base/os/socket_memory.h */
     struct gs_timer socket_timer; /* measures them */
+    struct gs_timer *trim_timer;  /* returns free memory to the system; NULL: there is none */
     struct gs_list remains;       /* struct stream_remains */
     struct gs_rng rng;
     uint64_t lag_max_us; /* longest timer delay in this minute */

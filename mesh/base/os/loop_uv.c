@@ -101,13 +101,41 @@ run_closed(struct gs_loop_uv *uv)
 
 /* ---- a turn ---- */
 
+static void
+run_if_due(struct gs_loop *l, struct gs_timer *t)
+{
+    if (!t || !gs_timer_armed(t) || t->due_ms > l->now_ms)
+        return;
+    gs_loop_disarm(l, t);
+    t->fire(t);
+}
+
+/* Hundreds of handshakes can take a second, while the kernel's buffers fill and freed memory stays
+ * in the heap. So the timers of the budget do not wait for the end of such a turn. */
+static void
+end_slice(struct gs_loop_uv *uv)
+{
+    struct gs_loop *l = &uv->loop;
+
+    uv->is_poll_complete = false; /* it is too old */
+    run_if_due(l, &l->socket_timer);
+    run_if_due(l, l->trim_timer);
+    gs_loop_settle(l);
+}
+
 /* Returns how many events there were; -1: a signal came first. *for_libuv: it has some. */
 static int
 poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
 {
     struct epoll_event events[EVENTS_MAX];
+    struct gs_loop *l = &uv->loop;
     int count = epoll_wait(uv->epoll_fd, events, EVENTS_MAX, wait_ms);
+    uint64_t woke_ms;
 
+    if (count > 1)
+        gs_loop_clock(l);
+    woke_ms = l->now_ms;
+    l->late_ms = 0;
     uv->poll_number++;
     uv->is_poll_complete = count >= 0 && count < EVENTS_MAX;
     for (int i = 0; i < count; i++) {
@@ -117,9 +145,13 @@ poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
     for (int i = 0; i < count; i++) {
         gs_pulse_beat();
         if (events[i].data.ptr)
-            report(&uv->loop, events[i].data.ptr, events[i].events);
+            report(l, events[i].data.ptr, events[i].events);
         else
             *for_libuv = true;
+        if (count > 1 && l->now_ms - woke_ms >= l->late_ms + LOOP_SLICE_MS) {
+            l->late_ms = l->now_ms - woke_ms;
+            end_slice(uv);
+        }
     }
     return count;
 }
@@ -175,7 +207,6 @@ gs_loop_turn(struct gs_loop *l, bool may_wait)
     count = poll_once(uv, wait_ms < GS_PULSE_MS ? (int)wait_ms : GS_PULSE_MS, &for_libuv);
     if (for_libuv)
         (void)uv_run(&uv->uv, UV_RUN_NOWAIT);
-    l->turn++;
     if (due_ms <= polled_ms && !uv->stopping && count >= 0 &&
         (count < EVENTS_MAX || ++uv->full_turns > FULL_TURNS_MAX))
         run_timers(uv, due_ms, polled_ms);

@@ -14,7 +14,7 @@ struct gs_loop_uv {
     struct gs_list closed; /* struct gs_poll, whose callback is due */
     unsigned full_turns;   /* in a row, in which timers were put off */
     uint16_t poll_number;  /* of the latest poll; it wraps */
-    bool is_poll_complete; /* that poll has returned every event */
+    bool is_poll_complete; /* that poll has returned every event, a moment ago */
     bool stopping;
 };
 

@@ -88,7 +88,6 @@ run_turn(struct loop_sim *s)
         gs_loop_flush(l);
     }
     gs_wheel_advance(&l->wheel, l->now_ms);
-    l->turn++;
     gs_loop_settle(l);
     if (!gs_list_empty(&s->news) || !gs_list_empty(&l->defers))
         turn_at(s, machines.now_ns + TURN_NS);
