@@ -61,7 +61,7 @@ names_stored_object(const struct head *h)
 bool
 failover_is_model_call(const struct head *h)
 {
-    return llm_path_of(h->path) >= LLM_PATH_UNCOUNTED || names_stored_object(h) ||
+    return llm_path_of(h->path) >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
            head_find(h, GS_SLICE("anthropic-version"));
 }
 

@@ -6,7 +6,7 @@
 #define HELD_BYTES_MAX (128 * 1024) /* the first events of a response may repeat all its tools */
 #define ERROR_BODY_MS 1000          /* after that, an error is judged by what has arrived */
 #define ERROR_EVENT_MS 100   /* the same for a stream, whose client may wait for the headers */
-#define ERROR_START_BYTES 16 /* fewer may be the beginning of {"type":"error" */
+#define ERROR_START_BYTES 16 /* of a list, whose items a client may read as they arrive */
 #define ERROR_KEY_BYTES 512  /* an error in a 200 response shows within its first bytes */
 
 static struct preview *
@@ -150,11 +150,14 @@ find_in_document(struct preview *p, struct gs_slice bytes)
     if (p->lexed == 0 && bytes.len >= ERROR_KEY_BYTES &&
         !memmem(bytes.ptr, ERROR_KEY_BYTES, "\"error\"", 7))
         return true;
+    if (p->lexed == 0)
+        p->is_object = gs_slice_starts(bytes, GS_SLICE("{"));
     p->lexed += bytes.len;
     (void)tokens_feed(&p->tokens, bytes);
     if (p->tokens.has_error || tokens_is_in_error(&p->tokens))
         return false;
-    return p->lexed >= ERROR_START_BYTES || (p->lexed > 0 && p->tokens.doc.depth == 0);
+    return p->lexed >= (p->is_object ? ERROR_KEY_BYTES : ERROR_START_BYTES) ||
+           (p->lexed > 0 && (p->tokens.doc.depth == 0 || p->tokens.doc.has_text));
 }
 
 /* Providers keep a connection alive with comments, empty events, or blanks before a document. */

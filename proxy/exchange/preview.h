@@ -24,6 +24,7 @@ struct preview { /* of one attempt; in the arena of the exchange */
     enum blame blame;
     bool has_content, has_ended;
     bool is_compressed;
+    bool is_object; /* the document; nobody can use a part of it */
     bool is_opaque; /* the body of a 200 is a file or a text, which a caller may have written */
     bool has_alternative; /* to an error: another target, or an earlier error */
     uint64_t limit_ms;    /* for the first content; 0: none */

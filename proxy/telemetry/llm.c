@@ -15,12 +15,13 @@ struct llm_watch { /* in the arena of the exchange */
     struct relayed_list *counted; /* what its node has reported; NULL: nothing */
     bool is_model;                /* the request is for a model, so a usage is expected */
     bool is_provider;             /* other applications use events named "error" as they like */
+    bool has_no_prompt;           /* see LLM_PATH_NO_PROMPT */
     bool is_unreadable, is_complete;
     struct relayed_usage announced; /* the last usage that relayed_put() got */
     uint64_t token_ns;              /* the last one */
     uint64_t text_events;
-    char *error;      /* the pieces of an error that needs several reads; ERROR_BYTES, or NULL */
-    size_t error_len; /* of all pieces, also if they do not fit */
+    char *error;      /* see keep_incomplete(); ERROR_BYTES, or NULL */
+    size_t error_len; /* also of the pieces that do not fit */
 };
 
 /* These are never written. They spare most requests the memory of a watch. */
@@ -56,15 +57,15 @@ static const struct {
     ROW("/responses/compact", LLM_PATH_PROVIDER),
     ROW("/images/generations", LLM_PATH_PROVIDER),
     ROW("/images/edits", LLM_PATH_PROVIDER),
-    ROW("/audio/speech", LLM_PATH_UNCOUNTED),
-    ROW("/audio/transcriptions", LLM_PATH_UNCOUNTED),
-    ROW("/audio/translations", LLM_PATH_UNCOUNTED),
-    ROW("/v1/moderations", LLM_PATH_UNCOUNTED),
-    ROW("/rerank", LLM_PATH_UNCOUNTED),
+    ROW("/audio/speech", LLM_PATH_NO_PROMPT),
+    ROW("/audio/transcriptions", LLM_PATH_NO_PROMPT),
+    ROW("/audio/translations", LLM_PATH_NO_PROMPT),
+    ROW("/v1/moderations", LLM_PATH_NO_PROMPT),
+    ROW("/rerank", LLM_PATH_NO_PROMPT),
     ROW(":generateContent", LLM_PATH_PROVIDER), /* Gemini */
     ROW(":streamGenerateContent", LLM_PATH_PROVIDER),
-    ROW(":embedContent", LLM_PATH_UNCOUNTED),
-    ROW(":batchEmbedContents", LLM_PATH_UNCOUNTED),
+    ROW(":embedContent", LLM_PATH_NO_PROMPT),
+    ROW(":batchEmbedContents", LLM_PATH_NO_PROMPT),
     ROW(":rawPredict", LLM_PATH_PROVIDER), /* Vertex AI */
     ROW(":streamRawPredict", LLM_PATH_PROVIDER),
     ROW("/messages", LLM_PATH_MAYBE),
@@ -127,11 +128,12 @@ llm_on_request(struct exchange *x)
     struct head *h = &x->head;
     enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
 
-    if (path == LLM_PATH_OTHER || path == LLM_PATH_UNCOUNTED ||
+    if (path == LLM_PATH_OTHER ||
         (path != LLM_PATH_MODEL && (x->route.egress || x->route.service->kind == SERVICE_MESH)))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
     x->llm->is_model = path == LLM_PATH_MODEL; /* else llm_on_body() decides */
+    x->llm->has_no_prompt = path == LLM_PATH_NO_PROMPT;
     if (!llm_is_signed(h))
         llm_ask_uncompressed(h);
 }
@@ -162,7 +164,8 @@ is_prompt(struct gs_slice body)
 void
 llm_on_body(struct exchange *x, struct gs_slice first)
 {
-    if (!is_wanted(x) || x->status != 0 || (is_watching(x) && x->llm->is_model))
+    if (!is_wanted(x) || x->status != 0 ||
+        (is_watching(x) && (x->llm->is_model || x->llm->has_no_prompt)))
         return;
     x->has_prompt = is_prompt(first);
     if (is_watching(x))
@@ -317,21 +320,41 @@ llm_prefetch(const struct exchange *x)
     gs_cache_prefetch(x->llm->tokens.prefix, sizeof(*x->llm->tokens.prefix));
 }
 
-/* A caller can make an error too long to keep, if its provider repeats the request. So such an
- * error ejects nothing. */
 static void
-read_error(struct exchange *x, struct gs_slice bytes)
+keep_piece(struct exchange *x, struct gs_slice bytes)
 {
     struct llm_watch *l = x->llm;
 
-    if (!l->error && !l->tokens.has_error)
+    if (!l->error)
         l->error = gs_arena_bytes(&x->arena, ERROR_BYTES);
-    if (l->error && (l->error_len += bytes.len) <= ERROR_BYTES) {
+    if ((l->error_len += bytes.len) <= ERROR_BYTES)
         memcpy(l->error + l->error_len - bytes.len, bytes.ptr, bytes.len);
+}
+
+/* A document that needs several reads is kept from its beginning, because it may be an error. */
+static void
+keep_incomplete(struct exchange *x, struct gs_slice bytes)
+{
+    const char *newline = memrchr(bytes.ptr, '\n', bytes.len);
+    struct gs_slice line = gs_slice_from(bytes, newline ? (size_t)(newline + 1 - bytes.ptr) : 0);
+    bool is_new = newline && gs_slice_starts(line, GS_SLICE("data:"));
+
+    if (is_new)
+        x->llm->error_len = 0;
+    keep_piece(x, is_new ? line : bytes);
+}
+
+/* A caller can make an error too long to keep, if its provider repeats the request. So such an
+ * error ejects nothing. */
+static void
+judge_error(struct exchange *x, struct gs_slice bytes)
+{
+    struct llm_watch *l = x->llm;
+
+    if (l->error_len > 0) {
+        keep_piece(x, bytes);
         bytes = gs_slice(l->error, l->error_len);
     }
-    if (!l->tokens.has_error)
-        return;
     x->reason = REASON_STREAM_ERROR;
     x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
                               blame_error(200, bytes) == BLAME_MODEL;
@@ -365,9 +388,14 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
     }
     if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
         announce(x); /* before the relay gets these bytes */
-    if ((l->tokens.has_error || tokens_is_in_error(&l->tokens)) && l->is_provider &&
-        x->reason != REASON_STREAM_ERROR)
-        read_error(x, bytes);
+    if (!l->is_provider || x->reason == REASON_STREAM_ERROR)
+        return;
+    if (l->tokens.has_error)
+        judge_error(x, bytes);
+    else if (l->tokens.doc.depth == 0)
+        l->error_len = 0;
+    else if (bytes.len > 0)
+        keep_incomplete(x, bytes);
 }
 
 /* A stream that has ended early, or without a count, is taken to be like the previous one. */

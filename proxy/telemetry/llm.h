@@ -7,7 +7,7 @@
 enum llm_path {
     LLM_PATH_OTHER,
     LLM_PATH_MAYBE,     /* other applications have it, too */
-    LLM_PATH_UNCOUNTED, /* a model call that is not billed by tokens, or reports none */
+    LLM_PATH_NO_PROMPT, /* a model call that may not be billed by tokens, so none are estimated */
     LLM_PATH_PROVIDER,  /* a model call, whose response may have a usage */
     LLM_PATH_MODEL,     /* a model call, whose response should have one */
 };

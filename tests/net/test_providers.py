@@ -273,7 +273,7 @@ def test_an_error_does_not_reveal_the_key(mesh):
         assert b"api_key:%b is suspended" % (b"*" * 39) in n.ask("POST", "/v1/images/edits", host="llm", body=b"{}").body
 
 
-def test_speech_has_no_tokens(mesh):
+def test_tokens_of_audio_are_counted_but_not_estimated(mesh):
     app = Canned("a")
     mesh.apps.append(app)
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}"]}])
@@ -282,6 +282,9 @@ def test_speech_has_no_tokens(mesh):
         n.ask("POST", path, host="llm", body=b'{"model": "m", "input": "a"}')
     wait_for("both calls", lambda: n.stat("llm") == {"200": 2})
     wait_for("one count", lambda: n.counter("gossamer_llm_uncounted_responses_total", type="unknown") == 1)
+    app.raw = response({"text": "a", "usage": {"input_tokens": 14, "output_tokens": 45}})
+    n.ask("POST", "/v1/audio/transcriptions", host="llm", body=b"a")
+    wait_for("its usage", lambda: n.counter("gossamer_llm_tokens_total", type="output") == 45)
 
 
 def test_a_signature_does_not_make_errors_unreadable(mesh):

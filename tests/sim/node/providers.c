@@ -175,6 +175,26 @@ pieces_change_no_judgement(struct mesh *m)
 }
 
 static void
+an_error_may_be_cut_anywhere(struct mesh *m)
+{
+    char mood[32];
+
+    use_providers(m, "0s");
+    for (int at = 1; at < 50; at += 3) {
+        uint64_t before = m->instances[1].asked;
+
+        (void)snprintf(mood, sizeof(mood), "cut_stream:%d", at);
+        set_moods(m, mood, "ok");
+        (void)repeat(m, OUTLIER_ERRORS + 1, (struct ask){ CHAT });
+        expect(m, m->instances[1].asked == before);
+        (void)snprintf(mood, sizeof(mood), "cut_document:%d", at);
+        set_moods(m, mood, "ok");
+        (void)ask(m, &(struct ask){ CHAT });
+        expect(m, m->instances[1].asked == before + 1);
+    }
+}
+
+static void
 a_silent_target_is_the_last_resort(struct mesh *m)
 {
     use_providers(m, "0s");
@@ -307,6 +327,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(a_silent_target_is_passed_over, "", WORKLOAD_HTTP),
     SCENARIO(a_broken_model_moves_only_its_caller, "", WORKLOAD_HTTP),
     SCENARIO(pieces_change_no_judgement, "", WORKLOAD_HTTP),
+    SCENARIO(an_error_may_be_cut_anywhere, "", WORKLOAD_HTTP),
     SCENARIO(a_silent_target_is_the_last_resort, "", WORKLOAD_HTTP),
     SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),
     SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),

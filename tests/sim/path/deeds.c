@@ -426,6 +426,39 @@ do_split_error(struct visit *v)
     end_pieces(v);
 }
 
+/* Three chunks. The first one has as many bytes as the deed says. */
+static void
+write_cut(struct visit *v, const char *fields, const char *text)
+{
+    size_t ends[] = { v->deed.number, strlen(text) - 8, strlen(text) }, at = 0;
+
+    v->arrival->is_text = true;
+    v->arrival->length = 0;
+    write_head(v, 200, fields);
+    for (size_t i = 0; i < GS_COUNT(ends); at = ends[i++]) {
+        char piece[100];
+
+        (void)snprintf(piece, sizeof(piece), "%.*s", (int)(ends[i] - at), text + at);
+        write_piece(v, piece);
+    }
+    end_pieces(v);
+}
+
+static void
+do_cut_stream(struct visit *v)
+{
+    write_cut(v, "content-type: text/event-stream\r\ntransfer-encoding: chunked",
+              "data: {\"text\":\"a\"}\n\n"
+              "data: {\"id\":\"a\",\"error\":{\"code\":\"model_not_found\"}}\n\n");
+}
+
+static void
+do_cut_document(struct visit *v)
+{
+    write_cut(v, "transfer-encoding: chunked",
+              "{\"id\":\"a\",\"object\":\"b\",\"error\":{\"code\":\"model_not_found\"}}");
+}
+
 /* The beginning of a good document, as from Gemini. Then it hangs. */
 static void
 do_open_document(struct visit *v)
@@ -596,6 +629,8 @@ static const struct deed_kind kinds[] = {
     { "model_event", do_model_event, false, true, true },
     { "model_pieces", do_model_pieces, false, true },
     { "split_error", do_split_error, false, true },
+    { "cut_stream", do_cut_stream, false, true }, /* these two have an error about one model */
+    { "cut_document", do_cut_document, false, true },
     { "open_document", do_open_document, false, true, true },
     { "tool_result", do_tool_result, false, true }, /* these four are responses of MCP */
     { "no_result", do_no_result, false, true },     /* as for a ping */
