@@ -183,12 +183,12 @@ stream_peer_owner(const struct stream *s)
 }
 
 void
-stream_ack(struct stream *s)
+stream_ack(struct stream *s, enum stream_ack when)
 {
     if (s->ops->lower)
         s = s->ops->lower(s);
     if (!s->closing && s->ops->ack)
-        s->ops->ack(s);
+        s->ops->ack(s, when);
 }
 
 size_t

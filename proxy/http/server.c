@@ -628,7 +628,7 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
     }
     if (first && (gs_fsm_is(&c->fsm, CONN_HEAD) || c->request_state == REQUEST_RECEIVING) &&
         bytes.len < STREAM_ACK_BYTES)
-        stream_ack(c->conn.stream);
+        stream_ack(c->conn.stream, STREAM_ACK_NOW);
     if (gs_fsm_is(&c->fsm,
                   CONN_HEAD)) { /* incomplete; most heads arrive in one read and need no timer */
         if (c->eof)

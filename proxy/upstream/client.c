@@ -9,6 +9,10 @@
 #include "proxy/http/body_writer.h"
 #include "proxy/upstream/upstream.h"
 
+#define STEADY_READS 8 /* in a row, each within these times after the previous one */
+#define STEADY_MIN_MS 5
+#define STEADY_MAX_MS 35
+
 enum response_progress {
     RESPONSE_NONE,
     RESPONSE_STARTED, /* at least one byte was received */
@@ -24,9 +28,11 @@ struct client_conn {
     struct gs_list link;     /* in worker.lingering, meanwhile */
     uint64_t sent_ms;        /* when it last saw progress */
     uint64_t written_before; /* bytes written before the current request */
+    uint64_t read_ms;        /* of the last small part of a response */
     struct body_writer body; /* of the request */
     enum response_progress progress;
-    bool busy; /* from the request's head until both messages have ended */
+    uint8_t steady_reads; /* see acknowledge() */
+    bool busy;            /* from the request's head until both messages have ended */
     bool request_ended;
     bool keep_alive; /* of the last response */
     bool upgrade;    /* the request asks for another protocol */
@@ -317,6 +323,7 @@ send_head(struct client_conn *c, const struct upstream_request *r)
     c->written_before = c->up.stream->sent + c->up.stream->queue.bytes;
     c->body = (struct body_writer){ .chunked = h->framing == FRAMING_CHUNKED };
     c->progress = RESPONSE_NONE;
+    c->steady_reads = 0;
     c->request_ended = c->keep_alive = false;
     c->upgrade = h->upgrade.len > 0;
     h1_expect(&c->codec, h->is_head);
@@ -377,6 +384,26 @@ fail_with_details(struct client_conn *c, enum reason why, const char *details)
     c->up.worker->failure = NULL;
 }
 
+/* The body often waits until the headers are acknowledged. But in a steady stream of small events,
+ * an acknowledgement for each one takes a sixth of the CPU. They are delayed only once in a
+ * response, because a server without TCP_NODELAY then sends one event up to 40 ms late. */
+static void
+acknowledge(struct client_conn *c, bool is_head)
+{
+    uint64_t gap_ms = loop_of(c)->now_ms - c->read_ms;
+
+    c->read_ms += gap_ms;
+    if (is_head) {
+        stream_ack(c->up.stream, STREAM_ACK_NOW);
+        return;
+    }
+    if (c->steady_reads == STEADY_READS || gap_ms < STEADY_MIN_MS || c->switched)
+        return;
+    c->steady_reads = gap_ms > STEADY_MAX_MS ? 0 : c->steady_reads + 1;
+    if (c->steady_reads == STEADY_READS)
+        stream_ack(c->up.stream, STREAM_ACK_DELAYED);
+}
+
 static void
 sink_data(void *sink, struct gs_slice bytes)
 {
@@ -403,8 +430,8 @@ sink_data(void *sink, struct gs_slice bytes)
         fail_with_details(c, r, why.text);
         return;
     }
-    if (c->progress != RESPONSE_ENDED && first && bytes.len < STREAM_ACK_BYTES)
-        stream_ack(c->up.stream);
+    if (c->progress != RESPONSE_ENDED && bytes.len < STREAM_ACK_BYTES)
+        acknowledge(c, first);
     if (used < bytes.len)
         c->keep_alive = false;
     on_direction_ended(c);

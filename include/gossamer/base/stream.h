@@ -40,6 +40,11 @@ struct keep_alive { /* TCP keep-alive; 0: the default of the system */
     uint32_t idle_s, interval_s, probes;
 };
 
+enum stream_ack {
+    STREAM_ACK_NOW,     /* and after each read */
+    STREAM_ACK_DELAYED, /* about every second packet (RFC 9293, 3.8.6.3) */
+};
+
 struct stream_ops {
     void (*write)(struct stream *s, const struct iovec *iov, int count);
     void (*flush)(struct stream *s);
@@ -58,7 +63,7 @@ struct stream_ops {
     struct stream *(*lower)(struct stream *s);              /* the one that it wraps; NULL: none */
     struct gs_addr (*peer)(struct stream *s);               /* NULL: unknown */
     struct gs_owner (*owner)(const struct stream *s);       /* of the peer; NULL: unknown */
-    void (*ack)(struct stream *s);                          /* see stream_ack(); NULL: not needed */
+    void (*ack)(struct stream *s, enum stream_ack when);    /* see stream_ack(); NULL: not needed */
     size_t (*held)(const struct stream *s);                 /* memory besides `queue`; NULL: none */
     void (*on_exit)(struct stream *s, enum stream_end how); /* see stream_end_on_exit(); or NULL */
     int (*detach)(struct stream *s);  /* see stream_detach(); NULL: it has no descriptor */
@@ -135,9 +140,9 @@ uint64_t stream_quiet_ms(const struct stream *s, uint64_t input_ms);
 bool stream_has_unsent(struct stream *s);
 /* The owner of the peer's socket; GS_OWNER_NONE: unknown, or not on this host. System calls. */
 struct gs_owner stream_peer_owner(const struct stream *s);
-/* Acknowledge the input now. A peer without TCP_NODELAY holds back the rest of its message until
- * then, and the kernel would wait 40 ms. */
-void stream_ack(struct stream *s);
+/* When to acknowledge input. A peer without TCP_NODELAY holds back the rest of its message until
+ * then. The kernel ends STREAM_ACK_DELAYED by itself, once an acknowledgement has waited 40 ms. */
+void stream_ack(struct stream *s, enum stream_ack when);
 /* Set the receiver of events. */
 static inline void
 stream_attach(struct stream *s, const struct stream_sink_ops *ops, void *sink)

@@ -430,9 +430,11 @@ tcp_owner(const struct stream *s)
 }
 
 static void
-tcp_ack(struct stream *s)
+tcp_ack(struct stream *s, enum stream_ack when)
 {
-    setsockopt(tcp_of(s)->poll.fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 1 }, sizeof(int));
+    int quick = when == STREAM_ACK_NOW;
+
+    setsockopt(tcp_of(s)->poll.fd, IPPROTO_TCP, TCP_QUICKACK, &quick, sizeof(quick));
 }
 
 static size_t

@@ -231,14 +231,28 @@ retries_have_a_budget(struct mesh *m)
 static void
 headers_are_acknowledged(struct mesh *m)
 {
-    uint64_t before = stream_sim_acks;
+    uint64_t before = stream_sim_acks[STREAM_ACK_NOW];
 
     (void)get(m);
-    expect(m, stream_sim_acks == before);
+    expect(m, stream_sim_acks[STREAM_ACK_NOW] == before);
     (void)ask(m, &(struct ask){ .method = "POST", .body = 10, .pauses_ms = 50 });
-    expect(m, stream_sim_acks == before + 1);
+    expect(m, stream_sim_acks[STREAM_ACK_NOW] == before + 1);
     (void)ask(m, &(struct ask){ .how = "dribble:10" });
-    expect(m, stream_sim_acks == before + 2);
+    expect(m, stream_sim_acks[STREAM_ACK_NOW] == before + 2);
+}
+
+/* Once in a response, and only if the next packet is likely to arrive before the kernel's timer. */
+static void
+a_steady_stream_is_acknowledged_less_often(struct mesh *m)
+{
+    uint64_t before = stream_sim_acks[STREAM_ACK_DELAYED];
+
+    (void)ask(m, &(struct ask){ .how = "bytes:1000000" });
+    (void)ask(m, &(struct ask){ .how = "dribble:50" });
+    expect(m, stream_sim_acks[STREAM_ACK_DELAYED] == before);
+    (void)ask(m, &(struct ask){ .how = "dribble:20" });
+    (void)ask(m, &(struct ask){ .how = "dribble:20" });
+    expect(m, stream_sim_acks[STREAM_ACK_DELAYED] == before + 2);
 }
 
 const struct scenario_of_path connection_scenarios[] = {
@@ -267,5 +281,7 @@ const struct scenario_of_path connection_scenarios[] = {
     { "pool.connecting_is_limited", connecting_is_limited, .where = ONLY_HERE,
       .setup = { LIMITS(.connect_ms = 200) } },
     { "connections.headers_are_acknowledged", headers_are_acknowledged },
+    { "connections.a_steady_stream_is_acknowledged_less_often",
+      a_steady_stream_is_acknowledged_less_often },
     { NULL },
 };

@@ -352,13 +352,13 @@ tcp_stream_on_exit(struct stream *s, enum stream_end how)
     tcp_of(s)->resets = how == STREAM_RESET;
 }
 
-uint64_t stream_sim_acks;
+uint64_t stream_sim_acks[2];
 
 static void
-tcp_ack(struct stream *s)
+tcp_ack(struct stream *s, enum stream_ack when)
 {
     (void)s;
-    stream_sim_acks++;
+    stream_sim_acks[when]++;
 }
 
 static const struct stream_ops tcp_ops = {

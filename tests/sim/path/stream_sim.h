@@ -7,4 +7,4 @@ void stream_sim_window(struct stream *s, size_t bytes); /* size of the receive b
 size_t stream_sim_unread(struct stream *s);             /* bytes in the receive buffer */
 /* The process was killed: close its connections, and report a reset to its streams. */
 void stream_sim_kill(struct gs_loop *l);
-extern uint64_t stream_sim_acks; /* calls of stream_ack() on all machines */
+extern uint64_t stream_sim_acks[2]; /* calls on all machines, by enum stream_ack */
