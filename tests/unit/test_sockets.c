@@ -1,6 +1,7 @@
 /* test_sockets.c - the budget of a loop counts what the kernel and OpenSSL hold for its streams. */
 #include <errno.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -386,6 +387,62 @@ a_flood_of_closed_sockets_spares_other_peers(void **state)
     assert_int_equal(got, SOCKET_UNSENT_BYTES);
 }
 
+static uint64_t
+hoarding_peer(struct gs_list *link)
+{
+    (void)link;
+    return 2;
+}
+
+/* Only the oldest socket of a peer can be reset, so the later ones need no descriptor. */
+static void
+add_remains(struct stream_remains *r, size_t count, uint64_t (*peer_hash)(struct gs_list *))
+{
+    for (size_t i = 0; i < count; i++) {
+        r[i].peer_hash = peer_hash;
+        gs_list_init(&r[i].link);
+        gs_list_push_back(&loop->remains, &r[i].link);
+    }
+}
+
+static bool
+is_reset(int fd)
+{
+    struct pollfd p = { .fd = fd };
+
+    return poll(&p, 1, 0) == 1 && p.revents & POLLERR;
+}
+
+/* The hoarder has most of the sockets, but neither the oldest nor the newest ones. */
+static void
+an_idle_hoarder_loses_its_own_socket(void **state)
+{
+    static struct stream_remains others[7000];
+    int bystander = peer, hoarder;
+    struct rlimit usual;
+
+    (void)state;
+    close_with_output()->peer_hash = another_peer;
+    add_remains(others, 100, another_peer);
+    assert_int_equal(connect_peer(), 0);
+    hoarder = peer;
+    (void)close_with_output();
+    GS_LIST_ENTRY(loop->remains.prev, struct stream_remains, link)->peer_hash = hoarding_peer;
+    add_remains(others + 100, 4000, hoarding_peer);
+    add_remains(others + 4100, 2900, another_peer);
+    assert_int_equal(connect_peer(), 0);
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 8, usual.rlim_max }), 0);
+    (void)close_with_output();
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+    for (size_t i = 0; i < GS_COUNT(others); i++)
+        gs_list_remove(&others[i].link);
+    assert_int_equal(dropped(DROPPED_DESCRIPTORS), 1);
+    RUN_UNTIL(is_reset(hoarder) || is_reset(bystander));
+    assert_false(is_reset(bystander));
+    assert_int_equal(close(bystander) + close(hoarder), 0);
+}
+
 /* The handshake never ends, so OpenSSL keeps its buffers. */
 static void
 openssl_is_counted(void **state)
@@ -423,6 +480,7 @@ main(void)
         TEST(closed_sockets_leave_descriptors_for_others),
         TEST(closed_sockets_get_a_quarter_of_the_descriptors),
         TEST(a_flood_of_closed_sockets_spares_other_peers),
+        TEST(an_idle_hoarder_loses_its_own_socket),
         TEST(input_before_a_reset_is_dropped_while_memory_is_tight),
         TEST(openssl_is_counted),
     };
