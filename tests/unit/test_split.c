@@ -1,6 +1,8 @@
 /* test_split.c - `gossamer split`: the VirtualService that it writes, or its error. */
 #include "tests/unit/models.h"
 
+#include "mesh/model/operator/moves.h"
+
 static const struct deed once = { .generation = 1 };
 
 static char last_hint[1024];
@@ -523,6 +525,62 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
     }
 }
 
+/* Writes rules of 50 matches. Each match has its own value for the last one of the headers. */
+static void
+put_matches(struct gs_buf *out, int count, const char *headers, const char *destination)
+{
+    for (int i = 0; i < count; i++) {
+        (void)gs_buf_printf(out, "%s{headers: {%s: {exact: v%d}}},", i % 50 == 0 ? "{match: [" : "",
+                            headers, i);
+        if (i % 50 == 49)
+            (void)gs_buf_printf(out, "], %s", destination);
+    }
+}
+
+/* No request moves, because the testers already went to v1. Each pair of an old and a new match
+ * needs a search through the earlier matches to prove that. */
+static bool
+may_move_among(int matches)
+{
+    struct gs_buf before, after;
+    struct reading old, new;
+    struct gs_arena arena;
+    struct moves *moves;
+    size_t rules = (size_t)matches / 50;
+    bool may_move = false;
+
+    gs_buf_init(&before, 1 << 20);
+    (void)gs_buf_put_str(&before, VS_HEAD("web") "  hosts: [web]\n  http: [" TESTERS TO("v1"));
+    put_matches(&before, matches, "y", TO("v2"));
+    (void)gs_buf_put_str(&before, "]");
+    gs_buf_init(&after, 1 << 20);
+    (void)gs_buf_put_str(&after, VS_HEAD("web") "  hosts: [web]\n  http: [");
+    put_matches(&after, matches, "x: {exact: a}, z", TO("v1"));
+    (void)gs_buf_put_str(&after, "]");
+    reading_init(&old, gs_buf_cstr(&before), gs_buf_slice(&before).len);
+    reading_init(&new, gs_buf_cstr(&after), gs_buf_slice(&after).len);
+    assert_int_equal(old.m.count + new.m.count, 2);
+    gs_arena_init(&arena, NULL, 0, 4096);
+    moves = moves_new(old.m.objects[0], new.m.objects[0], &arena);
+    for (size_t i = 0; i < rules * rules && !may_move; i++)
+        may_move = moves_between(moves, 1 + i / rules, i % rules);
+    gs_arena_fini(&arena);
+    reading_fini(&old);
+    reading_fini(&new);
+    gs_buf_fini(&before);
+    gs_buf_fini(&after);
+    return may_move;
+}
+
+/* The searches can take cubic time. At the limit of steps they stop, and requests may move. */
+static void
+the_search_through_earlier_matches_is_limited(void **state)
+{
+    (void)state;
+    assert_false(may_move_among(100));
+    assert_true(may_move_among(500));
+}
+
 static void
 shares_are_parsed(void **state)
 {
@@ -563,6 +621,7 @@ main(void)
         TEST(the_backends_of_an_http_route_are_changed),
         cmocka_unit_test(other_rules_follow_or_are_named),
         cmocka_unit_test(requests_do_not_move_to_a_version_that_is_down),
+        cmocka_unit_test(the_search_through_earlier_matches_is_limited),
         cmocka_unit_test(shares_are_parsed),
     };
 
