@@ -23,6 +23,7 @@ static struct traffic {
     unsigned nodes;      /* that send */
     uint32_t turn;
     bool calls_tool;
+    bool is_impatient;           /* all callers leave early, instead of every third one */
     const void *heard_by[NODES]; /* the process that knows of the rollback */
     uint64_t heard_ns[NODES];
     struct call *late[8192]; /* sent by such a process */
@@ -67,7 +68,7 @@ send_next(void *arg, uint64_t generation)
     if (t->calls_tool)
         a = (struct ask){ "POST", .fields = MCP_FIELDS, .text = MCP_CALL("add") };
     a.node = n;
-    a.leaves_ms = t->turn % 3 == 0 ? 700 : 30000;
+    a.leaves_ms = t->is_impatient || t->turn % 3 == 0 ? 700 : 30000;
     c = ask_start(t->mesh, &a);
     if (machines.now_ns > t->heard_ns[i] + ADOPT_NS && t->late_count < GS_COUNT(t->late))
         t->late[t->late_count++] = c;
@@ -220,6 +221,19 @@ a_broken_tool_is_rolled_back(struct mesh *m)
         expect(m, are_all(m, ALL, cases[i].state));
         stop_traffic(m);
     }
+}
+
+/* The canary sends its 200 at once, but no result. Its callers leave before it seems to hang. */
+static void
+a_hanging_tool_is_rolled_back(struct mesh *m)
+{
+    set_mood(m, 1, "tool_result");
+    set_mood(m, 2, "no_token:200");
+    start_rollout(m, ROLLOUT("tools", ""));
+    start_traffic(m, ALL);
+    traffic.calls_tool = traffic.is_impatient = true;
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+    stop_traffic(m);
 }
 
 static void
@@ -637,6 +651,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.harm_is_rolled_back", harm_is_rolled_back, FIVE },
     { "rollout.harm_with_http2", harm_is_rolled_back, FIVE, .setup.protocol = WORKLOAD_HTTP2 },
     { "rollout.a_broken_tool_is_rolled_back", a_broken_tool_is_rolled_back, FIVE },
+    { "rollout.a_hanging_tool_is_rolled_back", a_hanging_tool_is_rolled_back, FIVE },
     { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
     { "rollout.a_canary_keeps_crashing", a_canary_keeps_crashing, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },

@@ -81,6 +81,26 @@ only_tool_calls_count(struct mesh *m)
     expect(m, sum_of(m, "add").results[RESULT_CLIENT_ERROR] == 1);
 }
 
+/* Both kinds of clients accept events, but the node reads only the responses of MCP. */
+static void
+graphql_keeps_its_compression(struct mesh *m)
+{
+    static const struct {
+        const char *fields, *coding;
+    } rows[] = {
+        { MCP_FIELDS "accept-encoding: gzip\r\n", "identity" },
+        { "accept: application/graphql-response+json, text/event-stream\r\n"
+          "accept-encoding: gzip\r\n",
+          "gzip" },
+    };
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        (void)ask(m, &(struct ask){ "POST", .fields = rows[i].fields, .text = "{}" });
+        expect(m, gs_slice_eq(message_field(&m->last_request, "accept-encoding"),
+                              gs_slice_str(rows[i].coding)));
+    }
+}
+
 static void
 names_are_capped(struct mesh *m)
 {
@@ -166,6 +186,7 @@ const struct scenario_of_path tool_scenarios[] = {
     { "tools.bad_arguments_with_http2", bad_arguments_eject_nothing,
       .setup = { .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS } },
     { "tools.only_tool_calls_count", only_tool_calls_count },
+    { "tools.graphql_keeps_its_compression", graphql_keeps_its_compression },
     { "tools.names_are_capped", names_are_capped, .setup = { .two_callers = true } },
     { "tools.invented_names_displace_no_tool", invented_names_displace_no_tool },
     { "tools.a_broken_tool_among_many_has_its_name", a_broken_tool_among_many_has_its_name },
