@@ -305,6 +305,9 @@ def test_a_stored_file_is_no_error_of_its_provider(mesh):
     apps[0].raw, apps[1].raw = response({"error": {"code": "insufficient_quota"}}), response({})
     r = n.ask("GET", "/v1/files/1/content", host="llm", fields=[("Anthropic-Version", "1")])
     assert b"insufficient_quota" in r.body and not apps[1].requests
+    apps[0].raw = apps[0].raw.replace(b"application/json", b"text/plain")  # a caller can dictate a transcript
+    r = n.ask("POST", "/v1/audio/transcriptions", host="llm", body=b"")
+    assert b"insufficient_quota" in r.body and not apps[1].requests
 
 
 def test_only_a_prompt_has_an_unknown_count(mesh):

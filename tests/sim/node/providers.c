@@ -134,6 +134,23 @@ the_caller_gets_the_useful_error(struct mesh *m)
     expect(m, repeat(m, 3, (struct ask){ CHAT }) == 3);
 }
 
+/* The node leaves the first target at the error's last brace, before the blank line arrives. */
+static void
+a_kept_error_is_complete_and_has_no_tokens(struct mesh *m)
+{
+    const struct call *c;
+
+    use_providers(m, "0s");
+    c = ask(m, &(struct ask){ CHAT, .how = "error_then_blank", .then = "400" });
+    expect(m, c->status == 200 && c->arrived == 2 && !c->cut);
+    expect(m, m->last_response.length == c->arrivals[0].length);
+    mesh_run(m, SECOND);
+    expect(m, node_counters(&m->nodes[0]).llm_no_usage == 0);
+    (void)ask(m, &(struct ask){ CHAT }); /* a good response without a usage gets an estimate */
+    mesh_run(m, SECOND);
+    expect(m, node_counters(&m->nodes[0]).llm_no_usage == 1);
+}
+
 static void
 a_silent_target_is_passed_over(struct mesh *m)
 {
@@ -252,6 +269,7 @@ a_follow_up_waits_for_its_first_token(struct mesh *m)
                  { "/v1/responses", "{\"previous_response_id\": \"resp_1\"}", 1 },
                  { "/v1/responses", "{\"conversation\":\"conv_1\"}", 1 },
                  { "/v1/responses", "{\"input\":[{\"encrypted_content\":\"x\"}]}", 1 },
+                 { "/v1/responses", "{\"input\":[{\"type\":\"item_reference\",\"id\":\"1\"}]}", 1 },
                  { "/v1/responses/resp_1/cancel", "{}", 1 },
                  { "/v1/responses", "{\"previous_response_id\":null}", 2 } };
 
@@ -324,6 +342,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(no_caller_ejects_a_target, "", WORKLOAD_HTTP),
     SCENARIO(the_caller_gets_the_useful_error, "", WORKLOAD_HTTP),
     SCENARIO(the_caller_gets_the_useful_error, "_h2", WORKLOAD_HTTP2),
+    SCENARIO(a_kept_error_is_complete_and_has_no_tokens, "", WORKLOAD_HTTP),
     SCENARIO(a_silent_target_is_passed_over, "", WORKLOAD_HTTP),
     SCENARIO(a_broken_model_moves_only_its_caller, "", WORKLOAD_HTTP),
     SCENARIO(pieces_change_no_judgement, "", WORKLOAD_HTTP),
