@@ -464,6 +464,12 @@ stream_sim_window(struct stream *s, size_t bytes)
     tcp_of(s)->end->window = bytes;
 }
 
+bool
+stream_sim_delays_reset(struct stream *s)
+{
+    return tcp_of(s)->resets;
+}
+
 /* Replaces the end of each stream of a killed process. */
 static struct tcp_end gone = {
     .peer = &gone, .state = END_OPEN, .reset_came = true, .closed = true

@@ -1,5 +1,6 @@
 /* upgrades.c - connections that have switched to another protocol (101). The instance sends back
  * what it gets. */
+#include "proxy/state/local.h"
 #include "tests/sim/path/scenarios.h"
 #include "tests/sim/path/visit.h"
 
@@ -64,6 +65,32 @@ the_end_of_a_drain_does(struct mesh *m)
     mesh_run(m, 2 * SECOND);
     expect(m, l->ended && l->how == STREAM_RESET && m->nodes[0].drained);
     line_close(l);
+}
+
+/* An eviction has the reason REASON_LIMIT. */
+static void
+no_reset_waits_for_an_unwanted_client(struct mesh *m)
+{
+    static const struct {
+        enum reason why;
+        bool waits;
+    } rows[] = { { REASON_UPSTREAM_RESET, true },
+                 { REASON_DENIED, false },
+                 { REASON_PLAINTEXT, false },
+                 { REASON_LIMIT, false } };
+    struct worker *w = m->nodes[0].proxy->workers[0];
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct line *l = switched(m);
+        struct conn *c = conn_of_link(w->conns.prev);
+
+        loop_touch(w->loop);
+        c->protocol->abort(c, rows[i].why);
+        expect(m, stream_sim_delays_reset(c->stream) == rows[i].waits);
+        mesh_until(m, l->ended);
+        expect(m, l->how == STREAM_RESET);
+        line_close(l);
+    }
 }
 
 /* Many servers respond to the client's FIN with a reset. */
@@ -144,5 +171,6 @@ const struct scenario_of_path upgrade_scenarios[] = {
       only_a_reset_before_the_fin_is_a_failure },
     { "upgrade.a_refused_connection_ejects", a_refused_connection_ejects,
       .setup = { .protocol = WORKLOAD_HTTP2 } },
+    { "upgrade.no_reset_waits_for_an_unwanted_client", no_reset_waits_for_an_unwanted_client },
     { NULL },
 };
