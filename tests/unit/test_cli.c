@@ -398,6 +398,26 @@ test_table(void **state)
     gs_buf_fini(&out);
 }
 
+/* If each cell measured its whole column, this would exceed the timeout of the test program. */
+static void
+test_long_table(void **state)
+{
+    enum { ROWS = 200000 };
+    static const char *const headers[] = { "NAME", "ZONE", "STATE" };
+    struct cli_table t;
+    struct gs_buf out;
+
+    (void)state;
+    gs_buf_init(&out, SIZE_MAX / 2);
+    cli_table_init(&t, headers, 3);
+    for (int i = 0; i < ROWS; i++)
+        cli_table_row(&t, (const char *const[]){ "node-1", "europe-1", "alive" });
+    cli_table_render(&t, false, &out);
+    assert_int_equal(gs_buf_slice(&out).len, (1 + ROWS) * strlen("node-1  europe-1  alive\n"));
+    cli_table_fini(&t);
+    gs_buf_fini(&out);
+}
+
 static void
 test_colour(void **state)
 {
@@ -489,6 +509,7 @@ main(void)
         cmocka_unit_test(test_json_as_yaml),
         cmocka_unit_test(test_yaml_reads_back),
         cmocka_unit_test(test_table),
+        cmocka_unit_test(test_long_table),
         cmocka_unit_test(test_colour),
         cmocka_unit_test(test_fail),
         cmocka_unit_test(test_hints),
