@@ -198,11 +198,28 @@ estimates_leave_out_base64(void **state)
     }
 }
 
+/* Otherwise a read that ends before the error's first field would count as content. */
+static void
+an_error_is_open_from_its_brace_on(void **state)
+{
+    static const char body[] = "{\n  \"error\": {\n    \"code\": \"x\"\n  }\n}";
+    size_t brace = (size_t)(strrchr(body, '{') - body);
+
+    (void)state;
+    for (size_t len = brace + 1; len < strlen(body); len++) {
+        struct tokens t = { 0 };
+
+        (void)tokens_feed(&t, gs_slice(body, len));
+        assert_true(t.has_error || tokens_is_in_error(&t));
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
                                         cmocka_unit_test(errors_are_found),
+                                        cmocka_unit_test(an_error_is_open_from_its_brace_on),
                                         cmocka_unit_test(estimates_leave_out_base64) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

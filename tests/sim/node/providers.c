@@ -93,6 +93,7 @@ no_caller_ejects_a_target(struct mesh *m)
         { CHAT, .how = "402", .fields = "authorization: mine\r\n" },
         { CHAT, .how = "no_credit:429", .fields = "openai-project: empty\r\n" },
         { .path = "/v1/responses/resp_1", .how = "404" },
+        { .method = "POST", .path = "/v1/audio/speech", .how = "no_model:404" },
     };
 
     use_providers(m, "0s");
@@ -100,6 +101,8 @@ no_caller_ejects_a_target(struct mesh *m)
         expect(m, repeat(m, 20, asks[i]) == 20 && first_is_used(m));
     expect(m, repeat(m, 20, (struct ask){ CHAT, .how = "400" }) == 0 && first_is_used(m));
     (void)repeat(m, 20, (struct ask){ CHAT, .how = "model_event:1", .fields = IMPATIENT });
+    expect(m, first_is_used(m));
+    (void)repeat(m, 20, (struct ask){ CHAT, .how = "long_event:3000", .fields = IMPATIENT });
     expect(m, first_is_used(m));
 }
 

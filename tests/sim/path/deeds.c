@@ -459,6 +459,21 @@ do_cut_document(struct visit *v)
               "{\"id\":\"a\",\"object\":\"b\",\"error\":{\"code\":\"model_not_found\"}}");
 }
 
+/* A token, and then an error about one model. So many bytes of a message follow its code. */
+static void
+do_long_event(struct visit *v)
+{
+    v->arrival->is_text = true;
+    v->arrival->length = 0;
+    write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    write_piece(v, "data: {\"text\":\"a\"}\n\n");
+    write_piece(v, "data: {\"error\":{\"code\":\"model_not_found\",\"message\":\"");
+    for (uint64_t sent = 0; sent < v->deed.number; sent += 50)
+        write_piece(v, "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
+    write_piece(v, "\"}}\n\n");
+    end_pieces(v);
+}
+
 /* An error of the server as the first event. The blank line after it has its own chunk. */
 static void
 do_error_then_blank(struct visit *v)
@@ -643,6 +658,7 @@ static const struct deed_kind kinds[] = {
     { "split_error", do_split_error, false, true },
     { "cut_stream", do_cut_stream, false, true }, /* these two have an error about one model */
     { "cut_document", do_cut_document, false, true },
+    { "long_event", do_long_event, false, true },
     { "error_then_blank", do_error_then_blank, false, true },
     { "open_document", do_open_document, false, true, true },
     { "tool_result", do_tool_result, false, true }, /* these four are responses of MCP */
