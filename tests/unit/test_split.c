@@ -458,6 +458,8 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         { HTTP_ROUTE("web", ONLY("/", "web-v1") ONLY("/a", "web-v2")),
           HTTP_ROUTE("web", ONLY("/", "web-v1")), true },
         { VS("web", PATH("/a") "redirect: {uri: /b}}," REST TO("v2")), DOWN(PATH("/a")), true },
+        { HTTP_ROUTE("web", "{filters: [{type: RequestRedirect, requestRedirect: {port: 81}}]}"),
+          HTTP_ROUTE("web", ONLY("/", "web-v1")), true },
         { VS("web", REST "redirect: {uri: /b}},"), VS("web", REST TO("v1")), true },
         { VS("web", REST TO("v1")),
           VS_HEAD("web") "  hosts: [web, web-v2]\n  http: [" REST TO("v1") "]", true },
