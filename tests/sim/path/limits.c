@@ -528,7 +528,9 @@ a_client_that_has_left_is_evicted(struct mesh *m)
         mesh_run(m, 100 * MS);
         expect(m, w->counters.exchanges_open == 1);
         loop_touch(w->loop);
+        stream_sim_left_queries = 0;
         expect(m, conn_evict(&w->conns, NULL) == leaves);
+        expect(m, stream_sim_left_queries == 0); /* each would be a system call */
         mesh_run(m, 10 * MS);
         expect(m, w->counters.exchanges_open == !leaves);
         line_close(l);

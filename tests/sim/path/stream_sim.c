@@ -307,11 +307,14 @@ tcp_stream_unread(const struct stream *s, uint64_t since)
     return e->fin_came && e->acknowledged <= since;
 }
 
+uint64_t stream_sim_left_queries;
+
 static bool
 tcp_stream_left(const struct stream *s)
 {
     const struct tcp_end *e = tcp_of((struct stream *)(uintptr_t)s)->end;
 
+    stream_sim_left_queries++;
     return e->peer->closed && e->peer->machine == e->machine;
 }
 
