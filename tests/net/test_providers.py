@@ -4,6 +4,8 @@ import json
 import re
 import select
 import socket
+import socketserver
+import threading
 
 import pytest
 
@@ -11,7 +13,7 @@ from lib import http1
 from lib.addresses import new_address
 from lib.app import App
 from lib.collector import Collector
-from lib.gossamer import manifest, routes, service
+from lib.gossamer import cli, manifest, routes, service
 from lib.wait import wait_for
 from test_external import tls_app
 
@@ -433,6 +435,18 @@ def test_a_tool_call_without_a_result_has_failed_unless_it_can_be_resumed(mesh):
     assert "beyond a limit" not in n.cli("stat", "--by", "tool")[0]
     n.call_tool("<b>", {}, [])
     wait_for("the note on other tools", lambda: "beyond a limit" in n.cli("stat", "--by", "tool")[0])
+
+
+def test_stat_accepts_a_row_without_a_tool(mesh):
+    class Node(socketserver.StreamRequestHandler):
+        def handle(self):
+            while self.rfile.readline().strip():
+                pass
+            self.wfile.write(response({"stat": [{"service": "tools"}]}))
+
+    with socketserver.UnixStreamServer(str(mesh.folder / "old"), Node) as node:
+        threading.Thread(target=node.handle_request, daemon=True).start()
+        assert "tools" in cli("stat", "--by", "tool", "--socket", node.server_address)[0]
 
 
 def test_a_session_of_mcp_with_sse(mesh):
