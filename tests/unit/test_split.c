@@ -419,7 +419,7 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
 #define GONE(a, b) HTTP_ROUTE("web", "{backendRefs: [" B("gone", a) "," B("web-v2", b) "]}")
     static const struct {
         const char *before, *after;
-        bool needs_force;
+        bool needs_force, is_unsure;
     } rows[] = {
         { WEB_VS("0", "100"), WEB_VS("100", "0"), true },
         { WEB_VS("10", "90"), WEB_VS("20", "80"), true },
@@ -498,7 +498,7 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         { DOWN(TESTERS), DOWN(IF("headers: {x: {regex: 'a|b'}}")), true },
         { DOWN(NOT_TESTERS), DOWN(IF("withoutHeaders: {x: {prefix: a}}")), false },
         { DOWN(IF("withoutHeaders: {x: {prefix: a}}")), DOWN(NOT_TESTERS), true },
-        { DOWN(REGEX("/.*a.{30}")), DOWN(REGEX("/.*a.{29}b")), true }, /* too hard to decide */
+        { DOWN(REGEX("/.*a.{30}")), DOWN(REGEX("/.*a.{29}b")), true, .is_unsure = true },
         { VS("web", REGEX("/ab?c") TO("v2") PATH("/ac") TO("v1")),
           VS("web", PATH("/ac") TO("v1") REGEX("/ab?c") TO("v2")), true },
         { SUBNET("10.0.0.0/8"), SUBNET("10.1.0.0/16"), false },
@@ -520,7 +520,8 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         c.object_count = r.m.count;
         if ((model_check_change(w.model, &c, &r.problems) != GS_E_OK) !=
                 (rows[i / 2].needs_force && !c.force) ||
-            (reading_says(&r, "no healthy instance") != NULL) != rows[i / 2].needs_force)
+            (reading_says(&r, "no healthy instance") != NULL) != rows[i / 2].needs_force ||
+            (reading_says(&r, "too complex") != NULL) != rows[i / 2].is_unsure)
             fail_msg("run %zu", i);
         reading_fini(&r);
         world_fini(&w);
@@ -566,6 +567,7 @@ may_move_among(int matches)
     moves = moves_new(old.m.objects[0], new.m.objects[0], &arena);
     for (size_t i = 0; i < rules * rules && !may_move; i++)
         may_move = moves_between(moves, 1 + i / rules, i % rules);
+    assert_true(!may_move || moves_is_unsure(moves));
     gs_arena_fini(&arena);
     reading_fini(&old);
     reading_fini(&new);

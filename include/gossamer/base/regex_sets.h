@@ -8,6 +8,9 @@ struct gs_regex_term {
     bool is_negated;
 };
 
-/* True: it is certain that no value meets all terms. Values with control characters are ignored.
- * steps     the work that is allowed; it is reduced. At 0, the result is false. */
-bool gs_regex_excludes_all(const struct gs_regex_term *terms, size_t count, uint64_t *steps);
+enum gs_regex_overlap { GS_OVERLAP_NONE, GS_OVERLAP_FOUND, GS_OVERLAP_UNKNOWN };
+
+/* Does any value meet all terms? Values with control characters are ignored.
+ * steps     the work that is allowed; it is reduced. At 0, the result is GS_OVERLAP_UNKNOWN. */
+enum gs_regex_overlap gs_regex_overlap(const struct gs_regex_term *terms, size_t count,
+                                       uint64_t *steps);

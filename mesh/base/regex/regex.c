@@ -268,8 +268,7 @@ read_byte(const struct search *s, const uint64_t *from, size_t byte, uint64_t *t
     return meets_all ? SEARCH_FOUND : SEARCH_GOES_ON;
 }
 
-/* False: there may be a value. */
-static bool
+static enum gs_regex_overlap
 search_all(struct search *s, uint64_t *steps)
 {
     for (size_t at = 0; at < s->state_count; at++) {
@@ -285,29 +284,32 @@ search_all(struct search *s, uint64_t *steps)
                    memcmp(&s->states[(unseen - 1) * s->words], next, s->words * sizeof(*next)) != 0)
                 unseen--;
             s->state_count += r == SEARCH_GOES_ON && unseen == 0;
-            if (r == SEARCH_FOUND || *steps == 0 || s->state_count == SEARCH_STATES_MAX)
-                return false;
+            if (r == SEARCH_FOUND)
+                return GS_OVERLAP_FOUND;
+            if (*steps == 0 || s->state_count == SEARCH_STATES_MAX)
+                return GS_OVERLAP_UNKNOWN;
         }
     }
-    return true;
+    return GS_OVERLAP_NONE;
 }
 
-bool
-gs_regex_excludes_all(const struct gs_regex_term *terms, size_t count, uint64_t *steps)
+enum gs_regex_overlap
+gs_regex_overlap(const struct gs_regex_term *terms, size_t count, uint64_t *steps)
 {
     struct search s = { terms, count, .state_count = 1 };
-    bool is_empty_met = true, excludes;
+    bool is_empty_met = true;
+    enum gs_regex_overlap overlap;
 
     for (size_t i = 0; i < count; i++) {
         s.words += terms[i].re->words;
         is_empty_met = is_empty_met && terms[i].re->empty != terms[i].is_negated;
     }
     if (is_empty_met)
-        return false;
+        return GS_OVERLAP_FOUND;
     s.states = gs_alloc(SEARCH_STATES_MAX * s.words * sizeof(*s.states));
     for (size_t i = 0, at = 0; i < count; at += terms[i++].re->words)
         memcpy(&s.states[at], terms[i].re->first, terms[i].re->words * sizeof(*s.states));
-    excludes = search_all(&s, steps);
+    overlap = search_all(&s, steps);
     gs_free(s.states);
-    return excludes;
+    return overlap;
 }

@@ -30,6 +30,7 @@ struct moves {
     struct version before, after;
     struct gs_arena *arena;
     uint64_t steps; /* that are left */
+    bool is_unsure; /* a search of the latest may_move() has reached a limit */
 };
 
 /* ---- matches as lists of conditions ---- */
@@ -252,6 +253,7 @@ static bool
 has_no_value(struct moves *m, const struct question *q)
 {
     struct gs_regex_term terms[TERMS_MAX];
+    enum gs_regex_overlap overlap;
     size_t count = 0;
 
     m->steps -= m->steps < 10 ? m->steps : 10;
@@ -261,7 +263,10 @@ has_no_value(struct moves *m, const struct question *q)
         terms[count] = (struct gs_regex_term){ regex_of(m, q->texts[i]), q->is_negated[i] };
         count += terms[count].re != NULL;
     }
-    return gs_regex_excludes_all(terms, count, &m->steps);
+    overlap = gs_regex_overlap(terms, count, &m->steps);
+    m->is_unsure |=
+        overlap == GS_OVERLAP_UNKNOWN || (overlap == GS_OVERLAP_FOUND && count < q->count);
+    return overlap == GS_OVERLAP_NONE;
 }
 
 /* ---- requests that meet two matches ---- */
@@ -306,6 +311,7 @@ may_move(struct moves *m, size_t from, size_t to)
     const struct match *both[] = { &m->before.matches[from], &m->after.matches[to] };
     struct question paths;
 
+    m->is_unsure = false;
     if (both[0]->twin < to || both[1]->twin < from || are_disjoint(m, both))
         return false;
     if (m->steps == 0) /* the search below would take cubic time */
@@ -373,4 +379,10 @@ moves_between(struct moves *m, size_t from, size_t to)
         }
     }
     return false;
+}
+
+bool
+moves_is_unsure(const struct moves *m)
+{
+    return m->is_unsure || m->steps == 0;
 }

@@ -14,3 +14,5 @@ struct moves *moves_new(const struct policy_object *before, const struct policy_
 /* May rule `to` now get a request that rule `from` got before? If in doubt, the result is true.
  * Rules of a VirtualService are numbered as for vs_rule_at(). `from` may be MOVES_NO_RULE. */
 bool moves_between(struct moves *m, size_t from, size_t to);
+/* moves_between() has just returned true. May that be due to a limit of its search? */
+bool moves_is_unsure(const struct moves *m);

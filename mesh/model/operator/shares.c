@@ -281,9 +281,9 @@ failing_parts(const struct routing *was, size_t rule_count, struct gs_arena *a)
 /* Looks for a rule that takes requests from one that failed fewer of them. Requests that no rule
  * has matched may have had another route, so for those only the sums can be compared. */
 static const struct route_share *
-find_harmful(const struct routing *was, const struct routing *is, struct gs_arena *a)
+find_harmful(const struct routing *was, const struct routing *is, struct moves *moves,
+             struct gs_arena *a)
 {
-    struct moves *moves = was->o ? moves_new(was->o, is->o, a) : NULL;
     size_t rule_count = was->o ? count_rules(was->o) : 1;
     const double *failed = failing_parts(was, rule_count, a);
     double failing = 0;
@@ -314,6 +314,7 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     struct routing was = { before, route->o->ns }, is = { after, route->o->ns, route->o };
     struct routing unrouted = was;
     const struct route_share *to = NULL;
+    bool is_unsure = false;
     struct gs_arena a;
 
     gs_arena_init(&a, NULL, 0, 1024);
@@ -321,17 +322,23 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     add_up(&is);
     if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0) {
         read_former(&was, route->o, &a);
-        if (was.o)
-            to = find_harmful(&was, &is, &a);
+        if (was.o) {
+            struct moves *moves = moves_new(was.o, is.o, &a);
+
+            to = find_harmful(&was, &is, moves, &a);
+            is_unsure = to && moves_is_unsure(moves);
+        }
         if (!to && read_unrouted(&unrouted, &was, route))
-            to = find_harmful(&unrouted, &is, &a);
+            to = find_harmful(&unrouted, &is, NULL, &a);
     }
     if (to) {
         struct gs_problem *item =
             gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
                             route->o->file, to->name.place.line, to->name.place.column, NULL,
-                            "%s moves requests to %.*s, which has no healthy instance",
-                            shares_rule_text(route->o, to->rule, &a), GS_SLICE_FMT(to->name.text));
+                            "%s %s requests to %.*s, which has no healthy instance%s",
+                            shares_rule_text(route->o, to->rule, &a),
+                            is_unsure ? "may move" : "moves", GS_SLICE_FMT(to->name.text),
+                            is_unsure ? "; the matches are too complex to decide" : "");
 
         if (!c->force)
             gs_problem_hint(problems, item,
