@@ -76,8 +76,10 @@ judge(struct preview *p)
     p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
     if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
         p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
-    if (is_cut && p->blame == BLAME_SERVER)
+    if (is_cut && p->blame == BLAME_SERVER) {
         p->blame = BLAME_MODEL;
+        counter_add(&p->exchange->worker->counters.llm_long_errors, 1);
+    }
     mask_keys(p);
 }
 

@@ -355,6 +355,8 @@ judge_error(struct exchange *x, struct gs_slice bytes)
         keep_piece(x, bytes);
         bytes = gs_slice(l->error, l->error_len);
     }
+    if (l->error_len > ERROR_BYTES)
+        counter_add(&x->worker->counters.llm_long_errors, 1);
     x->reason = REASON_STREAM_ERROR;
     x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
                               blame_error(200, bytes) == BLAME_MODEL;

@@ -102,8 +102,9 @@ no_caller_ejects_a_target(struct mesh *m)
     expect(m, repeat(m, 20, (struct ask){ CHAT, .how = "400" }) == 0 && first_is_used(m));
     (void)repeat(m, 20, (struct ask){ CHAT, .how = "model_event:1", .fields = IMPATIENT });
     expect(m, first_is_used(m));
+    expect(m, node_counters(&m->nodes[0]).llm_long_errors == 20); /* from model_pieces */
     (void)repeat(m, 20, (struct ask){ CHAT, .how = "long_event:3000", .fields = IMPATIENT });
-    expect(m, first_is_used(m));
+    expect(m, first_is_used(m) && node_counters(&m->nodes[0]).llm_long_errors == 40);
 }
 
 static void
