@@ -166,6 +166,22 @@ gs_fd_dup(int fd)
     return fcntl(fd, F_DUPFD_CLOEXEC, 0);
 }
 
+int
+gs_connect_unix(const char *path)
+{
+    struct sockaddr_un sa = { .sun_family = AF_UNIX };
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+
+    if (fd < 0)
+        return -1;
+    if ((size_t)snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= sizeof(sa.sun_path))
+        errno = ENAMETOOLONG;
+    else if (connect(fd, (struct sockaddr *)&sa, sizeof(sa)) == 0)
+        return fd;
+    close(fd);
+    return -1;
+}
+
 gs_err
 gs_socket_pair(int fds[2], struct gs_why *why)
 {

@@ -51,5 +51,5 @@ bool gs_poll_was_quiet(struct gs_loop *l, const struct gs_poll *p);
 /* Ends polling, and calls p->closed at the end of the turn. The caller closes the descriptor. */
 void gs_poll_close(struct gs_loop *l, struct gs_poll *p);
 
-/* stream_uv.c: a connected, non-blocking descriptor. -1: that failed; see errno. */
+/* listener_uv.c: a connected, non-blocking descriptor. -1: that failed; see errno. */
 int gs_connect_unix(const char *path);

@@ -17,7 +17,6 @@
 #include <netinet/tcp.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
@@ -764,22 +763,6 @@ stream_tcp_test(struct gs_loop *loop, const struct gs_addr *to, const struct str
     if (fd >= 0)
         setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 0 }, sizeof(int));
     return connect_socket(loop, fd, to, ops, sink);
-}
-
-int
-gs_connect_unix(const char *path)
-{
-    struct sockaddr_un sa = { .sun_family = AF_UNIX };
-    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-
-    if (fd < 0)
-        return -1;
-    if ((size_t)snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= sizeof(sa.sun_path))
-        errno = ENAMETOOLONG;
-    else if (connect(fd, (struct sockaddr *)&sa, sizeof(sa)) == 0)
-        return fd;
-    close(fd);
-    return -1;
 }
 
 struct stream *
