@@ -185,6 +185,7 @@ message_ended(struct server_conn *c)
         return;
     if (!c->keep_alive || (c->conn.draining && !c->connecting)) {
         server_linger(c);
+        server_close_if_last(c);
         return;
     }
     if (c->feeding) /* conn_feed() calls this again when the codec has returned */
@@ -231,6 +232,8 @@ on_head(void *sink, struct head *h)
     c->minor = h->minor;
     c->is_head = h->is_head;
     c->keep_alive = h->keep_alive && !c->conn.draining;
+    c->is_last =
+        !h->keep_alive && h->framing == FRAMING_NONE && !h->is_connect && h->upgrade.len == 0;
     c->response_state = RESPONSE_AWAITED;
     c->request_state = REQUEST_RECEIVING;
     c->expects_100 = h->expects_100;

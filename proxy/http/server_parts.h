@@ -39,6 +39,7 @@ struct server_conn {
     uint8_t preface_bytes; /* of HTTP/2 at the start of the input, or PREFACE_DECIDED */
     bool is_head;          /* the method of the request is HEAD */
     bool keep_alive;       /* after this response */
+    bool is_last;          /* the request has no body, and says that no other follows */
     bool handing_over;
     bool expects_100;        /* the client sends the body after an interim response */
     bool feeding;            /* inside h1_feed */
@@ -75,6 +76,7 @@ void server_arm_busy(struct server_conn *c, uint64_t ms);
 extern const struct conn_protocol server_protocol;
 void server_refuse_silently(struct server_conn *c, enum reason r); /* counts it, and closes */
 void server_on_timer(struct gs_timer *t);
+void server_close_if_last(struct server_conn *c); /* after server_linger() */
 void server_try_hand_over(struct server_conn *c); /* in IDLE */
 /* After a FIN: has the client left before the end of its response? After that end, the server still
  * gets the rest of the upload. */

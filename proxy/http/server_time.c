@@ -131,6 +131,21 @@ server_refuse_silently(struct server_conn *c, enum reason r)
     server_linger(c);
 }
 
+/* A client sends nothing after a request with `Connection: close` (RFC 9112 9.6). So a small
+ * response need not wait for its FIN, unless the stream is more than a socket. */
+void
+server_close_if_last(struct server_conn *c)
+{
+    struct stream *s = c->conn.stream;
+
+    if (!c->is_last || !gs_fsm_is(&c->fsm, CONN_LINGER) || c->feeding || c->pipelined.len > 0 ||
+        !s->ops->detach || s->sent + s->queue.bytes > STREAM_JOIN_BYTES)
+        return;
+    stream_flush(s);
+    if (s->queue.bytes == 0)
+        server_close(c, REASON_NONE, false);
+}
+
 /* ---- drain ---- */
 
 static struct server_conn *

@@ -1,4 +1,5 @@
 /* connections.c - connectionPool of a DestinationRule: limits of a subset on one node. */
+#include "proxy/state/local.h"
 #include <string.h>
 
 #include "tests/sim/path/scenarios.h"
@@ -255,6 +256,37 @@ a_steady_stream_is_acknowledged_less_often(struct mesh *m)
     expect(m, stream_sim_acks[STREAM_ACK_DELAYED] == before + 2);
 }
 
+/* In the other cases, more input may arrive, and would then cause a reset. */
+static void
+a_last_request_needs_no_lingering(struct mesh *m)
+{
+    static const struct {
+        const char *how, *rest;
+        bool lingers;
+    } rows[] = { { "ok", "\r\n", false },
+                 { "ok", "\r\nGET /", true },
+                 { "ok", "content-length: 1\r\n\r\na", true },
+                 { "bytes:5000", "\r\n", true } };
+    struct worker *w = m->nodes[0].proxy->workers[0];
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct call *c = call_new(
+            m, &(struct ask){ .how = rows[i].how, .text = i == 2 ? "a" : NULL, .body = i == 2 });
+        struct line *l = line_open(m, &m->nodes[0]);
+        char text[128];
+
+        (void)snprintf(text, sizeof(text),
+                       "GET / HTTP/1.1\r\nhost: tools\r\nconnection: close\r\nx-call: %llu\r\n%s",
+                       (unsigned long long)c->id, rows[i].rest);
+        line_say(l, text);
+        mesh_until(m, l->ended);
+        expect(m, l->answers == 1 && l->answer.status == 200 && l->how == STREAM_EOF);
+        expect(m, gs_list_empty(&w->conns) == !rows[i].lingers);
+        line_close(l);
+        mesh_until(m, gs_list_empty(&w->conns));
+    }
+}
+
 const struct scenario_of_path connection_scenarios[] = {
     { "pool.connections_are_limited", connections_are_limited,
       .setup = { LIMITS(.max_connections = 4) } },
@@ -283,5 +315,6 @@ const struct scenario_of_path connection_scenarios[] = {
     { "connections.headers_are_acknowledged", headers_are_acknowledged },
     { "connections.a_steady_stream_is_acknowledged_less_often",
       a_steady_stream_is_acknowledged_less_often },
+    { "connections.a_last_request_needs_no_lingering", a_last_request_needs_no_lingering },
     { NULL },
 };
