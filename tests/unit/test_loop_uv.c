@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include <gossamer/limits.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/loop.h>
 #include <gossamer/base/resolve.h>
 
@@ -330,13 +331,23 @@ static struct long_turn {
     struct gs_loop *loop;
     struct gs_timer trim, timeout;
     struct gs_defer shed;
+    struct gs_poll *polls[3]; /* in the order of their events */
     int events;
 } turn;
+
+static void
+on_poll_closed(struct gs_poll *p)
+{
+    close(p->fd);
+    gs_free(p);
+    turn.polls[1] = NULL;
+}
 
 static void
 on_shed(struct gs_defer *d)
 {
     (void)d;
+    gs_poll_close(turn.loop, turn.polls[1]);
 }
 
 static void
@@ -357,28 +368,30 @@ on_slow_event(struct gs_poll *p, int status, int events)
         return;
     }
     assert_false(gs_timer_armed(&l->socket_timer) || gs_timer_armed(&turn.trim));
-    assert_false(gs_list_linked(&turn.shed.link));
+    assert_null(turn.polls[1]);
     assert_true(gs_timer_armed(&turn.timeout));
     assert_true(l->late_ms >= STANDSTILL_MS);
 }
 
-/* Given  two events in one poll
- * When   the first one takes long
- * Then   the timers of the budget and deferred calls run before the second one, but no timeout */
+/* Given  three events in one poll
+ * When   the first one takes long, and defers a call that closes the second poll
+ * Then   that is freed before the third event, and the timers of the budget run, but no timeout */
 static void
 the_budget_does_not_wait_for_a_long_turn(void **state)
 {
     struct gs_loop *l = turn.loop = gs_loop_new("test", 1);
-    struct gs_poll polls[2];
 
     (void)state;
     gs_timer_init(&l->socket_timer, on_other);
     gs_timer_init(l->trim_timer = &turn.trim, on_other);
     gs_timer_init(&turn.timeout, on_other);
     gs_defer_init(&turn.shed, on_shed);
-    for (size_t i = 0; i < GS_COUNT(polls); i++) {
-        polls[i] = (struct gs_poll){ .ready = on_slow_event, .fd = eventfd(1, 0) };
-        assert_true(gs_poll_set(l, &polls[i], UV_READABLE));
+    for (size_t i = 0; i < GS_COUNT(turn.polls); i++) {
+        turn.polls[i] = gs_alloc(sizeof(struct gs_poll));
+        *turn.polls[i] = (struct gs_poll){ .ready = on_slow_event,
+                                           .closed = on_poll_closed,
+                                           .fd = eventfd(1, 0) };
+        assert_true(gs_poll_set(l, turn.polls[i], UV_READABLE));
     }
     assert_true(gs_loop_turn(l, false));
     assert_int_equal(turn.events, 2);
@@ -386,8 +399,8 @@ the_budget_does_not_wait_for_a_long_turn(void **state)
     gs_loop_stop(l);
     gs_loop_run(l);
     gs_loop_free(l);
-    for (size_t i = 0; i < GS_COUNT(polls); i++)
-        close(polls[i].fd);
+    on_poll_closed(turn.polls[0]);
+    on_poll_closed(turn.polls[2]);
 }
 
 int

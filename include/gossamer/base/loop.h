@@ -37,7 +37,8 @@ struct gs_loop {      /* embedded in the struct that drives it */
 
 void gs_loop_init(struct gs_loop *l, const char *name, uint64_t seed);
 void gs_loop_fini(struct gs_loop *l);
-/* End a turn: run deferred calls and flush until nothing is left, then free ended objects. */
+/* End a turn: run deferred calls and flush until nothing is left, then free ended objects.
+ * A turn that lasts for LOOP_SLICE_MS also ends between two of its events. */
 void gs_loop_settle(struct gs_loop *l);
 
 /* ---- driven by libuv ---- */

@@ -111,15 +111,21 @@ run_if_due(struct gs_loop *l, struct gs_timer *t)
 }
 
 /* Hundreds of handshakes can take a second, while the kernel's buffers fill and freed memory stays
- * in the heap. So the timers of the budget do not wait for the end of such a turn. */
+ * in the heap. So such a turn pauses, for the timers of the budget and to free what is closed. */
 static void
-end_slice(struct gs_loop_uv *uv)
+end_slice(struct gs_loop_uv *uv, struct epoll_event *rest, int count)
 {
     struct gs_loop *l = &uv->loop;
 
     uv->is_poll_complete = false; /* it is too old */
     run_if_due(l, &l->socket_timer);
     run_if_due(l, l->trim_timer);
+    gs_loop_settle(l);
+    for (struct epoll_event *e = rest; e < rest + count; e++) {
+        if (e->events != 0 && e->data.ptr && ((struct gs_poll *)e->data.ptr)->events == 0)
+            e->events = 0; /* its poll may be freed now */
+    }
+    run_closed(uv);
     gs_loop_settle(l);
 }
 
@@ -144,13 +150,15 @@ poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
     }
     for (int i = 0; i < count; i++) {
         gs_pulse_beat();
+        if (events[i].events == 0)
+            continue;
         if (events[i].data.ptr)
             report(l, events[i].data.ptr, events[i].events);
         else
             *for_libuv = true;
         if (count > 1 && l->now_ms - woke_ms >= l->late_ms + LOOP_SLICE_MS) {
             l->late_ms = l->now_ms - woke_ms;
-            end_slice(uv);
+            end_slice(uv, events + i + 1, count - i - 1);
         }
     }
     return count;
