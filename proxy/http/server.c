@@ -473,6 +473,7 @@ sink_room(void *sink)
         return c->loop->blocks.pressure == GS_PRESSURE_NONE ? STREAM_HIGH_BYTES
                                                             : BUDGET_SMALL_BYTES;
     case CONN_BUSY:
+        c->is_last = false; /* a socket asks only if more input has arrived */
         if (c->request_state == REQUEST_ENDED || !c->request || c->pipelined.len > 0)
             return 0;
         return side_room(c->request);

@@ -263,9 +263,11 @@ a_last_request_needs_no_lingering(struct mesh *m)
     static const struct {
         const char *how, *rest;
         bool lingers;
+        const char *later;
     } rows[] = { { "ok", "\r\n", false },
                  { "ok", "\r\nGET /", true },
                  { "ok", "content-length: 1\r\n\r\na", true },
+                 { "late:200", "\r\n", true, "\r\n" },
                  { "bytes:5000", "\r\n", true } };
     struct worker *w = m->nodes[0].proxy->workers[0];
 
@@ -279,6 +281,10 @@ a_last_request_needs_no_lingering(struct mesh *m)
                        "GET / HTTP/1.1\r\nhost: tools\r\nconnection: close\r\nx-call: %llu\r\n%s",
                        (unsigned long long)c->id, rows[i].rest);
         line_say(l, text);
+        if (rows[i].later) {
+            mesh_run(m, 50 * MS);
+            line_say(l, rows[i].later);
+        }
         mesh_until(m, l->ended);
         expect(m, l->answers == 1 && l->answer.status == 200 && l->how == STREAM_EOF);
         expect(m, gs_list_empty(&w->conns) == !rows[i].lingers);

@@ -161,12 +161,13 @@ static void
 read_some(struct tcp_stream *t)
 {
     struct stream *s = &t->base;
-    size_t room = s->sink_ops->room(s->sink);
+    size_t room;
 
     if (t->end->unread == 0) {
         read_end(t);
         return;
     }
+    room = s->sink_ops->room(s->sink);
     t->reads = room > 0;
     if (room == 0) {
         if (t->accepted || (t->resets && t->owes_drained && t->broken))
