@@ -386,7 +386,7 @@ fail_with_details(struct client_conn *c, enum reason why, const char *details)
 
 /* The body often waits until the headers are acknowledged. But in a steady stream of small events,
  * an acknowledgement for each one takes a sixth of the CPU. They are delayed only once in a
- * response, because a server without TCP_NODELAY then sends one event up to 40 ms late. */
+ * response, because a server without TCP_NODELAY then pauses for up to 40 ms. */
 static void
 acknowledge(struct client_conn *c, bool is_head)
 {
