@@ -198,7 +198,7 @@ get_connection(struct exchange *x, enum pool_want want)
     if (x->failover) /* the request is sent again on a new connection */
         failover_on_attempt_end(x, REASON_NONE);
     a->upstream = NULL;
-    a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = false;
+    a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);

@@ -40,6 +40,7 @@ struct attempt {
     bool got_interim;   /* so the endpoint has read the request, but not begun the final response */
     bool is_full;       /* the upload waits for room in the connection */
     bool has_key;       /* the request carries the headers of a target */
+    bool is_error_cut;  /* preview.c has counted the provider's error as too long */
     bool caller_erred;  /* the request itself may have caused the provider's error */
     bool mesh;          /* through another node, which reports whether the request was processed */
     uint8_t reset_code; /* of a gRPC call: see h2_reset_code() */

@@ -78,6 +78,7 @@ judge(struct preview *p)
         p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
     if (is_cut && p->blame == BLAME_SERVER) {
         p->blame = BLAME_MODEL;
+        p->exchange->attempt.is_error_cut = true;
         counter_add(&p->exchange->worker->counters.llm_long_errors, 1);
     }
     mask_keys(p);
@@ -159,7 +160,7 @@ find_in_document(struct preview *p, struct gs_slice bytes)
     if (p->tokens.has_error || tokens_is_in_error(&p->tokens))
         return false;
     return p->lexed >= (p->is_object ? ERROR_KEY_BYTES : ERROR_START_BYTES) ||
-           (p->lexed > 0 && (p->tokens.doc.depth == 0 || p->tokens.doc.has_text));
+           (p->lexed > 0 && (p->tokens.doc.depth == 0 || tokens_has_text(&p->tokens)));
 }
 
 /* Providers keep a connection alive with comments, empty events, or blanks before a document. */

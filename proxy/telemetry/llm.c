@@ -113,6 +113,12 @@ llm_is_event_stream(const struct head *response)
     return field_starts(response, GS_SLICE("content-type"), GS_SLICE("text/event-stream"));
 }
 
+static bool
+is_json(const struct head *response)
+{
+    return field_starts(response, GS_SLICE("content-type"), GS_SLICE("application/json"));
+}
+
 void
 llm_ask_uncompressed(struct head *h)
 {
@@ -268,11 +274,14 @@ llm_on_response(struct exchange *x, struct head *h)
         return;
     }
     events = llm_is_event_stream(h);
+    if (is_watching(x) && x->llm->has_no_prompt && !events && !is_json(h)) { /* such as audio */
+        x->llm = NULL;
+        return;
+    }
     coding = events || x->llm || x->has_prompt ? head_find(h, GS_SLICE("content-encoding")) : NULL;
     is_compressed = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
     if (!events && !x->llm && !is_compressed) {
-        if (!x->head.idempotent &&
-            field_starts(h, GS_SLICE("content-type"), GS_SLICE("application/json")))
+        if (!x->head.idempotent && is_json(h))
             x->llm = &undecided;
         if (x->llm && h->has_own_field)
             (void)read_report(x, h);
@@ -350,12 +359,17 @@ static void
 judge_error(struct exchange *x, struct gs_slice bytes)
 {
     struct llm_watch *l = x->llm;
+    const char *next = l->error_len > 0 ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
+    struct gs_slice later = gs_slice_from(bytes, next ? (size_t)(next - bytes.ptr) : bytes.len);
 
-    if (l->error_len > 0) {
-        keep_piece(x, bytes);
+    if (blame_error(200, later) != BLAME_NOBODY) { /* what is kept was another event */
+        l->error_len = 0;
+        bytes = later;
+    } else if (l->error_len > 0) {
+        keep_piece(x, gs_slice_head(bytes, bytes.len - later.len));
         bytes = gs_slice(l->error, l->error_len);
     }
-    if (l->error_len > ERROR_BYTES)
+    if (l->error_len > ERROR_BYTES && !x->attempt.is_error_cut)
         counter_add(&x->worker->counters.llm_long_errors, 1);
     x->reason = REASON_STREAM_ERROR;
     x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||

@@ -572,6 +572,14 @@ tokens_is_in_error(const struct tokens *t)
             (d->depth == 1 && d->key == KEY_ERROR && d->state != IN_SPACE));
 }
 
+bool
+tokens_has_text(const struct tokens *t)
+{
+    const struct tokens_document *d = &t->doc;
+
+    return d->has_text || (d->key == KEY_TEXT && (d->state == IN_STRING || d->state == IN_ESCAPE));
+}
+
 uint64_t
 tokens_count(const struct tokens *t, enum stat_tokens kind)
 {

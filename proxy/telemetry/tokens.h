@@ -76,6 +76,7 @@ struct tokens_prefix { /* the beginning of an earlier event, and the state after
  * model, every event with data counts. */
 size_t tokens_feed(struct tokens *t, struct gs_slice bytes);
 bool tokens_is_in_error(const struct tokens *t); /* the bytes so far end in the middle of one */
+bool tokens_has_text(const struct tokens *t);    /* generated text has begun in this document */
 /* So far; kind: up to TOKENS_CACHED. The input includes cached tokens, which Anthropic reports
  * separately. The output includes reasoning, which some providers report only in the total. */
 uint64_t tokens_count(const struct tokens *t, enum stat_tokens kind);

@@ -284,9 +284,20 @@ def test_tokens_of_audio_are_counted_but_not_estimated(mesh):
         n.ask("POST", path, host="llm", body=b'{"model": "m", "input": "a"}')
     wait_for("both calls", lambda: n.stat("llm") == {"200": 2})
     wait_for("one count", lambda: n.counter("gossamer_llm_uncounted_responses_total", type="unknown") == 1)
+    app.raw = response({"usage": {"output_tokens": 1}}).replace(b"application/json", b"audio/mpeg")  # is not read
+    n.ask("POST", "/v1/audio/speech", host="llm", body=b"a")
     app.raw = response({"text": "a", "usage": {"input_tokens": 14, "output_tokens": 45}})
     n.ask("POST", "/v1/audio/transcriptions", host="llm", body=b"a")
     wait_for("its usage", lambda: n.counter("gossamer_llm_tokens_total", type="output") == 45)
+
+
+def test_a_long_error_is_counted_once(mesh):
+    apps = [Canned("a"), Canned("b")]
+    mesh.apps += apps
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}" for app in apps]}])
+    apps[0].raw = apps[1].raw = response({"error": {"type": "server_error", "message": "x" * 200000}})
+    n.ask("POST", "/v1/chat/completions", host="llm", body=b"{}")
+    assert n.counter("gossamer_llm_errors_too_long_total") == sum(len(app.requests) for app in apps) == 2
 
 
 def test_a_signature_does_not_make_errors_unreadable(mesh):

@@ -196,6 +196,25 @@ pieces_change_no_judgement(struct mesh *m)
 }
 
 static void
+unfinished_text_is_content(struct mesh *m)
+{
+    use_providers(m, "1s");
+    set_moods(m, "open_text", "ok");
+    (void)ask(m, &(struct ask){ CHAT, .leaves_ms = 3000 });
+    expect(m, m->instances[0].asked == 1 && m->instances[1].asked == 0);
+}
+
+static void
+only_a_long_error_is_too_long(struct mesh *m)
+{
+    use_providers(m, "0s");
+    set_moods(m, "token_and_error", "ok");
+    (void)repeat(m, 20, (struct ask){ CHAT });
+    expect(m, m->instances[0].asked <= OUTLIER_ERRORS + 1);
+    expect(m, node_counters(&m->nodes[0]).llm_long_errors == 0);
+}
+
+static void
 an_error_may_be_cut_anywhere(struct mesh *m)
 {
     char mood[32];
@@ -350,6 +369,8 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(a_silent_target_is_passed_over, "", WORKLOAD_HTTP),
     SCENARIO(a_broken_model_moves_only_its_caller, "", WORKLOAD_HTTP),
     SCENARIO(pieces_change_no_judgement, "", WORKLOAD_HTTP),
+    SCENARIO(unfinished_text_is_content, "", WORKLOAD_HTTP),
+    SCENARIO(only_a_long_error_is_too_long, "", WORKLOAD_HTTP),
     SCENARIO(an_error_may_be_cut_anywhere, "", WORKLOAD_HTTP),
     SCENARIO(a_silent_target_is_the_last_resort, "", WORKLOAD_HTTP),
     SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),

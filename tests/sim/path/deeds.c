@@ -486,6 +486,29 @@ do_error_then_blank(struct visit *v)
     end_pieces(v);
 }
 
+/* A long token in two parts. The last chunk also has a short error of the server. */
+static void
+do_token_and_error(struct visit *v)
+{
+    v->arrival->is_text = true;
+    v->arrival->length = 0;
+    write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    write_piece(v, "data: {\"text\":\"a\"}\n\ndata: {\"text\":\"");
+    for (int sent = 0; sent < 3000; sent += 50)
+        write_piece(v, "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
+    write_piece(v, "\"}\n\ndata: {\"error\":{\"type\":\"server_error\"}}\n\n");
+    end_pieces(v);
+}
+
+/* A document whose text has begun. Then it hangs. */
+static void
+do_open_text(struct visit *v)
+{
+    v->arrival->is_text = true;
+    write_head(v, 200, "transfer-encoding: chunked");
+    write_piece(v, "{\"choices\":[{\"message\":{\"content\":\"Hello");
+}
+
 /* The beginning of a good document, as from Gemini. Then it hangs. */
 static void
 do_open_document(struct visit *v)
@@ -660,6 +683,8 @@ static const struct deed_kind kinds[] = {
     { "cut_document", do_cut_document, false, true },
     { "long_event", do_long_event, false, true },
     { "error_then_blank", do_error_then_blank, false, true },
+    { "token_and_error", do_token_and_error, false, true },
+    { "open_text", do_open_text, false, true, true },
     { "open_document", do_open_document, false, true, true },
     { "tool_result", do_tool_result, false, true }, /* these four are responses of MCP */
     { "no_result", do_no_result, false, true },     /* as for a ping */
