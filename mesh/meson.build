@@ -1,6 +1,8 @@
 # What joins the layers; knows everyone. A library, so that tests can link its files; main.c alone
 # makes the program (in ../meson.build, so that it is build/gossamer).
 mesh_sources = files(
+    'features.c',
+    'node/feature.c',
     'node/node.c',
     'node/node_stop.c',
     'takeover/links.c',

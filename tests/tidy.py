@@ -152,7 +152,7 @@ CEILINGS = {
     'mesh/capture': 3100, 'mesh/cli': 7900, 'mesh/config': 5600, 'mesh/dashboard': 900,
     'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 3200, 'mesh/host': 3300,
     'mesh/identity': 3600, 'mesh/install': 400, 'mesh/kube': 4900, 'mesh/model': 25200,
-    'mesh/node': 10500, 'mesh/peers': 2300, 'mesh/pods': 3800, 'mesh/rollout': 2100,
+    'mesh/node': 10700, 'mesh/peers': 2300, 'mesh/pods': 3800, 'mesh/rollout': 2100,
     'mesh/takeover': 1700, 'mesh/telemetry': 1600, 'proxy': 34800,
 }
 

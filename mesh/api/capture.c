@@ -2,8 +2,7 @@
  *
  *     POST /api/v1/capture   the capture process connects; then the messages of plan.h follow
  *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...} */
-#include "mesh/api/capture.h"
-
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 
 #include "mesh/api/check/check_parts.h"
@@ -12,6 +11,7 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/node/capture.h"
 #include "mesh/node/node.h"
+#include "mesh/node/refusals.h"
 
 #define RESPONSE_BYTES_MAX (32u << 20)
 
@@ -23,7 +23,7 @@ api_capture_attach(struct node *n, struct admin_call *c, const struct admin_requ
     (void)r;
     admin_error(c, 400, "GS0400", NULL, "the capture process needs a connection of its own");
     if (fd >= 0)
-        capture_attach(n->capture, fd);
+        capture_attach(capture_of(n), fd);
 }
 
 /* ---- the status ---- */
@@ -116,7 +116,9 @@ put_refused(struct json_out *j, const struct node *n)
 
     json_key(j, "refused");
     json_arr(j);
-    for (const struct refusals *r = n->refusals; r < n->refusals + UNSERVED_SCOPES; r++) {
+    for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
+        const struct refusals *r = refusals_of(n, scope);
+
         for (size_t i = 0; r->list && i < r->list->count; i++) {
             const struct unserved_port *p = &r->list->items[i];
 
@@ -134,7 +136,7 @@ put_refused(struct json_out *j, const struct node *n)
 void
 api_capture(struct node *n, struct admin_call *call, const struct admin_request *r)
 {
-    const struct capture *c = n->capture;
+    const struct capture *c = capture_of(n);
     char text[GS_ADDR_TEXT];
     struct json_out j;
     struct gs_buf out;
@@ -153,7 +155,7 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
     json_ku64(&j, "without_address", c->without_address);
     json_ku64(&j, "without_guard", c->without_guard);
     json_kstr(&j, "not_saved", c->save_error.text[0] ? c->save_error.text : NULL);
-    json_kbool(&j, "kubernetes", n->kube != NULL);
+    json_kbool(&j, "kubernetes", n->config->kubernetes.enabled);
     json_key(&j, "process");
     if (c->status)
         json_tree(&j, c->status);
@@ -165,10 +167,11 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
 
 /* ---- check ---- */
 
-void
-check_refusals_put(struct check_lines *l, const struct node *n)
+static void
+put_findings(struct check_lines *l, const struct node *n)
 {
-    for (const struct refusals *r = n->refusals; r < n->refusals + UNSERVED_SCOPES; r++) {
+    for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
+        const struct refusals *r = refusals_of(n, scope);
         bool in_pods = r->scope == UNSERVED_PODS;
         const char *group = in_pods ? "pods" : "capture";
 
@@ -207,8 +210,8 @@ note_host(struct gs_problems *problems, struct gs_map *noted, struct gs_slice ho
 }
 
 /* A host such as web.shop is no problem if it stands for a service, which has names of its own. */
-void
-capture_analyze(const struct node *n, struct gs_problems *problems)
+static void
+analyze(const struct node *n, struct gs_problems *problems)
 {
     const struct snapshot *root = snapshot_current(n->hub);
     struct model_object o;
@@ -230,3 +233,55 @@ capture_analyze(const struct node *n, struct gs_problems *problems)
     }
     gs_map_fini(&noted);
 }
+
+static void
+check_name(const void *self, const char *name, struct gs_problems *problems)
+{
+    const struct capture *c = self;
+
+    if (!c->process || plan_allows_name(gs_slice_str(name)))
+        return;
+    gs_problem_hint(
+        problems,
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_NOT_CAPTURED,
+                   "calls to %s need the proxy port: capture leaves names with dots to the DNS",
+                   name),
+        "gossamer capture show lists the names that work");
+}
+
+/* ---- the features ---- */
+
+static void
+on_flush(void *self, const struct model_flush_result *f)
+{
+    (void)f;
+    capture_on_change(self);
+}
+
+const struct feature capture_feature = {
+    .name = "capture",
+    .stage = FEATURE_HAS_MODEL,
+    .create = capture_new,
+    .on_flush = on_flush,
+    .stop = capture_stop,
+    .free = capture_free,
+    .when_named = capture_when_named,
+    .check_name = check_name,
+    .analyze = analyze,
+};
+
+static void *
+new_refusals(struct node *n)
+{
+    (void)n;
+    return gs_calloc(UNSERVED_SCOPES, sizeof(struct refusals));
+}
+
+const struct feature refusals_feature = {
+    .name = "refusals",
+    .stage = FEATURE_HAS_LOOP,
+    .create = new_refusals,
+    .free = gs_free,
+    .applied_seq = refusals_advance,
+    .put_findings = put_findings,
+};

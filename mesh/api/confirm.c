@@ -26,7 +26,6 @@
 #include "mesh/config/config.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/model/records/endpoints.h"
-#include "mesh/node/capture.h"
 #include "mesh/node/node.h"
 
 #define WAIT_MS_MAX 600000
@@ -215,7 +214,7 @@ on_adopted(struct node_commit *c)
         node_when_drained(w->node, &w->owner, c);
     } else if (w->named) {
         c->done = on_drained;
-        capture_when_named(w->node->capture, c);
+        features_when_named(w->node, c);
     } else {
         finish(w);
     }

@@ -250,7 +250,7 @@ check_ownership(struct edit *e)
         bool owned =
             model_find_object(e->node->model, k->kind, k->ns, k->name, &is) && is.from_cluster;
 
-        if (i >= e->object_count ? !owned || (e->force && !e->node->kube)
+        if (i >= e->object_count ? !owned || (e->force && !e->node->config->kubernetes.enabled)
                                  : !owned && policy_source(e->objects[i]).len == 0)
             continue;
         admin_error(take_call(e), 409, "GS0409",

@@ -9,7 +9,6 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
 
-#include "mesh/api/capture.h"
 #include "mesh/api/object_key.h"
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
@@ -280,7 +279,7 @@ api_analyze(struct node *n, struct admin_call *c, const struct admin_request *r)
     a->admin = c;
     gs_problems_init(&a->problems);
     model_analyze(n->model, &a->problems);
-    capture_analyze(n, &a->problems);
+    features_analyze(n, &a->problems);
     a->call = (struct gossip_call){ .run = find_conflicts, .done = on_analyzed };
     gs_list_init(&a->call.link);
     if (n->peers.gossip)

@@ -437,7 +437,7 @@ on_gossip_put(void *arg)
     }
     put_lag(n, &a->out);
     put_node(n, &a->out);
-    metrics_rollouts_put(n, &a->out);
+    features_put_metrics(n, &a->out);
     metrics_identity_put(n, &a->out);
     put_process(n, &a->out);
     metrics_stream(n, a->call, &a->out, &view);

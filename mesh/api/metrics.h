@@ -60,8 +60,7 @@ void metrics_count(const struct metrics_row *r, const char *suffix, uint64_t cou
 void metrics_histogram(const struct metrics_row *r, const struct metrics_buckets *b,
                        const struct gs_hist_sum *h);
 
-void metrics_identity_put(const struct node *n, struct gs_buf *o);   /* certificates.c */
-void metrics_rollouts_put(const struct node *n, struct gs_buf *out); /* rollouts.c */
+void metrics_identity_put(const struct node *n, struct gs_buf *o); /* certificates.c */
 
 /* ---- metrics_gossip.c ---- */
 

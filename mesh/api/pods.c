@@ -15,7 +15,7 @@
 static void
 put_entry(struct check_lines *l, const struct node *n, const struct parent_status *s)
 {
-    const char *save_error = node_pods_save_error(n->pods);
+    const char *save_error = node_pods_save_error(node_pods_of(n));
 
     if (s->cni.text[0])
         check_put(l, "pods", "cni", CHECK_ERROR,
@@ -40,7 +40,7 @@ put_pods(struct check_lines *l, const struct node *n)
     struct pod_state pod;
     size_t captured = 0;
 
-    for (size_t at = 0; node_pods_next(n->pods, &at, &pod);) {
+    for (size_t at = 0; node_pods_next(node_pods_of(n), &at, &pod);) {
         captured += pod.is_captured;
         if (pod.error)
             check_names_add(&failed, "%s (%s)", pod.name, pod.error);
@@ -75,11 +75,13 @@ put_pods(struct check_lines *l, const struct node *n)
                   POD_PORTS_MAX, check_names_text(&cut));
 }
 
-void
-check_pods_put(struct check_lines *l, const struct node *n)
+static void
+put_findings(struct check_lines *l, const struct node *n)
 {
-    const struct parent_status *s = node_pods_status(n->pods);
+    const struct parent_status *s = n->has_parent ? node_pods_status(node_pods_of(n)) : NULL;
 
+    if (!s)
+        return;
     if (s->proof.text[0]) {
         check_put(l, "pods", "proof", CHECK_ERROR,
                   "load the kernel module, or install with privileged=true",
@@ -103,9 +105,9 @@ uninstall(struct node *n, void *arg, struct json_out *j)
     const char *why;
 
     (void)arg;
-    if (!n->pods)
+    if (!node_pods_of(n))
         return;
-    why = node_pods_uninstall(n->pods);
+    why = node_pods_uninstall(node_pods_of(n));
     json_obj(j);
     json_kstr(j, "node", n->config->node);
     json_kbool(j, "done", !why);
@@ -128,3 +130,23 @@ api_pods_uninstall_all(struct node *n, struct admin_call *c, const struct admin_
     (void)r;
     gather_start(n, c, &uninstalling);
 }
+
+/* ---- the feature ---- */
+
+static void
+on_flush(void *self, const struct model_flush_result *f)
+{
+    (void)f;
+    node_pods_update(self);
+}
+
+const struct feature pods_feature = {
+    .name = "pods",
+    .stage = FEATURE_HAS_LOOP,
+    .create = node_pods_new,
+    .start = node_pods_start,
+    .on_flush = on_flush,
+    .stop = node_pods_stop,
+    .free = node_pods_free,
+    .put_findings = put_findings,
+};

@@ -16,12 +16,10 @@
 
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/params.h"
-#include "mesh/capture/plan.h"
 #include "mesh/config/json.h"
 #include "mesh/host/registration.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/node/announce.h"
-#include "mesh/node/capture.h"
 #include "mesh/node/health.h"
 #include "mesh/node/instances.h"
 #include "mesh/node/node.h"
@@ -440,14 +438,8 @@ api_register(struct node *n, struct admin_call *c, const struct admin_request *r
     q->adds = true;
     if (!read_body(q, r->body))
         return;
-    if (n->capture->process && q->key.address.family != 0 &&
-        !plan_allows_name(gs_slice_str(q->key.service)))
-        gs_problem_hint(
-            &q->problems,
-            GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_POLICY_NOT_CAPTURED,
-                       "calls to %s need the proxy port: capture leaves names with dots to the DNS",
-                       q->key.service),
-            "gossamer capture show lists the names that work");
+    if (q->key.address.family != 0)
+        features_check_name(n, q->key.service, &q->problems);
     t = node_workloads_of(n->workloads, q->body);
     other = other_protocol(q, t->services.items);
     if (other)

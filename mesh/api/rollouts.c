@@ -26,7 +26,7 @@ write_counts(struct node *n, void *arg, struct json_out *j)
     struct runs counts = { 0 };
 
     (void)arg;
-    decider_count(n->decider, &counts);
+    decider_count(decider_of(n), &counts);
     runs_write(&counts, j);
     runs_fini(&counts);
 }
@@ -38,12 +38,12 @@ api_rollout_counts(struct node *n, struct admin_call *c, const struct admin_requ
     struct gs_id id;
 
     if (admin_query(r, "by", &by) && gs_id_parse(&id, by) == GS_E_OK)
-        decider_on_asked(n->decider, &id);
+        decider_on_asked(decider_of(n), &id);
     gather_reply(n, c, &(struct gather){ "counts", .local = write_counts });
 }
 
-void
-metrics_rollouts_put(const struct node *n, struct gs_buf *out)
+static void
+put_metrics(const struct node *n, struct gs_buf *out)
 {
     struct rollout r;
 
@@ -118,7 +118,7 @@ write_judged(const struct status *s, const struct rollout *r, struct json_out *j
 {
     static const char *const keys[ROLLOUT_ROLES][2] = { { "stable_requests", "stable_failed" },
                                                         { "canary_requests", "canary_failed" } };
-    const struct decider *d = s->node->decider;
+    const struct decider *d = decider_of(s->node);
     char id[GS_ID_TEXT];
     struct judge_input in;
     struct verdict v;
@@ -237,7 +237,7 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
     gs_arena_init(&s->arena, NULL, 0, 4096);
     s->service = gs_arena_copy(&s->arena, service);
     s->ns = gs_arena_copy(&s->arena, ns);
-    decider_count(n->decider, &s->counts);
+    decider_count(decider_of(n), &s->counts);
     if (is_any_open(&s->counts)) {
         gather_start(
             n, c, &(struct gather){ "counts", COUNTS_PATH, NULL, merge_counts, finish_status, s });
@@ -339,3 +339,22 @@ api_rollout_command(struct node *n, struct admin_call *c, const struct admin_req
     }
     edit_run(e);
 }
+
+/* ---- the feature ---- */
+
+static void
+on_flush(void *self, const struct model_flush_result *f)
+{
+    if (f->activated > 0)
+        decider_on_change(self);
+}
+
+const struct feature rollout_feature = {
+    .name = "rollout",
+    .stage = FEATURE_RUNNING,
+    .create = decider_new,
+    .on_flush = on_flush,
+    .stop = decider_stop,
+    .free = decider_free,
+    .put_metrics = put_metrics,
+};

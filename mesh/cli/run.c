@@ -19,6 +19,7 @@
 
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"
+#include "mesh/features.h"
 #include "mesh/host/container.h"
 #include "mesh/host/crashes.h"
 #include "mesh/host/dir.h"
@@ -186,6 +187,7 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     gs_problems_fini(&ignored);
     gs_log_setup(c->log.level, c->log.format);
     listeners_add_activated(&sockets, notify_init(&notify));
+    o.features = all_features;
     o.source = &source;
     o.notify = &notify;
     o.sockets = &sockets;

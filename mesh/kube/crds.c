@@ -245,7 +245,7 @@ is_copy(const struct model_record *r, enum policy_kind kind, bool *closes)
 bool
 kube_hides_record(struct node *n, const struct model_record *r)
 {
-    struct kube *k = n->kube;
+    struct kube *k = kube_of(n);
     struct kube_policy *p = find(k, r->key);
     enum kube_kind kind = KUBE_POLICY;
     bool closes = false, copied, hidden;

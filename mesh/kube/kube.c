@@ -199,22 +199,21 @@ publish_workloads(void *arg)
         node_workloads_publish(n->workloads, NULL);
 }
 
-const char *
-kube_zone(const struct node *n)
+static const char *
+zone(const void *self)
 {
+    const struct kube *k = self;
     const struct kube_object *own =
-        n->kube ? view_find(&n->kube->view, KUBE_NODE, "", gs_slice_str(n->config->node)) : NULL;
+        view_find(&k->view, KUBE_NODE, "", gs_slice_str(k->node->config->node));
 
-    if (n->config->zone)
-        return n->config->zone;
-    return own ? own->node.locality : "";
+    return own ? own->node.locality : NULL;
 }
 
-/* The model and gossip start with kube_zone(). This passes on later changes. */
+/* The model and gossip start with features_zone(). This passes on later changes. */
 static void
 publish_own_zone(struct node *n)
 {
-    if (!n->peers.gossip || !model_set_own_zone(n->model, gs_slice_str(kube_zone(n))))
+    if (!n->peers.gossip || !model_set_own_zone(n->model, gs_slice_str(features_zone(n))))
         return;
     node_publish_meta(n);
     node_records_flush_later(n->records);
@@ -243,7 +242,7 @@ publish(struct kube *k)
         (void)node_records_flush(n->records);
     if (k->pods_changed || k->subsets_changed) {
         k->pods_due_ms =
-            kube_select_pods(&k->view, n->pods, kube_has_just_joined(k), kube_now_ms(k));
+            kube_select_pods(&k->view, node_pods_of(n), kube_has_just_joined(k), kube_now_ms(k));
         publish_workloads(k);
     }
     k->pods_changed = k->subsets_changed = k->addresses_changed = k->zones_changed = false;
@@ -254,7 +253,8 @@ on_capture(void *arg)
 {
     struct kube *k = arg;
 
-    if (k->is_stopped || k->view.is_uninstalled == node_pods_is_uninstalled(k->node->pods)) {
+    if (k->is_stopped ||
+        k->view.is_uninstalled == node_pods_is_uninstalled(node_pods_of(k->node))) {
         publish_workloads(k);
         return;
     }
@@ -271,10 +271,10 @@ apply_view(struct kube *k)
         apply(k, NULL, k->view.kinds[KUBE_SERVICE].items[i]);
     for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
         kube_sync_policies(k, kind);
-    k->view.is_uninstalled = node_pods_is_uninstalled(k->node->pods);
+    k->view.is_uninstalled = node_pods_is_uninstalled(node_pods_of(k->node));
     k->is_applied = k->pods_changed = k->addresses_changed = true;
-    if (k->node->pods)
-        node_pods_on_change(k->node->pods, on_capture, k);
+    if (node_pods_of(k->node))
+        node_pods_on_change(node_pods_of(k->node), on_capture, k);
     save_later(k);
     publish(k);
 }
@@ -296,7 +296,7 @@ check_view(struct kube *k)
     LOG_INFO("kubernetes.view", "source=%s services=%zu pods=%zu", is_listed ? "api" : "state_dir",
              k->view.kinds[KUBE_SERVICE].count, k->view.kinds[KUBE_POD].count);
     apply_view(k);
-    k->on_view(k->node);
+    node_on_feature_ready(k->node);
 }
 
 static void
@@ -340,7 +340,7 @@ on_tick(struct gs_timer *t)
 /* ---- the watches ---- */
 
 static struct kube *
-kube_of(struct kube_watch *w)
+of_watch(struct kube_watch *w)
 {
     return GS_CONTAINER(w, struct kube_source, watch)->kube;
 }
@@ -348,38 +348,38 @@ kube_of(struct kube_watch *w)
 static enum kube_kind
 kind_of(struct kube_watch *w)
 {
-    return (enum kube_kind)(GS_CONTAINER(w, struct kube_source, watch) - kube_of(w)->sources);
+    return (enum kube_kind)(GS_CONTAINER(w, struct kube_source, watch) - of_watch(w)->sources);
 }
 
 static void
 on_put(struct kube_watch *w, const struct tree *t)
 {
-    view_put(&kube_of(w)->view, kind_of(w), t, w->epoch);
+    view_put(&of_watch(w)->view, kind_of(w), t, w->epoch);
 }
 
 static void
 on_deleted(struct kube_watch *w, const struct tree *t)
 {
-    view_delete(&kube_of(w)->view, kind_of(w), t);
+    view_delete(&of_watch(w)->view, kind_of(w), t);
 }
 
 static void
 on_listed(struct kube_watch *w)
 {
-    view_sweep(&kube_of(w)->view, kind_of(w), w->epoch);
-    run_soon(kube_of(w));
+    view_sweep(&of_watch(w)->view, kind_of(w), w->epoch);
+    run_soon(of_watch(w));
 }
 
 static void
 on_failed(struct kube_watch *w)
 {
-    run_soon(kube_of(w));
+    run_soon(of_watch(w));
 }
 
 static bool
 is_empty(struct kube_watch *w)
 {
-    return kube_of(w)->view.kinds[kind_of(w)].count == 0;
+    return of_watch(w)->view.kinds[kind_of(w)].count == 0;
 }
 
 static void
@@ -403,10 +403,11 @@ start_watch(struct kube *k, enum kube_kind kind)
     kube_watch_start(w, &k->client);
 }
 
-/* ---- public ---- */
+/* ---- the feature ---- */
 
-struct kube *
-kube_new(struct node *n, void (*on_view)(struct node *n))
+/* Starts to watch, but changes nothing in the node and writes no file. */
+static void *
+create(struct node *n)
 {
     struct kube *k;
 
@@ -414,7 +415,6 @@ kube_new(struct node *n, void (*on_view)(struct node *n))
         return NULL;
     k = gs_zalloc(sizeof(*k));
     k->node = n;
-    k->on_view = on_view;
     k->view.changed = on_change;
     n->hides_record = kube_hides_record;
     kube_client_init(&k->client, n->loop, n->config);
@@ -434,25 +434,32 @@ kube_new(struct node *n, void (*on_view)(struct node *n))
     return k;
 }
 
-bool
-kube_has_view(const struct kube *k)
+/* A complete view is listed, or comes from state_dir if the API server does not respond. */
+static const char *
+lacks(const void *self)
 {
-    return !k || k->has_view;
+    const struct kube *k = self;
+
+    return k->has_view ? NULL : "the objects of the cluster";
 }
 
-void
-kube_attach(struct kube *k)
+/* From now on the node gets the view, at once if there is one. */
+static void
+attach(void *self)
 {
-    if (!k)
-        return;
+    struct kube *k = self;
+
     k->is_attached = true;
     apply_view(k);
 }
 
-void
-kube_stop(struct kube *k)
+/* Policy then comes from the copies in gossip, as on a VM. */
+static void
+stop(void *self)
 {
-    if (!k || k->is_stopped)
+    struct kube *k = self;
+
+    if (k->is_stopped)
         return;
     k->is_stopped = true;
     k->node->hides_record = NULL;
@@ -467,11 +474,11 @@ kube_stop(struct kube *k)
     kube_request_stop(&k->untaint);
 }
 
-void
-kube_free(struct kube *k)
+static void
+free_kube(void *self)
 {
-    if (!k)
-        return;
+    struct kube *k = self;
+
     for (size_t i = 0; i < k->deleted_nodes.count; i++)
         gs_free(k->deleted_nodes.items[i]);
     gs_free(k->deleted_nodes.items);
@@ -482,3 +489,17 @@ kube_free(struct kube *k)
     kube_client_fini(&k->client);
     gs_free(k);
 }
+
+const struct feature kube_feature = {
+    .name = "kube",
+    .stage = FEATURE_PREPARED,
+    .create = create,
+    .on_restored = attach,
+    .stop = stop,
+    .free = free_kube,
+    .lacks = lacks,
+    .zone = zone,
+    .mesh_id = 0x6b387331,
+    .before_start = kube_fetch_key,
+    .put_findings = kube_put_findings,
+};

@@ -88,7 +88,6 @@ struct kube_discovery { /* asks the server for its kinds, in rounds */
 
 struct kube {
     struct node *node;
-    void (*on_view)(struct node *n);
     struct kube_client client;
     struct kube_source sources[KUBE_KINDS];
     struct kube_secret secret;

@@ -223,7 +223,7 @@ add_pod(struct building *b, const struct kube_object *o)
 {
     static const struct kube_port inbound = { .port = POD_INBOUND_PORT, .protocol = WORKLOAD_AUTO };
     struct kube_pod *p = o->pod;
-    const struct pod_capture *capture = capture_of(b->node->pods, o);
+    const struct pod_capture *capture = capture_of(node_pods_of(b->node), o);
     const struct gs_addr *ips = capture && capture->ips[0].family != 0 ? capture->ips : p->ips;
     struct workload w = { o->ns,
                           p->workload,

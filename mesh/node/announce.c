@@ -8,7 +8,6 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/peers/confirm.h"
-#include "mesh/node/capture.h"
 #include "mesh/node/health.h"
 #include "mesh/node/node.h"
 
@@ -123,7 +122,7 @@ on_adopted(struct node_commit *c)
     if (GS_CONTAINER(c, struct announce, workers)->o.until == ANNOUNCE_ANSWERED)
         node_when_drained(c->node, &c->node->id, c);
     else if (GS_CONTAINER(c, struct announce, workers)->o.until == ANNOUNCE_NAMED)
-        capture_when_named(c->node->capture, c);
+        features_when_named(c->node, c);
     else
         on_drained(c);
 }

@@ -14,6 +14,7 @@
 #include "mesh/host/listeners.h"
 #include "mesh/host/state.h"
 #include "mesh/node/node.h"
+#include "mesh/node/refusals.h"
 #include "mesh/peers/roster.h"
 
 #define UPDATE_MS 20       /* between two updates, at least */
@@ -251,8 +252,10 @@ wake_waiting(struct capture *c)
 }
 
 void
-capture_when_named(struct capture *c, struct node_commit *w)
+capture_when_named(void *self, struct node_commit *w)
 {
+    struct capture *c = self;
+
     gs_list_push_back(&c->waiting, &w->link);
     wake_waiting(c);
 }
@@ -306,7 +309,7 @@ capture_on_change(struct capture *c)
 {
     uint64_t due_ms, now_ms;
 
-    if (!c || !c->process)
+    if (!c->process)
         return;
     now_ms = c->node->loop->now_ms;
     due_ms = c->updated_ms + UPDATE_MS + c->hosts.count / SERVICES_PER_MS;
@@ -324,7 +327,7 @@ on_real_names(struct real_names *r)
 static void
 detach(struct capture *c)
 {
-    refusals_stop(&c->node->refusals[UNSERVED_CAPTURE]);
+    refusals_stop(refusals_of(c->node, UNSERVED_CAPTURE));
     if (c->process)
         gs_channel_close(c->process);
     c->process = NULL;
@@ -350,7 +353,7 @@ on_received(void *arg, const struct gs_message *m)
         wake_waiting(c);
     }
     if (m->type == PLAN_MESSAGE_REFUSING)
-        refusals_on_applied(&c->node->refusals[UNSERVED_CAPTURE]);
+        refusals_on_applied(refusals_of(c->node, UNSERVED_CAPTURE));
     if (m->type != PLAN_MESSAGE_STATUS)
         return;
     gs_arena_reset(&c->status_arena);
@@ -412,14 +415,14 @@ find_listener(const struct config *config, const struct listeners *listeners)
     return (struct gs_addr){ 0 };
 }
 
-struct capture *
-capture_new(struct node *n, const struct listeners *listeners)
+void *
+capture_new(struct node *n)
 {
     struct capture *c = gs_zalloc(sizeof(*c));
 
     c->node = n;
-    c->listeners = listeners;
-    c->listener = find_listener(n->config, listeners);
+    c->listeners = n->listeners;
+    c->listener = find_listener(n->config, n->listeners);
     gs_arena_init(&c->arena, NULL, 0, 4096);
     gs_arena_init(&c->status_arena, NULL, 0, 1024);
     gs_list_init(&c->waiting);
@@ -432,17 +435,19 @@ capture_new(struct node *n, const struct listeners *listeners)
 }
 
 void
-capture_stop(struct capture *c)
+capture_stop(void *self)
 {
+    struct capture *c = self;
+
     detach(c);
     c->listeners = NULL;
 }
 
 void
-capture_free(struct capture *c)
+capture_free(void *self)
 {
-    if (!c)
-        return;
+    struct capture *c = self;
+
     address_book_fini(&c->book);
     gs_free(c->named.items);
     gs_free(c->hosts.items);

@@ -8,12 +8,9 @@
 #include <gossamer/base/tree.h>
 #include <gossamer/base/work.h>
 
+#include "mesh/node/feature.h"
 #include "mesh/node/host_names.h"
 #include "mesh/node/real_names.h"
-
-struct listeners;
-struct node;
-struct node_commit;
 
 struct capture_host { /* an item of the last plan, for operators */
     const struct named_host *named;
@@ -48,15 +45,23 @@ struct capture {
     struct gs_arena arena, status_arena;
 };
 
-/* Publishes the saved addresses. Call it before the workers start. */
-struct capture *capture_new(struct node *n, const struct listeners *listeners);
-void capture_stop(struct capture *c); /* the capture process keeps its rules and names */
-void capture_free(struct capture *c); /* after the loop has ended; accepts NULL */
+extern const struct feature capture_feature;
+
+static inline struct capture *
+capture_of(const struct node *n)
+{
+    return feature_state(n, "capture");
+}
+
 /* A capture process has connected to the admin socket. Takes the descriptor. */
 void capture_attach(struct capture *c, int fd);
-void
-capture_on_change(struct capture *c); /* of the snapshot, the members or the settings; or NULL */
-/* Call w->done when the hosts file has the names of the current services, or capture is off; maybe
- * before this returns. That may never happen. Remove w->link from its list to stop this. */
-void capture_when_named(struct capture *c, struct node_commit *w);
+void capture_on_change(struct capture *c); /* of the snapshot, the members or the settings */
 bool capture_wants_guard(const struct node *n, const struct endpoint *e);
+
+/* ---- for capture_feature ---- */
+
+void *capture_new(struct node *n); /* publishes the saved addresses */
+void capture_stop(void *capture);  /* the capture process keeps its rules and names */
+void capture_free(void *capture);
+void capture_when_named(void *capture,
+                        struct node_commit *w); /* in the hosts file, if there is one */

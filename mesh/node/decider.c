@@ -503,7 +503,7 @@ decider_on_change(struct decider *d)
 {
     struct orphan orphan;
 
-    if (!d || d->is_stopped)
+    if (d->is_stopped)
         return;
     if (update_watched(d)) /* it starts at once */
         gs_loop_disarm(d->node->loop, &d->timer);
@@ -512,7 +512,7 @@ decider_on_change(struct decider *d)
         gs_loop_arm(d->node->loop, &d->timer, LOOP_TICK_MS);
 }
 
-struct decider *
+void *
 decider_new(struct node *n)
 {
     struct decider *d = gs_zalloc(sizeof(*d));
@@ -524,10 +524,10 @@ decider_new(struct node *n)
 }
 
 void
-decider_stop(struct decider *d)
+decider_stop(void *self)
 {
-    if (!d)
-        return;
+    struct decider *d = self;
+
     d->is_stopped = true;
     gs_loop_disarm(d->node->loop, &d->timer);
     survey_free(d->survey);
@@ -535,9 +535,10 @@ decider_stop(struct decider *d)
 }
 
 void
-decider_free(struct decider *d)
+decider_free(void *self)
 {
-    if (d)
-        gs_free(d->watched.items);
+    struct decider *d = self;
+
+    gs_free(d->watched.items);
     gs_free(d);
 }

@@ -6,14 +6,22 @@
  * asked it for a few seconds. Two nodes may decide at once: see mesh/model/catalog/progress.h. */
 #pragma once
 
+#include "mesh/node/feature.h"
 #include "mesh/rollout/runs.h"
 
-struct node;
 struct decider;
 
-struct decider *decider_new(struct node *n);
-void decider_stop(struct decider *d); /* these three accept NULL */
-void decider_free(struct decider *d);
+extern const struct feature rollout_feature;
+
+static inline struct decider *
+decider_of(const struct node *n)
+{
+    return feature_state(n, "rollout");
+}
+
+void *decider_new(struct node *n);
+void decider_stop(void *decider);
+void decider_free(void *decider);
 void decider_on_change(struct decider *d); /* after a flush that has activated objects */
 
 /* Another node has asked for counts, in order to decide. */

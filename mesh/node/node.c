@@ -12,7 +12,6 @@
 #include "mesh/node/node.h"
 
 #include "mesh/history/recorder.h"
-#include "mesh/node/decider.h"
 #include "mesh/telemetry/stat_window.h"
 
 #include <inttypes.h>
@@ -30,7 +29,6 @@
 
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"
-#include "mesh/node/capture.h"
 #include "mesh/node/location.h"
 #include "mesh/config/config.h"
 #include "mesh/peers/confirm.h"
@@ -43,14 +41,12 @@
 #include "mesh/telemetry/journal.h"
 #include "mesh/identity/identity.h"
 #include "mesh/host/log_level.h"
-#include "mesh/kube/kube.h"
 #include "mesh/model/records/host.h"
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/crashes.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/instances.h"
-#include "mesh/node/pods.h"
 #include "mesh/node/registry.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/node_run.h"
@@ -101,7 +97,7 @@ on_ready(struct node_commit *c)
 static bool
 can_become_ready(const struct running *r)
 {
-    return r->has_policy && identity_is_ready(r->node.identity) && kube_has_view(r->node.kube) &&
+    return r->has_policy && identity_is_ready(r->node.identity) && !features_lack(&r->node) &&
            gs_fsm_is(&r->node.phase, NODE_NOT_READY);
 }
 
@@ -132,13 +128,13 @@ on_identity_meta(void *node)
     check_ready(running_of(node));
 }
 
-static void
-on_view(struct node *n)
+void
+node_on_feature_ready(struct node *n)
 {
     if (n->model)
         check_ready(running_of(n));
     else
-        takeover_on_view(running_of(n)->takeover);
+        takeover_on_feature_ready(running_of(n)->takeover);
 }
 
 static void
@@ -284,7 +280,7 @@ start_model(struct running *r, uint32_t workers)
     struct node *n = &r->node;
     struct model_options o = { .id = r->node.id,
                                .node = gs_slice_str(c->node),
-                               .zone = gs_slice_str(kube_zone(n)),
+                               .zone = gs_slice_str(features_zone(n)),
                                .ns = gs_slice_str(c->ns),
                                .root_ns = gs_slice_str(c->root_namespace) };
 
@@ -318,7 +314,7 @@ running_prepare(struct running *r, struct gs_why *why)
         (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
-    r->node.kube = kube_new(&r->node, on_view);
+    features_create(&r->node, FEATURE_PREPARED);
     return GS_E_OK;
 }
 
@@ -326,6 +322,7 @@ static void
 make_core(struct running *r, const struct state_node *former)
 {
     const struct config *c = r->node.config;
+    uint32_t mesh_id = features_mesh_id(&r->node);
     struct crypto_keyring keys;
     struct gs_buf meta;
 
@@ -340,8 +337,8 @@ make_core(struct running *r, const struct state_node *former)
                                                    .address = r->node.gossip_addr,
                                                    .meta = gs_buf_slice(&meta),
                                                    .keys = &keys,
-                                                   .new_mesh = r->node.kube ? KUBE_MESH_ID : 0,
-                                                   .has_other_source = r->node.kube != NULL,
+                                                   .new_mesh = mesh_id,
+                                                   .has_other_source = mesh_id != 0,
                                                    .session = gs_rng_seed_from_system(),
                                                    .seed = gs_rng_seed_from_system() });
     gs_buf_fini(&meta);
@@ -380,7 +377,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);
     start_model(r, workers);
-    n->capture = capture_new(n, &r->listeners);
+    features_create(n, FEATURE_HAS_MODEL);
     start_workloads(r, handed);
     gs_loop_clock(n->loop); /* reading the disk took time */
     make_core(r, &former);
@@ -393,7 +390,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
                          "the new process cannot read all of mesh.state; see the log");
     for (size_t i = 0; handed && i < handed->members.count; i++)
         gossip_inherit(r->core, n->loop->now_ms, &handed->members.items[i]);
-    kube_attach(n->kube);
+    features_on_restored(n);
     n->persist = persist_new(&(struct persist_options){ n, 0, r->state.frames, r->state.count });
     location_join(n->location, r->core);
     if (handed && handed->has_policy)
@@ -481,18 +478,15 @@ running_free(struct running *r)
 
     gossip_loop_free(n->peers.gossip ? n->peers.gossip : r->stopped);
     gs_loop_free(n->loop);
-    kube_free(n->kube);
+    features_free(n);
     persist_free(n->persist);
     node_records_free(n->records);
     node_reload_free(n->reload);
     model_free(n->model);
     roster_free(n->peers.members);
     location_free(n->location);
-    capture_free(n->capture);
-    node_pods_free(n->pods);
     faults_free(n->faults);
     log_level_free(n->log);
-    decider_free(n->decider);
     recorder_free(n->recorder);
     journal_free(n->journal);
     gossip_free(r->core);
@@ -594,7 +588,7 @@ start_watching(struct running *r)
                                                            n->config->state_dir,
                                                            recorder_state,
                                                            n });
-    n->decider = decider_new(n);
+    features_create(n, FEATURE_RUNNING);
 }
 
 static struct running *
@@ -614,6 +608,9 @@ running_new(struct config *c, const struct node_run_options *o)
     r->node.on_close_instance = takeover_close_instance;
     r->node.notify = o->notify;
     r->node.buffer_mb = o->buffer_mb;
+    r->node.has_parent = o->has_parent;
+    r->node.listeners = &r->listeners;
+    r->node.features.list = o->features;
     r->config = c;
     r->node.config = c;
     r->node.reload = node_reload_new(r, o->source);
@@ -631,8 +628,7 @@ running_new(struct config *c, const struct node_run_options *o)
     r->h1 = h1_pool_new();
     gs_timer_init(&r->sample, on_sample);
     node_stop_init(r);
-    if (o->has_parent)
-        r->node.pods = node_pods_new(&r->node);
+    features_create(&r->node, FEATURE_HAS_LOOP);
     return r;
 }
 
@@ -663,8 +659,7 @@ void
 running_fail(struct running *r, const char *why)
 {
     (void)gs_refuse(&r->failure, GS_E_INVALID, "%s", why);
-    node_pods_stop(r->node.pods);
-    kube_stop(r->node.kube);
+    features_stop(&r->node);
     identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
@@ -720,7 +715,7 @@ running_commit(struct running *r, enum supervisor_state state)
     journal_add(r->node.journal, gs_clock_wall_ms(), GS_LOG_DEBUG, "process.started", NULL, 0);
     recorder_resume(r->node.recorder);
     admin_resume(r->admin);
-    node_pods_start(r->node.pods);
+    features_start(&r->node);
     if (r->node.proxy)
         proxy_accept(r->node.proxy,
                      state == SUPERVISOR_RUNNING ? PROXY_ACCEPT_ALL : PROXY_ACCEPT_NODES);
@@ -774,7 +769,7 @@ node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
 {
     struct running *r;
     gs_err e = raise_descriptor_limit(DESCRIPTORS_MIN(o->workers), why);
-    bool again = e == GS_E_OK && (e = kube_fetch_key(c, why)) == GS_E_OK;
+    bool again = e == GS_E_OK && (e = features_before_start(o->features, c, why)) == GS_E_OK;
 
     while (again && (e = running_start(c, o, &r, why)) == GS_E_OK) {
         gs_loop_run(r->node.loop);

@@ -7,8 +7,8 @@
 #include <gossamer/model.h>
 
 #include "mesh/node/collisions.h"
+#include "mesh/node/feature.h"
 #include "mesh/node/persist.h"
-#include "mesh/node/refusals.h"
 #include "mesh/peers/peers.h"
 
 struct config;
@@ -71,7 +71,6 @@ struct node {
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
     struct recorder *recorder;
-    struct decider *decider;
     struct node_workloads *workloads;
     struct node_instances *instances;
     struct registry *registry;
@@ -81,13 +80,11 @@ struct node {
     struct gs_id id;
     struct gs_addr gossip_addr; /* as published to other nodes */
     struct location *location;
-    struct capture *capture;
-    struct node_pods *pods; /* NULL: `gossamer pods run` did not start this node */
-    struct kube *kube;      /* NULL: kubernetes.enabled is off */
+    const struct listeners *listeners;
+    struct features features;
     /* Gets each policy record of gossip. True: the model must not get it. May be NULL. */
     bool (*hides_record)(struct node *n, const struct model_record *r);
     struct collisions collisions;
-    struct refusals refusals[UNSERVED_SCOPES];
     struct gs_wake *adopted; /* makes `records` check the changes that wait for adoption */
     uint64_t started_ms;     /* monotonic */
     struct gs_fsm phase;     /* enum node_phase */
@@ -104,6 +101,7 @@ struct node {
     void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
     void (*on_close_instance)(struct node *n, const struct instance_key *k); /* for old processes */
     uint32_t buffer_mb; /* see struct node_run_options */
+    bool has_parent;    /* the same */
     struct notify *notify;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };
@@ -113,6 +111,7 @@ struct node {
 void node_leave(struct node *n, void (*left)(void *arg), void *arg);
 /* Stop without announcing it, and start again in this process. Not allowed in NODE_DRAINING. */
 void node_start_again(struct node *n);
+void node_on_feature_ready(struct node *n); /* its lacks() now returns NULL */
 
 /* ---- records.c ---- */
 
@@ -155,8 +154,8 @@ void node_records_flush_later(struct node_records *r); /* soon, but at a limited
 /* Call after the events of a change were applied. Publishes a snapshot, saves the state, and calls
  * c->done when all workers have adopted the snapshot and the state is on disk. */
 void node_commit(struct node *n, struct node_commit *c);
-/* Call c->done when all workers have adopted the current snapshot, and the kernel has its refusals;
- * never before this returns. */
+/* Call c->done when all workers have adopted the current snapshot, and it is in effect for all
+ * features; never before this returns. */
 void node_when_adopted(struct node *n, struct node_commit *c);
 /* Call c->done when no request of this node to a draining instance of `owner` is in flight; maybe
  * before this returns. Remove c->link from its list to stop this. */

@@ -15,9 +15,10 @@ struct node_run_options {
     bool faults;                      /* allow `gossamer debug block` (mesh/node/faults.h) */
     const struct config_opts *source; /* how the configuration was read, for reloads */
     bool take_over;      /* replace the process that runs on state_dir, if there is one */
-    bool has_parent;     /* `gossamer pods run` has started it; see mesh/pods/wire.h */
+    bool has_parent;     /* a privileged process has started it, and restarts it */
     bool ends_container; /* its container ends when this process exits */
     uint32_t buffer_mb;  /* unless proxy.buffer_mb is set; 0: the default of that key */
+    const struct feature *const *features; /* ends with NULL */
     struct notify *notify;
     struct listeners *sockets;  /* that exist already; the node takes them. NULL: none */
     void (*started)(void *arg); /* the node runs, and no other process does; may be NULL */

@@ -18,14 +18,11 @@
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"
 #include "mesh/node/announce.h"
-#include "mesh/kube/kube.h"
-#include "mesh/node/capture.h"
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
 #include "mesh/identity/identity.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
-#include "mesh/node/decider.h"
 #include "mesh/telemetry/ejections.h"
 #include "mesh/telemetry/evidence.h"
 #include "mesh/telemetry/traces.h"
@@ -35,7 +32,6 @@
 #include "mesh/host/log_level.h"
 #include "mesh/peers/peer_query.h"
 #include "mesh/node/dataplane.h"
-#include "mesh/node/pods.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/running.h"
 #include "mesh/host/crashes.h"
@@ -283,11 +279,8 @@ stop_watching(struct running *r)
     r->stop.begun_ms = n->loop->now_ms;
     r->stop.refused_before = node_proxy_refused(r->proxy);
     supervisor_stop(&r->supervisor);
-    kube_stop(n->kube);
-    decider_stop(n->decider);
+    features_stop(n);
     location_stop(n->location);
-    capture_stop(n->capture);
-    node_pods_stop(n->pods);
     collisions_stop(n);
     node_reload_stop(n->reload);
     node_instances_stop(n);

@@ -19,6 +19,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
+#include "mesh/node/refusals.h"
 #include "mesh/pods/wire.h"
 
 #define NAMESPACES_BYTES_MAX (1u << 20) /* the plugin reads no more */
@@ -78,7 +79,7 @@ send_message(struct node_pods *p, enum wire type, struct gs_slice bytes)
 void
 node_pods_update(struct node_pods *p)
 {
-    if (p && p->parent)
+    if (p->parent)
         gs_loop_defer(p->node->loop, &p->update);
 }
 
@@ -476,7 +477,7 @@ on_message(void *arg, const struct gs_message *m)
     if (m->type == WIRE_LISTENER) {
         take_listener(p, m);
     } else if (m->type == WIRE_REFUSING) {
-        refusals_on_applied(&p->node->refusals[UNSERVED_PODS]);
+        refusals_on_applied(refusals_of(p->node, UNSERVED_PODS));
     } else if (m->type == WIRE_STATUS) {
         GS_ASSERT(m->bytes.len == sizeof(p->status));
         memcpy(&p->status, m->bytes.ptr, sizeof(p->status));
@@ -551,11 +552,13 @@ node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out)
 /* ---- start and end ---- */
 
 /* The inherited descriptor stays open, so the parent sees its end only when this process exits. */
-struct node_pods *
+void *
 node_pods_new(struct node *n)
 {
-    struct node_pods *p = gs_zalloc(sizeof(*p));
+    struct node_pods *p = n->has_parent ? gs_zalloc(sizeof(*p)) : NULL;
 
+    if (!p)
+        return NULL;
     p->node = n;
     gs_map_init(&p->by_uid, gs_rng_seed_from_system());
     gs_defer_init(&p->update, update);
@@ -569,10 +572,10 @@ node_pods_new(struct node *n)
 }
 
 void
-node_pods_start(struct node_pods *p)
+node_pods_start(void *self)
 {
-    if (!p)
-        return;
+    struct node_pods *p = self;
+
     update_listeners(p); /* before the old process passes on its connections */
     p->state = PODS_WAITING;
     send_message(p, WIRE_ACTIVE, GS_SLICE(""));
@@ -582,12 +585,14 @@ node_pods_start(struct node_pods *p)
 }
 
 void
-node_pods_stop(struct node_pods *p)
+node_pods_stop(void *self)
 {
-    if (!p || !p->parent)
+    struct node_pods *p = self;
+
+    if (!p->parent)
         return;
     send_message(p, p->node->duty == NODE_RETIRED ? WIRE_RETIRED : WIRE_STOPPING, GS_SLICE(""));
-    refusals_stop(&p->node->refusals[UNSERVED_PODS]);
+    refusals_stop(refusals_of(p->node, UNSERVED_PODS));
     gs_channel_close(p->parent);
     p->parent = NULL;
     gs_defer_cancel(&p->update);
@@ -599,10 +604,10 @@ node_pods_stop(struct node_pods *p)
 }
 
 void
-node_pods_free(struct node_pods *p)
+node_pods_free(void *self)
 {
-    if (!p)
-        return;
+    struct node_pods *p = self;
+
     while (p->pods.count > 0)
         remove_pod(p, p->pods.count - 1);
     gs_map_fini(&p->by_uid);

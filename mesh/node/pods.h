@@ -4,7 +4,8 @@
 
 #include <gossamer/cluster.h>
 
-struct node;
+#include "mesh/node/feature.h"
+
 struct node_pods;
 struct parent_status;
 
@@ -37,7 +38,15 @@ struct pod_capture {
     struct gs_addr ips[2]; /* of a new pod; family 0: none, so use those of the API */
 };
 
-/* These accept NULL, which is node.pods without a parent. */
+extern const struct feature pods_feature;
+
+static inline struct node_pods * /* NULL: `gossamer pods run` did not start this node */
+node_pods_of(const struct node *n)
+{
+    return feature_state(n, "pods");
+}
+
+/* These accept NULL. */
 
 /* Replaces all pods. Cheap if nothing has changed. */
 void node_pods_set(struct node_pods *p, const struct pod_list *list);
@@ -49,13 +58,13 @@ bool node_pods_is_uninstalled(const struct node_pods *p); /* so all pods must le
  * publish the workloads before it returns. */
 void node_pods_on_change(struct node_pods *p, void (*changed)(void *arg), void *arg);
 
-/* ---- for the node; all but the first accept NULL ---- */
+/* ---- for pods_feature ---- */
 
-struct node_pods *node_pods_new(struct node *n); /* needs PARENT_CHANNEL_FD */
-void node_pods_start(struct node_pods *p);       /* no other process of the node is active */
-void node_pods_update(struct node_pods *p);      /* there is a new snapshot */
-void node_pods_stop(struct node_pods *p);        /* open connections still get sockets */
-void node_pods_free(struct node_pods *p);        /* after the loop has ended */
+void *node_pods_new(struct node *n); /* needs PARENT_CHANNEL_FD */
+void node_pods_start(void *pods);
+void node_pods_update(struct node_pods *p); /* there is a new snapshot */
+void node_pods_stop(void *pods);            /* open connections still get sockets */
+void node_pods_free(void *pods);
 
 /* ---- for operators ---- */
 

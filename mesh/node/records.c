@@ -16,15 +16,12 @@
 #include <gossamer/base/loop.h>
 
 #include "mesh/identity/identity.h"
-#include "mesh/node/capture.h"
-#include "mesh/node/pods.h"
 #include "mesh/node/external.h"
 #include "mesh/node/workloads.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/peers/record_log.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/roster.h"
-#include "mesh/node/decider.h"
 #include "mesh/telemetry/evidence.h"
 
 #define FLUSHES_PER_S 20
@@ -170,11 +167,8 @@ node_records_flush(struct node_records *r)
     arm_due(r);
     external_lookups_tick(&r->lookups);
     publish_own(n);
-    capture_on_change(n->capture);
-    node_pods_update(n->pods);
-    (void)refusals_update(n);
-    if (f.activated > 0)
-        decider_on_change(n->decider);
+    features_on_flush(n, &f);
+    (void)features_applied_seq(n); /* they begin to apply it */
     if (f.seq > 0)
         reap_later(r);
     if (n->on_flushed)
@@ -465,7 +459,7 @@ node_refuses(const struct node *n, const char **hint)
 static void
 commits_check(struct node_records *r)
 {
-    uint64_t adopted = refusals_update(r->node);
+    uint64_t adopted = features_applied_seq(r->node);
 
     GS_LIST_EACH_SAFE(n, &r->commits) {
         struct node_commit *c = GS_LIST_ENTRY(n, struct node_commit, link);

@@ -107,12 +107,12 @@ advance(struct refusals *r, uint64_t adopted)
 }
 
 uint64_t
-refusals_update(struct node *n)
+refusals_advance(void *all, uint64_t adopted)
 {
-    uint64_t adopted = snapshot_adopted_by_all(n->hub), least = adopted;
+    uint64_t least = UINT64_MAX;
 
-    for (size_t i = 0; i < GS_COUNT(n->refusals); i++) {
-        uint64_t seq = advance(&n->refusals[i], adopted);
+    for (size_t i = 0; i < UNSERVED_SCOPES; i++) {
+        uint64_t seq = advance((struct refusals *)all + i, adopted);
 
         least = seq < least ? seq : least;
     }
@@ -144,12 +144,12 @@ void
 refusals_start(struct node *n, enum unserved_scope scope, struct gs_channel *process,
                uint16_t message)
 {
-    struct refusals *r = &n->refusals[scope];
+    struct refusals *r = refusals_of(n, scope);
 
     GS_ASSERT(r->state == REFUSALS_STOPPED);
     *r = (struct refusals){ n, scope, process, message, REFUSALS_STARTED, unserved_new() };
     gs_timer_init(&r->timer, on_timer);
-    (void)refusals_update(n);
+    (void)advance(r, snapshot_adopted_by_all(n->hub));
 }
 
 void

@@ -8,9 +8,8 @@
 
 #include <gossamer/base/channel.h>
 
+#include "mesh/node/feature.h"
 #include "mesh/node/unserved.h"
-
-struct node;
 
 struct refusals { /* zeroed: stopped */
     struct node *node;
@@ -31,10 +30,18 @@ struct refusals { /* zeroed: stopped */
     struct gs_timer timer;
 };
 
+extern const struct feature refusals_feature;
+
+static inline struct refusals *
+refusals_of(const struct node *n, enum unserved_scope scope)
+{
+    return (struct refusals *)feature_state(n, "refusals") + scope;
+}
+
 void refusals_start(struct node *n, enum unserved_scope scope, struct gs_channel *process,
                     uint16_t message);
 void refusals_stop(struct refusals *r);       /* may be repeated */
 void refusals_on_applied(struct refusals *r); /* the process has replied to a list */
-/* Call it when a snapshot was published or adopted. Returns the seq of the last snapshot that is in
- * effect in all workers and in the kernel. */
-uint64_t refusals_update(struct node *n);
+/* Call it when a snapshot was published or adopted. all: the state of the feature. Returns the
+ * seq of the last snapshot that is in effect in the kernel. */
+uint64_t refusals_advance(void *all, uint64_t adopted);

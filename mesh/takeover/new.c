@@ -9,7 +9,6 @@
 
 #include "mesh/host/build_text.h"
 #include "mesh/host/dir.h"
-#include "mesh/kube/kube.h"
 #include "mesh/takeover/parts.h"
 #include "mesh/telemetry/journal.h"
 
@@ -32,9 +31,9 @@ new_on_deadline(struct takeover *t)
 {
     struct gs_why why = { "the running process does not respond" };
 
-    if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING) && !kube_has_view(t->node->kube))
-        (void)gs_refuse(&why, GS_E_TIMEOUT,
-                        "the new process cannot list the objects of the cluster; see its log");
+    if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING) && features_lack(t->node))
+        (void)gs_refuse(&why, GS_E_TIMEOUT, "the new process cannot list %s; see its log",
+                        features_lack(t->node));
     else if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING))
         (void)gs_refuse(&why, GS_E_TIMEOUT, "the new process got no valid certificate: %.200s",
                         t->node->identity->issued ? "it has expired"
@@ -51,7 +50,7 @@ on_identity(struct identity_watch *w)
     const struct identity *i = t->node->identity;
     struct credentials_info leaf;
 
-    if (!identity_is_ready(i) || !kube_has_view(t->node->kube) ||
+    if (!identity_is_ready(i) || features_lack(t->node) ||
         (i->issued && issued_expiry(i->issued, gs_clock_wall_ms(), &leaf) == EXPIRY_PAST))
         return;
     takeover_enter(t, TAKEOVER_PREPARED, STEP_MS);
@@ -59,7 +58,7 @@ on_identity(struct identity_watch *w)
 }
 
 void
-takeover_on_view(struct takeover *t)
+takeover_on_feature_ready(struct takeover *t)
 {
     if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING))
         on_identity(&t->identity);

@@ -21,7 +21,7 @@ void takeover_restore_ejections(struct node *n, const struct handed_state *s);
 /* A new process asks. Takes its connection. If it succeeds, this calls node_stop_retire(). */
 void takeover_serve(struct node *n, int fd);
 
-void takeover_on_view(struct takeover *t); /* kube_has_view() has become true */
+void takeover_on_feature_ready(struct takeover *t);
 /* Pass changes on to the old processes. */
 void takeover_on_event(struct takeover *t, const struct gossip_event *e);
 void takeover_on_keys(struct takeover *t);

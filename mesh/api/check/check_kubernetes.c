@@ -313,10 +313,10 @@ put_confined(struct check_lines *l, const struct model *m)
 }
 
 void
-check_kubernetes_put(struct check_lines *l, const struct node *n)
+kube_put_findings(struct check_lines *l, const struct node *n)
 {
     struct check_names refused = { .count = 0 };
-    const struct kube *k = n->kube;
+    const struct kube *k = kube_of(n);
     struct model_object o;
 
     for (size_t at = 0; model_next_object(n->model, &at, &o);) {

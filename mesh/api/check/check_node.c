@@ -26,7 +26,6 @@
 #include "mesh/model/operator/effect.h"
 #include "mesh/node/faults.h"
 #include "mesh/identity/identity.h"
-#include "mesh/kube/kube.h"
 #include "mesh/node/node.h"
 #include "mesh/node/registry.h"
 #include "mesh/node/reload.h"
@@ -47,7 +46,7 @@ put_ready(struct check_lines *l, const struct node *n)
         check_put(l, "node", "ready", CHECK_OK, NULL, "node %s is ready", name);
         break;
     case NODE_NOT_READY:
-        if (!identity_is_ready(n->identity) || !kube_has_view(n->kube)) /* reported elsewhere */
+        if (!identity_is_ready(n->identity) || features_lack(n)) /* reported elsewhere */
             break;
         if (n->policy_lost) {
             check_put(l, "node", "ready", CHECK_ERROR,
@@ -153,8 +152,9 @@ put_crashes(struct check_lines *l, const struct node *n)
         }
         if (all[i].cause[0])
             check_put(l, "node", "crashes", CHECK_WARNING,
-                      n->pods ? "read the log of the gossamer pod; try kubectl logs --previous, too"
-                              : "journalctl -u gossamer --since yesterday",
+                      n->has_parent
+                          ? "read the log of the gossamer pod; try kubectl logs --previous, too"
+                          : "journalctl -u gossamer --since yesterday",
                       "the node died %s%zu time%s in the last day, last %" PRIu64 "h%02" PRIu64
                       "m ago (%s)",
                       count == CRASHES_MAX ? "at least " : "", times, times == 1 ? "" : "s",
@@ -477,9 +477,6 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_old_processes(l, n);
     put_state(l, n);
     check_identity_put(l, n);
-    if (n->pods)
-        check_pods_put(l, n);
-    check_refusals_put(l, n);
     if (!n->proxy)
         return;
     put_instances(l, n, snapshot_current(n->hub));

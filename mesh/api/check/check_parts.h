@@ -24,7 +24,6 @@ struct check_answers {
 #define CHECK_FIELD_TEXT 256
 void check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT]);
 
-void check_kubernetes_put(struct check_lines *l, const struct node *n);
 void check_node_put(struct check_lines *l, const struct node *n);
 /* True if it reports a wrong key. That comes first, because it causes other findings. */
 bool check_key_put(struct check_lines *l, const struct node *n, const struct core_view *v,
@@ -33,8 +32,6 @@ void check_alone_put(struct check_lines *l, const struct node *n, const struct c
                      const struct ports *ports);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
-void check_pods_put(struct check_lines *l, const struct node *n);     /* pods.c; needs node.pods */
-void check_refusals_put(struct check_lines *l, const struct node *n); /* capture.c */
 void check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_policy_put(struct check_lines *l, const struct node *n,

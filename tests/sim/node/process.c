@@ -10,6 +10,7 @@
 #include <gossamer/model.h>
 
 #include "mesh/config/config.h"
+#include "mesh/features.h"
 #include "mesh/model/operator/rollout.h"
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"
@@ -74,6 +75,7 @@ start(struct machine *m, struct node_run_options o, struct gs_why *why)
     struct machine *here = machines.here;
     bool runs;
 
+    o.features = all_features;
     o.workers = 1;
     o.one_thread = true;
     o.source = &p->source;

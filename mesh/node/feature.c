@@ -1,0 +1,175 @@
+/* feature.c - calls the features of a node. */
+#include "mesh/node/feature.h"
+
+#include <string.h>
+
+#include "mesh/config/config.h"
+#include "mesh/node/node.h"
+
+/* The indexes of the features that are on, and have this member. */
+#define EACH_WITH(n, member, i)                                                                    \
+    for (size_t i = 0; (n)->features.list[i]; i++)                                                 \
+        if ((n)->features.states[i] && (n)->features.list[i]->member)
+
+void *
+feature_state(const struct node *n, const char *name)
+{
+    for (size_t i = 0; n->features.list[i]; i++) {
+        if (strcmp(n->features.list[i]->name, name) == 0)
+            return n->features.states[i];
+    }
+    GS_UNREACHABLE("the name of a feature");
+}
+
+/* ---- start and stop ---- */
+
+gs_err
+features_before_start(const struct feature *const *list, const struct config *c, struct gs_why *why)
+{
+    gs_err e = GS_E_OK;
+
+    for (const struct feature *const *f = list; *f && e == GS_E_OK; f++) {
+        if ((*f)->before_start)
+            e = (*f)->before_start(c, why);
+    }
+    return e;
+}
+
+void
+features_create(struct node *n, enum feature_stage stage)
+{
+    for (size_t i = 0; n->features.list[i]; i++) {
+        GS_ASSERT(i < FEATURES_MAX);
+        if (n->features.list[i]->stage == stage)
+            n->features.states[i] = n->features.list[i]->create(n);
+    }
+}
+
+void
+features_on_restored(struct node *n)
+{
+    EACH_WITH(n, on_restored, i)
+        n->features.list[i]->on_restored(n->features.states[i]);
+}
+
+void
+features_start(struct node *n)
+{
+    EACH_WITH(n, start, i)
+        n->features.list[i]->start(n->features.states[i]);
+}
+
+void
+features_stop(struct node *n)
+{
+    for (size_t i = FEATURES_MAX; i-- > 0;) {
+        if (n->features.states[i] && n->features.list[i]->stop)
+            n->features.list[i]->stop(n->features.states[i]);
+    }
+}
+
+void
+features_free(struct node *n)
+{
+    for (size_t i = FEATURES_MAX; i-- > 0;) {
+        if (n->features.states[i])
+            n->features.list[i]->free(n->features.states[i]);
+        n->features.states[i] = NULL;
+    }
+}
+
+const char *
+features_lack(const struct node *n)
+{
+    const char *what = NULL;
+
+    EACH_WITH(n, lacks, i)
+        what = what ? what : n->features.list[i]->lacks(n->features.states[i]);
+    return what;
+}
+
+uint32_t
+features_mesh_id(const struct node *n)
+{
+    EACH_WITH(n, mesh_id, i)
+        return n->features.list[i]->mesh_id;
+    return 0;
+}
+
+const char *
+features_zone(const struct node *n)
+{
+    const char *zone = n->config->zone;
+
+    EACH_WITH(n, zone, i)
+        zone = zone ? zone : n->features.list[i]->zone(n->features.states[i]);
+    return zone ? zone : "";
+}
+
+/* ---- changes ---- */
+
+void
+features_on_flush(struct node *n, const struct model_flush_result *f)
+{
+    EACH_WITH(n, on_flush, i)
+        n->features.list[i]->on_flush(n->features.states[i], f);
+}
+
+uint64_t
+features_applied_seq(struct node *n)
+{
+    uint64_t adopted = snapshot_adopted_by_all(n->hub), least = adopted;
+
+    EACH_WITH(n, applied_seq, i) {
+        uint64_t seq = n->features.list[i]->applied_seq(n->features.states[i], adopted);
+
+        least = seq < least ? seq : least;
+    }
+    return least;
+}
+
+void
+features_when_named(struct node *n, struct node_commit *c)
+{
+    EACH_WITH(n, when_named, i) {
+        n->features.list[i]->when_named(n->features.states[i], c);
+        return;
+    }
+    c->done(c);
+}
+
+/* ---- for operators ---- */
+
+void
+features_check_name(const struct node *n, const char *name, struct gs_problems *problems)
+{
+    EACH_WITH(n, check_name, i)
+        n->features.list[i]->check_name(n->features.states[i], name, problems);
+}
+
+void
+features_put_findings(struct check_lines *l, const struct node *n)
+{
+    for (const struct feature *const *f = n->features.list; *f; f++) {
+        if ((*f)->put_findings)
+            (*f)->put_findings(l, n);
+    }
+}
+
+void
+features_put_metrics(const struct node *n, struct gs_buf *out)
+{
+    for (const struct feature *const *f = n->features.list; *f; f++) {
+        if ((*f)->put_metrics)
+            (*f)->put_metrics(n, out);
+    }
+}
+
+void
+features_analyze(const struct node *n, struct gs_problems *problems)
+{
+    for (const struct feature *const *f = n->features.list; *f; f++) {
+        if ((*f)->analyze)
+            (*f)->analyze(n, problems);
+    }
+}

@@ -1,0 +1,79 @@
+/* feature.h - how a node reaches its features, which it does not know by name. mesh/features.c
+ * lists them. They start in the order of that list, and stop in reverse. Control thread. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+
+#define FEATURES_MAX 8
+
+struct check_lines;
+struct config;
+struct gs_problems;
+struct model_flush_result;
+struct node;
+struct node_commit;
+
+enum feature_stage {
+    FEATURE_HAS_LOOP,  /* the node has only its configuration and its loop */
+    FEATURE_PREPARED,  /* it has its id; another process may still be running */
+    FEATURE_HAS_MODEL, /* it has its listeners and an empty model, but no workers */
+    FEATURE_RUNNING,   /* all its threads run, but it accepts nothing yet */
+};
+
+/* `self` is the result of create(). Each function but create and free may be NULL. */
+struct feature {
+    const char *name;
+    enum feature_stage stage;        /* at which it is created */
+    void *(*create)(struct node *n); /* NULL: the feature is off */
+    void (*on_restored)(void *self); /* the model has the workloads and the saved records */
+    void (*start)(void *self);       /* no other process of the node is active */
+    void (*on_flush)(void *self, const struct model_flush_result *f);
+    void (*stop)(void *self); /* also after a start that has failed */
+    void (*free)(void *self); /* after the loop has ended */
+
+    /* What it must list before the node is ready; NULL: nothing. See node_on_feature_ready(). */
+    const char *(*lacks)(const void *self);
+    /* The last snapshot that is in effect for it. `adopted` is that of the workers. */
+    uint64_t (*applied_seq)(void *self, uint64_t adopted);
+    void (*when_named)(void *self, struct node_commit *c); /* see features_when_named() */
+    const char *(*zone)(const void *self);                 /* NULL: it knows none */
+    /* Adds a warning if applications could not call a new service by this name. */
+    void (*check_name)(const void *self, const char *name, struct gs_problems *problems);
+    /* Not 0: it is another source of policy. Nodes that start together then create this mesh. */
+    uint32_t mesh_id;
+
+    /* These are also called while the feature is off. */
+    gs_err (*before_start)(const struct config *c, struct gs_why *why); /* may block */
+    void (*put_findings)(struct check_lines *l, const struct node *n);
+    void (*put_metrics)(const struct node *n, struct gs_buf *out);
+    void (*analyze)(const struct node *n, struct gs_problems *problems);
+};
+
+struct features {
+    const struct feature *const *list; /* ends with NULL */
+    void *states[FEATURES_MAX];        /* NULL: off, or not created yet */
+};
+
+void *feature_state(const struct node *n, const char *name); /* may be NULL */
+
+/* These call the function of that name in each feature. */
+gs_err features_before_start(const struct feature *const *list, const struct config *c,
+                             struct gs_why *why) GS_MUST_CHECK;
+void features_create(struct node *n, enum feature_stage stage);
+void features_on_restored(struct node *n);
+void features_start(struct node *n);
+void features_on_flush(struct node *n, const struct model_flush_result *f);
+void features_stop(struct node *n);
+void features_free(struct node *n);
+void features_check_name(const struct node *n, const char *name, struct gs_problems *problems);
+void features_put_findings(struct check_lines *l, const struct node *n);
+void features_put_metrics(const struct node *n, struct gs_buf *out);
+void features_analyze(const struct node *n, struct gs_problems *problems);
+
+const char *features_lack(const struct node *n); /* the first result that is not NULL */
+uint32_t features_mesh_id(const struct node *n); /* the first one that is not 0 */
+const char *features_zone(const struct node *n); /* the configured one comes first; may be "" */
+uint64_t features_applied_seq(struct node *n);   /* the lowest, also of the workers */
+/* Calls c->done when applications can call the current services by name, maybe before this returns.
+ * That may never happen. Remove c->link from its list to stop this. */
+void features_when_named(struct node *n, struct node_commit *c);
