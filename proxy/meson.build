@@ -70,7 +70,7 @@ proxy_sources = files(
     'exchange/memory.c',
     'exchange/mirror.c',
     'exchange/origin.c',
-    'exchange/pod_path.c',
+    'pods/pod_path.c',
     'exchange/preview.c',
     'exchange/rename.c',
     'exchange/result.c',

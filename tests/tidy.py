@@ -31,9 +31,13 @@ LAYERS = {
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
-MESH_LAYERS = ('fetch', 'host', 'telemetry', 'history', 'rollout', 'peers', 'identity', 'capture',
-               'pods', 'node', 'kube', 'api')
+MESH_LAYERS = ('fetch', 'host', 'history', 'peers', 'identity', 'node', 'api', 'capture', 'rollout',
+               'kubernetes')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
+LAYERS['core'] = LAYERS['api'] + ('core',)
+LAYERS['privileged'] = LAYERS['host'] + ('privileged',)  # these processes know nothing of a node
+LAYERS['capture'] += ('privileged',)
+LAYERS['kubernetes'] += ('privileged',)
 # Single headers a layer may include although their layer is not on its list: the proxy sees the
 # mesh as one immutable snapshot and nothing else of the model.
 EXTRA = {
@@ -42,22 +46,28 @@ EXTRA = {
     'catalog': ('include/gossamer/model.h',),
     'host': ('mesh/build_info.h',),  # made by the build
     'identity': ('mesh/workload.pb-c.h',),  # the same
-    'telemetry': ('mesh/otlp.pb-c.h',),
+    'history': ('mesh/otlp.pb-c.h',),
     'node': ('mesh/health.pb-c.h',),
 }
 
 FOLDERS = (  # first match wins
     ('mesh/base/os/', 'base'),
+    ('mesh/base/snapshot/', 'base'),
     ('mesh/base/', 'base'),
     ('mesh/model/records/', 'records'),
     ('mesh/model/catalog/', 'catalog'),
     ('mesh/model/compile/', 'compile'),
     ('mesh/model/operator/', 'operator'),
     ('mesh/config/', 'config'),
-    ('mesh/node/node.c', 'mesh'),  # these start and stop everything else
-    ('mesh/node/node_', 'mesh'),
-    ('mesh/pods/command.c', 'mesh'),
-    ('mesh/rollout/command', 'mesh'),
+    ('mesh/node/node.c', 'core'),  # these start and stop everything but the features
+    ('mesh/node/node_', 'core'),
+    ('mesh/takeover/', 'core'),
+    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'kubernetes')),
+    ('mesh/capture/check', 'mesh'),  # a part of the command `check`
+    ('mesh/capture/process/', 'privileged'),
+    ('mesh/kubernetes/parent/', 'privileged'),
+    ('mesh/instances/api.c', 'api'),
+    ('mesh/instances/', 'node'),
     *(('mesh/%s/' % name, name) for name in MESH_LAYERS),
     ('gossip/', 'gossip'),
     ('proxy/', 'proxy'),
@@ -97,7 +107,7 @@ LIBRARIES = (
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),
     ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
     ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h',
-     ('mesh/identity/spiffe.c', 'mesh/node/health_grpc.c', 'mesh/telemetry/otlp.c')),
+     ('mesh/identity/spiffe.c', 'mesh/instances/health_grpc.c', 'mesh/history/otlp.c')),
 )
 # Everything else in angle brackets must come with the C library or the kernel, so that a new
 # dependency cannot arrive unnoticed.
@@ -148,12 +158,12 @@ NAMELESS = re.compile(r'(utils?|common|helpers?|misc.*)\.(c|h)$')
 # raises a ceiling says why. Lower one when its folder shrinks.
 PRODUCT_MAX = 164500
 CEILINGS = {
-    'gossip': 13500, 'include': 7300, 'mesh': 100, 'mesh/api': 11700, 'mesh/base': 14800,
-    'mesh/capture': 3100, 'mesh/cli': 7900, 'mesh/config': 5600, 'mesh/dashboard': 900,
-    'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 3200, 'mesh/host': 3300,
-    'mesh/identity': 3600, 'mesh/install': 400, 'mesh/kube': 4900, 'mesh/model': 25200,
-    'mesh/node': 10700, 'mesh/peers': 2300, 'mesh/pods': 3800, 'mesh/rollout': 2100,
-    'mesh/takeover': 1700, 'mesh/telemetry': 1600, 'proxy': 34800,
+    'gossip': 13500, 'include': 7300, 'mesh': 100, 'mesh/api': 10100, 'mesh/base': 14800,
+    'mesh/capture': 5600, 'mesh/cli': 6700, 'mesh/config': 5600, 'mesh/dashboard': 900,
+    'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 4100, 'mesh/host': 3300,
+    'mesh/identity': 3600, 'mesh/install': 400, 'mesh/instances': 4200, 'mesh/kubernetes': 9900,
+    'mesh/model': 25200, 'mesh/node': 5300, 'mesh/peers': 2300, 'mesh/rollout': 3000,
+    'mesh/takeover': 1700, 'proxy': 34800,
 }
 
 FILE_MAX = 800

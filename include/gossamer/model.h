@@ -192,7 +192,7 @@ void model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n
 void model_remove_node(struct model *m, const struct gs_id *id);
 
 #define MODEL_KIND_ENDPOINTS 32 /* record kind: the instances of one service on one node */
-#define MODEL_KIND_EVIDENCE 33  /* not for the model: mesh/telemetry/evidence.h */
+#define MODEL_KIND_EVIDENCE 33  /* not for the model: mesh/node/evidence.h */
 
 /* ---- records ---- */
 

@@ -1,5 +1,5 @@
 /* observe.h - what workers observe about endpoints, and how reports of other nodes act on them.
- * Control thread. mesh/telemetry/evidence.h carries both between the nodes. */
+ * Control thread. mesh/node/evidence.h carries both between the nodes. */
 #pragma once
 
 #include <gossamer/proxy.h>

@@ -1,5 +1,5 @@
-/* workload.h - the applications on this node. Sources declare them (mesh/node/workloads.h), and all
- * else that the node knows about them derives from one immutable table in the snapshot:
+/* workload.h - the applications on this node. Sources declare them (mesh/instances/workloads.h),
+ * and all else that the node knows about them derives from one immutable table in the snapshot:
  *
  *     workloads ─▶ table ─┬▶ services and their instances ─▶ endpoints, health checks
  *                         └▶ callers, by cgroup, user and listener ─▶ rules, counters, certificates

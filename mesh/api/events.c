@@ -17,7 +17,7 @@
 #include "mesh/api/gather.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 #include "mesh/node/node.h"
 
 #define EVENTS_SHOWN 256

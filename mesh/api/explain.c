@@ -22,7 +22,7 @@
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
-#include "mesh/node/services.h"
+#include "mesh/instances/services.h"
 
 #define NEAR_SHOWN_MAX 3
 #define VALUE_SHOWN_MAX 80

@@ -19,8 +19,8 @@
 #include "mesh/model/operator/effect.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
-#include "mesh/telemetry/evidence.h"
-#include "mesh/telemetry/traces.h"
+#include "mesh/node/evidence.h"
+#include "mesh/history/traces.h"
 
 /* In seconds. Each bound costs a line for each service, so requests have few. Those of models are
  * the ones that OpenTelemetry recommends, and some smaller and larger ones. */

@@ -5,7 +5,7 @@
  *     GET /api/v1/objects/KIND/NAMESPACE/NAME          one manifest; its state is in `status`
  *
  * Previous versions are in history.c. */
-#include "mesh/api/history.h"
+#include "mesh/api/versions.h"
 #include "mesh/api/object_key.h"
 
 #include "mesh/config/config.h"

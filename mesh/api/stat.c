@@ -12,7 +12,7 @@
 #include "mesh/history/recorder.h"
 #include "mesh/history/traffic.h"
 #include "mesh/node/node.h"
-#include "mesh/node/services.h"
+#include "mesh/instances/services.h"
 
 struct filter { /* ?namespace=&service= */
     struct gs_slice ns, service;

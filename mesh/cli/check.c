@@ -14,7 +14,7 @@
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/server.h"
 #include "mesh/cli/ask.h"
-#include "mesh/cli/check_capture.h"
+#include "mesh/capture/check.h"
 #include "mesh/cli/check_machine.h"
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"

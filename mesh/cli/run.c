@@ -27,7 +27,7 @@
 #include "mesh/host/notify.h"
 #include "mesh/host/watchdog.h"
 #include "mesh/node/node_run.h"
-#include "mesh/pods/wire.h"
+#include "mesh/kubernetes/parent/wire.h"
 
 #define WORKERS_AUTO_MAX 4 /* only busy nodes need more: proxy.workers */
 #define BUFFER_MIN_MB 8

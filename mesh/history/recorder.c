@@ -12,7 +12,7 @@
 #include <gossamer/proxy.h>
 
 #include "mesh/history/frames.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define STEP_MS (HISTORY_FINE_S * UINT64_C(1000))
 #define LATE_MS 250 /* between reads and writes of late files, just after a take-over */

@@ -12,7 +12,7 @@
 #include "mesh/identity/source.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/peers.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define DEFAULT_DOMAIN "cluster.local" /* as in Istio */
 #define TICK_MS 1000

@@ -5,7 +5,7 @@
 #include "mesh/identity/identity.h"
 #include "mesh/identity/source.h"
 #include "mesh/peers/peers.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define WARN_MAX_MS (UINT64_C(30) * 24 * 3600 * 1000)
 

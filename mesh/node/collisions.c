@@ -9,7 +9,7 @@
 #include "mesh/config/config.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/node.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define CLONE_FINDING_MS 3600000
 #define OTHER_FINDING_MS 30000 /* gossip repeats its event while the contact lasts */

@@ -9,11 +9,11 @@
 #include "mesh/config/config_apply.h"
 #include "mesh/identity/doors.h"
 #include "mesh/identity/identity.h"
-#include "mesh/node/workloads.h"
+#include "mesh/instances/workloads.h"
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/listeners.h"
-#include "mesh/telemetry/evidence.h"
-#include "mesh/telemetry/traces.h"
+#include "mesh/node/evidence.h"
+#include "mesh/history/traces.h"
 
 struct node_proxy {
     struct node *node;

@@ -6,7 +6,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
-#include "mesh/node/workloads.h"
+#include "mesh/instances/workloads.h"
 
 /* ---- the configuration ---- */
 

@@ -18,7 +18,7 @@
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/peers/roster.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define SETTLE_MS 100 /* an address and its routes arrive one after the other */
 #define TICK_MS 1000

@@ -17,12 +17,12 @@
 
 #include "mesh/identity/identity.h"
 #include "mesh/node/external.h"
-#include "mesh/node/workloads.h"
+#include "mesh/instances/workloads.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/peers/record_log.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/roster.h"
-#include "mesh/telemetry/evidence.h"
+#include "mesh/node/evidence.h"
 
 #define FLUSHES_PER_S 20
 #define FLUSH_MS (1000 / FLUSHES_PER_S)

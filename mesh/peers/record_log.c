@@ -5,7 +5,7 @@
 #include <gossamer/policy.h>
 
 #include "mesh/peers/roster.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 struct line { /* an event, with storage for the strings of its fields */
     struct journal *j;
@@ -64,7 +64,7 @@ log_policy(struct line *t, const struct gossip_record *r)
     if (policy_key_parse(r->key, &kind, &ns, &name) != GS_E_OK)
         kind = POLICY_NONE; /* unknown kind from a newer version; only its key is known */
     if (kind == POLICY_ROLLOUT_DECISION)
-        return; /* mesh/node/decider.c logs what it means; the arena is still empty */
+        return; /* mesh/rollout/decider.c logs what it means; the arena is still empty */
     add(t, journal_text("kind", gs_slice_str(policy_kind_name(kind))));
     add(t, journal_text("ns", ns));
     add(t, journal_text("name", name));

@@ -6,7 +6,7 @@
 
 #include "mesh/host/build_text.h"
 #include "mesh/config/config.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/host.h"
 

@@ -13,7 +13,7 @@
 #include <gossamer/base/trim.h>
 
 #include "mesh/node/dataplane.h"
-#include "mesh/node/instances.h"
+#include "mesh/instances/instances.h"
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
 

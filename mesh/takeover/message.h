@@ -7,8 +7,8 @@
 #include "mesh/host/listeners.h"
 #include "mesh/host/notify.h"
 #include "mesh/identity/identity.h"
-#include "mesh/node/services.h"
-#include "mesh/node/workloads.h"
+#include "mesh/instances/services.h"
+#include "mesh/instances/workloads.h"
 
 #define MESSAGE_VERSION 1 /* processes that differ in this cannot work together */
 

@@ -10,7 +10,7 @@
 #include "mesh/host/build_text.h"
 #include "mesh/host/dir.h"
 #include "mesh/takeover/parts.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define STEP_MS 10000 /* for the old process, and for a certificate */
 #define CANNOT_HAND_OVER                                                                           \

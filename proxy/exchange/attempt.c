@@ -22,7 +22,7 @@
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/failover.h"
 #include "proxy/exchange/origin.h"
-#include "proxy/exchange/pod_path.h"
+#include "proxy/pods/pod_path.h"
 #include "proxy/exchange/rename.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"

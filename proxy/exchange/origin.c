@@ -3,7 +3,7 @@
 
 #include <gossamer/corporate.h>
 
-#include "proxy/exchange/pod_path.h"
+#include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 #include "proxy/telemetry/llm.h"

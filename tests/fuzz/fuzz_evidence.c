@@ -1,5 +1,5 @@
 /* fuzz_evidence.c - evidence records of other nodes. No record exceeds what one node may claim. */
-#include "mesh/telemetry/evidence_wire.h"
+#include "mesh/node/evidence_wire.h"
 #include "tests/fuzz/fuzz.h"
 
 int

@@ -1,6 +1,6 @@
 /* fuzz_kube.c - a response of the API server. Each of its objects is decoded as every kind. The
  * kept fields must decode to themselves, and a refused security policy must close something. */
-#include "mesh/kube/parts.h"
+#include "mesh/kubernetes/watch/parts.h"
 #include "tests/fuzz/fuzz.h"
 
 static void

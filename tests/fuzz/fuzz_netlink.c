@@ -1,8 +1,8 @@
 /* fuzz_netlink.c - a datagram of replies from the kernel: routes, and listening sockets. */
 #include <gossamer/base/alloc.h>
 
-#include "mesh/capture/guard.h"
-#include "mesh/capture/routes.h"
+#include "mesh/capture/process/guard.h"
+#include "mesh/capture/process/routes.h"
 #include "tests/fuzz/fuzz.h"
 
 int

@@ -9,7 +9,7 @@
 #include "mesh/model/operator/effect.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/record_log.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 

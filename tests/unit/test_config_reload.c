@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 
 #include "mesh/config/config_apply.h"
-#include "mesh/node/workloads.h"
+#include "mesh/instances/workloads.h"
 
 #define TWO                                                                                        \
     "node: a\nservices:\n"                                                                         \

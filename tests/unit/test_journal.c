@@ -10,7 +10,7 @@
 #include <gossamer/policy.h>
 
 #include "mesh/peers/record_log.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 #include "mesh/peers/roster.h"
 
 static struct journal *journal;

@@ -2,7 +2,7 @@
  * quotes here. */
 #include "tests/unit/models.h"
 
-#include "mesh/kube/parts.h"
+#include "mesh/kubernetes/watch/parts.h"
 
 static struct gs_arena arena;
 

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/roster.h"
 #include "tests/unit/live_memory.h"

@@ -10,7 +10,7 @@
 
 #include <gossamer/base/file.h>
 
-#include "mesh/node/health.h"
+#include "mesh/instances/health.h"
 #include "mesh/takeover/message.h"
 
 static struct gs_arena arena;

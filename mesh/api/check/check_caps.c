@@ -10,7 +10,7 @@
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
-#include "mesh/telemetry/traces.h"
+#include "mesh/history/traces.h"
 
 #define WARN_PERCENT 80
 #define REFUSAL_NEWS_MS 180000 /* exchanges offer a refused record again about once a minute */

@@ -15,7 +15,7 @@
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
-#include "mesh/telemetry/journal.h"
+#include "mesh/history/journal.h"
 
 #define CLOCK_NEWS_S 3600 /* a clock that was wrong this recently probably still is */
 #define DIGEST_BYTES_MAX (8u << 20)

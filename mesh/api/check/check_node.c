@@ -27,10 +27,10 @@
 #include "mesh/node/faults.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
-#include "mesh/node/registry.h"
+#include "mesh/instances/registry.h"
 #include "mesh/node/reload.h"
-#include "mesh/node/services.h"
-#include "mesh/telemetry/stat_window.h"
+#include "mesh/instances/services.h"
+#include "mesh/history/stat_window.h"
 
 #define DESCRIPTORS_LOW 1024 /* a request takes two */
 

@@ -14,7 +14,7 @@
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
-#include "mesh/telemetry/stat_window.h"
+#include "mesh/history/stat_window.h"
 
 #define GROUP "data plane"
 #define FAILURES_MIN 3

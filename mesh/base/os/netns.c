@@ -1,4 +1,4 @@
-/* netns.c - asks the parent process for sockets; see netns.h. mesh/pods/sockets.c responds. */
+/* netns.c - asks the parent process for sockets. mesh/kubernetes/parent/sockets.c responds. */
 #include <gossamer/base/netns.h>
 
 #include <errno.h>

@@ -1,5 +1,5 @@
 /* evidence.c - nodes share failures, recoveries and cool-downs of endpoints. */
-#include "mesh/telemetry/evidence_wire.h"
+#include "mesh/node/evidence_wire.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"

@@ -1,0 +1,240 @@
+/* address_book.c - see address_book.h. */
+#include "mesh/capture/address_book.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/rng.h>
+
+#include "mesh/capture/process/hosts_file.h"
+#include "mesh/host/state.h"
+#include "mesh/identity/cursor.h"
+
+void
+address_book_init(struct address_book *b, const struct gs_addr *range, uint8_t bits)
+{
+    *b = (struct address_book){ .range = *range, .bits = bits };
+    gs_map_init(&b->by_host, gs_rng_seed_from_system());
+}
+
+void
+address_book_fini(struct address_book *b)
+{
+    for (size_t i = 0; i < b->all.count; i++)
+        gs_free(b->all.items[i]);
+    gs_free(b->all.items);
+    gs_map_fini(&b->by_host);
+}
+
+size_t
+address_book_index(const struct address_book *b, uint32_t ip)
+{
+    return GS_VEC_LOWER_BOUND(&b->all, item, (*item)->ip < ip);
+}
+
+/* Some programs refuse addresses that end in 0 or 255. */
+static bool
+is_available(const struct address_book *b, uint32_t ip)
+{
+    uint32_t offset = ip - addresses_number(&b->range);
+    size_t at = address_book_index(b, ip);
+
+    return offset >> (32 - b->bits) == 0 && offset > ADDRESS_PROBE && ip % 256 != 0 &&
+           ip % 256 != 255 && (at == b->all.count || b->all.items[at]->ip != ip);
+}
+
+static size_t
+capacity(const struct address_book *b)
+{
+    size_t usable = ((size_t)254 << (24 - b->bits)) - ADDRESS_PROBE;
+
+    return usable < ADDRESSES_MAX ? usable : ADDRESSES_MAX;
+}
+
+static struct booking *
+add(struct address_book *b, uint32_t ip, struct gs_slice host)
+{
+    struct booking *k = gs_zalloc(sizeof(*k) + host.len + 1);
+    size_t at = address_book_index(b, ip);
+
+    k->ip = ip;
+    memcpy(k->host, host.ptr, host.len);
+    *GS_VEC_INSERT(&b->all, at) = k;
+    (void)gs_map_put(&b->by_host, gs_slice(k->host, host.len), k);
+    b->live++;
+    return k;
+}
+
+static void
+remove_oldest_released(struct address_book *b)
+{
+    size_t oldest = 0;
+
+    for (size_t i = 1; i < b->all.count; i++) {
+        if (b->all.items[i]->released - 1 < b->all.items[oldest]->released - 1) /* 0 is the last */
+            oldest = i;
+    }
+    GS_ASSERT(b->all.items[oldest]->released != 0);
+    (void)gs_map_remove(&b->by_host, gs_slice_str(b->all.items[oldest]->host));
+    gs_free(b->all.items[oldest]);
+    GS_VEC_REMOVE(&b->all, oldest);
+}
+
+struct booking *
+address_book_get(struct address_book *b, struct gs_slice host)
+{
+    struct booking *k = gs_map_find(&b->by_host, host);
+    uint32_t base = addresses_number(&b->range), last = UINT32_MAX >> b->bits, offset;
+
+    if (!k && b->live == capacity(b))
+        return NULL;
+    if (!k) {
+        if (b->all.count == capacity(b))
+            remove_oldest_released(b);
+        for (offset = (uint32_t)gs_hash(host.ptr, host.len, 0);
+             !is_available(b, base + (offset & last));)
+            offset++;
+        k = add(b, base + (offset & last), host);
+        k->revision = ++b->revision;
+    } else if (k->released != 0) {
+        k->released = 0;
+        b->live++;
+        b->revision++;
+    }
+    k->seen = true;
+    return k;
+}
+
+void
+address_book_sweep(struct address_book *b)
+{
+    for (size_t i = 0; i < b->all.count; i++) {
+        struct booking *k = b->all.items[i];
+
+        if (!k->seen && k->released == 0) {
+            k->released = ++b->releases;
+            for (struct name_verdict *v = k->verdicts; v < k->verdicts + NAME_KINDS; v++) {
+                v->name = NULL;
+                v->state = v->state == NAME_REAL ? NAME_REAL : NAME_UNASKED;
+            }
+            b->live--;
+            b->revision++;
+        }
+        k->seen = false;
+    }
+}
+
+struct address_table *
+address_book_table(const struct address_book *b, uint64_t revision)
+{
+    struct address_table *t = addresses_new(&b->range, b->bits);
+
+    for (size_t i = 0; i < b->all.count; i++) {
+        if (b->all.items[i]->revision <= revision)
+            addresses_add(t, b->all.items[i]->ip, b->all.items[i]->host);
+    }
+    return t;
+}
+
+/* ---- the file: one frame for each booking ---- */
+
+void
+address_book_write(const struct address_book *b, struct gs_buf *out)
+{
+    struct state_writer w;
+    struct gs_slice bytes;
+    struct gs_buf frame;
+
+    state_writer_init(&w, STATE_ADDRESSES);
+    gs_buf_init(&frame, 1024);
+    for (size_t i = 0; i < b->all.count; i++) {
+        const struct booking *k = b->all.items[i];
+
+        gs_buf_clear(&frame);
+        cursor_put_number(&frame, k->ip);
+        cursor_put_number(&frame, k->released);
+        cursor_put_bytes(&frame, gs_slice_str(k->host));
+        for (size_t n = 0; n < NAME_KINDS; n++) {
+            cursor_put_number(&frame, k->verdicts[n].state);
+            cursor_put_number(&frame, k->verdicts[n].real_in);
+        }
+        state_put(&w, STATE_FRAME_ADDRESS, gs_buf_slice(&frame));
+    }
+    gs_buf_fini(&frame);
+    GS_ASSERT(state_end(&w, &bytes) == GS_E_OK);
+    *out = w.out;
+}
+
+static bool
+may_restore(const struct address_book *b, uint32_t ip, struct gs_slice host)
+{
+    return b->all.count < capacity(b) && is_available(b, ip) && plan_allows_name(host) &&
+           !gs_map_find(&b->by_host, host);
+}
+
+void
+address_book_restore(struct address_book *b, struct gs_slice frame)
+{
+    struct cursor c = { .rest = frame };
+    uint32_t ip = (uint32_t)cursor_number(&c, UINT32_MAX);
+    uint64_t released = cursor_number(&c, INT64_MAX);
+    struct gs_slice host = cursor_bytes(&c, HOST_BYTES_MAX);
+    struct booking *k;
+
+    if (c.failed || !may_restore(b, ip, host))
+        return;
+    k = add(b, ip, host);
+    k->released = released;
+    for (size_t n = 0; n < NAME_KINDS; n++) {
+        k->verdicts[n].state = (enum name_state)cursor_number(&c, NAME_UNSURE);
+        k->verdicts[n].real_in = (uint32_t)cursor_number(&c, UINT32_MAX);
+    }
+    b->live -= released != 0;
+    b->releases = released > b->releases ? released : b->releases;
+}
+
+/* These addresses and names are in use already, so they wait neither for the disk nor the DNS. */
+void
+address_book_recover(struct address_book *b, struct gs_slice hosts)
+{
+    struct gs_slice line, names, name;
+    struct gs_addr address;
+    struct booking *k;
+
+    while (gs_slice_cut(&hosts, '\n', &line)) {
+        if (!hosts_file_read_line(line, &address, &names) || !gs_slice_cut(&names, ' ', &name) ||
+            !may_restore(b, addresses_number(&address), name))
+            continue;
+        k = add(b, addresses_number(&address), name);
+        b->revision++;
+        while (gs_slice_cut(&names, ' ', &name)) {
+            if (address_book_kind(name) != NAME_KINDS)
+                k->verdicts[address_book_kind(name)].state = NAME_FREE;
+        }
+    }
+}
+
+enum name_kind
+address_book_kind(struct gs_slice name)
+{
+    if (gs_slice_find(name, '.') < 0)
+        return NAME_BARE;
+    return gs_slice_ends(name, GS_SLICE(".mesh")) ? NAME_KINDS : NAME_CLUSTER;
+}
+
+bool
+address_book_load(struct address_book *b, const char *dir)
+{
+    struct state_file file = { NULL };
+    struct gs_why why = { "" };
+    gs_err e = state_load(dir, ADDRESS_BOOK_FILE, STATE_ADDRESSES, gs_clock_wall_ms(), &file, &why);
+
+    if (e != GS_E_OK && e != GS_E_NOT_FOUND)
+        LOG_WARN("state.set_aside", "file=" ADDRESS_BOOK_FILE " why=\"%s\"", why.text);
+    for (size_t i = 0; i < file.count; i++) {
+        if (file.frames[i].kind == STATE_FRAME_ADDRESS)
+            address_book_restore(b, file.frames[i].bytes);
+    }
+    state_file_fini(&file);
+    return e != GS_E_NOT_FOUND;
+}

@@ -1,0 +1,287 @@
+/* api.c - capture in the API.
+ *
+ *     POST /api/v1/capture   the capture process connects; then the messages of plan.h follow
+ *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...} */
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/api/check/check_parts.h"
+#include "mesh/api/server.h"
+#include "mesh/config/config.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/capture/capture.h"
+#include "mesh/node/node.h"
+#include "mesh/capture/refusals.h"
+
+#define RESPONSE_BYTES_MAX (32u << 20)
+
+void
+api_capture_attach(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    int fd = admin_detach(c);
+
+    (void)r;
+    admin_error(c, 400, "GS0400", NULL, "the capture process needs a connection of its own");
+    if (fd >= 0)
+        capture_attach(capture_of(n), fd);
+}
+
+/* ---- the status ---- */
+
+/* NULL: the name is in the hosts file, unless capture is off. */
+static const char *
+why_omitted(const struct capture_host *h, size_t index, const struct gs_map *by_process)
+{
+    if (h->omitted[index])
+        return h->omitted[index];
+    return gs_map_find(by_process, h->named->names[index])
+               ? "/etc/hosts or this machine already has this name"
+               : NULL;
+}
+
+static void
+put_host(struct json_out *j, const struct capture_host *h, const struct gs_map *by_process)
+{
+    char address[GS_ADDR_TEXT];
+
+    json_obj(j);
+    json_kslice(j, "service", h->named->name);
+    json_kslice(j, "namespace", h->named->ns);
+    json_kstr(j, "address", h->address.family ? gs_addr_ip_text(&h->address, address) : NULL);
+    json_kstr(j, "ports", h->named->ports);
+    json_key(j, "names");
+    json_arr(j);
+    for (size_t i = 0; i < h->named->name_count && h->address.family; i++) {
+        if (!why_omitted(h, i, by_process))
+            json_slice(j, h->named->names[i]);
+    }
+    json_arr_end(j);
+    json_key(j, "omitted");
+    json_obj(j);
+    for (size_t i = 0; i < h->named->name_count; i++) {
+        if (why_omitted(h, i, by_process))
+            json_kstr(j, h->named->names[i].ptr, why_omitted(h, i, by_process));
+    }
+    json_obj_end(j);
+    json_obj_end(j);
+}
+
+static void
+put_hosts(struct json_out *j, const struct capture *c)
+{
+    struct tree *omitted = c->status ? tree_find(c->status, "omitted") : NULL;
+    struct gs_map by_process;
+
+    gs_map_init(&by_process, 0);
+    for (size_t i = 0; omitted && omitted->kind == TREE_SEQ && i < omitted->count; i++)
+        (void)gs_map_put(&by_process, omitted->items[i]->text, omitted);
+    json_key(j, "capture");
+    json_arr(j);
+    for (size_t i = 0; i < c->hosts.count; i++)
+        put_host(j, &c->hosts.items[i], &by_process);
+    json_arr_end(j);
+    gs_map_fini(&by_process);
+}
+
+/* Those of this node that have a policy, or should be guarded. */
+static void
+put_instances(struct json_out *j, const struct node *n, const struct snapshot *root)
+{
+    char address[GS_ADDR_TEXT];
+
+    json_key(j, "instances");
+    json_arr(j);
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+
+            if (!e->local || e->origin || (!e->guard && !capture_wants_guard(n, e)))
+                continue;
+            json_obj(j);
+            json_kslice(j, "service", s->name);
+            json_kstr(j, "address", gs_addr_text(&e->addr, address));
+            json_kbool(j, "guard", capture_wants_guard(n, e));
+            json_obj_end(j);
+        }
+    }
+    json_arr_end(j);
+}
+
+static void
+put_refused(struct json_out *j, const struct node *n)
+{
+    char address[GS_ADDR_TEXT];
+
+    json_key(j, "refused");
+    json_arr(j);
+    for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
+        const struct refusals *r = refusals_of(n, scope);
+
+        for (size_t i = 0; r->list && i < r->list->count; i++) {
+            const struct unserved_port *p = &r->list->items[i];
+
+            json_obj(j);
+            json_kslice(j, "service", p->name);
+            json_kslice(j, "namespace", p->ns);
+            json_kstr(j, "address", gs_addr_text(&p->address, address));
+            json_kstr(j, "why", p->why);
+            json_obj_end(j);
+        }
+    }
+    json_arr_end(j);
+}
+
+void
+api_capture(struct node *n, struct admin_call *call, const struct admin_request *r)
+{
+    const struct capture *c = capture_of(n);
+    char text[GS_ADDR_TEXT];
+    struct json_out j;
+    struct gs_buf out;
+
+    gs_buf_init(&out, RESPONSE_BYTES_MAX);
+    json_init(&j, &out);
+    json_obj(&j);
+    put_hosts(&j, c);
+    put_refused(&j, n);
+    put_instances(&j, n, snapshot_current(n->hub));
+    json_kstr(
+        &j, "range",
+        gs_arena_printf(r->arena, "%s/%u", gs_addr_ip_text(&c->book.range, text), c->book.bits));
+    json_kstr(&j, "listener", c->listener.family ? gs_addr_text(&c->listener, text) : NULL);
+    json_kbool(&j, "used", snapshot_current(n->hub)->addresses != NULL);
+    json_ku64(&j, "without_address", c->without_address);
+    json_ku64(&j, "without_guard", c->without_guard);
+    json_kstr(&j, "not_saved", c->save_error.text[0] ? c->save_error.text : NULL);
+    json_kbool(&j, "kubernetes", n->config->kubernetes.enabled);
+    json_key(&j, "process");
+    if (c->status)
+        json_tree(&j, c->status);
+    else
+        json_nil(&j);
+    json_obj_end(&j);
+    admin_reply_json(call, 200, &out);
+}
+
+/* ---- check ---- */
+
+static void
+put_findings(struct check_lines *l, const struct node *n)
+{
+    for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
+        const struct refusals *r = refusals_of(n, scope);
+        bool in_pods = r->scope == UNSERVED_PODS;
+        const char *group = in_pods ? "pods" : "capture";
+
+        if (r->state == REFUSALS_OVERDUE)
+            check_put(l, group, "refusals", CHECK_WARNING,
+                      in_pods ? "if this lasts, delete the gossamer pod of this node"
+                              : "sudo systemctl restart gossamer-capture",
+                      "the list of refused services may be outdated: the privileged process "
+                      "hangs, or has an older version");
+        else if (r->list && r->list->omitted > 0)
+            check_put(l, group, "refusals", CHECK_WARNING,
+                      "delete unused services; see gossamer capture show",
+                      "too many addresses have no endpoint, so connect() succeeds at %zu of them",
+                      r->list->omitted);
+        else if (r->list && r->list->count > 0)
+            check_put(l, group, "refusals", CHECK_OK, NULL,
+                      "addresses that refuse connect() for lack of an endpoint: %zu; see gossamer "
+                      "capture show",
+                      r->list->count);
+    }
+}
+
+/* ---- analyze ---- */
+
+static void
+note_host(struct gs_problems *problems, struct gs_map *noted, struct gs_slice host)
+{
+    if (plan_allows_name(host) || gs_map_put(noted, host, noted))
+        return;
+    gs_problem_hint(problems,
+                    GS_PROBLEM(problems, GS_SEV_NOTE, CODE_POLICY_NOT_CAPTURED,
+                               "calls to %.*s need the proxy port: capture covers only single "
+                               "labels, and names that end in .mesh or .svc.cluster.local",
+                               GS_SLICE_FMT(host)),
+                    "set http_proxy for its callers, or use a name of `gossamer capture show`");
+}
+
+/* A host such as web.shop is no problem if it stands for a service, which has names of its own. */
+static void
+analyze(const struct node *n, struct gs_problems *problems)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+    struct model_object o;
+    struct gs_map noted;
+
+    gs_map_init(&noted, 0);
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        if (root->services[i])
+            note_host(problems, &noted, root->services[i]->name);
+    }
+    for (size_t at = 0; model_next_object(n->model, &at, &o);) {
+        for (size_t i = 0;
+             o.kind == POLICY_VIRTUAL_SERVICE && o.active && i < o.active->vs.hosts.count; i++) {
+            struct gs_slice host = o.active->vs.hosts.items[i].text;
+
+            if (!snapshot_has_served(root, host, o.ns) && !gs_slice_ends(host, GS_SLICE(".svc")))
+                note_host(problems, &noted, host);
+        }
+    }
+    gs_map_fini(&noted);
+}
+
+static void
+check_name(const void *self, const char *name, struct gs_problems *problems)
+{
+    const struct capture *c = self;
+
+    if (!c->process || plan_allows_name(gs_slice_str(name)))
+        return;
+    gs_problem_hint(
+        problems,
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_NOT_CAPTURED,
+                   "calls to %s need the proxy port: capture leaves names with dots to the DNS",
+                   name),
+        "gossamer capture show lists the names that work");
+}
+
+/* ---- the features ---- */
+
+static void
+on_flush(void *self, const struct model_flush_result *f)
+{
+    (void)f;
+    capture_on_change(self);
+}
+
+const struct feature capture_feature = {
+    .name = "capture",
+    .stage = FEATURE_HAS_MODEL,
+    .create = capture_new,
+    .on_flush = on_flush,
+    .stop = capture_stop,
+    .free = capture_free,
+    .when_named = capture_when_named,
+    .check_name = check_name,
+    .analyze = analyze,
+};
+
+static void *
+new_refusals(struct node *n)
+{
+    (void)n;
+    return gs_calloc(UNSERVED_SCOPES, sizeof(struct refusals));
+}
+
+const struct feature refusals_feature = {
+    .name = "refusals",
+    .stage = FEATURE_HAS_LOOP,
+    .create = new_refusals,
+    .free = gs_free,
+    .applied_seq = refusals_advance,
+    .put_findings = put_findings,
+};

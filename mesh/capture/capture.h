@@ -1,0 +1,67 @@
+/* capture.h - the node's side of capture: it gives services their addresses, and sends the plan to
+ * the capture process. Nothing happens until such a process connects. Control thread.
+ *
+ *     snapshot ─▶ host_names ─▶ address_book ─▶ state_dir ─▶ workers
+ *                                   └─▶ real_names ────────────┴─▶ plan ─▶ capture process */
+#pragma once
+
+#include <gossamer/base/tree.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/node/feature.h"
+#include "mesh/capture/host_names.h"
+#include "mesh/capture/real_names.h"
+
+struct capture_host { /* an item of the last plan, for operators */
+    const struct named_host *named;
+    struct gs_addr address;              /* family 0: it has none yet */
+    const char *omitted[PLAN_NAMES_MAX]; /* why each name is left out; NULL: it is not */
+};
+
+struct capture {
+    struct node *node;
+    const struct listeners *listeners; /* NULL: stopped */
+    struct gs_addr listener;           /* gets captured connections; family 0: none accepts IPv4 */
+    struct address_book book;
+    struct real_names real;
+    struct gs_channel *process; /* NULL: none is connected */
+    struct gs_timer update;
+    uint64_t updated_ms;
+    uint64_t sent_hash;     /* of the last plan on this connection */
+    bool complete;          /* that plan had all names */
+    unsigned unconfirmed;   /* plans that the process has not applied yet */
+    struct gs_list waiting; /* capture_when_named() */
+    /* The file, and what the workers have of it. */
+    struct gs_work save;
+    struct gs_buf saving;
+    uint64_t saving_revision, saved_revision; /* equal: no write is in progress */
+    uint64_t save_after_ms;
+    struct gs_why save_result, save_error; /* of the pool's thread; of the last write */
+    /* For operators. */
+    struct named_hosts named;
+    GS_VEC(struct capture_host) hosts;
+    size_t without_address, without_guard; /* beyond the limits */
+    struct tree *status;                   /* see setup_status(); NULL: none yet */
+    struct gs_arena arena, status_arena;
+};
+
+extern const struct feature capture_feature;
+
+static inline struct capture *
+capture_of(const struct node *n)
+{
+    return feature_state(n, "capture");
+}
+
+/* A capture process has connected to the admin socket. Takes the descriptor. */
+void capture_attach(struct capture *c, int fd);
+void capture_on_change(struct capture *c); /* of the snapshot, the members or the settings */
+bool capture_wants_guard(const struct node *n, const struct endpoint *e);
+
+/* ---- for capture_feature ---- */
+
+void *capture_new(struct node *n); /* publishes the saved addresses */
+void capture_stop(void *capture);  /* the capture process keeps its rules and names */
+void capture_free(void *capture);
+void capture_when_named(void *capture,
+                        struct node_commit *w); /* in the hosts file, if there is one */

@@ -1,0 +1,338 @@
+/* check.c - see check.h. */
+#include "mesh/capture/check.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <netdb.h>
+#include <unistd.h>
+
+#include <gossamer/addresses.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+
+#include "mesh/capture/process/guard.h"
+#include "mesh/capture/process/hosts_file.h"
+#include "mesh/capture/process/setup.h"
+#include "mesh/cli/ask.h"
+
+#define CONNECT_S 2 /* the kernel alone accepts a connection */
+#define CLOSE_S 20
+#define PROBE_PORT 80
+#define FILE_BYTES_MAX (128u << 20)
+#define TURN_ON "sudo systemctl enable --now gossamer-capture"
+
+/* Has any of the files a line that contains the text, before a comment begins? */
+static bool
+files_contain(const char *pattern, const char *text)
+{
+    glob_t files = { 0 };
+    struct gs_buf bytes;
+    bool found = false;
+
+    gs_buf_init(&bytes, FILE_BYTES_MAX);
+    (void)glob(pattern, GLOB_BRACE, NULL, &files);
+    for (size_t i = 0; i < files.gl_pathc && !found; i++) {
+        struct gs_slice rest = GS_SLICE_NONE, line;
+
+        gs_buf_clear(&bytes);
+        if (gs_file_read(files.gl_pathv[i], GS_FILE_REGULAR, &bytes, NULL) == GS_E_OK)
+            rest = gs_buf_slice(&bytes);
+        while (!found && gs_slice_cut(&rest, '\n', &line))
+            found = !gs_slice_starts(gs_slice_trim(line), GS_SLICE("#")) &&
+                    memmem(line.ptr, line.len, text, strlen(text));
+    }
+    globfree(&files);
+    gs_buf_fini(&bytes);
+    return found;
+}
+
+static bool
+has_our_names(void)
+{
+    struct gs_slice rest = GS_SLICE_NONE, line, names;
+    struct gs_buf bytes;
+    bool found = false;
+
+    gs_buf_init(&bytes, HOSTS_FILE_BYTES_MAX);
+    if (gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &bytes, NULL) == GS_E_OK)
+        rest = gs_buf_slice(&bytes);
+    while (!found && gs_slice_cut(&rest, '\n', &line))
+        found = hosts_file_read_line(line, &(struct gs_addr){ 0 }, &names);
+    gs_buf_fini(&bytes);
+    return found;
+}
+
+/* ---- what the capture process reports ---- */
+
+static bool
+put_problems(struct check_lines *l, const struct tree *process)
+{
+    static const struct {
+        const char *part, *hint;
+    } parts[] = {
+        { "plan", "sudo systemctl restart gossamer-capture, so that both run the same version" },
+        { "listener", "journalctl -u gossamer-capture" },
+        { "range", "set capture.range to a part of the other block, and reload the node: "
+                   "198.18.0.0/16 if the route is in 240.0.0.0/4, or else 240.66.0.0/16" },
+        { "guard", "sudo modprobe tcp_diag" },
+        { "rules", "load the module with modprobe, or install a kernel that has it; then run: sudo "
+                   "systemctl restart gossamer-capture" },
+        { "route", "ip address show dev lo; it must be up, with 127.0.0.1" },
+        { "hosts",
+          "make " HOSTS_FILE " and its directory writable (see lsattr and findmnt); after a change "
+          "of mounts, run: sudo systemctl restart gossamer-capture" },
+    };
+    size_t errors = l->errors;
+
+    for (size_t i = 0; i < GS_COUNT(parts); i++) {
+        const char *why = ask_text(tree_find(process, "problems"), parts[i].part);
+
+        if (why)
+            check_put(l, "capture", parts[i].part, CHECK_ERROR, parts[i].hint, "capture: %s", why);
+    }
+    return l->errors > errors;
+}
+
+static void
+put_limits(struct check_lines *l, const struct tree *status)
+{
+    if (!ask_text(status, "listener"))
+        check_put(l, "capture", "listener", CHECK_ERROR,
+                  "set proxy.outbound to 127.0.0.1:4140, and reload the node",
+                  "capture needs a proxy whose proxy.outbound accepts IPv4");
+    if (ask_text(status, "not_saved"))
+        check_put(l, "capture", "addresses", CHECK_ERROR, "df -h",
+                  "%s; until it works, new services get no names", ask_text(status, "not_saved"));
+    if (ask_number(status, "without_address") > 0)
+        check_put(l, "capture", "addresses", CHECK_ERROR,
+                  "set a larger capture.range, or call them through the proxy port",
+                  "%s services have no name, because all addresses are in use",
+                  ask_text(status, "without_address"));
+    if (ask_number(status, "without_guard") > 0)
+        check_put(l, "capture", "guard", CHECK_ERROR, "let them listen on 127.0.0.1 only",
+                  "%s instances are beyond the limit of the guard, %d",
+                  ask_text(status, "without_guard"), PLAN_GUARDS_MAX);
+}
+
+/* ---- a real connection, and a real look-up ---- */
+
+/* Returns a value of errno. Only the node ends a connection to this address without a reset. */
+static int
+probe(const struct gs_addr *to, bool *connected)
+{
+    const struct timeval to_connect = { .tv_sec = CONNECT_S }, to_close = { .tv_sec = CLOSE_S };
+    struct sockaddr_storage sa;
+    socklen_t len = gs_addr_to_sockaddr(to, &sa);
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), error;
+    ssize_t n = -1;
+    char byte;
+
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &to_connect, sizeof(to_connect));
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &to_close, sizeof(to_close));
+    *connected = connect(fd, (struct sockaddr *)&sa, len) == 0;
+    if (*connected)
+        n = read(fd, &byte, 1);
+    error = n >= 0                                    ? (n == 0 ? 0 : EPROTO)
+            : errno == EINPROGRESS || errno == EAGAIN ? ETIMEDOUT
+                                                      : errno;
+    (void)close(fd);
+    return error;
+}
+
+static void
+put_probe(struct check_lines *l, const char *range)
+{
+    char address[GS_ADDR_TEXT], hint[256];
+    struct gs_addr to;
+    bool connected;
+    uint8_t bits;
+    int error;
+
+    if (!gs_addr_parse_range(&to, &bits, gs_slice_str(range)))
+        return;
+    to.ip[3] |= ADDRESS_PROBE;
+    to.port = PROBE_PORT;
+    error = probe(&to, &connected);
+    (void)gs_addr_text(&to, address);
+    (void)snprintf(hint, sizeof(hint),
+                   "allow TCP between 127.0.0.1 and %s on the interface lo; see sudo nft list "
+                   "ruleset, and sudo iptables-save",
+                   range);
+    if (!error)
+        check_put(l, "capture", "connection", CHECK_OK, NULL,
+                  "capture works: a connection to %s has reached the node", address);
+    else if (connected)
+        check_put(l, "capture", "connection", CHECK_ERROR, "gossamer capture show",
+                  "a connection to %s was accepted, but not by the node: %s", address,
+                  strerror(error));
+    else
+        check_put(l, "capture", "firewall", CHECK_ERROR, hint,
+                  "capture is set up, but a firewall blocks a connection to %s: %s", address,
+                  strerror(error));
+}
+
+static void
+put_lookup(struct check_lines *l, const char *name, const char *address)
+{
+    struct addrinfo *found = NULL;
+    char text[GS_ADDR_TEXT] = "";
+    struct gs_addr a;
+
+    if (getaddrinfo(name, NULL, &(struct addrinfo){ .ai_family = AF_INET }, &found) == 0) {
+        if (gs_addr_from_sockaddr(&a, found->ai_addr) == GS_E_OK)
+            (void)gs_addr_ip_text(&a, text);
+        freeaddrinfo(found);
+    }
+    if (strcmp(text, address) != 0)
+        check_put(l, "capture", "lookup", CHECK_ERROR,
+                  "in /etc/nsswitch.conf, put files first in the line for hosts; restart nscd",
+                  "programs do not find %s at %s, although " HOSTS_FILE " should have it", name,
+                  address);
+}
+
+static void
+put_names(struct check_lines *l, const struct tree *hosts)
+{
+    struct check_names omitted = { .count = 0 };
+    const char *instead = NULL;
+    char hint[400];
+    bool tried = false;
+
+    for (size_t i = 0; i < hosts->count; i++) {
+        const struct tree *h = hosts->items[i], *names = ask_list(h, "names");
+        const struct tree *out = tree_find(h, "omitted");
+
+        if (!tried && names->count > 0)
+            put_lookup(l, names->items[0]->text.ptr, ask_text_or(h, "address", "?"));
+        tried = tried || names->count > 0;
+        for (size_t k = 0; out && out->kind == TREE_MAP && k < out->count; k++) {
+            check_names_add(&omitted, "%.*s (%.*s)", GS_SLICE_FMT(out->pairs[k].key),
+                            GS_SLICE_FMT(out->pairs[k].value->text));
+            if (!instead && names->count > 0)
+                instead = names
+                              ->items[names->count > 1 &&
+                                      gs_slice_ends(names->items[1]->text, GS_SLICE(".mesh"))]
+                              ->text.ptr;
+        }
+    }
+    (void)snprintf(
+        hint, sizeof(hint),
+        "call %s instead; if " HOSTS_FILE
+        " has the name with a virtual address but without the comment `gossamer`, delete that line",
+        instead ? instead : "the proxy port");
+    if (omitted.count > 0)
+        check_put(l, "capture", "names", CHECK_WARNING, hint,
+                  "names are left out so that they hide no real host: %s",
+                  check_names_text(&omitted));
+}
+
+/* ---- other software ---- */
+
+static void
+put_neighbours(struct check_lines *l)
+{
+    if (files_contain("/etc/{nftables.conf,sysconfig/nftables.conf,nftables{,.d}/*}",
+                      "table inet " SETUP_TABLE " "))
+        check_put(l, "capture", "saved-ruleset", CHECK_WARNING,
+                  "remove the table inet " SETUP_TABLE " from /etc/nftables.conf and its includes",
+                  "the saved nftables ruleset has a copy of gossamer's table, so the whole file "
+                  "fails to load while capture runs");
+    if (gs_file_exists("/usr/bin/podman") &&
+        !files_contain("/{etc,usr/share}/containers/containers.conf{,.d/*}", "base_hosts_file"))
+        check_put(l, "capture", "podman", CHECK_WARNING,
+                  "in /etc/containers/containers.conf, set base_hosts_file=\"none\" under "
+                  "[containers]",
+                  "Podman copies " HOSTS_FILE " into containers, where the name of a service hides "
+                  "a container of the same name");
+}
+
+/* ---- the guard ---- */
+
+static bool
+is_guarded(const struct tree *guarded, const struct gs_addr *a)
+{
+    struct gs_addr g;
+
+    for (size_t i = 0; i < guarded->count; i++) {
+        if (gs_addr_parse(&g, guarded->items[i]->text, NULL) == GS_E_OK && g.family == a->family &&
+            gs_addr_covers(&g, a))
+            return true;
+    }
+    return false;
+}
+
+/* The first address at which other hosts reach the instance. False: there is none. */
+static bool
+find_open(const struct guard_host *host, const struct tree *guarded, struct gs_addr *instance)
+{
+    struct guard_addresses exposed = { NULL };
+    bool found = !guard_is_here(host, instance);
+
+    guard_find_exposed(host, instance, &exposed);
+    for (size_t i = 0; i < exposed.count && !found; i++) {
+        found = !is_guarded(guarded, &exposed.items[i]);
+        *instance = exposed.items[i];
+    }
+    gs_free(exposed.items);
+    return found;
+}
+
+static void
+put_exposed(struct check_lines *l, const struct tree *instances, const struct tree *process)
+{
+    struct check_names open = { .count = 0 };
+    struct guard_host host = { 0 };
+    const char *hint =
+        "let them listen on 127.0.0.1 only; the guard does not cover other hosts, containers with "
+        "their own address, further sockets of root, or the ports of sshd and the node";
+    bool is_known = instances->count > 0 && guard_host_read(&host, NULL) == GS_E_OK;
+    char text[GS_ADDR_TEXT];
+
+    for (size_t i = 0; is_known && i < instances->count; i++) {
+        const struct tree *in = instances->items[i];
+        struct gs_addr a;
+
+        if (gs_addr_parse(&a, gs_slice_str(ask_text_or(in, "address", "")), NULL) != GS_E_OK ||
+            !find_open(&host, ask_list(process, "guarded"), &a))
+            continue;
+        check_names_add(&open, "%s at %s", ask_text_or(in, "service", "?"), gs_addr_text(&a, text));
+        if (guard_is_here(&host, &a) && !ask_is(in, "guard", "true"))
+            hint = "let them listen on 127.0.0.1 only, or set capture: { guard: true } and run "
+                   "gossamer-capture";
+        else if (guard_is_here(&host, &a) && !ask_text(process, "pid"))
+            hint = TURN_ON;
+    }
+    guard_host_fini(&host);
+    if (open.count > 0)
+        check_put(l, "security", "guard", CHECK_WARNING, hint,
+                  "other hosts can reach these instances past the mesh and its policy: %s",
+                  check_names_text(&open));
+}
+
+void
+check_capture(struct check_lines *l, const struct tree *status)
+{
+    const struct tree *process = tree_find(status, "process");
+
+    put_exposed(l, ask_list(status, "instances"), process);
+    if (ask_text(process, "pid")) {
+        put_limits(l, status);
+        put_neighbours(l);
+        if (put_problems(l, process) || !ask_text(status, "listener"))
+            return;
+        if (!ask_is(process, "capturing", "true")) {
+            check_put(l, "capture", "process", CHECK_ERROR, "gossamer check --wait 30s",
+                      "capture waits for the node to become ready");
+            return;
+        }
+        put_probe(l, ask_text_or(status, "range", ""));
+        put_names(l, ask_list(status, "capture"));
+    } else if (ask_is(status, "used", "true") && has_our_names()) {
+        check_put(l, "capture", "process", CHECK_ERROR,
+                  "sudo systemctl restart gossamer-capture, or sudo gossamer capture clean",
+                  HOSTS_FILE " has names of services, but no capture process keeps them working");
+    } else {
+        check_put(l, "capture", CHECK_CAPTURE_OFF, CHECK_OK, NULL,
+                  "capture is off, so names of services do not resolve: " TURN_ON);
+    }
+}

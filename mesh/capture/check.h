@@ -1,0 +1,13 @@
+/* check.h - the part of `gossamer check` about capture and the guard. It runs in the
+ * command, because it must see the machine as an application does. */
+#pragma once
+
+#include "mesh/api/check/check_lines.h"
+
+struct tree;
+
+#define CHECK_CAPTURE_OFF                                                                          \
+    "capture-off" /* the name of a line that is no problem, but always shown */
+
+/* status: the response to GET /api/v1/capture. */
+void check_capture(struct check_lines *l, const struct tree *status);

@@ -1,0 +1,159 @@
+/* command.c - `gossamer capture`. */
+#include <gossamer/base/log.h>
+
+#include "mesh/capture/process/process.h"
+#include "mesh/capture/process/setup.h"
+#include "mesh/cli/list.h"
+
+static int
+exit_code(gs_err e, const struct gs_why *why, struct gs_arena *arena)
+{
+    if (e == GS_E_OK)
+        return CLI_GOOD;
+    return cli_fail(CLI_REFUSED,
+                    e == GS_E_DENIED ? cli_hint_root(arena)
+                    : e == GS_E_IN_USE
+                        ? "capture runs already; see systemctl status gossamer-capture"
+                        : "remove the cause, then run: sudo gossamer capture clean",
+                    "%s", why->text);
+}
+
+static int
+run(int argc, char **argv)
+{
+    struct ask a = { .format = CLI_TABLE };
+    const struct cli_option table[] = { CLI_SOCKET_OPTION(a.socket) };
+    const struct cli_command cmd = {
+        .name = "capture run",
+        .operands = "",
+        .help = "Let programs on this machine call services by name. This needs root. It writes\n"
+                "the names of the node's services to /etc/hosts, leads their virtual addresses\n"
+                "to the node, and sets up the guard. SIGTERM or Ctrl-C removes all of that. With\n"
+                "systemd, use systemctl enable --now gossamer-capture instead.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+    };
+    struct gs_why why = { "" };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    cli_ignore_signals();
+    gs_log_setup(GS_LOG_INFO, GS_LOG_TEXT);
+    ask_open(&a);
+    code = a.socket ? exit_code(process_run(a.socket, &why), &why, &a.arena)
+                    : cli_fail(CLI_USAGE, "gossamer capture run --socket PATH",
+                               "there is no default socket, because no home directory is known");
+    return ask_close(&a, code);
+}
+
+static int
+clean(int argc, char **argv)
+{
+    const struct cli_command cmd = {
+        .name = "capture clean",
+        .operands = "",
+        .help = "Remove the names and the route that a killed capture process has left.",
+    };
+    struct gs_why why = { "" };
+    struct gs_arena arena;
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    code = exit_code(process_clean(&why), &why, &arena);
+    gs_arena_fini(&arena);
+    return code;
+}
+
+static void
+print_refused(const struct tree *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        const struct tree *r = all->items[i];
+
+        (void)printf("refused: connect() to %s.%s at %s, because %s\n", ask_text(r, "service"),
+                     ask_text(r, "namespace"), ask_text(r, "address"), ask_text(r, "why"));
+    }
+}
+
+static int
+print_capture(const struct ask *a)
+{
+    static const struct list_column columns[] = {
+        { "NAMESPACE", "namespace", LIST_TEXT, true },
+        { "SERVICE", "service", LIST_TEXT },
+        { "ADDRESS", "address", LIST_TEXT },
+        { "PORTS", "ports", LIST_TEXT },
+        { "NAMES", "names", LIST_ITEMS },
+    };
+    const struct tree *hosts = ask_list(a->root, "capture");
+    const struct tree *process = tree_find(a->root, "process");
+    const struct tree *rules = ask_list(process, "rules");
+
+    if (!ask_text(process, "pid") && ask_is(a->root, "kubernetes", "true")) {
+        (void)puts("this node captures pods, which find services by the cluster's DNS\n"
+                   "  hint: gossamer endpoints pods -n NAMESPACE lists the captured pods");
+        print_refused(ask_list(a->root, "refused"));
+        return CLI_GOOD;
+    }
+    if (!ask_text(process, "pid")) {
+        (void)puts("capture is off\n  hint: sudo systemctl enable --now gossamer-capture");
+        return CLI_GOOD;
+    }
+    list_print(columns, GS_COUNT(columns), hosts->items, hosts->count, a->format);
+    for (size_t i = 0; i < hosts->count; i++) {
+        const struct tree *omitted = tree_find(hosts->items[i], "omitted");
+
+        for (size_t k = 0; omitted && omitted->kind == TREE_MAP && k < omitted->count; k++)
+            (void)printf("left out: %.*s, because %.*s\n", GS_SLICE_FMT(omitted->pairs[k].key),
+                         GS_SLICE_FMT(omitted->pairs[k].value->text));
+    }
+    print_refused(ask_list(a->root, "refused"));
+    (void)puts("\nrules of the nftables table inet " SETUP_TABLE ":");
+    for (size_t i = 0; i < rules->count; i++)
+        (void)printf("  %.*s\n", GS_SLICE_FMT(rules->items[i]->text));
+    if (!ask_is(process, "capturing", "true") || tree_find(process, "problems")->count > 0)
+        (void)puts("\ncapture has a problem\n  hint: gossamer check");
+    return CLI_GOOD;
+}
+
+static int
+show(int argc, char **argv)
+{
+    struct ask a = { .format = CLI_TABLE };
+    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    const struct cli_command cmd = {
+        .name = "capture show",
+        .operands = "",
+        .help =
+            "List the names and virtual addresses of the services, and the rules in the kernel.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    ask_open(&a);
+    code = ask_node(&a, "GET", "/api/v1/capture", GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && !ask_print_json(&a))
+        code = print_capture(&a);
+    return ask_close(&a, code);
+}
+
+int
+cmd_capture(int argc, char **argv)
+{
+    static const struct cli_entry commands[] = {
+        { "show", show, "list names, addresses and rules" },
+        { "run", run, "run the capture process, without systemd" },
+        { "clean", clean, "remove what a killed capture process has left" },
+    };
+
+    return cli_dispatch("gossamer capture", commands, GS_COUNT(commands), argc, argv, NULL);
+}

@@ -1,0 +1,436 @@
+/* guard.c - see guard.h. */
+#include "mesh/capture/process/guard.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <errno.h>
+#include <glob.h>
+#include <limits.h>
+#include <linux/inet_diag.h>
+#include <linux/sock_diag.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/cgroup.h>
+#include <gossamer/base/file.h>
+
+#define INTERFACES_MAX 1024
+#define SSH_FILE_BYTES_MAX (1u << 20)
+
+/* ---- the host ---- */
+
+bool
+guard_decode(struct gs_slice payload, struct guard_listener *out)
+{
+    static const uint8_t mapped[12] = { [10] = 0xff, [11] = 0xff };
+    struct inet_diag_msg m;
+    uint8_t only_v6 = 0;
+    bool is_mapped;
+
+    if (!netlink_take_header(&payload, &m, sizeof(m)) ||
+        (m.idiag_family != AF_INET && m.idiag_family != AF_INET6))
+        return false;
+    is_mapped = m.idiag_family == AF_INET6 && memcmp(m.id.idiag_src, mapped, sizeof(mapped)) == 0;
+    *out =
+        (struct guard_listener){ .address.family = m.idiag_family == AF_INET || is_mapped ? 4 : 6,
+                                 .address.port = ntohs(m.id.idiag_sport),
+                                 .uid = m.idiag_uid,
+                                 .inode = m.idiag_inode };
+    memcpy(out->address.ip, &m.id.idiag_src[is_mapped ? 3 : 0], out->address.family == 4 ? 4 : 16);
+    (void)netlink_find(payload, INET_DIAG_CGROUP_ID, &out->cgroup, sizeof(out->cgroup));
+    (void)netlink_find(payload, INET_DIAG_SKV6ONLY, &only_v6, sizeof(only_v6));
+    out->dual_stack = out->address.family == 6 && gs_addr_is_any(&out->address) && !only_v6;
+    return true;
+}
+
+static void
+on_listener(void *arg, uint16_t type, struct gs_slice payload)
+{
+    struct guard_host *h = arg;
+    struct guard_listener l;
+
+    if (type == SOCK_DIAG_BY_FAMILY && guard_decode(payload, &l))
+        *GS_VEC_PUSH(&h->listeners) = l;
+}
+
+static int
+list_listeners(int fd, uint8_t family, struct guard_host *h)
+{
+    struct inet_diag_req_v2 question = { .sdiag_family = family,
+                                         .sdiag_protocol = IPPROTO_TCP,
+                                         .idiag_states = 1 << TCP_LISTEN };
+    struct netlink_request r;
+    int error;
+
+    netlink_request_init(&r);
+    netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
+    error = netlink_send(fd, &r, on_listener, h);
+    netlink_request_fini(&r);
+    return error;
+}
+
+gs_err
+guard_host_read(struct guard_host *h, struct gs_why *why)
+{
+    struct gs_interface *all = gs_alloc(INTERFACES_MAX * sizeof(*all));
+    int fd = netlink_open(NETLINK_SOCK_DIAG);
+    int error = fd < 0 ? errno : list_listeners(fd, AF_INET, h);
+
+    if (!error)
+        error = list_listeners(fd, AF_INET6, h);
+    if (fd >= 0)
+        (void)close(fd);
+    for (size_t i = gs_interfaces_list(all, INTERFACES_MAX); i-- > 0;)
+        *GS_VEC_PUSH(&h->addresses) = all[i].address;
+    gs_free(all);
+    h->is_unknown = error != 0;
+    if (error)
+        return gs_refuse(why, GS_E_IO, "cannot list the listening sockets (tcp_diag): %s",
+                         strerror(error));
+    return GS_E_OK;
+}
+
+void
+guard_host_fini(struct guard_host *h)
+{
+    gs_free(h->listeners.items);
+    gs_free(h->addresses.items);
+}
+
+bool
+guard_is_here(const struct guard_host *h, const struct gs_addr *instance)
+{
+    struct gs_addr ip = *instance;
+
+    ip.port = 0;
+    for (size_t i = 0; i < h->addresses.count; i++) {
+        if (gs_addr_eq(&h->addresses.items[i], &ip))
+            return true;
+    }
+    return gs_addr_is_loopback(instance) || gs_addr_is_any(instance);
+}
+
+/* ---- the addresses of an instance ---- */
+
+static bool
+is_before(const struct gs_addr *a, const struct gs_addr *b)
+{
+    if (a->port != b->port)
+        return a->port < b->port;
+    return a->family != b->family ? a->family < b->family : memcmp(a->ip, b->ip, sizeof(a->ip)) < 0;
+}
+
+/* Other hosts cannot reach a loopback address anyway. */
+static void
+add(struct guard_addresses *all, const struct gs_addr *a)
+{
+    size_t at = GS_VEC_LOWER_BOUND(all, item, is_before(item, a));
+
+    if (!gs_addr_is_loopback(a) && (at == all->count || !gs_addr_eq(&all->items[at], a)))
+        *GS_VEC_INSERT(all, at) = *a;
+}
+
+/* The socket that gets the connections of the node. */
+static const struct guard_listener *
+find_listener(const struct guard_host *h, const struct gs_addr *instance)
+{
+    const struct guard_listener *wildcard = NULL;
+
+    for (size_t i = 0; i < h->listeners.count; i++) {
+        const struct guard_listener *l = &h->listeners.items[i];
+
+        if (gs_addr_eq(&l->address, instance))
+            return l;
+        if (l->address.port == instance->port && gs_addr_is_any(&l->address) &&
+            (l->address.family == instance->family || l->dual_stack))
+            wildcard = l;
+    }
+    return wildcard && guard_is_here(h, instance) ? wildcard : NULL;
+}
+
+/* Servers often have one socket for each address or family. Those of the same user and cgroup count
+ * as the instance's: finding their processes would need the power to trace all of them. */
+static bool
+is_sibling(const struct guard_listener *l, const struct guard_listener *own)
+{
+    return l->address.port == own->address.port && l->uid == own->uid && l->cgroup == own->cgroup;
+}
+
+static void
+add_listener(struct guard_addresses *all, const struct guard_listener *l)
+{
+    add(all, &l->address);
+    if (l->dual_stack)
+        add(all, &(struct gs_addr){ .family = 4, .port = l->address.port });
+}
+
+void
+guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
+                   struct guard_addresses *out)
+{
+    const struct guard_listener *own = find_listener(h, instance);
+
+    for (size_t i = 0; own && i < h->listeners.count; i++) {
+        if (is_sibling(&h->listeners.items[i], own))
+            add_listener(out, &h->listeners.items[i]);
+    }
+}
+
+/* Docker and systemd listen as root for unrelated programs. So of root's sockets, only 0.0.0.0 and
+ * [::] belong together. */
+static void
+add_certain(const struct guard_host *h, const struct guard_listener *own,
+            struct guard_addresses *out)
+{
+    for (size_t i = 0; i < h->listeners.count; i++) {
+        const struct guard_listener *l = &h->listeners.items[i];
+
+        if (is_sibling(l, own) && (l == own || own->uid != 0 ||
+                                   (gs_addr_is_any(&l->address) && gs_addr_is_any(&own->address))))
+            add_listener(out, l);
+    }
+}
+
+static void
+mark(struct guard_ports *p, uint16_t port)
+{
+    p->bits[port / 8] |= (uint8_t)(1 << port % 8);
+}
+
+/* An instance that is down keeps the addresses that it had. One that was never seen gets all, so
+ * that it is covered from the moment it starts. Neither holds if another program has the port. */
+void
+guard_find(const struct guard_host *h, const struct gs_addr *instance,
+           const struct guard_set *former, struct guard_set *out)
+{
+    const struct guard_listener *own = find_listener(h, instance);
+    bool is_free = guard_is_here(h, instance);
+
+    for (size_t i = 0; i < h->listeners.count; i++)
+        is_free = is_free && h->listeners.items[i].address.port != instance->port;
+    if (own) {
+        add_certain(h, own, &out->addresses);
+        mark(&out->observed, instance->port);
+    } else if (is_free && guard_ports_has(&former->observed, instance->port)) {
+        for (size_t i = 0; i < former->addresses.count; i++) {
+            if (former->addresses.items[i].port == instance->port)
+                add(&out->addresses, &former->addresses.items[i]);
+        }
+        mark(&out->observed, instance->port);
+    } else if (is_free && !h->is_unknown) {
+        add(&out->addresses, &(struct gs_addr){ .family = 4, .port = instance->port });
+        add(&out->addresses, &(struct gs_addr){ .family = 6, .port = instance->port });
+    } else {
+        add(&out->addresses, instance);
+    }
+}
+
+/* ---- the ports of sshd ---- */
+
+static bool
+is_separator(char c)
+{
+    return c == '\0' || c == '=' || c == '"' || isspace((unsigned char)c);
+}
+
+/* Skips comments. Empty: there is none left. */
+static struct gs_slice
+next_word(struct gs_slice *rest)
+{
+    size_t start = 0, end;
+
+    for (bool in_comment = false; start < rest->len; start++) {
+        in_comment = rest->ptr[start] == '#' || (in_comment && rest->ptr[start] != '\n');
+        if (!in_comment && !is_separator(rest->ptr[start]))
+            break;
+    }
+    for (end = start; end < rest->len && !is_separator(rest->ptr[end]);)
+        end++;
+    *rest = gs_slice_from(*rest, end);
+    return gs_slice(rest->ptr - (end - start), end - start);
+}
+
+/* "2222" or "10.0.0.1:2222" */
+static void
+add_port(struct guard_ports *out, struct gs_slice text)
+{
+    uint64_t port;
+
+    if (gs_slice_to_u64(gs_slice_from(text, (size_t)(gs_slice_rfind(text, ':') + 1)), &port) &&
+        port <= UINT16_MAX)
+        mark(out, (uint16_t)port);
+}
+
+void
+guard_scan_ssh(struct gs_slice text, struct guard_ports *out)
+{
+    static const char *const keys[] = { "port", "listenaddress", "listenstream",
+                                        "-p",   "-oport",        "-olistenaddress" };
+    struct gs_slice before = GS_SLICE_NONE, word;
+
+    for (; text.len > 0 && (word = next_word(&text)).len > 0; before = word) {
+        if (gs_slice_starts(word, GS_SLICE("-p")))
+            add_port(out, gs_slice_from(word, 2));
+        for (size_t i = 0; i < GS_COUNT(keys); i++) {
+            if (gs_slice_eq_nocase(before, gs_slice_str(keys[i])))
+                add_port(out, word);
+        }
+    }
+}
+
+static struct gs_slice
+read_file(const char *path, struct gs_buf *text)
+{
+    gs_buf_clear(text);
+    return gs_file_read(path, GS_FILE_REGULAR, text, NULL) == GS_E_OK ? gs_buf_slice(text)
+                                                                      : GS_SLICE("");
+}
+
+struct ssh_search {
+    const struct guard_host *host;
+    struct guard_ports *found;
+};
+
+static struct gs_slice
+read_of_process(const char *pid, const char *name, struct gs_buf *text)
+{
+    char path[64];
+
+    (void)snprintf(path, sizeof(path), "/proc/%.20s/%s", pid, name);
+    return read_file(path, text);
+}
+
+/* The id of a cgroup is the inode number of its directory. */
+static bool
+is_in_cgroup(const char *pid, uint64_t id, struct gs_buf *text)
+{
+    struct gs_slice rest = read_of_process(pid, "cgroup", text), line = GS_SLICE_NONE;
+    char path[PATH_MAX];
+    struct stat st;
+
+    if (id == 0 || gs_cgroup_available(NULL) != GS_E_OK)
+        return true;
+    while (!gs_slice_starts(line, GS_SLICE("0::"))) {
+        if (!gs_slice_cut(&rest, '\n', &line))
+            return false;
+    }
+    line = gs_slice_from(line, 3);
+    for (int hybrid = 0; hybrid <= 1; hybrid++) {
+        (void)snprintf(path, sizeof(path), "/sys/fs/cgroup%s%.*s", hybrid ? "/unified" : "",
+                       GS_SLICE_FMT(line));
+        if (stat(path, &st) == 0 && st.st_ino == id)
+            return true;
+    }
+    return false;
+}
+
+/* Also reads the file of `sshd -f FILE`. */
+static void
+scan_command_line(const char *pid, struct gs_buf *text, struct guard_ports *out)
+{
+    struct gs_slice rest = read_of_process(pid, "cmdline", text), word;
+    char path[PATH_MAX];
+    struct stat st;
+
+    guard_scan_ssh(rest, out);
+    while ((word = next_word(&rest)).len > 0 && !gs_slice_eq(word, GS_SLICE("-f")))
+        continue;
+    word = next_word(&rest);
+    (void)snprintf(path, sizeof(path), "%.*s", GS_SLICE_FMT(word));
+    if (stat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0)
+        guard_scan_ssh(read_file(path, text), out);
+}
+
+/* OpenSSH shows "sshd: USER@pts/0" or "sshd: USER [priv]", but "sshd: PATH [listener] ...". */
+static bool
+is_session(struct gs_slice title)
+{
+    return gs_slice_starts(title, GS_SLICE("sshd: ")) &&
+           !memmem(title.ptr, title.len, "[listener]", strlen("[listener]"));
+}
+
+/* Marks the ports of root's sockets in the process. A setuid program also inherits those of its
+ * caller. False: they cannot be read. That needs all the capabilities that the process has, or
+ * CAP_SYS_PTRACE, and the unit has neither. */
+static bool
+scan_sockets(const struct ssh_search *s, const char *pid)
+{
+    char path[64], link[64], want[64];
+    const struct dirent *e;
+    bool could_read = false;
+    DIR *fds;
+
+    (void)snprintf(path, sizeof(path), "/proc/%.20s/fd", pid);
+    for (fds = opendir(path); fds && (e = readdir(fds));) {
+        ssize_t len = readlinkat(dirfd(fds), e->d_name, link, sizeof(link));
+
+        could_read = could_read || len > 0;
+        for (size_t i = 0; len > 0 && i < s->host->listeners.count; i++) {
+            const struct guard_listener *l = &s->host->listeners.items[i];
+
+            (void)snprintf(want, sizeof(want), "socket:[%u]", l->inode);
+            if (l->uid == 0 && gs_slice_eq(gs_slice(link, (size_t)len), gs_slice_str(want)))
+                mark(s->found, l->address.port);
+        }
+    }
+    if (fds)
+        (void)closedir(fds);
+    return could_read;
+}
+
+/* Any user can give a setuid program this name and any command line. So the real user must be root,
+ * and a port counts only if root listens on it, in the cgroup of the process. If its sockets cannot
+ * be read, all such ports count. A session of sshd is left out then, because its cgroup also has
+ * the programs that root starts there. */
+static void
+scan_process(void *arg, const char *pid)
+{
+    const struct ssh_search *s = arg;
+    struct guard_ports named;
+    struct gs_slice status;
+    struct gs_buf text;
+
+    if (!isdigit((unsigned char)pid[0]))
+        return;
+    gs_buf_init(&text, SSH_FILE_BYTES_MAX);
+    status = read_of_process(pid, "status", &text);
+    if (gs_slice_starts(status, GS_SLICE("Name:\tsshd\n")) &&
+        strstr(gs_buf_cstr(&text), "\nUid:\t0\t")) {
+        bool takes_all = !scan_sockets(s, pid) && gs_cgroup_available(NULL) == GS_E_OK &&
+                         !is_session(read_of_process(pid, "cmdline", &text));
+
+        named = (struct guard_ports){ { 0 } };
+        scan_command_line(pid, &text, &named);
+        for (size_t i = 0; i < s->host->listeners.count; i++) {
+            const struct guard_listener *l = &s->host->listeners.items[i];
+
+            if (l->uid == 0 &&
+                ((takes_all && l->cgroup != 0) || guard_ports_has(&named, l->address.port)) &&
+                is_in_cgroup(pid, l->cgroup, &text))
+                mark(s->found, l->address.port);
+        }
+    }
+    gs_buf_fini(&text);
+}
+
+void
+guard_read_ssh(const struct guard_host *h, struct guard_ports *out)
+{
+    struct gs_buf text;
+    glob_t files = { 0 };
+
+    *out = (struct guard_ports){ { 0 } };
+    add_port(out, GS_SLICE("22"));
+    gs_buf_init(&text, SSH_FILE_BYTES_MAX);
+    (void)glob("{/etc/ssh/sshd_config{,.d/*},/etc/systemd/system/ssh{,d}.socket{,.d/*}}",
+               GLOB_BRACE, NULL, &files);
+    for (size_t i = 0; i < files.gl_pathc; i++)
+        guard_scan_ssh(read_file(files.gl_pathv[i], &text), out);
+    globfree(&files);
+    gs_buf_fini(&text);
+    gs_dir_list("/proc", scan_process, &(struct ssh_search){ h, out });
+}

@@ -1,0 +1,64 @@
+/* guard.h - decides on which addresses other hosts are refused, so that they cannot reach an
+ * instance past the mesh. What an instance declares is not enough: one at 127.0.0.1:8080 may well
+ * listen on all addresses, and another program may have the same port on one of them. */
+#pragma once
+
+#include <gossamer/base/addr.h>
+#include <gossamer/base/interfaces.h>
+
+#include "mesh/capture/process/netlink.h"
+
+struct guard_listener {
+    struct gs_addr address;
+    bool dual_stack; /* on [::], it also accepts IPv4 */
+    uint32_t uid;
+    uint64_t cgroup;
+    uint32_t inode;
+};
+
+struct guard_host {                          /* what this machine has now; zeroed at first */
+    GS_VEC(struct guard_listener) listeners; /* of TCP */
+    GS_VEC(struct gs_addr) addresses;        /* besides those of the loopback device */
+    bool is_unknown;                         /* the listeners could not be read */
+};
+
+struct guard_addresses { /* sorted, and each once; 0.0.0.0 and [::] stand for all of the family */
+    struct gs_addr *items;
+    size_t count, cap;
+};
+
+struct guard_ports {
+    uint8_t bits[65536 / 8];
+};
+
+static inline bool
+guard_ports_has(const struct guard_ports *p, uint16_t port)
+{
+    return p->bits[port / 8] >> port % 8 & 1;
+}
+
+struct guard_set { /* zeroed at first */
+    struct guard_addresses addresses;
+    struct guard_ports observed; /* their instances were seen listening on those addresses */
+};
+
+gs_err guard_host_read(struct guard_host *h, struct gs_why *why) GS_MUST_CHECK; /* needs no root */
+void guard_host_fini(struct guard_host *h);
+/* Decodes a reply of sock_diag(7). False: it is malformed. Pure. */
+bool guard_decode(struct gs_slice payload, struct guard_listener *out);
+
+/* Does this host have the address of the instance? */
+bool guard_is_here(const struct guard_host *h, const struct gs_addr *instance);
+/* Adds the addresses at which other hosts may reach the instance now. Pure, like the next one. */
+void guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
+                        struct guard_addresses *out);
+/* Adds those to guard. former: the result of the last time. */
+void guard_find(const struct guard_host *h, const struct gs_addr *instance,
+                const struct guard_set *former, struct guard_set *out);
+
+/* ---- the ports of sshd ---- */
+
+/* Adds the ports in an sshd_config, a socket unit, or a command line. Pure. */
+void guard_scan_ssh(struct gs_slice text, struct guard_ports *out);
+/* Port 22, those on which sshd listens, and those in its files and on its command lines. */
+void guard_read_ssh(const struct guard_host *h, struct guard_ports *out);

@@ -1,0 +1,70 @@
+/* nft.h - replaces a table of nftables in one transaction, without nft or its libraries.
+ * Tables are of the family inet and belong to the socket that wrote them. The kernel removes them
+ * when that socket is closed, and `nft flush ruleset` leaves them alone (Linux 5.12).
+ *
+ *     nft_begin ─▶ nft_chain ─▶ nft_rule ─▶ matches ─▶ an action ─▶ ... ─▶ nft_commit */
+#pragma once
+
+#include <gossamer/base/addr.h>
+
+#include "mesh/capture/process/netlink.h"
+
+/* The kernel stores the types of a set only so that nft(8) can print it. */
+enum { NFT_TYPE_IPV4 = 7, NFT_TYPE_IPV6 = 8, NFT_TYPE_PORT = 13 };
+#define NFT_TYPE_JOIN(first, next) ((uint32_t)(first) << 6 | (next))
+
+struct nft {
+    struct netlink_request request;
+    const char *table, *chain; /* borrowed */
+    struct gs_buf *text;       /* gets each rule as a line in the syntax of nft */
+};
+
+/* fd: a socket of NETLINK_NETFILTER. Creates the table if it does not exist.
+ * returns  GS_E_DENIED: no CAP_NET_ADMIN; GS_E_IN_USE: another socket owns it; GS_E_UNSUPPORTED */
+gs_err nft_claim(int fd, const char *table, struct gs_why *why) GS_MUST_CHECK;
+int nft_find_table(int fd, const char *table); /* 0: it exists; else a value of errno */
+
+void nft_begin(struct nft *t, const char *table, struct gs_buf *text);
+/* Instead of nft_begin(): a transaction that changes tables in place, and keeps their hooks. */
+void nft_begin_update(struct nft *t, struct gs_buf *text);
+enum nft_lifetime { NFT_OWNED, NFT_LASTING /* it has no owner, and outlives the socket */ };
+/* Creates the table if it does not exist. The following chains belong to it. */
+void nft_table(struct nft *t, const char *table, enum nft_lifetime lifetime);
+void nft_delete_table(struct nft *t, const char *table);
+/* type: "filter", "nat" or "route". hook: NF_INET_*. The following rules belong to it. */
+void nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority);
+void nft_flush_chain(struct nft *t); /* removes the rules that the current chain has so far */
+void nft_rule(struct nft *t);
+/* Starts another message about the table. type: NFT_MSG_*. The caller adds the attributes. */
+void nft_object(struct nft *t, uint8_t type, uint16_t flags);
+/* Frees the transaction. If it fails, nothing has changed, and why names what the kernel lacks. */
+gs_err nft_commit(struct nft *t, int fd, struct gs_why *why) GS_MUST_CHECK;
+
+/* ---- matches ---- */
+
+void nft_from_loopback(struct nft *t);
+/* bits 0: any address of the family. */
+void nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits);
+void nft_to_this_host(struct nft *t);
+void nft_tcp(struct nft *t);
+void nft_tcp_syn(struct nft *t); /* the first packet of a connection */
+void nft_tcp_syn_to(struct nft *t, uint16_t port);
+
+/* ---- actions ---- */
+
+/* Delivers the packet unchanged to a listener with IP_TRANSPARENT. Without one, the rule ends. */
+void nft_tproxy(struct nft *t, const struct gs_addr *listener);
+void nft_accept(struct nft *t);
+void nft_drop(struct nft *t);
+void nft_reset(struct nft *t);
+
+/* ---- for further matches and actions; they use register 1, and add no text ---- */
+
+/* Ends the previous expression. The caller adds the attributes. */
+struct netlink_request *nft_expression(struct nft *t, const char *name);
+void nft_load(struct nft *t, uint32_t header, size_t offset, size_t bytes); /* NFT_PAYLOAD_* */
+void nft_load_meta(struct nft *t, uint32_t key);                            /* NFT_META_* */
+void nft_mask(struct nft *t, const uint8_t *bits, size_t bytes);
+void nft_compare(struct nft *t, uint32_t op, const void *value, size_t bytes); /* NFT_CMP_* */
+void nft_load_into(struct nft *t, uint32_t number, uint32_t header, size_t offset, size_t bytes);
+void nft_set_register(struct nft *t, uint32_t number, const void *value, size_t bytes);

@@ -1,0 +1,39 @@
+/* refused.h - the addresses and ports at which the kernel refuses connect(). The node chooses them
+ * (node/unserved.h), and a privileged process keeps them in two sets of nftables. */
+#pragma once
+
+#include "mesh/capture/process/nft.h"
+
+#define REFUSED_MAX 4096 /* the kernel has a copy for each pod */
+
+/* A message is an array of these, in the order of memcmp(). Never change the format: the capture
+ * process may have another version than the node. */
+struct refused_key {
+    uint8_t family, ip[16], port[2]; /* network order; unused bytes are 0 */
+};
+
+struct refused { /* sorted, and each once; zeroed: empty */
+    struct refused_key *items;
+    size_t count, cap;
+};
+
+struct refused_key refused_key_of(const struct gs_addr *a);
+/* Validates and copies a message. Pure, like the next one. */
+bool refused_read(struct gs_slice bytes, struct refused *out) GS_MUST_CHECK;
+struct refused refused_without(const struct refused *all, const struct refused *except);
+void refused_fini(struct refused *r); /* leaves it empty */
+
+/* ---- parts of a transaction ---- */
+
+void refused_put_sets(struct nft *t); /* creates them, unless the table has them */
+void refused_put_keys(struct nft *t, const struct refused *r);
+/* Ends a rule that has matched TCP packets of this family. */
+void refused_put_reset(struct nft *t, uint8_t family);
+
+/* ---- whole transactions ---- */
+
+gs_err refused_change(int fd, const char *table, const struct refused *removed,
+                      const struct refused *added) GS_MUST_CHECK;
+/* After a failure it tries to empty the sets, so that no outdated refusal stays. */
+gs_err refused_replace(int fd, const char *table, const struct refused *r, struct gs_why *why)
+    GS_MUST_CHECK;

@@ -1,0 +1,38 @@
+/* routes.h - the route that sends the virtual range to the loopback device:
+ *
+ *     ip route add 240.66.0.0/16 dev lo src 127.0.0.1 table local proto 66
+ *
+ * It is in the table `local`, so that no routing rule of a VPN comes before it. It is not of the
+ * type `local`: an application on 0.0.0.0 would get the calls whenever the rules are missing. */
+#pragma once
+
+#include <gossamer/base/addr.h>
+
+#include "mesh/capture/process/netlink.h"
+
+struct route {
+    struct gs_addr to;
+    uint8_t bits;
+    bool is_ours;
+    uint32_t device; /* 0: none, or several */
+};
+
+/* Decodes RTM_NEWROUTE. False: it is malformed, not for IPv4, or leads to no host. Pure. */
+bool routes_decode(struct gs_slice payload, struct route *out);
+/* fd: a socket of NETLINK_ROUTE. GS_E_IN_USE: another route leads into the range. */
+gs_err routes_check_free(int fd, const struct route *range, struct gs_why *why) GS_MUST_CHECK;
+/* Adds the route if it is missing, and removes those of other ranges. range NULL: removes all. */
+gs_err routes_set(int fd, const struct route *range, struct gs_why *why) GS_MUST_CHECK;
+
+/* In a pod, packets with a mark are delivered locally, whatever their destination is:
+ *
+ *     ip rule add pref PRIORITY fwmark MARK lookup TABLE
+ *     ip route add local default dev lo table TABLE */
+struct marked_route {
+    uint32_t priority, mark;
+    uint8_t table;
+};
+enum routes_change { ROUTES_ADD, ROUTES_REMOVE };
+/* family: AF_INET or AF_INET6. Returns 0, also if nothing had to change, or a value of errno. */
+int routes_change_marked(int fd, enum routes_change change, int family,
+                         const struct marked_route *m);

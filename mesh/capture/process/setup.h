@@ -1,0 +1,57 @@
+/* setup.h - brings this machine in line with a plan: first the table, then the route, then the
+ * names. A part that fails is reported, and tried again by the next call. */
+#pragma once
+
+#include "mesh/capture/process/guard.h"
+#include "mesh/capture/process/plan.h"
+#include "mesh/capture/process/refused.h"
+
+#define SETUP_TABLE "gossamer"
+#define SETUP_BUSY_TRIES 10
+
+enum setup_part {
+    SETUP_PLAN,
+    SETUP_LISTENER,
+    SETUP_RANGE,
+    SETUP_GUARD,
+    SETUP_RULES,
+    SETUP_ROUTE,
+    SETUP_HOSTS,
+    SETUP_PARTS
+};
+
+struct setup {
+    int nft_fd, route_fd;
+    char *text;                     /* of the plan, which borrows it */
+    struct plan plan;               /* bits 0: there is none yet, and nothing is touched */
+    bool routes_stale, hosts_stale; /* set these when others may have changed them */
+    bool table_stale;
+    unsigned installed;  /* which halves of the table the kernel has */
+    unsigned hosts_busy; /* tries in a row that have found another writer */
+    struct refused refused;
+    struct guard_set wanted;
+    struct guard_ports ssh;
+    struct guard_addresses guarded;      /* `wanted` without the ports of sshd */
+    uint64_t listeners_hash;             /* of those on wanted ports, when `ssh` was read */
+    struct gs_buf rules;                 /* as the kernel has them, a line each */
+    struct gs_buf omitted;               /* see struct hosts_edit */
+    struct gs_why problems[SETUP_PARTS]; /* empty: none */
+};
+
+/* nft_fd: the socket that owns the table, or -1 to open one.
+ * GS_E_DENIED, GS_E_IN_USE: this process must not change anything; call only setup_fini(). */
+gs_err setup_init(struct setup *s, int nft_fd, struct gs_why *why) GS_MUST_CHECK;
+void setup_fini(struct setup *s); /* the table goes with the last copy of its socket */
+/* Copies the text. False: it was refused, and the former plan stays. */
+bool setup_set_plan(struct setup *s, struct gs_slice text);
+/* Takes effect at once. A malformed message ends all refusals, as an empty one does. */
+void setup_set_refused(struct setup *s, struct gs_slice message);
+/* Lets a listener of the node accept connections to the range. Does not take the descriptor. */
+void setup_prepare_listener(struct setup *s, int fd);
+/* True: call it again in a second, because something has failed or instances are guarded. */
+bool setup_apply(struct setup *s);
+bool setup_is_capturing(const struct setup *s);
+/* Removes the names and the route. False: something is left, which was logged. */
+bool setup_remove(struct setup *s);
+/* {"pid", "capturing", "rules": [], "guarded": [], "omitted": [], "problems": {PART: WHY}} */
+void setup_status(const struct setup *s, struct gs_buf *out);

@@ -1,0 +1,231 @@
+/* real_names.c - see real_names.h. Each step asks for one name in all search domains at once. The
+ * first step of a round uses a random label, to find domains that answer every name or none. */
+#include "mesh/capture/real_names.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+
+#define ROUND_MS 30000
+#define ROUND_MS_PER_NAME 1000 /* so that many services do not flood the name server */
+#define MISSES_MAX 20
+#define FILE_BYTES_MAX 65536
+
+/* ---- search domains ---- */
+
+static void
+add_domain(struct real_names *r, struct gs_slice name)
+{
+    struct search_domain *d = &r->domains[r->domain_count];
+
+    name.len -= gs_slice_ends(name, GS_SLICE("."));
+    if (r->domain_count == SEARCH_DOMAINS_MAX || name.len > HOST_BYTES_MAX - 66)
+        return;
+    (void)snprintf(d->suffix, sizeof(d->suffix), ".%.*s%s", GS_SLICE_FMT(name),
+                   name.len ? "." : "");
+    for (size_t i = 0; i < r->domain_count; i++) {
+        if (strcmp(r->domains[i].suffix, d->suffix) == 0)
+            return;
+    }
+    d->owner = r;
+    d->is_searched = name.len > 0;
+    r->domain_count++;
+}
+
+static void
+read_domains(struct real_names *r, const char *path)
+{
+    struct gs_slice rest = GS_SLICE_NONE, line, word;
+    struct gs_buf text;
+
+    gs_buf_init(&text, FILE_BYTES_MAX);
+    if (gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK)
+        rest = gs_buf_slice(&text);
+    for (size_t i = 0; i < rest.len; i++)
+        text.ptr[i] = text.ptr[i] == '\t' || text.ptr[i] == '\r' ? ' ' : text.ptr[i];
+    while (gs_slice_cut(&rest, '\n', &line) && gs_slice_cut(&line, ' ', &word)) {
+        if (!gs_slice_eq(word, GS_SLICE("search")) && !gs_slice_eq(word, GS_SLICE("domain")))
+            continue;
+        while (gs_slice_cut(&line, ' ', &word))
+            add_domain(r, word);
+    }
+    gs_buf_fini(&text);
+}
+
+/* Without a search list, the C library uses the domain of the host name. */
+static void
+find_domains(struct real_names *r)
+{
+    char hostname[HOST_BYTES_MAX + 1] = "";
+
+    r->domains = gs_calloc(SEARCH_DOMAINS_MAX + 2, sizeof(*r->domains));
+    add_domain(r, GS_SLICE(""));
+    read_domains(r, "/etc/resolv.conf");
+    read_domains(r, "/run/systemd/resolve/resolv.conf");
+    (void)gethostname(hostname, HOST_BYTES_MAX);
+    if (r->domain_count == 1 && strchr(hostname, '.'))
+        add_domain(r, gs_slice_str(strchr(hostname, '.') + 1));
+    r->domains[r->domain_count++] =
+        (struct search_domain){ .owner = r, .kind = NAME_CLUSTER, .suffix = ".svc.cluster.local." };
+}
+
+/* ---- steps ---- */
+
+static uint32_t
+checksum(const struct search_domain *d)
+{
+    return gs_crc32c(0, d->suffix, strlen(d->suffix));
+}
+
+/* A real name becomes free only when its domain denies it, or has long left the search list. While
+ * a name server is silent, any other name is free: machines without DNS must work, and the name
+ * hides nothing that does. A virtual address comes from our own line in the hosts file. */
+static void
+judge(struct real_names *r, struct name_verdict *v)
+{
+    struct name_verdict now = { .name = v->name, .state = NAME_FREE };
+    bool stays_real = v->state == NAME_REAL && v->misses < MISSES_MAX, is_listed = false;
+
+    for (const struct search_domain *d = r->domains; d < r->domains + r->domain_count; d++) {
+        enum gs_resolved result =
+            d->of_any_name == GS_RESOLVE_UNKNOWN ? d->lookup.result : GS_RESOLVE_FAILED;
+
+        if (d->kind != r->asked_kind)
+            continue;
+        if (result == GS_RESOLVED &&
+            !gs_addr_in_range(&d->lookup.addrs[0], &r->book->range, r->book->bits))
+            now = (struct name_verdict){ v->name, NAME_REAL, checksum(d) };
+        else if (result == GS_RESOLVE_FAILED && d->of_any_name == GS_RESOLVE_UNKNOWN &&
+                 d->is_searched && now.state == NAME_FREE && v->state != NAME_FREE)
+            now.state = NAME_UNSURE;
+        if (v->state == NAME_REAL && v->real_in == checksum(d)) {
+            is_listed = true;
+            stays_real = result == GS_RESOLVE_FAILED;
+        }
+    }
+    if (now.state != NAME_REAL && stays_real)
+        now =
+            (struct name_verdict){ v->name, NAME_REAL, v->real_in, is_listed ? 0 : v->misses + 1 };
+    if (now.state != v->state || now.real_in != v->real_in) {
+        r->book->revision++;
+        r->changed(r);
+    }
+    *v = now;
+}
+
+static void
+on_result(struct gs_resolve *lookup)
+{
+    struct search_domain *d = GS_CONTAINER(lookup, struct search_domain, lookup);
+    struct real_names *r = d->owner;
+    size_t at = address_book_index(r->book, r->asked);
+
+    if (r->asked == 0)
+        d->of_any_name = lookup->result;
+    if (--r->waiting > 0)
+        return;
+    if (at < r->book->all.count && r->book->all.items[at]->ip == r->asked)
+        judge(r, &r->book->all.items[at]->verdicts[r->asked_kind]);
+    real_names_ask(r);
+}
+
+static void
+look_up(struct real_names *r, struct search_domain *d, const char *name, const char *suffix)
+{
+    GS_ASSERT((size_t)snprintf(d->lookup.host, sizeof(d->lookup.host), "%s%s", name, suffix) <
+              sizeof(d->lookup.host));
+    d->lookup.done = on_result;
+    gs_resolve_start(r->loop, &d->lookup);
+    r->waiting++;
+}
+
+static struct name_verdict *
+choose(struct real_names *r, struct booking *k, enum name_kind kind)
+{
+    r->asked = k->ip;
+    r->asked_kind = kind;
+    return &k->verdicts[kind];
+}
+
+/* New names come before the rest of the round. NULL: none is left. */
+static struct name_verdict *
+next_name(struct real_names *r)
+{
+    const struct address_book *b = r->book;
+
+    for (size_t i = 0; i < b->all.count * NAME_KINDS; i++) {
+        const struct name_verdict *v = &b->all.items[i / NAME_KINDS]->verdicts[i % NAME_KINDS];
+
+        if (v->name && v->state == NAME_UNASKED)
+            return choose(r, b->all.items[i / NAME_KINDS], i % NAME_KINDS);
+    }
+    for (size_t i = address_book_index(b, (uint32_t)(r->next / NAME_KINDS)) * NAME_KINDS;
+         i < b->all.count * NAME_KINDS; i++) {
+        struct booking *k = b->all.items[i / NAME_KINDS];
+        uint64_t place = (uint64_t)k->ip * NAME_KINDS + i % NAME_KINDS;
+
+        if (place >= r->next && k->verdicts[i % NAME_KINDS].name) {
+            r->next = place + 1;
+            return choose(r, k, i % NAME_KINDS);
+        }
+    }
+    return NULL;
+}
+
+void
+real_names_ask(struct real_names *r)
+{
+    for (struct name_verdict *v; r->domains && r->waiting == 0 && (v = next_name(r));) {
+        for (struct search_domain *d = r->domains; d < r->domains + r->domain_count; d++) {
+            if (d->kind == r->asked_kind && d->of_any_name == GS_RESOLVE_UNKNOWN)
+                look_up(r, d, v->name, d->kind == NAME_BARE ? d->suffix : ".");
+        }
+        if (r->waiting == 0) /* no domain can be asked */
+            judge(r, v);
+    }
+}
+
+/* ---- rounds ---- */
+
+void
+real_names_start(struct real_names *r)
+{
+    char label[32];
+
+    real_names_stop(r);
+    find_domains(r);
+    r->next = 0;
+    r->asked = 0;
+    (void)snprintf(label, sizeof(label), "gossamer-%016" PRIx64, gs_rng_seed_from_system());
+    for (size_t i = 0; i < r->domain_count; i++)
+        look_up(r, &r->domains[i], label, r->domains[i].suffix);
+    gs_loop_arm(r->loop, &r->round, ROUND_MS + r->book->live * ROUND_MS_PER_NAME);
+}
+
+void
+real_names_stop(struct real_names *r)
+{
+    for (size_t i = 0; i < r->domain_count; i++)
+        gs_resolve_cancel(&r->domains[i].lookup);
+    gs_free(r->domains);
+    r->domains = NULL;
+    r->domain_count = r->waiting = 0;
+    gs_loop_disarm(r->loop, &r->round);
+}
+
+static void
+on_round(struct gs_timer *t)
+{
+    real_names_start(GS_CONTAINER(t, struct real_names, round));
+}
+
+void
+real_names_init(struct real_names *r, struct gs_loop *loop, struct address_book *book,
+                void (*changed)(struct real_names *r))
+{
+    *r = (struct real_names){ .loop = loop, .book = book, .changed = changed };
+    gs_timer_init(&r->round, on_round);
+}

@@ -1,0 +1,224 @@
+/* unserved.c - see unserved.h. Start reading at unserved_find(). */
+#include "mesh/capture/unserved.h"
+
+#include <stdlib.h>
+
+#include <gossamer/addresses.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/map.h>
+#include <gossamer/cluster.h>
+#include <gossamer/workload.h>
+
+#include "mesh/capture/process/refused.h"
+
+#define HOST_ADDRESSES_MAX 16 /* the status of a Service can list any number of load balancers */
+
+struct candidate { /* an unserved port, whose addresses are not known yet */
+    struct unserved_port port;
+    unsigned address_count;
+    struct candidate *next; /* of the same host */
+};
+
+struct search {
+    const struct snapshot *root;
+    struct gs_map callers; /* the namespaces on this node */
+    struct gs_map by_host; /* struct candidate */
+    struct unserved *out;
+};
+
+/* ---- services ---- */
+
+/* NULL: the proxy may find an endpoint. A drained one still serves its sessions. */
+static const char *
+why_empty(const struct service *s)
+{
+    const struct subset *all = &s->subsets[SUBSET_ALL];
+
+    if (all->count > 0)
+        return NULL;
+    for (uint32_t i = 0; i < all->other_count; i++) {
+        if (all->others[i]->tier != TIER_PENDING && all->others[i]->excluded == EXCLUDE_NONE)
+            return s->protocol == WORKLOAD_TCP && !all->is_sticky ? "its endpoints have weight 0"
+                                                                  : NULL;
+    }
+    return all->other_count > 0 ? "none of its endpoints is ready" : "it has no endpoint";
+}
+
+static bool
+has_route(const struct search *z, const struct route_table *tables, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (tables[i].namespace_count == 0)
+            return true;
+        for (uint32_t k = 0; k < tables[i].namespace_count; k++) {
+            if (gs_map_find(&z->callers, tables[i].namespaces[k]))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
+is_routed(const struct search *z, const struct service *s, const struct virtual_host *v)
+{
+    return v && (has_route(z, v->connection_tables, v->connection_table_count) ||
+                 (s->protocol != WORKLOAD_TCP && has_route(z, v->tables, v->table_count)));
+}
+
+/* suffix: of the hosts in the table of addresses. */
+static void
+consider(struct search *z, const struct service *s, const char *suffix)
+{
+    struct gs_arena *a = &z->out->arena;
+    const char *why = why_empty(s);
+    struct host_target to;
+    struct gs_slice host;
+    struct candidate *c;
+
+    if (!why || s->kind != SERVICE_MESH)
+        return;
+    host = gs_slice_str(
+        gs_arena_printf(a, "%.*s.%.*s.%s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), suffix));
+    to = snapshot_find(z->root, host, s->port, s->ns);
+    if (to.service != s || is_routed(z, s, to.vhost))
+        return;
+    c = gs_arena_zalloc(a, sizeof(*c));
+    c->port = (struct unserved_port){ .address.port = s->port,
+                                      .ns = gs_slice(host.ptr + s->name.len + 1, s->ns.len),
+                                      .name = gs_slice_head(host, s->name.len),
+                                      .why = why };
+    c->next = gs_map_put(&z->by_host, host, c);
+}
+
+/* ---- addresses ---- */
+
+static void
+add_address(struct search *z, struct gs_addr address, const char *host)
+{
+    for (struct candidate *c = gs_map_find(&z->by_host, gs_slice_str(host)); c; c = c->next) {
+        address.port = c->port.address.port;
+        c->port.address = address;
+        if (c->address_count++ < HOST_ADDRESSES_MAX)
+            *GS_VEC_PUSH(z->out) = c->port;
+        else
+            z->out->omitted++;
+    }
+}
+
+/* Services may share the address of a load balancer. The proxy uses the first one. */
+static void
+add_cluster(struct search *z, const struct cluster_table *t)
+{
+    for (size_t i = 0; t && i < t->addresses.count; i++) {
+        const struct cluster_address *a = &t->addresses.items[i];
+
+        if (a->host && (i == 0 || !gs_addr_eq(&a->ip, &a[-1].ip)))
+            add_address(z, a->ip, a->host);
+    }
+}
+
+static void
+add_virtual(struct search *z, const struct address_table *t)
+{
+    for (size_t i = 0; t && i < t->entries.count; i++)
+        add_address(z, addresses_from_number(t->entries.items[i].ip), t->entries.items[i].host);
+}
+
+/* ---- the list ---- */
+
+static int
+compare_addresses(const struct gs_addr *a, const struct gs_addr *b)
+{
+    int order = a->family != b->family ? a->family - b->family
+                                       : memcmp(a->ip, b->ip, a->family == 4 ? 4 : sizeof(a->ip));
+
+    return order != 0 ? order : a->port - b->port;
+}
+
+static int
+by_address(const void *left, const void *right)
+{
+    const struct unserved_port *a = left, *b = right;
+
+    return compare_addresses(&a->address, &b->address);
+}
+
+static int
+by_rank(const void *left, const void *right)
+{
+    const struct unserved_port *a = left, *b = right;
+    int order = a->rank == b->rank ? gs_slice_cmp(a->ns, b->ns) : a->rank < b->rank ? -1 : 1;
+
+    return order != 0 ? order : by_address(a, b);
+}
+
+/* One namespace must not take the room of the others. */
+static void
+shorten(struct unserved *u)
+{
+    qsort(u->items, u->count, sizeof(*u->items), by_rank); /* all ranks are still 0 */
+    for (size_t i = 1; i < u->count; i++) {
+        if (gs_slice_eq(u->items[i].ns, u->items[i - 1].ns))
+            u->items[i].rank = u->items[i - 1].rank + 1;
+    }
+    qsort(u->items, u->count, sizeof(*u->items), by_rank);
+    u->omitted += u->count - REFUSED_MAX;
+    u->count = REFUSED_MAX;
+}
+
+void
+unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_scope scope,
+              struct gs_slice ns)
+{
+    struct search z = { .root = root, .out = u };
+
+    gs_map_init(&z.callers, root->seq);
+    gs_map_init(&z.by_host, root->seq);
+    if (scope == UNSERVED_CAPTURE)
+        (void)gs_map_put(&z.callers, ns, u);
+    for (size_t i = 0; root->workloads && i < root->workloads->count; i++)
+        (void)gs_map_put(&z.callers, gs_slice_str(root->workloads->items[i].ns), u);
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        if (s && (scope == UNSERVED_PODS || s->protocol == WORKLOAD_TCP))
+            consider(&z, s, scope == UNSERVED_PODS ? "svc" : "mesh");
+    }
+    if (scope == UNSERVED_PODS)
+        add_cluster(&z, root->cluster);
+    else
+        add_virtual(&z, root->addresses);
+    if (u->count > REFUSED_MAX)
+        shorten(u);
+    if (u->count > 1)
+        qsort(u->items, u->count, sizeof(*u->items), by_address);
+    gs_map_fini(&z.callers);
+    gs_map_fini(&z.by_host);
+}
+
+bool
+unserved_has(const struct unserved *u, const struct gs_addr *a)
+{
+    size_t at = GS_VEC_LOWER_BOUND(u, p, compare_addresses(&p->address, a) < 0);
+
+    return at < u->count && compare_addresses(&u->items[at].address, a) == 0;
+}
+
+struct unserved *
+unserved_new(void)
+{
+    struct unserved *u = gs_zalloc(sizeof(*u));
+
+    gs_arena_init(&u->arena, NULL, 0, 4096);
+    return u;
+}
+
+void
+unserved_free(struct unserved *u)
+{
+    if (!u)
+        return;
+    gs_arena_fini(&u->arena);
+    gs_free(u->items);
+    gs_free(u);
+}

@@ -1,0 +1,501 @@
+/* api.c - adds and removes instances of this node.
+ *
+ *     POST /api/v1/register?wait=60s     {"name": "web", "instances": [{"address": "IP:PORT"}]}
+ *     POST /api/v1/deregister?wait=60s   the same; without "port", for all ports
+ *
+ * The body is an item of `services` in the configuration, with at most one instance.
+ *
+ *     register    SAVING ─▶ CHECKING ──healthy──▶ RESERVING ─▶ ANNOUNCING ─▶ 200
+ *     deregister  SAVING ─▶ DRAINING ──no requests left──────▶ ANNOUNCING ─▶ 200
+ *                              └─ ?close, after `wait` ─▶ CLOSING ─┘
+ *
+ * 504: the change is saved, but `wait` ran out. 503: the node stops or is being replaced; repeat
+ * the request. Nodes that do not confirm cause warnings. */
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/api/check/check_lines.h"
+#include "mesh/api/params.h"
+#include "mesh/config/json.h"
+#include "mesh/host/registration.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/instances/announce.h"
+#include "mesh/instances/health.h"
+#include "mesh/instances/instances.h"
+#include "mesh/node/node.h"
+#include "mesh/instances/registry.h"
+#include "mesh/instances/workloads.h"
+
+#define WAIT_MS 60000
+#define RECHECK_MIN_MS 50 /* an application that is starting is checked more often than usual */
+#define RECHECK_MAX_MS 500
+#define CLOSING_MS 3000     /* for replaced processes to close their connections */
+#define CODE_LATER "GS0504" /* the change takes effect later, here or on another node */
+#define CODE_STAYS "GS0409" /* the instance still gets requests */
+
+enum step { SAVING, CHECKING, RESERVING, DRAINING, CLOSING, ANNOUNCING };
+
+struct request {
+    struct node *node;
+    struct admin_call *call;
+    struct gs_arena *arena; /* of the call */
+    bool adds;
+    bool closes; /* what is left after wait_ms */
+    enum step step;
+    struct config *body;
+    struct instance_key key; /* borrows from body */
+    const char *name;        /* of its file */
+    const char *label;       /* for messages: "web at 127.0.0.1:8080" */
+    bool existed;
+    uint64_t began_ms, wait_ms, recheck_ms;
+    enum { UNCHECKED, FAILED, PASSED } check; /* the last one since it was saved */
+    struct registry_job *job;
+    struct announce *announce;
+    struct instance_watch watch;
+    struct gs_timer deadline, recheck, reclose;
+    struct gs_problems problems;
+};
+
+/* ---- responses ---- */
+
+static void
+request_free(struct request *q)
+{
+    if (q->job)
+        registry_detach(q->job);
+    announce_free(q->announce);
+    gs_list_remove(&q->watch.link);
+    gs_loop_disarm(q->node->loop, &q->deadline);
+    gs_loop_disarm(q->node->loop, &q->recheck);
+    gs_loop_disarm(q->node->loop, &q->reclose);
+    gs_problems_fini(&q->problems);
+    config_free(q->body);
+    gs_free(q);
+}
+
+static void
+fail(struct request *q, unsigned status, const char *hint, const char *message)
+{
+    if (message)
+        admin_error(q->call, status, gs_arena_printf(q->arena, "GS0%u", status), hint, "%s",
+                    message);
+    else
+        admin_error_problems(q->call, status, &q->problems);
+    request_free(q);
+}
+
+static void
+respond(struct request *q)
+{
+    char address[GS_ADDR_TEXT];
+    struct json_out j;
+    struct gs_buf out;
+
+    gs_buf_init(&out, ADMIN_BODY_MAX);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_kstr(&j, "service", q->key.service);
+    json_kstr(&j, "namespace", q->key.ns);
+    if (q->key.address.family != 0)
+        json_kstr(&j, "address", gs_addr_text(&q->key.address, address));
+    json_kstr(&j, "state", q->adds ? "registered" : q->existed ? "deregistered" : "not registered");
+    json_ku64(&j, "asked", q->announce ? announce_asked(q->announce) + 1 : 0);
+    json_ku64(&j, "confirmed", q->announce ? announce_confirmed(q->announce) + 1 : 0);
+    json_ku64(&j, "ms", q->node->loop->now_ms - q->began_ms);
+    admin_problems_json(&j, &q->problems);
+    json_obj_end(&j);
+    admin_reply_json(q->call, 200, &out);
+    request_free(q);
+}
+
+/* NULL: the last health check has not failed. */
+static const char *
+failure_of(const struct request *q)
+{
+    const struct instance_key *k = &q->key;
+    const char *service = gs_arena_printf(q->arena, "%s/%s:%u", k->ns, k->service, k->port);
+
+    return health_failure(q->node->health, gs_slice_str(service), &k->address);
+}
+
+static void
+on_stopped(struct instance_watch *w)
+{
+    struct request *q = GS_CONTAINER(w, struct request, watch);
+
+    if (q->step == CHECKING && failure_of(q))
+        (void)GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER, "%s was not healthy so far: %s",
+                         q->label, failure_of(q));
+    gs_problem_hint(&q->problems,
+                    GS_PROBLEM(&q->problems, GS_SEV_ERROR, "GS0503",
+                               "the node is stopping, or a new process is taking over"),
+                    "try again");
+    fail(q, 503, NULL, NULL);
+}
+
+static void
+on_left(void *arg)
+{
+    fail(arg, 400, NULL, "the client has left");
+}
+
+static void
+on_deadline(struct gs_timer *t)
+{
+    struct request *q = GS_CONTAINER(t, struct request, deadline);
+    const char *why = failure_of(q);
+
+    if (q->closes && q->step == DRAINING) {
+        q->step = CLOSING;
+        gs_loop_arm(q->node->loop, t, CLOSING_MS);
+        gs_loop_arm(q->node->loop, &q->reclose, 1);
+        node_instances_withdraw(q->node, &q->key);
+        return;
+    }
+    if (q->adds)
+        fail(q, 504, "it gets requests as soon as it is healthy; gossamer deregister undoes this",
+             gs_arena_printf(q->arena, "%s is registered, but not healthy: %s", q->label,
+                             why ? why : "it has not passed enough health checks yet"));
+    else
+        fail(q, 504,
+             q->closes ? "a replaced process has not closed them; gossamer check lists it"
+                       : "repeat the command to wait longer, or add --close to end them",
+             gs_arena_printf(q->arena, "%s is deregistered, but still has requests or connections",
+                             q->label));
+}
+
+/* ---- other nodes ---- */
+
+static void
+on_announced(void *arg)
+{
+    struct request *q = arg;
+    struct gs_slice name;
+    const char *why;
+
+    for (size_t at = 0; announce_next_lagging(q->announce, &at, &name, &why);)
+        gs_problem_hint(&q->problems,
+                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
+                                   "node %.*s has not confirmed, and gets the change later: it %s",
+                                   GS_SLICE_FMT(name), why),
+                        "gossamer members");
+    respond(q);
+}
+
+/* An announcement takes at most ANNOUNCE_MS, so it needs no deadline. */
+static void
+announce(struct request *q)
+{
+    const char *record = gs_arena_printf(q->arena, "%s/%s", q->key.ns, q->key.service);
+
+    q->step = ANNOUNCING;
+    gs_loop_disarm(q->node->loop, &q->reclose);
+    gs_loop_disarm(q->node->loop, &q->deadline);
+    if (gs_fsm_is(&q->node->phase, NODE_NOT_READY)) {
+        gs_problem_hint(&q->problems,
+                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
+                                   "this node is not ready; the change takes effect when it is"),
+                        "gossamer check");
+        respond(q);
+        return;
+    }
+    q->announce = announce_start(
+        q->node, &(struct announce_options){ q->adds ? "register" : "deregister",
+                                             q->adds ? ANNOUNCE_NAMED : ANNOUNCE_WORKERS,
+                                             on_announced, q, record });
+}
+
+/* ---- waiting until it is healthy ---- */
+
+static void
+on_reserved(void *arg, const char *error)
+{
+    struct request *q = arg;
+
+    (void)error; /* this job writes nothing */
+    q->job = NULL;
+    announce(q);
+}
+
+static void
+on_recheck(struct gs_timer *t)
+{
+    struct request *q = GS_CONTAINER(t, struct request, recheck);
+    struct health_check check = { q->key.ns, q->key.service, q->key.port, q->key.address };
+    struct node *n = q->node;
+
+    if (registry_count(n->registry, q->name) == 0) {
+        fail(q, 409, NULL, gs_arena_printf(q->arena, "%s was deregistered meanwhile", q->label));
+        return;
+    }
+    if (q->check == PASSED && health_get(n->health, &check) == HEALTH_UP) {
+        q->step = RESERVING; /* the registry has begun to write down the owner of the port */
+        gs_loop_disarm(n->loop, &q->deadline);
+        q->job = registry_sync(n->registry, on_reserved, q);
+        return;
+    }
+    if (q->check != PASSED)
+        health_check_now(n->health, &check);
+    gs_loop_arm(n->loop, t, q->recheck_ms);
+    q->recheck_ms = q->recheck_ms < RECHECK_MAX_MS / 2 ? 2 * q->recheck_ms : RECHECK_MAX_MS;
+}
+
+/* Only a new result counts: the application may have restarted since the last one. */
+static void
+on_checked(struct instance_watch *w, const struct health_check *check, bool passed,
+           struct gs_owner owner)
+{
+    struct request *q = GS_CONTAINER(w, struct request, watch);
+
+    (void)owner;
+    if (q->step != CHECKING || check->port != q->key.port ||
+        !gs_addr_eq(&check->address, &q->key.address) ||
+        strcmp(check->service, q->key.service) != 0 || strcmp(check->ns, q->key.ns) != 0)
+        return;
+    q->check = passed ? PASSED : FAILED;
+    if (passed)
+        gs_loop_arm(q->node->loop, &q->recheck, 1);
+}
+
+/* ---- waiting until its requests have ended ---- */
+
+static void
+on_reclose(struct gs_timer *t)
+{
+    struct request *q = GS_CONTAINER(t, struct request, reclose);
+
+    gs_loop_arm(q->node->loop, t, RECHECK_MIN_MS);
+    node_instances_close(q->node, &q->key);
+}
+
+static void
+on_use_changed(struct instance_watch *w)
+{
+    struct request *q = GS_CONTAINER(w, struct request, watch);
+    const struct workload *found = NULL;
+    struct gs_buf in_use;
+
+    if (q->step != DRAINING && q->step != CLOSING)
+        return;
+    if (instance_find(q->node->workloads->table, &q->key, &found)) {
+        if (found->state == WORKLOAD_DECLARED)
+            fail(q, 409, NULL, gs_arena_printf(q->arena, "%s was added again meanwhile", q->label));
+        return;
+    }
+    gs_buf_init(&in_use, IN_USE_BYTES_MAX);
+    if (node_instances_in_use(q->node, &in_use) &&
+        !instance_is_in_use(&q->key, gs_buf_cstr(&in_use)))
+        announce(q);
+    gs_buf_fini(&in_use);
+}
+
+/* ---- saving ---- */
+
+static void
+on_saved(void *arg, const char *error)
+{
+    struct request *q = arg;
+
+    q->job = NULL;
+    if (error) {
+        fail(q, 507, "gossamer check", error);
+    } else if (q->wait_ms == 0 && !q->closes) {
+        respond(q);
+    } else if (q->key.address.family == 0) {
+        announce(q);
+    } else {
+        q->step = q->adds ? CHECKING : DRAINING;
+        gs_loop_arm(q->node->loop, &q->deadline, q->wait_ms);
+        if (q->adds)
+            on_recheck(&q->recheck);
+        else
+            on_use_changed(&q->watch);
+    }
+}
+
+/* ---- the request ---- */
+
+/* The file that declares the instance; NULL: none does. */
+static const char *
+declared_in(const struct request *q)
+{
+    const struct node_workloads *w = q->node->workloads;
+
+    for (size_t i = 0; q->key.address.family != 0 && i < w->sources.count; i++) {
+        const struct workload_source *s = &w->sources.items[i];
+
+        if (s->kind != SOURCE_REGISTRATION && instance_find(s->table, &q->key, NULL))
+            return s->kind == SOURCE_CONFIG ? q->node->config->file : s->name;
+    }
+    return NULL;
+}
+
+/* False: it was refused. */
+static bool
+read_body(struct request *q, struct gs_slice text)
+{
+    const struct config_service *s;
+    char address[GS_ADDR_TEXT];
+    struct tree *root;
+
+    if (tree_parse_json(text, NULL, q->arena, &root, &q->problems) != GS_E_OK ||
+        config_load_services(q->node->config, NULL, text, &q->body, &q->problems) != GS_E_OK) {
+        for (size_t i = 0; i < q->problems.count; i++)
+            q->problems.items[i].line = q->problems.items[i].column = 0;
+        fail(q, 422, NULL, NULL);
+        return false;
+    }
+    s = q->body->services.items;
+    if (tree_find(root, "services") || s->instances.count > 1) {
+        fail(q, 422, "send one request for each instance",
+             "the body must be one service, with at most one instance");
+        return false;
+    }
+    q->key = (struct instance_key){ s->ns, s->name };
+    q->key.port = q->adds || tree_find(root, "port") ? (uint16_t)s->port : 0;
+    q->label = s->name;
+    if (s->instances.count > 0) {
+        q->key.address = s->instances.items->address;
+        q->label =
+            gs_arena_printf(q->arena, "%s at %s", s->name, gs_addr_text(&q->key.address, address));
+    }
+    q->name = registration_name(q->arena, s->ns, s->name, &q->key.address, q->key.port);
+    q->existed = registry_count(q->node->registry, q->name) > 0;
+    if (!declared_in(q))
+        return true;
+    if (!q->adds && q->existed) {
+        (void)GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
+                         "%s still gets requests, because %s declares it", q->label,
+                         declared_in(q));
+        q->wait_ms = 0;
+        q->closes = false;
+        return true;
+    }
+    fail(q, 409, "edit that file, or use gossamer drain",
+         gs_arena_printf(q->arena, "%s is declared in %s", q->label, declared_in(q)));
+    return false;
+}
+
+static struct request *
+request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const struct value_type duration = { VALUE_DURATION, NULL, 0, 86400000 };
+    uint64_t wait_ms = WAIT_MS;
+    bool closes = false;
+    struct request *q;
+
+    if (!params_switch(c, r, "close", &closes) || !params_value(c, r, "wait", &duration, &wait_ms))
+        return NULL;
+    q = gs_alloc(sizeof(*q));
+    *q = (struct request){
+        n,
+        c,
+        r->arena,
+        .began_ms = n->loop->now_ms,
+        .wait_ms = wait_ms,
+        .closes = closes,
+        .recheck_ms = RECHECK_MIN_MS,
+        .watch = { .checked = on_checked, .use_changed = on_use_changed, .stopped = on_stopped }
+    };
+    gs_problems_init(&q->problems);
+    gs_timer_init(&q->deadline, on_deadline);
+    gs_timer_init(&q->recheck, on_recheck);
+    gs_timer_init(&q->reclose, on_reclose);
+    gs_list_init(&q->watch.link);
+    gs_list_push_back(&n->instance_watches, &q->watch.link);
+    admin_on_left(c, on_left, q);
+    if (n->duty == NODE_ACTIVE && !gs_fsm_is(&n->phase, NODE_DRAINING))
+        return q;
+    on_stopped(&q->watch);
+    return NULL;
+}
+
+/* The service of this node if it has other instances with another protocol; else NULL. */
+static const struct local_service *
+other_protocol(const struct request *q, const struct local_service *s)
+{
+    const struct local_service *now = local_services_find(&q->node->workloads->table->services, s);
+
+    for (size_t i = 0; now && now->protocol != s->protocol && i < now->instance_count; i++) {
+        if (s->instance_count > 0 && !now->instances[i].leaving &&
+            !gs_addr_eq(&now->instances[i].address, &q->key.address))
+            return now;
+    }
+    return NULL;
+}
+
+void
+api_register(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const names[] = { "wait" };
+    struct request *q = params_known(c, r, names, GS_COUNT(names)) ? request_new(n, c, r) : NULL;
+    const struct local_service *other;
+    struct workload_table *t;
+    struct gs_why why;
+
+    if (!q)
+        return;
+    q->adds = true;
+    if (!read_body(q, r->body))
+        return;
+    if (q->key.address.family != 0)
+        features_check_name(n, q->key.service, &q->problems);
+    t = node_workloads_of(n->workloads, q->body);
+    other = other_protocol(q, t->services.items);
+    if (other)
+        fail(
+            q, 409,
+            gs_arena_printf(r->arena, "add --protocol %s", workload_protocol_text(other->protocol)),
+            "the other instances of this service and port have another protocol");
+    else if (!q->existed && registry_count(n->registry, "") >= REGISTRY_FILES_MAX)
+        fail(q, 422, "deregister instances that are gone",
+             gs_arena_printf(r->arena, "this node has %d registrations already",
+                             REGISTRY_FILES_MAX));
+    else if (node_services_fit(n, t,
+                               gs_arena_printf(r->arena, "%s/" REGISTRATION_DIR "/%s",
+                                               n->config->state_dir, q->name),
+                               &why) != GS_E_OK)
+        fail(q, 422, NULL, why.text);
+    else
+        q->job = registry_put(n->registry, q->name, r->body, on_saved, q);
+    workload_table_unref(t);
+}
+
+/* It may be a repetition, but also a typing error or the wrong machine. */
+static void
+warn_not_registered(struct request *q)
+{
+    const struct snapshot *root = snapshot_current(q->node->hub);
+    struct check_names found = { .count = 0 };
+    char address[GS_ADDR_TEXT];
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        if (!s || !gs_slice_eq(s->name, gs_slice_str(q->key.service)))
+            continue;
+        for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++)
+            check_names_add(&found, "%s on node %.*s (%.*s)", gs_addr_text(&e->addr, address),
+                            GS_SLICE_FMT(e->node), GS_SLICE_FMT(e->service));
+    }
+    gs_problem_hint(&q->problems,
+                    GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
+                               "nothing was removed; %s has %s%s", q->key.service,
+                               found.count > 0 ? "instances at " : "no instances",
+                               found.count > 0 ? check_names_text(&found) : ""),
+                    "to remove an instance, name its address, and run the command on its node");
+}
+
+void
+api_deregister(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const names[] = { "wait", "close" };
+    struct request *q = params_known(c, r, names, GS_COUNT(names)) ? request_new(n, c, r) : NULL;
+
+    if (!q || !read_body(q, r->body))
+        return;
+    if (!q->existed && (q->wait_ms > 0 || q->closes) &&
+        !instance_find(n->workloads->table, &q->key, NULL))
+        warn_not_registered(q);
+    q->job = registry_remove(n->registry, q->name, on_saved, q);
+}

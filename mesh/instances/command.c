@@ -1,0 +1,519 @@
+/* command.c - `gossamer register` and `deregister`. Units call them while they start and stop, so
+ * they must not fail because of the node. If it does not run, they change its files instead. */
+#include <errno.h>
+#include <grp.h>
+#include <pwd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/label.h>
+#include <gossamer/limits.h>
+
+#include "mesh/cli/ask.h"
+#include "mesh/host/registration.h"
+
+#define WAIT_MS 60000  /* less than the 90 s that systemd allows for a start or a stop */
+#define CLOSE_MS 10000 /* for --close after the timeout, even if the node reloads then */
+#define RETRY_US 50000
+
+struct instance {
+    struct ask ask;
+    const char *command;
+    const char *service, *address, *ns, *protocol, *health, *cgroup, *account, *when_unhealthy;
+    uint32_t port, uid;    /* 0 and CONFIG_UINT_NONE: not given */
+    uint32_t listener_uid; /* the same */
+    uint32_t health_port;  /* 0: not given */
+    struct cli_texts labels;
+    uint64_t timeout_ms;
+    bool no_wait, closes;
+    const struct tree *last_refusal; /* with warnings of a node that stopped; NULL: none */
+};
+
+/* clang-format off */
+#define SHARED_OPTIONS(i)                                                                          \
+    { 'n', "namespace", CLI_TEXT, &(i).ns, "NS", "namespace (default: that of the node)", { 0 } }, \
+    { 0, "no-wait", CLI_SWITCH, &(i).no_wait, NULL, "return as soon as it is saved", { 0 } },      \
+    { 0, "timeout", CLI_VALUE, &(i).timeout_ms, "TIME", "how long to wait (60s)",                  \
+      { .kind = VALUE_DURATION, .min = 1, .max = 86400000 } },                                     \
+    ASK_OPTIONS((i).ask)
+/* clang-format on */
+
+/* ---- the request ---- */
+
+static void
+put_instance(struct instance *in, struct json_out *j)
+{
+    json_obj(j);
+    json_kstr(j, "address", in->address);
+    json_key(j, "labels");
+    json_obj(j);
+    for (size_t i = 0; i < in->labels.count; i++) {
+        const char *label = in->labels.items[i], *value = strchr(label, '=');
+
+        json_kstr(j, gs_arena_strdup(&in->ask.arena, gs_slice(label, (size_t)(value - label))),
+                  value + 1);
+    }
+    json_obj_end(j);
+    json_key(j, "health");
+    json_obj(j);
+    if (in->health && in->health[0] == '/')
+        json_kstr(j, "http", in->health);
+    else if (in->health && strncmp(in->health, "grpc", 4) == 0)
+        json_kstr(j, "grpc", in->health[4] ? in->health + 5 : "true");
+    else if (in->health && strcmp(in->health, "off") == 0)
+        json_kbool(j, "enabled", false);
+    if (in->health_port != 0)
+        json_ku64(j, "port", in->health_port);
+    json_obj_end(j);
+    json_obj_end(j);
+}
+
+/* The unit whose ExecStartPost= runs this command; NULL: none does.
+ * Only such commands get MAINPID. */
+static const char *
+own_unit(struct gs_arena *a)
+{
+    const char *line, *end, *unit = NULL;
+    struct gs_buf text;
+
+    gs_buf_init(&text, 65536);
+    if (config_env(environ, "MAINPID") &&
+        gs_file_read("/proc/self/cgroup", GS_FILE_ANY, &text, NULL) == GS_E_OK &&
+        (line = strstr(gs_buf_cstr(&text), "0::/")) &&
+        ((end = strstr(line, ".service\n")) || (end = strstr(line, ".service/.control\n"))))
+        unit = gs_arena_printf(a, "%.*s.service", (int)(end - line - 3), line + 3);
+    gs_buf_fini(&text);
+    return unit;
+}
+
+static void
+put_listener(struct instance *in, struct json_out *j)
+{
+    const char *unit =
+        in->address && !in->cgroup && in->uid == CONFIG_UINT_NONE ? own_unit(&in->ask.arena) : NULL;
+
+    if (in->listener_uid != CONFIG_UINT_NONE)
+        json_ku64(j, "listener_uid", in->listener_uid);
+    else if (unit)
+        json_kstr(j, "listener_cgroup", unit);
+}
+
+static void
+put_body(struct instance *in, struct gs_buf *out)
+{
+    struct json_out j;
+
+    json_init(&j, out);
+    json_obj(&j);
+    json_kstr(&j, "name", in->service);
+    if (in->ns)
+        json_kstr(&j, "namespace", in->ns);
+    if (in->port != 0)
+        json_ku64(&j, "port", in->port);
+    if (in->protocol)
+        json_kstr(&j, "protocol", in->protocol);
+    if (in->when_unhealthy)
+        json_kstr(&j, "when_unhealthy", in->when_unhealthy);
+    put_listener(in, &j);
+    json_key(&j, "identity");
+    json_obj(&j);
+    if (in->cgroup)
+        json_kstr(&j, "cgroup", in->cgroup);
+    if (in->uid != CONFIG_UINT_NONE)
+        json_ku64(&j, "uid", in->uid);
+    if (in->account)
+        json_kstr(&j, "service_account", in->account);
+    json_obj_end(&j);
+    json_key(&j, "instances");
+    json_arr(&j);
+    if (in->address)
+        put_instance(in, &j);
+    json_arr_end(&j);
+    json_obj_end(&j);
+}
+
+/* ---- a node that does not respond ---- */
+
+/* The node's user controls its files and folders, so root must not follow them with its own
+ * privileges. The owner of a folder controls all paths through it. So this takes the last user on
+ * the path other than root, and stops at that user's link. False: the path is missing, or the
+ * change has failed. */
+static bool
+become_owner_of(struct gs_arena *a, const char *path)
+{
+    struct stat st, root, owner = { .st_uid = 0 };
+    size_t len = strlen(path);
+
+    if (stat("/", &root) != 0) /* in a user namespace, the machine's root has another id */
+        return false;
+    for (size_t end = 1; end <= len && !S_ISLNK(owner.st_mode); end++) {
+        if ((end == len || path[end] == '/') &&
+            lstat(gs_arena_strdup(a, gs_slice(path, end)), &st) == 0 && st.st_uid != 0 &&
+            st.st_uid != root.st_uid)
+            owner = st;
+    }
+    if (geteuid() == 0 && owner.st_uid != 0 &&
+        (setgroups(0, NULL) != 0 || setegid(owner.st_gid) != 0 || seteuid(owner.st_uid) != 0))
+        return false;
+    return lstat(path, &st) == 0;
+}
+
+/* Sets state_dir and ns. False: no node is known to use this socket. */
+static bool
+find_node(struct ask *a, struct config *node)
+{
+    const char *file = gs_arena_printf(&a->arena, "%s" REGISTRATION_NOTE, a->socket);
+    const char *system = cli_config_peek(CONFIG_SYSTEM_FILE, "admin.socket", &a->arena);
+    const char *slash = strrchr(file, '/'), *folder;
+
+    if (strcmp(a->socket, system ? system : CONFIG_SYSTEM_SOCKET) == 0 && access(file, F_OK) != 0)
+        slash = strrchr(file = CONFIG_SYSTEM_FILE, '/'); /* systemd has removed the note */
+    /* The folder comes first: its owner could replace the file after it was examined. */
+    folder = gs_arena_printf(&a->arena, "%.*s.", slash ? (int)(slash + 1 - file) : 0, file);
+    if (!become_owner_of(&a->arena, folder) || !become_owner_of(&a->arena, file) ||
+        eaccess(file, R_OK) != 0)
+        return false;
+    node->state_dir = cli_config_peek(file, "state_dir", &a->arena);
+    node->state_dir = node->state_dir ? node->state_dir : CONFIG_SYSTEM_STATE;
+    node->ns = cli_config_peek(file, "namespace", &a->arena);
+    node->ns = node->ns ? node->ns : "default";
+    folder = gs_arena_printf(&a->arena, "%s/.", node->state_dir);
+    return name_is_label(gs_slice_str(node->ns)) &&
+           (become_owner_of(&a->arena, folder) || errno == ENOENT || geteuid() != 0);
+}
+
+static gs_err
+change_files(struct instance *in, const struct config *node, const struct config_service *s,
+             struct gs_slice body, struct gs_why *why)
+{
+    struct gs_arena *a = &in->ask.arena;
+    const char *dir = gs_arena_printf(a, "%s/" REGISTRATION_DIR, node->state_dir);
+    struct gs_addr address = in->address ? s->instances.items->address : (struct gs_addr){ 0 };
+
+    if (strcmp(in->command, "register") == 0)
+        return registration_save(
+            dir, registration_name(a, s->ns, s->name, &address, (uint16_t)s->port), body, why);
+    if (eaccess(dir, R_OK) != 0 && gs_file_exists(dir))
+        return gs_refuse(why, GS_E_DENIED, "cannot read %s", dir);
+    return registration_delete(
+        dir, registration_name(a, s->ns, s->name, &address, (uint16_t)in->port), why);
+}
+
+static void
+print_saved(struct instance *in, const struct config_service *s, const char *reason)
+{
+    struct json_out j;
+    struct gs_buf out;
+
+    (void)fprintf(
+        stderr,
+        "gossamer: warning: the node at %s %s; the change is saved, and takes effect when "
+        "the node runs\n",
+        in->ask.socket, reason);
+    if (in->last_refusal)
+        (void)ask_print_findings(in->last_refusal, "warnings", stderr);
+    gs_buf_init(&out, 4096);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_kstr(&j, "service", s->name);
+    json_kstr(&j, "namespace", s->ns);
+    if (in->address)
+        json_kstr(&j, "address", in->address);
+    json_kstr(&j, "state", "saved");
+    json_obj_end(&j);
+    in->ask.body = gs_buf_slice(&out);
+    (void)ask_print_json(&in->ask);
+    gs_buf_fini(&out);
+}
+
+/* e, failure: why the node could not be asked. */
+static int
+save_for_later(struct instance *in, struct gs_slice body, gs_err e, const struct gs_why *failure)
+{
+    struct config node = { .file = NULL }, *c = NULL;
+    struct gs_problems problems;
+    struct gs_why why;
+    int code = CLI_GOOD;
+
+    if (e == GS_E_DENIED || !find_node(&in->ask, &node))
+        return cli_unreachable(e, in->ask.socket, failure);
+    gs_problems_init(&problems);
+    if (config_load_services(&node, NULL, body, &c, &problems) != GS_E_OK)
+        code = cli_fail(CLI_REFUSED, problems.items->hint, "%s: %s",
+                        problems.items->field ? problems.items->field : in->command,
+                        problems.items->message);
+    else if (change_files(in, &node, c->services.items, body, &why) != GS_E_OK)
+        code = cli_fail(CLI_UNREACHABLE, geteuid() != 0 ? cli_hint_root(&in->ask.arena) : NULL,
+                        "the node does not respond, and the change cannot be saved: %s", why.text);
+    else
+        print_saved(in, c->services.items,
+                    e == GS_E_NOT_FOUND ? "is not running" : "does not respond");
+    config_free(c);
+    gs_problems_fini(&problems);
+    return code;
+}
+
+/* ---- a node that runs ---- */
+
+/* While the node stops or reloads, the request is repeated until a new process takes it or the node
+ * is gone. By then, its requests have ended. */
+static gs_err
+ask_until_taken(struct instance *in, struct gs_slice body, struct gs_why *why)
+{
+    struct ask *a = &in->ask;
+    uint64_t now_ms = gs_clock_ns() / 1000000, end_ms = now_ms + in->timeout_ms;
+    uint64_t extra_ms = in->closes ? CLOSE_MS : 0;
+
+    for (; now_ms < end_ms + extra_ms; now_ms = gs_clock_ns() / 1000000) {
+        unsigned long long wait_ms = in->no_wait || now_ms > end_ms ? 0 : end_ms - now_ms;
+        gs_err e = ask_try(a, "GET", "/live", GS_SLICE_NONE, ASK_MS, why); /* is it frozen? */
+
+        if (e == GS_E_OK)
+            e = ask_try(a, "POST",
+                        gs_arena_printf(&a->arena, "/api/v1/%s?wait=%llums%s", in->command, wait_ms,
+                                        in->closes ? "&close=true" : ""),
+                        body, wait_ms + extra_ms + ASK_MS, why);
+        if (e == GS_E_OK ? a->status != 503 : e != GS_E_IO && e != GS_E_MALFORMED)
+            return e;
+        if (e == GS_E_OK && ask_list(a->root, "warnings")->count > 0)
+            in->last_refusal = a->root;
+        (void)usleep(RETRY_US);
+    }
+    return gs_refuse(why, GS_E_TIMEOUT, "it is stopping or reloading");
+}
+
+static void
+print_result(const struct ask *a)
+{
+    const char *address = ask_text(a->root, "address");
+
+    (void)printf("%s/%s%s%s: %s", ask_text_or(a->root, "namespace", "-"),
+                 ask_text_or(a->root, "service", "?"), address ? " at " : "",
+                 address ? address : "", ask_text_or(a->root, "state", "?"));
+    if (ask_number(a->root, "asked") > 0 && !ask_is(a->root, "state", "not registered"))
+        (void)printf(", confirmed by %.0f of %.0f nodes in %.0f ms",
+                     ask_number(a->root, "confirmed"), ask_number(a->root, "asked"),
+                     ask_number(a->root, "ms"));
+    (void)printf("\n");
+    (void)fflush(stdout);
+}
+
+static int
+send_change(struct instance *in)
+{
+    struct gs_why why = { "" };
+    struct gs_buf body;
+    int code;
+    gs_err e;
+
+    if (in->no_wait && in->timeout_ms > 0)
+        return cli_refuse_both(in->command, "--timeout", "--no-wait");
+    in->timeout_ms = in->timeout_ms > 0 ? in->timeout_ms : WAIT_MS;
+    ask_open(&in->ask);
+    if (!in->ask.socket) /* this prints the error */
+        return ask_close(&in->ask, ask_node(&in->ask, "GET", "/live", GS_SLICE_NONE, ASK_MS));
+    gs_buf_init(&body, ADMIN_BODY_MAX);
+    put_body(in, &body);
+    e = ask_until_taken(in, gs_buf_slice(&body), &why);
+    code = e == GS_E_OK ? ask_result(&in->ask) : save_for_later(in, gs_buf_slice(&body), e, &why);
+    if (code == CLI_GO_ON && !ask_print_json(&in->ask)) {
+        print_result(&in->ask);
+        (void)ask_print_findings(in->ask.root, "warnings", stderr);
+    }
+    gs_buf_fini(&body);
+    return ask_close(&in->ask, code);
+}
+
+/* ---- the commands ---- */
+
+/* text: a name, a number or NULL. False: an error was printed. */
+static bool
+find_user(const char *text, uint32_t *uid)
+{
+    const struct passwd *entry;
+    uint64_t number;
+
+    if (!text)
+        return true;
+    if (gs_slice_to_u64(gs_slice_str(text), &number) && number < CONFIG_UINT_NONE)
+        *uid = (uint32_t)number;
+    else if ((entry = getpwnam(text)))
+        *uid = entry->pw_uid;
+    else
+        (void)cli_fail(CLI_USAGE, "write the name or the id of a user", "there is no user \"%s\"",
+                       text);
+    return *uid != CONFIG_UINT_NONE;
+}
+
+static int
+check_options(const struct instance *in)
+{
+    const char *h = in->health;
+
+    for (size_t i = 0; i < in->labels.count; i++) {
+        if (!strchr(in->labels.items[i], '='))
+            return cli_fail(CLI_USAGE, "--label version=v2", "--label: \"%s\" is not NAME=VALUE",
+                            in->labels.items[i]);
+    }
+    if (h && h[0] != '/' && !value_among("tcp|grpc|off", h) && strncmp(h, "grpc:", 5) != 0)
+        return cli_fail(CLI_USAGE, "--health /healthz",
+                        "--health: \"%s\" is not a path, grpc, grpc:NAME, tcp or off", h);
+    if (!in->address && (h || in->when_unhealthy || in->health_port != 0 || in->labels.count > 0 ||
+                         (!in->cgroup && in->uid == CONFIG_UINT_NONE)))
+        return cli_fail(CLI_USAGE,
+                        "add the address of the instance; a caller that serves nothing takes only "
+                        "--cgroup or --uid",
+                        "register: ADDRESS is missing");
+    return CLI_GO_ON;
+}
+
+static const char register_help[] =
+    "Add an instance that listens on ADDRESS, such as 127.0.0.1:8080, to this node. The\n"
+    "command returns when the instance is healthy and all nodes use it. The instance\n"
+    "stays until gossamer deregister, also over restarts. Repeating it is safe.\n\n"
+    "Without ADDRESS, give a name to a caller that serves nothing, such as a cron job.\n\n"
+    "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
+    "If the instance is not healthy in time, it exits with 4. In a unit, write:\n"
+    "  ExecStartPost=+/usr/bin/gossamer register web 127.0.0.1:8080 --health /healthz";
+
+int
+cmd_register(int argc, char **argv)
+{
+    struct instance in = { .command = "register",
+                           .uid = CONFIG_UINT_NONE,
+                           .listener_uid = CONFIG_UINT_NONE };
+    const char *user = NULL, *listener = NULL;
+    const struct cli_option table[] = {
+        { 0,
+          "port",
+          CLI_VALUE,
+          &in.port,
+          "PORT",
+          "port that callers use (80)",
+          { VALUE_UINT, NULL, 1, 65535 } },
+        { 0,
+          "protocol",
+          CLI_TEXT,
+          &in.protocol,
+          "P",
+          "http (default), http2, grpc, tcp or auto",
+          { 0 } },
+        { 0, "label", CLI_TEXTS, &in.labels, "NAME=VALUE", "a label, such as version=v2", { 0 } },
+        { 0,
+          "health",
+          CLI_TEXT,
+          &in.health,
+          "CHECK",
+          "an HTTP path, grpc, grpc:NAME, tcp (default) or off",
+          { 0 } },
+        { 0,
+          "health-port",
+          CLI_VALUE,
+          &in.health_port,
+          "PORT",
+          "port for the check (that of ADDRESS)",
+          { VALUE_UINT, NULL, 1, 65535 } },
+        { 0,
+          "when-unhealthy",
+          CLI_TEXT,
+          &in.when_unhealthy,
+          "WHAT",
+          "avoid it (default), refuse new connections, close all",
+          { 0 } },
+        { 0,
+          "cgroup",
+          CLI_TEXT,
+          &in.cgroup,
+          "UNIT",
+          "unit or cgroup path whose calls are this service's",
+          { 0 } },
+        { 0, "uid", CLI_TEXT, &user, "USER", "user whose calls are this service's", { 0 } },
+        { 0,
+          "service-account",
+          CLI_TEXT,
+          &in.account,
+          "NAME",
+          "name in its certificate (SERVICE)",
+          { 0 } },
+        { 0,
+          "listener-uid",
+          CLI_TEXT,
+          &listener,
+          "USER",
+          "user who may listen on ADDRESS (default: the first)",
+          { 0 } },
+        SHARED_OPTIONS(in),
+    };
+    const struct cli_command cmd = {
+        .name = "register",
+        .operands = "SERVICE [ADDRESS]",
+        .help = register_help,
+        .options = table,
+        .option_count = GS_COUNT(table),
+        .operands_min = 1,
+        .operands_max = 2,
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    in.service = argv[1];
+    in.address = operands == 2 ? argv[2] : NULL;
+    if (!find_user(user, &in.uid) || !find_user(listener, &in.listener_uid))
+        return CLI_USAGE;
+    code = check_options(&in);
+    return code == CLI_GO_ON ? send_change(&in) : code;
+}
+
+int
+cmd_deregister(int argc, char **argv)
+{
+    struct instance in = { .command = "deregister",
+                           .uid = CONFIG_UINT_NONE,
+                           .listener_uid = CONFIG_UINT_NONE };
+    const struct cli_option table[] = {
+        { 0,
+          "port",
+          CLI_VALUE,
+          &in.port,
+          "PORT",
+          "only for this port of the service",
+          { VALUE_UINT, NULL, 1, 65535 } },
+        { 0,
+          "close",
+          CLI_SWITCH,
+          &in.closes,
+          NULL,
+          "end what is left after the timeout; with --no-wait, now",
+          { 0 } },
+        SHARED_OPTIONS(in),
+    };
+    const struct cli_command cmd = {
+        .name = "deregister",
+        .operands = "SERVICE [ADDRESS]",
+        .help =
+            "Undo gossamer register. The instance gets no new requests, and the command returns\n"
+            "when its requests and connections have ended. Then it is safe to stop the instance.\n"
+            "Repeating it is safe. Without ADDRESS, remove a caller that serves nothing.\n\n"
+            "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
+            "If requests remain after the timeout, it exits with 4. With --close, it ends them\n"
+            "instead, as the pools of database clients need. In a unit, write:\n"
+            "  ExecStop=+/usr/bin/gossamer deregister web 127.0.0.1:8080",
+        .options = table,
+        .option_count = GS_COUNT(table),
+        .operands_min = 1,
+        .operands_max = 2,
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    in.service = argv[1];
+    in.address = operands == 2 ? argv[2] : NULL;
+    return send_change(&in);
+}

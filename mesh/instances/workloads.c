@@ -1,0 +1,490 @@
+/* workloads.c - see workloads.h. Start reading at node_workloads_publish(). */
+#include "mesh/instances/workloads.h"
+
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
+
+#include "mesh/config/config.h"
+#include "mesh/node/node.h"
+#include "mesh/instances/services.h"
+
+#define LEAVING_IDENTITY_MS 600000 /* an endless request must not keep an identity for ever */
+
+/* ---- the owners of listening sockets ---- */
+
+static bool
+is_before(const struct gs_addr *a, const struct gs_addr *b)
+{
+    if (a->port != b->port)
+        return a->port < b->port;
+    return a->family != b->family ? a->family < b->family : memcmp(a->ip, b->ip, sizeof(a->ip)) < 0;
+}
+
+static size_t
+owner_index(const struct instance_owners *all, const struct gs_addr *a)
+{
+    return GS_VEC_LOWER_BOUND(all, o, is_before(&o->instance, a));
+}
+
+static struct instance_owner
+owner_of(const struct instance_owners *all, const struct gs_addr *a)
+{
+    size_t at = owner_index(all, a);
+
+    return at < all->count && gs_addr_eq(&all->items[at].instance, a)
+               ? all->items[at]
+               : (struct instance_owner){ *a, GS_UID_NONE };
+}
+
+static void
+put_owner(struct instance_owners *all, struct instance_owner o)
+{
+    size_t at = owner_index(all, &o.instance);
+
+    if (at == all->count || !gs_addr_eq(&all->items[at].instance, &o.instance))
+        (void)GS_VEC_INSERT(all, at);
+    all->items[at] = o;
+}
+
+/* now: what the kernel reports; may be NULL. */
+static struct instance_owner
+next_owner(struct instance_owner last, enum health_verdict status, struct gs_owner *now)
+{
+    struct gs_owner found;
+
+    last.device = gs_listen_device(&last.instance);
+    found = gs_listen_owner(&last.instance, last.device);
+    last.is_current = found.uid != GS_UID_NONE || (last.is_current && status == HEALTH_UP);
+    if (found.uid != GS_UID_NONE) {
+        last.uid = found.uid;
+        last.cgroup = found.cgroup;
+    }
+    if (now)
+        *now = found;
+    return last;
+}
+
+/* ---- instances ---- */
+
+const struct workload_port *
+instance_find(const struct workload_table *t, const struct instance_key *k,
+              const struct workload **out)
+{
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+            if ((k->port != 0 && k->port != p->port) || !gs_addr_eq(&k->address, &p->address) ||
+                strcmp(k->service, p->service) != 0 || strcmp(k->ns, w->ns) != 0)
+                continue;
+            if (out)
+                *out = w;
+            return p;
+        }
+    }
+    return NULL;
+}
+
+#define INSTANCE_TEXT 400
+
+/* As model_instances_in_use() writes it. */
+static struct gs_slice
+instance_text(const struct instance_key *k, char out[static INSTANCE_TEXT])
+{
+    char address[GS_ADDR_TEXT], port[8] = "";
+
+    if (k->port != 0)
+        (void)snprintf(port, sizeof(port), "%u ", k->port);
+    (void)snprintf(out, INSTANCE_TEXT, "\n%s/%s %s %s", k->ns, k->service,
+                   gs_addr_text(&k->address, address), port);
+    return gs_slice_str(out);
+}
+
+bool
+instance_is_in_use(const struct instance_key *k, const char *in_use)
+{
+    char text[INSTANCE_TEXT];
+
+    return strstr(in_use, instance_text(k, text).ptr) != NULL;
+}
+
+/* ---- sources ---- */
+
+enum workload_protocol
+node_workloads_protocol(enum config_protocol p)
+{
+    static const enum workload_protocol protocols[] = {
+        [CONFIG_HTTP] = WORKLOAD_HTTP, [CONFIG_HTTP2] = WORKLOAD_HTTP2,
+        [CONFIG_GRPC] = WORKLOAD_GRPC, [CONFIG_TCP] = WORKLOAD_TCP,
+        [CONFIG_AUTO] = WORKLOAD_AUTO,
+    };
+
+    return protocols[p];
+}
+
+static struct workload
+workload_of(const struct config_service *s, const struct config_instance *in, struct gs_arena *a)
+{
+    static const enum exclusion exclusions[] = {
+        [CONFIG_AVOID] = EXCLUDE_NONE, [CONFIG_REFUSE] = EXCLUDE_NEW, [CONFIG_CLOSE] = EXCLUDE_ALL
+    };
+    struct label *labels = gs_arena_alloc(a, (in->labels.count + 1) * sizeof(*labels));
+    struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
+    bool names_listener = s->listener_uid != CONFIG_UINT_NONE || s->listener_cgroup;
+    uint32_t reserved_uid = names_listener ? s->listener_uid : s->identity.uid;
+    const char *reserved_cgroup = names_listener ? s->listener_cgroup : s->identity.cgroup;
+
+    for (size_t i = 0; i < in->labels.count; i++)
+        labels[i] = (struct label){ gs_slice_str(in->labels.items[i].name),
+                                    gs_slice_str(in->labels.items[i].value) };
+    *port = (struct workload_port){
+        .service = s->name,
+        .port = (uint16_t)s->port,
+        .protocol = node_workloads_protocol(s->protocol),
+        .address = in->address,
+        .check = { in->health.http,
+                   in->health.grpc && strcmp(in->health.grpc, "true") == 0 ? "" : in->health.grpc,
+                   in->health.host, in->health.interval_ms, in->health.timeout_ms, in->health.rise,
+                   in->health.fall,
+                   .port = in->health.port != CONFIG_UINT_NONE ? (uint16_t)in->health.port : 0,
+                   .is_off = !in->health.enabled, .when_unhealthy = exclusions[s->when_unhealthy] },
+        .owner = GS_UID_NONE,
+        .is_reserved = reserved_uid != CONFIG_UINT_NONE || reserved_cgroup,
+        .reserved_uid = reserved_uid != CONFIG_UINT_NONE ? reserved_uid : GS_UID_NONE,
+        .reserved_cgroup = reserved_cgroup,
+    };
+    return (struct workload){
+        .ns = s->ns,
+        .name = s->name,
+        .account = s->identity.service_account ? s->identity.service_account : s->name,
+        .labels = labels,
+        .label_count = (uint32_t)in->labels.count,
+        .uid = s->identity.uid != CONFIG_UINT_NONE ? s->identity.uid : GS_UID_NONE,
+        .outbound = s->outbound,
+        .ports = port,
+        .port_count = 1,
+        .cgroup = s->identity.cgroup,
+    };
+}
+
+struct builder { /* of a table */
+    GS_VEC(struct workload) all;
+    struct gs_map instances; /* instance_text() of all so far */
+    struct instance_owners owners;
+    struct gs_arena arena;
+};
+
+static void
+builder_init(struct builder *b)
+{
+    memset(b, 0, sizeof(*b));
+    gs_map_init(&b->instances, gs_rng_seed_from_system());
+    gs_arena_init(&b->arena, NULL, 0, 4096);
+}
+
+static struct workload_table *
+builder_finish(struct builder *b, const struct node_workloads *w, const struct config *c)
+{
+    struct workload_table *t = workload_table_new(
+        &(struct workload_list){ b->all.items, b->all.count, c->node, c->ns, w->outbounds.items,
+                                 (uint32_t)w->outbounds.count });
+
+    gs_free(b->all.items);
+    gs_map_fini(&b->instances);
+    gs_arena_fini(&b->arena);
+    return t;
+}
+
+/* Each instance is one workload with one port. So is a service without instances, which only calls
+ * others. */
+struct workload_table *
+node_workloads_of(const struct node_workloads *w, const struct config *c)
+{
+    static const struct config_instance only_calls;
+    struct builder b;
+
+    builder_init(&b);
+    for (size_t i = 0; i < c->services.count; i++) {
+        const struct config_service *s = &c->services.items[i];
+
+        if (s->instances.count == 0)
+            *GS_VEC_PUSH(&b.all) = workload_of(s, &only_calls, &b.arena);
+        for (size_t k = 0; k < s->instances.count; k++)
+            *GS_VEC_PUSH(&b.all) = workload_of(s, &s->instances.items[k], &b.arena);
+    }
+    return builder_finish(&b, w, c);
+}
+
+void
+node_workloads_put(struct node_workloads *w, enum source_kind kind, const char *name,
+                   struct workload_table *t)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&w->sources, s,
+                                   s->kind != kind ? s->kind < kind : strcmp(s->name, name) < 0);
+
+    if (at < w->sources.count && w->sources.items[at].kind == kind &&
+        strcmp(w->sources.items[at].name, name) == 0) {
+        workload_table_unref(w->sources.items[at].table);
+        gs_free(w->sources.items[at].name);
+        GS_VEC_REMOVE(&w->sources, at);
+    }
+    if (t)
+        *GS_VEC_INSERT(&w->sources, at) = (struct workload_source){ kind, gs_strdup(name), t };
+}
+
+/* ---- the table ---- */
+
+/* False: the table has this instance already. */
+static bool
+claim(struct builder *b, const struct workload *from, const struct workload_port *p)
+{
+    char text[INSTANCE_TEXT];
+    struct gs_slice key =
+        instance_text(&(struct instance_key){ from->ns, p->service, p->address, p->port }, text);
+
+    return !gs_map_put(&b->instances, gs_arena_copy(&b->arena, key), b);
+}
+
+static struct workload_port
+with_owner(const struct node_workloads *w, struct workload_port p, const struct instance_owner *o)
+{
+    const struct reserved_port *former = workload_table_reserved(w->table, &p.address);
+    struct reserved_port r = { p.address, o->device, p.reserved_uid, p.reserved_cgroup };
+
+    if (former && former->cgroup && r.cgroup && strcmp(former->cgroup, r.cgroup) == 0)
+        r.known_cgroup = former->known_cgroup; /* saves the search */
+    p.owner = o->uid;
+    p.owner_cgroup = o->cgroup;
+    p.owner_gone = !o->is_current;
+    p.owner_is_stranger =
+        p.is_reserved && workload_is_stranger(&r, (struct gs_owner){ o->uid, o->cgroup });
+    p.device = o->device;
+    return p;
+}
+
+/* The kernel is asked here only if no socket is known. Health checks find all other changes. */
+static void
+add_declared(struct builder *b, const struct node_workloads *w, const struct workload *from)
+{
+    struct workload_port *ports =
+        gs_arena_alloc(&b->arena, (from->port_count + 1) * sizeof(*ports));
+    struct workload copy = *from;
+
+    copy.ports = ports;
+    copy.port_count = 0;
+    for (const struct workload_port *p = from->ports; p < from->ports + from->port_count; p++) {
+        struct instance_owner o = owner_of(&w->owners, &p->address);
+        bool has_owner = p->address.family != 0 && !p->check.is_reported; /* not that of a pod */
+
+        if (p->address.family != 0 && !claim(b, from, p))
+            continue;
+        if (has_owner && !o.is_current)
+            o = next_owner(o, HEALTH_UNKNOWN, NULL);
+        if (has_owner)
+            put_owner(&b->owners, o);
+        ports[copy.port_count++] = with_owner(w, *p, &o);
+    }
+    if (copy.port_count > 0 || from->port_count == 0)
+        *GS_VEC_PUSH(&b->all) = copy;
+}
+
+/* A leaving instance keeps its identity while it listens, because it may call others to finish its
+ * requests. */
+static bool
+has_lapsed(const struct node_workloads *w, const struct workload *leaving)
+{
+    const struct workload_port *p = leaving->ports;
+    struct gs_owner now = gs_listen_owner(&p->address, p->device);
+
+    return leaving->lapsed || w->node->loop->now_ms - leaving->left_ms >= LEAVING_IDENTITY_MS ||
+           (p->owner != GS_UID_NONE && (now.uid != p->owner || now.cgroup != p->owner_cgroup));
+}
+
+/* Its address has a new name, so its processes have one, too. */
+static void
+forget_owner(struct workload *leaving, struct gs_arena *a)
+{
+    struct workload_port *p = gs_arena_alloc(a, sizeof(*p));
+
+    *p = *leaving->ports;
+    p->owner = leaving->uid = GS_UID_NONE;
+    p->is_reserved = false;
+    leaving->cgroup = NULL;
+    leaving->ports = p;
+}
+
+static void
+add_leaving(struct builder *b, const struct node_workloads *w, const struct workload *from,
+            const char *in_use)
+{
+    for (const struct workload_port *p = from->ports; p < from->ports + from->port_count; p++) {
+        struct instance_key key = { from->ns, p->service, p->address, p->port };
+        struct workload copy = *from;
+
+        if (p->address.family == 0 || !claim(b, from, p) ||
+            (from->state == WORKLOAD_WITHDRAWN && in_use && !instance_is_in_use(&key, in_use)))
+            continue;
+        copy.ports = p;
+        copy.port_count = 1;
+        if (from->state == WORKLOAD_DECLARED) {
+            copy.departure = w->changes;
+            copy.left_ms = w->node->loop->now_ms;
+        }
+        if (owner_of(&b->owners, &p->address).device != 0)
+            forget_owner(&copy, &b->arena);
+        copy.lapsed = has_lapsed(w, &copy);
+        if (w->closing &&
+            instance_find(&(struct workload_table){ .items = &copy, .count = 1 }, w->closing, NULL))
+            copy.departure = w->drained;
+        copy.state = copy.departure <= w->drained ? WORKLOAD_WITHDRAWN : WORKLOAD_DRAINING;
+        *GS_VEC_PUSH(&b->all) = copy;
+    }
+}
+
+void
+node_workloads_publish(struct node_workloads *w, const char *in_use)
+{
+    struct workload_table *former = w->table;
+    struct builder b;
+
+    builder_init(&b);
+    w->changes++;
+    for (size_t i = 0; i < w->sources.count; i++) {
+        for (size_t k = 0; k < w->sources.items[i].table->count; k++)
+            add_declared(&b, w, &w->sources.items[i].table->items[k]);
+    }
+    for (size_t i = 0; i < former->count; i++)
+        add_leaving(&b, w, &former->items[i], in_use);
+    gs_free(w->owners.items);
+    w->owners = b.owners;
+    w->table = builder_finish(&b, w, w->node->config);
+    workload_table_unref(former);
+    snapshot_reap(w->node->hub); /* each old snapshot may hold a table of its own */
+    (void)snapshot_set_workloads(w->node->hub, w->table);
+}
+
+bool
+node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
+                     enum health_verdict status, struct gs_owner *now)
+{
+    struct instance_owner was = owner_of(&w->owners, instance), is = next_owner(was, status, now);
+    char address[GS_ADDR_TEXT];
+
+    is.is_stranger = workload_is_stranger(workload_table_reserved(w->table, instance), *now);
+    if (was.uid != GS_UID_NONE && is.uid != was.uid)
+        LOG_WARN("instance.user_changed", "endpoint=%s uid=%u former_uid=%u",
+                 gs_addr_text(instance, address), is.uid, was.uid);
+    if (is.uid != was.uid || is.cgroup != was.cgroup || is.is_current != was.is_current ||
+        is.is_stranger != was.is_stranger || is.device != was.device) {
+        put_owner(&w->owners, is);
+        node_workloads_publish(w, NULL);
+    }
+    return !is.is_stranger;
+}
+
+void
+node_workloads_review(struct node_workloads *w)
+{
+    for (const struct workload *at = w->table->items; at < w->table->items + w->table->count;
+         at++) {
+        if (at->state != WORKLOAD_DECLARED && !at->lapsed && has_lapsed(w, at)) {
+            node_workloads_publish(w, NULL);
+            return;
+        }
+    }
+}
+
+/* ---- start and end ---- */
+
+static const char *
+account_of(const struct node_workloads *w, const struct local_service *s)
+{
+    for (size_t i = 0; i < w->sources.count; i++) {
+        const struct workload_table *t = w->sources.items[i].table;
+
+        for (const struct workload *at = t->items; at < t->items + t->count; at++) {
+            if (strcmp(at->name, s->name) == 0 && strcmp(at->ns, s->ns) == 0)
+                return at->account;
+        }
+    }
+    return s->name;
+}
+
+/* An instance of the last process. Its service account is a guess, so it identifies nobody. It only
+ * keeps its processes from becoming another service. */
+static struct workload
+workload_of_former(const struct local_service *s, const char *account,
+                   const struct local_instance *in, const struct instance_owner *o,
+                   struct gs_arena *a)
+{
+    struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
+
+    *port = (struct workload_port){ s->name,     s->port,         s->protocol,
+                                    in->address, .owner = o->uid, .owner_cgroup = o->cgroup };
+    port->check.when_unhealthy = in->when_unhealthy;
+    return (struct workload){ s->ns,         s->name,         account,
+                              in->labels,    in->label_count, GS_UID_NONE,
+                              .ports = port, .port_count = 1, .lapsed = true };
+}
+
+void
+node_workloads_start(struct node_workloads *w, const struct instance_owners *known,
+                     const struct former_services *former)
+{
+    struct builder b;
+
+    builder_init(&b);
+    for (size_t i = 0; former && i < former->services.count; i++) {
+        const struct local_service *s = &former->services.items[i];
+        const char *account = account_of(w, s);
+
+        for (const struct local_instance *in = s->instances; in < s->instances + s->instance_count;
+             in++) {
+            struct instance_owner last = owner_of(known, &in->address);
+            bool is_up = b.all.count < former->verdicts.len &&
+                         former->verdicts.ptr[b.all.count] == HEALTH_UP;
+
+            last.is_current = last.uid != GS_UID_NONE;
+            last = next_owner(last, is_up ? HEALTH_UP : HEALTH_DOWN, NULL);
+            put_owner(&w->owners, last);
+            *GS_VEC_PUSH(&b.all) = workload_of_former(s, account, in, &last, &b.arena);
+        }
+    }
+    w->table = builder_finish(&b, w, w->node->config);
+    node_workloads_publish(w, NULL);
+}
+
+struct node_workloads *
+node_workloads_new(struct node *n)
+{
+    struct node_workloads *w = gs_zalloc(sizeof(*w));
+    const struct config *c = n->config;
+
+    w->node = n;
+    *GS_VEC_PUSH(&w->outbounds) = c->proxy.outbound;
+    for (size_t i = 0; i < c->services.count; i++) { /* in the order of listeners_bind() */
+        if (c->services.items[i].outbound.family != 0)
+            *GS_VEC_PUSH(&w->outbounds) = c->services.items[i].outbound;
+    }
+    for (size_t i = 0; i < c->proxy.forward.count; i++)
+        *GS_VEC_PUSH(&w->outbounds) = c->proxy.forward.items[i].listen;
+    node_workloads_put(w, SOURCE_CONFIG, "", node_workloads_of(w, c));
+    return w;
+}
+
+void
+node_workloads_free(struct node_workloads *w)
+{
+    if (!w)
+        return;
+    for (size_t i = 0; i < w->sources.count; i++) {
+        workload_table_unref(w->sources.items[i].table);
+        gs_free(w->sources.items[i].name);
+    }
+    workload_table_unref(w->table);
+    gs_free(w->sources.items);
+    gs_free(w->outbounds.items);
+    gs_free(w->owners.items);
+    gs_free(w);
+}

@@ -1,0 +1,152 @@
+/* api.c - the pods of a Kubernetes node: findings for `gossamer check`, and uninstalling. */
+#include <gossamer/base/json_out.h>
+
+#include "mesh/api/check/check_parts.h"
+#include "mesh/api/gather.h"
+#include "mesh/config/config.h"
+#include "mesh/node/node.h"
+#include "mesh/kubernetes/pods.h"
+#include "mesh/kubernetes/parent/wire.h"
+
+#define RESTORED_RECENTLY_MS 3600000
+
+/* ---- findings ---- */
+
+static void
+put_entry(struct check_lines *l, const struct node *n, const struct parent_status *s)
+{
+    const char *save_error = node_pods_save_error(node_pods_of(n));
+
+    if (s->cni.text[0])
+        check_put(l, "pods", "cni", CHECK_ERROR,
+                  "mount the CNI folders of this cluster; see examples/kubernetes",
+                  "the CNI entry is missing, so new pods start before they are captured: %s",
+                  s->cni.text);
+    else if (s->restored_ms > 0 && n->loop->now_ms < s->restored_ms + RESTORED_RECENTLY_MS)
+        check_put(l, "pods", "cni", CHECK_WARNING,
+                  "if this repeats, let the network's plugin keep other entries; for Cilium, set "
+                  "cni.exclusive=false",
+                  "another program removed the CNI entry %u s ago; it was restored",
+                  (unsigned)((n->loop->now_ms - s->restored_ms) / 1000));
+    if (save_error)
+        check_put(l, "pods", "namespaces", CHECK_ERROR, "make room in state_dir",
+                  "the CNI plugin has an outdated list of the meshed namespaces: %s", save_error);
+}
+
+static void
+put_pods(struct check_lines *l, const struct node *n)
+{
+    struct check_names failed = { .count = 0 }, alone = failed, late = failed, cut = failed;
+    struct pod_state pod;
+    size_t captured = 0;
+
+    for (size_t at = 0; node_pods_next(node_pods_of(n), &at, &pod);) {
+        captured += pod.is_captured;
+        if (pod.error)
+            check_names_add(&failed, "%s (%s)", pod.name, pod.error);
+        if (pod.why_not)
+            check_names_add(&alone, "%s (%s)", pod.name, pod.why_not);
+        if (pod.is_late)
+            check_names_add(&late, "%s", pod.name);
+        if (pod.is_truncated)
+            check_names_add(&cut, "%s", pod.name);
+    }
+    if (failed.count > 0)
+        check_put(l, "pods", "captured", CHECK_ERROR,
+                  "remove the cause, or label the pod gossamer.dev/mesh=disabled",
+                  "pods are not captured: %s", check_names_text(&failed));
+    else
+        check_put(l, "pods", "captured", CHECK_OK, NULL, "captured pods on this node: %zu",
+                  captured);
+    if (alone.count > 0)
+        check_put(l, "pods", "left-alone", CHECK_WARNING,
+                  "remove the cause, or label the pod gossamer.dev/mesh=disabled",
+                  "pods have the mesh's label, but are left alone: %s", check_names_text(&alone));
+    if (late.count > 0)
+        check_put(l, "pods", "late", CHECK_WARNING,
+                  "restart them. On new Nodes, the taint gossamer.dev/not-ready prevents this; "
+                  "on others, the runtime may read another CNI folder",
+                  "pods started without the CNI plugin, so their first connections may bypass the "
+                  "mesh: %s",
+                  check_names_text(&late));
+    if (cut.count > 0)
+        check_put(l, "pods", "exclusions", CHECK_ERROR, "shorten their annotations",
+                  "only the first %d ports or ranges of each list are in effect for: %s",
+                  POD_PORTS_MAX, check_names_text(&cut));
+}
+
+static void
+put_findings(struct check_lines *l, const struct node *n)
+{
+    const struct parent_status *s = n->has_parent ? node_pods_status(node_pods_of(n)) : NULL;
+
+    if (!s)
+        return;
+    if (s->proof.text[0]) {
+        check_put(l, "pods", "proof", CHECK_ERROR,
+                  "load the kernel module, or install with privileged=true",
+                  "this node cannot capture pods: %s", s->proof.text);
+    } else if (s->is_uninstalled) {
+        check_put(l, "pods", "uninstalled", CHECK_WARNING,
+                  "delete the DaemonSet, or restart it to capture pods again",
+                  "gossamer was uninstalled from this node, so no pod is captured");
+    } else {
+        put_entry(l, n, s);
+        put_pods(l, n);
+    }
+}
+
+/* ---- uninstalling ---- */
+
+/* The command asks again until all nodes are done. A machine without pods has nothing to do. */
+static void
+uninstall(struct node *n, void *arg, struct json_out *j)
+{
+    const char *why;
+
+    (void)arg;
+    if (!node_pods_of(n))
+        return;
+    why = node_pods_uninstall(node_pods_of(n));
+    json_obj(j);
+    json_kstr(j, "node", n->config->node);
+    json_kbool(j, "done", !why);
+    json_kstr(j, "why", why);
+    json_obj_end(j);
+}
+
+static const struct gather uninstalling = { "uninstall", "/api/v1/pods/uninstall", uninstall };
+
+void
+api_pods_uninstall(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    (void)r;
+    gather_reply(n, c, &uninstalling);
+}
+
+void
+api_pods_uninstall_all(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    (void)r;
+    gather_start(n, c, &uninstalling);
+}
+
+/* ---- the feature ---- */
+
+static void
+on_flush(void *self, const struct model_flush_result *f)
+{
+    (void)f;
+    node_pods_update(self);
+}
+
+const struct feature pods_feature = {
+    .name = "pods",
+    .stage = FEATURE_HAS_LOOP,
+    .create = node_pods_new,
+    .start = node_pods_start,
+    .on_flush = on_flush,
+    .stop = node_pods_stop,
+    .free = node_pods_free,
+    .put_findings = put_findings,
+};

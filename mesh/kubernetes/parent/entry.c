@@ -1,0 +1,254 @@
+/* entry.c - see entry.h. The runtime uses the first file of the folder, by name. A .conf file has
+ * room for only one plugin, so it gets a list beside it, whose name comes first. */
+#include "mesh/kubernetes/parent/entry.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <gossamer/base/file.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/kubernetes/parent/cni.h"
+
+#define DERIVED "-gossamer.conflist" /* replaces the extension; '-' sorts before '.' */
+#define TEMPORARY ".gossamer.tmp"    /* no runtime reads this extension */
+#define PROGRAM_BYTES_MAX (16u << 20)
+#define BLOCK_BYTES 16384
+
+static const char *
+join(char out[PATH_MAX], const char *dir, const char *name)
+{
+    (void)snprintf(out, PATH_MAX, "%s/%s", dir, name);
+    return out;
+}
+
+static bool
+has_content(const char *path, struct gs_slice bytes)
+{
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    char block[BLOCK_BYTES];
+    ssize_t n;
+
+    if (fd < 0)
+        return false;
+    while ((n = read(fd, block, sizeof(block))) > 0 &&
+           gs_slice_starts(bytes, gs_slice(block, (size_t)n)))
+        bytes = gs_slice_from(bytes, (size_t)n);
+    close(fd);
+    return n == 0 && bytes.len == 0;
+}
+
+/* former: what the file must still have, because its owner may write it at any time; or NULL. */
+static gs_err
+replace(const char *dir, const char *name, struct gs_slice bytes, mode_t mode,
+        const struct gs_buf *former, struct gs_why *why)
+{
+    char path[PATH_MAX], temporary[PATH_MAX];
+    struct stat st;
+    int fd;
+    gs_err e = GS_E_OK;
+
+    (void)unlink(join(temporary, dir, TEMPORARY));
+    fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (stat(join(path, dir, name), &st) != 0 || !former)
+        st = (struct stat){ .st_mode = mode };
+    errno = fd < 0 ? errno : ENOSPC; /* a short write sets none */
+    if (fd < 0 || write(fd, bytes.ptr, bytes.len) != (ssize_t)bytes.len ||
+        fchmod(fd, st.st_mode & 0777) != 0 || fchown(fd, st.st_uid, st.st_gid) != 0 ||
+        fsync(fd) != 0)
+        e = gs_refuse(why, GS_E_IO, "cannot write into %s: %s", dir, strerror(errno));
+    if (fd >= 0)
+        close(fd);
+    if (e == GS_E_OK && former && !has_content(path, gs_buf_slice(former)))
+        e = gs_refuse(why, GS_E_CONFLICT, "another program is changing %s", path);
+    if (e == GS_E_OK && rename(temporary, path) != 0)
+        e = gs_refuse(why, GS_E_IO, "cannot replace %s: %s", path, strerror(errno));
+    if (e != GS_E_OK)
+        (void)unlink(temporary);
+    return e;
+}
+
+static gs_err
+read_file(const char *dir, const char *name, struct gs_buf *out, struct gs_why *why)
+{
+    char path[PATH_MAX];
+    struct gs_why reason;
+    gs_err e = gs_file_read(join(path, dir, name), GS_FILE_REGULAR, out, &reason);
+
+    return e == GS_E_OK ? e : gs_refuse(why, e, "%s %s", path, reason.text);
+}
+
+/* If the runtime looks for plugins in another folder, our entry would block all pods. */
+static bool
+has_other_plugins(const char *bin_dir, struct gs_slice list)
+{
+    char path[PATH_MAX];
+    struct gs_slice type;
+    struct stat st;
+
+    for (size_t i = 0; cni_plugin_type(list, i, &type); i++) {
+        (void)snprintf(path, sizeof(path), "%s/%.*s", bin_dir, GS_SLICE_FMT(type));
+        if (type.len > 0 && !gs_slice_eq(type, GS_SLICE(CNI_PLUGIN)) && lstat(path, &st) == 0)
+            return true;
+    }
+    return false;
+}
+
+static gs_err
+install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
+{
+    char self[PATH_MAX] = "", path[PATH_MAX];
+    struct gs_buf program;
+    gs_err e;
+
+    if (!has_other_plugins(bin_dir, list))
+        return gs_refuse(why, GS_E_NOT_FOUND,
+                         "%s has none of the network's plugins, so the runtime uses another folder",
+                         bin_dir);
+    (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
+    gs_buf_init(&program, PROGRAM_BYTES_MAX);
+    e = read_file(dirname(self), CNI_PLUGIN, &program, why);
+    if (e == GS_E_OK && !has_content(join(path, bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
+        e = replace(bin_dir, CNI_PLUGIN, gs_buf_slice(&program), 0755, NULL, why);
+    gs_buf_fini(&program);
+    return e;
+}
+
+/* ---- the folder ---- */
+
+static bool
+ends(const char *name, const char *suffix)
+{
+    return gs_slice_ends(gs_slice_str(name), gs_slice_str(suffix));
+}
+
+/* The name of the list that has our entry. */
+static const char *
+list_for(const char *name, char out[NAME_MAX + 1])
+{
+    if (ends(name, ".conflist"))
+        return name;
+    (void)snprintf(out, NAME_MAX + 1, "%.*s" DERIVED, (int)(strrchr(name, '.') - name), name);
+    return out;
+}
+
+/* entry: empty to remove it. The program comes first: a missing plugin blocks all pods. */
+static gs_err
+edit(const struct entry_options *o, const char *name, struct gs_slice entry, bool *changed,
+     struct gs_why *why)
+{
+    char derived[NAME_MAX + 1], path[PATH_MAX];
+    const char *dir = o->conf_dir, *list = list_for(name, derived);
+    struct gs_buf text, wrapped, edited;
+    struct gs_why reason;
+    gs_err e;
+
+    gs_buf_init(&text, CNI_BYTES_MAX);
+    gs_buf_init(&wrapped, CNI_BYTES_MAX);
+    gs_buf_init(&edited, CNI_BYTES_MAX);
+    if ((e = read_file(dir, name, &text, why)) == GS_E_OK) {
+        if (list != name)
+            cni_wrap(gs_buf_slice(&text), &wrapped);
+        e = cni_edit_list(gs_buf_slice(list == name ? &text : &wrapped), entry, &edited, &reason);
+        if (e != GS_E_OK)
+            (void)gs_refuse(why, e, "cannot use %s/%s: %s", dir, name, reason.text);
+    }
+    if (e == GS_E_OK && entry.len > 0)
+        e = install_program(o->bin_dir, gs_buf_slice(&edited), why);
+    *changed = e == GS_E_OK && !has_content(join(path, dir, list), gs_buf_slice(&edited));
+    if (*changed)
+        e = replace(dir, list, gs_buf_slice(&edited), 0600, list == name ? &text : NULL, why);
+    gs_buf_fini(&text);
+    gs_buf_fini(&wrapped);
+    gs_buf_fini(&edited);
+    return e;
+}
+
+struct folder {
+    const char *dir;
+    char first[NAME_MAX + 1]; /* of the files of other programs; empty: there is none */
+    const char *kept;         /* the list that keeps its entry */
+    gs_err result;
+    struct gs_why *why;
+};
+
+static void
+find_first(void *arg, const char *name)
+{
+    struct folder *f = arg;
+
+    if ((ends(name, ".conflist") || ends(name, ".conf") || ends(name, ".json")) &&
+        !ends(name, DERIVED) && (!f->first[0] || strcmp(name, f->first) < 0))
+        (void)snprintf(f->first, sizeof(f->first), "%s", name);
+}
+
+/* A file that is no valid list cannot make the runtime run the plugin. */
+static void
+remove_from(void *arg, const char *name)
+{
+    struct folder *f = arg;
+    char path[PATH_MAX];
+    struct gs_why why;
+    bool changed;
+    gs_err e = GS_E_OK;
+
+    if (strcmp(name, f->kept) == 0)
+        return;
+    if (ends(name, DERIVED))
+        e = gs_file_delete(join(path, f->dir, name), &why);
+    else if (ends(name, ".conflist"))
+        e = edit(&(struct entry_options){ f->dir }, name, GS_SLICE(""), &changed, &why);
+    if (e != GS_E_OK && e != GS_E_MALFORMED && e != GS_E_NOT_FOUND)
+        f->result = gs_refuse(f->why, e, "%s", why.text);
+}
+
+static void
+put_entry(const struct entry_options *o, struct gs_buf *out)
+{
+    struct json_out j;
+
+    json_init(&j, out);
+    json_obj(&j);
+    json_kstr(&j, "type", CNI_PLUGIN);
+    json_kstr(&j, "socket", o->socket);
+    json_kstr(&j, "namespaces", o->namespaces);
+    json_kbool(&j, "failOpen", o->fails_open);
+    json_obj_end(&j);
+}
+
+gs_err
+entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
+{
+    struct folder f = { .dir = o->conf_dir, .kept = "" };
+    char derived[NAME_MAX + 1];
+    struct gs_buf entry;
+    gs_err e;
+
+    *changed = false;
+    gs_buf_init(&entry, CNI_BYTES_MAX);
+    put_entry(o, &entry);
+    gs_dir_list(o->conf_dir, find_first, &f);
+    if (f.first[0]) {
+        f.kept = list_for(f.first, derived);
+        e = edit(o, f.first, gs_buf_slice(&entry), changed, why);
+    } else {
+        e = gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", o->conf_dir);
+    }
+    gs_dir_list(o->conf_dir, remove_from, &f);
+    gs_buf_fini(&entry);
+    return e;
+}
+
+gs_err
+entry_remove(const char *conf_dir, struct gs_why *why)
+{
+    struct folder f = { .dir = conf_dir, .kept = "", .why = why };
+
+    gs_dir_list(conf_dir, remove_from, &f);
+    return f.result;
+}

@@ -1,0 +1,643 @@
+/* parent_uv.c - see parent.h.
+ *
+ *     STANDBY ─▶ INHERITING ─▶ STARTING ─▶ SERVING ─▶ RETIRED ─▶ STANDBY
+ *        └── no other parent runs ──▲  ▲── crash ─┘
+ *
+ * Each container has its own socket in a folder that all share. A link there leads the CNI plugin
+ * and a new parent to the socket of the one that serves the node. */
+#include "mesh/kubernetes/parent/parent.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/fsm.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/trim.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/base/os/loop_uv.h"
+#include "mesh/kubernetes/parent/child.h"
+#include "mesh/kubernetes/parent/entry.h"
+#include "mesh/kubernetes/parent/table.h"
+
+#define PATH_TEXT 256
+#define STANDBY_MS 2000
+#define INHERIT_MS 10000
+#define SERVE_MS 10000 /* for the workers to serve the pods that run already */
+#define ASK_MS 5000
+#define ENTRY_SOON_MS 10 /* after a change of the folder; its writer may not have finished */
+#define ENTRY_AGAIN_MS 2000
+#define CRASHES_MAX 5 /* within the next one; after that, pods are better off without capture */
+#define CRASHES_MS 60000
+
+enum { STANDBY, INHERITING, STARTING, SERVING, RETIRED, ENDED };
+static const char *const state_names[] = { "STANDBY", "INHERITING", "STARTING",
+                                           "SERVING", "RETIRED",    "ENDED" };
+static const uint32_t state_moves[] = {
+    [STANDBY] = GS_FSM_BIT(INHERITING) | GS_FSM_BIT(STARTING) | GS_FSM_BIT(ENDED),
+    [INHERITING] = GS_FSM_BIT(STANDBY) | GS_FSM_BIT(STARTING) | GS_FSM_BIT(ENDED),
+    [STARTING] = GS_FSM_BIT(SERVING) | GS_FSM_BIT(ENDED),
+    [SERVING] = GS_FSM_BIT(STARTING) | GS_FSM_BIT(RETIRED) | GS_FSM_BIT(ENDED),
+    [RETIRED] = GS_FSM_BIT(STANDBY) | GS_FSM_BIT(ENDED),
+    [ENDED] = 0,
+};
+static const struct gs_fsm_def state_def = { "parent", state_names, state_moves,
+                                             GS_COUNT(state_names) };
+static const int signal_numbers[] = { SIGTERM, SIGINT, SIGHUP };
+
+struct paths {
+    char run[PATH_TEXT / 2], dir[PATH_TEXT];
+    char own[PATH_TEXT], active[PATH_TEXT]; /* this container's socket, and the link */
+    char retired[PATH_TEXT];                /* has the UID of the pod that last handed over */
+};
+
+struct client { /* a plugin, a probe or a new parent */
+    struct gs_list link;
+    struct parent *parent;
+    struct gs_channel *channel;
+};
+
+struct parent {
+    const struct parent_options *o;
+    struct paths paths;
+    struct gs_loop *loop;
+    struct gs_fsm fsm;
+    struct table table;
+    struct parent_status status, sent_status;
+    struct gs_listener *listener;
+    struct gs_list clients;
+    struct gs_channel *predecessor; /* NULL: none */
+    int pid;                        /* of the node; 0: none runs */
+    bool is_stopping;               /* it has got SIGTERM */
+    bool has_retired;               /* this pod has handed over, maybe in an earlier container */
+    uint64_t ready_ms;              /* from then on, it is ready even if a pod is not served yet */
+    bool has_entry;                 /* the CNI entry was installed at least once */
+    unsigned crashes;
+    uint64_t crashes_since_ms;
+    struct gs_timer deadline, entry;
+    struct gs_signal *signals[GS_COUNT(signal_numbers)];
+    uv_fs_event_t conf_dir;
+    struct gs_why failure;
+};
+
+/* A mount namespace identifies a container, also for the commands that are executed in it. */
+static void
+find_paths(const char *admin_socket, struct paths *out)
+{
+    char copy[PATH_TEXT];
+    struct stat st = { 0 };
+
+    (void)stat("/proc/self/ns/mnt", &st);
+    (void)snprintf(copy, sizeof(copy), "%s", admin_socket);
+    (void)snprintf(out->run, sizeof(out->run), "%s", dirname(copy));
+    (void)snprintf(out->dir, PATH_TEXT, "%s/pods", out->run);
+    (void)snprintf(out->own, PATH_TEXT, "%s/pods/%" PRIu64, out->run, (uint64_t)st.st_ino);
+    (void)snprintf(out->active, PATH_TEXT, "%s/pods/active", out->run);
+    (void)snprintf(out->retired, PATH_TEXT, "%s/pods/retired", out->run);
+}
+
+static void
+send_text(struct gs_channel *to, uint16_t type, const char *text)
+{
+    gs_channel_send(to, &(struct gs_message){ type, -1, gs_slice_str(text) });
+}
+
+static void
+send_status(struct parent *p)
+{
+    if (!p->table.node || memcmp(&p->status, &p->sent_status, sizeof(p->status)) == 0)
+        return;
+    p->sent_status = p->status;
+    gs_channel_send(p->table.node, &(struct gs_message){ WIRE_STATUS, -1,
+                                                         gs_slice(&p->status, sizeof(p->status)) });
+}
+
+static void
+close_predecessor(struct parent *p)
+{
+    if (p->predecessor)
+        gs_channel_close(p->predecessor);
+    p->predecessor = NULL;
+}
+
+static void
+close_client(struct client *c)
+{
+    struct table *t = &c->parent->table;
+
+    table_plugin_left(t, c->channel);
+    if (t->successor == c->channel)
+        table_set_successor(t, NULL);
+    gs_channel_close(c->channel);
+    gs_list_remove(&c->link);
+    gs_free(c);
+}
+
+static void
+close_clients(struct parent *p)
+{
+    GS_LIST_EACH_SAFE(at, &p->clients)
+        close_client(GS_LIST_ENTRY(at, struct client, link));
+}
+
+/* No node runs any more. failure: empty if there was none. */
+static void
+end(struct parent *p, const char *failure)
+{
+    (void)gs_refuse(&p->failure, GS_E_IO, "%s", failure);
+    gs_fsm_move(&p->fsm, ENDED);
+    (void)unlink(p->paths.own);
+    gs_listener_close(p->listener);
+    close_clients(p);
+    close_predecessor(p);
+    table_clear(&p->table);
+    if (p->status.is_uninstalled)
+        (void)!table_clean_others(NULL, &p->failure);
+    gs_loop_disarm(p->loop, &p->deadline);
+    gs_loop_disarm(p->loop, &p->entry);
+    for (size_t i = 0; i < GS_COUNT(p->signals); i++)
+        gs_signal_close(p->signals[i]);
+    uv_close((uv_handle_t *)&p->conf_dir, NULL);
+    gs_loop_stop(p->loop);
+}
+
+/* ---- the CNI entry ---- */
+
+static void
+on_conf_dir(uv_fs_event_t *h, const char *name, int events, int status)
+{
+    struct parent *p = h->data;
+
+    (void)name;
+    (void)events;
+    (void)status;
+    gs_loop_clock(p->loop);
+    gs_loop_arm(p->loop, &p->entry, ENTRY_SOON_MS);
+}
+
+/* Also while the node is not ready, because the pods of meshed namespaces must wait for it. */
+static bool
+keeps_entry(const struct parent *p)
+{
+    return !p->status.proof.text[0] && !p->status.is_uninstalled &&
+           (gs_fsm_is(&p->fsm, SERVING) || (gs_fsm_is(&p->fsm, STARTING) && !p->predecessor));
+}
+
+static void
+on_entry(struct gs_timer *t)
+{
+    struct parent *p = GS_CONTAINER(t, struct parent, entry);
+    char namespaces[PATH_MAX];
+    struct entry_options o = { p->o->cni_conf_dir, p->o->cni_bin_dir, p->paths.active, namespaces,
+                               p->o->fails_open };
+    struct gs_why why = { "" };
+    bool changed;
+
+    if (!keeps_entry(p))
+        return;
+    (void)snprintf(namespaces, sizeof(namespaces), "%s/" NAMESPACES_FILE, p->o->state_dir);
+    (void)uv_fs_event_start(&p->conf_dir, on_conf_dir, o.conf_dir, 0); /* unless it runs */
+    if (entry_install(&o, &changed, &why) != GS_E_OK) {
+        if (strcmp(why.text, p->status.cni.text) != 0)
+            LOG_ERROR("cni.not_installed", "why=\"%s\"", why.text);
+    } else if (changed && p->has_entry) {
+        LOG_WARN("cni.restored", "dir=%s why=\"another program has removed the entry\"",
+                 o.conf_dir);
+        p->status.restored_ms = p->loop->now_ms;
+    } else if (!p->has_entry) {
+        LOG_INFO("cni.installed", "dir=%s", o.conf_dir);
+        p->has_entry = true;
+    }
+    if (why.text[0] || !uv_is_active((uv_handle_t *)&p->conf_dir))
+        gs_loop_arm(p->loop, t, ENTRY_AGAIN_MS);
+    p->status.cni = why;
+    p->status.has_entry = !why.text[0];
+    send_status(p);
+}
+
+/* ---- the node ---- */
+
+static void start_node(struct parent *p);
+
+static void
+become_active(struct parent *p)
+{
+    char temporary[PATH_TEXT + 8];
+
+    gs_fsm_move(&p->fsm, SERVING);
+    p->has_retired = false;
+    (void)snprintf(temporary, sizeof(temporary), "%s.new", p->paths.active);
+    (void)unlink(temporary);
+    if (symlink(strrchr(p->paths.own, '/') + 1, temporary) != 0 ||
+        rename(temporary, p->paths.active) != 0)
+        LOG_ERROR("pods.no_link", "path=%s why=\"%s\"", p->paths.active, strerror(errno));
+    on_entry(&p->entry);
+}
+
+/* Plugins that wait connect again, and so reach the new parent. */
+static void
+retire(struct parent *p)
+{
+    struct gs_why why;
+
+    gs_fsm_move(&p->fsm, RETIRED);
+    p->has_retired = true;
+    table_set_duty(&p->table, TABLE_RETIRED);
+    GS_LIST_EACH_SAFE(at, &p->clients) {
+        struct client *c = GS_LIST_ENTRY(at, struct client, link);
+
+        if (table_plugin_left(&p->table, c->channel))
+            close_client(c);
+    }
+    if (p->o->pod_uid &&
+        gs_file_write(p->paths.retired, gs_slice_str(p->o->pod_uid), &why) != GS_E_OK)
+        LOG_WARN("pods.not_saved", "why=\"%s\"", why.text);
+}
+
+static void
+uninstall(struct parent *p)
+{
+    p->status.removal = (struct gs_why){ "" };
+    (void)!entry_remove(p->o->cni_conf_dir, &p->status.removal);
+    table_set_duty(&p->table, TABLE_REMOVING);
+    (void)!table_clean_others(&p->table, &p->status.removal);
+    if (!p->status.is_uninstalled)
+        LOG_WARN("pods.uninstalled", "why=\"an operator has run gossamer pods uninstall\"");
+    p->status.is_uninstalled = true;
+}
+
+static void
+on_serving_message(struct parent *p, const struct gs_message *m)
+{
+    char uid[POD_UID_TEXT];
+    struct pod_plan plan;
+    struct refused refused;
+
+    if (m->type == WIRE_PLAN && wire_read_plan(m->bytes, &plan)) {
+        table_plan(&p->table, &plan);
+    } else if (m->type == WIRE_FORGET && wire_read_uid(m->bytes, uid)) {
+        table_forget(&p->table, uid);
+    } else if (m->type == WIRE_REFUSE && refused_read(m->bytes, &refused)) {
+        table_refuse(&p->table, refused);
+        send_text(p->table.node, WIRE_REFUSING, "");
+    } else if (m->type == WIRE_COMPLETE) {
+        if (!p->status.proof.text[0])
+            table_set_duty(&p->table, p->status.is_uninstalled ? TABLE_REMOVING : TABLE_CAPTURING);
+        p->ready_ms = p->loop->now_ms + SERVE_MS;
+        gs_trim();
+    } else if (m->type == WIRE_STOPPING) {
+        table_set_duty(&p->table, TABLE_RELEASING);
+    } else if (m->type == WIRE_RETIRED) {
+        retire(p);
+    } else if (m->type == WIRE_UNINSTALL) {
+        uninstall(p);
+    } else {
+        LOG_WARN("pods.bad_message", "type=%u bytes=%zu", m->type, m->bytes.len);
+    }
+}
+
+static void
+on_node_message(void *arg, const struct gs_message *m)
+{
+    struct parent *p = arg;
+
+    if (m->fd >= 0)
+        close(m->fd);
+    if (gs_fsm_is(&p->fsm, STARTING) && m->type == WIRE_ACTIVE)
+        become_active(p);
+    else if (gs_fsm_is(&p->fsm, SERVING))
+        on_serving_message(p, m);
+    send_status(p);
+}
+
+/* The node keeps its end open until it exits. While it starts again, connections wait. */
+static void
+on_node_ended(void *arg, gs_err e)
+{
+    struct parent *p = arg;
+    int code = child_reap(p->pid);
+    struct gs_why why;
+
+    (void)e;
+    p->pid = 0;
+    gs_channel_close(p->table.node);
+    table_set_node(&p->table, NULL);
+    if (p->loop->now_ms >= p->crashes_since_ms + CRASHES_MS) {
+        p->crashes_since_ms = p->loop->now_ms;
+        p->crashes = 0;
+    }
+    (void)gs_refuse(&why, GS_E_IO, "the node has exited with status %d", code);
+    if (p->is_stopping) {
+        end(p, code == 0 || code == 128 + SIGTERM ? "" : why.text);
+    } else if (gs_fsm_is(&p->fsm, RETIRED)) {
+        gs_fsm_move(&p->fsm, STANDBY);
+        table_clear(&p->table);
+        gs_loop_arm(p->loop, &p->deadline, STANDBY_MS);
+        gs_trim();
+    } else if (gs_fsm_is(&p->fsm, SERVING) && ++p->crashes <= CRASHES_MAX) {
+        LOG_ERROR("node.exited", "status=%d why=\"it is started again\"", code);
+        table_end_refusals(&p->table);
+        table_set_duty(&p->table, TABLE_WAITING);
+        start_node(p);
+    } else {
+        end(p, why.text);
+    }
+}
+
+static void
+start_node(struct parent *p)
+{
+    struct gs_channel_events events = { on_node_message, on_node_ended, p };
+    struct gs_why why;
+    int ends[2];
+
+    gs_fsm_move(&p->fsm, STARTING);
+    gs_loop_disarm(p->loop, &p->deadline);
+    if (gs_socket_pair(ends, &why) != GS_E_OK) {
+        end(p, why.text);
+        return;
+    }
+    table_set_node(&p->table, gs_channel_new(p->loop, ends[0], &events));
+    p->sent_status = (struct parent_status){ 0 };
+    send_status(p);
+    p->pid = child_start(p->o->node_arguments, ends[1], p->table.sockets.ends[1]);
+    (void)gs_refuse(&why, GS_E_IO, "cannot start the node: %s", strerror(errno));
+    close(ends[1]);
+    if (p->pid > 0) {
+        on_entry(&p->entry);
+        return;
+    }
+    gs_channel_close(p->table.node);
+    table_set_node(&p->table, NULL);
+    end(p, why.text);
+}
+
+/* ---- the parent of an older pod ---- */
+
+static void
+on_inherited(void *arg, const struct gs_message *m)
+{
+    struct parent *p = arg;
+
+    if (m->type == CONTROL_ALL_SENT && gs_fsm_is(&p->fsm, INHERITING)) {
+        LOG_INFO("pods.inherited", "pods=%zu", p->table.count);
+        start_node(p);
+    } else if (p->table.duty == TABLE_RETIRED && m->fd >= 0) {
+        close(m->fd);
+    } else {
+        table_inherit(&p->table, m);
+    }
+}
+
+static void
+on_predecessor_ended(void *arg, gs_err e)
+{
+    struct parent *p = arg;
+
+    (void)e;
+    close_predecessor(p);
+    if (!gs_fsm_is(&p->fsm, INHERITING))
+        return;
+    LOG_INFO("pods.waiting", "why=\"the running gossamer pod is starting or stopping\"");
+    gs_fsm_move(&p->fsm, STANDBY);
+    table_clear(&p->table);
+    gs_loop_arm(p->loop, &p->deadline, STANDBY_MS / 4);
+}
+
+/* After a hand-over, kubelet keeps this pod until the new one is ready. If that one vanishes
+ * instead, this one must serve the node again. */
+static void
+on_deadline(struct gs_timer *t)
+{
+    struct parent *p = GS_CONTAINER(t, struct parent, deadline);
+    struct gs_channel_events events = { on_inherited, on_predecessor_ended, p };
+
+    if (gs_fsm_is(&p->fsm, INHERITING)) {
+        end(p, "the running gossamer pod does not hand over; delete it");
+        return;
+    }
+    close_predecessor(p);
+    p->predecessor = gs_channel_connect(p->loop, p->paths.active, GS_SLICE(""), &events);
+    if (!p->predecessor || gs_channel_peer_pid(p->predecessor) == getpid()) {
+        close_predecessor(p);
+        start_node(p);
+    } else if (p->has_retired) {
+        close_predecessor(p);
+        gs_loop_arm(p->loop, t, STANDBY_MS);
+    } else if (p->status.proof.text[0]) {
+        end(p, "capture does not work, so the running gossamer pod keeps this node");
+    } else {
+        gs_fsm_move(&p->fsm, INHERITING);
+        send_text(p->predecessor, CONTROL_HAND_OVER, "");
+        gs_loop_arm(p->loop, t, INHERIT_MS);
+    }
+}
+
+/* ---- clients ---- */
+
+static const char *
+why_not_ready(struct parent *p)
+{
+    if (p->has_retired || p->status.is_uninstalled)
+        return "";
+    if (p->status.proof.text[0])
+        return p->status.proof.text;
+    if (!gs_fsm_is(&p->fsm, SERVING))
+        return "the node is starting";
+    if (p->table.duty == TABLE_WAITING)
+        return "the node waits for other nodes, or for the API server; see gossamer check";
+    if (p->table.duty != TABLE_CAPTURING)
+        return "the node is stopping";
+    if (table_is_served(&p->table))
+        p->ready_ms = 0;
+    return p->loop->now_ms >= p->ready_ms ? "" : "the running pods are being captured";
+}
+
+/* A retired parent has no pods, but the link leads here if its successor died too early. */
+static bool
+serve_successor(struct parent *p, struct gs_channel *c)
+{
+    if (!p->has_retired && (!gs_fsm_is(&p->fsm, SERVING) || p->is_stopping || p->table.successor))
+        return false;
+    if (!p->has_retired)
+        table_set_successor(&p->table, c);
+    send_text(c, CONTROL_ALL_SENT, "");
+    return true;
+}
+
+static void
+on_request(void *arg, const struct gs_message *m)
+{
+    struct client *c = arg;
+    struct parent *p = c->parent;
+    char uid[POD_UID_TEXT];
+    bool is_served = true;
+
+    if (m->type == CONTROL_ADD && !p->has_retired && wire_read_uid(m->bytes, uid)) {
+        if (!table_add(&p->table, uid, m->fd, c->channel))
+            close_client(c); /* the plugin decides by the pod's namespace */
+        return;
+    }
+    if (m->fd >= 0)
+        close(m->fd);
+    if (m->type == CONTROL_READY)
+        send_text(c->channel, CONTROL_READY, why_not_ready(p));
+    else
+        is_served = m->type == CONTROL_HAND_OVER && serve_successor(p, c->channel);
+    if (!is_served)
+        close_client(c);
+}
+
+static void
+on_client_ended(void *arg, gs_err e)
+{
+    (void)e;
+    close_client(arg);
+}
+
+/* Only root can reach the socket. */
+static void
+on_accepted(void *arg, int fd)
+{
+    struct client *c = gs_zalloc(sizeof(*c));
+
+    c->parent = arg;
+    c->channel = gs_channel_new(c->parent->loop, fd,
+                                &(struct gs_channel_events){ on_request, on_client_ended, c });
+    gs_list_push_back(&c->parent->clients, &c->link);
+}
+
+/* ---- start and end ---- */
+
+/* A retired node finishes its requests until kubelet's grace period ends. */
+static void
+on_signal(void *arg, int signum)
+{
+    struct parent *p = arg;
+
+    p->is_stopping = p->is_stopping || signum != SIGHUP;
+    if (p->pid > 0 && !gs_fsm_is(&p->fsm, RETIRED) && kill(p->pid, signum) != 0)
+        LOG_ERROR("node.not_signaled", "why=\"%s; that needs CAP_KILL\"", strerror(errno));
+    if (p->pid == 0 && p->is_stopping)
+        end(p, "");
+}
+
+static bool
+is_noted_as_retired(const struct parent *p)
+{
+    struct gs_buf uid;
+    bool is;
+
+    gs_buf_init(&uid, POD_UID_TEXT);
+    is = p->o->pod_uid && gs_file_read(p->paths.retired, GS_FILE_REGULAR, &uid, NULL) == GS_E_OK &&
+         gs_slice_eq(gs_buf_slice(&uid), gs_slice_str(p->o->pod_uid));
+    gs_buf_fini(&uid);
+    return is;
+}
+
+static void
+start(struct parent *p, int listener)
+{
+    gs_fsm_init(&p->fsm, &state_def, STANDBY);
+    gs_list_init(&p->clients);
+    gs_timer_init(&p->deadline, on_deadline);
+    gs_timer_init(&p->entry, on_entry);
+    GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->conf_dir) == 0);
+    p->conf_dir.data = p;
+    for (size_t i = 0; i < GS_COUNT(p->signals); i++)
+        p->signals[i] = gs_signal_watch(p->loop, signal_numbers[i], on_signal, p);
+    p->listener = gs_listener_new(
+        p->loop, listener, &(struct gs_listener_events){ .accepted = on_accepted, .arg = p });
+    p->has_retired = is_noted_as_retired(p);
+    if (sandbox_prove(&p->status.proof) != GS_E_OK)
+        LOG_ERROR("pods.cannot_capture", "why=\"%s\"", p->status.proof.text);
+    on_deadline(&p->deadline);
+}
+
+static gs_err
+refuse_other_user(struct gs_why *why)
+{
+    return geteuid() == 0 ? GS_E_OK : gs_refuse(why, GS_E_DENIED, "this command needs root");
+}
+
+gs_err
+parent_run(const struct parent_options *o, struct gs_why *why)
+{
+    struct parent p = { .o = o };
+    struct rlimit files;
+    int listener;
+    gs_err e;
+
+    find_paths(o->admin_socket, &p.paths);
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+        (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){ files.rlim_max, files.rlim_max });
+    if ((e = refuse_other_user(why)) != GS_E_OK || (e = sandbox_setup(why)) != GS_E_OK ||
+        (e = child_prepare_dirs(o->state_dir, p.paths.run, p.paths.dir, why)) != GS_E_OK)
+        return e;
+    if ((listener = gs_listen_unix(p.paths.own, 0600, why)) < 0)
+        return GS_E_IO;
+    p.loop = gs_loop_new("pods", gs_rng_seed_from_system());
+    if ((e = table_init(&p.table, p.loop, why)) == GS_E_OK) {
+        start(&p, listener);
+        gs_loop_run(p.loop);
+        table_fini(&p.table);
+    }
+    gs_loop_free(p.loop);
+    return p.failure.text[0] ? gs_refuse(why, GS_E_IO, "%s", p.failure.text) : e;
+}
+
+/* ---- other commands ---- */
+
+/* Both messages are so short that they arrive in one piece. */
+gs_err
+parent_ask_ready(const char *admin_socket, struct gs_why *why)
+{
+    struct {
+        struct gs_message_header header;
+        char text[sizeof(why->text)];
+    } m = { { 0, CONTROL_READY } };
+    struct paths paths;
+    bool has_reply;
+    int fd;
+
+    find_paths(admin_socket, &paths);
+    if ((fd = gs_connect_unix(paths.own)) < 0)
+        return gs_refuse(why, GS_E_NOT_FOUND,
+                         "cannot reach gossamer pods run in this container: %s", strerror(errno));
+    has_reply = send(fd, &m, sizeof(m.header), MSG_NOSIGNAL) > 0 &&
+                poll(&(struct pollfd){ fd, POLLIN }, 1, ASK_MS) == 1 &&
+                read(fd, &m, sizeof(m) - 1) >= (ssize_t)sizeof(m.header);
+    close(fd);
+    if (!has_reply)
+        return gs_refuse(why, GS_E_TIMEOUT, "gossamer pods run does not respond");
+    return m.text[0] ? gs_refuse(why, GS_E_AGAIN, "not ready: %s", m.text) : GS_E_OK;
+}
+
+gs_err
+parent_clean(const char *admin_socket, const char *cni_conf_dir, struct gs_why *why)
+{
+    struct paths paths;
+    gs_err e, entry;
+    int fd;
+
+    find_paths(admin_socket, &paths);
+    if ((fd = gs_connect_unix(paths.active)) >= 0) {
+        close(fd);
+        return gs_refuse(why, GS_E_IN_USE, "gossamer pods run is starting on this node");
+    }
+    if ((e = refuse_other_user(why)) != GS_E_OK || (e = sandbox_setup(why)) != GS_E_OK)
+        return e;
+    entry = entry_remove(cni_conf_dir, why);
+    e = table_clean_others(NULL, why);
+    return e != GS_E_OK ? e : entry;
+}

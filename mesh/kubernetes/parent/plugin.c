@@ -1,0 +1,254 @@
+/* plugin.c - gossamer-cni, the chained CNI plugin. It delays the start of a pod until the parent
+ * has captured it. The container runtime runs it on the host, so it is linked statically and starts
+ * no program. It never calls the API server, and only ADD can fail.
+ *
+ *     the pod's namespace    the parent does not respond in time
+ *     is not meshed          the pod starts
+ *     is meshed              the pod fails, and kubelet tries again; with "failOpen", it starts */
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/un.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/channel.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/kubernetes/parent/cni.h"
+#include "mesh/kubernetes/parent/wire.h"
+
+#define LONG_MS 10000 /* also covers a watch that connects again */
+#define SHORT_MS 2000 /* for a parent that hangs, or whose node is not ready */
+#define RETRY_MS 50
+#define CODE_BAD_ENVIRONMENT 4 /* the error codes of the specification */
+#define CODE_BAD_CONTENT 6
+#define CODE_TRY_AGAIN 11
+
+struct request {
+    struct gs_slice config, uid;
+    bool is_meshed;
+    int64_t begun_ms;
+    struct gs_why why; /* it is not captured yet */
+    bool is_unknown;   /* to the node; its namespace may be new, or it may have a label itself */
+};
+
+static int64_t
+now_ms(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+static int
+left_ms(const struct request *r)
+{
+    int64_t left = r->begun_ms + (r->is_meshed || r->is_unknown ? LONG_MS : SHORT_MS) - now_ms();
+
+    return left > 0 ? (int)left : 0;
+}
+
+static void
+read_all(int fd, struct gs_buf *out)
+{
+    char bytes[4096];
+    ssize_t n;
+
+    gs_buf_init(out, CNI_BYTES_MAX);
+    while ((n = read(fd, bytes, sizeof(bytes))) > 0 && !out->failed)
+        (void)gs_buf_put(out, bytes, (size_t)n);
+}
+
+static bool
+is_listed(struct gs_slice file, struct gs_slice ns)
+{
+    char *path = gs_slice_dup(file);
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW);
+    struct gs_slice rest, line;
+    struct gs_buf text;
+    bool found = false;
+
+    read_all(fd, &text);
+    for (rest = gs_buf_slice(&text); !found && gs_slice_cut(&rest, '\n', &line);)
+        found = ns.len > 0 && gs_slice_eq(line, ns);
+    gs_buf_fini(&text);
+    gs_free(path);
+    return found;
+}
+
+/* ---- the parent ---- */
+
+static bool
+send_pod(int fd, struct gs_slice uid, int netns)
+{
+    struct {
+        struct gs_message_header header;
+        char uid[POD_UID_TEXT];
+    } message = { { (uint32_t)uid.len, CONTROL_ADD } };
+    union {
+        struct cmsghdr header;
+        char room[CMSG_SPACE(sizeof(int))];
+    } rights = { .header = { CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS } };
+    struct iovec iov = { &message, sizeof(message.header) + uid.len };
+
+    memcpy(message.uid, uid.ptr, uid.len);
+    memcpy(rights.room + CMSG_LEN(0), &netns, sizeof(int));
+    return sendmsg(fd,
+                   &(struct msghdr){ .msg_iov = &iov,
+                                     .msg_iovlen = 1,
+                                     .msg_control = &rights,
+                                     .msg_controllen = sizeof(rights) },
+                   MSG_NOSIGNAL) > 0;
+}
+
+/* The parent writes each of these small messages at once. */
+static bool
+await_start(int fd, struct request *r)
+{
+    struct gs_message_header h;
+
+    while (poll(&(struct pollfd){ fd, POLLIN }, 1, left_ms(r)) == 1 &&
+           read(fd, &h, sizeof(h)) == sizeof(h) && h.len < sizeof(r->why.text)) {
+        if (h.type == CONTROL_START)
+            return true;
+        if (h.type == CONTROL_UNKNOWN) {
+            r->is_unknown = true;
+            continue;
+        }
+        r->is_meshed = true;
+        r->why = (struct gs_why){ "" };
+        if (read(fd, r->why.text, h.len) != (ssize_t)h.len)
+            break;
+    }
+    return false;
+}
+
+static bool
+ask(struct request *r, int netns)
+{
+    struct sockaddr_un parent = { .sun_family = AF_UNIX };
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    bool may_start = false;
+
+    (void)snprintf(parent.sun_path, sizeof(parent.sun_path), "%.*s",
+                   GS_SLICE_FMT(cni_string(r->config, "socket")));
+    (void)gs_refuse(&r->why, GS_E_IO, "gossamer does not run on this node");
+    if (connect(fd, (struct sockaddr *)&parent, sizeof(parent)) == 0 &&
+        send_pod(fd, r->uid, netns)) {
+        (void)gs_refuse(&r->why, GS_E_IO, "gossamer has not got the pod from the API server yet");
+        may_start = await_start(fd, r);
+    }
+    close(fd);
+    return may_start;
+}
+
+/* ---- commands ---- */
+
+static struct gs_slice
+version_of(struct gs_slice config)
+{
+    struct gs_slice version = cni_string(config, "cniVersion");
+
+    return version.len > 0 ? version : GS_SLICE("1.1.0");
+}
+
+static int
+fail(struct gs_slice config, unsigned code, const char *message, const char *details)
+{
+    struct json_out j;
+    struct gs_buf out;
+
+    gs_buf_init(&out, CNI_BYTES_MAX);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_kslice(&j, "cniVersion", version_of(config));
+    json_ku64(&j, "code", code);
+    json_kstr(&j, "msg", message);
+    json_kstr(&j, "details", details);
+    json_obj_end(&j);
+    (void)puts(gs_buf_cstr(&out));
+    gs_buf_fini(&out);
+    return 1;
+}
+
+/* A connection that ends is made again: a new parent may have taken over. */
+static bool
+is_cleared(struct request *r)
+{
+    const char *path = getenv("CNI_NETNS");
+    int netns = open(path ? path : "", O_RDONLY);
+
+    if (netns < 0 || r->uid.len == 0 || r->uid.len >= POD_UID_TEXT) {
+        (void)gs_refuse(&r->why, GS_E_IO, "the container runtime passes no valid %s",
+                        netns < 0 ? "CNI_NETNS" : "K8S_POD_UID");
+        return false;
+    }
+    while (!ask(r, netns)) {
+        (void)poll(NULL, 0, r->is_meshed ? RETRY_MS : 0);
+        if (!r->is_meshed || left_ms(r) == 0)
+            return false;
+    }
+    return true;
+}
+
+static int
+add(struct gs_slice config)
+{
+    struct gs_slice arguments = gs_slice_str(getenv("CNI_ARGS"));
+    struct gs_slice result = cni_member(config, "prevResult");
+    struct request r = { config, cni_argument(arguments, "K8S_POD_UID"),
+                         is_listed(cni_string(config, "namespaces"),
+                                   cni_argument(arguments, "K8S_POD_NAMESPACE")),
+                         now_ms() };
+
+    if (result.len == 0)
+        return fail(config, CODE_BAD_CONTENT, "the input has no prevResult",
+                    CNI_PLUGIN " must follow another plugin in a list");
+    if (!is_cleared(&r) && r.is_meshed &&
+        !gs_slice_eq(cni_member(config, "failOpen"), GS_SLICE("true")))
+        return fail(config, CODE_TRY_AGAIN, "the pod belongs to the mesh, but is not captured",
+                    r.why.text);
+    (void)printf("%.*s\n", GS_SLICE_FMT(result));
+    return 0;
+}
+
+static int
+run(const char *command, struct gs_slice config)
+{
+    /* Nothing outlives a pod's namespace. A bad STATUS would stop unmeshed pods, too. */
+    static const char *const without_effect[] = { "DEL", "CHECK", "GC", "STATUS" };
+
+    for (size_t i = 0; i < GS_COUNT(without_effect); i++) {
+        if (strcmp(command, without_effect[i]) == 0)
+            return 0;
+    }
+    if (strcmp(command, "ADD") == 0)
+        return add(config);
+    if (strcmp(command, "VERSION") != 0)
+        return fail(config, CODE_BAD_ENVIRONMENT, "unknown CNI_COMMAND", command);
+    (void)printf("{\"cniVersion\": \"%.*s\", \"supportedVersions\": "
+                 "[\"0.3.0\", \"0.3.1\", \"0.4.0\", \"1.0.0\", \"1.1.0\"]}\n",
+                 GS_SLICE_FMT(version_of(config)));
+    return 0;
+}
+
+int
+main(void)
+{
+    const char *command = getenv("CNI_COMMAND");
+    struct gs_buf config;
+    int code;
+
+    if (!command) {
+        (void)fputs("This is gossamer's CNI plugin. The container runtime runs it.\n", stderr);
+        return 0;
+    }
+    read_all(STDIN_FILENO, &config);
+    code = run(command, gs_buf_slice(&config));
+    gs_buf_fini(&config);
+    return code;
+}

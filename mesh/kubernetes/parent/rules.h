@@ -1,0 +1,34 @@
+/* rules.h - the nftables tables of a pod.
+ *
+ *     table inet gossamer            ends with its socket, so that no pod waits for a dead process
+ *       out    new connections of the pod go to loopback:4141, except those of the node;
+ *              those to an address in the sets of capture/refused.h are reset
+ *       in     new connections to a listening port go to :4142
+ *       apart  a delivery has the caller's address, so it gets a conntrack zone of its own
+ *       back   marks the replies to a delivery, which a routing rule then keeps in the pod
+ *       inner  the same for replies from an inner network, to which the pod forwards a port
+ *       learn_local, learn_forwarded   record where the pod's own NAT rules have sent a knock
+ *       follow sends that caller's deliveries there too, because they skip NAT in prerouting
+ *     table inet gossamer_guard      stays until the pod leaves the mesh
+ *       keep   keeps NAT on, so that clients see the end of a dead process's connections
+ *       in     refuses connections that were not redirected, except kubelet's probes */
+#pragma once
+
+#include "mesh/kubernetes/parent/wire.h"
+
+#define RULES_TABLE "gossamer"
+#define RULES_GUARD_TABLE "gossamer_guard"
+#define MARK_DIRECT 0x4140
+#define MARK_REPLY 0x4141
+#define MARK_DELIVERY 0x4142
+
+struct rules {
+    const struct pod_plan *plan;
+    struct gs_addr kubelet[2]; /* the source addresses of probes; family 0: none */
+    bool captures_loopback;    /* for a namespace without another device */
+};
+
+/* fd: a socket of NETLINK_NETFILTER in the pod. One transaction; a failure changes nothing. */
+gs_err rules_write(int fd, const struct rules *rules, struct gs_why *why) GS_MUST_CHECK;
+/* Removes the table that has no owner. GS_E_NOT_FOUND: the pod has none. */
+gs_err rules_remove_guard(int fd, struct gs_why *why) GS_MUST_CHECK;

@@ -1,0 +1,397 @@
+/* sandbox.c - see sandbox.h, setns(2) and ioctl_ns(2). */
+#include "mesh/kubernetes/parent/sandbox.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <sched.h>
+#include <sys/ioctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <linux/inet_diag.h>
+#include <linux/nsfs.h>
+#include <linux/sock_diag.h>
+
+#include <gossamer/base/netns.h>
+
+#include "mesh/capture/process/nft.h"
+#include "mesh/capture/process/routes.h"
+#include "mesh/kubernetes/parent/rules.h"
+
+#define OWN_NAMESPACE "/proc/thread-self/ns/net"
+#define BACKLOG 4096
+#define PROOF_MS 2000
+
+static const struct marked_route replies = { 4140, MARK_REPLY, 41 };
+
+static int host = -1;
+static uint64_t host_inodes[2]; /* of this process, and of process 1 */
+
+/* ---- namespaces ---- */
+
+gs_err
+sandbox_setup(struct gs_why *why)
+{
+    struct stat st;
+
+    if ((host = open(OWN_NAMESPACE, O_RDONLY | O_CLOEXEC)) < 0 || fstat(host, &st) != 0)
+        return gs_refuse(why, GS_E_IO, "cannot open " OWN_NAMESPACE ": %s", strerror(errno));
+    host_inodes[0] = st.st_ino;
+    if (stat("/proc/1/ns/net", &st) == 0)
+        host_inodes[1] = st.st_ino;
+    return GS_E_OK;
+}
+
+bool
+sandbox_enter(int fd)
+{
+    return setns(fd, CLONE_NEWNET) == 0;
+}
+
+void
+sandbox_leave(void)
+{
+    int error = errno;
+    bool is_back = sandbox_enter(host);
+
+    GS_ASSERT(is_back);
+    errno = error;
+}
+
+static gs_err
+refuse_entry(struct gs_why *why)
+{
+    return gs_refuse(why, GS_E_DENIED,
+                     "cannot enter a network namespace: %s; that needs CAP_SYS_ADMIN, and "
+                     "AppArmor or SELinux must allow it",
+                     strerror(errno));
+}
+
+gs_err
+sandbox_open(struct sandbox *s, int fd)
+{
+    struct stat st;
+
+    if (fd < 0)
+        return GS_E_DENIED;
+    if (ioctl(fd, NS_GET_NSTYPE) != CLONE_NEWNET || fstat(fd, &st) != 0 ||
+        st.st_ino == host_inodes[0] || st.st_ino == host_inodes[1]) {
+        close(fd);
+        return GS_E_DENIED;
+    }
+    *s = (struct sandbox){ .netns = st.st_ino, .fd = fd, .nftables = -1 };
+    return GS_E_OK;
+}
+
+static void
+close_listeners(struct sandbox *s)
+{
+    while (s->listener_count > 0)
+        close(s->listeners[--s->listener_count]);
+}
+
+void
+sandbox_close_sockets(struct sandbox *s)
+{
+    if (s->netns && s->nftables >= 0)
+        close(s->nftables);
+    s->nftables = -1;
+    close_listeners(s);
+}
+
+void
+sandbox_close(struct sandbox *s)
+{
+    sandbox_close_sockets(s);
+    if (s->netns)
+        close(s->fd);
+    *s = (struct sandbox){ 0 };
+}
+
+/* ---- inside the namespace ---- */
+
+/* Some runtimes do this only after the CNI plugins have run. */
+static void
+raise_loopback(void)
+{
+    struct ifreq device = { .ifr_name = "lo" };
+    int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+
+    if (fd < 0)
+        return;
+    if (ioctl(fd, SIOCGIFFLAGS, &device) == 0 && !(device.ifr_flags & IFF_UP)) {
+        device.ifr_flags |= IFF_UP;
+        (void)ioctl(fd, SIOCSIFFLAGS, &device);
+    }
+    close(fd);
+}
+
+/* IP_FREEBIND lets it bind to ::1 in a pod that has IPv6 turned off. */
+static int
+listen_at(const struct gs_addr *address)
+{
+    struct sockaddr_storage sa;
+    socklen_t len = gs_addr_to_sockaddr(address, &sa);
+    int fd = socket(sa.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int one = 1, error;
+
+    if (fd < 0)
+        return -1;
+    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+    (void)setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &one, sizeof(one));
+    if (address->family == 6)
+        (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof(one));
+    if (bind(fd, (struct sockaddr *)&sa, len) == 0 && listen(fd, BACKLOG) == 0)
+        return fd;
+    error = errno;
+    close(fd);
+    errno = error;
+    return -1;
+}
+
+static gs_err
+open_listeners(struct sandbox *s, struct gs_why *why)
+{
+    static const struct gs_addr addresses[POD_LISTENERS] = {
+        { 4, POD_OUTBOUND_PORT, { 127, 0, 0, 1 } },
+        { 4, POD_INBOUND_PORT, { 0 } },
+        { 6, POD_OUTBOUND_PORT, { [15] = 1 } },
+        { 6, POD_INBOUND_PORT, { 0 } },
+    };
+
+    for (const struct gs_addr *a = addresses; a < addresses + POD_LISTENERS; a++) {
+        int fd = listen_at(a);
+
+        if (fd >= 0) {
+            s->listeners[s->listener_count++] = fd;
+        } else if (errno != EAFNOSUPPORT) {
+            (void)gs_refuse(why, GS_E_IO, "cannot listen on port %u in the pod: %s", a->port,
+                            strerror(errno));
+            close_listeners(s);
+            return GS_E_IO;
+        }
+    }
+    return GS_E_OK;
+}
+
+/* A pod without an IPv6 address may lack IPv6 altogether. */
+static gs_err
+change_routes(const struct sandbox *s, enum routes_change change, struct gs_why *why)
+{
+    int fd = netlink_open(NETLINK_ROUTE);
+    int error = fd < 0 ? errno : routes_change_marked(fd, change, AF_INET, &replies);
+    int error6 = fd < 0 ? 0 : routes_change_marked(fd, change, AF_INET6, &replies);
+
+    if (fd >= 0)
+        close(fd);
+    if (!error && (s->ips[0].family == 6 || s->ips[1].family == 6))
+        error = error6;
+    if (error)
+        return gs_refuse(why, GS_E_IO, "cannot change the pod's routing rules: %s",
+                         strerror(error));
+    return GS_E_OK;
+}
+
+/* The first address of each family, except loopback and link-local ones. */
+static void
+find_addresses(struct sandbox *s)
+{
+    struct ifaddrs *all;
+    size_t count = 0;
+
+    if (getifaddrs(&all) != 0)
+        return;
+    for (const struct ifaddrs *i = all; i && count < GS_COUNT(s->ips); i = i->ifa_next) {
+        struct gs_addr a;
+
+        if (i->ifa_addr && !(i->ifa_flags & IFF_LOOPBACK) &&
+            gs_addr_from_sockaddr(&a, i->ifa_addr) == GS_E_OK && !gs_addr_is_metadata(&a) &&
+            (count == 0 || a.family != s->ips[0].family))
+            s->ips[count++] = a;
+    }
+    freeifaddrs(all);
+}
+
+void
+sandbox_find_addresses(struct sandbox *s)
+{
+    if (!sandbox_enter(s->fd))
+        return;
+    find_addresses(s);
+    sandbox_leave();
+}
+
+static gs_err
+prepare(struct sandbox *s, struct gs_why *why)
+{
+    gs_err e;
+
+    raise_loopback();
+    find_addresses(s);
+    if (s->listener_count == 0 && (e = open_listeners(s, why)) != GS_E_OK)
+        return e;
+    if (s->nftables < 0) {
+        if ((s->nftables = netlink_open(NETLINK_NETFILTER)) < 0)
+            return gs_refuse(why, GS_E_UNSUPPORTED, "cannot use nfnetlink: %s", strerror(errno));
+        s->had_rules = nft_find_table(s->nftables, RULES_GUARD_TABLE) == 0;
+    }
+    return change_routes(s, ROUTES_ADD, why);
+}
+
+/* ---- applying ---- */
+
+/* The source address that the host, and so kubelet, uses for this destination. Sends nothing. */
+static struct gs_addr
+source_for(struct gs_addr to)
+{
+    struct gs_addr from = { 0 };
+    struct sockaddr_storage sa;
+    socklen_t len;
+    int fd;
+
+    if (to.family == 0)
+        return from;
+    to.port = POD_INBOUND_PORT;
+    len = gs_addr_to_sockaddr(&to, &sa);
+    if ((fd = socket(sa.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0)) < 0)
+        return from;
+    if (connect(fd, (struct sockaddr *)&sa, len) != 0 ||
+        getsockname(fd, (struct sockaddr *)&sa, &len) != 0 ||
+        gs_addr_from_sockaddr(&from, (struct sockaddr *)&sa) != GS_E_OK)
+        from.family = 0;
+    close(fd);
+    return from;
+}
+
+static gs_err
+apply(struct sandbox *s, struct rules *rules, struct gs_why *why)
+{
+    gs_err e = GS_E_OK;
+
+    if (rules->plan->mode == POD_CAPTURED) {
+        if (!sandbox_enter(s->fd))
+            return refuse_entry(why);
+        e = prepare(s, why);
+        sandbox_leave();
+    }
+    if (e != GS_E_OK || s->nftables < 0)
+        return e;
+    for (size_t i = 0; i < GS_COUNT(s->ips); i++)
+        rules->kubelet[i] = source_for(s->ips[i]);
+    if ((e = rules_write(s->nftables, rules, why)) == GS_E_OK && rules->plan->mode == POD_DIRECT)
+        close_listeners(s);
+    return e;
+}
+
+gs_err
+sandbox_apply(struct sandbox *s, const struct pod_plan *plan, struct gs_why *why)
+{
+    return apply(s, &(struct rules){ .plan = plan }, why);
+}
+
+gs_err
+sandbox_clean(const struct sandbox *s, struct gs_why *why)
+{
+    int fd;
+    gs_err e;
+
+    if (!sandbox_enter(s->fd))
+        return refuse_entry(why);
+    fd = netlink_open(NETLINK_NETFILTER);
+    if ((e = rules_remove_guard(fd, why)) == GS_E_OK)
+        e = change_routes(s, ROUTES_REMOVE, why);
+    sandbox_leave();
+    if (fd >= 0)
+        close(fd);
+    return e == GS_E_NOT_FOUND ? GS_E_OK : e;
+}
+
+/* A socket without an inode in FIN_WAIT2 has sent everything, and no process has it. */
+static void
+on_socket(void *arg, uint16_t type, struct gs_slice payload)
+{
+    struct inet_diag_msg m;
+    uint32_t mark = 0;
+
+    if (type != SOCK_DIAG_BY_FAMILY || !netlink_take_header(&payload, &m, sizeof(m)) ||
+        (m.idiag_inode == 0 && m.idiag_state == TCP_FIN_WAIT2))
+        return;
+    (void)netlink_find(payload, INET_DIAG_MARK, &mark, sizeof(mark));
+    if (mark == MARK_DELIVERY || ntohs(m.id.idiag_sport) == POD_OUTBOUND_PORT ||
+        ntohs(m.id.idiag_sport) == POD_INBOUND_PORT)
+        *(bool *)arg = true;
+}
+
+bool
+sandbox_is_in_use(const struct sandbox *s)
+{
+    static const uint8_t families[] = { AF_INET, AF_INET6 };
+    bool is_used = false;
+    int fd;
+
+    if (!sandbox_enter(s->fd))
+        return true;
+    fd = netlink_open(NETLINK_SOCK_DIAG);
+    sandbox_leave();
+    for (size_t i = 0; i < GS_COUNT(families) && !is_used; i++) {
+        struct inet_diag_req_v2 question = { .sdiag_family = families[i],
+                                             .sdiag_protocol = IPPROTO_TCP,
+                                             .idiag_states = ~(1u << TCP_TIME_WAIT) };
+        struct netlink_request r;
+
+        netlink_request_init(&r);
+        netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
+        is_used = netlink_send(fd, &r, on_socket, &is_used) != 0 || is_used;
+        netlink_request_fini(&r);
+    }
+    if (fd >= 0)
+        close(fd);
+    return is_used;
+}
+
+/* ---- the proof ---- */
+
+static bool
+is_redirected(const struct sandbox *s)
+{
+    struct sockaddr_in nobody = { AF_INET, htons(9), { htonl(INADDR_LOOPBACK + 1) } };
+    bool arrived;
+    int fd;
+
+    if (!sandbox_enter(s->fd))
+        return false;
+    fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    sandbox_leave();
+    if (fd < 0)
+        return false;
+    (void)connect(fd, (struct sockaddr *)&nobody, sizeof(nobody));
+    arrived = poll(&(struct pollfd){ s->listeners[0], POLLIN }, 1, PROOF_MS) == 1;
+    close(fd);
+    return arrived;
+}
+
+gs_err
+sandbox_prove(struct gs_why *why)
+{
+    static const struct pod_plan plan = { .mode = POD_CAPTURED, .guard = GUARD_ON };
+    struct sandbox s;
+    gs_err e;
+    int fd;
+
+    if (!sandbox_enter(host) || unshare(CLONE_NEWNET) != 0)
+        return refuse_entry(why);
+    fd = open(OWN_NAMESPACE, O_RDONLY | O_CLOEXEC);
+    sandbox_leave();
+    if (sandbox_open(&s, fd) != GS_E_OK)
+        return gs_refuse(why, GS_E_DENIED, "cannot open a new network namespace");
+    e = apply(&s, &(struct rules){ .plan = &plan, .captures_loopback = true }, why);
+    if (e == GS_E_OK && !is_redirected(&s))
+        e = gs_refuse(why, GS_E_IO, "the kernel accepts the rules, but redirects no connection");
+    sandbox_close(&s);
+    return e;
+}

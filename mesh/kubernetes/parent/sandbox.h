@@ -1,0 +1,37 @@
+/* sandbox.h - the network namespace of one pod, and what the parent keeps in it. The calls enter
+ * the namespace on the calling thread, and return to the host's. */
+#pragma once
+
+#include "mesh/kubernetes/parent/wire.h"
+
+struct sandbox {    /* zeroed: there is none */
+    uint64_t netns; /* the inode */
+    int fd;
+    int nftables; /* owns the table with the redirects; -1: there are no rules of ours */
+    int listeners[POD_LISTENERS];
+    uint32_t listener_count;
+    bool had_rules;        /* of an earlier process */
+    struct gs_addr ips[2]; /* family 0: none */
+};
+
+/* Opens the namespace of this process as the host's. Call it first. */
+gs_err sandbox_setup(struct gs_why *why) GS_MUST_CHECK;
+bool sandbox_enter(int fd); /* false: see errno */
+void sandbox_leave(void);
+
+/* Takes the descriptor. GS_E_DENIED: it is the host's namespace, or no network namespace at all. */
+gs_err sandbox_open(struct sandbox *s, int fd) GS_MUST_CHECK;
+/* Ends the redirects, unless another process has the sockets too. The guard and the routes stay. */
+void sandbox_close(struct sandbox *s);
+void sandbox_close_sockets(struct sandbox *s);  /* the same, but keeps the namespace */
+void sandbox_find_addresses(struct sandbox *s); /* sandbox_apply() does that too */
+/* Brings listeners, routes and rules in line with the plan. */
+gs_err sandbox_apply(struct sandbox *s, const struct pod_plan *plan, struct gs_why *why)
+    GS_MUST_CHECK;
+/* Does a connection still depend on the tables or the routes? True if that is not known. */
+bool sandbox_is_in_use(const struct sandbox *s);
+/* Removes the guard and the routes, which an earlier process may have left. */
+gs_err sandbox_clean(const struct sandbox *s, struct gs_why *why) GS_MUST_CHECK;
+
+/* Captures a connection in a scratch namespace. why names what this machine lacks. */
+gs_err sandbox_prove(struct gs_why *why) GS_MUST_CHECK;

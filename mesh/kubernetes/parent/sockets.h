@@ -1,0 +1,27 @@
+/* sockets.h - creates sockets in captured pods for the node; see base/netns.h. That has a thread of
+ * its own, because a worker of the node blocks until it gets the reply. */
+#pragma once
+
+#include <pthread.h>
+
+#include <gossamer/base/vec.h>
+
+#include "mesh/kubernetes/parent/sandbox.h"
+
+struct sockets {
+    int ends[2]; /* the thread's, and the node's */
+    pthread_t thread;
+    pthread_mutex_t lock; /* of the list */
+    GS_VEC(struct allowed_netns {
+        uint64_t netns;
+        int fd;
+    })
+    allowed;
+    unsigned knocks; /* so far; chooses the port */
+};
+
+gs_err sockets_start(struct sockets *s, struct gs_why *why) GS_MUST_CHECK;
+void sockets_stop(struct sockets *s);
+/* Borrows the descriptor of the namespace until sockets_forbid(). Both may be repeated. */
+void sockets_allow(struct sockets *s, const struct sandbox *box);
+void sockets_forbid(struct sockets *s, const struct sandbox *box);

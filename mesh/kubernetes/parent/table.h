@@ -1,0 +1,78 @@
+/* table.h - the pods of this node, as the parent holds them.
+ *
+ *     the node's plan ───────────────────┐
+ *     the namespace: from the plugin, ───┴─▶ sandbox_apply ─▶ report, listeners ─▶ node
+ *       from /proc or an old parent                        └─▶ descriptors ─▶ a new parent */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/base/channel.h>
+
+#include "mesh/capture/process/refused.h"
+#include "mesh/kubernetes/parent/sockets.h"
+
+struct pod {
+    struct gs_list link;
+    struct table *table;
+    struct pod_plan plan;   /* always has the UID */
+    bool has_plan;          /* from the current node */
+    uint64_t kept_until_ms; /* even without a plan, which may be on its way */
+    struct sandbox box;
+    int pid;            /* a process in the box; 0: none is known */
+    uint64_t applied;   /* the hash of the plan that is in effect; 0: none */
+    uint64_t announced; /* the namespace whose listeners the node has; 0: none */
+    bool is_clean;      /* it is outside the mesh, and has no rules of an earlier process */
+    enum {
+        SETS_UNKNOWN,
+        SETS_EMPTY, /* until the workers serve the pod; its connections wait instead */
+        SETS_CURRENT,
+    } sets; /* compared with table.refused */
+    struct pod_report report;
+    struct gs_channel *plugin; /* waits for CONTROL_START; NULL: none */
+};
+
+struct table {
+    struct gs_loop *loop;
+    struct gs_list pods;
+    size_t count;
+    struct sockets sockets;
+    struct refused refused;
+    struct gs_channel *node, *successor; /* borrowed; NULL: none */
+    /* Only the parent of the active node writes rules. */
+    enum table_duty {
+        TABLE_WAITING, /* for the first plans of a node */
+        TABLE_CAPTURING,
+        TABLE_RELEASING, /* the node stops: connections go directly, and guards stay */
+        TABLE_REMOVING,  /* gossamer is being uninstalled: guards go, too */
+        TABLE_RETIRED,   /* it only serves sockets */
+    } duty;
+    struct gs_timer scan;
+    struct gs_buf reports; /* that wait for `send` */
+    struct gs_defer send;
+};
+
+gs_err table_init(struct table *t, struct gs_loop *loop, struct gs_why *why) GS_MUST_CHECK;
+void table_fini(struct table *t);
+void table_clear(struct table *t); /* forgets all pods */
+void table_set_duty(struct table *t, enum table_duty duty);
+/* Sends it all pods. NULL: the node has exited. Its pods stay captured for the next one. */
+void table_set_node(struct table *t, struct gs_channel *node);
+void table_plan(struct table *t, const struct pod_plan *plan);
+/* Replaces the addresses that all pods refuse. Takes the list. */
+void table_refuse(struct table *t, struct refused list);
+void table_end_refusals(struct table *t);    /* also those that an older parent has written */
+bool table_is_served(const struct table *t); /* do the workers serve all captured pods? */
+void table_forget(struct table *t, const char *uid);
+
+/* The CNI plugin reports a new namespace. Takes the descriptor, and borrows the channel until
+ * table_plugin_left(). False: it is refused. */
+bool table_add(struct table *t, const char *uid, int fd, struct gs_channel *plugin);
+bool table_plugin_left(struct table *t, const struct gs_channel *plugin); /* did it wait? */
+
+/* Sends it all pods, and later each new one. NULL: it has left. */
+void table_set_successor(struct table *t, struct gs_channel *successor);
+void table_inherit(struct table *t, const struct gs_message *m); /* takes the descriptor */
+
+/* Removes the guards and routes from all running pods, except those whose rules `t` holds.
+ * t may be NULL. */
+gs_err table_clean_others(const struct table *t, struct gs_why *why) GS_MUST_CHECK;

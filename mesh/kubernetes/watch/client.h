@@ -1,0 +1,74 @@
+/* client.h - requests to the API server, as the pod's service account. Control thread. */
+#pragma once
+
+#include <gossamer/base/resolve.h>
+#include <gossamer/base/tree.h>
+
+#include "mesh/config/config.h"
+#include "mesh/fetch/fetch.h"
+#include "mesh/kubernetes/watch/items.h"
+
+struct kube_client {
+    struct gs_loop *loop;
+    const struct config *config;
+    struct config_target server;
+    const char *authority;
+    const char *ns; /* of the service account; "" if its file is missing */
+    struct h1_pool *pool;
+    struct fetch_tls tls;
+    uint64_t roots_hash;
+    unsigned failures;    /* chooses the next address of the server's name */
+    struct gs_addr known; /* the last one that was chosen; family 0: none */
+    struct gs_arena arena;
+};
+
+void kube_client_init(struct kube_client *c, struct gs_loop *loop, const struct config *config);
+void kube_client_fini(struct kube_client *c); /* after the loop has ended */
+
+/* Embedded by the caller, and zeroed at first. It can be used again once it is done. */
+struct kube_request {
+    struct kube_client *client;
+    /* These two may be NULL, and are called only for a successful status. The trees are borrowed.
+     * item: that of a watch event; else NULL. */
+    void (*on_item)(struct kube_request *r, const struct tree *item); /* of a list */
+    void (*on_envelope)(struct kube_request *r, const struct tree *envelope,
+                        const struct tree *item);
+    void (*done)(struct kube_request *r); /* from the loop; not after kube_request_stop() */
+    /* The result, as far as it is known. */
+    unsigned status;         /* 0: no response */
+    bool lacks_permission;   /* for a POST: a 403 by RBAC, not by a quota or an ending namespace */
+    uint64_t retry_after_ms; /* 0: not given */
+    uint64_t heard_ms;       /* when the last bytes arrived */
+    struct gs_why error;     /* empty: the response is complete and successful */
+    /* For client.c. */
+    bool is_active, is_stopped;
+    const char *method;
+    char *path, *body;
+    struct gs_resolve *lookup;
+    struct fetch *fetch;
+    struct gs_defer failed;
+    struct items items;
+};
+
+/* Copies path and body, which is JSON or empty. The token and the CA are read for each request,
+ * because kubelet replaces them. */
+void kube_request_start(struct kube_request *r, const char *method, const char *path,
+                        struct gs_slice body);
+void kube_request_fail(struct kube_request *r, const char *why); /* `done` follows */
+void kube_request_stop(struct kube_request *r); /* for good; r must outlive the loop */
+
+/* Reading objects. A value that is missing, null or of another type is "", 0 or empty. */
+const char *kube_text(const struct tree *t, const char *dotted_path);
+uint64_t kube_number(const struct tree *t, const char *dotted_path);
+uint64_t kube_time_ms(const struct tree *t, const char *dotted_path); /* since 1970 */
+bool kube_is(const struct tree *t, const char *dotted_path, const char *text);
+const struct tree *kube_list(const struct tree *t, const char *dotted_path); /* never NULL */
+#define KUBE_EACH(item, t, path)                                                                   \
+    for (struct tree *const *item = kube_list(t, path)->items, *const *item##_end =                \
+                                                                   item +                          \
+                                                                   kube_list(t, path)->count;      \
+         item < item##_end; item++)
+struct tree *kube_parse(struct gs_slice text, struct gs_arena *arena); /* NULL: it is not JSON */
+/* Never NULL, because one tenant's object must not stop a watch. An item that the parser refuses,
+ * for example for a huge number, is shortened, or else empty. */
+struct tree *kube_parse_item(struct items *s, struct gs_arena *arena);

@@ -1,0 +1,275 @@
+/* crds.c - puts the policy objects of the API into the model, and hides their copies in gossip.
+ *
+ *     API ──valid──▶ value ──▶ the model          value ──writer.c──▶ copy ──▶ VMs
+ *      └──refused──▶ the value stays; without one, the copy; without that, a policy that closes
+ *
+ * So the copy in mesh.state also carries the last good version over a restart, and to new nodes.
+ * While the watch of a kind is not current, the copies are newer than the view, and take effect. */
+#include <stdio.h>
+#include <time.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+
+#include "mesh/kubernetes/watch/parts.h"
+
+#define REFUSAL_BYTES_MAX 1000 /* the message of an Event may have 1 KiB */
+
+static size_t
+lower_bound(const struct kube *k, struct gs_slice key)
+{
+    return GS_VEC_LOWER_BOUND(&k->policies, p, gs_slice_cmp((*p)->key, key) < 0);
+}
+
+static struct kube_policy *
+find(const struct kube *k, struct gs_slice key)
+{
+    size_t at = lower_bound(k, key);
+
+    return at < k->policies.count && gs_slice_eq(k->policies.items[at]->key, key)
+               ? k->policies.items[at]
+               : NULL;
+}
+
+/* Finds or adds an entry. key: a valid one. */
+static struct kube_policy *
+get(struct kube *k, enum kube_kind kind, struct gs_slice key)
+{
+    struct kube_policy *p = find(k, key);
+    size_t at = lower_bound(k, key);
+    enum policy_kind parsed;
+
+    if (p)
+        return p;
+    *GS_VEC_INSERT(&k->policies, at) = p = gs_zalloc(sizeof(*p) + key.len + 1);
+    p->kind = kind;
+    p->key = gs_slice(memcpy(p->key_bytes, key.ptr, key.len), key.len);
+    GS_ASSERT(policy_key_parse(p->key, &parsed, &p->ns, &p->name) == GS_E_OK);
+    return p;
+}
+
+static void
+policy_free(struct kube_policy *p)
+{
+    gs_buf_fini(&p->value);
+    gs_buf_fini(&p->copy);
+    gs_free(p->refusal);
+    gs_free(p);
+}
+
+static void
+drop_if_gone(struct kube *k, struct kube_policy *p)
+{
+    if (p->exists || p->copy.len > 0)
+        return;
+    if (k->reported == &p->report)
+        k->reported = NULL;
+    GS_VEC_REMOVE(&k->policies, lower_bound(k, p->key));
+    policy_free(p);
+}
+
+void
+kube_policies_fini(struct kube *k)
+{
+    for (size_t i = 0; i < k->policies.count; i++)
+        policy_free(k->policies.items[i]);
+    gs_free(k->policies.items);
+}
+
+static void
+set_bytes(struct gs_buf *b, struct gs_slice bytes)
+{
+    gs_buf_fini(b);
+    gs_buf_init(b, bytes.len + 1);
+    (void)gs_buf_put_slice(b, bytes);
+}
+
+static void
+put_into_model(struct kube *k, struct kube_policy *p)
+{
+    struct model_record r = { .kind = (uint16_t)kube_resources[p->kind].policy,
+                              .key = p->key,
+                              .value = gs_buf_slice(&p->value),
+                              .deleted = !p->exists,
+                              .version = { p->generation, p->born_hlc },
+                              .born_hlc = p->born_hlc,
+                              .refusal = p->refusal };
+    struct {
+        struct gs_digest value, refusal;
+        struct gs_version version;
+    } all = { crypto_digest(r.value), crypto_digest(gs_slice_str(p->refusal)), r.version };
+
+    r.hash = crypto_digest(gs_slice(&all, sizeof(all)));
+    (void)model_on_record(k->node->model, &r, NULL);
+    p->changed_ms = kube_now_ms(k);
+    k->subsets_changed |= r.kind == POLICY_DESTINATION_RULE;
+    node_records_flush_later(k->node->records);
+    if (k->node->persist) /* it keeps the former version of a pending object */
+        persist_soon(k->node->persist);
+}
+
+/* ---- objects of the API ---- */
+
+static bool
+adopt_copy(struct kube_policy *p)
+{
+    if (p->copy.len == 0 || p->copy_closes || p->was_deleted)
+        return false;
+    set_bytes(&p->value, gs_buf_slice(&p->copy));
+    p->value_closes = false;
+    return true;
+}
+
+static void
+update(struct kube *k, struct kube_policy *p, const struct tree *t, struct gs_slice value,
+       struct gs_slice refusal)
+{
+    bool has_good = p->value.len > 0 && !p->value_closes;
+
+    if (p->exists && strncmp(p->uid, kube_text(t, "metadata.uid"), sizeof(p->uid) - 1) != 0) {
+        p->was_deleted = true;
+        has_good = false;
+    }
+    if (refusal.len == 0 || (!has_good && !adopt_copy(p))) {
+        set_bytes(&p->value, value);
+        p->value_closes = refusal.len > 0;
+    }
+    gs_free(p->refusal);
+    p->refusal = refusal.len > 0 ? gs_slice_dup(refusal) : NULL;
+    p->exists = true;
+    (void)snprintf(p->uid, sizeof(p->uid), "%s", kube_text(t, "metadata.uid"));
+    p->generation = kube_number(t, "metadata.generation");
+    p->generation += p->generation == 0;
+    p->born_hlc = kube_time_ms(t, "metadata.creationTimestamp") << 16;
+    put_into_model(k, p);
+    if (p->refusal)
+        LOG_WARN("policy.refused", "object=%s hint=\"gossamer check\"", p->key.ptr);
+}
+
+static struct gs_slice
+key_of(enum kube_kind kind, const struct kube_object *o, char out[POLICY_KEY_TEXT])
+{
+    return gs_slice_str(
+        policy_key(kube_resources[kind].policy, gs_slice_str(o->ns), gs_slice_str(o->name), out));
+}
+
+void
+kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o)
+{
+    struct gs_buf value, refusal;
+    char key[POLICY_KEY_TEXT];
+    const struct tree *t;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 16384);
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    gs_buf_init(&refusal, REFUSAL_BYTES_MAX);
+    t = kube_parse(o->text, &arena);
+    if (!t) /* escapes have made its text longer than the original */
+        t = kube_parse(
+            gs_slice_str(gs_arena_printf(
+                &arena, "{\"metadata\":{\"name\":\"%s\",\"namespace\":\"%s\"},\"tooLarge\":true}",
+                o->name, o->ns)),
+            &arena);
+    if (kube_translate(kube_resources[kind].policy, t,
+                       &k->node->config->kubernetes.trusted_namespaces, &value,
+                       &refusal) == GS_E_NOT_FOUND)
+        kube_delete_policy(k, kind, o);
+    else
+        update(k, get(k, kind, key_of(kind, o, key)), t, gs_buf_slice(&value),
+               gs_buf_slice(&refusal));
+    gs_buf_fini(&value);
+    gs_buf_fini(&refusal);
+    gs_arena_fini(&arena);
+}
+
+void
+kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o)
+{
+    char key[POLICY_KEY_TEXT];
+    struct kube_policy *p = find(k, key_of(kind, o, key));
+
+    if (!p || !p->exists)
+        return;
+    p->exists = false;
+    p->was_deleted = true;
+    p->generation++;
+    gs_buf_fini(&p->value);
+    gs_free(p->refusal);
+    p->refusal = NULL;
+    put_into_model(k, p);
+    drop_if_gone(k, p);
+}
+
+void
+kube_sync_policies(struct kube *k, enum kube_kind kind)
+{
+    const struct view_range *all = &k->view.kinds[kind];
+    bool is_current = k->sources[kind].watch.failing_ms == 0;
+    char key[POLICY_KEY_TEXT];
+
+    k->sources[kind].follows_copies = !is_current;
+    for (size_t i = 0; i < all->count; i++) {
+        if (is_current || !find(k, key_of(kind, all->items[i], key)))
+            kube_put_policy(k, kind, all->items[i]);
+    }
+    for (size_t i = k->policies.count; is_current && i-- > 0;) {
+        struct kube_policy *p = k->policies.items[i];
+
+        if (p->kind != kind || p->exists)
+            continue;
+        put_into_model(k, p);
+        drop_if_gone(k, p);
+    }
+}
+
+/* ---- records of gossip ---- */
+
+/* False: an operator wrote it, or it is a deletion. */
+static bool
+is_copy(const struct model_record *r, enum policy_kind kind, bool *closes)
+{
+    struct gs_slice source = GS_SLICE_NONE;
+    struct policy_object *o;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    if (!r->deleted && policy_decode(r->key, r->value, &arena, &o, NULL) == GS_E_OK &&
+        o->kind == kind)
+        source = policy_source(o);
+    *closes = gs_slice_eq(source, GS_SLICE(POLICY_SOURCE_CLOSED));
+    gs_arena_fini(&arena);
+    return source.len > 0;
+}
+
+bool
+kube_hides_record(struct node *n, const struct model_record *r)
+{
+    struct kube *k = kube_of(n);
+    struct kube_policy *p = find(k, r->key);
+    enum kube_kind kind = KUBE_POLICY;
+    bool closes = false, copied, hidden;
+
+    while (kind < KUBE_KINDS && kube_resources[kind].policy != r->kind)
+        kind++;
+    k->subsets_changed |= r->kind == POLICY_DESTINATION_RULE;
+    copied = kind < KUBE_KINDS && is_copy(r, kube_resources[kind].policy, &closes);
+    if (kind == KUBE_KINDS || (!p && !copied))
+        return false;
+    p = get(k, kind, r->key);
+    set_bytes(&p->copy, copied ? r->value : GS_SLICE_NONE);
+    p->copy_closes = closes;
+    p->was_deleted = false;
+    p->copy_ms = k->is_applied ? kube_now_ms(k) : 0;
+    if ((copied || r->deleted) && (!k->is_applied || k->sources[kind].watch.failing_ms != 0)) {
+        k->sources[kind].follows_copies = true;
+        if (p->refusal)
+            (void)adopt_copy(p);
+        return false;
+    }
+    if (p->refusal && adopt_copy(p))
+        put_into_model(k, p);
+    hidden = p->exists || copied;
+    drop_if_gone(k, p);
+    return hidden;
+}

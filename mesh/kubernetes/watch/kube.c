@@ -1,0 +1,505 @@
+/* kube.c - runs the watches, and passes the changes of the view on. Start reading at on_change().
+ * Services and policy reach the model at once. Tables are rebuilt in batches. */
+#include "mesh/kubernetes/watch/kube.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/kubernetes/watch/parts.h"
+#include "mesh/instances/instances.h"
+#include "mesh/instances/workloads.h"
+
+#define BATCH_MS 20
+#define TICK_MS 1000
+#define NAMESPACE_WAIT_MS 3000  /* between new watches, while a pod lacks its Namespace */
+#define FRESH_WAIT_MS 3000      /* for the lists, if there is a saved view */
+#define SAVED_OBJECTS_PER_S 500 /* a larger view is saved less often */
+
+static void
+run_soon(struct kube *k)
+{
+    if (!gs_timer_armed(&k->batch))
+        gs_loop_arm(k->node->loop, &k->batch, BATCH_MS);
+}
+
+/* ---- the file ---- */
+
+struct view_save {
+    struct gs_work work;
+    struct kube *kube;
+    struct state_writer writer;
+    struct gs_why why;
+};
+
+static void
+run_save(struct gs_work *w)
+{
+    struct view_save *s = GS_CONTAINER(w, struct view_save, work);
+    struct state_file f = { NULL };
+    struct gs_slice bytes;
+
+    if (state_end(&s->writer, &bytes) != GS_E_OK)
+        (void)gs_refuse(&s->why, GS_E_LIMIT, "the view is too large");
+    else if (state_parse(bytes, STATE_CLUSTER, &f, &s->why) == GS_E_OK)
+        (void)!state_save_list(&s->kube->saver, s->kube->node->config->state_dir, VIEW_FILE,
+                               &(struct state_list){ STATE_CLUSTER, f.frames, f.count }, &s->why);
+    state_file_fini(&f);
+}
+
+static void
+save_later(struct kube *k)
+{
+    if (k->save_ms == 0)
+        k->save_ms = kube_now_ms(k) + k->view.kinds[KUBE_SLICE].count * 1000 / SAVED_OBJECTS_PER_S;
+}
+
+static void
+on_saved(struct gs_work *w)
+{
+    struct view_save *s = GS_CONTAINER(w, struct view_save, work);
+    struct kube *k = s->kube;
+
+    if (s->why.text[0] && !k->save_error.text[0])
+        LOG_ERROR("kubernetes.not_saved", "why=\"%s\"", s->why.text);
+    if (s->why.text[0])
+        save_later(k);
+    k->save_error = s->why;
+    k->saving = NULL;
+    state_writer_fini(&s->writer);
+    gs_free(s);
+}
+
+static void
+save(struct kube *k)
+{
+    struct view_save *s;
+
+    if (k->save_ms == 0 || k->saving || !k->is_applied || k->node->duty != NODE_ACTIVE)
+        return;
+    k->save_ms = 0;
+    k->saving = s = gs_alloc(sizeof(*s));
+    *s = (struct view_save){ { run_save, on_saved }, k };
+    state_writer_init(&s->writer, STATE_CLUSTER);
+    view_write(&k->view, &s->writer);
+    gs_work_start(k->node->loop, &s->work);
+}
+
+static void
+load(struct kube *k)
+{
+    struct state_file f = { NULL };
+    struct gs_why why = { "some objects cannot be read" };
+    gs_err e = state_read(k->node->config->state_dir, VIEW_FILE, STATE_CLUSTER, &f, &why);
+
+    k->has_saved = e == GS_E_OK && view_read(&k->view, &f);
+    if (!k->has_saved && e != GS_E_NOT_FOUND)
+        LOG_WARN("state.ignored", "file=" VIEW_FILE " why=\"%s\"", why.text);
+    state_file_fini(&f);
+}
+
+/* ---- changes ---- */
+
+static void
+put_service(struct kube *k, const char *ns, struct gs_slice name)
+{
+    kube_put_service(&k->view, k->node->model, ns, name);
+    node_records_flush_later(k->node->records);
+}
+
+static void
+on_namespace(struct kube *k, const char *name)
+{
+    struct view_range services = view_within(&k->view, KUBE_SERVICE, name, NULL);
+
+    for (size_t i = 0; i < services.count; i++)
+        put_service(k, name, gs_slice_str(services.items[i]->name));
+    k->pods_changed = true;
+}
+
+/* An address that is gone stays in the table until it is rebuilt for another reason. */
+static void
+on_slice(struct kube *k, const struct kube_object *o, bool exists)
+{
+    const struct cluster_table *known = snapshot_current(k->node->hub)->cluster;
+    const struct kube_object *service =
+        view_find(&k->view, KUBE_SERVICE, o->ns, kube_service_of(o));
+    enum kube_excess excess;
+
+    if (!service)
+        return;
+    excess = service->service.excess;
+    put_service(k, o->ns, kube_service_of(o));
+    if (service->service.selector.count == 0 || service->service.excess != excess)
+        k->pods_changed |= kube_reselect(&k->view, service);
+    exists = exists && service->service.selector.count > 0;
+    for (size_t i = 0; exists && !k->addresses_changed && i < o->slice.endpoints.count; i++)
+        k->addresses_changed = kube_is_pod_address(&o->slice.endpoints.items[i]) &&
+                               !cluster_contains(known, &o->slice.endpoints.items[i].addr);
+}
+
+static void
+apply(struct kube *k, const struct kube_object *before, const struct kube_object *now)
+{
+    const struct kube_object *o = now ? now : before;
+
+    if (o->kind == KUBE_NAMESPACE) {
+        on_namespace(k, o->name);
+    } else if (o->kind == KUBE_NODE) {
+        k->zones_changed |=
+            now && strcmp(before ? before->node.locality : "", now->node.locality) != 0;
+        k->addresses_changed = true;
+    } else if (o->kind == KUBE_SERVICE) {
+        put_service(k, o->ns, gs_slice_str(o->name));
+        k->pods_changed |= before && kube_reselect(&k->view, before);
+        k->pods_changed |= now && kube_reselect(&k->view, now);
+        k->addresses_changed = true;
+    } else if (o->kind == KUBE_SLICE) {
+        on_slice(k, o, now != NULL);
+    } else if (o->kind == KUBE_POD) {
+        if (before && now && strcmp(before->pod->spec.uid, now->pod->spec.uid) == 0) {
+            now->pod->is_settled = before->pod->is_settled;
+            now->pod->leave_ms = before->pod->leave_ms;
+        }
+        k->pods_changed = true;
+    } else if (now) {
+        kube_put_policy(k, o->kind, o);
+    } else {
+        kube_delete_policy(k, o->kind, o);
+    }
+}
+
+static void
+on_change(struct view *v, enum kube_kind kind, const struct kube_object *before,
+          const struct kube_object *now)
+{
+    struct kube *k = GS_CONTAINER(v, struct kube, view);
+
+    if (kind == KUBE_NODE && !now)
+        *GS_VEC_PUSH(&k->deleted_nodes) = gs_strdup(before->name);
+    save_later(k);
+    if (!k->is_applied)
+        return;
+    apply(k, before, now);
+    run_soon(k);
+}
+
+static void
+publish_workloads(void *arg)
+{
+    struct kube *k = arg;
+    struct node *n = k->node;
+
+    if (k->is_stopped)
+        return;
+    node_workloads_put(n->workloads, SOURCE_PODS, "(pods)", kube_workloads(&k->view, n));
+    if (n->health)
+        (void)node_instances_update(n);
+    else /* a take-over compares this table with that of the old process next */
+        node_workloads_publish(n->workloads, NULL);
+}
+
+static const char *
+zone(const void *self)
+{
+    const struct kube *k = self;
+    const struct kube_object *own =
+        view_find(&k->view, KUBE_NODE, "", gs_slice_str(k->node->config->node));
+
+    return own ? own->node.locality : NULL;
+}
+
+/* The model and gossip start with features_zone(). This passes on later changes. */
+static void
+publish_own_zone(struct node *n)
+{
+    if (!n->peers.gossip || !model_set_own_zone(n->model, gs_slice_str(features_zone(n))))
+        return;
+    node_publish_meta(n);
+    node_records_flush_later(n->records);
+}
+
+static void
+publish(struct kube *k)
+{
+    struct node *n = k->node;
+
+    publish_own_zone(n);
+    for (size_t i = 0; k->zones_changed && i < k->view.kinds[KUBE_SERVICE].count; i++) {
+        const struct kube_object *o = k->view.kinds[KUBE_SERVICE].items[i];
+
+        put_service(k, o->ns, gs_slice_str(o->name));
+    }
+    if (k->addresses_changed) {
+        struct cluster_table *t = kube_addresses(&k->view);
+
+        t->knocks = n->config->kubernetes.network_policy;
+        snapshot_reap(n->hub); /* each old snapshot may hold a table of its own */
+        (void)snapshot_set_cluster(n->hub, t);
+        cluster_unref(t);
+    }
+    if (k->subsets_changed) /* activates the DestinationRules */
+        (void)node_records_flush(n->records);
+    if (k->pods_changed || k->subsets_changed) {
+        k->pods_due_ms =
+            kube_select_pods(&k->view, node_pods_of(n), kube_has_just_joined(k), kube_now_ms(k));
+        publish_workloads(k);
+    }
+    k->pods_changed = k->subsets_changed = k->addresses_changed = k->zones_changed = false;
+}
+
+static void
+on_capture(void *arg)
+{
+    struct kube *k = arg;
+
+    if (k->is_stopped ||
+        k->view.is_uninstalled == node_pods_is_uninstalled(node_pods_of(k->node))) {
+        publish_workloads(k);
+        return;
+    }
+    k->view.is_uninstalled = k->pods_changed = true;
+    publish(k);
+}
+
+static void
+apply_view(struct kube *k)
+{
+    if (!k->has_view || !k->is_attached || k->is_applied)
+        return;
+    for (size_t i = 0; i < k->view.kinds[KUBE_SERVICE].count; i++)
+        apply(k, NULL, k->view.kinds[KUBE_SERVICE].items[i]);
+    for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
+        kube_sync_policies(k, kind);
+    k->view.is_uninstalled = node_pods_is_uninstalled(node_pods_of(k->node));
+    k->is_applied = k->pods_changed = k->addresses_changed = true;
+    if (node_pods_of(k->node))
+        node_pods_on_change(node_pods_of(k->node), on_capture, k);
+    save_later(k);
+    publish(k);
+}
+
+static void
+check_view(struct kube *k)
+{
+    bool is_listed = true, is_late = kube_now_ms(k) >= k->node->started_ms + FRESH_WAIT_MS;
+
+    for (const struct kube_source *s = k->sources; s < k->sources + KUBE_KINDS; s++) {
+        if (kube_resources[s - k->sources].policy == POLICY_ROLLOUT && s->watch.last_status == 403)
+            continue; /* the RBAC of version 0.2.0; a missing Rollout opens no access */
+        is_listed = is_listed && s->watch.is_listed;
+        is_late = is_late || s->watch.error.text[0];
+    }
+    if (k->has_view || !(is_listed || (k->has_saved && is_late)))
+        return;
+    k->has_view = true;
+    LOG_INFO("kubernetes.view", "source=%s services=%zu pods=%zu", is_listed ? "api" : "state_dir",
+             k->view.kinds[KUBE_SERVICE].count, k->view.kinds[KUBE_POD].count);
+    apply_view(k);
+    node_on_feature_ready(k->node);
+}
+
+static void
+on_batch(struct gs_timer *t)
+{
+    struct kube *k = GS_CONTAINER(t, struct kube, batch);
+
+    check_view(k);
+    if (!k->is_applied || k->node->duty != NODE_ACTIVE)
+        return;
+    k->pods_changed |= k->pods_due_ms != 0 && kube_now_ms(k) >= k->pods_due_ms;
+    for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++) {
+        if (k->sources[kind].follows_copies && k->sources[kind].watch.failing_ms == 0)
+            kube_sync_policies(k, kind);
+    }
+    for (size_t i = 0; i < k->view.kinds[KUBE_POD].count; i++) {
+        if (kube_awaits_namespace(&k->view, k->view.kinds[KUBE_POD].items[i]) &&
+            kube_now_ms(k) > NAMESPACE_WAIT_MS)
+            (void)kube_watch_confirm(&k->sources[KUBE_NAMESPACE].watch,
+                                     kube_now_ms(k) - NAMESPACE_WAIT_MS);
+    }
+    publish(k);
+    kube_writer_run(k);
+    kube_taint_run(k);
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct kube *k = GS_CONTAINER(t, struct kube, tick);
+
+    gs_loop_arm(k->node->loop, t, TICK_MS);
+    on_batch(&k->batch);
+    kube_ignored_run(k);
+    if (kube_now_ms(k) >= k->save_ms)
+        save(k);
+    if (k->is_attached && k->node->duty == NODE_ACTIVE)
+        kube_secret_follow(&k->secret, k->node->identity);
+}
+
+/* ---- the watches ---- */
+
+static struct kube *
+of_watch(struct kube_watch *w)
+{
+    return GS_CONTAINER(w, struct kube_source, watch)->kube;
+}
+
+static enum kube_kind
+kind_of(struct kube_watch *w)
+{
+    return (enum kube_kind)(GS_CONTAINER(w, struct kube_source, watch) - of_watch(w)->sources);
+}
+
+static void
+on_put(struct kube_watch *w, const struct tree *t)
+{
+    view_put(&of_watch(w)->view, kind_of(w), t, w->epoch);
+}
+
+static void
+on_deleted(struct kube_watch *w, const struct tree *t)
+{
+    view_delete(&of_watch(w)->view, kind_of(w), t);
+}
+
+static void
+on_listed(struct kube_watch *w)
+{
+    view_sweep(&of_watch(w)->view, kind_of(w), w->epoch);
+    run_soon(of_watch(w));
+}
+
+static void
+on_failed(struct kube_watch *w)
+{
+    run_soon(of_watch(w));
+}
+
+static bool
+is_empty(struct kube_watch *w)
+{
+    return of_watch(w)->view.kinds[kind_of(w)].count == 0;
+}
+
+static void
+start_watch(struct kube *k, enum kube_kind kind)
+{
+    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, on_failed,
+                                                     is_empty };
+    const struct kube_resource *r = &kube_resources[kind];
+    const char *crd = r->api ? NULL : policy_kind_api(r->policy);
+    struct kube_watch *w = &k->sources[kind].watch;
+    struct gs_arena *a = &k->client.arena;
+
+    k->sources[kind].kube = k;
+    *w = (struct kube_watch){ r->plural, .selector = "", .is_optional = crd, .events = &events };
+    w->paths[0] = gs_arena_printf(a, "/%s%s/%s", crd ? "apis/" : "", crd ? crd : r->api, r->plural);
+    for (size_t i = 0; crd && policy_kind_older(r->policy, i); i++)
+        w->paths[i + 1] = gs_arena_printf(a, "/apis/%.*s/%s/%s", (int)strcspn(crd, "/"), crd,
+                                          policy_kind_older(r->policy, i), r->plural);
+    if (kind == KUBE_POD)
+        w->selector = gs_arena_printf(a, "spec.nodeName=%s", k->node->config->node);
+    kube_watch_start(w, &k->client);
+}
+
+/* ---- the feature ---- */
+
+/* Starts to watch, but changes nothing in the node and writes no file. */
+static void *
+create(struct node *n)
+{
+    struct kube *k;
+
+    if (!n->config->kubernetes.enabled)
+        return NULL;
+    k = gs_zalloc(sizeof(*k));
+    k->node = n;
+    k->view.changed = on_change;
+    n->hides_record = kube_hides_record;
+    kube_client_init(&k->client, n->loop, n->config);
+    kube_writer_init(k);
+    kube_taint_init(k);
+    kube_ignored_init(k);
+    gs_timer_init(&k->batch, on_batch);
+    gs_timer_init(&k->tick, on_tick);
+    load(k);
+    gs_loop_clock(n->loop);
+    gs_loop_arm(n->loop, &k->tick, TICK_MS);
+    for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
+        start_watch(k, kind);
+    kube_ignored_run(k);
+    if (n->config->kubernetes.key_secret)
+        kube_secret_start(&k->secret, &k->client);
+    return k;
+}
+
+/* A complete view is listed, or comes from state_dir if the API server does not respond. */
+static const char *
+lacks(const void *self)
+{
+    const struct kube *k = self;
+
+    return k->has_view ? NULL : "the objects of the cluster";
+}
+
+/* From now on the node gets the view, at once if there is one. */
+static void
+attach(void *self)
+{
+    struct kube *k = self;
+
+    k->is_attached = true;
+    apply_view(k);
+}
+
+/* Policy then comes from the copies in gossip, as on a VM. */
+static void
+stop(void *self)
+{
+    struct kube *k = self;
+
+    if (k->is_stopped)
+        return;
+    k->is_stopped = true;
+    k->node->hides_record = NULL;
+    save(k);
+    gs_loop_disarm(k->node->loop, &k->batch);
+    gs_loop_disarm(k->node->loop, &k->tick);
+    for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
+        kube_watch_stop(&k->sources[kind].watch);
+    kube_secret_stop(&k->secret);
+    kube_ignored_stop(k);
+    kube_request_stop(&k->event);
+    kube_request_stop(&k->untaint);
+}
+
+static void
+free_kube(void *self)
+{
+    struct kube *k = self;
+
+    for (size_t i = 0; i < k->deleted_nodes.count; i++)
+        gs_free(k->deleted_nodes.items[i]);
+    gs_free(k->deleted_nodes.items);
+    gs_free(k->saver.hashes);
+    kube_policies_fini(k);
+    kube_ignored_fini(k);
+    view_fini(&k->view);
+    kube_client_fini(&k->client);
+    gs_free(k);
+}
+
+const struct feature kube_feature = {
+    .name = "kube",
+    .stage = FEATURE_PREPARED,
+    .create = create,
+    .on_restored = attach,
+    .stop = stop,
+    .free = free_kube,
+    .lacks = lacks,
+    .zone = zone,
+    .mesh_id = 0x6b387331,
+    .before_start = kube_fetch_key,
+    .put_findings = kube_put_findings,
+};

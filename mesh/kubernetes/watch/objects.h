@@ -1,0 +1,148 @@
+/* objects.h - the parts of Kubernetes objects that the mesh needs. No I/O. */
+#pragma once
+
+#include <gossamer/base/tree.h>
+#include <gossamer/model.h>
+
+#include "mesh/kubernetes/pods.h"
+
+#define KUBE_MESH_LABEL "gossamer.dev/mesh"
+#define KUBE_GATEWAY_LABEL "gateway.networking.k8s.io/gateway-name"
+#define KUBE_PORTS_MAX 256                      /* of a Service */
+#define KUBE_LABELS_MAX (POLICY_LABELS_MAX - 1) /* of a pod that are published */
+
+enum kube_kind { /* the saved view has these numbers */
+                 KUBE_NAMESPACE,
+                 KUBE_NODE,
+                 KUBE_SERVICE,
+                 KUBE_SLICE,
+                 KUBE_POD,
+                 KUBE_POLICY, /* the first of the CRDs */
+                 KUBE_KINDS = KUBE_POLICY + 9
+};
+
+struct kube_resource {
+    const char *plural;
+    const char *api;         /* NULL: that of the policy kind */
+    const char *fields;      /* that are kept: "a,b{c,d*}"; lists are transparent */
+    enum policy_kind policy; /* POLICY_NONE: it is none */
+};
+extern const struct kube_resource kube_resources[KUBE_KINDS];
+
+enum kube_choice { KUBE_UNLABELLED, KUBE_ENABLED, KUBE_DISABLED }; /* by KUBE_MESH_LABEL */
+
+struct kube_namespace {
+    enum kube_choice choice;
+    const char *other_mesh; /* whose label it has; NULL: none */
+};
+
+#define KUBE_STARTUP_TAINT "gossamer.dev/not-ready"
+
+struct kube_node {
+    GS_VEC(struct gs_addr) addresses;
+    GS_VEC(struct cluster_subnet) subnets; /* of its pods */
+    const char *zone;                      /* its label; may be "" */
+    const char *locality; /* "REGION/ZONE/SUBZONE", without empty parts at the end */
+    uint64_t created_ms;
+    size_t startup_taint; /* its index in spec.taints, plus 1; 0: there is none */
+};
+
+struct kube_port {    /* only TCP */
+    const char *name; /* may be "" */
+    uint16_t port;
+    uint16_t target;         /* of a Service; 0: see target_name */
+    const char *target_name; /* a port of the pod */
+    enum workload_protocol protocol;
+    bool may_be_tls; /* only its name suggests HTTP */
+};
+
+struct kube_ports {
+    struct kube_port *items;
+    size_t count;
+};
+
+struct kube_labels {
+    struct label *items;
+    uint32_t count;
+};
+
+struct kube_balancer { /* an address of a Service of type LoadBalancer */
+    struct gs_addr ip;
+    bool is_proxy; /* calls from inside the cluster must pass it, too */
+};
+
+/* The limit that a Service exceeds. kube-proxy then handles what the mesh leaves out. */
+enum kube_excess {
+    KUBE_EXCESS_NONE,
+    KUBE_EXCESS_ENDPOINTS, /* only its meshed pods are used */
+    KUBE_EXCESS_PORTS,     /* it is left out */
+};
+
+struct kube_service {
+    struct kube_labels selector; /* empty: it selects no pod */
+    struct kube_ports ports;
+    struct gs_addr ips[2];
+    const char *external_name; /* "": none */
+    uint8_t family;            /* the first one; endpoints of the other one are not used */
+    bool has_affinity, is_node_local, publishes_unready;
+    GS_VEC(struct kube_balancer) balancers;
+    enum kube_excess excess; /* also set by services.c */
+};
+
+enum kube_hint { KUBE_FOR_NODES, KUBE_FOR_ZONES, KUBE_HINTS }; /* by precedence */
+
+struct kube_hints {                /* who should use an endpoint */
+    const char *names[KUBE_HINTS]; /* separated by blanks; may be "" */
+};
+
+struct kube_slice {
+    struct kube_ports ports;
+    /* With port 0. is_expected: it is a pod. */
+    GS_VEC(struct model_cluster_endpoint) endpoints;
+    struct kube_hints *hints; /* for each endpoint */
+};
+
+struct kube_pod {
+    struct pod_spec spec; /* is_meshed is not set; why_not applies whatever the labels are */
+    enum kube_choice choice;
+    const char *workload, *account;
+    struct kube_labels labels;
+    struct kube_ports ports;
+    struct gs_addr ips[2];
+    bool is_ready, is_terminating, has_ended;
+    /* The rest is the state of workloads.c. */
+    GS_VEC(const struct kube_object *) services; /* that select it; not in the arena */
+    bool has_services;                           /* they are current */
+    bool is_settled;                             /* it has been captured, or unmeshed */
+    bool is_cut;                                 /* some of its instances exceed a limit */
+    uint64_t leave_ms;                           /* its label is gone: when its capture ends */
+};
+
+struct kube_object { /* the arena has everything, also the items of its vectors */
+    struct gs_arena arena;
+    const char *ns, *name; /* ns: "" if it has none */
+    struct gs_slice key;   /* "NS/NAME"; of a slice "NS/SERVICE/NAME" */
+    struct gs_slice text;  /* the kept fields, as JSON */
+    enum kube_kind kind;
+    bool is_too_large; /* it has only its name */
+    uint32_t epoch;    /* see struct kube_watch */
+    union {            /* policy has only its text */
+        struct kube_namespace namespace;
+        struct kube_node node;
+        struct kube_service service;
+        struct kube_slice slice;
+        struct kube_pod *pod;
+    };
+};
+
+/* NULL: it has no valid name. Values that are not valid are left out. */
+struct kube_object *kube_object_new(enum kube_kind kind, const struct tree *t);
+/* The same object with is_too_large. */
+struct kube_object *kube_object_shortened(enum kube_kind kind, const struct tree *t);
+void kube_object_free(struct kube_object *o); /* NULL is fine */
+
+bool kube_is_hinted_for(const struct kube_hints *h, enum kube_hint kind, const char *name);
+bool kube_selects(const struct kube_service *s, const struct kube_pod *p);
+/* The port at which a pod serves a port of a Service; 0: it has none with that name. */
+uint16_t kube_target_port(const struct kube_port *port, const struct kube_pod *p);
+uint16_t kube_port_named(const struct kube_ports *ports, const char *name); /* 0: none */

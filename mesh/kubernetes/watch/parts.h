@@ -1,0 +1,186 @@
+/* parts.h - the state of a struct kube, for this folder and for `gossamer check`. */
+#pragma once
+
+#include <gossamer/crypto.h>
+
+#include "mesh/host/state.h"
+#include "mesh/kubernetes/watch/kube.h"
+#include "mesh/kubernetes/watch/view.h"
+#include "mesh/kubernetes/watch/watch.h"
+#include "mesh/node/node.h"
+
+struct kube_secret {
+    struct kube_watch watch;
+    struct kube_request update;
+    struct gs_buf json;         /* the whole Secret; empty: it does not exist */
+    struct crypto_keyring keys; /* in it */
+    struct gs_why invalid;      /* why its content is no key; empty: it is one, or there is none */
+    uint32_t epoch;
+    uint64_t update_ms; /* no update before this time */
+};
+
+struct kube_report { /* the Event that describes an object */
+    uint64_t hash;   /* of its content; 0: there is nothing to report */
+    uint64_t due_ms;
+};
+
+struct kube_policy { /* an object of the API, or only its copy in gossip */
+    enum kube_kind kind;
+    struct gs_slice key, ns, name;
+    bool exists;      /* in the API */
+    bool was_deleted; /* so its copy belongs to a former object */
+    char uid[40];
+    uint64_t generation, born_hlc;
+    struct gs_buf value, copy;      /* as in a record; value: what is in effect; empty: nothing */
+    bool value_closes, copy_closes; /* see POLICY_SOURCE_CLOSED */
+    char *refusal;                  /* NULL: `value` is the newest version */
+    uint64_t changed_ms, copy_ms, written_ms;
+    struct kube_report report;
+    char key_bytes[];
+};
+
+struct kube_source { /* the watch of one kind */
+    struct kube_watch watch;
+    struct kube *kube;
+    bool follows_copies; /* the model has policy from gossip, because the watch was not current */
+};
+
+#define KUBE_OTHER_KINDS_MAX 64
+#define KUBE_IGNORED_MAX 4096 /* of one kind */
+
+enum kube_concern {
+    KUBE_CONCERNS_GATEWAYS,
+    KUBE_CONCERNS_MESHED_GATEWAYS, /* it selects their pods, which may be in the mesh */
+    KUBE_CONCERNS_NAMESPACE,       /* its pods; in the root namespace, all pods */
+    KUBE_CONCERNS_ALL,
+};
+
+struct kube_ignored { /* an object that gossamer does not apply */
+    char ns[64], uid[40];
+    uint32_t epoch; /* see struct kube_watch */
+    enum kube_concern concern;
+    bool restricts; /* access */
+    struct kube_report report;
+    char name[];
+};
+
+struct kube_other { /* a kind of Istio or of the Gateway API */
+    struct kube *kube;
+    char api[320], name[64], plural[64], path[400];
+    uint32_t round, applied_round; /* the last ones with any version, and with one that is read */
+    bool is_applied;               /* it has a struct kube_source instead */
+    bool has_more;                 /* than KUBE_IGNORED_MAX */
+    struct kube_watch watch;       /* zeroed until it is needed */
+    GS_VEC(struct kube_ignored *) objects; /* sorted by namespace and name */
+};
+
+struct kube_discovery { /* asks the server for its kinds, in rounds */
+    struct kube_request request;
+    uint32_t round;
+    uint64_t due_ms;              /* of the next round */
+    GS_VEC(const char *) apis;    /* "GROUP/VERSION", in the arena */
+    size_t asked;                 /* of these, in this round */
+    bool has_gap;                 /* a request of this round has failed */
+    struct gs_why failure, error; /* of this round, and of the last one; empty: none */
+    GS_VEC(struct kube_other *) kinds;
+    struct gs_arena arena;
+};
+
+struct kube {
+    struct node *node;
+    struct kube_client client;
+    struct kube_source sources[KUBE_KINDS];
+    struct kube_secret secret;
+    struct kube_discovery discovery;
+    struct view view;
+    bool has_saved; /* the view was read from state_dir */
+    bool has_view, is_attached, is_stopped;
+    bool is_applied; /* the node has the view, and gets each change */
+    bool pods_changed, subsets_changed, addresses_changed, zones_changed;
+    struct gs_timer batch, tick;
+    uint64_t pods_due_ms;     /* when a pod leaves the mesh; 0: none does */
+    uint64_t save_ms;         /* when to save the view; 0: it has not changed */
+    struct view_save *saving; /* NULL: no write is in progress */
+    struct state_saver saver; /* for the current save */
+    struct gs_why save_error;
+    GS_VEC(struct kube_policy *) policies; /* sorted by key */
+    GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
+    struct kube_request event;
+    struct kube_report *reported; /* that of `event`; NULL: it has changed */
+    struct kube_request untaint;
+    uint64_t untaint_ms; /* no attempt before this time */
+};
+
+static inline uint64_t
+kube_now_ms(const struct kube *k)
+{
+    return k->node->loop->now_ms;
+}
+
+/* ---- services.c ---- */
+
+void kube_put_service(const struct view *v, struct model *m, const char *ns, struct gs_slice name);
+struct cluster_table *kube_addresses(const struct view *v); /* sealed; the caller's reference */
+struct gs_slice kube_service_of(const struct kube_object *slice); /* its name */
+/* Does it count as inside the cluster? Only a private one does, because whoever can write a slice
+ * could otherwise exempt any address from `egress: deny`. */
+bool kube_is_pod_address(const struct model_cluster_endpoint *e);
+bool kube_is_labelled(const struct view *v, const char *ns);
+
+/* ---- workloads.c ---- */
+
+/* Reports all pods for capture. Returns when to call it again; 0: after the next change. */
+uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine,
+                          uint64_t now_ms);
+/* Its Namespace has not arrived yet, so it is unknown whether it may start without capture. */
+bool kube_awaits_namespace(const struct view *v, const struct kube_object *pod);
+/* The caller owns the reference. */
+struct workload_table *kube_workloads(const struct view *v, const struct node *n);
+/* Call for both versions of a Service that has changed. True: it may have a pod here. */
+bool kube_reselect(const struct view *v, const struct kube_object *service);
+
+/* ---- translate.c ---- */
+
+/* Converts an object of the view to a record value.
+ * returns  GS_E_NOT_FOUND: it is only for gateways. GS_E_INVALID: `refusal` names the field, and
+ *          value is empty, or for a security policy one that closes what it selects. */
+gs_err kube_translate(enum policy_kind kind, const struct tree *t,
+                      const struct config_names *trusted, struct gs_buf *value,
+                      struct gs_buf *refusal) GS_MUST_CHECK;
+
+/* ---- crds.c ---- */
+
+void kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
+void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
+/* Puts all objects of a kind into the model. */
+void kube_sync_policies(struct kube *k, enum kube_kind kind);
+bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
+void kube_policies_fini(struct kube *k);
+
+/* ---- ignored.c ---- */
+
+void kube_ignored_init(struct kube *k);
+void kube_ignored_run(struct kube *k); /* call it regularly */
+void kube_ignored_stop(struct kube *k);
+void kube_ignored_fini(struct kube *k);
+/* Does the object concern meshed pods? */
+bool kube_ignored_matters(const struct kube *k, const struct kube_other *kind,
+                          const struct kube_ignored *o);
+
+/* ---- writer.c: the duties of one node for the whole mesh ---- */
+
+void kube_writer_init(struct kube *k);
+void kube_writer_run(struct kube *k);
+
+/* ---- taint.c: a Node that has just joined the cluster ---- */
+
+void kube_taint_init(struct kube *k);
+void kube_taint_run(struct kube *k); /* call it regularly */
+bool kube_has_startup_taint(const struct kube *k);
+bool kube_has_just_joined(const struct kube *k);
+
+/* ---- secret.c ---- */
+
+void kube_secret_start(struct kube_secret *s, struct kube_client *c);
+void kube_secret_follow(struct kube_secret *s, struct identity *i); /* call it regularly */
+void kube_secret_stop(struct kube_secret *s);

@@ -1,0 +1,211 @@
+/* translate.c - from a policy object of the API to a record value. It is validated like a file of
+ * `gossamer apply`. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/json_out.h>
+
+#include "mesh/config/json.h"
+#include "mesh/kubernetes/watch/parts.h"
+
+#define FINDINGS_SHOWN 3
+
+static bool
+is_trusted(const struct config_names *trusted, const struct tree *t)
+{
+    for (size_t i = 0; trusted && i < trusted->count; i++) {
+        if (strcmp(trusted->items[i], "*") == 0 ||
+            kube_is(t, "metadata.namespace", trusted->items[i]))
+            return true;
+    }
+    return false;
+}
+
+/* The object carries the trust in its namespace, so VMs need no setting. trusted may be NULL. */
+static void
+begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, const char *source,
+               const struct config_names *trusted)
+{
+    const struct tree *annotations = tree_at(t, "metadata.annotations");
+
+    json_obj(j);
+    json_kstr(j, "apiVersion", policy_kind_api(kind));
+    json_kstr(j, "kind", policy_kind_name(kind));
+    json_key(j, "metadata");
+    json_obj(j);
+    json_kstr(j, "name", kube_text(t, "metadata.name"));
+    json_kstr(j, "namespace", kube_text(t, "metadata.namespace"));
+    json_key(j, "annotations");
+    json_obj(j);
+    json_kstr(j, POLICY_SOURCE, source);
+    if (is_trusted(trusted, t) && !policy_kind_guards(kind))
+        json_kstr(j, POLICY_TRUSTED, "true");
+    if (kind == POLICY_ROLLOUT) {
+        char run[96];
+
+        (void)snprintf(run, sizeof(run), "%.60s-%" PRIu64, kube_text(t, "metadata.uid"),
+                       kube_number(t, "metadata.generation"));
+        json_kstr(j, ROLLOUT_RUN, run);
+    }
+    for (size_t i = 0; annotations && annotations->kind == TREE_MAP && i < annotations->count; i++)
+        json_kslice(j, annotations->pairs[i].key.ptr, annotations->pairs[i].value->text);
+    json_obj_end(j);
+    json_obj_end(j);
+}
+
+static void
+copy_member(struct json_out *j, const struct tree *t, const char *key)
+{
+    if (t && tree_find(t, key)) {
+        json_key(j, key);
+        json_tree(j, tree_find(t, key));
+    }
+}
+
+static void
+describe(const struct gs_problems *problems, struct gs_buf *out)
+{
+    for (size_t i = 0, shown = 0; i < problems->count && shown < FINDINGS_SHOWN; i++) {
+        const struct gs_problem *p = &problems->items[i];
+
+        if (p->severity == GS_SEV_ERROR)
+            (void)gs_buf_printf(out, "%s%.100s: %.120s%s%.80s%s", shown++ > 0 ? "; " : "",
+                                p->field ? p->field : "spec", p->message, p->hint ? " (" : "",
+                                p->hint ? p->hint : "", p->hint ? ")" : "");
+    }
+}
+
+/* Ends the manifest, and frees its text. refusal may be NULL. */
+static bool
+encode(struct json_out *j, struct gs_buf *value, struct gs_buf *refusal)
+{
+    struct gs_problems problems;
+    struct manifest m;
+    struct tree *doc;
+    bool valid;
+
+    json_obj_end(j);
+    manifest_init(&m);
+    gs_problems_init(&problems);
+    valid = tree_parse_json(gs_buf_slice(j->out), NULL, &m.arena, &doc, &problems) == GS_E_OK &&
+            manifest_read(&m, &(struct tree_docs){ &doc, 1 },
+                          &(struct manifest_options){ .ns = GS_SLICE("default") },
+                          &problems) == GS_E_OK;
+    if (valid && m.count > 0) /* else it is a VirtualService for gateways, which was skipped */
+        GS_ASSERT(policy_encode(m.objects[0], value) == GS_E_OK); /* its size was checked */
+    if (refusal)
+        describe(&problems, refusal);
+    gs_problems_fini(&problems);
+    manifest_fini(&m);
+    gs_buf_fini(j->out);
+    return valid;
+}
+
+/* ---- security policy that is refused ---- */
+
+/* A policy for an ingress gateway must not close its namespace, which may be the root namespace.
+ * One for a waypoint stands for the whole namespace. */
+static void
+write_scope(struct json_out *j, const struct tree *spec)
+{
+    const struct tree *targets = kube_list(spec, "targetRefs");
+    const struct tree *target =
+        targets->count == 1 ? targets->items[0] : tree_at(spec, "targetRef");
+
+    if (!kube_is(target, "kind", "Gateway") || strstr(kube_text(target, "name"), "waypoint")) {
+        copy_member(j, spec, "selector");
+        copy_member(j, spec, "targetRef");
+        copy_member(j, spec, "targetRefs");
+        return;
+    }
+    json_key(j, "selector");
+    json_obj(j);
+    json_key(j, "matchLabels");
+    json_obj(j);
+    json_kstr(j, KUBE_GATEWAY_LABEL, kube_text(target, "name"));
+    json_obj_end(j);
+    json_obj_end(j);
+}
+
+static bool
+has_only(const struct tree *spec, const char *const *known)
+{
+    for (size_t i = 0; spec && spec->kind == TREE_MAP && i < spec->count; i++) {
+        const char *const *k = known;
+
+        while (*k && strcmp(*k, spec->pairs[i].key.ptr) != 0)
+            k++;
+        if (!*k)
+            return false;
+    }
+    return spec && spec->kind == TREE_MAP;
+}
+
+/* The strictest policy that the object could mean. An ALLOW policy without rules allows nothing,
+ * and leaves other ALLOW policies in effect. A misspelt field may be the action. */
+static bool
+encode_closed(enum policy_kind kind, const struct tree *t, bool has_scope, struct gs_buf *value)
+{
+    static const char *const known[] = { "selector", "targetRef", "targetRefs",
+                                         "rules",    "action",    NULL };
+    const struct tree *spec = tree_find(t, "spec");
+    struct json_out j;
+    struct gs_buf text;
+
+    gs_buf_init(&text, TREE_TEXT_MAX);
+    json_init(&j, &text);
+    begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL);
+    json_key(&j, "spec");
+    json_obj(&j);
+    if (has_scope && spec)
+        write_scope(&j, spec);
+    if (kind == POLICY_PEER_AUTHENTICATION) {
+        json_key(&j, "mtls");
+        json_raw(&j, GS_SLICE("{\"mode\":\"STRICT\"}"));
+    } else if (!has_only(spec, known) ||
+               !(kube_is(spec, "action", "") || kube_is(spec, "action", "ALLOW"))) {
+        json_kstr(&j, "action", "DENY");
+        json_key(&j, "rules");
+        json_raw(&j, GS_SLICE("[{}]"));
+    }
+    json_obj_end(&j);
+    return encode(&j, value, NULL);
+}
+
+/* ---- any kind ---- */
+
+static bool
+is_for_gateways(enum policy_kind kind, const struct tree *t)
+{
+    KUBE_EACH(parent, t, "spec.parentRefs") {
+        if (kube_is(*parent, "kind", "Service") || kube_is(*parent, "kind", "ServiceEntry"))
+            return false;
+    }
+    return policy_kind_has_parents(kind);
+}
+
+gs_err
+kube_translate(enum policy_kind kind, const struct tree *t, const struct config_names *trusted,
+               struct gs_buf *value, struct gs_buf *refusal)
+{
+    struct json_out j;
+    struct gs_buf text;
+
+    if (tree_find(t, "tooLarge")) {
+        (void)gs_buf_printf(refusal, "spec: it is too large, alone or with the others of its "
+                                     "namespace, or has a value that cannot be read");
+    } else if (is_for_gateways(kind, t)) {
+        return GS_E_NOT_FOUND;
+    } else {
+        gs_buf_init(&text, TREE_TEXT_MAX);
+        json_init(&j, &text);
+        begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER, trusted);
+        copy_member(&j, t, "spec");
+        if (encode(&j, value, refusal))
+            return value->len > 0 ? GS_E_OK : GS_E_NOT_FOUND;
+    }
+    if (policy_kind_guards(kind) && !kube_is(t, "spec.action", "AUDIT") &&
+        !encode_closed(kind, t, true, value))
+        (void)encode_closed(kind, t, false, value);
+    return GS_E_INVALID;
+}

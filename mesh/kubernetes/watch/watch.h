@@ -1,0 +1,52 @@
+/* watch.h - keeps one collection of the API current. Control thread.
+ *
+ *     list, page by page ──▶ watch from its resourceVersion ──ends or fails──▶ watch again
+ *              ▲                          │ 410 Gone, 404
+ *              └──────────────────────────┘
+ *
+ * Source: "API Concepts" in the documentation of Kubernetes. */
+#pragma once
+
+#include "mesh/kubernetes/watch/client.h"
+
+struct kube_watch;
+
+struct kube_watch_events {
+    void (*put)(struct kube_watch *w, const struct tree *object);
+    void (*deleted)(struct kube_watch *w, const struct tree *object);
+    /* A list is complete. Objects that were not put in this `epoch` no longer exist. */
+    void (*listed)(struct kube_watch *w);
+    void (*failed)(struct kube_watch *w);
+    bool (*is_empty)(struct kube_watch *w); /* has the caller no objects? Only for a CRD */
+};
+
+struct kube_watch {
+    /* Set by the caller, and borrowed. */
+    const char *plural;
+    const char *paths[4]; /* of the collection in each version, the newest first; then NULL */
+    const char *selector; /* a fieldSelector; "": none */
+    bool is_optional;     /* a CRD: if it does not exist, the collection is empty */
+    const struct kube_watch_events *events;
+    /* The state. */
+    uint32_t epoch;
+    bool is_listed;       /* once in this process */
+    bool is_missing;      /* the server has none of its versions */
+    uint64_t failing_ms;  /* since when it has not been current; 0: it is */
+    uint64_t started_ms;  /* of the current request */
+    unsigned last_status; /* with `error` */
+    struct gs_why error;  /* of the last failure */
+    /* For watch.c. */
+    struct kube_request request;
+    struct gs_timer timer;
+    unsigned version, failures, misses;
+    uint64_t missed_ms; /* the first of the misses */
+    bool is_watching, is_renewing;
+    char resource_version[64]; /* "": it has to be listed */
+    char *next_page;
+};
+
+void kube_watch_start(struct kube_watch *w, struct kube_client *c);
+void kube_watch_stop(struct kube_watch *w); /* w must outlive the loop */
+/* Has the server confirmed a connection that was opened after this time? If not, opens a new one.
+ * A connection that looks idle may be dead. */
+bool kube_watch_confirm(struct kube_watch *w, uint64_t since_ms);

@@ -1,0 +1,544 @@
+/* decider.c - see decider.h. Start reading at decide(). */
+#include "mesh/rollout/decider.h"
+
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/gossip_loop.h>
+
+#include "mesh/config/config.h"
+#include "mesh/config/json.h"
+#include "mesh/history/recorder.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
+#include "mesh/peers/survey.h"
+#include "mesh/history/journal.h"
+
+#define TICK_MS 2000
+#define ASK_MS 1000
+#define SILENCE_MS 5000 /* after which the second node takes over; each further one, a tick later */
+#define RANKS_MAX 30
+#define CHANGED_MS 1500   /* a route may arrive later than a decision, so a second look is needed */
+#define GONE_MS 10000     /* after a partition, the old version may seem lost for a moment */
+#define ORPHANS_MS 600000 /* their Rollout may still arrive */
+#define ORPHANS_MAX 64    /* deleted at once */
+
+struct watched { /* what this process has seen of a run; all times are monotonic */
+    char run[ROLLOUT_RUN_TEXT];
+    enum rollout_state state;
+    uint32_t step, pauses;
+    uint64_t step_ms; /* since when */
+    uint64_t down_ms; /* for how long in all only the canary had no healthy instance */
+    /* Since when the following holds; 0: it does not. */
+    uint64_t changed_ms; /* the route has other weights */
+    uint64_t gone_ms;    /* the stable version has no healthy instance */
+};
+
+struct watch_list { /* vec.h, by run */
+    struct watched *items;
+    size_t count, cap;
+};
+
+struct decider {
+    struct node *node;
+    struct gs_timer timer;
+    struct watch_list watched;
+    struct survey *survey; /* NULL: none is in progress */
+    struct gs_id asker;    /* the last node with a lower id that has asked */
+    uint64_t asked_ms;     /* when it did, or when the work began */
+    uint64_t orphans_ms;   /* since when there are some; 0: there are none */
+    uint64_t observed_ms;  /* the last tick */
+    bool is_deciding, is_stopped;
+};
+
+/* ---- watching ---- */
+
+static size_t
+position(const struct watch_list *l, const char *run)
+{
+    return GS_VEC_LOWER_BOUND(l, w, strcmp(w->run, run) < 0);
+}
+
+static struct watched *
+find(const struct watch_list *l, const char *run)
+{
+    size_t at = position(l, run);
+
+    return at < l->count && strcmp(l->items[at].run, run) == 0 ? &l->items[at] : NULL;
+}
+
+static uint64_t
+lasted_ms(const struct decider *d, uint64_t since_ms)
+{
+    return since_ms > 0 ? d->node->loop->now_ms - since_ms : 0;
+}
+
+static void
+track(const struct decider *d, uint64_t *since_ms, bool holds)
+{
+    if (!holds || *since_ms == 0)
+        *since_ms = holds ? d->node->loop->now_ms : 0;
+}
+
+static void
+log_progress(const struct decider *d, const struct rollout *r, const struct watched *before)
+{
+    static const char *const events[] = { NULL,
+                                          "rollout.step",
+                                          "rollout.refused",
+                                          "rollout.ended",
+                                          "rollout.promoted",
+                                          "rollout.rolled_back",
+                                          "rollout.promoted" };
+    struct rollout_facts f = rollout_facts(d->node->model, r);
+    const char *event = events[r->state];
+    const struct journal_field fields[] = {
+        journal_text("service", f.service),
+        journal_text("ns", f.ns),
+        journal_text("version", r->object->rollout.to.text),
+        journal_text("by", r->last->node.text),
+        journal_text("why", r->last->reason.text),
+        journal_number("percent", progress_percent(r)),
+    };
+
+    if (r->state == ROLLOUT_RUNNING && before->state == ROLLOUT_PENDING)
+        event = "rollout.started";
+    else if (r->state == ROLLOUT_RUNNING && before->step == r->step)
+        event = progress_is_paused(r) ? "rollout.paused" : "rollout.resumed";
+    if (event)
+        journal_add(d->node->journal, gs_clock_wall_ms(),
+                    r->state == ROLLOUT_ROLLED_BACK ? GS_LOG_WARN : GS_LOG_INFO, event, fields,
+                    GS_COUNT(fields) - !progress_sets_percent(r));
+}
+
+/* A run that has progressed before this process sees it was logged by the former process. Returns
+ * whether there is a new one. */
+static bool
+update_watched(struct decider *d)
+{
+    bool has_new = false;
+    struct watch_list now = { 0 };
+    struct rollout r;
+
+    for (size_t at = 0; progress_next(d->node->model, &at, &r);) {
+        const struct watched *known = find(&d->watched, r.run);
+        size_t place = position(&now, r.run);
+        struct watched w = known ? *known : (struct watched){ .state = r.state, r.step, r.pauses };
+        bool has_moved = w.state != r.state || (r.state == ROLLOUT_RUNNING && w.step != r.step);
+
+        if (has_moved || (r.state == ROLLOUT_RUNNING && w.pauses != r.pauses))
+            log_progress(d, &r, &w);
+        if (has_moved || !known)
+            w.step_ms = d->node->loop->now_ms;
+        has_new = has_new || !known;
+        memcpy(w.run, r.run, sizeof(w.run));
+        w.state = r.state;
+        w.step = r.step;
+        w.pauses = r.pauses;
+        *GS_VEC_INSERT(&now, place) = w;
+    }
+    gs_free(d->watched.items);
+    d->watched = now;
+    return has_new;
+}
+
+/* Returns whether any rollout may need a decision. */
+static bool
+observe(struct decider *d)
+{
+    uint64_t passed_ms = lasted_ms(d, d->observed_ms);
+    bool has_work = false;
+    struct rollout r;
+
+    d->observed_ms = d->node->loop->now_ms;
+    for (size_t at = 0; progress_next(d->node->model, &at, &r);) {
+        struct watched *w = find(&d->watched, r.run);
+        struct rollout_facts f;
+
+        if (!w || (r.state > ROLLOUT_RUNNING && !progress_is_unsettled(&r)))
+            continue;
+        f = rollout_facts(d->node->model, &r);
+        if (f.health[ROLLOUT_CANARY] == VERSION_DOWN &&
+            f.health[ROLLOUT_STABLE] == VERSION_HEALTHY && gs_fsm_is(&d->node->phase, NODE_READY))
+            w->down_ms += passed_ms < TICK_MS ? passed_ms : TICK_MS;
+        track(d, &w->gone_ms, f.health[ROLLOUT_STABLE] != VERSION_HEALTHY);
+        track(d, &w->changed_ms, r.state == ROLLOUT_RUNNING && f.has_service && !f.is_in_effect);
+        has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling;
+    }
+    return has_work;
+}
+
+/* ---- counts ---- */
+
+uint32_t
+decider_members(const struct node *n)
+{
+    const struct roster_node *r;
+    uint32_t count = 1;
+
+    for (size_t at = 0; roster_next(n->peers.members, &at, &r);)
+        count += r->state != GOSSIP_LEFT && r->inbound.len > 0;
+    return count;
+}
+
+/* Members that have left or were forgotten since the start cannot respond any more. */
+static uint32_t
+members_for(const struct decider *d, const struct rollout *r)
+{
+    uint32_t now = decider_members(d->node);
+
+    return r->state == ROLLOUT_RUNNING && r->last->members.n < now ? r->last->members.n : now;
+}
+
+void
+decider_count(struct decider *d, struct runs *out)
+{
+    bool is_running = false;
+    struct rollout r;
+
+    for (size_t at = 0; progress_next(d->node->model, &at, &r);) {
+        const struct watched *w = find(&d->watched, r.run);
+
+        runs_add_run(out, &r, w && w->step == r.step ? lasted_ms(d, w->step_ms) : 0);
+        is_running = is_running || r.state == ROLLOUT_RUNNING;
+    }
+    if (is_running)
+        runs_add_traffic(out, recorder_history(d->node->recorder), gs_clock_wall_ms() / 1000,
+                         &(struct sampler_source){ d->node->stat_names, d->node->proxy });
+}
+
+bool
+decider_input(const struct decider *d, const struct rollout *r, const struct runs *c,
+              struct judge_input *out)
+{
+    const struct run_counts *of = runs_find(c, r->run);
+    const struct watched *w = find(&d->watched, r->run);
+    struct rollout_facts f = rollout_facts(d->node->model, r);
+
+    if (!of || !of->steps || of->step != r->step)
+        return false;
+    *out = (struct judge_input){ .step = r->step,
+                                 .age_ms = of->age_ms,
+                                 .step_ms = r->step_ms,
+                                 .max_latency_ms = r->object->rollout.max_latency.ms,
+                                 .answers = of->answers,
+                                 .members = members_for(d, r),
+                                 .is_paused = progress_is_paused(r),
+                                 .versions = { r->last->stable.text, r->last->canary.text },
+                                 .health = { f.health[0], f.health[1] },
+                                 .down_ms = w ? w->down_ms : 0 };
+    memcpy(out->percents, r->steps, sizeof(out->percents));
+    memcpy(out->recent, of->steps[0], sizeof(out->recent));
+    memcpy(out->braked, of->braked, sizeof(out->braked));
+    memcpy(out->counts, of->steps + 1, (r->step + 1) * sizeof(*of->steps));
+    return true;
+}
+
+/* ---- writing ---- */
+
+struct writing { /* one transaction */
+    struct gossip_call call;
+    struct gs_arena arena;
+    struct gossip_op ops[ORPHANS_MAX];
+    size_t count;
+};
+
+static void
+run_writing(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct writing *w = GS_CONTAINER(call, struct writing, call);
+    struct gossip_put_result results[GS_COUNT(w->ops)];
+    struct gs_why why;
+
+    if (gossip_put(g, now_ms, wall_ms, w->ops, w->count, results, &why) == GS_E_LIMIT)
+        LOG_ERROR("rollout.not_recorded", "why=\"%s\"", why.text);
+}
+
+static void
+free_writing(struct gossip_call *call)
+{
+    struct writing *w = GS_CONTAINER(call, struct writing, call);
+
+    gs_arena_fini(&w->arena);
+    gs_free(w);
+}
+
+/* An empty value deletes the object. */
+static void
+add_op(struct writing *w, struct model_key k, struct gs_slice value)
+{
+    char *key = gs_arena_bytes(&w->arena, POLICY_KEY_TEXT);
+
+    GS_ASSERT(w->count < GS_COUNT(w->ops));
+    w->ops[w->count++] =
+        (struct gossip_op){ (uint16_t)k.kind, gs_slice_str(policy_key(k.kind, k.ns, k.name, key)),
+                            gs_arena_copy(&w->arena, value), .remove = value.len == 0 };
+}
+
+static void
+write_change(struct decider *d, const struct model_change *c)
+{
+    struct writing *w = gs_zalloc(sizeof(*w));
+    bool fits = true;
+    struct gs_buf value;
+
+    w->call = (struct gossip_call){ .run = run_writing, .done = free_writing };
+    gs_arena_init(&w->arena, NULL, 0, 4096);
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    for (size_t i = 0; i < c->object_count && fits; i++) {
+        const struct policy_object *o = c->objects[i];
+
+        gs_buf_clear(&value);
+        fits = policy_encode(o, &value) == GS_E_OK;
+        add_op(w, (struct model_key){ o->kind, o->ns, o->name }, gs_buf_slice(&value));
+    }
+    for (size_t i = 0; i < c->delete_count; i++)
+        add_op(w, c->deletes[i], GS_SLICE(""));
+    gs_buf_fini(&value);
+    if (fits) {
+        gossip_loop_call(d->node->peers.gossip, &w->call);
+        return;
+    }
+    LOG_ERROR("rollout.not_recorded", "why=\"the route would exceed %d bytes\"", OBJECT_BYTES_MAX);
+    free_writing(&w->call);
+}
+
+/* The decision goes first, so that a rollback does not wait for a large route. */
+static void
+write_apart(struct decider *d, struct model_change c)
+{
+    if (c.object_count > 0 && c.objects[c.object_count - 1]->kind == POLICY_ROLLOUT_DECISION)
+        write_change(d, &(struct model_change){ &c.objects[--c.object_count], 1 });
+    if (c.object_count + c.delete_count > 0)
+        write_change(d, &c);
+}
+
+/* If that is not possible, the next tick tries again. The status explains a start that fails. */
+static void
+make_move(struct decider *d, const struct rollout *r, struct rollout_move move)
+{
+    struct model_change change = { .force = true };
+    struct gs_problems problems;
+    struct gs_arena arena;
+
+    move.node = d->node->config->node;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_problems_init(&problems);
+    if (rollout_plan(d->node->model, r, &move, &arena, &change, &problems) == GS_E_OK)
+        write_apart(d, change);
+    else if (r->state != ROLLOUT_PENDING)
+        LOG_WARN("rollout.blocked", "object=%.*s/%.*s why=\"%s\"", GS_SLICE_FMT(r->object->ns),
+                 GS_SLICE_FMT(r->object->name), problems.items[0].message);
+    gs_problems_fini(&problems);
+    gs_arena_fini(&arena);
+}
+
+/* ---- deciding ---- */
+
+static void
+decide_running(struct decider *d, const struct rollout *r, const struct runs *c, bool is_informed)
+{
+    struct judge_input in;
+    struct verdict v;
+
+    if (!decider_input(d, r, c, &in))
+        return;
+    v = judge(&in);
+    if (v.action == JUDGE_ROLL_BACK)
+        make_move(d, r, (struct rollout_move){ ROLLOUT_ROLLED_BACK, .reason = v.reason });
+    else if (v.action == JUDGE_PASS && is_informed && r->step + 1 < r->step_count)
+        make_move(d, r, (struct rollout_move){ ROLLOUT_RUNNING, r->step + 1, .reason = v.reason });
+    else if (v.action == JUDGE_PASS && is_informed)
+        make_move(d, r, (struct rollout_move){ ROLLOUT_PROMOTED, .reason = v.reason });
+}
+
+/* Only a rollback needs no majority. A node that was away may have an old view of the rollout, and
+ * must not change a route because of that. */
+static void
+decide(struct decider *d, const struct rollout *r, const struct runs *c)
+{
+    const struct run_counts *of = runs_find(c, r->run);
+    const struct watched *w = find(&d->watched, r->run);
+    struct rollout_facts f = rollout_facts(d->node->model, r);
+    bool is_informed = 2 * of->answers > members_for(d, r) && of->decisions == r->decisions;
+    struct rollout_move move = { ROLLOUT_PENDING };
+
+    if (f.is_second)
+        move = (struct rollout_move){ ROLLOUT_REFUSED,
+                                      .reason = "another rollout of this service had not ended" };
+    else if (r->state == ROLLOUT_PENDING)
+        move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
+                                      .reason = "both versions have a healthy instance" };
+    else if (r->state == ROLLOUT_RUNNING && f.is_in_effect)
+        decide_running(d, r, c, is_informed);
+    else if (r->state == ROLLOUT_RUNNING && lasted_ms(d, w->changed_ms) >= CHANGED_MS)
+        move =
+            (struct rollout_move){ ROLLOUT_ENDED, .reason = "an operator has changed the weights" };
+    else if (f.needs_settling && f.health[ROLLOUT_STABLE] == VERSION_HEALTHY)
+        move = (struct rollout_move){ ROLLOUT_ROLLED_BACK, .corrects_route = f.routes_to_canary,
+                                      .settled = f.routes_to_canary ? 0 : r->promotions + 1 };
+    else if (f.needs_settling && r->promotions > 0 && f.health[ROLLOUT_STABLE] == VERSION_DOWN &&
+             lasted_ms(d, w->gone_ms) >= GONE_MS)
+        move = (struct rollout_move){ ROLLOUT_KEPT,
+                                      .reason = "another node has rolled it back at the same time, "
+                                                "but the old version has no healthy instance" };
+    if (move.state != ROLLOUT_PENDING && is_informed)
+        make_move(d, r, move);
+}
+
+static bool
+may_decide(const struct node *n)
+{
+    return n->proxy && n->peers.gossip && n->duty == NODE_ACTIVE &&
+           gs_fsm_is(&n->phase, NODE_READY);
+}
+
+static void
+on_answers(void *arg)
+{
+    struct decider *d = arg;
+    struct runs counts = { 0 };
+    struct survey_answer a;
+    struct rollout r;
+
+    decider_count(d, &counts);
+    for (size_t at = 0; survey_next(d->survey, &at, &a);) {
+        if (a.status == 200)
+            runs_merge_response(&counts, a.body);
+    }
+    survey_free(d->survey);
+    d->survey = NULL;
+    for (size_t at = 0; may_decide(d->node) && progress_next(d->node->model, &at, &r);) {
+        if (r.state <= ROLLOUT_RUNNING || progress_is_unsettled(&r))
+            decide(d, &r, &counts);
+    }
+    runs_fini(&counts);
+}
+
+/* How many live members have a lower id. */
+static unsigned
+rank_of(const struct node *n)
+{
+    const struct roster_node *r;
+    unsigned rank = 0;
+
+    for (size_t at = 0; rank < RANKS_MAX && roster_next(n->peers.members, &at, &r) &&
+                        memcmp(&r->id, &n->id, sizeof(r->id)) < 0;)
+        rank += (r->state == GOSSIP_ALIVE || r->state == GOSSIP_SUSPECT) && r->inbound.len > 0;
+    return rank;
+}
+
+static void
+ask_all(struct decider *d)
+{
+    char path[sizeof(COUNTS_PATH) + GS_ID_TEXT + 4], id[GS_ID_TEXT];
+
+    (void)snprintf(path, sizeof(path), COUNTS_PATH "?by=%s", gs_id_text(&d->node->id, id));
+    d->survey = survey_start(
+        &d->node->peers,
+        &(struct survey_options){ path, ASK_MS, decider_members(d->node), on_answers, d });
+}
+
+/* Returns whether there are any. */
+static bool
+sweep_orphans(struct decider *d)
+{
+    struct orphan all[ORPHANS_MAX];
+    struct model_key old[ORPHANS_MAX];
+    struct model_change change = { .deletes = old };
+    size_t count = progress_orphans(d->node->model, all, GS_COUNT(all));
+    bool is_due;
+
+    track(d, &d->orphans_ms, count > 0);
+    is_due = lasted_ms(d, d->orphans_ms) >= ORPHANS_MS + rank_of(d->node) * TICK_MS;
+    for (size_t i = 0; i < count && may_decide(d->node); i++) {
+        /* Otherwise a Rollout that is changed back would find its old decisions. */
+        if ((all[i].is_replaced && d->is_deciding) ||
+            (is_due && all[i].time_ms + ORPHANS_MS < gs_clock_wall_ms()))
+            old[change.delete_count++] = all[i].key;
+    }
+    if (change.delete_count > 0)
+        write_change(d, &change);
+    return count > 0;
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct decider *d = GS_CONTAINER(t, struct decider, timer);
+    unsigned rank = rank_of(d->node);
+    bool has_work;
+
+    has_work = observe(d);
+    track(d, &d->asked_ms, has_work);
+    d->is_deciding = has_work && may_decide(d->node) &&
+                     (rank == 0 || lasted_ms(d, d->asked_ms) >= SILENCE_MS + (rank - 1) * TICK_MS);
+    if (d->is_deciding && !d->survey)
+        ask_all(d);
+    gs_loop_disarm(d->node->loop, t);
+    if (sweep_orphans(d) || has_work)
+        gs_loop_arm(d->node->loop, t, TICK_MS);
+}
+
+void
+decider_on_asked(struct decider *d, const struct gs_id *by)
+{
+    if (memcmp(by, &d->node->id, sizeof(*by)) >= 0)
+        return;
+    d->asker = *by;
+    d->asked_ms = d->node->loop->now_ms;
+    d->is_deciding = false;
+}
+
+struct gs_slice
+decider_name(const struct decider *d, char out[GS_ID_TEXT])
+{
+    return d->is_deciding ? gs_slice_str(d->node->config->node)
+                          : roster_label(d->node->peers.members, &d->asker, out);
+}
+
+void
+decider_on_change(struct decider *d)
+{
+    struct orphan orphan;
+
+    if (d->is_stopped)
+        return;
+    if (update_watched(d)) /* it starts at once */
+        gs_loop_disarm(d->node->loop, &d->timer);
+    if (!gs_timer_armed(&d->timer) &&
+        (d->watched.count > 0 || progress_orphans(d->node->model, &orphan, 1) > 0))
+        gs_loop_arm(d->node->loop, &d->timer, LOOP_TICK_MS);
+}
+
+void *
+decider_new(struct node *n)
+{
+    struct decider *d = gs_zalloc(sizeof(*d));
+
+    d->node = n;
+    gs_timer_init(&d->timer, on_tick);
+    decider_on_change(d);
+    return d;
+}
+
+void
+decider_stop(void *self)
+{
+    struct decider *d = self;
+
+    d->is_stopped = true;
+    gs_loop_disarm(d->node->loop, &d->timer);
+    survey_free(d->survey);
+    d->survey = NULL;
+}
+
+void
+decider_free(void *self)
+{
+    struct decider *d = self;
+
+    gs_free(d->watched.items);
+    gs_free(d);
+}

@@ -1,0 +1,136 @@
+/* pod_path.c - see pod_path.h. */
+#include "proxy/pods/pod_path.h"
+
+#include <gossamer/cluster.h>
+
+#include "proxy/state/directory.h"
+
+#define FAILED_KNOCKS_MAX 4 /* of one request; each may take KNOCK_TIMEOUT_MS */
+
+static const struct gs_addr *
+address_of(const struct exchange *x, const struct endpoint *e)
+{
+    return x->route.original.family != 0 && !e->origin ? &x->route.original : &e->addr;
+}
+
+/* The caller's pod, or else its node. */
+static const struct gs_addr *
+source_of(const struct exchange *x)
+{
+    const struct exchange_source *s = &x->route.source;
+
+    return s->client.family == 0 && s->node ? &s->node->addr : &s->client;
+}
+
+/* A provider's key must not pass through a pod, so the node connects to its targets itself. */
+struct gs_netns_path
+pod_path_of(const struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    const struct workload_pod *pod;
+
+    if (x->route.to_own_pod)
+        return (struct gs_netns_path){ x->route.source.netns, GS_NETNS_INBOUND, *source_of(x) };
+    if (e->origin)
+        return (struct gs_netns_path){ e->origin->is_target ? 0 : x->route.source.netns,
+                                       GS_NETNS_OUTBOUND };
+    pod = workload_table_pod_at(x->root->workloads, &e->addr);
+    return (struct gs_netns_path){ pod ? pod->netns : 0, GS_NETNS_INBOUND, *source_of(x) };
+}
+
+/* ---- NetworkPolicy ---- */
+
+/* A connection to an origin leaves from the pod itself, and none to the pod's own address leaves
+ * at all. */
+static bool
+needs_knock(const struct exchange *x, const struct endpoint *e)
+{
+    const struct gs_addr *own = &x->route.source.client;
+
+    return x->route.source.netns != 0 && x->root->cluster && x->root->cluster->knocks &&
+           !e->origin && !gs_addr_in_range(&e->addr, own, own->family == 4 ? 32 : 128);
+}
+
+/* A node's record of POD_SERVICE may arrive after that of a Service. */
+static bool
+is_pod(const struct exchange *x, const struct endpoint *e)
+{
+    return cluster_has_subnet_of(x->root->cluster, &e->addr) ||
+           directory_find(x->worker, &e->addr).endpoint;
+}
+
+static bool
+is_denied(const struct exchange *x, const struct endpoint *e)
+{
+    return needs_knock(x, e) && knock_is_denied(x->worker, x->route.source.netns, address_of(x, e));
+}
+
+/* Prefers one that is neither ejected nor tried. NULL: all are denied. */
+static const struct endpoint *
+find_other(struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    uint64_t first = x->affinity.key ? x->affinity.key : gs_rng_next(&x->worker->loop->rng);
+    const struct endpoint *found = NULL;
+
+    for (uint32_t i = 0; exchange_is_balanced(x) && i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[(first % s->count + i) % s->count];
+
+        if (is_denied(x, e))
+            continue;
+        found = e;
+        if (!tried_has(&x->tried, e) && !outlier_is_ejected(worker_slot(x->worker, e)))
+            break;
+    }
+    return found;
+}
+
+const struct endpoint *
+pod_path_avoid_denied(struct exchange *x, const struct endpoint *e)
+{
+    const struct endpoint *other = is_denied(x, e) ? find_other(x) : NULL;
+
+    if (other && x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, e), &x->attempt.trial);
+    return other ? other : e;
+}
+
+bool
+pod_path_may_try_other(struct exchange *x)
+{
+    return ++x->knocks_failed < FAILED_KNOCKS_MAX && find_other(x);
+}
+
+/* ---- connections ---- */
+
+bool
+pod_path_prepare(struct exchange *x)
+{
+    struct upstream_options *o = &x->attempt.waiter.options;
+    const struct endpoint *e = x->attempt.endpoint;
+    const struct gs_addr *to = address_of(x, e), *source = source_of(x);
+
+    if (x->affinity.key != 0 && x->route.subset->is_sticky)
+        affinity_remember(x);
+    o->address = to;
+    o->source = source;
+    o->path_key = e->origin ? 0
+                            : gs_hash(source->ip, source->family == 6 ? sizeof(source->ip) : 4,
+                                      x->worker->opts->seed + to->port);
+    if (!needs_knock(x, e) || knock_is_allowed(x->worker, x->route.source.netns, to) ||
+        !is_pod(x, e))
+        return true;
+    knock_await(x->worker, x->route.source.netns, to, &x->attempt.knock);
+    return false;
+}
+
+void
+pod_path_on_failure(struct exchange *x, enum reason r)
+{
+    struct conn *client = side_conn(x->downstream);
+
+    if (client && x->route.original.family != 0 && !x->head.is_connect &&
+        !exchange_is_for_node(x) &&
+        (r == REASON_CONNECT_REFUSED || r == REASON_CONNECT_TIMEOUT || r == REASON_NETWORK_POLICY))
+        conn_drain(&client->link);
+}
