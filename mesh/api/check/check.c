@@ -52,7 +52,6 @@ respond(struct checking *k)
     wrong_key = check_key_put(&lines, n, &k->view, k->found.ports);
     check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
-    features_put_findings(&lines, n);
     check_traffic_put(&lines, n, k->found.digests);
     if (!wrong_key)
         check_alone_put(&lines, n, &k->view, k->found.ports);

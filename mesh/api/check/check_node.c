@@ -477,6 +477,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_old_processes(l, n);
     put_state(l, n);
     check_identity_put(l, n);
+    features_put_findings(l, n); /* they may be the cause of the following ones */
     if (!n->proxy)
         return;
     put_instances(l, n, snapshot_current(n->hub));
