@@ -1,5 +1,5 @@
 /* refused.h - the addresses and ports at which the kernel refuses connect(). The node chooses them
- * (node/unserved.h), and a privileged process keeps them in two sets of nftables. */
+ * (capture/unserved.h), and a privileged process keeps them in two sets of nftables. */
 #pragma once
 
 #include "mesh/capture/process/nft.h"

@@ -2,7 +2,7 @@
  *
  *     table inet gossamer            ends with its socket, so that no pod waits for a dead process
  *       out    new connections of the pod go to loopback:4141, except those of the node;
- *              those to an address in the sets of capture/refused.h are reset
+ *              those to an address in the sets of capture/process/refused.h are reset
  *       in     new connections to a listening port go to :4142
  *       apart  a delivery has the caller's address, so it gets a conntrack zone of its own
  *       back   marks the replies to a delivery, which a routing rule then keeps in the pod

@@ -28,7 +28,7 @@ enum wire {
     WIRE_STOPPING,  /* it will soon accept no more connections */
     WIRE_RETIRED,   /* the node of another parent has taken over */
     WIRE_UNINSTALL, /* see `gossamer pods uninstall` */
-    WIRE_REFUSE,    /* for all pods; see capture/refused.h */
+    WIRE_REFUSE,    /* for all pods; see capture/process/refused.h */
     /* From the parent. */
     WIRE_REPORTS,  /* an array of struct pod_report */
     WIRE_LISTENER, /* struct pod_listener, with the socket */
