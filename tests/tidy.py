@@ -163,7 +163,7 @@ CEILINGS = {
     'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 4100, 'mesh/host': 3300,
     'mesh/identity': 3600, 'mesh/install': 400, 'mesh/instances': 4200, 'mesh/kubernetes': 9900,
     'mesh/model': 25200, 'mesh/node': 5300, 'mesh/peers': 2300, 'mesh/rollout': 3000,
-    'mesh/takeover': 1700, 'proxy': 34800,
+    'mesh/takeover': 1700, 'proxy': 34900,
 }
 
 FILE_MAX = 800

@@ -359,14 +359,9 @@ static void
 judge_error(struct exchange *x, struct gs_slice bytes)
 {
     struct llm_watch *l = x->llm;
-    const char *next = l->error_len > 0 ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
-    struct gs_slice later = gs_slice_from(bytes, next ? (size_t)(next - bytes.ptr) : bytes.len);
 
-    if (blame_error(200, later) != BLAME_NOBODY) { /* what is kept was another event */
-        l->error_len = 0;
-        bytes = later;
-    } else if (l->error_len > 0) {
-        keep_piece(x, gs_slice_head(bytes, bytes.len - later.len));
+    if (l->error_len > 0) {
+        keep_piece(x, bytes);
         bytes = gs_slice(l->error, l->error_len);
     }
     if (l->error_len > ERROR_BYTES && !x->attempt.is_error_cut)
@@ -376,20 +371,12 @@ judge_error(struct exchange *x, struct gs_slice bytes)
                               blame_error(200, bytes) == BLAME_MODEL;
 }
 
-void
-llm_on_data(struct exchange *x, struct gs_slice bytes)
+static void
+read_body(struct exchange *x, struct gs_slice bytes)
 {
     uint64_t now_ns = x->worker->loop->now_ns;
-    struct llm_watch *l;
+    struct llm_watch *l = x->llm;
 
-    if (x->llm == &undecided) {
-        x->llm = NULL;
-        if (memmem(bytes.ptr, bytes.len, "\"model\"", 7))
-            watch(x);
-    }
-    if (!is_watching(x) || x->llm->is_unreadable)
-        return;
-    l = x->llm;
     for (size_t events = tokens_feed(&l->tokens, bytes); events > 0; events--) {
         if (l->model) {
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
@@ -412,6 +399,28 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
         l->error_len = 0;
     else if (bytes.len > 0)
         keep_incomplete(x, bytes);
+}
+
+void
+llm_on_data(struct exchange *x, struct gs_slice bytes)
+{
+    const char *next;
+
+    if (x->llm == &undecided) {
+        x->llm = NULL;
+        if (memmem(bytes.ptr, bytes.len, "\"model\"", 7))
+            watch(x);
+    }
+    if (!is_watching(x) || x->llm->is_unreadable)
+        return;
+    next = x->llm->error_len > 0 ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
+    if (next) { /* the event that is kept is judged alone */
+        size_t len = (size_t)(next + 1 - bytes.ptr);
+
+        read_body(x, gs_slice_head(bytes, len));
+        bytes = gs_slice_from(bytes, len);
+    }
+    read_body(x, bytes);
 }
 
 /* A stream that has ended early, or without a count, is taken to be like the previous one. */

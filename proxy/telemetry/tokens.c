@@ -271,6 +271,12 @@ leave(struct tokens *t)
     }
 }
 
+static bool
+is_generated(const struct tokens_document *d) /* the current string */
+{
+    return d->key == KEY_TEXT && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE);
+}
+
 static void
 end_string(struct tokens *t, struct gs_slice text)
 {
@@ -279,7 +285,7 @@ end_string(struct tokens *t, struct gs_slice text)
     d->state = IN_SPACE;
     if (t->rpc)
         read_rpc_string(t->rpc, d, text);
-    if (d->key == KEY_TEXT && text.len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
+    if (text.len > 0 && is_generated(d))
         d->has_text = true;
     if (scope_of(d) == SCOPE_ERROR) /* not "error": null, {} or [] */
         d->has_error = true;
@@ -577,7 +583,8 @@ tokens_has_text(const struct tokens *t)
 {
     const struct tokens_document *d = &t->doc;
 
-    return d->has_text || (d->key == KEY_TEXT && (d->state == IN_STRING || d->state == IN_ESCAPE));
+    return d->has_text ||
+           ((d->state == IN_STRING || d->state == IN_ESCAPE) && d->len > 0 && is_generated(d));
 }
 
 uint64_t

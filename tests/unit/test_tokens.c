@@ -214,11 +214,24 @@ an_error_is_open_from_its_brace_on(void **state)
     }
 }
 
+static void
+text_begins_with_its_first_byte(void **state)
+{
+    struct tokens t = { 0 };
+
+    (void)state;
+    (void)tokens_feed(&t, GS_SLICE("{\"choices\":[{\"message\":{\"content\":\""));
+    assert_false(tokens_has_text(&t));
+    (void)tokens_feed(&t, GS_SLICE("a"));
+    assert_true(tokens_has_text(&t));
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
                                         cmocka_unit_test(errors_are_found),
+                                        cmocka_unit_test(text_begins_with_its_first_byte),
                                         cmocka_unit_test(an_error_is_open_from_its_brace_on),
                                         cmocka_unit_test(estimates_leave_out_base64) };
 

@@ -459,7 +459,8 @@ do_cut_document(struct visit *v)
               "{\"id\":\"a\",\"object\":\"b\",\"error\":{\"code\":\"model_not_found\"}}");
 }
 
-/* A token, and then an error about one model. So many bytes of a message follow its code. */
+/* A token, and then an error about one model. So many bytes of a message follow its code.
+ * The last chunk has a second error. */
 static void
 do_long_event(struct visit *v)
 {
@@ -470,7 +471,7 @@ do_long_event(struct visit *v)
     write_piece(v, "data: {\"error\":{\"code\":\"model_not_found\",\"message\":\"");
     for (uint64_t sent = 0; sent < v->deed.number; sent += 50)
         write_piece(v, "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
-    write_piece(v, "\"}}\n\n");
+    write_piece(v, "\"}}\n\ndata: {\"error\":{\"type\":\"server_error\"}}\n\n");
     end_pieces(v);
 }
 
