@@ -256,6 +256,7 @@ foreach name, folder : { 'health': 'instances', 'otlp': 'history', 'workload': '
 endforeach
 protobuf_lib = static_library('protobuf', protobuf_sources,
     c_args: '-w', # generated code
+    implicit_include_directories: false,
     dependencies: protobuf_dep)
 
 install_texts = custom_target('install_texts',
