@@ -76,13 +76,21 @@ key_of(const struct upstream_options *l)
     return l->protocol->streams > 1 ? ~key : key;
 }
 
+/* How many waiters a new connection will serve. */
+static uint32_t
+streams_of_new(const struct pool_queue *q, const struct upstream_options *l)
+{
+    uint32_t streams = q->streams_each > 0 ? q->streams_each : l->protocol->streams;
+    uint32_t max = l->policy ? l->policy->requests_per_connection : 0;
+
+    return max > 0 && max < streams ? max : streams;
+}
+
 /* Will the connections that are being made have a stream for that many waiters? */
 static bool
 connects_enough(const struct pool_queue *q, const struct upstream_options *l, uint32_t waiting)
 {
-    return q->connecting >= POOL_CONNECTS_MAX ||
-           q->connecting * (q->streams_each > 0 ? q->streams_each : l->protocol->streams) >=
-               waiting;
+    return q->connecting >= POOL_CONNECTS_MAX || q->connecting * streams_of_new(q, l) >= waiting;
 }
 
 static const struct upstream_options *
@@ -678,9 +686,8 @@ void
 pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
     const char *details = p->worker->failure;
-    uint32_t count = why == REASON_NONE || q->waiting == 0 ? 0
-                     : q->streams_each > 0                 ? q->streams_each
-                                                           : first_options(q)->protocol->streams;
+    uint32_t count =
+        why == REASON_NONE || q->waiting == 0 ? 0 : streams_of_new(q, first_options(q));
     struct pool_waiter *w;
 
     GS_ASSERT(q->connecting > 0);

@@ -103,6 +103,21 @@ connections_are_replaced(struct mesh *m)
     expect(m, accepted >= 10 && accepted <= 11); /* three requests each */
 }
 
+/* An HTTP/2 connection that may carry only one request is no reason for the others to wait. */
+static void
+replacements_connect_together(struct mesh *m)
+{
+    struct call *calls[MANY];
+
+    expect(m, get(m)->status == 200);
+    machines.delay_ns = 10 * MS;
+    for (int i = 0; i < MANY; i++)
+        calls[i] = ask_start(m, &(struct ask){ .how = "ok" });
+    mesh_until(m, m->calls_open == 0);
+    for (int i = 0; i < MANY; i++) /* a few round trips */
+        expect(m, calls[i]->status == 200 && calls[i]->over_ns - calls[i]->asked_ns < 100 * MS);
+}
+
 static void
 connecting_is_limited(struct mesh *m)
 {
@@ -311,6 +326,9 @@ const struct scenario_of_path connection_scenarios[] = {
     { "pool.retries_are_limited", retries_are_limited, .setup = { LIMITS(.max_retries = 1) } },
     { "pool.connections_are_replaced", connections_are_replaced,
       .setup = { LIMITS(.requests_per_connection = 3) } },
+    { "pool.replacements_connect_together", replacements_connect_together, .where = ONLY_THERE,
+      .setup = { LIMITS(.requests_per_connection = 1), .protocol = WORKLOAD_HTTP2,
+                 .instances = 1 } },
     { "pool.idle_time_is_limited", idle_time_is_limited, .setup = { LIMITS(.idle_ms = 5000) } },
     { "pool.age_is_limited", age_is_limited,
       .setup = { LIMITS(.lifetime_ms = 1000), .instances = 1 } },
