@@ -320,10 +320,13 @@ on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
     (void)session;
     if (!hs || !hs->in_session) /* the request was not sent: see on_not_sent() */
         return 0;
-    if (gs_fsm_is(&hs->fsm, HS_OPENING) && code == NGHTTP2_REFUSED_STREAM)
+    if (gs_fsm_is(&hs->fsm, HS_OPENING) && code == NGHTTP2_REFUSED_STREAM) {
         hs->refusal.unprocessed = true;
-    else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->failure == REASON_NONE)
+        /* If a new connection refuses it, the next one would do the same. */
+        hs->refusal.may_reopen = hs->h2->draining && !hs->is_early;
+    } else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->failure == REASON_NONE) {
         hs->failure = REASON_UPSTREAM_RESET;
+    }
     wasted = was_wasted(hs);
     leave_session(hs);
     return wasted ? spend(arg, WASTED_STREAM_FRAMES) : 0;
@@ -348,7 +351,7 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
         struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
         if (hs->id == frame->hd.stream_id && hs->in_session) {
-            hs->refusal.unsent = m->draining;
+            hs->refusal.may_reopen = m->draining;
             leave_session(hs);
             break;
         }
@@ -367,7 +370,7 @@ h2_wire_withdraw(struct h2 *m)
             continue;
         (void)nghttp2_session_set_stream_user_data(m->session, hs->id, NULL);
         h2_wire_reset(hs, H2_CODE_CANCEL);
-        hs->refusal.unsent = true;
+        hs->refusal.may_reopen = true;
         leave_session(hs);
     }
     m->draining = true; /* so that they do not pile up in its queue */

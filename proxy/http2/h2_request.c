@@ -96,7 +96,7 @@ loss_reason(const struct h2_request *c)
         return m->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS;
     if (c->head_done && hs->failure != REASON_HEAD_TOO_LARGE)
         return REASON_UPSTREAM_CUT;
-    if (m->forwards && (hs->refusal.unprocessed || hs->refusal.unsent))
+    if (m->forwards && (hs->refusal.unprocessed || hs->refusal.may_reopen))
         return REASON_UPSTREAM_UNREAD;
     return m->forwards && hs->failure != REASON_NONE ? hs->failure : REASON_UPSTREAM_CLOSED;
 }

@@ -432,7 +432,7 @@ h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra)
         h2_flush_later(m);
         return hs;
     } else { /* it drains, or all stream ids are used up: another connection is needed */
-        m->draining = hs->refusal.unsent = true;
+        m->draining = hs->refusal.may_reopen = true;
     }
     if (!m->forwards) {
         h2_stream_drop(hs);

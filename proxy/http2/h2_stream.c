@@ -494,6 +494,7 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
     gs_fsm_init(&hs->fsm, &hs_fsm, state);
     hs->h2 = m;
     hs->opened_ns = m->loop->now_ns;
+    hs->is_early = !m->settings_received;
     hs->moved_ms = hs->round_ms = m->loop->now_ms;
     hs->window = hs->credit = H2_WINDOW_BYTES;
     if (m->role == H2_SERVER)

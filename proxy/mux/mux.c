@@ -64,7 +64,7 @@ mux_stream_refusal(const struct stream *s)
     struct h2_refusal from = h2_stream_refusal(s);
     struct mux_refusal r = { .response = from.response,
                              .tls_failure = from.tls_failure,
-                             .unsent = from.unsent };
+                             .may_reopen = from.may_reopen };
 
     if (from.unprocessed) {
         r.status = 503;

@@ -202,7 +202,7 @@ on_refused(void *sink, enum stream_end how)
     (void)how;
     if (u->tries_other_family && connect_in_own_family(u))
         return;
-    if (r.unsent)
+    if (r.may_reopen)
         upstream_failed(u, REASON_NONE, NULL);
     else if (r.response && u->is_tunnel)
         upstream_failed(u, details_of_refusal(r.response, details), details);

@@ -170,6 +170,27 @@ it_is_not_ready(struct mesh *m)
     ask_until(m, a->asked > asked);
 }
 
+/* The node ends an idle connection while a new stream is on its way. The only endpoint has not
+ * refused anything, so the stream is opened again on a new connection. */
+static void
+a_stream_crosses_a_goaway(struct mesh *m)
+{
+    struct machine *here = m->nodes[0].machine, *there = m->nodes[1].machine;
+    struct call *c;
+
+    expect(m, get(m)->status == 200);
+    mesh_run(m, SECOND);
+    cut_off(m, 0, true);
+    c = ask_start(m, &(struct ask){ .method = "POST", .body = 1 });
+    node_stop(&m->nodes[1]);
+    node_start(&m->nodes[1]);
+    machines_cut(there, here, false);
+    mesh_run(m, 10 * MS);
+    machines_cut(here, there, false);
+    mesh_until(m, c->over);
+    expect(m, c->status == 200 && c->arrived == 1);
+}
+
 #define MANY 300
 
 /* More requests than fit on one connection between two nodes. While they all wait, requests to
@@ -326,6 +347,11 @@ const struct scenario_of_path peer_scenarios[] = {
     { "peer.it_is_killed_and_back", it_is_killed_and_back, .where = ONLY_THERE },
     { "peer.an_instance_that_moved", an_instance_that_moved, .where = ONLY_THERE },
     { "peer.it_is_not_ready", it_is_not_ready, .where = ONLY_THERE },
+    { "peer.a_stream_crosses_a_goaway", a_stream_crosses_a_goaway, .where = ONLY_THERE,
+      .setup = { .instances = 1,
+                 .connections =
+                     &(const struct connection_policy){ .connect_ms = 30000,
+                                                        .requests_per_connection = 1 } } },
     { "peer.many_wait", many_wait, .where = ONLY_THERE },
     { "peer.many_do_not_read", many_do_not_read, .where = ONLY_THERE },
     { "peer.it_is_drained", it_is_drained, .where = ONLY_THERE },
