@@ -85,7 +85,7 @@ struct h2_refusal {
     const struct head *response; /* valid as long as the stream; NULL: there was none */
     const char *tls_failure;     /* see h2_tls_failure() */
     bool unprocessed;            /* REFUSED_STREAM: the peer has not looked at the request */
-    bool may_reopen;             /* it met a GOAWAY, so another connection may accept it */
+    bool may_reopen;             /* the connection drains; another one may accept the stream */
 };
 struct h2_refusal h2_stream_refusal(const struct stream *s);
 struct stream *h2_stream_below(struct stream *s); /* see h2_below() */

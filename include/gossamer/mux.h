@@ -38,7 +38,7 @@ struct mux_refusal {
     enum mux_outcome outcome;
     const struct head *response; /* may be NULL */
     const char *tls_failure;     /* see h2_tls_failure() */
-    bool may_reopen;             /* it met a GOAWAY, so another connection may accept the stream */
+    bool may_reopen;             /* the connection drains; another one may accept the stream */
 };
 
 /* Called from the loop. */

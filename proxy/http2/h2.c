@@ -322,7 +322,7 @@ on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
         return 0;
     if (gs_fsm_is(&hs->fsm, HS_OPENING) && code == NGHTTP2_REFUSED_STREAM) {
         hs->refusal.unprocessed = true;
-        /* If a new connection refuses it, the next one would do the same. */
+        /* Reopening a stream that a new connection has refused could loop. */
         hs->refusal.may_reopen = hs->h2->draining && !hs->is_early;
     } else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->failure == REASON_NONE) {
         hs->failure = REASON_UPSTREAM_RESET;

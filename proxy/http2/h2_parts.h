@@ -69,7 +69,7 @@ struct h2_stream {
     enum h2_input input;
     enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
     bool in_session;           /* the HTTP/2 session has this stream */
-    bool is_early;             /* it was opened before the peer's SETTINGS arrived */
+    bool is_early;             /* the stream was opened before the peer's SETTINGS arrived */
     bool deferred;             /* the session has sent all data and waits for more */
     bool connected_due;        /* report `connected` */
     bool drained_due;          /* report `drained` when the queue is at STREAM_LOW_BYTES */

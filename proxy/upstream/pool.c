@@ -17,6 +17,9 @@
 
 #include "proxy/upstream/fair.h"
 
+/* The budget admits a request before the state of its HTTP/2 connection exists. */
+#define HTTP2_CONNECTS_MAX (POOL_CONNECTS_MAX / 16)
+
 enum pool_kind { POOL_INSTANCES, POOL_MESH, POOL_OWN_LIMIT, POOL_KINDS };
 
 static const uint64_t idle_max_ms[] = { POOL_IDLE_MS, MUX_STREAM_IDLE_MS };
@@ -76,21 +79,21 @@ key_of(const struct upstream_options *l)
     return l->protocol->streams > 1 ? ~key : key;
 }
 
-/* How many waiters a new connection will serve. */
 static uint32_t
 streams_of_new(const struct pool_queue *q, const struct upstream_options *l)
 {
-    uint32_t streams = q->streams_each > 0 ? q->streams_each : l->protocol->streams;
-    uint32_t max = l->policy ? l->policy->requests_per_connection : 0;
-
-    return max > 0 && max < streams ? max : streams;
+    return q->streams_each > 0 ? q->streams_each : l->protocol->streams;
 }
 
 /* Will the connections that are being made have a stream for that many waiters? */
 static bool
 connects_enough(const struct pool_queue *q, const struct upstream_options *l, uint32_t waiting)
 {
-    return q->connecting >= POOL_CONNECTS_MAX || q->connecting * streams_of_new(q, l) >= waiting;
+    uint32_t streams = streams_of_new(q, l);
+    uint32_t requests = l->policy ? l->policy->requests_per_connection : 0;
+
+    return q->connecting >= (l->protocol->streams > 1 ? HTTP2_CONNECTS_MAX : POOL_CONNECTS_MAX) ||
+           q->connecting * (requests > 0 && requests < streams ? requests : streams) >= waiting;
 }
 
 static const struct upstream_options *
@@ -681,7 +684,7 @@ pool_resize(struct pool *p, struct upstream *c, uint32_t streams_max)
         pool_update(p, c);
 }
 
-/* As many waiters fail as the connection would have served. */
+/* One waiter fails for each stream that the connection would have had. */
 void
 pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {

@@ -202,6 +202,10 @@ on_refused(void *sink, enum stream_end how)
     (void)how;
     if (u->tries_other_family && connect_in_own_family(u))
         return;
+    if (r.may_reopen && u->is_tunnel && u->usage) { /* a tunnel does not wait for a free place */
+        usage_release(&u->usage->connections);
+        u->usage = NULL;
+    }
     if (r.may_reopen)
         upstream_failed(u, REASON_NONE, NULL);
     else if (r.response && u->is_tunnel)

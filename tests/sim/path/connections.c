@@ -118,6 +118,37 @@ replacements_connect_together(struct mesh *m)
         expect(m, calls[i]->status == 200 && calls[i]->over_ns - calls[i]->asked_ns < 100 * MS);
 }
 
+/* Each HTTP/2 connection needs 30 KiB, so a burst must not open one for each request at once. */
+static void
+a_burst_connects_in_turns(struct mesh *m)
+{
+    struct call *calls[600];
+    uint64_t most = 0;
+
+    machines.delay_ns = 10 * MS;
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = ask_start(m, &(struct ask){ .how = "ok" });
+    while (m->calls_open > 0 && machines_step()) {
+        uint64_t open = node_counters(&m->nodes[0]).upstream_open;
+
+        most = open > most ? open : most;
+    }
+    expect(m, most > MANY && most < 200);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == 200);
+}
+
+static void
+waiters_fail_together(struct mesh *m)
+{
+    instance_listen(&m->instances[0], false);
+    m->instances[0].machine->silent = true;
+    for (int i = 0; i < MANY; i++)
+        (void)ask_start(m, &(struct ask){ .how = "ok" });
+    mesh_until(m, m->calls_open == 0);
+    expect(m, node_counters(&m->nodes[0]).upstream_connects == 1);
+}
+
 static void
 connecting_is_limited(struct mesh *m)
 {
@@ -329,6 +360,12 @@ const struct scenario_of_path connection_scenarios[] = {
     { "pool.replacements_connect_together", replacements_connect_together, .where = ONLY_THERE,
       .setup = { LIMITS(.requests_per_connection = 1), .protocol = WORKLOAD_HTTP2,
                  .instances = 1 } },
+    { "pool.a_burst_connects_in_turns", a_burst_connects_in_turns, .where = ONLY_THERE,
+      .setup = { LIMITS(.requests_per_connection = 1), .protocol = WORKLOAD_HTTP2,
+                 .instances = 1 } },
+    { "pool.waiters_fail_together", waiters_fail_together, .where = ONLY_HERE,
+      .setup = { LIMITS(.connect_ms = 1000, .max_connections = 1, .requests_per_connection = 1),
+                 .protocol = WORKLOAD_HTTP2, .instances = 1 } },
     { "pool.idle_time_is_limited", idle_time_is_limited, .setup = { LIMITS(.idle_ms = 5000) } },
     { "pool.age_is_limited", age_is_limited,
       .setup = { LIMITS(.lifetime_ms = 1000), .instances = 1 } },

@@ -337,6 +337,29 @@ a_limit_refuses_at_once(struct mesh *m)
     expect(m, count_complete(m, 1) == 1 && flows_wait(m) == 4);
 }
 
+static const struct connection_policy only_one = { .connect_ms = 30000, .max_connections = 1 };
+
+/* The stream that a GOAWAY has rejected must leave its place to the new one. */
+static void
+it_crosses_a_goaway(struct mesh *m)
+{
+    struct machine *here = m->nodes[0].machine, *there = m->nodes[1].machine;
+    struct flow *f;
+
+    expect(m, count_complete(m, 1) == 1);
+    mesh_run(m, SECOND);
+    machines_cut(there, here, true);
+    machines_cut(here, there, true);
+    f = flow_start(m, &(struct flow_plan){ SMALL });
+    node_stop(&m->nodes[1]);
+    node_start(&m->nodes[1]);
+    machines_cut(there, here, false);
+    mesh_run(m, 10 * MS);
+    machines_cut(here, there, false);
+    mesh_until(m, f->over);
+    expect(m, flow_is_complete(f));
+}
+
 static const struct connection_policy timed = { .tcp_idle_ms = 5000, .lifetime_ms = 60000 };
 
 static void
@@ -543,6 +566,8 @@ const struct scenario_of_path tunnel_scenarios[] = {
     SCENARIO(without_an_endpoint_the_client_is_refused, TCP),
     SCENARIO(failed_connects_eject, TCP),
     SCENARIO(a_limit_refuses_at_once, TCP, .connections = &three),
+    { "tcp.it_crosses_a_goaway", it_crosses_a_goaway, .where = ONLY_THERE,
+      .setup = { TCP, .instances = 1, .connections = &only_one } },
     SCENARIO(a_rule_limits_idle_time_and_duration, TCP, .connections = &timed),
     SCENARIO(the_server_speaks_first, TCP, .greets = true),
     { "tcp.the_server_speaks_after_silence", the_server_speaks_first,
