@@ -130,7 +130,8 @@ class Cluster:
 
     def sighup(self, rng, node):
         before = len(node.logged("config.reloaded"))
-        node.config["timeouts"]["idle"] = f"{rng.randrange(300, 900)}s"
+        timeouts = node.config["timeouts"]  # without a change, the node would not reload
+        timeouts["idle"] = rng.choice([f"{s}s" for s in range(300, 900) if f"{s}s" != timeouts.get("idle")])
         node.config["metrics"] = {"llm": rng.random() < 0.8}
         node.write()
         node.signal("HUP")
