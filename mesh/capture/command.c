@@ -3,6 +3,7 @@
 
 #include "mesh/capture/process/process.h"
 #include "mesh/capture/process/setup.h"
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 static int
@@ -19,55 +20,44 @@ exit_code(gs_err e, const struct gs_why *why, struct gs_arena *arena)
 }
 
 static int
-run(int argc, char **argv)
+run(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { CLI_SOCKET_OPTION(a.socket) };
-    const struct cli_command cmd = {
-        .name = "capture run",
-        .operands = "",
-        .help = "Let programs on this machine call services by name. This needs root. It writes\n"
-                "the names of the node's services to /etc/hosts, leads their virtual addresses\n"
-                "to the node, and sets up the guard. SIGTERM or Ctrl-C removes all of that. With\n"
-                "systemd, use systemctl enable --now gossamer-capture instead.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
     struct gs_why why = { "" };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
 
-    if (code != CLI_GO_ON)
-        return code;
+    if (!in->ask.socket)
+        return cli_fail(CLI_USAGE, "gossamer capture run --socket PATH",
+                        "there is no default socket, because no home directory is known");
     cli_ignore_signals();
     gs_log_setup(GS_LOG_INFO, GS_LOG_TEXT);
-    ask_open(&a);
-    code = a.socket ? exit_code(process_run(a.socket, &why), &why, &a.arena)
-                    : cli_fail(CLI_USAGE, "gossamer capture run --socket PATH",
-                               "there is no default socket, because no home directory is known");
-    return ask_close(&a, code);
+    return exit_code(process_run(in->ask.socket, &why), &why, &in->ask.arena);
 }
+
+static const struct command run_command = {
+    .name = "capture run",
+    .summary = "run the capture process, without systemd",
+    .help = "Let programs on this machine call services by name. This needs root. It writes\n"
+            "the names of the node's services to /etc/hosts, leads their virtual addresses\n"
+            "to the node, and sets up the guard. SIGTERM or Ctrl-C removes all of that. With\n"
+            "systemd, use systemctl enable --now gossamer-capture instead.",
+    .shared = CLI_ONLY_SOCKET,
+    .run = run,
+};
 
 static int
-clean(int argc, char **argv)
+clean(struct invocation *in)
 {
-    const struct cli_command cmd = {
-        .name = "capture clean",
-        .operands = "",
-        .help = "Remove the names and the route that a killed capture process has left.",
-    };
     struct gs_why why = { "" };
-    struct gs_arena arena;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
 
-    if (code != CLI_GO_ON)
-        return code;
-    gs_arena_init(&arena, NULL, 0, 1024);
-    code = exit_code(process_clean(&why), &why, &arena);
-    gs_arena_fini(&arena);
-    return code;
+    return exit_code(process_clean(&why), &why, &in->ask.arena);
 }
+
+static const struct command clean_command = {
+    .name = "capture clean",
+    .summary = "remove what a killed capture process has left",
+    .help = "Remove the names and the route that a killed capture process has left.",
+    .shared = CLI_NEITHER,
+    .run = clean,
+};
 
 static void
 print_refused(const struct tree *all)
@@ -122,38 +112,22 @@ print_capture(const struct ask *a)
 }
 
 static int
-show(int argc, char **argv)
+show(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
-        .name = "capture show",
-        .operands = "",
-        .help =
-            "List the names and virtual addresses of the services, and the rules in the kernel.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+    int code = ask_node(&in->ask, "GET", "/api/v1/capture", GS_SLICE_NONE, ASK_MS);
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, "GET", "/api/v1/capture", GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        code = print_capture(&a);
-    return ask_close(&a, code);
+    return code == CLI_GO_ON && !ask_print_json(&in->ask) ? print_capture(&in->ask) : code;
 }
 
-int
-cmd_capture(int argc, char **argv)
-{
-    static const struct cli_entry commands[] = {
-        { "show", show, "list names, addresses and rules" },
-        { "run", run, "run the capture process, without systemd" },
-        { "clean", clean, "remove what a killed capture process has left" },
-    };
+static const struct command show_command = {
+    .name = "capture show",
+    .summary = "list names, addresses and rules",
+    .help = "List the names and virtual addresses of the services, and the rules in the kernel.",
+    .run = show,
+};
 
-    return cli_dispatch("gossamer capture", commands, GS_COUNT(commands), argc, argv, NULL);
-}
+const struct command cmd_capture = {
+    .name = "capture",
+    .summary = "let programs on this machine call services by name",
+    .commands = CLI_COMMANDS(&show_command, &run_command, &clean_command),
+};

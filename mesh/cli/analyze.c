@@ -5,6 +5,7 @@
 #include <gossamer/policy.h>
 
 #include "mesh/api/server.h"
+#include "mesh/cli/command.h"
 #include "mesh/cli/files.h"
 
 #define OUTPUT_BYTES_MAX (8u << 20)
@@ -78,10 +79,8 @@ analyze_files(const struct files *f, struct manifest_options o, enum cli_format 
 static int
 analyze_node(struct ask *a)
 {
-    int code;
+    int code = ask_node(a, "GET", "/api/v1/analyze", GS_SLICE_NONE, ASK_MS);
 
-    ask_open(a);
-    code = ask_node(a, "GET", "/api/v1/analyze", GS_SLICE_NONE, ASK_MS);
     if (code == CLI_GO_ON) {
         if (!ask_print_json(a) && ask_print_findings(a->root, "errors", stdout) +
                                           ask_print_findings(a->root, "warnings", stdout) ==
@@ -91,50 +90,52 @@ analyze_node(struct ask *a)
             (void)ask_print_findings(a->root, "notes", stdout);
         code = ask_list(a->root, "errors")->count > 0 ? CLI_REFUSED : CLI_GOOD;
     }
-    return ask_close(a, code);
+    return code;
 }
 
-int
-cmd_analyze(int argc, char **argv)
-{
-    struct ask a = { .format = CLI_TABLE };
-    struct cli_texts names = { .count = 0 };
-    const char *ns = NULL;
-    struct manifest_options o = { NULL };
-    const struct cli_option table[] = {
-        { 'f', "file", CLI_TEXTS, &names, "FILE", "file, folder, or - for standard input", { 0 } },
-        { 'n', "namespace", CLI_TEXT, &ns, "NS", "namespace for the files (default)", { 0 } },
-        FILES_UNSUPPORTED_OPTION(o.allow_unsupported),
-        ASK_OPTIONS(a),
-    };
-    const struct cli_command cmd = {
-        .name = "analyze",
-        .operands = "[FILE...]",
-        .help = "Report problems of the manifests in these files; this needs no node. Without\n"
-                "files, report problems of the routing policy that the node uses. Exits with 1 if\n"
-                "there are errors.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = CLI_TEXTS_MAX,
-    };
-    struct files files;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct {
+    struct cli_texts names;
+    const char *ns;
+    bool allow_unsupported;
+} given;
 
-    if (code != CLI_GO_ON)
-        return code;
-    if (operands == 0 && names.count == 0 && (ns || o.allow_unsupported))
+static const struct cli_option options[] = {
+    { 'f', "file", CLI_TEXTS, &given.names, "FILE", "file, folder, or - for standard input" },
+    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "namespace for the files (default)" },
+    FILES_UNSUPPORTED_OPTION(given.allow_unsupported),
+};
+
+static int
+analyze(struct invocation *in)
+{
+    const struct manifest_options o = { .ns = gs_slice_str(given.ns ? given.ns : "default"),
+                                        .only_ns = given.ns != NULL,
+                                        .allow_unsupported = given.allow_unsupported };
+    bool has_files = in->count > 0 || given.names.count > 0;
+    struct files files;
+    int code;
+
+    if (!has_files && (given.ns || given.allow_unsupported))
         return cli_fail(CLI_USAGE, "gossamer analyze, for all namespaces of the node",
-                        "analyze: %s needs files", ns ? "-n" : "--allow-unsupported");
-    if (operands == 0 && names.count == 0)
-        return analyze_node(&a);
-    o.ns = gs_slice_str(ns ? ns : "default");
-    o.only_ns = ns != NULL;
+                        "analyze: %s needs files", given.ns ? "-n" : "--allow-unsupported");
+    if (!has_files)
+        return analyze_node(&in->ask);
     files_init(&files);
     files.allow_unsupported = o.allow_unsupported;
-    code = files_add_all(&files, "analyze", &names, argv + 1, operands);
+    code = files_add_all(&files, "analyze", &given.names, in->operands, in->count);
     if (code == CLI_GO_ON)
-        code = analyze_files(&files, o, a.format);
+        code = analyze_files(&files, o, in->ask.format);
     files_fini(&files);
     return code;
 }
+
+const struct command cmd_analyze = {
+    .name = "analyze",
+    .summary = "find problems of the routing policy, or of files",
+    .help = "Report problems of the manifests in these files; this needs no node. Without\n"
+            "files, report problems of the routing policy that the node uses. Exits with 1 if\n"
+            "there are errors.",
+    .operands = { "[FILE...]", 0, CLI_TEXTS_MAX },
+    CLI_OPTIONS(options),
+    .run = analyze,
+};

@@ -1,4 +1,4 @@
-/* ask.c - see ask.h. */
+/* ask.c - sends a request to the node, parses the response, and prints its errors. */
 #include "mesh/cli/ask.h"
 
 #include <stdlib.h>
@@ -281,19 +281,12 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
 }
 
 int
-ask_command_run(const struct ask_command *c, int argc, char **argv)
+ask_and_print(struct ask *a, const char *method, const char *path, uint64_t timeout_ms,
+              const char *field, const char *suffix)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = { c->name, "", c->help, table, GS_COUNT(table) };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+    int code = ask_node(a, method, path, GS_SLICE_NONE, timeout_ms);
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, c->method, c->path, GS_SLICE_NONE, c->timeout_ms);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        (void)printf("%s%s\n", ask_text_or(a.root, c->field, "?"), c->suffix);
-    return ask_close(&a, code);
+    if (code == CLI_GO_ON && !ask_print_json(a))
+        (void)printf("%s%s\n", ask_text_or(a->root, field, "?"), suffix);
+    return code;
 }

@@ -19,11 +19,6 @@ struct ask { /* every response lives until ask_close */
     struct tree *root; /* NULL: the body is no JSON, or too large */
 };
 
-/* Rows of a table, not code. */
-/* clang-format off */
-#define ASK_OPTIONS(a) CLI_SOCKET_OPTION((a).socket), CLI_FORMAT_OPTION((a).format)
-/* clang-format on */
-
 void ask_open(struct ask *a); /* socket: that of --socket, or NULL for the default */
 /* Returns the exit code: CLI_GOOD for CLI_GO_ON. */
 int ask_close(struct ask *a, int code);
@@ -37,14 +32,10 @@ gs_err ask_try(struct ask *a, const char *method, const char *path, struct gs_sl
 int ask_result(const struct ask *a); /* what ask_node() does after ask_try() has succeeded */
 /* Prints the response if JSON or YAML is wanted. False: text is wanted. */
 bool ask_print_json(const struct ask *a);
-
-struct ask_command { /* one request, and one line of output */
-    const char *name, *help;
-    const char *method, *path;
-    uint64_t timeout_ms;
-    const char *field, *suffix; /* the line: this field of the response, then the suffix */
-};
-int ask_command_run(const struct ask_command *c, int argc, char **argv); /* returns the exit code */
+/* A request without a body, and one line of output: that field of the response, then the suffix.
+ * Returns as ask_node(). */
+int ask_and_print(struct ask *a, const char *method, const char *path, uint64_t timeout_ms,
+                  const char *field, const char *suffix);
 
 /* Turns "web.ai", "web.ai.svc.cluster.local" or "web.mesh" into a name and a namespace, unless a
  * service has the dots in its name. *ns may be NULL, and then stays so for a short name. Returns as

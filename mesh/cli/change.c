@@ -8,7 +8,7 @@
 static void
 print_objects(struct change *c, const char *list_name)
 {
-    const struct tree *list = ask_list(c->ask.root, list_name);
+    const struct tree *list = ask_list(c->ask->root, list_name);
 
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *o = list->items[i];
@@ -26,8 +26,8 @@ print_objects(struct change *c, const char *list_name)
             (void)printf("%s: %s\n", ask_text_or(o, "file", "-"), state);
             continue;
         }
-        if (c->ask.format != CLI_WIDE)
-            version = ask_short_version(&c->ask.arena, version);
+        if (c->ask->format != CLI_WIDE)
+            version = ask_short_version(&c->ask->arena, version);
         (void)printf("%s %s/%s: %s%s%s%s%s%s\n", ask_text_or(o, "kind", "?"),
                      ask_text_or(o, "namespace", "-"), ask_text_or(o, "name", "?"),
                      would ? "would be " : "", state, version ? ", version " : "",
@@ -38,7 +38,7 @@ print_objects(struct change *c, const char *list_name)
 static void
 print_result(struct change *c)
 {
-    const struct tree *root = c->ask.root;
+    const struct tree *root = c->ask->root;
 
     print_objects(c, "applied");
     print_objects(c, "deleted");
@@ -60,7 +60,7 @@ print_result(struct change *c)
 static int
 check_laggards(const struct change *c)
 {
-    const struct tree *list = ask_list(c->ask.root, "laggards");
+    const struct tree *list = ask_list(c->ask->root, "laggards");
 
     if (c->no_wait || list->count == 0)
         return CLI_GOOD;
@@ -81,14 +81,14 @@ change_request(struct change *c, const char *method, const char *path, struct gs
     if (c->no_wait && c->timeout_ms > 0)
         return cli_fail(CLI_USAGE, NULL, "--timeout cannot be combined with --no-wait");
     (void)snprintf(wait, sizeof(wait), "%llums", (unsigned long long)wait_ms);
-    path = ask_param(&c->ask, path, "wait", wait);
-    path = ask_param(&c->ask, path, "if_version", c->if_version);
-    path = ask_param(&c->ask, path, "force", c->force ? "true" : NULL);
-    path = ask_param(&c->ask, path, "dry_run", c->dry_run ? "true" : NULL);
-    code = ask_node(&c->ask, method, path, body, wait_ms + RESPONSE_MS);
+    path = ask_param(c->ask, path, "wait", wait);
+    path = ask_param(c->ask, path, "if_version", c->if_version);
+    path = ask_param(c->ask, path, "force", c->force ? "true" : NULL);
+    path = ask_param(c->ask, path, "dry_run", c->dry_run ? "true" : NULL);
+    code = ask_node(c->ask, method, path, body, wait_ms + RESPONSE_MS);
     if (code != CLI_GO_ON)
         return code;
-    if (!ask_print_json(&c->ask))
+    if (!ask_print_json(c->ask))
         print_result(c);
     return check_laggards(c);
 }

@@ -4,7 +4,7 @@
 #include "mesh/cli/ask.h"
 
 struct change {
-    struct ask ask;
+    struct ask *ask;
     bool allow_unsupported; /* only with files */
     const char *ns, *if_version;
     bool force, dry_run, no_wait;
@@ -15,15 +15,14 @@ struct change {
 /* Rows of a table, not code. */
 /* clang-format off */
 #define CHANGE_OPTIONS(c)                                                                          \
-    { 'n', "namespace", CLI_TEXT, &(c).ns, "NS", "namespace (default: that of the node)", { 0 } }, \
+    { 'n', "namespace", CLI_TEXT, &(c).ns, "NS", "namespace (default: that of the node)" },        \
     { 0, "if-version", CLI_TEXT, &(c).if_version, "V",                                             \
-      "only if the object has this version; 0: only if it does not exist", { 0 } },                \
-    { 0, "force", CLI_SWITCH, &(c).force, NULL, "even if requests will fail", { 0 } },             \
-    { 0, "dry-run", CLI_SWITCH, &(c).dry_run, NULL, "check it, but change nothing", { 0 } },       \
-    { 0, "no-wait", CLI_SWITCH, &(c).no_wait, NULL, "do not wait for the other nodes", { 0 } },    \
+      "only if the object has this version; 0: only if it does not exist" },                       \
+    { 0, "force", CLI_SWITCH, &(c).force, NULL, "even if requests will fail" },                    \
+    { 0, "dry-run", CLI_SWITCH, &(c).dry_run, NULL, "check it, but change nothing" },              \
+    { 0, "no-wait", CLI_SWITCH, &(c).no_wait, NULL, "do not wait for the other nodes" },           \
     { 0, "timeout", CLI_VALUE, &(c).timeout_ms, "TIME", "how long to wait (10s)",                  \
-      { .kind = VALUE_DURATION, .min = 1, .max = 600000 } },                                       \
-    ASK_OPTIONS((c).ask)
+      CLI_DURATION(1, 600000) }
 /* clang-format on */
 
 /* Sends the change and prints its result. Returns the exit code. */

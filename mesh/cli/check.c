@@ -13,7 +13,7 @@
 
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/server.h"
-#include "mesh/cli/ask.h"
+#include "mesh/cli/command.h"
 #include "mesh/capture/check.h"
 #include "mesh/cli/check_machine.h"
 #include "mesh/config/codes.h"
@@ -596,44 +596,45 @@ look_until_good(struct check *c)
     return code;
 }
 
-int
-cmd_check(int argc, char **argv)
+static struct check given = { .timeout_ms = TIMEOUT_MS };
+
+static const struct cli_option options[] = {
+    CLI_CONFIG_OPTIONS(given.options),
+    { 0, "pre", CLI_SWITCH, &given.pre, NULL, "check whether a node can start here" },
+    { 0, "wait", CLI_VALUE, &given.wait_ms, "TIME", "wait until there is no error",
+      CLI_DURATION(1, WAIT_MS_MAX) },
+    { 0, "timeout", CLI_VALUE, &given.timeout_ms, "TIME",
+      "limit for the node's response (default: 5s)", CLI_DURATION(1, WAIT_MS_MAX) },
+    { 'a', "all", CLI_SWITCH, &given.all, NULL, "also print the checks that passed" },
+    { 'q', "quiet", CLI_SWITCH, &given.quiet, NULL, "print one line, for monitoring" },
+    CLI_SOCKET_OPTION(given.socket),
+    CLI_FORMAT_OPTION(given.format),
+};
+
+static int
+run(struct invocation *in)
 {
-    struct check c = { .format = CLI_TABLE, .timeout_ms = TIMEOUT_MS };
-    const struct value_type time_type = { .kind = VALUE_DURATION, .min = 1, .max = WAIT_MS_MAX };
-    const struct cli_option table[] = {
-        CLI_CONFIG_OPTIONS(c.options),
-        { 0, "pre", CLI_SWITCH, &c.pre, NULL, "check whether a node can start here", { 0 } },
-        { 0, "wait", CLI_VALUE, &c.wait_ms, "TIME", "wait until there is no error", time_type },
-        { 0, "timeout", CLI_VALUE, &c.timeout_ms, "TIME",
-          "limit for the node's response (default: 5s)", time_type },
-        { 'a', "all", CLI_SWITCH, &c.all, NULL, "also print the checks that passed", { 0 } },
-        { 'q', "quiet", CLI_SWITCH, &c.quiet, NULL, "print one line, for monitoring", { 0 } },
-        CLI_SOCKET_OPTION(c.socket),
-        CLI_FORMAT_OPTION(c.format),
-    };
-    const struct cli_command cmd = {
-        .name = "check",
-        .operands = "",
-        .help =
-            "Check the configuration, the node and the mesh. Each problem comes with a command\n"
+    int code;
+
+    (void)in;
+    if (given.all && given.quiet)
+        return cli_refuse_both("check", "--all", "--quiet");
+    code = look_until_good(&given);
+    print(&given);
+    forget(&given);
+    return code;
+}
+
+const struct command cmd_check = {
+    .name = "check",
+    .summary = "find problems of the configuration, the node and the mesh",
+    .help = "Check the configuration, the node and the mesh. Each problem comes with a command\n"
             "to type next. Without problems, the output is one line.\n\n"
             "It is an error if a route has no healthy endpoint, or if requests are failing on any\n"
             "node: at least 3 in the last minute, and 5 % in the last 10 to 20 seconds.\n\n"
             "Exit status: 0 if there is no error, 1 if there is one, 3 if the only error is that\n"
             "the node cannot be reached, 4 if errors remain after --wait. Warnings exit with 0.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    if (c.all && c.quiet)
-        return cli_refuse_both("check", "--all", "--quiet");
-    code = look_until_good(&c);
-    print(&c);
-    forget(&c);
-    return code;
-}
+    CLI_OPTIONS(options),
+    .shared = CLI_NEITHER,
+    .run = run,
+};

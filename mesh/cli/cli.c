@@ -8,6 +8,7 @@
 #include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
+#include "mesh/cli/command.h"
 
 #define HELP_BYTES_MAX (1u << 20)
 #define COMMANDS_MAX 64
@@ -48,41 +49,47 @@ cli_problems_print(const struct gs_problems *p, struct gs_buf *out)
 
 /* ---- commands ---- */
 
+/* "show" of "config show"; NULL for a heading. */
+static const char *
+last_word(const struct command *c)
+{
+    const char *blank = c->name ? strrchr(c->name, ' ') : NULL;
+
+    return blank ? blank + 1 : c->name;
+}
+
 static void
-print_help(const char *prefix, const struct cli_entry *commands, size_t count,
-           void (*more)(struct gs_buf *out), FILE *to)
+print_help(const struct command *group, const char *prefix, FILE *to)
 {
     struct gs_buf text;
 
     gs_buf_init(&text, HELP_BYTES_MAX);
     (void)gs_buf_printf(&text, "usage: %s COMMAND [OPTION...]\n\n", prefix);
-    for (size_t i = 0; i < count; i++) {
-        if (commands[i].name)
-            (void)gs_buf_printf(&text, "  %-12s %s\n", commands[i].name, commands[i].help);
+    for (const struct command *const *c = group->commands; *c && (*c)->summary; c++) {
+        if ((*c)->name)
+            (void)gs_buf_printf(&text, "  %-12s %s\n", last_word(*c), (*c)->summary);
         else
-            (void)gs_buf_printf(&text, "%s%s:\n", i > 0 ? "\n" : "", commands[i].help);
+            (void)gs_buf_printf(&text, "%s%s:\n", c > group->commands ? "\n" : "", (*c)->summary);
     }
     (void)gs_buf_printf(&text, "\n%s COMMAND --help describes a command.\n", prefix);
-    if (more) {
-        (void)gs_buf_put_str(&text, "\n");
-        more(&text);
-    }
+    if (group->put_help && to == stdout)
+        group->put_help(&text);
     (void)fwrite(text.ptr, 1, text.len, to);
     gs_buf_fini(&text);
 }
 
-static const struct cli_entry *
-find(const struct cli_entry *commands, size_t count, const char *name)
+static const struct command *
+find(const struct command *group, const char *word)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (commands[i].name && strcmp(commands[i].name, name) == 0)
-            return &commands[i];
+    for (const struct command *const *c = group->commands; c && *c; c++) {
+        if ((*c)->name && strcmp(last_word(*c), word) == 0)
+            return *c;
     }
     return NULL;
 }
 
 static int
-unknown(const char *prefix, const struct cli_entry *commands, size_t count, const char *name)
+unknown(const struct command *group, const char *prefix, const char *name)
 {
     static const char *const elsewhere[][2] = {
         { "status", "gossamer check" },
@@ -97,17 +104,17 @@ unknown(const char *prefix, const struct cli_entry *commands, size_t count, cons
     const char *near;
     char next[128];
 
-    GS_ASSERT(count <= COMMANDS_MAX);
-    for (size_t i = 0; i < count; i++) {
-        if (commands[i].name)
-            names[name_count++] = commands[i].name;
+    for (const struct command *const *c = group->commands; *c; c++) {
+        GS_ASSERT(name_count < COMMANDS_MAX);
+        if ((*c)->name)
+            names[name_count++] = last_word(*c);
     }
     near = gs_did_you_mean(name, strlen(name), names, name_count);
     if (near)
         (void)snprintf(next, sizeof(next), "did you mean %s %s?", prefix, near);
     else
         (void)snprintf(next, sizeof(next), "%s --help lists the commands", prefix);
-    for (size_t i = 0; i < GS_COUNT(elsewhere) && strcmp(prefix, "gossamer") == 0; i++) {
+    for (size_t i = 0; i < GS_COUNT(elsewhere) && !group->name; i++) {
         if (strcmp(name, elsewhere[i][0]) == 0)
             (void)snprintf(next, sizeof(next), "%s", elsewhere[i][1]);
     }
@@ -140,15 +147,35 @@ move_command_first(int argc, char **argv)
     }
 }
 
-int
-cli_dispatch(const char *prefix, const struct cli_entry *commands, size_t count, int argc,
-             char **argv, void (*more)(struct gs_buf *out))
+/* argv[0] is the command. */
+static int
+run(const struct command *c, int argc, char **argv)
 {
-    char help[] = "--help";
-    const struct cli_entry *command;
+    struct invocation in = { .command = c };
+    int code;
 
+    if (!c->run || (argc > 1 && find(c, argv[1])))
+        return cli_dispatch(c, argc, argv);
+    code = cli_parse(&in, argc, argv);
+    if (code != CLI_GO_ON)
+        return code;
+    if (c->shared == CLI_NEITHER)
+        gs_arena_init(&in.ask.arena, NULL, 0, 1024);
+    else
+        ask_open(&in.ask);
+    return ask_close(&in.ask, c->run(&in));
+}
+
+int
+cli_dispatch(const struct command *group, int argc, char **argv)
+{
+    char help[] = "--help", prefix[32];
+    const struct command *c;
+
+    (void)snprintf(prefix, sizeof(prefix), "gossamer%s%s", group->name ? " " : "",
+                   group->name ? group->name : "");
     if (argc < 2) {
-        print_help(prefix, commands, count, NULL, stderr);
+        print_help(group, prefix, stderr);
         return CLI_USAGE;
     }
     if (strcmp(argv[1], "help") == 0 && argc > 2) { /* "help apply" is "apply --help" */
@@ -157,14 +184,14 @@ cli_dispatch(const char *prefix, const struct cli_entry *commands, size_t count,
     }
     if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0 ||
         strcmp(argv[1], "help") == 0) {
-        print_help(prefix, commands, count, more, stdout);
+        print_help(group, prefix, stdout);
         return CLI_GOOD;
     }
     if (strcmp(argv[1], "--version") == 0)
         argv[1] += 2;
     move_command_first(argc, argv);
-    command = find(commands, count, argv[1]);
-    return command ? command->run(argc - 1, argv + 1) : unknown(prefix, commands, count, argv[1]);
+    c = find(group, argv[1]);
+    return c ? run(c, argc - 1, argv + 1) : unknown(group, prefix, argv[1]);
 }
 
 int

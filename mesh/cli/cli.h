@@ -1,10 +1,6 @@
-/* cli.h - what all commands share: exit codes, tables of commands and options, errors, output,
- * configuration, and requests to a node.
- *
- *     main.c -> cli_dispatch -> cmd_NAME -> cli_parse     options
- *                                        -> ask.h         request to the node, or cli_config_load
- *                                        -> cli_print     data, to standard output
- *                                        -> cli_fail      errors, to standard error */
+/* cli.h - what all commands share: exit codes, options, errors, output, configuration, and requests
+ * to a node. Data goes to standard output with cli_print(), errors to standard error with
+ * cli_fail(). */
 #pragma once
 
 #include <stdbool.h>
@@ -25,18 +21,8 @@ enum cli_exit {
     CLI_CONFLICT = 5,
 };
 
-/* ---- commands: one row each in main.c; subcommands the same way ---- */
+#define CLI_GO_ON (-1) /* instead of an exit code: nothing has failed so far */
 
-struct cli_entry {
-    const char *name;                  /* NULL: `help` is the heading of the commands that follow */
-    int (*run)(int argc, char **argv); /* argv[0] is the command; returns an exit code */
-    const char *help;                  /* one line */
-};
-
-/* argv[1] is the name of a command. prefix: "gossamer" or "gossamer config". more: adds to the
- * help; may be NULL. */
-int cli_dispatch(const char *prefix, const struct cli_entry *commands, size_t count, int argc,
-                 char **argv, void (*more)(struct gs_buf *out));
 /* The exit code, or CLI_REFUSED if the output could not be written. */
 int cli_finish(int code);
 void cli_ignore_signals(void); /* for a command that runs as a service */
@@ -67,20 +53,14 @@ struct cli_option {
     struct value_type value;
 };
 
-struct cli_command {
-    const char *name;     /* "config show" */
-    const char *operands; /* for the usage line: "FILE..."; "" for none */
-    const char *help;     /* one paragraph */
-    const struct cli_option *options;
-    size_t option_count;
-    int operands_min, operands_max;
-};
+/* For cli_option.value. */
+/* clang-format off */
+#define CLI_NUMBER(least, most) { .kind = VALUE_UINT, .min = (least), .max = (most) }
+#define CLI_DURATION(min_ms, max_ms) { .kind = VALUE_DURATION, .min = (min_ms), .max = (max_ms) }
+#define CLI_ADDRESS(least_port) { .kind = VALUE_ADDRESS, .min = (least_port), .max = 65535 }
+#define CLI_WORDS(list) { .kind = VALUE_WORD, .words = (list) }
+/* clang-format on */
 
-#define CLI_GO_ON (-1)
-
-/* Options can be anywhere before `--`. The operands are moved to argv[1..*operands]. Returns
- * CLI_GO_ON, or the exit code after help or an error was printed. */
-int cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operands);
 /* For two arguments of which one would have no effect. Returns CLI_USAGE. */
 int cli_refuse_both(const char *command, const char *one, const char *other);
 
@@ -92,7 +72,7 @@ enum cli_format { CLI_TABLE, CLI_WIDE, CLI_JSON, CLI_YAML };
 /* clang-format off */
 #define CLI_FORMAT_OPTION(format)                                                                  \
     { 'o', "output", CLI_VALUE, &(format), "FORMAT", "table, wide, json or yaml",                  \
-      { .kind = VALUE_WORD, .words = "table|wide|json|yaml" } }
+      CLI_WORDS("table|wide|json|yaml") }
 /* clang-format on */
 
 /* To standard output. */
@@ -147,10 +127,9 @@ struct cli_config {
 
 /* clang-format off */
 #define CLI_CONFIG_OPTIONS(c)                                                                      \
-    { 'c', "config", CLI_TEXT, &(c).file, "FILE", "configuration file", { 0 } },                   \
-    { 0, "set", CLI_TEXTS, &(c).sets, "KEY=VALUE",                                                 \
-      "set a key, such as log.level=debug", { 0 } },                          \
-    { 0, "node", CLI_TEXT, &(c).node, "NAME", "name of this node", { 0 } }
+    { 'c', "config", CLI_TEXT, &(c).file, "FILE", "configuration file" },                          \
+    { 0, "set", CLI_TEXTS, &(c).sets, "KEY=VALUE", "set a key, such as log.level=debug" },         \
+    { 0, "node", CLI_TEXT, &(c).node, "NAME", "name of this node" }
 /* clang-format on */
 
 /* The options for config_load. False: one of them is not valid. Texts are in the arena or in
@@ -169,7 +148,7 @@ const char *cli_config_peek(const char *file, const char *key, struct gs_arena *
 
 /* clang-format off */
 #define CLI_SOCKET_OPTION(path)                                                                    \
-    { 0, "socket", CLI_TEXT, &(path), "PATH", "admin socket of the node", { 0 } }
+    { 0, "socket", CLI_TEXT, &(path), "PATH", "admin socket of the node" }
 /* clang-format on */
 
 /* --socket, GOSSAMER_SOCKET, the user's own node, or the system's. NULL: there is no default. */
@@ -195,47 +174,3 @@ gs_err cli_http_tcp(const struct gs_addr *to, const char *host, const char *path
                     uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why) GS_MUST_CHECK;
 /* Prints why there was no response, and what to do. Returns the exit code. */
 int cli_unreachable(gs_err e, const char *socket, const struct gs_why *why);
-
-/* ---- commands ---- */
-
-int cmd_analyze(int argc, char **argv);
-int cmd_apply(int argc, char **argv);
-int cmd_capture(int argc, char **argv);
-int cmd_check(int argc, char **argv);
-int cmd_compare(int argc, char **argv);
-int cmd_config(int argc, char **argv);
-int cmd_dashboard(int argc, char **argv);
-int cmd_debug(int argc, char **argv);
-int cmd_delete(int argc, char **argv);
-int cmd_demo(int argc, char **argv);
-int cmd_drain(int argc, char **argv);
-int cmd_authz(int argc, char **argv);
-int cmd_edges(int argc, char **argv);
-int cmd_endpoints(int argc, char **argv);
-int cmd_events(int argc, char **argv);
-int cmd_explain(int argc, char **argv);
-int cmd_get(int argc, char **argv);
-int cmd_ban(int argc, char **argv);
-int cmd_identity(int argc, char **argv);
-int cmd_install(int argc, char **argv);
-int cmd_keys(int argc, char **argv);
-int cmd_leave(int argc, char **argv);
-int cmd_forget(int argc, char **argv);
-int cmd_open(int argc, char **argv);
-int cmd_pods(int argc, char **argv);
-int cmd_state(int argc, char **argv);
-int cmd_members(int argc, char **argv);
-int cmd_register(int argc, char **argv);
-int cmd_deregister(int argc, char **argv);
-int cmd_run(int argc, char **argv);
-int cmd_services(int argc, char **argv);
-int cmd_split(int argc, char **argv);
-int cmd_rollout(int argc, char **argv);
-int cmd_rollback(int argc, char **argv);
-int cmd_stat(int argc, char **argv);
-int cmd_tap(int argc, char **argv);
-int cmd_top(int argc, char **argv);
-int cmd_undrain(int argc, char **argv);
-int cmd_version(int argc, char **argv);
-int cmd_weight(int argc, char **argv);
-int cmd_why(int argc, char **argv);

@@ -1,11 +1,12 @@
 /* cli_options.c - parses the options of a command, from its table. */
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 
 #define OPTIONS_MAX 32
+#define USAGE_BYTES 128
 #define HELP_BYTES_MAX 65536
 
 struct parse {
-    const struct cli_command *cmd;
+    const struct command *cmd;
     int argc;
     char **argv;
     int at;                         /* next argument */
@@ -27,14 +28,24 @@ option_help(const struct cli_option *o, struct gs_buf *out)
     (void)gs_buf_printf(out, "  %-26s %s\n", names, o->help);
 }
 
-static int
-help(const struct cli_command *cmd)
+static void
+put_usage(const struct command *cmd, char out[USAGE_BYTES])
 {
+    const char *operands = cmd->operands.usage;
+
+    (void)snprintf(out, USAGE_BYTES, "usage: gossamer %s [OPTION...]%s%s", cmd->name,
+                   operands ? " " : "", operands ? operands : "");
+}
+
+static int
+help(const struct command *cmd)
+{
+    char usage[USAGE_BYTES];
     struct gs_buf out;
 
+    put_usage(cmd, usage);
     gs_buf_init(&out, HELP_BYTES_MAX);
-    (void)gs_buf_printf(&out, "usage: gossamer %s [OPTION...]%s%s\n\n%s\n\n", cmd->name,
-                        cmd->operands[0] ? " " : "", cmd->operands, cmd->help);
+    (void)gs_buf_printf(&out, "%s\n\n%s\n\n", usage, cmd->help);
     for (size_t i = 0; i < cmd->option_count; i++)
         option_help(&cmd->options[i], &out);
     option_help(&(struct cli_option){ .letter = 'h', .name = "help", .help = "this text" }, &out);
@@ -46,7 +57,7 @@ help(const struct cli_command *cmd)
 /* ---- errors ---- */
 
 static const struct cli_option *
-find_name(const struct cli_command *cmd, struct gs_slice name)
+find_name(const struct command *cmd, struct gs_slice name)
 {
     for (size_t i = 0; i < cmd->option_count; i++) {
         if (gs_slice_eq(name, gs_slice_str(cmd->options[i].name)))
@@ -56,7 +67,7 @@ find_name(const struct cli_command *cmd, struct gs_slice name)
 }
 
 static const struct cli_option *
-find_letter(const struct cli_command *cmd, char letter)
+find_letter(const struct command *cmd, char letter)
 {
     for (size_t i = 0; i < cmd->option_count; i++) {
         if (cmd->options[i].letter == letter)
@@ -66,7 +77,7 @@ find_letter(const struct cli_command *cmd, char letter)
 }
 
 static int
-unknown(const struct cli_command *cmd, const char *typed, struct gs_slice name)
+unknown(const struct command *cmd, const char *typed, struct gs_slice name)
 {
     const char *names[OPTIONS_MAX + 1];
     const char *meant;
@@ -86,7 +97,7 @@ unknown(const struct cli_command *cmd, const char *typed, struct gs_slice name)
 /* ---- values ---- */
 
 static int
-set_value(const struct cli_command *cmd, const struct cli_option *o, const char *text)
+set_value(const struct command *cmd, const struct cli_option *o, const char *text)
 {
     struct value_error fault;
 
@@ -100,7 +111,7 @@ set_value(const struct cli_command *cmd, const struct cli_option *o, const char 
 }
 
 static int
-set_option(const struct cli_command *cmd, const struct cli_option *o, const char *text)
+set_option(const struct command *cmd, const struct cli_option *o, const char *text)
 {
     struct cli_texts *texts = o->out;
 
@@ -185,36 +196,52 @@ parse_letters(struct parse *p, const char *word)
 }
 
 static int
-check_operands(const struct cli_command *cmd, char **argv, int count)
+check_operands(const struct command *cmd, char **argv, int count)
 {
-    char next[128];
+    char next[USAGE_BYTES];
 
-    if (count >= cmd->operands_min && count <= cmd->operands_max)
+    if (count >= cmd->operands.min && count <= cmd->operands.max)
         return CLI_GO_ON;
-    (void)snprintf(next, sizeof(next), "usage: gossamer %s [OPTION...]%s%s", cmd->name,
-                   cmd->operands[0] ? " " : "", cmd->operands);
-    if (count > cmd->operands_max)
+    put_usage(cmd, next);
+    if (count > cmd->operands.max)
         return cli_fail(CLI_USAGE, next, "%s: unexpected argument \"%s\"", cmd->name,
-                        argv[cmd->operands_max + 1]);
+                        argv[cmd->operands.max + 1]);
     return cli_fail(CLI_USAGE, next,
                     count == 0 ? "%s: an argument is missing" : "%s: another argument is missing",
                     cmd->name);
 }
 
-int
-cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operands)
+static struct command
+with_shared_options(struct invocation *in, struct cli_option all[OPTIONS_MAX])
 {
-    struct parse p = { .cmd = cmd, .argc = argc, .argv = argv, .at = 1 };
+    struct command cmd = *in->command;
+
+    GS_ASSERT(cmd.option_count + 2 <= OPTIONS_MAX);
+    for (size_t i = 0; i < cmd.option_count; i++)
+        all[i] = cmd.options[i];
+    cmd.options = all;
+    if (cmd.shared != CLI_NEITHER)
+        all[cmd.option_count++] = (struct cli_option)CLI_SOCKET_OPTION(in->ask.socket);
+    if (cmd.shared == CLI_SOCKET_AND_OUTPUT)
+        all[cmd.option_count++] = (struct cli_option)CLI_FORMAT_OPTION(in->ask.format);
+    return cmd;
+}
+
+int
+cli_parse(struct invocation *in, int argc, char **argv)
+{
+    struct cli_option options[OPTIONS_MAX];
+    const struct command cmd = with_shared_options(in, options);
+    struct parse p = { .cmd = &cmd, .argc = argc, .argv = argv, .at = 1 };
     bool only_operands = false;
     int count = 0;
 
-    GS_ASSERT(cmd->option_count <= OPTIONS_MAX);
     while (p.at < argc) {
         char *word = argv[p.at++];
         int code = CLI_GO_ON;
 
         if (!word[0]) {
-            code = cli_fail(CLI_USAGE, NULL, "%s: an argument is empty", cmd->name);
+            code = cli_fail(CLI_USAGE, NULL, "%s: an argument is empty", cmd.name);
         } else if (only_operands || word[0] != '-' || word[1] == '\0') { /* "-" is standard input */
             argv[++count] = word;
             GS_ASSERT(count < p.at);
@@ -228,8 +255,10 @@ cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operands)
         if (code != CLI_GO_ON)
             return code;
     }
-    *operands = count;
-    return check_operands(cmd, argv, count);
+    argv[count + 1] = NULL;
+    in->operands = argv + 1;
+    in->count = count;
+    return check_operands(&cmd, argv, count);
 }
 
 int

@@ -1,38 +1,28 @@
 /* config.c - `gossamer config`: the values and their origin; the help lists all keys. */
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 
 #include <gossamer/base/file.h>
 
 #define OUTPUT_BYTES_MAX (16u << 20)
 
+static struct cli_config config_options;
+static enum cli_format format = CLI_YAML;
+static bool origin;
+
+static const struct cli_option options[] = {
+    CLI_CONFIG_OPTIONS(config_options),
+    { 0, "origin", CLI_SWITCH, &origin, NULL, "show where each value comes from" },
+    CLI_FORMAT_OPTION(format),
+};
+
 static int
-show(int argc, char **argv)
+show(struct invocation *in)
 {
-    struct cli_config options = { 0 };
-    enum cli_format format = CLI_YAML;
-    bool origin = false;
-    const struct cli_option table[] = {
-        CLI_CONFIG_OPTIONS(options),
-        { 0, "origin", CLI_SWITCH, &origin, NULL, "show where each value comes from", { 0 } },
-        CLI_FORMAT_OPTION(format),
-    };
-    const struct cli_command cmd = {
-        .name = "config show",
-        .operands = "",
-        .help =
-            "Print the configuration that gossamer run would use with the same options. It does\n"
-            "not ask a running node, so pass the same -c. The output is a valid configuration\n"
-            "file. With -o table or json, every value has its origin.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
     struct config *c;
     struct gs_buf out;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+    int code = cli_config_need(&config_options, &c);
 
-    if (code == CLI_GO_ON)
-        code = cli_config_need(&options, &c);
+    (void)in;
     if (code != CLI_GO_ON)
         return code;
     if (!c->file && gs_file_exists(CONFIG_SYSTEM_FILE))
@@ -49,21 +39,30 @@ show(int argc, char **argv)
     return CLI_GOOD;
 }
 
+static const struct command show_command = {
+    .name = "config show",
+    .summary = "print the configuration that gossamer run would use",
+    .help = "Print the configuration that gossamer run would use with the same options. It does\n"
+            "not ask a running node, so pass the same -c. The output is a valid configuration\n"
+            "file. With -o table or json, every value has its origin.",
+    CLI_OPTIONS(options),
+    .shared = CLI_NEITHER,
+    .run = show,
+};
+
 static void
 keys_help(struct gs_buf *out)
 {
-    (void)gs_buf_put_str(out, "Keys of the configuration file. Environment variables override the "
-                              "file, and --set KEY=VALUE\noverrides both. systemctl reload "
-                              "gossamer applies any change, except to state_dir.\n\n");
+    (void)gs_buf_put_str(out,
+                         "\nKeys of the configuration file. Environment variables override the "
+                         "file, and --set KEY=VALUE\noverrides both. systemctl reload "
+                         "gossamer applies any change, except to state_dir.\n\n");
     config_help(out);
 }
 
-int
-cmd_config(int argc, char **argv)
-{
-    static const struct cli_entry verbs[] = {
-        { "show", show, "print the configuration that gossamer run would use" },
-    };
-
-    return cli_dispatch("gossamer config", verbs, GS_COUNT(verbs), argc, argv, keys_help);
-}
+const struct command cmd_config = {
+    .name = "config",
+    .summary = "show the configuration; its help lists every key",
+    .commands = CLI_COMMANDS(&show_command),
+    .put_help = keys_help,
+};

@@ -1,5 +1,11 @@
 /* debug.c - `gossamer debug`: the log level of a running node, and faults for tests. */
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
+
+static struct {
+    const char *time;
+    bool all, reset;
+} given;
 
 /* Each response lists all blocked nodes. */
 static void
@@ -21,97 +27,74 @@ print_blocks(const struct ask *a)
 }
 
 static int
-blocks(int argc, char **argv)
+blocks(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
-        .name = "debug blocks",
-        .operands = "",
-        .help = "List the nodes that gossamer debug block cuts this one off from.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+    int code = ask_node(&in->ask, "GET", "/api/v1/debug/blocks", GS_SLICE_NONE, ASK_MS);
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, "GET", "/api/v1/debug/blocks", GS_SLICE_NONE, ASK_MS);
     if (code == CLI_GO_ON)
-        print_blocks(&a);
-    return ask_close(&a, code);
+        print_blocks(&in->ask);
+    return code;
 }
 
-/* One request for each node; with: a further parameter, or NULL. */
+static const struct command blocks_command = {
+    .name = "debug blocks",
+    .summary = "list the blocked nodes",
+    .help = "List the nodes that gossamer debug block cuts this one off from.",
+    .run = blocks,
+};
+
+/* One request for each node, or one without a node. */
 static int
-change(struct ask *a, const char *path, const char *with, char **nodes, int count)
+change(struct invocation *in, const char *path)
 {
+    struct ask *a = &in->ask;
     int code = CLI_GO_ON;
 
-    ask_open(a);
-    if (with)
-        path = ask_param(a, path, with, "true");
-    for (int i = 0; i < (count > 0 ? count : 1) && code == CLI_GO_ON; i++)
-        code = ask_node(a, "POST", ask_param(a, path, "node", count > 0 ? nodes[i] : NULL),
-                        GS_SLICE_NONE, ASK_MS);
+    for (int i = 0; (i == 0 || i < in->count) && code == CLI_GO_ON; i++)
+        code =
+            ask_node(a, "POST", ask_param(a, path, "node", in->operands[i]), GS_SLICE_NONE, ASK_MS);
     if (code == CLI_GO_ON)
         print_blocks(a);
-    return ask_close(a, code);
+    return code;
 }
 
 static int
-block(int argc, char **argv)
+block(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
-        .name = "debug block",
-        .operands = "NODE...",
-        .help = "Stop this node from connecting and sending to others, to test a partition of the\n"
-                "mesh: block at both ends. Needs a node started with gossamer run --allow-faults,\n"
-                "and ends when it stops.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 1,
-        .operands_max = CLI_TEXTS_MAX,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    return change(&a, "/api/v1/debug/block", NULL, argv + 1, operands);
+    return change(in, "/api/v1/debug/block");
 }
 
-static int
-unblock(int argc, char **argv)
-{
-    struct ask a = { .format = CLI_TABLE };
-    bool all = false;
-    const struct cli_option table[] = {
-        { 0, "all", CLI_SWITCH, &all, NULL, "all blocked nodes", { 0 } },
-        ASK_OPTIONS(a),
-    };
-    const struct cli_command cmd = {
-        .name = "debug unblock",
-        .operands = "NODE...|--all",
-        .help = "End what gossamer debug block started.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = CLI_TEXTS_MAX,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static const struct command block_command = {
+    .name = "debug block",
+    .summary = "cut this node off from others, for a test",
+    .help = "Stop this node from connecting and sending to others, to test a partition of the\n"
+            "mesh: block at both ends. Needs a node started with gossamer run --allow-faults,\n"
+            "and ends when it stops.",
+    .operands = { "NODE...", 1, CLI_TEXTS_MAX },
+    .run = block,
+};
 
-    if (code != CLI_GO_ON)
-        return code;
-    if (all == (operands > 0))
+static const struct cli_option unblock_options[] = {
+    { 0, "all", CLI_SWITCH, &given.all, NULL, "all blocked nodes" },
+};
+
+static int
+unblock(struct invocation *in)
+{
+    if (given.all == (in->count > 0))
         return cli_fail(CLI_USAGE, "gossamer debug unblock NODE, or gossamer debug unblock --all",
                         "debug unblock: give nodes, or --all");
-    return change(&a, "/api/v1/debug/unblock", all ? "all" : NULL, argv + 1, operands);
+    return change(in, given.all ? "/api/v1/debug/unblock?all=true" : "/api/v1/debug/unblock");
 }
+
+static const struct command unblock_command = {
+    .name = "debug unblock",
+    .summary = "connect it again",
+    .help = "End what gossamer debug block started.",
+    .operands = { "NODE...|--all", 0, CLI_TEXTS_MAX },
+    CLI_OPTIONS(unblock_options),
+    .run = unblock,
+};
 
 static void
 print_log_level(const struct ask *a)
@@ -126,52 +109,40 @@ print_log_level(const struct ask *a)
     (void)printf("; %s is configured\n", ask_text_or(row, "configured", "?"));
 }
 
-static int
-set_log(int argc, char **argv)
-{
-    struct ask a = { .format = CLI_TABLE };
-    const char *time = NULL, *path = "/api/v1/debug/log";
-    bool reset = false;
-    const struct cli_option table[] = {
-        { 0, "for", CLI_TEXT, &time, "TIME", "for this time, such as 10m", { 0 } },
-        { 0, "reset", CLI_SWITCH, &reset, NULL, "return to the configured level", { 0 } },
-        ASK_OPTIONS(a),
-    };
-    const struct cli_command cmd = {
-        .name = "debug log",
-        .operands = "[error|warn|info|debug]",
-        .help = "Show or change the log level of the running node. The change ends with a restart.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = 1,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static const struct cli_option log_options[] = {
+    { 0, "for", CLI_TEXT, &given.time, "TIME", "for this time, such as 10m" },
+    { 0, "reset", CLI_SWITCH, &given.reset, NULL, "return to the configured level" },
+};
 
-    if (code != CLI_GO_ON)
-        return code;
-    if ((reset && (operands > 0 || time)) || (time && operands == 0))
+static int
+set_log(struct invocation *in)
+{
+    struct ask *a = &in->ask;
+    const char *level = in->operands[0], *path = ask_param(a, "/api/v1/debug/log", "level", level);
+    int code;
+
+    if ((given.reset && (level || given.time)) || (given.time && !level))
         return cli_fail(CLI_USAGE, "gossamer debug log debug --for 10m",
                         "debug log: give a level, or --reset");
-    ask_open(&a);
-    path = ask_param(&a, path, "level", operands > 0 ? argv[1] : NULL);
-    path = ask_param(&a, path, "for", time);
-    path = ask_param(&a, path, "reset", reset ? "true" : NULL);
-    code = ask_node(&a, operands > 0 || reset ? "POST" : "GET", path, GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        print_log_level(&a);
-    return ask_close(&a, code);
+    path = ask_param(a, path, "for", given.time);
+    path = ask_param(a, path, "reset", given.reset ? "true" : NULL);
+    code = ask_node(a, level || given.reset ? "POST" : "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && !ask_print_json(a))
+        print_log_level(a);
+    return code;
 }
 
-int
-cmd_debug(int argc, char **argv)
-{
-    static const struct cli_entry verbs[] = {
-        { "log", set_log, "show or change the log level" },
-        { "block", block, "cut this node off from others, for a test" },
-        { "unblock", unblock, "connect it again" },
-        { "blocks", blocks, "list the blocked nodes" },
-    };
+static const struct command log_command = {
+    .name = "debug log",
+    .summary = "show or change the log level",
+    .help = "Show or change the log level of the running node. The change ends with a restart.",
+    .operands = { "[error|warn|info|debug]", 0, 1 },
+    CLI_OPTIONS(log_options),
+    .run = set_log,
+};
 
-    return cli_dispatch("gossamer debug", verbs, GS_COUNT(verbs), argc, argv, NULL);
-}
+const struct command cmd_debug = {
+    .name = "debug",
+    .summary = "change the log level; test network failures",
+    .commands = CLI_COMMANDS(&log_command, &block_command, &unblock_command, &blocks_command),
+};

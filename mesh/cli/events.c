@@ -4,6 +4,7 @@
 
 #include <gossamer/limits.h>
 
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 #include "mesh/config/json.h"
 #include "mesh/history/period.h"
@@ -12,7 +13,7 @@
 #define LINE_BYTES_MAX 65536
 
 struct events {
-    struct ask ask;
+    struct ask *ask;
     bool follow, all_nodes;
     struct list_period period;
     double last_s; /* the time of the last event that was printed; 0: none */
@@ -125,10 +126,10 @@ on_line(void *arg, struct gs_slice line)
     if (!event || event->kind != TREE_MAP || !is_last(e, event)) {
         e->last_s = event && event->kind == TREE_MAP ? ask_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&
-            (e->ask.format == CLI_TABLE || e->ask.format == CLI_WIDE)) {
+            (e->ask->format == CLI_TABLE || e->ask->format == CLI_WIDE)) {
             print_event(event);
         } else {
-            cli_print(e->ask.format == CLI_YAML ? GS_SLICE("- ") : GS_SLICE(""));
+            cli_print(e->ask->format == CLI_YAML ? GS_SLICE("- ") : GS_SLICE(""));
             cli_print(line);
             cli_print(GS_SLICE("\n"));
         }
@@ -141,7 +142,7 @@ on_line(void *arg, struct gs_slice line)
 static int
 follow(struct events *e)
 {
-    struct ask *a = &e->ask;
+    struct ask *a = e->ask;
     struct cli_answer answer;
     struct gs_why why = { "" };
     gs_err error;
@@ -170,14 +171,14 @@ static int
 list(struct events *e)
 {
     const char *path = e->all_nodes ? "/api/v1/events?mesh=true" : "/api/v1/events";
-    int code = ask_node(&e->ask, "GET", list_period_path(&e->ask, path, &e->period), GS_SLICE_NONE,
-                        ASK_MS);
+    int code =
+        ask_node(e->ask, "GET", list_period_path(e->ask, path, &e->period), GS_SLICE_NONE, ASK_MS);
     const struct tree *all;
 
-    if (code != CLI_GO_ON || ask_print_json(&e->ask))
+    if (code != CLI_GO_ON || ask_print_json(e->ask))
         return code;
-    all = ask_list(e->ask.root, "events");
-    list_print_missing(e->ask.root);
+    all = ask_list(e->ask->root, "events");
+    list_print_missing(e->ask->root);
     if (all->count == 0)
         (void)fprintf(stderr, "there were no events in this period\n");
     for (size_t i = 0; i < all->count; i++)
@@ -185,35 +186,33 @@ list(struct events *e)
     return code;
 }
 
-int
-cmd_events(int argc, char **argv)
+static struct events given;
+
+static const struct cli_option options[] = {
+    { 'f', "follow", CLI_SWITCH, &given.follow, NULL, "keep printing new events" },
+    LIST_PERIOD_OPTIONS(given.period),
+    { 0, "all-nodes", CLI_SWITCH, &given.all_nodes, NULL, "the events that each node saw" },
+};
+
+static int
+run(struct invocation *in)
 {
-    struct events e = { .ask = { .verbatim = true }, .code = CLI_GOOD }; /* put_text escapes */
-    const struct cli_option table[] = {
-        { 'f', "follow", CLI_SWITCH, &e.follow, NULL, "keep printing new events", { 0 } },
-        LIST_PERIOD_OPTIONS(e.period),
-        { 0, "all-nodes", CLI_SWITCH, &e.all_nodes, NULL, "the events that each node saw", { 0 } },
-        ASK_OPTIONS(e.ask),
-    };
-    const struct cli_command cmd = {
-        .name = "events",
-        .operands = "",
-        .help =
-            "Show the last 256 events that this node saw: members that came or went, and changes\n"
+    if (given.follow && (given.period.until || given.all_nodes))
+        return cli_fail(CLI_USAGE, "leave out -f", "events: -f cannot be combined with %s",
+                        given.all_nodes ? "--all-nodes" : "--until");
+    in->ask.verbatim = true; /* put_text() escapes */
+    given.ask = &in->ask;
+    return given.follow ? follow(&given) : list(&given);
+}
+
+_Static_assert(JOURNAL_MAX == 1024, "named in the help");
+
+const struct command cmd_events = {
+    .name = "events",
+    .summary = "show what happened in the mesh",
+    .help = "Show the last 256 events that this node saw: members that came or went, and changes\n"
             "of the policy. --since reaches further back: a node keeps 1,024 events, also across\n"
             "reloads and restarts. With -f and -o json, each line is an object.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    _Static_assert(JOURNAL_MAX == 1024, "named in the help");
-    if (code != CLI_GO_ON)
-        return code;
-    if (e.follow && (e.period.until || e.all_nodes))
-        return cli_fail(CLI_USAGE, "leave out -f", "events: -f cannot be combined with %s",
-                        e.all_nodes ? "--all-nodes" : "--until");
-    ask_open(&e.ask);
-    return ask_close(&e.ask, e.follow ? follow(&e) : list(&e));
-}
+    CLI_OPTIONS(options),
+    .run = run,
+};

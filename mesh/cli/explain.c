@@ -1,5 +1,5 @@
 /* explain.c - `gossamer explain`: where a request would go, and why. */
-#include "mesh/cli/ask.h"
+#include "mesh/cli/command.h"
 
 static void
 print_endpoints(const struct tree *backend)
@@ -118,45 +118,42 @@ print_text(const struct tree *root)
     }
 }
 
-int
-cmd_explain(int argc, char **argv)
+static struct {
+    struct cli_texts headers;
+    const char *from, *sni;
+} given;
+
+static const struct cli_option options[] = {
+    { 0, "from", CLI_TEXT, &given.from, "[NS/]SERVICE", "the caller (this node)" },
+    { 'H', "header", CLI_TEXTS, &given.headers, "'NAME: VALUE'", "a header of the request" },
+    { 0, "sni", CLI_TEXT, &given.sni, "NAME", "the server name of a TLS connection" },
+};
+
+static int
+explain(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    struct cli_texts headers = { .count = 0 };
-    const char *from = NULL, *sni = NULL;
-    const struct cli_option table[] = {
-        { 0, "from", CLI_TEXT, &from, "[NS/]SERVICE", "the caller (this node)", { 0 } },
-        { 'H', "header", CLI_TEXTS, &headers, "'NAME: VALUE'", "a header of the request", { 0 } },
-        { 0, "sni", CLI_TEXT, &sni, "NAME", "the server name of a TLS connection", { 0 } },
-        ASK_OPTIONS(a),
-    };
-    const struct cli_command cmd = {
-        .name = "explain",
-        .operands = "METHOD URL",
-        .help =
-            "Show where a request would go: the service, the rule that matches, the subsets and\n"
+    struct ask *a = &in->ask;
+    const char *path = ask_param(a, "/api/v1/explain", "method", in->operands[0]);
+    int code;
+
+    path = ask_param(a, path, "url", in->operands[1]);
+    path = ask_param(a, path, "from", given.from);
+    path = ask_param(a, path, "sni", given.sni);
+    for (size_t i = 0; i < given.headers.count; i++)
+        path = ask_param(a, path, "header", given.headers.items[i]);
+    code = ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && !ask_print_json(a))
+        print_text(a->root);
+    return code;
+}
+
+const struct command cmd_explain = {
+    .name = "explain",
+    .summary = "show where a request would go, and why",
+    .help = "Show where a request would go: the service, the rule that matches, the subsets and\n"
             "their shares, and the response. No request is sent.\n\n"
             "For a TCP connection: gossamer explain CONNECT tcp://db:5432",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 2,
-        .operands_max = 2,
-    };
-    const char *path;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    path = ask_param(&a, "/api/v1/explain", "method", argv[1]);
-    path = ask_param(&a, path, "url", argv[2]);
-    path = ask_param(&a, path, "from", from);
-    path = ask_param(&a, path, "sni", sni);
-    for (size_t i = 0; i < headers.count; i++)
-        path = ask_param(&a, path, "header", headers.items[i]);
-    code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        print_text(a.root);
-    return ask_close(&a, code);
-}
+    .operands = { "METHOD URL", 2, 2 },
+    CLI_OPTIONS(options),
+    .run = explain,
+};

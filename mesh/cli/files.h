@@ -6,9 +6,9 @@
 #include "mesh/cli/ask.h"
 
 /* clang-format off */
-#define FILES_UNSUPPORTED_OPTION(allowed) \
-    { 0, "allow-unsupported", CLI_SWITCH, &(allowed), NULL, \
-      "skip what is not supported, except for security", { 0 } }
+#define FILES_UNSUPPORTED_OPTION(allowed)                                                          \
+    { 0, "allow-unsupported", CLI_SWITCH, &(allowed), NULL,                                        \
+      "skip what is not supported, except for security" }
 /* clang-format on */
 
 struct files_item {

@@ -1,4 +1,5 @@
 /* get.c - `gossamer get`: policy objects as a table, or as manifests that apply accepts. */
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 static const struct list_column columns[] = {
@@ -22,7 +23,7 @@ static const struct list_column history_columns[] = {
 };
 
 struct get {
-    struct ask ask;
+    struct ask *ask;
     const char *ns, *version; /* version: NULL is the current one */
     bool all, history;
     const char *kind, *name; /* NULL: any */
@@ -31,29 +32,29 @@ struct get {
 static int
 get_one(struct get *g)
 {
-    const char *path = ask_object(&g->ask, g->kind, g->ns, g->name);
+    const char *path = ask_object(g->ask, g->kind, g->ns, g->name);
 
-    path = ask_param(&g->ask, path, "version", g->version);
-    path = ask_param(&g->ask, path, "history", g->history ? "true" : NULL);
-    return ask_node(&g->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
+    path = ask_param(g->ask, path, "version", g->version);
+    path = ask_param(g->ask, path, "history", g->history ? "true" : NULL);
+    return ask_node(g->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
 }
 
 static int
 get_list(struct get *g)
 {
-    bool json = g->ask.format == CLI_JSON || g->ask.format == CLI_YAML;
-    const char *path = ask_param(&g->ask, "/api/v1/objects", "kind", g->kind);
+    bool json = g->ask->format == CLI_JSON || g->ask->format == CLI_YAML;
+    const char *path = ask_param(g->ask, "/api/v1/objects", "kind", g->kind);
 
-    path = ask_param(&g->ask, path, "namespace", g->all ? NULL : g->ns ? g->ns : "-");
-    path = ask_param(&g->ask, path, "manifests", json ? "true" : NULL);
-    return ask_node(&g->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
+    path = ask_param(g->ask, path, "namespace", g->all ? NULL : g->ns ? g->ns : "-");
+    path = ask_param(g->ask, path, "manifests", json ? "true" : NULL);
+    return ask_node(g->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
 }
 
 /* All rows, or the one with the name. */
 static void
 print_table(struct get *g)
 {
-    const struct tree *list = ask_list(g->ask.root, "objects");
+    const struct tree *list = ask_list(g->ask->root, "objects");
     struct tree *const *rows = list->items;
     size_t count = list->count;
 
@@ -64,12 +65,12 @@ print_table(struct get *g)
         }
     }
     if (count > 0)
-        list_print(columns, GS_COUNT(columns), rows, count, g->ask.format);
+        list_print(columns, GS_COUNT(columns), rows, count, g->ask->format);
     else
         (void)fprintf(stderr, "there are no objects%s\n",
                       g->all ? ""
-                             : cli_hint(&g->ask.arena, " in this namespace: "
-                                                       "gossamer get -A lists all namespaces"));
+                             : cli_hint(&g->ask->arena, " in this namespace: "
+                                                        "gossamer get -A lists all namespaces"));
 }
 
 /* An operator may have lost a change of this object. */
@@ -84,7 +85,7 @@ warn_of_conflicts(struct get *g)
     code = get_one(g);
     if (code != CLI_GO_ON)
         return code;
-    list = ask_list(g->ask.root, "history");
+    list = ask_list(g->ask->root, "history");
     for (size_t i = 0; i < list->count; i++)
         count += ask_is(list->items[i], "conflict", "true");
     if (count > 0)
@@ -101,13 +102,13 @@ get(struct get *g)
 {
     int code = g->name ? get_one(g) : get_list(g); /* an unknown name is an error */
 
-    if (code != CLI_GO_ON || ask_print_json(&g->ask))
+    if (code != CLI_GO_ON || ask_print_json(g->ask))
         return code;
     if (g->history) {
-        const struct tree *list = ask_list(g->ask.root, "history");
+        const struct tree *list = ask_list(g->ask->root, "history");
 
         list_print(history_columns, GS_COUNT(history_columns), list->items, list->count,
-                   g->ask.format);
+                   g->ask->format);
         return code;
     }
     if (g->name)
@@ -118,49 +119,47 @@ get(struct get *g)
     return g->name ? warn_of_conflicts(g) : code;
 }
 
-int
-cmd_get(int argc, char **argv)
+static struct get given;
+
+static const struct cli_option options[] = {
+    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "namespace (default: that of the node)" },
+    { 'A', "all-namespaces", CLI_SWITCH, &given.all, NULL, "all namespaces" },
+    { 0, "history", CLI_SWITCH, &given.history, NULL, "the versions of an object" },
+    { 0, "version", CLI_TEXT, &given.version, "V", "this version, with -o yaml" },
+};
+
+static int
+run(struct invocation *in)
 {
-    struct get g = { .ask = { .format = CLI_TABLE } };
-    const struct cli_option table[] = {
-        { 'n', "namespace", CLI_TEXT, &g.ns, "NS", "namespace (default: that of the node)", { 0 } },
-        { 'A', "all-namespaces", CLI_SWITCH, &g.all, NULL, "all namespaces", { 0 } },
-        { 0, "history", CLI_SWITCH, &g.history, NULL, "the versions of an object", { 0 } },
-        { 0, "version", CLI_TEXT, &g.version, "V", "this version, with -o yaml", { 0 } },
-        ASK_OPTIONS(g.ask),
-    };
-    const struct cli_command cmd = {
-        .name = "get",
-        .operands = "[KIND [NAME]]",
-        .help =
-            "List the objects of the routing policy. With -o yaml or -o json they are manifests\n"
+    struct get *g = &given;
+
+    g->ask = &in->ask;
+    g->kind = in->operands[0];
+    g->name = g->kind ? in->operands[1] : NULL;
+    if (g->all && (g->ns || g->name))
+        return cli_fail(CLI_USAGE, "gossamer get KIND NAME -n NS",
+                        "get: -A cannot be combined with -n or a name");
+    if ((g->history || g->version) && !g->name)
+        return cli_fail(CLI_USAGE, "gossamer get KIND NAME --history",
+                        "get: only a single object has versions");
+    if (g->history && g->version)
+        return cli_refuse_both("get", "--history", "--version");
+    if (g->version && g->ask->format != CLI_JSON)
+        g->ask->format = CLI_YAML;
+    return get(g);
+}
+
+const struct command cmd_get = {
+    .name = "get",
+    .summary = "list the routing policy",
+    .help = "List the objects of the routing policy. With -o yaml or -o json they are manifests\n"
             "for gossamer apply. Kinds: VirtualService (vs), DestinationRule (dr), Maintenance\n"
             "(mt), HTTPRoute (hr), GRPCRoute (gr), RateLimit (rl), ServiceEntry (se),\n"
             "AuthorizationPolicy (ap), PeerAuthentication (pa), WeightOverride (wo), Note. A Note\n"
             "is a text that all nodes store. It has no effect on requests.\n\n"
             "States: active; inactive (valid, but it has no effect now); pending (it waits for\n"
             "another object); rejected (this node cannot use it). WHY has the reason.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = 2,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    g.kind = operands > 0 ? argv[1] : NULL;
-    g.name = operands > 1 ? argv[2] : NULL;
-    if (g.all && (g.ns || g.name))
-        return cli_fail(CLI_USAGE, "gossamer get KIND NAME -n NS",
-                        "get: -A cannot be combined with -n or a name");
-    if ((g.history || g.version) && !g.name)
-        return cli_fail(CLI_USAGE, "gossamer get KIND NAME --history",
-                        "get: only a single object has versions");
-    if (g.history && g.version)
-        return cli_refuse_both("get", "--history", "--version");
-    if (g.version && g.ask.format != CLI_JSON)
-        g.ask.format = CLI_YAML;
-    ask_open(&g.ask);
-    return ask_close(&g.ask, get(&g));
-}
+    .operands = { "[KIND [NAME]]", 0, 2 },
+    CLI_OPTIONS(options),
+    .run = run,
+};

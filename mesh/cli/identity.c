@@ -1,6 +1,7 @@
 /* identity.c - `gossamer identity`. */
 #include <gossamer/base/clock.h>
 
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 static const char *
@@ -70,30 +71,25 @@ print_bundle(struct ask *a)
     return CLI_GOOD;
 }
 
-int
-cmd_identity(int argc, char **argv)
+static int
+identity(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
-        .name = "identity",
-        .operands = "[bundle]",
-        .help = "Show the SPIFFE IDs of this node and its services, and the roots that it trusts.\n"
-                "With `bundle`, print these roots as PEM.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = 1,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+    const char *what = in->operands[0];
+    int code;
 
-    if (code != CLI_GO_ON)
+    if (what && strcmp(what, "bundle") != 0)
+        return cli_fail(CLI_USAGE, "gossamer identity bundle", "unknown command \"%s\"", what);
+    code = ask_node(&in->ask, "GET", "/api/v1/identity", GS_SLICE_NONE, ASK_MS);
+    if (code != CLI_GO_ON || ask_print_json(&in->ask))
         return code;
-    if (operands > 0 && strcmp(argv[1], "bundle") != 0)
-        return cli_fail(CLI_USAGE, "gossamer identity bundle", "unknown command \"%s\"", argv[1]);
-    ask_open(&a);
-    code = ask_node(&a, "GET", "/api/v1/identity", GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        code = operands > 0 ? print_bundle(&a) : print_identity(&a);
-    return ask_close(&a, code);
+    return what ? print_bundle(&in->ask) : print_identity(&in->ask);
 }
+
+const struct command cmd_identity = {
+    .name = "identity",
+    .summary = "show the certificates of this node, and what it trusts",
+    .help = "Show the SPIFFE IDs of this node and its services, and the roots that it trusts.\n"
+            "With `bundle`, print these roots as PEM.",
+    .operands = { "[bundle]", 0, 1 },
+    .run = identity,
+};

@@ -1,25 +1,23 @@
 /* leave.c - `gossamer leave`, `forget` and `open`. */
-#include "mesh/cli/ask.h"
+#include "mesh/cli/command.h"
 
 /* Requests in flight end first: timeouts.drain is at most an hour (schema.def). */
 #define LEAVE_WAIT_MS (3600 * 1000 + ASK_MS)
 
-int
-cmd_leave(int argc, char **argv)
+static int
+leave(struct invocation *in)
 {
-    static const struct ask_command command = {
-        .name = "leave",
-        .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
-                "others forget its services at once. To restart a node, send it SIGTERM instead.",
-        .method = "POST",
-        .path = "/api/v1/leave",
-        .timeout_ms = LEAVE_WAIT_MS,
-        .field = "node",
-        .suffix = " has left the mesh and stops",
-    };
-
-    return ask_command_run(&command, argc, argv);
+    return ask_and_print(&in->ask, "POST", "/api/v1/leave", LEAVE_WAIT_MS, "node",
+                         " has left the mesh and stops");
 }
+
+const struct command cmd_leave = {
+    .name = "leave",
+    .summary = "remove this node from the mesh, and stop it",
+    .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
+            "others forget its services at once. To restart a node, send it SIGTERM instead.",
+    .run = leave,
+};
 
 static int
 forget(struct ask *a, const char *node, const char *name)
@@ -52,59 +50,52 @@ forget_dead(struct ask *a)
     return code;
 }
 
-int
-cmd_forget(int argc, char **argv)
-{
-    struct ask a = { .format = CLI_TABLE };
-    bool dead = false;
-    const struct cli_option table[] = {
-        { 0, "dead", CLI_SWITCH, &dead, NULL, "remove all dead nodes" }, ASK_OPTIONS(a)
-    };
-    const struct cli_command cmd = {
-        .name = "forget",
-        .operands = "[NODE...]",
-        .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
-                "NODE is a name or an id. The node can join again if it still has the key.\n"
-                "It does not get the key of a later gossamer keys rotate.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = MEMBERS_MAX,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static bool all_dead;
 
-    if (code != CLI_GO_ON)
-        return code;
-    if (dead && operands > 0)
-        return cli_refuse_both("forget", "--dead", "NODE");
-    if (!dead && operands == 0) {
-        (void)fputs("error: forget needs a NODE or --dead\n", stderr);
-        return CLI_USAGE;
-    }
-    ask_open(&a);
-    if (dead)
-        code = forget_dead(&a);
-    for (int i = 1; code == CLI_GO_ON && i <= operands; i++)
-        code = forget(&a, argv[i], argv[i]);
-    return ask_close(&a, code);
+static const struct cli_option forget_options[] = {
+    { 0, "dead", CLI_SWITCH, &all_dead, NULL, "remove all dead nodes" },
+};
+
+static int
+forget_nodes(struct invocation *in)
+{
+    int code = CLI_GO_ON;
+
+    if (all_dead && in->count > 0)
+        return cli_refuse_both(in->command->name, "--dead", "NODE");
+    if (all_dead)
+        return forget_dead(&in->ask);
+    if (in->count == 0)
+        return cli_fail(CLI_USAGE, "gossamer members lists the nodes", "%s: give a node, or --dead",
+                        in->command->name);
+    for (int i = 0; code == CLI_GO_ON && i < in->count; i++)
+        code = forget(&in->ask, in->operands[i], in->operands[i]);
+    return code;
 }
 
-int
-cmd_open(int argc, char **argv)
+const struct command cmd_forget = {
+    .name = "forget",
+    .summary = "remove a dead node from the mesh",
+    .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
+            "NODE is a name or an id. The node can join again if it still has the key.\n"
+            "It does not get the key of a later gossamer keys rotate.",
+    .operands = { "[NODE...]", 0, MEMBERS_MAX },
+    CLI_OPTIONS(forget_options),
+    .run = forget_nodes,
+};
+
+static int
+open_node(struct invocation *in)
 {
-    static const struct ask_command command = {
-        .name = "open",
-        .help =
-            "Make this node ready although no node of gossip.join responds. A new node creates\n"
+    return ask_and_print(&in->ask, "POST", "/api/v1/open", ASK_MS, "node", " is ready");
+}
+
+const struct command cmd_open = {
+    .name = "open",
+    .summary = "make this node ready without waiting for others",
+    .help = "Make this node ready although no node of gossip.join responds. A new node creates\n"
             "a mesh without policy. It still joins an existing mesh later, unless you apply\n"
             "policy first: two meshes that both have policy never merge.\n\n"
             "A node whose mesh.state was damaged then serves without the policy that it lost.",
-        .method = "POST",
-        .path = "/api/v1/open",
-        .timeout_ms = ASK_MS,
-        .field = "node",
-        .suffix = " is ready",
-    };
-
-    return ask_command_run(&command, argc, argv);
-}
+    .run = open_node,
+};

@@ -8,10 +8,10 @@ struct list_period {
 };
 
 /* clang-format off */
-#define LIST_PERIOD_OPTIONS(p) \
-    { 0, "since", CLI_TEXT, &(p).since, "TIME", \
-      "from this time on: an age such as 20m, or 2026-01-31T14:00:00Z", { 0 } }, \
-    { 0, "until", CLI_TEXT, &(p).until, "TIME", "up to this time", { 0 } }
+#define LIST_PERIOD_OPTIONS(p)                                                                     \
+    { 0, "since", CLI_TEXT, &(p).since, "TIME",                                                    \
+      "from this time on: an age such as 20m, or 2026-01-31T14:00:00Z" },                          \
+    { 0, "until", CLI_TEXT, &(p).until, "TIME", "up to this time" }
 /* clang-format on */
 
 /* Adds ?since= and ?until=. A time without a zone is local to this command, not to the node. */

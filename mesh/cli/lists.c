@@ -1,4 +1,5 @@
 /* lists.c - the commands that print a list of the node: each is a table of columns. */
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 #include <sys/ioctl.h>
@@ -11,9 +12,7 @@
 enum list_kind { LIST_PLAIN, LIST_STAT, LIST_EDGES, LIST_TOP }; /* the last three ask all nodes */
 
 struct list_command {
-    const char *name;    /* also of the request and the list in its response */
-    const char *operand; /* what narrows the list: "SERVICE"; NULL: nothing does */
-    const char *help;
+    const char *name; /* also of the request and the list in its response */
     const struct list_column *columns;
     size_t column_count;
     const char *empty; /* what an empty list means */
@@ -43,7 +42,7 @@ static const struct list_column tool_columns[] = {
 
 struct listing {
     const struct list_command *command;
-    struct ask ask;
+    struct ask *ask;
     const char *ns, *operand;
     uint32_t by; /* index of the word; UINT32_MAX: not given */
     bool local, once;
@@ -53,54 +52,54 @@ struct listing {
 static int
 fetch(struct listing *l, const char *what, const char *ns, const char *operand)
 {
-    const char *path = gs_arena_printf(&l->ask.arena, "/api/v1/%s", what);
+    const char *path = gs_arena_printf(&l->ask->arena, "/api/v1/%s", what);
 
-    path = ask_param(&l->ask, path, "namespace", ns);
-    path = ask_param(&l->ask, path, "service", operand);
+    path = ask_param(l->ask, path, "namespace", ns);
+    path = ask_param(l->ask, path, "service", operand);
     if (l->command->kind != LIST_PLAIN) {
         static const char *const words[] = { "service", "node", "caller", "version", "tool" };
 
-        path = ask_param(&l->ask, path, "mesh", l->local ? "false" : "true");
-        path = ask_param(&l->ask, path, "by", words[l->by]);
-        path = list_period_path(&l->ask, path, &l->period);
+        path = ask_param(l->ask, path, "mesh", l->local ? "false" : "true");
+        path = ask_param(l->ask, path, "by", words[l->by]);
+        path = list_period_path(l->ask, path, &l->period);
     }
-    return ask_node(&l->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
+    return ask_node(l->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
 }
 
 static size_t
 count(const struct listing *l)
 {
-    return ask_list(l->ask.root, l->command->name)->count;
+    return ask_list(l->ask->root, l->command->name)->count;
 }
 
 /* A service that exists may have no rows. Another name is an error. */
 static int
 check_service(struct listing *l)
 {
-    const struct ask empty = l->ask; /* what is printed if the service exists */
+    const struct ask empty = *l->ask; /* what is printed if the service exists */
     const char *names[NAMES_MAX];
     const struct tree *services;
     const char *near;
     size_t n = 0;
     int code;
 
-    l->ask.format = CLI_TABLE;
+    l->ask->format = CLI_TABLE;
     code = fetch(l, "services", l->ns, NULL);
     if (code != CLI_GO_ON)
         return code;
-    services = ask_list(l->ask.root, "services");
+    services = ask_list(l->ask->root, "services");
     for (; n < services->count && n < NAMES_MAX; n++)
         names[n] = ask_text_or(services->items[n], "service", "");
-    l->ask.format = empty.format;
-    l->ask.body = empty.body;
-    l->ask.root = empty.root;
+    l->ask->format = empty.format;
+    l->ask->body = empty.body;
+    l->ask->root = empty.root;
     for (size_t i = 0; i < n; i++) {
         if (strcmp(names[i], l->operand) == 0)
             return CLI_GO_ON;
     }
     near = gs_did_you_mean(l->operand, strlen(l->operand), names, n);
     return cli_fail(CLI_REFUSED,
-                    near ? gs_arena_printf(&l->ask.arena, "did you mean %s?", near)
+                    near ? gs_arena_printf(&l->ask->arena, "did you mean %s?", near)
                          : "gossamer services lists them",
                     "%s: there is no service %s%s%s", l->command->name, l->operand,
                     l->ns ? " in namespace " : "", l->ns ? l->ns : "");
@@ -116,7 +115,7 @@ fetch_list(struct listing *l)
     if (code == CLI_GO_ON && count(l) == 0 && dot && !l->ns) {
         l->ns = dot + 1;
         l->operand =
-            gs_arena_strdup(&l->ask.arena, gs_slice(l->operand, (size_t)(dot - l->operand)));
+            gs_arena_strdup(&l->ask->arena, gs_slice(l->operand, (size_t)(dot - l->operand)));
         code = fetch(l, l->command->name, l->ns, l->operand);
     }
     return code == CLI_GO_ON && l->operand && count(l) == 0 ? check_service(l) : code;
@@ -160,13 +159,13 @@ local_time_text(struct gs_arena *arena, double seconds)
 static void
 print_period(struct listing *l)
 {
-    const struct tree *root = l->ask.root;
+    const struct tree *root = l->ask->root;
 
     (void)fflush(stdout);
     if (ask_text(root, "since"))
         (void)fprintf(stderr, "\nFrom %s to %s.\n",
-                      local_time_text(&l->ask.arena, ask_number(root, "since")),
-                      local_time_text(&l->ask.arena, ask_number(root, "until")));
+                      local_time_text(&l->ask->arena, ask_number(root, "since")),
+                      local_time_text(&l->ask->arena, ask_number(root, "until")));
     else if (isatty(STDOUT_FILENO) && count(l) > 0)
         (void)fprintf(
             stderr, "\nCounts are from the start of each process. The rest covers %.0f seconds.\n",
@@ -179,17 +178,17 @@ static void
 print_table(const struct listing *l, size_t rows_max)
 {
     const struct list_command *command = l->command;
-    const struct tree *list = ask_list(l->ask.root, command->name);
+    const struct tree *list = ask_list(l->ask->root, command->name);
     struct list_column columns[COLUMNS_MAX];
     size_t n = 0;
 
     GS_ASSERT(command->column_count <= COLUMNS_MAX);
-    list_print_missing(l->ask.root);
+    list_print_missing(l->ask->root);
     if (list->count == 0) {
         (void)fprintf(stderr, "%s\n",
                       l->period.since || l->period.until ? "there were no requests in this period"
                                                          : command->empty);
-        print_without_effect(l->ask.root);
+        print_without_effect(l->ask->root);
         return;
     }
     for (size_t i = 0; i < command->column_count; i++) {
@@ -197,8 +196,8 @@ print_table(const struct listing *l, size_t rows_max)
             columns[n++] = command->columns[i];
     }
     list_print(columns, n, list->items, list->count < rows_max ? list->count : rows_max,
-               l->ask.format);
-    print_without_effect(l->ask.root);
+               l->ask->format);
+    print_without_effect(l->ask->root);
 }
 
 /* A second table of `stat`, for the services that are language models. */
@@ -219,9 +218,9 @@ print_tokens(struct listing *l)
         { "FIRST TOKEN P50", "first_token_p50_ms", LIST_MS, false },
         { "P99", "first_token_p99_ms", LIST_MS, false },
     };
-    const struct tree *list = ask_list(l->ask.root, "stat");
+    const struct tree *list = ask_list(l->ask->root, "stat");
     struct list_column columns[GS_COUNT(all)];
-    struct tree models = { .items = gs_arena_alloc(&l->ask.arena, list->count * sizeof(void *)) };
+    struct tree models = { .items = gs_arena_alloc(&l->ask->arena, list->count * sizeof(void *)) };
     double uncounted = 0;
     size_t n = 0;
 
@@ -240,7 +239,7 @@ print_tokens(struct listing *l)
             columns[n++] = all[i];
     }
     (void)printf("\n");
-    list_print(columns, n, models.items, models.count, l->ask.format);
+    list_print(columns, n, models.items, models.count, l->ask->format);
     if (uncounted > 0)
         (void)printf("\n~ marks an estimate. Responses without a final count: %.0f.\n", uncounted);
 }
@@ -248,7 +247,7 @@ print_tokens(struct listing *l)
 static void
 explain_other_tools(const struct listing *l)
 {
-    const struct tree *list = ask_list(l->ask.root, "stat");
+    const struct tree *list = ask_list(l->ask->root, "stat");
 
     for (size_t i = 0; i < list->count; i++) {
         if (strcmp(ask_text_or(list->items[i], "tool", ""), STAT_OTHER) != 0)
@@ -268,78 +267,66 @@ watch(const struct listing *first)
     int code = CLI_GOOD;
 
     while (code == CLI_GOOD && fflush(stdout) == 0) {
+        struct ask a = { .socket = first->ask->socket, .format = first->ask->format };
         struct listing l = *first;
         struct winsize size = { 0 };
 
-        ask_open(&l.ask);
+        ask_open(l.ask = &a);
         code = fetch_list(&l);
         if (code == CLI_GO_ON) {
             (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
             (void)printf("\033[H\033[JThe last %.0f seconds. Ctrl-C quits.\n",
-                         ask_number(l.ask.root, "window_s"));
+                         ask_number(a.root, "window_s"));
             print_table(&l, size.ws_row > 4 ? size.ws_row - 4u : SIZE_MAX);
             (void)sleep(1);
         }
-        code = ask_close(&l.ask, code);
+        code = ask_close(&a, code);
     }
     return code;
 }
 
+static struct listing given = { .by = UINT32_MAX };
+
+/* clang-format off */
+#define NAMESPACE_OPTION { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only this namespace" }
+#define TRAFFIC_OPTIONS                                                                            \
+    NAMESPACE_OPTION,                                                                              \
+    { 0, "by", CLI_VALUE, &given.by, "WHAT",                                                       \
+      "a row for each service, node, caller, version or MCP tool",                                 \
+      CLI_WORDS("service|node|caller|version|tool") },                                             \
+    { 0, "local", CLI_SWITCH, &given.local, NULL, "only this node" }
+/* clang-format on */
+
+static const struct cli_option plain_options[] = { NAMESPACE_OPTION };
+static const struct cli_option traffic_options[] = { TRAFFIC_OPTIONS,
+                                                     LIST_PERIOD_OPTIONS(given.period) };
+static const struct cli_option top_options[] = {
+    TRAFFIC_OPTIONS,
+    { 0, "once", CLI_SWITCH, &given.once, NULL, "print one table, also on a terminal" },
+};
+
 static int
-run(const struct list_command *command, int argc, char **argv)
+run(struct invocation *in, const struct list_command *command)
 {
-    struct listing l = { .command = command, .by = UINT32_MAX };
     struct list_command by_tool = *command;
-    bool has_service = command->operand && strcmp(command->operand, "SERVICE") == 0;
-    struct cli_option table[] = {
-        ASK_OPTIONS(l.ask),
-        { 'n', "namespace", CLI_TEXT, &l.ns, "NS", "only this namespace", { 0 } },
-        { 0,
-          "by",
-          CLI_VALUE,
-          &l.by,
-          "WHAT",
-          "a row for each service, node, caller, version or MCP tool",
-          { .kind = VALUE_WORD, .words = "service|node|caller|version|tool" } },
-        { 0, "local", CLI_SWITCH, &l.local, NULL, "only this node", { 0 } },
-        { 0, "once", CLI_SWITCH, &l.once, NULL, "print one table, also on a terminal", { 0 } },
-        { 0 },
-    };
-    const struct cli_option period[] = { LIST_PERIOD_OPTIONS(l.period) };
-    char operands_text[32] = "";
-    const struct cli_command cmd = {
-        .name = command->name,
-        .operands = operands_text,
-        .help = command->help,
-        .options = table,
-        .option_count = GS_COUNT(table) - (command->kind == LIST_TOP) -
-                        (command->kind == LIST_PLAIN ? 4 : 0) - !has_service,
-        .operands_max = command->operand != NULL,
-    };
-    int operands;
+    struct listing l = given;
     int code;
 
-    if (command->kind != LIST_TOP) /* instead of --once */
-        memcpy(&table[GS_COUNT(table) - GS_COUNT(period)], period, sizeof(period));
-    if (command->operand)
-        (void)snprintf(operands_text, sizeof(operands_text), "[%s]", command->operand);
-    code = cli_parse(&cmd, argc, argv, &operands);
-    if (code != CLI_GO_ON)
-        return code;
-    l.operand = operands > 0 ? argv[1] : NULL;
+    l.command = command;
+    l.ask = &in->ask;
+    l.operand = in->operands[0];
     if (l.by == UINT32_MAX)
-        l.by = command->kind == LIST_STAT && l.ask.format != CLI_TABLE ? 1 : 0;
+        l.by = command->kind == LIST_STAT && l.ask->format != CLI_TABLE ? 1 : 0;
     if (l.by == BY_TOOL) {
         by_tool.columns = tool_columns;
         by_tool.column_count = GS_COUNT(tool_columns);
         by_tool.empty = "there were no calls of MCP tools yet";
         l.command = &by_tool;
     }
-    if (command->kind == LIST_TOP && !l.once && l.ask.format <= CLI_WIDE && isatty(STDOUT_FILENO))
+    if (command->kind == LIST_TOP && !l.once && l.ask->format <= CLI_WIDE && isatty(STDOUT_FILENO))
         return watch(&l);
-    ask_open(&l.ask);
-    code = has_service ? fetch_list(&l) : fetch(&l, command->name, NULL, l.operand);
-    if (code == CLI_GO_ON && !ask_print_json(&l.ask)) {
+    code = fetch_list(&l);
+    if (code == CLI_GO_ON && !ask_print_json(l.ask)) {
         print_table(&l, SIZE_MAX);
         if (command->kind == LIST_STAT && count(&l) > 0)
             print_tokens(&l);
@@ -348,13 +335,13 @@ run(const struct list_command *command, int argc, char **argv)
         if (command->kind != LIST_PLAIN)
             print_period(&l);
     }
-    return ask_close(&l.ask, code);
+    return code;
 }
 
 /* ---- the commands ---- */
 
-int
-cmd_services(int argc, char **argv)
+static int
+list_services(struct invocation *in)
 {
     static const struct list_column columns[] = {
         { "SERVICE", "service", LIST_TEXT, false },  { "NAMESPACE", "namespace", LIST_TEXT, false },
@@ -363,19 +350,24 @@ cmd_services(int argc, char **argv)
         { "SUBSETS", "subsets", LIST_ITEMS, false }, { "POLICY", "policy", LIST_TEXT, false },
     };
     static const struct list_command command = {
-        "services",
-        "SERVICE",
-        "List the services of the mesh, with their endpoints, subsets and VirtualService.",
-        columns,
-        GS_COUNT(columns),
-        "there are no services: add some to the configuration of a node (services:)",
+        "services", columns, GS_COUNT(columns),
+        "there are no services: add some to the configuration of a node (services:)"
     };
 
-    return run(&command, argc, argv);
+    return run(in, &command);
 }
 
-int
-cmd_endpoints(int argc, char **argv)
+const struct command cmd_services = {
+    .name = "services",
+    .summary = "list the services of the mesh",
+    .help = "List the services of the mesh, with their endpoints, subsets and VirtualService.",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(plain_options),
+    .run = list_services,
+};
+
+static int
+list_endpoints(struct invocation *in)
 {
     static const struct list_column columns[] = {
         { "SERVICE", "service", LIST_TEXT, false },
@@ -394,21 +386,25 @@ cmd_endpoints(int argc, char **argv)
         { "MAINTENANCE", "maintenance", LIST_ITEMS, true },
     };
     static const struct list_command command = {
-        "endpoints",
-        "SERVICE",
-        "List the instances of services: their addresses, states and requests in flight. The state "
-        "of\n"
-        "an unhealthy instance includes the last failure of its health check.",
-        columns,
-        GS_COUNT(columns),
-        "there are no endpoints: add instances to the configuration of a node (services:)",
+        "endpoints", columns, GS_COUNT(columns),
+        "there are no endpoints: add instances to the configuration of a node (services:)"
     };
 
-    return run(&command, argc, argv);
+    return run(in, &command);
 }
 
-int
-cmd_stat(int argc, char **argv)
+const struct command cmd_endpoints = {
+    .name = "endpoints",
+    .summary = "list the instances of services, and their states",
+    .help = "List the instances of services: their addresses, states and requests in flight. The\n"
+            "state of an unhealthy instance includes the last failure of its health check.",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(plain_options),
+    .run = list_endpoints,
+};
+
+static int
+list_stat(struct invocation *in)
 {
     static const struct list_column columns[] = {
         { "SERVICE", "service", LIST_TEXT, false },
@@ -441,13 +437,19 @@ cmd_stat(int argc, char **argv)
         { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, true },
         { "CALLERS", "callers", LIST_ITEMS, true },
     };
-    static const struct list_command command = {
-        "stat",
-        "SERVICE",
-        "Show requests, failures and latency of each service and subset in the whole mesh. "
-        "Latency\n"
-        "ends with the response headers, TOTAL with the last byte. Counts are from the start of\n"
-        "each process, the rest covers the last minute. The table adds up all nodes.\n"
+    static const struct list_command command = { "stat", columns, GS_COUNT(columns),
+                                                 "there were no requests yet", LIST_STAT };
+
+    return run(in, &command);
+}
+
+const struct command cmd_stat = {
+    .name = "stat",
+    .summary = "show requests, failures and latency",
+    .help =
+        "Show requests, failures and latency of each service and subset in the whole mesh.\n"
+        "Latency ends with the response headers, TOTAL with the last byte. Counts are from the\n"
+        "start of each process, the rest covers the last minute. The table adds up all nodes.\n"
         "With --since or --until, all figures cover that period, also across reloads and\n"
         "restarts. Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n"
         "A process that is killed loses its last 10 s.\n"
@@ -461,14 +463,10 @@ cmd_stat(int argc, char **argv)
         "--by tool lists calls of MCP tools, with the time until their results. TOOL ERRORS are\n"
         "the failures inside a 200 response: `isError`, or an error of JSON-RPC.\n"
         "With -o wide, json or yaml, the default is --by node.",
-        columns,
-        GS_COUNT(columns),
-        "there were no requests yet",
-        LIST_STAT,
-    };
-
-    return run(&command, argc, argv);
-}
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(traffic_options),
+    .run = list_stat,
+};
 
 static const struct list_column edge_columns[] = {
     { "CALLER", "caller", LIST_TEXT, false },
@@ -505,29 +503,32 @@ static const struct list_column edge_columns[] = {
     { "TOKENS", "tokens_by_model", LIST_ITEMS, true },
 };
 
-int
-cmd_edges(int argc, char **argv)
+static int
+list_edges(struct invocation *in)
 {
-    static const struct list_command command = {
-        "edges",
-        "SERVICE",
+    static const struct list_command command = { "edges", edge_columns, GS_COUNT(edge_columns),
+                                                 "there were no requests yet", LIST_EDGES };
+
+    return run(in, &command);
+}
+
+const struct command cmd_edges = {
+    .name = "edges",
+    .summary = "show who calls which service",
+    .help =
         "Show who calls which service in the whole mesh. Counts are from the start of each\n"
         "process, and the rest covers the last minute. With --since or --until, all figures cover\n"
         "that period. SECURED: no request crossed the network without TLS.\n"
         "UNKNOWN and PARTIAL: responses of models with no token count, or with an incomplete one.\n"
         "~ marks an estimate of the tokens that these responses have not reported.\n"
         "RELAYED TOKENS: the service has passed them on; they count at its own call to the model.",
-        edge_columns,
-        GS_COUNT(edge_columns),
-        "there were no requests yet",
-        LIST_EDGES,
-    };
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(traffic_options),
+    .run = list_edges,
+};
 
-    return run(&command, argc, argv);
-}
-
-int
-cmd_authz(int argc, char **argv)
+static int
+list_authz(struct invocation *in)
 {
     static const struct list_column columns[] = {
         { "SERVICE", "service", LIST_TEXT, false },
@@ -539,40 +540,47 @@ cmd_authz(int argc, char **argv)
         { "REQUESTS", "requests", LIST_TEXT, false },
         { "CLIENT", "client", LIST_TEXT, false },
     };
-    static const struct list_command command = {
-        "authz",
-        "SERVICE",
+    static const struct list_command command = { "authz", columns, GS_COUNT(columns),
+                                                 "there are no rules and no decisions yet",
+                                                 LIST_PLAIN };
+
+    return run(in, &command);
+}
+
+const struct command cmd_authz = {
+    .name = "authz",
+    .summary = "show what each authorization rule allowed and denied",
+    .help =
         "Show how many requests each rule of an AuthorizationPolicy has decided in the whole\n"
         "mesh, and which clients call without mutual TLS. The rule \"default\" counts requests\n"
         "that no rule matches. Counts are from the start of each node.",
-        columns,
-        GS_COUNT(columns),
-        "there are no rules and no decisions yet",
-        LIST_PLAIN,
-    };
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(plain_options),
+    .run = list_authz,
+};
 
-    return run(&command, argc, argv);
+static int
+list_top(struct invocation *in)
+{
+    static const struct list_command command = { "top", edge_columns, GS_COUNT(edge_columns),
+                                                 "there were no requests yet", LIST_TOP };
+
+    return run(in, &command);
 }
 
-int
-cmd_top(int argc, char **argv)
-{
-    static const struct list_command command = {
-        "top",
-        "SERVICE",
+const struct command cmd_top = {
+    .name = "top",
+    .summary = "watch the busiest callers and services",
+    .help =
         "Show the busiest callers and services of the whole mesh in the last 10 to 20 seconds. On\n"
         "a terminal, the table is updated every second.",
-        edge_columns,
-        GS_COUNT(edge_columns),
-        "there were no requests yet",
-        LIST_TOP,
-    };
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(top_options),
+    .run = list_top,
+};
 
-    return run(&command, argc, argv);
-}
-
-int
-cmd_members(int argc, char **argv)
+static int
+list_members(struct invocation *in)
 {
     static const struct list_column columns[] = {
         { "NAME", "name", LIST_TEXT, false },
@@ -592,15 +600,17 @@ cmd_members(int argc, char **argv)
         { "INBOUND", "inbound", LIST_TEXT, true },
         { "ID", "id", LIST_TEXT, true },
     };
-    static const struct list_command command = {
-        "members",
-        NULL,
+    static const struct list_command command = { "members", columns, GS_COUNT(columns),
+                                                 "there are no members" };
+
+    return run(in, &command);
+}
+
+const struct command cmd_members = {
+    .name = "members",
+    .summary = "list the nodes of the mesh",
+    .help =
         "List the nodes of the mesh, as this node sees them. A node that disappeared is dead. One\n"
         "that was stopped with gossamer leave has left.",
-        columns,
-        GS_COUNT(columns),
-        "there are no members",
-    };
-
-    return run(&command, argc, argv);
-}
+    .run = list_members,
+};

@@ -6,6 +6,7 @@
 #include <gossamer/limits.h>
 
 #include "mesh/cli/change.h"
+#include "mesh/cli/command.h"
 
 /* Who ran the command, for others who wonder. It is not authenticated. */
 static const char *
@@ -22,99 +23,78 @@ operator_name(char out[MAINT_TEXT_MAX])
     return user && user[0] ? out : NULL;
 }
 
-/* cmd: its name is also that of the request. */
+static struct change change;
+static const char *reason;
+
+static const struct cli_option options[] = {
+    { 0, "reason", CLI_TEXT, &reason, "TEXT", "why, for other operators" },
+    CHANGE_OPTIONS(change),
+};
+static const struct cli_option undrain_options[] = { CHANGE_OPTIONS(change) };
+
+/* The name of the command is also that of the request. */
 static int
-maintain(struct cli_command *cmd, int argc, char **argv)
+maintain(struct invocation *in)
 {
-    struct change c = { 0 };
-    bool undrain = strcmp(cmd->name, "undrain") == 0;
-    const char *reason = NULL;
-    const struct cli_option table[] = {
-        { 0, "reason", CLI_TEXT, &reason, "TEXT", "why, for other operators", { 0 } },
-        CHANGE_OPTIONS(c),
-    };
+    const char *command = in->command->name, *percent = in->operands[1];
     char by[MAINT_TEXT_MAX];
     struct gs_buf body;
     struct json_out j;
     uint64_t weight = 0;
-    int operands;
     int code;
 
-    cmd->options = table + undrain; /* there is no reason then */
-    cmd->option_count = GS_COUNT(table) - undrain;
-    code = cli_parse(cmd, argc, argv, &operands);
-    if (code != CLI_GO_ON)
-        return code;
-    if (operands == 2 &&
-        (!gs_slice_to_u64(gs_slice_str(argv[2]), &weight) || weight > MAINT_WEIGHT_MAX))
+    if (percent && (!gs_slice_to_u64(gs_slice_str(percent), &weight) || weight > MAINT_WEIGHT_MAX))
         return cli_fail(CLI_USAGE, "100 is normal, 0 stops requests",
-                        "weight: \"%s\" is not a percentage from 0 to %d", argv[2],
+                        "weight: \"%s\" is not a percentage from 0 to %d", percent,
                         MAINT_WEIGHT_MAX);
-    ask_open(&c.ask);
     gs_buf_init(&body, ADMIN_BODY_MAX);
     json_init(&j, &body);
     json_obj(&j);
-    json_kstr(&j, "target", argv[1]);
-    if (c.ns)
-        json_kstr(&j, "namespace", c.ns);
-    if (operands == 2)
+    json_kstr(&j, "target", in->operands[0]);
+    if (change.ns)
+        json_kstr(&j, "namespace", change.ns);
+    if (percent)
         json_ku64(&j, "weight", weight);
     if (reason)
         json_kstr(&j, "reason", reason);
-    if (!undrain && operator_name(by))
+    if (strcmp(command, "undrain") != 0 && operator_name(by))
         json_kstr(&j, "by", by);
     json_obj_end(&j);
-    code = change_request(&c, "POST", gs_arena_printf(&c.ask.arena, "/api/v1/%s", cmd->name),
+    change.ask = &in->ask;
+    code = change_request(&change, "POST", gs_arena_printf(&in->ask.arena, "/api/v1/%s", command),
                           gs_buf_slice(&body));
     gs_buf_fini(&body);
-    return ask_close(&c.ask, code);
+    return code;
 }
 
-int
-cmd_drain(int argc, char **argv)
-{
-    struct cli_command cmd = {
-        .name = "drain",
-        .operands = "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT",
-        .help =
-            "Stop sending new requests to a node, or to instances of a service. Requests in "
-            "flight\n"
-            "are completed. This lasts until undrain, also over restarts. A drained node still\n"
-            "serves its own applications. A drained instance is still used if no other is left.\n"
+const struct command cmd_drain = {
+    .name = "drain",
+    .summary = "stop sending requests to a node or an instance",
+    .help = "Stop sending new requests to a node, or to instances of a service. Requests in\n"
+            "flight are completed. This lasts until undrain, also over restarts. A drained node\n"
+            "still serves its own applications. A drained instance is used if no other is left.\n"
             "gossamer endpoints shows on the drained node how many requests are still ACTIVE.",
-        .operands_min = 1,
-        .operands_max = 1,
-    };
+    .operands = { "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT", 1, 1 },
+    CLI_OPTIONS(options),
+    .run = maintain,
+};
 
-    return maintain(&cmd, argc, argv);
-}
+const struct command cmd_undrain = {
+    .name = "undrain",
+    .summary = "send requests there again",
+    .help = "Undo gossamer drain. Pass the same argument that you passed to drain.\n"
+            "gossamer get Maintenance -A lists everything that is drained.",
+    .operands = { "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT", 1, 1 },
+    CLI_OPTIONS(undrain_options),
+    .run = maintain,
+};
 
-int
-cmd_undrain(int argc, char **argv)
-{
-    struct cli_command cmd = {
-        .name = "undrain",
-        .operands = "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT",
-        .help = "Undo gossamer drain. Pass the same argument that you passed to drain.\n"
-                "gossamer get Maintenance -A lists everything that is drained.",
-        .operands_min = 1,
-        .operands_max = 1,
-    };
-
-    return maintain(&cmd, argc, argv);
-}
-
-int
-cmd_weight(int argc, char **argv)
-{
-    struct cli_command cmd = {
-        .name = "weight",
-        .operands = "SERVICE/NODE|SERVICE/ADDRESS:PORT PERCENT",
-        .help = "Give instances of a service a larger or smaller share of its requests: 100 is\n"
-                "normal, 10 is a tenth of that, 0 stops requests. This lasts until it is changed.",
-        .operands_min = 2,
-        .operands_max = 2,
-    };
-
-    return maintain(&cmd, argc, argv);
-}
+const struct command cmd_weight = {
+    .name = "weight",
+    .summary = "give an instance a larger or smaller share",
+    .help = "Give instances of a service a larger or smaller share of its requests: 100 is\n"
+            "normal, 10 is a tenth of that, 0 stops requests. This lasts until it is changed.",
+    .operands = { "SERVICE/NODE|SERVICE/ADDRESS:PORT PERCENT", 2, 2 },
+    CLI_OPTIONS(options),
+    .run = maintain,
+};

@@ -1,6 +1,7 @@
 /* rollback.c - `gossamer rollback`: applies the manifest of a previous version. It is refused if
  * the object is changed at the same time. */
 #include "mesh/cli/change.h"
+#include "mesh/cli/command.h"
 
 struct rollback {
     struct change change;
@@ -30,7 +31,7 @@ choose(struct rollback *r, const struct tree *list)
     }
     if (found)
         return found;
-    hint = gs_arena_printf(&r->change.ask.arena,
+    hint = gs_arena_printf(&r->change.ask->arena,
                            "gossamer get %s %s%s%s --history lists the versions", r->kind, r->name,
                            r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "");
     if (r->to)
@@ -45,7 +46,7 @@ choose(struct rollback *r, const struct tree *list)
 static int
 roll_back(struct rollback *r)
 {
-    struct ask *a = &r->change.ask;
+    struct ask *a = r->change.ask;
     const char *path = ask_object(a, r->kind, r->change.ns, r->name);
     enum cli_format format = a->format;
     const struct tree *list;
@@ -75,34 +76,29 @@ roll_back(struct rollback *r)
     return change_request(&r->change, "POST", path, a->body);
 }
 
-int
-cmd_rollback(int argc, char **argv)
-{
-    struct rollback r = { 0 };
-    const struct cli_option table[] = {
-        { 0, "to", CLI_TEXT, &r.to, "VERSION", "version, or its beginning (the previous)", { 0 } },
-        CHANGE_OPTIONS(r.change),
-    };
-    const struct cli_command cmd = {
-        .name = "rollback",
-        .operands = "KIND NAME",
-        .help = "Restore the previous version of an object, as a new version. A second rollback "
-                "undoes\n"
-                "the first. This also restores a deleted object. KIND is as for gossamer get.\n"
-                "gossamer get KIND NAME --history lists the "
-                "versions.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 2,
-        .operands_max = 2,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct rollback given;
 
-    if (code != CLI_GO_ON)
-        return code;
-    r.kind = argv[1];
-    r.name = argv[2];
-    ask_open(&r.change.ask);
-    return ask_close(&r.change.ask, roll_back(&r));
+static const struct cli_option options[] = {
+    { 0, "to", CLI_TEXT, &given.to, "VERSION", "version, or its beginning (the previous)" },
+    CHANGE_OPTIONS(given.change),
+};
+
+static int
+run(struct invocation *in)
+{
+    given.change.ask = &in->ask;
+    given.kind = in->operands[0];
+    given.name = in->operands[1];
+    return roll_back(&given);
 }
+
+const struct command cmd_rollback = {
+    .name = "rollback",
+    .summary = "restore the previous version of an object",
+    .help = "Restore the previous version of an object, as a new version. A second rollback\n"
+            "undoes the first. This also restores a deleted object. KIND is as for gossamer get.\n"
+            "gossamer get KIND NAME --history lists the versions.",
+    .operands = { "KIND NAME", 2, 2 },
+    CLI_OPTIONS(options),
+    .run = run,
+};

@@ -17,7 +17,7 @@
 #include <gossamer/base/netns.h>
 #include <gossamer/base/trim.h>
 
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 #include "mesh/config/config.h"
 #include "mesh/features.h"
 #include "mesh/host/container.h"
@@ -222,57 +222,66 @@ attach_to_parent(void)
     return CLI_GO_ON;
 }
 
-int
-cmd_run(int argc, char **argv)
-{
-    struct cli_config options = { 0 };
-    struct start start = { .report = -1 };
-    struct node_run_options o = { .started = on_started, .arg = &start };
-    bool detaches = false;
-    const struct value_type one = { .kind = VALUE_UINT, .min = 1, .max = 1 };
-    uint32_t threads = 0;
-    const struct cli_option table[] = {
-        CLI_CONFIG_OPTIONS(options),
-        { 0, "take-over", CLI_SWITCH, &o.take_over, NULL, "replace the running process", { 0 } },
-        { 0, "detach", CLI_SWITCH, &detaches, NULL, "go to the background once started", { 0 } },
-        { 0, "threads", CLI_VALUE, &threads, "N", "1: run everything on one thread", one },
-        { 0, "pods", CLI_SWITCH, &o.has_parent, NULL, "only for gossamer pods run", { 0 } },
-        { 0, "allow-faults", CLI_SWITCH, &o.faults, NULL, "allow gossamer debug block", { 0 } },
-    };
-    const struct cli_command cmd = {
-        .name = "run",
-        .operands = "",
-        .help = "Run a node in the foreground. SIGTERM or Ctrl-C stops it after the requests in\n"
-                "flight, which have timeouts.drain to end; a second one stops it at once. SIGHUP\n"
-                "reloads the configuration file. Without -c, that is /etc/gossamer/gossamer.yaml\n"
-                "for root, and ~/.config/gossamer/gossamer.yaml for other users, if it exists.\n\n"
-                "--take-over changes the version or the settings of a running node. No request\n"
-                "fails: the old process finishes those in flight, and then exits. If the new one\n"
-                "cannot start, the old one goes on. With systemd, use systemctl reload gossamer.\n"
-                "The main process of a container refuses a take-over from inside the container.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    struct config *c;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct {
+    struct cli_config config;
+    struct node_run_options run;
+    uint32_t threads;
+    bool detaches;
+} given;
 
+static const struct cli_option run_options[] = {
+    CLI_CONFIG_OPTIONS(given.config),
+    { 0, "take-over", CLI_SWITCH, &given.run.take_over, NULL, "replace the running process" },
+    { 0, "detach", CLI_SWITCH, &given.detaches, NULL, "go to the background once started" },
+    { 0, "threads", CLI_VALUE, &given.threads, "N", "1: run everything on one thread",
+      CLI_NUMBER(1, 1) },
+    { 0, "pods", CLI_SWITCH, &given.run.has_parent, NULL, "only for gossamer pods run" },
+    { 0, "allow-faults", CLI_SWITCH, &given.run.faults, NULL, "allow gossamer debug block" },
+};
+
+static int
+run(struct invocation *in)
+{
+    struct start start = { .report = -1 };
+    struct node_run_options o = given.run;
+    struct config *c;
+    int code = CLI_GO_ON;
+
+    (void)in;
     cli_ignore_signals();
-    if (code == CLI_GO_ON && o.has_parent)
+    if (o.has_parent)
         code = attach_to_parent();
     if (code == CLI_GO_ON)
-        code = cli_config_need(&options, &c);
+        code = cli_config_need(&given.config, &c);
     if (code == CLI_REFUSED && o.take_over)
-        report_bad_config(&options);
+        report_bad_config(&given.config);
     if (code != CLI_GO_ON)
         return code;
     start.config = c;
-    o.one_thread = threads == 1;
-    if (detaches || (o.take_over && getenv("MAINPID"))) /* ExecReload must exit */
+    o.started = on_started;
+    o.arg = &start;
+    o.one_thread = given.threads == 1;
+    if (given.detaches || (o.take_over && getenv("MAINPID"))) /* ExecReload must exit */
         code = detach(&start.report);
     if (code == CLI_GO_ON)
-        code = run_node(c, &options, o);
+        code = run_node(c, &given.config, o);
     report_code(&start.report, CLI_REFUSED);
     config_free(c);
     return code;
 }
+
+const struct command cmd_run = {
+    .name = "run",
+    .summary = "run a node",
+    .help = "Run a node in the foreground. SIGTERM or Ctrl-C stops it after the requests in\n"
+            "flight, which have timeouts.drain to end; a second one stops it at once. SIGHUP\n"
+            "reloads the configuration file. Without -c, that is /etc/gossamer/gossamer.yaml\n"
+            "for root, and ~/.config/gossamer/gossamer.yaml for other users, if it exists.\n\n"
+            "--take-over changes the version or the settings of a running node. No request\n"
+            "fails: the old process finishes those in flight, and then exits. If the new one\n"
+            "cannot start, the old one goes on. With systemd, use systemctl reload gossamer.\n"
+            "The main process of a container refuses a take-over from inside the container.",
+    CLI_OPTIONS(run_options),
+    .shared = CLI_NEITHER,
+    .run = run,
+};

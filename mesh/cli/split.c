@@ -4,9 +4,10 @@
 #include <gossamer/model.h>
 
 #include "mesh/cli/change.h"
+#include "mesh/cli/command.h"
 
 static int
-write_request(const struct change *c, int argc, char **argv, struct gs_buf *out)
+write_request(const struct change *c, char **operands, struct gs_buf *out)
 {
     struct split_weight w;
     struct gs_why why;
@@ -14,13 +15,13 @@ write_request(const struct change *c, int argc, char **argv, struct gs_buf *out)
 
     json_init(&j, out);
     json_obj(&j);
-    json_kstr(&j, "service", argv[1]);
+    json_kstr(&j, "service", operands[0]);
     if (c->ns)
         json_kstr(&j, "namespace", c->ns);
     json_key(&j, "weights");
     json_arr(&j);
-    for (int i = 2; i <= argc; i++) {
-        if (split_weight_parse(gs_slice_str(argv[i]), &w, &why) != GS_E_OK)
+    for (int i = 1; operands[i]; i++) {
+        if (split_weight_parse(gs_slice_str(operands[i]), &w, &why) != GS_E_OK)
             return cli_fail(CLI_USAGE, "gossamer split SERVICE v1=90 v2=10", "split: %s", why.text);
         json_obj(&j);
         json_kslice(&j, "subset", w.subset);
@@ -32,39 +33,38 @@ write_request(const struct change *c, int argc, char **argv, struct gs_buf *out)
     return CLI_GO_ON;
 }
 
-int
-cmd_split(int argc, char **argv)
-{
-    struct change c = { 0 };
-    const struct cli_option table[] = { CHANGE_OPTIONS(c) };
-    const struct cli_command cmd = {
-        .name = "split",
-        .operands = "SERVICE[.NS] SUBSET=WEIGHT...",
-        .help = "Split the requests for a service between its versions. These are the subsets of\n"
-                "its DestinationRule, or else the values of the label `version`.\n"
-                "A version that is not named gets none. This changes the weighted route\n"
-                "of the service's VirtualService, or creates one. If an HTTPRoute or GRPCRoute\n"
-                "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
-                "If Kubernetes owns the route, a WeightOverride applies until the route's own\n"
-                "weights or destinations change. A split ends a running rollout.\n\n"
-                "Other rules that lead to the same versions change too. A rule that pins certain\n"
-                "callers to one version stays, and a warning names it.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 2,
-        .operands_max = 1 + ROUTE_BACKENDS_MAX,
-    };
-    struct gs_buf body;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct change change;
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&c.ask);
+static const struct cli_option options[] = { CHANGE_OPTIONS(change) };
+
+static int
+split(struct invocation *in)
+{
+    struct gs_buf body;
+    int code;
+
+    change.ask = &in->ask;
     gs_buf_init(&body, ADMIN_BODY_MAX);
-    code = write_request(&c, operands, argv, &body);
+    code = write_request(&change, in->operands, &body);
     if (code == CLI_GO_ON)
-        code = change_request(&c, "POST", "/api/v1/split", gs_buf_slice(&body));
+        code = change_request(&change, "POST", "/api/v1/split", gs_buf_slice(&body));
     gs_buf_fini(&body);
-    return ask_close(&c.ask, code);
+    return code;
 }
+
+const struct command cmd_split = {
+    .name = "split",
+    .summary = "split requests between the versions of a service",
+    .help = "Split the requests for a service between its versions. These are the subsets of\n"
+            "its DestinationRule, or else the values of the label `version`.\n"
+            "A version that is not named gets none. This changes the weighted route\n"
+            "of the service's VirtualService, or creates one. If an HTTPRoute or GRPCRoute\n"
+            "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
+            "If Kubernetes owns the route, a WeightOverride applies until the route's own\n"
+            "weights or destinations change. A split ends a running rollout.\n\n"
+            "Other rules that lead to the same versions change too. A rule that pins certain\n"
+            "callers to one version stays, and a warning names it.",
+    .operands = { "SERVICE[.NS] SUBSET=WEIGHT...", 2, 1 + ROUTE_BACKENDS_MAX },
+    CLI_OPTIONS(options),
+    .run = split,
+};

@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 #include "mesh/host/dir.h"
 
 /* The node could not read files that root creates. */
@@ -20,48 +20,43 @@ give_to_owner(const char *dir, const char *name, struct gs_why *why)
     return GS_E_OK;
 }
 
-static int
-new_mesh(int argc, char **argv)
-{
-    const char *id = NULL;
-    const struct cli_option table[] = {
-        { 0, "id", CLI_TEXT, &id, "HEX", "the new mesh id: 8 hex digits", { 0 } },
-    };
-    const struct cli_command cmd = {
-        .name = "state new-mesh",
-        .operands = "DIR",
-        .help = "Turn a copied state directory into a mesh of its own, before its node starts.\n"
-                "It keeps the policy. It drops the node id, the members and rotated keys, so the\n"
-                "key file applies again. All directories of one mesh get the same new id, and can\n"
-                "join each other. Use --id to keep several copies apart, or to merge two meshes.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 1,
-        .operands_max = 1,
-    };
-    struct gs_why why = { "" };
-    uint32_t mesh;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static const char *id;
 
-    if (code != CLI_GO_ON)
-        return code;
-    mesh = id ? (uint32_t)strtoul(id, NULL, 16) : 0;
+static const struct cli_option options[] = {
+    { 0, "id", CLI_TEXT, &id, "HEX", "the new mesh id: 8 hex digits" },
+};
+
+static int
+new_mesh(struct invocation *in)
+{
+    const char *dir = in->operands[0];
+    uint32_t mesh = id ? (uint32_t)strtoul(id, NULL, 16) : 0;
+    struct gs_why why = { "" };
+
     if (id && (mesh == 0 || strspn(id, "0123456789abcdef") != 8 || id[8] != '\0'))
         return cli_fail(CLI_USAGE, NULL, "--id: expected 8 hex digits such as 5a17c0de, not all 0");
-    if (node_dir_new_mesh(argv[1], &mesh, &why) != GS_E_OK ||
-        give_to_owner(argv[1], "lock", &why) != GS_E_OK)
+    if (node_dir_new_mesh(dir, &mesh, &why) != GS_E_OK ||
+        give_to_owner(dir, "lock", &why) != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "%s", why.text);
-    (void)printf("%s now belongs to mesh %08" PRIx32 "\n", argv[1], mesh);
+    (void)printf("%s now belongs to mesh %08" PRIx32 "\n", dir, mesh);
     return CLI_GOOD;
 }
 
-int
-cmd_state(int argc, char **argv)
-{
-    static const struct cli_entry commands[] = {
-        { "new-mesh", new_mesh, "turn a copied state directory into a mesh of its own" },
-    };
+const struct command cmd_new_mesh = {
+    .name = "state new-mesh",
+    .summary = "turn a copied state directory into a mesh of its own",
+    .help = "Turn a copied state directory into a mesh of its own, before its node starts.\n"
+            "It keeps the policy. It drops the node id, the members and rotated keys, so the\n"
+            "key file applies again. All directories of one mesh get the same new id, and can\n"
+            "join each other. Use --id to keep several copies apart, or to merge two meshes.",
+    .operands = { "DIR", 1, 1 },
+    CLI_OPTIONS(options),
+    .shared = CLI_NEITHER,
+    .run = new_mesh,
+};
 
-    return cli_dispatch("gossamer state", commands, GS_COUNT(commands), argc, argv, NULL);
-}
+const struct command cmd_state = {
+    .name = "state",
+    .summary = "turn a copied state directory into a new mesh",
+    .commands = CLI_COMMANDS(&cmd_new_mesh),
+};

@@ -6,12 +6,13 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/rng.h>
 
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 #define READ_EVERY_US 200000 /* each read also renews the lease on all nodes */
 
 struct tap {
-    struct ask options;
+    struct ask *ask;
     const char *service, *ns, *caller, *method, *path, *status;
     bool headers, started;
     uint32_t count, printed;
@@ -86,7 +87,7 @@ print(struct tap *t, const struct tree *root)
                           ask_text(r, "dropped"));
             continue;
         }
-        print_request(r, t->options.format);
+        print_request(r, t->ask->format);
         if (++t->printed == t->count)
             return CLI_GOOD;
     }
@@ -96,7 +97,7 @@ print(struct tap *t, const struct tree *root)
 static int
 read_once(struct tap *t)
 {
-    struct ask a = { .socket = t->options.socket };
+    struct ask a = { .socket = t->ask->socket }; /* each response gets an arena of its own */
     const char *path;
     int code;
 
@@ -149,7 +150,7 @@ find_service(const struct tap *t, struct ask *a)
 static int
 check_service(const struct tap *t)
 {
-    struct ask a = { .socket = t->options.socket };
+    struct ask a = { .socket = t->ask->socket }; /* without -o, so that errors are text */
     int code;
 
     ask_open(&a);
@@ -161,56 +162,47 @@ check_service(const struct tap *t)
     return code;
 }
 
-int
-cmd_tap(int argc, char **argv)
-{
-    struct tap t = { .id = gs_rng_seed_from_system() };
-    const struct cli_option table[] = {
-        { 'n', "namespace", CLI_TEXT, &t.ns, "NS", "only to this namespace", { 0 } },
-        { 0, "from", CLI_TEXT, &t.caller, "CALLER", "only from this service or node", { 0 } },
-        { 0, "method", CLI_TEXT, &t.method, "METHOD", "only this method", { 0 } },
-        { 0, "path", CLI_TEXT, &t.path, "PREFIX", "only paths that begin with this", { 0 } },
-        { 0, "status", CLI_TEXT, &t.status, "STATUS", "only this status: 503 or 5xx", { 0 } },
-        { 0, "headers", CLI_SWITCH, &t.headers, NULL, "show the request headers", { 0 } },
-        { 0,
-          "count",
-          CLI_VALUE,
-          &t.count,
-          "N",
-          "stop after so many requests",
-          { .kind = VALUE_UINT, .min = 1, .max = INT32_MAX } },
-        { 0,
-          "for",
-          CLI_VALUE,
-          &t.for_ms,
-          "DURATION",
-          "stop after this time",
-          { .kind = VALUE_DURATION, .min = 1, .max = 86400000 } },
-        ASK_OPTIONS(t.options),
-    };
-    const struct cli_command cmd = {
-        .name = "tap",
-        .operands = "[SERVICE|HOST]",
-        .help = "Print the requests of the whole mesh as they end. Headers and query parameters\n"
-                "whose names suggest a secret are masked. With -o json, each line is an object.\n"
-                "A TCP connection is also printed every 10 seconds while it is open.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = 1,
-    };
-    uint64_t started_ms = gs_clock_ns() / 1000000;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct tap given;
 
-    if (code != CLI_GO_ON)
+static const struct cli_option options[] = {
+    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only to this namespace" },
+    { 0, "from", CLI_TEXT, &given.caller, "CALLER", "only from this service or node" },
+    { 0, "method", CLI_TEXT, &given.method, "METHOD", "only this method" },
+    { 0, "path", CLI_TEXT, &given.path, "PREFIX", "only paths that begin with this" },
+    { 0, "status", CLI_TEXT, &given.status, "STATUS", "only this status: 503 or 5xx" },
+    { 0, "headers", CLI_SWITCH, &given.headers, NULL, "show the request headers" },
+    { 0, "count", CLI_VALUE, &given.count, "N", "stop after so many requests",
+      CLI_NUMBER(1, INT32_MAX) },
+    { 0, "for", CLI_VALUE, &given.for_ms, "DURATION", "stop after this time",
+      CLI_DURATION(1, 86400000) },
+};
+
+static int
+run(struct invocation *in)
+{
+    uint64_t started_ms = gs_clock_ns() / 1000000;
+    int code;
+
+    given.ask = &in->ask;
+    given.id = gs_rng_seed_from_system();
+    given.service = in->operands[0];
+    if (given.service && (code = check_service(&given)) != CLI_GO_ON)
         return code;
-    t.service = operands > 0 ? argv[1] : NULL;
-    if (t.service && (code = check_service(&t)) != CLI_GO_ON)
-        return code;
-    while ((code = read_once(&t)) == CLI_GO_ON) {
-        if (t.for_ms > 0 && gs_clock_ns() / 1000000 - started_ms >= t.for_ms)
+    while ((code = read_once(&given)) == CLI_GO_ON) {
+        if (given.for_ms > 0 && gs_clock_ns() / 1000000 - started_ms >= given.for_ms)
             return CLI_GOOD;
         (void)usleep(READ_EVERY_US);
     }
     return code;
 }
+
+const struct command cmd_tap = {
+    .name = "tap",
+    .summary = "watch requests as they happen",
+    .help = "Print the requests of the whole mesh as they end. Headers and query parameters\n"
+            "whose names suggest a secret are masked. With -o json, each line is an object.\n"
+            "A TCP connection is also printed every 10 seconds while it is open.",
+    .operands = { "[SERVICE|HOST]", 0, 1 },
+    CLI_OPTIONS(options),
+    .run = run,
+};

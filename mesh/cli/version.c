@@ -2,26 +2,21 @@
 #include <gossamer/base/json_out.h>
 
 #include "mesh/host/build_text.h"
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 #include "mesh/install/texts.h"
 
-int
-cmd_version(int argc, char **argv)
+static enum cli_format format;
+static bool licenses;
+
+static const struct cli_option options[] = {
+    CLI_FORMAT_OPTION(format),
+    { 0, "licenses", CLI_SWITCH, &licenses, NULL, "print the licenses instead" },
+};
+
+static int
+version(struct invocation *in)
 {
     static const char *const headers[] = { "PART", "VERSION" };
-    enum cli_format format = CLI_TABLE;
-    bool licenses = false;
-    const struct cli_option table[] = {
-        CLI_FORMAT_OPTION(format),
-        { 0, "licenses", CLI_SWITCH, &licenses, NULL, "print the licenses instead", { 0 } },
-    };
-    const struct cli_command cmd = {
-        .name = "version",
-        .operands = "",
-        .help = "Print the version, the commit, and the HTTP parser.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
     const char *const rows[][2] = {
         { "gossamer", build_version() },
         { "commit", build_commit() },
@@ -30,11 +25,8 @@ cmd_version(int argc, char **argv)
     struct cli_table t;
     struct json_out j;
     struct gs_buf out;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
 
-    if (code != CLI_GO_ON)
-        return code;
+    (void)in;
     if (licenses && format != CLI_TABLE)
         return cli_refuse_both("version", "--licenses", "-o");
     if (licenses) {
@@ -57,3 +49,12 @@ cmd_version(int argc, char **argv)
     gs_buf_fini(&out);
     return CLI_GOOD;
 }
+
+const struct command cmd_version = {
+    .name = "version",
+    .summary = "print the version",
+    .help = "Print the version, the commit, and the HTTP parser.",
+    CLI_OPTIONS(options),
+    .shared = CLI_NEITHER,
+    .run = version,
+};

@@ -1,4 +1,5 @@
 /* why.c - `gossamer why`: what happened to a request. */
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 static const char *
@@ -110,43 +111,41 @@ print(struct ask *a, const char *id, bool is_filtered)
     return CLI_GOOD;
 }
 
-int
-cmd_why(int argc, char **argv)
+static struct {
+    struct list_period period;
+    const char *service, *ns;
+} given;
+
+static const struct cli_option options[] = {
+    LIST_PERIOD_OPTIONS(given.period),
+    { 0, "service", CLI_TEXT, &given.service, "NAME", "only requests to this service" },
+    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only requests to this namespace" },
+};
+
+static int
+run(struct invocation *in)
 {
-    struct ask a = { .format = CLI_TABLE };
-    struct list_period period = { NULL };
-    const char *service = NULL, *ns = NULL, *path;
-    const struct cli_option table[] = {
-        LIST_PERIOD_OPTIONS(period),
-        { 0, "service", CLI_TEXT, &service, "NAME", "only requests to this service", { 0 } },
-        { 'n', "namespace", CLI_TEXT, &ns, "NS", "only requests to this namespace", { 0 } },
-        ASK_OPTIONS(a),
-    };
-    const struct cli_command cmd = {
-        .name = "why",
-        .operands = "[REQUEST-ID]",
-        .help =
-            "Show what happened to a request, on all nodes that it passed. The id is in the\n"
+    struct ask *a = &in->ask;
+    const char *id = in->operands[0];
+    const char *path = ask_param(a, list_period_path(a, "/api/v1/why", &given.period), "id", id);
+    int code;
+
+    path = ask_param(a, ask_param(a, path, "service", given.service), "namespace", given.ns);
+    code = ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code != CLI_GO_ON || ask_print_json(a))
+        return code;
+    return print(a, id, given.period.since || given.period.until || given.service || given.ns);
+}
+
+const struct command cmd_why = {
+    .name = "why",
+    .summary = "show what happened to a request",
+    .help = "Show what happened to a request, on all nodes that it passed. The id is in the\n"
             "x-request-id header of requests to services, and of responses that the proxy makes\n"
             "itself. Its beginning is enough. Without an id, list the last requests that failed,\n"
             "were retried, got a 4xx response, or were cancelled. Each node lists at most 256\n"
             "failures and 256 others. It keeps examples of each kind of failure for a day.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_max = 1,
-    };
-    const char *id;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    id = operands > 0 ? argv[1] : NULL;
-    ask_open(&a);
-    path = ask_param(&a, list_period_path(&a, "/api/v1/why", &period), "id", id);
-    path = ask_param(&a, ask_param(&a, path, "service", service), "namespace", ns);
-    code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        code = print(&a, id, period.since || period.until || service || ns);
-    return ask_close(&a, code);
-}
+    .operands = { "[REQUEST-ID]", 0, 1 },
+    CLI_OPTIONS(options),
+    .run = run,
+};

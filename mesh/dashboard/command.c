@@ -7,7 +7,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/cli/ask.h"
+#include "mesh/cli/command.h"
 #include "mesh/dashboard/browser.h"
 #include "mesh/dashboard/server.h"
 
@@ -96,35 +96,33 @@ run(struct gs_addr listen, const char *socket, struct access *access)
     return CLI_GOOD;
 }
 
-int
-cmd_dashboard(int argc, char **argv)
-{
-    const struct value_type address = { .kind = VALUE_ADDRESS, .max = 65535 };
-    struct gs_addr listen = { 4, 0, { 127, 0, 0, 1 } };
-    struct access access = { 0 };
-    struct ask a = { 0 };
-    const struct cli_option table[] = {
-        { 0, "listen", CLI_VALUE, &listen, "ADDRESS",
-          "address to listen on (127.0.0.1, a free port)", address },
-        { 0, "read-only", CLI_SWITCH, &access.read_only, NULL, "refuse all changes", { 0 } },
-        CLI_SOCKET_OPTION(a.socket),
-    };
-    const struct cli_command cmd = {
-        .name = "dashboard",
-        .operands = "",
-        .help = "Show the whole mesh in a browser: who calls whom, history, failed requests and\n"
-                "nodes. The command prints a URL with a secret token, and serves the page until\n"
-                "you stop it. On a terminal, it also opens $BROWSER or the desktop's browser.\n"
-                "From another machine, use ssh -L or kubectl port-forward, with any local port.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct {
+    struct gs_addr listen;
+    struct access access;
+} given = { .listen = { 4, 0, { 127, 0, 0, 1 } } };
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, "GET", "/api/v1/version", GS_SLICE_NONE, ASK_MS);
-    return ask_close(&a, code == CLI_GO_ON ? run(listen, a.socket, &access) : code);
+static const struct cli_option options[] = {
+    { 0, "listen", CLI_VALUE, &given.listen, "ADDRESS",
+      "address to listen on (127.0.0.1, a free port)", CLI_ADDRESS(0) },
+    { 0, "read-only", CLI_SWITCH, &given.access.read_only, NULL, "refuse all changes" },
+};
+
+static int
+dashboard(struct invocation *in)
+{
+    int code = ask_node(&in->ask, "GET", "/api/v1/version", GS_SLICE_NONE, ASK_MS);
+
+    return code == CLI_GO_ON ? run(given.listen, in->ask.socket, &given.access) : code;
 }
+
+const struct command cmd_dashboard = {
+    .name = "dashboard",
+    .summary = "show the mesh in a browser",
+    .help = "Show the whole mesh in a browser: who calls whom, history, failed requests and\n"
+            "nodes. The command prints a URL with a secret token, and serves the page until\n"
+            "you stop it. On a terminal, it also opens $BROWSER or the desktop's browser.\n"
+            "From another machine, use ssh -L or kubectl port-forward, with any local port.",
+    CLI_OPTIONS(options),
+    .shared = CLI_ONLY_SOCKET,
+    .run = dashboard,
+};

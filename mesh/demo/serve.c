@@ -6,8 +6,6 @@
  *     store   plain TCP: responds to each line with a counter, as Redis does to INCR
  *
  * After SIGUSR1, all but the store fail while health checks still pass. SIGUSR2 repairs them. */
-#include "mesh/demo/serve.h"
-
 #include <signal.h>
 #include <unistd.h>
 
@@ -18,6 +16,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/base/work.h>
 
+#include "mesh/cli/command.h"
 #include "mesh/demo/agent.h"
 
 #define BODY_BYTES_MAX (256 * 1024)
@@ -362,57 +361,52 @@ run(struct serve *s)
     return CLI_GOOD;
 }
 
-int
-serve_cmd(int argc, char **argv)
-{
-    struct serve s = { .name = "tools", .version = "v1", .status = 200, .latency_ms = 1 };
-    const struct value_type address = { .kind = VALUE_ADDRESS, .min = 1, .max = 65535 };
-    const struct value_type status = { .kind = VALUE_UINT, .min = 400, .max = 599 };
-    const struct value_type time = { .kind = VALUE_DURATION, .max = 60000 };
-    const char *role = roles[ROLE_AGENT];
-    const struct cli_option table[] = {
-        { 0, "role", CLI_TEXT, &role, "ROLE", "agent, tool (gRPC), model or store (TCP)", { 0 } },
-        { 0, "name", CLI_TEXT, &s.name, "NAME", "name of the service (tools)", { 0 } },
-        { 0, "version", CLI_TEXT, &s.version, "VERSION", "version in the responses (v1)", { 0 } },
-        { 0, "node", CLI_TEXT, &s.node, "NAME", "node in the responses", { 0 } },
-        { 0, "listen", CLI_VALUE, &s.listen, "ADDRESS", "address to listen on", address },
-        { 0,
-          "call",
-          CLI_TEXTS,
-          &s.calls.services,
-          "SERVICE",
-          "call NAME, grpc:NAME, model:NAME or tcp:NAME:PORT",
-          { 0 } },
-        { 0, "via", CLI_VALUE, &s.calls.via, "ADDRESS", "outbound port of the node, for --call",
-          address },
-        { 0, "latency", CLI_VALUE, &s.latency_ms, "TIME", "time before each response (1ms)", time },
-        { 0, "status", CLI_VALUE, &s.status, "N",
-          "respond with this error; " HEALTH_PATH " stays healthy", status },
-    };
-    const struct cli_command cmd = {
-        .name = "demo serve",
-        .operands = "",
-        .help = "Run a sample service that responds with its name and version, as JSON.\n"
-                "SIGUSR1 makes it respond 500, or 429 as a model. SIGUSR2 repairs it.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static struct serve given = { .name = "tools", .version = "v1", .status = 200, .latency_ms = 1 };
+static const char *role_name; /* NULL: agent */
 
-    if (code != CLI_GO_ON)
-        return code;
-    if (s.listen.family == 0)
+static const struct cli_option options[] = {
+    { 0, "role", CLI_TEXT, &role_name, "ROLE", "agent, tool (gRPC), model or store (TCP)" },
+    { 0, "name", CLI_TEXT, &given.name, "NAME", "name of the service (tools)" },
+    { 0, "version", CLI_TEXT, &given.version, "VERSION", "version in the responses (v1)" },
+    { 0, "node", CLI_TEXT, &given.node, "NAME", "node in the responses" },
+    { 0, "listen", CLI_VALUE, &given.listen, "ADDRESS", "address to listen on", CLI_ADDRESS(1) },
+    { 0, "call", CLI_TEXTS, &given.calls.services, "SERVICE",
+      "call NAME, grpc:NAME, model:NAME or tcp:NAME:PORT" },
+    { 0, "via", CLI_VALUE, &given.calls.via, "ADDRESS", "outbound port of the node, for --call",
+      CLI_ADDRESS(1) },
+    { 0, "latency", CLI_VALUE, &given.latency_ms, "TIME", "time before each response (1ms)",
+      CLI_DURATION(0, 60000) },
+    { 0, "status", CLI_VALUE, &given.status, "N",
+      "respond with this error; " HEALTH_PATH " stays healthy", CLI_NUMBER(400, 599) },
+};
+
+static int
+serve(struct invocation *in)
+{
+    struct serve *s = &given;
+
+    (void)in;
+    if (s->listen.family == 0)
         return cli_fail(CLI_USAGE, "gossamer demo serve --listen 127.0.0.1:9001",
                         "demo serve: --listen is missing");
-    while (strcmp(role, roles[s.role]) != 0) {
-        if (++s.role == GS_COUNT(roles))
+    while (role_name && strcmp(role_name, roles[s->role]) != 0) {
+        if (++s->role == GS_COUNT(roles))
             return cli_fail(CLI_USAGE, "use agent, tool, model or store",
-                            "demo serve: there is no role %s", role);
+                            "demo serve: there is no role %s", role_name);
     }
-    if ((s.calls.services.count > 0) != (s.calls.via.family != 0))
+    if ((s->calls.services.count > 0) != (s->calls.via.family != 0))
         return cli_fail(CLI_USAGE, "gossamer demo serve ... --call tools --via 127.0.0.1:4140",
                         "demo serve: --call and --via need each other");
-    s.configured = s.status;
-    return run(&s);
+    s->configured = s->status;
+    return run(s);
 }
+
+const struct command cmd_demo_serve = {
+    .name = "demo serve",
+    .summary = "run only the sample service",
+    .help = "Run a sample service that responds with its name and version, as JSON.\n"
+            "SIGUSR1 makes it respond 500, or 429 as a model. SIGUSR2 repairs it.",
+    CLI_OPTIONS(options),
+    .shared = CLI_NEITHER,
+    .run = serve,
+};

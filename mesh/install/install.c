@@ -12,7 +12,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/limits.h>
 
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 #include "mesh/host/keys.h"
 #include "mesh/install/texts.h"
 
@@ -260,42 +260,35 @@ install(struct install *in, const char *key)
     return CLI_GOOD;
 }
 
-int
-cmd_install(int argc, char **argv)
-{
-    const char *key = NULL;
-    const struct cli_option table[] = {
-        { 0,
-          "key",
-          CLI_TEXT,
-          &key,
-          "FILE",
-          "also install this mesh key; - is standard input",
-          { 0 } },
-    };
-    const struct cli_command cmd = {
-        .name = "install",
-        .operands = "",
-        .help = "Install this binary as " PROGRAM ", with its user, its systemd units and a\n"
-                "default configuration. It starts nothing, and never replaces a configuration or\n"
-                "a key. Run it from a newer binary to upgrade. With the Debian package, you only\n"
-                "need it for --key.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    struct install in = { 0 };
-    struct gs_arena arena;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static const char *key_file;
 
-    if (code != CLI_GO_ON)
-        return code;
-    gs_arena_init(&arena, NULL, 0, 1024);
-    gs_buf_init(&in.program, PROGRAM_BYTES_MAX);
-    code = geteuid() == 0 ? install(&in, key)
-                          : cli_fail(CLI_REFUSED, cli_hint_root(&arena), "only root can install");
-    config_keys_fini(&in.keys);
-    gs_buf_fini(&in.program);
-    gs_arena_fini(&arena);
+static const struct cli_option options[] = {
+    { 0, "key", CLI_TEXT, &key_file, "FILE", "also install this mesh key; - is standard input" },
+};
+
+static int
+run_install(struct invocation *in)
+{
+    struct install state = { 0 };
+    int code;
+
+    if (geteuid() != 0)
+        return cli_fail(CLI_REFUSED, cli_hint_root(&in->ask.arena), "only root can install");
+    gs_buf_init(&state.program, PROGRAM_BYTES_MAX);
+    code = install(&state, key_file);
+    config_keys_fini(&state.keys);
+    gs_buf_fini(&state.program);
     return code;
 }
+
+const struct command cmd_install = {
+    .name = "install",
+    .summary = "install this binary as a systemd service",
+    .help = "Install this binary as " PROGRAM ", with its user, its systemd units and a\n"
+            "default configuration. It starts nothing, and never replaces a configuration or\n"
+            "a key. Run it from a newer binary to upgrade. With the Debian package, you only\n"
+            "need it for --key.",
+    CLI_OPTIONS(options),
+    .shared = CLI_NEITHER,
+    .run = run_install,
+};

@@ -12,7 +12,7 @@
 #include <gossamer/base/label.h>
 #include <gossamer/limits.h>
 
-#include "mesh/cli/ask.h"
+#include "mesh/cli/command.h"
 #include "mesh/host/registration.h"
 
 #define WAIT_MS 60000  /* less than the 90 s that systemd allows for a start or a stop */
@@ -20,7 +20,7 @@
 #define RETRY_US 50000
 
 struct instance {
-    struct ask ask;
+    struct ask *ask;
     const char *command;
     const char *service, *address, *ns, *protocol, *health, *cgroup, *account, *when_unhealthy;
     uint32_t port, uid;    /* 0 and CONFIG_UINT_NONE: not given */
@@ -34,11 +34,10 @@ struct instance {
 
 /* clang-format off */
 #define SHARED_OPTIONS(i)                                                                          \
-    { 'n', "namespace", CLI_TEXT, &(i).ns, "NS", "namespace (default: that of the node)", { 0 } }, \
-    { 0, "no-wait", CLI_SWITCH, &(i).no_wait, NULL, "return as soon as it is saved", { 0 } },      \
+    { 'n', "namespace", CLI_TEXT, &(i).ns, "NS", "namespace (default: that of the node)" },        \
+    { 0, "no-wait", CLI_SWITCH, &(i).no_wait, NULL, "return as soon as it is saved" },             \
     { 0, "timeout", CLI_VALUE, &(i).timeout_ms, "TIME", "how long to wait (60s)",                  \
-      { .kind = VALUE_DURATION, .min = 1, .max = 86400000 } },                                     \
-    ASK_OPTIONS((i).ask)
+      CLI_DURATION(1, 86400000) }
 /* clang-format on */
 
 /* ---- the request ---- */
@@ -53,7 +52,7 @@ put_instance(struct instance *in, struct json_out *j)
     for (size_t i = 0; i < in->labels.count; i++) {
         const char *label = in->labels.items[i], *value = strchr(label, '=');
 
-        json_kstr(j, gs_arena_strdup(&in->ask.arena, gs_slice(label, (size_t)(value - label))),
+        json_kstr(j, gs_arena_strdup(&in->ask->arena, gs_slice(label, (size_t)(value - label))),
                   value + 1);
     }
     json_obj_end(j);
@@ -92,8 +91,9 @@ own_unit(struct gs_arena *a)
 static void
 put_listener(struct instance *in, struct json_out *j)
 {
-    const char *unit =
-        in->address && !in->cgroup && in->uid == CONFIG_UINT_NONE ? own_unit(&in->ask.arena) : NULL;
+    const char *unit = in->address && !in->cgroup && in->uid == CONFIG_UINT_NONE
+                           ? own_unit(&in->ask->arena)
+                           : NULL;
 
     if (in->listener_uid != CONFIG_UINT_NONE)
         json_ku64(j, "listener_uid", in->listener_uid);
@@ -189,7 +189,7 @@ static gs_err
 change_files(struct instance *in, const struct config *node, const struct config_service *s,
              struct gs_slice body, struct gs_why *why)
 {
-    struct gs_arena *a = &in->ask.arena;
+    struct gs_arena *a = &in->ask->arena;
     const char *dir = gs_arena_printf(a, "%s/" REGISTRATION_DIR, node->state_dir);
     struct gs_addr address = in->address ? s->instances.items->address : (struct gs_addr){ 0 };
 
@@ -212,7 +212,7 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
         stderr,
         "gossamer: warning: the node at %s %s; the change is saved, and takes effect when "
         "the node runs\n",
-        in->ask.socket, reason);
+        in->ask->socket, reason);
     if (in->last_refusal)
         (void)ask_print_findings(in->last_refusal, "warnings", stderr);
     gs_buf_init(&out, 4096);
@@ -224,8 +224,8 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
         json_kstr(&j, "address", in->address);
     json_kstr(&j, "state", "saved");
     json_obj_end(&j);
-    in->ask.body = gs_buf_slice(&out);
-    (void)ask_print_json(&in->ask);
+    in->ask->body = gs_buf_slice(&out);
+    (void)ask_print_json(in->ask);
     gs_buf_fini(&out);
 }
 
@@ -238,15 +238,15 @@ save_for_later(struct instance *in, struct gs_slice body, gs_err e, const struct
     struct gs_why why;
     int code = CLI_GOOD;
 
-    if (e == GS_E_DENIED || !find_node(&in->ask, &node))
-        return cli_unreachable(e, in->ask.socket, failure);
+    if (e == GS_E_DENIED || !find_node(in->ask, &node))
+        return cli_unreachable(e, in->ask->socket, failure);
     gs_problems_init(&problems);
     if (config_load_services(&node, NULL, body, &c, &problems) != GS_E_OK)
         code = cli_fail(CLI_REFUSED, problems.items->hint, "%s: %s",
                         problems.items->field ? problems.items->field : in->command,
                         problems.items->message);
     else if (change_files(in, &node, c->services.items, body, &why) != GS_E_OK)
-        code = cli_fail(CLI_UNREACHABLE, geteuid() != 0 ? cli_hint_root(&in->ask.arena) : NULL,
+        code = cli_fail(CLI_UNREACHABLE, geteuid() != 0 ? cli_hint_root(&in->ask->arena) : NULL,
                         "the node does not respond, and the change cannot be saved: %s", why.text);
     else
         print_saved(in, c->services.items,
@@ -263,7 +263,7 @@ save_for_later(struct instance *in, struct gs_slice body, gs_err e, const struct
 static gs_err
 ask_until_taken(struct instance *in, struct gs_slice body, struct gs_why *why)
 {
-    struct ask *a = &in->ask;
+    struct ask *a = in->ask;
     uint64_t now_ms = gs_clock_ns() / 1000000, end_ms = now_ms + in->timeout_ms;
     uint64_t extra_ms = in->closes ? CLOSE_MS : 0;
 
@@ -312,19 +312,18 @@ send_change(struct instance *in)
     if (in->no_wait && in->timeout_ms > 0)
         return cli_refuse_both(in->command, "--timeout", "--no-wait");
     in->timeout_ms = in->timeout_ms > 0 ? in->timeout_ms : WAIT_MS;
-    ask_open(&in->ask);
-    if (!in->ask.socket) /* this prints the error */
-        return ask_close(&in->ask, ask_node(&in->ask, "GET", "/live", GS_SLICE_NONE, ASK_MS));
+    if (!in->ask->socket) /* this prints the error */
+        return ask_node(in->ask, "GET", "/live", GS_SLICE_NONE, ASK_MS);
     gs_buf_init(&body, ADMIN_BODY_MAX);
     put_body(in, &body);
     e = ask_until_taken(in, gs_buf_slice(&body), &why);
-    code = e == GS_E_OK ? ask_result(&in->ask) : save_for_later(in, gs_buf_slice(&body), e, &why);
-    if (code == CLI_GO_ON && !ask_print_json(&in->ask)) {
-        print_result(&in->ask);
-        (void)ask_print_findings(in->ask.root, "warnings", stderr);
+    code = e == GS_E_OK ? ask_result(in->ask) : save_for_later(in, gs_buf_slice(&body), e, &why);
+    if (code == CLI_GO_ON && !ask_print_json(in->ask)) {
+        print_result(in->ask);
+        (void)ask_print_findings(in->ask->root, "warnings", stderr);
     }
     gs_buf_fini(&body);
-    return ask_close(&in->ask, code);
+    return code;
 }
 
 /* ---- the commands ---- */
@@ -370,150 +369,78 @@ check_options(const struct instance *in)
     return CLI_GO_ON;
 }
 
-static const char register_help[] =
-    "Add an instance that listens on ADDRESS, such as 127.0.0.1:8080, to this node. The\n"
-    "command returns when the instance is healthy and all nodes use it. The instance\n"
-    "stays until gossamer deregister, also over restarts. Repeating it is safe.\n\n"
-    "Without ADDRESS, give a name to a caller that serves nothing, such as a cron job.\n\n"
-    "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
-    "If the instance is not healthy in time, it exits with 4. In a unit, write:\n"
-    "  ExecStartPost=+/usr/bin/gossamer register web 127.0.0.1:8080 --health /healthz";
+static struct instance given = { .uid = CONFIG_UINT_NONE, .listener_uid = CONFIG_UINT_NONE };
+static const char *given_user, *given_listener;
 
-int
-cmd_register(int argc, char **argv)
+static int
+run(struct invocation *in)
 {
-    struct instance in = { .command = "register",
-                           .uid = CONFIG_UINT_NONE,
-                           .listener_uid = CONFIG_UINT_NONE };
-    const char *user = NULL, *listener = NULL;
-    const struct cli_option table[] = {
-        { 0,
-          "port",
-          CLI_VALUE,
-          &in.port,
-          "PORT",
-          "port that callers use (80)",
-          { VALUE_UINT, NULL, 1, 65535 } },
-        { 0,
-          "protocol",
-          CLI_TEXT,
-          &in.protocol,
-          "P",
-          "http (default), http2, grpc, tcp or auto",
-          { 0 } },
-        { 0, "label", CLI_TEXTS, &in.labels, "NAME=VALUE", "a label, such as version=v2", { 0 } },
-        { 0,
-          "health",
-          CLI_TEXT,
-          &in.health,
-          "CHECK",
-          "an HTTP path, grpc, grpc:NAME, tcp (default) or off",
-          { 0 } },
-        { 0,
-          "health-port",
-          CLI_VALUE,
-          &in.health_port,
-          "PORT",
-          "port for the check (that of ADDRESS)",
-          { VALUE_UINT, NULL, 1, 65535 } },
-        { 0,
-          "when-unhealthy",
-          CLI_TEXT,
-          &in.when_unhealthy,
-          "WHAT",
-          "avoid it (default), refuse new connections, close all",
-          { 0 } },
-        { 0,
-          "cgroup",
-          CLI_TEXT,
-          &in.cgroup,
-          "UNIT",
-          "unit or cgroup path whose calls are this service's",
-          { 0 } },
-        { 0, "uid", CLI_TEXT, &user, "USER", "user whose calls are this service's", { 0 } },
-        { 0,
-          "service-account",
-          CLI_TEXT,
-          &in.account,
-          "NAME",
-          "name in its certificate (SERVICE)",
-          { 0 } },
-        { 0,
-          "listener-uid",
-          CLI_TEXT,
-          &listener,
-          "USER",
-          "user who may listen on ADDRESS (default: the first)",
-          { 0 } },
-        SHARED_OPTIONS(in),
-    };
-    const struct cli_command cmd = {
-        .name = "register",
-        .operands = "SERVICE [ADDRESS]",
-        .help = register_help,
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 1,
-        .operands_max = 2,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+    int code;
 
-    if (code != CLI_GO_ON)
-        return code;
-    in.service = argv[1];
-    in.address = operands == 2 ? argv[2] : NULL;
-    if (!find_user(user, &in.uid) || !find_user(listener, &in.listener_uid))
+    given.ask = &in->ask;
+    given.command = in->command->name;
+    given.service = in->operands[0];
+    given.address = in->operands[1];
+    if (!find_user(given_user, &given.uid) || !find_user(given_listener, &given.listener_uid))
         return CLI_USAGE;
-    code = check_options(&in);
-    return code == CLI_GO_ON ? send_change(&in) : code;
+    code = strcmp(given.command, "register") == 0 ? check_options(&given) : CLI_GO_ON;
+    return code == CLI_GO_ON ? send_change(&given) : code;
 }
 
-int
-cmd_deregister(int argc, char **argv)
-{
-    struct instance in = { .command = "deregister",
-                           .uid = CONFIG_UINT_NONE,
-                           .listener_uid = CONFIG_UINT_NONE };
-    const struct cli_option table[] = {
-        { 0,
-          "port",
-          CLI_VALUE,
-          &in.port,
-          "PORT",
-          "only for this port of the service",
-          { VALUE_UINT, NULL, 1, 65535 } },
-        { 0,
-          "close",
-          CLI_SWITCH,
-          &in.closes,
-          NULL,
-          "end what is left after the timeout; with --no-wait, now",
-          { 0 } },
-        SHARED_OPTIONS(in),
-    };
-    const struct cli_command cmd = {
-        .name = "deregister",
-        .operands = "SERVICE [ADDRESS]",
-        .help =
-            "Undo gossamer register. The instance gets no new requests, and the command returns\n"
+static const struct cli_option register_options[] = {
+    { 0, "port", CLI_VALUE, &given.port, "PORT", "port that callers use (80)",
+      CLI_NUMBER(1, 65535) },
+    { 0, "protocol", CLI_TEXT, &given.protocol, "P", "http (default), http2, grpc, tcp or auto" },
+    { 0, "label", CLI_TEXTS, &given.labels, "NAME=VALUE", "a label, such as version=v2" },
+    { 0, "health", CLI_TEXT, &given.health, "CHECK",
+      "an HTTP path, grpc, grpc:NAME, tcp (default) or off" },
+    { 0, "health-port", CLI_VALUE, &given.health_port, "PORT",
+      "port for the check (that of ADDRESS)", CLI_NUMBER(1, 65535) },
+    { 0, "when-unhealthy", CLI_TEXT, &given.when_unhealthy, "WHAT",
+      "avoid it (default), refuse new connections, close all" },
+    { 0, "cgroup", CLI_TEXT, &given.cgroup, "UNIT",
+      "unit or cgroup path whose calls are this service's" },
+    { 0, "uid", CLI_TEXT, &given_user, "USER", "user whose calls are this service's" },
+    { 0, "service-account", CLI_TEXT, &given.account, "NAME", "name in its certificate (SERVICE)" },
+    { 0, "listener-uid", CLI_TEXT, &given_listener, "USER",
+      "user who may listen on ADDRESS (default: the first)" },
+    SHARED_OPTIONS(given),
+};
+
+const struct command cmd_register = {
+    .name = "register",
+    .summary = "add an instance of a service on this node",
+    .help = "Add an instance that listens on ADDRESS, such as 127.0.0.1:8080, to this node. The\n"
+            "command returns when the instance is healthy and all nodes use it. The instance\n"
+            "stays until gossamer deregister, also over restarts. Repeating it is safe.\n\n"
+            "Without ADDRESS, give a name to a caller that serves nothing, such as a cron job.\n\n"
+            "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
+            "If the instance is not healthy in time, it exits with 4. In a unit, write:\n"
+            "  ExecStartPost=+/usr/bin/gossamer register web 127.0.0.1:8080 --health /healthz",
+    .operands = { "SERVICE [ADDRESS]", 1, 2 },
+    CLI_OPTIONS(register_options),
+    .run = run,
+};
+
+static const struct cli_option deregister_options[] = {
+    { 0, "port", CLI_VALUE, &given.port, "PORT", "only for this port of the service",
+      CLI_NUMBER(1, 65535) },
+    { 0, "close", CLI_SWITCH, &given.closes, NULL,
+      "end what is left after the timeout; with --no-wait, now" },
+    SHARED_OPTIONS(given),
+};
+
+const struct command cmd_deregister = {
+    .name = "deregister",
+    .summary = "remove it, after its requests have ended",
+    .help = "Undo gossamer register. The instance gets no new requests, and the command returns\n"
             "when its requests and connections have ended. Then it is safe to stop the instance.\n"
             "Repeating it is safe. Without ADDRESS, remove a caller that serves nothing.\n\n"
             "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
             "If requests remain after the timeout, it exits with 4. With --close, it ends them\n"
             "instead, as the pools of database clients need. In a unit, write:\n"
             "  ExecStop=+/usr/bin/gossamer deregister web 127.0.0.1:8080",
-        .options = table,
-        .option_count = GS_COUNT(table),
-        .operands_min = 1,
-        .operands_max = 2,
-    };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    in.service = argv[1];
-    in.address = operands == 2 ? argv[2] : NULL;
-    return send_change(&in);
-}
+    .operands = { "SERVICE [ADDRESS]", 1, 2 },
+    CLI_OPTIONS(deregister_options),
+    .run = run,
+};

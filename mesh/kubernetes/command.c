@@ -5,7 +5,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
 
-#include "mesh/cli/ask.h"
+#include "mesh/cli/command.h"
 #include "mesh/host/watchdog.h"
 #include "mesh/kubernetes/parent/parent.h"
 
@@ -14,9 +14,16 @@
 #define UNINSTALL_NS UINT64_C(20000000000)
 #define UNINSTALL_AGAIN_MS 100
 
+static struct {
+    struct cli_config config;
+    struct parent_options parent;
+    bool all;
+} given = { .parent = { .cni_conf_dir = CNI_CONF_DIR, .cni_bin_dir = CNI_BIN_DIR } };
+
 /* clang-format off */
-#define CONF_DIR_OPTION(dir)                                                                       \
-    { 0, "cni-conf-dir", CLI_TEXT, &(dir), "DIR", "the host's CNI configuration", { 0 } }
+#define CONF_DIR_OPTION                                                                            \
+    { 0, "cni-conf-dir", CLI_TEXT, &given.parent.cni_conf_dir, "DIR",                              \
+      "the host's CNI configuration" }
 /* clang-format on */
 
 /* The node is another user, for whom the paths would have other defaults. */
@@ -40,82 +47,68 @@ node_arguments(const struct cli_config *options, const struct config *c, struct 
     return all;
 }
 
-static int
-run(int argc, char **argv)
-{
-    struct parent_options o = { .cni_conf_dir = CNI_CONF_DIR, .cni_bin_dir = CNI_BIN_DIR };
-    struct cli_config options = { 0 };
-    const struct cli_option table[] = {
-        CLI_CONFIG_OPTIONS(options),
-        CONF_DIR_OPTION(o.cni_conf_dir),
-        { 0, "cni-bin-dir", CLI_TEXT, &o.cni_bin_dir, "DIR", "the host's CNI plugins", { 0 } },
-        { 0,
-          "fail-open",
-          CLI_SWITCH,
-          &o.fails_open,
-          NULL,
-          "start pods that cannot be captured",
-          { 0 } },
-    };
-    const struct cli_command cmd = {
-        .name = "pods run",
-        .operands = "",
-        .help = "Run a node that captures the pods of a Kubernetes node. This process needs root.\n"
-                "It writes the rules in each pod, installs the CNI plugin, and runs the node as a\n"
-                "user without privileges. If another pod serves this node, it takes over. After\n"
-                "SIGTERM, pods connect directly, and their guards stay.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    struct gs_why why = { "" };
-    struct gs_arena arena;
-    struct config *c;
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static const struct cli_option run_options[] = {
+    CLI_CONFIG_OPTIONS(given.config),
+    CONF_DIR_OPTION,
+    { 0, "cni-bin-dir", CLI_TEXT, &given.parent.cni_bin_dir, "DIR", "the host's CNI plugins" },
+    { 0, "fail-open", CLI_SWITCH, &given.parent.fails_open, NULL,
+      "start pods that cannot be captured" },
+};
 
-    if (code != CLI_GO_ON || (code = cli_config_need(&options, &c)) != CLI_GO_ON)
+static int
+run(struct invocation *in)
+{
+    struct parent_options o = given.parent;
+    struct gs_why why = { "" };
+    struct config *c;
+    int code = cli_config_need(&given.config, &c);
+
+    if (code != CLI_GO_ON)
         return code;
     cli_ignore_signals();
     gs_log_setup(c->log.level, c->log.format);
-    gs_arena_init(&arena, NULL, 0, 1024);
-    o.node_arguments = node_arguments(&options, c, &arena);
+    o.node_arguments = node_arguments(&given.config, c, &in->ask.arena);
     o.state_dir = c->state_dir;
     o.admin_socket = c->admin.socket;
     o.pod_uid = getenv("POD_UID");
     watchdog_start(WATCHDOG_LIMIT_MS);
     code = parent_run(&o, &why) == GS_E_OK ? CLI_GOOD : cli_fail(CLI_REFUSED, NULL, "%s", why.text);
     watchdog_stop();
-    gs_arena_fini(&arena);
     config_free(c);
     return code;
 }
 
-static int
-ready(int argc, char **argv)
-{
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { CLI_SOCKET_OPTION(a.socket) };
-    const struct cli_command cmd = {
-        .name = "pods ready",
-        .operands = "",
-        .help = "Exit with 0 if this container serves the pods of its node, or has handed them\n"
-                "over. Use it as the probe: during an update, the old pod responds to /ready.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    struct gs_why why = { "" };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
-    gs_err e;
+static const struct command run_command = {
+    .name = "pods run",
+    .summary = "run a node that captures pods",
+    .help = "Run a node that captures the pods of a Kubernetes node. This process needs root.\n"
+            "It writes the rules in each pod, installs the CNI plugin, and runs the node as a\n"
+            "user without privileges. If another pod serves this node, it takes over. After\n"
+            "SIGTERM, pods connect directly, and their guards stay.",
+    CLI_OPTIONS(run_options),
+    .shared = CLI_NEITHER,
+    .run = run,
+};
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    e = parent_ask_ready(a.socket ? a.socket : CONFIG_SYSTEM_SOCKET, &why);
+static int
+ready(struct invocation *in)
+{
+    struct gs_why why = { "" };
+    gs_err e = parent_ask_ready(in->ask.socket ? in->ask.socket : CONFIG_SYSTEM_SOCKET, &why);
+
     if (e != GS_E_OK)
-        code = cli_fail(e == GS_E_AGAIN ? CLI_REFUSED : CLI_UNREACHABLE, NULL, "%s", why.text);
-    return ask_close(&a, code);
+        return cli_fail(e == GS_E_AGAIN ? CLI_REFUSED : CLI_UNREACHABLE, NULL, "%s", why.text);
+    return CLI_GOOD;
 }
+
+static const struct command ready_command = {
+    .name = "pods ready",
+    .summary = "test whether this container is ready",
+    .help = "Exit with 0 if this container serves the pods of its node, or has handed them\n"
+            "over. Use it as the probe: during an update, the old pod responds to /ready.",
+    .shared = CLI_ONLY_SOCKET,
+    .run = ready,
+};
 
 /* Counts the nodes that are not done, and prints them unless `to` is NULL. */
 static size_t
@@ -180,55 +173,46 @@ refuse_dead_members(struct ask *a)
     return code;
 }
 
-static int
-uninstall(int argc, char **argv)
-{
-    struct ask a = { .format = CLI_TABLE };
-    const char *conf_dir = CNI_CONF_DIR;
-    bool all = false;
-    const struct cli_option table[] = {
-        { 0, "all", CLI_SWITCH, &all, NULL, "on all nodes of the mesh", { 0 } },
-        CLI_SOCKET_OPTION(a.socket),
-        CONF_DIR_OPTION(conf_dir),
-    };
-    const struct cli_command cmd = {
-        .name = "pods uninstall",
-        .operands = "",
-        .help = "Take all pods of this node out of the mesh, and remove their guards and the CNI\n"
-                "entry. Run this before you delete the DaemonSet. Open connections continue. The\n"
-                "routes that they need are removed with the last one, or with this pod. A new\n"
-                "DaemonSet pod installs everything again. If none runs, this removes its remains.",
-        .options = table,
-        .option_count = GS_COUNT(table),
-    };
-    struct gs_why why = { "" };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
+static const struct cli_option uninstall_options[] = {
+    { 0, "all", CLI_SWITCH, &given.all, NULL, "on all nodes of the mesh" },
+    CONF_DIR_OPTION,
+};
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    if (all)
-        code = await_uninstall(&a, "POST", "/api/v1/pods/uninstall-all");
-    else if (ask_try(&a, "GET", "/live", GS_SLICE_NONE, ASK_MS, &why) != GS_E_NOT_FOUND)
-        code = await_uninstall(&a, "GET", "/api/v1/pods/uninstall");
-    else if (parent_clean(a.socket ? a.socket : CONFIG_SYSTEM_SOCKET, conf_dir, &why) != GS_E_OK)
+static int
+uninstall(struct invocation *in)
+{
+    struct ask *a = &in->ask;
+    struct gs_why why = { "" };
+    int code = CLI_GO_ON;
+
+    if (given.all)
+        code = await_uninstall(a, "POST", "/api/v1/pods/uninstall-all");
+    else if (ask_try(a, "GET", "/live", GS_SLICE_NONE, ASK_MS, &why) != GS_E_NOT_FOUND)
+        code = await_uninstall(a, "GET", "/api/v1/pods/uninstall");
+    else if (parent_clean(a->socket ? a->socket : CONFIG_SYSTEM_SOCKET, given.parent.cni_conf_dir,
+                          &why) != GS_E_OK)
         code = cli_fail(CLI_REFUSED, NULL, "%s", why.text);
     else
         (void)puts("removed the guards, the routes and the CNI entry from this node");
-    if (all && code == CLI_GO_ON)
-        code = refuse_dead_members(&a);
-    return ask_close(&a, code);
+    if (given.all && code == CLI_GO_ON)
+        code = refuse_dead_members(a);
+    return code;
 }
 
-int
-cmd_pods(int argc, char **argv)
-{
-    static const struct cli_entry commands[] = {
-        { "run", run, "run a node that captures pods" },
-        { "ready", ready, "test whether this container is ready" },
-        { "uninstall", uninstall, "take all pods out of the mesh, before deleting the DaemonSet" },
-    };
+static const struct command uninstall_command = {
+    .name = "pods uninstall",
+    .summary = "take all pods out of the mesh, before deleting the DaemonSet",
+    .help = "Take all pods of this node out of the mesh, and remove their guards and the CNI\n"
+            "entry. Run this before you delete the DaemonSet. Open connections continue. The\n"
+            "routes that they need are removed with the last one, or with this pod. A new\n"
+            "DaemonSet pod installs everything again. If none runs, this removes its remains.",
+    CLI_OPTIONS(uninstall_options),
+    .shared = CLI_ONLY_SOCKET,
+    .run = uninstall,
+};
 
-    return cli_dispatch("gossamer pods", commands, GS_COUNT(commands), argc, argv, NULL);
-}
+const struct command cmd_pods = {
+    .name = "pods",
+    .summary = "run on a Kubernetes node, and capture its pods",
+    .commands = CLI_COMMANDS(&run_command, &ready_command, &uninstall_command),
+};

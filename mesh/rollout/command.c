@@ -8,6 +8,7 @@
 #include <gossamer/policy_rollout.h>
 
 #include "mesh/cli/change.h"
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
 #define POLL_MS 500
@@ -204,7 +205,7 @@ write_steps(const char *text, struct json_out *j)
 static bool
 write_manifest(struct start *s, const char *service, struct json_out *j)
 {
-    struct gs_arena *a = &s->change.ask.arena;
+    struct gs_arena *a = &s->change.ask->arena;
 
     json_obj(j);
     json_kstr(j, "apiVersion", "gossamer.dev/v1");
@@ -238,7 +239,7 @@ write_manifest(struct start *s, const char *service, struct json_out *j)
 static int
 send_manifest(struct start *s, const char *service)
 {
-    struct ask *a = &s->change.ask;
+    struct ask *a = s->change.ask;
     const char *path = ask_param(a, "/api/v1/apply?wait=2s", "namespace", s->change.ns);
     struct gs_buf body;
     struct json_out j;
@@ -257,189 +258,145 @@ send_manifest(struct start *s, const char *service)
     return code;
 }
 
+static struct start start;
+
+static const struct cli_option start_options[] = {
+    { 0, "to", CLI_TEXT, &start.to, "VERSION", "the new version" },
+    { 0, "from", CLI_TEXT, &start.from, "VERSION", "the stable version (default: the one in use)" },
+    { 0, "steps", CLI_TEXT, &start.steps, "LIST", "percent of requests in each step (5,25,50)" },
+    { 0, "step-time", CLI_VALUE, &start.step_ms, "TIME", "minimum duration of each step (3m)",
+      CLI_DURATION(1000, 43200000) },
+    { 0, "max-latency", CLI_VALUE, &start.latency_ms, "TIME",
+      "roll back if only the new version's p95 is above this", CLI_DURATION(1, 3600000) },
+    { 0, "no-wait", CLI_SWITCH, &start.detach, NULL, "return at once" },
+    { 0, "dry-run", CLI_SWITCH, &start.change.dry_run, NULL, "check it, but start nothing" },
+    { 'n', "namespace", CLI_TEXT, &start.change.ns, "NS", "namespace (default: that of the node)" },
+};
+
 static int
-cmd_start(int argc, char **argv)
+start_rollout(struct invocation *in)
 {
-    struct start s = { 0 };
-    const struct cli_option table[] = {
-        { 0, "to", CLI_TEXT, &s.to, "VERSION", "the new version", { 0 } },
-        { 0,
-          "from",
-          CLI_TEXT,
-          &s.from,
-          "VERSION",
-          "the stable version (default: the one in use)",
-          { 0 } },
-        { 0,
-          "steps",
-          CLI_TEXT,
-          &s.steps,
-          "LIST",
-          "percent of requests in each step (5,25,50)",
-          { 0 } },
-        { 0,
-          "step-time",
-          CLI_VALUE,
-          &s.step_ms,
-          "TIME",
-          "minimum duration of each step (3m)",
-          { .kind = VALUE_DURATION, .min = 1000, .max = 43200000 } },
-        { 0,
-          "max-latency",
-          CLI_VALUE,
-          &s.latency_ms,
-          "TIME",
-          "roll back if only the new version's p95 is above this",
-          { .kind = VALUE_DURATION, .min = 1, .max = 3600000 } },
-        { 0, "no-wait", CLI_SWITCH, &s.detach, NULL, "return at once", { 0 } },
-        { 0, "dry-run", CLI_SWITCH, &s.change.dry_run, NULL, "check it, but start nothing", { 0 } },
-        { 'n',
-          "namespace",
-          CLI_TEXT,
-          &s.change.ns,
-          "NS",
-          "namespace (default: that of the node)",
-          { 0 } },
-        ASK_OPTIONS(s.change.ask),
-    };
-    const struct cli_command cmd = {
-        "rollout start",
-        "SERVICE[.NS] --to VERSION",
+    struct start *s = &start;
+    struct ask *a = s->change.ask = &in->ask;
+    const char *service = in->operands[0];
+    int code;
+
+    if (!s->to)
+        return cli_fail(CLI_USAGE, "gossamer rollout start SERVICE --to v2",
+                        "rollout start: --to is required");
+    code = ask_service_name(a, &service, &s->change.ns);
+    if (code == CLI_GO_ON)
+        code = send_manifest(s, service);
+    if (code == CLI_GO_ON && a->format < CLI_JSON)
+        (void)printf(s->change.dry_run
+                         ? "The rollout of %s to %s could start. Nothing was changed.\n"
+                         : "The rollout of %s to %s continues even if this command ends.\n",
+                     in->operands[0], s->to);
+    if (code == CLI_GO_ON && (s->detach || s->change.dry_run))
+        (void)ask_print_json(a);
+    else if (code == CLI_GO_ON)
+        code = watch_to_the_end(a, service, s->change.ns);
+    return code;
+}
+
+static const struct command start_command = {
+    .name = "rollout start",
+    .summary = "release a new version step by step, and wait for the result",
+    .help =
         "Send more and more requests to a new version, and compare it with the stable one.\n"
         "The nodes roll it back as soon as it fails more often, and promote it after the last\n"
         "step. Exits with 0 when it is promoted, and with 1 otherwise. The rollout continues\n"
         "if you interrupt this command. Versions are subsets, or values of the label `version`.",
-        table,
-        GS_COUNT(table),
-        1,
-        1
-    };
-    struct ask *a = &s.change.ask;
-    const char *service;
-    int operands, code = cli_parse(&cmd, argc, argv, &operands);
-
-    if (code != CLI_GO_ON)
-        return code;
-    if (!s.to)
-        return cli_fail(CLI_USAGE, "gossamer rollout start SERVICE --to v2",
-                        "rollout start: --to is required");
-    ask_open(a);
-    service = argv[1];
-    code = ask_service_name(a, &service, &s.change.ns);
-    if (code == CLI_GO_ON)
-        code = send_manifest(&s, service);
-    if (code == CLI_GO_ON && a->format < CLI_JSON)
-        (void)printf(s.change.dry_run
-                         ? "The rollout of %s to %s could start. Nothing was changed.\n"
-                         : "The rollout of %s to %s continues even if this command ends.\n",
-                     argv[1], s.to);
-    if (code == CLI_GO_ON && (s.detach || s.change.dry_run))
-        (void)ask_print_json(a);
-    else if (code == CLI_GO_ON)
-        code = watch_to_the_end(a, service, s.change.ns);
-    return ask_close(a, code);
-}
+    .operands = { "SERVICE[.NS] --to VERSION", 1, 1 },
+    CLI_OPTIONS(start_options),
+    .run = start_rollout,
+};
 
 /* ---- the other commands ---- */
 
-static int
-cmd_status(int argc, char **argv)
-{
-    struct ask a = { 0 };
-    struct watch w = { &a };
-    bool wait = false;
-    const struct cli_option table[] = {
-        { 'w',
-          "wait",
-          CLI_SWITCH,
-          &wait,
-          NULL,
-          "wait for the end, and exit as `start` does",
-          { 0 } },
-        { 'n', "namespace", CLI_TEXT, &w.ns, "NS", "namespace", { 0 } },
-        ASK_OPTIONS(a),
-    };
-    const struct cli_command cmd = {
-        "rollout status",
-        "[SERVICE[.NS]]",
-        "Show a rollout, with the reason for each decision. Without a service, list all.",
-        table,
-        GS_COUNT(table),
-        0,
-        1
-    };
-    int operands, code = cli_parse(&cmd, argc, argv, &operands);
+static struct change change;
+static bool waits;
 
-    if (code != CLI_GO_ON)
-        return code;
-    if (wait && operands == 0)
-        return cli_fail(CLI_USAGE, NULL, "rollout status: --wait needs a service");
-    w.service = operands > 0 ? argv[1] : NULL;
-    if (wait)
-        return watch_to_the_end(&a, w.service, w.ns);
-    ask_open(&a);
-    code = ask_node(&a, "GET", status_path(&w), GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && w.service && ask_list(a.root, "rollouts")->count == 0)
-        code = refuse_unknown(&w);
-    if (code != CLI_GO_ON || ask_print_json(&a))
-        return ask_close(&a, code);
-    if (w.service)
-        print_status(&a, ask_list(a.root, "rollouts")->items[0]);
-    else
-        print_table(&a, ask_list(a.root, "rollouts"));
-    list_print_missing(a.root);
-    return ask_close(&a, code);
-}
-
-static int cmd_order(int argc, char **argv);
-
-static const struct cli_entry commands[] = {
-    { "start", cmd_start, "release a new version step by step, and wait for the result" },
-    { "status", cmd_status, "show its progress, and the reason for each decision" },
-    { "pause", cmd_order, "stay at this step; it can still be rolled back" },
-    { "resume", cmd_order, "continue after a pause" },
-    { "promote", cmd_order, "send all requests to the new version now" },
-    { "abort", cmd_order, "send all requests back to the stable version" },
+static const struct cli_option status_options[] = {
+    { 'w', "wait", CLI_SWITCH, &waits, NULL, "wait for the end, and exit as `start` does" },
+    { 'n', "namespace", CLI_TEXT, &change.ns, "NS", "namespace" },
 };
 
 static int
-cmd_order(int argc, char **argv)
+show_status(struct invocation *in)
 {
-    struct change c = { 0 };
-    const struct cli_option table[] = { CHANGE_OPTIONS(c) };
-    const char *command = argv[0];
-    char name[32], done[32], path[64], help[128];
-    const struct cli_command cmd = { name, "SERVICE[.NS]", help, table, GS_COUNT(table), 1, 1 };
+    struct ask *a = &in->ask;
+    struct watch w = { a, in->operands[0], change.ns };
+    int code;
+
+    if (waits && !w.service)
+        return cli_fail(CLI_USAGE, NULL, "rollout status: --wait needs a service");
+    if (waits)
+        return watch_to_the_end(a, w.service, w.ns);
+    code = ask_node(a, "GET", status_path(&w), GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && w.service && ask_list(a->root, "rollouts")->count == 0)
+        code = refuse_unknown(&w);
+    if (code != CLI_GO_ON || ask_print_json(a))
+        return code;
+    if (w.service)
+        print_status(a, ask_list(a->root, "rollouts")->items[0]);
+    else
+        print_table(a, ask_list(a->root, "rollouts"));
+    list_print_missing(a->root);
+    return code;
+}
+
+static const struct command status_command = {
+    .name = "rollout status",
+    .summary = "show its progress, and the reason for each decision",
+    .help = "Show a rollout, with the reason for each decision. Without a service, list all.",
+    .operands = { "[SERVICE[.NS]]", 0, 1 },
+    CLI_OPTIONS(status_options),
+    .run = show_status,
+};
+
+static const struct cli_option order_options[] = { CHANGE_OPTIONS(change) };
+
+/* The last word of the command is also the name of the request. */
+static int
+send_order(struct invocation *in)
+{
+    const char *order = strchr(in->command->name, ' ') + 1;
+    struct gs_arena *arena = &in->ask.arena;
     struct gs_buf body;
     struct json_out j;
-    int operands, code;
+    int code;
 
-    for (size_t i = 0; i < GS_COUNT(commands); i++) {
-        if (strcmp(commands[i].name, command) == 0)
-            (void)snprintf(help, sizeof(help), "For the rollout of a service: %s.",
-                           commands[i].help);
-    }
-    (void)snprintf(done, sizeof(done), "%s%s", command, strcmp(command, "abort") == 0 ? "ed" : "d");
-    c.decision = done;
-    (void)snprintf(name, sizeof(name), "rollout %s", command);
-    (void)snprintf(path, sizeof(path), "/api/v1/rollouts/%s", command);
-    if ((code = cli_parse(&cmd, argc, argv, &operands)) != CLI_GO_ON)
-        return code;
-    ask_open(&c.ask);
+    change.ask = &in->ask;
+    change.decision =
+        gs_arena_printf(arena, "%s%s", order, strcmp(order, "abort") == 0 ? "ed" : "d");
     gs_buf_init(&body, ADMIN_BODY_MAX);
     json_init(&j, &body);
     json_obj(&j);
-    json_kstr(&j, "service", argv[1]);
-    if (c.ns)
-        json_kstr(&j, "namespace", c.ns);
+    json_kstr(&j, "service", in->operands[0]);
+    if (change.ns)
+        json_kstr(&j, "namespace", change.ns);
     json_obj_end(&j);
-    code = change_request(&c, "POST", path, gs_buf_slice(&body));
+    code = change_request(&change, "POST", gs_arena_printf(arena, "/api/v1/rollouts/%s", order),
+                          gs_buf_slice(&body));
     gs_buf_fini(&body);
-    return ask_close(&c.ask, code);
+    return code;
 }
 
-int
-cmd_rollout(int argc, char **argv)
-{
-    return cli_dispatch("gossamer rollout", commands, GS_COUNT(commands), argc, argv, NULL);
-}
+#define ORDER(word, text)                                                                          \
+    (&(const struct command){ .name = "rollout " word,                                             \
+                              .summary = text,                                                     \
+                              .help = "For the rollout of a service: " text ".",                   \
+                              .operands = { "SERVICE[.NS]", 1, 1 },                                \
+                              CLI_OPTIONS(order_options),                                          \
+                              .run = send_order })
+
+const struct command cmd_rollout = {
+    .name = "rollout",
+    .summary = "release a new version, with an automatic rollback",
+    .commands = CLI_COMMANDS(&start_command, &status_command,
+                             ORDER("pause", "stay at this step; it can still be rolled back"),
+                             ORDER("resume", "continue after a pause"),
+                             ORDER("promote", "send all requests to the new version now"),
+                             ORDER("abort", "send all requests back to the stable version")),
+};

@@ -5,6 +5,7 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/snapshot.h>
 
+#include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 #include "mesh/rollout/compare.h"
 
@@ -27,7 +28,7 @@ static const struct {
 };
 
 struct asking {
-    struct ask ask;
+    struct ask *ask;
     struct list_period period;
     const char *ns;
     struct comparison c;
@@ -43,7 +44,7 @@ struct asking {
 static int
 ask_history(struct asking *s, const char *query, const char *key, const char *value, const char *ns)
 {
-    struct ask *a = &s->ask;
+    struct ask *a = s->ask;
     const char *path = gs_arena_printf(&a->arena, "/api/v1/history?%s", query);
     int code;
 
@@ -62,7 +63,7 @@ ask_changes(struct asking *s, const char *name, const char *ns)
     int code = ask_history(s, "total=true&by=version&step=10s", "service", name, ns);
 
     if (code == CLI_GO_ON)
-        s->changed_s = compare_last_change(ask_list(s->ask.root, "history"));
+        s->changed_s = compare_last_change(ask_list(s->ask->root, "history"));
     return code;
 }
 
@@ -70,8 +71,8 @@ static int
 ask_calls(struct asking *s, const char *ns, const char *caller, const char *as)
 {
     int code = ask_history(s, "samples=true&total=true&by=caller_version", "caller",
-                           gs_arena_printf(&s->ask.arena, "%s/%s", ns, caller), NULL);
-    const struct tree *rows = ask_list(s->ask.root, "history");
+                           gs_arena_printf(&s->ask->arena, "%s/%s", ns, caller), NULL);
+    const struct tree *rows = ask_list(s->ask->root, "history");
 
     for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++)
         compare_add_calls(&s->c, rows->items[i], as);
@@ -94,7 +95,7 @@ find_labelled(const struct tree *endpoints, const char *label, const char *value
 static int
 ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const char *as)
 {
-    struct ask *a = &s->ask;
+    struct ask *a = s->ask;
     const char *path = ask_param(a, "/api/v1/endpoints", "service", service);
     int code = ask_node(a, "GET", ask_param(a, path, "namespace", ns), GS_SLICE_NONE, ASK_MS);
     const struct tree *all = ask_list(a->root, "endpoints");
@@ -124,14 +125,14 @@ static int
 ask_service(struct asking *s, const char *typed, const char *as)
 {
     const char *name = typed, *ns = s->ns;
-    int code = ask_service_name(&s->ask, &name, &ns);
+    int code = ask_service_name(s->ask, &name, &ns);
     const struct tree *rows;
 
     if (code == CLI_GO_ON)
         code = ask_history(s, "samples=true&by=version", "service", name, ns);
     if (code != CLI_GO_ON)
         return code;
-    rows = ask_list(s->ask.root, "history");
+    rows = ask_list(s->ask->root, "history");
     if (rows->count == 0)
         return cli_fail(CLI_REFUSED,
                         "gossamer edges --since 1h; for an HTTPRoute, name each backend",
@@ -154,7 +155,7 @@ static int
 ask_anonymous(struct asking *s, const char *service)
 {
     int code = ask_history(s, "by=caller", "direction", "outbound", NULL);
-    const struct tree *rows = ask_list(s->ask.root, "history");
+    const struct tree *rows = ask_list(s->ask->root, "history");
 
     for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++) {
         const struct tree *row = rows->items[i];
@@ -180,7 +181,7 @@ static void
 find_notes(struct asking *s)
 {
     const struct comparison *c = &s->c;
-    struct gs_arena *a = &s->ask.arena;
+    struct gs_arena *a = &s->ask->arena;
     double invalid = 0, uncounted = 0, relayed = 0, unknown = c->unattributed;
     double steady_s = ask_number(s->first, "until") - s->changed_s - 20; /* two steps */
     bool is_random = true, has_lost = false;
@@ -320,7 +321,7 @@ render_table(struct asking *s, size_t other, struct gs_buf *out)
 {
     const struct comparison *c = &s->c;
     const struct version_figures *x = &c->versions.items[0], *y = &c->versions.items[other];
-    struct gs_arena *a = &s->ask.arena;
+    struct gs_arena *a = &s->ask->arena;
     const char *const headers[] = { "", x->name, y->name, "DIFFERENCE (95 % INTERVAL)",
                                     gs_arena_printf(a, "%s IS", y->name) };
     struct cli_table t;
@@ -362,10 +363,10 @@ print(struct asking *s)
     struct gs_buf out;
 
     gs_buf_init(&out, OUTPUT_BYTES_MAX);
-    if (s->ask.format >= CLI_JSON) {
+    if (s->ask->format >= CLI_JSON) {
         json_init(&j, &out);
         write_json(s, &j);
-        cli_print_json(s->ask.format, gs_buf_slice(&out));
+        cli_print_json(s->ask->format, gs_buf_slice(&out));
     } else {
         for (size_t i = s->c.versions.count > 1; i < s->c.versions.count; i++) {
             (void)gs_buf_put_str(&out, i > 1 ? "\n" : "");
@@ -379,42 +380,42 @@ print(struct asking *s)
     gs_buf_fini(&out);
 }
 
-int
-cmd_compare(int argc, char **argv)
-{
-    struct asking s = { .period.since = "1h" };
-    const struct cli_option table[] = {
-        LIST_PERIOD_OPTIONS(s.period),
-        { 'n', "namespace", CLI_TEXT, &s.ns, "NS", "namespace", { 0 } },
-        ASK_OPTIONS(s.ask),
-    };
-    const struct cli_command cmd = {
-        "compare",
-        "SERVICE[.NS]...",
-        "Show the versions of a service side by side, over the last hour by default. Each\n"
-        "difference from the first version has a 95 % interval and a verdict. Calls to models\n"
-        "count for the version that made them. The score is the mean of the response header\n"
-        "or trailer x-gossamer-score. With several services, each one is a version.",
-        table,
-        GS_COUNT(table),
-        1,
-        SERVICES_COMPARED_MAX
-    };
-    int operands, code = cli_parse(&cmd, argc, argv, &operands);
+static struct asking given = { .period.since = "1h" };
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&s.ask);
-    s.c.arena = &s.ask.arena;
-    for (int i = 1; i <= operands && code == CLI_GO_ON; i++)
-        code = ask_service(&s, argv[i], operands > 1 ? argv[i] : NULL);
-    if (code == CLI_GO_ON && s.c.versions.count > 0 && s.c.unattributed == 0 &&
-        compare_usage(&s.c, 0) == &s.c.versions.items[0].own)
-        code = ask_anonymous(&s, argv[1]);
+static const struct cli_option options[] = {
+    LIST_PERIOD_OPTIONS(given.period),
+    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "namespace" },
+};
+
+static int
+run(struct invocation *in)
+{
+    struct asking *s = &given;
+    int code = CLI_GO_ON;
+
+    s->ask = &in->ask;
+    s->c.arena = &in->ask.arena;
+    for (int i = 0; i < in->count && code == CLI_GO_ON; i++)
+        code = ask_service(s, in->operands[i], in->count > 1 ? in->operands[i] : NULL);
+    if (code == CLI_GO_ON && s->c.versions.count > 0 && s->c.unattributed == 0 &&
+        compare_usage(&s->c, 0) == &s->c.versions.items[0].own)
+        code = ask_anonymous(s, in->operands[0]);
     if (code == CLI_GO_ON) {
-        find_notes(&s);
-        print(&s);
+        find_notes(s);
+        print(s);
     }
-    compare_fini(&s.c);
-    return ask_close(&s.ask, code);
+    compare_fini(&s->c);
+    return code;
 }
+
+const struct command cmd_compare = {
+    .name = "compare",
+    .summary = "show whether a version is better or worse",
+    .help = "Show the versions of a service side by side, over the last hour by default. Each\n"
+            "difference from the first version has a 95 % interval and a verdict. Calls to models\n"
+            "count for the version that made them. The score is the mean of the response header\n"
+            "or trailer x-gossamer-score. With several services, each one is a version.",
+    .operands = { "SERVICE[.NS]...", 1, SERVICES_COMPARED_MAX },
+    CLI_OPTIONS(options),
+    .run = run,
+};

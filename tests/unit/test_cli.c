@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "mesh/cli/cli.h"
+#include "mesh/cli/command.h"
 
 static char out_text[65536];
 static char err_text[65536];
@@ -60,29 +60,21 @@ static struct {
 } got;
 
 static const struct cli_option table[] = {
-    { 'l', "loud", CLI_SWITCH, &got.loud, NULL, "be loud", { 0 } },
-    { 'q', "quiet", CLI_SWITCH, &got.quiet, NULL, "be quiet", { 0 } },
-    { 'f', "file", CLI_TEXT, &got.file, "FILE", "a file", { 0 } },
-    { 0, "set", CLI_TEXTS, &got.sets, "KEY=VALUE", "set it", { 0 } },
-    { 'w',
-      "wait",
-      CLI_VALUE,
-      &got.wait_ms,
-      "TIME",
-      "how long",
-      { .kind = VALUE_DURATION, .min = 1, .max = 60000 } },
-    { 'n', "count", CLI_VALUE, &got.count, "N", "how many", { .kind = VALUE_UINT, .max = 10 } },
+    { 'l', "loud", CLI_SWITCH, &got.loud, NULL, "be loud" },
+    { 'q', "quiet", CLI_SWITCH, &got.quiet, NULL, "be quiet" },
+    { 'f', "file", CLI_TEXT, &got.file, "FILE", "a file" },
+    { 0, "set", CLI_TEXTS, &got.sets, "KEY=VALUE", "set it" },
+    { 'w', "wait", CLI_VALUE, &got.wait_ms, "TIME", "how long", CLI_DURATION(1, 60000) },
+    { 'n', "count", CLI_VALUE, &got.count, "N", "how many", CLI_NUMBER(0, 10) },
     CLI_FORMAT_OPTION(got.format),
 };
 
-static const struct cli_command command = {
+static const struct command command = {
     .name = "do it",
-    .operands = "FROM [TO]",
     .help = "Does it.",
-    .options = table,
-    .option_count = GS_COUNT(table),
-    .operands_min = 1,
-    .operands_max = 2,
+    .operands = { "FROM [TO]", 1, 2 },
+    CLI_OPTIONS(table),
+    .shared = CLI_NEITHER,
 };
 
 #define WORDS_MAX 80
@@ -95,13 +87,13 @@ static int
 parse(const char *line)
 {
     static char text[4096];
+    struct invocation in = { .command = &command, .count = -1 };
     char *rest = text;
     int argc = 0;
     int code;
 
     (void)snprintf(text, sizeof(text), "it%s%s", line[0] ? " " : "", line);
     memset(&got, 0, sizeof(got));
-    operands = -1;
     while (rest && argc < WORDS_MAX) {
         words[argc] = strsep(&rest, " ");
         if (strcmp(words[argc], "''") == 0)
@@ -110,8 +102,9 @@ parse(const char *line)
     }
     words[argc] = NULL;
     capture();
-    code = cli_parse(&command, argc, words, &operands);
+    code = cli_parse(&in, argc, words);
     release();
+    operands = in.count;
     return code;
 }
 
@@ -212,37 +205,51 @@ test_help(void **state)
     assert_int_equal(parse("a b c -h"), CLI_GOOD); /* before the other errors */
 }
 
-/* ---- verbs ---- */
+/* ---- commands ---- */
 
-static int verb_argc;
-static char **verb_argv;
+static struct invocation invoked;
 
 static int
-verb_run(int argc, char **argv)
+record(struct invocation *in)
 {
-    verb_argc = argc;
-    verb_argv = argv;
+    invoked = *in;
     return 42;
 }
 
-static const struct cli_entry verbs[] = {
-    { "apply", verb_run, "apply it" },
-    { "check", verb_run, "check it" },
-};
-
 static void
-more(struct gs_buf *out)
+put_more(struct gs_buf *out)
 {
     (void)gs_buf_put_str(out, "and more\n");
 }
 
-static int
-dispatch(int argc, char **argv)
-{
-    int code;
+static const struct command apply = { .name = "apply",
+                                      .summary = "apply it",
+                                      .help = "Applies it.",
+                                      .operands = { "FILE", 0, 1 },
+                                      .run = record };
+static const struct command leave = {
+    .name = "node leave", .summary = "leave", .help = "", .shared = CLI_ONLY_SOCKET, .run = record
+};
+static const struct command node = { .name = "node",
+                                     .summary = "manage it",
+                                     .commands = CLI_COMMANDS(&leave) };
+static const struct command all = { .commands = CLI_COMMANDS(CLI_HEADING("Usual"), &apply, &node,
+                                                             CLI_HEADING(NULL), &leave),
+                                    .put_help = put_more };
 
+static int
+dispatch(const char *line)
+{
+    static char text[256];
+    char *rest = text;
+    int argc = 0, code;
+
+    (void)snprintf(text, sizeof(text), "gossamer%s%s", line[0] ? " " : "", line);
+    while (rest)
+        words[argc++] = strsep(&rest, " ");
+    words[argc] = NULL;
     capture();
-    code = cli_dispatch("gossamer", verbs, GS_COUNT(verbs), argc, argv, more);
+    code = cli_dispatch(&all, argc, words);
     release();
     return code;
 }
@@ -250,63 +257,60 @@ dispatch(int argc, char **argv)
 static void
 test_dispatch(void **state)
 {
-    char program[] = "gossamer", apply[] = "apply", aply[] = "aply", x[] = "x", flag[] = "--x";
-    char help[] = "--help", help_verb[] = "help", far[] = "something";
-
     (void)state;
-    assert_int_equal(dispatch(3, (char *[]){ program, apply, x, NULL }), 42);
-    assert_int_equal(verb_argc, 2);
-    assert_string_equal(verb_argv[0], "apply");
-    assert_string_equal(verb_argv[1], "x");
-    assert_int_equal(dispatch(1, (char *[]){ program, NULL }), CLI_USAGE);
+    assert_int_equal(dispatch("apply x"), 42);
+    assert_ptr_equal(invoked.command, &apply);
+    assert_int_equal(invoked.count, 1);
+    assert_string_equal(invoked.operands[0], "x");
+    assert_null(invoked.operands[1]);
+    assert_int_equal(dispatch(""), CLI_USAGE);
     assert_non_null(strstr(err_text, "usage: gossamer COMMAND"));
     assert_string_equal(out_text, "");
-    assert_int_equal(dispatch(2, (char *[]){ program, aply, NULL }), CLI_USAGE);
+    assert_int_equal(dispatch("aply"), CLI_USAGE);
     assert_non_null(strstr(err_text, "did you mean gossamer apply?"));
-    assert_int_equal(dispatch(2, (char *[]){ program, far, NULL }), CLI_USAGE);
+    assert_int_equal(dispatch("something"), CLI_USAGE);
     assert_non_null(strstr(err_text, "gossamer --help lists the commands"));
-    assert_int_equal(dispatch(2, (char *[]){ program, flag, NULL }), CLI_USAGE);
-    assert_int_equal(dispatch(2, (char *[]){ program, help, NULL }), CLI_GOOD);
-    assert_non_null(strstr(out_text, "  apply        apply it\n"));
+    assert_int_equal(dispatch("--x"), CLI_USAGE);
+    assert_int_equal(dispatch("--help"), CLI_GOOD);
+    assert_non_null(strstr(out_text, "Usual:\n  apply        apply it\n"));
     assert_non_null(strstr(out_text, "and more\n"));
-    assert_int_equal(dispatch(2, (char *[]){ program, help_verb, NULL }), CLI_GOOD);
-    assert_int_equal(dispatch(3, (char *[]){ program, help_verb, aply, NULL }), CLI_USAGE);
+    assert_int_equal(dispatch("help"), CLI_GOOD);
+    assert_int_equal(dispatch("help aply"), CLI_USAGE);
 }
 
-/* "gossamer --socket S --x apply x" is "gossamer apply --socket S --x x". */
+static void
+test_groups_and_old_names(void **state)
+{
+    (void)state;
+    assert_int_equal(dispatch("node leave"), 42);
+    assert_int_equal(dispatch("leave"), 42);
+    assert_ptr_equal(invoked.command, &leave);
+    assert_int_equal(dispatch("leave -o json"), CLI_USAGE);
+    assert_int_equal(dispatch("node leav"), CLI_USAGE);
+    assert_non_null(strstr(err_text, "did you mean gossamer node leave?"));
+    assert_int_equal(dispatch("--help"), CLI_GOOD);
+    assert_null(strstr(out_text, "leave"));
+}
+
 static void
 test_options_before_the_command(void **state)
 {
-    char program[] = "gossamer", apply[] = "apply", x[] = "x", flag[] = "--x";
-    char socket[] = "--socket", path[] = "check";
-
     (void)state;
-    assert_int_equal(dispatch(6, (char *[]){ program, socket, path, flag, apply, x, NULL }), 42);
-    assert_int_equal(verb_argc, 5);
-    assert_string_equal(verb_argv[0], "apply");
-    assert_string_equal(verb_argv[2], "check");
-    assert_string_equal(verb_argv[3], "--x");
-    assert_string_equal(verb_argv[4], "x");
-}
-
-static int
-help_run(int argc, char **argv)
-{
-    assert_int_equal(argc, 2);
-    assert_string_equal(argv[1], "--help");
-    return CLI_GOOD;
+    assert_int_equal(dispatch("--socket node -ojson apply x"), 42);
+    assert_ptr_equal(invoked.command, &apply);
+    assert_string_equal(invoked.ask.socket, "node");
+    assert_int_equal(invoked.ask.format, CLI_JSON);
+    assert_string_equal(invoked.operands[0], "x");
+    assert_int_equal(dispatch("--socket s node leave"), 42);
+    assert_string_equal(invoked.ask.socket, "s");
 }
 
 static void
 test_help_of_a_verb(void **state)
 {
-    const struct cli_entry one[] = { { "one", help_run, "" } };
-    char program[] = "gossamer", help[] = "help", name[] = "one";
-
     (void)state;
-    assert_int_equal(
-        cli_dispatch("gossamer", one, 1, 3, (char *[]){ program, help, name, NULL }, NULL),
-        CLI_GOOD);
+    assert_int_equal(dispatch("help apply"), CLI_GOOD);
+    assert_non_null(strstr(out_text, "Applies it.\n"));
 }
 
 /* ---- output ---- */
@@ -504,6 +508,7 @@ main(void)
         cmocka_unit_test(test_too_many_of_one_option),
         cmocka_unit_test(test_help),
         cmocka_unit_test(test_dispatch),
+        cmocka_unit_test(test_groups_and_old_names),
         cmocka_unit_test(test_options_before_the_command),
         cmocka_unit_test(test_help_of_a_verb),
         cmocka_unit_test(test_json_as_yaml),
