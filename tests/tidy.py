@@ -180,7 +180,10 @@ SOURCE_SUFFIXES = ('.c', '.h', '.def', '.py', '.sh')
 # References to other files. A URL or the middle of a longer path does not start one.
 DOCUMENT = re.compile(r'(?<![\w./:*-])[\w./][\w./-]*\.md\b')
 PARENT = re.compile(r'(?<![\w./:*%\\)}-])(?:\.\./)+[A-Za-z][\w-]*(?![\w.-]*\.md\b)[\w.-]*')
-LINK = re.compile(r'\]\(([^)#:\s]+)(?:#[^)\s]*)?\)')
+LINK = re.compile(r'\]\(([^)#:\s]*)(?:#([^)\s]*))?\)')  # the file and the anchor
+FENCED = re.compile(r'^ *```.*?^ *```', re.M | re.S)
+HEADING = re.compile(r'^#{1,6} +(.*)', re.M)
+FRONT_PAGE = 'examples/README.md'  # of the manual
 INSTALLED = '/usr/share/doc/gossamer/'  # the package puts files of the top level there
 TEST_TREES = 'tests/tidy.py'  # its self-test names files that do not exist
 
@@ -206,6 +209,8 @@ RULES = {
     'function-shape': 'return type, name and brace each start a line',
     'readme': 'every folder has a README that states its purpose',
     'reference': 'texts refer only to files of the repository',
+    'anchor': 'the anchor of a link names a heading of its page',
+    'manual': 'links lead from the front page of the manual to each of its pages',
 }
 
 
@@ -555,7 +560,7 @@ def references(path, text):
             yield m.start(), m.group().rstrip('.'), False
     if path.endswith('.md'):
         for m in LINK.finditer(text):
-            yield m.start(1), m.group(1), False
+            yield m.start(1), m.group(1) or '.', False
 
 
 def check_references(tree):
@@ -579,6 +584,55 @@ def check_references(tree):
         for at, name in sorted(missing.items()):
             yield Finding(path, line_of(text, at), 'reference', '%s is not in the repository: '
                           'state the fact here, or refer to a file that is' % name)
+
+
+def without_fences(text):
+    return FENCED.sub(lambda m: '\n' * m.group().count('\n'), text)
+
+
+def anchors(text):
+    """The anchors that GitHub gives to the headings of a page."""
+    found = set()
+    for heading in HEADING.findall(text):
+        words = LINK.sub('', heading).strip().lower()
+        anchor = first = re.sub(r'[^\w -]', '', words).replace(' ', '-')
+        repeats = 0
+        while anchor in found:
+            repeats += 1
+            anchor = '%s-%d' % (first, repeats)
+        found.add(anchor)
+    return found
+
+
+def page_links(pages, path):
+    """(line, page, anchor) of the links to pages. A link to a folder leads to its README."""
+    for m in LINK.finditer(pages[path]):
+        name = m.group(1) or os.path.basename(path)
+        target = os.path.join(os.path.dirname(path), name)
+        for page in map(os.path.normpath, (target, target + '/README.md')):
+            if page in pages:
+                yield line_of(pages[path], m.start()), page, m.group(2)
+
+
+def check_pages(tree):
+    """check_references() reports the links to files that do not exist."""
+    pages = {path: without_fences(tree.read(path))
+             for path in sorted(tree.all | set(tree.project_files())) if path.endswith('.md')}
+    for path in pages:
+        for line, page, anchor in page_links(pages, path):
+            if anchor and anchor not in anchors(pages[page]):
+                yield Finding(path, line, 'anchor', '%s has no heading for #%s: link to one that '
+                              'it has' % (page, anchor))
+    unreached = {path for path in pages if path.startswith('examples/')}
+    waiting = [FRONT_PAGE]
+    while waiting:
+        path = waiting.pop()
+        if path in unreached:
+            unreached.remove(path)
+            waiting += [page for _, page, _ in page_links(pages, path)]
+    for path in sorted(unreached):
+        yield Finding(path, 1, 'manual', 'no reader finds this page: link to it from %s, or from '
+                      'a page of the manual that is linked' % FRONT_PAGE)
 
 
 def density(tree):
@@ -621,6 +675,7 @@ def check(tree, notes):
     found += check_folders(tree)
     found += check_ceilings(tree)
     found += check_references(tree)
+    found += check_pages(tree)
     return found
 
 
@@ -677,7 +732,7 @@ GOOD = {
         '    char *at = strtok_r(p->text, " ", &p->rest);\n'
         '    if (p->ops->free && at) {\n        p->ops->free(p);\n        p->ops.free(p);\n    }\n'
         '    return p > 0 ? pool_free(p) : NULL;\n}\n',
-    'mesh/README.md': 'main.c\n',
+    'mesh/README.md': '# main.c\n',
     'mesh/node/README.md': 'node.c\n',
     'mesh/node/node.c': '#include <gossamer/gossip.h>\n#include <gossamer/proxy.h>\n',
     'mesh/main.c': '#include <gossamer/proxy.h>\n#include <gossamer/h1.h>\n',
@@ -699,11 +754,16 @@ GOOD = {
     'tests/unit/test_h1.c': '#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n'
                             '#include "proxy/pool.h"\n#include "gossip/wire.h"\n'
                             'int\nmain(void)\n{\n    free(malloc(1));\n    return 0;\n}\n',
-    'README.md': '[a](mesh/README.md#a) [b](proxy/) [c](https://example.org/c.md) `*.md`\n',
+    'README.md': '[a](mesh/README.md#mainc) [b](proxy/) [c](https://example.org/c.md) `*.md`\n',
     '.github/CONTRIBUTING.md': '[a](../README.md), wire/README.md, ../build/gossamer, ../mesh.\n',
     '.ci/bare': 'curl http://web/a/../b; dh_compress -X.md; ls /usr/share/doc/gossamer/README.md\n',
     'tests/unit/paths.h': '#pragma once\n/* See mesh/README.md. */\n'
                           'int x = f(ctx.md, "../etc/a.md");\n',
+    'examples/README.md': '# Manual\n[a](#manual) [b](split/) [c](../README.md)\n'
+                          '[d](https://example.org/#d) [e](../mesh/main.c#L1)\n',
+    'examples/split/README.md': '[a](more.md#what-stat-counts-and-why) [b](more.md#limits-1)\n',
+    'examples/split/more.md': '## What `stat` counts, and [why](README.md)?\n## Limits\n## Limits\n'
+                              '```sh\n# comment\necho [a](#nowhere)\n```\n',
     'meson.build': "project('x', 'c')\n",
 }
 
@@ -805,6 +865,17 @@ def cases():
             yield case('reference', path, '# See %s.\n' % text)
     for link in ('gone.c', 'gone.md#a', 'wire/README.md', '../mesh/gone.c', '../../LICENSE'):
         yield case('reference', 'mesh/README.md', '[a](%s)\n' % link)
+
+    for link in ('#gone', '#Manual', 'split/#gone', 'split/more.md#limits-2', 'split/more.md#comment',
+                 '../mesh/README.md#manual'):
+        yield case('anchor', 'examples/README.md', '[a](%s)\n' % link)
+    yield case('anchor', 'README.md', '[a](examples/README.md#gone)\n')
+    yield case('anchor', 'examples/split/more.md', '[a](#gone)\n')
+    lost = {'examples/lost.md': '[a](lost.md) [b](README.md)\n'}
+    yield 'manual', lost, 'examples/lost.md', 1
+    for path, text in (('README.md', '[a](examples/lost.md)\n'), ('examples/README.md', '`lost.md`\n'),
+                       ('examples/README.md', '```\n[a](lost.md)\n```\n')):
+        yield 'manual', {**lost, path: GOOD[path] + text}, 'examples/lost.md', 1
 
     many = ['many%d.c' % i for i in range(FOLDER_MAX)]
     yield ('folder-size', {'proxy/README.md': GOOD['proxy/README.md'] + ' '.join(many) + '\n',
