@@ -74,7 +74,7 @@ static int
 print_capture(const struct ask *a)
 {
     static const struct list_column columns[] = {
-        { "NAMESPACE", "namespace", LIST_TEXT, true },
+        { "NAMESPACE", "namespace", LIST_TEXT, LIST_WIDE },
         { "SERVICE", "service", LIST_TEXT },
         { "ADDRESS", "address", LIST_TEXT },
         { "PORTS", "ports", LIST_TEXT },

@@ -466,7 +466,8 @@ write_line(struct check *c, const struct tree *line, struct gs_buf *out)
         (void)gs_buf_printf(out, "\033[%dm%s\033[0m", ok ? 32 : error ? 31 : 33, mark);
     else
         (void)gs_buf_put_str(out, mark);
-    (void)gs_buf_printf(out, " %s\n", ask_text(line, "message"));
+    (void)gs_buf_put_str(out, " ");
+    cli_wrap(out, ask_text(line, "message"), is_utf8() ? 2 : 5);
     if (hint)
         (void)gs_buf_printf(out, "    hint: %s\n", hint);
 }
@@ -504,8 +505,10 @@ write_text(struct check *c, const struct tree *list, struct gs_buf *out)
         if (first == i)
             write_group(c, list, group, out);
     }
-    (void)gs_buf_printf(out, "%s\n",
-                        c->quiet || (healthy && !c->all) ? summary(c, list) : counts_text(c));
+    if (c->quiet)
+        (void)gs_buf_printf(out, "%s\n", summary(c, list));
+    else
+        cli_wrap(out, healthy && !c->all ? summary(c, list) : counts_text(c), 0);
 }
 
 static void

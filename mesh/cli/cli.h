@@ -82,9 +82,17 @@ void cli_print_json(enum cli_format format, struct gs_slice json);
 /* NO_COLOR, CLICOLOR_FORCE, TERM, and whether the stream is a terminal decide. */
 bool cli_colour(FILE *stream);
 
+/* The width of the terminal in characters; SIZE_MAX if standard output is none. */
+size_t cli_width(void);
+/* Adds the text and a line end. It begins in the column `indent`, and wraps at blanks. */
+void cli_wrap(struct gs_buf *out, const char *text, size_t indent);
+/* Prints the label, and then the text as above. */
+void cli_print_wrapped(const char *label, const char *text);
+
 struct cli_table {
     const char *const *headers;
     size_t columns;
+    size_t width;       /* cli_width(). Beyond it, the longest text wraps within its column. */
     const char **items; /* cells */
     size_t count, cap;  /* vec.h */
     struct gs_arena arena;

@@ -1,7 +1,8 @@
-/* cli_output.c - tables, JSON, and JSON as YAML. */
+/* cli_output.c - tables, wrapped text, JSON, and JSON as YAML. */
 #include "mesh/cli/cli.h"
 
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <gossamer/limits.h>
@@ -165,13 +166,87 @@ cli_print_json(enum cli_format format, struct gs_slice json)
         cli_print(GS_SLICE("\n"));
 }
 
+/* ---- wrapped text ---- */
+
+#define WRAP_MIN 24 /* characters; a narrower column of text is harder to read than a long line */
+
+size_t
+cli_width(void)
+{
+    struct winsize size;
+
+    return ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : SIZE_MAX;
+}
+
+/* Characters, not bytes. Wide characters count as one. */
+static size_t
+width_of(struct gs_slice text)
+{
+    size_t width = 0;
+
+    for (size_t i = 0; i < text.len; i++)
+        width += ((unsigned char)text.ptr[i] & 0xc0) != 0x80;
+    return width;
+}
+
+/* Removes the words of the next line from the text, and returns them. A word is never split. */
+static struct gs_slice
+take_line(const char **text, size_t room)
+{
+    struct gs_slice line = gs_slice(*text, strcspn(*text, " \n"));
+
+    for (size_t width = width_of(line); line.ptr[line.len] == ' ';) {
+        const char *blank = line.ptr + line.len;
+        struct gs_slice word = gs_slice(blank, 1 + strcspn(blank + 1, " \n"));
+
+        width += width_of(word);
+        if (width > room)
+            break;
+        line.len += word.len;
+    }
+    *text += line.len + (line.ptr[line.len] != '\0');
+    return line;
+}
+
+static void
+put_further_lines(struct gs_buf *out, const char *text, size_t indent, size_t room)
+{
+    while (*text) {
+        struct gs_slice line = take_line(&text, room);
+
+        (void)gs_buf_printf(out, "%*s%.*s\n", (int)indent, "", GS_SLICE_FMT(line));
+    }
+}
+
+void
+cli_wrap(struct gs_buf *out, const char *text, size_t indent)
+{
+    size_t width = cli_width(), room = width > indent + WRAP_MIN ? width - indent : WRAP_MIN;
+    struct gs_slice first = take_line(&text, room);
+
+    (void)gs_buf_printf(out, "%.*s\n", GS_SLICE_FMT(first));
+    put_further_lines(out, text, indent, room);
+}
+
+void
+cli_print_wrapped(const char *label, const char *text)
+{
+    struct gs_buf out;
+
+    gs_buf_init(&out, TREE_RESPONSE_MAX);
+    (void)gs_buf_put_str(&out, label);
+    cli_wrap(&out, text, width_of(gs_slice_str(label)));
+    cli_print(gs_buf_slice(&out));
+    gs_buf_fini(&out);
+}
+
 /* ---- tables ---- */
 
 void
 cli_table_init(struct cli_table *t, const char *const *headers, size_t columns)
 {
     GS_ASSERT(columns > 0);
-    *t = (struct cli_table){ .headers = headers, .columns = columns };
+    *t = (struct cli_table){ .headers = headers, .columns = columns, .width = cli_width() };
     gs_arena_init(&t->arena, NULL, 0, 4096);
 }
 
@@ -199,55 +274,79 @@ cli_table_row(struct cli_table *t, const char *const *cells)
     }
 }
 
-/* Characters, not bytes. Wide characters count as one. */
-static size_t
-width_of(const char *text)
+#define GAP 2
+
+struct layout {
+    size_t *widths;
+    size_t wrapped; /* the column whose text wraps; SIZE_MAX: none */
+};
+
+/* Only a column with blanks can become narrower. */
+static struct layout
+lay_out(const struct cli_table *t)
 {
-    size_t width = 0;
+    struct layout l = { gs_alloc(t->columns * sizeof(size_t)), SIZE_MAX };
+    size_t total = GAP * (t->columns - 1), longest = WRAP_MIN;
 
-    for (; *text; text++)
-        width += ((unsigned char)*text & 0xc0) != 0x80;
-    return width;
-}
+    for (size_t c = 0; c < t->columns; c++) {
+        l.widths[c] = width_of(gs_slice_str(t->headers[c]));
+        for (size_t i = c; i < t->count; i += t->columns) {
+            size_t width = width_of(gs_slice_str(t->items[i]));
 
-static size_t
-column_width(const struct cli_table *t, size_t column)
-{
-    size_t widest = width_of(t->headers[column]);
-
-    for (size_t i = column; i < t->count; i += t->columns) {
-        size_t width = width_of(t->items[i]);
-
-        widest = width > widest ? width : widest;
+            l.widths[c] = width > l.widths[c] ? width : l.widths[c];
+            if (width > longest && strchr(t->items[i], ' ')) {
+                longest = width;
+                l.wrapped = c;
+            }
+        }
+        total += l.widths[c];
     }
-    return widest;
+    if (total <= t->width || l.wrapped == SIZE_MAX) {
+        l.wrapped = SIZE_MAX;
+    } else {
+        size_t others = total - l.widths[l.wrapped];
+
+        l.widths[l.wrapped] = t->width > others + WRAP_MIN ? t->width - others : WRAP_MIN;
+    }
+    return l;
 }
 
 static void
-render_row(const struct cli_table *t, const size_t *widths, const char *const *cells,
+render_row(const struct cli_table *t, struct layout l, const char *const *cells, const char *end,
            struct gs_buf *out)
 {
+    const char *rest = "";
+    size_t indent = 0;
+
     for (size_t i = 0; i < t->columns; i++) {
-        (void)gs_buf_put_str(out, cells[i]);
+        struct gs_slice text = gs_slice_str(cells[i]);
+        size_t width;
+
+        if (i == l.wrapped) {
+            rest = cells[i];
+            text = take_line(&rest, l.widths[i]);
+        }
+        indent += i < l.wrapped ? l.widths[i] + GAP : 0;
+        width = width_of(text);
+        (void)gs_buf_put_slice(out, text);
         if (i + 1 < t->columns) /* no trailing blanks */
-            (void)gs_buf_printf(out, "%*s", (int)(widths[i] - width_of(cells[i]) + 2), "");
+            (void)gs_buf_printf(out, "%*s",
+                                (int)(GAP + (width < l.widths[i] ? l.widths[i] - width : 0)), "");
     }
+    (void)gs_buf_put_str(out, end);
+    if (*rest)
+        put_further_lines(out, rest, indent, l.widths[l.wrapped]);
 }
 
 void
 cli_table_render(const struct cli_table *t, bool colour, struct gs_buf *out)
 {
-    size_t *widths = gs_alloc(t->columns * sizeof(*widths));
+    struct layout l = lay_out(t);
 
     GS_ASSERT(t->count % t->columns == 0);
-    for (size_t i = 0; i < t->columns; i++)
-        widths[i] = column_width(t, i);
     (void)gs_buf_put_str(out, colour ? "\x1b[1m" : "");
-    render_row(t, widths, t->headers, out);
-    (void)gs_buf_put_str(out, colour ? "\x1b[0m\n" : "\n");
-    for (size_t i = 0; i < t->count; i += t->columns) {
-        render_row(t, widths, t->items + i, out);
-        (void)gs_buf_put_str(out, "\n");
-    }
-    gs_free(widths);
+    render_row(t, l, t->headers, colour ? "\x1b[0m\n" : "\n", out);
+    for (size_t i = 0; i < t->count; i += t->columns)
+        render_row(t, l, t->items + i, "\n", out);
+    gs_free(l.widths);
 }

@@ -12,9 +12,9 @@ static void
 print_blocks(const struct ask *a)
 {
     static const struct list_column columns[] = {
-        { "NODE", "node", LIST_TEXT, false },
-        { "SINCE", "since", LIST_AGE, false },
-        { "ID", "id", LIST_TEXT, true },
+        { "NODE", "node" },
+        { "SINCE", "since", LIST_AGE },
+        { "ID", "id", LIST_TEXT, LIST_WIDE },
     };
     const struct tree *list = ask_list(a->root, "blocks");
 

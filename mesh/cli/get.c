@@ -3,23 +3,23 @@
 #include "mesh/cli/list.h"
 
 static const struct list_column columns[] = {
-    { "KIND", "kind", LIST_TEXT, false },
-    { "NAMESPACE", "namespace", LIST_TEXT, false },
-    { "NAME", "name", LIST_TEXT, false },
-    { "STATE", "state", LIST_TEXT, false },
-    { "VERSION", "version", LIST_VERSION, false },
-    { "AGE", "created_ms", LIST_AGE_MS, false },
-    { "HOSTS", "hosts", LIST_ITEMS, false },
-    { "SUMMARY", "says", LIST_TEXT, false },
-    { "ACTIVE", "active_version", LIST_VERSION, true },
-    { "WHY", "why", LIST_TEXT, false },
+    { "KIND", "kind" },
+    { "NAMESPACE", "namespace" },
+    { "NAME", "name" },
+    { "STATE", "state" },
+    { "VERSION", "version", LIST_VERSION },
+    { "AGE", "created_ms", LIST_AGE_MS },
+    { "HOSTS", "hosts", LIST_ITEMS },
+    { "SUMMARY", "says", LIST_TEXT, LIST_IF_ANY },
+    { "ACTIVE", "active_version", LIST_VERSION, LIST_WIDE },
+    { "WHY", "why", LIST_TEXT, LIST_IF_ANY },
 };
 
 static const struct list_column history_columns[] = {
-    { "VERSION", "version", LIST_TEXT, false }, /* in full, for rollback --to */
-    { "STATE", "state", LIST_TEXT, false },     { "WRITTEN", "written_ms", LIST_AGE_MS, false },
-    { "BY", "writer", LIST_TEXT, false },       { "CONFLICT", "conflict", LIST_TEXT, false },
-    { "WEIGHTS", "weights", LIST_TEXT, false },
+    { "VERSION", "version" }, /* in full, for rollback --to */
+    { "STATE", "state" },     { "WRITTEN", "written_ms", LIST_AGE_MS },
+    { "BY", "writer" },       { "CONFLICT", "conflict" },
+    { "WEIGHTS", "weights" },
 };
 
 struct get {

@@ -77,10 +77,10 @@ static int
 show_plan(struct ask *a, const char *path)
 {
     static const struct list_column columns[] = {
-        { "NODE", "node", LIST_TEXT, false },
-        { "ID", "id", LIST_TEXT, false },
-        { "STATE", "state", LIST_TEXT, false },
-        { "NEW KEY", "new_key", LIST_TEXT, false },
+        { "NODE", "node" },
+        { "ID", "id" },
+        { "STATE", "state" },
+        { "NEW KEY", "new_key" },
     };
     int code = ask_node(a, "POST", ask_param(a, path, "dry_run", "true"), GS_SLICE_NONE, ASK_MS);
     const struct tree *list;

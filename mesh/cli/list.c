@@ -1,6 +1,7 @@
-/* list.c - see list.h. */
+/* list.c - chooses the columns of a table, and turns the fields of each row into text. */
 #include "mesh/cli/list.h"
 
+#include <math.h>
 #include <time.h>
 
 #include "mesh/history/period.h"
@@ -20,6 +21,19 @@ list_age_text(struct gs_arena *arena, double seconds)
     if (s < 86400)
         return gs_arena_printf(arena, "%luh%lum", s / 3600, s / 60 % 60);
     return gs_arena_printf(arena, "%lud%luh", s / 86400, s / 3600 % 24);
+}
+
+const char *
+list_time_text(struct gs_arena *arena, double seconds, enum list_time form)
+{
+    time_t t = (time_t)seconds;
+    char text[32];
+    struct tm tm;
+
+    if (!localtime_r(&t, &tm) || strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", &tm) == 0)
+        return "?";
+    return gs_arena_strdup(arena,
+                           gs_slice_str(form == LIST_DATE_TIME ? text : strchr(text, ' ') + 1));
 }
 
 static const char *
@@ -100,10 +114,12 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         if (!ask_text(row, "not_retried"))
             break;
         return gs_arena_printf(arena, "%s; %s", text, ask_text(row, "not_retried"));
-    case LIST_PERCENT:
-        return gs_arena_printf(arena, "%.2f%%", number * 100);
+    case LIST_PERCENT: /* a single failure must not look like 100 % */
+        if (ask_is(row, "requests", "0"))
+            return NULL;
+        return gs_arena_printf(arena, "%.2f%%", floor(number * 10000 + 1e-6) / 100);
     case LIST_MS:
-        return gs_arena_printf(arena, "%.1f ms", number);
+        return number > 0 ? gs_arena_printf(arena, "%.1f ms", fmax(number, 0.1)) : NULL;
     case LIST_RATE:
         return gs_arena_printf(arena, "%.1f", number);
     case LIST_BYTES:
@@ -123,6 +139,22 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     return text;
 }
 
+static bool
+is_shown(const struct list_column *c, struct tree *const *rows, size_t count, bool wide)
+{
+    if (c->shown == LIST_ALWAYS || (wide && c->shown != LIST_IF_PRESENT))
+        return true;
+    for (size_t r = 0; r < count; r++) {
+        const char *text = ask_text_or(rows[r], c->key, "");
+
+        if ((c->shown == LIST_IF_ANY && text[0] && strcmp(text, "0") != 0) ||
+            (c->shown == LIST_IF_SEVERAL && !ask_is(rows[0], c->key, text)) ||
+            (c->shown == LIST_IF_PRESENT && tree_find(rows[r], c->key)))
+            return true;
+    }
+    return false;
+}
+
 void
 list_print(const struct list_column *columns, size_t count, struct tree *const *rows,
            size_t row_count, enum cli_format format)
@@ -137,7 +169,7 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
 
     GS_ASSERT(count <= COLUMNS_MAX);
     for (size_t i = 0; i < count; i++) {
-        if (columns[i].wide && !wide)
+        if (!is_shown(&columns[i], rows, row_count, wide))
             continue;
         headers[n] = columns[i].header;
         shown[n++] = &columns[i];

@@ -21,8 +21,8 @@ enum list_form {
     LIST_TEXT,
     LIST_STATE,   /* with the field `why`, if there is one: "unhealthy: GET /healthz: 404" */
     LIST_WHY,     /* of a request, with the fields `retried` and `not_retried` */
-    LIST_PERCENT, /* 0.998 is "99.80%" */
-    LIST_MS,      /* 1.234 is "1.2 ms" */
+    LIST_PERCENT, /* 0.998 is "99.80%", rounded down; "-" if the field `requests` is 0 */
+    LIST_MS,      /* 1.234 is "1.2 ms"; 0 is "-", because nothing was measured */
     LIST_RATE,    /* one decimal */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */
     LIST_TOKENS,  /* with the field estimated_KEY, if that is not 0: "1200 + ~340" */
@@ -33,15 +33,27 @@ enum list_form {
     LIST_VERSION, /* shortened, except in wide tables */
 };
 
+/* When a default table has the column. A wide table has all, except for the last kind. */
+enum list_shown {
+    LIST_ALWAYS,
+    LIST_WIDE,       /* never */
+    LIST_IF_ANY,     /* if some row has a value other than 0 */
+    LIST_IF_SEVERAL, /* if the rows differ in it */
+    LIST_IF_PRESENT, /* if some row has the field */
+};
+
 struct list_column {
     const char *header, *key;
     enum list_form form;
-    bool wide; /* in wide tables only */
+    enum list_shown shown;
 };
 
 void list_print(const struct list_column *columns, size_t count, struct tree *const *rows,
                 size_t row_count, enum cli_format format);
 /* "45s", "3m20s", "5h10m", "12d3h" */
 const char *list_age_text(struct gs_arena *arena, double seconds);
+enum list_time { LIST_DATE_TIME, LIST_CLOCK }; /* "2026-01-31 14:00:00", "14:00:00" */
+/* In the local zone. seconds: since 1970. */
+const char *list_time_text(struct gs_arena *arena, double seconds, enum list_time form);
 /* Prints the nodes under "missing" to standard error. */
 void list_print_missing(const struct tree *root);

@@ -79,12 +79,18 @@ static void
 print_table(const struct tree *list, enum cli_format format)
 {
     static const struct list_column columns[] = {
-        { "TIME", "time", LIST_TEXT, false },        { "AT", "at", LIST_TEXT, false },
-        { "CALLER", "caller", LIST_TEXT, true },     { "METHOD", "method", LIST_TEXT, false },
-        { "HOST", "host", LIST_TEXT, false },        { "PATH", "path", LIST_TEXT, false },
-        { "STATUS", "status", LIST_TEXT, false },    { "FLAG", "flag", LIST_TEXT, false },
-        { "ATTEMPTS", "attempts", LIST_TEXT, true }, { "ENDPOINT", "endpoint", LIST_TEXT, true },
-        { "WHY", "why", LIST_WHY, false },           { "ID", "id", LIST_TEXT, false },
+        { "TIME", "time" },
+        { "AT", "at" },
+        { "CALLER", "caller", LIST_TEXT, LIST_WIDE },
+        { "METHOD", "method" },
+        { "HOST", "host" },
+        { "PATH", "path" },
+        { "STATUS", "status" },
+        { "FLAG", "flag" },
+        { "ATTEMPTS", "attempts", LIST_TEXT, LIST_WIDE },
+        { "ENDPOINT", "endpoint", LIST_TEXT, LIST_WIDE },
+        { "WHY", "why", LIST_WHY },
+        { "ID", "id" },
     };
 
     list_print(columns, GS_COUNT(columns), list->items, list->count, format);

@@ -26,30 +26,26 @@ struct watch {
 /* ---- output ---- */
 
 static void
-print_time(double seconds)
+print_step(struct ask *a, double seconds, const char *state, const char *text)
 {
-    time_t t = (time_t)seconds;
-    char text[16] = "";
-    struct tm tm;
-
-    if (localtime_r(&t, &tm))
-        (void)strftime(text, sizeof(text), "%H:%M:%S", &tm);
-    (void)printf("%s  ", text);
+    cli_print_wrapped(gs_arena_printf(&a->arena, "%s  %-11s  ",
+                                      list_time_text(&a->arena, seconds, LIST_CLOCK), state),
+                      text);
 }
 
 static void
-print_decisions(const struct tree *r, size_t first)
+print_decisions(struct ask *a, const struct tree *r, size_t first)
 {
     const struct tree *all = ask_list(r, "decisions");
 
     for (size_t i = first; i < all->count; i++) {
         const struct tree *d = all->items[i];
+        const char *text = ask_text_or(d, "reason", "");
 
-        print_time(ask_number(d, "time"));
-        (void)printf("%-11s  ", ask_text_or(d, "state", "?"));
         if (ask_text(d, "percent"))
-            (void)printf("%s gets %s %%: ", ask_text_or(r, "canary", "?"), ask_text(d, "percent"));
-        (void)printf("%s\n", ask_text_or(d, "reason", ""));
+            text = gs_arena_printf(&a->arena, "%s gets %s %%: %s", ask_text_or(r, "canary", "?"),
+                                   ask_text(d, "percent"), text);
+        print_step(a, ask_number(d, "time"), ask_text_or(d, "state", "?"), text);
     }
 }
 
@@ -80,12 +76,12 @@ print_status(struct ask *a, const struct tree *r)
             "margin    a failure rate up to %.2f points above that of %s could go unnoticed\n",
             ask_number(r, "unnoticed_percent"), stable);
     if (ask_text(r, "waiting"))
-        (void)printf("waiting   %s\n", ask_text(r, "waiting"));
+        cli_print_wrapped("waiting   ", ask_text(r, "waiting"));
     if (ask_text(r, "decider"))
         (void)printf("decider   node %s gathers the counts\n", ask_text(r, "decider"));
     if (ask_list(r, "decisions")->count > 0)
         (void)printf("\n");
-    print_decisions(r, 0);
+    print_decisions(a, r, 0);
 }
 
 static void
@@ -132,13 +128,12 @@ report_progress(struct watch *w)
         return refuse_unknown(w);
     (void)snprintf(w->run, sizeof(w->run), "%s", ask_text_or(r, "run", "?"));
     if (w->ask->format < CLI_JSON && ask_list(r, "decisions")->count > w->printed) {
-        print_decisions(r, w->printed);
+        print_decisions(w->ask, r, w->printed);
         w->printed = ask_list(r, "decisions")->count;
         w->printed_ms = now_ms;
     } else if (w->ask->format < CLI_JSON && ask_text(r, "waiting") &&
                now_ms - w->printed_ms >= WAITING_EVERY_MS) {
-        print_time((double)now_ms / 1000);
-        (void)printf("%-11s  %s\n", "waiting", ask_text(r, "waiting"));
+        print_step(w->ask, (double)now_ms / 1000, "waiting", ask_text(r, "waiting"));
         w->printed_ms = now_ms;
     }
     (void)fflush(stdout);
