@@ -70,6 +70,7 @@ mesh_sources = files(
     'cli/cli_http.c',
     'cli/cli_options.c',
     'cli/cli_output.c',
+    'cli/command.c',
     'cli/config.c',
     'cli/debug.c',
     'cli/demo.c',
