@@ -110,8 +110,8 @@ analyze_reader(struct reader *r, const struct policy_object *o, struct gs_proble
                                        policy_key(o->kind, o->ns, o->name, key));
 }
 
-static bool
-is_rule_of(const struct analyze_object *a, struct gs_slice host)
+bool
+analyze_is_rule_of(const struct analyze_object *a, struct gs_slice host)
 {
     return a->o->kind == POLICY_DESTINATION_RULE && gs_slice_eq(a->hosts[0], host);
 }
@@ -123,13 +123,13 @@ analyze_next_subset(const struct analyze_set *s, struct gs_slice host, struct an
     struct gs_slice key;
 
     ANALYZE_EACH_OF(i, s, host)
-        exact = exact || is_rule_of(&s->items[i], host);
+        exact = exact || analyze_is_rule_of(&s->items[i], host);
     key = exact ? host : GS_SLICE("*");
     for (; (at->object = analyze_next_of(s, key, at->object)) < s->count;
          at->object++, at->subset = 0) {
         const struct analyze_object *a = &s->items[at->object];
         bool applies =
-            exact ? is_rule_of(a, host)
+            exact ? analyze_is_rule_of(a, host)
                   : a->o->kind == POLICY_DESTINATION_RULE && host_includes(a->hosts[0], host);
 
         if (applies && at->subset < a->o->dr.subsets.count)
@@ -355,7 +355,8 @@ check_rule_applies(const struct analyze_set *s, struct reader *r, const struct v
     ANALYZE_EACH_OF(i, s, host) {
         const struct analyze_object *dr = &s->items[i];
 
-        if (!s->m || !is_rule_of(dr, host) || !object_has_subset(&dr->o->dr, d->to.subset.text))
+        if (!s->m || !analyze_is_rule_of(dr, host) ||
+            !object_has_subset(&dr->o->dr, d->to.subset.text))
             continue;
         if (rule_applies(s, dr, host))
             return;
@@ -508,7 +509,8 @@ analyze_split_by_source(const struct analyze_set *s, struct reader *r, const cha
                         struct policy_place at, struct gs_slice host)
 {
     ANALYZE_EACH_OF(i, s, host) {
-        if (!is_rule_of(&s->items[i], host) || !s->items[i].o->dr.traffic.balancer.hash.source.yes)
+        if (!analyze_is_rule_of(&s->items[i], host) ||
+            !s->items[i].o->dr.traffic.balancer.hash.source.yes)
             continue;
         (void)reader_warning(
             r, field, CODE_POLICY_PARTLY, at,
@@ -581,134 +583,7 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
     analyze_matches(r, vs);
 }
 
-/* ---- DestinationRule ---- */
-
-static bool
-selects_any(struct service_range range, const struct dr_subset *subset, size_t *endpoints)
-{
-    const struct catalog_instance *e;
-    bool any = false;
-
-    *endpoints = 0;
-    for (size_t i = 0; i < range.count; i++) {
-        struct catalog_cursor at = { 0 };
-
-        *endpoints += catalog_count(range.items[i]);
-        while (!any && (e = catalog_next(range.items[i], &at, NULL)))
-            any = catalog_selects(subset, e->labels, e->label_count);
-    }
-    return any;
-}
-
-bool
-analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
-                 const struct vs_destination *d, struct gs_slice host)
-{
-    struct service_range range = catalog_host(&s->m->catalog, host, vs->ns);
-    const struct dr_subset *subset;
-    bool defined = false;
-    size_t endpoints;
-
-    for (struct analyze_cursor at = { 0 }; (subset = analyze_next_subset(s, host, &at));) {
-        if (!gs_slice_eq(subset->name.text, d->to.subset.text))
-            continue;
-        if (selects_any(range, subset, &endpoints) || endpoints == 0)
-            return false;
-        defined = true;
-    }
-    return defined;
-}
-
-static void
-check_selection(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
-                const struct dr_subset *subset)
-{
-    struct service_range range = catalog_host(&s->m->catalog, a->hosts[0], a->o->ns);
-    struct gs_problem *item;
-    size_t endpoints;
-
-    GS_ASSERT(a->o->kind == POLICY_DESTINATION_RULE);
-    if (selects_any(range, subset, &endpoints) || endpoints == 0)
-        return;
-    item = reader_problem(
-        r, GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
-        "subset \"%.*s\" matches none of the %zu instances of %.*s: requests to it get 503",
-        GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text));
-    gs_problem_hint(r->problems, item, "compare its labels with those of the instances");
-}
-
-static void
-check_shadowed(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
-               const struct dr_subset *subset)
-{
-    ANALYZE_EACH_OF(i, s, a->hosts[0]) {
-        const struct analyze_object *b = &s->items[i];
-
-        if (b == a || !is_rule_of(b, a->hosts[0]) || !gs_slice_eq(b->o->ns, a->o->ns) ||
-            a->o->dr.selector.labels.count + b->o->dr.selector.labels.count > 0 ||
-            object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0 ||
-            !object_has_subset(&b->o->dr, subset->name.text))
-            continue;
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, subset->place,
-                             "subset \"%.*s\" has no effect: the older DestinationRule %.*s/%.*s "
-                             "defines it for this host",
-                             GS_SLICE_FMT(subset->name.text), GS_SLICE_FMT(b->o->ns),
-                             GS_SLICE_FMT(b->o->name));
-        return;
-    }
-}
-
-static bool
-has_https_target(struct service_range range)
-{
-    const struct catalog_instance *e;
-
-    for (size_t i = 0; i < range.count; i++) {
-        for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
-            if (e->external && e->external->origin.tls)
-                return true;
-        }
-    }
-    return false;
-}
-
-static void
-check_target_tls(struct reader *r, enum field_type type, const void *message, void *arg)
-{
-    const struct dr_tls *t = message;
-
-    (void)arg;
-    if (type == TYPE_dr_tls &&
-        (t->insecure.yes || t->sni.place.given || t->roots.place.given || t->names.count > 0))
-        gs_problem_hint(r->problems,
-                        reader_warning(r, NULL, CODE_POLICY_PARTLY, t->place,
-                                       "a policy cannot change how the https targets of an "
-                                       "external service are verified"),
-                        "set ca_file in the configuration of each node");
-}
-
-static void
-check_dr(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
-{
-    const struct destination_rule *dr = &a->o->dr;
-    size_t mark = reader_enter(r, GS_SLICE("host"));
-
-    analyze_host(s, r, a->o, &dr->host, a->hosts[0], ": the subsets are empty", true);
-    reader_leave(r, mark);
-    if (s->m && has_https_target(catalog_host(&s->m->catalog, a->hosts[0], a->o->ns)))
-        field_visit(r, TYPE_destination_rule, dr, check_target_tls, NULL);
-    analyze_traffic_settings(s, r, a);
-    mark = reader_enter(r, GS_SLICE("subsets"));
-    for (size_t i = 0; i < dr->subsets.count; i++) {
-        size_t inner = reader_enter_index(r, i);
-
-        if (s->m)
-            check_selection(s, r, a, &dr->subsets.items[i]);
-        check_shadowed(s, r, a, &dr->subsets.items[i]);
-        reader_leave(r, inner);
-    }
-    reader_leave(r, mark);
-}
+/* ---- all objects ---- */
 
 void
 analyze_run(const struct analyze_set *s, struct gs_problems *problems)
@@ -728,7 +603,7 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
         else if (a->o->kind == POLICY_RATE_LIMIT)
             analyze_rate_limits(s, &r, a);
         else if (a->o->kind == POLICY_DESTINATION_RULE)
-            check_dr(s, &r, a);
+            analyze_destination_rule(s, &r, a);
         else if (policy_kind_guards(a->o->kind))
             analyze_security(s, &r, a);
     }

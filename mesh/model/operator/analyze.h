@@ -37,6 +37,9 @@ size_t analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t
     for (size_t i = analyze_next_of(s, host, 0); i < (s)->count;                                   \
          i = analyze_next_of(s, host, i + 1))
 
+/* Is it a DestinationRule for this canonical host? */
+bool analyze_is_rule_of(const struct analyze_object *a, struct gs_slice host);
+
 struct analyze_cursor { /* zeroed to start */
     size_t object, subset;
 };
@@ -64,6 +67,9 @@ void analyze_host(const struct analyze_set *s, struct reader *r, const struct po
 /* For a rule with several destinations. Warns if the host has a hash by the caller's address. */
 void analyze_split_by_source(const struct analyze_set *s, struct reader *r, const char *field,
                              struct policy_place at, struct gs_slice host);
+/* analyze_subsets.c */
+void analyze_destination_rule(const struct analyze_set *s, struct reader *r,
+                              const struct analyze_object *a);
 /* analyze_routes.c: HTTPRoutes, GRPCRoutes and RateLimits */
 void analyze_http_route(const struct analyze_set *s, struct reader *r,
                         const struct analyze_object *a);

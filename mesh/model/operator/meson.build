@@ -7,6 +7,7 @@ model_operator_lib = static_library('model_operator', files(
     'analyze_security.c',
     'analyze_services.c',
     'analyze_settings.c',
+    'analyze_subsets.c',
     'change.c',
     'confined.c',
     'effect.c',
