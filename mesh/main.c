@@ -17,8 +17,7 @@ static const struct command *const commands[] = {
     CLI_HEADING("Get started"),
     &cmd_demo, &cmd_install, &cmd_run, &cmd_capture, &cmd_pods, &cmd_config, &cmd_version,
     CLI_HEADING("See what the mesh does"),
-    &cmd_dashboard, &cmd_services, &cmd_endpoints, &cmd_stat, &cmd_edges, &cmd_top, &cmd_tap,
-    &cmd_events,
+    &cmd_dashboard, &cmd_services, &cmd_endpoints, &cmd_stat, &cmd_edges, &cmd_tap, &cmd_events,
     CLI_HEADING("Find a problem"),
     &cmd_check, &cmd_why, &cmd_explain, &cmd_analyze, &cmd_debug,
     CLI_HEADING("Change routing policy"),
@@ -29,6 +28,8 @@ static const struct command *const commands[] = {
     &cmd_members, &cmd_leave, &cmd_forget, &cmd_open, &cmd_state,
     CLI_HEADING("Manage keys and access"),
     &cmd_keys, &cmd_ban, &cmd_identity, &cmd_authz,
+    CLI_HEADING(NULL), /* former names */
+    &cmd_top,
     NULL
 };
 /* clang-format on */

@@ -89,6 +89,7 @@ mesh_sources = files(
     'cli/split.c',
     'cli/state.c',
     'cli/tap.c',
+    'cli/traffic.c',
     'cli/version.c',
     'cli/why.c',
     'dashboard/access.c',

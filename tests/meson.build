@@ -15,7 +15,7 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 # Files of tests/net in groups that run beside each other.
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity', 'providers',
-                  'routing', 'tcp', 'servers', 'dashboard'],
+                  'output', 'routing', 'tcp', 'servers', 'dashboard'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'instances', 'observing', 'takeover', 'tracing'],
     'net_capture': ['capture', 'networks'],

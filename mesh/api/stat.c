@@ -55,10 +55,10 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
     admin_reply_json(c, 200, &out);
 }
 
-/* ---- stat, edges, top and history ----
+/* ---- stat, edges and history ----
  *
  *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version|tool]   of this node, or of all
- *     GET /api/v1/edges, /api/v1/top[?mesh=false]                   of all nodes
+ *     GET /api/v1/edges[?mesh=false]                                     of all nodes
  *
  * Counts are from the start of each process. Rates and quantiles cover window_s. With ?since= or
  * ?until=, all figures come from the history and cover that period.
@@ -83,7 +83,7 @@ static const struct view {
 } views[] = {
     { "stat", TRAFFIC_BY_SUBSET, ALL_DIRECTIONS, 60 },
     { "edges", TRAFFIC_BY_CALLER, OUTBOUND, 60 },
-    { "top", TRAFFIC_BY_CALLER | TRAFFIC_BY_SUBSET | TRAFFIC_BUSIEST_FIRST, OUTBOUND, 10 },
+    { "top", TRAFFIC_BY_CALLER | TRAFFIC_BY_SUBSET, OUTBOUND, 10 }, /* version 0.2.0 asks for it */
     { "history", TRAFFIC_DETAILED, OUTBOUND, 60 },
 };
 enum { VIEW_STAT, VIEW_EDGES, VIEW_TOP, VIEW_HISTORY };
@@ -328,12 +328,6 @@ void
 api_edges(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     reply(n, c, r, VIEW_EDGES);
-}
-
-void
-api_top(struct node *n, struct admin_call *c, const struct admin_request *r)
-{
-    reply(n, c, r, VIEW_TOP);
 }
 
 void

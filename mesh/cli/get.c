@@ -4,7 +4,7 @@
 
 static const struct list_column columns[] = {
     { "KIND", "kind" },
-    { "NAMESPACE", "namespace" },
+    { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
     { "NAME", "name" },
     { "STATE", "state" },
     { "VERSION", "version", LIST_VERSION },

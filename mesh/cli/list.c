@@ -148,7 +148,7 @@ is_shown(const struct list_column *c, struct tree *const *rows, size_t count, bo
         const char *text = ask_text_or(rows[r], c->key, "");
 
         if ((c->shown == LIST_IF_ANY && text[0] && strcmp(text, "0") != 0) ||
-            (c->shown == LIST_IF_SEVERAL && !ask_is(rows[0], c->key, text)) ||
+            (c->shown == LIST_IF_NOT_DEFAULT && strcmp(text, "default") != 0) ||
             (c->shown == LIST_IF_PRESENT && tree_find(rows[r], c->key)))
             return true;
     }
@@ -214,4 +214,55 @@ list_period_path(struct ask *a, const char *path, const struct list_period *p)
 {
     path = ask_param(a, path, "since", time_for_node(a, p->since));
     return ask_param(a, path, "until", time_for_node(a, p->until));
+}
+
+/* ---- asking ---- */
+
+static int
+fetch(struct ask *a, const char *path, const char *service, const char *ns)
+{
+    path = ask_param(a, ask_param(a, path, "namespace", ns), "service", service);
+    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+}
+
+static int
+refuse_unless_listed(struct ask *a, const char *command, const char *service, const char *ns)
+{
+    const struct tree *list = ask_list(a->root, "services");
+    const char **names = gs_arena_alloc(&a->arena, (list->count + 1) * sizeof(*names));
+    const char *near;
+
+    for (size_t i = 0; i < list->count; i++) {
+        names[i] = ask_text_or(list->items[i], "service", "");
+        if (strcmp(names[i], service) == 0)
+            return CLI_GO_ON;
+    }
+    near = gs_did_you_mean(service, strlen(service), names, list->count);
+    return cli_fail(CLI_REFUSED,
+                    near ? gs_arena_printf(&a->arena, "did you mean %s?", near)
+                         : "gossamer services lists them",
+                    "%s: there is no service %s%s%s", command, service, ns ? " in namespace " : "",
+                    ns ? ns : "");
+}
+
+int
+list_fetch(struct ask *a, const char *path, const char *name, const char *service, const char *ns)
+{
+    const char *dot = service && !ns ? strchr(service, '.') : NULL;
+    struct ask services = { .socket = a->socket };
+    int code = fetch(a, path, service, ns);
+
+    if (code == CLI_GO_ON && ask_list(a->root, name)->count == 0 && dot) { /* no name with a dot */
+        ns = dot + 1;
+        service = gs_arena_strdup(&a->arena, gs_slice(service, (size_t)(dot - service)));
+        code = fetch(a, path, service, ns);
+    }
+    if (code != CLI_GO_ON || !service || ask_list(a->root, name)->count > 0)
+        return code;
+    ask_open(&services); /* a service that exists may have no rows */
+    code = fetch(&services, "/api/v1/services", NULL, ns);
+    if (code == CLI_GO_ON)
+        code = refuse_unless_listed(&services, name, service, ns);
+    (void)ask_close(&services, code);
+    return code;
 }

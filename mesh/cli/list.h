@@ -36,10 +36,10 @@ enum list_form {
 /* When a default table has the column. A wide table has all, except for the last kind. */
 enum list_shown {
     LIST_ALWAYS,
-    LIST_WIDE,       /* never */
-    LIST_IF_ANY,     /* if some row has a value other than 0 */
-    LIST_IF_SEVERAL, /* if the rows differ in it */
-    LIST_IF_PRESENT, /* if some row has the field */
+    LIST_WIDE,           /* never */
+    LIST_IF_ANY,         /* if some row has a value other than 0 */
+    LIST_IF_NOT_DEFAULT, /* if a row has another value than "default" */
+    LIST_IF_PRESENT,     /* if some row has the field */
 };
 
 struct list_column {
@@ -48,6 +48,11 @@ struct list_column {
     enum list_shown shown;
 };
 
+/* GET of a list, for one service and namespace; either may be NULL. `name` is that of the list and
+ * of the command. The service may be "web.prod". If it does not exist, that is an error with a
+ * suggestion. Returns as ask_node(). */
+int list_fetch(struct ask *a, const char *path, const char *name, const char *service,
+               const char *ns);
 void list_print(const struct list_column *columns, size_t count, struct tree *const *rows,
                 size_t row_count, enum cli_format format);
 /* "45s", "3m20s", "5h10m", "12d3h" */

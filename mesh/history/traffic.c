@@ -546,22 +546,10 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
     json_obj_end(j);
 }
 
-static int
-compare_rates(const void *x, const void *y)
-{
-    const struct row *a = *(const struct row *const *)x, *b = *(const struct row *const *)y;
-
-    if (a->counts[MILLI_RPS] == b->counts[MILLI_RPS])
-        return compare_keys(&a->key, &b->key);
-    return a->counts[MILLI_RPS] > b->counts[MILLI_RPS] ? -1 : 1;
-}
-
 void
 traffic_write(struct traffic *t, struct json_out *j)
 {
     settle(t);
-    if ((t->options & TRAFFIC_BUSIEST_FIRST) && t->rows.count > 0)
-        qsort(t->rows.items, t->rows.count, sizeof(struct row *), compare_rates);
     for (size_t i = 0; i < t->rows.count; i++)
         write_row(t, t->rows.items[i], j);
 }

@@ -18,10 +18,9 @@ enum traffic_option {
     TRAFFIC_BY_PROVIDER = 1 << 5,
     TRAFFIC_BY_MODEL = 1 << 6,
     TRAFFIC_BY_TIME = 1 << 7,
-    TRAFFIC_ALL_SERVICES = 1 << 8,  /* one row for all services and ports */
-    TRAFFIC_BUSIEST_FIRST = 1 << 9, /* instead of by name */
-    TRAFFIC_DETAILED = 1 << 10,     /* with bytes, first attempts and reasons */
-    TRAFFIC_FOR_NODE = 1 << 11,     /* write what traffic_merge() needs */
+    TRAFFIC_ALL_SERVICES = 1 << 8, /* one row for all services and ports */
+    TRAFFIC_DETAILED = 1 << 10,    /* with bytes, first attempts and reasons */
+    TRAFFIC_FOR_NODE = 1 << 11,    /* write what traffic_merge() needs */
     /* By the label of the instance too, with histograms and sums of squares: for `compare`. */
     TRAFFIC_SAMPLES = 1 << 12,
     TRAFFIC_BY_TOOL = 1 << 13, /* only calls of MCP tools; their latency ends with the result */

@@ -1,0 +1,481 @@
+/* traffic.c - `gossamer stat` and `edges`: the requests of the whole mesh in one period. */
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include "mesh/cli/command.h"
+#include "mesh/cli/list.h"
+
+enum by { BY_SERVICE, BY_NODE, BY_CALLER, BY_VERSION, BY_TOOL, BY_DEFAULT };
+
+static struct {
+    const char *ns;
+    uint32_t by;
+    bool local, watch, once;
+    struct list_period period;
+} given = { .by = BY_DEFAULT };
+
+/* ---- columns ---- */
+
+/* clang-format off */
+#define KEY_COLUMNS                                                                                \
+    { "SERVICE", "service" },                                                                      \
+    { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },                                  \
+    { "PORT", "port", LIST_TEXT, LIST_WIDE },                                                      \
+    { "SUBSET", "subset", LIST_TEXT, LIST_IF_ANY },                                                \
+    { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },                                          \
+    { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },                                            \
+    { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT }
+/* clang-format on */
+
+static const struct list_column stat_columns[] = {
+    KEY_COLUMNS,
+    { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
+    { "REQUESTS", "requests" },
+    { "FAILED", "failed" },
+    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY },
+    { "CANCELLED", "cancelled", LIST_TEXT, LIST_IF_ANY },
+    { "SUCCESS", "success_rate", LIST_PERCENT },
+    { "RPS", "rps", LIST_RATE },
+    { "P50", "p50_ms", LIST_MS },
+    { "P95", "p95_ms", LIST_MS, LIST_WIDE },
+    { "P99", "p99_ms", LIST_MS },
+    { "TOTAL P99", "total_p99_ms", LIST_MS, LIST_WIDE },
+    { "ACTIVE", "active", LIST_TEXT, LIST_WIDE },
+    { "RETRIES", "retries", LIST_TEXT, LIST_WIDE },
+    { "CODES", "codes", LIST_ITEMS, LIST_WIDE },
+    { "FLAGS", "flags", LIST_ITEMS, LIST_WIDE },
+    { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, LIST_WIDE },
+    { "CALLERS", "callers", LIST_ITEMS, LIST_WIDE },
+};
+
+static const struct list_column token_columns[] = {
+    KEY_COLUMNS,
+    { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
+    { "INPUT TOKENS", "input_tokens", LIST_TOKENS },
+    { "OUTPUT TOKENS", "output_tokens", LIST_TOKENS },
+    { "UNKNOWN", "usage_unknown", LIST_TEXT, LIST_WIDE },
+    { "PARTIAL", "usage_partial" },
+    { "FIRST TOKEN P50", "first_token_p50_ms", LIST_MS },
+    { "P99", "first_token_p99_ms", LIST_MS },
+};
+
+static const struct list_column tcp_columns[] = {
+    KEY_COLUMNS,
+    { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
+    { "CONNECTIONS", "connections" },
+    { "OPEN", "open_connections" },
+    { "RECEIVED", "received_bytes", LIST_BYTES },
+    { "SENT", "sent_bytes", LIST_BYTES },
+    { "DURATION", "connection_mean_ms", LIST_SPAN_MS },
+};
+
+static const struct list_column tool_columns[] = {
+    KEY_COLUMNS,
+    { "TOOL", "tool" },
+    { "CALLS", "requests" },
+    { "FAILED", "failed" },
+    { "TOOL ERRORS", "tool_errors" },
+    { "4XX", "client_errors", LIST_TEXT, LIST_WIDE },
+    { "CANCELLED", "cancelled", LIST_TEXT, LIST_WIDE },
+    { "SUCCESS", "success_rate", LIST_PERCENT },
+    { "RPS", "rps", LIST_RATE, LIST_WIDE },
+    { "P50", "p50_ms", LIST_MS },
+    { "P95", "p95_ms", LIST_MS, LIST_WIDE },
+    { "P99", "p99_ms", LIST_MS },
+    { "CALLERS", "callers", LIST_ITEMS, LIST_WIDE },
+};
+
+static const struct list_column edge_columns[] = {
+    { "CALLER", "caller" },
+    { "CALLER VERSION", "caller_version", LIST_TEXT, LIST_IF_PRESENT },
+    { "SERVICE", "service" },
+    { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+    { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },
+    { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
+    { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT },
+    { "REQUESTS", "requests" },
+    { "FAILED", "failed" },
+    { "SUCCESS", "success_rate", LIST_PERCENT },
+    { "RPS", "rps", LIST_RATE },
+    { "P50", "p50_ms", LIST_MS },
+    { "P99", "p99_ms", LIST_MS },
+    { "SECURED", "secured" },
+    { "OPEN", "open_connections", LIST_TEXT, LIST_IF_ANY },
+    { "ACTIVE", "active", LIST_TEXT, LIST_WIDE },
+    { "CONNECTIONS", "connections", LIST_TEXT, LIST_WIDE },
+    { "RECEIVED", "received_bytes", LIST_BYTES, LIST_WIDE },
+    { "SENT", "sent_bytes", LIST_BYTES, LIST_WIDE },
+    { "DURATION", "connection_mean_ms", LIST_SPAN_MS, LIST_WIDE },
+    { "TOTAL P99", "total_p99_ms", LIST_MS, LIST_WIDE },
+    { "PORT", "port", LIST_TEXT, LIST_WIDE },
+    { "RETRIES", "retries", LIST_TEXT, LIST_WIDE },
+    { "CODES", "codes", LIST_ITEMS, LIST_WIDE },
+    { "FLAGS", "flags", LIST_ITEMS, LIST_WIDE },
+    { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, LIST_WIDE },
+    { "INPUT TOKENS", "input_tokens", LIST_TOKENS, LIST_WIDE },
+    { "OUTPUT TOKENS", "output_tokens", LIST_TOKENS, LIST_WIDE },
+    { "UNKNOWN", "usage_unknown", LIST_TEXT, LIST_WIDE },
+    { "PARTIAL", "usage_partial", LIST_TEXT, LIST_WIDE },
+    { "RELAYED TOKENS", "relayed_tokens", LIST_TEXT, LIST_WIDE },
+    { "TOKENS", "tokens_by_model", LIST_ITEMS, LIST_WIDE },
+};
+
+/* ---- asking ---- */
+
+static bool
+wants_text(const struct ask *a)
+{
+    return a->format == CLI_TABLE || a->format == CLI_WIDE;
+}
+
+static int
+fetch_period(struct ask *a, const char *view, const char *service, const struct list_period *p)
+{
+    static const char *const words[] = { "service", "node", "caller", "version", "tool" };
+    const char *path = gs_arena_printf(&a->arena, "/api/v1/%s?mesh=%s&by=%s", view,
+                                       given.local ? "false" : "true", words[given.by]);
+
+    return list_fetch(a, list_period_path(a, path, p), view, service, given.ns);
+}
+
+/* Without a period, a table covers the last minute, or else the last hour that a quiet mesh needs
+ * to show anything. JSON then has the counts since each process started. */
+static int
+fetch(struct ask *a, const char *view, const char *service)
+{
+    int code;
+
+    if (given.period.since || given.period.until || !wants_text(a))
+        return fetch_period(a, view, service, &given.period);
+    code = fetch_period(a, view, service, &(struct list_period){ "1m" });
+    if (code == CLI_GO_ON && ask_list(a->root, view)->count == 0)
+        code = fetch_period(a, view, service, &(struct list_period){ "1h" });
+    return code;
+}
+
+/* ---- one row for each service ---- */
+
+static bool
+is_same_service(const struct tree *a, const struct tree *b)
+{
+    return ask_is(a, "service", ask_text_or(b, "service", "")) &&
+           ask_is(a, "namespace", ask_text_or(b, "namespace", ""));
+}
+
+/* Keeps what the callers saw. Only a service without callers in the mesh keeps its inbound rows.
+ * The rows of a service are adjacent. Returns one that also has many other callers, or NULL. */
+static const char *
+drop_inbound(struct tree *rows)
+{
+    const char *hidden = NULL;
+    size_t kept = 0;
+
+    for (size_t first = 0, end = 0; first < rows->count; first = end) {
+        double sent = 0, received = 0;
+        bool has_outbound = false;
+
+        for (; end < rows->count && is_same_service(rows->items[first], rows->items[end]); end++) {
+            const struct tree *r = rows->items[end];
+
+            if (ask_is(r, "direction", "inbound"))
+                received += ask_number(r, "requests");
+            if (ask_is(r, "direction", "outbound")) {
+                sent +=
+                    ask_number(r, "requests") + ask_number(r, "retries") + ask_number(r, "active");
+                has_outbound = true;
+            }
+        }
+        if (has_outbound && received > 1.1 * sent + 10)
+            hidden = ask_text(rows->items[first], "service");
+        for (size_t i = first; i < end; i++) {
+            if (!has_outbound || !ask_is(rows->items[i], "direction", "inbound"))
+                rows->items[kept++] = rows->items[i];
+        }
+    }
+    rows->count = kept;
+    return hidden;
+}
+
+static void
+remove_field(struct tree *row, const char *key)
+{
+    for (size_t i = 0; row->kind == TREE_MAP && i < row->count; i++) {
+        if (gs_slice_eq(row->pairs[i].key, gs_slice_str(key)))
+            row->pairs[i] = row->pairs[--row->count];
+    }
+}
+
+/* ---- printing ---- */
+
+static double
+uncounted_of(const struct tree *row)
+{
+    return ask_number(row, "usage_unknown") + ask_number(row, "usage_partial");
+}
+
+static bool
+has_tokens(const struct tree *row)
+{
+    return ask_number(row, "input_tokens") + ask_number(row, "output_tokens") + uncounted_of(row) >
+           0;
+}
+
+static bool
+has_connections(const struct tree *row)
+{
+    return tree_find(row, "connections") != NULL;
+}
+
+static void
+print_further_table(struct ask *a, const struct tree *rows, bool (*is_wanted)(const struct tree *),
+                    const struct list_column *columns, size_t column_count)
+{
+    struct tree **wanted = gs_arena_alloc(&a->arena, rows->count * sizeof(*wanted));
+    size_t count = 0;
+
+    for (size_t i = 0; i < rows->count; i++) {
+        if (is_wanted(rows->items[i]))
+            wanted[count++] = rows->items[i];
+    }
+    if (count > 0) {
+        (void)printf("\n");
+        list_print(columns, column_count, wanted, count, a->format);
+    }
+}
+
+static void
+print_tools(struct ask *a, const struct tree *rows)
+{
+    list_print(tool_columns, GS_COUNT(tool_columns), rows->items, rows->count, a->format);
+    for (size_t i = 0; i < rows->count; i++) {
+        if (!ask_is(rows->items[i], "tool", STAT_OTHER))
+            continue;
+        (void)printf(
+            "\n\"%s\" stands for tools with an unusual name, and for those beyond a limit:\n"
+            "%d for each service, and %d combinations of tool, caller and version.\n",
+            STAT_OTHER, STAT_TOOLS_MAX, STAT_TOOL_CELLS_MAX);
+        return;
+    }
+}
+
+static void
+print_stat(struct ask *a, struct tree rows)
+{
+    /* A node's rows are about its callers or about its instances, so both directions stay. */
+    bool is_merged = a->format == CLI_TABLE && given.by != BY_NODE && !given.local;
+    const char *hidden = is_merged ? drop_inbound(&rows) : NULL;
+    double uncounted = 0;
+
+    for (size_t i = 0; i < rows.count; i++) {
+        uncounted += uncounted_of(rows.items[i]);
+        if (is_merged)
+            remove_field(rows.items[i], "direction");
+    }
+    if (given.by == BY_TOOL) {
+        print_tools(a, &rows);
+        return;
+    }
+    list_print(stat_columns, GS_COUNT(stat_columns), rows.items, rows.count, a->format);
+    print_further_table(a, &rows, has_tokens, token_columns, GS_COUNT(token_columns));
+    print_further_table(a, &rows, has_connections, tcp_columns, GS_COUNT(tcp_columns));
+    if (uncounted > 0)
+        (void)printf("\n~ marks an estimate. Responses without a final count: %.0f.\n", uncounted);
+    if (hidden)
+        (void)printf("\n%s has received more requests than its callers in the mesh have sent: see "
+                     "-o wide.\n",
+                     hidden);
+}
+
+/* Nodes widen a period to whole steps. */
+static void
+print_period(struct ask *a)
+{
+    double since_s = ask_number(a->root, "since"), until_s = ask_number(a->root, "until");
+
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "\nFrom %s to %s.\n", list_time_text(&a->arena, since_s, LIST_DATE_TIME),
+                  list_time_text(&a->arena, until_s, LIST_DATE_TIME));
+}
+
+static int
+show(struct invocation *in, const char *view)
+{
+    struct ask *a = &in->ask;
+    int code = fetch(a, view, in->operands[0]);
+    const struct tree *rows = ask_list(a->root, view);
+
+    if (code != CLI_GO_ON || ask_print_json(a))
+        return code;
+    list_print_missing(a->root);
+    if (rows->count == 0) {
+        (void)fprintf(stderr, "there were no %s %s\n",
+                      given.by == BY_TOOL ? "calls of MCP tools" : "requests",
+                      given.period.since || given.period.until ? "in this period"
+                                                               : "in the last hour");
+        return code;
+    }
+    if (strcmp(view, "stat") == 0)
+        print_stat(a, *rows);
+    else if (given.by == BY_TOOL)
+        print_tools(a, rows);
+    else
+        list_print(edge_columns, GS_COUNT(edge_columns), rows->items, rows->count, a->format);
+    print_period(a);
+    return code;
+}
+
+static int
+compare_rates(const void *x, const void *y)
+{
+    double a = ask_number(*(struct tree *const *)x, "rps"),
+           b = ask_number(*(struct tree *const *)y, "rps");
+
+    return (a < b) - (a > b);
+}
+
+static void
+print_busiest(struct ask *a, size_t rows_max)
+{
+    const struct tree *rows = ask_list(a->root, "edges");
+    bool by_tool = given.by == BY_TOOL;
+
+    list_print_missing(a->root);
+    if (rows->count == 0)
+        return;
+    qsort(rows->items, rows->count, sizeof(*rows->items), compare_rates);
+    list_print(by_tool ? tool_columns : edge_columns,
+               by_tool ? GS_COUNT(tool_columns) : GS_COUNT(edge_columns), rows->items,
+               rows->count < rows_max ? rows->count : rows_max, a->format);
+}
+
+/* Redraws the terminal every second, until a signal or an error ends it. */
+static int
+watch(struct invocation *in)
+{
+    bool repeats = !given.once && isatty(STDOUT_FILENO);
+    int code;
+
+    do {
+        struct ask a = { .socket = in->ask.socket, .format = in->ask.format };
+        struct winsize size = { 0 };
+
+        ask_open(&a);
+        code = fetch_period(&a, "edges", in->operands[0], &(struct list_period){ "10s" });
+        if (code == CLI_GO_ON) {
+            if (repeats)
+                (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
+            (void)printf("%sThe last %.0f seconds.%s\n", repeats ? "\033[H\033[J" : "",
+                         ask_number(a.root, "window_s"), repeats ? " Ctrl-C quits." : "");
+            print_busiest(&a, size.ws_row > 4 ? size.ws_row - 4u : SIZE_MAX);
+        }
+        code = ask_close(&a, code);
+    } while (repeats && code == CLI_GOOD && fflush(stdout) == 0 && sleep(1) == 0);
+    return code;
+}
+
+/* ---- the commands ---- */
+
+/* clang-format off */
+#define TRAFFIC_OPTIONS                                                                            \
+    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only this namespace" },                        \
+    { 0, "by", CLI_VALUE, &given.by, "WHAT",                                                       \
+      "a row for each service, node, caller, version or MCP tool",                                 \
+      CLI_WORDS("service|node|caller|version|tool") },                                             \
+    { 0, "local", CLI_SWITCH, &given.local, NULL, "only this node" }
+/* clang-format on */
+
+static const struct cli_option stat_options[] = { TRAFFIC_OPTIONS,
+                                                  LIST_PERIOD_OPTIONS(given.period) };
+
+static int
+run_stat(struct invocation *in)
+{
+    if (given.by == BY_DEFAULT)
+        given.by = in->ask.format == CLI_TABLE ? BY_SERVICE : BY_NODE;
+    return show(in, "stat");
+}
+
+const struct command cmd_stat = {
+    .name = "stat",
+    .summary = "show requests, failures and latency",
+    .help = "Show the requests to each service in the whole mesh, as its callers saw them. For "
+            "example:\n"
+            "  gossamer stat web --since 20m --by version\n\n"
+            "The table covers the last minute, or the last hour if that minute had no requests.\n"
+            "Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n\n"
+            "  SUBSET       for an external service, also the attempts at each of its targets\n"
+            "  CANCELLED    the caller gave up before any response\n"
+            "  SUCCESS      neither failed nor cancelled; at a target, a 429 is no success either\n"
+            "  P50, P99     the time to the response headers; for TCP, the time to connect\n"
+            "  TOTAL P99    the time to the last byte\n"
+            "  ~            an estimate of tokens, for responses without a final count\n"
+            "  PARTIAL      streams of a model that broke\n"
+            "  RECEIVED     bytes from TCP clients\n"
+            "  DURATION     the mean of the closed TCP connections\n"
+            "  TOOL ERRORS  failures inside a 200 response: `isError`, or an error of JSON-RPC\n\n"
+            "A TCP connection counts as a request once it has ended or failed.\n"
+            "-o wide, json and yaml have a row for each node and direction. Without --since or "
+            "--until,\n"
+            "JSON and YAML have the counts since each process started, and the rates of the last "
+            "minute.",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(stat_options),
+    .run = run_stat,
+};
+
+static const struct cli_option edges_options[] = {
+    TRAFFIC_OPTIONS,
+    LIST_PERIOD_OPTIONS(given.period),
+    { 'w', "watch", CLI_SWITCH, &given.watch, NULL,
+      "show the busiest first, and update every second" },
+};
+
+static int
+run_edges(struct invocation *in)
+{
+    if (given.by == BY_DEFAULT)
+        given.by = BY_SERVICE;
+    if (given.watch && (given.period.since || given.period.until))
+        return cli_refuse_both("edges", "--watch", given.period.since ? "--since" : "--until");
+    if (given.watch && !wants_text(&in->ask))
+        return cli_refuse_both("edges", "--watch", "-o json or yaml");
+    return given.watch ? watch(in) : show(in, "edges");
+}
+
+const struct command cmd_edges = {
+    .name = "edges",
+    .summary = "show who calls which service",
+    .help =
+        "Show who calls which service in the whole mesh. The period is as for gossamer stat.\n\n"
+        "  SECURED         no request crossed the network without TLS\n"
+        "  OPEN            TCP connections that are open now\n"
+        "  UNKNOWN         responses of models without a token count\n"
+        "  PARTIAL         responses of models with an incomplete count\n"
+        "  ~               an estimate of the tokens that these responses have not reported\n"
+        "  RELAYED TOKENS  the service has passed them on; they count at its own call to the model",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(edges_options),
+    .run = run_edges,
+};
+
+static const struct cli_option top_options[] = {
+    TRAFFIC_OPTIONS,
+    { 0, "once", CLI_SWITCH, &given.once, NULL, "print one table, also on a terminal" },
+};
+
+static int
+run_top(struct invocation *in)
+{
+    given.watch = wants_text(&in->ask);
+    return run_edges(in);
+}
+
+const struct command cmd_top = {
+    .name = "top",
+    .summary = "watch the busiest callers and services",
+    .help = "The former name of gossamer edges --watch.",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(top_options),
+    .run = run_top,
+};

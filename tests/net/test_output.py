@@ -1,0 +1,64 @@
+"""What an operator reads. A stub gives the commands fixed responses, so each test names its input."""
+import http.server
+import json
+import re
+import socketserver
+import threading
+
+import pytest
+
+from lib.gossamer import cli
+
+
+@pytest.fixture
+def stub(mesh):
+    """stub(document, ...) returns the options of a command. Its requests get these responses in turn."""
+    responses, paths = [], []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            paths.append(self.path)
+            body = json.dumps(responses.pop(0)).encode()
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    def give(*documents):
+        responses[:], paths[:] = documents, []
+        return "--socket", server.server_address
+
+    give.paths = paths
+    with socketserver.UnixStreamServer(str(mesh.folder / "stub"), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01, ), daemon=True).start()
+        yield give
+        server.shutdown()
+
+
+def table(text):
+    """The first table, as a dict for each row."""
+    header, *rows = (re.split("  +", line) for line in text.split("\n\n")[0].splitlines())
+    return [dict(zip(header, row, strict=True)) for row in rows]
+
+
+def traffic(name, direction, requests, **more):
+    return {"service": name, "namespace": "default", "direction": direction, "requests": requests, "failed": 0,
+            "success_rate": 1, "rps": 1, "p50_ms": 0, "p99_ms": 0, **more}
+
+
+def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
+    rows = [traffic("db", "outbound", 0), traffic("edge", "inbound", 7, p50_ms=0.01),
+            traffic("web", "inbound", 100002), traffic("web", "outbound", 100000, failed=1, success_rate=0.99999)]
+    out, err = cli("stat", *stub({"stat": rows, "since": 60, "until": 120}))
+    assert [(r["SERVICE"], r["REQUESTS"], r["SUCCESS"], r["P50"]) for r in table(out)] == [
+        ("db", "0", "-", "-"), ("edge", "7", "100.00%", "0.1 ms"), ("web", "100000", "99.99%", "-")]
+    assert re.search(r"From .*:00 to .*:00\.", err) and "since=1m" in stub.paths[0]
+    assert "more requests" not in out
+    rows[2]["requests"] *= 2
+    assert "web has received more requests" in cli("stat", *stub({"stat": rows}))[0]
+    assert len(table(cli("stat", "-o", "wide", *stub({"stat": rows}))[0])) == 4
+
+
+@pytest.mark.parametrize("command, longer", [("stat", "since=1h"), ("edges", "since=1h")])
+def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
+    cli(command, *stub({command: []}, {command: []}))
+    assert len(stub.paths) == 2 and stub.paths[1].endswith(longer)
+    cli(command, "--since", "20m", *stub({command: []}))
+    assert len(stub.paths) == 1 and "since=20m" in stub.paths[0]
