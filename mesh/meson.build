@@ -61,6 +61,7 @@ mesh_sources = files(
     'cli/analyze.c',
     'cli/apply.c',
     'cli/ask.c',
+    'cli/causes.c',
     'cli/change.c',
     'cli/check.c',
     'cli/check_machine.c',

@@ -1,6 +1,9 @@
-/* why.c - `gossamer why`: what happened to a request. */
+/* why.c - `gossamer why`: the causes of failures, or what happened to one request. */
+#include "mesh/cli/causes.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
+
+#define RECENT "5m"
 
 static const char *
 url_of(struct gs_arena *a, const struct tree *r)
@@ -76,45 +79,18 @@ print_request(struct ask *a, const struct tree *r)
 }
 
 static void
-print_table(const struct tree *list, enum cli_format format)
+print_requests(const struct tree *list)
 {
     static const struct list_column columns[] = {
-        { "TIME", "time" },
-        { "AT", "at" },
-        { "CALLER", "caller", LIST_TEXT, LIST_WIDE },
-        { "METHOD", "method" },
-        { "HOST", "host" },
-        { "PATH", "path" },
-        { "STATUS", "status" },
-        { "FLAG", "flag" },
-        { "ATTEMPTS", "attempts", LIST_TEXT, LIST_WIDE },
-        { "ENDPOINT", "endpoint", LIST_TEXT, LIST_WIDE },
-        { "WHY", "why", LIST_WHY },
-        { "ID", "id" },
+        { "TIME", "time" },         { "AT", "at" },
+        { "CALLER", "caller" },     { "METHOD", "method" },
+        { "HOST", "host" },         { "PATH", "path" },
+        { "STATUS", "status" },     { "FLAG", "flag" },
+        { "ATTEMPTS", "attempts" }, { "ENDPOINT", "endpoint" },
+        { "WHY", "why", LIST_WHY }, { "ID", "id" },
     };
 
-    list_print(columns, GS_COUNT(columns), list->items, list->count, format);
-}
-
-static int
-print(struct ask *a, const char *id, bool is_filtered)
-{
-    const struct tree *list = ask_list(a->root, "why");
-
-    list_print_missing(a->root);
-    if (list->count == 0 && id)
-        return cli_fail(
-            CLI_REFUSED,
-            "successful requests are not kept; of the others, only the last 256 and some examples",
-            "no node knows the request %s", id);
-    if (list->count == 0)
-        (void)printf(is_filtered ? "no failed or retried request matches these options\n"
-                                 : "no request has failed or was retried\n");
-    else if (!id)
-        print_table(list, a->format);
-    for (size_t i = 0; id && i < list->count; i++)
-        print_request(a, list->items[i]);
-    return CLI_GOOD;
+    list_print(columns, GS_COUNT(columns), list->items, list->count, CLI_WIDE);
 }
 
 static struct {
@@ -129,28 +105,71 @@ static const struct cli_option options[] = {
 };
 
 static int
+fetch(struct ask *a, const char *id, const struct list_period *period)
+{
+    const char *path = ask_param(a, list_period_path(a, "/api/v1/why", period), "id", id);
+
+    path = ask_param(a, ask_param(a, path, "service", given.service), "namespace", given.ns);
+    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+}
+
+/* Old failures must not bury the current ones. So they show only if there are no others. */
+static int
 run(struct invocation *in)
 {
     struct ask *a = &in->ask;
     const char *id = in->operands[0];
-    const char *path = ask_param(a, list_period_path(a, "/api/v1/why", &given.period), "id", id);
-    int code;
+    bool has_period = given.period.since || given.period.until;
+    bool is_recent = !id && !has_period && a->format == CLI_TABLE;
+    int code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
+    const struct tree *list;
 
-    path = ask_param(a, ask_param(a, path, "service", given.service), "namespace", given.ns);
-    code = ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && is_recent && ask_list(a->root, "why")->count == 0) {
+        is_recent = false;
+        code = fetch(a, id, &given.period);
+    }
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
-    return print(a, id, given.period.since || given.period.until || given.service || given.ns);
+    list = ask_list(a->root, "why");
+    list_print_missing(a->root);
+    if (list->count == 0 && id)
+        return cli_fail(
+            CLI_REFUSED,
+            "successful requests are not kept; of the others, only the last 256 and some examples",
+            "no node knows the request %s", id);
+    if (list->count == 0) {
+        (void)printf(has_period || given.service || given.ns
+                         ? "no failed or retried request matches these options\n"
+                         : "no request has failed or was retried\n");
+    } else if (id) {
+        for (size_t i = 0; i < list->count; i++)
+            print_request(a, list->items[i]);
+    } else if (a->format == CLI_WIDE) {
+        print_requests(list);
+    } else {
+        causes_print(&a->arena, list);
+        (void)fflush(stdout);
+        (void)fprintf(stderr, "\nCOUNT is of the attempts that the nodes have kept from %s.\n%s\n",
+                      is_recent    ? "the last 5 minutes"
+                      : has_period ? "this period"
+                                   : "the last day",
+                      cli_hint(&a->arena, "For one request, run gossamer why EXAMPLE."));
+    }
+    return code;
 }
 
 const struct command cmd_why = {
     .name = "why",
-    .summary = "show what happened to a request",
-    .help = "Show what happened to a request, on all nodes that it passed. The id is in the\n"
-            "x-request-id header of requests to services, and of responses that the proxy makes\n"
-            "itself. Its beginning is enough. Without an id, list the last requests that failed,\n"
-            "were retried, got a 4xx response, or were cancelled. Each node lists at most 256\n"
-            "failures and 256 others. It keeps examples of each kind of failure for a day.",
+    .summary = "show why requests fail, or what happened to one",
+    .help =
+        "Group the failures of the whole mesh by service, instance and cause, the likeliest\n"
+        "first. That covers the last 5 minutes, or the last day if they had no failures.\n"
+        "-o wide lists each request that failed, was retried, got a 4xx response, or was\n"
+        "cancelled. Each node lists at most 256 failures and 256 others. It keeps examples of\n"
+        "each kind of failure for a day.\n\n"
+        "With an id, show what happened to that request on all nodes that it passed. The id is\n"
+        "in the x-request-id header of requests to services, and of responses that the proxy\n"
+        "makes itself. Its beginning is enough.",
     .operands = { "[REQUEST-ID]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,

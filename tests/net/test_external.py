@@ -245,7 +245,7 @@ def test_operators_see_a_target_that_cannot_be_reached(mesh):
     out = n.cli("check")[0]
     assert f"llm at {closed} (connection refused" in out and "can be reached" not in out
     wait_for("the retry", lambda: f"retried after: connection refused or unreachable, endpoint {closed}"
-             in n.cli("why")[0])
+             in n.cli("why", "-o", "wide")[0])
     assert f"{app.address} outside the mesh" in n.cli("why", app.requests[-1].get("X-Request-Id"))[0]
 
 
@@ -269,7 +269,7 @@ def test_a_revoked_key_fails_over_and_is_reported(mesh):
     assert {(r["direction"], r["subset"]): (r["requests"], r["failed"])
             for r in n.json("stat", "llm")["stat"]} == {
         ("outbound", ""): (3, 0), ("target", a.address): (3, 3), ("target", b.address): (3, 0)}
-    assert f"refused this node's key, endpoint {a.address}" in n.cli("why")[0]
+    assert f"refused this node's key, endpoint {a.address}" in n.cli("why", "-o", "wide")[0]
     assert f"llm at {a.address} (the provider refused" in n.cli("check")[0]
     a.status = 200
     wait_for("the first target", lambda: n.ask(host="llm").body == b"a")

@@ -4,6 +4,7 @@ import json
 import re
 import socketserver
 import threading
+import time
 
 import pytest
 
@@ -56,9 +57,33 @@ def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
     assert len(table(cli("stat", "-o", "wide", *stub({"stat": rows}))[0])) == 4
 
 
-@pytest.mark.parametrize("command, longer", [("stat", "since=1h"), ("edges", "since=1h")])
+@pytest.mark.parametrize("command, longer", [("stat", "since=1h"), ("edges", "since=1h"), ("why", "why")])
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
     assert len(stub.paths) == 2 and stub.paths[1].endswith(longer)
     cli(command, "--since", "20m", *stub({command: []}))
     assert len(stub.paths) == 1 and "since=20m" in stub.paths[0]
+
+
+def record(caller, name, status, *tries, direction="outbound", flag="-", **more):
+    """tries: (endpoint, status, flag, reason)"""
+    return {"time": time.strftime("%FT%T.000Z", time.gmtime()), "id": f"{caller}-{name}", "direction": direction,
+            "caller": f"default/{caller}", "service": f"default/{name}:80", "status": status, "flag": flag,
+            "tries": [dict(zip(("endpoint", "status", "flag", "reason"), t)) for t in tries], **more}
+
+
+def test_why_starts_with_the_likeliest_cause(stub):
+    refused = ("db1", 0, "UF", "connection refused")
+    records = [*[record("me", "web", 404, ("web1", 404, "-"))] * 9,
+               *[record("web", "llm", 200, ("llm1", 429, "-"), ("llm2", 200, "-"))] * 8,
+               *[record("me", "web", 500, ("web1", 500, "-"))] * 7,
+               *[record("me", "web", 500, ("web1", 500, "-"), direction="inbound")] * 7,
+               record("web", "db", 503, refused, refused, flag="UF", why="connection refused, endpoint db1, attempt 2/2"),
+               record("outsider", "api", 403, direction="inbound", flag="RBAC", why="denied")]
+    assert [(r["SERVICE"], r["INSTANCE"], r["COUNT"], r["CAUSE"]) for r in table(cli("why", *stub({"why": records}))[0])] == [
+        ("db", "db1", "2", "UF: connection refused"),
+        ("web", "web1", "7", "500: the service sent this status"),
+        ("llm", "llm1", "8", "429: the service sent this status; another attempt succeeded"),
+        ("web", "web1", "9", "404: the service sent this status"),
+        ("api", "-", "1", "403 RBAC: denied")]
+    assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)

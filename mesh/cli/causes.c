@@ -1,0 +1,226 @@
+/* causes.c - see causes.h. */
+#include "mesh/cli/causes.h"
+
+#include <stdlib.h>
+#include <time.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/vec.h>
+
+#include "mesh/cli/list.h"
+#include "mesh/history/period.h"
+
+#define UUID_LEN 36
+#define ID_SHOWN 8 /* characters of a UUID */
+#define OUTPUT_BYTES_MAX (64u << 20)
+
+enum harm {               /* the worst first */
+            HARM_FAILED,  /* the caller got a failure */
+            HARM_RELAYED, /* likewise, but the service calls another one that fails */
+            HARM_RETRIED, /* another attempt succeeded */
+            HARM_CALLER,  /* a 4xx response, or the caller gave up */
+};
+
+struct cause {
+    const char *service, *instance, *node, *text;
+    const char *id; /* of the last request */
+    enum harm harm;
+    bool may_be_relayed; /* the service itself responded, or took too long */
+    size_t count;
+    uint64_t last_ms;
+};
+
+struct causes {
+    struct gs_arena *arena;
+    GS_VEC(struct cause *) all;
+    struct gs_map by_key;
+    struct gs_map sent;    /* the ids of outbound requests */
+    struct gs_map callers; /* services that got a failure from another one */
+};
+
+/* Of a request or an attempt. */
+static bool
+has_flag(const struct tree *t)
+{
+    return !ask_is(t, "flag", "-") && ask_text(t, "flag");
+}
+
+/* A 429 counts, because it is the service or a limit that refuses. */
+static bool
+is_failure(const struct tree *t)
+{
+    double status = ask_number(t, "status");
+
+    if (status >= 400 && status < 500 && status != 429)
+        return false;
+    return !ask_is(t, "flag", "DC") && (status >= 400 || has_flag(t) || ask_text(t, "why"));
+}
+
+/* "default/web:80" becomes "web", and "shop/web" becomes "web.shop". */
+static const char *
+short_name(struct gs_arena *a, const char *name)
+{
+    const char *slash = strchr(name, '/');
+    int ns_len =
+        slash && strncmp(name, "default/", strlen("default/")) != 0 ? (int)(slash - name) : 0;
+
+    return !slash ? name
+                  : gs_arena_printf(a, "%.*s%s%.*s", (int)strcspn(slash + 1, ":"), slash + 1,
+                                    ns_len > 0 ? "." : "", ns_len, name);
+}
+
+static const char *
+service_of(struct gs_arena *a, const struct tree *request)
+{
+    return short_name(a, ask_text_or(request, "service", ask_text_or(request, "host", "-")));
+}
+
+/* "503 UF: connection refused" */
+static const char *
+outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, enum harm harm)
+{
+    const char *status = ask_number(t, "status") > 0 ? ask_text(t, "status") : "";
+    const char *flag = has_flag(t) ? ask_text(t, "flag") : "";
+    const char *instance = strstr(reason, ", endpoint "); /* has its own column */
+
+    return gs_arena_printf(a, "%s%s%s%s%.*s%s", status, status[0] && flag[0] ? " " : "", flag,
+                           status[0] || flag[0] ? ": " : "",
+                           (int)(instance ? (size_t)(instance - reason) : strlen(reason)), reason,
+                           harm == HARM_RETRIED ? "; another attempt succeeded" : "");
+}
+
+static void
+add_attempt(struct causes *c, const struct tree *request, const struct tree *attempt, bool is_last)
+{
+    bool explains_itself = ask_text(attempt, "reason") || !is_last;
+    const struct tree *outcome = explains_itself ? attempt : request;
+    const char *reason = ask_text(outcome, explains_itself ? "reason" : "why"), *key;
+    struct cause new = {
+        .service = service_of(c->arena, request),
+        .instance = ask_text_or(attempt, "endpoint", "-"),
+        .node = ask_text_or(attempt, "node", "-"),
+        .harm = is_failure(request) ? HARM_FAILED : is_last ? HARM_CALLER : HARM_RETRIED,
+        .may_be_relayed = !has_flag(outcome) || ask_is(outcome, "flag", "UT"),
+    }, *cause;
+    uint64_t time_ms = 0;
+
+    if (!reason && !has_flag(outcome) && ask_number(outcome, "status") < 400)
+        return;
+    new.text =
+        outcome_text(c->arena, outcome, reason ? reason : "the service sent this status", new.harm);
+    key = gs_arena_printf(c->arena, "%s %s %s %s", new.service, new.instance, new.node, new.text);
+    cause = gs_map_find(&c->by_key, gs_slice_str(key));
+    if (!cause) {
+        cause = memcpy(gs_arena_alloc(c->arena, sizeof(new)), &new, sizeof(new));
+        (void)gs_map_put(&c->by_key, gs_slice_str(key), cause);
+        *GS_VEC_PUSH(&c->all) = cause;
+    }
+    cause->count++;
+    (void)period_read_time(gs_slice_str(ask_text_or(request, "time", "")), 0, &time_ms);
+    if (time_ms >= cause->last_ms) {
+        cause->last_ms = time_ms;
+        cause->id = ask_text_or(request, "id", "-");
+    }
+}
+
+static void
+add_request(struct causes *c, const struct tree *request)
+{
+    const struct tree *tries = ask_list(request, "tries");
+    const char *caller = short_name(c->arena, ask_text_or(request, "caller", ""));
+
+    if (tries->count == 0) /* no instance was chosen, or the node has version 0.2.0 */
+        add_attempt(c, request, request, true);
+    for (size_t i = 0; i < tries->count; i++)
+        add_attempt(c, request, tries->items[i], i + 1 == tries->count);
+    if (is_failure(request) && strcmp(caller, service_of(c->arena, request)) != 0)
+        (void)gs_map_put(&c->callers, gs_slice_str(caller), c);
+}
+
+/* Both nodes of a hop record a request. The caller's record has all attempts. */
+static void
+add_requests(struct causes *c, const struct tree *requests)
+{
+    for (size_t i = 0; i < requests->count; i++) {
+        const struct tree *r = requests->items[i];
+
+        if (!ask_is(r, "direction", "outbound"))
+            continue;
+        add_request(c, r);
+        if (ask_text(r, "id"))
+            (void)gs_map_put(&c->sent, gs_slice_str(ask_text(r, "id")), c);
+    }
+    for (size_t i = 0; i < requests->count; i++) {
+        const struct tree *r = requests->items[i];
+
+        if (!ask_is(r, "direction", "outbound") &&
+            !gs_map_find(&c->sent, gs_slice_str(ask_text_or(r, "id", ""))))
+            add_request(c, r);
+    }
+}
+
+static int
+compare_causes(const void *x, const void *y)
+{
+    const struct cause *a = *(struct cause *const *)x, *b = *(struct cause *const *)y;
+
+    if (a->harm != b->harm)
+        return a->harm < b->harm ? -1 : 1;
+    if (a->count != b->count)
+        return a->count > b->count ? -1 : 1;
+    return (a->last_ms < b->last_ms) - (a->last_ms > b->last_ms);
+}
+
+static void
+print_table(const struct causes *c)
+{
+    static const char *const headers[] = { "SERVICE", "INSTANCE", "NODE", "COUNT",
+                                           "LAST",    "EXAMPLE",  "CAUSE" };
+    struct cli_table t;
+    struct gs_buf out;
+
+    cli_table_init(&t, headers, GS_COUNT(headers));
+    for (size_t i = 0; i < c->all.count; i++) {
+        const struct cause *r = c->all.items[i];
+        bool is_uuid = strlen(r->id) == UUID_LEN && r->id[ID_SHOWN] == '-';
+
+        cli_table_row(
+            &t,
+            (const char *[]){
+                r->service, r->instance, r->node, gs_arena_printf(c->arena, "%zu", r->count),
+                list_age_text(c->arena, (double)time(NULL) - (double)r->last_ms / 1000),
+                is_uuid ? gs_arena_printf(c->arena, "%.*s", ID_SHOWN, r->id) : r->id, r->text });
+    }
+    gs_buf_init(&out, OUTPUT_BYTES_MAX);
+    cli_table_render(&t, cli_colour(stdout), &out);
+    cli_print(gs_buf_slice(&out));
+    gs_buf_fini(&out);
+    cli_table_fini(&t);
+}
+
+void
+causes_print(struct gs_arena *arena, const struct tree *requests)
+{
+    struct causes c = { .arena = arena };
+
+    gs_map_init(&c.by_key, gs_clock_ns());
+    gs_map_init(&c.sent, gs_clock_ns());
+    gs_map_init(&c.callers, gs_clock_ns());
+    add_requests(&c, requests);
+    for (size_t i = 0; i < c.all.count; i++) {
+        struct cause *r = c.all.items[i];
+
+        if (r->harm == HARM_FAILED && r->may_be_relayed &&
+            gs_map_find(&c.callers, gs_slice_str(r->service)))
+            r->harm = HARM_RELAYED;
+    }
+    if (c.all.count > 0)
+        qsort(c.all.items, c.all.count, sizeof(*c.all.items), compare_causes);
+    print_table(&c);
+    gs_map_fini(&c.callers);
+    gs_map_fini(&c.sent);
+    gs_map_fini(&c.by_key);
+    gs_free(c.all.items);
+}
