@@ -189,15 +189,24 @@ width_of(struct gs_slice text)
     return width;
 }
 
+/* A percent sign belongs to the number before it. */
+static size_t
+word_len(const char *text)
+{
+    size_t len = strcspn(text, " \n");
+
+    return strncmp(text + len, " %", 2) == 0 ? len + 1 + strcspn(text + len + 1, " \n") : len;
+}
+
 /* Removes the words of the next line from the text, and returns them. A word is never split. */
 static struct gs_slice
 take_line(const char **text, size_t room)
 {
-    struct gs_slice line = gs_slice(*text, strcspn(*text, " \n"));
+    struct gs_slice line = gs_slice(*text, word_len(*text));
 
     for (size_t width = width_of(line); line.ptr[line.len] == ' ';) {
         const char *blank = line.ptr + line.len;
-        struct gs_slice word = gs_slice(blank, 1 + strcspn(blank + 1, " \n"));
+        struct gs_slice word = gs_slice(blank, 1 + word_len(blank + 1));
 
         width += width_of(word);
         if (width > room)

@@ -1,6 +1,5 @@
-/* events.c - `gossamer events`: what happened in the mesh, in lines as in the log. */
+/* events.c - `gossamer events`: what happened in the mesh, as sentences or as in the log. */
 #include <math.h>
-#include <time.h>
 
 #include <gossamer/limits.h>
 
@@ -9,7 +8,6 @@
 #include "mesh/config/json.h"
 #include "mesh/history/period.h"
 
-#define EVENT_COLUMN 16
 #define LINE_BYTES_MAX 65536
 
 struct events {
@@ -23,34 +21,72 @@ struct events {
 
 /* ---- text ---- */
 
-static void
-put_time(struct gs_buf *out, double seconds)
-{
-    double whole = floor(seconds);
-    time_t t = (time_t)whole;
-    char text[32];
-    struct tm tm;
-
-    if (!localtime_r(&t, &tm) || strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", &tm) == 0)
-        return;
-    (void)gs_buf_printf(out, "%s.%03d", text, (int)((seconds - whole) * 1000));
-}
+/* {name} is a field. The first row applies whose fields the event has. NULL: only -o wide shows
+ * the event. */
+static const struct {
+    const char *event, *text;
+} sentences[] = {
+    { "clock.ahead", "A change from {origin} is {ahead_ms} ms in the future: check its clock" },
+    { "config.rejected", "The configuration was rejected: {place}: {why}" },
+    { "config.reloaded", "The configuration was reloaded" },
+    { "endpoint.ejected", "{address} of {service} was ejected for {for_ms} ms" },
+    { "endpoint.readmitted", "{address} of {service} was re-admitted" },
+    { "gossip.address", NULL },
+    { "history.began", "The history begins here" },
+    { "identity.enforced", "Mutual TLS is required" },
+    { "identity.expired", "The certificate of {id} has expired" },
+    { "identity.expiring", "The certificate of {id} expires in {expires_in_s} s" },
+    { "identity.loaded", "A certificate of {id} was loaded" },
+    { "identity.not_loaded", "A certificate cannot be loaded: {why}" },
+    { "keys.conflict", "Node {with} rotated the mesh key at the same time" },
+    { "keys.rotated", "The mesh key was rotated by {by}" },
+    { "member.alive", "Node {name} responds again" },
+    { "member.banned", "Node {name} was banned" },
+    { "member.cloned", "{address} and {clone} have the same node.key; the clone gets a new id" },
+    { "member.down", "Node {name} is dead" },
+    { "member.forgotten", "Node {name} was forgotten" },
+    { "member.known", "Node {name} is known as {was}" },
+    { "member.left", "Node {name} left the mesh" },
+    { "member.restarting", "Node {name} restarts" },
+    { "member.suspect", "Node {name} does not respond" },
+    { "member.twin", "Two nodes have the name {name}: {hint}" },
+    { "member.up", "Node {name} is alive" },
+    { "member.update", NULL },
+    { "mesh.other", "The node at {address} has the same key, but belongs to another mesh" },
+    { "mesh.ready", "The node is ready" },
+    { "note.arrived", "Note {ns}/{name} was deleted on {origin}{deleted}" },
+    { "note.arrived", "Note {ns}/{name} from {origin}: {text}" },
+    { "policy.arrived", "{kind} {ns}/{name} was deleted on {origin}{deleted}" },
+    { "policy.arrived", "{kind} {ns}/{name} was changed on {origin}" },
+    { "policy.conflict", "{key} was changed on two nodes at once" },
+    { "process.started", "A process started" },
+    { "record.arrived", NULL },
+    { "rollout.ended", "The rollout of {service} to {version} ended: {why}" },
+    { "rollout.paused", "The rollout of {service} to {version} was paused" },
+    { "rollout.promoted", "The rollout of {service} to {version} was promoted: {why}" },
+    { "rollout.refused", "The rollout of {service} to {version} was refused: {why}" },
+    { "rollout.resumed", "The rollout of {service} to {version} was resumed" },
+    { "rollout.rolled_back", "The rollout of {service} to {version} was rolled back: {why}" },
+    { "rollout.started", "The rollout of {service} to {version} started with {percent}%" },
+    { "rollout.step", "The rollout of {service} to {version} went on to {percent}%: {why}" },
+    { "services.declared", "The services of {file} were added" },
+    { "services.rejected", "A file of services was rejected: {why}" },
+    { "services.removed", "The services of {file} were removed" },
+    { "takeover.done", "A new process of version {version} took over" },
+    { "takeover.failed", "A new process could not take over: {why}" },
+};
 
 /* Texts of other nodes must not control the terminal. */
 static void
-put_text(struct gs_buf *out, struct gs_slice text)
+put_text(struct gs_buf *out, struct gs_slice text, bool quote)
 {
-    bool quote = text.len == 0;
-
-    for (size_t i = 0; i < text.len; i++)
-        quote = quote || (unsigned char)text.ptr[i] <= ' ' || text.ptr[i] == '"';
     if (quote)
         (void)gs_buf_put(out, "\"", 1);
     for (size_t i = 0; i < text.len; i++) {
         unsigned char c = (unsigned char)text.ptr[i];
         size_t control = gs_slice_control(gs_slice_from(text, i));
 
-        if (c == '"' || c == '\\')
+        if ((c == '"' && quote) || c == '\\')
             (void)gs_buf_printf(out, "\\%c", c);
         else if (c == '\n')
             (void)gs_buf_put(out, "\\n", 2);
@@ -64,27 +100,82 @@ put_text(struct gs_buf *out, struct gs_slice text)
 }
 
 static void
-print_event(const struct tree *event)
+put_fields(struct gs_buf *out, const struct tree *event)
 {
-    const char *name = ask_text(event, "event");
-    struct gs_buf out;
-
-    gs_buf_init(&out, LINE_BYTES_MAX);
-    put_time(&out, ask_number(event, "time"));
-    (void)gs_buf_printf(&out, "  %-*s", EVENT_COLUMN, name ? name : "?");
-    for (size_t i = 0; i < event->count; i++) {
-        struct gs_slice key = event->pairs[i].key;
-        const struct tree *value = event->pairs[i].value;
-
-        if (value->kind != TREE_SCALAR || gs_slice_eq(key, GS_SLICE("time")) ||
-            gs_slice_eq(key, GS_SLICE("event")))
+    put_text(out, gs_slice_str(ask_text_or(event, "event", "?")), false);
+    for (const struct tree_pair *p = event->pairs; p < event->pairs + event->count; p++) {
+        if (p->value->kind != TREE_SCALAR || gs_slice_eq(p->key, GS_SLICE("time")) ||
+            gs_slice_eq(p->key, GS_SLICE("event")))
             continue;
-        (void)gs_buf_printf(&out, " %.*s=", GS_SLICE_FMT(key));
-        put_text(&out, value->text);
+        (void)gs_buf_put(out, " ", 1);
+        put_text(out, p->key, false);
+        (void)gs_buf_put(out, "=", 1);
+        put_text(out, p->value->text,
+                 p->value->text.len == 0 || strpbrk(p->value->text.ptr, " \t\n\""));
     }
-    (void)gs_buf_put(&out, "\n", 1);
-    cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
+}
+
+/* False: the event lacks a field. {deleted} only has to be there. */
+static bool
+put_sentence(struct gs_buf *out, const char *text, const struct tree *event)
+{
+    for (const char *open; (open = strchr(text, '{')); text = strchr(open, '}') + 1) {
+        const struct tree *value;
+        char key[32];
+
+        (void)snprintf(key, sizeof(key), "%.*s", (int)strcspn(open + 1, "}"), open + 1);
+        value = tree_find(event, key);
+        if (!value || value->kind != TREE_SCALAR)
+            return false;
+        (void)gs_buf_put(out, text, (size_t)(open - text));
+        if (strcmp(key, "deleted") != 0)
+            put_text(out, value->text, false);
+    }
+    (void)gs_buf_put_str(out, text);
+    return true;
+}
+
+/* Leaves `out` empty for an event that is not shown. */
+static void
+describe(struct gs_buf *out, const struct tree *event)
+{
+    for (size_t i = 0; i < GS_COUNT(sentences); i++) {
+        if (ask_is(event, "event", sentences[i].event) &&
+            (!sentences[i].text || put_sentence(out, sentences[i].text, event)))
+            return;
+        gs_buf_clear(out);
+    }
+    put_fields(out, event);
+}
+
+static void
+print_event(const struct events *e, const struct tree *event)
+{
+    double time_s = ask_number(event, "time");
+    struct gs_buf label, text;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 256);
+    gs_buf_init(&label, LINE_BYTES_MAX);
+    gs_buf_init(&text, LINE_BYTES_MAX);
+    (void)gs_buf_put_str(&label, list_time_text(&arena, time_s, LIST_DATE_TIME));
+    if (e->ask->format == CLI_WIDE) {
+        put_fields(&text, event);
+        (void)printf("%s.%03d  %s\n", gs_buf_cstr(&label), (int)(fmod(time_s, 1) * 1000),
+                     gs_buf_cstr(&text));
+    } else {
+        (void)gs_buf_put_str(&label, "  ");
+        if (e->all_nodes) {
+            put_text(&label, gs_slice_str(ask_text_or(event, "at", "?")), false);
+            (void)gs_buf_put_str(&label, ": ");
+        }
+        describe(&text, event);
+        if (text.len > 0)
+            cli_print_wrapped(gs_buf_cstr(&label), gs_buf_cstr(&text));
+    }
+    gs_buf_fini(&text);
+    gs_buf_fini(&label);
+    gs_arena_fini(&arena);
 }
 
 /* ---- following ---- */
@@ -127,7 +218,7 @@ on_line(void *arg, struct gs_slice line)
         e->last_s = event && event->kind == TREE_MAP ? ask_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&
             (e->ask->format == CLI_TABLE || e->ask->format == CLI_WIDE)) {
-            print_event(event);
+            print_event(e, event);
         } else {
             cli_print(e->ask->format == CLI_YAML ? GS_SLICE("- ") : GS_SLICE(""));
             cli_print(line);
@@ -182,7 +273,7 @@ list(struct events *e)
     if (all->count == 0)
         (void)fprintf(stderr, "there were no events in this period\n");
     for (size_t i = 0; i < all->count; i++)
-        print_event(all->items[i]);
+        print_event(e, all->items[i]);
     return code;
 }
 
@@ -212,7 +303,8 @@ const struct command cmd_events = {
     .summary = "show what happened in the mesh",
     .help = "Show the last 256 events that this node saw: members that came or went, and changes\n"
             "of the policy. --since reaches further back: a node keeps 1,024 events, also across\n"
-            "reloads and restarts. With -f and -o json, each line is an object.",
+            "reloads and restarts. -o wide prints all fields, and also routine events, such as a\n"
+            "change of endpoints. With -f and -o json, each line is an object.",
     CLI_OPTIONS(options),
     .run = run,
 };

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from lib.gossamer import cli
+from lib.gossamer import cli, on_terminal
 
 
 @pytest.fixture
@@ -87,3 +87,25 @@ def test_why_starts_with_the_likeliest_cause(stub):
         ("web", "web1", "9", "404: the service sent this status"),
         ("api", "-", "1", "403 RBAC: denied")]
     assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)
+
+
+def test_events_are_sentences(stub):
+    change = {"event": "policy.arrived", "kind": "Note", "ns": "a", "name": "b", "origin": "n\x1b1"}
+    events = [{"time": 60, **e} for e in (
+        change, {**change, "deleted": 1}, {"event": "member.update", "name": "n2"}, {"event": "member.down"},
+        {"event": "of.a.later.version", "k\x1b": "two words"})]
+    assert [line[21:] for line in cli("events", *stub({"events": events}))[0].splitlines()] == [
+        "Note a/b was changed on n\\x1b1", "Note a/b was deleted on n\\x1b1", "member.down",
+        'of.a.later.version k\\x1b="two words"']
+    assert re.search(r"member.update +name=n2", cli("events", "-o", "wide", *stub({"events": events}))[0])
+
+
+def test_long_text_wraps_only_on_a_terminal(stub):
+    words = [f"{i} %" for i in range(90)]
+    document = {"why": [record("me", "web", 503, why=" ".join(words))]}
+    lines = on_terminal("why", *stub(document), columns=90).split("\n\n")[0].splitlines()
+    indent = lines[0].index("CAUSE")
+    assert max(map(len, lines)) <= 90 and all(line[:indent].isspace() for line in lines[2:])
+    assert all(line.endswith("%") for line in lines[1:])
+    assert " ".join(line[indent:] for line in lines[1:]) == "503: " + " ".join(words)
+    assert len(cli("why", *stub(document))[0].splitlines()) == 2

@@ -7,17 +7,21 @@
 """
 import base64
 import contextlib
+import fcntl
 import http.client
 import json
 import os
 import pathlib
+import pty
 import re
 import resource
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import tempfile
+import termios
 
 from . import http1, metrics
 from .addresses import new_address
@@ -43,6 +47,20 @@ def cli(*args, code=0, env=None, stdin=""):
                        env=env or environment())
     assert p.returncode == code, f"{args} exited with {p.returncode}:\n{p.stdout}{p.stderr}"
     return p.stdout, p.stderr
+
+
+def on_terminal(*args, columns=100):
+    """All output of a command that succeeds, on a terminal of this width."""
+    ours, theirs = pty.openpty()
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", 50, columns, 0, 0))
+    with subprocess.Popen([BIN, *args], stdout=theirs, stderr=theirs, env=environment(NO_COLOR="1")) as p:
+        os.close(theirs)
+        out = b""
+        with open(ours, "rb", 0) as terminal, contextlib.suppress(OSError):  # EIO at its end
+            while data := terminal.read(65536):
+                out += data
+    assert p.returncode == 0, out
+    return out.decode().replace("\r\n", "\n")
 
 
 def service(name, health=CHECK, port=80, namespace="default", **instances):
