@@ -259,7 +259,7 @@ write_differences(const struct comparison *c, size_t version, struct json_out *j
         write_number(j, "difference", compare_value(c, version, m) - compare_value(c, 0, m));
         write_number(j, "low", i.is_known ? i.low : NAN);
         write_number(j, "high", i.is_known ? i.high : NAN);
-        json_kstr(j, "verdict", compare_verdict(i, m));
+        json_kstr(j, "verdict", compare_verdict(i, compare_value(c, 0, m), m));
         json_obj_end(j);
     }
     json_obj_end(j);
@@ -333,27 +333,14 @@ render_table(struct asking *s, size_t other, struct gs_buf *out)
         struct interval i = compare_interval(c, other, m);
         const char *const cells[] = { metrics[m].title, value_text(a, compare_value(c, 0, m), m),
                                       value_text(a, compare_value(c, other, m), m),
-                                      interval_text(a, i, m), compare_verdict(i, m) };
+                                      interval_text(a, i, m),
+                                      compare_verdict(i, compare_value(c, 0, m), m) };
 
         if (cells[1] || cells[2])
             cli_table_row(&t, cells);
     }
     cli_table_render(&t, cli_colour(stdout), out);
     cli_table_fini(&t);
-}
-
-static void
-put_wrapped(struct gs_buf *out, const char *text)
-{
-    struct gs_slice rest = gs_slice_str(text), word;
-    size_t column = 0;
-
-    while (gs_slice_cut(&rest, ' ', &word)) {
-        column = column > 0 && column + word.len < 96 ? column + 1 : 0;
-        (void)gs_buf_printf(out, "%s%.*s", column > 0 ? " " : "\n", GS_SLICE_FMT(word));
-        column += word.len;
-    }
-    (void)gs_buf_put_str(out, "\n");
 }
 
 static void
@@ -372,8 +359,10 @@ print(struct asking *s)
             (void)gs_buf_put_str(&out, i > 1 ? "\n" : "");
             render_table(s, i, &out);
         }
-        for (size_t i = 0; i < s->note_count; i++)
-            put_wrapped(&out, s->notes[i]);
+        for (size_t i = 0; i < s->note_count; i++) {
+            (void)gs_buf_put_str(&out, "\n");
+            cli_wrap(&out, s->notes[i], 0);
+        }
         cli_print(gs_buf_slice(&out));
         list_print_missing(s->first);
     }

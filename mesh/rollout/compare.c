@@ -313,10 +313,20 @@ compare_interval(const struct comparison *c, size_t version, enum metric m)
     return (struct interval){ us.is_known, us.low / 1000 - HOP_MS, us.high / 1000 + HOP_MS };
 }
 
+/* `matters` is below `same`, so that enough requests always give a verdict. */
 const char *
-compare_verdict(struct interval i, enum metric m)
+compare_verdict(struct interval i, double base, enum metric m)
 {
-    if (!i.is_known || (i.low <= 0 && i.high >= 0))
-        return "not enough data";
-    return (i.low > 0) == (m == METRIC_SUCCESS || m == METRIC_SCORE) ? "better" : "worse";
+    double matters = 0.01 * base, same = 0.05 * base; /* tokens */
+
+    if (m == METRIC_SUCCESS || m == METRIC_SCORE) {
+        matters = m == METRIC_SUCCESS ? 0.001 : 0.01;
+        same = 5 * matters;
+    } else if (m != METRIC_INPUT && m != METRIC_OUTPUT) { /* a histogram is coarse */
+        matters = 0.05 * base;
+        same = 0.25 * base + 2 * HOP_MS;
+    }
+    if (i.is_known && (i.low > matters || i.high < -matters))
+        return (i.low > 0) == (m == METRIC_SUCCESS || m == METRIC_SCORE) ? "better" : "worse";
+    return i.is_known && i.low >= -same && i.high <= same ? "about the same" : "not enough data";
 }

@@ -56,6 +56,6 @@ double compare_last_change(const struct tree *rows);
 double compare_value(const struct comparison *c, size_t version, enum metric m); /* NaN: none */
 /* Of the value of that version minus that of the first one. */
 struct interval compare_interval(const struct comparison *c, size_t version, enum metric m);
-/* "better", "worse" or "not enough data" */
-const char *compare_verdict(struct interval i, enum metric m);
+/* "better", "worse", "about the same" or "not enough data". base: the first version's value. */
+const char *compare_verdict(struct interval i, double base, enum metric m);
 const struct usage *compare_usage(const struct comparison *c, size_t version);

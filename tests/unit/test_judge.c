@@ -312,6 +312,39 @@ intervals_cover_the_true_difference(void **state)
 }
 
 static void
+a_verdict_needs_a_difference_that_matters(void **state)
+{
+    static const struct {
+        enum metric m;
+        double base, low, high;
+        const char *verdict;
+    } rows[] = {
+        { METRIC_INPUT, 7, -0.02, -0.01, "about the same" },
+        { METRIC_INPUT, 7, -0.2, -0.1, "better" },
+        { METRIC_INPUT, 7, 0.05, 0.5, "not enough data" },
+        { METRIC_OUTPUT, 0, 0, 0, "about the same" },
+        { METRIC_OUTPUT, 0, 1, 2, "worse" },
+        { METRIC_SUCCESS, 1, -0.002, 0.002, "about the same" }, /* 2,000 requests each */
+        { METRIC_SUCCESS, 1, -0.03, 0.03, "not enough data" },
+        { METRIC_SUCCESS, 1, -0.004, -0.002, "worse" },
+        { METRIC_SCORE, 0.5, 0.02, 0.1, "better" },
+        { METRIC_SCORE, 0.5, 0.001, 0.02, "about the same" },
+        { METRIC_P50, 3.6, -1, 1.8, "about the same" },
+        { METRIC_P95, 1000, 10, 400, "not enough data" },
+        { METRIC_FIRST_TOKEN, 1000, 60, 400, "worse" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct interval in = { true, rows[i].low, rows[i].high };
+
+        assert_string_equal(compare_verdict(in, rows[i].base, rows[i].m), rows[i].verdict);
+    }
+    assert_string_equal(compare_verdict((struct interval){ false }, 7, METRIC_INPUT),
+                        "not enough data");
+}
+
+static void
 a_braked_canary_is_not_promoted(void **state)
 {
     struct judge_input in = fresh_input();
@@ -340,6 +373,7 @@ main(void)
         cmocka_unit_test(a_step_waits_and_explains_why),
         cmocka_unit_test(each_kind_of_harm_rolls_back),
         cmocka_unit_test(intervals_cover_the_true_difference),
+        cmocka_unit_test(a_verdict_needs_a_difference_that_matters),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
