@@ -21,11 +21,13 @@
 #include "mesh/config/json.h"
 #include "mesh/host/build_text.h"
 #include "mesh/host/keys.h"
+#include "mesh/model/records/codes.h"
 
 #define OUTPUT_BYTES_MAX (4u << 20)
 #define TIMEOUT_MS 5000 /* the node waits at most 3.4 s for other nodes */
 #define AGAIN_MS 200
 #define WAIT_MS_MAX 86400000
+#define FINDINGS_MAX 20 /* of the policy */
 
 enum { ALIVE, SUSPECT, DEAD, LEFT, STATES };
 static const char *const states[STATES] = { "alive", "suspect", "dead", "left" };
@@ -315,16 +317,34 @@ check_members(struct check *c)
     return GS_E_OK;
 }
 
+static void
+put_finding(struct check *c, const struct tree *f)
+{
+    const char *field = ask_text(f, "field");
+
+    check_put(&c->lines, "policy", ask_text_or(f, "code", "?"), CHECK_WARNING,
+              ask_text_or(f, "hint", "gossamer get -A -o yaml prints the objects"), "%s%s%s",
+              field ? field : "", field ? ": " : "", ask_text_or(f, "message", "?"));
+}
+
+/* The node's own lines already name the objects that are not active. */
 static gs_err
 check_policy(struct check *c)
 {
     gs_err e;
-    size_t count = get(c, "/api/v1/analyze", "errors", &e)->count;
+    const struct tree *lists[2] = { get(c, "/api/v1/analyze", "errors", &e) };
+    size_t count = 0;
 
-    count += e == GS_E_OK ? ask_list(c->ask.root, "warnings")->count : 0;
-    if (count > 0)
-        check_put(&c->lines, "policy", "findings", CHECK_WARNING, "gossamer analyze",
-                  "the routing policy has %zu problem%s", count, count == 1 ? "" : "s");
+    lists[1] = ask_list(e == GS_E_OK ? c->ask.root : NULL, "warnings");
+    for (size_t k = 0; k < GS_COUNT(lists); k++) {
+        for (size_t i = 0; i < lists[k]->count; i++) {
+            if (!ask_is(lists[k]->items[i], "code", CODE_POLICY_PENDING) && count++ < FINDINGS_MAX)
+                put_finding(c, lists[k]->items[i]);
+        }
+    }
+    if (count > FINDINGS_MAX)
+        check_put(&c->lines, "policy", "findings", CHECK_WARNING, "gossamer analyze lists all",
+                  "the routing policy has %zu more", count - FINDINGS_MAX);
     return e;
 }
 
@@ -468,7 +488,7 @@ write_line(struct check *c, const struct tree *line, struct gs_buf *out)
         (void)gs_buf_put_str(out, mark);
     (void)gs_buf_put_str(out, " ");
     cli_wrap(out, ask_text(line, "message"), is_utf8() ? 2 : 5);
-    if (hint)
+    if (hint) /* not wrapped, so that a command can be copied */
         (void)gs_buf_printf(out, "    hint: %s\n", hint);
 }
 

@@ -465,6 +465,24 @@ healed(struct tour *t, unsigned unused)
            lost_write_listed_on(&t->cluster) == t->cluster.nodes;
 }
 
+/* The operator chooses the later change, which ends the conflict. */
+static void
+settle(struct tour *t, struct result *r)
+{
+    struct gs_why why = { "" };
+    struct change change;
+    struct ask a;
+
+    if (query(&a, &t->cluster, EDITOR, "GET", "/api/v1/objects/VirtualService/default/specialist",
+              GS_SLICE_NONE, &why)) {
+        tour_command(t, EDITOR, "rollback vs specialist --to %s",
+                     ask_text_or(tree_find(a.root, "metadata"), "resourceVersion", "?"));
+        post(t, EDITOR, "/api/v1/apply?settle=true", gs_arena_strdup(&a.arena, a.body), r, &change);
+    }
+    (void)ask_close(&a, CLI_GOOD);
+    report_add(r, "lost_write_still_listed_on", lost_write_listed_on(&t->cluster), IS, 0);
+}
+
 /* The far side takes longer to detect the partition, because a node that loses most others doubts
  * itself first (Lifeguard): only the near side is waited for. */
 static void
@@ -510,6 +528,7 @@ partition(struct tour *t, struct result *r, unsigned unused)
         "  %.0f ms after it healed, all nodes used the later change and reported the "
         "conflict.\n",
         cut_ms, heal_ms);
+    settle(t, r);
     add_load(t, r, &c);
 }
 

@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from lib.addresses import new_address
-from lib.gossamer import cli, write_key
+from lib.gossamer import cli, on_terminal, write_key
 from lib.http1 import Client
 from lib.tcp import Echo, connect
 from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
@@ -235,7 +235,7 @@ def test_the_demo_keeps_its_promises(demo):
     assert p.returncode == 0
 
 
-def test_the_demo_shows_who_calls_whom(demo):
+def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
     p = demo("--no-tour", "--json", "--nodes", "3")
     socket = json.loads(p.stdout.readline())["nodes"][0]["socket"]
 
@@ -247,6 +247,11 @@ def test_the_demo_shows_who_calls_whom(demo):
     try:
         wait_for("all edges", lambda: edges() >= expected)
         assert edges() == expected
+        for command in ("services", "endpoints", "members", "stat", "edges", "edges --watch", "get", "authz", "events",
+                        "why", "compare specialist", "keys rotate --dry-run", "get vs specialist --history"):
+            lines = cli(*command.split(), "--socket", socket)[0].splitlines()
+            assert all(len(line) <= 100 for line in lines), lines
+        assert max(map(len, on_terminal("check", "--socket", socket).splitlines())) <= 100
     finally:
         p.terminate()
         p.communicate()

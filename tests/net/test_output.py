@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from lib.gossamer import cli, on_terminal
+from lib.gossamer import cli, on_terminal, routes, service, subsets
 
 
 @pytest.fixture
@@ -109,3 +109,11 @@ def test_long_text_wraps_only_on_a_terminal(stub):
     assert all(line.endswith("%") for line in lines[1:])
     assert " ".join(line[indent:] for line in lines[1:]) == "503: " + " ".join(words)
     assert len(cli("why", *stub(document))[0].splitlines()) == 2
+
+
+def test_check_names_a_problem_of_the_policy(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    mesh.apply(n, subsets("tools", "v1", "v2"), routes("tools", v1=1))
+    assert "v2" not in n.cli("check")[0]
+    n.cli("split", "tools", "v1=1", "v2=1", "--force")
+    assert 'subset "v2" matches none of the 1 instances' in n.cli("check", code=1)[0]

@@ -582,6 +582,44 @@ the_analysis_of_a_node_names_its_objects(void **state)
 }
 
 static void
+a_stored_empty_subset_is_a_problem_only_if_it_gets_requests(void **state)
+{
+#define RULE(text) VS_HEAD("web") "  hosts: [web]\n  http:\n  - " text "\n"
+#define TO(subset) "destination: { host: web, subset: " subset " }"
+    static const struct {
+        const char *route;
+        enum gs_severity severity;
+    } rows[] = {
+        { ALL_TO("v1"), GS_SEV_NOTE },
+        { ALL_TO("v9"), GS_SEV_WARNING },
+        { RULE("route: [{ " TO("v1") ", weight: 100 }, { " TO("v9") ", weight: 0 }]"),
+          GS_SEV_NOTE },
+        { RULE("route: [{ " TO("v1") ", weight: 99 }, { " TO("v9") ", weight: 1 }]"),
+          GS_SEV_WARNING },
+        { RULE("{ route: [{ " TO("v1") " }], mirror: { host: web, subset: v9 } }"),
+          GS_SEV_WARNING },
+    };
+#undef TO
+#undef RULE
+    struct world *w = *state;
+
+    set_web(w);
+    put_text(w, V1_V9, once);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct gs_problems problems;
+
+        put_text(w, rows[i].route, (struct deed){ .generation = i + 1 });
+        (void)model_flush(w->model, 1000 * (i + 1));
+        gs_problems_init(&problems);
+        model_analyze(w->model, &problems);
+        assert_int_equal(problems.count, 1);
+        assert_string_equal(problems.items[0].code, "GS0203");
+        assert_int_equal(problems.items[0].severity, rows[i].severity);
+        gs_problems_fini(&problems);
+    }
+}
+
+static void
 lists_show_state_and_reason(void **state)
 {
     struct world *w = *state;
@@ -628,6 +666,7 @@ main(void)
         TEST(subsets_are_checked_against_the_result_of_the_change),
         TEST(a_service_is_not_routed_to_an_empty_subset),
         TEST(the_analysis_of_a_node_names_its_objects),
+        TEST(a_stored_empty_subset_is_a_problem_only_if_it_gets_requests),
         TEST(lists_show_state_and_reason),
     };
 

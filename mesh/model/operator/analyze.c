@@ -630,6 +630,7 @@ model_analyze(const struct model *m, struct gs_problems *problems)
     struct analyze_set s;
 
     analyze_init(&s, m);
+    s.is_stored = true;
     for (size_t at = 0; model_next_object(m, &at, &o);) {
         const char *left_out = effect_why_left_out(m, o.kind, o.ns, o.name, &s.arena);
 

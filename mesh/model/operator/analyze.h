@@ -21,6 +21,7 @@ struct analyze_set {
     size_t count, cap;
     struct gs_map by_host; /* for analyze_next_of() */
     const struct model *m; /* services and namespaces; NULL: unknown */
+    bool is_stored;        /* the node's policy as it is, without a change */
 };
 
 void analyze_init(struct analyze_set *s, const struct model *m);

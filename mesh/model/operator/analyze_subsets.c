@@ -42,6 +42,42 @@ analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
     return defined;
 }
 
+static bool
+routes_to(const struct analyze_object *a, struct gs_slice host, struct gs_slice subset)
+{
+    const struct gs_slice *hosts = a->hosts + a->o->vs.hosts.count;
+    const struct vs_rule *rule;
+    const struct vs_mirror *m;
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; (rule = vs_rule_at(&a->o->vs, i)); i++) {
+        for (size_t k = 0; k < rule->destinations.count; k++, hosts++) {
+            const struct vs_destination *d = &rule->destinations.items[k];
+
+            if ((rule->destinations.count == 1 || d->weight.n > 0) &&
+                gs_slice_eq(d->to.subset.text, subset) && gs_slice_eq(*hosts, host))
+                return true;
+        }
+        for (size_t k = 0; (m = vs_mirror_at(rule, k)); k++) {
+            if (gs_slice_eq(m->to.subset.text, subset) &&
+                gs_slice_eq(host_canonical(m->to.host.text, a->o->ns, text), host))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
+gets_requests(const struct analyze_set *s, struct gs_slice host, struct gs_slice subset)
+{
+    for (const struct analyze_object *a = s->items; a < s->items + s->count; a++) {
+        if (a->o->kind == POLICY_VIRTUAL_SERVICE && routes_to(a, host, subset))
+            return true;
+    }
+    return false;
+}
+
+/* In a change, an empty subset may be a typo. Later it is a problem only if it gets requests. */
 static void
 check_selection(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
                 const struct dr_subset *subset)
@@ -49,14 +85,17 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
     struct service_range range = catalog_host(&s->m->catalog, a->hosts[0], a->o->ns);
     struct gs_problem *item;
     size_t endpoints;
+    bool is_idle;
 
     GS_ASSERT(a->o->kind == POLICY_DESTINATION_RULE);
     if (selects_any(range, subset, &endpoints) || endpoints == 0)
         return;
+    is_idle = s->is_stored && !gets_requests(s, a->hosts[0], subset->name.text);
     item = reader_problem(
-        r, GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
-        "subset \"%.*s\" matches none of the %zu instances of %.*s: requests to it get 503",
-        GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text));
+        r, is_idle ? GS_SEV_NOTE : GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
+        "subset \"%.*s\" matches none of the %zu instances of %.*s%s",
+        GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text),
+        is_idle ? ", but no route sends requests to it" : ": requests to it get 503");
     gs_problem_hint(r->problems, item, "compare its labels with those of the instances");
 }
 
