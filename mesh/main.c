@@ -8,14 +8,26 @@
 extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_ban, cmd_capture, cmd_check,
     cmd_compare, cmd_config, cmd_dashboard, cmd_debug, cmd_delete, cmd_demo, cmd_deregister,
     cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_explain, cmd_forget, cmd_get, cmd_identity,
-    cmd_install, cmd_keys, cmd_leave, cmd_members, cmd_open, cmd_pods, cmd_register, cmd_rollback,
-    cmd_rollout, cmd_run, cmd_services, cmd_split, cmd_stat, cmd_state, cmd_tap, cmd_top,
+    cmd_install, cmd_keys, cmd_leave, cmd_members, cmd_new_mesh, cmd_open, cmd_pods, cmd_register,
+    cmd_rollback, cmd_rollout, cmd_run, cmd_services, cmd_split, cmd_stat, cmd_tap, cmd_top,
     cmd_undrain, cmd_version, cmd_weight, cmd_why;
+
+static const struct command cmd_node = {
+    .name = "node",
+    .summary = "show a node's identity; remove a node, or make it ready",
+    .commands = CLI_COMMANDS(&cmd_identity, &cmd_leave, &cmd_forget, &cmd_open, &cmd_new_mesh),
+};
+
+static const struct command cmd_state = {
+    .name = "state",
+    .summary = "the former group of new-mesh",
+    .commands = CLI_COMMANDS(&cmd_new_mesh),
+};
 
 /* clang-format off */
 static const struct command *const commands[] = {
     CLI_HEADING("Get started"),
-    &cmd_demo, &cmd_install, &cmd_run, &cmd_capture, &cmd_pods, &cmd_config, &cmd_version,
+    &cmd_demo, &cmd_install, &cmd_run, &cmd_capture, &cmd_pods, &cmd_config,
     CLI_HEADING("See what the mesh does"),
     &cmd_dashboard, &cmd_services, &cmd_endpoints, &cmd_stat, &cmd_edges, &cmd_tap, &cmd_events,
     CLI_HEADING("Find a problem"),
@@ -24,12 +36,10 @@ static const struct command *const commands[] = {
     &cmd_apply, &cmd_get, &cmd_delete, &cmd_split, &cmd_compare, &cmd_rollout, &cmd_rollback,
     CLI_HEADING("Manage instances"),
     &cmd_register, &cmd_deregister, &cmd_drain, &cmd_undrain, &cmd_weight,
-    CLI_HEADING("Manage nodes"),
-    &cmd_members, &cmd_leave, &cmd_forget, &cmd_open, &cmd_state,
-    CLI_HEADING("Manage keys and access"),
-    &cmd_keys, &cmd_ban, &cmd_identity, &cmd_authz,
-    CLI_HEADING(NULL), /* former names */
-    &cmd_top,
+    CLI_HEADING("Manage nodes and access"),
+    &cmd_members, &cmd_node, &cmd_keys, &cmd_authz,
+    CLI_HEADING(NULL), /* --version, and former names */
+    &cmd_version, &cmd_top, &cmd_leave, &cmd_forget, &cmd_open, &cmd_state, &cmd_ban, &cmd_identity,
     NULL
 };
 /* clang-format on */

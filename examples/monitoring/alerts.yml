@@ -68,7 +68,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A node is dead or cut off.'
-          description: Run `gossamer members`. If the machine is gone for good, run `gossamer forget NODE`.
+          description: Run `gossamer members`. If the machine is gone for good, run `gossamer node forget NODE`.
 
       - alert: GossamerEndpointsEjected
         expr: sum(increase(gossamer_endpoint_ejections_total[10m])) > 0
@@ -127,7 +127,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'A certificate of {{ $labels.instance }} has less than 15 minutes left.'
-          description: Run `gossamer identity` there.
+          description: Run `gossamer node identity` there.
 
       - alert: GossamerCertificatesNotRenewed
         expr: gossamer_identity_source_up == 0

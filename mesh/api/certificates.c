@@ -179,14 +179,14 @@ check_issued(struct check_lines *l, const struct identity *i)
         return;
     }
     if (i->source_error.text[0])
-        check_put(l, GROUP, "identity-source", CHECK_WARNING, "gossamer identity",
+        check_put(l, GROUP, "identity-source", CHECK_WARNING, "gossamer node identity",
                   "certificates are not being renewed: %s", i->source_error.text);
     expiry = issued_expiry(i->issued, wall_ms, &which);
     if (expiry == EXPIRY_PAST)
-        check_put(l, GROUP, "identity", CHECK_ERROR, "gossamer identity",
+        check_put(l, GROUP, "identity", CHECK_ERROR, "gossamer node identity",
                   "the certificate of %s has expired, so new connections fail", which.name);
     else if (expiry == EXPIRY_NEAR)
-        check_put(l, GROUP, "identity", CHECK_WARNING, "gossamer identity",
+        check_put(l, GROUP, "identity", CHECK_WARNING, "gossamer node identity",
                   "the certificate of %s expires in %" PRIu64 " s", which.name,
                   (which.not_after_ms - wall_ms) / 1000);
     else if (which.not_before_ms > wall_ms)
@@ -220,7 +220,7 @@ check_members(struct check_lines *l, const struct identity *i)
             check_names_add(&refused, "%s", h->name);
     }
     if (refused.count > 0)
-        check_put(l, GROUP, "modes", CHECK_ERROR, "gossamer identity",
+        check_put(l, GROUP, "modes", CHECK_ERROR, "gossamer node identity",
                   "requests to and from %s fail, because the mesh no longer accepts their "
                   "identity.mode. Set it to %s there",
                   check_names_text(&refused), config_identity_name(i->o.config->identity.mode));
@@ -231,7 +231,7 @@ check_members(struct check_lines *l, const struct identity *i)
                   check_names_text(&weaker));
     if (stronger.count > 0)
         check_put(
-            l, GROUP, "modes", CHECK_WARNING, "gossamer identity",
+            l, GROUP, "modes", CHECK_WARNING, "gossamer node identity",
             "identity.mode is stronger on %s. A mesh that has moved to that mode refuses this node",
             check_names_text(&stronger));
     if (keyless.count > 0)
@@ -253,7 +253,7 @@ check_keys(struct check_lines *l, const struct identity *i)
         check_put(l, GROUP, "keys-state", CHECK_ERROR, "df -h", "the mesh key cannot be saved: %s",
                   i->save_error.text);
     if (rival)
-        check_put(l, GROUP, "key-conflict", CHECK_ERROR, "gossamer state new-mesh --help",
+        check_put(l, GROUP, "key-conflict", CHECK_ERROR, "gossamer node new-mesh --help",
                   "two nodes have banned each other, and %s follows the other one. Give the nodes "
                   "that you trust a new key file, and make them a new mesh",
                   rival->name);

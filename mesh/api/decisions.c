@@ -246,7 +246,7 @@ decisions_warn(struct edit *e)
                         gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
                                         "identity.mode is files: all callers on a node have the "
                                         "principal of its one certificate"),
-                        "compare the principals of the policy with gossamer identity");
+                        "compare the principals of the policy with gossamer node identity");
 }
 
 struct recent {

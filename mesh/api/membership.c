@@ -132,7 +132,7 @@ on_forgotten(struct gossip_call *call)
                     "%zu dead nodes have the name %.*s", c->gone, GS_SLICE_FMT(c->name));
     else if (c->live > 0)
         admin_error(c->admin, 400, "GS0400",
-                    "run `gossamer leave` on its machine, or wait until it is listed as dead",
+                    "run `gossamer node leave` on its machine, or wait until it is listed as dead",
                     "node %.*s is not dead", GS_SLICE_FMT(c->name));
     else
         admin_error(c->admin, 404, "GS0404", "gossamer members lists them", "there is no node %.*s",

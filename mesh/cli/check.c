@@ -253,19 +253,20 @@ put_dead(struct check *c, const struct tree *members)
         next =
             replaced == 1 ? find_successor(members, m) : NULL; /* a group reuses many addresses */
         if (next)
-            check_put(
-                &c->lines, "mesh", "replaced", CHECK_WARNING,
-                gs_arena_printf(&c->ask.arena, "gossamer forget %s", ask_text_or(m, "id", "ID")),
-                "the dead node %s was replaced by a new one: %s at %s", ask_text_or(m, "name", "?"),
-                ask_text_or(next, "name", "?"), ask_text_or(next, "address", "?"));
+            check_put(&c->lines, "mesh", "replaced", CHECK_WARNING,
+                      gs_arena_printf(&c->ask.arena, "gossamer node forget %s",
+                                      ask_text_or(m, "id", "ID")),
+                      "the dead node %s was replaced by a new one: %s at %s",
+                      ask_text_or(m, "name", "?"), ask_text_or(next, "name", "?"),
+                      ask_text_or(next, "address", "?"));
         else
             check_names_add(&dead, "%s", ask_text_or(m, "name", "?"));
     }
     if (dead.count > 0)
-        check_put(
-            &c->lines, "mesh", "dead", CHECK_WARNING,
-            "start gossamer there; if a machine is gone for good: gossamer forget NAME, or --dead",
-            "nodes are dead: %s", check_names_text(&dead));
+        check_put(&c->lines, "mesh", "dead", CHECK_WARNING,
+                  "start gossamer there; if a machine is gone for good: gossamer node forget NAME, "
+                  "or --dead",
+                  "nodes are dead: %s", check_names_text(&dead));
 }
 
 static gs_err

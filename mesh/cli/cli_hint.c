@@ -55,20 +55,24 @@ cli_hint_socket(const char *path)
     gs_arena_fini(&arena);
 }
 
-static bool
-asks_a_node(struct gs_slice command)
+/* The length of the command that begins the text; 0: it asks no node. */
+static size_t
+asking_command_len(const char *text)
 {
     static const char *const commands[] = {
-        "analyze", "apply",  "check", "debug",   "delete",   "drain",    "endpoints", "events",
-        "explain", "get",    "leave", "members", "rollback", "services", "split",     "stat",
-        "undrain", "weight", "why",   "edges",   "tap",      "top",      "forget",    "open"
+        "analyze",   "apply",  "check",       "debug",         "delete",     "drain",
+        "endpoints", "events", "explain",     "get",           "members",    "rollback",
+        "services",  "split",  "stat",        "undrain",       "weight",     "why",
+        "edges",     "tap",    "node forget", "node identity", "node leave", "node open",
     };
 
     for (size_t i = 0; i < GS_COUNT(commands); i++) {
-        if (gs_slice_eq(command, gs_slice_str(commands[i])))
-            return true;
+        size_t len = strlen(commands[i]);
+
+        if (strncmp(text, commands[i], len) == 0 && (text[len] < 'a' || text[len] > 'z'))
+            return len;
     }
-    return false;
+    return 0;
 }
 
 const char *
@@ -80,10 +84,10 @@ cli_hint(struct gs_arena *arena, const char *hint)
         return hint;
     while ((found = strstr(at, PROGRAM))) {
         const char *command = found + strlen(PROGRAM);
-        size_t len = strspn(command, "abcdefghijklmnopqrstuvwxyz");
+        size_t len = asking_command_len(command);
 
         out = gs_arena_printf(arena, "%s%.*s%s", out, (int)(command + len - at), at,
-                              asks_a_node(gs_slice(command, len)) ? socket_text : "");
+                              len > 0 ? socket_text : "");
         at = command + len;
     }
     return gs_arena_printf(arena, "%s%s", out, at);

@@ -27,6 +27,8 @@ print_help(const struct command *group, const char *prefix, FILE *to)
             (void)gs_buf_printf(&text, "%s%s:\n", c > group->commands ? "\n" : "", (*c)->summary);
     }
     (void)gs_buf_printf(&text, "\n%s COMMAND --help describes a command.\n", prefix);
+    if (!group->name)
+        (void)gs_buf_put_str(&text, "gossamer --version prints the version.\n");
     if (group->put_help && to == stdout)
         group->put_help(&text);
     (void)fwrite(text.ptr, 1, text.len, to);

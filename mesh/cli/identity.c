@@ -1,4 +1,4 @@
-/* identity.c - `gossamer identity`. */
+/* identity.c - `gossamer node identity`. */
 #include <gossamer/base/clock.h>
 
 #include "mesh/cli/command.h"
@@ -66,7 +66,7 @@ print_bundle(struct ask *a)
     const char *pem = ask_text(a->root, "bundle");
 
     if (!pem)
-        return cli_fail(CLI_REFUSED, "gossamer identity", "this node has no certificates");
+        return cli_fail(CLI_REFUSED, "gossamer node identity", "this node has no certificates");
     cli_print(gs_slice_str(pem));
     return CLI_GOOD;
 }
@@ -78,7 +78,7 @@ identity(struct invocation *in)
     int code;
 
     if (what && strcmp(what, "bundle") != 0)
-        return cli_fail(CLI_USAGE, "gossamer identity bundle", "unknown command \"%s\"", what);
+        return cli_fail(CLI_USAGE, "gossamer node identity bundle", "unknown command \"%s\"", what);
     code = ask_node(&in->ask, "GET", "/api/v1/identity", GS_SLICE_NONE, ASK_MS);
     if (code != CLI_GO_ON || ask_print_json(&in->ask))
         return code;
@@ -86,7 +86,7 @@ identity(struct invocation *in)
 }
 
 const struct command cmd_identity = {
-    .name = "identity",
+    .name = "node identity",
     .summary = "show the certificates of this node, and what it trusts",
     .help = "Show the SPIFFE IDs of this node and its services, and the roots that it trusts.\n"
             "With `bundle`, print these roots as PEM.",

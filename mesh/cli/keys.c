@@ -1,4 +1,4 @@
-/* keys.c - `gossamer keys` and `gossamer ban`. */
+/* keys.c - `gossamer keys`. */
 #include <unistd.h>
 
 #include <gossamer/base/rng.h>
@@ -155,13 +155,13 @@ static const struct command rotate_command = {
     .summary = "replace the mesh key on all nodes",
     .help = "Replace the mesh key and the CA that is derived from it, without a restart.\n"
             "Nodes that are away fetch the new key when they return, for up to 90 days.\n"
-            "Nodes that have left, or were removed with gossamer forget, do not get it.",
+            "Nodes that have left, or were removed with gossamer node forget, do not get it.",
     CLI_OPTIONS(options),
     .run = rotate,
 };
 
 const struct command cmd_ban = {
-    .name = "ban",
+    .name = "keys ban",
     .summary = "cut off a compromised node",
     .help = "Cut off a node, by name or id: close its connections, and give all other nodes\n"
             "a new mesh key. Read the list of nodes first, because a compromised node may\n"
@@ -174,6 +174,6 @@ const struct command cmd_ban = {
 
 const struct command cmd_keys = {
     .name = "keys",
-    .summary = "generate, export or rotate the mesh key",
-    .commands = CLI_COMMANDS(&generate_command, &export_command, &rotate_command),
+    .summary = "generate, export or rotate the mesh key; ban a node",
+    .commands = CLI_COMMANDS(&generate_command, &export_command, &rotate_command, &cmd_ban),
 };

@@ -1,4 +1,4 @@
-/* leave.c - `gossamer leave`, `forget` and `open`. */
+/* leave.c - `gossamer node leave`, `forget` and `open`. */
 #include "mesh/cli/command.h"
 
 /* Requests in flight end first: timeouts.drain is at most an hour (schema.def). */
@@ -12,7 +12,7 @@ leave(struct invocation *in)
 }
 
 const struct command cmd_leave = {
-    .name = "leave",
+    .name = "node leave",
     .summary = "remove this node from the mesh, and stop it",
     .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
             "others forget its services at once. To restart a node, send it SIGTERM instead.",
@@ -74,7 +74,7 @@ forget_nodes(struct invocation *in)
 }
 
 const struct command cmd_forget = {
-    .name = "forget",
+    .name = "node forget",
     .summary = "remove a dead node from the mesh",
     .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
             "NODE is a name or an id. The node can join again if it still has the key.\n"
@@ -91,7 +91,7 @@ open_node(struct invocation *in)
 }
 
 const struct command cmd_open = {
-    .name = "open",
+    .name = "node open",
     .summary = "make this node ready without waiting for others",
     .help = "Make this node ready although no node of gossip.join responds. A new node creates\n"
             "a mesh without policy. It still joins an existing mesh later, unless you apply\n"

@@ -157,6 +157,6 @@ const struct command cmd_members = {
     .summary = "list the nodes of the mesh",
     .help =
         "List the nodes of the mesh, as this node sees them. A node that disappeared is dead. One\n"
-        "that was stopped with gossamer leave has left.",
+        "that was stopped with gossamer node leave has left.",
     .run = list_members,
 };

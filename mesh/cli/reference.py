@@ -27,7 +27,8 @@ class Command:
         self.options = re.findall(r"^  (?:-(\w), |    )--([\w-]+)(?: (\S+))? +(.*)", text, re.M)
         self.commands = []
         if " COMMAND" in self.usage:
-            rows = re.findall(r"^  (\w+) +(.*)", rest.partition("COMMAND --help")[0], re.M)
+            rows = re.findall(r"^  (\w[\w-]*) +(.*)", rest.partition("COMMAND --help")[0], re.M)
+            rows += [] if name else [("version", "print the version")]
             self.commands = [Command(f"{name} {row[0]}".strip(), row[1]) for row in rows]
 
     def all(self):

@@ -1,4 +1,4 @@
-/* state.c - `gossamer state`: changes the state directory of a stopped node. */
+/* state.c - `gossamer node new-mesh`: changes the state directory of a stopped node. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -43,7 +43,7 @@ new_mesh(struct invocation *in)
 }
 
 const struct command cmd_new_mesh = {
-    .name = "state new-mesh",
+    .name = "node new-mesh",
     .summary = "turn a copied state directory into a mesh of its own",
     .help = "Turn a copied state directory into a mesh of its own, before its node starts.\n"
             "It keeps the policy. It drops the node id, the members and rotated keys, so the\n"
@@ -53,10 +53,4 @@ const struct command cmd_new_mesh = {
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = new_mesh,
-};
-
-const struct command cmd_state = {
-    .name = "state",
-    .summary = "turn a copied state directory into a new mesh",
-    .commands = CLI_COMMANDS(&cmd_new_mesh),
 };

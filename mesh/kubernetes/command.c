@@ -164,11 +164,12 @@ refuse_dead_members(struct ask *a)
         const char *name = ask_text_or(members->items[i], "name", "?");
 
         if (ask_is(members->items[i], "state", "dead"))
-            code = cli_fail(
-                CLI_REFUSED,
-                gs_arena_printf(&a->arena,
-                                "start it, or run gossamer forget %s; then run this again", name),
-                "node %s is dead, so it is not uninstalled", name);
+            code =
+                cli_fail(CLI_REFUSED,
+                         gs_arena_printf(
+                             &a->arena,
+                             "start it, or run gossamer node forget %s; then run this again", name),
+                         "node %s is dead, so it is not uninstalled", name);
     }
     return code;
 }

@@ -400,7 +400,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     if (n->policy_lost)
         LOG_ERROR("node.not_ready",
                   "node=%s why=\"mesh.state was damaged or deleted; waiting for the policy of "
-                  "another node\" hint=\"to serve without that policy: gossamer open\"",
+                  "another node\" hint=\"to serve without that policy: gossamer node open\"",
                   c->node);
     else if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         LOG_INFO("node.not_ready", "node=%s why=\"waiting for %s\" hint=\"gossamer check\"",

@@ -170,7 +170,7 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
             obstacle =
                 gs_arena_printf(&s->arena,
                                 "only %u of %u nodes respond and support rollouts; "
-                                "gossamer forget --dead removes those that are gone",
+                                "gossamer node forget --dead removes those that are gone",
                                 runs_find(&s->counts, r->run)->answers, decider_members(s->node));
         json_kstr(j, "waiting", obstacle ? obstacle : "it is about to start");
     } else if (r->state == ROLLOUT_RUNNING) {

@@ -36,7 +36,15 @@ def test_every_command_has_help():
     assert cli("help", "keys", "rotate") == cli("keys", "rotate", "--help")
 
 
+def test_former_names_still_work():
+    for old, new in [("state new-mesh", "node new-mesh"), ("ban", "keys ban"),
+                     *((name, f"node {name}") for name in ("identity", "leave", "forget", "open"))]:
+        assert cli(*old.split(), "--help") == cli(*new.split(), "--help")
+    assert cli("version") == cli("--version")
+
+
 def test_help_groups_the_commands_by_task():
+    assert len(commands()) <= 34
     groups = re.findall(r"^\w.*:\n((?:  \w.*\n)+)", cli("--help")[0], re.M)
     assert sum(g.count("\n") for g in groups) == len(commands())
     assert max(g.count("\n") for g in groups) <= 10

@@ -252,7 +252,7 @@ def expect_closed(n):
     before = len(n.logged("node.started"))
     n.spawn()
     wait_for("the start", lambda: len(n.logged("node.started")) > before)
-    assert not n.is_ready() and "gossamer open" in n.cli("check", code=1)[0]
+    assert not n.is_ready() and "gossamer node open" in n.cli("check", code=1)[0]
 
 
 def test_a_node_that_lost_its_policy_stays_closed(mesh):

@@ -233,7 +233,7 @@ def test_another_key_stays_outside(mesh):
     stranger.api("POST", "apply", note("a", "b"), 503)
     assert len(n1.api("GET", "members")["members"]) == 1
     out = cli("check", "-c", str(stranger.file), code=1)[0]
-    assert "gossamer install --key" in out and "gossamer open" not in out
+    assert "gossamer install --key" in out and "gossamer node open" not in out
 
 
 def test_a_key_is_changed_node_by_node(mesh):
@@ -259,7 +259,7 @@ def test_a_node_waits_for_the_mesh_it_is_to_join(mesh):
 def test_open_and_forget(mesh):
     n1 = mesh.node(start=False, gossip={"join": ["localhost:1"]}).spawn()
     wait_for("n1 to run", lambda: n1.logged("node.started"))
-    assert "gossamer open" in n1.cli("check", code=1)[0]
+    assert "gossamer node open" in n1.cli("check", code=1)[0]
     n1.cli("open")
     assert n1.is_ready()
     n2 = mesh.node()

@@ -467,6 +467,8 @@ test_hints(void **state)
         { "/s", "gossamer get vs web > FILE; gossamer apply -f FILE",
           "gossamer get --socket /s vs web > FILE; gossamer apply --socket /s -f FILE" },
         { "/s", "gossamer debug unblock --all", "gossamer debug --socket /s unblock --all" },
+        { "/s", "gossamer node forget a1", "gossamer node forget --socket /s a1" },
+        { "/s", "gossamer node new-mesh --help", "gossamer node new-mesh --help" },
         { "/s", "gossamer run --node NAME", "gossamer run --node NAME" },
         { "/s", "gossamer check --socket PATH", "gossamer check --socket PATH" },
         { "/it's a", "gossamer stat", "gossamer stat --socket '/it'\\''s a'" },

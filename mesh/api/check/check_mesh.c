@@ -104,18 +104,20 @@ check_alone_put(struct check_lines *l, const struct node *n, const struct core_v
                 const struct ports *ports)
 {
     if (is_alone(v) && n->loop->now_ms >= n->collisions.other_until_ms)
-        check_put(l, "mesh", "alone", CHECK_WARNING,
-                  v->ready || is_ignored(ports)
-                      ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
-                      : "start another node; only if the mesh has no other node: gossamer open",
-                  "this node is alone: no node of gossip.join%s responds",
-                  v->count == 0 ? "" : " and no former member");
+        check_put(
+            l, "mesh", "alone", CHECK_WARNING,
+            v->ready || is_ignored(ports)
+                ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
+                : "start another node; only if the mesh has no other node: gossamer node open",
+            "this node is alone: no node of gossip.join%s responds",
+            v->count == 0 ? "" : " and no former member");
     else if (v->lacks_majority && !is_alone(v))
-        check_put(l, "mesh", "majority", CHECK_WARNING,
-                  "start more of these nodes; only if they have never been a mesh: gossamer open",
-                  "new nodes create a mesh when more than half of the nodes in gossip.join "
-                  "respond, but only %zu of %zu do",
-                  v->quorum.responded, v->quorum.nodes);
+        check_put(
+            l, "mesh", "majority", CHECK_WARNING,
+            "start more of these nodes; only if they have never been a mesh: gossamer node open",
+            "new nodes create a mesh when more than half of the nodes in gossip.join "
+            "respond, but only %zu of %zu do",
+            v->quorum.responded, v->quorum.nodes);
 }
 
 static void
@@ -143,7 +145,7 @@ put_collisions(struct check_lines *l, const struct node *n, const struct core_vi
 
     if (n->loop->now_ms < c->other_until_ms)
         check_put(l, "mesh", "id", CHECK_ERROR,
-                  "correct gossip.join; to merge both meshes, see gossamer state new-mesh --help",
+                  "correct gossip.join; to merge both meshes, see gossamer node new-mesh --help",
                   "the node at %s belongs to another mesh: its mesh id is %08" PRIx32
                   ", ours is %08" PRIx32,
                   gs_addr_text(&c->other_node, other), c->other_mesh, v->mesh);
@@ -171,7 +173,7 @@ check_mesh_put(struct check_lines *l, const struct node *n, const struct core_vi
 {
     if (sees_another_key(n, v) && !is_alone(v))
         check_put(l, "mesh", "packets", CHECK_WARNING,
-                  "compare the mesh key on both machines: gossamer identity",
+                  "compare the mesh key on both machines: gossamer node identity",
                   "another node has a different gossip key. Its key file is wrong or outdated, or "
                   "it is banned");
     if (clock_is_ahead(n->journal))

@@ -49,10 +49,11 @@ put_ready(struct check_lines *l, const struct node *n)
         if (!identity_is_ready(n->identity) || features_lack(n)) /* reported elsewhere */
             break;
         if (n->policy_lost) {
-            check_put(l, "node", "ready", CHECK_ERROR,
-                      "start another node, or restore mesh.state; gossamer open serves without "
-                      "the lost policy, also what it denied",
-                      "node %s is not ready: its mesh.state was damaged or deleted", name);
+            check_put(
+                l, "node", "ready", CHECK_ERROR,
+                "start another node, or restore mesh.state; gossamer node open serves without "
+                "the lost policy, also what it denied",
+                "node %s is not ready: its mesh.state was damaged or deleted", name);
             break;
         }
         check_put(

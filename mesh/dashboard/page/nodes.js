@@ -41,7 +41,7 @@ function findingsOf(check, analysis) {
   const versions = [...groupBy(all.filter((m) => m.state === 'alive'), (m) => m.version).keys()];
   return [
     named('dead') && { level: 'failing', message: `nodes are dead: ${named('dead')}`,
-      hint: 'start gossamer there; if a machine is gone for good: gossamer forget NAME' },
+      hint: 'start gossamer there; if a machine is gone for good: gossamer node forget NAME' },
     named('suspect')
       && { level: 'degraded', message: `nodes do not respond: ${named('suspect')}`, hint: 'gossamer members' },
     versions.length > 1 && { level: 'degraded', message: `nodes run different versions: ${list(versions)}` },

@@ -106,7 +106,7 @@ a_wrong_key(struct mesh *m)
 
     converge_within(m, 5 * SECOND);
     rebuild(m, 2, "QUFBQTQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n");
-    expect(m, reports(m, 2, first) && !reports(m, 2, "gossamer open"));
+    expect(m, reports(m, 2, first) && !reports(m, 2, "gossamer node open"));
     operator_post(&open, &m->nodes[2], "/api/v1/open", "");
     mesh_until(m, open.over);
     expect(m, reports(m, 2, first) && !reports(m, 2, "Its key file"));

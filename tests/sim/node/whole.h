@@ -23,7 +23,7 @@ void whole_use_policy(struct mesh *m, const char *policy);
 
 /* Stop the node with SIGTERM, and start it again. */
 void whole_restart(struct node *n);
-void whole_leave(struct node *n); /* the same with `gossamer leave` */
+void whole_leave(struct node *n); /* the same with `gossamer node leave` */
 void whole_signal(struct node *n, int signum);
 /* Start `run --take-over`. The result becomes n->process if that succeeds, and is freed if not. */
 struct process *whole_take_over(struct node *n);
