@@ -64,6 +64,7 @@ foreach name, arguments : {
 endforeach
 test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],
     depends: gossamer, suite: 'lint', timeout: 120)
+test('reference', python, args: ['-B', files('reference.py'), gossamer], suite: 'lint', timeout: 120)
 test('run-syntax', find_program('sh'), args: ['-n', files('../run')], suite: 'lint')
 test('net-groups', find_program('sh'), suite: 'lint', workdir: meson.current_source_dir(), args: ['-c', '''
     for f in net/test_*.py; do
