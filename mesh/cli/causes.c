@@ -18,7 +18,7 @@
 
 enum harm {               /* the worst first */
             HARM_FAILED,  /* the caller got a failure */
-            HARM_RELAYED, /* likewise, but the service calls another one that fails */
+            HARM_RELAYED, /* likewise, but failed calls of the service can explain that */
             HARM_RETRIED, /* another attempt succeeded */
             HARM_CALLER,  /* a 4xx response, or the caller gave up */
 };
@@ -36,8 +36,8 @@ struct causes {
     struct gs_arena *arena;
     GS_VEC(struct cause *) all;
     struct gs_map by_key;
-    struct gs_map sent;    /* the ids of outbound requests */
-    struct gs_map callers; /* services that got a failure from another one */
+    struct gs_map sent;    /* hop_key() of outbound requests */
+    struct gs_map callers; /* for each service, how many of its calls to others failed */
 };
 
 /* Of a request or an attempt. */
@@ -94,9 +94,11 @@ outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, enum 
 static void
 add_attempt(struct causes *c, const struct tree *request, const struct tree *attempt, bool is_last)
 {
-    bool explains_itself = ask_text(attempt, "reason") || !is_last;
+    /* If another node refuses a request with a 4xx, only the request has that status. */
+    bool explains_itself =
+        !is_last || (ask_text(attempt, "reason") && ask_number(request, "status") >= 500);
     const struct tree *outcome = explains_itself ? attempt : request;
-    const char *reason = ask_text(outcome, explains_itself ? "reason" : "why"), *key;
+    const char *reason = ask_text_or(outcome, "why", ask_text(attempt, "reason")), *key;
     struct cause new = {
         .service = service_of(c->arena, request),
         .instance = ask_text_or(attempt, "endpoint", "-"),
@@ -106,10 +108,16 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
     }, *cause;
     uint64_t time_ms = 0;
 
-    if (!reason && !has_flag(outcome) && ask_number(outcome, "status") < 400)
+    if (reason || has_flag(outcome) || ask_number(outcome, "status") >= 400) {
+        new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
+                                new.harm);
+    } else if (attempt == request && ask_text(request, "retried")) { /* 0.2.0 has only this text */
+        new.harm = HARM_RETRIED;
+        new.instance = new.node = "-";
+        new.text = gs_arena_printf(c->arena, "retried after: %s", ask_text(request, "retried"));
+    } else {
         return;
-    new.text =
-        outcome_text(c->arena, outcome, reason ? reason : "the service sent this status", new.harm);
+    }
     key = gs_arena_printf(c->arena, "%s %s %s %s", new.service, new.instance, new.node, new.text);
     cause = gs_map_find(&c->by_key, gs_slice_str(key));
     if (!cause) {
@@ -125,6 +133,15 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
     }
 }
 
+static double *
+failed_calls(struct causes *c, const char *service)
+{
+    if (!gs_map_find(&c->callers, gs_slice_str(service)))
+        (void)gs_map_put(&c->callers, gs_slice_str(service),
+                         gs_arena_zalloc(c->arena, sizeof(double)));
+    return gs_map_find(&c->callers, gs_slice_str(service));
+}
+
 static void
 add_request(struct causes *c, const struct tree *request)
 {
@@ -136,7 +153,16 @@ add_request(struct causes *c, const struct tree *request)
     for (size_t i = 0; i < tries->count; i++)
         add_attempt(c, request, tries->items[i], i + 1 == tries->count);
     if (is_failure(request) && strcmp(caller, service_of(c->arena, request)) != 0)
-        (void)gs_map_put(&c->callers, gs_slice_str(caller), c);
+        ++*failed_calls(c, caller);
+}
+
+/* Applications pass an id on, so it needs the service. A node that refuses a request may not know
+ * that. */
+static struct gs_slice
+hop_key(struct causes *c, const struct tree *request, bool with_service)
+{
+    return gs_slice_str(gs_arena_printf(c->arena, "%s %s", ask_text_or(request, "id", ""),
+                                        with_service ? service_of(c->arena, request) : ""));
 }
 
 /* Both nodes of a hop record a request. The caller's record has all attempts. */
@@ -149,14 +175,14 @@ add_requests(struct causes *c, const struct tree *requests)
         if (!ask_is(r, "direction", "outbound"))
             continue;
         add_request(c, r);
-        if (ask_text(r, "id"))
-            (void)gs_map_put(&c->sent, gs_slice_str(ask_text(r, "id")), c);
+        (void)gs_map_put(&c->sent, hop_key(c, r, true), c);
+        (void)gs_map_put(&c->sent, hop_key(c, r, false), c);
     }
     for (size_t i = 0; i < requests->count; i++) {
         const struct tree *r = requests->items[i];
 
         if (!ask_is(r, "direction", "outbound") &&
-            !gs_map_find(&c->sent, gs_slice_str(ask_text_or(r, "id", ""))))
+            !gs_map_find(&c->sent, hop_key(c, r, ask_text(r, "service") != NULL)))
             add_request(c, r);
     }
 }
@@ -213,7 +239,7 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
         struct cause *r = c.all.items[i];
 
         if (r->harm == HARM_FAILED && r->may_be_relayed &&
-            gs_map_find(&c.callers, gs_slice_str(r->service)))
+            2 * *failed_calls(&c, r->service) >= (double)r->count)
             r->harm = HARM_RELAYED;
     }
     if (c.all.count > 0)

@@ -29,8 +29,10 @@ static const struct {
     { "clock.ahead", "A change from {origin} is {ahead_ms} ms in the future: check its clock" },
     { "config.rejected", "The configuration was rejected: {place}: {why}" },
     { "config.reloaded", "The configuration was reloaded" },
-    { "endpoint.ejected", "{address} of {service} was ejected for {for_ms} ms" },
-    { "endpoint.readmitted", "{address} of {service} was re-admitted" },
+    { "endpoint.ejected", "{address} of {ns}/{service} on {node} was ejected for {for_ms} ms" },
+    { "endpoint.ejected", "{address} of {ns}/{service} was ejected for {for_ms} ms" },
+    { "endpoint.readmitted", "{address} of {ns}/{service} on {node} was re-admitted" },
+    { "endpoint.readmitted", "{address} of {ns}/{service} was re-admitted" },
     { "gossip.address", NULL },
     { "history.began", "The history begins here" },
     { "identity.enforced", "Mutual TLS is required" },
@@ -50,7 +52,7 @@ static const struct {
     { "member.restarting", "Node {name} restarts" },
     { "member.suspect", "Node {name} does not respond" },
     { "member.twin", "Two nodes have the name {name}: {hint}" },
-    { "member.up", "Node {name} is alive" },
+    { "member.up", "Node {name} is alive (before: {was})" },
     { "member.update", NULL },
     { "mesh.other", "The node at {address} has the same key, but belongs to another mesh" },
     { "mesh.ready", "The node is ready" },
@@ -115,7 +117,7 @@ put_fields(struct gs_buf *out, const struct tree *event)
     }
 }
 
-/* False: the event lacks a field. {deleted} only has to be there. */
+/* False: a field is missing or empty. {deleted} only has to be there. */
 static bool
 put_sentence(struct gs_buf *out, const char *text, const struct tree *event)
 {
@@ -125,7 +127,7 @@ put_sentence(struct gs_buf *out, const char *text, const struct tree *event)
 
         (void)snprintf(key, sizeof(key), "%.*s", (int)strcspn(open + 1, "}"), open + 1);
         value = tree_find(event, key);
-        if (!value || value->kind != TREE_SCALAR)
+        if (!value || value->kind != TREE_SCALAR || value->text.len == 0)
             return false;
         (void)gs_buf_put(out, text, (size_t)(open - text));
         if (strcmp(key, "deleted") != 0)
@@ -148,12 +150,14 @@ describe(struct gs_buf *out, const struct tree *event)
     put_fields(out, event);
 }
 
-static void
+/* False: it is not shown. */
+static bool
 print_event(const struct events *e, const struct tree *event)
 {
     double time_s = ask_number(event, "time");
     struct gs_buf label, text;
     struct gs_arena arena;
+    bool is_shown;
 
     gs_arena_init(&arena, NULL, 0, 256);
     gs_buf_init(&label, LINE_BYTES_MAX);
@@ -173,9 +177,11 @@ print_event(const struct events *e, const struct tree *event)
         if (text.len > 0)
             cli_print_wrapped(gs_buf_cstr(&label), gs_buf_cstr(&text));
     }
+    is_shown = text.len > 0;
     gs_buf_fini(&text);
     gs_buf_fini(&label);
     gs_arena_fini(&arena);
+    return is_shown;
 }
 
 /* ---- following ---- */
@@ -218,7 +224,7 @@ on_line(void *arg, struct gs_slice line)
         e->last_s = event && event->kind == TREE_MAP ? ask_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&
             (e->ask->format == CLI_TABLE || e->ask->format == CLI_WIDE)) {
-            print_event(e, event);
+            (void)print_event(e, event);
         } else {
             cli_print(e->ask->format == CLI_YAML ? GS_SLICE("- ") : GS_SLICE(""));
             cli_print(line);
@@ -264,16 +270,23 @@ list(struct events *e)
     const char *path = e->all_nodes ? "/api/v1/events?mesh=true" : "/api/v1/events";
     int code =
         ask_node(e->ask, "GET", list_period_path(e->ask, path, &e->period), GS_SLICE_NONE, ASK_MS);
-    const struct tree *all;
+    const struct tree *all, *missing;
+    size_t routine = 0;
 
     if (code != CLI_GO_ON || ask_print_json(e->ask))
         return code;
     all = ask_list(e->ask->root, "events");
+    missing = ask_list(e->ask->root, "missing");
+    for (size_t i = 0; i < missing->count; i++)
+        ask_clean(missing->items[i]);
     list_print_missing(e->ask->root);
     if (all->count == 0)
         (void)fprintf(stderr, "there were no events in this period\n");
     for (size_t i = 0; i < all->count; i++)
-        print_event(e, all->items[i]);
+        routine += all->items[i]->kind == TREE_MAP && !print_event(e, all->items[i]);
+    (void)fflush(stdout);
+    if (routine > 0)
+        (void)fprintf(stderr, "-o wide shows %zu more, such as changes of endpoints\n", routine);
     return code;
 }
 

@@ -4,10 +4,11 @@
 #include <math.h>
 #include <time.h>
 
+#include <gossamer/base/alloc.h>
+
 #include "mesh/history/period.h"
 
 #define OUTPUT_BYTES_MAX (64u << 20)
-#define COLUMNS_MAX 32
 
 const char *
 list_age_text(struct gs_arena *arena, double seconds)
@@ -159,15 +160,13 @@ void
 list_print(const struct list_column *columns, size_t count, struct tree *const *rows,
            size_t row_count, enum cli_format format)
 {
-    const char *headers[COLUMNS_MAX];
-    const struct list_column *shown[COLUMNS_MAX];
-    const char *cells[COLUMNS_MAX];
+    const struct list_column **shown = gs_alloc(count * sizeof(*shown));
+    const char **headers = gs_alloc(2 * count * sizeof(*headers)), **cells = headers + count;
     bool wide = format == CLI_WIDE;
     struct cli_table t;
     struct gs_buf out;
     size_t n = 0;
 
-    GS_ASSERT(count <= COLUMNS_MAX);
     for (size_t i = 0; i < count; i++) {
         if (!is_shown(&columns[i], rows, row_count, wide))
             continue;
@@ -185,6 +184,8 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
     cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);
     cli_table_fini(&t);
+    gs_free(headers);
+    gs_free(shown);
 }
 
 void
@@ -197,6 +198,19 @@ list_print_missing(const struct tree *root)
     for (size_t i = 0; i < missing->count; i++)
         (void)fprintf(stderr, "node %s %s\n", ask_text_or(missing->items[i], "node", "?"),
                       ask_text_or(missing->items[i], "why", "?"));
+}
+
+bool
+list_lacks_old_node(const struct tree *root)
+{
+    const struct tree *missing = ask_list(root, "missing");
+
+    for (size_t i = 0; i < missing->count; i++) {
+        if (ask_is(missing->items[i], "why", "responded with status 400") ||
+            ask_is(missing->items[i], "why", "responded with status 404"))
+            return true;
+    }
+    return false;
 }
 
 static const char *

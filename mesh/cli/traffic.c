@@ -3,6 +3,9 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
+
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
@@ -21,7 +24,7 @@ static struct {
 #define KEY_COLUMNS                                                                                \
     { "SERVICE", "service" },                                                                      \
     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },                                  \
-    { "PORT", "port", LIST_TEXT, LIST_WIDE },                                                      \
+    { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },                                                \
     { "SUBSET", "subset", LIST_TEXT, LIST_IF_ANY },                                                \
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },                                          \
     { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },                                            \
@@ -91,14 +94,17 @@ static const struct list_column edge_columns[] = {
     { "CALLER VERSION", "caller_version", LIST_TEXT, LIST_IF_PRESENT },
     { "SERVICE", "service" },
     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+    { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },
     { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT },
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },
+    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY },
+    { "CANCELLED", "cancelled", LIST_TEXT, LIST_WIDE },
     { "SUCCESS", "success_rate", LIST_PERCENT },
     { "RPS", "rps", LIST_RATE },
-    { "P50", "p50_ms", LIST_MS },
+    { "P50", "p50_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
     { "SECURED", "secured" },
     { "OPEN", "open_connections", LIST_TEXT, LIST_IF_ANY },
@@ -108,7 +114,6 @@ static const struct list_column edge_columns[] = {
     { "SENT", "sent_bytes", LIST_BYTES, LIST_WIDE },
     { "DURATION", "connection_mean_ms", LIST_SPAN_MS, LIST_WIDE },
     { "TOTAL P99", "total_p99_ms", LIST_MS, LIST_WIDE },
-    { "PORT", "port", LIST_TEXT, LIST_WIDE },
     { "RETRIES", "retries", LIST_TEXT, LIST_WIDE },
     { "CODES", "codes", LIST_ITEMS, LIST_WIDE },
     { "FLAGS", "flags", LIST_ITEMS, LIST_WIDE },
@@ -149,61 +154,122 @@ fetch(struct ask *a, const char *view, const char *service)
     if (given.period.since || given.period.until || !wants_text(a))
         return fetch_period(a, view, service, &given.period);
     code = fetch_period(a, view, service, &(struct list_period){ "1m" });
+    if (code == CLI_GO_ON && list_lacks_old_node(a->root))
+        return fetch_period(a, view, service, &given.period);
     if (code == CLI_GO_ON && ask_list(a->root, view)->count == 0)
         code = fetch_period(a, view, service, &(struct list_period){ "1h" });
     return code;
 }
 
-/* ---- one row for each service ---- */
+/* ---- what a default table leaves out ---- */
 
-static bool
-is_same_service(const struct tree *a, const struct tree *b)
+struct counts {
+    double requests, unsuccessful, open;
+};
+
+struct sides { /* of one port of a service */
+    struct counts outbound, inbound;
+    bool has_outbound;
+};
+
+static struct gs_slice
+key_of(struct gs_arena *arena, const struct tree *row, const char *port)
 {
-    return ask_is(a, "service", ask_text_or(b, "service", "")) &&
-           ask_is(a, "namespace", ask_text_or(b, "namespace", ""));
+    return gs_slice_str(gs_arena_printf(arena, "%s %s %s", ask_text_or(row, "namespace", ""),
+                                        ask_text_or(row, "service", ""), port));
 }
 
-/* Keeps what the callers saw. Only a service without callers in the mesh keeps its inbound rows.
- * The rows of a service are adjacent. Returns one that also has many other callers, or NULL. */
-static const char *
-drop_inbound(struct tree *rows)
+static struct sides *
+sides_of(struct gs_map *all, struct gs_arena *arena, const struct tree *row)
 {
-    const char *hidden = NULL;
-    size_t kept = 0;
+    struct gs_slice key = key_of(arena, row, ask_text_or(row, "port", ""));
 
-    for (size_t first = 0, end = 0; first < rows->count; first = end) {
-        double sent = 0, received = 0;
-        bool has_outbound = false;
+    if (!gs_map_find(all, key))
+        (void)gs_map_put(all, key, gs_arena_zalloc(arena, sizeof(struct sides)));
+    return gs_map_find(all, key);
+}
 
-        for (; end < rows->count && is_same_service(rows->items[first], rows->items[end]); end++) {
-            const struct tree *r = rows->items[end];
+/* An instance also counts the attempts that were retried, or whose caller is still waiting. */
+static void
+add_row(struct sides *s, const struct tree *row)
+{
+    bool is_outbound = ask_is(row, "direction", "outbound");
+    struct counts *c = is_outbound ? &s->outbound : &s->inbound;
+    double further = is_outbound ? ask_number(row, "retries") + ask_number(row, "active") : 0;
 
-            if (ask_is(r, "direction", "inbound"))
-                received += ask_number(r, "requests");
-            if (ask_is(r, "direction", "outbound")) {
-                sent +=
-                    ask_number(r, "requests") + ask_number(r, "retries") + ask_number(r, "active");
-                has_outbound = true;
-            }
-        }
-        if (has_outbound && received > 1.1 * sent + 10)
-            hidden = ask_text(rows->items[first], "service");
-        for (size_t i = first; i < end; i++) {
-            if (!has_outbound || !ask_is(rows->items[i], "direction", "inbound"))
-                rows->items[kept++] = rows->items[i];
-        }
-    }
-    rows->count = kept;
-    return hidden;
+    if (!is_outbound && !ask_is(row, "direction", "inbound"))
+        return;
+    s->has_outbound = s->has_outbound || is_outbound;
+    c->requests += ask_number(row, "requests") + further;
+    c->unsuccessful += ask_number(row, "failed") + ask_number(row, "client_errors") +
+                       ask_number(row, "cancelled") + further;
+    c->open += ask_number(row, "open_connections");
+}
+
+/* With a margin, because the nodes do not count at the same instant. */
+static bool
+has_other_callers(const struct sides *s)
+{
+    return s->inbound.requests > 1.1 * s->outbound.requests + 10 ||
+           s->inbound.unsuccessful > 1.1 * s->outbound.unsuccessful + 2 ||
+           s->inbound.open > 1.1 * s->outbound.open + 2;
 }
 
 static void
-remove_field(struct tree *row, const char *key)
+remove_field(const struct tree *rows, const char *key)
 {
-    for (size_t i = 0; row->kind == TREE_MAP && i < row->count; i++) {
-        if (gs_slice_eq(row->pairs[i].key, gs_slice_str(key)))
-            row->pairs[i] = row->pairs[--row->count];
+    for (size_t r = 0; r < rows->count; r++) {
+        struct tree *row = rows->items[r];
+
+        for (size_t i = 0; row->kind == TREE_MAP && i < row->count; i++) {
+            if (gs_slice_eq(row->pairs[i].key, gs_slice_str(key)))
+                row->pairs[i] = row->pairs[--row->count];
+        }
     }
+}
+
+/* Keeps what the callers saw, and the inbound rows that say more than that. True: a service now has
+ * both directions. */
+static bool
+drop_inbound(struct gs_arena *arena, struct tree *rows)
+{
+    bool has_both = false;
+    struct gs_map all;
+    size_t kept = 0;
+
+    gs_map_init(&all, gs_clock_ns());
+    for (size_t i = 0; i < rows->count; i++)
+        add_row(sides_of(&all, arena, rows->items[i]), rows->items[i]);
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct sides *s = sides_of(&all, arena, rows->items[i]);
+
+        has_both = has_both || (s->has_outbound && has_other_callers(s));
+        if (!s->has_outbound || has_other_callers(s) ||
+            !ask_is(rows->items[i], "direction", "inbound"))
+            rows->items[kept++] = rows->items[i];
+    }
+    rows->count = kept;
+    gs_map_fini(&all);
+    return has_both;
+}
+
+/* Unless a service has several. */
+static void
+drop_ports(struct ask *a, const struct tree *rows)
+{
+    bool is_needed = a->format == CLI_WIDE;
+    struct gs_map previous;
+
+    gs_map_init(&previous, gs_clock_ns());
+    for (size_t i = 0; i < rows->count && !is_needed; i++) {
+        struct tree *row = rows->items[i];
+        const struct tree *other = gs_map_put(&previous, key_of(&a->arena, row, ""), row);
+
+        is_needed = other && ask_number(other, "port") != ask_number(row, "port");
+    }
+    gs_map_fini(&previous);
+    if (!is_needed)
+        remove_field(rows, "port");
 }
 
 /* ---- printing ---- */
@@ -264,14 +330,13 @@ print_stat(struct ask *a, struct tree rows)
 {
     /* A node's rows are about its callers or about its instances, so both directions stay. */
     bool is_merged = a->format == CLI_TABLE && given.by != BY_NODE && !given.local;
-    const char *hidden = is_merged ? drop_inbound(&rows) : NULL;
+    bool has_both = is_merged && drop_inbound(&a->arena, &rows);
     double uncounted = 0;
 
-    for (size_t i = 0; i < rows.count; i++) {
+    for (size_t i = 0; i < rows.count; i++)
         uncounted += uncounted_of(rows.items[i]);
-        if (is_merged)
-            remove_field(rows.items[i], "direction");
-    }
+    if (is_merged && !has_both)
+        remove_field(&rows, "direction");
     if (given.by == BY_TOOL) {
         print_tools(a, &rows);
         return;
@@ -281,10 +346,8 @@ print_stat(struct ask *a, struct tree rows)
     print_further_table(a, &rows, has_connections, tcp_columns, GS_COUNT(tcp_columns));
     if (uncounted > 0)
         (void)printf("\n~ marks an estimate. Responses without a final count: %.0f.\n", uncounted);
-    if (hidden)
-        (void)printf("\n%s has received more requests than its callers in the mesh have sent: see "
-                     "-o wide.\n",
-                     hidden);
+    if (has_both)
+        (void)printf("\nInbound rows include mirrors, and callers outside the mesh.\n");
 }
 
 /* Nodes widen a period to whole steps. */
@@ -294,8 +357,14 @@ print_period(struct ask *a)
     double since_s = ask_number(a->root, "since"), until_s = ask_number(a->root, "until");
 
     (void)fflush(stdout);
-    (void)fprintf(stderr, "\nFrom %s to %s.\n", list_time_text(&a->arena, since_s, LIST_DATE_TIME),
-                  list_time_text(&a->arena, until_s, LIST_DATE_TIME));
+    if (since_s == 0)
+        (void)fprintf(
+            stderr,
+            "\nAn older node has no history, so counts are from the start of each process.\n");
+    else
+        (void)fprintf(stderr, "\nFrom %s to %s.\n",
+                      list_time_text(&a->arena, since_s, LIST_DATE_TIME),
+                      list_time_text(&a->arena, until_s, LIST_DATE_TIME));
 }
 
 static int
@@ -315,6 +384,7 @@ show(struct invocation *in, const char *view)
                                                                : "in the last hour");
         return code;
     }
+    drop_ports(a, rows);
     if (strcmp(view, "stat") == 0)
         print_stat(a, *rows);
     else if (given.by == BY_TOOL)
@@ -343,6 +413,7 @@ print_busiest(struct ask *a, size_t rows_max)
     list_print_missing(a->root);
     if (rows->count == 0)
         return;
+    drop_ports(a, rows);
     qsort(rows->items, rows->count, sizeof(*rows->items), compare_rates);
     list_print(by_tool ? tool_columns : edge_columns,
                by_tool ? GS_COUNT(tool_columns) : GS_COUNT(edge_columns), rows->items,

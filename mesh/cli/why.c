@@ -121,10 +121,13 @@ run(struct invocation *in)
     const char *id = in->operands[0];
     bool has_period = given.period.since || given.period.until;
     bool is_recent = !id && !has_period && a->format == CLI_TABLE;
-    int code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
+    int code = given.service ? ask_service_name(a, &given.service, &given.ns) : CLI_GO_ON;
     const struct tree *list;
 
-    if (code == CLI_GO_ON && is_recent && ask_list(a->root, "why")->count == 0) {
+    if (code == CLI_GO_ON)
+        code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
+    if (code == CLI_GO_ON && is_recent &&
+        (ask_list(a->root, "why")->count == 0 || list_lacks_old_node(a->root))) {
         is_recent = false;
         code = fetch(a, id, &given.period);
     }

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from lib.gossamer import cli, on_terminal, routes, service, subsets
+from lib.wait import wait_for
 
 
 @pytest.fixture
@@ -40,7 +41,7 @@ def table(text):
 
 
 def traffic(name, direction, requests, **more):
-    return {"service": name, "namespace": "default", "direction": direction, "requests": requests, "failed": 0,
+    return {"service": name, "namespace": "default", "port": 80, "direction": direction, "requests": requests, "failed": 0,
             "success_rate": 1, "rps": 1, "p50_ms": 0, "p99_ms": 0, **more}
 
 
@@ -51,10 +52,26 @@ def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
     assert [(r["SERVICE"], r["REQUESTS"], r["SUCCESS"], r["P50"]) for r in table(out)] == [
         ("db", "0", "-", "-"), ("edge", "7", "100.00%", "0.1 ms"), ("web", "100000", "99.99%", "-")]
     assert re.search(r"From .*:00 to .*:00\.", err) and "since=1m" in stub.paths[0]
-    assert "more requests" not in out
-    rows[2]["requests"] *= 2
-    assert "web has received more requests" in cli("stat", *stub({"stat": rows}))[0]
+    assert "DIRECTION" not in out and "PORT" not in out
     assert len(table(cli("stat", "-o", "wide", *stub({"stat": rows}))[0])) == 4
+
+
+@pytest.mark.parametrize("more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 5}, {"open_connections": 5}])
+def test_stat_shows_what_callers_outside_the_mesh_get(stub, more):
+    rows = [traffic("web", "outbound", 1000), traffic("web", "inbound", 1000) | more]
+    assert [r["DIRECTION"] for r in table(cli("stat", *stub({"stat": rows}))[0])] == ["outbound", "inbound"]
+
+
+@pytest.mark.parametrize("command", ["stat", "edges"])
+def test_ports_and_refusals_are_not_hidden(stub, command):
+    rows = [traffic("web", "outbound", 5, client_errors=5), traffic("web", "inbound", 1, port=81, client_errors=0)]
+    assert [(r["PORT"], r["4XX"]) for r in table(cli(command, *stub({command: rows}))[0])] == [("80", "5"), ("81", "0")]
+
+
+@pytest.mark.parametrize("command, status", [("stat", 400), ("why", 404)])
+def test_a_node_without_a_history_is_not_left_out(stub, command, status):
+    partial = {command: [{}], "missing": [{"node": "old", "why": f"responded with status {status}"}]}
+    assert "node old" not in cli(command, *stub(partial, {command: [{}]}))[1] and "since" not in stub.paths[1]
 
 
 @pytest.mark.parametrize("command, longer", [("stat", "since=1h"), ("edges", "since=1h"), ("why", "why")])
@@ -78,15 +95,34 @@ def test_why_starts_with_the_likeliest_cause(stub):
                *[record("web", "llm", 200, ("llm1", 429, "-"), ("llm2", 200, "-"))] * 8,
                *[record("me", "web", 500, ("web1", 500, "-"))] * 7,
                *[record("me", "web", 500, ("web1", 500, "-"), direction="inbound")] * 7,
-               record("web", "db", 503, refused, refused, flag="UF", why="connection refused, endpoint db1, attempt 2/2"),
-               record("outsider", "api", 403, direction="inbound", flag="RBAC", why="denied")]
+               *[record("web", "db", 503, refused, flag="UF", why="connection refused, endpoint db1, attempt 1/1")] * 4,
+               record("me", "api", 403, ("api1", 0, "UAEX", "denied"), flag="UAEX", why="denied")]
     assert [(r["SERVICE"], r["INSTANCE"], r["COUNT"], r["CAUSE"]) for r in table(cli("why", *stub({"why": records}))[0])] == [
-        ("db", "db1", "2", "UF: connection refused"),
+        ("db", "db1", "4", "UF: connection refused"),
         ("web", "web1", "7", "500: the service sent this status"),
         ("llm", "llm1", "8", "429: the service sent this status; another attempt succeeded"),
         ("web", "web1", "9", "404: the service sent this status"),
-        ("api", "-", "1", "403 RBAC: denied")]
+        ("api", "api1", "1", "403 UAEX: denied")]
     assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)
+
+
+def test_why_loses_no_cause(stub):
+    records = [*[record("outsider", "web", 500, ("web1", 500, "-"), direction="inbound", id="passed on")] * 9,
+               record("web", "db", 500, ("db1", 500, "-"), id="passed on"),
+               record("me", "old", 200, retried="status 502")]
+    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db", "old"]
+
+
+def test_why_takes_the_name_that_it_prints(mesh):
+    n = mesh.node([service("web", namespace="shop", v1=mesh.app("a"))])
+    n.ask(target="/status/500", host="web.shop")
+    wait_for("the failure", lambda: "\nweb.shop " in n.cli("why", "--service", "web.shop")[0])
+
+
+def test_events_survive_a_hostile_peer(stub):
+    document = {"events": [[1], "a", {"event": "record.arrived"}], "missing": [{"node": "n", "why": "\x1b"}]}
+    out, err = cli("events", "--all-nodes", *stub(document))
+    assert out == "" and "\x1b" not in err and "-o wide shows 1 more" in err
 
 
 def test_events_are_sentences(stub):

@@ -418,7 +418,7 @@ put_limits(struct check_lines *l, const struct node *n)
                   "is nearly full allows each pod %d",
                   now.pod_refused - then.pod_refused, CONNECTIONS_MAX / 16);
     if (now.retries_denied > then.retries_denied)
-        check_put(l, "data plane", "retries", CHECK_WARNING, "gossamer stat",
+        check_put(l, "data plane", "retries", CHECK_WARNING, "gossamer why",
                   "%" PRIu64 " requests failed without a retry in the last minute, because too "
                   "many requests fail",
                   now.retries_denied - then.retries_denied);
