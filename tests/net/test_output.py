@@ -149,7 +149,7 @@ def test_long_text_wraps_only_on_a_terminal(stub):
 
 def test_check_names_a_problem_of_the_policy(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
-    mesh.apply(n, subsets("tools", "v1", "v2"), routes("tools", v1=1))
-    assert "v2" not in n.cli("check")[0]
+    mesh.apply(n, subsets("tools", "v1", "v2"), routes("tools", v1=100, v2=0))
+    assert n.cli("check")[0].startswith("ok: ")
     n.cli("split", "tools", "v1=1", "v2=1", "--force")
     assert 'subset "v2" matches none of the 1 instances' in n.cli("check", code=1)[0]
