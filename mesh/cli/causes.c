@@ -162,7 +162,7 @@ static struct gs_slice
 hop_key(struct causes *c, const struct tree *request, bool with_service)
 {
     return gs_slice_str(gs_arena_printf(c->arena, "%s %s", ask_text_or(request, "id", ""),
-                                        with_service ? service_of(c->arena, request) : ""));
+                                        with_service ? ask_text_or(request, "service", "") : ""));
 }
 
 /* Both nodes of a hop record a request. The caller's record has all attempts. */

@@ -164,7 +164,7 @@ fetch(struct ask *a, const char *view, const char *service)
 /* ---- what a default table leaves out ---- */
 
 struct counts {
-    double requests, unsuccessful, open;
+    double requests, failed, client_errors, open;
 };
 
 struct sides { /* of one port of a service */
@@ -189,20 +189,20 @@ sides_of(struct gs_map *all, struct gs_arena *arena, const struct tree *row)
     return gs_map_find(all, key);
 }
 
-/* An instance also counts the attempts that were retried, or whose caller is still waiting. */
+/* An instance also counts the attempts that were retried. */
 static void
 add_row(struct sides *s, const struct tree *row)
 {
     bool is_outbound = ask_is(row, "direction", "outbound");
     struct counts *c = is_outbound ? &s->outbound : &s->inbound;
-    double further = is_outbound ? ask_number(row, "retries") + ask_number(row, "active") : 0;
+    double retries = is_outbound ? ask_number(row, "retries") : 0;
 
     if (!is_outbound && !ask_is(row, "direction", "inbound"))
         return;
     s->has_outbound = s->has_outbound || is_outbound;
-    c->requests += ask_number(row, "requests") + further;
-    c->unsuccessful += ask_number(row, "failed") + ask_number(row, "client_errors") +
-                       ask_number(row, "cancelled") + further;
+    c->requests += ask_number(row, "requests") + retries + ask_number(row, "active");
+    c->failed += ask_number(row, "failed") + retries;
+    c->client_errors += ask_number(row, "client_errors") + retries;
     c->open += ask_number(row, "open_connections");
 }
 
@@ -211,7 +211,8 @@ static bool
 has_other_callers(const struct sides *s)
 {
     return s->inbound.requests > 1.1 * s->outbound.requests + 10 ||
-           s->inbound.unsuccessful > 1.1 * s->outbound.unsuccessful + 2 ||
+           s->inbound.failed > 1.1 * s->outbound.failed + 2 ||
+           s->inbound.client_errors > 1.1 * s->outbound.client_errors + 2 ||
            s->inbound.open > 1.1 * s->outbound.open + 2;
 }
 

@@ -105,12 +105,25 @@ static const struct cli_option options[] = {
 };
 
 static int
+fetch_service(struct ask *a, const char *path, const char *service, const char *ns)
+{
+    path = ask_param(a, ask_param(a, path, "service", service), "namespace", ns);
+    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+}
+
+/* "web.shop" may be a service of that name, also a former one, or web in the namespace shop. */
+static int
 fetch(struct ask *a, const char *id, const struct list_period *period)
 {
     const char *path = ask_param(a, list_period_path(a, "/api/v1/why", period), "id", id);
+    const char *dot = given.service && !given.ns ? strrchr(given.service, '.') : NULL;
+    int code = fetch_service(a, path, given.service, given.ns);
 
-    path = ask_param(a, ask_param(a, path, "service", given.service), "namespace", given.ns);
-    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code != CLI_GO_ON || !dot || ask_list(a->root, "why")->count > 0)
+        return code;
+    return fetch_service(
+        a, path, gs_arena_printf(&a->arena, "%.*s", (int)(dot - given.service), given.service),
+        dot + 1);
 }
 
 /* Old failures must not bury the current ones. So they show only if there are no others. */
@@ -121,11 +134,9 @@ run(struct invocation *in)
     const char *id = in->operands[0];
     bool has_period = given.period.since || given.period.until;
     bool is_recent = !id && !has_period && a->format == CLI_TABLE;
-    int code = given.service ? ask_service_name(a, &given.service, &given.ns) : CLI_GO_ON;
+    int code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
     const struct tree *list;
 
-    if (code == CLI_GO_ON)
-        code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
     if (code == CLI_GO_ON && is_recent &&
         (ask_list(a->root, "why")->count == 0 || list_lacks_old_node(a->root))) {
         is_recent = false;

@@ -56,9 +56,9 @@ def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
     assert len(table(cli("stat", "-o", "wide", *stub({"stat": rows}))[0])) == 4
 
 
-@pytest.mark.parametrize("more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 5}, {"open_connections": 5}])
+@pytest.mark.parametrize("more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 50}, {"open_connections": 5}])
 def test_stat_shows_what_callers_outside_the_mesh_get(stub, more):
-    rows = [traffic("web", "outbound", 1000), traffic("web", "inbound", 1000) | more]
+    rows = [traffic("web", "outbound", 1000, active=20, client_errors=20), traffic("web", "inbound", 1000) | more]
     assert [r["DIRECTION"] for r in table(cli("stat", *stub({"stat": rows}))[0])] == ["outbound", "inbound"]
 
 
@@ -109,14 +109,20 @@ def test_why_starts_with_the_likeliest_cause(stub):
 def test_why_loses_no_cause(stub):
     records = [*[record("outsider", "web", 500, ("web1", 500, "-"), direction="inbound", id="passed on")] * 9,
                record("web", "db", 500, ("db1", 500, "-"), id="passed on"),
+               record("web", "web", 404, ("web2", 404, "-"), id="passed on", service="default/web:81"),
                record("me", "old", 200, retried="status 502")]
-    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db", "old"]
+    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db", "old", "web"]
 
 
 def test_why_takes_the_name_that_it_prints(mesh):
     n = mesh.node([service("web", namespace="shop", v1=mesh.app("a"))])
     n.ask(target="/status/500", host="web.shop")
     wait_for("the failure", lambda: "\nweb.shop " in n.cli("why", "--service", "web.shop")[0])
+
+
+def test_why_finds_a_former_service_with_a_dot(stub):
+    out = cli("why", "--service", "a.com", *stub({"why": [record("me", "a.com", 500)]}))[0]
+    assert "\na.com " in out and stub.paths[0].endswith("why?since=5m&service=a.com")
 
 
 def test_events_survive_a_hostile_peer(stub):
