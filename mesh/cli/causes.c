@@ -16,11 +16,12 @@
 #define ID_SHOWN 8 /* characters of a UUID */
 #define OUTPUT_BYTES_MAX (64u << 20)
 
-enum harm {               /* the worst first */
-            HARM_FAILED,  /* the caller got a failure */
-            HARM_RELAYED, /* likewise, but failed calls of the service can explain that */
-            HARM_RETRIED, /* another attempt succeeded */
-            HARM_CALLER,  /* a 4xx response, or the caller gave up */
+/* The worst first. */
+enum harm {
+    HARM_FAILED,  /* the caller got a failure */
+    HARM_RELAYED, /* likewise, but failed calls of the service can explain that */
+    HARM_RETRIED, /* another attempt succeeded */
+    HARM_CALLER,  /* a 4xx response, or the caller gave up */
 };
 
 struct cause {
