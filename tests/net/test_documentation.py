@@ -251,6 +251,7 @@ def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
                         "why", "compare specialist", "keys rotate --dry-run", "get vs specialist --history"):
             lines = cli(*command.split(), "--socket", socket)[0].splitlines()
             assert all(len(line) <= 100 for line in lines), lines
+            assert lines or command == "authz", command  # the demo has no AuthorizationPolicy
         assert max(map(len, on_terminal("check", "--socket", socket).splitlines())) <= 100
     finally:
         p.terminate()
