@@ -218,6 +218,7 @@ def test_limits_and_cool_downs_survive(mesh):
     for status in (200, 200, 429):
         assert n.ask(fields=[("x-user", "u")]).status == status
         n.take_over()
+        assert n.retired[-1].wait(DEADLINE_S) == 0  # what it counts now is not passed on
         assert n.ask(host="llm").body == b"b"
 
 

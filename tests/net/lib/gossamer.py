@@ -85,6 +85,16 @@ class UnixConnection(http.client.HTTPConnection):
         self.sock.connect(self.host)
 
 
+def sockets_of(process):
+    """The names of its sockets, which are the same in all processes that share one. Only root can see any."""
+    names = set()
+    with contextlib.suppress(OSError):  # it has exited
+        for fd in list(pathlib.Path(f"/proc/{process.pid}/fd").iterdir()):
+            with contextlib.suppress(OSError):
+                names.add(os.readlink(fd))
+    return {name for name in names if name.startswith("socket:")}
+
+
 class Node:
 
     def __init__(self, folder, name, services=(), args=(), env=None, **sections):
@@ -130,13 +140,15 @@ class Node:
         return self
 
     def take_over(self):
-        """Replace the process. The old one is in .retired."""
+        """Replace the process. The old one is in .retired. For root, only the new one then gets new connections."""
         before = len(self.logged("takeover.done"))
         self.write()
         self.retired.append(self.process)
         self.spawn("--take-over")
         wait_for("the take-over", lambda: len(self.logged("takeover.done")) > before or not self.runs())
         assert self.is_ready()
+        wait_for("the old process to close its listeners",
+                 lambda: not sockets_of(self.retired[-1]) & sockets_of(self.process))
 
     def start(self):
         self.spawn()
