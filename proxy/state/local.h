@@ -41,6 +41,7 @@ struct pool_queue {
     uint32_t idle_count, connecting, waiting;
     uint32_t open;    /* connections in any state */
     uint32_t retired; /* those of them with upstream.is_retired */
+    bool last_connect_failed;
 };
 void pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller);
 

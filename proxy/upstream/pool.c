@@ -64,8 +64,10 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
         pool_queue_init(empty, at, caller);
         gs_list_push_back(&at->queue.more, &empty->more);
     }
-    if (empty->dial_key != dial_key)
+    if (empty->dial_key != dial_key) {
         empty->streams_each = 0;
+        empty->last_connect_failed = false;
+    }
     empty->dial_key = dial_key;
     return empty;
 }
@@ -85,15 +87,22 @@ streams_of_new(const struct pool_queue *q, const struct upstream_options *l)
     return q->streams_each > 0 ? q->streams_each : l->protocol->streams;
 }
 
-/* Will the connections that are being made have a stream for that many waiters? */
-static bool
-connects_enough(const struct pool_queue *q, const struct upstream_options *l, uint32_t waiting)
+/* How many waiters a new connection can serve at once. */
+static uint32_t
+waiters_of_new(const struct pool_queue *q, const struct upstream_options *l)
 {
     uint32_t streams = streams_of_new(q, l);
     uint32_t requests = l->policy ? l->policy->requests_per_connection : 0;
 
+    return requests > 0 && requests < streams ? requests : streams;
+}
+
+/* Will the connections that are being made have a stream for that many waiters? */
+static bool
+connects_enough(const struct pool_queue *q, const struct upstream_options *l, uint32_t waiting)
+{
     return q->connecting >= (l->protocol->streams > 1 ? HTTP2_CONNECTS_MAX : POOL_CONNECTS_MAX) ||
-           q->connecting * (requests > 0 && requests < streams ? requests : streams) >= waiting;
+           q->connecting * waiters_of_new(q, l) >= waiting;
 }
 
 static const struct upstream_options *
@@ -662,6 +671,7 @@ pool_connected(struct pool *p, struct upstream *c)
 {
     GS_ASSERT(c->queue->connecting > 0);
     c->queue->connecting--;
+    c->queue->last_connect_failed = false;
     c->queue->streams_each = c->streams_max;
     pool_stream_freed(p, c);
     serve_waiters(p, c->queue);
@@ -684,18 +694,32 @@ pool_resize(struct pool *p, struct upstream *c, uint32_t streams_max)
         pool_update(p, c);
 }
 
-/* One waiter fails for each stream that the connection would have had. */
+/* A failed connect fails the waiters that it would have served. If the endpoint seems to be down,
+ * one fails for each stream. Otherwise they could time out in turns, one for each connect. */
+static uint32_t
+waiters_to_fail(const struct pool_queue *q)
+{
+    bool seems_down = q->connecting == 0 || q->last_connect_failed;
+
+    if (q->waiting == 0)
+        return 0;
+    return seems_down ? streams_of_new(q, first_options(q)) : waiters_of_new(q, first_options(q));
+}
+
 void
 pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
     const char *details = p->worker->failure;
-    uint32_t count =
-        why == REASON_NONE || q->waiting == 0 ? 0 : streams_of_new(q, first_options(q));
+    uint32_t count = 0;
     struct pool_waiter *w;
 
     GS_ASSERT(q->connecting > 0);
     q->connecting--;
-    counter_add(&p->worker->counters.upstream_connect_failures, why != REASON_NONE);
+    if (why != REASON_NONE) {
+        count = waiters_to_fail(q);
+        q->last_connect_failed = true;
+        counter_add(&p->worker->counters.upstream_connect_failures, 1);
+    }
     for (count = count < q->waiting ? count : q->waiting;
          count > 0 && (w = first_waiter(p, q, false)); count--) {
         p->worker->failure = details;

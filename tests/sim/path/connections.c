@@ -5,6 +5,7 @@
 #include "tests/sim/path/scenarios.h"
 
 #define MANY 20
+#define BURST 600
 
 /* Send many requests that each take 100 ms. Returns how many were refused because of a
  * limit; all others succeed. */
@@ -122,7 +123,7 @@ replacements_connect_together(struct mesh *m)
 static void
 a_burst_connects_in_turns(struct mesh *m)
 {
-    struct call *calls[600];
+    struct call *calls[BURST];
     uint64_t most = 0;
 
     machines.delay_ns = 10 * MS;
@@ -138,15 +139,57 @@ a_burst_connects_in_turns(struct mesh *m)
         expect(m, calls[i]->status == 200);
 }
 
+/* Sends requests at once to an instance that drops all packets. Each must get an error. */
+static uint64_t
+longest_failure_ns(struct mesh *m, int count)
+{
+    struct call *calls[BURST];
+    uint64_t longest_ns = 0;
+
+    instance_listen(&m->instances[0], false);
+    m->instances[0].machine->silent = true;
+    for (int i = 0; i < count; i++)
+        calls[i] = ask_start(m, &(struct ask){ .how = "ok" });
+    mesh_until(m, m->calls_open == 0);
+    for (int i = 0; i < count; i++) {
+        uint64_t ns = calls[i]->over_ns - calls[i]->asked_ns;
+
+        expect(m, calls[i]->status == 503);
+        longest_ns = ns > longest_ns ? ns : longest_ns;
+    }
+    return longest_ns;
+}
+
 static void
 waiters_fail_together(struct mesh *m)
 {
+    expect(m, longest_failure_ns(m, MANY) < 1500 * MS);
+    expect(m, node_counters(&m->nodes[0]).upstream_connects == 1);
+}
+
+/* There are more requests than connects, but no request waits for many timeouts in turn. */
+static void
+a_burst_fails_soon(struct mesh *m)
+{
+    expect(m, longest_failure_ns(m, BURST) < 2500 * MS);
+}
+
+/* The first connect times out while those of the later requests still have time. */
+static void
+a_failed_connect_fails_alone(struct mesh *m)
+{
+    struct call *first;
+
     instance_listen(&m->instances[0], false);
     m->instances[0].machine->silent = true;
+    first = ask_start(m, &(struct ask){ .how = "ok" });
+    mesh_run(m, 500 * MS);
     for (int i = 0; i < MANY; i++)
         (void)ask_start(m, &(struct ask){ .how = "ok" });
+    mesh_run(m, 700 * MS);
+    expect(m, first->over && first->status == 503);
+    expect(m, m->calls_open == MANY);
     mesh_until(m, m->calls_open == 0);
-    expect(m, node_counters(&m->nodes[0]).upstream_connects == 1);
 }
 
 static void
@@ -365,6 +408,12 @@ const struct scenario_of_path connection_scenarios[] = {
                  .instances = 1 } },
     { "pool.waiters_fail_together", waiters_fail_together, .where = ONLY_HERE,
       .setup = { LIMITS(.connect_ms = 1000, .max_connections = 1, .requests_per_connection = 1),
+                 .protocol = WORKLOAD_HTTP2, .instances = 1 } },
+    { "pool.a_burst_fails_soon", a_burst_fails_soon, .where = ONLY_HERE,
+      .setup = { LIMITS(.connect_ms = 1000, .requests_per_connection = 1),
+                 .protocol = WORKLOAD_HTTP2, .instances = 1 } },
+    { "pool.a_failed_connect_fails_alone", a_failed_connect_fails_alone, .where = ONLY_HERE,
+      .setup = { LIMITS(.connect_ms = 1000, .requests_per_connection = 1),
                  .protocol = WORKLOAD_HTTP2, .instances = 1 } },
     { "pool.idle_time_is_limited", idle_time_is_limited, .setup = { LIMITS(.idle_ms = 5000) } },
     { "pool.age_is_limited", age_is_limited,
