@@ -290,19 +290,7 @@ proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg)
 }
 
 void
-proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
-{
-    for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct stat_cell *c = stat_table_peek(p->workers[i]->stats, cell);
-
-        for (; c; c = stat_cell_next(c))
-            stat_sum_add(sum, c);
-    }
-}
-
-static void
-each_caller(const struct proxy *p, uint32_t cell, enum stat_grouping by, stat_caller_cb each,
-            void *arg)
+proxy_stat_cells(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
 {
     struct stat_cell *first[WORKERS_MAX + 1];
 
@@ -311,19 +299,7 @@ each_caller(const struct proxy *p, uint32_t cell, enum stat_grouping by, stat_ca
     for (uint32_t i = 0; i < p->opts.workers; i++)
         first[i] = stat_table_peek(p->workers[i]->stats, cell);
     first[p->opts.workers] = stat_table_peek(p->inherited, cell);
-    stat_each_caller(first, p->opts.workers + 1, by, each, arg);
-}
-
-void
-proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
-{
-    each_caller(p, cell, STAT_BY_CALLER, each, arg);
-}
-
-void
-proxy_stat_cells(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
-{
-    each_caller(p, cell, STAT_BY_KEY, each, arg);
+    stat_each_caller(first, p->opts.workers + 1, each, arg);
 }
 
 struct stat_table *

@@ -142,10 +142,12 @@ def kinds():
 def metrics():
     found, named = {}, set()
     for path, text in PRODUCT.items():
-        for match in re.finditer(r'^X\((?=counter|gauge)|\{(?= "(?:gossamer|process|istio)_)|\b(metrics_family|metrics_value|by_direction)\(', text, re.M):
+        for match in re.finditer(r'^X\((?=counter|gauge)|^COUNT\(|\{(?= "(?:gossamer|process|istio)_)|\b(metrics_family|metrics_value|by_direction)\(', text, re.M):
             row = arguments(text, match.end())
             if match[0] == "X(":
                 row = [row[2], [f'"{row[0][0]}"'], row[3]]
+            elif match[0] == "COUNT(":
+                row = [row[4], ['"counter"'], row[5]]
             elif match[1]:
                 row = row[1:] if match[1] != "by_direction" else [row[1], ['"counter"'], row[2]]
             name, kind, about = ([literal(tokens, text[:match.start()]) for tokens in row] + [None] * 2)[:3]

@@ -99,15 +99,12 @@ struct trust *proxy_trust(struct proxy *p); /* a new reference to the current on
 size_t proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINTS_MAX]);
 
 /* ---- reading, from the control thread; with NULL (proxy.mode: off), all values are 0 ---- */
-void proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* adds all workers */
-/* Calls each() once for every caller that the cell has. Its arguments are borrowed, but the name of
- * the caller lives as long as the proxy. */
-void proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg);
-/* The same for each caller, version and provider. */
+/* Calls each() once for every caller, version and provider that the cell has. Its arguments are
+ * borrowed, but the name of the caller lives as long as the proxy. */
 void proxy_stat_cells(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg);
 struct stat_table *proxy_stat_table(const struct proxy *p, uint32_t worker); /* NULL: no more */
-/* For the counts of replaced processes. The control thread writes it. proxy_stat_callers() and
- * proxy_stat_cells() include it. */
+/* For the counts of replaced processes. The control thread writes it. proxy_stat_cells()
+ * includes it. */
 struct stat_table *proxy_stat_inherited(const struct proxy *p);
 
 #define PROXY_EJECTION_CAUSES 3

@@ -122,17 +122,14 @@ struct stat_cell { /* one worker writes with relaxed stores */
     struct stat_cell *next_unlinked;
     void *sampled; /* for the control thread; gs_free() is called on it */
     struct stat_model *_Atomic models;
-    _Atomic uint64_t requests;
-    _Atomic uint64_t failed, client_errors, cancelled; /* of those: enum request_result */
-    /* First attempts that have ended here, whether or not a retry followed; those that failed. */
-    _Atomic uint64_t first_attempts, first_failed;
+#define COUNT(member, id, number, shown, metric, help) _Atomic uint64_t member;
+#include <gossamer/counts.def>
+#undef COUNT
     _Atomic uint64_t bytes[STAT_BYTES];
-    _Atomic uint64_t random; /* requests that weights have assigned, with a chance below 100 % */
     _Atomic uint64_t scores[SCORES], marks[STAT_MARKS];
     _Atomic bool is_weighted;   /* a rule with several backends has sent a request here */
     _Atomic uint64_t plaintext; /* attempts that crossed the network without TLS */
     _Atomic uint64_t retries[RETRY_CAUSES];
-    _Atomic uint64_t retries_denied; /* because of the retry budget */
     _Atomic uint64_t tcp[STAT_TCP_COUNTS];
     _Atomic uint32_t active;
     struct {
@@ -229,9 +226,10 @@ stat_active(struct stat_cell *c, int by)
 }
 
 struct stat_sum {
-    uint64_t requests, failed, client_errors, cancelled, plaintext, active;
-    uint64_t retries[RETRY_CAUSES], retries_denied;
-    uint64_t first_attempts, first_failed, bytes[STAT_BYTES];
+#define COUNT(member, id, number, shown, metric, help) uint64_t member;
+#include <gossamer/counts.def>
+#undef COUNT
+    uint64_t plaintext, active, retries[RETRY_CAUSES], bytes[STAT_BYTES];
     uint64_t tcp[STAT_TCP_COUNTS];
     struct {
         uint32_t status;
@@ -242,14 +240,6 @@ struct stat_sum {
 };
 
 void stat_sum_add(struct stat_sum *s, const struct stat_cell *c);
-static inline uint64_t
-stat_sum_open(const struct stat_sum *s) /* TCP connections */
-{
-    uint64_t opened = s->tcp[STAT_TCP_OPENED], closed = s->tcp[STAT_TCP_CLOSED];
-
-    return opened > closed ? opened - closed : 0;
-}
-uint64_t stat_sum_retries(const struct stat_sum *s); /* sum of all causes */
 
 struct stat_model_sum {
     const char *name;
@@ -264,17 +254,16 @@ struct stat_outcome_sum {
 
 struct stat_caller { /* over all workers */
     const char *name;
-    const char *caller_version, *version, *provider, *workload; /* empty: none, or STAT_BY_CALLER */
+    const char *caller_version, *version, *provider, *workload; /* empty: none */
     struct stat_sum sum;
     GS_VEC(struct stat_model_sum) models;
     GS_VEC(struct stat_outcome_sum) outcomes;
 };
 
 typedef void (*stat_caller_cb)(void *arg, const struct stat_caller *c);
-enum stat_grouping { STAT_BY_CALLER, STAT_BY_KEY };
-/* first: what stat_table_peek() returns for one number in the table of each worker. */
-void stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_grouping by,
-                      stat_caller_cb each, void *arg);
+/* Calls each() for every key. first: what stat_table_peek() returns for one number in the table of
+ * each worker. */
+void stat_each_caller(struct stat_cell *const *first, size_t count, stat_caller_cb each, void *arg);
 
 #define PROXY_REQUEST_ID_MAX 47
 struct proxy_request {  /* one that did not succeed at its first attempt; all borrowed */

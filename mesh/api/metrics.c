@@ -20,6 +20,7 @@
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/evidence.h"
+#include "mesh/history/tally.h"
 #include "mesh/history/traces.h"
 
 /* In seconds. Each bound costs a line for each service, so requests have few. Those of models are
@@ -58,15 +59,17 @@ put_labels(struct metrics_row *r)
     return true;
 }
 
-enum { REQUESTS, FAILED, CANCELLED, RETRIES_DENIED };
-
+/* which: enum tally_id. A rare count has no series until it is needed. */
 static void
-write_requests(struct metrics_row *r, unsigned which)
+write_count(struct metrics_row *r, unsigned which)
 {
-    const struct stat_sum *s = &r->key->sum;
-    const uint64_t counts[] = { s->requests, s->failed, s->cancelled, s->retries_denied };
+    const uint64_t counts[] = {
+#define COUNT(member, id, number, shown, metric, help) [number] = r->key->sum.member,
+#include <gossamer/counts.def>
+#undef COUNT
+    };
 
-    if (which <= FAILED || counts[which] > 0)
+    if (which == TALLY_REQUESTS || which == TALLY_FAILED || counts[which] > 0)
         metrics_count(r, "", counts[which]);
 }
 
@@ -164,18 +167,14 @@ write_tcp(struct metrics_row *r, unsigned which)
 }
 
 static const struct metrics_streamed families[] = {
-    { "gossamer_requests_total", "counter", "Completed requests.", write_requests, REQUESTS, true },
+#define COUNT(member, id, number, shown, metric, help)                                             \
+    { metric, "counter", help, write_count, number, number == TALLY_REQUESTS },
+#include <gossamer/counts.def>
+#undef COUNT
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
-    { "gossamer_requests_failed_total", "counter",
-      "Requests with a 5xx status, no complete response, or an error that the status hides.",
-      write_requests, FAILED },
-    { "gossamer_requests_cancelled_total", "counter",
-      "Requests that the caller gave up before any response.", write_requests, CANCELLED },
     { "gossamer_ended_total", "counter", "Failed requests, by reason.", write_reasons },
     { "gossamer_service_retries_total", "counter", "Retries, by service and cause.",
       write_retries },
-    { "gossamer_service_retries_denied_total", "counter",
-      "Retries that the retry budget prevented, by service.", write_requests, RETRIES_DENIED },
     { "gossamer_response_duration_seconds", "histogram", "Time to the response headers.",
       write_durations, false },
     { "gossamer_request_duration_seconds", "summary", "Time to the end of the response.",

@@ -32,7 +32,7 @@ struct metrics_row { /* one caller, and one version or provider of a subset */
 };
 
 struct metrics_streamed {
-    const char *name, *type, *help;
+    const char *name, *type, *help; /* a family whose name is NULL is left out */
     void (*write)(struct metrics_row *r, unsigned which);
     unsigned which;
     bool for_all_callers; /* it has only requests: sampler_requests() */

@@ -140,6 +140,10 @@ write_part(struct gs_timer *t)
          i++) {
         const struct metrics_streamed *f = &s->view->families[s->family];
 
+        if (!f->name) {
+            s->family++;
+            continue;
+        }
         if (s->id == 0)
             metrics_family(&s->out, f->name, f->type, f->help);
         if (s->id < stat_names_end(names) && (s->row.label = stat_names_at(names, s->id)) &&

@@ -33,8 +33,12 @@ struct reading {
 static uint64_t
 mark_of(const struct stat_cell *c)
 {
-    return c->requests + c->failed + c->client_errors + c->first_attempts + c->retries_denied +
-           c->plaintext + c->tcp[STAT_TCP_OPENED] + c->tcp[STAT_TCP_CLOSED];
+    uint64_t mark = c->plaintext + c->tcp[STAT_TCP_OPENED] + c->tcp[STAT_TCP_CLOSED];
+
+#define COUNT(member, id, number, shown, metric, help) mark += c->member;
+#include <gossamer/counts.def>
+#undef COUNT
+    return mark;
 }
 
 /* Replaces r->now with its growth, and saves the total in *slot. */

@@ -120,20 +120,15 @@ void
 tally_read_cell(struct tally *t, const struct stat_cell *c)
 {
     t->count = 0;
-    tally_put(t, TALLY_REQUESTS, LOAD(c->requests));
-    tally_put(t, TALLY_FAILED, LOAD(c->failed));
-    tally_put(t, TALLY_CLIENT_ERRORS, LOAD(c->client_errors));
-    tally_put(t, TALLY_CANCELLED, LOAD(c->cancelled));
-    tally_put(t, TALLY_FIRST_ATTEMPTS, LOAD(c->first_attempts));
-    tally_put(t, TALLY_FIRST_FAILED, LOAD(c->first_failed));
+#define COUNT(member, id, number, shown, metric, help) tally_put(t, number, LOAD(c->member));
+#include <gossamer/counts.def>
+#undef COUNT
     tally_put(t, TALLY_RECEIVED, LOAD(c->bytes[STAT_RECEIVED]) + LOAD(c->tcp[STAT_TCP_RECEIVED]));
     tally_put(t, TALLY_SENT, LOAD(c->bytes[STAT_SENT]) + LOAD(c->tcp[STAT_TCP_SENT]));
     tally_put(t, TALLY_PLAINTEXT, LOAD(c->plaintext));
-    tally_put(t, TALLY_RETRIES_DENIED, LOAD(c->retries_denied));
     tally_put(t, TALLY_OPENED, LOAD(c->tcp[STAT_TCP_OPENED]));
     tally_put(t, TALLY_CLOSED, LOAD(c->tcp[STAT_TCP_CLOSED]));
     tally_put(t, TALLY_CLOSED_MS, LOAD(c->tcp[STAT_TCP_CLOSED_MS]));
-    tally_put(t, TALLY_RANDOM, LOAD(c->random));
     tally_put(t, TALLY_TCP_RECEIVED, LOAD(c->tcp[STAT_TCP_RECEIVED]));
     tally_put(t, TALLY_TCP_SENT, LOAD(c->tcp[STAT_TCP_SENT]));
     for (unsigned i = 0; i < SCORES; i++)
@@ -161,10 +156,9 @@ tally_read_cell(struct tally *t, const struct stat_cell *c)
 void
 tally_write_cell(const struct tally *t, struct stat_cell *c)
 {
-    stat_add(&c->requests, tally_get(t, TALLY_REQUESTS));
-    stat_add(&c->failed, tally_get(t, TALLY_FAILED));
-    stat_add(&c->client_errors, tally_get(t, TALLY_CLIENT_ERRORS));
-    stat_add(&c->cancelled, tally_get(t, TALLY_CANCELLED));
+#define COUNT(member, id, number, shown, metric, help) stat_add(&c->member, tally_get(t, number));
+#include <gossamer/counts.def>
+#undef COUNT
     stat_add(&c->tcp[STAT_TCP_RECEIVED], tally_get(t, TALLY_TCP_RECEIVED));
     stat_add(&c->tcp[STAT_TCP_SENT], tally_get(t, TALLY_TCP_SENT));
     stat_add(&c->tcp[STAT_TCP_CLOSED_MS], tally_get(t, TALLY_CLOSED_MS));

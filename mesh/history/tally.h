@@ -6,29 +6,24 @@
 #include <gossamer/stats.h>
 
 enum tally_id {
-    TALLY_REQUESTS,
-    TALLY_FAILED,
-    TALLY_CLIENT_ERRORS,
-    TALLY_CANCELLED,
-    TALLY_FIRST_ATTEMPTS,
-    TALLY_FIRST_FAILED,
-    TALLY_RECEIVED, /* bytes of request bodies, and from TCP clients */
-    TALLY_SENT,
-    TALLY_PLAINTEXT,
-    TALLY_RETRIES_DENIED,
-    TALLY_OPENED, /* TCP connections */
-    TALLY_CLOSED,
-    TALLY_CLOSED_MS,
-    TALLY_MODEL_RESPONSES,
-    TALLY_RANDOM,
-    TALLY_TCP_RECEIVED, /* the part of TALLY_RECEIVED that is from TCP clients */
-    TALLY_TCP_SENT,
-    TALLY_TOOL_ERRORS,  /* the part of TALLY_FAILED that MCP reports in a 200 response */
-    TALLY_SCORES = 20,  /* + enum stat_score */
-    TALLY_SQUARES = 28, /* + TOKENS_INPUT or TOKENS_OUTPUT */
-    TALLY_TOKENS = 32,  /* + enum stat_tokens */
-    TALLY_RETRIES = 48, /* + enum retry_cause */
-    TALLY_LATENCY = 64, /* + gs_hist_index(); also the next two */
+#define COUNT(member, id, number, shown, metric, help) TALLY_##id = number,
+#include <gossamer/counts.def>
+#undef COUNT
+    TALLY_RECEIVED = 6, /* bytes of request bodies, and from TCP clients */
+    TALLY_SENT = 7,
+    TALLY_PLAINTEXT = 8,
+    TALLY_OPENED = 10, /* TCP connections */
+    TALLY_CLOSED = 11,
+    TALLY_CLOSED_MS = 12,
+    TALLY_MODEL_RESPONSES = 13,
+    TALLY_TCP_RECEIVED = 15, /* the part of TALLY_RECEIVED that is from TCP clients */
+    TALLY_TCP_SENT = 16,
+    TALLY_TOOL_ERRORS = 17, /* the part of TALLY_FAILED that MCP reports in a 200 response */
+    TALLY_SCORES = 20,      /* + enum stat_score */
+    TALLY_SQUARES = 28,     /* + TOKENS_INPUT or TOKENS_OUTPUT */
+    TALLY_TOKENS = 32,      /* + enum stat_tokens */
+    TALLY_RETRIES = 48,     /* + enum retry_cause */
+    TALLY_LATENCY = 64,     /* + gs_hist_index(); also the next two */
     TALLY_TOTAL = TALLY_LATENCY + HIST_BUCKETS,
     TALLY_FIRST_TOKEN = TALLY_TOTAL + HIST_BUCKETS,
     TALLY_HISTOGRAMS_END = TALLY_FIRST_TOKEN + HIST_BUCKETS,
@@ -65,7 +60,7 @@ void tally_read_model(struct tally *t, const struct stat_model *m);
 void tally_read_tool(struct tally *t, const struct stat_tool *tool);
 /* Replaces t with the calls of tools in `from`, under the ids of requests. */
 void tally_extract_tool(struct tally *t, const struct tally *from);
-/* Adds the requests with their results, statuses, reasons and retries to the cell, and the bytes
+/* Adds the counters of counts.def, the statuses, reasons and retries to the cell, and the bytes
  * and durations of TCP connections. */
 void tally_write_cell(const struct tally *t, struct stat_cell *c);
 

@@ -43,13 +43,11 @@ static const struct {
 };
 
 enum count {
-    REQUESTS,
-    FAILED,
-    CLIENT_ERRORS,
-    CANCELLED,
+#define COUNT(member, id, number, shown, metric, help) id,
+#include <gossamer/counts.def>
+#undef COUNT
     TOOL_ERRORS,
     RETRIES,
-    DENIED,
     ACTIVE,
     INPUT,
     OUTPUT,
@@ -62,10 +60,7 @@ enum count {
     OPEN,
     RECEIVED,
     SENT,
-    FIRST_ATTEMPTS,
-    FIRST_FAILED,
     MODEL_RESPONSES,
-    RANDOM,
     SCORED,
     SCORE_TOTAL,
     SCORE_TOTAL_SQUARES,
@@ -90,13 +85,11 @@ static const struct {
     int id; /* in a tally */
     unsigned shown;
 } counts[COUNTS] = {
-    { "requests", TALLY_REQUESTS, ALWAYS | FOR_TOOL },
-    { "failed", TALLY_FAILED, ALWAYS | FOR_TOOL },
-    { "client_errors", TALLY_CLIENT_ERRORS, ALWAYS | FOR_TOOL },
-    { "cancelled", TALLY_CANCELLED, ALWAYS | FOR_TOOL },
+#define COUNT(member, id, number, shown, metric, help) { #member, number, shown },
+#include <gossamer/counts.def>
+#undef COUNT
     { "tool_errors", TALLY_TOOL_ERRORS, FOR_TOOL },
     { "retries", DERIVED, ALWAYS },
-    { "retries_denied", TALLY_RETRIES_DENIED, ALWAYS },
     { "active", DERIVED, ALWAYS },
     { "input_tokens", TALLY_TOKENS + TOKENS_INPUT, ALWAYS },
     { "output_tokens", TALLY_TOKENS + TOKENS_OUTPUT, ALWAYS },
@@ -109,10 +102,7 @@ static const struct {
     { "open_connections", DERIVED, FOR_TCP },
     { "received_bytes", TALLY_RECEIVED, FOR_TCP | IN_DETAIL },
     { "sent_bytes", TALLY_SENT, FOR_TCP | IN_DETAIL },
-    { "first_attempts", TALLY_FIRST_ATTEMPTS, IN_DETAIL },
-    { "first_failed", TALLY_FIRST_FAILED, IN_DETAIL },
     { "model_responses", TALLY_MODEL_RESPONSES, IN_DETAIL },
-    { "random", TALLY_RANDOM, AS_SAMPLES },
     { "scores", TALLY_SCORES + SCORE_COUNT, AS_SAMPLES },
     { "score_sum", TALLY_SCORES + SCORE_SUM, AS_SAMPLES },
     { "score_squares", TALLY_SCORES + SCORE_SQUARES, AS_SAMPLES },

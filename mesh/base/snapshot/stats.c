@@ -630,18 +630,14 @@ sum_code(struct stat_sum *s, uint32_t status, uint64_t count)
 void
 stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
 {
-    s->requests += atomic_load_explicit(&c->requests, memory_order_relaxed);
+#define COUNT(member, id, number, shown, metric, help) s->member += c->member;
+#include <gossamer/counts.def>
+#undef COUNT
     s->plaintext += atomic_load_explicit(&c->plaintext, memory_order_relaxed);
-    s->failed += atomic_load_explicit(&c->failed, memory_order_relaxed);
-    s->client_errors += atomic_load_explicit(&c->client_errors, memory_order_relaxed);
-    s->cancelled += atomic_load_explicit(&c->cancelled, memory_order_relaxed);
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         s->retries[i] += atomic_load_explicit(&c->retries[i], memory_order_relaxed);
-    s->first_attempts += atomic_load_explicit(&c->first_attempts, memory_order_relaxed);
-    s->first_failed += atomic_load_explicit(&c->first_failed, memory_order_relaxed);
     for (unsigned i = 0; i < STAT_BYTES; i++)
         s->bytes[i] += atomic_load_explicit(&c->bytes[i], memory_order_relaxed);
-    s->retries_denied += atomic_load_explicit(&c->retries_denied, memory_order_relaxed);
     for (unsigned i = 0; i < STAT_TCP_COUNTS; i++)
         s->tcp[i] += atomic_load_explicit(&c->tcp[i], memory_order_relaxed);
     s->active += atomic_load_explicit(&c->active, memory_order_relaxed);
@@ -686,34 +682,29 @@ sum_outcomes(struct stat_caller *to, const struct stat_cell *c)
 }
 
 static int
-compare_key(const struct stat_caller *a, const struct stat_cell *c, enum stat_grouping by)
+compare_key(const struct stat_caller *a, const struct stat_cell *c)
 {
     int order = strcmp(a->name, c->caller);
 
-    if (order != 0 || by == STAT_BY_CALLER)
-        return order;
-    order = strcmp(a->caller_version, c->caller_version);
+    order = order != 0 ? order : strcmp(a->caller_version, c->caller_version);
     order = order != 0 ? order : strcmp(a->version, c->version);
     order = order != 0 ? order : strcmp(a->workload, c->workload);
     return order != 0 ? order : strcmp(a->provider, c->provider);
 }
 
 void
-stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_grouping by,
-                 stat_caller_cb each, void *arg)
+stat_each_caller(struct stat_cell *const *first, size_t count, stat_caller_cb each, void *arg)
 {
     GS_VEC(struct stat_caller) all = { 0 };
-    bool by_key = by == STAT_BY_KEY;
 
     for (size_t i = 0; i < count; i++) {
         for (const struct stat_cell *c = first[i]; c; c = stat_cell_next(c)) {
-            size_t at = GS_VEC_LOWER_BOUND(&all, s, compare_key(s, c, by) < 0);
+            size_t at = GS_VEC_LOWER_BOUND(&all, s, compare_key(s, c) < 0);
 
-            if (at == all.count || compare_key(&all.items[at], c, by) != 0)
+            if (at == all.count || compare_key(&all.items[at], c) != 0)
                 *GS_VEC_INSERT(&all, at) =
-                    (struct stat_caller){ c->caller, by_key ? c->caller_version : "",
-                                          by_key ? c->version : "", by_key ? c->provider : "",
-                                          by_key ? c->workload : "" };
+                    (struct stat_caller){ c->caller, c->caller_version, c->version, c->provider,
+                                          c->workload };
             stat_sum_add(&all.items[at].sum, c);
             sum_outcomes(&all.items[at], c);
             for (const struct stat_model *m = c->models; m; m = m->next)
@@ -726,16 +717,6 @@ stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_groupin
         gs_free(all.items[i].outcomes.items);
     }
     gs_free(all.items);
-}
-
-uint64_t
-stat_sum_retries(const struct stat_sum *s)
-{
-    uint64_t n = 0;
-
-    for (unsigned i = 0; i < RETRY_CAUSES; i++)
-        n += s->retries[i];
-    return n;
 }
 
 const char *

@@ -50,7 +50,7 @@ foreach name : [
     'model_on_endpoints',
     'node_records_follow',
     'proxy_adopt',
-    'proxy_stat',
+    'cell_add',
     'reach_set_unreachable',
     'record_merge',
     'snapshot_drain_active',

@@ -75,7 +75,7 @@ WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
 WRAP(void, enforce_on_snapshot, struct worker *w, const struct snapshot *previous);
 WRAP(void, proxy_adopt, struct proxy *p, int fd, const char *tunnel);
 WRAP(void, node_records_follow, struct node_records *r, const struct gossip_event *e);
-WRAP(void, proxy_stat, const struct proxy *p, uint32_t cell, struct stat_sum *sum);
+WRAP(void, cell_add, const struct proxy *p, uint32_t cell, struct stat_sum *sum);
 WRAP(void, snapshot_reap, struct snapshot_hub *h);
 WRAP(enum balance_result, balance_result_of, const struct subset *s, const struct endpoint *e,
      unsigned status);
@@ -215,11 +215,11 @@ __wrap_node_records_follow(struct node_records *r, const struct gossip_event *e)
 }
 
 void
-__wrap_proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
+__wrap_cell_add(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
 {
     uint64_t before = sum->requests;
 
-    __real_proxy_stat(p, cell, sum);
+    __real_cell_add(p, cell, sum);
     if (mutation == COUNTS_TWICE)
         sum->requests += sum->requests - before;
     if (mutation == COUNTS_HALF)

@@ -111,8 +111,8 @@ both_sides_measure_alike(struct mesh *m)
     (void)ask(m, &(struct ask){ .how = "dribble:10" });
     sums[0] = node_stat(&m->nodes[0]);
     for (uint32_t i = 0; i < snapshot_current(owner->hub)->services[0]->subset_count; i++)
-        proxy_stat(owner->proxy, snapshot_current(owner->hub)->services[0]->subsets[i].stat_in,
-                   &sums[1]);
+        cell_add(owner->proxy, snapshot_current(owner->hub)->services[0]->subsets[i].stat_in,
+                 &sums[1]);
     for (size_t i = 0; i < GS_COUNT(sums); i++)
         expect(m, sums[i].latency.sum_us < 50000 && sums[i].total.sum_us >= 990000);
 }
@@ -164,9 +164,9 @@ events_for_hours(struct mesh *m)
     instance_say(&m->instances[0], "0\r\n\r\n");
     mesh_until(m, l->answers == 1);
     line_close(l);
-    proxy_stat_callers(m->nodes[0].proxy,
-                       snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
-                       copy_model, &got);
+    proxy_stat_cells(m->nodes[0].proxy,
+                     snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
+                     copy_model, &got);
     expect(m, strcmp(got.name, "m") == 0 && got.tokens[TOKENS_OUTPUT] == 36);
     expect(m, got.times[TIME_FIRST_TOKEN].sum_us / 100000 == 30);
     expect(m, got.times[TIME_GAP].count == 35);
@@ -226,9 +226,9 @@ counts_are_complete_or_marked(struct mesh *m)
         mesh_run(m, SECOND);
         line_close(l);
         mesh_run(m, 5 * SECOND);
-        proxy_stat_callers(m->nodes[0].proxy,
-                           snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
-                           copy_model, &got);
+        proxy_stat_cells(m->nodes[0].proxy,
+                         snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
+                         copy_model, &got);
         for (size_t k = 0; k < TOKENS; k++)
             expect(m, got.tokens[k] - before.tokens[k] == rows[i].tokens[k]);
     }

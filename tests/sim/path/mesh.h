@@ -301,6 +301,8 @@ void node_drain(struct node *n);
 void node_stop(struct node *n); /* drains it, checks that nothing is left, and frees it */
 struct proxy_counters node_counters(const struct node *n);
 struct stat_sum node_stat(const struct node *n); /* outbound, of the service */
+void cell_add(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* of all workers */
+uint64_t retries_in(const struct stat_sum *s);
 uint32_t node_slot_number(const struct node *n, const struct instance *i);
 struct slot *node_slot(const struct node *n, const struct instance *i);
 bool node_ejects(const struct node *n, const struct instance *i);

@@ -438,6 +438,27 @@ node_counters(const struct node *n)
     return c;
 }
 
+void
+cell_add(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
+{
+    const struct stat_table *t;
+
+    for (uint32_t worker = 0; (t = proxy_stat_table(p, worker)); worker++) {
+        for (const struct stat_cell *c = stat_table_peek(t, cell); c; c = stat_cell_next(c))
+            stat_sum_add(sum, c);
+    }
+}
+
+uint64_t
+retries_in(const struct stat_sum *s)
+{
+    uint64_t n = 0;
+
+    for (unsigned i = 0; i < RETRY_CAUSES; i++)
+        n += s->retries[i];
+    return n;
+}
+
 struct stat_sum
 node_stat(const struct node *n)
 {
@@ -445,7 +466,7 @@ node_stat(const struct node *n)
     struct stat_sum sum = { 0 };
 
     for (uint32_t i = 0; s->service_count > 0 && i < s->services[0]->subset_count; i++)
-        proxy_stat(n->proxy, s->services[0]->subsets[i].stat_out, &sum);
+        cell_add(n->proxy, s->services[0]->subsets[i].stat_out, &sum);
     return sum;
 }
 

@@ -224,7 +224,7 @@ collect_counts(struct mesh *m, const struct node *n)
 
     for (uint32_t i = 0; i < s->service_count; i++) {
         for (uint32_t k = 0; s->services[i] && k < s->services[i]->subset_count; k++)
-            proxy_stat(n->proxy, s->services[i]->subsets[k].stat_out, &sum);
+            cell_add(n->proxy, s->services[i]->subsets[k].stat_out, &sum);
     }
     m->nodes[n->machine->index].counted += sum.requests;
     if (sum.active > 0)

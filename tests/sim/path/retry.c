@@ -325,7 +325,7 @@ failures_are_not_multiplied(struct mesh *m)
     GS_LIST_EACH(n, &m->calls)
         arrived += GS_LIST_ENTRY(n, struct call, link)->arrived;
     sum = node_stat(&m->nodes[0]);
-    retried = stat_sum_retries(&sum);
+    retried = retries_in(&sum);
     took_s = (machines.now_ns - began_ns) / SECOND + 1;
     expect(m, sum.requests == 3000);
     expect(m, arrived == 3000 + retried);

@@ -130,7 +130,7 @@ retries(const struct mesh *m)
 {
     struct stat_sum sum = node_stat(&m->nodes[0]);
 
-    return stat_sum_retries(&sum);
+    return retries_in(&sum);
 }
 
 static void

@@ -57,7 +57,7 @@ bad_arguments_eject_nothing(struct mesh *m)
         const struct service *s = snapshot_current(n->hub)->services[0];
 
         for (uint32_t i = 0; i < s->subset_count; i++)
-            proxy_stat(n->proxy, s->subsets[i].stat_in, &inbound);
+            cell_add(n->proxy, s->subsets[i].stat_in, &inbound);
     }
     expect(m, inbound.failed == 1000 && node_stat(&m->nodes[0]).failed == 1000);
     expect(m, inbound.reasons[REASON_TOOL_ERROR] == 500);
