@@ -128,15 +128,27 @@ def kinds():
     text = ("[Supported manifests](../examples/manifests/README.md) has an overview. The fields mean what they mean in Istio and the Gateway API.\n"
             "`[]` marks a list, and `KEY` any key of a map. `apply` refuses a field that is not supported.\n")
     sections = [("Metadata of all kinds", "", "policy_metadata", "metadata.")]
-    for row in calls(source("mesh/model/records/kinds.c"), r"^    \{(?= POLICY_)"):
-        if row[0] != ["POLICY_ROLLOUT_DECISION"]:  # only nodes write it
-            others, names = (", ".join(code(t[1:-1]) for t in row[i] if t[0] == '"') for i in (3, 4))
-            about = f"API version {code(literal(row[2]))}{'; also ' + others if others else ''}. Names in commands: {names}.\n\n"
-            sections.append((literal(row[1]), about, row[5][0].removeprefix("TYPE_"), ""))
+    for row in calls(source("include/gossamer/kinds.def"), r"^KIND\("):
+        if row[0] != ["ROLLOUT_DECISION"]:  # only nodes write it
+            others, names = (", ".join(code(t[0][1:-1]) for t in part if t != ["NULL"]) for part in (row[4:6], row[6:9]))
+            about = f"API version {code(literal(row[3]))}{'; also ' + others if others else ''}. Names in commands: {names}.\n\n"
+            sections.append((literal(row[2]), about, row[9][0], ""))
     for title, about, message, prefix in sections:
         text += f"\n## {title}\n\n{about}" + table(["field" if prefix else "field of `spec`", "value", "at most"],
                                                   field_rows(message, prefix, {}))
     return text
+
+
+def check_chart():
+    """The chart must let the nodes watch each kind, and define gossamer's own kinds."""
+    text, chart = source("include/gossamer/kinds.def"), FOLDER.parent / "kubernetes/chart"
+    watched, crds = calls(text, r"^WATCH\("), (chart / "crds.yaml").read_text()
+    for row in (row for row in calls(text, r"^KIND\(") if [row[0]] in watched):
+        name, group, plural = literal(row[2]), literal(row[3]).partition("/")[0], literal(row[6])
+        if f"- {group}\n" not in (chart / "templates/rbac.yaml").read_text():
+            sys.exit(f"the chart's rbac.yaml does not let the nodes watch {group}, the group of {name}")
+        if group == "gossamer.dev" and f"kind: {name}, plural: {plural} " not in crds:
+            sys.exit(f"the chart's crds.yaml does not define {name}")
 
 
 def metrics():
@@ -249,6 +261,7 @@ PAGES = {
 
 
 def main():
+    check_chart()
     pages = {name: f"# {title}\n\n{write()}" for name, (title, _, write) in PAGES.items()}
     pages["README.md"] = ("# Reference\n\n`./run reference` generates these pages from the source, so do not edit them.\n\n" +
                           "".join(f"- [{title}]({name}): {about}\n" for name, (title, about, _) in PAGES.items()) +

@@ -13,22 +13,10 @@
 #include <gossamer/base/tree.h>
 #include <gossamer/base/version.h>
 
-/* Record kinds; numbers are never reused (mesh/model/records/kinds.c). */
 enum policy_kind {
     POLICY_NONE = 0,
-    POLICY_VIRTUAL_SERVICE = 16,
-    POLICY_DESTINATION_RULE = 17,
-    POLICY_NOTE = 18,
-    POLICY_MAINTENANCE = 20,
-    POLICY_SERVICE_ENTRY = 21,
-    POLICY_HTTP_ROUTE = 24,
-    POLICY_RATE_LIMIT = 25,
-    POLICY_GRPC_ROUTE = 26,
-    POLICY_WEIGHT_OVERRIDE = 27,
-    POLICY_AUTHORIZATION = 28,
-    POLICY_PEER_AUTHENTICATION = 29,
-    POLICY_ROLLOUT = 30,
-    POLICY_ROLLOUT_DECISION = 31,
+#define KIND(id, number, ...) POLICY_##id = number,
+#include <gossamer/kinds.def>
 };
 
 /* ---- messages: each begins with its place, where `given` is true even for {} ---- */
@@ -712,6 +700,9 @@ struct policy_object {
 
 const char *policy_kind_name(enum policy_kind k); /* "VirtualService"; "?" for an unknown number */
 const char *policy_kind_api(enum policy_kind k);  /* "networking.istio.io/v1" */
+const char *policy_kind_plural(enum policy_kind k);
+/* "VirtualService (vs), ...": the kinds that users write. Lines are shorter than `width`. */
+const char *policy_kind_list(struct gs_arena *a, size_t width);
 const char *policy_kind_older(enum policy_kind k, size_t i); /* "v1beta1", ...; then NULL */
 bool policy_kind_routes(enum policy_kind k); /* objects of this kind can affect requests */
 bool policy_kind_guards(enum policy_kind k); /* they control access, so no part may be skipped */

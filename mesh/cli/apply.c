@@ -42,16 +42,16 @@ send_files(struct invocation *in)
 const struct command cmd_apply = {
     .name = "apply",
     .summary = "apply routing policy from files",
-    .help = "Apply the routing policy of these files, in YAML or JSON: VirtualServices,\n"
-            "DestinationRules, ServiceEntries, HTTPRoutes, GRPCRoutes, RateLimits and\n"
-            "Maintenances. All objects take effect together, or none. Kubernetes' own kinds\n"
-            "are skipped. The command returns when every node uses the change.\n\n"
+    .help = "Apply the routing policy of these files, in YAML or JSON. All objects take effect\n"
+            "together, or none. Kubernetes' own kinds are skipped. The command returns when\n"
+            "every node uses the change.\n\n"
             "With -n, an object that names another namespace is an error.\n\n"
             "A change that moves requests to a version without healthy instances is\n"
             "only made with --force.",
     .operands = { "[FILE...]", 0, CLI_TEXTS_MAX },
     CLI_OPTIONS(options),
     .run = send_files,
+    .put_help = cli_put_kinds,
 };
 
 static int

@@ -1,6 +1,8 @@
 /* cli_options.c - parses the options of a command, from its table. */
 #include "mesh/cli/command.h"
 
+#include <gossamer/policy.h>
+
 #define OPTIONS_MAX 32
 #define USAGE_BYTES 128
 #define HELP_BYTES_MAX 65536
@@ -37,6 +39,16 @@ put_usage(const struct command *cmd, char out[USAGE_BYTES])
                    operands ? " " : "", operands ? operands : "");
 }
 
+void
+cli_put_kinds(struct gs_buf *out)
+{
+    struct gs_arena a;
+
+    gs_arena_init(&a, NULL, 0, 4096);
+    (void)gs_buf_printf(out, "\nKinds:\n%s\n", policy_kind_list(&a, 85));
+    gs_arena_fini(&a);
+}
+
 static int
 help(const struct command *cmd)
 {
@@ -49,6 +61,8 @@ help(const struct command *cmd)
     for (size_t i = 0; i < cmd->option_count; i++)
         option_help(&cmd->options[i], &out);
     option_help(&(struct cli_option){ .letter = 'h', .name = "help", .help = "this text" }, &out);
+    if (cmd->put_help)
+        cmd->put_help(&out);
     cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);
     return CLI_GOOD;

@@ -32,6 +32,8 @@ struct command {
     void (*put_help)(struct gs_buf *out);  /* adds to the help; may be NULL */
 };
 
+void cli_put_kinds(struct gs_buf *out); /* for put_help: the kinds of policy objects */
+
 #define CLI_OPTIONS(table) .options = (table), .option_count = GS_COUNT(table)
 #define CLI_COMMANDS(...) ((const struct command *const[]){ __VA_ARGS__, NULL })
 /* In a list of commands. With NULL, the help omits the commands that follow. */

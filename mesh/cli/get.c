@@ -153,13 +153,12 @@ const struct command cmd_get = {
     .name = "get",
     .summary = "list the routing policy",
     .help = "List the objects of the routing policy. With -o yaml or -o json they are manifests\n"
-            "for gossamer apply. Kinds: VirtualService (vs), DestinationRule (dr), Maintenance\n"
-            "(mt), HTTPRoute (hr), GRPCRoute (gr), RateLimit (rl), ServiceEntry (se),\n"
-            "AuthorizationPolicy (ap), PeerAuthentication (pa), WeightOverride (wo), Note. A Note\n"
-            "is a text that all nodes store. It has no effect on requests.\n\n"
+            "for gossamer apply. A Note is a text that all nodes store. It has no effect on\n"
+            "requests.\n\n"
             "States: active; inactive (valid, but it has no effect now); pending (it waits for\n"
             "another object); rejected (this node cannot use it). WHY has the reason.",
     .operands = { "[KIND [NAME]]", 0, 2 },
     CLI_OPTIONS(options),
     .run = run,
+    .put_help = cli_put_kinds,
 };

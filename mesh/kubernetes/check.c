@@ -159,7 +159,7 @@ put_limits(struct check_lines *l, const struct kube *k)
 
         for (size_t i = 0; i < all->count; i++) {
             if (is_left_out(all->items[i]))
-                check_names_add(&names, "%s %s/%s", kube_resources[kind].plural, all->items[i]->ns,
+                check_names_add(&names, "%s %s/%s", kube_plural(kind), all->items[i]->ns,
                                 all->items[i]->name);
         }
     }

@@ -393,11 +393,13 @@ start_watch(struct kube *k, enum kube_kind kind)
     struct gs_arena *a = &k->client.arena;
 
     k->sources[kind].kube = k;
-    *w = (struct kube_watch){ r->plural, .selector = "", .is_optional = crd, .events = &events };
-    w->paths[0] = gs_arena_printf(a, "/%s%s/%s", crd ? "apis/" : "", crd ? crd : r->api, r->plural);
+    *w = (struct kube_watch){ kube_plural(kind), .selector = "", .is_optional = crd,
+                              .events = &events };
+    w->paths[0] =
+        gs_arena_printf(a, "/%s%s/%s", crd ? "apis/" : "", crd ? crd : r->api, kube_plural(kind));
     for (size_t i = 0; crd && policy_kind_older(r->policy, i); i++)
         w->paths[i + 1] = gs_arena_printf(a, "/apis/%.*s/%s/%s", (int)strcspn(crd, "/"), crd,
-                                          policy_kind_older(r->policy, i), r->plural);
+                                          policy_kind_older(r->policy, i), kube_plural(kind));
     if (kind == KUBE_POD)
         w->selector = gs_arena_printf(a, "spec.nodeName=%s", k->node->config->node);
     kube_watch_start(w, &k->client);

@@ -44,16 +44,17 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
       ",initContainers" CONTAINER "},"
       "status{phase,podIPs,conditions{type,status},containerStatuses{containerID},"
       "initContainerStatuses{containerID}},tooLarge" },
-    { "destinationrules", NULL, POLICY, POLICY_DESTINATION_RULE },
-    { "virtualservices", NULL, POLICY, POLICY_VIRTUAL_SERVICE },
-    { "serviceentries", NULL, POLICY, POLICY_SERVICE_ENTRY },
-    { "authorizationpolicies", NULL, POLICY, POLICY_AUTHORIZATION },
-    { "peerauthentications", NULL, POLICY, POLICY_PEER_AUTHENTICATION },
-    { "httproutes", NULL, POLICY, POLICY_HTTP_ROUTE },
-    { "grpcroutes", NULL, POLICY, POLICY_GRPC_ROUTE },
-    { "ratelimits", NULL, POLICY, POLICY_RATE_LIMIT },
-    { "rollouts", NULL, POLICY, POLICY_ROLLOUT },
+#define WATCH(id) { .fields = POLICY, .policy = POLICY_##id },
+#include <gossamer/kinds.def>
 };
+
+const char *
+kube_plural(enum kube_kind kind)
+{
+    const struct kube_resource *r = &kube_resources[kind];
+
+    return r->plural ? r->plural : policy_kind_plural(r->policy);
+}
 
 /* ---- the kept fields ---- */
 

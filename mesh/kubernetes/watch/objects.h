@@ -18,16 +18,18 @@ enum kube_kind { /* the saved view has these numbers */
                  KUBE_SLICE,
                  KUBE_POD,
                  KUBE_POLICY, /* the first of the CRDs */
-                 KUBE_KINDS = KUBE_POLICY + 9
+                 KUBE_KINDS = KUBE_POLICY
+#define WATCH(id) +1
+#include <gossamer/kinds.def>
 };
 
 struct kube_resource {
-    const char *plural;
-    const char *api;         /* NULL: that of the policy kind */
-    const char *fields;      /* that are kept: "a,b{c,d*}"; lists are transparent */
-    enum policy_kind policy; /* POLICY_NONE: it is none */
+    const char *plural, *api; /* NULL: those of the policy kind */
+    const char *fields;       /* that are kept: "a,b{c,d*}"; lists are transparent */
+    enum policy_kind policy;  /* POLICY_NONE: it is none */
 };
 extern const struct kube_resource kube_resources[KUBE_KINDS];
+const char *kube_plural(enum kube_kind kind);
 
 enum kube_choice { KUBE_UNLABELLED, KUBE_ENABLED, KUBE_DISABLED }; /* by KUBE_MESH_LABEL */
 

@@ -22,6 +22,7 @@
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/override_name.h"
+#include "mesh/model/records/kinds.h"
 
 #define DELETED_KEPT_MAX 1024 /* transactions that arrive late refer to deleted objects */
 
@@ -551,6 +552,16 @@ prune_deleted(struct objects *s)
     s->count = kept;
 }
 
+static uint32_t
+activate_stage(struct objects *s, enum kind_stage stage)
+{
+    uint32_t changed = 0;
+
+    for (size_t i = 0; i < KINDS; i++)
+        changed += kind_at(i)->stage == stage ? activate_kind(s, kind_at(i)->kind) : 0;
+    return changed;
+}
+
 uint32_t
 objects_activate(struct objects *s)
 {
@@ -560,26 +571,17 @@ objects_activate(struct objects *s)
         return 0;
     s->changed = false;
     changed = admit_latest(s);
-    changed += activate_kind(s, POLICY_DESTINATION_RULE);
+    changed += activate_stage(s, STAGE_SUBSETS);
     if (changed > 0)
         objects_index(s);
-    changed += activate_kind(s, POLICY_VIRTUAL_SERVICE);
-    changed += activate_kind(s, POLICY_HTTP_ROUTE);
-    changed += activate_kind(s, POLICY_GRPC_ROUTE);
-    changed += activate_kind(s, POLICY_RATE_LIMIT);
-    changed += activate_kind(s, POLICY_ROLLOUT);
-    changed += activate_kind(s, POLICY_ROLLOUT_DECISION);
-    changed += activate_kind(s, POLICY_AUTHORIZATION);
-    changed += activate_kind(s, POLICY_PEER_AUTHENTICATION);
-    changed += activate_kind(s, POLICY_MAINTENANCE);
-    changed += activate_kind(s, POLICY_SERVICE_ENTRY);
+    changed += activate_stage(s, STAGE_MAIN);
     changed += admit_former(s);
     if (changed > 0) {
         objects_index(s);
         s->activity = true;
     }
-    changed += activate_kind(s, POLICY_WEIGHT_OVERRIDE); /* it is a part of its target */
-    changed += activate_kind(s, POLICY_NOTE);            /* last: no snapshot is built for it */
+    changed += activate_stage(s, STAGE_OVERRIDES);
+    changed += activate_stage(s, STAGE_STORED);
     forget_transactions(s);
     prune_deleted(s);
     return changed;

@@ -5,6 +5,7 @@
 #include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/http_route.h"
+#include "mesh/model/records/kinds.h"
 
 void
 object_version_unref(struct object_version *v)
@@ -39,24 +40,6 @@ parent_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     return out;
 }
 
-/* NULL: objects of this kind do not have exactly one. */
-static const struct policy_text *
-only_host(const struct policy_object *o)
-{
-    switch (o->kind) {
-    case POLICY_DESTINATION_RULE:
-        return &o->dr.host;
-    case POLICY_RATE_LIMIT:
-        return &o->rate.host;
-    case POLICY_ROLLOUT:
-        return &o->rollout.host;
-    case POLICY_ROLLOUT_DECISION:
-        return &o->decision.host;
-    default:
-        return NULL;
-    }
-}
-
 struct gs_slice *
 object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
 {
@@ -67,9 +50,9 @@ object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     *count = 0;
     if (policy_kind_has_parents(o->kind))
         return parent_hosts(o, arena, count);
-    if (only_host(o)) {
+    if (kind_only_host(o)) {
         out = gs_arena_alloc(arena, sizeof(*out));
-        *out = gs_arena_copy(arena, host_canonical(only_host(o)->text, o->ns, text));
+        *out = gs_arena_copy(arena, host_canonical(kind_only_host(o)->text, o->ns, text));
         *count = 1;
         return out;
     }

@@ -8,6 +8,7 @@
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/effect.h"
+#include "mesh/model/records/kinds.h"
 
 static bool
 wanted(const struct catalog_service *s, struct gs_slice ns, struct gs_slice name)
@@ -308,16 +309,12 @@ write_hosts(const struct policy_object *o, struct json_out *j)
 {
     json_key(j, "hosts");
     json_arr(j);
-    if (o->kind == POLICY_DESTINATION_RULE)
-        json_slice(j, o->dr.host.text);
+    if (kind_only_host(o) && o->kind != POLICY_ROLLOUT_DECISION)
+        json_slice(j, kind_only_host(o)->text);
     for (size_t i = 0; o->kind == POLICY_SERVICE_ENTRY && i < o->entry.hosts.count; i++)
         json_slice(j, o->entry.hosts.items[i].text);
     for (size_t i = 0; o->kind == POLICY_VIRTUAL_SERVICE && i < o->vs.hosts.count; i++)
         json_slice(j, o->vs.hosts.items[i].text);
-    if (o->kind == POLICY_RATE_LIMIT)
-        json_slice(j, o->rate.host.text);
-    if (o->kind == POLICY_ROLLOUT)
-        json_slice(j, o->rollout.host.text);
     for (size_t i = 0; policy_kind_has_parents(o->kind) && i < o->route.parents.count; i++)
         json_slice(j, o->route.parents.items[i].to.name.text);
     json_arr_end(j);

@@ -5,112 +5,20 @@
 
 #include "mesh/model/records/host.h"
 
+#define HOST(member) offsetof(struct policy_object, member)
+
 static const struct kind kinds[] = {
-    { POLICY_VIRTUAL_SERVICE,
-      "VirtualService",
-      "networking.istio.io/v1",
-      { "v1beta1", "v1alpha3" },
-      { "virtualservices", "virtualservice", "vs" },
-      TYPE_virtual_service,
-      true,
-      check_virtual_service },
-    { POLICY_HTTP_ROUTE,
-      "HTTPRoute",
-      "gateway.networking.k8s.io/v1",
-      { "v1beta1" },
-      { "httproutes", "httproute", "hr" },
-      TYPE_http_route,
-      true,
-      check_http_route },
-    { POLICY_GRPC_ROUTE,
-      "GRPCRoute",
-      "gateway.networking.k8s.io/v1",
-      { "v1alpha2" },
-      { "grpcroutes", "grpcroute", "gr" },
-      TYPE_grpc_route,
-      true,
-      check_http_route },
-    { POLICY_RATE_LIMIT,
-      "RateLimit",
-      "gossamer.dev/v1",
-      { NULL },
-      { "ratelimits", "ratelimit", "rl" },
-      TYPE_rate_limits,
-      true,
-      check_rate_limits },
-    { POLICY_DESTINATION_RULE,
-      "DestinationRule",
-      "networking.istio.io/v1",
-      { "v1beta1", "v1alpha3" },
-      { "destinationrules", "destinationrule", "dr" },
-      TYPE_destination_rule,
-      true,
-      check_destination_rule },
-    { POLICY_SERVICE_ENTRY,
-      "ServiceEntry",
-      "networking.istio.io/v1",
-      { "v1beta1", "v1alpha3" },
-      { "serviceentries", "serviceentry", "se" },
-      TYPE_service_entry,
-      true,
-      check_service_entry },
-    { POLICY_AUTHORIZATION,
-      "AuthorizationPolicy",
-      "security.istio.io/v1",
-      { "v1beta1" },
-      { "authorizationpolicies", "authorizationpolicy", "ap" },
-      TYPE_authorization,
-      true,
-      check_authorization },
-    { POLICY_PEER_AUTHENTICATION,
-      "PeerAuthentication",
-      "security.istio.io/v1",
-      { "v1beta1" },
-      { "peerauthentications", "peerauthentication", "pa" },
-      TYPE_peer_authentication,
-      true,
-      check_peer_authentication },
-    { POLICY_NOTE,
-      "Note",
-      "gossamer.dev/v1",
-      { NULL },
-      { "notes", "note", "no" },
-      TYPE_note,
-      false,
-      check_note },
-    { POLICY_WEIGHT_OVERRIDE,
-      "WeightOverride",
-      "gossamer.dev/v1",
-      { NULL },
-      { "weightoverrides", "override", "wo" },
-      TYPE_weight_override,
-      true,
-      check_weight_override },
-    { POLICY_ROLLOUT,
-      "Rollout",
-      "gossamer.dev/v1",
-      { NULL },
-      { "rollouts", "rollout", "ro" },
-      TYPE_rollout_spec,
-      true,
-      check_rollout },
-    { POLICY_ROLLOUT_DECISION,
-      "RolloutDecision",
-      "gossamer.dev/v1",
-      { NULL },
-      { "rolloutdecisions", "rolloutdecision", "rd" },
-      TYPE_rollout_decision,
-      true,
-      check_rollout_decision },
-    { POLICY_MAINTENANCE,
-      "Maintenance",
-      "gossamer.dev/v1",
-      { NULL },
-      { "maintenances", "maintenance", "mt" },
-      TYPE_maintenance,
-      true,
-      check_maintenance },
+#define KIND(id, number, name, api, older, oldest, plural, singular, short, spec, ...)             \
+    { number, name, api, { older, oldest }, { plural, singular, short }, TYPE_##spec, __VA_ARGS__ },
+#include <gossamer/kinds.def>
 };
+
+const struct kind *
+kind_at(size_t i)
+{
+    GS_ASSERT(i < KINDS);
+    return &kinds[i];
+}
 
 static const struct kind *
 find(enum policy_kind k)
@@ -161,6 +69,14 @@ kind_has_version(const struct kind *k, struct gs_slice version)
     return has;
 }
 
+const struct policy_text *
+kind_only_host(const struct policy_object *o)
+{
+    size_t offset = kind_get(o->kind)->host_offset;
+
+    return offset > 0 ? (const void *)((const char *)o + offset) : NULL;
+}
+
 const char *
 policy_kind_name(enum policy_kind k)
 {
@@ -176,6 +92,34 @@ policy_kind_api(enum policy_kind k)
 }
 
 const char *
+policy_kind_plural(enum policy_kind k)
+{
+    return kind_get(k)->others[0];
+}
+
+const char *
+policy_kind_list(struct gs_arena *a, size_t width)
+{
+    const char *text = "", *separator = "";
+    size_t column = 0;
+
+    for (const struct kind *k = kinds; k < kinds + GS_COUNT(kinds); k++) {
+        size_t len = strlen(k->name) + strlen(k->others[2]) + strlen(" (), ");
+
+        if (k->kind == POLICY_ROLLOUT_DECISION) /* only nodes write it */
+            continue;
+        if (column + len > width) {
+            separator = ",\n";
+            column = 0;
+        }
+        text = gs_arena_printf(a, "%s%s%s (%s)", text, separator, k->name, k->others[2]);
+        separator = ", ";
+        column += len;
+    }
+    return text;
+}
+
+const char *
 policy_kind_older(enum policy_kind k, size_t i)
 {
     return i < GS_COUNT(kind_get(k)->older) ? kind_get(k)->older[i] : NULL;
@@ -184,7 +128,7 @@ policy_kind_older(enum policy_kind k, size_t i)
 bool
 policy_kind_routes(enum policy_kind k)
 {
-    return kind_get(k)->routes;
+    return kind_get(k)->stage != STAGE_STORED;
 }
 
 bool

@@ -3,6 +3,19 @@
 
 #include "mesh/model/records/fields.h"
 
+enum {
+    KINDS = 0
+#define KIND(...) +1
+#include <gossamer/kinds.def>
+};
+
+enum kind_stage {
+    STAGE_SUBSETS, /* routes wait for the subsets that they name */
+    STAGE_MAIN,
+    STAGE_OVERRIDES, /* a part of another object */
+    STAGE_STORED,    /* it cannot affect requests, so no snapshot is built for it */
+};
+
 struct kind {
     enum policy_kind kind;
     const char *name;
@@ -10,23 +23,17 @@ struct kind {
     const char *older[2];  /* other versions of the group that are accepted */
     const char *others[3]; /* plural, singular, short; lower case */
     enum field_type spec;  /* its message */
-    bool routes;           /* it can affect requests */
     void (*check)(struct reader *r, const struct policy_object *o); /* beyond fields.def */
+    size_t host_offset; /* in struct policy_object; 0: it does not have exactly one host */
+    enum kind_stage stage;
 };
 
 const struct kind *kind_get(enum policy_kind k);
+const struct kind *kind_at(size_t i); /* i < KINDS, in the order of kinds.def */
 const struct kind *kind_find(struct gs_slice group, struct gs_slice name); /* NULL: unknown */
 bool kind_has_version(const struct kind *k, struct gs_slice version);
+const struct policy_text *kind_only_host(const struct policy_object *o); /* or NULL */
 
-void check_virtual_service(struct reader *r, const struct policy_object *o);
-void check_http_route(struct reader *r, const struct policy_object *o);
-void check_rate_limits(struct reader *r, const struct policy_object *o);
-void check_destination_rule(struct reader *r, const struct policy_object *o);
-void check_service_entry(struct reader *r, const struct policy_object *o);
-void check_authorization(struct reader *r, const struct policy_object *o);
-void check_peer_authentication(struct reader *r, const struct policy_object *o);
-void check_weight_override(struct reader *r, const struct policy_object *o);
-void check_note(struct reader *r, const struct policy_object *o);
-void check_maintenance(struct reader *r, const struct policy_object *o);
-void check_rollout(struct reader *r, const struct policy_object *o);
-void check_rollout_decision(struct reader *r, const struct policy_object *o);
+#define KIND(id, number, name, api, older, oldest, plural, singular, short, spec, check, ...)      \
+    void check(struct reader *r, const struct policy_object *o);
+#include <gossamer/kinds.def>

@@ -378,8 +378,9 @@ is_one_of(struct gs_slice s, const char *const *words, size_t count)
 static void
 refuse_kind(struct loading *l, const struct head *h)
 {
-    static const char *const own_kinds[] = { "Maintenance", "Note", "RateLimit" };
     bool own = in_group(h->group, OWN_GROUP);
+    const char *names[KINDS];
+    size_t count = 0;
     struct gs_problem *item;
 
     if (!own && (is_one_of(h->kind, mesh_kinds, GS_COUNT(mesh_kinds)) ||
@@ -395,8 +396,13 @@ refuse_kind(struct loading *l, const struct head *h)
     item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
                           "there is no kind %.*s in %.*s", GS_SLICE_FMT(h->kind),
                           GS_SLICE_FMT(h->api_version));
-    (void)gs_problem_suggest(l->r.problems, item, h->kind, own ? own_kinds : mesh_kinds, 3,
-                             "kinds");
+    for (size_t i = 0; i < KINDS; i++) {
+        bool is_own = gs_slice_starts(gs_slice_str(kind_at(i)->api), GS_SLICE(OWN_GROUP));
+
+        if (is_own == own && kind_at(i)->kind != POLICY_ROLLOUT_DECISION)
+            names[count++] = kind_at(i)->name;
+    }
+    (void)gs_problem_suggest(l->r.problems, item, h->kind, names, count, "kinds");
 }
 
 static void
