@@ -26,7 +26,7 @@ static struct {
       "the host's CNI configuration" }
 /* clang-format on */
 
-/* The node is another user, for whom the paths would have other defaults. */
+/* Passes the paths explicitly, because the node runs as a user with other default paths. */
 static const char *const *
 node_arguments(const struct cli_config *options, const struct config *c, struct gs_arena *arena)
 {
@@ -153,7 +153,7 @@ await_uninstall(struct ask *a, const char *method, const char *path)
     return code;
 }
 
-/* They were not asked, and may still have guards and the CNI entry. */
+/* Dead members were not asked to uninstall, so they may still have guards and the CNI entry. */
 static int
 refuse_dead_members(struct ask *a)
 {

@@ -1,4 +1,4 @@
-/* pods.c - see pods.h. Start reading at update().
+/* pods.c - sends pod plans to the parent, and applies its reports. Start reading at update().
  *
  *     node_pods_set ─▶ plan ─▶ parent ─▶ report ─▶ changed() ─▶ snapshot ─▶ workers
  *                        ▲                                                    │
@@ -38,7 +38,7 @@ struct pod {
     struct pod_report report;
     struct pod_capture capture; /* netns 0: none */
     uint64_t netns;             /* of its last capture */
-    uint64_t published;         /* what the snapshot has that the workers are adopting */
+    uint64_t published;         /* its netns in the snapshot that the workers are adopting */
 };
 
 struct listeners_of {
@@ -110,7 +110,7 @@ remove_pod(struct node_pods *p, size_t at)
     gs_free(pod);
 }
 
-/* Joins neighbors. False: they do not fit. */
+/* Joins consecutive ports into ranges. False: the ranges do not fit. */
 static bool
 copy_ports(struct port_ranges *to, struct pod_ports from)
 {
@@ -126,7 +126,7 @@ copy_ports(struct port_ranges *to, struct pod_ports from)
     return true;
 }
 
-/* False: they do not fit. Padding stays zero. */
+/* False: a list does not fit into the plan. Padding stays zero. */
 static bool
 copy_lists(struct pod_plan *plan, const struct pod_spec *s)
 {
@@ -283,8 +283,8 @@ needs_listeners(const struct node_pods *p, uint64_t netns)
     return is_workload(p, netns);
 }
 
-/* Before that, a worker may have the pod, but not the endpoints and guards that come with it. A
- * process that takes over has all of them before it accepts. */
+/* Have all workers adopted a snapshot with the pod? Until then, a worker may lack the pod's
+ * endpoints and guards. A process that takes over has them before it accepts connections. */
 static bool
 is_served(const struct node_pods *p, uint64_t netns)
 {

@@ -54,7 +54,7 @@ void node_pods_set(struct node_pods *p, const struct pod_list *list);
 const struct pod_capture *node_pods_find(const struct node_pods *p, const char *uid);
 bool node_pods_holds_new(const struct node_pods *p);      /* the CNI plugin makes new pods wait */
 bool node_pods_is_uninstalled(const struct node_pods *p); /* so all pods must leave the mesh */
-/* changed(arg) is called from the loop when results of those two have changed. It must
+/* changed(arg) is called from the loop when a capture or the parent's status has changed. It must
  * publish the workloads before it returns. */
 void node_pods_on_change(struct node_pods *p, void (*changed)(void *arg), void *arg);
 
@@ -80,5 +80,5 @@ struct pod_state {       /* borrowed */
 bool node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out); /* *at: 0 */
 const struct parent_status *node_pods_status(const struct node_pods *p);
 const char *node_pods_save_error(const struct node_pods *p); /* of the namespaces; NULL: none */
-/* Repeat it until it returns NULL. Otherwise it returns what is not done yet. */
+/* Returns what is not done yet, or NULL. Call it again until it returns NULL. */
 const char *node_pods_uninstall(struct node_pods *p);

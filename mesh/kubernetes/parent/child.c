@@ -1,4 +1,4 @@
-/* child.c - see child.h and capabilities(7). */
+/* child.c - prepares the node's folders, and starts it without privileges; see capabilities(7). */
 #include "mesh/kubernetes/parent/child.h"
 
 #include <errno.h>
@@ -16,7 +16,7 @@
 
 #define EXIT_NOT_STARTED 126
 
-/* Only the owner may change the mode, without CAP_FOWNER. */
+/* Sets the mode only if root owns the folder, because the parent lacks CAP_FOWNER. */
 static gs_err
 own(const char *dir, uid_t uid, gid_t gid, mode_t mode, struct gs_why *why)
 {

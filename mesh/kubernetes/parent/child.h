@@ -9,7 +9,7 @@
 #define CHILD_UID 61140 /* also its group; in a range that no distribution gives to users */
 
 /* Gives state_dir to the node, and lets it create files in run_dir. own_dir, which lies in run_dir,
- * is for root alone. The node cannot rename it. */
+ * is for root alone. The node cannot rename own_dir. */
 gs_err child_prepare_dirs(const char *state_dir, const char *run_dir, const char *own_dir,
                           struct gs_why *why) GS_MUST_CHECK;
 /* Runs this program. The descriptors become PARENT_CHANNEL_FD and PARENT_SOCKETS_FD. The child is

@@ -1,4 +1,5 @@
-/* cni.c - see cni.h. It only finds where JSON values begin and end, which no parser reports. */
+/* cni.c - reads CNI input and edits plugin lists. It scans the JSON text itself, because an edit
+ * needs the positions of values. */
 #include "mesh/kubernetes/parent/cni.h"
 
 static void
@@ -18,7 +19,7 @@ take(struct gs_slice *rest, char c)
     return true;
 }
 
-/* False: there is none, or it does not end. */
+/* Takes the next JSON value. False: there is none, or it is incomplete. */
 static bool
 take_value(struct gs_slice *rest, struct gs_slice *value)
 {

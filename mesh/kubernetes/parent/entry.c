@@ -1,5 +1,5 @@
-/* entry.c - see entry.h. The runtime uses the first file of the folder, by name. A .conf file has
- * room for only one plugin, so it gets a list beside it, whose name comes first. */
+/* entry.c - installs and removes the CNI entry. The runtime uses the folder's first file, by name.
+ * A .conf file holds only one plugin, so we add a list whose name sorts before that file. */
 #include "mesh/kubernetes/parent/entry.h"
 
 #include <errno.h>
@@ -43,7 +43,7 @@ has_content(const char *path, struct gs_slice bytes)
     return n == 0 && bytes.len == 0;
 }
 
-/* former: what the file must still have, because its owner may write it at any time; or NULL. */
+/* former: the content that the file must still have, or NULL. Its owner may write at any time. */
 static gs_err
 replace(const char *dir, const char *name, struct gs_slice bytes, mode_t mode,
         const struct gs_buf *former, struct gs_why *why)
@@ -137,7 +137,7 @@ list_for(const char *name, char out[NAME_MAX + 1])
     return out;
 }
 
-/* entry: empty to remove it. The program comes first: a missing plugin blocks all pods. */
+/* entry: empty to remove it. Installs the program first: a missing plugin blocks all pods. */
 static gs_err
 edit(const struct entry_options *o, const char *name, struct gs_slice entry, bool *changed,
      struct gs_why *why)

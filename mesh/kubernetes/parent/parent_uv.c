@@ -1,10 +1,10 @@
-/* parent_uv.c - see parent.h.
+/* parent_uv.c - the parent's event loop: runs the node, serves clients, and hands over its pods.
  *
  *     STANDBY ─▶ INHERITING ─▶ STARTING ─▶ SERVING ─▶ RETIRED ─▶ STANDBY
  *        └── no other parent runs ──▲  ▲── crash ─┘
  *
  * Each container has its own socket in a folder that all share. A link there leads the CNI plugin
- * and a new parent to the socket of the one that serves the node. */
+ * and a new parent to the socket of the active parent. */
 #include "mesh/kubernetes/parent/parent.h"
 
 #include <errno.h>
@@ -37,7 +37,7 @@
 #define ASK_MS 5000
 #define ENTRY_SOON_MS 10 /* after a change of the folder; its writer may not have finished */
 #define ENTRY_AGAIN_MS 2000
-#define CRASHES_MAX 5 /* within the next one; after that, pods are better off without capture */
+#define CRASHES_MAX 5 /* within CRASHES_MS; after one more, the parent exits and capture ends */
 #define CRASHES_MS 60000
 
 enum { STANDBY, INHERITING, STARTING, SERVING, RETIRED, ENDED };
@@ -78,9 +78,9 @@ struct parent {
     struct gs_list clients;
     struct gs_channel *predecessor; /* NULL: none */
     int pid;                        /* of the node; 0: none runs */
-    bool is_stopping;               /* it has got SIGTERM */
+    bool is_stopping;               /* the parent has received SIGTERM or SIGINT */
     bool has_retired;               /* this pod has handed over, maybe in an earlier container */
-    uint64_t ready_ms;              /* from then on, it is ready even if a pod is not served yet */
+    uint64_t ready_ms;              /* from this time, unserved pods do not delay readiness */
     bool has_entry;                 /* the CNI entry was installed at least once */
     unsigned crashes;
     uint64_t crashes_since_ms;
@@ -185,7 +185,7 @@ on_conf_dir(uv_fs_event_t *h, const char *name, int events, int status)
     gs_loop_arm(p->loop, &p->entry, ENTRY_SOON_MS);
 }
 
-/* Also while the node is not ready, because the pods of meshed namespaces must wait for it. */
+/* True even while the node is not ready, because the pods of meshed namespaces must wait for it. */
 static bool
 keeps_entry(const struct parent *p)
 {
@@ -206,7 +206,7 @@ on_entry(struct gs_timer *t)
     if (!keeps_entry(p))
         return;
     (void)snprintf(namespaces, sizeof(namespaces), "%s/" NAMESPACES_FILE, p->o->state_dir);
-    (void)uv_fs_event_start(&p->conf_dir, on_conf_dir, o.conf_dir, 0); /* unless it runs */
+    (void)uv_fs_event_start(&p->conf_dir, on_conf_dir, o.conf_dir, 0); /* no effect if started */
     if (entry_install(&o, &changed, &why) != GS_E_OK) {
         if (strcmp(why.text, p->status.cni.text) != 0)
             LOG_ERROR("cni.not_installed", "why=\"%s\"", why.text);
@@ -244,7 +244,7 @@ become_active(struct parent *p)
     on_entry(&p->entry);
 }
 
-/* Plugins that wait connect again, and so reach the new parent. */
+/* Disconnects the waiting plugins. Those of meshed pods connect again, and reach the new parent. */
 static void
 retire(struct parent *p)
 {
@@ -414,8 +414,8 @@ on_predecessor_ended(void *arg, gs_err e)
     gs_loop_arm(p->loop, &p->deadline, STANDBY_MS / 4);
 }
 
-/* After a hand-over, kubelet keeps this pod until the new one is ready. If that one vanishes
- * instead, this one must serve the node again. */
+/* After a hand-over, kubelet keeps this pod until the new one is ready. If the new pod
+ * disappears instead, this pod must serve the node again. */
 static void
 on_deadline(struct gs_timer *t)
 {

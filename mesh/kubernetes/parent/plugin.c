@@ -31,8 +31,8 @@ struct request {
     struct gs_slice config, uid;
     bool is_meshed;
     int64_t begun_ms;
-    struct gs_why why; /* it is not captured yet */
-    bool is_unknown;   /* to the node; its namespace may be new, or it may have a label itself */
+    struct gs_why why; /* why the pod is not captured yet */
+    bool is_unknown;   /* the node lacks the pod, which may yet turn out to be meshed */
 };
 
 static int64_t
@@ -175,7 +175,7 @@ fail(struct gs_slice config, unsigned code, const char *message, const char *det
     return 1;
 }
 
-/* A connection that ends is made again: a new parent may have taken over. */
+/* For a meshed pod, reconnects when the connection ends: a new parent may have taken over. */
 static bool
 is_cleared(struct request *r)
 {

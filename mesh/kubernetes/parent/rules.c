@@ -1,5 +1,5 @@
-/* rules.c - see rules.h. Only the first packet of a connection is matched. So connections that are
- * older than a change go on as they were. */
+/* rules.c - builds the nftables tables of a pod. Redirects and the guard match only the first
+ * packet of a connection, so a change does not affect open connections. */
 #include "mesh/kubernetes/parent/rules.h"
 
 #include <errno.h>

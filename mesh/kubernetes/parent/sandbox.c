@@ -1,4 +1,4 @@
-/* sandbox.c - see sandbox.h, setns(2) and ioctl_ns(2). */
+/* sandbox.c - sets up listeners, routes and rules in a pod; see setns(2) and ioctl_ns(2). */
 #include "mesh/kubernetes/parent/sandbox.h"
 
 #include <errno.h>

@@ -10,7 +10,7 @@ struct sandbox {    /* zeroed: there is none */
     int nftables; /* owns the table with the redirects; -1: there are no rules of ours */
     int listeners[POD_LISTENERS];
     uint32_t listener_count;
-    bool had_rules;        /* of an earlier process */
+    bool had_rules;        /* the guard table existed before `nftables` was opened */
     struct gs_addr ips[2]; /* family 0: none */
 };
 

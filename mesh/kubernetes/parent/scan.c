@@ -1,4 +1,4 @@
-/* scan.c - see scan.h and proc(5). This needs neither the runtime's socket nor its files. */
+/* scan.c - finds pods in /proc, without the runtime's socket or files; see proc(5). */
 #include "mesh/kubernetes/parent/scan.h"
 
 #include <fcntl.h>
@@ -153,7 +153,7 @@ scan_find(const struct scan *s, const char *uid, uint64_t netns)
 }
 
 /* A user of the host could get a pod's identity with a cgroup that has its UID, but needs a user
- * namespace for that. Some runtimes give those of pods to the pod's first uid. */
+ * namespace for that. A pod's user namespace belongs to root, or to the pod's first uid. */
 static bool
 is_made_by_runtime(int netns)
 {

@@ -1,4 +1,4 @@
-/* sockets.c - see sockets.h. The node gets only TCP sockets, with one of two marks. */
+/* sockets.c - the thread that creates sockets in pods: only TCP, with one of two marks. */
 #include "mesh/kubernetes/parent/sockets.h"
 
 #include <errno.h>

@@ -1,5 +1,5 @@
-/* sockets.h - creates sockets in captured pods for the node; see base/netns.h. That has a thread of
- * its own, because a worker of the node blocks until it gets the reply. */
+/* sockets.h - creates sockets in captured pods for the node; see base/netns.h. A separate thread
+ * does this, because a worker of the node blocks until it gets the reply. */
 #pragma once
 
 #include <pthread.h>
@@ -17,7 +17,7 @@ struct sockets {
         int fd;
     })
     allowed;
-    unsigned knocks; /* so far; chooses the port */
+    unsigned knocks; /* counts the attempts to bind a knock; selects the next port */
 };
 
 gs_err sockets_start(struct sockets *s, struct gs_why *why) GS_MUST_CHECK;

@@ -1,4 +1,4 @@
-/* table.c - see table.h. Start reading at reconcile(). */
+/* table.c - brings each pod in line with its plan. Start reading at reconcile(). */
 #include "mesh/kubernetes/parent/table.h"
 
 #include <stdio.h>
@@ -109,8 +109,8 @@ send_listeners(struct pod *p)
     p->announced = l.netns;
 }
 
-/* The node must get all pods of a change at once, or the first ones would call the others as if
- * those were not meshed. */
+/* The node must get all reports of a change in one message. Otherwise the pods that are reported
+ * first would call the later ones as if those were not meshed. */
 static void
 send_reports(struct gs_defer *d)
 {
@@ -351,7 +351,7 @@ table_set_duty(struct table *t, enum table_duty duty)
         on_scan(&t->scan);
 }
 
-/* The reports precede the start of the node, because one that takes over needs them at once. */
+/* The reports precede the start of the node, because a node that takes over needs them at once. */
 void
 table_set_node(struct table *t, struct gs_channel *node)
 {

@@ -16,7 +16,7 @@ struct pod {
     struct table *table;
     struct pod_plan plan;   /* always has the UID */
     bool has_plan;          /* from the current node */
-    uint64_t kept_until_ms; /* even without a plan, which may be on its way */
+    uint64_t kept_until_ms; /* the pod is kept until then even without a plan */
     struct sandbox box;
     int pid;            /* a process in the box; 0: none is known */
     uint64_t applied;   /* the hash of the plan that is in effect; 0: none */
@@ -47,7 +47,7 @@ struct table {
         TABLE_RETIRED,   /* it only serves sockets */
     } duty;
     struct gs_timer scan;
-    struct gs_buf reports; /* that wait for `send` */
+    struct gs_buf reports; /* queued until `send` runs */
     struct gs_defer send;
 };
 
@@ -55,7 +55,7 @@ gs_err table_init(struct table *t, struct gs_loop *loop, struct gs_why *why) GS_
 void table_fini(struct table *t);
 void table_clear(struct table *t); /* forgets all pods */
 void table_set_duty(struct table *t, enum table_duty duty);
-/* Sends it all pods. NULL: the node has exited. Its pods stay captured for the next one. */
+/* Reports all pods to the node. NULL: the node has exited; the pods stay captured. */
 void table_set_node(struct table *t, struct gs_channel *node);
 void table_plan(struct table *t, const struct pod_plan *plan);
 /* Replaces the addresses that all pods refuse. Takes the list. */
@@ -69,7 +69,7 @@ void table_forget(struct table *t, const char *uid);
 bool table_add(struct table *t, const char *uid, int fd, struct gs_channel *plugin);
 bool table_plugin_left(struct table *t, const struct gs_channel *plugin); /* did it wait? */
 
-/* Sends it all pods, and later each new one. NULL: it has left. */
+/* Sends the successor all pods that have rules, and later each new one. NULL: it has left. */
 void table_set_successor(struct table *t, struct gs_channel *successor);
 void table_inherit(struct table *t, const struct gs_message *m); /* takes the descriptor */
 

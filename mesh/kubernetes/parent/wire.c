@@ -1,4 +1,4 @@
-/* wire.c - see wire.h. The parent is root, and trusts nothing from the node. */
+/* wire.c - validates UIDs and plans. The parent is root, and trusts nothing from the node. */
 #include "mesh/kubernetes/parent/wire.h"
 
 /* A UUID, or the hash that kubelet uses for a static pod. */

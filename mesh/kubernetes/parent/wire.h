@@ -13,7 +13,7 @@
 #define POD_UID_TEXT 40
 #define POD_LISTENERS 4                     /* outbound and inbound, for IPv4 and IPv6 */
 #define POD_PORTS_MAX 64                    /* ranges in each list of ports */
-#define POD_SUBNETS_MAX 64                  /* that a pod excludes */
+#define POD_SUBNETS_MAX 64                  /* subnets that a pod excludes */
 #define PODS_MAX 2048                       /* on one node; kubelet's default is 110 */
 #define NAMESPACES_FILE "meshed-namespaces" /* in state_dir; a name on each line */
 
@@ -21,11 +21,11 @@
 
 enum wire {
     /* From the node. */
-    WIRE_ACTIVE,    /* it runs, and no other process of the node does */
+    WIRE_ACTIVE,    /* the node runs, and has taken over from any older process */
     WIRE_PLAN,      /* struct pod_plan */
     WIRE_FORGET,    /* the UID of a pod that has ended */
-    WIRE_COMPLETE,  /* it is ready, and has sent the plans of all pods */
-    WIRE_STOPPING,  /* it will soon accept no more connections */
+    WIRE_COMPLETE,  /* the node is ready, and has sent the plans of all pods */
+    WIRE_STOPPING,  /* the node will soon accept no more connections */
     WIRE_RETIRED,   /* the node of another parent has taken over */
     WIRE_UNINSTALL, /* see `gossamer pods uninstall` */
     WIRE_REFUSE,    /* for all pods; see capture/process/refused.h */
@@ -67,21 +67,21 @@ struct pod_plan { /* what the node asks for; compared with memcmp(), so clear th
 struct pod_report { /* what the parent has done; compared in the same way */
     char uid[POD_UID_TEXT];
     uint64_t netns;        /* 0: the pod is not captured */
-    struct gs_addr ips[2]; /* only from before its containers ran, which may change them */
-    bool is_timely;        /* it came from the plugin, or an earlier parent had captured it */
-    struct gs_why error;   /* why it differs from the plan; empty: it does not */
+    struct gs_addr ips[2]; /* read only before the containers start; they may change them */
+    bool is_timely;        /* the plugin reported the pod, or an earlier parent captured it */
+    struct gs_why error;   /* why the plan is not in effect; empty: no error */
 };
 
 struct pod_listener {
     uint64_t netns;
-    uint32_t count; /* of this namespace; their messages follow each other */
+    uint32_t count; /* the listeners of this namespace; their messages are consecutive */
 };
 
 struct parent_status {
     struct gs_why proof;   /* why capture does not work on this machine; empty: it does */
-    struct gs_why cni;     /* why the plugin is not installed; the same */
+    struct gs_why cni;     /* why the plugin is not installed; empty: no error */
     uint64_t restored_ms;  /* monotonic; when another program last removed the entry; 0: never */
-    struct gs_why removal; /* what an uninstallation has left */
+    struct gs_why removal; /* why an uninstallation is incomplete; empty: no error */
     bool has_entry;        /* the CNI entry is installed now */
     bool is_uninstalled;
 };
@@ -93,12 +93,12 @@ bool wire_read_plan(struct gs_slice bytes, struct pod_plan *out);
 /* ---- on the parent's socket ---- */
 
 enum control {
-    CONTROL_READY = 1, /* asks; the reply has the reason why it is not, or is empty */
+    CONTROL_READY = 1, /* from a probe; the reply is why the parent is not ready, or empty */
     CONTROL_ADD,       /* from the plugin: the UID of a pod, with its namespace */
-    CONTROL_WAIT,      /* to it: the pod must be captured, and why that is not done yet */
-    CONTROL_START,     /* to it: the containers may start */
+    CONTROL_WAIT,      /* to the plugin: the pod must be captured; the text is why it is not yet */
+    CONTROL_START,     /* to the plugin: the containers may start */
     CONTROL_HAND_OVER, /* from a new parent; it gets all pods, and later each new one */
-    CONTROL_NAMESPACE, /* to it, each with a UID and a descriptor: begins a pod */
+    CONTROL_NAMESPACE, /* to a new parent: begins a pod; this and the next two have UID and fd */
     CONTROL_LISTENER,
     CONTROL_NFTABLES, /* ends the pod */
     CONTROL_ALL_SENT,

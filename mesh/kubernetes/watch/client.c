@@ -1,4 +1,4 @@
-/* client.c - see client.h. */
+/* client.c - sends a request to the API server, and parses the response object by object. */
 #include "mesh/kubernetes/watch/client.h"
 
 #include <errno.h>
@@ -166,7 +166,7 @@ on_head(void *arg, const struct head *h)
         r->retry_after_ms = (s < RETRY_AFTER_MAX_S ? s : RETRY_AFTER_MAX_S) * 1000;
 }
 
-/* False: it is not JSON. */
+/* Passes an item or an envelope to the caller. False: the envelope is not JSON. */
 static bool
 deliver(struct kube_request *r, enum items_result what, struct gs_arena *a)
 {

@@ -18,7 +18,7 @@ struct kube_client {
     struct fetch_tls tls;
     uint64_t roots_hash;
     unsigned failures;    /* chooses the next address of the server's name */
-    struct gs_addr known; /* the last one that was chosen; family 0: none */
+    struct gs_addr known; /* the address that was chosen last; family 0: none */
     struct gs_arena arena;
 };
 
@@ -28,8 +28,8 @@ void kube_client_fini(struct kube_client *c); /* after the loop has ended */
 /* Embedded by the caller, and zeroed at first. It can be used again once it is done. */
 struct kube_request {
     struct kube_client *client;
-    /* These two may be NULL, and are called only for a successful status. The trees are borrowed.
-     * item: that of a watch event; else NULL. */
+    /* on_item and on_envelope may be NULL, and are called only for a 2xx status. The trees are
+     * borrowed. The `item` of on_envelope is the object of a watch event, or else NULL. */
     void (*on_item)(struct kube_request *r, const struct tree *item); /* of a list */
     void (*on_envelope)(struct kube_request *r, const struct tree *envelope,
                         const struct tree *item);

@@ -225,7 +225,7 @@ kube_sync_policies(struct kube *k, enum kube_kind kind)
 
 /* ---- records of gossip ---- */
 
-/* False: an operator wrote it, or it is a deletion. */
+/* False: an operator wrote the record, or it is a deletion or cannot be decoded. */
 static bool
 is_copy(const struct model_record *r, enum policy_kind kind, bool *closes)
 {

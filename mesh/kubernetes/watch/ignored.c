@@ -68,7 +68,7 @@ concern_of(const char *kind, const struct tree *t)
                : KUBE_CONCERNS_NAMESPACE;
 }
 
-/* For kinds that we do not know, their names have to do. */
+/* Does the object restrict access? An unknown kind is judged by its name. */
 static bool
 restricts(const struct kube_other *kind, const struct tree *t)
 {
@@ -116,7 +116,7 @@ compare(const struct kube_ignored *o, const struct tree *t)
     return order != 0 ? order : strcmp(o->name, kube_text(t, "metadata.name"));
 }
 
-/* Sets *at to its place, also if it is not there. */
+/* Sets *at to the index of the object, or to the index at which to insert it. */
 static struct kube_ignored *
 find(const struct kube_other *kind, const struct tree *t, size_t *at)
 {

@@ -1,4 +1,5 @@
-/* items.c - see items.h. It tracks only strings and nesting; the parser checks the syntax. */
+/* items.c - cuts a JSON response into its objects. It tracks only strings and nesting; the parser
+ * checks the syntax. */
 #include "mesh/kubernetes/watch/items.h"
 
 #include <gossamer/limits.h>

@@ -19,7 +19,7 @@ struct items {
     bool in_list, in_string, is_escaped, is_too_large, has_ended;
     bool in_metadata;
     size_t part_at;      /* where the content of the current map or list of `metadata` begins */
-    size_t metadata_end; /* length of the item up to there; 0: it has none yet */
+    size_t metadata_end; /* length of the item to the end of `metadata`; 0: not read yet */
     size_t escape_at;    /* of the last backslash in the item */
     size_t values;       /* in the item */
     char name[16];       /* the start of the last string */

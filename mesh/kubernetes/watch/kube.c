@@ -455,7 +455,7 @@ attach(void *self)
     apply_view(k);
 }
 
-/* Policy then comes from the copies in gossip, as on a VM. */
+/* After this, policy comes from the copies in gossip, as on a VM. */
 static void
 stop(void *self)
 {

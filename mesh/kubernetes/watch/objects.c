@@ -1,4 +1,4 @@
-/* objects.c - see objects.h. Start reading at kube_object_new(). */
+/* objects.c - decodes the fields that the mesh needs. Start reading at kube_object_new(). */
 #include "mesh/kubernetes/watch/objects.h"
 
 #include <gossamer/base/alloc.h>
@@ -205,7 +205,7 @@ protocol_of(const struct tree *t, const struct kube_port *p)
     return WORKLOAD_AUTO;
 }
 
-/* out has room for them. */
+/* Appends the TCP ports of t to `out`, which must have room for them. */
 static void
 add_ports(struct kube_object *o, const struct tree *t, const char *number, struct kube_ports *out)
 {
@@ -531,7 +531,7 @@ read_status(struct kube_pod *p, const struct tree *t)
     p->has_ended = kube_is(t, "status.phase", "Succeeded") || kube_is(t, "status.phase", "Failed");
 }
 
-/* Pods without capture for a reason other than their labels. NULL: it is none. */
+/* Returns why the pod cannot be captured, whatever its labels are, or NULL if it can. */
 static const char *
 why_not_of(const struct tree *t)
 {
@@ -567,7 +567,7 @@ is_usual(const struct label *l)
            gs_slice_starts(l->name, GS_SLICE("app.kubernetes.io/"));
 }
 
-/* A record has room for the first ones, so those that policy usually selects come first. */
+/* Only KUBE_LABELS_MAX labels are published, so those that policy usually selects come first. */
 static void
 order_labels(struct kube_labels *all)
 {

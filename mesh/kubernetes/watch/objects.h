@@ -26,7 +26,7 @@ enum kube_kind { /* the saved view has these numbers */
 struct kube_resource {
     const char *plural, *api; /* NULL: those of the policy kind */
     const char *fields;       /* that are kept: "a,b{c,d*}"; lists are transparent */
-    enum policy_kind policy;  /* POLICY_NONE: it is none */
+    enum policy_kind policy;  /* POLICY_NONE: the resource is not policy */
 };
 extern const struct kube_resource kube_resources[KUBE_KINDS];
 const char *kube_plural(enum kube_kind kind);
@@ -35,7 +35,7 @@ enum kube_choice { KUBE_UNLABELLED, KUBE_ENABLED, KUBE_DISABLED }; /* by KUBE_ME
 
 struct kube_namespace {
     enum kube_choice choice;
-    const char *other_mesh; /* whose label it has; NULL: none */
+    const char *other_mesh; /* another mesh that it is labelled for; NULL: none */
 };
 
 #define KUBE_STARTUP_TAINT "gossamer.dev/not-ready"
@@ -85,7 +85,7 @@ struct kube_service {
     struct kube_ports ports;
     struct gs_addr ips[2];
     const char *external_name; /* "": none */
-    uint8_t family;            /* the first one; endpoints of the other one are not used */
+    uint8_t family;            /* its first IP family; only endpoints of that family are used */
     bool has_affinity, is_node_local, publishes_unready;
     GS_VEC(struct kube_balancer) balancers;
     enum kube_excess excess; /* also set by services.c */
@@ -99,7 +99,7 @@ struct kube_hints {                /* who should use an endpoint */
 
 struct kube_slice {
     struct kube_ports ports;
-    /* With port 0. is_expected: it is a pod. */
+    /* Their addresses have port 0. Here is_expected means that the endpoint is a pod. */
     GS_VEC(struct model_cluster_endpoint) endpoints;
     struct kube_hints *hints; /* for each endpoint */
 };
@@ -114,7 +114,7 @@ struct kube_pod {
     bool is_ready, is_terminating, has_ended;
     /* The rest is the state of workloads.c. */
     GS_VEC(const struct kube_object *) services; /* that select it; not in the arena */
-    bool has_services;                           /* they are current */
+    bool has_services;                           /* `services` is current */
     bool is_settled;                             /* it has been captured, or unmeshed */
     bool is_cut;                                 /* some of its instances exceed a limit */
     uint64_t leave_ms;                           /* its label is gone: when its capture ends */
@@ -126,7 +126,7 @@ struct kube_object { /* the arena has everything, also the items of its vectors 
     struct gs_slice key;   /* "NS/NAME"; of a slice "NS/SERVICE/NAME" */
     struct gs_slice text;  /* the kept fields, as JSON */
     enum kube_kind kind;
-    bool is_too_large; /* it has only its name */
+    bool is_too_large; /* it exceeds a limit, so only its metadata is used */
     uint32_t epoch;    /* see struct kube_watch */
     union {            /* policy has only its text */
         struct kube_namespace namespace;

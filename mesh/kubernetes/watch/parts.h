@@ -13,8 +13,8 @@ struct kube_secret {
     struct kube_watch watch;
     struct kube_request update;
     struct gs_buf json;         /* the whole Secret; empty: it does not exist */
-    struct crypto_keyring keys; /* in it */
-    struct gs_why invalid;      /* why its content is no key; empty: it is one, or there is none */
+    struct crypto_keyring keys; /* the keys in the Secret */
+    struct gs_why invalid;      /* why the key is not valid; empty: it is valid or absent */
     uint32_t epoch;
     uint64_t update_ms; /* no update before this time */
 };
@@ -67,9 +67,9 @@ struct kube_ignored { /* an object that gossamer does not apply */
 struct kube_other { /* a kind of Istio or of the Gateway API */
     struct kube *kube;
     char api[320], name[64], plural[64], path[400];
-    uint32_t round, applied_round; /* the last ones with any version, and with one that is read */
+    uint32_t round, applied_round; /* last round that found any version, and an applied one */
     bool is_applied;               /* it has a struct kube_source instead */
-    bool has_more;                 /* than KUBE_IGNORED_MAX */
+    bool has_more;                 /* it has more than KUBE_IGNORED_MAX objects */
     struct kube_watch watch;       /* zeroed until it is needed */
     GS_VEC(struct kube_ignored *) objects; /* sorted by namespace and name */
 };
@@ -79,7 +79,7 @@ struct kube_discovery { /* asks the server for its kinds, in rounds */
     uint32_t round;
     uint64_t due_ms;              /* of the next round */
     GS_VEC(const char *) apis;    /* "GROUP/VERSION", in the arena */
-    size_t asked;                 /* of these, in this round */
+    size_t asked;                 /* how many of `apis` this round has requested */
     bool has_gap;                 /* a request of this round has failed */
     struct gs_why failure, error; /* of this round, and of the last one; empty: none */
     GS_VEC(struct kube_other *) kinds;
@@ -106,7 +106,7 @@ struct kube {
     GS_VEC(struct kube_policy *) policies; /* sorted by key */
     GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
     struct kube_request event;
-    struct kube_report *reported; /* that of `event`; NULL: it has changed */
+    struct kube_report *reported; /* the report that `event` sends; NULL: changed or deleted */
     struct kube_request untaint;
     uint64_t untaint_ms; /* no attempt before this time */
 };
@@ -120,10 +120,10 @@ kube_now_ms(const struct kube *k)
 /* ---- services.c ---- */
 
 void kube_put_service(const struct view *v, struct model *m, const char *ns, struct gs_slice name);
-struct cluster_table *kube_addresses(const struct view *v); /* sealed; the caller's reference */
+struct cluster_table *kube_addresses(const struct view *v);       /* sorted; the caller owns it */
 struct gs_slice kube_service_of(const struct kube_object *slice); /* its name */
-/* Does it count as inside the cluster? Only a private one does, because whoever can write a slice
- * could otherwise exempt any address from `egress: deny`. */
+/* Is the endpoint a pod with a private address? Only those count as inside the cluster. Otherwise
+ * anyone who can write a slice could exempt any address from `egress: deny`. */
 bool kube_is_pod_address(const struct model_cluster_endpoint *e);
 bool kube_is_labelled(const struct view *v, const char *ns);
 
@@ -132,7 +132,7 @@ bool kube_is_labelled(const struct view *v, const char *ns);
 /* Reports all pods for capture. Returns when to call it again; 0: after the next change. */
 uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine,
                           uint64_t now_ms);
-/* Its Namespace has not arrived yet, so it is unknown whether it may start without capture. */
+/* True: the pod's Namespace has not arrived, so it is unknown whether the pod must be captured. */
 bool kube_awaits_namespace(const struct view *v, const struct kube_object *pod);
 /* The caller owns the reference. */
 struct workload_table *kube_workloads(const struct view *v, const struct node *n);

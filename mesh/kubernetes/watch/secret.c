@@ -1,7 +1,7 @@
 /* secret.c - the mesh key in a Secret. The manifest ships it empty. Each update names the version
  * that it replaces, so of several nodes only one succeeds.
  *
- *     empty, or with a retired key  ─▶ a node writes its current key; a new cluster draws one
+ *     empty, or with a retired key  ─▶ a node writes its current key; a new cluster generates one
  *     with an unknown key           ─▶ it is used like a new key in gossip.key_file */
 #include <stdio.h>
 
@@ -18,7 +18,7 @@
 
 #define FIELD "mesh.key"
 #define UPDATE_AGAIN_MS 5000
-#define REFILL_MS 2000 /* a node without a key leaves this time to nodes that have one */
+#define REFILL_MS 2000 /* a node without a key waits this long for a node that has one */
 #define POLL_MS 50
 
 static void

@@ -63,7 +63,7 @@ preference_of(const struct view *v, struct view_range slices, struct gs_slice no
     return (struct preference){ .name = "" };
 }
 
-/* A slice has only the zone. */
+/* Prefers the locality of the endpoint's Node, because a slice has only the zone. */
 static const char *
 locality_of(const struct view *v, const struct model_cluster_endpoint *e)
 {
@@ -114,7 +114,7 @@ fill(const struct view *v, const struct kube_object *o, struct gs_slice node,
     struct preference near = preference_of(v, slices, node);
     bool fits = count_endpoints(slices) * s->ports.count <= MODEL_NAMESPACE_ENDPOINTS_MAX;
 
-    for (size_t i = 0; i < s->ports.count; i++) /* the model refuses it without reading them */
+    for (size_t i = 0; i < s->ports.count; i++) /* if !fits, the model reads only the counts */
         ports[i] = fits ? port_of(v, o, &s->ports.items[i], near, a)
                         : (struct model_cluster_port){ .endpoint_count =
                                                            MODEL_NAMESPACE_ENDPOINTS_MAX + 1 };
@@ -159,7 +159,7 @@ add_nodes(struct cluster_table *t, const struct view_range *nodes)
     }
 }
 
-/* Whoever can write the status of a Service must not get the calls to another one's ClusterIP. */
+/* Lists all ClusterIPs, so that no Service can claim one as the address of its load balancer. */
 static struct cluster_table *
 list_cluster_ips(const struct view_range *services)
 {

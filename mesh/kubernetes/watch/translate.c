@@ -21,7 +21,8 @@ is_trusted(const struct config_names *trusted, const struct tree *t)
     return false;
 }
 
-/* The object carries the trust in its namespace, so VMs need no setting. trusted may be NULL. */
+/* An annotation marks objects of trusted namespaces, so VMs need no setting. trusted may be
+ * NULL. */
 static void
 begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, const char *source,
                const struct config_names *trusted)
@@ -104,7 +105,7 @@ encode(struct json_out *j, struct gs_buf *value, struct gs_buf *refusal)
 /* ---- security policy that is refused ---- */
 
 /* A policy for an ingress gateway must not close its namespace, which may be the root namespace.
- * One for a waypoint stands for the whole namespace. */
+ * A policy for a waypoint applies to the whole namespace. */
 static void
 write_scope(struct json_out *j, const struct tree *spec)
 {

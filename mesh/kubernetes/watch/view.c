@@ -1,4 +1,4 @@
-/* view.c - see view.h. */
+/* view.c - keeps the objects of each kind sorted by key, and writes and reads them for a file. */
 #include "mesh/kubernetes/watch/view.h"
 
 #include <stdio.h>

@@ -23,7 +23,7 @@ struct view {
 void view_fini(struct view *v);
 void view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epoch);
 void view_delete(struct view *v, enum kube_kind kind, const struct tree *t);
-void view_sweep(struct view *v, enum kube_kind kind, uint32_t epoch); /* deletes all older ones */
+void view_sweep(struct view *v, enum kube_kind kind, uint32_t epoch); /* keeps only this epoch */
 
 /* ns: "" for a Namespace or a Node. NULL: there is none. */
 struct kube_object *view_find(const struct view *v, enum kube_kind kind, const char *ns,

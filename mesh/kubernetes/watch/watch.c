@@ -1,4 +1,4 @@
-/* watch.c - see watch.h. Start reading at on_done(). */
+/* watch.c - lists and watches one collection, and retries failures. Start reading at on_done(). */
 #include "mesh/kubernetes/watch/watch.h"
 
 #include <ctype.h>
@@ -13,7 +13,8 @@
 #define SETTLED_MS 1000  /* a watch that lasts so long has delivered what was missed */
 #define RETRY_FIRST_MS 100
 #define RETRY_MAX_MS 10000
-/* A server that starts may lack a CRD for a while. Deleting one deletes its objects first. */
+/* A starting server may lack a CRD for a while, so known objects are kept for MISSING_MS. When a
+ * CRD is really deleted, the watch reports the deletion of its objects first. */
 #define MISSES_MIN 3
 #define MISSING_MS 60000
 

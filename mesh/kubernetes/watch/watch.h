@@ -29,17 +29,17 @@ struct kube_watch {
     const struct kube_watch_events *events;
     /* The state. */
     uint32_t epoch;
-    bool is_listed;       /* once in this process */
+    bool is_listed;       /* a list has completed since this process started */
     bool is_missing;      /* the server has none of its versions */
     uint64_t failing_ms;  /* since when it has not been current; 0: it is */
     uint64_t started_ms;  /* of the current request */
-    unsigned last_status; /* with `error` */
+    unsigned last_status; /* the HTTP status of the last failure */
     struct gs_why error;  /* of the last failure */
     /* For watch.c. */
     struct kube_request request;
     struct gs_timer timer;
     unsigned version, failures, misses;
-    uint64_t missed_ms; /* the first of the misses */
+    uint64_t missed_ms; /* when the first miss happened */
     bool is_watching, is_renewing;
     char resource_version[64]; /* "": it has to be listed */
     char *next_page;

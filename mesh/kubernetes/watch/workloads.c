@@ -81,8 +81,8 @@ kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machi
 
 /* ---- the Services of a pod ---- */
 
-/* Without a selector, its slices decide. They cannot name a pod of another namespace: that pod
- * would be under the policy of this one. */
+/* For a Service without a selector, its slices decide. Pods of other namespaces never count,
+ * because they would fall under the policy of the Service's namespace. */
 static bool
 may_have(const struct kube_service *s, const struct kube_pod *p)
 {

@@ -22,7 +22,7 @@
 #include "mesh/peers/roster.h"
 
 #define WRITERS 3
-#define TURN_MS 5000          /* that each writer leaves to the one before it */
+#define TURN_MS 5000          /* each writer waits this much longer than the one before it */
 #define PENDING_MS 3000       /* kubectl applies a route and its subsets one after the other */
 #define EVENT_AGAIN_MS 600000 /* the server drops an Event after an hour */
 #define EVENT_RETRY_MS 15000
@@ -231,7 +231,7 @@ struct subject { /* of an Event */
     struct kube_report *report;
 };
 
-/* Its name depends only on its content, so the server drops a second one. */
+/* The name of an Event depends only on its content, so the server refuses a duplicate. */
 static void
 write_event(struct json_out *j, const struct kube *k, const struct subject *p, struct event e)
 {
