@@ -1,4 +1,4 @@
-/* address_book.c - see address_book.h. */
+/* address_book.c - assigns virtual addresses to hosts, and saves and restores them. */
 #include "mesh/capture/address_book.h"
 
 #include <gossamer/base/alloc.h>
@@ -71,7 +71,7 @@ remove_oldest_released(struct address_book *b)
     size_t oldest = 0;
 
     for (size_t i = 1; i < b->all.count; i++) {
-        if (b->all.items[i]->released - 1 < b->all.items[oldest]->released - 1) /* 0 is the last */
+        if (b->all.items[i]->released - 1 < b->all.items[oldest]->released - 1) /* 0 sorts last */
             oldest = i;
     }
     GS_ASSERT(b->all.items[oldest]->released != 0);

@@ -24,8 +24,8 @@ struct name_verdict {
 
 struct booking {
     uint32_t ip;
-    uint64_t released; /* 0: the host exists; else the higher, the later it went */
-    uint64_t revision; /* of the book when it was made */
+    uint64_t released; /* 0: the host exists; else the value of `releases` when the host left */
+    uint64_t revision; /* of the book when this booking was made */
     struct name_verdict verdicts[NAME_KINDS];
     bool seen; /* since the last sweep */
     char host[];
@@ -41,7 +41,7 @@ struct address_book {
     size_t live; /* bookings that are not released */
 };
 
-enum name_kind address_book_kind(struct gs_slice name); /* NAME_KINDS: only the mesh has it */
+enum name_kind address_book_kind(struct gs_slice name); /* NAME_KINDS: it ends in .mesh */
 
 void address_book_init(struct address_book *b, const struct gs_addr *range, uint8_t bits);
 void address_book_fini(struct address_book *b);
@@ -49,7 +49,8 @@ void address_book_fini(struct address_book *b);
 struct booking *address_book_get(struct address_book *b, struct gs_slice host);
 /* Releases the bookings that were not seen since the last call. */
 void address_book_sweep(struct address_book *b);
-size_t address_book_index(const struct address_book *b, uint32_t ip); /* of this or the next one */
+/* The index of the first booking with this address or a higher one. */
+size_t address_book_index(const struct address_book *b, uint32_t ip);
 /* The bookings up to a revision. The result has one reference. */
 struct address_table *address_book_table(const struct address_book *b, uint64_t revision);
 

@@ -83,7 +83,7 @@ put_hosts(struct json_out *j, const struct capture *c)
     gs_map_fini(&by_process);
 }
 
-/* Those of this node that have a policy, or should be guarded. */
+/* Lists the instances of this node that have a policy, or should be guarded. */
 static void
 put_instances(struct json_out *j, const struct node *n, const struct snapshot *root)
 {

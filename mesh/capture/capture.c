@@ -1,4 +1,4 @@
-/* capture.c - see capture.h. Start reading at on_update(). */
+/* capture.c - builds the plan and sends it to the capture process. Start reading at on_update(). */
 #include "mesh/capture/capture.h"
 
 #include <gossamer/authz.h>
@@ -149,7 +149,7 @@ judge_name(struct booking *k, struct gs_slice name, const struct gs_map *reasons
     return texts[k->verdicts[kind].state];
 }
 
-/* False: something about the host is still to come. */
+/* False: the host's address is not saved yet, or the DNS has not been asked for a name yet. */
 static bool
 plan_host(struct capture *c, const struct named_host *named, const struct gs_map *reasons,
           struct plan *p)

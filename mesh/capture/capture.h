@@ -31,7 +31,7 @@ struct capture {
     bool complete;          /* that plan had all names */
     unsigned unconfirmed;   /* plans that the process has not applied yet */
     struct gs_list waiting; /* capture_when_named() */
-    /* The file, and what the workers have of it. */
+    /* Saving the address book. The workers get only the bookings up to saved_revision. */
     struct gs_work save;
     struct gs_buf saving;
     uint64_t saving_revision, saved_revision; /* equal: no write is in progress */
@@ -63,5 +63,5 @@ bool capture_wants_guard(const struct node *n, const struct endpoint *e);
 void *capture_new(struct node *n); /* publishes the saved addresses */
 void capture_stop(void *capture);  /* the capture process keeps its rules and names */
 void capture_free(void *capture);
-void capture_when_named(void *capture,
-                        struct node_commit *w); /* in the hosts file, if there is one */
+/* Calls w->done when the capture process has applied all names, or when none is connected. */
+void capture_when_named(void *capture, struct node_commit *w);

@@ -1,4 +1,4 @@
-/* check.c - see check.h. */
+/* check.c - tests capture with a real connection and look-up, and finds unguarded instances. */
 #include "mesh/capture/check.h"
 
 #include <errno.h>
@@ -21,7 +21,7 @@
 #define FILE_BYTES_MAX (128u << 20)
 #define TURN_ON "sudo systemctl enable --now gossamer-capture"
 
-/* Has any of the files a line that contains the text, before a comment begins? */
+/* Does any of the files contain the text? Lines that start with # are ignored. */
 static bool
 files_contain(const char *pattern, const char *text)
 {
@@ -261,7 +261,7 @@ is_guarded(const struct tree *guarded, const struct gs_addr *a)
     return false;
 }
 
-/* The first address at which other hosts reach the instance. False: there is none. */
+/* Sets *instance to the first address at which other hosts reach it. False: there is none. */
 static bool
 find_open(const struct guard_host *host, const struct tree *guarded, struct gs_addr *instance)
 {

@@ -1,4 +1,4 @@
-/* host_names.c - see host_names.h. */
+/* host_names.c - lists the names of each service and virtual host for the hosts file. */
 #include "mesh/capture/host_names.h"
 
 #include <stdio.h>

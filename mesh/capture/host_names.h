@@ -14,7 +14,7 @@ struct named_host { /* a service with all its ports, or a virtual host without a
     size_t name_count;
 };
 
-struct named_hosts { /* by name and namespace */
+struct named_hosts { /* sorted by name and namespace */
     struct named_host *items;
     size_t count, cap;
 };

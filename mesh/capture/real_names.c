@@ -1,5 +1,6 @@
-/* real_names.c - see real_names.h. Each step asks for one name in all search domains at once. The
- * first step of a round uses a random label, to find domains that answer every name or none. */
+/* real_names.c - asks the DNS which names of services belong to real hosts.
+ * Each step asks for one name in all search domains at once. The first step of a round uses a
+ * random label, to find domains that resolve every name or do not respond. */
 #include "mesh/capture/real_names.h"
 
 #include <inttypes.h>
@@ -80,9 +81,10 @@ checksum(const struct search_domain *d)
     return gs_crc32c(0, d->suffix, strlen(d->suffix));
 }
 
-/* A real name becomes free only when its domain denies it, or has long left the search list. While
- * a name server is silent, any other name is free: machines without DNS must work, and the name
- * hides nothing that does. A virtual address comes from our own line in the hosts file. */
+/* A real name becomes free only when its domain denies it, or has long left the search list.
+ * If the random label has failed in a domain, other names count as free there for the whole round,
+ * so that machines without DNS work. A result in the virtual range comes from our own line in the
+ * hosts file, and does not make a name real. */
 static void
 judge(struct real_names *r, struct name_verdict *v)
 {

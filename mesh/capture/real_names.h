@@ -15,7 +15,7 @@ struct search_domain {
     enum name_kind kind;
     bool is_searched;                /* it is in the search list, so its name server should work */
     char suffix[HOST_BYTES_MAX + 1]; /* ".corp.example.", or "." for the name alone */
-    enum gs_resolved of_any_name;    /* only a domain with GS_RESOLVE_UNKNOWN is asked further */
+    enum gs_resolved of_any_name;    /* for the random label; names are asked only after UNKNOWN */
 };
 
 struct real_names {
@@ -24,7 +24,7 @@ struct real_names {
     void (*changed)(struct real_names *r); /* a verdict has changed */
     struct search_domain *domains;         /* NULL: stopped */
     size_t domain_count, waiting;
-    uint32_t asked; /* the address of the booking; 0: a name that cannot exist */
+    uint32_t asked; /* the address of the booking; 0: the random label is being asked */
     enum name_kind asked_kind;
     uint64_t next; /* where the round goes on: an address x NAME_KINDS + a kind */
     struct gs_timer round;
@@ -34,4 +34,4 @@ void real_names_init(struct real_names *r, struct gs_loop *loop, struct address_
                      void (*changed)(struct real_names *r));
 void real_names_start(struct real_names *r); /* begins a round */
 void real_names_stop(struct real_names *r);
-void real_names_ask(struct real_names *r); /* bookings may have got names to ask for */
+void real_names_ask(struct real_names *r); /* call it when bookings may have new names */

@@ -1,4 +1,4 @@
-/* refusals.c - see refusals.h. Start reading at advance(). */
+/* refusals.c - sends the unserved addresses to a privileged process. Start reading at advance(). */
 #include "mesh/capture/refusals.h"
 
 #include <gossamer/base/log.h>

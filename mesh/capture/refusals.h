@@ -25,7 +25,7 @@ struct refusals { /* zeroed: stopped */
         REFUSALS_OVERDUE, /* the process hangs, or has an older version */
     } state;
     struct unserved *list;
-    uint64_t seq;         /* the snapshot of `list`; 0: the node was not ready */
+    uint64_t seq;         /* the snapshot of `list`; 0: the node may not refuse anything yet */
     uint64_t applied_seq; /* the last snapshot for which the kernel is known to be current */
     struct gs_timer timer;
 };

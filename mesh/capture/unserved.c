@@ -1,4 +1,4 @@
-/* unserved.c - see unserved.h. Start reading at unserved_find(). */
+/* unserved.c - lists the addresses that nothing can serve. Start reading at unserved_find(). */
 #include "mesh/capture/unserved.h"
 
 #include <stdlib.h>
@@ -152,7 +152,7 @@ by_rank(const void *left, const void *right)
     return order != 0 ? order : by_address(a, b);
 }
 
-/* One namespace must not take the room of the others. */
+/* Cuts the list to REFUSED_MAX. The namespaces with the most addresses lose theirs first. */
 static void
 shorten(struct unserved *u)
 {

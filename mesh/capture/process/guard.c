@@ -1,4 +1,4 @@
-/* guard.c - see guard.h. */
+/* guard.c - finds the addresses on which instances listen, and the ports of sshd. */
 #include "mesh/capture/process/guard.h"
 
 #include <ctype.h>
@@ -201,8 +201,9 @@ mark(struct guard_ports *p, uint16_t port)
     p->bits[port / 8] |= (uint8_t)(1 << port % 8);
 }
 
-/* An instance that is down keeps the addresses that it had. One that was never seen gets all, so
- * that it is covered from the moment it starts. Neither holds if another program has the port. */
+/* An instance that is down keeps the addresses that it had. An instance that was never seen is
+ * guarded on all addresses, so that it is covered from the moment it starts. If another program
+ * has the port, only the declared address is guarded. */
 void
 guard_find(const struct guard_host *h, const struct gs_addr *instance,
            const struct guard_set *former, struct guard_set *out)
@@ -354,8 +355,8 @@ is_session(struct gs_slice title)
 }
 
 /* Marks the ports of root's sockets in the process. A setuid program also inherits those of its
- * caller. False: they cannot be read. That needs all the capabilities that the process has, or
- * CAP_SYS_PTRACE, and the unit has neither. */
+ * caller. False: the descriptors cannot be read. Reading them needs CAP_SYS_PTRACE, or all the
+ * capabilities of that process, and the unit has neither. */
 static bool
 scan_sockets(const struct ssh_search *s, const char *pid)
 {

@@ -18,7 +18,7 @@ struct guard_listener {
 
 struct guard_host {                          /* what this machine has now; zeroed at first */
     GS_VEC(struct guard_listener) listeners; /* of TCP */
-    GS_VEC(struct gs_addr) addresses;        /* besides those of the loopback device */
+    GS_VEC(struct gs_addr) addresses;        /* without link-local ones and those of lo */
     bool is_unknown;                         /* the listeners could not be read */
 };
 
@@ -52,7 +52,7 @@ bool guard_is_here(const struct guard_host *h, const struct gs_addr *instance);
 /* Adds the addresses at which other hosts may reach the instance now. Pure, like the next one. */
 void guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
                         struct guard_addresses *out);
-/* Adds those to guard. former: the result of the last time. */
+/* Adds the addresses to guard for the instance. former: the result of the previous search. */
 void guard_find(const struct guard_host *h, const struct gs_addr *instance,
                 const struct guard_set *former, struct guard_set *out);
 

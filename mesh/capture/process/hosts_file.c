@@ -1,4 +1,4 @@
-/* hosts_file.c - see hosts_file.h. */
+/* hosts_file.c - edits our lines in a hosts file, and replaces the file safely. */
 #include "mesh/capture/process/hosts_file.h"
 
 #include <ctype.h>
@@ -34,7 +34,7 @@ next_line(struct gs_slice *rest)
     return line;
 }
 
-/* An operator may use the same comment, but not with such an address. */
+/* An operator may use the same comment, so a line is ours only if its address is reserved. */
 bool
 hosts_file_read_line(struct gs_slice line, struct gs_addr *address, struct gs_slice *names)
 {

@@ -1,4 +1,4 @@
-/* netlink.c - see netlink.h. */
+/* netlink.c - builds netlink requests, sends them, and decodes the replies. */
 #include "mesh/capture/process/netlink.h"
 
 #include <endian.h>

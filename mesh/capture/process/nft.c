@@ -1,5 +1,6 @@
-/* nft.c - see nft.h. The attributes are those of linux/netfilter/nf_tables.h. A match loads a value
- * into register 1 and compares it. The label of a message is the kernel module that it needs. */
+/* nft.c - encodes tables, chains and rules of nftables as netlink messages.
+ * The attributes are those of linux/netfilter/nf_tables.h. A match loads a value into register 1
+ * and compares it. The label of a message is the kernel module that it needs. */
 #include "mesh/capture/process/nft.h"
 
 #include <errno.h>
@@ -100,7 +101,7 @@ nft_find_table(int fd, const char *table)
     return error;
 }
 
-/* Reading a table needs the capability too, but no ownership. That distinguishes the errors. */
+/* EPERM on a read means that CAP_NET_ADMIN is missing. On a write, the table has another owner. */
 gs_err
 nft_claim(int fd, const char *table, struct gs_why *why)
 {
@@ -371,7 +372,7 @@ nft_drop(struct nft *t)
     verdict(t, NF_DROP, "drop\n");
 }
 
-/* A rule that also needs another module keeps that label: an earlier rule has needed this one. */
+/* A rule that already has the label of another module, such as nft_fib_inet, keeps that label. */
 void
 nft_reset(struct nft *t)
 {

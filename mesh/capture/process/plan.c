@@ -1,4 +1,4 @@
-/* plan.c - see plan.h. */
+/* plan.c - writes a plan as text, and parses and validates that text. */
 #include "mesh/capture/process/plan.h"
 
 #include <gossamer/addresses.h>

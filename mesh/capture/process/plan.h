@@ -23,7 +23,7 @@ enum plan_message {
     PLAN_MESSAGE_STATUS = 4,   /* from the capture process, as JSON: see setup_status() */
     PLAN_MESSAGE_APPLIED = 5,  /* from the capture process, once for each plan */
     PLAN_MESSAGE_REFUSE = 6,   /* from the node: see refused.h; unlike the plan, it is not saved */
-    PLAN_MESSAGE_REFUSING = 7, /* from the capture process, once for each of those */
+    PLAN_MESSAGE_REFUSING = 7, /* from the capture process, once for each REFUSE */
 };
 
 struct plan_host {

@@ -1,4 +1,4 @@
-/* process_uv.c - see process.h.
+/* process_uv.c - the event loop of the capture process: the node's messages, signals and systemd.
  *
  *     node ── listeners, plans ──┐
  *     /etc/hosts has changed ────┼─▶ apply_within ─▶ setup_apply ─▶ status ─▶ node
@@ -31,7 +31,7 @@
 #define AGAIN_MS 1000
 #define BUSY_MS 100    /* another program writes the hosts file */
 #define READY_MS 5000  /* a node that hangs must not block the boot */
-#define PAUSE_FACTOR 4 /* times the duration of the last change, which grows with the routes */
+#define PAUSE_FACTOR 4 /* after setup_apply(), pause for this many times its duration */
 #define TICK_MS 500    /* see limit_lingering() */
 #define RELOAD_MS 1000 /* refusals outlast their node for that long, so a reload leaves no gap */
 #define STORE_NAME "nftables"
@@ -47,7 +47,7 @@ struct process {
     struct gs_channel *node;  /* NULL: not connected */
     uint32_t node_uid;        /* GS_UID_NONE: there was no node yet */
     bool heard;               /* the node has sent something on this connection */
-    bool complete, ready;     /* it has sent all names; the service manager has got READY=1 */
+    bool complete, ready;     /* the node has sent all names; READY=1 was sent to systemd */
     int connect_error;        /* the last one that was logged */
     bool left_something;
     unsigned unconfirmed; /* plans that have had no APPLIED yet */

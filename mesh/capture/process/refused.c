@@ -1,4 +1,5 @@
-/* refused.c - see refused.h. In the kernel, a key is an address and a port padded to 4 bytes. */
+/* refused.c - validates lists of refused addresses, and writes them to the sets of nftables.
+ * In the kernel, a key is an address and a port padded to 4 bytes. */
 #include "mesh/capture/process/refused.h"
 
 #include <netinet/ip.h>

@@ -1,4 +1,4 @@
-/* routes.c - see routes.h and rtnetlink(7). */
+/* routes.c - adds and removes the routes of capture, and finds conflicts. See rtnetlink(7). */
 #include "mesh/capture/process/routes.h"
 
 #include <errno.h>
@@ -11,7 +11,7 @@
 #define PROTOCOL 66 /* marks our routes; not assigned in /etc/iproute2/rt_protos */
 #define LOOPBACK_DEVICE 1
 #define ADDRESS_LABEL "lo:gossamer"
-#define DEFAULT_BITS_MAX 3 /* VPNs replace the default route by shorter ones, such as 128.0.0.0/1 */
+#define DEFAULT_BITS_MAX 3 /* VPNs replace the default route by wide ones, such as 128.0.0.0/1 */
 #define OURS_MAX 8
 #define INTERFACES_MAX 256
 

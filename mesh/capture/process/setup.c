@@ -1,4 +1,4 @@
-/* setup.c - see setup.h. Start reading at setup_apply(). */
+/* setup.c - applies a plan to the table, route and names. Start reading at setup_apply(). */
 #include "mesh/capture/process/setup.h"
 
 #include <errno.h>
@@ -48,7 +48,7 @@ put_capture_rules(struct nft *t, const struct plan *p, const struct refused *ref
 {
     refused_put_sets(t);
     refused_put_keys(t, refused);
-    nft_rule(t); /* the node cannot close an address outside the range */
+    nft_rule(t); /* a refusal applies only within the range */
     nft_from_loopback(t);
     nft_to_range(t, &p->range, p->bits);
     nft_tcp_syn(t);
@@ -289,7 +289,7 @@ setup_set_refused(struct setup *s, struct gs_slice message)
         s->table_stale = true;
 }
 
-/* With that flag, a socket can send from the address of another host. */
+/* With IP_TRANSPARENT, any other socket could send from the address of another host. */
 static bool
 is_local_listener(int fd)
 {

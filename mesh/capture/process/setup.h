@@ -32,7 +32,7 @@ struct setup {
     struct guard_set wanted;
     struct guard_ports ssh;
     struct guard_addresses guarded;      /* `wanted` without the ports of sshd */
-    uint64_t listeners_hash;             /* of those on wanted ports, when `ssh` was read */
+    uint64_t listeners_hash;             /* of the listeners on wanted ports, when `ssh` was read */
     struct gs_buf rules;                 /* as the kernel has them, a line each */
     struct gs_buf omitted;               /* see struct hosts_edit */
     struct gs_why problems[SETUP_PARTS]; /* empty: none */
