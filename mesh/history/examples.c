@@ -1,4 +1,4 @@
-/* examples.c - see examples.h. */
+/* examples.c - keeps example requests for `gossamer why`, and thins them out under a cap. */
 #include "mesh/history/examples.h"
 
 #include <stdlib.h>

@@ -1,8 +1,9 @@
 /* examples.h - requests that failed, were retried, got a 4xx response or were cancelled, for
  * `gossamer why`. It uses no clock and no disk.
  *
- * The newest ones are all kept. Beyond EXAMPLES_BYTES_MAX, older ones of the same kind are thinned
- * out, in proportion to their age. So a flood of one failure does not displace another. */
+ * Beyond EXAMPLES_BYTES_MAX, older requests of the same kind are thinned out, in proportion to
+ * their age. So a flood of one failure does not displace another. If that is not enough, the oldest
+ * requests are dropped, failures last. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
@@ -12,7 +13,7 @@
 #define EXAMPLES_BYTES_MAX (1u << 20)
 
 struct examples_filter {
-    uint64_t since_ms, until_ms;     /* since 1970; the latter is not included */
+    uint64_t since_ms, until_ms;     /* since 1970; until_ms is not included */
     struct gs_slice id, ns, service; /* empty: any. The beginning of an id is enough. */
 };
 
@@ -32,6 +33,6 @@ enum examples_choice {
     EXAMPLES_UNSAVED,
     EXAMPLES_SAMPLE, /* of those added since the last call: the first few of each kind */
 };
-/* Calls each() for these, and marks them as saved. */
+/* Calls each() for the chosen requests, and marks them as saved. */
 void examples_save(struct examples *e, enum examples_choice which, proxy_request_cb each,
                    void *arg);

@@ -1,4 +1,4 @@
-/* frames.c - see frames.h. */
+/* frames.c - writes and reads the frames of the history files. */
 #include "mesh/history/frames.h"
 
 #include <gossamer/base/alloc.h>

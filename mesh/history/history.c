@@ -1,6 +1,6 @@
-/* history.c - see history.h. A step is one string of bytes: for each entry, the number of its
- * series and an encoded tally. New entries are appended, and compact() later adds up those of the
- * same series. */
+/* history.c - stores tallies by step and series, under a memory cap. A step is one string of bytes:
+ * for each entry, the number of its series and an encoded tally. New entries are appended, and
+ * compact() later adds up those of the same series. */
 #include "mesh/history/history.h"
 
 #include <stdlib.h>
@@ -12,13 +12,13 @@
 #define STEP_BYTES_MAX (256u << 20)
 #define LOOSE_BYTES 65536  /* a step is compacted when it has doubled and grown by this much */
 #define RECENT_S 120       /* `stat` and the graph show these steps, so they are merged last */
-#define FAILURE_WEIGHT 100 /* a series that fails is not quiet */
+#define FAILURE_WEIGHT 100 /* in requests, so that failing series are merged late */
 #define SERIES_OVERHEAD 96 /* in the map and the allocator */
 
 struct series {
     struct history_key key; /* its texts are in `bytes` */
     uint32_t number;
-    uint32_t merged_into; /* a number; its own if it is not being merged */
+    uint32_t merged_into; /* the target of a merge in progress; otherwise `number` */
     size_t entries;       /* this and the next two: as counted by weigh() */
     size_t entry_bytes;
     uint64_t weight;
@@ -37,7 +37,7 @@ struct history {
     GS_VEC(struct series *) series; /* by number; NULL: free */
     size_t first_free;              /* no lower number is free */
     struct gs_map by_key;
-    struct history_usage usage; /* its bytes: only those of the series */
+    struct history_usage usage; /* usage.bytes covers the series, but not the steps */
     struct gs_buf scratch;
 };
 
@@ -360,7 +360,7 @@ weigh(struct history *h, uint64_t until_s)
     gs_free(t.items);
 }
 
-/* A version of a split loses only its callers. */
+/* The key that a series is merged into. A version of a split loses only its callers. */
 static struct history_key
 merged_key(const struct history_key *key)
 {
@@ -417,7 +417,7 @@ merge_quietest(struct history *h, uint64_t until_s, size_t wanted_bytes)
     return freed > 0;
 }
 
-/* Frees an eighth more than is needed, so that this is rare. */
+/* Aims at 7/8 of max_bytes, so that it rarely has to run. */
 static void
 shrink(struct history *h, uint64_t now_s, size_t max_bytes)
 {

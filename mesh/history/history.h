@@ -31,7 +31,7 @@ struct history_key { /* of a series; texts may be empty */
     struct gs_slice texts[HISTORY_TEXTS];
     uint16_t port;
     enum stat_direction direction;
-    bool is_weighted; /* a version of a split; it is never merged with another one */
+    bool is_weighted; /* a version of a split, which is never merged with another version */
 };
 
 struct history_entry { /* all borrowed */
@@ -43,7 +43,7 @@ struct history_entry { /* all borrowed */
 
 struct history_usage {
     size_t bytes, series;
-    /* When the memory cap last caused that; 0: never. */
+    /* When the memory cap last merged series, and last dropped steps; 0: never. */
     uint64_t merged_s, dropped_s;
 };
 

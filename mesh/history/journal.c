@@ -114,7 +114,7 @@ json_line(uint64_t wall_ms, const char *event, const struct journal_field *field
     return line;
 }
 
-/* The lines are kept in the order of their times, unless that would move one under a follower. */
+/* sorts: insert the line by its time. That renumbers lines, so there must be no followers. */
 static void
 put_line(struct journal *j, uint64_t time_ms, struct gs_slice json, bool is_saved, bool sorts)
 {

@@ -45,7 +45,7 @@ void journal_add(struct journal *j, uint64_t wall_ms, enum gs_log_level level, c
 
 /* Adds a line of an earlier process, without logging it. is_saved: it is on disk already. */
 void journal_restore(struct journal *j, uint64_t time_ms, struct gs_slice json, bool is_saved);
-bool journal_mark_saved(struct journal *j, uint64_t number); /* false: it was saved before */
+bool journal_mark_saved(struct journal *j, uint64_t number); /* false: already marked */
 
 /* ---- reading ---- */
 

@@ -1,4 +1,4 @@
-/* otlp.c - see otlp.h. Each workload is its own resource, so that tools show it as a service. */
+/* otlp.c - encodes spans as OTLP. Each workload is a resource, so tools show it as a service. */
 #include "mesh/history/otlp.h"
 
 #include "mesh/otlp.pb-c.h"

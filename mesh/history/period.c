@@ -1,4 +1,4 @@
-/* period.c - see period.h. */
+/* period.c - parses times, and widens periods to whole steps of the history. */
 #include "mesh/history/period.h"
 
 #include <stdio.h>
@@ -93,7 +93,7 @@ period_widen(struct period p, uint64_t now_ms, uint64_t *step_s)
     if (*step_s > 0)
         first_s = *step_s;
     p.since_ms -= p.since_ms % (first_s * 1000);
-    if (first_s % history_step_s(p.since_ms / 1000, now_ms / 1000) != 0) /* it is coarse now */
+    if (first_s % history_step_s(p.since_ms / 1000, now_ms / 1000) != 0) /* now in a coarse step */
         return period_widen(p, now_ms, step_s);
     if (p.until_ms < p.since_ms)
         p.until_ms = p.since_ms;

@@ -1,4 +1,5 @@
-/* recorder.c - see recorder.h. Files are written on the thread pool, one job at a time. */
+/* recorder.c - samples the counters, and saves and loads the history. Files are written on the
+ * thread pool, one job at a time. */
 #include "mesh/history/recorder.h"
 
 #include <inttypes.h>
@@ -18,10 +19,10 @@
 #define LATE_MS 250 /* between reads and writes of late files, just after a take-over */
 #define PATH_BYTES_MAX 4096
 #define FILE_BYTES_MAX (1u << 30)
-#define LOG_SLACK_BYTES (4u << 20) /* the log is rewritten when it has twice its size, plus this */
+#define LOG_SLACK_BYTES (4u << 20) /* the log is rewritten after it doubles and grows by this */
 #define RETRY_MS 300000 /* a rewrite must not keep taking the space that mesh.state needs */
 #define LATE_PREFIX "late."
-#define UNSEEN_PREFIX LATE_PREFIX "unseen." /* /metrics of that process never had its counts */
+#define UNSEEN_PREFIX LATE_PREFIX "unseen." /* its counts were never in /metrics */
 
 struct job {
     struct gs_work work;
@@ -30,7 +31,7 @@ struct job {
     enum { JOB_APPEND, JOB_REWRITE, JOB_LATE } kind;
     struct gs_buf out;
     uint64_t id;      /* JOB_LATE: of its file */
-    bool is_unseen;   /* JOB_LATE: it is not the first one */
+    bool is_unseen;   /* JOB_LATE: the file gets UNSEEN_PREFIX, as all but the first do */
     bool takes_late;  /* it also moves the content of late files into `in` */
     struct gs_buf in; /* each file: whether it is unseen, its length, its bytes */
     struct gs_why error;
@@ -40,11 +41,11 @@ struct recorder {
     struct recorder_options o;
     char *dir;
     struct history *history;
-    struct history *unsaved; /* the part of it that is not on disk */
+    struct history *unsaved; /* the part of `history` that is not on disk */
     struct examples *examples;
     uint64_t began_ms;
-    uint64_t sampled_ms;     /* since 1970, like the previous one */
-    uint64_t stepped_s;      /* the step in which the last tick was */
+    uint64_t sampled_ms;     /* since 1970, like began_ms */
+    uint64_t stepped_s;      /* the start of the step of the last tick */
     uint64_t late_until_ms;  /* monotonic: until then, late files may appear */
     uint64_t quick_until_ms; /* monotonic: until then, the timer fires every LATE_MS */
     struct gs_timer timer;

@@ -23,7 +23,7 @@ enum recorder_role {
 
 struct recorder_state {
     enum recorder_role role;
-    bool has_predecessors; /* they may write files */
+    bool has_predecessors; /* replaced processes still run, and may write late files */
     size_t max_bytes;      /* of the history in memory */
 };
 
@@ -50,9 +50,9 @@ void recorder_free(struct recorder *r); /* accepts NULL */
 const struct history *recorder_history(struct recorder *r);
 const struct examples *recorder_examples(struct recorder *r);
 
-/* sampler_follow_open() */
+/* Passes the report of a replaced process to sampler_follow_open(). */
 void recorder_follow_open(struct recorder *r, struct carried *all, struct gs_slice report);
 
 bool recorder_is_saving(const struct recorder *r);
-uint64_t recorder_began_ms(const struct recorder *r); /* nothing is known before; since 1970 */
+uint64_t recorder_began_ms(const struct recorder *r); /* when recording began; since 1970 */
 const char *recorder_error(const struct recorder *r); /* of the last write; NULL: it succeeded */

@@ -1,4 +1,5 @@
-/* sampler.c - see sampler.h. Each cell, model and tool keeps its last sample, encoded. */
+/* sampler.c - turns the workers' counters into tallies, and frees unused counters. Each cell, model
+ * and tool keeps its last sample, encoded. */
 #include "mesh/history/sampler.h"
 
 #include <stdio.h>
@@ -11,7 +12,7 @@
 
 struct sampled {
     uint64_t mark;       /* mark_of() the cell */
-    uint64_t changed_ms; /* when that last changed */
+    uint64_t changed_ms; /* when the mark last changed, or a request was in flight */
     uint64_t carried;    /* requests of expired cells with the same callee */
     /* A worker may have been in the middle of counting a request, so the cell is read once more. */
     bool is_settled;
@@ -29,7 +30,7 @@ struct reading {
     struct gs_buf bytes;
 };
 
-/* It changes whenever the cell does, unless a request is in flight. */
+/* A cheap sum that shows whether the cell has changed. It misses requests that are in flight. */
 static uint64_t
 mark_of(const struct stat_cell *c)
 {
@@ -187,7 +188,7 @@ sampler_requests(const struct proxy *p, uint32_t id, stat_caller_cb each, void *
 
 /* ---- counts of replaced processes ---- */
 
-/* NULL: there are too many. */
+/* Returns a lasting copy of the name, followed by the version. NULL: too many callers. */
 static const char *
 caller_of(struct inheritance *names, struct gs_slice name, struct gs_slice version)
 {
@@ -207,7 +208,7 @@ caller_of(struct inheritance *names, struct gs_slice name, struct gs_slice versi
     return both;
 }
 
-/* NULL: it is not counted. */
+/* The cell for this series in proxy_stat_inherited(), or NULL if the series is not counted. */
 static struct stat_cell *
 inherited_cell(const struct sampler_source *from, struct inheritance *names,
                const struct history_key *key)
@@ -315,7 +316,7 @@ read_open(const struct sampler_source *from, struct inheritance *names, struct g
     return all;
 }
 
-/* Several items may have the same cell, so each step covers all of them before the next. */
+/* Several items may share a cell, so each loop must finish before the next one starts. */
 void
 sampler_follow_open(const struct sampler_source *from, struct inheritance *names,
                     struct carried *all, struct gs_slice report)
@@ -392,7 +393,7 @@ is_idle(const struct stat_cell *c, uint64_t now_ms)
     return s && s->is_settled && now_ms - s->changed_ms >= CROWDED_IDLE_MS;
 }
 
-/* So the sum of sampler_requests() does not fall while a cell of that callee is left. */
+/* Moves the request count to another cell of the callee, so sampler_requests() does not fall. */
 static void
 carry_over(const struct proxy *p, uint32_t id, const struct stat_cell *expired)
 {
@@ -415,8 +416,8 @@ carry_over(const struct proxy *p, uint32_t id, const struct stat_cell *expired)
     }
 }
 
-/* The cells of all workers go together. Otherwise their sum would fall, which Prometheus takes for
- * a restart. */
+/* Expires the matching cells of all workers, or none. Otherwise their sum would fall, which
+ * Prometheus treats as a restart. */
 static void
 expire_if_idle(const struct proxy *p, uint32_t id, const struct stat_cell *like, uint64_t now_ms)
 {

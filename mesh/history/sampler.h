@@ -21,7 +21,7 @@ typedef void (*sample_cb)(void *arg, const struct sample *s);
 void sampler_totals(const struct sampler_source *from, sample_cb each, void *arg);
 /* Reports what was counted since the last call. now_ms: monotonic. */
 void sampler_changes(const struct sampler_source *from, uint64_t now_ms, sample_cb each, void *arg);
-/* Frees the counters of removed services, and those of idle versions if they are in the way. Call
+/* Frees the counters of removed services, and those of idle versions if a table is crowded. Call
  * it after sampler_changes(). */
 void sampler_sweep(const struct sampler_source *from, uint64_t now_ms);
 

@@ -1,4 +1,4 @@
-/* tally.c - see tally.h. */
+/* tally.c - adds and encodes tallies, and converts between them and the workers' counters. */
 #include "mesh/history/tally.h"
 
 #define NUMBER_BYTES_MAX 10

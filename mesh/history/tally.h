@@ -54,7 +54,7 @@ void tally_histogram(const struct tally *t, unsigned first_id, struct gs_hist_su
 /* The id depends on the name of the reason, so that later versions can add reasons. */
 unsigned tally_id_of(enum reason r);
 
-/* Replace t with all that a worker has counted there. */
+/* These replace t with the totals of one cell, model or tool. */
 void tally_read_cell(struct tally *t, const struct stat_cell *c);
 void tally_read_model(struct tally *t, const struct stat_model *m);
 void tally_read_tool(struct tally *t, const struct stat_tool *tool);

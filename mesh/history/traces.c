@@ -1,4 +1,4 @@
-/* traces.c - see traces.h. Source: the OTLP specification, "OTLP/HTTP". */
+/* traces.c - sends batches of spans to a collector. Source: the OTLP specification, "OTLP/HTTP". */
 #include "mesh/history/traces.h"
 
 #include <errno.h>
@@ -31,7 +31,7 @@ struct traces {
     struct h1_pool *pool;
     struct gs_timer timer, deadline;
     struct gs_buf body; /* of the current batch */
-    size_t count;       /* its spans; 0: there is none */
+    size_t count;       /* the spans in that batch; 0: there is no batch */
     /* The current request. */
     struct gs_arena arena;
     struct config_collector collector;
@@ -42,7 +42,7 @@ struct traces {
     bool is_busy;
     unsigned status;
     uint64_t retry_after_ms;
-    /* Over time. */
+    /* State that outlasts a request. */
     uint64_t sent_ms, dropped, dropping_until_ms, exported, rejected;
     struct gs_addr known; /* the last address of the name in `resolve`; family 0: none */
     unsigned failures;    /* in a row */
@@ -131,7 +131,8 @@ cancel(struct traces *t)
 
 /* ---- a request ---- */
 
-/* As for requests of applications, only TLS gets a tunnel. `fields` has room for one more. */
+/* Sends the request through the corporate proxy. Only TLS gets a tunnel, as for applications.
+ * o->request.fields must have room for one more field. */
 static void
 address_proxy(struct traces *t, struct fetch_options *o)
 {

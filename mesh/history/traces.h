@@ -14,9 +14,9 @@ struct traces_status {
     bool is_dropping;            /* the queue was full in the last minute */
 };
 
-/* All arguments must outlive it. */
+/* All arguments must outlive the result. */
 struct traces *traces_new(struct gs_loop *loop, const struct config *c, struct proxy *p);
-/* All others accept NULL. */
+/* The functions below accept NULL. */
 void traces_configure(struct traces *t); /* the configuration may have changed */
 struct traces_status traces_status(const struct traces *t);
 /* Sends what is left, for at most a second. Then calls closed, perhaps before it returns. */

@@ -1,4 +1,4 @@
-/* traffic.c - see traffic.h. */
+/* traffic.c - groups tallies into rows, merges the rows of other nodes, and writes JSON. */
 #include "mesh/history/traffic.h"
 
 #include <inttypes.h>
@@ -76,7 +76,7 @@ enum count {
     COUNTS
 };
 
-/* Other nodes get all that are not 0. */
+/* When a count is shown to users. Other nodes get every count that is not 0. */
 enum shown { ALWAYS = 1, FOR_TCP = 2, IN_DETAIL = 4, AS_SAMPLES = 8, FOR_TOOL = 16 };
 #define DERIVED (-1)
 
@@ -122,7 +122,7 @@ static const char *const list_names[] = { "retries_by", "codes",           "flag
                                           "callers",    "tokens_by_model", "reasons" };
 
 static const struct {
-    const char *name, *prefix; /* for other nodes; of its quantiles */
+    const char *name, *prefix; /* the JSON key of the histogram; the prefix of its quantiles */
     unsigned id;
 } times[] = {
     { "latency", "", TALLY_LATENCY },
@@ -142,7 +142,7 @@ struct row_key {
 
 struct row {
     struct row_key key;
-    /* This node's requests are added up here first. settle() turns them into the rest. */
+    /* This node's requests are added up here first. settle() derives counts and lists. */
     struct tally own;
     double own_rps;
     struct tally recent; /* also the histograms of other nodes */
@@ -357,7 +357,7 @@ settle_counts(struct row *r)
     r->counts[RECENT] = tally_get(&r->recent, TALLY_REQUESTS);
     r->counts[RECENT_FAILED] =
         tally_get(&r->recent, TALLY_FAILED) + tally_get(&r->recent, TALLY_CANCELLED);
-    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("target"))) /* it has refused the work */
+    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("target"))) /* a 429 counts against it */
         r->counts[RECENT_FAILED] += tally_get(&r->recent, TALLY_CODES + 429);
     r->counts[MILLI_RPS] = (uint64_t)(r->own_rps * 1000 + 0.5);
     is_recent = r->counts[RECENT] > 0 && r->counts[OPEN] == 0;
@@ -474,7 +474,7 @@ write_quantiles(const struct traffic *t, const struct row *r, struct json_out *j
 static void
 write_rates(const struct traffic *t, const struct row *r, struct json_out *j)
 {
-    /* Without recent requests, all count. Otherwise an outage would end as 100 % success. */
+    /* Without recent requests, use the totals. Otherwise an outage would end as 100 % success. */
     bool is_idle = r->counts[RECENT] == 0;
     double all = (double)r->counts[is_idle ? REQUESTS : RECENT];
     uint64_t bad = is_idle ? r->counts[FAILED] + r->counts[CANCELLED] : r->counts[RECENT_FAILED];

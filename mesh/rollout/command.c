@@ -196,7 +196,7 @@ write_steps(const char *text, struct json_out *j)
     return text[0] != '\0';
 }
 
-/* The annotation makes it a new version, even if the same rollout has ended before. */
+/* The annotation starts a new run, even if the same rollout has ended before. */
 static bool
 write_manifest(struct start *s, const char *service, struct json_out *j)
 {

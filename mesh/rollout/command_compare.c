@@ -150,7 +150,7 @@ ask_service(struct asking *s, const char *typed, const char *as)
     return code == CLI_GO_ON ? ask_calls_of_pods(s, ns, name, as) : code;
 }
 
-/* Calls that count for a node may be those of the service. */
+/* Counts calls to models whose caller is only known as a node. The service may have made them. */
 static int
 ask_anonymous(struct asking *s, const char *service)
 {

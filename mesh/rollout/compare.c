@@ -1,4 +1,4 @@
-/* compare.c - see compare.h. */
+/* compare.c - adds up the figures of each version, and computes intervals and verdicts. */
 #include "mesh/rollout/compare.h"
 
 #include <math.h>
@@ -9,9 +9,9 @@
 
 #include "mesh/model/operator/versions.h"
 
-#define HOP_MS 1 /* an instance on another node may be so much slower, whatever its version */
+#define HOP_MS 1 /* an instance on another node may be this much slower, whatever its version */
 #define CLUSTERED_CALLS 20
-#define IN_FLIGHT 3 /* so many calls or requests may lie outside the period; at most 1 % */
+#define IN_FLIGHT 3 /* this many calls or requests may lie outside the period; at most 1 % */
 
 void
 compare_fini(struct comparison *c)
@@ -146,7 +146,7 @@ next_step(const struct tree *rows, size_t *at, struct gs_slice version)
     return s;
 }
 
-/* By more than 2 points and 4 standard deviations. */
+/* True if the shares differ by more than 2 points plus 4 standard deviations. */
 static bool
 shares_differ(struct step_count a, struct step_count b)
 {
@@ -209,7 +209,7 @@ tokens_per_request(const struct comparison *c, size_t version, enum stat_tokens 
     bool is_regular = fabs(u->responses / each - requests) <=
                       c->versions.items[version].unsuccessful + fmin(IN_FLIGHT, requests / 100);
 
-    if (u == &c->versions.items[version].own) /* one at most */
+    if (u == &c->versions.items[version].own) /* at most one model response per request */
         return (struct mean){ mean, square - mean * mean, requests };
     return (struct mean){ mean,
                           is_regular ? square * fmax(each, calls) - mean * mean
@@ -226,7 +226,7 @@ score_of(const struct version_figures *v)
                           v->scores };
 }
 
-/* NULL: the metric is no quantile. */
+/* NULL: the metric is not a quantile. */
 static const struct gs_hist_sum *
 histogram_of(const struct comparison *c, size_t version, enum metric m)
 {

@@ -31,8 +31,8 @@ struct version_figures {
     double requests, unsuccessful, random;
     double scores, score_sum, score_squares, scores_invalid;
     struct gs_hist_sum latency;
-    struct usage own;    /* in its responses */
-    struct usage calls;  /* in the responses to its calls; these count if there are any */
+    struct usage own;    /* reported in the version's own responses */
+    struct usage calls;  /* of its calls to models; replaces `own` if any version has some */
     bool has_lost_calls; /* its pods are gone, and with them the name of the caller */
 };
 
@@ -40,7 +40,7 @@ struct comparison {                          /* initially zero, except for the a
     struct gs_arena *arena;                  /* for all texts */
     GS_VEC(struct version_figures) versions; /* in the order of their names: v9 before v10 */
     double unversioned;                      /* requests that belong to no version */
-    double unattributed;                     /* calls to models, likewise */
+    double unattributed;                     /* calls to models that belong to no version */
 };
 
 void compare_fini(struct comparison *c);
@@ -49,12 +49,12 @@ void compare_add_requests(struct comparison *c, const struct tree *row, const ch
 /* A row of the service's own calls, by caller_version. Add these last. */
 void compare_add_calls(struct comparison *c, const struct tree *row, const char *as);
 
-/* rows: requests by time and version. Returns the time of the last step in which the shares of the
- * versions changed; 0: they never did. */
+/* rows: requests by time and version. Returns the time of the last step in which the share of one
+ * version changed, namely the first one in the rows; 0: it never did. */
 double compare_last_change(const struct tree *rows);
 
 double compare_value(const struct comparison *c, size_t version, enum metric m); /* NaN: none */
-/* Of the value of that version minus that of the first one. */
+/* The interval of this version's value minus the first version's value. */
 struct interval compare_interval(const struct comparison *c, size_t version, enum metric m);
 /* "better", "worse", "about the same" or "not enough data". base: the first version's value. */
 const char *compare_verdict(struct interval i, double base, enum metric m);

@@ -1,4 +1,4 @@
-/* decider.c - see decider.h. Start reading at decide(). */
+/* decider.c - gathers the counts of all nodes, and records decisions. Start reading at decide(). */
 #include "mesh/rollout/decider.h"
 
 #include <stdio.h>
@@ -21,15 +21,15 @@
 #define RANKS_MAX 30
 #define CHANGED_MS 1500   /* a route may arrive later than a decision, so a second look is needed */
 #define GONE_MS 10000     /* after a partition, the old version may seem lost for a moment */
-#define ORPHANS_MS 600000 /* their Rollout may still arrive */
+#define ORPHANS_MS 600000 /* decisions without a Rollout are kept so long: it may still arrive */
 #define ORPHANS_MAX 64    /* deleted at once */
 
 struct watched { /* what this process has seen of a run; all times are monotonic */
     char run[ROLLOUT_RUN_TEXT];
     enum rollout_state state;
     uint32_t step, pauses;
-    uint64_t step_ms; /* since when */
-    uint64_t down_ms; /* for how long in all only the canary had no healthy instance */
+    uint64_t step_ms; /* when this process first saw this state and step */
+    uint64_t down_ms; /* the total time in which only the canary had no healthy instance */
     /* Since when the following holds; 0: it does not. */
     uint64_t changed_ms; /* the route has other weights */
     uint64_t gone_ms;    /* the stable version has no healthy instance */
@@ -47,7 +47,7 @@ struct decider {
     struct survey *survey; /* NULL: none is in progress */
     struct gs_id asker;    /* the last node with a lower id that has asked */
     uint64_t asked_ms;     /* when it did, or when the work began */
-    uint64_t orphans_ms;   /* since when there are some; 0: there are none */
+    uint64_t orphans_ms;   /* since when there are orphaned decisions; 0: there are none */
     uint64_t observed_ms;  /* the last tick */
     bool is_deciding, is_stopped;
 };
@@ -112,8 +112,8 @@ log_progress(const struct decider *d, const struct rollout *r, const struct watc
                     GS_COUNT(fields) - !progress_sets_percent(r));
 }
 
-/* A run that has progressed before this process sees it was logged by the former process. Returns
- * whether there is a new one. */
+/* Logs the progress of known runs, and returns whether there is a new run. Earlier progress of a
+ * new run is not logged, because the former process has logged it. */
 static bool
 update_watched(struct decider *d)
 {
@@ -314,7 +314,7 @@ write_apart(struct decider *d, struct model_change c)
         write_change(d, &c);
 }
 
-/* If that is not possible, the next tick tries again. The status explains a start that fails. */
+/* If the move cannot be planned, the next tick tries again. The status explains a failed start. */
 static void
 make_move(struct decider *d, const struct rollout *r, struct rollout_move move)
 {
@@ -440,7 +440,7 @@ ask_all(struct decider *d)
         &(struct survey_options){ path, ASK_MS, decider_members(d->node), on_answers, d });
 }
 
-/* Returns whether there are any. */
+/* Deletes decisions whose Rollout is gone or has changed. Returns whether it found any orphans. */
 static bool
 sweep_orphans(struct decider *d)
 {
@@ -505,7 +505,7 @@ decider_on_change(struct decider *d)
 
     if (d->is_stopped)
         return;
-    if (update_watched(d)) /* it starts at once */
+    if (update_watched(d)) /* a new run starts at once */
         gs_loop_disarm(d->node->loop, &d->timer);
     if (!gs_timer_armed(&d->timer) &&
         (d->watched.count > 0 || progress_orphans(d->node->model, &orphan, 1) > 0))

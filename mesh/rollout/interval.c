@@ -1,4 +1,4 @@
-/* interval.c - see interval.h. */
+/* interval.c - computes confidence intervals for differences of shares, means and quantiles. */
 #include "mesh/rollout/interval.h"
 
 #include <math.h>

@@ -1,4 +1,4 @@
-/* judge.c - see judge.h. */
+/* judge.c - tests whether the canary is worse, and decides to wait, pass or roll back. */
 #include "mesh/rollout/judge.h"
 
 #include <inttypes.h>
@@ -17,7 +17,7 @@
 
 enum span { WHOLE, STEP, RECENT, BRAKED, SPANS };
 static const struct {
-    double alpha; /* a factor */
+    double alpha; /* multiplies the test's alpha */
     const char *text;
 } spans[SPANS] = { { 1, "" },
                    { 0.1, "in this step, " },
@@ -25,7 +25,7 @@ static const struct {
                    { 0.0001, "at a reduced share, " } };
 
 struct test {
-    enum judge_count counts[ROLLOUT_ROLES]; /* that are compared */
+    enum judge_count counts[ROLLOUT_ROLES]; /* the count that is compared, for each role */
     double alpha;
     enum span span;
 };
@@ -71,9 +71,9 @@ share_at(const struct judge_input *in, enum span span, uint32_t step, enum judge
     return canary / fmax(canary + count_at(in, span, step, ROLLOUT_STABLE, which), 1);
 }
 
-/* With sessions and sticky clients, the canary's share is below its weight, and grows. The highest
- * estimate is the one in its favor. Only failures are compared with less than the weight, because
- * new sessions may well have more 4xx responses or long requests than old ones. */
+/* With sessions and sticky clients, the canary's share is below its weight, and grows. This returns
+ * the highest estimate, which favors the canary. Only the test for failures may use less than the
+ * weight, because new sessions may have more 4xx responses or long requests than old ones. */
 static double
 share_of(const struct judge_input *in, const struct test *t, uint32_t step)
 {
@@ -185,7 +185,7 @@ find_harm_in(const struct judge_input *in, enum span span, struct verdict *v)
                        scalar_duration_text(in->max_latency_ms, time));
         describe(in, span, slow, what, v);
     } else {
-        /* Recent marks may belong to older requests, of which nothing is known. */
+        /* Recent marks may belong to requests that began before this span. */
         return span != RECENT && find_hang(in, span, v);
     }
     return true;
@@ -224,7 +224,7 @@ is_in_doubt(const struct judge_input *in, enum judge_count which, const char *wh
     return true;
 }
 
-/* The brake keeps the failures of a broken canary few, which must not get it promoted. */
+/* A broken canary has few failures while it is braked. It must not pass the step for that. */
 static bool
 is_still_braked(const struct judge_input *in)
 {

@@ -1,5 +1,5 @@
 /* judge.h - decides about a running rollout, from the first attempts at both versions. A pure
- * function that may be asked as often as one likes.
+ * function that may be called at any rate without more false alarms.
  *
  * If both versions are equally good, a failure belongs to the canary with the probability of its
  * share of the requests, whatever else is going on. The judge multiplies the likelihood ratios of
@@ -16,7 +16,7 @@
 
 #define JUDGE_REQUESTS_MIN 100 /* finished canary requests that each step needs */
 #define JUDGE_RECENT_S 10
-#define JUDGE_DOWN_MS 10000 /* in all, the canary may be down for less than this */
+#define JUDGE_DOWN_MS 10000 /* the canary is rolled back after this much total downtime */
 
 enum judge_count {
     JUDGE_STARTED, /* also those that turn out not to count */
@@ -34,13 +34,13 @@ struct judge_input {
     /* Of the last 2 * JUDGE_RECENT_S, while a brake was on: see proxy/exchange/canary.h. */
     uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
     uint32_t percents[ROLLOUT_STEPS_MAX], step;
-    uint64_t age_ms, step_ms;  /* of this step; how long it must last */
+    uint64_t age_ms, step_ms;  /* the age of this step, and its minimum length */
     uint64_t max_latency_ms;   /* 0: no limit */
-    uint32_t answers, members; /* nodes whose counts are included; all of them */
+    uint32_t answers, members; /* the nodes whose counts are included, and all nodes */
     bool is_paused;
     struct gs_slice versions[ROLLOUT_ROLES];
     enum version_health health[ROLLOUT_ROLES];
-    uint64_t down_ms; /* for how long in all only the canary has been VERSION_DOWN */
+    uint64_t down_ms; /* the total time in which only the canary has been VERSION_DOWN */
 };
 
 struct verdict {

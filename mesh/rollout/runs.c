@@ -1,4 +1,4 @@
-/* runs.c - see runs.h. */
+/* runs.c - reads the counts of rollouts from the history, and merges other nodes' counts. */
 #include "mesh/rollout/runs.h"
 
 #include <gossamer/base/alloc.h>
@@ -52,7 +52,7 @@ runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms)
 
 struct reading {
     struct runs *runs;
-    uint64_t recent_s; /* since when */
+    uint64_t recent_s; /* steps from this time on are recent */
     struct tally tally;
 };
 
@@ -105,7 +105,8 @@ add_open(void *arg, const struct sample *s)
         to->steps[1 + s->key.port][is_canary][JUDGE_OPEN] += s->active;
 }
 
-/* The series are named after run and step, so a wrong clock affects only the recent counts. */
+/* The series are named after run and step, so a small clock error affects only the recent counts.
+ * The history drops all counts after a day. */
 void
 runs_add_traffic(struct runs *c, const struct history *h, uint64_t now_s,
                  const struct sampler_source *open)

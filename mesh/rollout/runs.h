@@ -18,7 +18,7 @@
 struct run_counts {
     char run[ROLLOUT_RUN_TEXT];
     uint32_t answers;   /* from nodes that know this run, including this node */
-    uint32_t decisions; /* the most that one of them has */
+    uint32_t decisions; /* the highest number of decisions on any of those nodes */
     uint32_t step;      /* on this node */
     uint64_t age_ms;    /* of that step: the longest time for which a node has known it */
     /* The recent counts, then those of each step. NULL: it is not running on this node. */
