@@ -39,7 +39,7 @@ struct h2_options {
     bool forwards;
     bool shared;       /* the peer is a node: it passes on the resets of many clients */
     bool to_node;      /* clients: the server is a node, which passes probes on */
-    bool large_frames; /* over TLS, accept DATA frames of 64 KiB, but only those */
+    bool large_frames; /* over TLS, accept DATA frames of 256 KiB, but only those */
     bool internal;     /* between threads: what others send through it must never end it */
 };
 

@@ -9,7 +9,7 @@
 
 #include "proxy/http2/h2_parts.h"
 
-#define WASTED_STREAM_FRAMES 4 /* a stream that is reset at once counts as so many idle frames */
+#define WASTED_STREAM_FRAMES 4 /* a stream that is reset at once costs this many idle frames */
 #define PROBE_DATA "liveness"  /* of a PING that another node passes on */
 
 /* Returns the result for a callback of nghttp2. */
@@ -359,7 +359,8 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
     return 0;
 }
 
-/* nghttp2 keeps them until a stream is free, which may take days. Another connection is faster. */
+/* Fails the requests that the server's stream limit holds back, so that they move to another
+ * connection. nghttp2 would keep them until a stream is free, which may take days. */
 void
 h2_wire_withdraw(struct h2 *m)
 {
@@ -373,7 +374,7 @@ h2_wire_withdraw(struct h2 *m)
         hs->refusal.may_reopen = true;
         leave_session(hs);
     }
-    m->draining = true; /* so that they do not pile up in its queue */
+    m->draining = true; /* so that cancelled requests do not pile up in nghttp2's queue */
 }
 
 static enum reason
@@ -597,7 +598,7 @@ options_new(const struct h2_options *of)
 
     GS_ASSERT(nghttp2_option_new(&o) == 0);
     nghttp2_option_set_no_auto_window_update(o, 1);
-    /* To refuse frames on closed streams (RFC 9113 5.1), nghttp2 keeps up to H2_STREAMS_MAX. */
+    /* nghttp2 keeps up to streams_max closed streams, to refuse frames on them (RFC 9113 5.1). */
     nghttp2_option_set_no_closed_streams(o, !(of->forwards && of->role == H2_SERVER));
     nghttp2_option_set_max_send_header_block_length(o, 2 * HEAD_WRITTEN_MAX);
     nghttp2_option_set_max_outbound_ack(o, H2_ACKS_MAX);
@@ -658,7 +659,7 @@ h2_wire_start(struct h2 *m)
     h2_flush_later(m);
 }
 
-/* Each open stream may still be reset. */
+/* Each open stream may still be reset, so the limit keeps all resets within 2 * resets_max. */
 static uint32_t
 streams_allowed(const struct h2 *m)
 {

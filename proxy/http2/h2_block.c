@@ -1,4 +1,4 @@
-/* h2_block.c - see h2_block.h. */
+/* h2_block.c - collects a server's field blocks, and shortens strings that nghttp2 would reject. */
 #include "proxy/http2/h2_block.h"
 
 #include "proxy/http2/h2_parts.h"
@@ -12,7 +12,7 @@ enum { END_STREAM = 0x1, END_HEADERS = 0x4, PADDED = 0x8, PRIORITY = 0x20 };
 
 /* ---- HPACK ---- */
 
-/* RFC 7541 5.1. Returns SIZE_MAX if it is incomplete or very large. */
+/* RFC 7541 5.1. Returns SIZE_MAX if the integer is incomplete or very large. */
 static size_t
 read_integer(const struct gs_buf *in, size_t *at, uint8_t mask)
 {

@@ -3,7 +3,8 @@
  * nghttp2 ends the connection at a string of more than 64 KiB. A caller can cause one if the server
  * repeats its input in an error. So a field block with CONTINUATION frames is collected first, and
  * such strings are replaced by ones of exactly 64 KiB. The head is still too large, and fails its
- * stream. Either string empties the dynamic table (RFC 7541 4.4), so both tables stay equal. */
+ * stream. The original and its replacement both empty the dynamic table (RFC 7541 4.4), so the
+ * server's table and ours stay equal. */
 #pragma once
 
 #include <gossamer/base/buf.h>

@@ -4,9 +4,9 @@
 #include "proxy/http2/h2_parts.h"
 
 #define TEXT_BYTES 1024 /* enough for most heads */
-#define USUAL_FIELDS 64 /* the same; more move to the arena */
+#define USUAL_FIELDS 64 /* enough for most heads; with more, the array moves to the arena */
 
-/* With room for that many fields, and for TEXT_BYTES. */
+/* The result has room for `fields` fields and TEXT_BYTES of text. h: memory to reuse, or NULL. */
 static struct h2_head *
 head_new(struct h2_head *h, size_t fields)
 {

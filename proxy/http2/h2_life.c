@@ -39,8 +39,8 @@ h2_flush_later(struct h2 *m)
         gs_loop_at_turn_end(m->loop, &m->flush);
 }
 
-/* The budget has admitted the exchanges of a client. Without one, its connection may be closed for
- * its state, too. */
+/* The usual state of a session is no reason to close it, because the budget has admitted its
+ * exchanges. If a client has no exchange, all of its state counts like a buffer. */
 void
 h2_charge(struct h2 *m)
 {
@@ -110,7 +110,7 @@ h2_peer_error(struct h2 *m, enum reason why)
 }
 
 /* Closing drops queued output, and later input resets the connection. So a client or another node
- * would lose the end of its last stream. It gets a FIN, and closes after reading everything. */
+ * would lose the end of its last stream. Such a peer gets a FIN, and closes the connection. */
 void
 h2_finish(struct h2 *m)
 {
@@ -141,8 +141,8 @@ is_paused(const struct h2 *m)
     return gs_timer_armed(&m->resume);
 }
 
-/* A stalled stream must not block the others, so it does not matter here. Another node's stream is
- * read a little longer, because a full budget would reset it with all of its requests. */
+/* Only a pause stops reading, because a stalled stream must not block the others. Another node's
+ * tunnel is read a little longer, because a full budget would reset it with all its requests. */
 static size_t
 below_room(void *sink)
 {
@@ -171,7 +171,7 @@ feed(struct h2 *m, struct gs_slice bytes)
 static void
 on_frames(struct gs_slice frames, void *arg)
 {
-    (void)feed(arg, frames); /* only the session of a server pauses */
+    (void)feed(arg, frames); /* a session in the role H2_CLIENT never pauses */
 }
 
 static void

@@ -55,16 +55,16 @@ struct h2_stream {
     struct h2_refusal refusal;
     int32_t id;
     uint32_t window;   /* receive window in bytes */
-    uint32_t credit;   /* of the window: what the peer may still send, and what waits in `in` */
-    uint32_t charged;  /* to the budget, once it only waits for the peer */
+    uint32_t credit;   /* bytes that the peer may still send, plus those that wait in `in` */
+    uint32_t charged;  /* servers: to the budget, while the closed stream waits for the peer */
     uint64_t consumed; /* bytes since a whole window was last consumed */
     uint64_t round_ms; /* when `consumed` was last 0 */
     uint64_t opened_ns;
     uint64_t moved_ms;    /* when a head or data was last received or sent, or the sink closed it */
-    uint64_t idle_ms;     /* h2_server.c ends it after so long without moving; 0: never */
+    uint64_t idle_ms;     /* the idle timeout in h2_server.c, from moved_ms; 0: none */
     enum reason failure;  /* why we have reset it: the response is invalid, or we cannot send */
     enum stream_end lost; /* HS_LOST: how */
-    uint32_t interim;     /* responses so far */
+    uint32_t interim;     /* interim responses received so far */
     uint8_t reset_code;   /* 1 + the code of the peer's RST_STREAM; 0: it has sent none */
     enum h2_input input;
     enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
@@ -74,9 +74,9 @@ struct h2_stream {
     bool connected_due;        /* report `connected` */
     bool drained_due;          /* report `drained` when the queue is at STREAM_LOW_BYTES */
     bool output_ended;         /* END_STREAM follows the queue */
-    bool end_sent;             /* and has been sent */
-    bool is_probed;            /* its other end uses keep-alive pings */
-    bool is_unframed;          /* it carries a TCP connection, whose every byte counts */
+    bool end_sent;             /* servers: END_STREAM was sent */
+    bool is_probed;            /* a keep-alive ping was passed on for this stream */
+    bool is_unframed;          /* it carries raw bytes, which are delivered before a reset */
     bool reset_due;            /* RST_STREAM follows the queue */
     bool is_reset;             /* we have submitted RST_STREAM */
     bool refused;              /* server: the rest of the request is dropped */
@@ -110,14 +110,14 @@ struct h2 {
     uint32_t streams_max;     /* servers: as last announced */
     int32_t last_id;          /* of the final GOAWAY; before that, INT32_MAX */
     uint32_t partial_heads;   /* streams whose headers are incomplete */
-    uint32_t idle_frames;     /* token bucket; see h2_spend_idle_frame() */
+    uint32_t idle_frames;     /* token bucket; see h2_spend_idle_frames() */
     uint64_t idle_frames_ms;  /* when it was last filled */
     uint32_t resets_max;      /* see h2_options */
-    uint32_t resets;          /* that it has sent */
+    uint32_t resets;          /* RST_STREAM frames sent; counted only with resets_max */
     int32_t sent_id;          /* requests with a higher id are still in the queue of nghttp2 */
-    uint32_t peer_head_bytes; /* its SETTINGS_MAX_HEADER_LIST_SIZE; UINT32_MAX: none */
+    uint32_t peer_head_bytes; /* from SETTINGS_MAX_HEADER_LIST_SIZE; UINT32_MAX: none */
     uint64_t started_ms;
-    uint64_t rtt_ms;       /* until our SETTINGS were acknowledged, so maybe with a handshake */
+    uint64_t rtt_ms;       /* from the start to the SETTINGS ack; may include a handshake */
     uint64_t idle_ms;      /* since when there is no stream */
     uint64_t last_head_ms; /* when the last headers began */
     uint64_t heard_ms;     /* when the peer last sent something; 0: never */
@@ -127,10 +127,10 @@ struct h2 {
     uint64_t finished_ms;  /* when the last frame and FIN were sent; 0: not yet */
     size_t output_bytes;   /* output of this turn, in the loop's scratch buffer */
     uint32_t header_bytes_max, header_fields_max;           /* see h2_options */
-    bool forwards, shared, large_frames, internal, to_node; /* the same */
+    bool forwards, shared, large_frames, internal, to_node; /* see h2_options */
     bool settings_received, settings_acknowledged;
     bool has_dependencies; /* the client orders its streams in a tree (RFC 7540 5.3) */
-    bool eof_due;          /* follows `unread` */
+    bool eof_due;          /* the EOF is handled after `unread` */
     bool draining;         /* no new streams */
     bool awaits_ping;      /* h2_retire(): the peer may not have seen the GOAWAY yet */
 };
@@ -149,7 +149,7 @@ void h2_life_init(struct h2 *m, const struct h2_options *o);
 bool h2_running(const struct h2 *m);
 bool h2_has_large_frames(const struct h2 *m);
 void h2_flush_later(struct h2 *m);
-void h2_charge(struct h2 *m); /* what nghttp2 holds now, to the budget */
+void h2_charge(struct h2 *m); /* charges nghttp2's current memory to the budget */
 void h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s));
 void h2_maybe_ended(struct h2 *m);                 /* after a stream has left h2->streams */
 void h2_peer_error(struct h2 *m, enum reason why); /* counts it and aborts the connection */
@@ -167,7 +167,7 @@ enum reason h2_wire_feed(struct h2 *m, struct gs_slice *bytes);
  * meanwhile are still processed. */
 void h2_wire_shutdown_notice(struct h2 *m);
 void h2_wire_goaway(struct h2 *m);    /* the second one: later streams are not processed */
-void h2_wire_withdraw(struct h2 *m);  /* the requests that the server's limit holds back */
+void h2_wire_withdraw(struct h2 *m);  /* fails requests that the stream limit holds back */
 void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes after it */
 void h2_wire_probe(struct h2 *m);     /* a frame that the peer must acknowledge */
 void h2_wire_allow_streams(struct h2 *m, uint32_t count);
@@ -186,7 +186,7 @@ void h2_wire_consumed(struct h2_stream *hs, size_t bytes);
 void h2_wire_respond(struct h2_stream *hs, const struct head *h); /* also an interim response */
 /* extra: one more field, or NULL. For the result, see h2_forward(). */
 struct h2_stream *h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra);
-/* Is it within the limit that the peer has announced? extra: as above. */
+/* Is the head within the limit that the peer has announced? extra: as above. */
 bool h2_wire_fits(const struct h2 *m, const struct head *h, const struct field *extra);
 bool h2_wire_has_window(const struct h2_stream *hs); /* for sending */
 /* Error codes of HTTP/2 (RFC 9113 7). */
@@ -217,11 +217,11 @@ h2_stream_of(struct stream *s)
 
 /* ---- h2_head.c ---- */
 
-size_t h2_head_size(const struct h2 *m);  /* of one that is received, without long fields */
+size_t h2_head_size(const struct h2 *m);  /* the initial size of a received head */
 void h2_head_start(struct h2_stream *hs); /* does nothing if headers are being received */
 /* False: the headers are far too large, or a name is empty. The caller then resets the stream. */
 bool h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value);
-void h2_head_charge(struct h2 *m, struct h2_head *h); /* it is large, or is kept */
+void h2_head_charge(struct h2 *m, struct h2_head *h); /* for a large or a kept head */
 void h2_head_describe(struct h2_stream *hs);        /* sets the flags and the framing of hs->head */
 struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the caller frees it */
 struct h2_head *h2_head_copy(struct h2 *m, const struct head *from);
@@ -233,7 +233,7 @@ void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe
 /* Servers: end the request now. Its handler may still respond, if it has not begun to. */
 void h2_request_cancel(struct h2_stream *hs, enum reason why);
 struct side *h2_request_peer(const struct h2_stream *hs); /* NULL: it has none */
-void h2_request_on_ping(struct h2 *m); /* passes it on to the other end of each quiet stream */
+void h2_request_on_ping(struct h2 *m);          /* probes the other end of each quiet stream */
 void h2_request_on_silence(struct gs_timer *t); /* h2.probe */
 /* Which side keeps a stream from moving, as the reason for a timeout. REASON_NONE: the request is
  * complete, and the response is up to the service. */

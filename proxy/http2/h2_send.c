@@ -262,7 +262,7 @@ h2_wire_reset(struct h2_stream *hs, uint32_t code)
     if (hs->reset_due && hs->base.queue.bytes > 0)
         dropped_count(hs->base.loop->blocks.pressure == GS_PRESSURE_NONE ? DROPPED_UNREAD
                                                                          : DROPPED_MEMORY);
-    /* The frame may have to wait for the peer. The memory must not. */
+    /* Free the memory now, because the RST_STREAM may have to wait for the peer. */
     gs_blocks_clear(&hs->base.queue, &hs->base.loop->blocks);
     h2_head_free(hs->h2, hs->trailers);
     hs->trailers = NULL;

@@ -78,7 +78,8 @@ refuse(struct h2_server *c, struct stream *s, struct head *h, enum reason why, c
     h2_serve(s, h, &r.handler);
 }
 
-/* At the limit, a gRPC client queues its calls without an error. A node connects again. */
+/* Raises the limit of streams, because a gRPC client at the limit queues its calls without an
+ * error. Another node opens a further connection instead. */
 static void
 allow_more_streams(struct h2_server *c)
 {
@@ -166,7 +167,8 @@ on_closed(void *arg, enum reason why)
     gs_loop_free_later(loop, &c->deferred_free, do_free);
 }
 
-/* Uploads whose response has ended may outlive the session, but `conn` needs its stream. */
+/* Cancels all requests when the session ends. An upload whose response has ended could otherwise
+ * outlive conn.stream. */
 static void
 on_changed(void *arg)
 {
@@ -230,7 +232,8 @@ held_by(const struct h2_stream *hs)
     return h2_stream_held(hs) + side_held(h2_request_peer(hs));
 }
 
-/* Resets could not be sent to this client. Another node always reads, so it is only slow. */
+/* A client that does not read cannot get RST_STREAM, so it loses its whole connection. Another
+ * node always reads, and is only slow. */
 static bool
 is_shed_whole(const struct h2 *m)
 {

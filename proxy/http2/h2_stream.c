@@ -63,8 +63,8 @@ maybe_free(struct h2_stream *hs)
     h2_maybe_ended(m);
 }
 
-/* The budget limits the state of requests by admission. What outlasts its request counts like a
- * buffer, so that it can be shed. */
+/* The budget limits the state of requests by admission. A stream that outlasts its request counts
+ * like a buffer instead, so that it can be shed. */
 static void
 charge_remains(struct h2_stream *hs)
 {
@@ -199,7 +199,7 @@ h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
 
     if (hs->refused || gs_fsm_is(&hs->fsm, HS_HEADERS) || gs_fsm_is(&hs->fsm, HS_OPENING) ||
         hs->input != INPUT_OPEN)
-        return; /* a reset was submitted, by us or by nghttp2 */
+        return; /* the stream is reset, by us or by nghttp2, or will be after its response */
     if (gs_fsm_is(&hs->fsm, HS_CLOSING) || gs_fsm_is(&hs->fsm, HS_LOST)) {
         h2_wire_consumed(hs, bytes.len);
         if (!hs->reset_due || !h2_wire_has_window(hs)) /* a peer that writes may never read */
@@ -378,7 +378,7 @@ hs_abort(struct stream *s)
     end(hs);
     if (!hs->reset_due || pool_of(hs)->pressure != GS_PRESSURE_NONE)
         h2_wire_reset(hs, hs->h2->conn ? H2_CODE_INTERNAL : H2_CODE_CANCEL);
-    else if (hs->in.bytes > 0) /* a blocked writer continues, and gets the reset for that */
+    else if (hs->in.bytes > 0) /* unblock a peer that writes: its next data causes the reset */
         h2_wire_consumed(hs, hs->in.bytes);
 }
 

@@ -1,4 +1,4 @@
-/* detect.c - see detect.h. */
+/* detect.c - recognizes HTTP and TLS, reads the host name, and finds requests in relayed bytes. */
 #include "proxy/tcp/detect.h"
 
 #include <gossamer/base/check.h>
@@ -31,7 +31,7 @@ is_blank(char c)
     return c == ' ' || c == '\t';
 }
 
-/* Does the line agree with a common method and its blank, as far as both go? */
+/* Does the line begin with a common method and a space, or could it with more bytes? */
 static bool
 may_be_common_method(struct gs_slice line)
 {
@@ -47,8 +47,8 @@ may_be_common_method(struct gs_slice line)
     return false;
 }
 
-/* This is more lenient than the HTTP server. What an instance might read as a request must go to
- * that server, which refuses it. As bytes, it would pass with all its headers. */
+/* This is more lenient than our HTTP server, which must get and refuse whatever an instance might
+ * read as a request. Relayed as bytes, such a request would pass with all its headers. */
 static enum content
 read_request_line(struct gs_slice line)
 {

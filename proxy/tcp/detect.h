@@ -35,8 +35,8 @@ bool detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
 bool detect_server_name(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
 
 /* No detector can wait for ever, or be as lenient as every server. So a client can make a request
- * look like bytes. This reads on while those bytes are passed. Their first line decides: if no
- * HTTP server would accept it, the rest may contain anything. */
+ * look like bytes. detect_disguise() watches the bytes while they are relayed. If no HTTP server
+ * would accept their first line, the rest may contain anything. */
 struct detect_disguise { /* zeroed at first */
     enum {
         DISGUISE_FIRST_LINE, /* `text` is the start of its last word */

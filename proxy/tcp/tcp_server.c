@@ -1,4 +1,4 @@
-/* tcp_server.c - see tcp_server.h.
+/* tcp_server.c - detects the protocol of a client's connection, and relays its bytes.
  *
  *    IDLE ──content known, or DETECT_MS──▶ CONNECTING ──200──▶ OPEN ──both ended──▶ ENDING
  *     │ ▲                                      │                │                     │ all sent
@@ -45,7 +45,7 @@ struct tcp_conn {
     struct gs_fsm fsm;
     enum content content;
     struct detect_disguise disguise;
-    bool awaits_server; /* its first bytes, for `disguise` */
+    bool awaits_server; /* `disguise` has not got the server's first bytes yet */
     bool refused;       /* the exchange has failed before the content was known */
     bool eof;           /* all input was read */
     bool reset_due;     /* the client has reset the connection; its bytes are passed on first */
@@ -161,10 +161,10 @@ begin_exchange(struct tcp_conn *c, struct gs_slice server_name)
     request = c->opts.begin(c->conn.handler, &c->response, &h, server_name);
     if (gs_fsm_is(&c->fsm, TCP_CONNECTING))
         c->request = request;
-    side_end(request); /* as in HTTP/1, it continues after the 200 */
+    side_end(request); /* as in HTTP/1, the request continues as bytes after the 200 */
 }
 
-/* As bytes, anything that a server may take as a request would avoid the rules. */
+/* Could a server take these bytes as a request? Relaying them would bypass the HTTP rules. */
 static bool
 is_disguised(struct tcp_conn *c, struct gs_slice bytes)
 {
@@ -377,7 +377,7 @@ response_head(struct side *to, struct head *h)
     }
 }
 
-/* The server has sent something, or its FIN. False: that is not for the client. */
+/* The server has sent something, or its FIN. False: do not pass it to the client. */
 static bool
 server_spoke(struct tcp_conn *c, struct gs_slice bytes)
 {
@@ -562,8 +562,8 @@ sink_closed(void *sink)
 
 /* ---- drains and budgets ---- */
 
-/* Bytes have no point at which the connection could close or move. If it turns out to be HTTP, it
- * serves one request. */
+/* A byte stream has no safe point at which to close or move. If the connection turns out to be
+ * HTTP, it serves one request. */
 static void
 drain(struct conn *base)
 {

@@ -5,7 +5,7 @@
 #include <gossamer/http.h>
 
 struct tcp_options { /* copied */
-    /* Has the handler. It also serves the connection if that turns out to be HTTP. Borrowed. */
+    /* Provides the handler, and the options if the client turns out to speak HTTP. Borrowed. */
     const struct http_server_options *http;
     /* Like http_handler.begin. server_name: of a TLS client, if reads_name is set; else empty. */
     struct side *(*begin)(struct http_handler *handler, struct side *response, struct head *h,
@@ -13,14 +13,14 @@ struct tcp_options { /* copied */
     /* Passes on the response to the CONNECT, for a client that waits for one. May be NULL. */
     void (*respond)(struct stream *s, const struct head *h);
     /* If set, HTTP is served only if this returns true for the host of the first request. Otherwise
-     * the connection carries bytes, and begin() gets the host as server_name. It may be empty. */
+     * the connection carries bytes, and begin() gets the host, maybe empty, as server_name. */
     bool (*serves_host)(struct conn *c, struct gs_slice host);
     bool detects_http;
     bool relays_connect;   /* a client that begins with CONNECT carries bytes, for an HTTP proxy */
     bool connects_at_once; /* a server that speaks first does not wait for the detection */
     bool reads_name;
-    bool has_rules;  /* so the client's first bytes may lead to another service */
-    bool needs_http; /* so bytes that may be a request are refused */
+    bool has_rules;  /* the client's first bytes may lead to another service */
+    bool needs_http; /* bytes that may be a request reset the connection */
     bool only_tls;   /* with detects_http: whatever does not begin like TLS is HTTP */
 };
 
