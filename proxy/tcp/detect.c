@@ -164,12 +164,18 @@ end_word(struct detect_disguise *d, char blank)
 static bool
 read_first_line(struct detect_disguise *d, char c)
 {
+    bool follows_cr = d->follows_cr;
+
+    d->follows_cr = c == '\r';
     if (may_be_blank(c)) {
         if (d->in_word)
             end_word(d, c);
+        /* Servers may disagree with us about where such a line ends, and what follows it. */
+        if (c == '\n' && d->is_proxy_line && (!follows_cr || may_be_request_line(d)))
+            return true;
         if (c == '\n' && d->words == 1 && d->len == 1 && d->text[0] == '\0')
             *d = (struct detect_disguise){ DISGUISE_PROXY };
-        else if (c == '\n' && d->is_proxy_line && !may_be_request_line(d))
+        else if (c == '\n' && d->is_proxy_line)
             *d = (struct detect_disguise){ .follows_proxy = true };
         else if (c == '\n' && d->words > 0)
             *d = (struct detect_disguise){ may_be_request_line(d) ? DISGUISE_NAME : DISGUISE_NONE };

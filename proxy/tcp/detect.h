@@ -47,12 +47,12 @@ struct detect_disguise { /* zeroed at first */
     } state;
     uint32_t proxy_at, proxy_bytes; /* of a binary header */
     uint8_t words, len;
-    bool in_word, is_odd_method, is_common_method, is_proxy_line, has_path;
+    bool in_word, is_odd_method, is_common_method, is_proxy_line, has_path, follows_cr;
     bool follows_proxy; /* after a PROXY header, a request line of HTTP/1 is allowed */
     char text[sizeof("x-forwarded-client-cert")];
 };
 /* Takes the server's first bytes. */
 void detect_disguise_on_server(struct detect_disguise *d, struct gs_slice bytes);
-/* Takes the client's next bytes. True: they complete a request line, or the name of a header that
- * identifies a caller. They must not be passed on. */
+/* Takes the client's next bytes. True: they complete a request line, an ambiguous PROXY line, or
+ * the name of a header that identifies a caller. They must not be passed on. */
 bool detect_disguise(struct detect_disguise *d, struct gs_slice bytes);
