@@ -296,7 +296,9 @@ hs_write(struct stream *s, const struct iovec *iov, int count)
     if (!STREAM_HOLDS(s, !hs->output_ended))
         return;
     if (!hs->in_session || gs_fsm_is(&hs->fsm, HS_LOST))
-        return; /* the sink gets `ended`, or has got it */
+        return;              /* the sink gets `ended`, or has got it */
+    if (s->queue.bytes == 0) /* the peer is not to blame for the silence so far */
+        hs->moved_ms = s->loop->now_ms;
     for (int i = 0; i < count; i++)
         gs_blocks_put(&s->queue, pool_of(hs), iov[i].iov_base, iov[i].iov_len);
     hs->drained_due = hs->drained_due || s->queue.bytes > STREAM_LOW_BYTES;

@@ -339,6 +339,29 @@ http2_line(struct mesh *m)
     return l;
 }
 
+/* The client's window is closed when an event arrives after a long silence. */
+static void
+a_stall_begins_with_the_data(struct mesh *m)
+{
+    struct call *c = call_new(m, &(struct ask){ .how = "hold" });
+    struct line *l = http2_line(m);
+    char fields[64];
+
+    frame(l, SETTINGS, 0, 0, gs_slice("\0\4\0\0\0\0", 6));
+    (void)snprintf(fields, sizeof(fields), GET "\x40\x06x-call\x08%08llu",
+                   (unsigned long long)c->id);
+    frame(l, HEADERS, END_STREAM | END_HEADERS, 1, gs_slice_str(fields));
+    mesh_until(m, m->instances[0].held == 1);
+    instance_say(&m->instances[0], "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n");
+    mesh_run(m, 100 * SECOND); /* the limit is 60 s */
+    instance_say(&m->instances[0], "1\r\na\r\n");
+    mesh_run(m, 55 * SECOND);
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_CLIENT_STALLED] == 0);
+    mesh_run(m, 10 * SECOND);
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_CLIENT_STALLED] == 1);
+    line_close(l);
+}
+
 static void
 flood(struct line *l, unsigned kind, uint32_t id)
 {
@@ -754,6 +777,8 @@ const struct scenario_of_path http2_scenarios[] = {
       .seeds = 1 },
     { "http2.a_stalled_response_is_cut_if_wanted", a_stalled_response_is_cut_if_wanted,
       .setup = { GRPC, .timeouts.stream_idle_ms = 1000 } },
+    { "http2.a_stall_begins_with_the_data", a_stall_begins_with_the_data, .where = ONLY_HERE,
+      .setup = { .instances = 1 } },
     { "http2.floods_end_the_connection", floods_end_the_connection, .where = ONLY_THERE,
       .setup = { GRPC, .instances = 1 } },
     { "http2.ambiguous_requests_are_refused", ambiguous_requests_are_refused, .where = ONLY_HERE,
