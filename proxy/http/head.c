@@ -666,6 +666,7 @@ head_check_response(struct head *h, const struct head_context *ctx, struct gs_wh
 void
 head_check_trailers(struct head *t)
 {
+    t->has_length = false; /* HTTP/2 would write it */
     for (size_t i = 0; i < t->count; i++) {
         switch (t->fields[i].id) {
         case FIELD_OTHER:

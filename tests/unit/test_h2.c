@@ -421,6 +421,16 @@ ambiguous_paths_do_not_keep_the_loop(void **state)
     assert_int_equal(not_found, 4);
 }
 
+static void
+trailers_have_no_length(void **state)
+{
+    struct head t = { .has_length = true, .length = 7 };
+
+    (void)state;
+    head_check_trailers(&t);
+    assert_false(t.has_length);
+}
+
 /* nghttp2 decodes and checks trailers even if the request was refused. */
 static void
 trailers_of_refused_requests_count_too(void **state)
@@ -552,6 +562,7 @@ main(void)
         TEST(both_directions_stream_and_end_with_trailers),
         TEST(the_largest_head_is_sent),
         TEST(trailers_wait_behind_unread_data),
+        cmocka_unit_test(trailers_have_no_length),
         TEST(an_error_without_a_body_ends_a_request_that_is_still_being_sent),
         TEST(a_slow_server_stops_the_client),
         TEST(a_body_that_is_shorter_than_its_length_is_reset),
