@@ -203,8 +203,10 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
     event, = wait_for("the Event", lambda: api.all("events"))
     assert "spec.rules[0].from[0].source.requestPrincipals" in event["message"]
     assert event["involvedObject"]["name"] == "jwt"
-    api.delete(policy, direct("a", 201))
+    api.put(manifest("AuthorizationPolicy", "jwt", {"action": "AUDIT", "rules": [jwt]}))
     answers(node, "web", "app")
+    wait_for("the second Event", lambda: any("has no effect" in e["message"] for e in api.all("events")))
+    api.delete(policy, direct("a", 201))
     wait_for("the copies to be deleted", lambda: set(objects(vm)) == {"settled"})
 
 

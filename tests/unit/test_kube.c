@@ -546,7 +546,7 @@ a_new_pod_waits_for_its_namespace(void **state)
 
 /* The spec that takes effect; "": none. */
 static const char *
-translated(enum policy_kind kind, const char *spec, const char **refusal)
+translated_with(enum policy_kind kind, const char *metadata, const char *spec, const char **refusal)
 {
     struct gs_buf value, why, text;
     char key[POLICY_KEY_TEXT];
@@ -558,7 +558,7 @@ translated(enum policy_kind kind, const char *spec, const char **refusal)
     gs_buf_init(&value, OBJECT_BYTES_MAX);
     gs_buf_init(&why, 1000);
     gs_buf_init(&text, OBJECT_BYTES_MAX);
-    e = kube_translate(kind, json(TEXT("{" META ",%s}", spec)), NULL, &value, &why);
+    e = kube_translate(kind, json(TEXT("{%s,%s}", metadata, spec)), NULL, &value, &why);
     assert_int_equal(e == GS_E_INVALID, why.len > 0);
     if (value.len > 0) {
         (void)policy_key(kind, GS_SLICE("default"), GS_SLICE("a"), key);
@@ -576,6 +576,12 @@ translated(enum policy_kind kind, const char *spec, const char **refusal)
     gs_buf_fini(&why);
     gs_buf_fini(&text);
     return out;
+}
+
+static const char *
+translated(enum policy_kind kind, const char *spec, const char **refusal)
+{
+    return translated_with(kind, META, spec, refusal);
 }
 
 #define WEB "'selector':{'matchLabels':{'app':'web'}}"
@@ -596,11 +602,22 @@ a_refused_policy_names_its_field_and_opens_nothing(void **state)
           "{" WEB "," DENY "}" },
         { POLICY_AUTHORIZATION, "'spec':{" WEB ",'acton':'DENY'}", "acton", "{" WEB "," DENY "}" },
         { POLICY_AUTHORIZATION, "'spec':{'selector':{'matchLabel':{}}}", "matchLabel", "{}" },
-        { POLICY_AUTHORIZATION, "'spec':{'action':'AUDIT'," JWT "}", "requestPrincipals", "" },
+        { POLICY_AUTHORIZATION, "'spec':{'action':'AUDIT'," JWT "}", "requestPrincipals",
+          "{'action':'AUDIT'}" },
+        { POLICY_PEER_AUTHENTICATION, "'spec':{'action':'AUDIT'}", "action",
+          "{'mtls':{'mode':'STRICT'}}" },
         { POLICY_AUTHORIZATION, "'spec':{'targetRefs':[{'kind':'Gateway','name':'waypoint'}]}",
           "kind", "{}" },
         { POLICY_AUTHORIZATION, "'spec':{'targetRefs':[{'kind':'Gateway','name':'edge'}]}", "kind",
           "{'selector':{'matchLabels':{'gateway.networking.k8s.io/gateway-name':'edge'}}}" },
+        { POLICY_AUTHORIZATION,
+          "'spec':{'targetRefs':[{'kind':'Gateway','name':'edge'},{'kind':'GatewayClass','name':'b'"
+          "}]}",
+          "kind",
+          "{'selector':{'matchLabels':{'gateway.networking.k8s.io/gateway-name':'edge'}}}" },
+        { POLICY_AUTHORIZATION,
+          "'spec':{'targetRefs':[{'kind':'Gateway','name':'edge'},{'kind':'Service','name':'b'}]}",
+          "may stay open", "{'targetRefs':[{'kind':'Service','name':'b'}]}" },
         { POLICY_AUTHORIZATION, "'tooLarge':true", "too large", "{" DENY "}" },
         { POLICY_PEER_AUTHENTICATION, "'spec':{" WEB ",'mtls':{'mode':'STRCT'}}", "spec.mtls.mode",
           "{" WEB ",'mtls':{'mode':'STRICT'}}" },
@@ -617,6 +634,20 @@ a_refused_policy_names_its_field_and_opens_nothing(void **state)
         if (!strstr(refusal, rows[i].field) || (!rows[i].field[0] && refusal[0]))
             fail_msg("row %zu: %s", i, refusal);
     }
+}
+
+static void
+a_wrong_annotation_keeps_the_scope(void **state)
+{
+    const char *refusal;
+
+    (void)state;
+    assert_string_equal(translated_with(POLICY_AUTHORIZATION,
+                                        "'metadata':{'name':'a','namespace':'default','annotations'"
+                                        ":{'istio.io/dry-run':'yes'}}",
+                                        "'spec':{" WEB "}", &refusal),
+                        quoted("{" WEB "}"));
+    assert_non_null(strstr(refusal, "dry-run"));
 }
 
 #define PARENT "'parentRefs':[{'group':'','kind':'Service','name':'a','port':80}]"
@@ -676,6 +707,7 @@ main(void)
         cmocka_unit_test(a_tenant_cannot_move_an_address_into_the_cluster),
         cmocka_unit_test(a_new_pod_waits_for_its_namespace),
         cmocka_unit_test(a_refused_policy_names_its_field_and_opens_nothing),
+        cmocka_unit_test(a_wrong_annotation_keeps_the_scope),
         cmocka_unit_test(defaults_of_real_schemas_are_accepted),
     };
     int failed;

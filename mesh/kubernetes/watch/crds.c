@@ -137,6 +137,8 @@ update(struct kube *k, struct kube_policy *p, const struct tree *t, struct gs_sl
     gs_free(p->refusal);
     p->refusal = refusal.len > 0 ? gs_slice_dup(refusal) : NULL;
     p->exists = true;
+    p->only_audits = kube_resources[p->kind].policy == POLICY_AUTHORIZATION &&
+                     kube_is(t, "spec.action", "AUDIT");
     (void)snprintf(p->uid, sizeof(p->uid), "%s", kube_text(t, "metadata.uid"));
     p->generation = kube_number(t, "metadata.generation");
     p->generation += p->generation == 0;

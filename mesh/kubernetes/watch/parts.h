@@ -29,6 +29,7 @@ struct kube_policy { /* an object of the API, or only its copy in gossip */
     struct gs_slice key, ns, name;
     bool exists;      /* in the API */
     bool was_deleted; /* so its copy belongs to a former object */
+    bool only_audits; /* the newest version has the action AUDIT */
     char uid[40];
     uint64_t generation, born_hlc;
     struct gs_buf value, copy;      /* as in a record; value: what is in effect; empty: nothing */

@@ -21,14 +21,12 @@ is_trusted(const struct config_names *trusted, const struct tree *t)
     return false;
 }
 
-/* An annotation marks objects of trusted namespaces, so VMs need no setting. trusted may be
- * NULL. */
+/* An annotation marks objects of trusted namespaces, so VMs need no setting. trusted and
+ * annotations may be NULL. */
 static void
 begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, const char *source,
-               const struct config_names *trusted)
+               const struct config_names *trusted, const struct tree *annotations)
 {
-    const struct tree *annotations = tree_at(t, "metadata.annotations");
-
     json_obj(j);
     json_kstr(j, "apiVersion", policy_kind_api(kind));
     json_kstr(j, "kind", policy_kind_name(kind));
@@ -104,28 +102,48 @@ encode(struct json_out *j, struct gs_buf *value, struct gs_buf *refusal)
 
 /* ---- security policy that is refused ---- */
 
-/* A policy for an ingress gateway must not close its namespace, which may be the root namespace.
- * A policy for a waypoint applies to the whole namespace. */
+/* A waypoint is not one: its policy applies to the whole namespace. */
+static bool
+is_ingress(const struct tree *target)
+{
+    return (kube_is(target, "kind", "Gateway") || kube_is(target, "kind", "GatewayClass")) &&
+           !strstr(kube_text(target, "name"), "waypoint");
+}
+
+/* A policy for ingress gateways must not close its namespace, which may be the root namespace. */
 static void
 write_scope(struct json_out *j, const struct tree *spec)
 {
-    const struct tree *targets = kube_list(spec, "targetRefs");
-    const struct tree *target =
-        targets->count == 1 ? targets->items[0] : tree_at(spec, "targetRef");
+    const struct tree *gateway = tree_at(spec, "targetRef");
+    size_t others = 0;
 
-    if (!kube_is(target, "kind", "Gateway") || strstr(kube_text(target, "name"), "waypoint")) {
-        copy_member(j, spec, "selector");
-        copy_member(j, spec, "targetRef");
+    KUBE_EACH(target, spec, "targetRefs") {
+        others += !is_ingress(*target);
+        gateway = gateway ? gateway : *target;
+    }
+    if (others == 0 && is_ingress(gateway)) {
+        json_key(j, "selector");
+        json_obj(j);
+        json_key(j, "matchLabels");
+        json_obj(j);
+        json_kstr(j, KUBE_GATEWAY_LABEL, kube_text(gateway, "name"));
+        json_obj_end(j);
+        json_obj_end(j);
+        return;
+    }
+    copy_member(j, spec, "selector");
+    copy_member(j, spec, "targetRef");
+    if (others == 0) {
         copy_member(j, spec, "targetRefs");
         return;
     }
-    json_key(j, "selector");
-    json_obj(j);
-    json_key(j, "matchLabels");
-    json_obj(j);
-    json_kstr(j, KUBE_GATEWAY_LABEL, kube_text(target, "name"));
-    json_obj_end(j);
-    json_obj_end(j);
+    json_key(j, "targetRefs");
+    json_arr(j);
+    KUBE_EACH(target, spec, "targetRefs") {
+        if (!is_ingress(*target))
+            json_tree(j, *target);
+    }
+    json_arr_end(j);
 }
 
 static bool
@@ -142,10 +160,26 @@ has_only(const struct tree *spec, const char *const *known)
     return spec && spec->kind == TREE_MAP;
 }
 
+/* One selector cannot select the pods of several gateways, or those of a class. */
+static bool
+leaves_gateways_open(const struct tree *spec)
+{
+    const struct tree *only = tree_at(spec, "targetRef");
+    bool is_open = is_ingress(only) && kube_is(only, "kind", "GatewayClass");
+
+    KUBE_EACH(target, spec, "targetRefs") {
+        is_open |= is_ingress(*target) && (kube_list(spec, "targetRefs")->count > 1 ||
+                                           kube_is(*target, "kind", "GatewayClass"));
+    }
+    return is_open;
+}
+
+enum { WITH_ANNOTATIONS = 1, WITH_SCOPE = 2 };
+
 /* The strictest policy that the object could mean. An ALLOW policy without rules allows nothing,
  * and leaves other ALLOW policies in effect. A misspelt field may be the action. */
 static bool
-encode_closed(enum policy_kind kind, const struct tree *t, bool has_scope, struct gs_buf *value)
+encode_closed(enum policy_kind kind, const struct tree *t, unsigned with, struct gs_buf *value)
 {
     static const char *const known[] = { "selector", "targetRef", "targetRefs",
                                          "rules",    "action",    NULL };
@@ -155,14 +189,17 @@ encode_closed(enum policy_kind kind, const struct tree *t, bool has_scope, struc
 
     gs_buf_init(&text, TREE_TEXT_MAX);
     json_init(&j, &text);
-    begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL);
+    begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL,
+                   with & WITH_ANNOTATIONS ? tree_at(t, "metadata.annotations") : NULL);
     json_key(&j, "spec");
     json_obj(&j);
-    if (has_scope && spec)
+    if ((with & WITH_SCOPE) && spec)
         write_scope(&j, spec);
     if (kind == POLICY_PEER_AUTHENTICATION) {
         json_key(&j, "mtls");
         json_raw(&j, GS_SLICE("{\"mode\":\"STRICT\"}"));
+    } else if (kube_is(spec, "action", "AUDIT")) {
+        json_kstr(&j, "action", "AUDIT"); /* without a value, the model would deny all calls */
     } else if (!has_only(spec, known) ||
                !(kube_is(spec, "action", "") || kube_is(spec, "action", "ALLOW"))) {
         json_kstr(&j, "action", "DENY");
@@ -200,13 +237,18 @@ kube_translate(enum policy_kind kind, const struct tree *t, const struct config_
     } else {
         gs_buf_init(&text, TREE_TEXT_MAX);
         json_init(&j, &text);
-        begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER, trusted);
+        begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER, trusted,
+                       tree_at(t, "metadata.annotations"));
         copy_member(&j, t, "spec");
         if (encode(&j, value, refusal))
             return value->len > 0 ? GS_E_OK : GS_E_NOT_FOUND;
     }
-    if (policy_kind_guards(kind) && !kube_is(t, "spec.action", "AUDIT") &&
-        !encode_closed(kind, t, true, value))
-        (void)encode_closed(kind, t, false, value);
+    if (kind == POLICY_AUTHORIZATION && leaves_gateways_open(tree_find(t, "spec")))
+        (void)gs_buf_put_str(refusal, "; pods of its gateways may stay open");
+    /* The fault may be in the scope or in an annotation. Keep as much as is valid. */
+    for (int with = WITH_SCOPE | WITH_ANNOTATIONS; policy_kind_guards(kind) && with >= 0; with--) {
+        if (encode_closed(kind, t, (unsigned)with, value))
+            break;
+    }
     return GS_E_INVALID;
 }

@@ -164,7 +164,7 @@ outcome_of(const struct kube_policy *p)
 {
     if (!p->refusal)
         return "This version takes effect when that is resolved.";
-    if (p->value.len == 0)
+    if (p->value.len == 0 || (p->value_closes && p->only_audits))
         return "The object has no effect.";
     if (!p->value_closes)
         return "The last good version stays in effect.";
