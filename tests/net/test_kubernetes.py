@@ -169,17 +169,21 @@ def test_a_restart_while_the_server_is_down(mesh, api):
 
 def test_a_node_without_its_watch_follows_the_others(mesh, api):
     own = ApiServer(mesh.folder / "own")
+    newer = direct("c", 201)  # than its deletion below
+    newer["metadata"]["creationTimestamp"] = "2100-01-01T00:00:00Z"
     for server in (api, own):
-        server.put(kube_node("n1"), direct("a", 201), direct("b", 201))
+        server.put(kube_node("n1"), direct("a", 201), direct("b", 201), newer)
     mesh.node(kubernetes=api.config())
     node = mesh.node(kubernetes=own.config())
-    wait_for("the copies", lambda: node.api("GET", "objects/vs/default/b?history=true")["history"])
+    wait_for("the copies", lambda: all(node.api("GET", f"objects/vs/default/{name}?history=true")["history"] for name in "bc"))
     own.stop()
     wait_for("the failure", lambda: node.logged("kubernetes.failed", resource="virtualservices"))
     api.put(direct("a", 202))
-    api.delete(direct("b", 201))
+    api.delete(direct("b", 201), newer)
     answers(node, "a", status=202)
-    wait_for("the deletion", lambda: "b" not in objects(node))
+    wait_for("the deletions", lambda: not objects(node).keys() & {"b", "c"})
+    node.stop()
+    assert objects(node.start()).keys() & {"b", "c"} == {"c"}
     own.put(direct("a", 203))
     own.start()
     answers(node, "b", status=201)

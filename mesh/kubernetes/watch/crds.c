@@ -203,6 +203,21 @@ kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object
     drop_if_gone(k, p);
 }
 
+/* Is the object newer than the deletion in gossip? Its time has only whole seconds. */
+static bool
+was_created_again(const struct kube_policy *p, const struct kube_object *o)
+{
+    const struct tree *t;
+    struct gs_arena arena;
+    bool is_newer;
+
+    gs_arena_init(&arena, NULL, 0, 16384);
+    t = p->deleted_ms > 0 ? kube_parse(o->text, &arena) : NULL;
+    is_newer = t && kube_time_ms(t, "metadata.creationTimestamp") + 1000 > p->deleted_ms;
+    gs_arena_fini(&arena);
+    return is_newer;
+}
+
 void
 kube_sync_policies(struct kube *k, enum kube_kind kind)
 {
@@ -212,7 +227,9 @@ kube_sync_policies(struct kube *k, enum kube_kind kind)
 
     k->sources[kind].follows_copies = !is_current;
     for (size_t i = 0; i < all->count; i++) {
-        if (is_current || !find(k, key_of(kind, all->items[i], key)))
+        const struct kube_policy *p = find(k, key_of(kind, all->items[i], key));
+
+        if (is_current || !p || was_created_again(p, all->items[i]))
             kube_put_policy(k, kind, all->items[i]);
     }
     for (size_t i = k->policies.count; is_current && i-- > 0;) {
@@ -244,6 +261,17 @@ is_copy(const struct model_record *r, enum policy_kind kind, bool *closes)
     return source.len > 0;
 }
 
+/* The saved view may be older than this deletion, and must not bring the object back. */
+static bool
+is_restored_deletion(const struct kube *k, const struct model_record *r)
+{
+    struct gs_slice ns, name;
+    enum policy_kind kind;
+
+    return r->deleted && !k->is_applied && policy_key_parse(r->key, &kind, &ns, &name) == GS_E_OK &&
+           kind == r->kind;
+}
+
 bool
 kube_hides_record(struct node *n, const struct model_record *r)
 {
@@ -256,11 +284,12 @@ kube_hides_record(struct node *n, const struct model_record *r)
         kind++;
     k->subsets_changed |= r->kind == POLICY_DESTINATION_RULE;
     copied = kind < KUBE_KINDS && is_copy(r, kube_resources[kind].policy, &closes);
-    if (kind == KUBE_KINDS || (!p && !copied))
+    if (kind == KUBE_KINDS || (!p && !copied && !is_restored_deletion(k, r)))
         return false;
     p = get(k, kind, r->key);
     set_bytes(&p->copy, copied ? r->value : GS_SLICE_NONE);
     p->copy_closes = closes;
+    p->deleted_ms = r->deleted ? r->version.hlc >> 16 : 0;
     p->was_deleted = false;
     p->copy_ms = k->is_applied ? kube_now_ms(k) : 0;
     if ((copied || r->deleted) && (!k->is_applied || k->sources[kind].watch.failing_ms != 0)) {
