@@ -70,9 +70,11 @@ put_pods(struct check_lines *l, const struct node *n)
                   "mesh: %s",
                   check_names_text(&late));
     if (cut.count > 0)
-        check_put(l, "pods", "exclusions", CHECK_ERROR, "shorten their annotations",
-                  "only the first %d ports or ranges of each list are in effect for: %s",
-                  POD_PORTS_MAX, check_names_text(&cut));
+        check_put(
+            l, "pods", "exclusions", CHECK_ERROR,
+            "in their annotations, list single ports or CIDR ranges, with commas between them",
+            "exclusions are invalid, or beyond the first %d of a list, and have no effect for: %s",
+            POD_PORTS_MAX, check_names_text(&cut));
 }
 
 static void

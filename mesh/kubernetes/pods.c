@@ -185,7 +185,7 @@ set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
     set_text(&pod->why_not, s->why_not);
     pod->plan.mode = mode;
     pod->has_started = s->has_started;
-    pod->is_truncated = !fits;
+    pod->is_truncated = !fits || s->omits_exclusions;
     pod->is_listed = true;
 }
 

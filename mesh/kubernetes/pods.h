@@ -23,6 +23,7 @@ struct pod_spec { /* a pod of this node that has not ended */
     struct pod_ports probes, excluded_inbound, excluded_outbound;
     const struct cluster_subnet *excluded_ranges; /* outbound */
     size_t excluded_range_count;
+    bool omits_exclusions; /* an annotation has an invalid entry, or too many */
 };
 
 struct pod_list { /* all borrowed */
@@ -74,7 +75,7 @@ struct pod_state {       /* borrowed */
     const char *error;   /* why its rules are not as they should be; NULL: they are */
     bool is_captured;
     bool is_late;      /* it started in the mesh, but without the CNI plugin */
-    bool is_truncated; /* it has more exclusions or probe ports than a plan can hold */
+    bool is_truncated; /* its plan lacks some of its exclusions or probe ports */
 };
 
 bool node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out); /* *at: 0 */

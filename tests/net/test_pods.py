@@ -413,6 +413,12 @@ def test_a_node_that_is_not_ready_holds_only_meshed_pods(machine):
     assert held.wait() == 0 and new.is_captured()
 
 
+def test_an_invalid_exclusion_is_reported(machine):
+    Pod(machine, "web", annotations={"gossamer.dev/exclude-inbound-ports": "8000-9000"}).run()
+    machine.run()
+    assert "default/web" in machine.findings()["exclusions"]
+
+
 def test_a_pod_cannot_choose_its_address(machine):
     web = Pod(machine, "web")
     web.inside(sh, "ip address flush dev eth0; ip address add 10.8.0.99/24 dev eth0")

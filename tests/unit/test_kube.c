@@ -241,6 +241,7 @@ the_kept_fields_describe_a_pod(void **state)
     assert_true(p->spec.probes.count == 2 && p->spec.probes.items[0] == 8080);
     assert_true(p->spec.excluded_inbound.count == 2 && p->spec.excluded_inbound.items[1] == 82);
     assert_int_equal(p->spec.excluded_range_count, 2);
+    assert_true(p->spec.omits_exclusions);
     assert_int_equal(kube_target_port(&(struct kube_port){ .target_name = "web" }, p), 8080);
     assert_int_equal(kube_target_port(&(struct kube_port){ .target_name = "db" }, p), 0);
     kube_object_free(whole);

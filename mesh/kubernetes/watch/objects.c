@@ -488,8 +488,12 @@ excluded_ports(struct kube_object *o, struct gs_slice list)
     uint16_t *items;
 
     NEW_ARRAY(&o->arena, items, room);
-    while (count < room && gs_slice_cut(&list, ',', &part))
-        count += (items[count] = port_of(gs_slice_trim(part))) != 0;
+    while (count < room && gs_slice_cut(&list, ',', &part)) {
+        items[count] = port_of(gs_slice_trim(part));
+        o->pod->spec.omits_exclusions |= items[count] == 0 && gs_slice_trim(part).len > 0;
+        count += items[count] != 0;
+    }
+    o->pod->spec.omits_exclusions |= list.len > 0;
     return (struct pod_ports){ items, count };
 }
 
@@ -511,8 +515,10 @@ read_exclusions(struct kube_object *o, const struct tree *t)
     s->excluded_ranges = NEW_ARRAY(&o->arena, next, room);
     while (s->excluded_range_count < room && gs_slice_cut(&ranges, ',', &part)) {
         struct cluster_subnet *r = &next[s->excluded_range_count];
+        bool is_valid = gs_addr_parse_range(&r->addr, &r->bits, gs_slice_trim(part));
 
-        s->excluded_range_count += gs_addr_parse_range(&r->addr, &r->bits, gs_slice_trim(part));
+        s->excluded_range_count += is_valid;
+        s->omits_exclusions |= !is_valid && gs_slice_trim(part).len > 0;
     }
 }
 
