@@ -465,8 +465,26 @@ def test_updates_crashes_and_the_end(machine):
     machine.node.cli("pods", "uninstall", "--all")
     assert stream.is_proxied and stream.works() and all(reaches(*way) for way in ways) and not machine.has_entry()
     del stream
-    machine.node.stop()
-    assert web.rules() == clean and not client.call(web.ip).is_proxied
+    own, last = next(machine.folder.rglob("pods/active")).resolve(), machine.node.process
+    last.terminate()
+    wait.wait_for("the end of its socket", lambda: not own.exists(), pause_s=0.001)
+    last.send_signal(signal.SIGSTOP)
+    left = web.rules()  # the next parent may start now
+    last.send_signal(signal.SIGCONT)
+    machine.node.wait()
+    assert left == clean and not client.call(web.ip).is_proxied
+
+
+def test_an_update_captures_again_after_an_uninstallation(machine):
+    client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
+    machine.api.put(STRICT)
+    old = machine.run()
+    machine.node.cli("pods", "uninstall")
+    machine.run()
+    wait_for("the guard", web.is_guarded)
+    old.terminate()
+    assert old.wait(DEADLINE_S) == 0
+    assert web.is_guarded() and client.call(web.ip).works()
 
 
 def test_a_machine_that_cannot_capture(machine):

@@ -156,13 +156,13 @@ end(struct parent *p, const char *failure)
 {
     (void)gs_refuse(&p->failure, GS_E_IO, "%s", failure);
     gs_fsm_move(&p->fsm, ENDED);
-    (void)unlink(p->paths.own);
-    gs_listener_close(p->listener);
     close_clients(p);
     close_predecessor(p);
     table_clear(&p->table);
-    if (p->status.is_uninstalled)
+    if (p->status.is_uninstalled && !p->has_retired) /* else the pods belong to the successor */
         (void)!table_clean_others(NULL, &p->failure);
+    (void)unlink(p->paths.own); /* only now may the next parent capture without a hand-over */
+    gs_listener_close(p->listener);
     gs_loop_disarm(p->loop, &p->deadline);
     gs_loop_disarm(p->loop, &p->entry);
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
