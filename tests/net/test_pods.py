@@ -680,6 +680,18 @@ def test_a_service_with_both_families(machine):
         client.ip, client.ip6, client.ip, "192.0.0.8"]
 
 
+def test_what_a_pod_forwards_is_not_captured(machine):
+    """A neighbor sends its packets for db to web, which listens on the same port. It must get the refusal of db."""
+    web, db, plain = Pod(machine, "web").run(), Pod(machine, "db").run(), Pod(machine, "plain", "plain").run()
+    machine.api.put(manifest("PeerAuthentication", "db", {"selector": {"matchLabels": {"app": "db"}}, "mtls": {"mode": "STRICT"}}))
+    machine.run()
+    wait_for("the guard", db.is_guarded)
+    web.inside(sh, "echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding")
+    plain.inside(sh, f"ip route add {db.ip} via {web.ip}; ip route add {db.ip6} via {web.ip6}")
+    assert not reaches(plain, db.ip6)
+    assert not reaches(plain, db.ip) and reaches(plain, web.ip) and reaches(web, db.ip)
+
+
 def test_a_port_that_a_pod_forwards_to_an_inner_network(machine):
     """With the rules of Docker in a pod."""
     client, web, inner = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "inner")

@@ -186,6 +186,10 @@ put_inbound(struct nft *t, const struct pod_plan *p)
     if (p->mode != POD_CAPTURED)
         return;
     accept_ports(t, &p->excluded_inbound, NULL);
+    /* A wildcard listener matches any address. The delivery would then leave as the pod's call. */
+    nft_rule(t);
+    nft_to_other_host(t);
+    nft_accept(t);
     new_connection(t);
     to_listener(t);
     redirect(t, POD_INBOUND_PORT);
