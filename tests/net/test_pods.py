@@ -419,6 +419,17 @@ def test_an_invalid_exclusion_is_reported(machine):
     assert "default/web" in machine.findings()["exclusions"]
 
 
+def test_a_user_of_the_host_cannot_hide_a_pod(machine):
+    with subprocess.Popen(["setpriv", "--reuid", "1000", "unshare", "-Un", "sh", "-c", "echo; read line"],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as impostor:
+        if not impostor.stdout.readline():
+            pytest.skip("users cannot create namespaces")
+        web = Pod(machine, "web").run()
+        private.mount(machine.folder / web.uid, f"/proc/{impostor.pid}/cgroup", None, private.MS_BIND)
+        machine.start()
+        wait_for("the capture", web.is_captured)
+
+
 def test_a_pod_cannot_choose_its_address(machine):
     web = Pod(machine, "web")
     web.inside(sh, "ip address flush dev eth0; ip address add 10.8.0.99/24 dev eth0")

@@ -57,6 +57,7 @@ a_cgroup_names_its_pod(void **state)
         { "0::/kubepods/burstable/pod" HASH "/4be1\n", HASH },            /* a static pod */
         { "0::/kubepods/pod" UID "/4be1/kubepods/pod" HASH "/x\n", UID }, /* a nested cluster */
         { "0::/system.slice/podman.service\n", NULL },
+        { "0::/../../user.slice/user-1000.slice/user@1000.service/pod" UID "\n", NULL },
         { "0::/kubepods.slice/kubepods-burstable.slice\n", NULL },
         { "0::/kubepods/pod" UID "0/4be1\n", NULL },
         { "0::/kubepods/pod/.slice/-.slice\n", NULL },

@@ -35,14 +35,16 @@ read_component(struct gs_slice name, char uid[POD_UID_TEXT])
 }
 
 /* The outermost match counts, because a pod may name the cgroups below its own. Seen from another
- * container, a path may start with "/../..". containerd separates some names with colons. */
+ * container, a path may start with "/../..". containerd separates some names with colons. Users
+ * of the host can name the cgroups below user.slice. */
 bool
 scan_read_cgroup(struct gs_slice text, char uid[POD_UID_TEXT])
 {
     struct gs_slice line, component, name;
 
     while (gs_slice_cut(&text, '\n', &line)) {
-        while (gs_slice_cut(&line, '/', &component)) {
+        while (gs_slice_cut(&line, '/', &component) &&
+               !gs_slice_eq(component, GS_SLICE("user.slice"))) {
             if (gs_slice_cut(&component, ':', &name) && read_component(name, uid))
                 return true;
         }
@@ -102,6 +104,7 @@ on_process(void *arg, const char *name)
     struct walk *w = arg;
     struct scan_item item;
     uint64_t pid;
+    int fd;
 
     if (!gs_slice_to_u64(gs_slice_str(name), &pid))
         return;
@@ -120,6 +123,10 @@ on_process(void *arg, const char *name)
             return;
         }
     }
+    fd = scan_open(&item); /* an older impostor must not hide the pod */
+    if (fd < 0)
+        return;
+    close(fd);
     *GS_VEC_PUSH(&w->scan->found) = item;
 }
 
