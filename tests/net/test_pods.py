@@ -430,6 +430,26 @@ def test_a_user_of_the_host_cannot_hide_a_pod(machine):
         wait_for("the capture", web.is_captured)
 
 
+def test_a_pod_that_is_deleted_during_its_capture(machine):
+    def wait_pods(count):
+        wait_for("the view", lambda: f"{count} pods here" in str(machine.node.api("GET", "check")))
+        machine.api.put(kube.kube_service(f"later{count}"))
+        wait_for("the next batch", lambda: f"later{count}" in str(machine.node.api("GET", "services")))
+
+    parent, web = machine.run(), Pod(machine, "web")
+    plugin = web.add()
+    wait_for("the request", lambda: sh(f"ls -l /proc/{parent.pid}/fd || true").count("net:") == 2)  # one is the host's
+    parent.send_signal(signal.SIGSTOP)
+    machine.api.put(web.manifest)
+    wait_pods(1)
+    machine.api.delete(web.manifest)
+    wait_pods(0)
+    parent.send_signal(signal.SIGCONT)
+    plugin.kill()
+    plugin.wait()
+    machine.node.cli("pods", "uninstall")
+
+
 def test_a_pod_cannot_choose_its_address(machine):
     web = Pod(machine, "web")
     web.inside(sh, "ip address flush dev eth0; ip address add 10.8.0.99/24 dev eth0")

@@ -426,8 +426,11 @@ table_forget(struct table *t, const char *uid)
 {
     struct pod *p = find(t, uid);
 
-    if (p)
-        drop(p);
+    if (!p)
+        return;
+    close_box(p);
+    report(p); /* an earlier report may still be on its way, and would bring the pod back */
+    drop(p);
 }
 
 /* ---- the plugin ---- */
