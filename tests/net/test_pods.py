@@ -67,6 +67,20 @@ def test_the_plugin_in_an_empty_chroot(tmp_path):
     assert run("FUTURE")[1]["code"] == 4
 
 
+def test_the_plugin_asks_the_next_parent_about_an_unknown_pod(tmp_path):
+    start, unknown = 4, 10
+    config = {"cniVersion": "1.0.0", "socket": str(tmp_path / "parent"), "namespaces": "/none", "prevResult": RESULT}
+    env = {"CNI_COMMAND": "ADD", "CNI_NETNS": "/proc/self/ns/net", "CNI_ARGS": f"K8S_POD_UID={uuid.uuid4()}"}
+    with socket.create_server(config["socket"], family=socket.AF_UNIX) as parents, ThreadPoolExecutor(1) as thread:
+        parents.settimeout(DEADLINE_S)
+        plugin = thread.submit(subprocess.run, PLUGIN, input=json.dumps(config), text=True, capture_output=True, env=env)
+        for reply in unknown, start:
+            with parents.accept()[0] as s:
+                s.recv(100)
+                s.sendall(struct.pack("II", 0, reply))
+        assert plugin.result().returncode == 0
+
+
 # ---- a machine with pods ----
 
 

@@ -244,7 +244,7 @@ become_active(struct parent *p)
     on_entry(&p->entry);
 }
 
-/* Disconnects the waiting plugins. Those of meshed pods connect again, and reach the new parent. */
+/* Disconnects the waiting plugins. They connect again, and reach the new parent. */
 static void
 retire(struct parent *p)
 {

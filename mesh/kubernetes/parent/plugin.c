@@ -175,7 +175,7 @@ fail(struct gs_slice config, unsigned code, const char *message, const char *det
     return 1;
 }
 
-/* For a meshed pod, reconnects when the connection ends: a new parent may have taken over. */
+/* If the pod may be meshed, reconnects when the connection ends: a new parent may take over. */
 static bool
 is_cleared(struct request *r)
 {
@@ -188,9 +188,9 @@ is_cleared(struct request *r)
         return false;
     }
     while (!ask(r, netns)) {
-        (void)poll(NULL, 0, r->is_meshed ? RETRY_MS : 0);
-        if (!r->is_meshed || left_ms(r) == 0)
+        if ((!r->is_meshed && !r->is_unknown) || left_ms(r) == 0)
             return false;
+        (void)poll(NULL, 0, RETRY_MS);
     }
     return true;
 }
