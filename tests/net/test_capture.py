@@ -555,6 +555,16 @@ def test_the_guard(mesh, reaches, capture):
     shutil.rmtree("/etc/ssh")
 
 
+def test_the_guard_of_an_instance_at_an_anycast_address(mesh, reaches, capture):
+    sh("ip address add 10.9.2.1/32 dev lo")
+    with socket.create_server(("0.0.0.0", 8006), backlog=1024):
+        node = mesh.node([tcp("any", 1, "10.9.2.1:8006")], capture={"guard": True})
+        assert reaches(HERE, 8006)
+        capture.start(node.socket)
+        wait_for("the guard", lambda: not reaches(HERE, 8006))
+    sh("ip address delete 10.9.2.1/32 dev lo")
+
+
 def test_sshd_may_move_to_a_guarded_port(mesh, reaches, capture):
     node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)],
                      capture={"guard": True}, start=False).start()

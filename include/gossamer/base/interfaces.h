@@ -12,6 +12,7 @@ struct gs_interface { /* one address of an interface that is up */
 /* Writes at most `max` and returns their number. Omits the loopback interface and link-local
  * addresses. */
 size_t gs_interfaces_list(struct gs_interface *out, size_t max);
+size_t gs_interfaces_list_all(struct gs_interface *out, size_t max); /* omits none */
 /* The source address for packets to `to`, with port 0. Sends nothing. False: there is no route. */
 bool gs_interfaces_route(const struct gs_addr *to, struct gs_addr *out);
 

@@ -21,8 +21,8 @@ is_link_local(const struct gs_addr *a)
                           : a->ip[0] == 0xfe && (a->ip[1] & 0xc0) == 0x80;
 }
 
-size_t
-gs_interfaces_list(struct gs_interface *out, size_t max)
+static size_t
+list_addresses(struct gs_interface *out, size_t max, bool all)
 {
     struct ifaddrs *list;
     size_t count = 0;
@@ -30,14 +30,26 @@ gs_interfaces_list(struct gs_interface *out, size_t max)
     if (getifaddrs(&list) != 0)
         return 0;
     for (const struct ifaddrs *i = list; i && count < max; i = i->ifa_next) {
-        if (!i->ifa_addr || (i->ifa_flags & IFF_LOOPBACK) || !(i->ifa_flags & IFF_UP) ||
+        if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) ||
             gs_addr_from_sockaddr(&out[count].address, i->ifa_addr) != GS_E_OK ||
-            is_link_local(&out[count].address))
+            (!all && ((i->ifa_flags & IFF_LOOPBACK) || is_link_local(&out[count].address))))
             continue;
         (void)snprintf(out[count++].name, sizeof(out->name), "%s", i->ifa_name);
     }
     freeifaddrs(list);
     return count;
+}
+
+size_t
+gs_interfaces_list(struct gs_interface *out, size_t max)
+{
+    return list_addresses(out, max, false);
+}
+
+size_t
+gs_interfaces_list_all(struct gs_interface *out, size_t max)
+{
+    return list_addresses(out, max, true);
 }
 
 /* Connecting a datagram socket sends no packets. */

@@ -84,7 +84,7 @@ guard_host_read(struct guard_host *h, struct gs_why *why)
         error = list_listeners(fd, AF_INET6, h);
     if (fd >= 0)
         (void)close(fd);
-    for (size_t i = gs_interfaces_list(all, INTERFACES_MAX); i-- > 0;)
+    for (size_t i = gs_interfaces_list_all(all, INTERFACES_MAX); i-- > 0;)
         *GS_VEC_PUSH(&h->addresses) = all[i].address;
     gs_free(all);
     h->is_unknown = error != 0;

@@ -18,7 +18,7 @@ struct guard_listener {
 
 struct guard_host {                          /* what this machine has now; zeroed at first */
     GS_VEC(struct guard_listener) listeners; /* of TCP */
-    GS_VEC(struct gs_addr) addresses;        /* without link-local ones and those of lo */
+    GS_VEC(struct gs_addr) addresses;        /* of all interfaces that are up */
     bool is_unknown;                         /* the listeners could not be read */
 };
 

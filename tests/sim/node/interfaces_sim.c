@@ -11,6 +11,12 @@ gs_interfaces_list(struct gs_interface *out, size_t max)
     return 1;
 }
 
+size_t
+gs_interfaces_list_all(struct gs_interface *out, size_t max)
+{
+    return gs_interfaces_list(out, max);
+}
+
 bool
 gs_interfaces_route(const struct gs_addr *to, struct gs_addr *out)
 {
