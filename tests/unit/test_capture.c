@@ -335,6 +335,7 @@ the_ports_of_sshd_are_found(void **state)
     (void)state;
     guard_scan_ssh(
         GS_SLICE("#Port 100\nport\t1 # Port 101\nListenAddress [::1]:2\nMaxStartups 102\n"
+                 "ListenAddress fd00::105\n"
                  "ListenAddress 10.0.0.103\nListenStream=\nListenStream=0.0.0.0:3\n"),
         &ports);
     guard_scan_ssh(GS_SLICE("sshd\0-p\0"

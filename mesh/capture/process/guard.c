@@ -255,14 +255,16 @@ next_word(struct gs_slice *rest)
     return gs_slice(rest->ptr - (end - start), end - start);
 }
 
-/* "2222" or "10.0.0.1:2222" */
+/* "2222", "10.0.0.1:2222" or "[::1]:2222"; but "fd00::80" has no port */
 static void
 add_port(struct guard_ports *out, struct gs_slice text)
 {
+    ptrdiff_t colon = gs_slice_rfind(text, ':');
     uint64_t port;
 
-    if (gs_slice_to_u64(gs_slice_from(text, (size_t)(gs_slice_rfind(text, ':') + 1)), &port) &&
-        port <= UINT16_MAX)
+    if (colon != gs_slice_find(text, ':') && text.ptr[colon - 1] != ']')
+        return;
+    if (gs_slice_to_u64(gs_slice_from(text, (size_t)(colon + 1)), &port) && port <= UINT16_MAX)
         mark(out, (uint16_t)port);
 }
 
