@@ -694,6 +694,10 @@ def test_check_names_a_missing_kernel_module(mesh, capture):
     assert "the kernel lacks nft_tprozy" in wait_for("the finding", lambda: findings(node).get("rules"))
     wait_for("the guard", lambda: "dport 8007" in sh("nft list ruleset"))
     assert not names()
+    node.config["capture"] = {"guard": False}
+    node.write()
+    node.signal("HUP")
+    wait_for("the end of the guard", lambda: "dport 8007" not in sh("nft list ruleset"))
 
 
 def test_the_example(tmp_path):

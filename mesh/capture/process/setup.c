@@ -117,12 +117,15 @@ static void
 apply_table(struct setup *s, unsigned with)
 {
     struct gs_why why;
-    gs_err e = write_table(s, with, &why);
+    gs_err e = write_table(s, with, &why), last = e;
 
-    if (e == GS_E_UNSUPPORTED && with == (WITH_CAPTURE | WITH_GUARD) &&
-        write_table(s, WITH_CAPTURE, NULL) != GS_E_OK)
-        (void)write_table(s, WITH_GUARD, NULL);
-    s->table_stale = e != GS_E_OK && e != GS_E_UNSUPPORTED;
+    if (last == GS_E_UNSUPPORTED && with == (WITH_CAPTURE | WITH_GUARD)) {
+        last = write_table(s, WITH_CAPTURE, NULL);
+        last = last == GS_E_UNSUPPORTED ? write_table(s, WITH_GUARD, NULL) : last;
+    }
+    if (last == GS_E_UNSUPPORTED) /* the kernel has kept the former rules */
+        last = write_table(s, 0, NULL);
+    s->table_stale = last != GS_E_OK && last != GS_E_UNSUPPORTED;
     (void)report(s, SETUP_RULES, e, &why);
 }
 
