@@ -63,17 +63,41 @@ add_usage(struct usage *u, const struct tree *row)
     add_histogram(&u->first_token, text_of(row, "first_token"));
 }
 
-/* The subset "1-2-0" and the label "1.2.0" are the same version. */
-static struct version_figures *
-version_named(struct comparison *c, struct gs_slice name, struct gs_slice label)
+static bool
+is_subset_of(struct comparison *c, const char *subset, const char *label)
 {
-    bool is_label = gs_slice_eq(versions_subset(label, c->arena), name);
-    const char *text = gs_arena_strdup(c->arena, is_label ? label : name);
-    size_t at = GS_VEC_LOWER_BOUND(&c->versions, v, strverscmp(v->name, text) < 0);
+    return gs_slice_eq(versions_subset(gs_slice_str(label), c->arena), gs_slice_str(subset));
+}
 
-    if (at == c->versions.count || strcmp(c->versions.items[at].name, text) != 0)
-        *GS_VEC_INSERT(&c->versions, at) =
-            (struct version_figures){ text, gs_arena_strdup(c->arena, label) };
+/* The subset "1-2-0" and the label "1.2.0" are the same version. Requests that found no instance
+ * have only the subset. is_service: the name is that of a service, which has one spelling. */
+static struct version_figures *
+version_named(struct comparison *c, struct gs_slice name, struct gs_slice label, bool is_service)
+{
+    bool is_label = !is_service && gs_slice_eq(versions_subset(label, c->arena), name);
+    const char *text = gs_arena_strdup(c->arena, is_label ? label : name);
+    struct version_figures new = { text, gs_arena_strdup(c->arena, label) };
+    size_t at;
+
+    for (size_t i = 0; i < c->versions.count; i++) {
+        struct version_figures *v = &c->versions.items[i];
+
+        if (strcmp(v->name, text) == 0 ||
+            (!is_service && label.len == 0 && is_subset_of(c, text, v->name)))
+            return v;
+    }
+    for (size_t i = 0; !is_service && i < c->versions.count; i++) {
+        const struct version_figures *v = &c->versions.items[i];
+
+        if (v->label && !v->label[0] && is_subset_of(c, v->name, text)) {
+            new = *v;
+            new.name = text;
+            GS_VEC_REMOVE(&c->versions, i);
+            break;
+        }
+    }
+    at = GS_VEC_LOWER_BOUND(&c->versions, v, strverscmp(v->name, text) < 0);
+    *GS_VEC_INSERT(&c->versions, at) = new;
     return &c->versions.items[at];
 }
 
@@ -88,7 +112,7 @@ compare_add_requests(struct comparison *c, const struct tree *row, const char *a
         c->unversioned += number_of(row, "requests");
         return;
     }
-    v = version_named(c, name, label);
+    v = version_named(c, name, label, as != NULL);
     if (v->label && !v->label[0]) /* requests that found no instance have no label */
         v->label = gs_arena_strdup(c->arena, label);
     else if (v->label && label.len > 0 && !gs_slice_eq(label, gs_slice_str(v->label)))

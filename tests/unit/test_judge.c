@@ -12,6 +12,7 @@
 
 #include <gossamer/base/rng.h>
 
+#include "mesh/config/json.h"
 #include "mesh/rollout/compare.h"
 #include "mesh/rollout/judge.h"
 
@@ -364,6 +365,47 @@ a_braked_canary_is_not_promoted(void **state)
     assert_int_equal(judge(&in).action, JUDGE_WAIT);
 }
 
+static const struct tree *
+rows_of(struct gs_arena *arena, const char *json)
+{
+    struct gs_problems problems;
+    struct tree *rows;
+
+    gs_problems_init(&problems);
+    assert_int_equal(tree_parse_json(gs_slice_str(json), NULL, arena, &rows, &problems), GS_E_OK);
+    gs_problems_fini(&problems);
+    return rows;
+}
+
+static void
+requests_without_an_instance_count_for_their_version(void **state)
+{
+    const struct tree *rows;
+    struct gs_arena arena;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    rows = rows_of(&arena, "[{\"version\":\"1-2-0\",\"requests\":3},"
+                           "{\"version\":\"1-2-0\",\"label\":\"1.2.0\",\"requests\":4}]");
+    for (size_t first = 0; first < 2; first++) {
+        struct comparison c = { &arena };
+
+        compare_add_requests(&c, rows->items[first], NULL);
+        compare_add_requests(&c, rows->items[!first], NULL);
+        assert_true(c.versions.count == 1 && c.versions.items[0].requests == 7);
+        assert_string_equal(c.versions.items[0].name, "1.2.0");
+        compare_fini(&c);
+        c = (struct comparison){ &arena };
+        compare_add_requests(&c, rows->items[0], first ? "web.new" : "web-new");
+        compare_add_requests(&c, rows->items[0], first ? "web-new" : "web.new");
+        compare_add_requests(&c, rows->items[1], "1-2-0");
+        compare_add_requests(&c, rows->items[0], "1-2-0");
+        assert_int_equal(c.versions.count, 3);
+        compare_fini(&c);
+    }
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
@@ -374,6 +416,7 @@ main(void)
         cmocka_unit_test(each_kind_of_harm_rolls_back),
         cmocka_unit_test(intervals_cover_the_true_difference),
         cmocka_unit_test(a_verdict_needs_a_difference_that_matters),
+        cmocka_unit_test(requests_without_an_instance_count_for_their_version),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
