@@ -181,15 +181,12 @@ shares_differ(struct step_count a, struct step_count b)
                0.02 + 4 * sqrt(share * (1 - share) * (1 / a.all + 1 / b.all));
 }
 
-double
-compare_last_change(const struct tree *rows)
+static double
+last_change_of(const struct tree *rows, struct gs_slice version)
 {
     struct step_count stretch = { 0 };
-    struct gs_slice version = GS_SLICE("");
     double changed_s = 0;
 
-    for (size_t i = 0; i < rows->count && version.len == 0; i++)
-        version = text_of(rows->items[i], "version");
     for (size_t at = 0; at < rows->count;) {
         struct step_count s = next_step(rows, &at, version);
 
@@ -200,6 +197,25 @@ compare_last_change(const struct tree *rows)
         stretch.all += s.all;
         stretch.of_version += s.of_version;
     }
+    return changed_s;
+}
+
+double
+compare_last_change(const struct tree *rows)
+{
+    GS_VEC(struct gs_slice) seen = { NULL };
+    double changed_s = 0;
+
+    for (size_t i = 0; i < rows->count; i++) {
+        struct gs_slice version = text_of(rows->items[i], "version");
+        size_t at = GS_VEC_LOWER_BOUND(&seen, v, gs_slice_cmp(*v, version) < 0);
+
+        if (version.len == 0 || (at < seen.count && gs_slice_eq(seen.items[at], version)))
+            continue;
+        *GS_VEC_INSERT(&seen, at) = version;
+        changed_s = fmax(changed_s, last_change_of(rows, version));
+    }
+    gs_free(seen.items);
     return changed_s;
 }
 

@@ -49,8 +49,8 @@ void compare_add_requests(struct comparison *c, const struct tree *row, const ch
 /* A row of the service's own calls, by caller_version. Add these last. */
 void compare_add_calls(struct comparison *c, const struct tree *row, const char *as);
 
-/* rows: requests by time and version. Returns the time of the last step in which the share of one
- * version changed, namely the first one in the rows; 0: it never did. */
+/* rows: requests by time and version. Returns the time of the last step in which the share of a
+ * version changed; 0: none did. */
 double compare_last_change(const struct tree *rows);
 
 double compare_value(const struct comparison *c, size_t version, enum metric m); /* NaN: none */

@@ -406,6 +406,25 @@ requests_without_an_instance_count_for_their_version(void **state)
     gs_arena_fini(&arena);
 }
 
+#define SHARE(time, version, requests)                                                             \
+    "{\"time\":" #time ",\"version\":\"" #version "\",\"requests\":" #requests "}"
+
+static void
+a_change_of_any_share_is_noticed(void **state)
+{
+    struct gs_arena arena;
+    const struct tree *rows;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    /* clang-format off */
+    rows = rows_of(&arena, "[" SHARE(10, a, 500) "," SHARE(10, b, 450) "," SHARE(10, c, 50) ","
+                               SHARE(20, a, 500) "," SHARE(20, b, 50) "," SHARE(20, c, 450) "]");
+    /* clang-format on */
+    assert_true(compare_last_change(rows) == 20);
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
@@ -416,6 +435,7 @@ main(void)
         cmocka_unit_test(each_kind_of_harm_rolls_back),
         cmocka_unit_test(intervals_cover_the_true_difference),
         cmocka_unit_test(a_verdict_needs_a_difference_that_matters),
+        cmocka_unit_test(a_change_of_any_share_is_noticed),
         cmocka_unit_test(requests_without_an_instance_count_for_their_version),
     };
 
