@@ -356,6 +356,7 @@ sampler_carried(const struct sampler_source *from, sample_cb each, void *arg)
             tally_put(&t, TALLY_SENT, c->tcp[STAT_TCP_SENT]);
             tally_put(&t, TALLY_PLAINTEXT, c->plaintext);
             tally_put(&t, TALLY_OPENED, opened);
+            tally_put(&t, TALLY_CLOSED, c->tcp[STAT_TCP_CLOSED]);
             tally_put(&t, TALLY_CLOSED_MS, c->tcp[STAT_TCP_CLOSED_MS]);
             if (c->active > 0 || opened > 0)
                 each(arg, &(struct sample){ key_of(l, c), &t, c->active,

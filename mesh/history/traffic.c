@@ -69,6 +69,7 @@ enum count {
     OUTPUT_SQUARES,
     RECENT,
     RECENT_FAILED, /* or cancelled */
+    CLOSED,        /* sent even if it is 0, because only version 0.2.0 leaves it out */
     CLOSED_MS,
     MILLI_RPS,
     SECURED,   /* REQUESTS and OPEN, unless there was plaintext */
@@ -111,6 +112,7 @@ static const struct {
     { "output_squares", TALLY_SQUARES + TOKENS_OUTPUT, AS_SAMPLES },
     { "recent", DERIVED, 0 },
     { "recent_failed", DERIVED, 0 },
+    { "closed", TALLY_CLOSED, 0 },
     { "closed_ms", TALLY_CLOSED_MS, 0 },
     { "milli_rps", DERIVED, 0 },
     { "secured_requests", DERIVED, 0 },
@@ -403,6 +405,8 @@ traffic_merge(struct traffic *t, const struct tree *row)
     const uint64_t limit = UINT64_C(1) << 48;
     struct row_key key = { .port = number_of(text_of(tree_find(row, "port")), limit),
                            .time_s = number_of(text_of(tree_find(row, "time")), limit) };
+    uint64_t opened = number_of(text_of(tree_find(row, "connections")), limit);
+    uint64_t open = number_of(text_of(tree_find(row, "open_connections")), limit);
     struct row *r;
 
     settle(t);
@@ -414,6 +418,8 @@ traffic_merge(struct traffic *t, const struct tree *row)
     for (unsigned k = 0; k < COUNTS; k++) /* sums of squares are larger */
         r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)),
                                   counts[k].shown == AS_SAMPLES ? INT64_MAX : limit);
+    if (!tree_find(row, "closed") && opened > open)
+        r->counts[CLOSED] += opened - open;
     for (enum list k = 0; k < LISTS; k++) {
         const struct tree *map = tree_find(row, list_names[k]);
 
@@ -485,10 +491,9 @@ write_rates(const struct traffic *t, const struct row *r, struct json_out *j)
         json_kbool(j, "secured",
                    r->counts[PLAINTEXT] == 0 &&
                        r->counts[SECURED] == r->counts[REQUESTS] + r->counts[OPEN]);
-    if (r->counts[CONNECTIONS] > r->counts[OPEN])
+    if (r->counts[CLOSED] > 0)
         json_kdouble(j, "connection_mean_ms",
-                     (double)r->counts[CLOSED_MS] /
-                         (double)(r->counts[CONNECTIONS] - r->counts[OPEN]));
+                     (double)r->counts[CLOSED_MS] / (double)r->counts[CLOSED]);
     (void)snprintf(rate, sizeof(rate), "%.6g",
                    all > (double)bad ? 1 - (double)bad / all : all == 0);
     json_key(j, "success_rate");
@@ -516,7 +521,9 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
     if (has_key(t, SERVICE))
         json_ku64(j, "port", r->key.port);
     for (unsigned k = 0; k < COUNTS; k++) {
-        if (for_node ? r->counts[k] > 0 : (counts[k].shown & shown) != 0)
+        bool is_sent = r->counts[k] > 0 || (k == CLOSED && r->counts[CONNECTIONS] > 0);
+
+        if (for_node ? is_sent : (counts[k].shown & shown) != 0)
             json_ku64(j, counts[k].name, r->counts[k]);
     }
     if (for_node || (shown & AS_SAMPLES))

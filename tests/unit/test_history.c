@@ -408,12 +408,51 @@ tools_and_requests_are_never_added_up(void **state)
     gs_problems_fini(&problems);
 }
 
+static void
+older_connections_do_not_change_the_mean_duration(void **state)
+{
+    struct traffic *t = traffic_new(0), *other = traffic_new(TRAFFIC_FOR_NODE);
+    struct tally period = { NULL };
+    struct gs_problems problems;
+    struct gs_arena arena;
+    struct json_out j;
+    struct gs_buf out;
+    struct tree *row;
+
+    (void)state;
+    gs_problems_init(&problems);
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_buf_init(&out, 4096);
+    json_init(&j, &out);
+    tally_put(&period, TALLY_OPENED, 11); /* on the other node, none of them closes */
+    traffic_add(other, &(struct traffic_input){ "o", &(struct sample){ .tally = &period },
+                                                TRAFFIC_COUNTS });
+    traffic_write(other, &j);
+    assert_int_equal(tree_parse_json(gs_buf_slice(&out), NULL, &arena, &row, &problems), GS_E_OK);
+    tally_put(&period, TALLY_CLOSED, 11);
+    tally_put(&period, TALLY_CLOSED_MS, 1100);
+    traffic_add(t, &(struct traffic_input){ "n", &(struct sample){ .tally = &period, .open = 10 },
+                                            TRAFFIC_COUNTS });
+    traffic_merge(t, row);
+    gs_buf_clear(&out);
+    json_init(&j, &out);
+    traffic_write(t, &j);
+    assert_non_null(strstr(gs_buf_cstr(&out), "\"connection_mean_ms\":100"));
+    gs_buf_fini(&out);
+    gs_arena_fini(&arena);
+    gs_problems_fini(&problems);
+    gs_free(period.items);
+    traffic_free(other);
+    traffic_free(t);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(reasons_have_distinct_ids_that_never_change),
         cmocka_unit_test(a_bucket_may_wrap_around),
+        cmocka_unit_test(older_connections_do_not_change_the_mean_duration),
         cmocka_unit_test(an_hour_is_fine_and_a_day_is_coarse),
         cmocka_unit_test(the_quietest_series_are_merged_but_no_version_of_a_split),
         cmocka_unit_test(if_merging_is_not_enough_the_oldest_steps_go),
