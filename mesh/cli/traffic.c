@@ -164,7 +164,7 @@ fetch(struct ask *a, const char *view, const char *service)
 /* ---- what a default table leaves out ---- */
 
 struct counts {
-    double requests, failed, client_errors, open;
+    double requests, failed, client_errors, cancelled, open, retries;
 };
 
 struct sides { /* of one port of a service */
@@ -201,19 +201,31 @@ add_row(struct sides *s, const struct tree *row)
         return;
     s->has_outbound = s->has_outbound || is_outbound;
     c->requests += ask_number(row, "requests") + retries + ask_number(row, "active");
-    c->failed += ask_number(row, "failed") + retries;
-    c->client_errors += ask_number(row, "client_errors") + retries;
+    c->failed += ask_number(row, "failed");
+    c->client_errors += ask_number(row, "client_errors");
+    c->cancelled += ask_number(row, "cancelled");
+    c->retries += retries;
     c->open += ask_number(row, "open_connections");
 }
 
 /* With a margin, because the nodes do not count at the same instant. */
+static double
+excess(double inbound, double outbound)
+{
+    return inbound > 1.1 * outbound ? inbound - 1.1 * outbound : 0;
+}
+
+/* Each retry explains one attempt that did not succeed. So does a request that timed out, which the
+ * instance counts as cancelled. */
 static bool
 has_other_callers(const struct sides *s)
 {
-    return s->inbound.requests > 1.1 * s->outbound.requests + 10 ||
-           s->inbound.failed > 1.1 * s->outbound.failed + 2 ||
-           s->inbound.client_errors > 1.1 * s->outbound.client_errors + 2 ||
-           s->inbound.open > 1.1 * s->outbound.open + 2;
+    const struct counts *in = &s->inbound, *out = &s->outbound;
+    double unexplained = excess(in->client_errors, out->client_errors) +
+                         excess(in->failed + in->cancelled, out->failed + out->cancelled);
+
+    return excess(in->requests, out->requests) > 10 || excess(unexplained, out->retries) > 2 ||
+           excess(in->failed, out->failed + out->retries) > 2 || excess(in->open, out->open) > 2;
 }
 
 static void

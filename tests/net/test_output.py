@@ -56,10 +56,16 @@ def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
     assert len(table(cli("stat", "-o", "wide", *stub({"stat": rows}))[0])) == 4
 
 
-@pytest.mark.parametrize("more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 50}, {"open_connections": 5}])
+@pytest.mark.parametrize("more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 50}, {"open_connections": 5}, {"cancelled": 5}])
 def test_stat_shows_what_callers_outside_the_mesh_get(stub, more):
     rows = [traffic("web", "outbound", 1000, active=20, client_errors=20), traffic("web", "inbound", 1000) | more]
     assert [r["DIRECTION"] for r in table(cli("stat", *stub({"stat": rows}))[0])] == ["outbound", "inbound"]
+
+
+@pytest.mark.parametrize("client_errors, count", [(0, 1), (40, 2)])
+def test_a_retry_explains_only_one_inbound_error(stub, client_errors, count):
+    rows = [traffic("web", "outbound", 1000, retries=50), traffic("web", "inbound", 1050, failed=50, client_errors=client_errors)]
+    assert len(table(cli("stat", *stub({"stat": rows}))[0])) == count
 
 
 @pytest.mark.parametrize("command", ["stat", "edges"])
