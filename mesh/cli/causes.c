@@ -20,7 +20,7 @@
 enum harm {
     HARM_FAILED,  /* the caller got a failure */
     HARM_RELAYED, /* likewise, but failed calls of the service can explain that */
-    HARM_RETRIED, /* another attempt succeeded */
+    HARM_RETRIED, /* a later attempt did not fail */
     HARM_CALLER,  /* a 4xx response, or the caller gave up */
 };
 
@@ -80,7 +80,7 @@ service_of(struct gs_arena *a, const struct tree *request)
 
 /* "503 UF: connection refused" */
 static const char *
-outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, enum harm harm)
+outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, const char *sequel)
 {
     const char *status = ask_number(t, "status") > 0 ? ask_text(t, "status") : "";
     const char *flag = has_flag(t) ? ask_text(t, "flag") : "";
@@ -89,7 +89,7 @@ outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, enum 
     return gs_arena_printf(a, "%s%s%s%s%.*s%s", status, status[0] && flag[0] ? " " : "", flag,
                            status[0] || flag[0] ? ": " : "",
                            (int)(instance ? (size_t)(instance - reason) : strlen(reason)), reason,
-                           harm == HARM_RETRIED ? "; another attempt succeeded" : "");
+                           sequel);
 }
 
 static void
@@ -107,11 +107,14 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
         .harm = is_failure(request) ? HARM_FAILED : is_last ? HARM_CALLER : HARM_RETRIED,
         .may_be_relayed = !has_flag(outcome) || ask_is(outcome, "flag", "UT"),
     }, *cause;
+    bool has_succeeded = ask_number(request, "status") < 400 && !has_flag(request);
     uint64_t time_ms = 0;
 
     if (reason || has_flag(outcome) || ask_number(outcome, "status") >= 400) {
         new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
-                                new.harm);
+                                new.harm != HARM_RETRIED ? ""
+                                : has_succeeded          ? "; another attempt succeeded"
+                                                         : "; it was retried");
     } else if (attempt == request && ask_text(request, "retried")) { /* 0.2.0 has only this text */
         new.harm = HARM_RETRIED;
         new.instance = new.node = "-";

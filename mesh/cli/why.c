@@ -116,14 +116,14 @@ static int
 fetch(struct ask *a, const char *id, const struct list_period *period)
 {
     const char *path = ask_param(a, list_period_path(a, "/api/v1/why", period), "id", id);
-    const char *dot = given.service && !given.ns ? strrchr(given.service, '.') : NULL;
-    int code = fetch_service(a, path, given.service, given.ns);
+    const char *service = given.service, *ns = given.ns;
+    int code = fetch_service(a, path, service, ns);
 
-    if (code != CLI_GO_ON || !dot || ask_list(a->root, "why")->count > 0)
+    if (code != CLI_GO_ON || !service || !strchr(service, '.') ||
+        ask_list(a->root, "why")->count > 0)
         return code;
-    return fetch_service(
-        a, path, gs_arena_printf(&a->arena, "%.*s", (int)(dot - given.service), given.service),
-        dot + 1);
+    code = ask_service_name(a, &service, &ns);
+    return code == CLI_GO_ON ? fetch_service(a, path, service, ns) : code;
 }
 
 /* Old failures must not bury the current ones. So they show only if there are no others. */

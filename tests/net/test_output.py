@@ -120,10 +120,17 @@ def test_why_loses_no_cause(stub):
     assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db", "old", "web"]
 
 
+def test_why_claims_no_success_after_a_retry_that_was_refused(stub):
+    records = [record("me", "web", 404, ("web1", 503, "-"), ("web2", 404, "-"))]
+    assert table(cli("why", *stub({"why": records}))[0])[0]["CAUSE"].endswith("; it was retried")
+
+
 def test_why_takes_the_name_that_it_prints(mesh):
     n = mesh.node([service("web", namespace="shop", v1=mesh.app("a"))])
     n.ask(target="/status/500", host="web.shop")
     wait_for("the failure", lambda: "\nweb.shop " in n.cli("why", "--service", "web.shop")[0])
+    for name in ["web.shop.svc.cluster.local"], ["web.shop", "-n", "shop"]:
+        assert "\nweb.shop " in n.cli("why", "--service", *name)[0]
 
 
 def test_why_finds_a_former_service_with_a_dot(stub):
