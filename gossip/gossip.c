@@ -351,7 +351,7 @@ challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
         room.p.probe = (struct wire_probe){ .type = WIRE_ACK, .sequence = p->probe.sequence };
     else if (gossip_flags(g) == 0 && p->echo == 0)
         room.p.pad = GS_SLICE("-"); /* so that the peer may respond with its flags */
-    transmit_packet_as(g, now_ms, o->sender, from, o->format, &room);
+    transmit_packet(g, now_ms, o->sender, from, &room);
     transmit_limit_last(g, before, answered_bytes);
     g->n.challenges++;
 }

@@ -1,4 +1,4 @@
-/* transmit.c - see transmit.h. */
+/* transmit.c - encrypts datagrams and frames, and queues them in the outbox. */
 #include "gossip/transmit.h"
 
 #include <gossamer/base/alloc.h>
@@ -6,8 +6,7 @@
 #include "gossip/core.h"
 
 static char *
-encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p, size_t body_max,
-        size_t *len)
+encrypt(struct gossip *g, const struct wire_packet *p, size_t body_max, size_t *len)
 {
     struct gs_buf body;
     char *bytes;
@@ -15,7 +14,7 @@ encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p
     gs_buf_init(&body, body_max);
     GS_ASSERT(wire_put_packet(&body, p) == GS_E_OK); /* the caller has checked the size */
     bytes = gs_alloc(gs_buf_slice(&body).len + PACKET_OVERHEAD);
-    *len = session_encrypt(g->sessions, format, gs_buf_slice(&body), bytes);
+    *len = session_encrypt(g->sessions, gs_buf_slice(&body), bytes);
     gs_buf_fini(&body);
     return bytes;
 }
@@ -23,8 +22,8 @@ encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p
 /* ---- datagrams ---- */
 
 static void
-queue_packet(struct gossip *g, const struct gs_addr *to, enum packet_format format,
-             const struct session_tokens *t, struct wire_packet *p)
+queue_packet(struct gossip *g, const struct gs_addr *to, const struct session_tokens *t,
+             struct wire_packet *p)
 {
     size_t len;
     char *bytes;
@@ -38,37 +37,22 @@ queue_packet(struct gossip *g, const struct gs_addr *to, enum packet_format form
     p->challenge = t->challenge;
     p->echo = t->echo;
     p->flags |= gossip_flags(g);
-    bytes = encrypt(g, format, p, PACKET_BODY_MAX, &len);
+    bytes = encrypt(g, p, PACKET_BODY_MAX, &len);
     g->n.sent[GOSSIP_DATAGRAM]++;
     g->n.sent_bytes[GOSSIP_DATAGRAM] += len;
     outbox_datagram(&g->outbox, to, bytes, len);
 }
 
 void
-transmit_packet_as(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
-                   enum packet_format format, struct packet_builder *r)
+transmit_packet(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+                struct packet_builder *r)
 {
     struct session_tokens t = session_tokens(g->sessions, now_ms, peer);
 
     if (peer != 0 && (t.challenge != 0 || t.echo != 0) &&
         !(packet_is_empty(r) && r->p.probe.type == 0))
         outbox_keep(&g->outbox, now_ms, peer, to, &r->p);
-    queue_packet(g, to, format, &t, &r->p);
-}
-
-enum packet_format
-transmit_format(const struct gossip *g, uint64_t peer)
-{
-    const struct member *m = members_find_short_id(&g->members, peer);
-
-    return session_format(g->sessions, peer, m ? m->format : PACKET_FORMAT_2);
-}
-
-void
-transmit_packet(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
-                struct packet_builder *r)
-{
-    transmit_packet_as(g, now_ms, peer, to, transmit_format(g, peer), r);
+    queue_packet(g, to, &t, &r->p);
 }
 
 void
@@ -77,7 +61,7 @@ transmit_again(struct gossip *g, uint64_t now_ms, const struct outbox_kept *k,
 {
     struct session_tokens t = session_tokens(g->sessions, now_ms, k->peer);
 
-    queue_packet(g, &k->to, transmit_format(g, k->peer), &t, p);
+    queue_packet(g, &k->to, &t, p);
 }
 
 void
@@ -92,10 +76,9 @@ transmit_limit_last(struct gossip *g, size_t before, size_t max)
 /* ---- streams ---- */
 
 char *
-transmit_encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p,
-                 size_t *len)
+transmit_encrypt(struct gossip *g, const struct wire_packet *p, size_t *len)
 {
-    return encrypt(g, format, p, FRAME_BYTES_MAX - PACKET_OVERHEAD, len);
+    return encrypt(g, p, FRAME_BYTES_MAX - PACKET_OVERHEAD, len);
 }
 
 void

@@ -10,18 +10,12 @@ struct gossip;
 /* Send a datagram. peer is a short id. */
 void transmit_packet(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
                      struct packet_builder *r);
-/* The same in a given format, for a response to a session that is not verified. */
-void transmit_packet_as(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
-                        enum packet_format format, struct packet_builder *r);
 /* Send a kept datagram with new tokens. p: its decoded body. */
 void transmit_again(struct gossip *g, uint64_t now_ms, const struct outbox_kept *k,
                     struct wire_packet *p);
 /* If a packet was queued since the outbox had `before` items and is longer than `max`, drop it. */
 void transmit_limit_last(struct gossip *g, size_t before, size_t max);
-/* The format that this peer reads. */
-enum packet_format transmit_format(const struct gossip *g, uint64_t peer);
 
 /* Encrypt a frame (the caller owns it), and send one (takes ownership). */
-char *transmit_encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p,
-                       size_t *len);
+char *transmit_encrypt(struct gossip *g, const struct wire_packet *p, size_t *len);
 void transmit_frame(struct gossip *g, uint32_t stream, char *bytes, size_t len);

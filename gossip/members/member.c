@@ -560,7 +560,6 @@ member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
     m->address = n.address;
     m->name = n.name;
     m->meta = n.meta;
-    m->format = n.has_format_2 ? PACKET_FORMAT_2 : PACKET_FORMAT_1;
     m->removing = false;
     member_hot(&g->members, m)->has_record = true;
     if (!was_placed && member_is_live(&g->members, m))

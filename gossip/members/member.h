@@ -46,7 +46,6 @@ struct member {
     uint64_t renew_ms;                    /* when direct_quota starts again */
     uint32_t srtt_us, rttvar_us;          /* RFC 6298; 0: not measured */
     uint8_t reported_state;               /* state in the last event */
-    uint8_t format;                       /* enum packet_format, according to its record */
     uint8_t account;                      /* that admitted it, + 1 (admission.c); 0: settled */
     bool proven;                          /* it has responded to this process */
     bool had_left;               /* according to the disk; used while its state is unknown */

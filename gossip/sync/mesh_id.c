@@ -8,12 +8,12 @@
  * id is provisional for a while: see mesh_id_reunite(). After that, no packet changes the id of a
  * node with policy.
  *
- * Nodes of the previous version have no id and fit every mesh. */
+ * A node without an id fits every mesh. */
 #include "gossip/sync/mesh_id.h"
 
 #include "gossip/core.h"
 
-/* For a mesh that the previous version created. If two of its nodes drew random ids, it would be
+/* For a mesh whose saved state has no id. If two of its nodes drew random ids, it would be
  * split for good. */
 #define INHERITED_ID 1
 #define INHERIT_WAIT_MS 10000 /* for an id that another node may have */
@@ -115,15 +115,14 @@ mesh_id_reunite(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t the
     probe_now(g, now_ms, m); /* so that it returns, too */
 }
 
-/* No member may hold an id that this node has not heard of: all are alive and send format 2. */
+/* No member may hold an id that this node has not heard of: all are alive. */
 static bool
 may_inherit(const struct members *t)
 {
     for (size_t i = 0; i < t->count; i++) {
         const struct member_hot *h = &t->items[i];
 
-        if (h->state != GOSSIP_LEFT &&
-            (h->state != GOSSIP_ALIVE || h->cold->format != PACKET_FORMAT_2))
+        if (h->state != GOSSIP_LEFT && h->state != GOSSIP_ALIVE)
             return false;
     }
     return true;

@@ -115,20 +115,6 @@ streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s)
         probe_stream_done(g, now_ms, stream, false, false);
 }
 
-/* A node of the previous version closes the stream when it gets a frame in format 2. */
-static bool
-retry_in_format_1(struct gossip *g, struct sync *s)
-{
-    if (s->purpose != SYNC_DIGEST || s->state != SYNC_HELLO || s->format == PACKET_FORMAT_1)
-        return false;
-    s->stream = next_stream(&g->syncs);
-    s->format = PACKET_FORMAT_1;
-    s->state = SYNC_CONNECTING;
-    s->sending = false;
-    outbox_open(&g->outbox, s->stream, &s->address);
-    return true;
-}
-
 void
 gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool refused)
 {
@@ -136,7 +122,7 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
     struct gs_addr address;
     bool probe, join;
 
-    if (!s || retry_in_format_1(g, s))
+    if (!s)
         return;
     probe = s->purpose == SYNC_PROBE;
     join = s->join;
@@ -287,13 +273,11 @@ streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s)
 static struct sync *
 open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_purpose purpose)
 {
-    const struct member *m = members_at_address(&g->members, to);
     struct sync *s = take_slot(g, now_ms, purpose);
 
     if (!s)
         return NULL;
     s->address = *to;
-    s->format = m ? transmit_format(g, short_id(&m->id)) : PACKET_FORMAT_2;
     s->state = SYNC_CONNECTING;
     outbox_open(&g->outbox, s->stream, to);
     return s;

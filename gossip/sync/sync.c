@@ -42,7 +42,7 @@ send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
         p->seen_as = s->address;
     p->has_roots = s->purpose != SYNC_PROBE;
     gossip_roots(g, p->roots);
-    bytes = transmit_encrypt(g, s->format, p, &len);
+    bytes = transmit_encrypt(g, p, &len);
     if (!s->sending) {
         s->sending = true;
         transmit_frame(g, s->stream, bytes, len);
@@ -467,7 +467,6 @@ verify_frame(struct gossip *g, uint64_t now_ms, struct sync *s, const struct ses
 
     if (!verified)
         verified = session_stream_verify(g->sessions, now_ms, &s->session, o, &t);
-    s->format = o->format;
     if (verified) {
         sessions_note_key(g->sessions, now_ms, o->key);
         return true;

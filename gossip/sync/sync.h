@@ -43,7 +43,6 @@ struct sync {
     enum sync_state state;
     struct gs_addr address;
     struct session_stream session;
-    enum packet_format format;
     uint64_t since_ms, deadline_ms;
     bool from_member; /* accepted from the host of a member */
     bool sending;     /* a frame is being sent */

@@ -31,7 +31,6 @@ _Static_assert((DERIVED_MAX & (DERIVED_MAX - 1)) == 0, "must be a power of two")
 struct derived {              /* the key derived for one session */
     uint64_t sender, session; /* session 0: none */
     bool valid;               /* false: not derived yet */
-    uint8_t format;           /* enum packet_format */
     uint32_t from;            /* id of the mesh key */
     uint8_t key[CRYPTO_KEY_BYTES];
 };
@@ -70,7 +69,7 @@ struct sessions {
     uint32_t mesh;
     struct crypto_keyring ring;
     uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
-    struct derived own[PACKET_FORMATS];
+    struct derived own;
     uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
     struct gs_rng *rng;
     struct crypto_aead *aead;
@@ -88,11 +87,9 @@ struct sessions {
 static void
 derive(const struct sessions *ss, size_t key, const struct envelope *h, struct derived *out)
 {
-    *out = (struct derived){ .sender = h->sender,
-                             .session = h->session,
-                             .valid = true,
-                             .format = (uint8_t)h->format,
-                             .from = ss->ring.keys[key].id };
+    *out = (struct derived){
+        .sender = h->sender, .session = h->session, .valid = true, .from = ss->ring.keys[key].id
+    };
     envelope_derive(h, ss->ring.keys[key].bytes, out->key);
 }
 
@@ -127,7 +124,7 @@ sessions_set_keys(struct sessions *ss, const struct crypto_keyring *keys)
     memcpy(ss->used_ms, used_ms, sizeof(used_ms));
     ss->ring = *keys;
     explicit_bzero(ss->derived, sizeof(ss->derived));
-    explicit_bzero(ss->own, sizeof(ss->own));
+    explicit_bzero(&ss->own, sizeof(ss->own));
     GS_LIST_EACH(at, &ss->verified) {
         struct derived *d = &GS_LIST_ENTRY(at, struct peer, link)->key;
 
@@ -142,7 +139,7 @@ sessions_renew(struct sessions *ss, uint64_t session)
 {
     GS_ASSERT(session != 0);
     ss->session = session;
-    explicit_bzero(ss->own, sizeof(ss->own));
+    explicit_bzero(&ss->own, sizeof(ss->own));
 }
 
 void
@@ -154,8 +151,7 @@ sessions_set_mesh(struct sessions *ss, uint32_t mesh)
 static bool
 is_key_of(const struct derived *d, const struct envelope *h)
 {
-    return d->valid && d->session == h->session && d->sender == h->sender && d->from == h->key &&
-           d->format == h->format;
+    return d->valid && d->session == h->session && d->sender == h->sender && d->from == h->key;
 }
 
 static struct derived *
@@ -179,7 +175,7 @@ known_key(struct sessions *ss, const struct peer *p, const struct envelope *h)
 static void
 keep_key(struct sessions *ss, struct peer *p, const struct derived *d)
 {
-    if (p && p->key.session == d->session && p->key.format == d->format)
+    if (p && p->key.session == d->session)
         p->key = *d; /* the sender switched to another key of the ring */
     else
         *cache_slot(ss, d->sender, d->session) = *d;
@@ -352,28 +348,18 @@ session_sender(struct gs_slice bytes, uint64_t *sender)
     return true;
 }
 
-enum packet_format
-session_format(const struct sessions *ss, uint64_t peer, enum packet_format otherwise)
-{
-    const struct peer *p = peer_find(ss, peer);
-
-    return p && peer_is_verified(p) ? p->key.format : otherwise;
-}
-
 size_t
-session_encrypt(struct sessions *ss, enum packet_format format, struct gs_slice body, char *out)
+session_encrypt(struct sessions *ss, struct gs_slice body, char *out)
 {
-    struct envelope h = { .format = format,
-                          .best = PACKET_FORMAT_2,
-                          .key = ss->ring.keys[0].id,
+    struct envelope h = { .key = ss->ring.keys[0].id,
                           .mesh = ss->mesh,
                           .sender = ss->short_id,
                           .session = ss->session,
                           .sequence = ++ss->sequence };
 
-    if (!ss->own[format].valid)
-        derive(ss, 0, &h, &ss->own[format]);
-    return envelope_encrypt(ss->aead, &h, ss->own[format].key, ss->hash_key, body, out);
+    if (!ss->own.valid)
+        derive(ss, 0, &h, &ss->own);
+    return envelope_encrypt(ss->aead, &h, ss->own.key, ss->hash_key, body, out);
 }
 
 static bool
@@ -385,9 +371,9 @@ authenticate(struct sessions *ss, struct peer *p, size_t mesh_key, const struct 
     bool good;
 
     if (known)
-        return envelope_decrypt(ss->aead, h, known->key, bytes, plain);
+        return envelope_decrypt(ss->aead, known->key, bytes, plain);
     derive(ss, mesh_key, h, &key);
-    good = envelope_decrypt(ss->aead, h, key.key, bytes, plain);
+    good = envelope_decrypt(ss->aead, key.key, bytes, plain);
     if (good)
         keep_key(ss, p, &key);
     explicit_bzero(&key, sizeof(key));
@@ -404,20 +390,18 @@ is_replay(const struct peer *p, const struct envelope *h, const struct session_s
     return !s && p && p->key.session == h->session && window_has(&p->window, h->sequence);
 }
 
-/* The reason to reject the packet, or GOSSIP_REFUSALS if it is valid. Completes h->key: in
- * format 1, several keys may fit. */
+/* The reason to reject the packet, or GOSSIP_REFUSALS if it is valid. */
 static enum gossip_refusal
-decrypt_body(struct sessions *ss, struct peer *p, struct envelope *h,
+decrypt_body(struct sessions *ss, struct peer *p, const struct envelope *h,
              const struct session_stream *s, struct gs_slice bytes, char *plain)
 {
     enum gossip_refusal refusal = GOSSIP_REFUSAL_KEY;
 
     for (size_t i = 0; i < ss->ring.count; i++) {
-        if (!envelope_names_key(h, ss->ring.keys[i].id))
+        if (h->key != ss->ring.keys[i].id)
             continue;
         if (is_replay(p, h, s))
             return GOSSIP_REFUSAL_REPLAYED;
-        h->key = ss->ring.keys[i].id;
         if (authenticate(ss, p, i, h, bytes, plain))
             return GOSSIP_REFUSALS;
         refusal = GOSSIP_REFUSAL_FORGED;
@@ -460,18 +444,16 @@ session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_strea
     o.refusal = decrypt_body(ss, p, &h, stream, bytes, plain);
     if (o.refusal != GOSSIP_REFUSALS)
         return o;
-    o.body = gs_slice(plain, bytes.len - envelope_overhead(h.format));
+    o.body = gs_slice(plain, bytes.len - PACKET_OVERHEAD);
     o.key = h.key;
     o.mesh = h.mesh;
-    o.format = h.best;
-    o.downgraded = h.format != h.best;
     if (h.sender == ss->short_id) {
         o.refusal = GOSSIP_REFUSAL_OWN;
         return o;
     }
     o.verdict = PACKET_UNVERIFIED;
     o.refusal = GOSSIP_REFUSAL_UNKNOWN;
-    if (!o.downgraded && (stream ? stream->verified : p && p->key.session == h.session)) {
+    if (stream ? stream->verified : p && p->key.session == h.session) {
         o.verdict = PACKET_ACCEPTED;
         mark_received(ss, p, &h, stream);
     }
@@ -540,12 +522,10 @@ start_session(struct sessions *ss, struct peer *p, const struct session_packet *
     struct derived *d = cache_slot(ss, o->sender, o->session);
 
     GS_ASSERT(p->short_id == o->sender);
-    if (d->sender == o->sender && d->session == o->session && d->format == o->format)
+    if (d->sender == o->sender && d->session == o->session)
         p->key = *d;
     else /* evicted from the cache; it will be derived again */
-        p->key = (struct derived){ .sender = o->sender,
-                                   .session = o->session,
-                                   .format = (uint8_t)o->format };
+        p->key = (struct derived){ .sender = o->sender, .session = o->session };
     window_start(&p->window, o->sequence);
     p->received_at = p->verified_at = ++ss->events;
     p->pending = 0;
@@ -573,7 +553,7 @@ handle_unverified(struct sessions *ss, struct peer *p, const struct session_pack
      * first session. */
     bool first = !peer_is_verified(p) && matches(ss, &ss->any_challenge, t->echo);
 
-    if (!o->downgraded && (first || matches(ss, &p->ours, t->echo))) {
+    if (first || matches(ss, &p->ours, t->echo)) {
         start_session(ss, p, o);
         keep_echo(ss, p, t->challenge);
         return true;
@@ -597,8 +577,6 @@ session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet
         return o->verdict == PACKET_UNVERIFIED && handle_unverified(ss, p, o, t);
     if (o->verdict == PACKET_ACCEPTED)
         handle_verified(ss, p, t);
-    else if (o->downgraded && t->challenge != 0)
-        keep_echo(ss, p, t->challenge);
     return false;
 }
 
@@ -661,8 +639,7 @@ static bool
 is_contradicted(const struct peer *p, const struct session_stream *s,
                 const struct session_packet *o)
 {
-    return (s->drawn_at > p->received_at && o->sequence <= p->window.top) ||
-           p->key.format != o->format;
+    return s->drawn_at > p->received_at && o->sequence <= p->window.top;
 }
 
 /* A stream that verifies a session also verifies it for datagrams, unless another session was
@@ -684,7 +661,7 @@ bool
 session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_stream *s,
                       const struct session_packet *o, const struct session_tokens *t)
 {
-    bool news = !s->verified && !o->downgraded && t->echo == s->challenge;
+    bool news = !s->verified && t->echo == s->challenge;
 
     GS_ASSERT(o->verdict != PACKET_REJECTED);
     GS_ASSERT(s->sender == 0 || s->sender == o->sender);

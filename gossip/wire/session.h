@@ -39,12 +39,8 @@ bool session_is_own(const struct sessions *ss, uint64_t session);
 /* The sender in the header, without authentication. False: not a valid packet. */
 bool session_sender(struct gs_slice bytes, uint64_t *sender);
 
-/* Encrypt a body. Writes at most body.len + PACKET_OVERHEAD bytes and returns their number. */
-size_t session_encrypt(struct sessions *ss, enum packet_format format, struct gs_slice body,
-                       char *out);
-/* The format of the peer's verified session, or `otherwise` if it has none. */
-enum packet_format session_format(const struct sessions *ss, uint64_t peer,
-                                  enum packet_format otherwise);
+/* Encrypt a body. Writes body.len + PACKET_OVERHEAD bytes and returns their number. */
+size_t session_encrypt(struct sessions *ss, struct gs_slice body, char *out);
 
 enum packet_verdict {
     PACKET_ACCEPTED,   /* from a verified session, not seen before: process it */
@@ -56,12 +52,8 @@ struct session_packet {
     enum packet_verdict verdict;
     enum gossip_refusal refusal;
     uint64_t sender, session, sequence;
-    uint32_t key;              /* id of the mesh key that decrypted it */
-    uint32_t mesh;             /* 0: the sender has no mesh id */
-    enum packet_format format; /* for responses */
-    /* In format 1, although both sides have format 2. It has no mesh id, so it only gets a
-     * challenge. */
-    bool downgraded;
+    uint32_t key;         /* id of the mesh key that decrypted it */
+    uint32_t mesh;        /* 0: the sender has no mesh id */
     struct gs_slice body; /* points into `plain`; unset unless it is authentic */
 };
 

@@ -34,7 +34,7 @@ struct wire_node {
     struct gs_slice name;      /* 1..GOSSIP_NAME_MAX */
     struct gs_addr address;    /* as 4 + 2 or 16 + 2 bytes, network order */
     struct gs_slice meta;      /* 0..GOSSIP_META_MAX */
-    bool has_format_2;         /* of packets (envelope.h) */
+    bool has_format_2;         /* without it, version 0.2.0 sends packets in an older format */
     const uint8_t *public_key; /* NULL: absent */
     struct gs_slice proof;     /* empty: absent */
 };

@@ -201,40 +201,16 @@ decisions_put_metrics(const struct node *n, struct gs_buf *out)
 
 /* ---- warnings ---- */
 
-#define OLD_TEXT "security policy is NOT enforced for instances on nodes with an older version: %s"
-#define OLD_HINT "upgrade these nodes; until then, everybody can call their instances"
-
-static struct check_names
-old_members(const struct node *n)
-{
-    struct check_names names = { .count = 0 };
-    const struct roster_node *r;
-
-    for (size_t at = 0; roster_next(n->peers.members, &at, &r);) {
-        if ((r->state == GOSSIP_ALIVE || r->state == GOSSIP_SUSPECT) && r->inbound.len > 0 &&
-            !r->authorizes)
-            check_names_add(&names, "%.*s", GS_SLICE_FMT(r->name));
-    }
-    return names;
-}
-
 void
 decisions_warn(struct edit *e)
 {
     struct gs_problems *p = &e->problems;
-    struct check_names old;
     bool guards = false;
 
     for (size_t i = 0; i < e->object_count; i++)
         guards = guards || policy_kind_guards(e->objects[i]->kind);
     if (!guards)
         return;
-    old = old_members(e->node);
-    if (old.count > 0)
-        gs_problem_hint(p,
-                        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
-                                        OLD_TEXT, check_names_text(&old)),
-                        OLD_HINT);
     if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF)
         gs_problem_hint(p,
                         gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
@@ -267,15 +243,7 @@ void
 decisions_put_checks(struct check_lines *l, const struct node *n)
 {
     struct recent r = { .now_ms = n->loop->now_ms };
-    struct check_names old = old_members(n);
-    struct model_object o;
-    bool guards = false;
 
-    for (size_t at = 0; !guards && model_next_object(n->model, &at, &o);)
-        guards = policy_kind_guards(o.kind);
-    if (guards && old.count > 0)
-        check_put(l, "security", "authorization", CHECK_ERROR, OLD_HINT, OLD_TEXT,
-                  check_names_text(&old));
     authz_each_count(n->proxy, add_plaintext, &r);
     if (r.clients.count > 0)
         check_put(l, "security", "plaintext_clients", CHECK_WARNING,

@@ -272,7 +272,7 @@ put_dead(struct check *c, const struct tree *members)
 static gs_err
 check_members(struct check *c)
 {
-    struct check_names by_state[STATES] = { 0 }, twins = { 0 }, versions = { 0 }, old = { 0 };
+    struct check_names by_state[STATES] = { 0 }, twins = { 0 }, versions = { 0 };
     gs_err e;
     const struct tree *list = get(c, "/api/v1/members", "members", &e);
 
@@ -291,8 +291,7 @@ check_members(struct check *c)
         if (ask_is(m, "twin", "true"))
             check_names_add(&twins, "%s", name);
         if (version && ask_is(m, "state", "alive") && strcmp(version, build_version()) != 0)
-            check_names_add(strcmp(version, "0.1.0") == 0 ? &old : &versions, "%s has %s", name,
-                            version);
+            check_names_add(&versions, "%s has %s", name, version);
     }
     for (unsigned k = 0; k < STATES; k++)
         c->members[k] = (unsigned)by_state[k].count;
@@ -307,10 +306,6 @@ check_members(struct check *c)
     if (c->twins)
         check_put(&c->lines, "mesh", "names", CHECK_WARNING, "gossamer run --node NAME",
                   "two nodes have the same name: %s", check_names_text(&twins));
-    if (old.count > 0)
-        check_put(&c->lines, "mesh", "incompatible", CHECK_ERROR, "upgrade those nodes",
-                  "this version cannot exchange services with these nodes: %s",
-                  check_names_text(&old));
     if (versions.count > 0)
         check_put(&c->lines, "mesh", "versions", CHECK_WARNING, "gossamer members",
                   "nodes run another version than %s: %s", build_version(),

@@ -172,7 +172,6 @@ read_meta(struct entry *e, const struct gossip_node *g)
     e->n.has_meta = codec_read_meta(e->meta, &e->arena, &a) == GS_E_OK;
     e->n.version = a.version;
     e->n.commit = a.commit;
-    e->n.authorizes = a.authorizes;
     e->n.zone = a.zone;
     e->n.inbound = a.inbound;
     e->n.services = a.services;

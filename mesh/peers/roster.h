@@ -27,7 +27,6 @@ struct roster_node {
     bool has_meta;           /* false: the fields below are unknown */
     struct gs_slice version; /* version of gossamer */
     struct gs_slice commit;  /* of that build; empty: it does not publish one */
-    bool authorizes;         /* that version enforces security policy */
     struct gs_slice zone;
     struct gs_slice inbound; /* "10.0.0.1:4143"; empty: the node has no proxy */
     uint32_t services;

@@ -66,8 +66,8 @@ check_envelope(struct gs_slice bytes)
         return;
     GS_ASSERT(e.sequence <= PACKET_SEQUENCE_MAX);
     aead = aead ? aead : crypto_aead_new();
-    plain = gs_alloc(bytes.len - envelope_overhead(e.format) + 1);
-    GS_ASSERT(!envelope_decrypt(aead, &e, key, bytes, plain));
+    plain = gs_alloc(bytes.len - PACKET_OVERHEAD + 1);
+    GS_ASSERT(!envelope_decrypt(aead, key, bytes, plain));
     gs_free(plain);
 }
 

@@ -732,7 +732,7 @@ intruder_send(struct cores *c, unsigned i, unsigned to, const struct wire_packet
     p.echo = t.echo;
     gs_buf_init(&body, PACKET_BYTES_MAX - PACKET_OVERHEAD);
     assert_int_equal(wire_put_packet(&body, &p), GS_E_OK);
-    session_encrypt(n->sessions, PACKET_FORMAT_2, gs_buf_slice(&body), sealed);
+    session_encrypt(n->sessions, gs_buf_slice(&body), sealed);
     cores_post(c, (struct letter){ .type = DATAGRAM, .from = i, .to = to },
                gs_slice(sealed, gs_buf_slice(&body).len + PACKET_OVERHEAD));
     gs_buf_fini(&body);

@@ -74,7 +74,7 @@ seal(struct party *from, const struct session_tokens *t)
 
     wire_put_u64(body, t->challenge);
     wire_put_u64(body + 8, t->echo);
-    session_encrypt(from->sessions, PACKET_FORMAT_2, gs_slice(body, sizeof(body)), out.bytes);
+    session_encrypt(from->sessions, gs_slice(body, sizeof(body)), out.bytes);
     return out;
 }
 

@@ -130,7 +130,6 @@ keys_must_be_canonical(void **state)
         withdraw(w, 1, bad[i]);
     }
     assert_int_equal(endpoints_record_parse(GS_SLICE("default/web:80"), &k, &why), GS_E_MALFORMED);
-    assert_non_null(strstr(why.text, "0.1.0"));
     assert_int_equal(counters_of(w).services, 0);
     assert_int_equal(endpoints_key_parse(GS_SLICE("ai/llm.v2:65535"), &k, NULL), GS_E_OK);
     assert_true(gs_slice_eq(k.name, GS_SLICE("llm.v2")));

@@ -70,13 +70,14 @@ packets_below_the_window_are_rejected(void **state)
 
 /* ---- forged packets and keys ---- */
 
-/* The previous version wrote this packet. The first byte of its key's hash fits two keys. */
+/* Another implementation of the layout in envelope.h wrote this packet. */
 static void
 golden_packet(void **state)
 {
-    static const char packet[] = "\xc1\x63\xa0\x00\x00\x00\x00\x00\x00\x00\x01\x02\x03\x04\x05"
-                                 "\x06\x07\x08\x00\x00\x00\x00\x00\x01\xa9\xe5\xe6\x5d\x36\xa3"
-                                 "\x00\xc6\x4a\x5a\xdd\x00\xd9\xfc\xaa\x46\x0e\x3a\xaa\x7b";
+    static const char packet[] = "\xc2\x63\x0d\xcd\x29\x00\x00\x00\x07\xa0\x00\x00\x00\x00\x00"
+                                 "\x00\x00\x01\x02\x03\x04\x05\x06\x07\x08\x00\x00\x00\x00\x00"
+                                 "\x01\x6e\x6f\x6e\x63\x65\x21\x01\xd5\x39\x3b\x83\xe6\x28\x51"
+                                 "\x01\x4e\x45\xa6\x0e\xe7\x7b\xc6\x72\xbf\x1c\xc3";
     struct party *b = party_new(1);
     uint8_t key[CRYPTO_KEY_BYTES];
     struct session_packet o;
@@ -90,7 +91,7 @@ golden_packet(void **state)
     sessions_set_keys(b->sessions, &b->keys);
     o = open_exact(b, gs_slice(packet, sizeof(packet) - 1), NULL, &plain);
     assert_true(gs_slice_eq(o.body, GS_SLICE("body")));
-    assert_int_equal(o.format, PACKET_FORMAT_1);
+    assert_int_equal(o.mesh, 7);
     assert_int_equal(o.key, crypto_keyring_id(key));
     gs_free(plain);
     party_free(b);
@@ -168,17 +169,16 @@ the_longest_and_an_empty_body_fit(void **state)
 
     (void)state;
     memset(body, 'b', sizeof(body));
-    session_encrypt(a->sessions, PACKET_FORMAT_2, gs_slice(body, 0), packet);
+    session_encrypt(a->sessions, gs_slice(body, 0), packet);
     o = open_exact(b, gs_slice(packet, PACKET_OVERHEAD), NULL, &plain);
     gs_free(plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
     assert_int_equal(o.body.len, 0);
-    session_encrypt(a->sessions, PACKET_FORMAT_2,
-                    gs_slice(body, PACKET_BYTES_MAX - PACKET_OVERHEAD), packet);
+    session_encrypt(a->sessions, gs_slice(body, PACKET_BYTES_MAX - PACKET_OVERHEAD), packet);
     o = open_exact(b, gs_slice(packet, PACKET_BYTES_MAX), NULL, &plain);
     gs_free(plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
-    session_encrypt(a->sessions, PACKET_FORMAT_2, gs_slice(body, sizeof(body)), packet);
+    session_encrypt(a->sessions, gs_slice(body, sizeof(body)), packet);
     session_stream_init(b->sessions, &s);
     o = open_exact(b, gs_slice(packet, FRAME_BYTES_MAX), &s, &plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);

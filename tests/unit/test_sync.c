@@ -87,7 +87,7 @@ say(struct caller *k, const struct wire_packet *said)
     assert_int_equal(wire_put_packet(&body, &p), GS_E_OK);
     len = gs_buf_slice(&body).len + PACKET_OVERHEAD;
     sealed = gs_alloc(len);
-    session_encrypt(k->c->at[k->node].sessions, PACKET_FORMAT_2, gs_buf_slice(&body), sealed);
+    session_encrypt(k->c->at[k->node].sessions, gs_buf_slice(&body), sealed);
     gs_buf_fini(&body);
     say_bytes(k, gs_slice(sealed, len));
     gs_free(sealed);

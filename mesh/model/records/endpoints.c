@@ -74,8 +74,6 @@ endpoints_record_parse(struct gs_slice key, struct endpoints_key *out, struct gs
 {
     struct endpoints_key k = { .name = key };
 
-    if (endpoints_key_parse(key, &k, NULL) == GS_E_OK)
-        return gs_refuse(why, GS_E_MALFORMED, "it has the format of 0.1.0; upgrade that node");
     if (!gs_slice_cut(&k.name, '/', &k.ns) || !name_is_label(k.ns) || !name_is_subdomain(k.name))
         return gs_refuse(why, GS_E_MALFORMED,
                          "its key is not NAMESPACE/SERVICE of lower-case letters, digits, '-' "
