@@ -55,21 +55,17 @@ static void
 reply(struct waiting *w, const char *state, const char *why)
 {
     struct admin_call *c = w->call;
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j;
 
     gs_loop_disarm(w->node->loop, &w->deadline);
     w->call = NULL;
-    gs_buf_init(&out, 4096);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_kstr(&j, "state", state);
+    j = admin_json(c);
+    json_kstr(j, "state", state);
     if (w->superseded)
-        json_kbool(&j, "superseded", true);
+        json_kbool(j, "superseded", true);
     if (why)
-        json_kstr(&j, "why", why);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+        json_kstr(j, "why", why);
+    admin_json_send(c);
 }
 
 static void

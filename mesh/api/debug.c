@@ -17,7 +17,6 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 
-#define ANSWER_BYTES_MAX (1u << 20)
 #define NAMES_MAX 256 /* for suggestions */
 #define FOR_MS_MAX (24 * 3600 * 1000)
 
@@ -94,31 +93,26 @@ find_node(struct node *n, struct admin_call *c, const struct admin_request *r)
 static void
 answer_blocks(struct node *n, struct admin_call *c)
 {
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(c);
 
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "blocks");
-    json_arr(&j);
+    json_key(j, "blocks");
+    json_arr(j);
     for (size_t i = 0; n->faults && i < n->faults->count; i++) {
         const struct fault *f = &n->faults->items[i];
         char id[GS_ID_TEXT];
 
-        json_obj(&j);
-        json_kstr(&j, "node", f->name);
-        json_kstr(&j, "id", gs_id_text(&f->id, id));
-        json_kdouble(&j, "since", (double)f->since_ms / 1000);
-        json_obj_end(&j);
+        json_obj(j);
+        json_kstr(j, "node", f->name);
+        json_kstr(j, "id", gs_id_text(&f->id, id));
+        json_kdouble(j, "since", (double)f->since_ms / 1000);
+        json_obj_end(j);
     }
-    json_arr_end(&j);
-    json_kbool(&j, "allowed", n->faults != NULL);
-    json_key(&j, "missing");
-    json_arr(&j);
-    json_arr_end(&j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    json_arr_end(j);
+    json_kbool(j, "allowed", n->faults != NULL);
+    json_key(j, "missing");
+    json_arr(j);
+    json_arr_end(j);
+    admin_json_send(c);
 }
 
 /* ---- requests ---- */
@@ -199,29 +193,24 @@ static void
 answer_log(struct node *n, struct admin_call *c)
 {
     struct log_level_now now = log_level_now(n->log);
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(c);
 
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "log");
-    json_arr(&j);
-    json_obj(&j);
-    json_kstr(&j, "level", log_level_name(now.level));
-    json_kstr(&j, "configured", log_level_name(now.configured));
-    json_key(&j, "left_s");
+    json_key(j, "log");
+    json_arr(j);
+    json_obj(j);
+    json_kstr(j, "level", log_level_name(now.level));
+    json_kstr(j, "configured", log_level_name(now.configured));
+    json_key(j, "left_s");
     if (now.left_ms > 0)
-        json_double(&j, (double)now.left_ms / 1000);
+        json_double(j, (double)now.left_ms / 1000);
     else
-        json_nil(&j);
-    json_obj_end(&j);
-    json_arr_end(&j);
-    json_key(&j, "missing");
-    json_arr(&j);
-    json_arr_end(&j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+        json_nil(j);
+    json_obj_end(j);
+    json_arr_end(j);
+    json_key(j, "missing");
+    json_arr(j);
+    json_arr_end(j);
+    admin_json_send(c);
 }
 
 void

@@ -122,19 +122,14 @@ static void
 on_answers(void *arg)
 {
     struct gathering *g = arg;
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(g->admin);
 
-    gs_buf_init(&out, LIST_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    write_missing(g, &j);
+    write_missing(g, j);
     if (g->o.finish)
-        g->o.finish(g->o.arg, &j);
+        g->o.finish(g->o.arg, j);
     else
-        write_items(g, &j);
-    json_obj_end(&j);
-    admin_reply_json(g->admin, 200, &out);
+        write_items(g, j);
+    admin_json_send(g->admin);
     survey_free(g->survey);
     gs_buf_fini(&g->local);
     gs_free(g->items.items);

@@ -175,20 +175,15 @@ reply(const struct node *n, struct admin_call *c, const struct identity_rotation
     const struct keychain *k = &n->identity->keychain;
     struct gs_digest plan = identity_rotation_plan(n->identity, r);
     char hash[GS_DIGEST_TEXT];
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(c);
 
-    gs_buf_init(&out, 16u << 20);
-    json_init(&j, &out);
-    json_obj(&j);
-    put_members(&j, n, r);
-    json_kstr(&j, "plan", gs_digest_text(&plan, hash));
-    put_missing(&j, k);
-    json_ku64(&j, "number", keychain_number(k));
-    json_kstr(&j, "hash", keychain_text(k, hash));
-    json_kstr(&j, "mode", config_identity_name(n->config->identity.mode));
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    put_members(j, n, r);
+    json_kstr(j, "plan", gs_digest_text(&plan, hash));
+    put_missing(j, k);
+    json_ku64(j, "number", keychain_number(k));
+    json_kstr(j, "hash", keychain_text(k, hash));
+    json_kstr(j, "mode", config_identity_name(n->config->identity.mode));
+    admin_json_send(c);
 }
 
 struct waiting {

@@ -54,19 +54,14 @@ static void
 on_searched(struct gossip_call *call)
 {
     struct question *q = GS_CONTAINER(call, struct question, call);
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(q->admin);
 
-    gs_buf_init(&out, 4096);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_kstr(&j, "state", q->lost ? "lost" : "active");
+    json_kstr(j, "state", q->lost ? "lost" : "active");
     if (q->lost) {
-        json_kstr(&j, "key", q->lost);
-        json_kstr(&j, "why", "uses a concurrent edit");
+        json_kstr(j, "key", q->lost);
+        json_kstr(j, "why", "uses a concurrent edit");
     }
-    json_obj_end(&j);
-    admin_reply_json(q->admin, 200, &out);
+    admin_json_send(q->admin);
     gs_free(q->lost);
     gs_free(q);
 }

@@ -20,8 +20,6 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 
-#define ANSWER_BYTES_MAX (32u << 20)
-
 struct asking {
     struct core_view view;
     struct node *node;
@@ -195,35 +193,31 @@ on_members(struct core_view *v)
     struct gs_slice self = gs_slice_str(a->node->config->node);
     bool told = false;
     char mesh[9];
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j;
     struct row *rows;
     size_t count;
 
     rows = list_rows(a, &count);
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "members");
-    json_arr(&j);
+    j = admin_json(a->call);
+    json_key(j, "members");
+    json_arr(j);
     for (size_t i = 0; i <= count; i++) { /* sorted by name */
         if (!told && (i == count || gs_slice_cmp(rows[i].n->name, self) >= 0)) {
-            self_json(&j, a);
+            self_json(j, a);
             told = true;
         }
         if (i < count)
-            member_json(&j, a->node, &rows[i]);
+            member_json(j, a->node, &rows[i]);
     }
-    json_arr_end(&j);
-    json_kstr(&j, "standing", v->ready ? "open" : "closed");
+    json_arr_end(j);
+    json_kstr(j, "standing", v->ready ? "open" : "closed");
     (void)snprintf(mesh, sizeof(mesh), "%08x", v->mesh);
-    json_kstr(&j, "mesh", v->mesh ? mesh : NULL);
-    json_key(&j, "missing");
-    json_arr(&j);
-    json_arr_end(&j);
-    json_obj_end(&j);
+    json_kstr(j, "mesh", v->mesh ? mesh : NULL);
+    json_key(j, "missing");
+    json_arr(j);
+    json_arr_end(j);
     gs_free(rows);
-    admin_reply_json(a->call, 200, &out);
+    admin_json_send(a->call);
     core_view_fini(&a->view);
     gs_free(a);
 }
@@ -251,18 +245,14 @@ static void
 on_left(void *arg)
 {
     struct leaving *l = arg;
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j;
 
     gs_loop_clock(l->node->loop);
-    gs_buf_init(&out, 512);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_kbool(&j, "left", true);
-    json_kstr(&j, "node", l->node->config->node);
-    json_kdouble(&j, "ms", (double)(l->node->loop->now_ns - l->started_ns) / 1e6);
-    json_obj_end(&j);
-    admin_reply_json(l->call, 200, &out);
+    j = admin_json(l->call);
+    json_kbool(j, "left", true);
+    json_kstr(j, "node", l->node->config->node);
+    json_kdouble(j, "ms", (double)(l->node->loop->now_ns - l->started_ns) / 1e6);
+    admin_json_send(l->call);
     gs_free(l);
 }
 

@@ -29,16 +29,11 @@ on_adopted(struct node_commit *commit)
 {
     struct change *c = GS_CONTAINER(commit, struct change, commit);
     char id[GS_ID_TEXT];
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(c->admin);
 
-    gs_buf_init(&out, 4096);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_kslice(&j, "node", c->name);
-    json_kstr(&j, "id", gs_id_text(&c->id, id));
-    json_obj_end(&j);
-    admin_reply_json(c->admin, 200, &out);
+    json_kslice(j, "node", c->name);
+    json_kstr(j, "id", gs_id_text(&c->id, id));
+    admin_json_send(c->admin);
     gs_free(c);
 }
 

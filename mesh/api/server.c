@@ -51,6 +51,8 @@ struct admin_call {
     struct door *door;
     struct gs_arena arena;
     struct gs_buf body;
+    struct gs_buf text; /* of admin_json() */
+    struct json_out json;
     struct gs_defer deferred_free;
     struct head head;
     struct admin_stream *stream; /* a streamed response; NULL: none */
@@ -128,6 +130,7 @@ do_free(struct gs_defer *g)
     if (a->closed)
         gs_loop_defer(a->loop, &a->finish);
     gs_buf_fini(&c->body);
+    gs_buf_fini(&c->text);
     gs_arena_fini(&c->arena);
     gs_free(c);
 }
@@ -224,6 +227,22 @@ admin_reply_json(struct admin_call *c, unsigned status, struct gs_buf *body)
 {
     gs_buf_put(body, "\n", 1);
     admin_reply(c, status, "application/json", body);
+}
+
+struct json_out *
+admin_json(struct admin_call *c)
+{
+    gs_buf_init(&c->text, TREE_RESPONSE_MAX);
+    json_init(&c->json, &c->text);
+    json_obj(&c->json);
+    return &c->json;
+}
+
+void
+admin_json_send(struct admin_call *c)
+{
+    json_obj_end(&c->json);
+    admin_reply_json(c, 200, &c->text);
 }
 
 /* ---- streamed responses ---- */

@@ -75,6 +75,9 @@ int admin_detach(struct admin_call *c);
 void admin_reply(struct admin_call *c, unsigned status, const char *content_type,
                  struct gs_buf *body);
 void admin_reply_json(struct admin_call *c, unsigned status, struct gs_buf *body);
+/* Opens the JSON object of a response with status 200. admin_json_send() ends and sends it. */
+struct json_out *admin_json(struct admin_call *c);
+void admin_json_send(struct admin_call *c);
 /* {"errors": [{code, message, hint}]}. hint may be NULL. */
 void admin_error(struct admin_call *c, unsigned status, const char *code, const char *hint,
                  const char *fmt, ...) GS_PRINTF(5, 6);

@@ -201,18 +201,13 @@ finish(void *arg, struct json_out *j)
 static void
 reply_here(struct admin_call *c, struct counting *k)
 {
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(c);
 
-    gs_buf_init(&out, TREE_RESPONSE_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    finish(k, &j);
-    json_key(&j, "missing");
-    json_arr(&j);
-    json_arr_end(&j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    finish(k, j);
+    json_key(j, "missing");
+    json_arr(j);
+    json_arr_end(j);
+    admin_json_send(c);
 }
 
 /* ---- parameters; each function returns false after it sent an error ---- */

@@ -82,17 +82,13 @@ api_version(struct node *n, struct admin_call *c, const struct admin_request *r)
 void
 api_config(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j;
 
     (void)r;
-    gs_buf_init(&out, CONFIG_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    config_show_json(n->config, &j);
-    json_kstr(&j, "file", n->config->file);
-    json_key(&j, "reload");
-    node_reload_json(n->reload, &j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    j = admin_json(c);
+    config_show_json(n->config, j);
+    json_kstr(j, "file", n->config->file);
+    json_key(j, "reload");
+    node_reload_json(n->reload, j);
+    admin_json_send(c);
 }

@@ -109,19 +109,14 @@ version_json(const struct history *h, size_t i, struct json_out *j)
 static void
 reply_list(struct history *h)
 {
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(h->admin);
 
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "history");
-    json_arr(&j);
+    json_key(j, "history");
+    json_arr(j);
     for (size_t i = 0; i < h->count; i++)
-        version_json(h, i, &j);
-    json_arr_end(&j);
-    json_obj_end(&j);
-    admin_reply_json(h->admin, 200, &out);
+        version_json(h, i, j);
+    json_arr_end(j);
+    admin_json_send(h->admin);
 }
 
 static void

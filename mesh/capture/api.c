@@ -13,8 +13,6 @@
 #include "mesh/node/node.h"
 #include "mesh/capture/refusals.h"
 
-#define RESPONSE_BYTES_MAX (32u << 20)
-
 void
 api_capture_attach(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
@@ -138,31 +136,26 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
 {
     const struct capture *c = capture_of(n);
     char text[GS_ADDR_TEXT];
-    struct json_out j;
-    struct gs_buf out;
+    struct json_out *j = admin_json(call);
 
-    gs_buf_init(&out, RESPONSE_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    put_hosts(&j, c);
-    put_refused(&j, n);
-    put_instances(&j, n, snapshot_current(n->hub));
+    put_hosts(j, c);
+    put_refused(j, n);
+    put_instances(j, n, snapshot_current(n->hub));
     json_kstr(
-        &j, "range",
+        j, "range",
         gs_arena_printf(r->arena, "%s/%u", gs_addr_ip_text(&c->book.range, text), c->book.bits));
-    json_kstr(&j, "listener", c->listener.family ? gs_addr_text(&c->listener, text) : NULL);
-    json_kbool(&j, "used", snapshot_current(n->hub)->addresses != NULL);
-    json_ku64(&j, "without_address", c->without_address);
-    json_ku64(&j, "without_guard", c->without_guard);
-    json_kstr(&j, "not_saved", c->save_error.text[0] ? c->save_error.text : NULL);
-    json_kbool(&j, "kubernetes", n->config->kubernetes.enabled);
-    json_key(&j, "process");
+    json_kstr(j, "listener", c->listener.family ? gs_addr_text(&c->listener, text) : NULL);
+    json_kbool(j, "used", snapshot_current(n->hub)->addresses != NULL);
+    json_ku64(j, "without_address", c->without_address);
+    json_ku64(j, "without_guard", c->without_guard);
+    json_kstr(j, "not_saved", c->save_error.text[0] ? c->save_error.text : NULL);
+    json_kbool(j, "kubernetes", n->config->kubernetes.enabled);
+    json_key(j, "process");
     if (c->status)
-        json_tree(&j, c->status);
+        json_tree(j, c->status);
     else
-        json_nil(&j);
-    json_obj_end(&j);
-    admin_reply_json(call, 200, &out);
+        json_nil(j);
+    admin_json_send(call);
 }
 
 /* ---- check ---- */

@@ -88,23 +88,18 @@ static void
 respond(struct request *q)
 {
     char address[GS_ADDR_TEXT];
-    struct json_out j;
-    struct gs_buf out;
+    struct json_out *j = admin_json(q->call);
 
-    gs_buf_init(&out, ADMIN_BODY_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_kstr(&j, "service", q->key.service);
-    json_kstr(&j, "namespace", q->key.ns);
+    json_kstr(j, "service", q->key.service);
+    json_kstr(j, "namespace", q->key.ns);
     if (q->key.address.family != 0)
-        json_kstr(&j, "address", gs_addr_text(&q->key.address, address));
-    json_kstr(&j, "state", q->adds ? "registered" : q->existed ? "deregistered" : "not registered");
-    json_ku64(&j, "asked", q->announce ? announce_asked(q->announce) + 1 : 0);
-    json_ku64(&j, "confirmed", q->announce ? announce_confirmed(q->announce) + 1 : 0);
-    json_ku64(&j, "ms", q->node->loop->now_ms - q->began_ms);
-    admin_problems_json(&j, &q->problems);
-    json_obj_end(&j);
-    admin_reply_json(q->call, 200, &out);
+        json_kstr(j, "address", gs_addr_text(&q->key.address, address));
+    json_kstr(j, "state", q->adds ? "registered" : q->existed ? "deregistered" : "not registered");
+    json_ku64(j, "asked", q->announce ? announce_asked(q->announce) + 1 : 0);
+    json_ku64(j, "confirmed", q->announce ? announce_confirmed(q->announce) + 1 : 0);
+    json_ku64(j, "ms", q->node->loop->now_ms - q->began_ms);
+    admin_problems_json(j, &q->problems);
+    admin_json_send(q->call);
     request_free(q);
 }
 

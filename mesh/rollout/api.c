@@ -223,8 +223,7 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
 {
     struct gs_slice service = GS_SLICE(""), ns = GS_SLICE("");
     struct status *s;
-    struct json_out j;
-    struct gs_buf out;
+    struct json_out *j;
 
     if ((admin_query(r, "service", &service) && host_check(service, NULL) != GS_E_OK) ||
         (admin_query(r, "namespace", &ns) && !name_is_label(ns))) {
@@ -243,12 +242,9 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
             n, c, &(struct gather){ "counts", COUNTS_PATH, NULL, merge_counts, finish_status, s });
         return;
     }
-    gs_buf_init(&out, TREE_RESPONSE_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    finish_status(s, &j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    j = admin_json(c);
+    finish_status(s, j);
+    admin_json_send(c);
 }
 
 /* ---- commands ---- */

@@ -18,7 +18,6 @@
 #include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
 
-#define RESPONSE_BYTES_MAX (1u << 20)
 #define DIGEST_WAIT_MS 1000
 #define TRIES_MAX 3
 #define TRY_AGAIN_MS 200
@@ -39,16 +38,12 @@ respond(struct checking *k)
 {
     const struct node *n = k->node;
     struct check_lines lines;
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(k->admin);
     bool wrong_key;
 
-    gs_buf_init(&out, RESPONSE_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "check");
-    json_arr(&j);
-    lines = (struct check_lines){ .j = &j };
+    json_key(j, "check");
+    json_arr(j);
+    lines = (struct check_lines){ .j = j };
     wrong_key = check_key_put(&lines, n, &k->view, k->found.ports);
     check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
@@ -59,15 +54,14 @@ respond(struct checking *k)
     check_mesh_put(&lines, n, &k->view);
     check_caps_put(&lines, n, &k->view);
     check_policy_put(&lines, n, &k->found);
-    json_arr_end(&j);
-    json_kstr(&j, "node", n->config->node);
-    json_kstr(&j, "file", n->config->file);
-    json_kbool(&j, "ready", gs_fsm_is(&n->phase, NODE_READY));
-    json_kstr(&j, "identity", config_identity_name(n->config->identity.mode));
-    json_kstr(&j, "version", build_version());
-    json_kstr(&j, "commit", build_commit());
-    json_obj_end(&j);
-    admin_reply_json(k->admin, 200, &out);
+    json_arr_end(j);
+    json_kstr(j, "node", n->config->node);
+    json_kstr(j, "file", n->config->file);
+    json_kbool(j, "ready", gs_fsm_is(&n->phase, NODE_READY));
+    json_kstr(j, "identity", config_identity_name(n->config->identity.mode));
+    json_kstr(j, "version", build_version());
+    json_kstr(j, "commit", build_commit());
+    admin_json_send(k->admin);
     core_view_fini(&k->view);
     survey_free(k->found.digests);
     survey_free(k->found.ways_back);
@@ -149,17 +143,13 @@ api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct check_names failures[CHECK_RESULTS] = { 0 };
     char digest[CHECK_DIGEST_TEXT];
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j;
 
     (void)r;
     check_digest(n, digest);
     check_find_failures(n, failures);
-    gs_buf_init(&out, RESPONSE_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_kstr(&j, "digest", digest);
-    json_kstr(&j, "failing", check_names_text(&failures[CHECK_ERROR]));
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    j = admin_json(c);
+    json_kstr(j, "digest", digest);
+    json_kstr(j, "failing", check_names_text(&failures[CHECK_ERROR]));
+    admin_json_send(c);
 }

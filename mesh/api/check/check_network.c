@@ -35,17 +35,12 @@ on_tested(void *arg)
 {
     struct test *t = arg;
     const struct ports_node *found = ports_at(t->ports, 0);
-    struct gs_buf out;
-    struct json_out j;
+    struct json_out *j = admin_json(t->call);
 
-    gs_buf_init(&out, 256);
-    json_init(&j, &out);
-    json_obj(&j);
     for (size_t k = 0; k < PORT_KINDS; k++)
-        json_kstr(&j, kind_keys[k], result_texts[found ? found->results[k] : PORT_UNTESTED]);
-    json_kstr(&j, "full_size", result_texts[found ? found->full_size : PORT_UNTESTED]);
-    json_obj_end(&j);
-    admin_reply_json(t->call, 200, &out);
+        json_kstr(j, kind_keys[k], result_texts[found ? found->results[k] : PORT_UNTESTED]);
+    json_kstr(j, "full_size", result_texts[found ? found->full_size : PORT_UNTESTED]);
+    admin_json_send(t->call);
     t->node->port_tests--;
     ports_free(t->ports);
     gs_free(t);
