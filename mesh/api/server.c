@@ -64,46 +64,6 @@ struct admin_call {
 
 /* ---- requests ---- */
 
-struct gs_slice
-admin_percent_decode(struct gs_arena *arena, struct gs_slice s)
-{
-    char *out = gs_arena_bytes(arena, s.len + 1);
-    size_t n = 0;
-
-    for (size_t i = 0; i < s.len; i++) {
-        int high = s.ptr[i] == '%' && i + 2 < s.len ? gs_hex_value(s.ptr[i + 1]) : -1;
-        int low = high >= 0 ? gs_hex_value(s.ptr[i + 2]) : -1;
-
-        if (low >= 0) {
-            out[n++] = (char)(high * 16 + low);
-            i += 2;
-        } else {
-            out[n++] = s.ptr[i] == '+' ? ' ' : s.ptr[i];
-        }
-    }
-    out[n] = '\0';
-    return gs_slice(out, n);
-}
-
-bool
-admin_query(const struct admin_request *r, const char *name, struct gs_slice *value)
-{
-    struct gs_slice rest = r->query;
-    struct gs_slice part;
-
-    while (gs_slice_cut(&rest, '&', &part)) {
-        ptrdiff_t eq = gs_slice_find(part, '=');
-        struct gs_slice key = eq < 0 ? part : gs_slice_head(part, (size_t)eq);
-
-        if (!gs_slice_eq(key, gs_slice_str(name)))
-            continue;
-        *value = eq < 0 ? GS_SLICE("")
-                        : admin_percent_decode(r->arena, gs_slice_from(part, (size_t)eq + 1));
-        return true;
-    }
-    return false;
-}
-
 bool
 admin_host_is_fixed(struct gs_slice authority)
 {
