@@ -190,6 +190,15 @@ def children(process):
     return [int(pid) for pid in pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()]
 
 
+@contextlib.contextmanager
+def paused(process):
+    process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)
+
+
 class Machine:
 
     def __init__(self, mesh):
@@ -244,12 +253,14 @@ def machine(mesh):
     yield m
     for pod in m.pods:
         pod.end()
-    if m.node.runs():
-        m.node.stop()
-    for number in range(len(m.pods)):
-        sh(f"ip link delete pod{number + 2} || true")
-    m.api.stop()
-    sh("ip link delete pods")
+    try:
+        if m.node.runs():
+            m.node.stop()
+    finally:
+        for number in range(len(m.pods)):
+            sh(f"ip link delete pod{number + 2} || true")
+        m.api.stop()
+        sh("ip link delete pods")
 
 
 def test_running_pods_join_and_leave(machine):
@@ -447,18 +458,17 @@ def test_a_user_of_the_host_cannot_hide_a_pod(machine):
 def test_a_pod_that_is_deleted_during_its_capture(machine):
     def wait_pods(count):
         wait_for("the view", lambda: f"{count} pods here" in str(machine.node.api("GET", "check")))
-        machine.api.put(kube.kube_service(f"later{count}"))
-        wait_for("the next batch", lambda: f"later{count}" in str(machine.node.api("GET", "services")))
+        machine.api.put(kube.namespace(f"later{count}", meshed=True))
+        wait_for("the next batch", lambda: f"later{count}" in sh(f"cat {machine.node.state}/meshed-namespaces || true"))
 
     parent, web = machine.run(), Pod(machine, "web")
     plugin = web.add()
     wait_for("the request", lambda: sh(f"ls -l /proc/{parent.pid}/fd || true").count("net:") == 2)  # one is the host's
-    parent.send_signal(signal.SIGSTOP)
-    machine.api.put(web.manifest)
-    wait_pods(1)
-    machine.api.delete(web.manifest)
-    wait_pods(0)
-    parent.send_signal(signal.SIGCONT)
+    with paused(parent):
+        machine.api.put(web.manifest)
+        wait_pods(1)
+        machine.api.delete(web.manifest)
+        wait_pods(0)
     plugin.kill()
     plugin.wait()
     machine.node.cli("pods", "uninstall")
@@ -513,9 +523,8 @@ def test_updates_crashes_and_the_end(machine):
     own, last = next(machine.folder.rglob("pods/active")).resolve(), machine.node.process
     last.terminate()
     wait.wait_for("the end of its socket", lambda: not own.exists(), pause_s=0.001)
-    last.send_signal(signal.SIGSTOP)
-    left = web.rules()  # the next parent may start now
-    last.send_signal(signal.SIGCONT)
+    with paused(last):
+        left = web.rules()  # the next parent may start now
     machine.node.wait()
     assert left == clean and not client.call(web.ip).is_proxied
 
