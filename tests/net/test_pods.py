@@ -541,6 +541,19 @@ def test_an_update_captures_again_after_an_uninstallation(machine):
     assert web.is_guarded() and client.call(web.ip).works()
 
 
+def test_no_guard_is_removed_during_a_hand_over(machine):
+    hand_over, parent, plain = 5, machine.run(), Pod(machine, "plain", "plain")
+    plain.inside(sh, "nft add table inet gossamer_guard")
+    with socket.socket(socket.AF_UNIX) as successor:
+        successor.connect(str(next(machine.folder.rglob("pods/active"))))
+        successor.sendall(struct.pack("II", 0, hand_over))
+        assert successor.recv(100)
+        machine.api.put(plain.manifest)
+        assert plain.add().wait() == 0 and "gossamer_guard" in plain.rules()
+    wait_for("its removal", lambda: "gossamer_guard" not in plain.rules())
+    assert parent.poll() is None
+
+
 def test_a_machine_that_cannot_capture(machine):
     without = ("setpriv", "--bounding-set", "-net_admin")
     parent = machine.start(without)

@@ -215,7 +215,8 @@ write_refusals(struct pod *p)
         LOG_WARN("refusal.failed", "uid=%s why=\"%s\"", p->plan.uid, why.text);
 }
 
-/* A pod outside the mesh may still have a guard, if it has left while no parent ran. */
+/* A pod outside the mesh may still have a guard, if it has left while no parent ran. But during a
+ * hand-over, the guard may be a new one of the successor. */
 static void
 reconcile(struct pod *p)
 {
@@ -231,7 +232,7 @@ reconcile(struct pod *p)
         if (p->box.netns)
             e = apply(p, &plan, &why);
         write_refusals(p);
-    } else if (p->box.netns && plan.guard == GUARD_OFF) {
+    } else if (p->box.netns && plan.guard == GUARD_OFF && !p->table->successor) {
         e = sandbox_clean(&p->box, &why);
         p->is_clean = e == GS_E_OK;
         close_box(p);
