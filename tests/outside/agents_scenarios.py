@@ -253,7 +253,11 @@ def tool_errors(mode, count, tool, **arguments):
 def check_canary(node, mode, wanted):
     node.cli("rollout", "start", "tools", "--to", "v2", "--steps", "25,50", "--step-time", "2s", "--no-wait")
     for _ in range(1000):  # a rollout counts sessions, not calls, and a promotion takes about 300
-        tool_errors(mode, 5, "double", number=1)
+        try:
+            tool_errors(mode, 5, "double", number=1)
+        except Exception as e:  # a rollback ends the sessions of the canary
+            if "Session not found" not in repr(e) or node.json("rollout", "status")["rollouts"][0]["state"] != "rolled-back":
+                raise
         rollout, = node.json("rollout", "status")["rollouts"]
         if rollout["state"] in ("promoted", "rolled-back"):
             break
