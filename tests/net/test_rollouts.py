@@ -74,6 +74,9 @@ def test_a_session_or_a_key_counts_once(mesh):
     assert (counts["canary_requests"], counts["canary_failed"], counts["state"]) == (2, 2, "running")
     assert n.ask(fields=user).body == b"old"  # only the key that failed has left the canary
     assert b"new" in {n.ask(fields=[("user", str(i))]).body for i in range(50)}
+    assert n.ask(fields=[("Mcp-Session-Id", session)]).body == b"new"
+    n.cli("rollout", "abort", "tools")
+    wait_for("the session to leave the canary", lambda: n.ask(fields=[("Mcp-Session-Id", session)]).body == b"old")
 
 
 def test_commands_and_refusals(mesh):
