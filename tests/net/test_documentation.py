@@ -247,12 +247,17 @@ def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
     try:
         wait_for("all edges", lambda: edges() >= expected)
         assert edges() == expected
-        for command in ("services", "endpoints", "members", "stat", "edges", "edges --watch", "get", "authz", "events",
-                        "why", "compare specialist", "keys rotate --dry-run", "get vs specialist --history"):
+        for command in ("services", "endpoints", "members", "stat", "edges", "edges --watch", "get", "authz",
+                        "compare specialist", "keys rotate --dry-run", "get vs specialist --history"):
             lines = cli(*command.split(), "--socket", socket)[0].splitlines()
+            if command.startswith("compare"):  # notes may follow the table
+                lines = lines[:(lines + [""]).index("")]
             assert all(len(line) <= 100 for line in lines), lines
             assert lines or command == "authz", command  # the demo has no AuthorizationPolicy
-        assert max(map(len, on_terminal("check", "--socket", socket).splitlines())) <= 100
+        # Sentences depend on what has happened so far, and they wrap only on a terminal.
+        for command in ("check", "events", "why", "compare specialist"):
+            lines = on_terminal(*command.split(), "--socket", socket).splitlines()
+            assert lines and all(len(line) <= 100 for line in lines), lines
     finally:
         p.terminate()
         p.communicate()
