@@ -39,7 +39,7 @@ charge(struct admission *a, uint64_t now_ms, const struct source *from, const st
 static bool
 has_room(const struct gossip *g, const struct gs_id *id)
 {
-    uint64_t prefix = wire_u64((const char *)id->bytes);
+    uint64_t prefix = gs_get_be((const char *)id->bytes, 8);
 
     return g->members.count < MEMBERS_MAX && prefix != 0 && prefix != short_id(&g->self) &&
            !members_find_short_id(&g->members, prefix);

@@ -95,8 +95,8 @@ clone_init(struct clone *c, const struct gossip_options *o)
         return;
     GS_ASSERT(gs_id_eq(&o->key->id, &o->self));
     *c = (struct clone){ .state = CLONE_UNIQUE, .key = *o->key };
-    wire_put_u64(c->proof.writer.boot, o->boot);
-    wire_put_u64(c->proof.writer.session, o->session);
+    gs_put_be(c->proof.writer.boot, o->boot, 8);
+    gs_put_be(c->proof.writer.session, o->session, 8);
     clone_moved(c, &o->address);
 }
 
@@ -105,8 +105,8 @@ clone_renew(struct clone *c, uint64_t boot, uint64_t session)
 {
     if (c->state != CLONE_UNIQUE && c->state != CLONE_RIVAL)
         return;
-    wire_put_u64(c->proof.writer.boot, boot);
-    wire_put_u64(c->proof.writer.session, session);
+    gs_put_be(c->proof.writer.boot, boot, 8);
+    gs_put_be(c->proof.writer.session, session, 8);
     forget_rival(c);
 }
 
@@ -117,7 +117,7 @@ clone_moved(struct clone *c, const struct gs_addr *address)
 
     if (c->state != CLONE_UNIQUE && c->state != CLONE_RIVAL)
         return;
-    wire_put_u64(p->moves, wire_u64(p->moves) + 1);
+    gs_put_be(p->moves, gs_get_be(p->moves, 8) + 1, 8);
     p->family = address->family;
     memcpy(p->ip, address->ip, sizeof(p->ip));
     p->port[0] = (uint8_t)(address->port >> 8);
@@ -206,7 +206,7 @@ on_proof(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
 void
 clone_on_record(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
 {
-    if (r->version.generation >= wire_u64(g->clone.proof.writer.boot))
+    if (r->version.generation >= gs_get_be(g->clone.proof.writer.boot, 8))
         on_proof(g, now_ms, r);
 }
 

@@ -65,7 +65,7 @@ members_find_short_id(const struct members *t, uint64_t prefix)
     struct gs_id first = { { 0 } }; /* the lowest id with this prefix */
     size_t at;
 
-    wire_put_u64((char *)first.bytes, prefix);
+    gs_put_be((char *)first.bytes, prefix, 8);
     at = place(t, &first);
     if (at == t->count || memcmp(t->items[at].cold->id.bytes, first.bytes, sizeof(prefix)) != 0)
         return NULL;
@@ -243,7 +243,7 @@ members_remove_soon(struct members *t, struct member *m)
 uint64_t
 member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation, enum gossip_state s)
 {
-    uint64_t x = wire_u64((const char *)id->bytes);
+    uint64_t x = gs_get_be((const char *)id->bytes, 8);
     enum gossip_state counted = s == GOSSIP_SUSPECT ? GOSSIP_ALIVE : s;
 
     if (s == GOSSIP_UNKNOWN || (s == GOSSIP_LEFT && incarnation == INCARNATION_MAX))

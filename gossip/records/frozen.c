@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/base/vec.h>
 
 #include "gossip/core.h"
@@ -46,8 +47,7 @@ add_floor(struct gossip_frozen *f, uint64_t floor)
     struct small_frame *frame = GS_VEC_PUSH(&f->others);
 
     *frame = (struct small_frame){ .kind = GOSSIP_FRAME_FLOOR, .len = FLOOR_BYTES };
-    for (size_t i = 0; i < FLOOR_BYTES; i++)
-        frame->bytes[i] = (char)(floor >> (8 * i));
+    gs_put_le(frame->bytes, floor, FLOOR_BYTES);
 }
 
 static void
@@ -56,7 +56,7 @@ add_mesh(struct gossip_frozen *f, uint32_t id)
     struct small_frame *frame = GS_VEC_PUSH(&f->others);
 
     *frame = (struct small_frame){ .kind = GOSSIP_FRAME_MESH, .len = MESH_BYTES };
-    wire_put_u64(frame->bytes, (uint64_t)id << 32);
+    gs_put_be(frame->bytes, (uint64_t)id << 32, 8);
 }
 
 static void
@@ -68,7 +68,7 @@ add_gone(struct gossip_frozen *f, const struct member_hot *h, uint64_t wall_ahea
     *frame = (struct small_frame){ .kind = has_left ? GOSSIP_FRAME_LEFT : GOSSIP_FRAME_DEAD,
                                    .len = DEAD_BYTES };
     memcpy(frame->bytes, h->cold->id.bytes, GS_ID_BYTES);
-    wire_put_u64(frame->bytes + GS_ID_BYTES, h->since_ms + wall_ahead_ms);
+    gs_put_be(frame->bytes + GS_ID_BYTES, h->since_ms + wall_ahead_ms, 8);
 }
 
 struct gossip_frozen *
@@ -138,12 +138,11 @@ gossip_frozen_free(struct gossip_frozen *f)
 static gs_err
 restore_floor(struct store *s, struct gs_slice bytes, struct gs_why *why)
 {
-    uint64_t floor = 0;
+    uint64_t floor;
 
     if (bytes.len != FLOOR_BYTES)
         return gs_refuse(why, GS_E_MALFORMED, "a floor must have %d bytes", FLOOR_BYTES);
-    for (size_t i = 0; i < FLOOR_BYTES; i++)
-        floor |= (uint64_t)(uint8_t)bytes.ptr[i] << (8 * i);
+    floor = gs_get_le(bytes.ptr, FLOOR_BYTES);
     if (floor > s->floor_hlc)
         s->floor_hlc = floor;
     return GS_E_OK;
@@ -161,7 +160,7 @@ restore_gone(struct members *t, uint64_t now_ms, uint64_t wall_ms, bool has_left
         return gs_refuse(why, GS_E_MALFORMED, "a frame about a dead member must have %d bytes",
                          DEAD_BYTES);
     memcpy(id.bytes, bytes.ptr, GS_ID_BYTES);
-    since_ms = wire_u64(bytes.ptr + GS_ID_BYTES);
+    since_ms = gs_get_be(bytes.ptr + GS_ID_BYTES, 8);
     age_ms = wall_ms > since_ms ? wall_ms - since_ms : 0;
     m = members_find(t, &id);
     if (!m || member_hot(t, m)->state != GOSSIP_UNKNOWN)
@@ -217,7 +216,7 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
     case GOSSIP_FRAME_MESH:
         if (bytes.len != MESH_BYTES)
             return gs_refuse(why, GS_E_MALFORMED, "a mesh id must have %d bytes", MESH_BYTES);
-        mesh_id_set(g, wire_u32(bytes.ptr));
+        mesh_id_set(g, (uint32_t)gs_get_be(bytes.ptr, 4));
         return GS_E_OK;
     default:
         return gs_refuse(why, GS_E_UNSUPPORTED, "unknown frame kind %u", kind);

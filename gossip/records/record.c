@@ -177,7 +177,7 @@ gossip_record_includes(const struct gossip_record *r, uint32_t tag)
     struct gs_slice lineage = r->source->lineage;
 
     for (size_t at = 0; at < lineage.len; at += WIRE_TAG_BYTES) {
-        if (wire_u32(lineage.ptr + at) == tag)
+        if ((uint32_t)gs_get_be(lineage.ptr + at, 4) == tag)
             return true;
     }
     return version_tag(&r->hash) == tag || version_tag(&r->replaced) == tag;
@@ -210,7 +210,7 @@ hash_key(const struct gossip_record *r)
     }
     memcpy(text + len, r->key.ptr, r->key.len);
     d = crypto_digest(gs_slice(text, len + r->key.len));
-    return wire_u64((const char *)d.bytes);
+    return gs_get_be((const char *)d.bytes, 8);
 }
 
 struct record *
@@ -230,12 +230,12 @@ record_new(struct version *current)
 uint64_t
 record_digest(const struct record *r)
 {
-    uint64_t sum = wire_u64((const char *)r->current->r.hash.bytes);
+    uint64_t sum = gs_get_be((const char *)r->current->r.hash.bytes, 8);
 
     /* Obsolete lists of transactions are never accepted: see records.c. */
     for (unsigned i = 0; i < r->former_count; i++) {
         if (r->former[i].conflict && r->former[i].v->r.kind != GOSSIP_KIND_TRANSACTION)
-            sum += wire_u64((const char *)r->former[i].v->r.hash.bytes + 8);
+            sum += gs_get_be((const char *)r->former[i].v->r.hash.bytes + 8, 8);
     }
     return sum;
 }

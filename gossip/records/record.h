@@ -16,7 +16,7 @@ struct version {            /* immutable; reference-counted and shared between t
 static inline uint32_t
 version_tag(const struct gs_digest *hash)
 {
-    return wire_u32((const char *)hash->bytes);
+    return (uint32_t)gs_get_be((const char *)hash->bytes, 4);
 }
 
 /* From canonical bytes (copied). Errors as for wire_read_record(). */

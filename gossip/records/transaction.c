@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/crypto.h>
 
 static const char prefix[] = "transaction/";
@@ -16,14 +17,12 @@ transaction_id(const struct gs_id *writer, uint64_t hlc)
 {
     uint8_t seed[GS_ID_BYTES + sizeof(hlc)];
     struct gs_digest d;
-    uint64_t id = 0;
+    uint64_t id;
 
     memcpy(seed, writer->bytes, GS_ID_BYTES);
-    for (size_t i = 0; i < sizeof(hlc); i++)
-        seed[GS_ID_BYTES + i] = (uint8_t)(hlc >> (56 - 8 * i));
+    gs_put_be(seed + GS_ID_BYTES, hlc, sizeof(hlc));
     d = crypto_digest(gs_slice(seed, sizeof(seed)));
-    for (size_t i = 0; i < sizeof(id); i++)
-        id = id << 8 | d.bytes[i];
+    id = gs_get_be(d.bytes, sizeof(id));
     return id != 0 ? id : 1; /* 0 means: written on its own */
 }
 

@@ -80,8 +80,8 @@ digest_entries(const struct gossip *g, enum gossip_class class, uint64_t mask, s
 
         if (r->current->r.class != class || !(mask >> (r->key_hash >> 58) & 1))
             continue;
-        wire_put_u64(entry, r->key_hash);
-        wire_put_u64(entry + 8, record_digest(r));
+        gs_put_be(entry, r->key_hash, 8);
+        gs_put_be(entry + 8, record_digest(r), 8);
         (void)gs_buf_put(out, entry, sizeof(entry));
     }
     return gs_buf_slice(out).len;
@@ -96,14 +96,14 @@ digest_request_records(const struct gossip *g, const struct wire_packet *p, enum
 
     GS_ASSERT(theirs.len % WIRE_ENTRY_BYTES == 0);
     for (size_t i = 0; i < theirs.len / WIRE_ENTRY_BYTES; i++) {
-        uint64_t key = wire_u64(theirs.ptr + i * WIRE_ENTRY_BYTES);
-        uint64_t version = wire_u64(theirs.ptr + i * WIRE_ENTRY_BYTES + 8);
+        uint64_t key = gs_get_be(theirs.ptr + i * WIRE_ENTRY_BYTES, 8);
+        uint64_t version = gs_get_be(theirs.ptr + i * WIRE_ENTRY_BYTES + 8, 8);
         const struct record *r = store_find_hash(st, key);
         char note[WIRE_NOTE_BYTES] = { 0 };
 
         if (r && record_digest(r) == version)
             continue;
-        wire_put_u64(note, key);
+        gs_put_be(note, key, 8);
         (void)gs_buf_put(pull, note, sizeof(note));
     }
 }
@@ -111,7 +111,7 @@ digest_request_records(const struct gossip *g, const struct wire_packet *p, enum
 static int
 by_key(const void *a, const void *b)
 {
-    uint64_t x = wire_u64(a), y = wire_u64(b);
+    uint64_t x = gs_get_be(a, 8), y = gs_get_be(b, 8);
 
     return x < y ? -1 : x > y;
 }
@@ -133,9 +133,9 @@ digest_queue_records(const struct gossip *g, const struct wire_packet *p, enum g
 
         if (r->current->r.class != class || !(p->masks[class] >> (r->key_hash >> 58) & 1))
             continue;
-        wire_put_u64(key, r->key_hash);
+        gs_put_be(key, r->key_hash, 8);
         at = bsearch(key, sorted, theirs, WIRE_ENTRY_BYTES, by_key);
-        if (at ? wire_u64(at + 8) != record_digest(r) : r->in_digests)
+        if (at ? gs_get_be(at + 8, 8) != record_digest(r) : r->in_digests)
             sync_queue_record(s, r->key_hash);
     }
     gs_free(sorted);

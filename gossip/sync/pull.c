@@ -33,9 +33,9 @@ filter_missing(struct gossip *g, uint64_t now_ms, struct gs_slice notes, char *w
     GS_ASSERT(notes.len % WIRE_NOTE_BYTES == 0);
     for (size_t i = 0; i < notes.len / WIRE_NOTE_BYTES; i++) {
         const char *note = notes.ptr + i * WIRE_NOTE_BYTES;
-        struct record *r = store_find_hash(&g->records.store, wire_u64(note));
+        struct record *r = store_find_hash(&g->records.store, gs_get_be(note, 8));
 
-        if (r && (uint32_t)(record_digest(r) >> 32) == wire_u32(note + 8)) {
+        if (r && (uint32_t)(record_digest(r) >> 32) == (uint32_t)gs_get_be(note + 8, 4)) {
             rumor_heard(&r->rumor);
             continue;
         }
@@ -99,7 +99,7 @@ pull_requested(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs
     packet_init(&out.room);
     for (size_t i = 0; i < notes.len / WIRE_NOTE_BYTES && out.packets < PULL_PACKETS_MAX; i++) {
         const struct record *r =
-            store_find_hash(&g->records.store, wire_u64(notes.ptr + i * WIRE_NOTE_BYTES));
+            store_find_hash(&g->records.store, gs_get_be(notes.ptr + i * WIRE_NOTE_BYTES, 8));
 
         if (!r)
             continue;

@@ -86,7 +86,7 @@ send_buckets(struct gossip *g, uint64_t now_ms, struct sync *s)
 
     digest_sums(g, sums);
     for (size_t i = 0; i < sizeof(bytes) / 8; i++)
-        wire_put_u64(bytes + 8 * i, (&sums[0][0])[i]);
+        gs_put_be(bytes + 8 * i, (&sums[0][0])[i], 8);
     put_claims(g, now_ms, 0, &claims, &p);
     p.buckets = gs_slice(bytes, sizeof(bytes));
     send_frame(g, s, &p);
@@ -129,7 +129,7 @@ compare_buckets(const struct gossip *g, struct sync *s, struct gs_slice buckets)
     for (unsigned c = 0; c < WIRE_CLASSES; c++) {
         s->unlisted[c] = 0;
         for (unsigned b = 0; b < DIGEST_BUCKETS; b++) {
-            if (wire_u64(buckets.ptr + 8 * (c * DIGEST_BUCKETS + b)) != sums[c][b])
+            if (gs_get_be(buckets.ptr + 8 * (c * DIGEST_BUCKETS + b), 8) != sums[c][b])
                 s->unlisted[c] |= UINT64_C(1) << b;
         }
     }
@@ -260,7 +260,7 @@ static void
 on_pull(struct gossip *g, struct sync *s, struct gs_slice notes)
 {
     for (size_t i = 0; i < notes.len / WIRE_NOTE_BYTES; i++) {
-        uint64_t key = wire_u64(notes.ptr + i * WIRE_NOTE_BYTES);
+        uint64_t key = gs_get_be(notes.ptr + i * WIRE_NOTE_BYTES, 8);
 
         if (store_find_hash(&g->records.store, key))
             sync_queue_record(s, key);

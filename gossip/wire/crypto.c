@@ -148,7 +148,7 @@ crypto_keyring_id(const uint8_t key[CRYPTO_KEY_BYTES])
 {
     struct gs_digest d = crypto_digest(gs_slice(key, CRYPTO_KEY_BYTES));
 
-    return wire_u32((const char *)d.bytes);
+    return (uint32_t)gs_get_be((const char *)d.bytes, 4);
 }
 
 gs_err

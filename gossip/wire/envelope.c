@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include <gossamer/base/cursor.h>
+
 #include "gossip/wire/wire.h"
 
 #define MAGIC 0xc2
@@ -11,36 +13,19 @@
 #define PURPOSE "gossamer packet 2"
 #define PURPOSE_BYTES (sizeof(PURPOSE) - 1)
 
-static void
-put(char **at, uint64_t v, size_t bytes)
-{
-    while (bytes-- > 0)
-        *(*at)++ = (char)(v >> 8 * bytes);
-}
-
-static uint64_t
-get(const char **at, size_t bytes)
-{
-    uint64_t v = 0;
-
-    while (bytes-- > 0)
-        v = v << 8 | (uint8_t)(*(*at)++);
-    return v;
-}
-
 bool
 envelope_read(struct gs_slice bytes, struct envelope *out)
 {
-    const char *at = bytes.ptr;
+    struct cursor c = { bytes };
     struct envelope e;
 
-    if (bytes.len < PACKET_OVERHEAD || get(&at, 1) != MAGIC)
+    if (bytes.len < PACKET_OVERHEAD || cursor_be(&c, 1) != MAGIC)
         return false;
-    e.key = (uint32_t)get(&at, 4);
-    e.mesh = (uint32_t)get(&at, 4);
-    e.sender = get(&at, 8);
-    e.session = get(&at, 8);
-    e.sequence = get(&at, SEQUENCE_BYTES) & PACKET_SEQUENCE_MAX;
+    e.key = (uint32_t)cursor_be(&c, 4);
+    e.mesh = (uint32_t)cursor_be(&c, 4);
+    e.sender = cursor_be(&c, 8);
+    e.session = cursor_be(&c, 8);
+    e.sequence = cursor_be(&c, SEQUENCE_BYTES) & PACKET_SEQUENCE_MAX;
     if (e.sender == 0 || e.session == 0 || e.sequence == 0)
         return false;
     *out = e;
@@ -54,8 +39,8 @@ envelope_derive(const struct envelope *e, const uint8_t mesh_key[CRYPTO_KEY_BYTE
     char info[PURPOSE_BYTES + 16];
 
     memcpy(info, PURPOSE, PURPOSE_BYTES);
-    wire_put_u64(info + PURPOSE_BYTES, e->sender);
-    wire_put_u64(info + PURPOSE_BYTES + 8, e->session);
+    gs_put_be(info + PURPOSE_BYTES, e->sender, 8);
+    gs_put_be(info + PURPOSE_BYTES + 8, e->session, 8);
     crypto_hkdf(mesh_key, gs_slice(info, sizeof(info)), out);
 }
 
@@ -78,12 +63,12 @@ envelope_encrypt(struct crypto_aead *a, const struct envelope *e,
     char *at = out;
 
     GS_ASSERT(e->sequence <= PACKET_SEQUENCE_MAX);
-    put(&at, MAGIC, 1);
-    put(&at, e->key, 4);
-    put(&at, e->mesh, 4);
-    put(&at, e->sender, 8);
-    put(&at, e->session, 8);
-    put(&at, e->sequence, SEQUENCE_BYTES);
+    at = gs_put_be(at, MAGIC, 1);
+    at = gs_put_be(at, e->key, 4);
+    at = gs_put_be(at, e->mesh, 4);
+    at = gs_put_be(at, e->sender, 8);
+    at = gs_put_be(at, e->session, 8);
+    at = gs_put_be(at, e->sequence, SEQUENCE_BYTES);
     crypto_keyed_hash(a, hash_key, gs_slice(out, (size_t)(at - out)), body, hash);
     memcpy(at, hash, HASH_BYTES);
     GS_ASSERT(at + HASH_BYTES == out + PACKET_HEADER_BYTES);

@@ -60,8 +60,8 @@ packet_announce(struct packet_builder *r, uint64_t key, uint64_t version)
 {
     char bytes[16];
 
-    wire_put_u64(bytes, key);
-    wire_put_u64(bytes + 8, version); /* only the first 4 bytes are used */
+    gs_put_be(bytes, key, 8);
+    gs_put_be(bytes + 8, version, 8); /* only the first 4 bytes are used */
     return append(r, r->announce, sizeof(r->announce), &r->p.announce, bytes, WIRE_NOTE_BYTES);
 }
 

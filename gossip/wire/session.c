@@ -296,7 +296,7 @@ update_time(struct sessions *ss, uint64_t now_ms)
 uint64_t
 short_id(const struct gs_id *id)
 {
-    uint64_t short_id = wire_u64((const char *)id->bytes);
+    uint64_t short_id = gs_get_be((const char *)id->bytes, 8);
 
     return short_id != 0 ? short_id : 1; /* 0 means no node */
 }

@@ -119,8 +119,7 @@ put_address(msgpack_packer *p, unsigned field, const struct gs_addr *a)
     GS_ASSERT(a->family == 4 || a->family == 6);
     GS_ASSERT(a->port > 0); /* unreachable, and readers reject it */
     memcpy(bytes, a->ip, ip_bytes);
-    bytes[ip_bytes] = (char)(a->port >> 8);
-    bytes[ip_bytes + 1] = (char)a->port;
+    gs_put_be(bytes + ip_bytes, a->port, 2);
     put_bin(p, field, bytes, ip_bytes + 2);
 }
 
@@ -183,7 +182,7 @@ put_u64_bin(msgpack_packer *p, unsigned field, const uint64_t *v, size_t count)
 
     GS_ASSERT(count <= WIRE_CLASSES);
     for (size_t i = 0; i < count; i++)
-        wire_put_u64(bytes + 8 * i, v[i]);
+        gs_put_be(bytes + 8 * i, v[i], 8);
     put_bin(p, field, bytes, 8 * count);
 }
 
@@ -287,20 +286,20 @@ unpack(struct gs_slice bytes, size_t objects_max, msgpack_unpacked *u)
 }
 
 /* A map whose fields are looked up by number. Errors are sticky. */
-struct cursor {
+struct fields {
     const msgpack_object_map *map;
     bool bad;
 };
 
 /* Fields are valid until map_close(); strings stay valid after it. */
 static gs_err
-map_open(struct gs_slice bytes, size_t objects_max, msgpack_unpacked *u, struct cursor *c)
+map_open(struct gs_slice bytes, size_t objects_max, msgpack_unpacked *u, struct fields *c)
 {
     gs_err e = unpack(bytes, objects_max, u);
 
     if (e != GS_E_OK)
         return e;
-    *c = (struct cursor){ .map = &u->data.via.map };
+    *c = (struct fields){ .map = &u->data.via.map };
     if (u->data.type == MSGPACK_OBJECT_MAP)
         return GS_E_OK;
     msgpack_unpacked_destroy(u);
@@ -308,14 +307,14 @@ map_open(struct gs_slice bytes, size_t objects_max, msgpack_unpacked *u, struct 
 }
 
 static gs_err
-map_close(msgpack_unpacked *u, const struct cursor *c)
+map_close(msgpack_unpacked *u, const struct fields *c)
 {
     msgpack_unpacked_destroy(u);
     return c->bad ? GS_E_MALFORMED : GS_E_OK;
 }
 
 static const msgpack_object *
-field(const struct cursor *c, unsigned number)
+field(const struct fields *c, unsigned number)
 {
     for (uint32_t i = 0; i < c->map->size; i++) {
         const msgpack_object *key = &c->map->ptr[i].key;
@@ -327,7 +326,7 @@ field(const struct cursor *c, unsigned number)
 }
 
 static uint64_t
-get_uint(struct cursor *c, unsigned number, uint64_t min, uint64_t max)
+get_uint(struct fields *c, unsigned number, uint64_t min, uint64_t max)
 {
     const msgpack_object *o = field(c, number);
 
@@ -339,7 +338,7 @@ get_uint(struct cursor *c, unsigned number, uint64_t min, uint64_t max)
 }
 
 static struct gs_slice
-get_bin(struct cursor *c, unsigned number, size_t min, size_t max)
+get_bin(struct fields *c, unsigned number, size_t min, size_t max)
 {
     const msgpack_object *o = field(c, number);
 
@@ -351,7 +350,7 @@ get_bin(struct cursor *c, unsigned number, size_t min, size_t max)
 }
 
 static void
-get_16(struct cursor *c, unsigned number, uint8_t out[16])
+get_16(struct fields *c, unsigned number, uint8_t out[16])
 {
     struct gs_slice s = get_bin(c, number, 16, 16);
 
@@ -360,7 +359,7 @@ get_16(struct cursor *c, unsigned number, uint8_t out[16])
 }
 
 static void
-get_version(struct cursor *c, unsigned first_field, struct gs_version *v)
+get_version(struct fields *c, unsigned first_field, struct gs_version *v)
 {
     v->generation = get_uint(c, first_field, 1, UINT64_MAX);
     v->hlc = get_uint(c, first_field + 1, 0, UINT64_MAX);
@@ -369,7 +368,7 @@ get_version(struct cursor *c, unsigned first_field, struct gs_version *v)
 
 /* Fields of operators' records. */
 static void
-get_ancestry(struct cursor *c, struct wire_record *w)
+get_ancestry(struct fields *c, struct wire_record *w)
 {
     struct gossip_record *r = &w->r;
 
@@ -390,7 +389,7 @@ get_ancestry(struct cursor *c, struct wire_record *w)
 }
 
 static void
-get_record(struct cursor *c, struct wire_record *w)
+get_record(struct fields *c, struct wire_record *w)
 {
     uint64_t value_max;
 
@@ -411,7 +410,7 @@ wire_read_record(struct gs_slice bytes, struct wire_record *out)
 {
     struct wire_record w = { 0 };
     msgpack_unpacked u;
-    struct cursor c;
+    struct fields c;
     gs_err e = map_open(bytes, WIRE_RECORD_OBJECTS, &u, &c);
 
     if (e != GS_E_OK)
@@ -430,7 +429,7 @@ read_members(const msgpack_object *o, struct gossip_member *out, size_t max, siz
         return GS_E_MALFORMED;
     for (uint32_t i = 0; i < o->via.array.size; i++) {
         const msgpack_object *item = &o->via.array.ptr[i];
-        struct cursor c = { .map = &item->via.map };
+        struct fields c = { .map = &item->via.map };
 
         if (item->type != MSGPACK_OBJECT_MAP)
             return GS_E_MALFORMED;
@@ -461,7 +460,7 @@ wire_read_members(struct gs_slice bytes, struct gossip_member *out, size_t max, 
 
 /* A list of items of `each` bytes, with at least one item. Absent: empty slice. */
 static struct gs_slice
-get_list(struct cursor *c, unsigned number, size_t each)
+get_list(struct fields *c, unsigned number, size_t each)
 {
     struct gs_slice s;
 
@@ -474,7 +473,7 @@ get_list(struct cursor *c, unsigned number, size_t each)
 
 /* A token, which is never zero. Absent: 0. */
 static uint64_t
-get_token(struct cursor *c, unsigned number)
+get_token(struct fields *c, unsigned number)
 {
     struct gs_slice s;
     uint64_t v;
@@ -482,14 +481,14 @@ get_token(struct cursor *c, unsigned number)
     if (!field(c, number))
         return 0;
     s = get_bin(c, number, 8, 8);
-    v = s.len == 8 ? wire_u64(s.ptr) : 0;
+    v = s.len == 8 ? gs_get_be(s.ptr, 8) : 0;
     c->bad = c->bad || v == 0;
     return v;
 }
 
 /* One number per class. Absent: false. */
 static bool
-get_per_class(struct cursor *c, unsigned number, uint64_t out[WIRE_CLASSES])
+get_per_class(struct fields *c, unsigned number, uint64_t out[WIRE_CLASSES])
 {
     struct gs_slice s;
 
@@ -499,12 +498,12 @@ get_per_class(struct cursor *c, unsigned number, uint64_t out[WIRE_CLASSES])
     if (s.len != WIRE_ROOTS_BYTES)
         return false;
     for (size_t i = 0; i < WIRE_CLASSES; i++)
-        out[i] = wire_u64(s.ptr + 8 * i);
+        out[i] = gs_get_be(s.ptr + 8 * i, 8);
     return true;
 }
 
 static void
-get_address(struct cursor *c, unsigned number, struct gs_addr *out)
+get_address(struct fields *c, unsigned number, struct gs_addr *out)
 {
     struct gs_slice s = get_bin(c, number, WIRE_ADDRESS_4, WIRE_ADDRESS_6);
     size_t ip_bytes;
@@ -516,7 +515,7 @@ get_address(struct cursor *c, unsigned number, struct gs_addr *out)
     ip_bytes = s.len - 2;
     out->family = s.len == WIRE_ADDRESS_4 ? 4 : 6;
     memcpy(out->ip, s.ptr, ip_bytes);
-    out->port = (uint16_t)((uint8_t)s.ptr[ip_bytes] << 8 | (uint8_t)s.ptr[ip_bytes + 1]);
+    out->port = (uint16_t)gs_get_be(s.ptr + ip_bytes, 2);
     c->bad = c->bad || out->port == 0;
 }
 
@@ -525,7 +524,7 @@ wire_read_node(struct gs_slice bytes, struct wire_node *out)
 {
     struct wire_node n = { 0 };
     msgpack_unpacked u;
-    struct cursor c;
+    struct fields c;
     gs_err e = map_open(bytes, WIRE_RECORD_OBJECTS, &u, &c);
 
     if (e != GS_E_OK)
@@ -547,7 +546,7 @@ wire_read_node(struct gs_slice bytes, struct wire_node *out)
 
 /* Unknown types are ignored with all their fields. */
 static void
-get_probe(struct cursor *c, struct wire_probe *out)
+get_probe(struct fields *c, struct wire_probe *out)
 {
     uint64_t type = field(c, WIRE_PACKET_PROBE) ? get_uint(c, WIRE_PACKET_PROBE, 1, UINT8_MAX) : 0;
     size_t target_bytes = type == WIRE_PING ? WIRE_PING_TARGET : GS_ID_BYTES;
@@ -573,7 +572,7 @@ get_probe(struct cursor *c, struct wire_probe *out)
 
 /* Returns the number of records; 0 when absent. */
 static size_t
-get_records(struct cursor *c, struct gs_slice *records)
+get_records(struct fields *c, struct gs_slice *records)
 {
     const msgpack_object *o = field(c, WIRE_PACKET_RECORDS);
 
@@ -598,7 +597,7 @@ get_records(struct cursor *c, struct gs_slice *records)
 
 /* Digests of unknown levels are ignored. */
 static void
-get_digest(struct cursor *c, struct wire_packet *out)
+get_digest(struct fields *c, struct wire_packet *out)
 {
     bool has_entries =
         field(c, WIRE_PACKET_ENTRIES_OPERATOR) || field(c, WIRE_PACKET_ENTRIES_OWNER);
@@ -615,7 +614,7 @@ get_digest(struct cursor *c, struct wire_packet *out)
 }
 
 static void
-get_packet(struct cursor *c, struct wire_packet *w, struct gs_slice *records)
+get_packet(struct fields *c, struct wire_packet *w, struct gs_slice *records)
 {
     w->records = records;
     w->challenge = get_token(c, WIRE_PACKET_CHALLENGE);
@@ -641,7 +640,7 @@ wire_read_packet(struct gs_slice bytes, struct wire_packet *out, struct gs_slice
 {
     struct wire_packet w = { 0 };
     msgpack_unpacked u;
-    struct cursor c;
+    struct fields c;
     gs_err e = map_open(bytes, WIRE_PACKET_OBJECTS, &u, &c);
 
     if (e != GS_E_OK)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <gossamer/base/buf.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/gossip.h>
 
 /* Record kinds that are internal to gossip/. */
@@ -154,6 +155,3 @@ struct wire_claim_at {
 bool wire_next_claim(const struct wire_packet *p, struct wire_claim_at *at, struct wire_claim *out);
 /* Are all claims in range, and do the three lists match? */
 bool wire_claims_are_sound(const struct wire_packet *p);
-void wire_put_u64(char out[8], uint64_t v);
-uint64_t wire_u64(const char *bytes);
-uint32_t wire_u32(const char *bytes);

@@ -18,38 +18,6 @@
 _Static_assert(CLAIM_ACCUSER + GS_ID_BYTES == WIRE_CLAIM_BYTES, "no gap in a claim");
 _Static_assert(MEMBERS_MAX <= UINT16_MAX, "a claim's index has 16 bits");
 
-/* ---- numbers ---- */
-
-static void
-put_u32(char out[4], uint32_t v)
-{
-    for (int i = 0; i < 4; i++)
-        out[i] = (char)(v >> (24 - 8 * i));
-}
-
-void
-wire_put_u64(char out[8], uint64_t v)
-{
-    put_u32(out, (uint32_t)(v >> 32));
-    put_u32(out + 4, (uint32_t)v);
-}
-
-uint32_t
-wire_u32(const char *bytes)
-{
-    uint32_t v = 0;
-
-    for (int i = 0; i < 4; i++)
-        v = v << 8 | (uint8_t)bytes[i];
-    return v;
-}
-
-uint64_t
-wire_u64(const char *bytes)
-{
-    return (uint64_t)wire_u32(bytes) << 32 | wire_u32(bytes + 4);
-}
-
 /* ---- writing ---- */
 
 void
@@ -61,8 +29,8 @@ wire_put_claim(char out[WIRE_CLAIM_BYTES], const struct wire_claim *c)
     GS_ASSERT(!c->restarting || c->state == GOSSIP_ALIVE);
     memcpy(out, c->id.bytes, GS_ID_BYTES);
     out[CLAIM_STATE] = (char)c->state;
-    wire_put_u64(out + CLAIM_BOOT, c->boot);
-    put_u32(out + CLAIM_INCARNATION, c->incarnation);
+    gs_put_be(out + CLAIM_BOOT, c->boot, 8);
+    gs_put_be(out + CLAIM_INCARNATION, c->incarnation, 4);
     memcpy(out + CLAIM_ACCUSER, c->accuser.bytes, GS_ID_BYTES);
 }
 
@@ -70,8 +38,7 @@ void
 wire_put_mark(char out[WIRE_MARK_BYTES], size_t claim)
 {
     GS_ASSERT(claim <= UINT16_MAX);
-    out[0] = (char)(claim >> 8);
-    out[1] = (char)claim;
+    gs_put_be(out, claim, WIRE_MARK_BYTES);
 }
 
 static bool
@@ -106,7 +73,7 @@ wire_claims_put(struct wire_claims *l, const struct wire_claim *c)
     if (c->restarting)
         wire_put_mark(l->marks + WIRE_MARK_BYTES * l->mark_count++, l->count);
     if (has_age(c->state))
-        put_u32(l->ages + WIRE_AGE_BYTES * l->age_count++, c->age_s);
+        gs_put_be(l->ages + WIRE_AGE_BYTES * l->age_count++, c->age_s, 4);
     l->count++;
 }
 
@@ -130,8 +97,8 @@ claim_at(struct gs_slice claims, size_t i)
     GS_ASSERT(i < claims.len / WIRE_CLAIM_BYTES);
     memcpy(c.id.bytes, at, GS_ID_BYTES);
     c.state = (enum gossip_state)(uint8_t)at[CLAIM_STATE];
-    c.boot = wire_u64(at + CLAIM_BOOT);
-    c.incarnation = wire_u32(at + CLAIM_INCARNATION);
+    c.boot = gs_get_be(at + CLAIM_BOOT, 8);
+    c.incarnation = (uint32_t)gs_get_be(at + CLAIM_INCARNATION, 4);
     memcpy(c.accuser.bytes, at + CLAIM_ACCUSER, GS_ID_BYTES);
     return c;
 }
@@ -142,7 +109,7 @@ mark_at(struct gs_slice marks, size_t i)
     const char *at = marks.ptr + i * WIRE_MARK_BYTES;
 
     GS_ASSERT(i < marks.len / WIRE_MARK_BYTES);
-    return (size_t)((uint8_t)at[0] << 8 | (uint8_t)at[1]);
+    return gs_get_be(at, WIRE_MARK_BYTES);
 }
 
 bool
@@ -156,7 +123,7 @@ wire_next_claim(const struct wire_packet *p, struct wire_claim_at *at, struct wi
         at->mark++;
     }
     if (has_age(out->state) && p->ages.len > 0)
-        out->age_s = wire_u32(p->ages.ptr + WIRE_AGE_BYTES * at->age++);
+        out->age_s = (uint32_t)gs_get_be(p->ages.ptr + WIRE_AGE_BYTES * at->age++, 4);
     GS_ASSERT(at->age * WIRE_AGE_BYTES <= p->ages.len);
     at->claim++;
     return true;

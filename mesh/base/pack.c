@@ -2,6 +2,7 @@
  * it counts the values still to come. A map of n pairs counts as 2n values, and the even ones are
  * keys. */
 #include <gossamer/base/pack.h>
+#include <gossamer/base/cursor.h>
 
 #define PACK_LEVELS 32
 
@@ -29,14 +30,10 @@ left(const struct scan *s)
 static bool
 number(struct scan *s, unsigned bytes, uint64_t *out)
 {
-    uint64_t v = 0;
-
     if (left(s) < bytes)
         return false;
-    for (unsigned i = 0; i < bytes; i++)
-        v = v << 8 | s->at[i];
+    *out = gs_get_be(s->at, bytes);
     s->at += bytes;
-    *out = v;
     return true;
 }
 
@@ -186,11 +183,8 @@ key(struct scan *s, struct level *l)
         return GS_E_MALFORMED;
     if (value(s) != GS_E_OK)
         return GS_E_MALFORMED;
-    if (*start >= 0x80) {
-        v = 0;
-        for (const uint8_t *at = start + 1; at < s->at; at++)
-            v = v << 8 | *at;
-    }
+    if (*start >= 0x80)
+        v = gs_get_be(start + 1, (size_t)(s->at - start) - 1);
     if (l->any_key && v <= l->last)
         return GS_E_MALFORMED;
     l->any_key = true;

@@ -5,6 +5,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
+#include <gossamer/base/cursor.h>
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
@@ -224,16 +225,6 @@ sip_word(struct sip *s, uint64_t word)
     s->v0 ^= word;
 }
 
-static uint64_t
-load_le(const unsigned char *p, size_t bytes)
-{
-    uint64_t v = 0;
-
-    for (size_t i = 0; i < bytes; i++)
-        v |= (uint64_t)p[i] << (8 * i);
-    return v;
-}
-
 /* The second half of the 128-bit key is derived from the first. The constant makes seed
  * 0x0706050403020100 equal to the key of the published test vectors. */
 #define SIP_KEY_DIFFERENCE UINT64_C(0x0808080808080808)
@@ -256,7 +247,7 @@ gs_hash(const void *p, size_t len, uint64_t seed)
         memcpy(&word, at, sizeof(word));
         sip_word(&s, le64toh(word));
     }
-    sip_word(&s, (left > 0 ? load_le(at, left) : 0) | (uint64_t)len << 56);
+    sip_word(&s, (left > 0 ? gs_get_le(at, left) : 0) | (uint64_t)len << 56);
     s.v2 ^= 0xff;
     sip_round(&s);
     sip_round(&s);

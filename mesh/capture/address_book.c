@@ -3,12 +3,12 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/rng.h>
 
 #include "mesh/capture/process/hosts_file.h"
 #include "mesh/host/state.h"
-#include "mesh/identity/cursor.h"
 
 void
 address_book_init(struct address_book *b, const struct gs_addr *range, uint8_t bits)
@@ -151,12 +151,12 @@ address_book_write(const struct address_book *b, struct gs_buf *out)
         const struct booking *k = b->all.items[i];
 
         gs_buf_clear(&frame);
-        cursor_put_number(&frame, k->ip);
-        cursor_put_number(&frame, k->released);
+        cursor_put_be(&frame, k->ip, 8);
+        cursor_put_be(&frame, k->released, 8);
         cursor_put_bytes(&frame, gs_slice_str(k->host));
         for (size_t n = 0; n < NAME_KINDS; n++) {
-            cursor_put_number(&frame, k->verdicts[n].state);
-            cursor_put_number(&frame, k->verdicts[n].real_in);
+            cursor_put_be(&frame, k->verdicts[n].state, 8);
+            cursor_put_be(&frame, k->verdicts[n].real_in, 8);
         }
         state_put(&w, STATE_FRAME_ADDRESS, gs_buf_slice(&frame));
     }

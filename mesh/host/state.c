@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/rng.h>
 #include <gossamer/base/vec.h>
@@ -27,25 +28,6 @@ enum { /* bytes */
 
 static const char magic[MAGIC_LEN + 1] = "GSMRSTAT";
 
-/* ---- numbers ---- */
-
-static void
-put_le(char *at, uint64_t v, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i++)
-        at[i] = (char)(v >> (8 * i));
-}
-
-static uint64_t
-get_le(const char *at, size_t bytes)
-{
-    uint64_t v = 0;
-
-    for (size_t i = bytes; i-- > 0;)
-        v = v << 8 | (uint8_t)at[i];
-    return v;
-}
-
 static uint32_t
 frame_crc(const char *header, struct gs_slice bytes)
 {
@@ -65,9 +47,9 @@ state_writer_init(struct state_writer *w, enum state_type type)
     *w = (struct state_writer){ .frames = 0 };
     gs_buf_init(&w->out, STATE_BYTES_MAX);
     memcpy(header, magic, MAGIC_LEN);
-    put_le(header + 8, STATE_FORMAT, 4);
-    put_le(header + 12, type, 4);
-    put_le(header + 16, gs_crc32c(0, header, 16), 4);
+    gs_put_le(header + 8, STATE_FORMAT, 4);
+    gs_put_le(header + 12, type, 4);
+    gs_put_le(header + 16, gs_crc32c(0, header, 16), 4);
     (void)gs_buf_put(&w->out, header, sizeof(header));
 }
 
@@ -83,9 +65,9 @@ put_frame(struct state_writer *w, uint16_t kind, struct gs_slice bytes)
 {
     char header[FRAME_LEN];
 
-    put_le(header, bytes.len, 4);
-    put_le(header + 8, kind, 2);
-    put_le(header + 4, frame_crc(header, bytes), 4);
+    gs_put_le(header, bytes.len, 4);
+    gs_put_le(header + 8, kind, 2);
+    gs_put_le(header + 4, frame_crc(header, bytes), 4);
     (void)gs_buf_put(&w->out, header, sizeof(header));
     (void)gs_buf_put_slice(&w->out, bytes);
 }
@@ -103,7 +85,7 @@ state_end(struct state_writer *w, struct gs_slice *bytes)
 {
     char count[END_LEN];
 
-    put_le(count, w->frames, sizeof(count));
+    gs_put_le(count, w->frames, sizeof(count));
     put_frame(w, STATE_FRAME_END, gs_slice(count, sizeof(count)));
     if (w->out.failed || w->frames > STATE_FRAMES_MAX)
         return GS_E_LIMIT;
@@ -128,12 +110,12 @@ check_header(struct gs_slice bytes, enum state_type type, struct gs_why *why)
 {
     if (bytes.len < HEADER_LEN || memcmp(bytes.ptr, magic, MAGIC_LEN) != 0)
         return gs_refuse(why, GS_E_CORRUPT, "not a state file");
-    if (get_le(bytes.ptr + 16, 4) != gs_crc32c(0, bytes.ptr, 16))
+    if (gs_get_le(bytes.ptr + 16, 4) != gs_crc32c(0, bytes.ptr, 16))
         return gs_refuse(why, GS_E_CORRUPT, "damaged header");
-    if (get_le(bytes.ptr + 8, 4) != STATE_FORMAT)
+    if (gs_get_le(bytes.ptr + 8, 4) != STATE_FORMAT)
         return gs_refuse(why, GS_E_UNSUPPORTED, "unknown format %u, this version supports %d",
-                         (unsigned)get_le(bytes.ptr + 8, 4), STATE_FORMAT);
-    if (get_le(bytes.ptr + 12, 4) != type)
+                         (unsigned)gs_get_le(bytes.ptr + 8, 4), STATE_FORMAT);
+    if (gs_get_le(bytes.ptr + 12, 4) != type)
         return gs_refuse(why, GS_E_CORRUPT, "wrong type of state file");
     return GS_E_OK;
 }
@@ -148,13 +130,13 @@ read_frame(struct gs_slice bytes, size_t *at, struct state_frame *f, struct gs_w
 
     if (left < FRAME_LEN)
         return gs_refuse(why, GS_E_CORRUPT, "truncated at byte %zu", bytes.len);
-    len = get_le(header, 4);
+    len = gs_get_le(header, 4);
     if (len > left - FRAME_LEN)
         return gs_refuse(why, GS_E_CORRUPT, "truncated in the frame at byte %zu", *at);
     f->hash = 0;
-    f->kind = (uint16_t)get_le(header + 8, 2);
+    f->kind = (uint16_t)gs_get_le(header + 8, 2);
     f->bytes = gs_slice(header + FRAME_LEN, (size_t)len);
-    if (get_le(header + 4, 4) != frame_crc(header, f->bytes))
+    if (gs_get_le(header + 4, 4) != frame_crc(header, f->bytes))
         return gs_refuse(why, GS_E_CORRUPT, "damaged frame at byte %zu", *at);
     *at += FRAME_LEN + (size_t)len;
     return GS_E_OK;
@@ -174,8 +156,8 @@ static gs_err
 keep_frames(struct state_file *f, size_t *cap, const struct state_file *before,
             struct gs_slice range, struct gs_why *why)
 {
-    uint64_t first = range.len == KEEP_LEN ? get_le(range.ptr, 4) : UINT32_MAX;
-    uint64_t count = range.len == KEEP_LEN ? get_le(range.ptr + 4, 4) : 1;
+    uint64_t first = range.len == KEEP_LEN ? gs_get_le(range.ptr, 4) : UINT32_MAX;
+    uint64_t count = range.len == KEEP_LEN ? gs_get_le(range.ptr + 4, 4) : 1;
     gs_err e = GS_E_OK;
 
     if (first + count > before->count)
@@ -208,9 +190,9 @@ static bool
 read_number(struct gs_slice bytes, size_t at, uint64_t *out)
 {
     if (bytes.len - at < NUMBER_LEN ||
-        get_le(bytes.ptr + at + 4, 4) != gs_crc32c(0, bytes.ptr + at, 4))
+        gs_get_le(bytes.ptr + at + 4, 4) != gs_crc32c(0, bytes.ptr + at, 4))
         return false;
-    *out = get_le(bytes.ptr + at, 4);
+    *out = gs_get_le(bytes.ptr + at, 4);
     return true;
 }
 
@@ -249,7 +231,7 @@ read_frames(struct gs_slice bytes, struct state_file *f, struct gs_why *why)
         if (e != GS_E_OK)
             return e;
         if (frame.kind == STATE_FRAME_END) {
-            if (frame.bytes.len != END_LEN || get_le(frame.bytes.ptr, END_LEN) != f->count)
+            if (frame.bytes.len != END_LEN || gs_get_le(frame.bytes.ptr, END_LEN) != f->count)
                 return gs_refuse(why, GS_E_CORRUPT, "missing frames");
             return read_changes(bytes, at, f, why);
         }
@@ -482,9 +464,9 @@ state_put_node(struct state_writer *w, const struct state_node *n)
 {
     char bytes[NODE_LEN];
 
-    put_le(bytes, n->boot, 8);
-    put_le(bytes + 8, n->incarnation, 8);
-    put_le(bytes + 16, n->hlc, 8);
+    gs_put_le(bytes, n->boot, 8);
+    gs_put_le(bytes + 8, n->incarnation, 8);
+    gs_put_le(bytes + 16, n->hlc, 8);
     state_put(w, STATE_FRAME_NODE, gs_slice(bytes, sizeof(bytes)));
 }
 
@@ -498,9 +480,9 @@ state_read_node(const struct state_file *f, struct state_node *out, struct gs_wh
         if (f->frames[i].kind != STATE_FRAME_NODE || bytes.len < NODE_LEN)
             continue;
         *out = (struct state_node){
-            .boot = get_le(bytes.ptr, 8),
-            .incarnation = get_le(bytes.ptr + 8, 8),
-            .hlc = get_le(bytes.ptr + 16, 8),
+            .boot = gs_get_le(bytes.ptr, 8),
+            .incarnation = gs_get_le(bytes.ptr + 8, 8),
+            .hlc = gs_get_le(bytes.ptr + 16, 8),
         };
         if (out->boot < BOOT_MAX && out->hlc >> 16 < BOOT_MAX / 2 && out->incarnation <= UINT32_MAX)
             return GS_E_OK;
@@ -517,8 +499,8 @@ state_read_node(const struct state_file *f, struct state_node *out, struct gs_wh
 static void
 put_number(char out[NUMBER_LEN], size_t number)
 {
-    put_le(out, number, 4);
-    put_le(out + 4, gs_crc32c(0, out, 4), 4);
+    gs_put_le(out, number, 4);
+    gs_put_le(out + 4, gs_crc32c(0, out, 4), 4);
 }
 
 static void
@@ -526,8 +508,8 @@ put_range(struct state_writer *w, size_t first, size_t count)
 {
     char range[KEEP_LEN];
 
-    put_le(range, first, 4);
-    put_le(range + 4, count, 4);
+    gs_put_le(range, first, 4);
+    gs_put_le(range + 4, count, 4);
     if (count > 0)
         put_frame(w, STATE_FRAME_KEEP, gs_slice(range, sizeof(range)));
 }

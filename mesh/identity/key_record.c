@@ -4,8 +4,7 @@
 #include <stdlib.h>
 
 #include <gossamer/trust.h>
-
-#include "mesh/identity/cursor.h"
+#include <gossamer/base/cursor.h>
 
 #define LABEL GS_SLICE("gossamer key record 1")
 #define ITEM_BYTES 16
@@ -34,8 +33,8 @@ key_record_write(const struct key_record *r, const struct crypto_node_key *write
     size_t start = out->len;
 
     gs_buf_put_slice(out, LABEL);
-    cursor_put_number(out, r->number);
-    cursor_put_number(out, r->time_ms);
+    cursor_put_be(out, r->number, 8);
+    cursor_put_be(out, r->time_ms, 8);
     gs_buf_put(out, &r->key, sizeof(r->key));
     gs_buf_put(out, writer->public_key, sizeof(writer->public_key));
     gs_buf_put(out, &r->ban_key, sizeof(r->ban_key));
@@ -129,7 +128,7 @@ key_record_cmp(const struct key_record *a, const struct key_record *b)
 void
 key_handout_write(const struct key_handout *o, struct gs_buf *out)
 {
-    cursor_put_number(out, o->flags);
+    cursor_put_be(out, o->flags, 8);
     cursor_put_bytes(out, o->record.bytes);
     if (o->key)
         gs_buf_put(out, o->key, CRYPTO_KEY_BYTES);

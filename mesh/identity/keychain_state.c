@@ -1,9 +1,9 @@
 /* keychain_state.c - the content of keys.state. It is one frame; later versions may append to
  * it. */
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 
 #include "mesh/host/state.h"
-#include "mesh/identity/cursor.h"
 #include "mesh/identity/keychain.h"
 
 static void
@@ -14,8 +14,8 @@ put_holder(const struct holder *h, struct gs_buf *out)
     if (h->member.inbound.family != 0)
         (void)gs_addr_text(&h->member.inbound, address);
     gs_buf_put(out, &h->member.id, sizeof(h->member.id));
-    cursor_put_number(out, h->member.listing);
-    cursor_put_number(out, h->absent_hours);
+    cursor_put_be(out, h->member.listing, 8);
+    cursor_put_be(out, h->absent_hours, 8);
     cursor_put_bytes(out, gs_slice_str(h->name));
     cursor_put_bytes(out, gs_slice_str(address));
 }
@@ -34,16 +34,16 @@ count_saved_keys(const struct keychain *k)
 void
 keychain_write(const struct keychain *k, struct gs_buf *out)
 {
-    cursor_put_number(out, k->floor);
-    cursor_put_number(out, k->since_wall_ms);
+    cursor_put_be(out, k->floor, 8);
+    cursor_put_be(out, k->since_wall_ms, 8);
     cursor_put_bytes(out, k->record.bytes);
-    cursor_put_number(out, k->retired.count);
+    cursor_put_be(out, k->retired.count, 8);
     for (size_t i = 0; i < k->retired.count; i++)
         gs_buf_put(out, &k->retired.items[i], sizeof(struct gs_digest));
-    cursor_put_number(out, k->holders.count);
+    cursor_put_be(out, k->holders.count, 8);
     for (size_t i = 0; i < k->holders.count; i++)
         put_holder(&k->holders.items[i], out);
-    cursor_put_number(out, count_saved_keys(k));
+    cursor_put_be(out, count_saved_keys(k), 8);
     for (size_t i = count_saved_keys(k); i-- > 0;)
         gs_buf_put(out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
     for (size_t i = 0; i < k->holders.count; i++) { /* up to the end */

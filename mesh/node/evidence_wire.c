@@ -1,22 +1,13 @@
 /* evidence_wire.c - see evidence_wire.h. */
 #include "mesh/node/evidence_wire.h"
 
-static void
-put_number(struct gs_buf *out, uint64_t n, unsigned bytes)
-{
-    while (bytes > 0)
-        (void)gs_buf_put(out, &(uint8_t){ (uint8_t)(n >> 8 * --bytes) }, 1);
-}
+#include <gossamer/base/cursor.h>
 
 static uint64_t
-take_number(struct gs_slice *in, unsigned bytes, uint64_t max)
+take_number(struct cursor *in, unsigned bytes, uint64_t max)
 {
-    uint64_t n = 0;
+    uint64_t n = cursor_be(in, bytes);
 
-    GS_ASSERT(in->len >= bytes);
-    for (unsigned i = 0; i < bytes; i++)
-        n = n << 8 | (uint8_t)in->ptr[i];
-    *in = gs_slice_from(*in, bytes);
     return n < max ? n : max;
 }
 
@@ -24,12 +15,12 @@ void
 evidence_wire_put(struct gs_buf *out, const struct observation *o, int64_t now_ms)
 {
     GS_ASSERT(o->until_ms >= now_ms);
-    put_number(out, o->kind, 1);
+    cursor_put_be(out, o->kind, 1);
     (void)gs_buf_put(out, o->failures, sizeof(o->failures));
-    put_number(out, o->endpoint, 8);
-    put_number(out, o->credential, 8);
-    put_number(out, now_ms > o->at_ms ? (uint64_t)(now_ms - o->at_ms) : 0, 4);
-    put_number(out, (uint64_t)(o->until_ms - now_ms), 4);
+    cursor_put_be(out, o->endpoint, 8);
+    cursor_put_be(out, o->credential, 8);
+    cursor_put_be(out, now_ms > o->at_ms ? (uint64_t)(now_ms - o->at_ms) : 0, 4);
+    cursor_put_be(out, (uint64_t)(o->until_ms - now_ms), 4);
 }
 
 gs_err
@@ -41,16 +32,16 @@ evidence_wire_read(struct gs_slice value, int64_t now_ms,
     if (value.len / EVIDENCE_ITEM_BYTES > EVIDENCE_ITEMS_MAX)
         return GS_E_LIMIT;
     *count = 0;
-    while (value.len > 0) {
-        struct observation o = { .kind = (enum observation_kind)take_number(&value, 1, UINT8_MAX) };
+    for (struct cursor in = { value }; in.rest.len > 0;) {
+        struct observation o = { .kind = (enum observation_kind)take_number(&in, 1, UINT8_MAX) };
         uint64_t longest_ms = o.kind == OBSERVED_COOLING ? COOLING_MAX_MS : EVIDENCE_TTL_MS;
 
         for (size_t i = 0; i < GS_COUNT(o.failures); i++)
-            o.failures[i] = (uint8_t)take_number(&value, 1, EVIDENCE_FAILURES);
-        o.endpoint = take_number(&value, 8, UINT64_MAX);
-        o.credential = take_number(&value, 8, UINT64_MAX);
-        o.at_ms = now_ms - (int64_t)take_number(&value, 4, UINT32_MAX);
-        o.until_ms = now_ms + (int64_t)take_number(&value, 4, longest_ms);
+            o.failures[i] = (uint8_t)take_number(&in, 1, EVIDENCE_FAILURES);
+        o.endpoint = take_number(&in, 8, UINT64_MAX);
+        o.credential = take_number(&in, 8, UINT64_MAX);
+        o.at_ms = now_ms - (int64_t)take_number(&in, 4, UINT32_MAX);
+        o.until_ms = now_ms + (int64_t)take_number(&in, 4, longest_ms);
         if (o.kind >= OBSERVED_FAILURE && o.kind <= OBSERVED_COOLING)
             out[(*count)++] = o;
     }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include <gossamer/limits.h>
+#include <gossamer/base/cursor.h>
 
 #include "mesh/peers/confirm.h"
 
@@ -66,14 +67,6 @@ confirm_content(struct gs_slice key, uint32_t tag, struct gs_slice value, uint8_
 
 /* ---- writing ---- */
 
-static uint8_t *
-put_number(uint8_t *at, uint64_t v, size_t bytes)
-{
-    for (size_t i = bytes; i-- > 0;)
-        *at++ = (uint8_t)(v >> (8 * i));
-    return at;
-}
-
 static void
 put_base64(struct gs_buf *out, const uint8_t *bytes, size_t len)
 {
@@ -93,18 +86,18 @@ put_base64(struct gs_buf *out, const uint8_t *bytes, size_t len)
 void
 confirm_list_put(struct gs_buf *out, const struct confirm_item *items, size_t count)
 {
-    uint8_t bytes[APPLY_OBJECTS_MAX * ITEM_BYTES];
-    uint8_t *at = bytes;
+    char bytes[APPLY_OBJECTS_MAX * ITEM_BYTES];
+    char *at = bytes;
 
     GS_ASSERT(count <= APPLY_OBJECTS_MAX);
     for (size_t i = 0; i < count; i++) {
-        at = put_number(at, items[i].key, 6);
-        at = put_number(at, items[i].generation, 6);
-        at = put_number(at, items[i].hlc, 8);
-        at = put_number(at, items[i].writer, 2);
-        at = put_number(at, items[i].flags, 1);
+        at = gs_put_be(at, items[i].key, 6);
+        at = gs_put_be(at, items[i].generation, 6);
+        at = gs_put_be(at, items[i].hlc, 8);
+        at = gs_put_be(at, items[i].writer, 2);
+        at = gs_put_be(at, items[i].flags, 1);
     }
-    put_base64(out, bytes, (size_t)(at - bytes));
+    put_base64(out, (const uint8_t *)bytes, (size_t)(at - bytes));
 }
 
 /* ---- reading ---- */
@@ -133,16 +126,6 @@ read_base64(struct gs_slice text, uint8_t *out, size_t max, size_t *len)
     return (v & ((1u << bits) - 1)) == 0 && bits < 6 ? GS_E_OK : GS_E_MALFORMED;
 }
 
-static uint64_t
-read_number(const uint8_t **at, size_t bytes)
-{
-    uint64_t v = 0;
-
-    while (bytes-- > 0)
-        v = v << 8 | *(*at)++;
-    return v;
-}
-
 static int
 compare(const void *a, const void *b)
 {
@@ -155,7 +138,6 @@ gs_err
 confirm_list_read(struct gs_slice text, struct confirm_item *items, size_t *count)
 {
     uint8_t bytes[APPLY_OBJECTS_MAX * ITEM_BYTES];
-    const uint8_t *at = bytes;
     size_t len;
     gs_err e = read_base64(text, bytes, sizeof(bytes), &len);
 
@@ -165,11 +147,13 @@ confirm_list_read(struct gs_slice text, struct confirm_item *items, size_t *coun
         return GS_E_MALFORMED;
     *count = len / ITEM_BYTES;
     for (size_t i = 0; i < *count; i++) {
-        items[i].key = read_number(&at, 6);
-        items[i].generation = read_number(&at, 6);
-        items[i].hlc = read_number(&at, 8);
-        items[i].writer = (uint16_t)read_number(&at, 2);
-        items[i].flags = (uint8_t)read_number(&at, 1);
+        struct cursor c = { gs_slice(bytes + i * ITEM_BYTES, ITEM_BYTES) };
+
+        items[i].key = cursor_be(&c, 6);
+        items[i].generation = cursor_be(&c, 6);
+        items[i].hlc = cursor_be(&c, 8);
+        items[i].writer = (uint16_t)cursor_be(&c, 2);
+        items[i].flags = (uint8_t)cursor_be(&c, 1);
     }
     qsort(items, *count, sizeof(*items), compare);
     return GS_E_OK;

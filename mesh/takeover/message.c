@@ -1,7 +1,7 @@
 /* message.c - one function both writes and reads each structure, so the two cannot differ. */
 #include "mesh/takeover/message.h"
 
-#include "mesh/identity/cursor.h"
+#include <gossamer/base/cursor.h>
 
 struct coder {
     struct gs_buf *out; /* NULL: reading */
@@ -10,7 +10,7 @@ struct coder {
 };
 
 #define CODE_NUMBER(c, field, max)                                                                 \
-    ((c)->out ? cursor_put_number((c)->out, (uint64_t)(field))                                     \
+    ((c)->out ? cursor_put_be((c)->out, (uint64_t)(field), 8)                                      \
               : (void)((field) = (__typeof__(field))cursor_number(&(c)->in, max)))
 
 /* The count of a list. Reading also makes room for its items. */

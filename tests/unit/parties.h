@@ -72,8 +72,8 @@ seal(struct party *from, const struct session_tokens *t)
     struct packet out;
     char body[BODY_BYTES];
 
-    wire_put_u64(body, t->challenge);
-    wire_put_u64(body + 8, t->echo);
+    gs_put_be(body, t->challenge, 8);
+    gs_put_be(body + 8, t->echo, 8);
     session_encrypt(from->sessions, gs_slice(body, sizeof(body)), out.bytes);
     return out;
 }
@@ -90,7 +90,7 @@ static inline struct session_tokens
 tokens_in(const struct session_packet *o)
 {
     assert_int_equal(o->body.len, BODY_BYTES);
-    return (struct session_tokens){ wire_u64(o->body.ptr), wire_u64(o->body.ptr + 8) };
+    return (struct session_tokens){ gs_get_be(o->body.ptr, 8), gs_get_be(o->body.ptr + 8, 8) };
 }
 
 /* Decrypts between allocations of the exact size, so that sanitizers detect overruns. */

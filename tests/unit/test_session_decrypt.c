@@ -322,7 +322,7 @@ prove_to(struct party *a, uint64_t now_ms, unsigned n)
     struct party p = { .keys = a->keys, .rng = a->rng };
     struct packet echo;
 
-    wire_put_u64((char *)p.id.bytes, 1000 + n);
+    gs_put_be((char *)p.id.bytes, 1000 + n, 8);
     p.name = short_id(&p.id);
     p.sessions = sessions_new(&p.id, 1, &p.keys, &p.rng);
     echo = seal(

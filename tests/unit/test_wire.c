@@ -313,17 +313,17 @@ golden_records_and_notes(void **state)
     (void)state;
     assert_golden(&(struct wire_packet){ .records = two, .record_count = 2 },
                   "810a92c4036f6e65c40374776f");
-    wire_put_u64(announce, 1);
+    gs_put_be(announce, 1, 8);
     memcpy(announce + 8, "\0\0\0\2", 4);
-    wire_put_u64(pull, 3);
-    wire_put_u64(pull + WIRE_NOTE_BYTES, 5);
+    gs_put_be(pull, 3, 8);
+    gs_put_be(pull + WIRE_NOTE_BYTES, 5, 8);
     pull[2 * WIRE_NOTE_BYTES - 1] = 6;
     assert_golden(&(struct wire_packet){ .announce = gs_slice(announce, sizeof(announce)),
                                          .pull = gs_slice(pull, sizeof(pull)) },
                   "820bc40c000000000000000100000002"
                   "0cc418000000000000000300000000000000000000000500000006");
-    assert_int_equal(wire_u64(announce), 1);
-    assert_int_equal(wire_u32(announce + 8), 2);
+    assert_int_equal(gs_get_be(announce, 8), 1);
+    assert_int_equal((uint32_t)gs_get_be(announce + 8, 4), 2);
 }
 
 static void
@@ -337,7 +337,7 @@ golden_digests(void **state)
     (void)state;
     assert_golden(&w, "8108c41800000000000000010000000000000002ffffffffffffffff");
     for (size_t i = 0; i < 6; i++)
-        wire_put_u64(bytes + 8 * i, i + 1);
+        gs_put_be(bytes + 8 * i, i + 1, 8);
     w = (struct wire_packet){
         .has_masks = true,
         .masks = { 1, UINT64_C(1) << 63, 0 },

@@ -2,6 +2,8 @@
  * through to the DNS, where web.shop belongs to a stranger. A restart forgets none of them. */
 #include <stdio.h>
 
+#include <gossamer/base/cursor.h>
+
 #include "mesh/model/compile/build.h"
 
 #define FRAME_HASHES 32
@@ -33,8 +35,7 @@ put_hash(struct gs_buf *out, uint64_t hash)
 {
     uint8_t bytes[HASH_BYTES];
 
-    for (size_t i = 0; i < HASH_BYTES; i++)
-        bytes[i] = (uint8_t)(hash >> 8 * i);
+    gs_put_le(bytes, hash, HASH_BYTES);
     (void)gs_buf_put(out, bytes, sizeof(bytes));
 }
 
@@ -55,11 +56,7 @@ model_next_former_frame(const struct model *m, size_t *at, struct gs_buf *out)
 void
 model_restore_former(struct model *m, struct gs_slice bytes)
 {
-    for (size_t at = 0; at + HASH_BYTES <= bytes.len; at += HASH_BYTES) {
-        uint64_t hash = 1; /* as in names_hash() */
-
-        for (size_t i = 0; i < HASH_BYTES; i++)
-            hash |= (uint64_t)(uint8_t)bytes.ptr[at + i] << 8 * i;
-        former_names_put(former_of(m), hash);
-    }
+    /* Hashes are odd, as in names_hash(). */
+    for (size_t at = 0; at + HASH_BYTES <= bytes.len; at += HASH_BYTES)
+        former_names_put(former_of(m), gs_get_le(bytes.ptr + at, HASH_BYTES) | 1);
 }

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/limits.h>
 #include <gossamer/base/pack.h>
 #include <gossamer/policy.h>
@@ -616,11 +617,10 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
 
     GS_ASSERT(i->tier != TIER_LOST);
     memcpy(bytes, i->addr.ip, len);
-    bytes[len++] = (uint8_t)(i->addr.port >> 8);
-    bytes[len++] = (uint8_t)i->addr.port;
+    gs_put_be(bytes + len, i->addr.port, PORT_BYTES);
     (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0) +
                                   (i->account != 0) + (i->when_unhealthy != EXCLUDE_NONE));
-    put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len);
+    put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len + PORT_BYTES);
     if (i->tier != TIER_HEALTHY)
         put_uint_field(p, CODEC_INSTANCE_TIER, i->tier);
     if (put_list_field(p, CODEC_INSTANCE_LABELS, 2 * i->label_count)) {
@@ -700,7 +700,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     }
     out->addr.family = len == 4 ? 4 : 6;
     memcpy(out->addr.ip, s.ptr, len);
-    out->addr.port = (uint16_t)((uint8_t)s.ptr[len] << 8 | (uint8_t)s.ptr[len + 1]);
+    out->addr.port = (uint16_t)gs_get_be(s.ptr + len, PORT_BYTES);
     /* Later versions may have more tiers. None of them is healthy. */
     out->tier =
         tier <= TIER_DRAINING || tier == TIER_PENDING ? (enum endpoint_tier)tier : TIER_UNHEALTHY;
