@@ -153,6 +153,8 @@ MEMORY = {
 MEMORY_HOME = 'mesh/base/alloc.c'
 
 NAMELESS = re.compile(r'(utils?|common|helpers?|misc.*)\.(c|h)$')
+# An opening comment that starts by pointing to a header: `/* x.c - see x.h. */`.
+SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
 # raises a ceiling says why. Lower one when its folder shrinks.
@@ -198,6 +200,7 @@ RULES = {
     'pragma-once': 'every header has #pragma once',
     'own-header': 'a .c includes its own header first, so the header is proved complete',
     'file-name': 'files are named after a duty',
+    'opening-comment': 'a .c of the product opens with what it does, not with "see x.h"',
     'tab': 'spaces, not tabs',
     'trailing-blank': 'no blanks at the end of a line',
     'line-width': 'at most %d columns' % WIDTH_MAX,
@@ -473,6 +476,9 @@ def check_form(tree, f):
         if not re.search(r'^#pragma once$', f.code, re.M):
             yield Finding(f.path, 1, 'pragma-once', 'add #pragma once below the first comment')
         return
+    if SEE_HEADER.match(f.text) and not f.path.startswith(('tests/', 'examples/')):
+        yield Finding(f.path, 1, 'opening-comment', 'start with what the file does, not with a '
+                      'pointer to its header')
     stem = f.path[:-2]
     own = [h for h in (stem + '.h',) if h in tree.all]
     public = 'include/gossamer/' + name[:-2] + '.h'
@@ -709,7 +715,8 @@ GOOD = {
     'include/gossamer/reasons.def': 'REASON(NONE)\n',
     'gossip/README.md': 'gossip.c, then wire.c, then gossip_uv.c\n',
     'gossip/gossip.c': '#include <gossamer/gossip.h>\n\n#include <stdint.h>\n\n#include "wire.h"\n',
-    'gossip/wire.c': '#include "gossip/wire.h"\n',
+    'gossip/wire.c': '/* wire.c - encodes packets; see wire.h. */\n#include "gossip/wire.h"\n'
+                     '/* See wire.h. */\n',
     'gossip/wire/README.md': 'wire.c\n',
     'gossip/wire/wire.c': '#include <msgpack.h>\n',
     'gossip/wire.h': '#pragma once\n#include "mesh/base/loop_uv.h"\n',
@@ -751,7 +758,8 @@ GOOD = {
     'mesh/config/README.md': 'json.c\n',
     'mesh/config/json.c': '#include <jansson.h>\n',
     'tests/unit/README.md': '`test_*.c`: one for each source file\n',
-    'tests/unit/test_h1.c': '#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n'
+    'tests/unit/test_h1.c': '/* test_h1.c - see h1.h. */\n'
+                            '#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n'
                             '#include "proxy/pool.h"\n#include "gossip/wire.h"\n'
                             'int\nmain(void)\n{\n    free(malloc(1));\n    return 0;\n}\n',
     'README.md': '[a](mesh/README.md#mainc) [b](proxy/) [c](https://example.org/c.md) `*.md`\n',
@@ -838,6 +846,10 @@ def cases():
         yield ('file-name', {'proxy/' + name: '#pragma once\n',
                              'proxy/README.md': GOOD['proxy/README.md'] + name + '\n'},
                'proxy/' + name, 1)
+    for text in ('pool.c - see pool.h.', 'See proxy/pool.h', 'pool.c: see pool.h and list.h.',
+                 'pool.c -\n * see pool.h.', 'pool.c - see pool.h. Start reading at pool_get().'):
+        yield ('opening-comment', {'proxy/pool.c': '/* %s */\n' % text + GOOD['proxy/pool.c']},
+               'proxy/pool.c', 1)
 
     yield case('tab', 'proxy/pool.c', '\tint x;\n')
     yield case('tab', 'meson.build', '\tx = 1\n')

@@ -1,4 +1,4 @@
-/* revocation.c - see revocation.h. */
+/* revocation.c - refuses packets that a banned node could forge with the keys that it has. */
 #include "gossip/members/revocation.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* outbox.c - see outbox.h. */
+/* outbox.c - queues the core's actions for its caller, and keeps packets to send again. */
 #include "gossip/wire/outbox.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* packet.c - see packet.h. */
+/* packet.c - fills a datagram with claims, records and notes, as long as they fit. */
 #include "gossip/wire/packet.h"
 
 #include <string.h>

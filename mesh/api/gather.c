@@ -1,4 +1,4 @@
-/* gather.c - see gather.h. */
+/* gather.c - queries all nodes, and merges their lists into one response. */
 #include "mesh/api/gather.h"
 
 #include <stdlib.h>

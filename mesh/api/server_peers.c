@@ -1,4 +1,4 @@
-/* server_peers.c - see server_peers.h. routes.def has the requests that are allowed. */
+/* server_peers.c - serves the admin API to other nodes. routes.def has the allowed requests. */
 #include "mesh/api/server_peers.h"
 
 #include <gossamer/base/alloc.h>

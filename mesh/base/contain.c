@@ -1,4 +1,4 @@
-/* contain.c - see contain.h. */
+/* contain.c - counts and logs failed assertions about one connection, or aborts in tests. */
 #include <gossamer/base/contain.h>
 
 #include <stdatomic.h>

@@ -1,4 +1,4 @@
-/* path.c - see path.h. Decodes into the output, then removes segments in place. */
+/* path.c - normalizes paths. It decodes into the output, then removes segments in place. */
 #include <gossamer/base/path.h>
 
 _Thread_local size_t path_work_bytes;

@@ -1,4 +1,4 @@
-/* thread.c - see thread.h and pulse.h. */
+/* thread.c - starts threads, and gives each a signal stack and a pulse for the watchdog. */
 #include <gossamer/base/thread.h>
 
 #include <signal.h>

@@ -1,4 +1,4 @@
-/* causes.c - see causes.h. */
+/* causes.c - groups failed attempts by cause, and prints them for `gossamer why`. */
 #include "mesh/cli/causes.h"
 
 #include <stdlib.h>

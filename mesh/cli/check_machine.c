@@ -1,4 +1,4 @@
-/* check_machine.c - see check_machine.h. */
+/* check_machine.c - checks the folders, keys, limits and ports that a node needs to start. */
 #include "mesh/cli/check_machine.h"
 
 #include <errno.h>

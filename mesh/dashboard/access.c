@@ -1,4 +1,4 @@
-/* access.c - see access.h. */
+/* access.c - checks the origin, token, route and body of each request to the dashboard. */
 #include "mesh/dashboard/access.h"
 
 #include <gossamer/base/tree.h>

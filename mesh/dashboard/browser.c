@@ -1,4 +1,4 @@
-/* browser.c - see browser.h. */
+/* browser.c - finds the user's browser, and opens the dashboard's secret URL in it. */
 #include "mesh/dashboard/browser.h"
 
 #include <fcntl.h>

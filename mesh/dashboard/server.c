@@ -1,5 +1,5 @@
-/* server.c - see server.h. Each request opens its own connection to the node, so a reload or a
- * restart of the node needs no handling. */
+/* server.c - serves the dashboard, and forwards its API requests to the node. Each request opens
+ * its own connection, so a reload or a restart of the node needs no handling. */
 #include "mesh/dashboard/server.h"
 
 #include <errno.h>

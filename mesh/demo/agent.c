@@ -1,4 +1,4 @@
-/* agent.c - see agent.h. */
+/* agent.c - makes the calls of a sample agent to other services, one after the other. */
 #include "mesh/demo/agent.h"
 
 #define BODY_BYTES_MAX (64 * 1024)

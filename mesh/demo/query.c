@@ -1,4 +1,4 @@
-/* query.c - see query.h. */
+/* query.c - queries the nodes of the demo through their admin sockets. */
 #include "mesh/demo/query.h"
 
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-/* report.c - see report.h. */
+/* report.c - compares the demo's measurements with their targets, and prints text or JSON. */
 #include "mesh/demo/report.h"
 
 #include <math.h>

@@ -1,4 +1,4 @@
-/* fetch.c - see fetch.h. Both codecs report a response through the same four functions. */
+/* fetch.c - sends one HTTP/1 or HTTP/2 request. Both codecs report through the same functions. */
 #include "mesh/fetch/fetch.h"
 
 #include <errno.h>

@@ -1,4 +1,5 @@
-/* container.c - see container.h, cgroups(7) and pid_namespaces(7). */
+/* container.c - reads the memory limit of a container, and finds whether it ends with this process.
+ * Sources: cgroups(7) and pid_namespaces(7). */
 #include "mesh/host/container.h"
 
 #include <limits.h>

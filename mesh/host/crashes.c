@@ -1,5 +1,5 @@
-/* crashes.c - see crashes.h. Each process creates a file in state_dir, locks it, and deletes it
- * when it stops. So a file that is not locked stands for a process that has died:
+/* crashes.c - records why a process died. Each process creates a file in state_dir, locks it, and
+ * deletes it when it stops. So a file that is not locked stands for a process that has died:
  *
  *     BOOT_ID OOM_KILLS     as the process last saw them, padded to HEAD_BYTES
  *     CAUSE                 from the process itself, or else from the first one that finds the file

@@ -1,5 +1,6 @@
-/* hang.c - see hang.h. Time without a beat proves nothing: the thread may be throttled, or wait for
- * its disk. So a thread hangs only if it has used the processor, or has slept, for that time. */
+/* hang.c - decides whether a thread hangs. Time without a beat proves nothing: the thread may be
+ * throttled, or wait for its disk. So a thread hangs only if it has used the processor, or has
+ * slept, for that time. */
 #include "mesh/host/hang.h"
 
 #define SAMPLE_MS_MAX 2000 /* after a longer gap, the whole process or machine was paused */

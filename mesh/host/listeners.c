@@ -1,4 +1,4 @@
-/* listeners.c - see listeners.h. Start reading at open_tcp(). */
+/* listeners.c - binds or inherits the listening sockets of a node. Start reading at open_tcp(). */
 #include "mesh/host/listeners.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* registration.c - see registration.h. */
+/* registration.c - names, writes and deletes the files of `gossamer register`. */
 #include "mesh/host/registration.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* watchdog.c - see watchdog.h.
+/* watchdog.c - runs a thread that ends the process if another thread hangs.
  *
  *     threads ── pulse.h, /proc ──▶ watchdog ── hang_judge() ──▶ crashes_note(), SIGABRT
  *                                       └─ postpones the kernel's timers, and sends WATCHDOG=1

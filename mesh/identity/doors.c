@@ -1,4 +1,4 @@
-/* doors.c - see doors.h. Start reading at on_handout().
+/* doors.c - sends new keys to members, and fetches missed ones. Start reading at on_handout().
  *
  * A node that was away does not know who was banned meanwhile. So it takes a key only if more than
  * half of the members that have a newer one name the same. */

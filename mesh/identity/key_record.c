@@ -1,4 +1,4 @@
-/* key_record.c - see key_record.h. */
+/* key_record.c - encodes, decodes and compares the signed records of key rotations. */
 #include "mesh/identity/key_record.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* announce.c - see announce.h. Nodes that have not confirmed in time are logged. */
+/* announce.c - publishes changes of local services, and logs nodes that do not confirm in time. */
 #include "mesh/instances/announce.h"
 
 #include <gossamer/base/alloc.h>

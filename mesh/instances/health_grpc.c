@@ -1,4 +1,4 @@
-/* health_grpc.c - see health_grpc.h. */
+/* health_grpc.c - encodes the request of a gRPC health check, and decodes its response. */
 #include "mesh/instances/health_grpc.h"
 
 #include <endian.h>

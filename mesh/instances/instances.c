@@ -1,5 +1,5 @@
-/* instances.c - see instances.h. One announcement runs at a time, for all instances that were
- * draining when it began. */
+/* instances.c - drains and withdraws instances that are no longer declared. One announcement runs
+ * at a time, for all instances that were draining when it began. */
 #include "mesh/instances/instances.h"
 
 #include <inttypes.h>

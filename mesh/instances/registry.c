@@ -1,4 +1,4 @@
-/* registry.c - see registry.h. Start reading at run().
+/* registry.c - reads the workloads in services.d and the registrations. Start reading at run().
  *
  * The folders are polled. inotify would miss a folder that is created later, a link whose target
  * changes, and a file system over the network. */

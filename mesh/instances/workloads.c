@@ -1,4 +1,4 @@
-/* workloads.c - see workloads.h. Start reading at node_workloads_publish(). */
+/* workloads.c - merges all workloads into one table. Start reading at node_workloads_publish(). */
 #include "mesh/instances/workloads.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* dataplane.c - see dataplane.h. */
+/* dataplane.c - starts, configures and drains the proxy, and connects it to the control thread. */
 #include "mesh/node/dataplane.h"
 
 #include <gossamer/base/alloc.h>

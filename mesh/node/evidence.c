@@ -1,4 +1,4 @@
-/* evidence.c - see evidence.h. Start reading at update(). */
+/* evidence.c - shares the health of endpoints with other nodes. Start reading at update(). */
 #include "mesh/node/evidence.h"
 
 #include <gossamer/base/alloc.h>

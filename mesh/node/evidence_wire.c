@@ -1,4 +1,4 @@
-/* evidence_wire.c - see evidence_wire.h. */
+/* evidence_wire.c - encodes and decodes the items of an evidence record. */
 #include "mesh/node/evidence_wire.h"
 
 #include <gossamer/base/cursor.h>

@@ -1,4 +1,4 @@
-/* external.c - see external.h. */
+/* external.c - passes external services to the model, and resolves their host names. */
 #include "mesh/node/external.h"
 
 #include <gossamer/base/alloc.h>

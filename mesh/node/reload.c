@@ -1,4 +1,4 @@
-/* reload.c - see reload.h.
+/* reload.c - reads the configuration again after SIGHUP, and applies or rejects it.
  *
  *   IDLE ──SIGHUP──▶ READING (thread pool) ──applied, invalid, or needs a restart──▶ IDLE */
 #include "mesh/node/reload.h"

@@ -1,4 +1,4 @@
-/* supervisor.c - see supervisor.h. */
+/* supervisor.c - reports the node's readiness and status to the service manager. */
 #include "mesh/node/supervisor.h"
 
 #include <stdio.h>

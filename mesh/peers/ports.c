@@ -1,4 +1,4 @@
-/* ports.c - see ports.h.
+/* ports.c - tests whether this node can reach the TCP and UDP ports of other nodes.
  *
  *     list_targets ─┬─▶ connect ─▶ connected, refused or timed out ─▶ closed ─┬─▶ done
  *                   └─▶ ping, with growing pauses, until all have responded ──┘ */

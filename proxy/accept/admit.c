@@ -1,4 +1,4 @@
-/* admit.c - see admit.h. */
+/* admit.c - counts the connections of clients, and evicts or refuses one at the limit. */
 #include "proxy/accept/admit.h"
 
 bool

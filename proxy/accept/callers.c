@@ -1,4 +1,4 @@
-/* callers.c - see callers.h. */
+/* callers.c - identifies the workload that sends a request, by cgroup, user or port. */
 #include "proxy/accept/callers.h"
 
 #include <stdio.h>

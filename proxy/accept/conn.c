@@ -1,4 +1,4 @@
-/* conn.c - see conn.h. */
+/* conn.c - drains, hands over and evicts the connections of clients, whatever their protocol. */
 #include <gossamer/conn.h>
 
 #include <string.h>

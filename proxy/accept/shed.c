@@ -1,4 +1,4 @@
-/* shed.c - see shed.h. */
+/* shed.c - closes connections when a worker holds more memory than its budget allows. */
 #include "proxy/accept/shed.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* counts.c - see counts.h. */
+/* counts.c - counts authorization decisions by service, rule and result. */
 #include "proxy/authz/counts.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* enforce.c - see enforce.h. */
+/* enforce.c - enforces authorization on requests to local instances, and passes on the caller. */
 #include "proxy/authz/enforce.h"
 
 #include <stdio.h>

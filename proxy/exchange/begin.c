@@ -1,4 +1,4 @@
-/* begin.c - see begin.h. Prepares the request's head, and applies the rule to it. */
+/* begin.c - starts an exchange: prepares the request's head, and applies the rule to it. */
 #include "proxy/exchange/begin.h"
 
 #include "proxy/exchange/call.h"

@@ -1,5 +1,5 @@
-/* blame.c - see blame.h. Only the error's own fields are read. Other objects, such as `param`,
- * `metadata` or the `input` of a validation, may repeat parts of the request. */
+/* blame.c - finds what a model provider's error blames. Only the error's own fields are read:
+ * `param`, `metadata` or the `input` of a validation may repeat parts of the request. */
 #include "proxy/exchange/blame.h"
 
 #include <stdlib.h>

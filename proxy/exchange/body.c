@@ -1,5 +1,5 @@
-/* body.c - see body.h. A body that is needed counts like any other buffer. One that is kept only
- * for a retry counts apart, so it never slows other requests: see proxy/state/budget.h. */
+/* body.c - buffers a request's body. A body that is needed counts like any other buffer. One that
+ * is kept only for a retry counts apart, so it never slows other requests (see budget.h). */
 #include "proxy/exchange/body.h"
 
 #include "proxy/exchange/exchange.h"

@@ -1,4 +1,4 @@
-/* call.c - see call.h. */
+/* call.c - tracks the deadline of a gRPC call, and reads or writes its status. */
 #include "proxy/exchange/call.h"
 
 #include <gossamer/h2.h>

@@ -1,4 +1,4 @@
-/* canary.c - see canary.h. */
+/* canary.c - counts the requests of a rollout, and limits the traffic to a canary that fails. */
 #include "proxy/exchange/canary.h"
 
 #define TUNNEL_MS 1000 /* a tunnel may last for days, so it has succeeded after this time */

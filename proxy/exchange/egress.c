@@ -1,4 +1,4 @@
-/* egress.c - see egress.h. */
+/* egress.c - routes requests for unknown hosts, and refuses forbidden destinations. */
 #include "proxy/exchange/egress.h"
 
 #include <stdio.h>

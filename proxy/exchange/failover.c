@@ -1,4 +1,4 @@
-/* failover.c - see failover.h. Start reading at failover_on_response().
+/* failover.c - moves model calls between targets. Start reading at failover_on_response().
  *
  *     the error blames      next target          counts for ejection
  *     the request           only at a fallback   no

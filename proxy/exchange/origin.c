@@ -1,4 +1,4 @@
-/* origin.c - see origin.h. */
+/* origin.c - adapts the address, path and credentials of a request to an external endpoint. */
 #include "proxy/exchange/origin.h"
 
 #include <gossamer/corporate.h>

@@ -1,6 +1,6 @@
-/* rename.c - see rename.h. A JSON lexer that finds each "model" of the outer object, and each name
- * in OpenRouter's list "models". It reads keys and names as leniently as any server does, so that a
- * caller cannot avoid the map. */
+/* rename.c - replaces model names in a request. A JSON lexer finds each "model" of the outer
+ * object, and each name in OpenRouter's list "models". It reads keys and names as leniently as any
+ * server does, so that a caller cannot avoid the map. */
 #include "proxy/exchange/rename.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* tunnel.c - see tunnel.h. */
+/* tunnel.c - prepares, counts and times out an exchange that carries a TCP connection. */
 #include "proxy/exchange/tunnel.h"
 
 #include "proxy/accept/callers.h"

@@ -1,4 +1,4 @@
-/* upgrade.c - see upgrade.h. */
+/* upgrade.c - checks whether an Upgrade is optional, and whether the client has offered it. */
 #include "proxy/exchange/upgrade.h"
 
 /* Apache HttpClient offers TLS with each GET (RFC 2817), and does not need it. */

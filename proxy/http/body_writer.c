@@ -1,4 +1,4 @@
-/* body_writer.c - see body_writer.h. */
+/* body_writer.c - writes the body of an HTTP/1 message, chunked or unchanged. */
 #include "proxy/http/body_writer.h"
 
 void

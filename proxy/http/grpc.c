@@ -1,4 +1,4 @@
-/* grpc.c - see grpc.h. */
+/* grpc.c - parses and formats grpc-timeout, grpc-status and grpc-message. */
 #include "proxy/http/grpc.h"
 
 #include <gossamer/http.h>

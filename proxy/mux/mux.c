@@ -1,4 +1,4 @@
-/* mux.c - see mux.h. The parameters of a CONNECT stream travel in its gossamer-* fields. */
+/* mux.c - opens and accepts streams between nodes. Their parameters travel in gossamer-* fields. */
 #include <gossamer/mux.h>
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* pod_path.c - see pod_path.h. */
+/* pod_path.c - adds the caller's address to an attempt, and tests NetworkPolicy first. */
 #include "proxy/pods/pod_path.h"
 
 #include <gossamer/cluster.h>

@@ -1,5 +1,5 @@
-/* pod_ports.c - see pod_ports.h. A port lives until its pod is removed and its last connection has
- * closed. */
+/* pod_ports.c - accepts connections in captured pods. A port lives until its pod is removed and its
+ * last connection has closed. */
 #include "proxy/pods/pod_ports.h"
 
 #include <inttypes.h>

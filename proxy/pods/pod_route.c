@@ -1,4 +1,4 @@
-/* pod_route.c - see pod_route.h. The address that the client has connected to decides:
+/* pod_route.c - routes a connection that was captured in a pod, by its destination address:
  *
  *   leaving the pod    a port of a Service ─▶ its rules and endpoints, as for any request
  *                      a meshed pod ────────▶ that pod, through its node

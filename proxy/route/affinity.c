@@ -1,5 +1,6 @@
-/* affinity.c - see affinity.h. Clients see the session id "ID.gs0123456789abcdef", servers "ID".
- * The tag only chooses among endpoints that the rule allows, so it needs no signature. */
+/* affinity.c - sends related requests to one endpoint. Clients see the MCP session id
+ * "ID.gs0123456789abcdef", servers "ID". The tag only chooses among endpoints that the rule allows,
+ * so it needs no signature. */
 #include "proxy/route/affinity.h"
 
 #include <inttypes.h>

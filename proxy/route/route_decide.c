@@ -1,4 +1,4 @@
-/* route_decide.c - see route.h. */
+/* route_decide.c - decides whether a request is forwarded, split, passed through or refused. */
 #include <stdio.h>
 
 #include <gossamer/authz.h>

@@ -1,4 +1,4 @@
-/* secrets.c - see secrets.h. */
+/* secrets.c - detects credentials in requests, and keeps them from reaching other hosts. */
 #include "proxy/route/secrets.h"
 
 #include <ctype.h>

@@ -1,4 +1,4 @@
-/* budget.c - see budget.h. */
+/* budget.c - tracks the memory that traffic holds in all workers, against proxy.buffer_mb. */
 #include "proxy/state/budget.h"
 
 #include <gossamer/base/trim.h>

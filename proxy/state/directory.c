@@ -1,4 +1,4 @@
-/* directory.c - see directory.h. */
+/* directory.c - indexes the meshed pods of all nodes by address. */
 #include "proxy/state/directory.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* holders.c - see holders.h. */
+/* holders.c - chooses which connections and streams to close first when memory is short. */
 #include "proxy/state/holders.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* inbox.c - see inbox.h. */
+/* inbox.c - passes the connections of applications to another thread during a take-over. */
 #include "proxy/state/inbox.h"
 
 #include <string.h>

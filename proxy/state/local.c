@@ -1,4 +1,4 @@
-/* local.c - see local.h. */
+/* local.c - creates and frees a worker's state for each endpoint, service and host. */
 #include "proxy/state/local.h"
 
 #include <gossamer/base/alloc.h>

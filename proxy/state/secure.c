@@ -1,4 +1,4 @@
-/* secure.c - see secure.h. */
+/* secure.c - keeps a worker's copy of the node's credentials, and logs refused TLS peers. */
 #include "proxy/state/secure.h"
 
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* shared.c - see shared.h. */
+/* shared.c - gives workers the node's trust, suspect hints and count of mesh connections. */
 #include "proxy/state/shared.h"
 
 #include <gossamer/trust.h>

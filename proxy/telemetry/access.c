@@ -1,5 +1,5 @@
-/* access.c - see access.h. A worker formats lines into a buffer. It passes them on to the log queue
- * in batches, so a slow disk or reader never delays requests. */
+/* access.c - writes the access log. A worker formats lines into a buffer. It passes them on to the
+ * log queue in batches, so a slow disk or reader never delays requests. */
 #include "proxy/telemetry/access.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* details.c - see details.h. */
+/* details.c - writes the texts that explain why a request failed. */
 #include "proxy/telemetry/details.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* estimate.c - see estimate.h. The first bytes of each block decide about the whole block. In text,
- * a blank soon ends that test, so a large prompt costs little. */
+/* estimate.c - estimates the tokens of a prompt. The first bytes of each block decide whether it is
+ * text or base64. In text, a blank soon ends that test, so a large prompt costs little. */
 #include "proxy/telemetry/estimate.h"
 
 #define BYTES_PER_TOKEN 4

@@ -1,4 +1,4 @@
-/* llm.c - see llm.h. */
+/* llm.c - measures the tokens and the timing of model responses and other event streams. */
 #include "proxy/telemetry/llm.h"
 
 #include "proxy/exchange/blame.h"

@@ -1,4 +1,4 @@
-/* mcp.c - see mcp.h. One lexer reads the request, and then the response. */
+/* mcp.c - counts calls of MCP tools. One lexer reads the request, and then the response. */
 #include "proxy/telemetry/mcp.h"
 
 #include <inttypes.h>

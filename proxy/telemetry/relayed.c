@@ -1,4 +1,5 @@
-/* relayed.c - see relayed.h. There is no lock: a torn item at worst counts one response twice. */
+/* relayed.c - detects a model's response that a service passes on. There is no lock: a torn item at
+ * worst counts one response twice. */
 #include "proxy/telemetry/relayed.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* tap.c - see tap.h. A request is shown once, by the node of its caller. */
+/* tap.c - collects requests for `gossamer tap`. Only the caller's node shows a request. */
 #include "proxy/telemetry/tap.h"
 
 #include <stdio.h>

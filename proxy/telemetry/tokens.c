@@ -1,6 +1,6 @@
-/* tokens.c - see tokens.h. A JSON lexer that tracks nesting, so that "usage" in generated text or
- * in the arguments of a tool does not count. It does not validate. jansson would need the whole
- * document in memory. */
+/* tokens.c - finds the model, token usage and errors in a response. Its JSON lexer tracks nesting,
+ * so that "usage" in generated text or in the arguments of a tool does not count. It does not
+ * validate. jansson would need the whole document in memory. */
 #include "proxy/telemetry/tokens.h"
 
 #include <gossamer/base/check.h>

@@ -1,6 +1,6 @@
-/* trace.c - see trace.h. The names of attributes are those of OpenTelemetry's semantic conventions.
- * No span has a query, a body or the message of an application, and no header but the request id
- * and tracestate. */
+/* trace.c - records the spans of an exchange. The names of attributes are those of OpenTelemetry's
+ * semantic conventions. No span has a query, a body or the message of an application, and no header
+ * but the request id and tracestate. */
 #include "proxy/telemetry/trace.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* trace_context.c - see trace_context.h. Sources: W3C Trace Context 3.2, and "B3 Propagation". */
+/* trace_context.c - reads and writes trace headers: W3C Trace Context 3.2, and "B3 Propagation". */
 #include "proxy/telemetry/trace_context.h"
 
 #define FLAG_SAMPLED 1

@@ -1,6 +1,6 @@
-/* cooling.c - see cooling.h. The table is a set-associative cache. Each word has a part of the hash
- * of (endpoint, credential) and the end of the cool-down, so it needs no lock. A lost entry costs
- * one more 429. */
+/* cooling.c - keeps the cool-downs that Retry-After asks for, in a set-associative cache. Each word
+ * has a part of the hash of (endpoint, credential) and the end of the cool-down, so it needs no
+ * lock. A lost entry costs one more 429. */
 #include "proxy/upstream/cooling.h"
 
 #include <time.h>

@@ -1,4 +1,4 @@
-/* corporate.c - see corporate.h. no_proxy has no standard, so this follows curl and Go. */
+/* corporate.c - supports HTTP proxies. no_proxy has no standard, so this follows curl and Go. */
 #include <gossamer/corporate.h>
 
 #include <ctype.h>

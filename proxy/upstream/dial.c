@@ -1,4 +1,4 @@
-/* dial.c - see dial.h.
+/* dial.c - opens a connection to a host name, with TLS, or through an HTTP proxy.
  *
  *     files of TLS, addresses (dial_cache.c) ─▶ connect ─▶ handshake ─▶ the owner gets the stream
  *                                                ▲  │

@@ -1,4 +1,4 @@
-/* dial_cache.c - see dial_cache.h. */
+/* dial_cache.c - caches and refreshes a worker's resolved names and TLS contexts. */
 #include "proxy/upstream/dial_cache.h"
 
 #include <inttypes.h>

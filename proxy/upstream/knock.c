@@ -1,4 +1,4 @@
-/* knock.c - see knock.h. */
+/* knock.c - tests with a TCP handshake whether NetworkPolicy lets a pod reach an endpoint. */
 #include "proxy/upstream/knock.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,5 +1,5 @@
-/* silence.c - see silence.h. The table is a set-associative cache without a lock. A record that is
- * evicted, or that two workers update at once, costs at most a few more silent calls. */
+/* silence.c - detects targets that send no content. The table is a set-associative cache without a
+ * lock. An evicted record, or two updates at once, cost at most a few more silent calls. */
 #include "proxy/upstream/silence.h"
 
 #include <stddef.h>

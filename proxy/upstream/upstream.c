@@ -1,5 +1,5 @@
-/* upstream.c - see upstream.h. A local instance is reached by TCP, an instance of another node by a
- * stream of the connection between the nodes, and a name or a TLS server by dial.c. */
+/* upstream.c - opens and closes connections to endpoints. It reaches a local instance by TCP, an
+ * instance of another node by a stream between the nodes, and a name or a TLS server by dial.c. */
 #include "proxy/upstream/upstream.h"
 
 #include <gossamer/base/alloc.h>

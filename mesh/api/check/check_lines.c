@@ -1,4 +1,4 @@
-/* check_lines.c - see check_lines.h. */
+/* check_lines.c - writes the findings of `gossamer check`, and the lists of names in them. */
 #include "mesh/api/check/check_lines.h"
 
 #include <stdarg.h>

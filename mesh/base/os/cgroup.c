@@ -1,5 +1,5 @@
-/* cgroup.c - see cgroup.h. The id of a cgroup is the inode number of its directory. Only a
- * privileged process can open a directory by that number, so this file searches the tree. */
+/* cgroup.c - finds the cgroup of a process by its id, which is the inode number of its directory.
+ * Only a privileged process can open that by number, so this file searches the tree. */
 #include <gossamer/base/cgroup.h>
 
 #include <dirent.h>

@@ -1,5 +1,5 @@
-/* log_queue.c - see log_queue.h. The threads run until the process exits, because one that is in a
- * write() cannot be stopped. */
+/* log_queue.c - queues log lines, and writes them on separate threads. The threads run until the
+ * process exits, because one that is in a write() cannot be stopped. */
 #include <gossamer/base/log_queue.h>
 
 #include <pthread.h>

@@ -1,4 +1,4 @@
-/* silence.c - see silence.h. */
+/* silence.c - detects a TCP peer that no longer acknowledges output. */
 #include "mesh/base/os/silence.h"
 
 #include <linux/sockios.h>

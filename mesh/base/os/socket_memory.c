@@ -1,4 +1,4 @@
-/* socket_memory.c - see socket_memory.h. */
+/* socket_memory.c - limits the kernel's socket buffers, and charges them to the loop's budget. */
 #include "mesh/base/os/socket_memory.h"
 
 #include <errno.h>

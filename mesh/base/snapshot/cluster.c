@@ -1,4 +1,4 @@
-/* cluster.c - see cluster.h. */
+/* cluster.c - stores and looks up the addresses of a Kubernetes cluster. */
 #include <gossamer/cluster.h>
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* credentials.c - see credentials.h. */
+/* credentials.c - parses and holds a node's certificates, their keys and the trusted roots. */
 #include <gossamer/credentials.h>
 
 #include <stdatomic.h>

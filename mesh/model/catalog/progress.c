@@ -1,4 +1,4 @@
-/* progress.c - see progress.h. */
+/* progress.c - derives the state of a Rollout from its decisions. */
 #include "mesh/model/catalog/progress.h"
 
 #include <inttypes.h>

@@ -1,5 +1,5 @@
-/* effect.c - see effect.h. It asks the functions that build snapshots, so the two cannot disagree.
- * Each why_*() returns why the object has no effect, or NULL if it has one. */
+/* effect.c - finds objects that apply to no request. It calls the functions that build snapshots,
+ * so the two agree. Each why_*() returns why the object has no effect, or NULL if it has one. */
 #include "mesh/model/operator/effect.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
-/* moves.c - see moves.h. A request moves if it meets an old and a new match, but no match that
- * comes before either of them. Each match is a list of conditions on named values, such as the path
- * or a header. A request is assumed to have at most one value for each name. */
+/* moves.c - finds the requests that a change moves to another rule. A request moves if it meets an
+ * old and a new match, but no match before either of them. Each match is a list of conditions on
+ * named values, such as the path or a header. Each name is assumed to have at most one value. */
 #include "mesh/model/operator/moves.h"
 
 #include <gossamer/base/buf.h>

@@ -1,4 +1,4 @@
-/* rollout.c - see rollout.h. */
+/* rollout.c - checks whether a rollout can start, and builds the objects for its decisions. */
 #include "mesh/model/operator/rollout.h"
 
 #include <inttypes.h>

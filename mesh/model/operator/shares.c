@@ -1,4 +1,4 @@
-/* shares.c - see shares.h. */
+/* shares.c - computes where a route's rules send requests, and checks those targets' health. */
 #include "mesh/model/operator/shares.h"
 
 #include <gossamer/base/alloc.h>

@@ -1,4 +1,4 @@
-/* versions.c - see versions.h. */
+/* versions.c - derives subsets from the label "version", if no DestinationRule defines any. */
 #include "mesh/model/operator/versions.h"
 
 #define VERSION_LABEL GS_SLICE("version")

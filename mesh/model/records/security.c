@@ -1,4 +1,4 @@
-/* security.c - see security.h. Also the checks of both kinds. */
+/* security.c - parses and checks the values in an AuthorizationPolicy or PeerAuthentication. */
 #include "mesh/model/records/security.h"
 
 #include <gossamer/base/label.h>
