@@ -18,12 +18,12 @@
 
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
-#include "proxy/exchange/call.h"
+#include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/failover.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/pods/pod_path.h"
-#include "proxy/exchange/rename.h"
+#include "proxy/exchange/model_names.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/telemetry/details.h"
@@ -114,7 +114,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     struct attempt *a = &x->attempt;
     char identity[ENFORCE_IDENTITY_MAX];
     struct upstream_request request;
-    struct rename *rename = NULL;
+    struct model_names *names = NULL;
 
     if (!GS_HOLDS(x->body_state == BODY_KEPT)) {
         upstream_stream_ended(conn);
@@ -130,14 +130,14 @@ attempt_send(struct exchange *x, struct upstream *conn)
     a->is_full = false;
     a->protocol = conn->protocol;
     if (x->deadline_ns > 0)
-        call_update_timeout(x);
+        grpc_call_update_timeout(x);
     request.head = a->endpoint->origin ? origin_head(x) : &x->head;
     request.identity = enforce_identity(x, identity);
     if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
-        rename = rename_new(a->endpoint->origin, &request.head, &x->arena);
+        names = model_names_new(a->endpoint->origin, &request.head, &x->arena);
     a->upstream = upstream_open(conn, &request, x->failover ? failover_open(x) : &x->response);
-    if (rename)
-        a->upstream = rename_wrap(rename, a->upstream);
+    if (names)
+        a->upstream = model_names_wrap(names, a->upstream);
     if (x->head.is_connect) {
         tunnel_open(x, conn);
         return;
@@ -338,7 +338,7 @@ attempt_start(struct exchange *x)
         trace_on_attempt(x);
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
-    if (e->origin && e->origin->models.len > 0 && !rename_can_read(&x->head)) {
+    if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head)) {
         exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
         return;
     }
@@ -390,7 +390,7 @@ progress_of(const struct exchange *x, enum reason r)
     if (x->attempt.got_interim)
         return REQUEST_SENT;
     return r == REASON_UPSTREAM_BROKE ||
-                   x->attempt.protocol->has_responded(rename_unwrap(x->attempt.upstream))
+                   x->attempt.protocol->has_responded(model_names_unwrap(x->attempt.upstream))
                ? REQUEST_PROCESSED
                : REQUEST_SENT;
 }
@@ -547,7 +547,7 @@ attempt_failed(struct exchange *x, enum reason reported)
         fail_exchange(x, r);
         return;
     }
-    if (r == REASON_UPSTREAM_RESET && call_is_overdue(x)) { /* the server's timer was first */
+    if (r == REASON_UPSTREAM_RESET && grpc_call_is_overdue(x)) { /* the server's timer was first */
         result_abandoned(x);
         fail_exchange(x, REASON_DEADLINE);
         return;
@@ -663,7 +663,8 @@ bool
 attempt_judge_status(struct exchange *x, const struct head *h)
 {
     const struct retry_policy *policy = exchange_retries(x);
-    enum reason grpc = x->head.is_grpc && h->status == 200 ? call_read_status(x, h) : REASON_NONE;
+    enum reason grpc =
+        x->head.is_grpc && h->status == 200 ? grpc_call_read_status(x, h) : REASON_NONE;
     unsigned status = grpc != REASON_NONE ? reason_grpc_equivalent(grpc) : h->status;
 
     if (status == 401 && x->attempt.has_key) {
@@ -675,7 +676,7 @@ attempt_judge_status(struct exchange *x, const struct head *h)
     }
     x->attempt.grpc = grpc;
     if (grpc != REASON_NONE)
-        x->attempt.caller_erred = call_is_overdue(x);
+        x->attempt.caller_erred = grpc_call_is_overdue(x);
     result_response(x, status, REASON_NONE);
     x->tried.limited = h->status == 429;
     if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x))

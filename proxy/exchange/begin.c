@@ -1,7 +1,7 @@
 /* begin.c - starts an exchange: prepares the request's head, and applies the rule to it. */
 #include "proxy/exchange/begin.h"
 
-#include "proxy/exchange/call.h"
+#include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/failover.h"
@@ -151,7 +151,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         return &x->request;
     }
     if (h->is_grpc) {
-        call_begin(x);
+        grpc_call_begin(x);
     } else if (!h->idempotent) {
         llm_on_request(x);
         if (!x->llm)

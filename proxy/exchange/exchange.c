@@ -17,7 +17,7 @@
 #include <gossamer/base/pulse.h>
 
 #include "proxy/exchange/body.h"
-#include "proxy/exchange/call.h"
+#include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/failover.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/origin.h"
@@ -226,7 +226,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
     if (grpc.len > 0 && reason_grpc_equivalent(grpc_status_reason(grpc)) > 0)
         x->status = reason_grpc_equivalent(grpc_status_reason(grpc));
     else if (grpc.len == 0 && x->head.is_grpc)
-        grpc = call_status_for(x, r, x->status);
+        grpc = grpc_call_status_for(x, r, x->status);
     local_reply_send(x->downstream, &(struct local_reply){ .reason = r,
                                                            .status = x->status,
                                                            .details = details,
@@ -253,7 +253,7 @@ exchange_cut(struct exchange *x, enum reason r, const char *details)
     }
     if (details)
         x->details = gs_arena_strdup(&x->arena, gs_slice_str(details));
-    if (!x->head.is_grpc || !call_end_with(x, r))
+    if (!x->head.is_grpc || !grpc_call_end_with(x, r))
         side_reset(x->downstream, r);
     exchange_abandon(x, r);
 }
@@ -355,7 +355,7 @@ request_reset(struct side *to, enum reason why)
     x->request_ended = true;
     if (x->response_ended)
         check_done(x);
-    else if (why == REASON_CLIENT_LEFT && call_is_overdue(x))
+    else if (why == REASON_CLIENT_LEFT && grpc_call_is_overdue(x))
         exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
         exchange_abandon(x, why == REASON_NONE ? REASON_CLIENT_LEFT : why);
@@ -474,7 +474,7 @@ response_head(struct side *to, struct head *h)
     if (h->status / 100 == 3)
         origin_fix_location(x, h);
     if (x->head.is_grpc)
-        call_on_head(x, h);
+        grpc_call_on_head(x, h);
     else if ((!x->head.idempotent || h->framing >= FRAMING_CHUNKED) &&
              !(x->mcp && mcp_on_response(x, h)))
         llm_on_response(x, h);
@@ -516,7 +516,7 @@ response_trailers(struct side *to, struct head *t)
     result_read_score(x, t);
     if (!side_accepts(x->downstream, t))
         exchange_cut(x, REASON_CLIENT_HEAD_LIMIT, NULL);
-    else if (x->head.is_grpc && !call_on_trailers(x, t))
+    else if (x->head.is_grpc && !grpc_call_on_trailers(x, t))
         exchange_cut(x, REASON_UPSTREAM_CUT, NULL);
     else if (!x->llm || llm_on_trailers(x, t))
         side_trailers(x->downstream, t);
@@ -528,7 +528,7 @@ response_end(struct side *to)
     struct exchange *x = of_response(to);
 
     if (x->head.is_grpc)
-        call_on_end(x);
+        grpc_call_on_end(x);
     else if (x->llm)
         llm_before_end(x);
     if (x->mcp)
@@ -551,7 +551,7 @@ response_reset(struct side *to, enum reason why)
     struct exchange *x = of_response(to);
 
     if (x->head.is_grpc)
-        call_on_reset(x);
+        grpc_call_on_reset(x);
     x->attempt.upstream = NULL;
     if (x->response_ended) { /* the rest of the request was not read */
         x->request_ended = true;
@@ -564,9 +564,9 @@ response_reset(struct side *to, enum reason why)
     } else if (x->request_ended && (x->tunnel ? x->sent > 0 : x->status == 101)) {
         exchange_cut(x, REASON_CLIENT_LEFT, NULL); /* a usual reply to a FIN */
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
-        if (!call_is_overdue(x))
+        if (!grpc_call_is_overdue(x))
             x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
-        exchange_cut(x, call_is_overdue(x) ? REASON_DEADLINE : REASON_UPSTREAM_CUT, NULL);
+        exchange_cut(x, grpc_call_is_overdue(x) ? REASON_DEADLINE : REASON_UPSTREAM_CUT, NULL);
     } else {
         attempt_failed(x, why);
     }
@@ -659,7 +659,7 @@ on_timer(struct gs_timer *t)
     struct exchange *x = GS_CONTAINER(t, struct exchange, timer);
     uint64_t more_ms = exchange_extension_ms(x, x->uploaded_ns, x->timeout_ms);
 
-    if (call_is_overdue(x)) {
+    if (grpc_call_is_overdue(x)) {
         result_abandoned(x);
         exchange_cut(x, REASON_DEADLINE, NULL);
     } else if (more_ms > 0) {

@@ -7,7 +7,7 @@
  *
  * Only requests of this node's applications can eject an endpoint: other nodes count their own. A
  * caller's cancellation or slowness is never a fault. */
-#include "proxy/exchange/call.h"
+#include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/exchange.h"
 
 #include <stdio.h>
@@ -464,7 +464,7 @@ decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned statu
     if (x->attempt.grpc != REASON_NONE || !exchange_is_balanced(x) || !find_subject(x, &to))
         return false;
     fault = outlier_fault_of(to.subset, status);
-    if (fault != OUTLIER_FAULTS && call_is_overdue(x))
+    if (fault != OUTLIER_FAULTS && grpc_call_is_overdue(x))
         return true;
     balance_count(x->worker, at, balance_result_of(to.subset, to.endpoint, status));
     if (fault != OUTLIER_FAULTS)

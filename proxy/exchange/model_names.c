@@ -1,7 +1,7 @@
-/* rename.c - replaces model names in a request. A JSON lexer finds each "model" of the outer
+/* model_names.c - replaces model names in a request. A JSON lexer finds each "model" of the outer
  * object, and each name in OpenRouter's list "models". It reads keys and names as leniently as any
  * server does, so that a caller cannot avoid the map. */
-#include "proxy/exchange/rename.h"
+#include "proxy/exchange/model_names.h"
 
 #include <stdlib.h>
 
@@ -13,7 +13,7 @@
 #define ESCAPED_MAX (6 * MODEL_NAME_MAX) /* with \uXXXX for each character */
 #define NAMES_MAX 4                      /* `model`, and OpenRouter's longest list */
 
-struct rename {
+struct model_names {
     struct side side;
     struct side *upstream;
     struct gs_slice models;
@@ -29,15 +29,15 @@ struct rename {
     char text[ESCAPED_MAX + 1]; /* the beginning of the last string; IN_NAME: it is held back */
 };
 
-static struct rename *
+static struct model_names *
 of_side(struct side *s)
 {
-    return GS_CONTAINER(s, struct rename, side);
+    return GS_CONTAINER(s, struct model_names, side);
 }
 
 /* The last string without escapes. Those that no name of a model has become a backslash. */
 static struct gs_slice
-unescape(const struct rename *r, char out[static ESCAPED_MAX + 1])
+unescape(const struct model_names *r, char out[static ESCAPED_MAX + 1])
 {
     size_t len = 0;
 
@@ -57,7 +57,7 @@ unescape(const struct rename *r, char out[static ESCAPED_MAX + 1])
 
 /* Go's servers ignore the case of a key. */
 static bool
-is_model_key(const struct rename *r)
+is_model_key(const struct model_names *r)
 {
     char plain[ESCAPED_MAX + 1];
     struct gs_slice key = unescape(r, plain);
@@ -67,7 +67,7 @@ is_model_key(const struct rename *r)
 }
 
 static struct gs_slice
-name_for(const struct rename *r)
+name_for(const struct model_names *r)
 {
     char plain[ESCAPED_MAX + 1];
     struct gs_slice name = unescape(r, plain), rest = r->models;
@@ -83,7 +83,7 @@ name_for(const struct rename *r)
 }
 
 static void
-pass(struct rename *r, struct gs_slice bytes)
+pass(struct model_names *r, struct gs_slice bytes)
 {
     if (bytes.len > 0)
         side_data(r->upstream, bytes);
@@ -91,7 +91,7 @@ pass(struct rename *r, struct gs_slice bytes)
 
 /* Sends spaces until the padding is at most `left`. */
 static void
-pad(struct rename *r, size_t left)
+pad(struct model_names *r, size_t left)
 {
     char spaces[ESCAPED_MAX + 1];
 
@@ -106,7 +106,7 @@ pad(struct rename *r, size_t left)
 /* A body may grow by NAMES_MAX names, also without a length: the caller's read is limited, but not
  * what the names add. A further name becomes empty, so the provider refuses the request. */
 static void
-send_name(struct rename *r)
+send_name(struct model_names *r)
 {
     struct gs_slice name = name_for(r);
 
@@ -123,7 +123,7 @@ send_name(struct rename *r)
 /* For a name that is too long for any model, or that is cut off. A server may trim it, so it is
  * made invalid if the map should have replaced it. */
 static void
-send_unmapped(struct rename *r)
+send_unmapped(struct model_names *r)
 {
     if (name_for(r).ptr != r->text)
         memset(r->text, '\1', r->len);
@@ -133,7 +133,7 @@ send_unmapped(struct rename *r)
 
 /* True: c is the quote that ends the string. */
 static bool
-read_string(struct rename *r, char c)
+read_string(struct model_names *r, char c)
 {
     bool ends = c == '"' && !r->is_escaped;
 
@@ -144,7 +144,7 @@ read_string(struct rename *r, char c)
 }
 
 static void
-search(struct rename *r, char c)
+search(struct model_names *r, char c)
 {
     if (r->in_string) {
         r->in_string = !read_string(r, c);
@@ -164,7 +164,7 @@ search(struct rename *r, char c)
 
 /* Returns the bytes that follow the name. */
 static struct gs_slice
-hold_name(struct rename *r, struct gs_slice bytes)
+hold_name(struct model_names *r, struct gs_slice bytes)
 {
     size_t at = 0;
 
@@ -180,7 +180,7 @@ hold_name(struct rename *r, struct gs_slice bytes)
 /* A body that is not declared as JSON counts as JSON if it begins like an object with a key. That
  * includes UTF-16 and UTF-32, which Python detects. Returns the bytes from that key on. */
 static struct gs_slice
-sniff(struct rename *r, struct gs_slice bytes)
+sniff(struct model_names *r, struct gs_slice bytes)
 {
     size_t at = 0;
 
@@ -205,7 +205,7 @@ sniff(struct rename *r, struct gs_slice bytes)
 /* Has the effect of search() on the text of a string. Returns its length, without the last byte of
  * the input. So single bytes take the slow way, which the fuzzer compares. */
 static size_t
-skim_string(struct rename *r, struct gs_slice bytes)
+skim_string(struct model_names *r, struct gs_slice bytes)
 {
     const char *end = bytes.ptr + bytes.len - 1, *p = json_scan_text(bytes.ptr, end);
     size_t len, room = sizeof(r->text) - r->len;
@@ -219,7 +219,7 @@ skim_string(struct rename *r, struct gs_slice bytes)
 }
 
 static void
-read_json(struct rename *r, struct gs_slice bytes)
+read_json(struct model_names *r, struct gs_slice bytes)
 {
     while (bytes.len > 0) {
         size_t at = 0;
@@ -239,7 +239,7 @@ read_json(struct rename *r, struct gs_slice bytes)
 static void
 on_data(struct side *to, struct gs_slice bytes)
 {
-    struct rename *r = of_side(to);
+    struct model_names *r = of_side(to);
     ptrdiff_t nul;
 
     bytes = sniff(r, bytes);
@@ -251,7 +251,7 @@ on_data(struct side *to, struct gs_slice bytes)
 }
 
 static void
-finish(struct rename *r)
+finish(struct model_names *r)
 {
     if (r->state == IN_NAME)
         send_unmapped(r);
@@ -332,7 +332,7 @@ is_utf8(struct gs_slice type)
 }
 
 bool
-rename_can_read(const struct head *h)
+model_names_can_read(const struct head *h)
 {
     for (size_t i = 0; has_body(h) && i < h->count; i++) {
         const struct field *f = &h->fields[i];
@@ -358,21 +358,21 @@ is_declared_json(const struct head *h)
 }
 
 /* Spaces would damage a body that is no JSON. So an undeclared one gets no more room. */
-struct rename *
-rename_new(const struct origin *target, const struct head **h, struct gs_arena *arena)
+struct model_names *
+model_names_new(const struct origin *target, const struct head **h, struct gs_arena *arena)
 {
     bool is_json = is_declared_json(*h);
     struct gs_slice models = target->models, from, to;
     struct head *longer;
-    struct rename *r;
+    struct model_names *r;
 
-    if (!has_body(*h) || !rename_can_read(*h))
+    if (!has_body(*h) || !model_names_can_read(*h))
         return NULL;
     r = gs_arena_alloc(arena, sizeof(*r));
-    *r = (struct rename){ .side.ops = &ops,
-                          .models = gs_arena_copy(arena, models),
-                          .is_padded = (*h)->framing == FRAMING_LENGTH,
-                          .body = is_json ? BODY_JSON : BODY_NEW };
+    *r = (struct model_names){ .side.ops = &ops,
+                               .models = gs_arena_copy(arena, models),
+                               .is_padded = (*h)->framing == FRAMING_LENGTH,
+                               .body = is_json ? BODY_JSON : BODY_NEW };
     while ((is_json || !r->is_padded) && gs_slice_cut(&models, '\0', &from) &&
            gs_slice_cut(&models, '\0', &to))
         r->padding = NAMES_MAX * to.len > r->padding ? NAMES_MAX * to.len : r->padding;
@@ -383,14 +383,14 @@ rename_new(const struct origin *target, const struct head **h, struct gs_arena *
 }
 
 struct side *
-rename_wrap(struct rename *r, struct side *upstream)
+model_names_wrap(struct model_names *r, struct side *upstream)
 {
     r->upstream = upstream;
     return &r->side;
 }
 
 struct side *
-rename_unwrap(struct side *s)
+model_names_unwrap(struct side *s)
 {
     return s->ops == &ops ? of_side(s)->upstream : s;
 }

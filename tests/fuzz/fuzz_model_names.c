@@ -1,9 +1,9 @@
-/* fuzz_rename.c - request bodies whose model is renamed. The result has the announced length, and
- * does not depend on the pieces. */
+/* fuzz_model_names.c - request bodies whose model is renamed. The result has the announced length,
+ * and does not depend on the pieces. */
 #include <gossamer/base/buf.h>
 #include <gossamer/snapshot.h>
 
-#include "proxy/exchange/rename.h"
+#include "proxy/exchange/model_names.h"
 #include "tests/fuzz/fuzz.h"
 
 struct sink {
@@ -40,7 +40,7 @@ run(struct sink *s, struct gs_slice body, size_t piece)
     s->side.ops = &ops;
     gs_buf_init(&s->got, body.len + 1024);
     gs_arena_init(&arena, NULL, 0, 1024);
-    side = rename_wrap(rename_new(&target, &h, &arena), &s->side);
+    side = model_names_wrap(model_names_new(&target, &h, &arena), &s->side);
     for (size_t at = 0; at < body.len; at += piece)
         side_data(side, gs_slice(body.ptr + at, piece));
     side_end(side);

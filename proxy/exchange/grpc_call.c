@@ -1,10 +1,10 @@
-/* call.c - tracks the deadline of a gRPC call, and reads or writes its status. */
-#include "proxy/exchange/call.h"
+/* grpc_call.c - tracks the deadline of a gRPC call, and reads or writes its status. */
+#include "proxy/exchange/grpc_call.h"
 
 #include <gossamer/h2.h>
 
 #include "proxy/exchange/exchange.h"
-#include "proxy/exchange/rename.h"
+#include "proxy/exchange/model_names.h"
 #include "proxy/http/grpc.h"
 
 #define TIMEOUT_US_MAX (UINT64_C(365) * 86400 * 1000000) /* a longer one counts as none */
@@ -14,7 +14,7 @@
 /* ---- the deadline ---- */
 
 void
-call_begin(struct exchange *x)
+grpc_call_begin(struct exchange *x)
 {
     const struct field *f = head_find(&x->head, GS_SLICE("grpc-timeout"));
     uint64_t us;
@@ -24,7 +24,7 @@ call_begin(struct exchange *x)
 }
 
 void
-call_update_timeout(struct exchange *x)
+grpc_call_update_timeout(struct exchange *x)
 {
     uint64_t now_ns = x->worker->loop->now_ns;
     struct head *h = &x->head;
@@ -40,7 +40,7 @@ call_update_timeout(struct exchange *x)
 }
 
 bool
-call_is_overdue(const struct exchange *x)
+grpc_call_is_overdue(const struct exchange *x)
 {
     uint64_t margin_ns = (x->deadline_ns - x->started_ns) / 10 + 2000000;
 
@@ -52,7 +52,7 @@ call_is_overdue(const struct exchange *x)
 /* ---- the status ---- */
 
 enum reason
-call_read_status(struct exchange *x, const struct head *h)
+grpc_call_read_status(struct exchange *x, const struct head *h)
 {
     const struct field *status = head_find(h, GS_SLICE("grpc-status")), *message;
     enum reason r = status ? grpc_status_reason(status->value) : REASON_NONE;
@@ -77,7 +77,7 @@ call_read_status(struct exchange *x, const struct head *h)
 }
 
 void
-call_on_head(struct exchange *x, struct head *h)
+grpc_call_on_head(struct exchange *x, struct head *h)
 {
     if (h->status != 200) {
         if (x->attempt.mesh && head_find(h, GS_SLICE("gossamer-outcome")) &&
@@ -94,23 +94,23 @@ call_on_head(struct exchange *x, struct head *h)
 }
 
 bool
-call_on_trailers(struct exchange *x, const struct head *t)
+grpc_call_on_trailers(struct exchange *x, const struct head *t)
 {
     const struct field *outcome =
         x->attempt.mesh ? head_find(t, GS_SLICE("gossamer-outcome")) : NULL;
 
     if (outcome && !x->head.http2)
-        return false; /* see call_end_with(); HTTP/1 clients may ignore trailers */
+        return false; /* see grpc_call_end_with(); HTTP/1 clients may ignore trailers */
     if (x->status != 200 || x->reason != REASON_NONE)
         return true;
-    x->reason = call_read_status(x, t);
+    x->reason = grpc_call_read_status(x, t);
     if (outcome && mux_outcome_parse(outcome->value) == OUTCOME_UNKNOWN)
         x->reason = REASON_UPSTREAM_CUT; /* a reset is a failure, whatever its status */
     return true;
 }
 
 void
-call_on_end(struct exchange *x)
+grpc_call_on_end(struct exchange *x)
 {
     if (x->has_grpc_status || x->status != 200 || x->reason != REASON_NONE)
         return;
@@ -120,12 +120,12 @@ call_on_end(struct exchange *x)
 
 /* The resets of another node are its own. It reports those of its instance as a status. */
 void
-call_on_reset(struct exchange *x)
+grpc_call_on_reset(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
 
     a->reset_code = a->upstream && a->protocol == &upstream_http2 && !a->mesh
-                        ? h2_reset_code(rename_unwrap(a->upstream))
+                        ? h2_reset_code(model_names_unwrap(a->upstream))
                         : 0;
 }
 
@@ -136,7 +136,7 @@ is_servers_reset(const struct exchange *x, enum reason r)
 }
 
 struct gs_slice
-call_status_for(const struct exchange *x, enum reason r, unsigned http_status)
+grpc_call_status_for(const struct exchange *x, enum reason r, unsigned http_status)
 {
     return is_servers_reset(x, r) ? grpc_status_of_reset(x->attempt.reset_code - 1u)
                                   : grpc_status_for(r, http_status);
@@ -144,11 +144,11 @@ call_status_for(const struct exchange *x, enum reason r, unsigned http_status)
 
 /* After our own reset, the client would report INTERNAL or CANCELLED, which nobody retries. */
 bool
-call_end_with(struct exchange *x, enum reason r)
+grpc_call_end_with(struct exchange *x, enum reason r)
 {
     enum mux_outcome outcome = is_servers_reset(x, r) ? OUTCOME_UNKNOWN : OUTCOME_PROCESSED;
     struct field fields[] = { { .name = GS_SLICE("grpc-status"),
-                                .value = call_status_for(x, r, reason_info(r)->status) },
+                                .value = grpc_call_status_for(x, r, reason_info(r)->status) },
                               { .name = GS_SLICE("grpc-message") },
                               { .name = GS_SLICE("gossamer-outcome"),
                                 .value = gs_slice_str(mux_outcome_text(outcome)),
