@@ -124,6 +124,7 @@ enum reason head_check_http2_response(struct head *h, const struct head_context 
 void head_check_trailers(struct head *t);
 
 const struct field *head_find(const struct head *h, struct gs_slice name); /* first, or NULL */
+struct gs_slice head_value(const struct head *h, struct gs_slice name);    /* or GS_SLICE_NONE */
 /* Its size as HTTP/2 fields, as SETTINGS_MAX_HEADER_LIST_SIZE counts it (RFC 9113 6.5.2). */
 size_t head_list_bytes(const struct head *h);
 /* Copy everything that the head points to into the arena, except dropped fields. There is room for

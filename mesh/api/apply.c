@@ -249,7 +249,7 @@ read_split(struct edit *e, const struct tree *doc, struct split *s)
     const struct tree *weights = tree_find(doc, "weights");
 
     for (size_t i = 0; doc->kind == TREE_MAP && i < doc->count; i++) {
-        if (!value_among("service|namespace|weights", doc->pairs[i].key.ptr))
+        if (!gs_slice_among(doc->pairs[i].key, "service namespace weights"))
             (void)edit_bad_field(e, gs_arena_strdup(&e->arena, doc->pairs[i].key),
                                  "is unknown: the fields are service, namespace and weights");
     }

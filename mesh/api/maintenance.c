@@ -16,11 +16,11 @@ fields_of(enum model_maintain_command command)
 {
     switch (command) {
     case MODEL_DRAIN:
-        return "target|namespace|reason|by";
+        return "target namespace reason by";
     case MODEL_UNDRAIN:
-        return "target|namespace";
+        return "target namespace";
     case MODEL_WEIGHT:
-        return "target|namespace|reason|by|weight";
+        return "target namespace reason by weight";
     }
     GS_UNREACHABLE("maintenance command");
 }
@@ -35,7 +35,7 @@ check_fields(struct edit *e, const struct tree *doc, const char *fields)
         return;
     }
     for (size_t i = 0; i < doc->count; i++) {
-        if (value_among(fields, doc->pairs[i].key.ptr))
+        if (gs_slice_among(doc->pairs[i].key, fields))
             continue;
         item = edit_bad_field(e, gs_arena_strdup(&e->arena, doc->pairs[i].key), "unknown field");
         gs_problem_hint(&e->problems, item, "fields: %s", fields);

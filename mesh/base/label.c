@@ -42,18 +42,12 @@ name_is_subdomain(struct gs_slice s)
 }
 
 static bool
-is_alnum(char c)
-{
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
-static bool
 is_label_text(struct gs_slice s)
 {
-    if (s.len == 0 || s.len > LABEL_MAX || !is_alnum(s.ptr[0]) || !is_alnum(s.ptr[s.len - 1]))
+    if (s.len == 0 || s.len > LABEL_MAX || !gs_is_alnum(s.ptr[0]) || !gs_is_alnum(s.ptr[s.len - 1]))
         return false;
     for (size_t i = 0; i < s.len; i++) {
-        if (!is_alnum(s.ptr[i]) && s.ptr[i] != '-' && s.ptr[i] != '_' && s.ptr[i] != '.')
+        if (!gs_is_alnum(s.ptr[i]) && s.ptr[i] != '-' && s.ptr[i] != '_' && s.ptr[i] != '.')
             return false;
     }
     return true;

@@ -263,10 +263,7 @@ path_read(struct gs_slice path, unsigned reading, char *out, unsigned *matters)
 struct gs_slice
 path_without_query(struct gs_slice path)
 {
-    ptrdiff_t query = gs_slice_find(path, '?');
-
-    if (query >= 0)
-        path.len = (size_t)query;
+    path = gs_slice_before(path, '?');
     return path.len > 0 ? path : GS_SLICE("/");
 }
 

@@ -10,16 +10,6 @@
 
 #define NUMBER_BYTES_MAX 64 /* a longer scalar is text */
 
-static bool
-is_one_of(struct gs_slice s, const char *const *words)
-{
-    for (; *words; words++) {
-        if (gs_slice_eq(s, gs_slice_str(*words)))
-            return true;
-    }
-    return false;
-}
-
 /* strconv.ParseInt(text, 0, 64): 0x1f, 0b11, 0o17, 017 and decimal */
 static bool
 read_int(const char *text, int64_t *out)
@@ -80,24 +70,21 @@ read_number(struct gs_slice text, struct scalar *out)
 struct scalar
 scalar_read(const struct tree *t)
 {
-    static const char *const yes[] = { "y",    "Y",    "yes", "Yes", "YES", "true",
-                                       "True", "TRUE", "on",  "On",  "ON",  NULL };
-    static const char *const no[] = { "n",     "N",     "no",  "No",  "NO",  "false",
-                                      "False", "FALSE", "off", "Off", "OFF", NULL };
-    static const char *const floats[] = { ".nan",  ".NaN",  ".NAN",  ".inf",  ".Inf",
-                                          ".INF",  "+.inf", "+.Inf", "+.INF", "-.inf",
-                                          "-.Inf", "-.INF", NULL };
+    static const char yes[] = "y Y yes Yes YES true True TRUE on On ON";
+    static const char no[] = "n N no No NO false False FALSE off Off OFF";
+    static const char floats[] =
+        ".nan .NaN .NAN .inf .Inf .INF +.inf +.Inf +.INF -.inf -.Inf -.INF";
     struct scalar s = { .type = SCALAR_TEXT };
 
     GS_ASSERT(t->kind == TREE_SCALAR);
     if (!t->plain)
         return s;
-    s.yes = is_one_of(t->text, yes);
+    s.yes = gs_slice_among(t->text, yes);
     if (tree_is_null(t))
         s.type = SCALAR_NULL;
-    else if (s.yes || is_one_of(t->text, no))
+    else if (s.yes || gs_slice_among(t->text, no))
         s.type = SCALAR_BOOL;
-    else if (is_one_of(t->text, floats))
+    else if (gs_slice_among(t->text, floats))
         s = (struct scalar){ .type = SCALAR_FLOAT, .value = NAN };
     else
         read_number(t->text, &s);

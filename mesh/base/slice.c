@@ -59,6 +59,48 @@ gs_slice_starts(struct gs_slice s, struct gs_slice prefix)
 }
 
 bool
+gs_slice_starts_nocase(struct gs_slice s, struct gs_slice prefix)
+{
+    return s.len >= prefix.len && gs_mem_eq_nocase(s.ptr, prefix.ptr, prefix.len);
+}
+
+bool
+gs_slice_contains(struct gs_slice s, const char *part)
+{
+    return s.len > 0 && memmem(s.ptr, s.len, part, strlen(part));
+}
+
+static bool
+among(struct gs_slice s, const char *words, bool (*eq)(struct gs_slice, struct gs_slice))
+{
+    for (struct gs_slice rest = gs_slice_str(words), word; gs_slice_cut(&rest, ' ', &word);) {
+        if (eq(s, word))
+            return true;
+    }
+    return false;
+}
+
+bool
+gs_slice_among(struct gs_slice s, const char *words)
+{
+    return among(s, words, gs_slice_eq);
+}
+
+bool
+gs_slice_among_nocase(struct gs_slice s, const char *words)
+{
+    return among(s, words, gs_slice_eq_nocase);
+}
+
+struct gs_slice
+gs_slice_before(struct gs_slice s, char c)
+{
+    ptrdiff_t at = gs_slice_find(s, c);
+
+    return at < 0 ? s : gs_slice_head(s, (size_t)at);
+}
+
+bool
 gs_slice_ends(struct gs_slice s, struct gs_slice suffix)
 {
     return s.len >= suffix.len && gs_slice_eq(gs_slice_from(s, s.len - suffix.len), suffix);

@@ -43,13 +43,6 @@ tree_at(const struct tree *root, const char *dotted_path)
 bool
 tree_is_null(const struct tree *t)
 {
-    static const char *const nulls[] = { "", "~", "null", "Null", "NULL" };
-
-    if (t->kind != TREE_SCALAR || !t->plain)
-        return false;
-    for (size_t i = 0; i < GS_COUNT(nulls); i++) {
-        if (gs_slice_eq(t->text, gs_slice_str(nulls[i])))
-            return true;
-    }
-    return false;
+    return t->kind == TREE_SCALAR && t->plain &&
+           (t->text.len == 0 || gs_slice_among(t->text, "~ null Null NULL"));
 }

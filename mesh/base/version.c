@@ -77,11 +77,9 @@ gs_version_text(const struct gs_version *v, char out[GS_VERSION_TEXT])
 }
 
 static int
-hex_value(char c)
+hex_value(char c) /* only lower case, so that an id has one spelling */
 {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+    return c >= 'A' && c <= 'F' ? -1 : gs_hex_value(c);
 }
 
 gs_err

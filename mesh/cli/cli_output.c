@@ -46,26 +46,15 @@ yaml_string(struct gs_buf *out, struct gs_slice text)
     json_slice(&j, text); /* quoted, so YAML does not give it another type */
 }
 
-static bool
-is_letter(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
 /* Quotes keys that YAML could read as another type. */
 static void
 yaml_key(struct gs_buf *out, struct gs_slice key)
 {
-    static const char *const typed[] = {
-        "y", "n", "yes", "no", "on", "off", "true", "false", "null"
-    };
-    bool plain = key.len > 0 && is_letter(key.ptr[0]);
+    bool plain = key.len > 0 && gs_is_alnum(key.ptr[0]) && key.ptr[0] > '9' &&
+                 !gs_slice_among_nocase(key, "y n yes no on off true false null");
 
     for (size_t i = 0; i < key.len; i++)
-        plain = plain && (is_letter(key.ptr[i]) || key.ptr[i] == '_' || key.ptr[i] == '-' ||
-                          (key.ptr[i] >= '0' && key.ptr[i] <= '9'));
-    for (size_t i = 0; i < GS_COUNT(typed); i++)
-        plain = plain && !gs_slice_eq_nocase(key, gs_slice_str(typed[i]));
+        plain = plain && (gs_is_alnum(key.ptr[i]) || key.ptr[i] == '_' || key.ptr[i] == '-');
     if (plain)
         (void)gs_buf_put_slice(out, key);
     else

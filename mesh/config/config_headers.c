@@ -25,7 +25,8 @@ parse_line(struct gs_slice value, struct gs_arena *arena, struct header_value *o
         if (!isalnum((unsigned char)lower[i]) && lower[i] != '-' && lower[i] != '_')
             return "the name of a header may have letters, digits, '-' and '_'";
     }
-    if (value_among("content-length|transfer-encoding|connection|upgrade|te|trailer|expect", lower))
+    if (gs_slice_among(gs_slice_str(lower),
+                       "content-length transfer-encoding connection upgrade te trailer expect"))
         return "the proxy sets this header itself";
     value = gs_slice_trim(value);
     for (size_t i = 0; i < value.len; i++) {

@@ -291,7 +291,8 @@ check_cgroup(const struct rules *r, size_t n, const char *path)
 
     if (!name ||
         (name[0] == '/' ? name[strlen(name) - 1] != '/' && !strstr(name, "//")
-                        : !strchr(name, '/') && dot && value_among("service|scope|slice", dot + 1)))
+                        : !strchr(name, '/') && dot &&
+                              gs_slice_among(gs_slice_str(dot + 1), "service scope slice")))
         return;
     (void)snprintf(field, sizeof(field), "services[%zu]%s", n, strchr(path, '.'));
     gs_problem_hint(r->problems,

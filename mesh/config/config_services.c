@@ -25,7 +25,7 @@ config_is_services_file(const char *name)
 {
     const char *dot = strrchr(name, '.');
 
-    return name[0] != '.' && dot && value_among("yaml|yml|json", dot + 1);
+    return name[0] != '.' && dot && gs_slice_among(gs_slice_str(dot + 1), "yaml yml json");
 }
 
 /* Returns true if the document has the keys of one service. */

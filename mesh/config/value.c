@@ -68,19 +68,6 @@ split_words(const char *words, char copy[WORDS_BYTES], const char *out[WORDS_MAX
     return count;
 }
 
-bool
-value_among(const char *words, const char *word)
-{
-    struct gs_slice rest = gs_slice_str(words);
-    struct gs_slice part;
-
-    while (gs_slice_cut(&rest, '|', &part)) {
-        if (gs_slice_eq(part, gs_slice_str(word)))
-            return true;
-    }
-    return false;
-}
-
 static void
 hint_word(struct value_error *f, const char *words, struct gs_slice text)
 {

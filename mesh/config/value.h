@@ -58,5 +58,3 @@ bool value_present(const struct value_type *type, const void *value);
 void value_print(const struct value_type *type, const void *value, struct gs_buf *out);
 /* Describes the allowed values for help texts: "error|warn|info|debug", "1 to 64 or auto". */
 void value_describe(const struct value_type *type, struct gs_buf *out);
-/* Is `word` one of "a|b|c"? */
-bool value_among(const char *words, const char *word);

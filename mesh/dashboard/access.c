@@ -12,14 +12,6 @@
 
 static const struct access_refusal not_a_route = { 403, "the dashboard changes only routes" };
 
-struct gs_slice
-access_path(const struct head *h)
-{
-    ptrdiff_t query = gs_slice_find(h->path, '?');
-
-    return query < 0 ? h->path : gs_slice_head(h->path, (size_t)query);
-}
-
 struct access_refusal
 access_check_origin(const struct head *h)
 {
@@ -77,23 +69,20 @@ is_route_kind(struct gs_slice name)
 static bool
 is_readable(struct gs_slice path)
 {
-    static const char *const names[] = { "version", "members", "events",  "services", "endpoints",
-                                         "stat",    "edges",   "history", "tap",      "why",
-                                         "check",   "analyze", "objects", "rollouts" };
     struct gs_slice api = GS_SLICE("/api/v1/");
 
-    for (size_t i = 0; i < GS_COUNT(names) && gs_slice_starts(path, api); i++) {
-        if (gs_slice_eq(gs_slice_from(path, api.len), gs_slice_str(names[i])))
-            return true;
-    }
-    return gs_slice_starts(path, GS_SLICE(OBJECTS));
+    return gs_slice_starts(path, GS_SLICE(OBJECTS)) ||
+           (gs_slice_starts(path, api) &&
+            gs_slice_among(gs_slice_from(path, api.len),
+                           "version members events services endpoints stat edges history tap why "
+                           "check analyze objects rollouts"));
 }
 
 /* The node chooses its handler by the same bytes, without decoding them or resolving "..". */
 struct access_refusal
 access_check_route(const struct access *a, const struct head *h)
 {
-    struct gs_slice path = access_path(h), kind;
+    struct gs_slice path = gs_slice_before(h->path, '?'), kind;
     bool posts =
         gs_slice_eq(h->method, GS_SLICE("POST")) &&
         (gs_slice_eq(path, GS_SLICE("/api/v1/split")) || gs_slice_eq(path, GS_SLICE(APPLY)));
@@ -133,7 +122,7 @@ has_only_routes(struct gs_slice body, struct gs_arena *arena)
 struct access_refusal
 access_check_body(const struct head *h, struct gs_slice body)
 {
-    struct gs_slice path = access_path(h), files;
+    struct gs_slice path = gs_slice_before(h->path, '?'), files;
     struct gs_arena arena;
     struct admin_request r = { .arena = &arena };
     bool good;

@@ -15,7 +15,6 @@ struct access_refusal {
     const char *message;
 };
 
-struct gs_slice access_path(const struct head *h); /* without the query */
 /* For every request: refuses a host name that an attacker's DNS could serve, and other origins. */
 struct access_refusal access_check_origin(const struct head *h);
 /* For everything but the files of the page. */

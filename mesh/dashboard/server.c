@@ -227,7 +227,7 @@ static bool
 reads(const struct head *h, struct gs_slice path)
 {
     return (h->is_head || gs_slice_eq(h->method, GS_SLICE("GET"))) &&
-           gs_slice_eq(access_path(h), path);
+           gs_slice_eq(gs_slice_before(h->path, '?'), path);
 }
 
 static const struct dashboard_file *

@@ -30,24 +30,12 @@ query(struct ask *a, const struct cluster *c, unsigned node, const char *method,
 }
 
 static bool
-is_one_of(const struct tree *item, const char *key, const char *values)
-{
-    struct gs_slice rest = gs_slice_str(values), value;
-
-    while (gs_slice_cut(&rest, '|', &value)) {
-        if (gs_slice_eq(value, gs_slice_str(ask_text_or(item, key, ""))))
-            return true;
-    }
-    return false;
-}
-
-static bool
 has_fields(const struct tree *item, va_list fields)
 {
     const char *key;
 
     while ((key = va_arg(fields, const char *)) != NULL) {
-        if (!is_one_of(item, key, va_arg(fields, const char *)))
+        if (!gs_slice_among(gs_slice_str(ask_text(item, key)), va_arg(fields, const char *)))
             return false;
     }
     return true;

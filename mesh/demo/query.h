@@ -9,7 +9,7 @@
 bool query(struct ask *a, const struct cluster *c, unsigned node, const char *method,
            const char *path, struct gs_slice body, struct gs_why *why);
 /* How many items of a list have these fields? key, value, ..., NULL. A value may have alternatives:
- * "a|b". 0 if the node is silent. */
+ * "a b". 0 if the node is silent. */
 unsigned query_count(const struct cluster *c, unsigned node, const char *path, const char *list,
                      ...);
 

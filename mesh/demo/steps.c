@@ -40,7 +40,7 @@ steps_ready(struct tour *t, unsigned unused)
         return false;
     /* One query, because an endpoint may be re-admitted between two. */
     for (unsigned i = 1; i <= c->nodes; i++) {
-        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy|ejected|cooling", NULL) !=
+        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy ejected cooling", NULL) !=
             c->count - c->nodes)
             return false;
     }
@@ -571,7 +571,7 @@ has_ended(struct tour *t, unsigned unused)
 {
     (void)unused;
     tour_sleep(t, 100); /* a node asks all others for each status */
-    return rollout_is_on(&t->cluster, "promoted|rolled-back|ended") == t->cluster.nodes;
+    return rollout_is_on(&t->cluster, "promoted rolled-back ended") == t->cluster.nodes;
 }
 
 static void

@@ -357,7 +357,8 @@ check_options(const struct instance *in)
             return cli_fail(CLI_USAGE, "--label version=v2", "--label: \"%s\" is not NAME=VALUE",
                             in->labels.items[i]);
     }
-    if (h && h[0] != '/' && !value_among("tcp|grpc|off", h) && strncmp(h, "grpc:", 5) != 0)
+    if (h && h[0] != '/' && !gs_slice_among(gs_slice_str(h), "tcp grpc off") &&
+        strncmp(h, "grpc:", 5) != 0)
         return cli_fail(CLI_USAGE, "--health /healthz",
                         "--health: \"%s\" is not a path, grpc, grpc:NAME, tcp or off", h);
     if (!in->address && (h || in->when_unhealthy || in->health_port != 0 || in->labels.count > 0 ||

@@ -172,12 +172,9 @@ exchange_retries(const struct exchange *x)
 static inline struct gs_slice
 exchange_id(const struct exchange *x)
 {
-    const struct field *f;
-
     if (x->request_id[0])
         return gs_slice(x->request_id, sizeof(x->request_id));
-    f = head_find(&x->head, GS_SLICE("x-request-id"));
-    return f ? f->value : GS_SLICE_NONE;
+    return head_value(&x->head, GS_SLICE("x-request-id"));
 }
 
 /* memory.c */

@@ -35,26 +35,14 @@ struct failover {            /* in the arena of the exchange */
 
 /* ---- which requests ---- */
 
-static struct gs_slice
-path_of(const struct head *h)
-{
-    ptrdiff_t query = gs_slice_find(h->path, '?');
-
-    return query < 0 ? h->path : gs_slice_head(h->path, (size_t)query);
-}
-
 static bool
 names_stored_object(const struct head *h)
 {
-    static const char *const parts[] = { "/responses/resp", "/conversations/conv_",
-                                         "/completions/chatcmpl" };
-    struct gs_slice path = path_of(h);
+    struct gs_slice path = gs_slice_before(h->path, '?');
 
-    for (size_t i = 0; path.len > 0 && i < GS_COUNT(parts); i++) {
-        if (memmem(path.ptr, path.len, parts[i], strlen(parts[i])))
-            return true;
-    }
-    return false;
+    return gs_slice_contains(path, "/responses/resp") ||
+           gs_slice_contains(path, "/conversations/conv_") ||
+           gs_slice_contains(path, "/completions/chatcmpl");
 }
 
 /* Other APIs use these statuses differently: a 402 of a payment service must not be sent again. */

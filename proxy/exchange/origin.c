@@ -211,14 +211,10 @@ chooses_account(struct gs_slice header)
 static bool
 query_chooses_account(struct gs_slice path)
 {
-    static const char *const parts[] = { "key=", "token=", "roject=", "%" };
-    ptrdiff_t at = gs_slice_find(path, '?');
+    struct gs_slice query = gs_slice_from(path, gs_slice_before(path, '?').len);
 
-    for (size_t i = 0; at >= 0 && i < GS_COUNT(parts); i++) {
-        if (memmem(path.ptr + at, path.len - (size_t)at, parts[i], strlen(parts[i])))
-            return true;
-    }
-    return false;
+    return gs_slice_contains(query, "key=") || gs_slice_contains(query, "token=") ||
+           gs_slice_contains(query, "roject=") || gs_slice_contains(query, "%");
 }
 
 bool
@@ -359,7 +355,7 @@ origin_keys(struct exchange *x)
 static bool
 take_prefix(struct gs_slice *url, struct gs_slice prefix)
 {
-    if (url->len < prefix.len || !gs_slice_eq_nocase(gs_slice_head(*url, prefix.len), prefix) ||
+    if (!gs_slice_starts_nocase(*url, prefix) ||
         (url->len > prefix.len && url->ptr[prefix.len] != '/' && url->ptr[prefix.len] != '?'))
         return false;
     *url = gs_slice_from(*url, prefix.len);

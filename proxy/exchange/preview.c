@@ -102,13 +102,6 @@ release(struct preview *p)
     return p->state == PREVIEW_PASSING;
 }
 
-static bool
-field_starts(const struct field *f, struct gs_slice prefix)
-{
-    return f && f->value.len >= prefix.len &&
-           gs_slice_eq_nocase(gs_slice_head(f->value, prefix.len), prefix);
-}
-
 static void
 on_head(struct side *to, struct head *h)
 {
@@ -123,10 +116,11 @@ on_head(struct side *to, struct head *h)
     }
     p->head.status = h->status;
     p->keys = origin_keys(x); /* the target may be gone once the response passes */
-    p->is_compressed = coding && !field_starts(coding, GS_SLICE("identity"));
-    p->tokens.events = field_starts(type, GS_SLICE("text/event-stream"));
-    p->is_opaque = x->head.idempotent ||
-                   (type && !p->tokens.events && !field_starts(type, GS_SLICE("application/json")));
+    p->is_compressed = coding && !gs_slice_starts_nocase(coding->value, GS_SLICE("identity"));
+    p->tokens.events = type && gs_slice_starts_nocase(type->value, GS_SLICE("text/event-stream"));
+    p->is_opaque =
+        x->head.idempotent || (type && !p->tokens.events &&
+                               !gs_slice_starts_nocase(type->value, GS_SLICE("application/json")));
     if (!gs_timer_armed(&p->timer))
         p->limit_ms = 0;
     if (h->status < 400 && (h->status != 200 || (p->limit_ms == 0 && !p->has_alternative))) {

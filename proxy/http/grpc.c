@@ -146,22 +146,14 @@ grpc_message_encode(struct gs_buf *out, struct gs_slice text)
     }
 }
 
-static int
-hex_digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return (c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1;
-}
-
 /* The result is for logs and terminals, so only printable ASCII is decoded. */
 void
 grpc_message_decode(struct gs_buf *out, struct gs_slice text)
 {
     for (size_t i = 0; i < text.len; i++) {
         char c = text.ptr[i];
-        int high = c == '%' && i + 2 < text.len ? hex_digit(text.ptr[i + 1]) : -1;
-        int low = high >= 2 ? hex_digit(text.ptr[i + 2]) : -1;
+        int high = c == '%' && i + 2 < text.len ? gs_hex_value(text.ptr[i + 1]) : -1;
+        int low = high >= 2 ? gs_hex_value(text.ptr[i + 2]) : -1;
 
         if (low >= 0 && high * 16 + low < 0x7f) {
             c = (char)(high * 16 + low);

@@ -104,6 +104,14 @@ head_find(const struct head *h, struct gs_slice name)
     return NULL;
 }
 
+struct gs_slice
+head_value(const struct head *h, struct gs_slice name)
+{
+    const struct field *f = head_find(h, name);
+
+    return f ? f->value : GS_SLICE_NONE;
+}
+
 static struct gs_slice
 keep_text(char **to, struct gs_slice text)
 {

@@ -30,14 +30,6 @@ mux_outcome_parse(struct gs_slice text)
     return text.len > 0 ? OUTCOME_UNKNOWN : OUTCOME_NONE;
 }
 
-static struct gs_slice
-value_of(const struct head *h, struct gs_slice name)
-{
-    const struct field *f = head_find(h, name);
-
-    return f ? f->value : GS_SLICE_NONE;
-}
-
 /* ---- clients ---- */
 
 struct stream *
@@ -71,7 +63,7 @@ mux_stream_refusal(const struct stream *s)
         r.outcome = OUTCOME_NOT_PROCESSED;
     } else if (from.response) {
         r.status = from.response->status;
-        r.outcome = mux_outcome_parse(value_of(from.response, GS_SLICE(FIELD_OUTCOME)));
+        r.outcome = mux_outcome_parse(head_value(from.response, GS_SLICE(FIELD_OUTCOME)));
     }
     return r;
 }
@@ -126,14 +118,14 @@ static void
 on_connect(struct mux_options *o, struct stream *s, const struct head *h)
 {
     struct mux_request r = { .authority = h->authority,
-                             .service = value_of(h, GS_SLICE(FIELD_SERVICE)),
-                             .caller = value_of(h, GS_SLICE(FIELD_CALLER)),
-                             .is_tcp =
-                                 gs_slice_eq(value_of(h, GS_SLICE(FIELD_CONTENT)), GS_SLICE("tcp")),
-                             .client = value_of(h, GS_SLICE(FIELD_CLIENT)),
-                             .source = value_of(h, GS_SLICE(FIELD_SOURCE)) };
+                             .service = head_value(h, GS_SLICE(FIELD_SERVICE)),
+                             .caller = head_value(h, GS_SLICE(FIELD_CALLER)),
+                             .is_tcp = gs_slice_eq(head_value(h, GS_SLICE(FIELD_CONTENT)),
+                                                   GS_SLICE("tcp")),
+                             .client = head_value(h, GS_SLICE(FIELD_CLIENT)),
+                             .source = head_value(h, GS_SLICE(FIELD_SOURCE)) };
 
-    if (!gs_slice_eq(value_of(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
+    if (!gs_slice_eq(head_value(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
         r.authority.len == 0) {
         on_refused(o, REASON_MUX_HEADERS);
         mux_refuse(s, 400, OUTCOME_NOT_PROCESSED);

@@ -210,7 +210,7 @@ static bool
 is_literal(const struct text_match *m)
 {
     return gs_slice_find(m->text, '%') >= 0 || gs_slice_find(m->text, ';') >= 0 ||
-           (m->text.len > 0 && memmem(m->text.ptr, m->text.len, "//", 2));
+           gs_slice_contains(m->text, "//");
 }
 
 static bool

@@ -133,8 +133,7 @@ rule_edit_headers(struct head *h, const struct head *request, const struct heade
 static size_t
 matched_bytes(const struct route_match *m, struct gs_slice path)
 {
-    ptrdiff_t query = gs_slice_find(path, '?');
-    size_t whole = query < 0 ? path.len : (size_t)query;
+    size_t whole = gs_slice_before(path, '?').len;
 
     if (m && (m->uri.kind == MATCH_PREFIX || m->uri.kind == MATCH_SEGMENTS))
         return m->uri.text.len < whole ? m->uri.text.len : whole;

@@ -77,12 +77,6 @@ secrets_are_added(const struct service *s)
 #define NAME_BYTES_MAX 128 /* a longer name is taken for a secret, because searching it is slow */
 #define TOKEN_BYTES_MIN 20 /* "sk-SK" is a language */
 
-static bool
-starts_nocase(struct gs_slice text, struct gs_slice start)
-{
-    return text.len >= start.len && gs_slice_eq_nocase(gs_slice_head(text, start.len), start);
-}
-
 /* Words end at anything but a letter, and in "camelCase". */
 static bool
 is_word_boundary(struct gs_slice name, size_t at)
@@ -132,7 +126,8 @@ has_secret_name(struct gs_slice name)
 static bool
 has_secret_value(struct gs_slice value)
 {
-    return starts_nocase(value, GS_SLICE("bearer ")) || starts_nocase(value, GS_SLICE("basic ")) ||
+    return gs_slice_starts_nocase(value, GS_SLICE("bearer ")) ||
+           gs_slice_starts_nocase(value, GS_SLICE("basic ")) ||
            (value.len >= TOKEN_BYTES_MIN &&
             (gs_slice_starts(value, GS_SLICE("eyJ")) /* a JWT */ ||
              gs_slice_starts(value, GS_SLICE("sk-")) || gs_slice_starts(value, GS_SLICE("AIza"))));
@@ -207,7 +202,8 @@ secrets_remove(struct head *h, struct gs_arena *arena)
             has_secret_value(f->value) || in_protocol)
             continue;
         kept[count] = *f;
-        if (starts_nocase(f->value, GS_SLICE("http")) || starts_nocase(f->value, GS_SLICE("/")))
+        if (gs_slice_starts_nocase(f->value, GS_SLICE("http")) ||
+            gs_slice_starts_nocase(f->value, GS_SLICE("/")))
             kept[count].value = without_keys(f->value, arena); /* as in Referer */
         count++;
     }

@@ -19,13 +19,6 @@ at_most(struct gs_slice s, size_t len)
 /* ---- HTTP ---- */
 
 static bool
-is_token(char c)
-{
-    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ||
-           (c != '\0' && strchr("!#$%&'*+-.^_`|~", c));
-}
-
-static bool
 is_blank(char c)
 {
     return c == ' ' || c == '\t';
@@ -55,7 +48,7 @@ read_request_line(struct gs_slice line)
     const struct gs_slice version = GS_SLICE("HTTP/");
     size_t method = 0;
 
-    while (method < line.len && is_token(line.ptr[method]))
+    while (method < line.len && gs_is_tchar(line.ptr[method]))
         method++;
     if (method > METHOD_BYTES_MAX || (method < line.len && !is_blank(line.ptr[method])))
         return CONTENT_BYTES;
@@ -187,7 +180,7 @@ read_first_line(struct detect_disguise *d, char c)
         d->len = 0;
     }
     d->has_path |= d->words == 2 && c == '/' && (d->len == 0 || d->text[d->len - 1] == ':');
-    d->is_odd_method |= d->words == 1 && !is_token(c);
+    d->is_odd_method |= d->words == 1 && !gs_is_tchar(c);
     if (d->len < sizeof(d->text) - 1)
         d->text[d->len++] = c;
     if (d->follows_proxy) /* HPACK would hide an identity header */

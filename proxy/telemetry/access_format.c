@@ -96,14 +96,6 @@ shortened(struct gs_slice s)
     return gs_slice_head(s, s.len < ACCESS_TEXT_MAX ? s.len : ACCESS_TEXT_MAX);
 }
 
-static struct gs_slice
-header_of(const struct head *h, struct gs_slice name)
-{
-    const struct field *f = head_find(h, name);
-
-    return f ? f->value : GS_SLICE_NONE;
-}
-
 static const struct head *
 head_of(const struct access_entry *e)
 {
@@ -116,7 +108,7 @@ head_of(const struct access_entry *e)
 static struct gs_slice
 trace_of(const struct head *h)
 {
-    struct gs_slice value = header_of(h, GS_SLICE("traceparent"));
+    struct gs_slice value = head_value(h, GS_SLICE("traceparent"));
 
     return value.len >= 36 && value.ptr[2] == '-' ? gs_slice(value.ptr + 3, 32) : GS_SLICE_NONE;
 }
@@ -272,8 +264,8 @@ write_envoy(struct gs_buf *out, const struct access_entry *e)
         put_number(out, " ", e->first_us / 1000, 0);
     else
         PUT(out, " -");
-    put_text(out, " \"", header_of(h, GS_SLICE("x-forwarded-for")));
-    put_text(out, "\" \"", header_of(h, GS_SLICE("user-agent")));
+    put_text(out, " \"", head_value(h, GS_SLICE("x-forwarded-for")));
+    put_text(out, "\" \"", head_value(h, GS_SLICE("user-agent")));
     put_text(out, "\" \"", e->id);
     put_text(out, "\" \"", h->authority);
     put_text(out, "\" \"", endpoint_text(e, addr));

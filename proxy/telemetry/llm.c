@@ -75,10 +75,7 @@ static const struct {
 enum llm_path
 llm_path_of(struct gs_slice path)
 {
-    ptrdiff_t query = gs_slice_find(path, '?');
-
-    if (query >= 0)
-        path.len = (size_t)query;
+    path = gs_slice_before(path, '?');
     if (gs_slice_eq(path, GS_SLICE("/responses"))) /* the target has the "/v1" in its own path */
         return LLM_PATH_PROVIDER;
 #pragma GCC unroll 32 /* leaves comparisons with constants */
@@ -91,32 +88,25 @@ llm_path_of(struct gs_slice path)
     return LLM_PATH_OTHER;
 }
 
-static bool
-field_starts(const struct head *h, struct gs_slice name, struct gs_slice prefix)
-{
-    const struct field *f = head_find(h, name);
-
-    return f && f->value.len >= prefix.len &&
-           gs_slice_eq_nocase(gs_slice_head(f->value, prefix.len), prefix);
-}
-
 bool
 llm_is_signed(const struct head *h)
 {
-    return field_starts(h, GS_SLICE("authorization"), GS_SLICE("AWS4-")) ||
+    return gs_slice_starts_nocase(head_value(h, GS_SLICE("authorization")), GS_SLICE("AWS4-")) ||
            head_find(h, GS_SLICE("signature"));
 }
 
 bool
 llm_is_event_stream(const struct head *response)
 {
-    return field_starts(response, GS_SLICE("content-type"), GS_SLICE("text/event-stream"));
+    return gs_slice_starts_nocase(head_value(response, GS_SLICE("content-type")),
+                                  GS_SLICE("text/event-stream"));
 }
 
 static bool
 is_json(const struct head *response)
 {
-    return field_starts(response, GS_SLICE("content-type"), GS_SLICE("application/json"));
+    return gs_slice_starts_nocase(head_value(response, GS_SLICE("content-type")),
+                                  GS_SLICE("application/json"));
 }
 
 void
@@ -257,8 +247,7 @@ llm_on_trailers(struct exchange *x, const struct head *t)
 static bool
 is_replay(const struct head *h)
 {
-    return h->idempotent && h->path.len > 0 &&
-           memmem(h->path.ptr, h->path.len, "/responses/resp", strlen("/responses/resp"));
+    return h->idempotent && gs_slice_contains(h->path, "/responses/resp");
 }
 
 void

@@ -25,8 +25,8 @@ accepts_events(const struct head *h)
     for (const struct field *f = h->fields, *end = f + h->count; f < end; f++) {
         if (f->name.len == strlen("accept") && f->value.len >= strlen("text/event-stream") &&
             gs_slice_eq_nocase(f->name, GS_SLICE("accept")) &&
-            memmem(f->value.ptr, f->value.len, "text/event-stream", strlen("text/event-stream")))
-            return !memmem(f->value.ptr, f->value.len, "graphql", strlen("graphql"));
+            gs_slice_contains(f->value, "text/event-stream"))
+            return !gs_slice_contains(f->value, "graphql");
     }
     return false;
 }

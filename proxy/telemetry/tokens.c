@@ -176,17 +176,9 @@ is_at_top(const struct tokens_document *d)
 static bool
 is_bad_request(struct gs_slice type_or_code)
 {
-    static const char *const names[] = {
-        "invalid_request_error",    "BadRequestError",   "400",
-        "context_length_exceeded",  "request_too_large", "content_filter",
-        "content_policy_violation", "invalid_prompt"
-    };
-
-    for (size_t i = 0; i < GS_COUNT(names); i++) {
-        if (gs_slice_eq(type_or_code, gs_slice_str(names[i])))
-            return true;
-    }
-    return false;
+    return gs_slice_among(type_or_code, "invalid_request_error BadRequestError 400 "
+                                        "context_length_exceeded request_too_large content_filter "
+                                        "content_policy_violation invalid_prompt");
 }
 
 static bool

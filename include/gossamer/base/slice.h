@@ -66,6 +66,19 @@ gs_hex_value(char c) /* -1: not a hex digit */
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
+/* Classes of ASCII characters. Those of the C library depend on the locale. */
+static inline bool
+gs_is_alnum(char c)
+{
+    return (c >= '0' && c <= '9') || ((c | 32) >= 'a' && (c | 32) <= 'z');
+}
+
+static inline bool
+gs_is_tchar(char c) /* of a method or a field name: RFC 9110 5.6.2 */
+{
+    return gs_is_alnum(c) || (c != '\0' && strchr("!#$%&'*+-.^_`|~", c));
+}
+
 bool gs_mem_eq_nocase(const char *a, const char *b, size_t len);
 
 static inline bool
@@ -85,10 +98,16 @@ gs_slice_trim(struct gs_slice s) /* spaces and tabs at both ends */
 }
 
 bool gs_slice_starts(struct gs_slice s, struct gs_slice prefix);
+bool gs_slice_starts_nocase(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_ends(struct gs_slice s, struct gs_slice suffix);
-int gs_slice_cmp(struct gs_slice a, struct gs_slice b); /* memcmp order, shorter first */
-ptrdiff_t gs_slice_find(struct gs_slice s, char c);     /* index or -1 */
-ptrdiff_t gs_slice_rfind(struct gs_slice s, char c);    /* index or -1 */
+bool gs_slice_contains(struct gs_slice s, const char *part);
+/* Is s one of these words? Single blanks separate them. */
+bool gs_slice_among(struct gs_slice s, const char *words);
+bool gs_slice_among_nocase(struct gs_slice s, const char *words);
+struct gs_slice gs_slice_before(struct gs_slice s, char c); /* all of s if it has no c */
+int gs_slice_cmp(struct gs_slice a, struct gs_slice b);     /* memcmp order, shorter first */
+ptrdiff_t gs_slice_find(struct gs_slice s, char c);         /* index or -1 */
+ptrdiff_t gs_slice_rfind(struct gs_slice s, char c);        /* index or -1 */
 /* Get the text before the first `sep` and remove it from *rest; without a `sep`, take all of it.
  * False when nothing is left (*rest has a NULL ptr). */
 bool gs_slice_cut(struct gs_slice *rest, char sep, struct gs_slice *part);

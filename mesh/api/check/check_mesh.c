@@ -22,12 +22,6 @@
 
 /* ---- gossip ---- */
 
-static bool
-contains(struct gs_slice text, const char *part)
-{
-    return text.len > 0 && memmem(text.ptr, text.len, part, strlen(part)) != NULL;
-}
-
 /* The latest clock.ahead event. A line begins with {"time":SECONDS. */
 static bool
 clock_is_ahead(const struct journal *j)
@@ -35,7 +29,7 @@ clock_is_ahead(const struct journal *j)
     for (uint64_t i = journal_next_number(j); i > journal_oldest(j); i--) {
         struct gs_slice line = journal_line(j, i - 1);
 
-        if (contains(line, "\"clock.ahead\""))
+        if (gs_slice_contains(line, "\"clock.ahead\""))
             return strtoull(line.ptr + strcspn(line.ptr, "0123456789"), NULL, 10) + CLOCK_NEWS_S >
                    gs_clock_wall_ms() / 1000;
     }
@@ -214,7 +208,7 @@ differing(const struct node *n, const struct survey *digests, struct check_names
 
     check_digest(n, digest);
     for (size_t at = 0; survey_next(digests, &at, &a);) {
-        if (a.status == 200 && !contains(a.body, digest))
+        if (a.status == 200 && !gs_slice_contains(a.body, digest))
             check_names_add(other, "%.*s", GS_SLICE_FMT(a.node));
     }
 }

@@ -174,15 +174,6 @@ put_byte(struct parser *p, unsigned char c)
 
 /* ---- escapes ---- */
 
-static int
-hex_of(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c = (char)(c | 0x20);
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* After "\x": two digits, or any number of them in braces. */
 static gs_err
 hex_escape(struct parser *p, int *c)
@@ -191,8 +182,8 @@ hex_escape(struct parser *p, int *c)
     size_t digits = 0;
     unsigned v = 0;
 
-    while (more(p) && hex_of(peek(p)) >= 0 && v < 0x110000 && (braces || digits < 2)) {
-        v = v * 16 + (unsigned)hex_of(p->in.ptr[p->at++]);
+    while (more(p) && gs_hex_value(peek(p)) >= 0 && v < 0x110000 && (braces || digits < 2)) {
+        v = v * 16 + (unsigned)gs_hex_value(p->in.ptr[p->at++]);
         digits++;
     }
     if (digits == 0 || (!braces && digits < 2) || (braces && !take(p, "}")) || v > 0x10ffff)
@@ -230,7 +221,7 @@ character_escape(struct parser *p, int *out)
         return refuse(p, GS_E_UNSUPPORTED, "\\C is not supported");
     if (c >= '1' && c <= '9')
         return refuse(p, GS_E_INVALID, "RE2 has no back-references");
-    if (hex_of(c) >= 0 || (c >= 'g' && c <= 'z') || (c >= 'G' && c <= 'Z') || c == '_' ||
+    if (gs_hex_value(c) >= 0 || (c >= 'g' && c <= 'z') || (c >= 'G' && c <= 'Z') || c == '_' ||
         (unsigned char)c >= 0x80 || c == '\0')
         return refuse(p, GS_E_INVALID, "unknown escape sequence");
     *out = (unsigned char)c;

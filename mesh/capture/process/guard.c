@@ -352,8 +352,7 @@ scan_command_line(const char *pid, struct gs_buf *text, struct guard_ports *out)
 static bool
 is_session(struct gs_slice title)
 {
-    return gs_slice_starts(title, GS_SLICE("sshd: ")) &&
-           !memmem(title.ptr, title.len, "[listener]", strlen("[listener]"));
+    return gs_slice_starts(title, GS_SLICE("sshd: ")) && !gs_slice_contains(title, "[listener]");
 }
 
 /* Marks the ports of root's sockets in the process. A setuid program also inherits those of its

@@ -128,18 +128,6 @@ choice_of(const struct tree *t)
     return strcmp(value, "disabled") == 0 ? KUBE_DISABLED : KUBE_UNLABELLED;
 }
 
-static bool
-is_one_of(struct gs_slice word, const char *words)
-{
-    struct gs_slice rest = gs_slice_str(words), one;
-
-    while (gs_slice_cut(&rest, ' ', &one)) {
-        if (gs_slice_eq_nocase(word, one))
-            return true;
-    }
-    return false;
-}
-
 static uint16_t
 port_of(struct gs_slice text)
 {
@@ -195,7 +183,7 @@ protocol_of(const struct tree *t, const struct kube_port *p)
     if (declared.len == 0)
         (void)gs_slice_cut(&rest, '-', &declared);
     for (enum workload_protocol is = 0; is < GS_COUNT(names); is++) {
-        if (is_one_of(declared, names[is]))
+        if (gs_slice_among_nocase(declared, names[is]))
             return is;
     }
     for (size_t i = 0; i < GS_COUNT(opaque); i++) {
@@ -332,7 +320,8 @@ read_service(struct kube_object *o, const struct tree *t)
     }
     KUBE_EACH(ip, t, "spec.clusterIPs")
         add_ip(s->ips, (*ip)->text);
-    s->family = families->count > 0 && is_one_of(families->items[0]->text, "IPv6") ? 6 : 4;
+    s->family =
+        families->count > 0 && gs_slice_among_nocase(families->items[0]->text, "IPv6") ? 6 : 4;
     s->has_affinity = kube_is(t, "spec.sessionAffinity", "ClientIP");
     s->is_node_local = kube_is(t, "spec.internalTrafficPolicy", "Local");
     s->publishes_unready = kube_is(t, "spec.publishNotReadyAddresses", "true");
@@ -366,7 +355,7 @@ read_hint(struct kube_object *o, const struct tree *list)
 bool
 kube_is_hinted_for(const struct kube_hints *h, enum kube_hint kind, const char *name)
 {
-    return name[0] && is_one_of(gs_slice_str(name), h->names[kind]);
+    return name[0] && gs_slice_among_nocase(gs_slice_str(name), h->names[kind]);
 }
 
 /* As kube-proxy: a terminating endpoint that still serves is used if no other is ready. */
@@ -445,8 +434,8 @@ read_container(struct kube_object *o, const struct tree *c, uint16_t *probes)
     struct kube_pod *p = o->pod;
     struct kube_ports own = { p->ports.items + p->ports.count };
 
-    if (is_one_of(gs_slice_str(kube_text(c, "name")),
-                  "istio-proxy linkerd-proxy consul-dataplane kuma-sidecar"))
+    if (gs_slice_among_nocase(gs_slice_str(kube_text(c, "name")),
+                              "istio-proxy linkerd-proxy consul-dataplane kuma-sidecar"))
         p->spec.why_not = "it has the sidecar of another mesh";
     add_ports(o, c, "containerPort", &own); /* a probe names a port of its own container */
     p->ports.count += own.count;

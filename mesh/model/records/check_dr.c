@@ -169,7 +169,7 @@ check_destination_rule(struct reader *r, const struct policy_object *o)
                 dr->selector.labels.count, label_check_value);
     for (size_t i = 0; dr->selector.labels.count > 0 && i < dr->exported.count; i++)
         reader_require(r,
-                       is_among(dr->exported.items[i].text, ".") ||
+                       gs_slice_among(dr->exported.items[i].text, ".") ||
                            gs_slice_eq(dr->exported.items[i].text, o->ns),
                        "exportTo", dr->exported.items[i].place,
                        "a rule with a workloadSelector applies only in its own namespace");

@@ -61,15 +61,9 @@ check_address(struct reader *r, const struct service_entry *se, size_t index)
 static bool
 is_protocol(struct gs_slice text)
 {
-    struct gs_slice rest = GS_SLICE(
-                        "http http_proxy https http2 grpc grpc-web tls tcp udp mongo mysql redis"),
-                    word;
-
-    while (gs_slice_cut(&rest, ' ', &word)) {
-        if (gs_slice_eq_nocase(word, text))
-            return true;
-    }
-    return text.len == 0;
+    return text.len == 0 ||
+           gs_slice_among_nocase(
+               text, "http http_proxy https http2 grpc grpc-web tls tcp udp mongo mysql redis");
 }
 
 static void

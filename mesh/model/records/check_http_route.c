@@ -123,7 +123,8 @@ check_text(struct reader *r, const struct form *f, const struct policy_text *t)
 {
     if (f->need == REQUIRED)
         (void)reader_missing(r, NULL, t->place, "is required");
-    if (t->place.given && !(f->is_valid ? f->is_valid(t->text) : is_among(t->text, f->expected)))
+    if (t->place.given &&
+        !(f->is_valid ? f->is_valid(t->text) : gs_slice_among(t->text, f->expected)))
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, t->place, "must be %s%s",
                              f->is_valid ? "" : "one of: ", f->expected);
 }
@@ -142,8 +143,8 @@ check_texts(struct reader *r, const struct form *f, const struct field_list *lis
         if (f->need == UNIQUE && first < i)
             (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, items[i].place,
                                "is already in the list");
-        if (list->count > 1 && is_among(items[i].text, "*") &&
-            is_among(gs_slice_str(f->field), "allowOrigins allowMethods allowHeaders"))
+        if (list->count > 1 && gs_slice_among(items[i].text, "*") &&
+            gs_slice_among(gs_slice_str(f->field), "allowOrigins allowMethods allowHeaders"))
             wrong(r, NULL, items[i].place, "\"*\" must be the only item");
         reader_leave(r, mark);
     }
@@ -220,7 +221,7 @@ check_union(struct reader *r, enum field_type type, const void *message)
 static void
 check_path(struct reader *r, const struct hr_path *p)
 {
-    if (!p->value.place.given || is_among(p->type.text, "RegularExpression"))
+    if (!p->value.place.given || gs_slice_among(p->type.text, "RegularExpression"))
         return;
     if (!matches("/([\\w/.~!$&'()*+,;=:@-]|%[[:xdigit:]]{2})*", p->value.text))
         wrong(r, "value", p->value.place,
@@ -234,7 +235,7 @@ check_method(struct reader *r, const struct gr_method *m)
 {
     if (!m->service.place.given && !m->service.place.reported)
         (void)reader_missing(r, NULL, m->method.place, "service or method is required");
-    if (is_among(m->type.text, "RegularExpression"))
+    if (gs_slice_among(m->type.text, "RegularExpression"))
         return;
     if (m->service.place.given && !matches("\\.?[A-Za-z_]\\w*(\\.[A-Za-z_]\\w*)*", m->service.text))
         wrong(r, "service", m->service.place, "must be a name such as shop.v1.Cart");
@@ -246,18 +247,19 @@ static void
 check_filters(struct reader *r, const struct hr_rule *rule, const struct hr_filter *items,
               size_t count)
 {
-    bool one_prefix = !rule->matches.place.given ||
-                      (rule->matches.count == 1 &&
-                       !is_among(rule->matches.items[0].path.type.text, "Exact RegularExpression"));
+    bool one_prefix =
+        !rule->matches.place.given ||
+        (rule->matches.count == 1 &&
+         !gs_slice_among(rule->matches.items[0].path.type.text, "Exact RegularExpression"));
 
     for (const struct hr_filter *f = items; count-- > 0; f++) {
         for (const struct hr_filter *before = items; before < f; before++) {
             if (gs_slice_eq(before->type.text, f->type.text) &&
-                !is_among(f->type.text, "RequestMirror ExtensionRef"))
+                !gs_slice_among(f->type.text, "RequestMirror ExtensionRef"))
                 (void)reader_error(r, "filters", CODE_POLICY_DUPLICATE, f->place,
                                    "a filter of this type is already in the list");
-            else if (is_among(before->type.text, "RequestRedirect URLRewrite") &&
-                     is_among(f->type.text, "RequestRedirect URLRewrite"))
+            else if (gs_slice_among(before->type.text, "RequestRedirect URLRewrite") &&
+                     gs_slice_among(f->type.text, "RequestRedirect URLRewrite"))
                 wrong(r, "filters", f->place, "RequestRedirect and URLRewrite exclude each other");
         }
         if (!one_prefix &&
@@ -326,7 +328,7 @@ check_as_crd(struct reader *r, enum field_type exact, const void *message, void 
 
     check_forms(r, exact == TYPE_gr_filter ? exact : type, message);
     if (to && to->group.text.len == 0 &&
-        (!to->kind.place.given || is_among(to->kind.text, "Service")))
+        (!to->kind.place.given || gs_slice_among(to->kind.text, "Service")))
         (void)reader_missing(r, "port", to->port.place, "a reference to a Service needs a port");
     if (type == TYPE_hr_parent) {
         check_forms(r, TYPE_hr_ref, &((const struct hr_parent *)message)->to);
@@ -381,8 +383,8 @@ static void
 check_backend_filters(struct reader *r, const struct hr_backend *b)
 {
     for (size_t i = 0; i < b->filters.count; i++) {
-        if (is_among(b->filters.items[i].type.text,
-                     "RequestMirror RequestRedirect URLRewrite CORS"))
+        if (gs_slice_among(b->filters.items[i].type.text,
+                           "RequestMirror RequestRedirect URLRewrite CORS"))
             (void)reader_error(
                 r, "filters", CODE_POLICY_UNSUPPORTED, b->filters.items[i].place,
                 "a backend can only change headers in this version: move this filter to the rule");
@@ -400,12 +402,13 @@ check_in_mesh(struct reader *r, enum field_type type, const void *message, void 
     struct checking *c = arg;
 
     type = field_base(type);
-    if (type == TYPE_gr_method && is_among(method->type.text, "RegularExpression")) {
+    if (type == TYPE_gr_method && gs_slice_among(method->type.text, "RegularExpression")) {
         check_regex(r, "service", &method->service, &c->states);
         check_regex(r, "method", &method->method, &c->states);
-    } else if (type == TYPE_hr_path && is_among(path->type.text, "RegularExpression")) {
+    } else if (type == TYPE_hr_path && gs_slice_among(path->type.text, "RegularExpression")) {
         check_regex(r, "value", &path->value, &c->states);
-    } else if (type == TYPE_hr_condition && is_among(condition->type.text, "RegularExpression")) {
+    } else if (type == TYPE_hr_condition &&
+               gs_slice_among(condition->type.text, "RegularExpression")) {
         check_regex(r, "value", &condition->value, &c->states);
     } else if (type == TYPE_hr_new_path) {
         check_url(r, "replaceFullPath", &new_path->whole);
@@ -444,7 +447,7 @@ check_parent(struct reader *r, const struct http_route *route, const struct hr_p
             (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, p->place,
                                "this parent is already in the list");
     }
-    if (is_among(p->to.kind.text, "ServiceEntry"))
+    if (gs_slice_among(p->to.kind.text, "ServiceEntry"))
         (void)reader_error(
             r, "kind", CODE_POLICY_UNSUPPORTED, p->to.kind.place,
             "a ServiceEntry as parent is not supported in this version: use a VirtualService");

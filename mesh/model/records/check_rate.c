@@ -59,12 +59,12 @@ check_rate_limits(struct reader *r, const struct policy_object *o)
     size_t states = 0;
 
     check_host(r, "host", &rate->host);
-    if (is_among(rate->scope.text, "mesh"))
+    if (gs_slice_among(rate->scope.text, "mesh"))
         gs_problem_hint(r->problems,
                         reader_error(r, "scope", CODE_POLICY_UNSUPPORTED, rate->scope.place,
                                      "scope: mesh is not supported in this version"),
                         "write scope: node, and divide `requests` by the number of calling nodes");
-    else if (rate->scope.place.given && !is_among(rate->scope.text, "node"))
+    else if (rate->scope.place.given && !gs_slice_among(rate->scope.text, "node"))
         (void)reader_error(r, "scope", CODE_POLICY_VALUE, rate->scope.place, "must be node");
     if (rate->limits.count == 0 && !rate->limits.place.reported)
         gs_problem_hint(r->problems,

@@ -5,41 +5,21 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/texts.h"
 
-static bool
-is_one_of(struct gs_slice s, const char *const *names)
-{
-    while (*names && !gs_slice_eq_nocase(s, gs_slice_str(*names)))
-        names++;
-    return *names != NULL;
-}
-
 /* ---- headers ---- */
 
 static bool
 is_host_header(struct gs_slice name)
 {
-    static const char *const names[] = { "host", ":authority", NULL };
-
-    return is_one_of(name, names);
+    return gs_slice_among_nocase(name, "host :authority");
 }
 
 bool
 is_proxy_header(struct gs_slice name)
 {
-    static const char *const names[] = { "connection",
-                                         "content-length",
-                                         "transfer-encoding",
-                                         "te",
-                                         "trailer",
-                                         "upgrade",
-                                         "keep-alive",
-                                         "http2-settings",
-                                         "proxy-connection",
-                                         "x-gossamer-hops",
-                                         NULL };
-
-    return is_one_of(name, names) ||
-           (name.len >= 9 && gs_slice_eq_nocase(gs_slice_head(name, 9), GS_SLICE("gossamer-")));
+    return gs_slice_among_nocase(name, "connection content-length transfer-encoding te trailer "
+                                       "upgrade keep-alive http2-settings proxy-connection "
+                                       "x-gossamer-hops") ||
+           gs_slice_starts_nocase(name, GS_SLICE("gossamer-"));
 }
 
 static void
@@ -203,10 +183,10 @@ check_redirect(struct reader *r, const struct vs_rule *rule)
     check_url(r, "prefixRewrite", &to->prefix);
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
-    if (to->scheme.text.len > 0 && !is_among(to->scheme.text, schemes))
+    if (to->scheme.text.len > 0 && !gs_slice_among(to->scheme.text, schemes))
         (void)reader_error(r, "scheme", CODE_POLICY_VALUE, to->scheme.place,
                            "must be http or https");
-    if (to->derive_port.place.given && !is_among(to->derive_port.text, ports))
+    if (to->derive_port.place.given && !gs_slice_among(to->derive_port.text, ports))
         (void)reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
                            "must be FROM_REQUEST_PORT or FROM_PROTOCOL_DEFAULT");
     if (code != 0 && code != 301 && code != 302 && code != 303 && code != 307 && code != 308)
@@ -356,7 +336,7 @@ check_list(struct reader *r, const char *field, const struct policy_text *items,
         size_t inner = reader_enter_index(r, i);
 
         if (items[i].place.given &&
-            (allowed ? !is_among(items[i].text, allowed) : !is_header_name(items[i].text)))
+            (allowed ? !gs_slice_among(items[i].text, allowed) : !is_header_name(items[i].text)))
             (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place, text);
         reader_leave(r, inner);
     }
@@ -391,7 +371,7 @@ check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
     if (c->max_age.ms % 1000 != 0)
         (void)reader_error(r, "maxAge", CODE_POLICY_VALUE, c->max_age.place,
                            "must be whole seconds");
-    if (c->unmatched.place.given && !is_among(c->unmatched.text, unmatched))
+    if (c->unmatched.place.given && !gs_slice_among(c->unmatched.text, unmatched))
         (void)reader_error(r, "unmatchedPreflights", CODE_POLICY_VALUE, c->unmatched.place,
                            "must be FORWARD or IGNORE");
     reader_leave(r, mark);

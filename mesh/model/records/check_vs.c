@@ -147,7 +147,7 @@ check_gateway_names(struct reader *r, const struct policy_text *items, size_t co
         (void)gs_slice_cut(&name, '/', &ns);
         if (items[i].place.given &&
             (name.ptr ? ns.len == 0 || name.len == 0 || !is_subset_name(name) ||
-                            !(is_subset_name(ns) || is_among(ns, "."))
+                            !(is_subset_name(ns) || gs_slice_among(ns, "."))
                       : host_check(ns, NULL) != GS_E_OK))
             (void)reader_error(r, "gateways", CODE_POLICY_VALUE, items[i].place,
                                "must be mesh, NAME or NAMESPACE/NAME");
@@ -228,25 +228,10 @@ check_text_match(struct reader *r, const char *field, const struct vs_text_match
 }
 
 bool
-is_among(struct gs_slice s, const char *words)
-{
-    struct gs_slice rest = gs_slice_str(words), word;
-
-    while (gs_slice_cut(&rest, ' ', &word)) {
-        if (gs_slice_eq(word, s))
-            return true;
-    }
-    return false;
-}
-
-bool
 is_header_name(struct gs_slice s)
 {
     for (size_t i = 0; i < s.len; i++) {
-        char c = s.ptr[i];
-        bool alnum = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-
-        if (!alnum && (c == '\0' || !strchr("!#$%&'*+-.^_`|~", c)))
+        if (!gs_is_tchar(s.ptr[i]))
             return false;
     }
     return s.len > 0;
@@ -262,7 +247,8 @@ check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
     if (gs_slice_starts(h->name, GS_SLICE("@request.auth.claims")))
         (void)reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, h->name_place,
                            "only gateways can match claims of a JWT");
-    else if (!is_header_name(h->name) && !is_among(h->name, ":method :scheme :authority :path"))
+    else if (!is_header_name(h->name) &&
+             !gs_slice_among(h->name, ":method :scheme :authority :path"))
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place, "not a valid header name");
     for (size_t i = 0; i < GS_COUNT(ignored); i++) {
         if (!gs_slice_eq(h->name, gs_slice_str(ignored[i])))

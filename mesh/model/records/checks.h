@@ -9,7 +9,6 @@ void check_host(struct reader *r, const char *field, const struct policy_text *h
 /* The same, but a wildcard such as *.example.com is allowed. */
 void check_hosts_of(struct reader *r, const char *field, const struct policy_text *host);
 void check_exported(struct reader *r, const struct policy_text *items, size_t count);
-bool is_among(struct gs_slice s, const char *words); /* separated by blanks */
 void check_balancer(struct reader *r, const struct dr_balancer *b);
 void check_alt_names(struct reader *r, const struct policy_text *names, size_t count);
 bool is_subset_name(struct gs_slice s);

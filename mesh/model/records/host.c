@@ -30,12 +30,6 @@ is_digit(char c)
 }
 
 static bool
-is_alnum(char c)
-{
-    return is_digit(c) || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
-static bool
 is_number(struct gs_slice s)
 {
     for (size_t i = 0; i < s.len; i++) {
@@ -49,10 +43,10 @@ is_number(struct gs_slice s)
 static bool
 is_dns_label(struct gs_slice s)
 {
-    if (s.len == 0 || s.len > LABEL_MAX || !is_alnum(s.ptr[0]) || !is_alnum(s.ptr[s.len - 1]))
+    if (s.len == 0 || s.len > LABEL_MAX || !gs_is_alnum(s.ptr[0]) || !gs_is_alnum(s.ptr[s.len - 1]))
         return false;
     for (size_t i = 0; i < s.len; i++) {
-        if (!is_alnum(s.ptr[i]) && s.ptr[i] != '-')
+        if (!gs_is_alnum(s.ptr[i]) && s.ptr[i] != '-')
             return false;
     }
     return true;

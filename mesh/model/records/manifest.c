@@ -384,13 +384,14 @@ refuse_kind(struct loading *l, const struct head *h)
     struct gs_problem *item;
 
     if (!own && (is_one_of(h->kind, mesh_kinds, GS_COUNT(mesh_kinds)) ||
-                 is_among(h->kind, "IstioOperator") || !in_group(h->group, "istio.io"))) {
+                 gs_slice_among(h->kind, "IstioOperator") || !in_group(h->group, "istio.io"))) {
         item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
                               "kind %.*s (%.*s) is not supported in this version",
                               GS_SLICE_FMT(h->kind), GS_SLICE_FMT(h->api_version));
         gs_problem_hint(l->r.problems, item, "remove it from the file%s",
-                        is_among(h->kind, SKIPPABLE_KINDS) ? ", or skip it with --allow-unsupported"
-                                                           : "");
+                        gs_slice_among(h->kind, SKIPPABLE_KINDS)
+                            ? ", or skip it with --allow-unsupported"
+                            : "");
         return;
     }
     item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
@@ -442,17 +443,17 @@ is_for_gateways(const struct tree *doc, const struct head *h)
     const struct tree *parents = tree_at(doc, "spec.parentRefs");
 
     if (gs_slice_eq(h->group, GS_SLICE(ISTIO_GROUP)))
-        return is_among(h->kind, "Gateway");
-    if (!is_among(h->group, "gateway.networking.k8s.io"))
+        return gs_slice_among(h->kind, "Gateway");
+    if (!gs_slice_among(h->group, "gateway.networking.k8s.io"))
         return false;
     for (size_t i = 0; parents && parents->kind == TREE_SEQ && i < parents->count; i++) {
         const struct tree *kind = tree_find(parents->items[i], "kind");
 
-        if (kind && is_among(kind->text, "Service ServiceEntry"))
+        if (kind && gs_slice_among(kind->text, "Service ServiceEntry"))
             return false;
     }
-    return is_among(h->kind,
-                    "Gateway GatewayClass ListenerSet ReferenceGrant TCPRoute TLSRoute UDPRoute");
+    return gs_slice_among(
+        h->kind, "Gateway GatewayClass ListenerSet ReferenceGrant TCPRoute TLSRoute UDPRoute");
 }
 
 static void
@@ -594,12 +595,6 @@ is_our_list(const struct head *h)
 /* ---- other files of a folder, such as Helm's values ---- */
 
 static bool
-contains(struct gs_slice text, const char *word)
-{
-    return text.len > 0 && memmem(text.ptr, text.len, word, strlen(word));
-}
-
-static bool
 resembles_mesh_kind(struct gs_slice word)
 {
     for (size_t i = 0; i < DISTINCT_KINDS; i++) {
@@ -677,10 +672,10 @@ may_have_policy(struct gs_slice text)
         if (resembles_mesh_api(word))
             return true;
         has_kind = has_kind || gs_slice_eq_nocase(word, GS_SLICE("kind"));
-        has_other_key = has_other_key || is_among(word, "apiVersion metadata spec");
+        has_other_key = has_other_key || gs_slice_among(word, "apiVersion metadata spec");
         names_kind = names_kind || resembles_mesh_kind(word);
     }
-    return has_kind && (names_kind || (has_other_key && !contains(text, "{{")));
+    return has_kind && (names_kind || (has_other_key && !gs_slice_contains(text, "{{")));
 }
 
 bool
@@ -720,7 +715,8 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
         read_object(l, doc, &h, k->kind);
     else if (is_for_gateways(doc, &h))
         skip_kind(l, doc, &h, CODE_POLICY_GATEWAY, "no effect in the mesh");
-    else if (l->o->allow_unsupported && is_mesh_group(h.group) && is_among(h.kind, SKIPPABLE_KINDS))
+    else if (l->o->allow_unsupported && is_mesh_group(h.group) &&
+             gs_slice_among(h.kind, SKIPPABLE_KINDS))
         skip_kind(l, doc, &h, CODE_POLICY_KIND, "not supported in this version");
     else if (is_mesh_group(h.group))
         refuse_kind(l, &h);

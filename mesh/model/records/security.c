@@ -35,10 +35,11 @@ read_key(struct gs_slice key, struct security_field *out)
     if (!gs_slice_starts(key, start) || !gs_slice_ends(key, GS_SLICE("]")))
         return false;
     out->header = gs_slice(key.ptr + start.len, key.len - start.len - 1);
-    if (gs_slice_eq_nocase(out->header, GS_SLICE("host")) || is_among(out->header, ":authority"))
+    if (gs_slice_eq_nocase(out->header, GS_SLICE("host")) ||
+        gs_slice_among(out->header, ":authority"))
         out->key = AUTHZ_HOST;
     else
-        out->key = is_among(out->header, ":method") ? AUTHZ_METHOD : AUTHZ_HEADER;
+        out->key = gs_slice_among(out->header, ":method") ? AUTHZ_METHOD : AUTHZ_HEADER;
     return true;
 }
 
@@ -96,7 +97,7 @@ security_is_dry_run(const struct policy_object *o)
 {
     const struct policy_pair *p = find_dry_run(o);
 
-    return p && is_among(p->value, TRUE_WORDS);
+    return p && gs_slice_among(p->value, TRUE_WORDS);
 }
 
 const struct az_target *
@@ -113,12 +114,6 @@ security_selector(const struct policy_object *o)
 }
 
 /* ---- values ---- */
-
-static bool
-contains(struct gs_slice s, const char *part)
-{
-    return memmem(s.ptr, s.len, part, strlen(part)) != NULL;
-}
 
 static const char *
 read_network(struct gs_slice rest, struct authz_value *out)
@@ -147,13 +142,14 @@ read_template(struct gs_slice rest, struct authz_value *out)
 
     out->form = AUTHZ_TEMPLATE;
     while (gs_slice_cut(&rest, '/', &part)) {
-        if (!contains(part, "*") && !contains(part, "{") && !contains(part, "}"))
+        if (!gs_slice_contains(part, "*") && !gs_slice_contains(part, "{") &&
+            !gs_slice_contains(part, "}"))
             continue;
-        if (!is_among(part, "{*} {**}"))
+        if (!gs_slice_among(part, "{*} {**}"))
             return "in a path template, '*', '{' and '}' may only form a whole segment {*} or {**}";
         if (ended)
             return "{**} must be the last operator of a path template";
-        ended = is_among(part, "{**}");
+        ended = gs_slice_among(part, "{**}");
     }
     return NULL;
 }
@@ -188,16 +184,16 @@ security_value(enum authz_key key, struct gs_slice text, struct authz_value *out
         return read_network(text, out);
     if (key == AUTHZ_PORT)
         return read_port(text, out);
-    if (key == AUTHZ_PATH && (contains(text, "{*}") || contains(text, "{**}")))
+    if (key == AUTHZ_PATH && (gs_slice_contains(text, "{*}") || gs_slice_contains(text, "{**}")))
         return read_template(text, out);
     if (key == AUTHZ_ACCOUNT &&
-        (contains(text, "*") || text.ptr[0] == '/' || text.ptr[text.len - 1] == '/' ||
+        (gs_slice_contains(text, "*") || text.ptr[0] == '/' || text.ptr[text.len - 1] == '/' ||
          gs_slice_find(text, '/') != gs_slice_rfind(text, '/')))
         return "must be NAME or NAMESPACE/NAME, without '*'";
     read_pattern(key, out);
-    if (key == AUTHZ_NAMESPACE && contains(out->text, "*")) /* Istio allows it only here */
+    if (key == AUTHZ_NAMESPACE && gs_slice_contains(out->text, "*")) /* Istio allows it only here */
         *out = (struct authz_value){ .form = AUTHZ_GLOB, .text = text };
-    if (key == AUTHZ_DOMAIN && contains(out->text, "*"))
+    if (key == AUTHZ_DOMAIN && gs_slice_contains(out->text, "*"))
         return "may have one '*', at the beginning or at the end";
     return NULL;
 }
@@ -211,14 +207,14 @@ find_mistake(enum authz_key key, const struct authz_value *v)
     static const char *const removed[] = { "//", "/./", "/../", ";", "?", "%2F", "%2f" };
 
     if (key != AUTHZ_HEADER && v->form != AUTHZ_TEMPLATE && v->form != AUTHZ_GLOB &&
-        contains(v->text, "*"))
+        gs_slice_contains(v->text, "*"))
         return "only one '*' at the beginning or at the end is a wildcard; others are plain text";
-    if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !contains(v->text, "/"))
+    if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !gs_slice_contains(v->text, "/"))
         return "no caller has this principal: write cluster.local/ns/NAMESPACE/sa/SERVICE";
     if (key == AUTHZ_PATH && v->form != AUTHZ_SUFFIX && !gs_slice_starts(v->text, GS_SLICE("/")))
         return "no path matches this, because every path begins with '/'";
     for (size_t i = 0; key == AUTHZ_PATH && i < GS_COUNT(removed); i++) {
-        if (contains(v->text, removed[i]))
+        if (gs_slice_contains(v->text, removed[i]))
             return "paths are compared in normal form: write it without a query, ';', '//', dot "
                    "segments and %2F";
     }
@@ -294,8 +290,8 @@ check_key(struct reader *r, const struct policy_text *key)
 static void
 check_target(struct reader *r, const struct az_target *t, struct gs_slice ns)
 {
-    if (!is_among(t->kind.text, "Service") ||
-        (t->group.text.len > 0 && !is_among(t->group.text, "core")))
+    if (!gs_slice_among(t->kind.text, "Service") ||
+        (t->group.text.len > 0 && !gs_slice_among(t->group.text, "core")))
         gs_problem_hint(
             r->problems,
             reader_error(r, "kind", CODE_POLICY_UNSUPPORTED, t->kind.place,
@@ -338,7 +334,7 @@ static void
 check_mtls(struct reader *r, const struct pa_mtls *m)
 {
     reader_require_word(r, "mode", &m->mode, "STRICT, PERMISSIVE, DISABLE, UNSET");
-    if (is_among(m->mode.text, "DISABLE"))
+    if (gs_slice_among(m->mode.text, "DISABLE"))
         (void)reader_warning(r, "mode", CODE_POLICY_PARTLY, m->mode.place,
                              "DISABLE acts like PERMISSIVE: traffic between nodes stays encrypted");
 }
@@ -382,11 +378,11 @@ check_dry_run(const struct reader *spec, const struct policy_object *o)
     if (!p)
         return;
     (void)reader_enter(&r, GS_SLICE("metadata.annotations." DRY_RUN));
-    reader_require(&r, is_among(p->value, TRUE_WORDS " " FALSE_WORDS), NULL, p->place,
+    reader_require(&r, gs_slice_among(p->value, TRUE_WORDS " " FALSE_WORDS), NULL, p->place,
                    "must be \"true\" or \"false\"");
-    reader_require(&r, o->kind == POLICY_AUTHORIZATION && !is_among(o->authz.action.text, "AUDIT"),
-                   NULL, p->place,
-                   "only the actions ALLOW and DENY of an AuthorizationPolicy have a dry run");
+    reader_require(
+        &r, o->kind == POLICY_AUTHORIZATION && !gs_slice_among(o->authz.action.text, "AUDIT"), NULL,
+        p->place, "only the actions ALLOW and DENY of an AuthorizationPolicy have a dry run");
 }
 
 void
@@ -396,14 +392,14 @@ check_authorization(struct reader *r, const struct policy_object *o)
     struct gs_slice ns = o->ns;
 
     check_dry_run(r, o);
-    if (is_among(a->action.text, "CUSTOM"))
+    if (gs_slice_among(a->action.text, "CUSTOM"))
         (void)reader_error(r, "action", CODE_POLICY_UNSUPPORTED, a->action.place,
                            "the action CUSTOM is not supported in this version");
     else
         reader_require_word(r, "action", &a->action, "ALLOW, DENY, AUDIT");
     reader_require(r, a->selector.place.given + a->target.place.given + (a->targets.count > 0) <= 1,
                    NULL, a->place, "only one of selector, targetRef and targetRefs may be given");
-    reader_require(r, a->rules.count > 0 || !is_among(a->action.text, "DENY"), "rules",
+    reader_require(r, a->rules.count > 0 || !gs_slice_among(a->action.text, "DENY"), "rules",
                    a->rules.place,
                    "DENY without rules denies nothing; `rules: [{}]` denies everything");
     field_visit(r, TYPE_authorization, a, check_part, &ns);
