@@ -717,6 +717,12 @@ const char *policy_key(enum policy_kind kind, struct gs_slice ns, struct gs_slic
 gs_err policy_key_parse(struct gs_slice key, enum policy_kind *kind, struct gs_slice *ns,
                         struct gs_slice *name) GS_MUST_CHECK;
 
+/* NULL: the object has no annotation with this name. */
+const struct policy_pair *policy_annotation(const struct policy_object *o, const char *name);
+/* Does `all` have each label of `part`, with the same value? */
+bool policy_labels_within(const struct policy_pair *part, size_t part_count,
+                          const struct policy_pair *all, size_t all_count);
+
 /* An object that Kubernetes owns has this annotation. Its value is one of the next two. */
 #define POLICY_SOURCE "gossamer.dev/source"
 #define POLICY_SOURCE_CLUSTER "kubernetes"

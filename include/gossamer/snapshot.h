@@ -108,6 +108,9 @@ struct endpoint {
     const struct stat_callee *callee; /* NULL: it has no version, and is no provider */
 };
 
+/* The value of the label with this name, or NULL. */
+const struct gs_slice *label_find(const struct label *labels, uint32_t count, struct gs_slice name);
+bool label_is_among(const struct label *labels, uint32_t count, struct label wanted);
 /* The value of the label `version`, or of one that Istio reads instead. Empty: none. */
 struct gs_slice label_version(const struct label *labels, uint32_t count);
 

@@ -82,6 +82,24 @@ label_check_value(struct gs_slice value, struct gs_why *why)
     return GS_E_OK;
 }
 
+const struct gs_slice *
+label_find(const struct label *labels, uint32_t count, struct gs_slice name)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (gs_slice_eq(labels[i].name, name))
+            return &labels[i].value;
+    }
+    return NULL;
+}
+
+bool
+label_is_among(const struct label *labels, uint32_t count, struct label wanted)
+{
+    const struct gs_slice *value = label_find(labels, count, wanted.name);
+
+    return value && gs_slice_eq(*value, wanted.value);
+}
+
 struct gs_slice
 label_version(const struct label *labels, uint32_t count)
 {

@@ -166,22 +166,12 @@ other_spelling_matches(const struct field_match *m, const struct head *h)
 }
 
 static bool
-has_label(const struct caller *from, const struct label *wanted)
-{
-    for (uint32_t i = 0; i < from->label_count; i++) {
-        if (gs_slice_eq(from->labels[i].name, wanted->name))
-            return gs_slice_eq(from->labels[i].value, wanted->value);
-    }
-    return false;
-}
-
-static bool
 source_matches(const struct route_match *m, const struct caller *from)
 {
     if (m->source_ns.len > 0 && !gs_slice_eq(m->source_ns, from->ns))
         return false;
     for (uint32_t i = 0; i < m->source_label_count; i++) {
-        if (!has_label(from, &m->source_labels[i]))
+        if (!label_is_among(from->labels, from->label_count, m->source_labels[i]))
             return false;
     }
     return true;

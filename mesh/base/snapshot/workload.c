@@ -155,16 +155,6 @@ derive_services(struct workload_table *t, size_t ports)
 
 /* ---- callers ---- */
 
-static bool
-has_label(const struct workload *w, const struct label *l)
-{
-    for (uint32_t i = 0; i < w->label_count; i++) {
-        if (gs_slice_eq(w->labels[i].name, l->name))
-            return gs_slice_eq(w->labels[i].value, l->value);
-    }
-    return false;
-}
-
 struct merger { /* makes one caller of several workloads; zeroed to start */
     struct caller caller;
     struct label *labels;
@@ -189,7 +179,7 @@ merge(struct merger *m, const struct workload *w, struct gs_arena *a)
     if (strcmp(w->name, m->first->name) != 0)
         m->caller.name = m->caller.account;
     for (uint32_t i = 0; i < m->caller.label_count; i++) {
-        if (has_label(w, &m->labels[i]))
+        if (label_is_among(w->labels, w->label_count, m->labels[i]))
             m->labels[kept++] = m->labels[i];
     }
     m->caller.label_count = kept;

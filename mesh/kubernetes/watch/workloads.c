@@ -210,10 +210,8 @@ add_label(struct workload *w, const char *name, const char *value, struct gs_are
 static void
 name_workload(struct workload *w, struct gs_arena *a)
 {
-    for (uint32_t i = 0; i < w->label_count; i++) {
-        if (gs_slice_eq(w->labels[i].name, GS_SLICE(WORKLOAD_NAME_LABEL)))
-            return;
-    }
+    if (label_find(w->labels, w->label_count, GS_SLICE(WORKLOAD_NAME_LABEL)))
+        return;
     if (w->label_count < KUBE_LABELS_MAX && strlen(w->name) <= 63) /* the limit of a value */
         add_label(w, WORKLOAD_NAME_LABEL, w->name, a);
 }

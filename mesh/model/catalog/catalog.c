@@ -389,12 +389,8 @@ catalog_selects(const struct dr_subset *subset, const struct label *labels, uint
 {
     for (size_t l = 0; subset && l < subset->labels.count; l++) {
         const struct policy_pair *wanted = &subset->labels.items[l];
-        bool has = false;
 
-        for (uint32_t k = 0; k < label_count && !has; k++)
-            has = gs_slice_eq(labels[k].name, wanted->name) &&
-                  gs_slice_eq(labels[k].value, wanted->value);
-        if (!has)
+        if (!label_is_among(labels, label_count, (struct label){ wanted->name, wanted->value }))
             return false;
     }
     return true;

@@ -23,15 +23,14 @@ struct maint_entry
 maint_entry(const struct policy_object *o, const struct gs_version *version)
 {
     const struct maintenance *m = &o->maint;
+    const struct policy_pair *id = policy_annotation(o, MAINT_NODE_ID);
     struct maint_entry e = { .o = o, .service = m->service.name.text, .node = m->node.text };
 
     GS_ASSERT(o->kind == POLICY_MAINTENANCE);
     if (version)
         e.version = *version;
-    for (size_t i = 0; e.node.len > 0 && i < o->metadata.annotations.count; i++) {
-        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(MAINT_NODE_ID)))
-            e.node_id = o->metadata.annotations.items[i].value;
-    }
+    if (id && e.node.len > 0)
+        e.node_id = id->value;
     if (e.service.len > 0)
         e.ns = m->service.ns.text.len > 0 ? m->service.ns.text : o->ns;
     if (m->instance.text.len > 0 && !host_instance(m->instance.text, &e.addr))

@@ -21,7 +21,7 @@ add_text(uint64_t hash, struct gs_slice text)
 static void
 name_run_as(const struct object *o, const struct policy_object *as, char out[ROLLOUT_RUN_TEXT])
 {
-    const struct policy_metadata *meta = &as->metadata;
+    const struct policy_pair *run = policy_annotation(as, ROLLOUT_RUN);
     const struct rollout_spec *spec = &as->rollout;
     uint64_t object = add_text(policy_source(as).len > 0 ? 0 : o->active->born_hlc, o->key);
     uint64_t hash = add_text(spec->step_time.ms, spec->host.text);
@@ -29,10 +29,8 @@ name_run_as(const struct object *o, const struct policy_object *as, char out[ROL
     hash = add_text(add_text(hash, spec->to.text) + spec->max_latency.ms, spec->from.text);
     for (size_t i = 0; i < spec->steps.count; i++)
         hash = add_text(hash + spec->steps.items[i].n, GS_SLICE("%"));
-    for (size_t i = 0; i < meta->annotations.count; i++) {
-        if (gs_slice_eq(meta->annotations.items[i].name, GS_SLICE(ROLLOUT_RUN)))
-            hash = add_text(hash, meta->annotations.items[i].value);
-    }
+    if (run)
+        hash = add_text(hash, run->value);
     (void)snprintf(out, ROLLOUT_RUN_TEXT, "%08" PRIx32 "%08" PRIx32, (uint32_t)object,
                    (uint32_t)hash);
 }

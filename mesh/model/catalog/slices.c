@@ -21,11 +21,9 @@ slices_offer(const struct catalog_service *s)
 struct gs_slice
 slices_unmeshed(const struct label *labels, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        if (gs_slice_eq(labels[i].name, GS_SLICE(MODEL_UNMESHED_LABEL)))
-            return labels[i].value;
-    }
-    return GS_SLICE_NONE;
+    const struct gs_slice *how = label_find(labels, count, GS_SLICE(MODEL_UNMESHED_LABEL));
+
+    return how ? *how : GS_SLICE_NONE;
 }
 
 bool

@@ -8,11 +8,8 @@
 bool
 policy_is_of_tenant(const struct policy_object *o, struct gs_slice root_ns)
 {
-    for (size_t i = 0; i < o->metadata.annotations.count; i++) {
-        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(POLICY_TRUSTED)))
-            return false;
-    }
-    return policy_source(o).len > 0 && !gs_slice_eq(o->ns, root_ns);
+    return !policy_annotation(o, POLICY_TRUSTED) && policy_source(o).len > 0 &&
+           !gs_slice_eq(o->ns, root_ns);
 }
 
 bool

@@ -54,11 +54,10 @@ label_of(const struct endpoint *e, struct gs_slice name)
     static const char *const parts[] = { [REGION] = "topology.kubernetes.io/region",
                                          [ZONE] = "topology.kubernetes.io/zone",
                                          [SUBZONE] = "topology.istio.io/subzone" };
+    const struct gs_slice *value = label_find(e->labels, e->label_count, name);
 
-    for (uint32_t i = 0; i < e->label_count; i++) {
-        if (gs_slice_eq(e->labels[i].name, name))
-            return e->labels[i].value;
-    }
+    if (value)
+        return *value;
     for (int i = 0; i < LOCALITY_PARTS; i++) {
         if (gs_slice_eq(name, gs_slice_str(parts[i])))
             return part_of(e->zone, i);

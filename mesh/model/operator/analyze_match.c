@@ -118,17 +118,9 @@ has_condition_like(const struct condition *list, size_t count, const struct cond
 static bool
 source_covers(const struct vs_match *a, const struct vs_match *b)
 {
-    bool found = a->source_ns.text.len == 0 || gs_slice_eq(a->source_ns.text, b->source_ns.text);
-
-    for (size_t i = 0; found && i < a->source_labels.count; i++) {
-        const struct policy_pair *label = &a->source_labels.items[i];
-
-        found = false;
-        for (size_t k = 0; !found && k < b->source_labels.count; k++)
-            found = gs_slice_eq(label->name, b->source_labels.items[k].name) &&
-                    gs_slice_eq(label->value, b->source_labels.items[k].value);
-    }
-    return found;
+    return (a->source_ns.text.len == 0 || gs_slice_eq(a->source_ns.text, b->source_ns.text)) &&
+           policy_labels_within(a->source_labels.items, a->source_labels.count,
+                                b->source_labels.items, b->source_labels.count);
 }
 
 static bool

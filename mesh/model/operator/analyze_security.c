@@ -230,14 +230,9 @@ check_on_tcp(struct reader *r, const struct authorization *a, const struct az_ru
 static bool
 covers(const struct az_selector *wide, const struct az_selector *narrow)
 {
-    size_t shared = 0;
-
-    for (size_t i = 0; i < wide->labels.count; i++) {
-        for (size_t k = 0; k < narrow->labels.count; k++)
-            shared += gs_slice_eq(wide->labels.items[i].name, narrow->labels.items[k].name) &&
-                      gs_slice_eq(wide->labels.items[i].value, narrow->labels.items[k].value);
-    }
-    return shared == wide->labels.count && (shared > 0 || narrow->labels.count == 0);
+    return (wide->labels.count > 0 || narrow->labels.count == 0) &&
+           policy_labels_within(wide->labels.items, wide->labels.count, narrow->labels.items,
+                                narrow->labels.count);
 }
 
 bool

@@ -192,16 +192,12 @@ why_selective_rule(const struct subject *j, const struct catalog_service *s)
 
     for (size_t i = 0; i < count; i++) {
         const struct az_selector *other = &all[i]->active->object->dr.selector;
-        size_t shared = 0;
 
         if (all[i] == j->stored)
             return NULL;
-        for (size_t k = 0; k < other->labels.count; k++) {
-            for (size_t n = 0; n < own->labels.count; n++)
-                shared += gs_slice_eq(other->labels.items[k].name, own->labels.items[n].name) &&
-                          gs_slice_eq(other->labels.items[k].value, own->labels.items[n].value);
-        }
-        if (shared == other->labels.count && gs_slice_eq(all[i]->ns, j->o->ns))
+        if (policy_labels_within(other->labels.items, other->labels.count, own->labels.items,
+                                 own->labels.count) &&
+            gs_slice_eq(all[i]->ns, j->o->ns))
             return preceded_by(j, all[i]);
     }
     return no_room(j);

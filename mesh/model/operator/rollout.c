@@ -58,11 +58,9 @@ own_weight(const struct route_rule *rule, uint32_t backend)
 static struct gs_slice
 version_of(const struct catalog_instance *i, struct gs_arena *a)
 {
-    for (uint32_t k = 0; k < i->label_count; k++) {
-        if (gs_slice_eq(i->labels[k].name, GS_SLICE("version")))
-            return versions_subset(i->labels[k].value, a);
-    }
-    return GS_SLICE("");
+    const struct gs_slice *version = label_find(i->labels, i->label_count, GS_SLICE("version"));
+
+    return version ? versions_subset(*version, a) : GS_SLICE("");
 }
 
 /* version empty: of all instances. Those of a withdrawn node count: it may be partitioned. */

@@ -191,14 +191,42 @@ policy_key_parse(struct gs_slice key, enum policy_kind *kind, struct gs_slice *n
     return GS_E_UNSUPPORTED;
 }
 
+static const struct policy_pair *
+find_pair(const struct policy_pair *pairs, size_t count, struct gs_slice name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (gs_slice_eq(pairs[i].name, name))
+            return &pairs[i];
+    }
+    return NULL;
+}
+
+const struct policy_pair *
+policy_annotation(const struct policy_object *o, const char *name)
+{
+    return find_pair(o->metadata.annotations.items, o->metadata.annotations.count,
+                     gs_slice_str(name));
+}
+
+bool
+policy_labels_within(const struct policy_pair *part, size_t part_count,
+                     const struct policy_pair *all, size_t all_count)
+{
+    for (size_t i = 0; i < part_count; i++) {
+        const struct policy_pair *found = find_pair(all, all_count, part[i].name);
+
+        if (!found || !gs_slice_eq(found->value, part[i].value))
+            return false;
+    }
+    return true;
+}
+
 struct gs_slice
 policy_source(const struct policy_object *o)
 {
-    for (size_t i = 0; i < o->metadata.annotations.count; i++) {
-        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(POLICY_SOURCE)))
-            return o->metadata.annotations.items[i].value;
-    }
-    return GS_SLICE_NONE;
+    const struct policy_pair *source = policy_annotation(o, POLICY_SOURCE);
+
+    return source ? source->value : GS_SLICE_NONE;
 }
 
 gs_err

@@ -82,20 +82,10 @@ security_fields(enum field_type type, const void *message,
     return 0;
 }
 
-static const struct policy_pair *
-find_dry_run(const struct policy_object *o)
-{
-    for (size_t i = 0; i < o->metadata.annotations.count; i++) {
-        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(DRY_RUN)))
-            return &o->metadata.annotations.items[i];
-    }
-    return NULL;
-}
-
 bool
 security_is_dry_run(const struct policy_object *o)
 {
-    const struct policy_pair *p = find_dry_run(o);
+    const struct policy_pair *p = policy_annotation(o, DRY_RUN);
 
     return p && gs_slice_among(p->value, TRUE_WORDS);
 }
@@ -373,7 +363,7 @@ static void
 check_dry_run(const struct reader *spec, const struct policy_object *o)
 {
     struct reader r = { .file = spec->file, .problems = spec->problems };
-    const struct policy_pair *p = find_dry_run(o);
+    const struct policy_pair *p = policy_annotation(o, DRY_RUN);
 
     if (!p)
         return;
