@@ -105,7 +105,7 @@ size_t members_pick(struct gossip *g, const struct member *other, struct member 
 static inline bool
 member_is_presumed_alive(const struct member_hot *h)
 {
-    return h->state == GOSSIP_ALIVE || h->state == GOSSIP_SUSPECT;
+    return gossip_is_live(h->state);
 }
 
 /* By gossip_forget(). Its entry stays for a day without a record, for nodes that were away. */

@@ -75,7 +75,7 @@ members_find_short_id(const struct members *t, uint64_t prefix)
 static bool
 hot_is_live(const struct member_hot *h)
 {
-    return h->has_record && (h->state == GOSSIP_ALIVE || h->state == GOSSIP_SUSPECT);
+    return h->has_record && gossip_is_live(h->state);
 }
 
 struct member *

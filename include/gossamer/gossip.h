@@ -109,6 +109,12 @@ enum gossip_state {
     GOSSIP_LEFT,
 };
 
+static inline bool
+gossip_is_live(enum gossip_state s)
+{
+    return s == GOSSIP_ALIVE || s == GOSSIP_SUSPECT;
+}
+
 struct gossip_node { /* one member; borrowed until the next call that takes a non-const gossip */
     struct gs_id id;
     enum gossip_state state;

@@ -99,6 +99,12 @@ head_is_interim(const struct head *h)
     return h->status < 200 && h->status != 101;
 }
 
+static inline bool
+head_has_body(const struct head *request)
+{
+    return request->framing == FRAMING_CHUNKED || request->length > 0;
+}
+
 enum field_id field_id_of(struct gs_slice name);
 bool field_is_identity(struct gs_slice name); /* instances take the caller from that header */
 /* May a server take them for one name? CGI and WSGI ignore case, and turn punctuation into '_'. */

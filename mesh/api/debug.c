@@ -69,7 +69,7 @@ find_node(struct node *n, struct admin_call *c, const struct admin_request *r)
         return NULL;
     }
     for (size_t i = 0; roster_next(n->peers.members, &i, &at);) {
-        bool is_up = at->state == GOSSIP_ALIVE || at->state == GOSSIP_SUSPECT;
+        bool is_up = gossip_is_live(at->state);
 
         if (!roster_means(n->peers.members, text, at->name, &at->id))
             continue;

@@ -84,7 +84,7 @@ count_match(struct change *c, const struct gossip_node *n)
 {
     if (!gs_id_eq(&n->id, &c->meant) && (c->is_id || !gs_slice_eq(n->name, c->name)))
         return;
-    if (n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT) {
+    if (gossip_is_live(n->state)) {
         c->live++;
     } else {
         c->gone++;

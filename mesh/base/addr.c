@@ -110,6 +110,26 @@ gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT])
     return out;
 }
 
+int
+gs_addr_cmp_ip(const struct gs_addr *a, const struct gs_addr *b)
+{
+    return a->family != b->family ? a->family - b->family : memcmp(a->ip, b->ip, ip_bytes(a));
+}
+
+int
+gs_addr_cmp(const struct gs_addr *a, const struct gs_addr *b)
+{
+    int order = gs_addr_cmp_ip(a, b);
+
+    return order != 0 ? order : a->port - b->port;
+}
+
+int
+gs_addr_cmp_port_first(const struct gs_addr *a, const struct gs_addr *b)
+{
+    return a->port != b->port ? a->port - b->port : gs_addr_cmp_ip(a, b);
+}
+
 bool
 gs_addr_is_any(const struct gs_addr *a)
 {

@@ -107,10 +107,10 @@ label_version(const struct label *labels, uint32_t count)
                                          "app.kubernetes.io/version" };
 
     for (size_t k = 0; k < GS_COUNT(names); k++) {
-        for (uint32_t i = 0; i < count; i++) {
-            if (gs_slice_eq(labels[i].name, gs_slice_str(names[k])))
-                return labels[i].value;
-        }
+        const struct gs_slice *value = label_find(labels, count, gs_slice_str(names[k]));
+
+        if (value)
+            return *value;
     }
     return GS_SLICE("");
 }

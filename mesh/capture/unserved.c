@@ -127,20 +127,11 @@ add_virtual(struct search *z, const struct address_table *t)
 /* ---- the list ---- */
 
 static int
-compare_addresses(const struct gs_addr *a, const struct gs_addr *b)
-{
-    int order = a->family != b->family ? a->family - b->family
-                                       : memcmp(a->ip, b->ip, a->family == 4 ? 4 : sizeof(a->ip));
-
-    return order != 0 ? order : a->port - b->port;
-}
-
-static int
 by_address(const void *left, const void *right)
 {
     const struct unserved_port *a = left, *b = right;
 
-    return compare_addresses(&a->address, &b->address);
+    return gs_addr_cmp(&a->address, &b->address);
 }
 
 static int
@@ -199,9 +190,9 @@ unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_sco
 bool
 unserved_has(const struct unserved *u, const struct gs_addr *a)
 {
-    size_t at = GS_VEC_LOWER_BOUND(u, p, compare_addresses(&p->address, a) < 0);
+    size_t at = GS_VEC_LOWER_BOUND(u, p, gs_addr_cmp(&p->address, a) < 0);
 
-    return at < u->count && compare_addresses(&u->items[at].address, a) == 0;
+    return at < u->count && gs_addr_cmp(&u->items[at].address, a) == 0;
 }
 
 struct unserved *

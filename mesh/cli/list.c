@@ -232,8 +232,8 @@ list_period_path(struct ask *a, const char *path, const struct list_period *p)
 
 /* ---- asking ---- */
 
-static int
-fetch(struct ask *a, const char *path, const char *service, const char *ns)
+int
+list_get(struct ask *a, const char *path, const char *service, const char *ns)
 {
     path = ask_param(a, ask_param(a, path, "namespace", ns), "service", service);
     return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
@@ -264,17 +264,17 @@ list_fetch(struct ask *a, const char *path, const char *name, const char *servic
 {
     const char *dot = service && !ns ? strchr(service, '.') : NULL;
     struct ask services = { .socket = a->socket };
-    int code = fetch(a, path, service, ns);
+    int code = list_get(a, path, service, ns);
 
     if (code == CLI_GO_ON && ask_list(a->root, name)->count == 0 && dot) { /* no name with a dot */
         ns = dot + 1;
         service = gs_arena_strdup(&a->arena, gs_slice(service, (size_t)(dot - service)));
-        code = fetch(a, path, service, ns);
+        code = list_get(a, path, service, ns);
     }
     if (code != CLI_GO_ON || !service || ask_list(a->root, name)->count > 0)
         return code;
     ask_open(&services); /* a service that exists may have no rows */
-    code = fetch(&services, "/api/v1/services", NULL, ns);
+    code = list_get(&services, "/api/v1/services", NULL, ns);
     if (code == CLI_GO_ON)
         code = refuse_unless_listed(&services, name, service, ns);
     (void)ask_close(&services, code);

@@ -64,3 +64,6 @@ const char *list_time_text(struct gs_arena *arena, double seconds, enum list_tim
 void list_print_missing(const struct tree *root);
 /* Is a node missing because it does not know the request? Version 0.2.0 has no periods. */
 bool list_lacks_old_node(const struct tree *root);
+
+/* GET of this path for one service or namespace; each may be NULL. Returns as ask_node(). */
+int list_get(struct ask *a, const char *path, const char *service, const char *ns);

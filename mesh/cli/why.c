@@ -104,26 +104,19 @@ static const struct cli_option options[] = {
     { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only requests to this namespace" },
 };
 
-static int
-fetch_service(struct ask *a, const char *path, const char *service, const char *ns)
-{
-    path = ask_param(a, ask_param(a, path, "service", service), "namespace", ns);
-    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
-}
-
 /* "web.shop" may be a service of that name, also a former one, or web in the namespace shop. */
 static int
 fetch(struct ask *a, const char *id, const struct list_period *period)
 {
     const char *path = ask_param(a, list_period_path(a, "/api/v1/why", period), "id", id);
     const char *service = given.service, *ns = given.ns;
-    int code = fetch_service(a, path, service, ns);
+    int code = list_get(a, path, service, ns);
 
     if (code != CLI_GO_ON || !service || !strchr(service, '.') ||
         ask_list(a->root, "why")->count > 0)
         return code;
     code = ask_service_name(a, &service, &ns);
-    return code == CLI_GO_ON ? fetch_service(a, path, service, ns) : code;
+    return code == CLI_GO_ON ? list_get(a, path, service, ns) : code;
 }
 
 /* Old failures must not bury the current ones. So they show only if there are no others. */

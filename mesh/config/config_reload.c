@@ -108,19 +108,10 @@ config_find_service(const struct config_services *all, const struct config_servi
     return NULL;
 }
 
-static const struct schema_row *
-row_of(const char *path)
-{
-    const struct schema_row *row = schema_find(path);
-
-    GS_ASSERT(row);
-    return row;
-}
-
 struct config_place
 config_place_of(const struct config *c, const struct config_service *s)
 {
-    const struct config_origin *o = config_origin_of(s, row_of("services[].name"));
+    const struct config_origin *o = config_origin_of(s, schema_get("services[].name"));
     struct config_place p = { .file = c->file, .line = o->line, .column = o->column };
 
     GS_ASSERT(s >= c->services.items);
@@ -243,7 +234,7 @@ check_services(const struct config *c, const struct config *fresh, struct gs_pro
 static void
 check_forwards(const struct config *c, const struct config *fresh, struct gs_problems *problems)
 {
-    const struct config_origin *o = config_origin_of(fresh, row_of("proxy.forward"));
+    const struct config_origin *o = config_origin_of(fresh, schema_get("proxy.forward"));
     const struct config_forwards *a = &c->proxy.forward, *b = &fresh->proxy.forward;
     bool same = a->count == b->count;
 

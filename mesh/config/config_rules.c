@@ -33,15 +33,6 @@ report(const struct rules *r, enum gs_severity severity, const char *code, const
                            text);
 }
 
-static const struct schema_row *
-row_of(const char *path)
-{
-    const struct schema_row *row = schema_find(path);
-
-    GS_ASSERT(row);
-    return row;
-}
-
 /* ---- addresses ---- */
 
 /* Can the two addresses not both be bound? [::] includes IPv4. */
@@ -68,11 +59,11 @@ static void
 check_listeners(const struct rules *r)
 {
     for (size_t i = first_listener(r->c); i < GS_COUNT(listener_paths); i++) {
-        const struct schema_row *one = row_of(listener_paths[i]);
+        const struct schema_row *one = schema_get(listener_paths[i]);
         const struct gs_addr *a = config_member_const(r->c, one);
 
         for (size_t k = first_listener(r->c); k < i; k++) {
-            const struct schema_row *other = row_of(listener_paths[k]);
+            const struct schema_row *other = schema_get(listener_paths[k]);
             const struct schema_row *at = config_is_given(r->c, one) ? one : other;
             const struct gs_addr *b = config_member_const(r->c, other);
             char text[GS_ADDR_TEXT];
@@ -108,7 +99,7 @@ static const char *
 own_listener(const struct config *c, const struct gs_addr *to)
 {
     for (size_t i = first_listener(c); i < GS_COUNT(listener_paths); i++) {
-        if (accepts(config_member_const(c, row_of(listener_paths[i])), to))
+        if (accepts(config_member_const(c, schema_get(listener_paths[i])), to))
             return listener_paths[i];
     }
     return is_forwarded(c, to) ? "proxy.forward" : NULL;
@@ -117,7 +108,7 @@ own_listener(const struct config *c, const struct gs_addr *to)
 static void
 check_advertise(const struct rules *r, const char *key)
 {
-    const struct schema_row *row = row_of(key);
+    const struct schema_row *row = schema_get(key);
     const struct gs_addr *address = config_member_const(r->c, row);
 
     if (address->family != 0 && gs_addr_is_any(address))
@@ -128,10 +119,10 @@ check_advertise(const struct rules *r, const char *key)
 static void
 check_join(const struct rules *r)
 {
-    const struct schema_row *row = row_of("gossip.join");
-    const struct schema_row *bind = row_of("gossip.bind");
+    const struct schema_row *row = schema_get("gossip.join");
+    const struct schema_row *bind = schema_get("gossip.bind");
     const struct schema_row *own =
-        r->c->gossip.advertise.family ? row_of("gossip.advertise") : bind;
+        r->c->gossip.advertise.family ? schema_get("gossip.advertise") : bind;
     const struct gs_addr *self = config_member_const(r->c, own);
     char text[GS_ADDR_TEXT];
     struct gs_problem *item;
@@ -164,9 +155,9 @@ check_join(const struct rules *r)
 static void
 check_health(const struct rules *r, const struct config_instance *in, const char *field)
 {
-    const struct schema_row *tcp = row_of("services[].instances[].health.tcp");
-    const struct schema_row *http = row_of("services[].instances[].health.http");
-    const struct schema_row *grpc = row_of("services[].instances[].health.grpc");
+    const struct schema_row *tcp = schema_get("services[].instances[].health.tcp");
+    const struct schema_row *http = schema_get("services[].instances[].health.http");
+    const struct schema_row *grpc = schema_get("services[].instances[].health.grpc");
     bool is_tcp = config_is_given(in, tcp), is_grpc = config_is_given(in, grpc);
     char at[CONFIG_FIELD_MAX + 16];
 
@@ -192,8 +183,8 @@ check_health_off(const struct rules *r, const struct config_instance *in, const 
     for (size_t i = 0; i < GS_COUNT(keys); i++) {
         (void)snprintf(path, sizeof(path), "services[].instances[].health.%s", keys[i]);
         (void)snprintf(at, sizeof(at), "%s.health.%s", field, keys[i]);
-        if (config_is_given(in, row_of(path)))
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, row_of(path), at,
+        if (config_is_given(in, schema_get(path)))
+            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, schema_get(path), at,
                          "has no effect with enabled: false; remove one of the two");
     }
 }
@@ -201,7 +192,7 @@ check_health_off(const struct rules *r, const struct config_instance *in, const 
 static void
 check_instance(const struct rules *r, const struct config_service *s, size_t n, const char *field)
 {
-    const struct schema_row *row = row_of("services[].instances[].address");
+    const struct schema_row *row = schema_get("services[].instances[].address");
     const struct config_instance *in = &s->instances.items[n];
     const char *listener;
     char at[CONFIG_FIELD_MAX + 16];
@@ -214,7 +205,7 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
     (void)snprintf(at, sizeof(at), "%s.health.enabled", field);
     if (!in->health.enabled && s->when_unhealthy != CONFIG_AVOID)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in,
-                     row_of("services[].instances[].health.enabled"), at,
+                     schema_get("services[].instances[].health.enabled"), at,
                      "when_unhealthy needs a health check; remove one of the two");
     if (in->address.family == 0)
         return;
@@ -255,7 +246,7 @@ colliding_key(const struct config *c, const struct gs_addr *a, size_t services,
               char out[static CONFIG_FIELD_MAX])
 {
     for (size_t i = 0; i < GS_COUNT(listener_paths); i++) {
-        if (collide(a, config_member_const(c, row_of(listener_paths[i]))))
+        if (collide(a, config_member_const(c, schema_get(listener_paths[i]))))
             return listener_paths[i];
     }
     for (size_t i = 0; i < services; i++) {
@@ -270,7 +261,7 @@ colliding_key(const struct config *c, const struct gs_addr *a, size_t services,
 static void
 check_outbound(const struct rules *r, size_t n)
 {
-    const struct schema_row *row = row_of("services[].outbound");
+    const struct schema_row *row = schema_get("services[].outbound");
     const struct config_service *s = &r->c->services.items[n];
     char field[CONFIG_FIELD_MAX + 16], other[CONFIG_FIELD_MAX];
     const char *taken = colliding_key(r->c, &s->outbound, n, other);
@@ -285,7 +276,7 @@ static void
 check_cgroup(const struct rules *r, size_t n, const char *path)
 {
     const struct config_service *s = &r->c->services.items[n];
-    const char *name = *(const char *const *)config_member_const(s, row_of(path));
+    const char *name = *(const char *const *)config_member_const(s, schema_get(path));
     const char *dot = name ? strrchr(name, '.') : NULL;
     char field[CONFIG_FIELD_MAX];
 
@@ -296,7 +287,7 @@ check_cgroup(const struct rules *r, size_t n, const char *path)
         return;
     (void)snprintf(field, sizeof(field), "services[%zu]%s", n, strchr(path, '.'));
     gs_problem_hint(r->problems,
-                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s, row_of(path), field,
+                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s, schema_get(path), field,
                            "\"%s\" is not a systemd unit or a cgroup path", name),
                     "write NAME.service, NAME.scope, NAME.slice, or a path as in /proc/PID/cgroup");
 }
@@ -304,7 +295,7 @@ check_cgroup(const struct rules *r, size_t n, const char *path)
 static void
 check_services(const struct rules *r)
 {
-    const struct schema_row *row = row_of("services[].name");
+    const struct schema_row *row = schema_get("services[].name");
     const struct config_services *all = &r->c->services;
 
     for (size_t i = 0; i < all->count; i++) {
@@ -379,18 +370,18 @@ check_external(const struct rules *r, size_t n)
         taken = same_service(&name, &other);
     }
     if (taken)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, e, row_of("external[].name"), field,
-                     "service %s.%s:%u is already defined", e->name, e->ns, e->port);
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, e, schema_get("external[].name"),
+                     field, "service %s.%s:%u is already defined", e->name, e->ns, e->port);
     if (e->ca_file && !gs_file_exists(e->ca_file))
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, row_of("external[].ca_file"), field,
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, schema_get("external[].ca_file"), field,
                      "%s does not exist", e->ca_file);
     for (size_t i = 0; i < e->targets.count; i++) {
         const char *problem = target_problem(r->c, e, &e->targets.items[i]);
 
         (void)snprintf(field, sizeof(field), "external[%zu].targets[%zu]", n, i);
         if (problem)
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, row_of("external[].targets"), field,
-                         "%s", problem);
+            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, schema_get("external[].targets"),
+                         field, "%s", problem);
     }
 }
 
@@ -415,7 +406,7 @@ is_service_and_port(struct gs_slice text)
 static void
 check_forward(const struct rules *r, size_t n)
 {
-    const struct schema_row *listen = row_of("proxy.forward[].listen");
+    const struct schema_row *listen = schema_get("proxy.forward[].listen");
     const struct config_forward *f = &r->c->proxy.forward.items[n];
     char field[CONFIG_FIELD_MAX], other[CONFIG_FIELD_MAX];
     const char *taken = colliding_key(r->c, &f->listen, r->c->services.count, other);
@@ -436,8 +427,9 @@ check_forward(const struct rules *r, size_t n)
     (void)snprintf(field, sizeof(field), "proxy.forward[%zu].to", n);
     if (f->to && !is_service_and_port(gs_slice_str(f->to)))
         gs_problem_hint(r->problems,
-                        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f, row_of("proxy.forward[].to"),
-                               field, "\"%s\" is not a service with its port", f->to),
+                        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f,
+                               schema_get("proxy.forward[].to"), field,
+                               "\"%s\" is not a service with its port", f->to),
                         "write NAME:PORT or NAME.NAMESPACE:PORT, such as db:5432");
 }
 
@@ -447,7 +439,7 @@ static void
 check_proxy(const struct rules *r)
 {
     bool has_services = r->c->services.count > 0;
-    const struct schema_row *row = row_of(has_services ? "services" : "proxy.forward");
+    const struct schema_row *row = schema_get(has_services ? "services" : "proxy.forward");
     struct gs_problem *item;
 
     if (r->c->proxy.mode == CONFIG_PROXY_ON || (!has_services && r->c->proxy.forward.count == 0))
@@ -467,7 +459,7 @@ check_capture(const struct rules *r)
     if (range->bits == 0 || addresses_allow_range(&range->base, range->bits))
         return;
     gs_problem_hint(r->problems,
-                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row_of("capture.range"),
+                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, schema_get("capture.range"),
                            "capture.range", "real hosts may have these addresses"),
                     "use a part of 240.0.0.0 to 254.255.255.255, or of 198.18.0.0/15");
 }
@@ -479,7 +471,7 @@ check_machine_defaults(const struct rules *r)
     static const char *const paths[] = { "node", "state_dir", "admin.socket" };
 
     for (size_t i = 0; i < GS_COUNT(paths); i++) {
-        const struct schema_row *row = row_of(paths[i]);
+        const struct schema_row *row = schema_get(paths[i]);
         struct gs_problem *item;
         char env[SCHEMA_PATH_MAX + 16];
 
@@ -508,17 +500,17 @@ check_identity_key(const struct rules *r, const char *path, const char *value,
     bool applies = r->c->identity.mode == mode;
 
     if (value && !applies)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, row_of(path), path,
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, schema_get(path), path,
                      "needs identity.mode: %s", config_identity_name(mode));
     else if (!value && applies && mode == CONFIG_IDENTITY_FILES)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, row_of("identity.mode"), path,
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, schema_get("identity.mode"), path,
                      "must be set, because identity.mode is files");
 }
 
 static void
 check_identity(const struct rules *r)
 {
-    const struct schema_row *row = row_of("identity.mode");
+    const struct schema_row *row = schema_get("identity.mode");
     char outbound[GS_ADDR_TEXT], inbound[GS_ADDR_TEXT];
 
     check_identity_key(r, "identity.certificate", r->c->identity.certificate,
@@ -545,7 +537,7 @@ check_identity(const struct rules *r)
 bool
 config_has_proxy_port(const struct config *c)
 {
-    return !c->kubernetes.enabled || config_is_given(c, row_of("proxy.outbound"));
+    return !c->kubernetes.enabled || config_is_given(c, schema_get("proxy.outbound"));
 }
 
 bool
@@ -567,7 +559,7 @@ config_api_server(const struct config *c, struct gs_arena *arena, struct config_
 static void
 refuse_key(const struct rules *r, const char *code, const char *path, const char *message)
 {
-    (void)report(r, GS_SEV_ERROR, code, r->c, row_of(path), path, "%s", message);
+    (void)report(r, GS_SEV_ERROR, code, r->c, schema_get(path), path, "%s", message);
 }
 
 static void
@@ -657,7 +649,7 @@ config_rules_check_services(const struct config *c, struct gs_problems *problems
         }
         (void)snprintf(field, sizeof(field), "services[%zu]", i);
         if (problem)
-            (void)report(&r, GS_SEV_ERROR, CODE_CONFIG_EITHER, s, row_of("services[].name"), field,
-                         "%s", problem);
+            (void)report(&r, GS_SEV_ERROR, CODE_CONFIG_EITHER, s, schema_get("services[].name"),
+                         field, "%s", problem);
     }
 }

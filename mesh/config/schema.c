@@ -97,6 +97,15 @@ below(const struct schema_row *row, const char *section)
     return row->path + len + 1;
 }
 
+const struct schema_row *
+schema_get(const char *path)
+{
+    const struct schema_row *row = schema_find(path);
+
+    GS_ASSERT(row);
+    return row;
+}
+
 bool
 schema_is_section(const char *path)
 {

@@ -31,6 +31,7 @@ extern const size_t schema_count;
 
 /* The row of a path such as "services[].port"; NULL: none. */
 const struct schema_row *schema_find(const char *path);
+const struct schema_row *schema_get(const char *path); /* it must exist */
 size_t schema_index(const struct schema_row *row);
 bool schema_is_required(const struct schema_row *row);
 const char *schema_default_text(const struct schema_row *row); /* for people: "none", "1s" */

@@ -269,12 +269,6 @@ respond_locally(struct call *c)
     return !c->client;
 }
 
-static bool
-has_body(const struct head *h)
-{
-    return h->framing == FRAMING_CHUNKED || h->length > 0;
-}
-
 static void
 on_end(struct side *side)
 {
@@ -282,7 +276,7 @@ on_end(struct side *side)
     struct access_refusal r;
 
     c->request_over = true;
-    if (!c->client || (!has_body(&c->head) && respond_locally(c)))
+    if (!c->client || (!head_has_body(&c->head) && respond_locally(c)))
         return;
     r = access_check_body(&c->head, gs_buf_slice(&c->body));
     if (r.status != 0) {
@@ -337,7 +331,7 @@ begin(struct http_handler *handler, struct side *client, struct head *h)
     gs_buf_init(&c->body, BODY_BYTES_MAX);
     c->head = *h;
     head_keep(&c->head, &c->arena);
-    if (has_body(h)) /* a body is read only from a client that has the token */
+    if (head_has_body(h)) /* a body is read only from a client that has the token */
         (void)respond_locally(c);
     return &c->side;
 }

@@ -70,8 +70,7 @@ remove_longest_absent(struct keychain *k)
 bool
 holder_is_up(const struct holder *h)
 {
-    return h->in_gossip && (h->state == GOSSIP_ALIVE || h->state == GOSSIP_SUSPECT) &&
-           h->member.listing != TRUST_BANNED;
+    return h->in_gossip && gossip_is_live(h->state) && h->member.listing != TRUST_BANNED;
 }
 
 bool

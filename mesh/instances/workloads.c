@@ -15,18 +15,10 @@
 
 /* ---- the owners of listening sockets ---- */
 
-static bool
-is_before(const struct gs_addr *a, const struct gs_addr *b)
-{
-    if (a->port != b->port)
-        return a->port < b->port;
-    return a->family != b->family ? a->family < b->family : memcmp(a->ip, b->ip, sizeof(a->ip)) < 0;
-}
-
 static size_t
 owner_index(const struct instance_owners *all, const struct gs_addr *a)
 {
-    return GS_VEC_LOWER_BOUND(all, o, is_before(&o->instance, a));
+    return GS_VEC_LOWER_BOUND(all, o, gs_addr_cmp_port_first(&o->instance, a) < 0);
 }
 
 static struct instance_owner

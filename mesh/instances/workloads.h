@@ -27,7 +27,8 @@ struct instance_owner {
 };
 
 struct instance_owners {
-    struct instance_owner *items; /* by address */
+    struct instance_owner
+        *items; /* by port, then by IP address: other versions get them in this order */
     size_t count, cap;
 };
 

@@ -102,24 +102,12 @@ list_seeds(const struct location *l, struct update *u)
     }
 }
 
-static const struct roster_node *
-any_live_peer(const struct node *n)
-{
-    const struct roster_node *peer;
-
-    for (size_t at = 0; n->peers.members && roster_next(n->peers.members, &at, &peer);) {
-        if (peer->state == GOSSIP_ALIVE)
-            return peer;
-    }
-    return NULL;
-}
-
 /* Returns whether it has changed. */
 static bool
 find_address(struct location *l, struct update *u)
 {
     struct node *n = l->node;
-    const struct roster_node *peer = any_live_peer(n);
+    const struct roster_node *peer = roster_any_alive(n->peers.members);
     struct advertise_hints hints = { l->seen, u->seeds, u->count, l->family };
     char address[GS_ADDR_TEXT];
     const char *how;
@@ -261,7 +249,7 @@ on_tick(struct gs_timer *t)
         update(l);
     if (blind || l->name_count > 0)
         gs_loop_arm(loop, t, TICK_MS);
-    if (any_live_peer(l->node) && loop->now_ms > l->unrest_ms + UNREST_MS &&
+    if (roster_any_alive(l->node->peers.members) && loop->now_ms > l->unrest_ms + UNREST_MS &&
         loop->now_ms < l->lookup_ms + LOOKUP_MS)
         return;
     l->lookup_ms = loop->now_ms;

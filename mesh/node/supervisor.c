@@ -21,7 +21,7 @@ describe_mesh(const struct node *n, struct gs_buf *out)
     size_t alive = 1, all = 1;
 
     for (size_t at = 0; roster_next(n->peers.members, &at, &peer);) {
-        alive += peer->state == GOSSIP_ALIVE || peer->state == GOSSIP_SUSPECT;
+        alive += gossip_is_live(peer->state);
         all += peer->state != GOSSIP_LEFT;
     }
     gs_buf_printf(out, "ready; %zu of %zu nodes alive", alive, all);
@@ -47,24 +47,12 @@ describe(const struct node *n, struct gs_buf *out)
         gs_buf_put(out, *c >= ' ' && *c <= '~' ? c : "?", 1);
 }
 
-static bool
-has_live_peer(const struct node *n)
-{
-    const struct roster_node *peer;
-
-    for (size_t at = 0; roster_next(n->peers.members, &at, &peer);) {
-        if (peer->state == GOSSIP_ALIVE)
-            return true;
-    }
-    return false;
-}
-
 /* READY=1 waits until calls work. The exception is a node that waits for an operator, such as the
  * first machine of a mesh. It must not block the boot, and systemd must not kill it. */
 static bool
 has_started(const struct node *n)
 {
-    bool progresses = has_live_peer(n) || !identity_is_ready(n->identity);
+    bool progresses = roster_any_alive(n->peers.members) || !identity_is_ready(n->identity);
 
     return gs_fsm_is(&n->phase, NODE_READY) ||
            n->loop->now_ms >= n->started_ms + (progresses ? START_MAX_MS : START_ALONE_MS);

@@ -213,12 +213,6 @@ roster_meta(const struct config *c, struct gs_slice zone, size_t services,
 
 /* ---- duplicate names ---- */
 
-static bool
-is_live(enum gossip_state s)
-{
-    return s == GOSSIP_ALIVE || s == GOSSIP_SUSPECT;
-}
-
 /* Another live node with this name, including this one; NULL if none. */
 static const struct gs_id *
 find_same_name(const struct roster *r, const struct entry *e)
@@ -228,7 +222,7 @@ find_same_name(const struct roster *r, const struct entry *e)
     for (size_t i = 0; i < r->count; i++) {
         const struct roster_node *n = &r->items[i]->n;
 
-        if (r->items[i] != e && is_live(n->state) && gs_slice_eq(n->name, e->n.name))
+        if (r->items[i] != e && gossip_is_live(n->state) && gs_slice_eq(n->name, e->n.name))
             return &n->id;
     }
     return NULL;
@@ -254,7 +248,7 @@ log_duplicate_name(const struct roster *r, const struct entry *e, const struct g
 static void
 check_duplicate_name(struct roster *r, struct entry *e, uint64_t wall_ms)
 {
-    const struct gs_id *other = is_live(e->n.state) ? find_same_name(r, e) : NULL;
+    const struct gs_id *other = gossip_is_live(e->n.state) ? find_same_name(r, e) : NULL;
 
     if (other && !e->n.shares_name)
         log_duplicate_name(r, e, other, wall_ms);
@@ -262,7 +256,7 @@ check_duplicate_name(struct roster *r, struct entry *e, uint64_t wall_ms)
         struct entry *one = r->items[i];
 
         if (one == e || gs_slice_eq(one->n.name, e->n.name))
-            one->n.shares_name = is_live(one->n.state) && find_same_name(r, one) != NULL;
+            one->n.shares_name = gossip_is_live(one->n.state) && find_same_name(r, one) != NULL;
     }
 }
 
@@ -301,7 +295,7 @@ static void
 log_node(const struct roster *r, struct entry *e, const struct former *was, const struct gs_id *by,
          uint64_t wall_ms)
 {
-    bool restarted = is_live(was->state) && e->n.boot != was->boot;
+    bool restarted = gossip_is_live(was->state) && e->n.boot != was->boot;
     const char *was_text = restarted                      ? "restarted"
                            : was->state == GOSSIP_UNKNOWN ? "new"
                                                           : gossip_state_name(was->state);
@@ -364,7 +358,7 @@ roster_restore(struct roster *r, const struct gossip_node *g, uint64_t since_ms)
 
     read_meta(e, g);
     set_state(e, g);
-    e->up = is_live(g->state);
+    e->up = gossip_is_live(g->state);
     check_duplicate_name(r, e, since_ms);
 }
 
@@ -395,4 +389,14 @@ roster_on_event(struct roster *r, const struct gossip_event *event, uint64_t wal
         on_node(r, event, wall_ms);
     else if (event->type == GOSSIP_EVENT_FORGOTTEN)
         on_forgotten(r, &event->node, wall_ms);
+}
+
+const struct roster_node *
+roster_any_alive(const struct roster *r)
+{
+    for (size_t i = 0; r && i < r->count; i++) {
+        if (r->items[i]->n.state == GOSSIP_ALIVE)
+            return &r->items[i]->n;
+    }
+    return NULL;
 }

@@ -49,6 +49,7 @@ void roster_restore(struct roster *r, const struct gossip_node *g, uint64_t sinc
 
 /* By id: for (size_t at = 0; roster_next(r, &at, &n);). Borrowed until the next event. */
 bool roster_next(const struct roster *r, size_t *at, const struct roster_node **out);
+const struct roster_node *roster_any_alive(const struct roster *r); /* or NULL; accepts NULL */
 const struct roster_node *roster_find(const struct roster *r, const struct gs_id *id); /* or NULL */
 /* The name of a node if it is valid by the rules of `node:`, else its id, in out. Names are checked
  * because any member can send any bytes, and they are printed on operators' terminals. */

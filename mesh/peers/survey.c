@@ -41,12 +41,6 @@ on_response(struct peer_query *c)
 }
 
 static bool
-is_live(const struct roster_node *r)
-{
-    return r->state == GOSSIP_ALIVE || r->state == GOSSIP_SUSPECT;
-}
-
-static bool
 can_be_asked(const struct peers *peers, const struct roster_node *r, struct gs_addr *mesh)
 {
     return peers->calls && r->inbound.len > 0 && gs_addr_parse(mesh, r->inbound, NULL) == GS_E_OK;
@@ -78,7 +72,7 @@ survey_start(struct peers *peers, const struct survey_options *o)
     gs_defer_init(&s->report, on_report);
     s->nodes = gs_calloc(most, sizeof(*s->nodes));
     for (size_t at = 0; roster_next(peers->members, &at, &r) && s->count < most;) {
-        if (is_live(r) && can_be_asked(peers, r, &mesh))
+        if (gossip_is_live(r->state) && can_be_asked(peers, r, &mesh))
             ask(s, r, &mesh);
     }
     if (s->count == 0)

@@ -425,7 +425,7 @@ rank_of(const struct node *n)
 
     for (size_t at = 0; rank < RANKS_MAX && roster_next(n->peers.members, &at, &r) &&
                         memcmp(&r->id, &n->id, sizeof(r->id)) < 0;)
-        rank += (r->state == GOSSIP_ALIVE || r->state == GOSSIP_SUSPECT) && r->inbound.len > 0;
+        rank += gossip_is_live(r->state) && r->inbound.len > 0;
     return rank;
 }
 

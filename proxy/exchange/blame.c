@@ -2,9 +2,9 @@
  * `param`, `metadata` or the `input` of a validation may repeat parts of the request. */
 #include "proxy/exchange/blame.h"
 
-#include <stdlib.h>
-
 #include <gossamer/base/check.h>
+
+#include "proxy/telemetry/json_scan.h"
 
 #define CODES_MAX 8
 #define DEPTH_MAX 8
@@ -122,28 +122,6 @@ is_json(struct gs_slice body)
     return gs_slice_starts(body, GS_SLICE("{")) || gs_slice_starts(body, GS_SLICE("data:"));
 }
 
-/* Gateways in Go write '&' as \u0026. A long message stays as it is. */
-static struct gs_slice
-unescape(struct gs_slice text, char out[static MESSAGE_BYTES])
-{
-    size_t len = 0;
-
-    if (text.len > MESSAGE_BYTES)
-        return text;
-    for (size_t i = 0; i < text.len; i++) {
-        char c = text.ptr[i];
-
-        if (i + 5 < text.len && memcmp(text.ptr + i, "\\u00", 4) == 0) {
-            c = (char)strtoul((char[]){ text.ptr[i + 4], text.ptr[i + 5], '\0' }, NULL, 16);
-            i += 5;
-        } else if (c == '\\' && ++i < text.len && text.ptr[i] == '/') {
-            c = '/';
-        }
-        out[len++] = c;
-    }
-    return gs_slice(out, len);
-}
-
 /* ---- the table ---- */
 
 static bool
@@ -175,7 +153,8 @@ blame_error(unsigned status, struct gs_slice body)
 {
     struct error e = read_error(status < 400 || is_json(body) ? body : GS_SLICE_NONE);
     char plain[MESSAGE_BYTES];
-    struct gs_slice message = unescape(e.message, plain);
+    struct gs_slice message =
+        e.message.len > MESSAGE_BYTES ? e.message : json_scan_unescape(e.message, plain);
 
     if (status < 400 && !e.is_present)
         return BLAME_NOBODY;

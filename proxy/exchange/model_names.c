@@ -35,32 +35,12 @@ of_side(struct side *s)
     return GS_CONTAINER(s, struct model_names, side);
 }
 
-/* The last string without escapes. Those that no name of a model has become a backslash. */
-static struct gs_slice
-unescape(const struct model_names *r, char out[static ESCAPED_MAX + 1])
-{
-    size_t len = 0;
-
-    for (size_t i = 0; i < r->len; i++) {
-        char c = r->text[i];
-
-        if (c == '\\' && i + 5 < r->len && memcmp(r->text + i + 1, "u00", 3) == 0) {
-            c = (char)strtoul((char[]){ r->text[i + 4], r->text[i + 5], '\0' }, NULL, 16);
-            i += 5;
-        } else if (c == '\\' && ++i < r->len && r->text[i] == '/') {
-            c = '/';
-        }
-        out[len++] = c;
-    }
-    return gs_slice(out, len);
-}
-
 /* Go's servers ignore the case of a key. */
 static bool
 is_model_key(const struct model_names *r)
 {
     char plain[ESCAPED_MAX + 1];
-    struct gs_slice key = unescape(r, plain);
+    struct gs_slice key = json_scan_unescape(gs_slice(r->text, r->len), plain);
 
     return gs_slice_eq_nocase(key, GS_SLICE("model")) ||
            gs_slice_eq_nocase(key, GS_SLICE("models"));
@@ -70,7 +50,7 @@ static struct gs_slice
 name_for(const struct model_names *r)
 {
     char plain[ESCAPED_MAX + 1];
-    struct gs_slice name = unescape(r, plain), rest = r->models;
+    struct gs_slice name = json_scan_unescape(gs_slice(r->text, r->len), plain), rest = r->models;
     struct gs_slice from, to, otherwise = gs_slice(r->text, r->len);
 
     while (gs_slice_cut(&rest, '\0', &from) && gs_slice_cut(&rest, '\0', &to)) {
@@ -305,12 +285,6 @@ static const struct side_ops ops = { .data = on_data,
                                      .held = held };
 
 static bool
-has_body(const struct head *h)
-{
-    return h->framing == FRAMING_CHUNKED || h->length > 0;
-}
-
-static bool
 is_utf8(struct gs_slice type)
 {
     struct gs_slice value, name;
@@ -334,7 +308,7 @@ is_utf8(struct gs_slice type)
 bool
 model_names_can_read(const struct head *h)
 {
-    for (size_t i = 0; has_body(h) && i < h->count; i++) {
+    for (size_t i = 0; head_has_body(h) && i < h->count; i++) {
         const struct field *f = &h->fields[i];
 
         if (gs_slice_eq_nocase(f->name, GS_SLICE("content-encoding"))
@@ -366,7 +340,7 @@ model_names_new(const struct origin *target, const struct head **h, struct gs_ar
     struct head *longer;
     struct model_names *r;
 
-    if (!has_body(*h) || !model_names_can_read(*h))
+    if (!head_has_body(*h) || !model_names_can_read(*h))
         return NULL;
     r = gs_arena_alloc(arena, sizeof(*r));
     *r = (struct model_names){ .side.ops = &ops,

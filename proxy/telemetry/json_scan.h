@@ -1,5 +1,9 @@
-/* json_scan.h - skips the text of a JSON string, for the lexers of streamed bodies. */
+/* json_scan.h - skips or decodes the text of a JSON string, for the lexers of streamed bodies. */
 #pragma once
+
+#include <stdlib.h>
+
+#include <gossamer/base/slice.h>
 
 #ifdef __SSE2__
 #include <emmintrin.h>
@@ -23,4 +27,25 @@ json_scan_text(const char *p, const char *end)
     while (p < end && *p != '"' && *p != '\\' && (unsigned char)*p >= ' ')
         p++;
     return p;
+}
+
+/* Decodes \/ and \u00XX, because Go writes '&' so. Any other escape becomes a backslash.
+ * out: room for text.len bytes. */
+static inline struct gs_slice
+json_scan_unescape(struct gs_slice text, char *out)
+{
+    size_t len = 0;
+
+    for (size_t i = 0; i < text.len; i++) {
+        char c = text.ptr[i];
+
+        if (i + 5 < text.len && memcmp(text.ptr + i, "\\u00", 4) == 0) {
+            c = (char)strtoul((char[]){ text.ptr[i + 4], text.ptr[i + 5], '\0' }, NULL, 16);
+            i += 5;
+        } else if (c == '\\' && ++i < text.len && text.ptr[i] == '/') {
+            c = '/';
+        }
+        out[len++] = c;
+    }
+    return gs_slice(out, len);
 }

@@ -217,7 +217,7 @@ oracle_on_forgotten(struct world *w, struct host *h, const struct gossip_event *
         return;
     }
     b = &h->beliefs[subject];
-    if (b->state == GOSSIP_ALIVE || b->state == GOSSIP_SUSPECT || b->state != e->former)
+    if (gossip_is_live(b->state) || b->state != e->former)
         oracle_fail(w, ORACLE_TOLD, "%s removed %s, whose last reported state was %s, not %s",
                     h->name, w->hosts[subject].name, gossip_state_name(b->state),
                     gossip_state_name(e->former));

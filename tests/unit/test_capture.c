@@ -289,6 +289,27 @@ expect_guard(const char *instance, const char *const listeners[3], struct guard_
     *last = found;
 }
 
+/* setup.c searches them by port, to notice a new listener that may be sshd's. */
+static void
+guarded_addresses_are_sorted_by_port(void **state)
+{
+    const struct gs_addr instances[] = { addr("10.0.0.1:9090"), addr("10.0.0.2:2222") };
+    struct guard_set last = { { NULL } }, found = { { NULL } };
+    struct guard_host h = { .is_unknown = false };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(instances); i++) {
+        *GS_VEC_PUSH(&h.listeners) = (struct guard_listener){ instances[i], .uid = 1 };
+        *GS_VEC_PUSH(&h.addresses) = instances[i];
+    }
+    for (size_t i = 0; i < GS_COUNT(instances); i++)
+        guard_find(&h, &instances[i], &last, &found);
+    assert_int_equal(found.addresses.count, 2);
+    assert_int_equal(found.addresses.items[0].port, 2222);
+    gs_free(found.addresses.items);
+    guard_host_fini(&h);
+}
+
 static void
 the_guard_covers_only_the_addresses_of_the_instance(void **state)
 {
@@ -394,6 +415,7 @@ main(void)
         cmocka_unit_test(no_line_is_too_long_for_musl),
         cmocka_unit_test(the_file_is_replaced_and_never_while_another_program_writes_it),
         cmocka_unit_test(addresses_never_move_and_are_reused_last),
+        cmocka_unit_test(guarded_addresses_are_sorted_by_port),
         cmocka_unit_test(the_guard_covers_only_the_addresses_of_the_instance),
         cmocka_unit_test(the_ports_of_sshd_are_found),
         cmocka_unit_test(keep_alive_comes_before_nat_forgets_and_a_vanished_node_times_out),

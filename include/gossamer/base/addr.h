@@ -33,6 +33,10 @@ bool gs_addr_in_range(const struct gs_addr *a, const struct gs_addr *range, uint
 const char *gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]);    /* returns out */
 const char *gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /* no port */
 bool gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b);
+/* As for qsort(): by family, then by IP address. gs_addr_cmp() also compares the ports. */
+int gs_addr_cmp_ip(const struct gs_addr *a, const struct gs_addr *b);
+int gs_addr_cmp(const struct gs_addr *a, const struct gs_addr *b);
+int gs_addr_cmp_port_first(const struct gs_addr *a, const struct gs_addr *b);
 bool gs_addr_is_any(const struct gs_addr *a); /* 0.0.0.0 or ::, whatever the port */
 bool gs_addr_is_loopback(const struct gs_addr *a);
 /* Link-local, or another address at which a cloud serves the credentials of a machine. */

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <stdint.h>
+#include <time.h>
 
 uint64_t gs_clock_ns(void);      /* monotonic */
 uint64_t gs_clock_wall_ns(void); /* since 1970; may jump */
@@ -10,4 +11,17 @@ static inline uint64_t
 gs_clock_wall_ms(void)
 {
     return gs_clock_wall_ns() / 1000000;
+}
+
+#define GS_TIME_TEXT 32
+
+/* "2026-01-31T23:59:00Z" (RFC 3339). Returns out. */
+static inline const char *
+gs_time_text(uint64_t wall_ms, char out[static GS_TIME_TEXT])
+{
+    struct tm tm = { 0 };
+
+    (void)gmtime_r(&(time_t){ (time_t)(wall_ms / 1000) }, &tm);
+    (void)strftime(out, GS_TIME_TEXT, "%Y-%m-%dT%H:%M:%SZ", &tm);
+    return out;
 }

@@ -104,12 +104,6 @@ peer_has_closed(int fd)
     return false;
 }
 
-static bool
-same_host(const struct gs_addr *a, const struct gs_addr *b)
-{
-    return a->family == b->family && memcmp(a->ip, b->ip, sizeof(a->ip)) == 0;
-}
-
 /* The index of the device that has this address; 0: it is not an address of this host.
  * Binding to the address would be simpler, but succeeds for all with net.ipv4.ip_nonlocal_bind. */
 static unsigned
@@ -123,7 +117,7 @@ device_of(const struct gs_addr *a)
         return 0;
     for (const struct ifaddrs *i = list; i && device == 0; i = i->ifa_next) {
         if (i->ifa_addr && gs_addr_from_sockaddr(&own, i->ifa_addr) == GS_E_OK &&
-            same_host(&own, a))
+            gs_addr_cmp_ip(&own, a) == 0)
             device = if_nametoindex(i->ifa_name);
     }
     freeifaddrs(list);
@@ -136,7 +130,8 @@ peer_is_here(int fd)
     struct gs_addr here, there;
 
     return addresses_of(fd, &here, &there) &&
-           (gs_addr_is_loopback(&there) || same_host(&here, &there) || device_of(&there) > 0);
+           (gs_addr_is_loopback(&there) || gs_addr_cmp_ip(&here, &there) == 0 ||
+            device_of(&there) > 0);
 }
 
 /* Without such a connection, the kernel finds a listener that has the client's port. */

@@ -6,18 +6,10 @@
 #include <gossamer/base/alloc.h>
 
 static int
-compare_ips(const struct gs_addr *a, const struct gs_addr *b)
-{
-    if (a->family != b->family)
-        return a->family - b->family;
-    return memcmp(a->ip, b->ip, a->family == 4 ? 4 : sizeof(a->ip));
-}
-
-static int
 compare_addresses(const void *a, const void *b)
 {
     const struct cluster_address *x = a, *y = b;
-    int order = compare_ips(&x->ip, &y->ip);
+    int order = gs_addr_cmp_ip(&x->ip, &y->ip);
 
     return order != 0 ? order : (x->host == NULL) - (y->host == NULL);
 }
@@ -73,9 +65,9 @@ cluster_unref(struct cluster_table *t)
 static const struct cluster_address *
 find(const struct cluster_table *t, const struct gs_addr *a)
 {
-    size_t at = GS_VEC_LOWER_BOUND(&t->addresses, e, compare_ips(&e->ip, a) < 0);
+    size_t at = GS_VEC_LOWER_BOUND(&t->addresses, e, gs_addr_cmp_ip(&e->ip, a) < 0);
 
-    return at < t->addresses.count && compare_ips(&t->addresses.items[at].ip, a) == 0
+    return at < t->addresses.count && gs_addr_cmp_ip(&t->addresses.items[at].ip, a) == 0
                ? &t->addresses.items[at]
                : NULL;
 }

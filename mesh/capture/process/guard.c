@@ -116,19 +116,11 @@ guard_is_here(const struct guard_host *h, const struct gs_addr *instance)
 
 /* ---- the addresses of an instance ---- */
 
-static bool
-is_before(const struct gs_addr *a, const struct gs_addr *b)
-{
-    if (a->port != b->port)
-        return a->port < b->port;
-    return a->family != b->family ? a->family < b->family : memcmp(a->ip, b->ip, sizeof(a->ip)) < 0;
-}
-
 /* Other hosts cannot reach a loopback address anyway. */
 static void
 add(struct guard_addresses *all, const struct gs_addr *a)
 {
-    size_t at = GS_VEC_LOWER_BOUND(all, item, is_before(item, a));
+    size_t at = GS_VEC_LOWER_BOUND(all, item, gs_addr_cmp_port_first(item, a) < 0);
 
     if (!gs_addr_is_loopback(a) && (at == all->count || !gs_addr_eq(&all->items[at], a)))
         *GS_VEC_INSERT(all, at) = *a;

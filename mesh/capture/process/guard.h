@@ -22,7 +22,7 @@ struct guard_host {                          /* what this machine has now; zeroe
     bool is_unknown;                         /* the listeners could not be read */
 };
 
-struct guard_addresses { /* sorted, and each once; 0.0.0.0 and [::] stand for all of the family */
+struct guard_addresses { /* by port, and each once; 0.0.0.0 and [::] stand for all of the family */
     struct gs_addr *items;
     size_t count, cap;
 };

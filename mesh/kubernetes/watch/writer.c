@@ -6,7 +6,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
@@ -31,12 +30,6 @@
     "exportTo: [\".\"], or sourceNamespace in a RateLimit. If not, add its namespace to "          \
     "kubernetes.trusted_namespaces."
 
-static bool
-is_live(const struct roster_node *n)
-{
-    return n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT;
-}
-
 /* 0: this node is the writer. */
 static unsigned
 rank_of(const struct kube *k)
@@ -46,7 +39,7 @@ rank_of(const struct kube *k)
 
     for (size_t at = 0; rank < WRITERS && roster_next(k->node->peers.members, &at, &n) &&
                         memcmp(&n->id, &k->node->id, sizeof(n->id)) < 0;)
-        rank += is_live(n) && view_find(&k->view, KUBE_NODE, "", n->name);
+        rank += gossip_is_live(n->state) && view_find(&k->view, KUBE_NODE, "", n->name);
     return rank;
 }
 
@@ -235,9 +228,7 @@ struct subject { /* of an Event */
 static void
 write_event(struct json_out *j, const struct kube *k, const struct subject *p, struct event e)
 {
-    time_t now = (time_t)(gs_clock_wall_ms() / 1000);
     char text[1200];
-    struct tm t;
 
     json_obj(j);
     json_key(j, "metadata");
@@ -262,8 +253,7 @@ write_event(struct json_out *j, const struct kube *k, const struct subject *p, s
     json_kstr(j, "reason", e.reason);
     (void)snprintf(text, sizeof(text), "%s. %s", e.why, e.effect);
     json_kstr(j, "message", text);
-    (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&now, &t));
-    json_kstr(j, "firstTimestamp", text);
+    json_kstr(j, "firstTimestamp", gs_time_text(gs_clock_wall_ms(), text));
     json_kstr(j, "lastTimestamp", text);
     json_ku64(j, "count", 1);
     json_obj_end(j);
@@ -354,7 +344,7 @@ forget_member(struct kube *k, struct gs_slice name, bool is_writer)
         if (!gs_slice_eq(n->name, name))
             continue;
         found = true;
-        if (is_live(n) || !is_writer)
+        if (gossip_is_live(n->state) || !is_writer)
             continue;
         LOG_INFO("kubernetes.node_deleted", "node=%.*s", GS_SLICE_FMT(name));
         c = gs_alloc(sizeof(*c));

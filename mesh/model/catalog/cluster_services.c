@@ -11,7 +11,7 @@ static int
 compare_instances(const void *left, const void *right)
 {
     const struct endpoints_instance *a = left, *b = right;
-    int order = endpoints_compare(&a->addr, &b->addr);
+    int order = gs_addr_cmp(&a->addr, &b->addr);
 
     return order != 0 ? order : (int)a->tier - (int)b->tier;
 }

@@ -158,7 +158,7 @@ model_take_lookup(struct model *m, struct gs_addr *known, uint32_t *count)
 static int
 compare_addrs(const void *a, const void *b)
 {
-    return endpoints_compare(a, b);
+    return gs_addr_cmp(a, b);
 }
 
 /* Only the first family is used, because many machines cannot reach both. */

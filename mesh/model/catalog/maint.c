@@ -9,9 +9,9 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/host.h"
@@ -243,14 +243,10 @@ maint_target_text(const struct maint_entry *e, struct gs_arena *a)
 static const char *
 time_text(const struct gs_version *v, struct gs_arena *a)
 {
-    time_t seconds = (time_t)(gs_hlc_ms(v->hlc) / 1000);
-    char text[32];
-    struct tm tm;
+    char text[GS_TIME_TEXT];
 
-    if (v->generation == 0 || !gmtime_r(&seconds, &tm) ||
-        strftime(text, sizeof(text), " of %Y-%m-%dT%H:%M:%SZ", &tm) == 0)
-        return "";
-    return gs_arena_strdup(a, gs_slice_str(text));
+    return v->generation == 0 ? ""
+                              : gs_arena_printf(a, " of %s", gs_time_text(gs_hlc_ms(v->hlc), text));
 }
 
 const char *

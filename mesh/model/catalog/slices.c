@@ -57,7 +57,7 @@ find_listed(struct catalog_offer *listed, const struct catalog_owner *owner,
         struct catalog_instance *items;
         size_t count;
     } all = { listed->instances, listed->count };
-    size_t at = GS_VEC_LOWER_BOUND(&all, i, endpoints_compare(&i->addr, addr) < 0);
+    size_t at = GS_VEC_LOWER_BOUND(&all, i, gs_addr_cmp(&i->addr, addr) < 0);
     struct catalog_instance *i = &listed->instances[at];
 
     if (at == listed->count || !gs_addr_eq(&i->addr, addr))

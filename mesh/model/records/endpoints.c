@@ -88,22 +88,12 @@ endpoints_account(struct gs_slice name)
     return (uint32_t)gs_hash(name.ptr, name.len, 0) | 1;
 }
 
-int
-endpoints_compare(const struct gs_addr *a, const struct gs_addr *b)
-{
-    int order = (int)a->family - (int)b->family;
-
-    if (order == 0)
-        order = memcmp(a->ip, b->ip, sizeof(a->ip));
-    return order != 0 ? order : (int)a->port - (int)b->port;
-}
-
 static int
 compare_instances(const void *a, const void *b)
 {
     const struct endpoints_instance *x = a, *y = b;
 
-    return endpoints_compare(&x->addr, &y->addr);
+    return gs_addr_cmp(&x->addr, &y->addr);
 }
 
 static int
@@ -200,7 +190,7 @@ check_port(const struct endpoints *e, struct gs_why *why)
         GS_ASSERT(e->instances[i].tier != TIER_LOST);
         if (!is_address(&e->instances[i].addr))
             return gs_refuse(why, GS_E_INVALID, "an instance has no address to connect to");
-        if (i > 0 && endpoints_compare(&e->instances[i - 1].addr, &e->instances[i].addr) >= 0)
+        if (i > 0 && gs_addr_cmp(&e->instances[i - 1].addr, &e->instances[i].addr) >= 0)
             return gs_refuse(why, GS_E_INVALID,
                              "instances are not sorted, or an address appears twice");
         failed = check_labels(&e->instances[i], why);

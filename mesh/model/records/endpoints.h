@@ -43,7 +43,6 @@ gs_err endpoints_record_parse(struct gs_slice key, struct endpoints_key *out, st
     GS_MUST_CHECK;
 
 uint32_t endpoints_account(struct gs_slice name); /* a hash, never 0; only for diagnosis */
-int endpoints_compare(const struct gs_addr *a, const struct gs_addr *b); /* as for qsort() */
 bool endpoints_same_labels(const struct endpoints *a, const struct endpoints *b); /* in order */
 /* Sorts instances by address and labels by name. */
 void endpoints_sort(struct endpoints *e);

@@ -1,8 +1,8 @@
 /* export.c - writes an object as a manifest, with the metadata that a server adds. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 
+#include <gossamer/base/clock.h>
 #include <gossamer/base/scalar.h>
 
 #include "mesh/model/records/kinds.h"
@@ -10,12 +10,9 @@
 static void
 write_time(struct json_out *j, const char *key, uint64_t ms)
 {
-    time_t seconds = (time_t)(ms / 1000);
-    char text[32];
-    struct tm tm;
+    char text[GS_TIME_TEXT];
 
-    if (gmtime_r(&seconds, &tm) && strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", &tm) > 0)
-        json_kstr(j, key, text);
+    json_kstr(j, key, gs_time_text(ms, text));
 }
 
 static void
