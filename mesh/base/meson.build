@@ -3,6 +3,7 @@ base_sources = files(
     'addr.c',
     'alloc.c',
     'arena.c',
+    'base64.c',
     'blocks.c',
     'buf.c',
     'cache.c',

@@ -1,5 +1,7 @@
 /* config_corporate.c - reads https_proxy, http_proxy and no_proxy. A value may hold a password, so
  * no finding repeats it. */
+#include <gossamer/base/base64.h>
+
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"
 
@@ -8,18 +10,9 @@
 static const char *
 basic_authorization(struct gs_slice user, struct gs_arena *arena)
 {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char *out = gs_arena_zalloc(arena, sizeof("Basic ") + (user.len + 2) / 3 * 4);
-    char *at = stpcpy(out, "Basic ");
+    char *out = gs_arena_bytes(arena, strlen("Basic ") + BASE64_TEXT(user.len));
 
-    for (size_t i = 0; i < user.len; i += 3) {
-        uint32_t bits = 0;
-
-        for (size_t k = i; k < i + 3; k++)
-            bits = bits << 8 | (k < user.len ? (uint8_t)user.ptr[k] : 0u);
-        for (size_t k = 0; k < 4; k++)
-            *at++ = i + k <= user.len ? digits[bits >> (18 - 6 * k) & 63] : '=';
-    }
+    (void)base64_encode(user, BASE64_STANDARD, stpcpy(out, "Basic "));
     return out;
 }
 

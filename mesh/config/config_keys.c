@@ -4,67 +4,34 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/base64.h>
 #include <gossamer/base/file.h>
 #include <gossamer/limits.h>
 
 #include "mesh/config/codes.h"
 
-#define KEY_TEXT_BYTES 44 /* base64 of 32 bytes, with its one `=` */
-
-static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+_Static_assert(CONFIG_KEY_TEXT == BASE64_TEXT(CONFIG_KEY_BYTES), "a key in base64, and a NUL");
 
 void
 config_key_text(const uint8_t key[CONFIG_KEY_BYTES], char out[CONFIG_KEY_TEXT])
 {
-    uint32_t bits = 0;
-    unsigned have = 0;
-    size_t wrote = 0;
-
-    _Static_assert(CONFIG_KEY_TEXT == KEY_TEXT_BYTES + 1, "NUL behind");
-    for (size_t i = 0; i < CONFIG_KEY_BYTES; i++) {
-        bits = bits << 8 | key[i];
-        for (have += 8; have >= 6; have -= 6)
-            out[wrote++] = digits[bits >> (have - 6) & 63];
-    }
-    out[wrote++] = digits[bits << (6 - have) & 63];
-    out[wrote++] = '=';
-    out[wrote] = '\0';
-    GS_ASSERT(wrote == KEY_TEXT_BYTES);
+    (void)base64_encode(gs_slice(key, CONFIG_KEY_BYTES), BASE64_STANDARD, out);
 }
 
-static int
-sextet(char c)
-{
-    const char *at = c ? strchr(digits, c) : NULL;
-
-    return at ? (int)(at - digits) : -1;
-}
-
-/* RFC 4648, section 4. Strict: unused bits at the end must be 0. */
+/* Accepts only the text that config_key_text() writes, so unused bits at the end must be 0. */
 static bool
 decode_key(struct gs_slice text, uint8_t out[CONFIG_KEY_BYTES])
 {
-    uint32_t bits = 0;
-    unsigned have = 0;
-    size_t wrote = 0;
+    char again[CONFIG_KEY_TEXT];
+    bool is_exact;
 
-    if (text.len != KEY_TEXT_BYTES || text.ptr[KEY_TEXT_BYTES - 1] != '=')
+    if (base64_decode(text, BASE64_STANDARD, NULL) != CONFIG_KEY_BYTES)
         return false;
-    for (size_t i = 0; i < KEY_TEXT_BYTES - 1; i++) {
-        int v = sextet(text.ptr[i]);
-
-        if (v < 0)
-            return false;
-        bits = (bits << 6 | (uint32_t)v) & 0xffff;
-        have += 6;
-        if (have >= 8) {
-            have -= 8;
-            GS_ASSERT(wrote < CONFIG_KEY_BYTES);
-            out[wrote++] = (uint8_t)(bits >> have);
-        }
-    }
-    GS_ASSERT(wrote == CONFIG_KEY_BYTES);
-    return (bits & ((1u << have) - 1)) == 0;
+    (void)base64_decode(text, BASE64_STANDARD, out);
+    config_key_text(out, again);
+    is_exact = gs_slice_eq(text, gs_slice_str(again));
+    explicit_bzero(again, sizeof(again));
+    return is_exact;
 }
 
 static bool

@@ -5,14 +5,13 @@
 #include <stdlib.h>
 
 #include <gossamer/limits.h>
+#include <gossamer/base/base64.h>
 #include <gossamer/base/cursor.h>
 
 #include "mesh/peers/confirm.h"
 
 #define ITEM_BYTES 23
 #define KEY_SEED UINT64_C(0x676f7373616d6572) /* must be the same on all nodes */
-
-static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 uint64_t
 confirm_key(struct gs_slice key)
@@ -67,26 +66,10 @@ confirm_content(struct gs_slice key, uint32_t tag, struct gs_slice value, uint8_
 
 /* ---- writing ---- */
 
-static void
-put_base64(struct gs_buf *out, const uint8_t *bytes, size_t len)
-{
-    for (size_t i = 0; i < len; i += 3) {
-        uint32_t v = (uint32_t)bytes[i] << 16;
-        size_t n = len - i < 3 ? len - i : 3;
-        char text[4];
-
-        v |= n > 1 ? (uint32_t)bytes[i + 1] << 8 : 0;
-        v |= n > 2 ? bytes[i + 2] : 0;
-        for (int k = 0; k < 4; k++)
-            text[k] = digits[v >> (18 - 6 * k) & 63];
-        (void)gs_buf_put(out, text, n + 1);
-    }
-}
-
 void
 confirm_list_put(struct gs_buf *out, const struct confirm_item *items, size_t count)
 {
-    char bytes[APPLY_OBJECTS_MAX * ITEM_BYTES];
+    char bytes[APPLY_OBJECTS_MAX * ITEM_BYTES], text[BASE64_TEXT(sizeof(bytes))];
     char *at = bytes;
 
     GS_ASSERT(count <= APPLY_OBJECTS_MAX);
@@ -97,34 +80,11 @@ confirm_list_put(struct gs_buf *out, const struct confirm_item *items, size_t co
         at = gs_put_be(at, items[i].writer, 2);
         at = gs_put_be(at, items[i].flags, 1);
     }
-    put_base64(out, (const uint8_t *)bytes, (size_t)(at - bytes));
+    (void)gs_buf_put_slice(out,
+                           base64_encode(gs_slice(bytes, (size_t)(at - bytes)), BASE64_URL, text));
 }
 
 /* ---- reading ---- */
-
-static gs_err
-read_base64(struct gs_slice text, uint8_t *out, size_t max, size_t *len)
-{
-    uint32_t v = 0;
-    unsigned bits = 0;
-
-    *len = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        const char *digit = text.ptr[i] ? strchr(digits, text.ptr[i]) : NULL;
-
-        if (!digit)
-            return GS_E_MALFORMED;
-        v = v << 6 | (uint32_t)(digit - digits);
-        bits += 6;
-        if (bits < 8)
-            continue;
-        bits -= 8;
-        if (*len == max)
-            return GS_E_LIMIT;
-        out[(*len)++] = (uint8_t)(v >> bits);
-    }
-    return (v & ((1u << bits) - 1)) == 0 && bits < 6 ? GS_E_OK : GS_E_MALFORMED;
-}
 
 static int
 compare(const void *a, const void *b)
@@ -138,14 +98,13 @@ gs_err
 confirm_list_read(struct gs_slice text, struct confirm_item *items, size_t *count)
 {
     uint8_t bytes[APPLY_OBJECTS_MAX * ITEM_BYTES];
-    size_t len;
-    gs_err e = read_base64(text, bytes, sizeof(bytes), &len);
+    ptrdiff_t len = base64_decode(text, BASE64_URL, NULL);
 
-    if (e != GS_E_OK)
-        return e;
-    if (len == 0 || len % ITEM_BYTES != 0)
+    if (len > (ptrdiff_t)sizeof(bytes))
+        return GS_E_LIMIT;
+    if (len <= 0 || len % ITEM_BYTES != 0)
         return GS_E_MALFORMED;
-    *count = len / ITEM_BYTES;
+    *count = (size_t)base64_decode(text, BASE64_URL, bytes) / ITEM_BYTES;
     for (size_t i = 0; i < *count; i++) {
         struct cursor c = { gs_slice(bytes + i * ITEM_BYTES, ITEM_BYTES) };
 

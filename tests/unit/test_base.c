@@ -5,6 +5,7 @@
 
 #include <gossamer/base/addr.h>
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/base64.h>
 #include <gossamer/base/err.h>
 #include <gossamer/base/fsm.h>
 #include <gossamer/base/hist.h>
@@ -317,6 +318,30 @@ vec_keeps_a_sorted_array(void **state)
     gs_free(v.items);
 }
 
+/* RFC 4648, section 10. */
+static void
+test_base64(void **state)
+{
+    static const char *const texts[] = { "",         "Zg==",     "Zm8=",    "Zm9v",
+                                         "Zm9vYg==", "Zm9vYmE=", "Zm9vYmFy" };
+    char text[BASE64_TEXT(6)], bytes[6];
+
+    (void)state;
+    for (size_t len = 0; len < GS_COUNT(texts); len++) {
+        assert_string_equal(base64_encode(gs_slice("foobar", len), BASE64_STANDARD, text).ptr,
+                            texts[len]);
+        assert_int_equal(base64_decode(gs_slice_str(texts[len]), BASE64_STANDARD, bytes), len);
+        assert_true(gs_slice_eq(gs_slice(bytes, len), gs_slice("foobar", len)));
+    }
+    assert_string_equal(base64_encode(GS_SLICE("\xfb\xff"), BASE64_URL, text).ptr, "-_8");
+    assert_int_equal(base64_decode(GS_SLICE("-_8"), BASE64_URL, NULL), 2);
+    assert_int_equal(base64_decode(GS_SLICE("-_9"), BASE64_URL, NULL), -1); /* an unused bit */
+    assert_int_equal(base64_decode(GS_SLICE("-_8="), BASE64_URL, NULL), -1);
+    assert_int_equal(base64_decode(GS_SLICE("-_8="), BASE64_STANDARD, NULL), -1);
+    assert_int_equal(base64_decode(GS_SLICE("Zg"), BASE64_STANDARD, NULL), -1);
+    assert_int_equal(base64_decode(GS_SLICE("Z==="), BASE64_STANDARD, NULL), -1);
+}
+
 int
 main(void)
 {
@@ -328,6 +353,7 @@ main(void)
         cmocka_unit_test(test_rng_reference),
         cmocka_unit_test(test_addr_text),
         cmocka_unit_test(test_addr_sockaddr),
+        cmocka_unit_test(test_base64),
         cmocka_unit_test(test_list),
         cmocka_unit_test(test_hist_buckets),
         cmocka_unit_test(test_hist_quantiles),

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/base64.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/log.h>
@@ -14,7 +15,6 @@
 #include "mesh/host/keys.h"
 #include "mesh/identity/identity.h"
 #include "mesh/kubernetes/watch/parts.h"
-#include "mesh/model/records/texts.h"
 
 #define FIELD "mesh.key"
 #define UPDATE_AGAIN_MS 5000
@@ -34,7 +34,7 @@ static void
 read_keys(struct kube_secret *s, struct gs_slice encoded)
 {
     char *text = gs_alloc(encoded.len + 1);
-    ptrdiff_t len = texts_base64(encoded, text);
+    ptrdiff_t len = base64_decode(encoded, BASE64_STANDARD, text);
     struct config_keys keys = { NULL };
     struct gs_problems problems;
 

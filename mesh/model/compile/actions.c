@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include <gossamer/base/base64.h>
 #include <gossamer/base/buf.h>
 
 #include "mesh/model/records/texts.h"
@@ -168,7 +169,7 @@ build_body(struct gs_arena *a, const struct vs_body *from)
     if (from->base64.text.len == 0)
         return gs_arena_copy(a, from->string.text);
     bytes = gs_arena_bytes(a, from->base64.text.len);
-    return gs_slice(bytes, (size_t)texts_base64(from->base64.text, bytes));
+    return gs_slice(bytes, (size_t)base64_decode(from->base64.text, BASE64_STANDARD, bytes));
 }
 
 static void

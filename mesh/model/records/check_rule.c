@@ -2,6 +2,8 @@
  * refuses what Istio refuses. Texts that become a part of a message must not be able to end a line
  * of it. */
 #include "mesh/model/records/checks.h"
+
+#include <gossamer/base/base64.h>
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/texts.h"
 
@@ -211,7 +213,7 @@ check_body(struct reader *r, const struct vs_body *b)
     if (b->string.place.given && b->base64.place.given)
         (void)reader_error(r, "body", CODE_POLICY_VALUE, b->place,
                            "string and bytes exclude each other");
-    if (b->base64.place.given && texts_base64(b->base64.text, NULL) <= 0)
+    if (b->base64.place.given && base64_decode(b->base64.text, BASE64_STANDARD, NULL) <= 0)
         (void)reader_error(r, "body.bytes", CODE_POLICY_VALUE, b->base64.place, "must be base64");
 }
 

@@ -1,4 +1,4 @@
-/* texts.c - variables in header values, base64, and the names of gRPC statuses. */
+/* texts.c - variables in header values, and the names of gRPC statuses. */
 #include "mesh/model/records/texts.h"
 
 /* "REQ(x-user)" */
@@ -46,35 +46,6 @@ texts_value_part(struct gs_slice *rest, struct value_part *out)
     out->text = gs_slice(rest->ptr + 1, at == 0 ? 1 : (size_t)at); /* "%%" is a percent sign */
     *rest = gs_slice_from(*rest, (size_t)at + 2);
     return at == 0 ? GS_E_OK : read_variable(out);
-}
-
-ptrdiff_t
-texts_base64(struct gs_slice text, char *out)
-{
-    const struct gs_slice digits =
-        GS_SLICE("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
-    unsigned bits = 0, count = 0;
-    ptrdiff_t len = 0;
-
-    if (text.len % 4 != 0)
-        return -1;
-    for (int i = 0; i < 2 && gs_slice_ends(text, GS_SLICE("=")); i++)
-        text.len--;
-    for (size_t i = 0; i < text.len; i++) {
-        ptrdiff_t digit = gs_slice_find(digits, text.ptr[i]);
-
-        if (digit < 0)
-            return -1;
-        bits = (bits & 0xff) << 6 | (unsigned)digit;
-        count += 6;
-        if (count < 8)
-            continue;
-        count -= 8;
-        if (out)
-            out[len] = (char)(bits >> count);
-        len++;
-    }
-    return len;
 }
 
 int

@@ -8,6 +8,4 @@
  * returns   GS_E_INVALID: a single percent sign; GS_E_UNSUPPORTED: out->text is another variable
  * source    Envoy's command operators */
 gs_err texts_value_part(struct gs_slice *rest, struct value_part *out) GS_MUST_CHECK;
-/* RFC 4648 4. out: room for text.len bytes, or NULL. Returns the length; -1: not valid. */
-ptrdiff_t texts_base64(struct gs_slice text, char *out);
 int texts_grpc_status(struct gs_slice name); /* 14 for "UNAVAILABLE"; -1: unknown */
