@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include <gossamer/base/clock.h>
+#include <gossamer/base/descriptor.h>
 #include <gossamer/base/slice.h>
 
 #define NOTIFY_BYTES_MAX 1024
@@ -53,17 +54,7 @@ static void
 send_text(const struct notify *n, char *text, int stored)
 {
     struct sockaddr_un to = { .sun_family = AF_UNIX };
-    union {
-        struct cmsghdr header;
-        char room[CMSG_SPACE(sizeof(int))];
-    } rights = { .room = "" };
-    struct msghdr m = { .msg_name = &to,
-                        .msg_namelen =
-                            (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(n->socket)),
-                        .msg_iov = &(struct iovec){ text, strlen(text) },
-                        .msg_iovlen = 1,
-                        .msg_control = &rights,
-                        .msg_controllen = stored >= 0 ? sizeof(rights) : 0 };
+    socklen_t len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(n->socket));
     int fd = n->socket[0] ? socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
 
     if (fd < 0)
@@ -71,11 +62,10 @@ send_text(const struct notify *n, char *text, int stored)
     memcpy(to.sun_path, n->socket, strlen(n->socket));
     if (n->socket[0] == '@')
         to.sun_path[0] = '\0';
-    rights.header = (struct cmsghdr){ CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS };
-    memcpy(rights.room + CMSG_LEN(0), &stored, sizeof(int));
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &(struct timeval){ .tv_sec = 1 },
                      sizeof(struct timeval));
-    (void)!sendmsg(fd, &m, MSG_NOSIGNAL);
+    if (connect(fd, (struct sockaddr *)&to, len) == 0)
+        (void)gs_send_with_fd(fd, gs_slice_str(text), stored, 0);
     close(fd);
 }
 

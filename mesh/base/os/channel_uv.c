@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/descriptor.h>
 
 #include "mesh/base/os/loop_uv.h"
 
@@ -19,11 +20,6 @@ struct frame {
     size_t done, len;
     int fd;
     char bytes[]; /* begin with the header */
-};
-
-union rights {
-    struct cmsghdr header;
-    char room[CMSG_SPACE(sizeof(int))];
 };
 
 struct gs_channel {
@@ -70,28 +66,13 @@ static void on_poll(uv_poll_t *p, int status, int events);
 
 /* ---- output ---- */
 
-static ssize_t
-write_some(int socket, struct frame *f)
-{
-    struct iovec iov = { f->bytes + f->done, f->len - f->done };
-    struct msghdr m = { .msg_iov = &iov, .msg_iovlen = 1 };
-    union rights rights = { .room = "" };
-
-    if (f->fd >= 0) {
-        rights.header = (struct cmsghdr){ CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS };
-        memcpy(rights.room + CMSG_LEN(0), &f->fd, sizeof(int));
-        m.msg_control = &rights;
-        m.msg_controllen = sizeof(rights);
-    }
-    return sendmsg(socket, &m, MSG_NOSIGNAL);
-}
-
 static void
 flush(struct gs_channel *c)
 {
     while (!gs_list_empty(&c->output)) {
         struct frame *f = GS_LIST_ENTRY(c->output.next, struct frame, link);
-        ssize_t n = write_some(c->fd, f);
+        ssize_t n =
+            gs_send_with_fd(c->fd, gs_slice(f->bytes + f->done, f->len - f->done), f->fd, 0);
 
         if (n < 0 && errno == EAGAIN)
             break;
@@ -126,22 +107,6 @@ gs_channel_send(struct gs_channel *c, const struct gs_message *m)
 }
 
 /* ---- input ---- */
-
-static ssize_t
-read_some(int socket, struct frame *f)
-{
-    struct iovec iov = { f->bytes + f->done, f->len - f->done };
-    union rights rights;
-    struct msghdr m = { .msg_iov = &iov,
-                        .msg_iovlen = 1,
-                        .msg_control = &rights,
-                        .msg_controllen = f->fd < 0 ? CMSG_LEN(sizeof(int)) : 0 };
-    ssize_t n = recvmsg(socket, &m, MSG_CMSG_CLOEXEC);
-
-    if (n > 0 && m.msg_controllen >= CMSG_LEN(sizeof(int)) && rights.header.cmsg_type == SCM_RIGHTS)
-        memcpy(&f->fd, rights.room + CMSG_LEN(0), sizeof(int));
-    return n;
-}
 
 /* The header or the whole message has arrived. False: the header is invalid. */
 static bool
@@ -180,7 +145,8 @@ on_poll(uv_poll_t *p, int status, int events)
     gs_loop_clock(c->loop);
     flush(c);
     for (int i = 0; i < READS_PER_TURN && c->fd >= 0; i++) {
-        ssize_t n = read_some(c->fd, c->input);
+        ssize_t n = gs_receive_with_fd(c->fd, c->input->bytes + c->input->done,
+                                       c->input->len - c->input->done, &c->input->fd);
 
         if (n < 0 && errno == EAGAIN)
             return;

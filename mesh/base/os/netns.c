@@ -5,14 +5,10 @@
 #include <pthread.h>
 #include <unistd.h>
 
+#include <gossamer/base/descriptor.h>
 #include <gossamer/base/pulse.h>
 
 #define TIMEOUT_S 1 /* the parent needs microseconds, unless its container is throttled */
-
-union rights {
-    struct cmsghdr header;
-    char room[CMSG_SPACE(sizeof(int))];
-};
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* held for a round trip */
 static int parent = -1;
@@ -21,38 +17,18 @@ static uint64_t serial;
 bool
 gs_netns_send(int socket, const struct gs_netns_request *r, int fd)
 {
-    struct gs_netns_request copy = *r;
-    struct iovec iov = { &copy, sizeof(copy) };
-    struct msghdr m = { .msg_iov = &iov, .msg_iovlen = 1 };
-    union rights rights = { .room = "" };
-
-    if (fd >= 0) {
-        rights.header = (struct cmsghdr){ CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS };
-        memcpy(rights.room + CMSG_LEN(0), &fd, sizeof(int));
-        m.msg_control = &rights;
-        m.msg_controllen = sizeof(rights);
-    }
-    return sendmsg(socket, &m, MSG_NOSIGNAL | MSG_DONTWAIT) > 0;
+    return gs_send_with_fd(socket, gs_slice(r, sizeof(*r)), fd, MSG_DONTWAIT) > 0;
 }
 
 bool
 gs_netns_receive(int socket, struct gs_netns_request *r, int *fd)
 {
-    struct iovec iov = { r, sizeof(*r) };
-    union rights rights;
-    struct msghdr m = { .msg_iov = &iov,
-                        .msg_iovlen = 1,
-                        .msg_control = &rights,
-                        .msg_controllen = CMSG_LEN(sizeof(int)) };
     ssize_t n;
 
     *r = (struct gs_netns_request){ 0 };
     *fd = -1;
-    while ((n = recvmsg(socket, &m, MSG_CMSG_CLOEXEC)) < 0 && errno == EINTR)
+    while ((n = gs_receive_with_fd(socket, r, sizeof(*r), fd)) < 0 && errno == EINTR)
         continue;
-    if (n >= 0 && m.msg_controllen >= CMSG_LEN(sizeof(int)) &&
-        rights.header.cmsg_type == SCM_RIGHTS)
-        memcpy(fd, rights.room + CMSG_LEN(0), sizeof(int));
     if (n == 0)
         errno = EPIPE;
     return n > 0;

@@ -15,6 +15,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/channel.h>
+#include <gossamer/base/descriptor.h>
 #include <gossamer/base/json_out.h>
 
 #include "mesh/kubernetes/parent/cni.h"
@@ -89,20 +90,9 @@ send_pod(int fd, struct gs_slice uid, int netns)
         struct gs_message_header header;
         char uid[POD_UID_TEXT];
     } message = { { (uint32_t)uid.len, CONTROL_ADD } };
-    union {
-        struct cmsghdr header;
-        char room[CMSG_SPACE(sizeof(int))];
-    } rights = { .header = { CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS } };
-    struct iovec iov = { &message, sizeof(message.header) + uid.len };
 
     memcpy(message.uid, uid.ptr, uid.len);
-    memcpy(rights.room + CMSG_LEN(0), &netns, sizeof(int));
-    return sendmsg(fd,
-                   &(struct msghdr){ .msg_iov = &iov,
-                                     .msg_iovlen = 1,
-                                     .msg_control = &rights,
-                                     .msg_controllen = sizeof(rights) },
-                   MSG_NOSIGNAL) > 0;
+    return gs_send_with_fd(fd, gs_slice(&message, sizeof(message.header) + uid.len), netns, 0) > 0;
 }
 
 /* The parent writes each of these small messages at once. */
