@@ -215,10 +215,10 @@ COMPOSED = {
     ("machine", '"identity"'): [("identity", "error", "the files of the certificates cannot be used")],
     ("machine", '"state-owner"'): [("state-owner", "error", "state_dir is not safe to use")],
     ("machine", "key"): [("KEY", "error", "this user cannot write to the folder of that key, or its port is in use")],
-    ("policy", 'ask_text_or(f,"code","?")'): [("CODE", "warning", "a problem of a policy object")],
+    ("policy", 'tree_text_or(f,"code","?")'): [("CODE", "warning", "a problem of a policy object")],
     ("policy", "model_state_text(state)"): [("pending", "warning", "not used yet, so the previous version applies: …"),
                                             ("rejected", "error", "this node cannot use them, but others may: …")],
-    (None, 'ask_text_or(at,"name","?")'): [],  # the command passes on the findings of the node
+    (None, 'tree_text_or(at,"name","?")'): [],  # the command passes on the findings of the node
 }
 
 

@@ -1,6 +1,8 @@
 /* tree.c - access to a parsed document. mesh/config has the parser. */
 #include <gossamer/base/tree.h>
 
+#include <stdlib.h>
+
 #include <gossamer/base/check.h>
 
 static struct tree *
@@ -45,4 +47,41 @@ tree_is_null(const struct tree *t)
 {
     return t->kind == TREE_SCALAR && t->plain &&
            (t->text.len == 0 || gs_slice_among(t->text, "~ null Null NULL"));
+}
+
+const char *
+tree_text(const struct tree *object, const char *key)
+{
+    const struct tree *t = tree_find(object, key);
+
+    return t && t->kind == TREE_SCALAR && !tree_is_null(t) ? t->text.ptr : NULL;
+}
+
+const char *
+tree_text_or(const struct tree *object, const char *key, const char *otherwise)
+{
+    const char *text = tree_text(object, key);
+
+    return text ? text : otherwise;
+}
+
+double
+tree_number(const struct tree *object, const char *key)
+{
+    return strtod(tree_text_or(object, key, "0"), NULL);
+}
+
+bool
+tree_is(const struct tree *object, const char *key, const char *value)
+{
+    return strcmp(tree_text_or(object, key, ""), value) == 0;
+}
+
+const struct tree *
+tree_list(const struct tree *object, const char *key)
+{
+    static const struct tree empty = { .kind = TREE_SEQ };
+    const struct tree *t = tree_find(object, key);
+
+    return t && t->kind == TREE_SEQ ? t : &empty;
 }

@@ -85,7 +85,7 @@ put_problems(struct check_lines *l, const struct tree *process)
     size_t errors = l->errors;
 
     for (size_t i = 0; i < GS_COUNT(parts); i++) {
-        const char *why = ask_text(tree_find(process, "problems"), parts[i].part);
+        const char *why = tree_text(tree_find(process, "problems"), parts[i].part);
 
         if (why)
             check_put(l, "capture", parts[i].part, CHECK_ERROR, parts[i].hint, "capture: %s", why);
@@ -96,22 +96,22 @@ put_problems(struct check_lines *l, const struct tree *process)
 static void
 put_limits(struct check_lines *l, const struct tree *status)
 {
-    if (!ask_text(status, "listener"))
+    if (!tree_text(status, "listener"))
         check_put(l, "capture", "listener", CHECK_ERROR,
                   "set proxy.outbound to 127.0.0.1:4140, and reload the node",
                   "capture needs a proxy whose proxy.outbound accepts IPv4");
-    if (ask_text(status, "not_saved"))
+    if (tree_text(status, "not_saved"))
         check_put(l, "capture", "addresses", CHECK_ERROR, "df -h",
-                  "%s; until it works, new services get no names", ask_text(status, "not_saved"));
-    if (ask_number(status, "without_address") > 0)
+                  "%s; until it works, new services get no names", tree_text(status, "not_saved"));
+    if (tree_number(status, "without_address") > 0)
         check_put(l, "capture", "addresses", CHECK_ERROR,
                   "set a larger capture.range, or call them through the proxy port",
                   "%s services have no name, because all addresses are in use",
-                  ask_text(status, "without_address"));
-    if (ask_number(status, "without_guard") > 0)
+                  tree_text(status, "without_address"));
+    if (tree_number(status, "without_guard") > 0)
         check_put(l, "capture", "guard", CHECK_ERROR, "let them listen on 127.0.0.1 only",
                   "%s instances are beyond the limit of the guard, %d",
-                  ask_text(status, "without_guard"), PLAN_GUARDS_MAX);
+                  tree_text(status, "without_guard"), PLAN_GUARDS_MAX);
 }
 
 /* ---- a real connection, and a real look-up ---- */
@@ -199,11 +199,11 @@ put_names(struct check_lines *l, const struct tree *hosts)
     bool tried = false;
 
     for (size_t i = 0; i < hosts->count; i++) {
-        const struct tree *h = hosts->items[i], *names = ask_list(h, "names");
+        const struct tree *h = hosts->items[i], *names = tree_list(h, "names");
         const struct tree *out = tree_find(h, "omitted");
 
         if (!tried && names->count > 0)
-            put_lookup(l, names->items[0]->text.ptr, ask_text_or(h, "address", "?"));
+            put_lookup(l, names->items[0]->text.ptr, tree_text_or(h, "address", "?"));
         tried = tried || names->count > 0;
         for (size_t k = 0; out && out->kind == TREE_MAP && k < out->count; k++) {
             check_names_add(&omitted, "%.*s (%.*s)", GS_SLICE_FMT(out->pairs[k].key),
@@ -292,14 +292,15 @@ put_exposed(struct check_lines *l, const struct tree *instances, const struct tr
         const struct tree *in = instances->items[i];
         struct gs_addr a;
 
-        if (gs_addr_parse(&a, gs_slice_str(ask_text_or(in, "address", "")), NULL) != GS_E_OK ||
-            !find_open(&host, ask_list(process, "guarded"), &a))
+        if (gs_addr_parse(&a, gs_slice_str(tree_text_or(in, "address", "")), NULL) != GS_E_OK ||
+            !find_open(&host, tree_list(process, "guarded"), &a))
             continue;
-        check_names_add(&open, "%s at %s", ask_text_or(in, "service", "?"), gs_addr_text(&a, text));
-        if (guard_is_here(&host, &a) && !ask_is(in, "guard", "true"))
+        check_names_add(&open, "%s at %s", tree_text_or(in, "service", "?"),
+                        gs_addr_text(&a, text));
+        if (guard_is_here(&host, &a) && !tree_is(in, "guard", "true"))
             hint = "let them listen on 127.0.0.1 only, or set capture: { guard: true } and run "
                    "gossamer-capture";
-        else if (guard_is_here(&host, &a) && !ask_text(process, "pid"))
+        else if (guard_is_here(&host, &a) && !tree_text(process, "pid"))
             hint = TURN_ON;
     }
     guard_host_fini(&host);
@@ -314,20 +315,20 @@ check_capture(struct check_lines *l, const struct tree *status)
 {
     const struct tree *process = tree_find(status, "process");
 
-    put_exposed(l, ask_list(status, "instances"), process);
-    if (ask_text(process, "pid")) {
+    put_exposed(l, tree_list(status, "instances"), process);
+    if (tree_text(process, "pid")) {
         put_limits(l, status);
         put_neighbours(l);
-        if (put_problems(l, process) || !ask_text(status, "listener"))
+        if (put_problems(l, process) || !tree_text(status, "listener"))
             return;
-        if (!ask_is(process, "capturing", "true")) {
+        if (!tree_is(process, "capturing", "true")) {
             check_put(l, "capture", "process", CHECK_ERROR, "gossamer check --wait 30s",
                       "capture waits for the node to become ready");
             return;
         }
-        put_probe(l, ask_text_or(status, "range", ""));
-        put_names(l, ask_list(status, "capture"));
-    } else if (ask_is(status, "used", "true") && has_our_names()) {
+        put_probe(l, tree_text_or(status, "range", ""));
+        put_names(l, tree_list(status, "capture"));
+    } else if (tree_is(status, "used", "true") && has_our_names()) {
         check_put(l, "capture", "process", CHECK_ERROR,
                   "sudo systemctl restart gossamer-capture, or sudo gossamer capture clean",
                   HOSTS_FILE " has names of services, but no capture process keeps them working");

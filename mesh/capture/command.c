@@ -65,8 +65,8 @@ print_refused(const struct tree *all)
     for (size_t i = 0; i < all->count; i++) {
         const struct tree *r = all->items[i];
 
-        (void)printf("refused: connect() to %s.%s at %s, because %s\n", ask_text(r, "service"),
-                     ask_text(r, "namespace"), ask_text(r, "address"), ask_text(r, "why"));
+        (void)printf("refused: connect() to %s.%s at %s, because %s\n", tree_text(r, "service"),
+                     tree_text(r, "namespace"), tree_text(r, "address"), tree_text(r, "why"));
     }
 }
 
@@ -80,17 +80,17 @@ print_capture(const struct ask *a)
         { "PORTS", "ports", LIST_TEXT },
         { "NAMES", "names", LIST_ITEMS },
     };
-    const struct tree *hosts = ask_list(a->root, "capture");
+    const struct tree *hosts = tree_list(a->root, "capture");
     const struct tree *process = tree_find(a->root, "process");
-    const struct tree *rules = ask_list(process, "rules");
+    const struct tree *rules = tree_list(process, "rules");
 
-    if (!ask_text(process, "pid") && ask_is(a->root, "kubernetes", "true")) {
+    if (!tree_text(process, "pid") && tree_is(a->root, "kubernetes", "true")) {
         (void)puts("this node captures pods, which find services by the cluster's DNS\n"
                    "  hint: gossamer endpoints pods -n NAMESPACE lists the captured pods");
-        print_refused(ask_list(a->root, "refused"));
+        print_refused(tree_list(a->root, "refused"));
         return CLI_GOOD;
     }
-    if (!ask_text(process, "pid")) {
+    if (!tree_text(process, "pid")) {
         (void)puts("capture is off\n  hint: sudo systemctl enable --now gossamer-capture");
         return CLI_GOOD;
     }
@@ -102,11 +102,11 @@ print_capture(const struct ask *a)
             (void)printf("left out: %.*s, because %.*s\n", GS_SLICE_FMT(omitted->pairs[k].key),
                          GS_SLICE_FMT(omitted->pairs[k].value->text));
     }
-    print_refused(ask_list(a->root, "refused"));
+    print_refused(tree_list(a->root, "refused"));
     (void)puts("\nrules of the nftables table inet " SETUP_TABLE ":");
     for (size_t i = 0; i < rules->count; i++)
         (void)printf("  %.*s\n", GS_SLICE_FMT(rules->items[i]->text));
-    if (!ask_is(process, "capturing", "true") || tree_find(process, "problems")->count > 0)
+    if (!tree_is(process, "capturing", "true") || tree_find(process, "problems")->count > 0)
         (void)puts("\ncapture has a problem\n  hint: gossamer check");
     return CLI_GOOD;
 }

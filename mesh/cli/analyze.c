@@ -88,7 +88,7 @@ analyze_node(struct ask *a)
             (void)printf("the routing policy has no problems\n");
         if (a->format != CLI_JSON && a->format != CLI_YAML)
             (void)ask_print_findings(a->root, "notes", stdout);
-        code = ask_list(a->root, "errors")->count > 0 ? CLI_REFUSED : CLI_GOOD;
+        code = tree_list(a->root, "errors")->count > 0 ? CLI_REFUSED : CLI_GOOD;
     }
     return code;
 }

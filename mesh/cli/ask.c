@@ -136,9 +136,9 @@ ask_service_name(struct ask *a, const char **name, const char **ns)
                  GS_SLICE_NONE, ASK_MS);
     if (code != CLI_GO_ON)
         return code;
-    found = ask_list(a->root, "services");
+    found = tree_list(a->root, "services");
     if (found->count > 0) {
-        *ns = ask_text(found->items[0], "namespace");
+        *ns = tree_text(found->items[0], "namespace");
         return CLI_GO_ON;
     }
     dot = strstr(dot + 1, ".svc");
@@ -200,43 +200,6 @@ ask_object(struct ask *a, const char *kind, const char *ns, const char *name)
 /* ---- parts of a response ---- */
 
 const char *
-ask_text(const struct tree *object, const char *key)
-{
-    const struct tree *t = object ? tree_find(object, key) : NULL;
-
-    return t && t->kind == TREE_SCALAR && !tree_is_null(t) ? t->text.ptr : NULL;
-}
-
-const char *
-ask_text_or(const struct tree *object, const char *key, const char *otherwise)
-{
-    const char *text = ask_text(object, key);
-
-    return text ? text : otherwise;
-}
-
-double
-ask_number(const struct tree *object, const char *key)
-{
-    return strtod(ask_text_or(object, key, "0"), NULL);
-}
-
-bool
-ask_is(const struct tree *object, const char *key, const char *value)
-{
-    return strcmp(ask_text_or(object, key, ""), value) == 0;
-}
-
-const struct tree *
-ask_list(const struct tree *object, const char *key)
-{
-    static const struct tree empty = { .kind = TREE_SEQ };
-    const struct tree *t = object ? tree_find(object, key) : NULL;
-
-    return t && t->kind == TREE_SEQ ? t : &empty;
-}
-
-const char *
 ask_short_version(struct gs_arena *arena, const char *version)
 {
     struct gs_slice rest = gs_slice_str(version);
@@ -251,7 +214,7 @@ ask_short_version(struct gs_arena *arena, const char *version)
 size_t
 ask_print_findings(const struct tree *object, const char *key, FILE *to)
 {
-    const struct tree *list = ask_list(object, key);
+    const struct tree *list = tree_list(object, key);
     struct gs_arena arena;
     struct gs_buf out;
 
@@ -263,13 +226,13 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
             .severity = strcmp(key, "errors") == 0  ? GS_SEV_ERROR
                         : strcmp(key, "notes") == 0 ? GS_SEV_NOTE
                                                     : GS_SEV_WARNING,
-            .code = ask_text_or(f, "code", "?"),
-            .message = ask_text_or(f, "message", "?"),
-            .file = ask_text(f, "file"),
-            .line = (unsigned)ask_number(f, "line"),
-            .column = (unsigned)ask_number(f, "column"),
-            .field = ask_text(f, "field"),
-            .hint = cli_hint(&arena, ask_text(f, "hint")),
+            .code = tree_text_or(f, "code", "?"),
+            .message = tree_text_or(f, "message", "?"),
+            .file = tree_text(f, "file"),
+            .line = (unsigned)tree_number(f, "line"),
+            .column = (unsigned)tree_number(f, "column"),
+            .field = tree_text(f, "field"),
+            .hint = cli_hint(&arena, tree_text(f, "hint")),
         };
 
         gs_problem_print(&p, &out);
@@ -287,6 +250,6 @@ ask_and_print(struct ask *a, const char *method, const char *path, uint64_t time
     int code = ask_node(a, method, path, GS_SLICE_NONE, timeout_ms);
 
     if (code == CLI_GO_ON && !ask_print_json(a))
-        (void)printf("%s%s\n", ask_text_or(a->root, field, "?"), suffix);
+        (void)printf("%s%s\n", tree_text_or(a->root, field, "?"), suffix);
     return code;
 }

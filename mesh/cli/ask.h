@@ -51,11 +51,6 @@ const char *ask_object(struct ask *a, const char *kind, const char *ns, const ch
 
 /* ---- parts of a response ---- */
 
-const char *ask_text(const struct tree *object, const char *key); /* NULL: absent */
-const char *ask_text_or(const struct tree *object, const char *key, const char *otherwise);
-double ask_number(const struct tree *object, const char *key); /* 0: absent */
-bool ask_is(const struct tree *object, const char *key, const char *value);
-const struct tree *ask_list(const struct tree *object, const char *key); /* never NULL */
 /* "3.0192f…": enough for people. */
 const char *ask_short_version(struct gs_arena *arena, const char *version);
 

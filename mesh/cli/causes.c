@@ -45,18 +45,18 @@ struct causes {
 static bool
 has_flag(const struct tree *t)
 {
-    return !ask_is(t, "flag", "-") && ask_text(t, "flag");
+    return !tree_is(t, "flag", "-") && tree_text(t, "flag");
 }
 
 /* A 429 counts, because it is the service or a limit that refuses. */
 static bool
 is_failure(const struct tree *t)
 {
-    double status = ask_number(t, "status");
+    double status = tree_number(t, "status");
 
     if (status >= 400 && status < 500 && status != 429)
         return false;
-    return !ask_is(t, "flag", "DC") && (status >= 400 || has_flag(t) || ask_text(t, "why"));
+    return !tree_is(t, "flag", "DC") && (status >= 400 || has_flag(t) || tree_text(t, "why"));
 }
 
 /* "default/web:80" becomes "web", and "shop/web" becomes "web.shop". */
@@ -75,15 +75,15 @@ short_name(struct gs_arena *a, const char *name)
 static const char *
 service_of(struct gs_arena *a, const struct tree *request)
 {
-    return short_name(a, ask_text_or(request, "service", ask_text_or(request, "host", "-")));
+    return short_name(a, tree_text_or(request, "service", tree_text_or(request, "host", "-")));
 }
 
 /* "503 UF: connection refused" */
 static const char *
 outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, const char *sequel)
 {
-    const char *status = ask_number(t, "status") > 0 ? ask_text(t, "status") : "";
-    const char *flag = has_flag(t) ? ask_text(t, "flag") : "";
+    const char *status = tree_number(t, "status") > 0 ? tree_text(t, "status") : "";
+    const char *flag = has_flag(t) ? tree_text(t, "flag") : "";
     const char *instance = strstr(reason, ", endpoint "); /* has its own column */
 
     return gs_arena_printf(a, "%s%s%s%s%.*s%s", status, status[0] && flag[0] ? " " : "", flag,
@@ -97,28 +97,28 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
 {
     /* If another node refuses a request with a 4xx, only the request has that status. */
     bool explains_itself =
-        !is_last || (ask_text(attempt, "reason") && ask_number(request, "status") >= 500);
+        !is_last || (tree_text(attempt, "reason") && tree_number(request, "status") >= 500);
     const struct tree *outcome = explains_itself ? attempt : request;
-    const char *reason = ask_text_or(outcome, "why", ask_text(attempt, "reason")), *key;
+    const char *reason = tree_text_or(outcome, "why", tree_text(attempt, "reason")), *key;
     struct cause new = {
         .service = service_of(c->arena, request),
-        .instance = ask_text_or(attempt, "endpoint", "-"),
-        .node = ask_text_or(attempt, "node", "-"),
+        .instance = tree_text_or(attempt, "endpoint", "-"),
+        .node = tree_text_or(attempt, "node", "-"),
         .harm = is_failure(request) ? HARM_FAILED : is_last ? HARM_CALLER : HARM_RETRIED,
-        .may_be_relayed = !has_flag(outcome) || ask_is(outcome, "flag", "UT"),
+        .may_be_relayed = !has_flag(outcome) || tree_is(outcome, "flag", "UT"),
     }, *cause;
-    bool has_succeeded = ask_number(request, "status") < 400 && !has_flag(request);
+    bool has_succeeded = tree_number(request, "status") < 400 && !has_flag(request);
     uint64_t time_ms = 0;
 
-    if (reason || has_flag(outcome) || ask_number(outcome, "status") >= 400) {
+    if (reason || has_flag(outcome) || tree_number(outcome, "status") >= 400) {
         new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
                                 new.harm != HARM_RETRIED ? ""
                                 : has_succeeded          ? "; another attempt succeeded"
                                                          : "; it was retried");
-    } else if (attempt == request && ask_text(request, "retried")) { /* 0.2.0 has only this text */
+    } else if (attempt == request && tree_text(request, "retried")) { /* 0.2.0 has only this text */
         new.harm = HARM_RETRIED;
         new.instance = new.node = "-";
-        new.text = gs_arena_printf(c->arena, "retried after: %s", ask_text(request, "retried"));
+        new.text = gs_arena_printf(c->arena, "retried after: %s", tree_text(request, "retried"));
     } else {
         return;
     }
@@ -130,10 +130,10 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
         *GS_VEC_PUSH(&c->all) = cause;
     }
     cause->count++;
-    (void)period_read_time(gs_slice_str(ask_text_or(request, "time", "")), 0, &time_ms);
+    (void)period_read_time(gs_slice_str(tree_text_or(request, "time", "")), 0, &time_ms);
     if (time_ms >= cause->last_ms) {
         cause->last_ms = time_ms;
-        cause->id = ask_text_or(request, "id", "-");
+        cause->id = tree_text_or(request, "id", "-");
     }
 }
 
@@ -149,8 +149,8 @@ failed_calls(struct causes *c, const char *service)
 static void
 add_request(struct causes *c, const struct tree *request)
 {
-    const struct tree *tries = ask_list(request, "tries");
-    const char *caller = short_name(c->arena, ask_text_or(request, "caller", ""));
+    const struct tree *tries = tree_list(request, "tries");
+    const char *caller = short_name(c->arena, tree_text_or(request, "caller", ""));
 
     if (tries->count == 0) /* no instance was chosen, or the node has version 0.2.0 */
         add_attempt(c, request, request, true);
@@ -165,8 +165,8 @@ add_request(struct causes *c, const struct tree *request)
 static struct gs_slice
 hop_key(struct causes *c, const struct tree *request, bool with_service)
 {
-    return gs_slice_str(gs_arena_printf(c->arena, "%s %s", ask_text_or(request, "id", ""),
-                                        with_service ? ask_text_or(request, "service", "") : ""));
+    return gs_slice_str(gs_arena_printf(c->arena, "%s %s", tree_text_or(request, "id", ""),
+                                        with_service ? tree_text_or(request, "service", "") : ""));
 }
 
 /* Both nodes of a hop record a request. The caller's record has all attempts. */
@@ -176,7 +176,7 @@ add_requests(struct causes *c, const struct tree *requests)
     for (size_t i = 0; i < requests->count; i++) {
         const struct tree *r = requests->items[i];
 
-        if (!ask_is(r, "direction", "outbound"))
+        if (!tree_is(r, "direction", "outbound"))
             continue;
         add_request(c, r);
         (void)gs_map_put(&c->sent, hop_key(c, r, true), c);
@@ -185,8 +185,8 @@ add_requests(struct causes *c, const struct tree *requests)
     for (size_t i = 0; i < requests->count; i++) {
         const struct tree *r = requests->items[i];
 
-        if (!ask_is(r, "direction", "outbound") &&
-            !gs_map_find(&c->sent, hop_key(c, r, ask_text(r, "service") != NULL)))
+        if (!tree_is(r, "direction", "outbound") &&
+            !gs_map_find(&c->sent, hop_key(c, r, tree_text(r, "service") != NULL)))
             add_request(c, r);
     }
 }

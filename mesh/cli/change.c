@@ -8,28 +8,28 @@
 static void
 print_objects(struct change *c, const char *list_name)
 {
-    const struct tree *list = ask_list(c->ask->root, list_name);
+    const struct tree *list = tree_list(c->ask->root, list_name);
 
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *o = list->items[i];
-        const char *version = ask_text(o, "version");
-        const char *why = ask_text(o, "why");
-        const char *state = ask_text_or(o, "state", list_name);
+        const char *version = tree_text(o, "version");
+        const char *why = tree_text(o, "why");
+        const char *state = tree_text_or(o, "state", list_name);
         bool would = c->dry_run && strcmp(state, "unchanged") != 0;
 
-        if (ask_is(o, "kind", "RolloutDecision")) {
+        if (tree_is(o, "kind", "RolloutDecision")) {
             if (c->decision)
                 (void)printf("the rollout %s %s\n", would ? "would be" : "is", c->decision);
             continue;
         }
-        if (!ask_text_or(o, "kind", "")[0]) { /* it is no manifest */
-            (void)printf("%s: %s\n", ask_text_or(o, "file", "-"), state);
+        if (!tree_text_or(o, "kind", "")[0]) { /* it is no manifest */
+            (void)printf("%s: %s\n", tree_text_or(o, "file", "-"), state);
             continue;
         }
         if (c->ask->format != CLI_WIDE)
             version = ask_short_version(&c->ask->arena, version);
-        (void)printf("%s %s/%s: %s%s%s%s%s%s\n", ask_text_or(o, "kind", "?"),
-                     ask_text_or(o, "namespace", "-"), ask_text_or(o, "name", "?"),
+        (void)printf("%s %s/%s: %s%s%s%s%s%s\n", tree_text_or(o, "kind", "?"),
+                     tree_text_or(o, "namespace", "-"), tree_text_or(o, "name", "?"),
                      would ? "would be " : "", state, version ? ", version " : "",
                      version ? version : "", why ? ": " : "", why ? why : "");
     }
@@ -43,16 +43,16 @@ print_result(struct change *c)
     print_objects(c, "applied");
     print_objects(c, "deleted");
     print_objects(c, "skipped");
-    if (ask_list(root, "applied")->count + ask_list(root, "deleted")->count == 0)
+    if (tree_list(root, "applied")->count + tree_list(root, "deleted")->count == 0)
         (void)printf("nothing to change\n");
     if (c->dry_run)
         (void)printf("dry run: nothing was changed\n");
-    else if (ask_number(root, "asked") > 0)
-        (void)printf("confirmed by %.0f of %.0f nodes in %.0f ms\n", ask_number(root, "confirmed"),
-                     ask_number(root, "asked"), ask_number(root, "ms"));
+    else if (tree_number(root, "asked") > 0)
+        (void)printf("confirmed by %.0f of %.0f nodes in %.0f ms\n", tree_number(root, "confirmed"),
+                     tree_number(root, "asked"), tree_number(root, "ms"));
     (void)fflush(stdout);
-    for (size_t i = 0; i < ask_list(root, "applied")->count; i++)
-        (void)ask_print_findings(ask_list(root, "applied")->items[i], "warnings", stderr);
+    for (size_t i = 0; i < tree_list(root, "applied")->count; i++)
+        (void)ask_print_findings(tree_list(root, "applied")->items[i], "warnings", stderr);
     (void)ask_print_findings(root, "warnings", stderr);
 }
 
@@ -60,14 +60,14 @@ print_result(struct change *c)
 static int
 check_laggards(const struct change *c)
 {
-    const struct tree *list = ask_list(c->ask->root, "laggards");
+    const struct tree *list = tree_list(c->ask->root, "laggards");
 
     if (c->no_wait || list->count == 0)
         return CLI_GOOD;
     for (size_t i = 0; i < list->count; i++)
         (void)cli_fail(CLI_TIMEOUT, NULL, "node %s has not confirmed: it %s",
-                       ask_text_or(list->items[i], "node", "?"),
-                       ask_text_or(list->items[i], "why", "?"));
+                       tree_text_or(list->items[i], "node", "?"),
+                       tree_text_or(list->items[i], "why", "?"));
     return cli_fail(CLI_TIMEOUT, "gossamer members", "the change is saved, and reaches them later");
 }
 

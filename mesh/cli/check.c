@@ -142,7 +142,7 @@ get(struct check *c, const char *path, const char *list, gs_err *e)
                  c->deadline_ms > now_ms ? c->deadline_ms - now_ms : 1, &c->why);
     if (*e == GS_E_OK && c->ask.status != 200)
         *e = gs_refuse(&c->why, GS_E_IO, "%s returned status %u", path, c->ask.status);
-    return ask_list(*e == GS_E_OK ? c->ask.root : NULL, list);
+    return tree_list(*e == GS_E_OK ? c->ask.root : NULL, list);
 }
 
 static void
@@ -163,13 +163,13 @@ put_unreachable(struct check *c, gs_err e)
 static void
 take_line(struct check *c, const struct tree *at)
 {
-    const char *hint = ask_text(at, "hint");
+    const char *hint = tree_text(at, "hint");
 
-    check_put(&c->lines, ask_text_or(at, "group", "node"), ask_text_or(at, "name", "?"),
-              !hint                             ? CHECK_OK
-              : ask_is(at, "result", "warning") ? CHECK_WARNING
-                                                : CHECK_ERROR,
-              hint, "%s", ask_text_or(at, "message", "?"));
+    check_put(&c->lines, tree_text_or(at, "group", "node"), tree_text_or(at, "name", "?"),
+              !hint                              ? CHECK_OK
+              : tree_is(at, "result", "warning") ? CHECK_WARNING
+                                                 : CHECK_ERROR,
+              hint, "%s", tree_text_or(at, "message", "?"));
 }
 
 static gs_err
@@ -178,15 +178,15 @@ check_node(struct check *c)
     gs_err e;
     const struct tree *list = get(c, "/api/v1/check", "check", &e);
 
-    put_file(c, e == GS_E_OK ? ask_text(c->ask.root, "file") : NULL);
+    put_file(c, e == GS_E_OK ? tree_text(c->ask.root, "file") : NULL);
     if (e == GS_E_OK && list->count == 0)
         e = gs_refuse(&c->why, GS_E_MALFORMED, "its response is invalid");
     if (e != GS_E_OK)
         return e;
-    c->name = ask_text_or(c->ask.root, "node", "?");
-    c->shares_key = ask_is(c->ask.root, "identity", "mesh");
-    c->node = ask_is(c->ask.root, "ready", "true") ? "ready" : "not ready";
-    if (!ask_is(c->ask.root, "commit", build_commit()))
+    c->name = tree_text_or(c->ask.root, "node", "?");
+    c->shares_key = tree_is(c->ask.root, "identity", "mesh");
+    c->node = tree_is(c->ask.root, "ready", "true") ? "ready" : "not ready";
+    if (!tree_is(c->ask.root, "commit", build_commit()))
         check_put(&c->lines, "node", "version", CHECK_WARNING, "gossamer version",
                   "the node runs another version of gossamer than this command");
     for (size_t i = 0; i < list->count; i++)
@@ -228,9 +228,9 @@ find_successor(const struct tree *members, const struct tree *dead)
     for (size_t i = 0; i < members->count; i++) {
         const struct tree *m = members->items[i];
 
-        if (ask_is(m, "state", "alive") &&
-            (ask_is(m, "address", ask_text_or(dead, "address", "?")) ||
-             ask_is(m, "name", ask_text_or(dead, "name", "?"))))
+        if (tree_is(m, "state", "alive") &&
+            (tree_is(m, "address", tree_text_or(dead, "address", "?")) ||
+             tree_is(m, "name", tree_text_or(dead, "name", "?"))))
             return m;
     }
     return NULL;
@@ -243,24 +243,24 @@ put_dead(struct check *c, const struct tree *members)
     size_t replaced = 0;
 
     for (size_t i = 0; i < members->count; i++)
-        replaced += ask_is(members->items[i], "state", "dead") &&
+        replaced += tree_is(members->items[i], "state", "dead") &&
                     find_successor(members, members->items[i]);
     for (size_t i = 0; i < members->count; i++) {
         const struct tree *m = members->items[i], *next;
 
-        if (!ask_is(m, "state", "dead"))
+        if (!tree_is(m, "state", "dead"))
             continue;
         next =
             replaced == 1 ? find_successor(members, m) : NULL; /* a group reuses many addresses */
         if (next)
             check_put(&c->lines, "mesh", "replaced", CHECK_WARNING,
                       gs_arena_printf(&c->ask.arena, "gossamer node forget %s",
-                                      ask_text_or(m, "id", "ID")),
+                                      tree_text_or(m, "id", "ID")),
                       "the dead node %s was replaced by a new one: %s at %s",
-                      ask_text_or(m, "name", "?"), ask_text_or(next, "name", "?"),
-                      ask_text_or(next, "address", "?"));
+                      tree_text_or(m, "name", "?"), tree_text_or(next, "name", "?"),
+                      tree_text_or(next, "address", "?"));
         else
-            check_names_add(&dead, "%s", ask_text_or(m, "name", "?"));
+            check_names_add(&dead, "%s", tree_text_or(m, "name", "?"));
     }
     if (dead.count > 0)
         check_put(&c->lines, "mesh", "dead", CHECK_WARNING,
@@ -279,18 +279,18 @@ check_members(struct check *c)
     if (e != GS_E_OK)
         return e;
     c->has_members = list->count > 0;
-    c->open = ask_is(c->ask.root, "standing", "open");
+    c->open = tree_is(c->ask.root, "standing", "open");
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *m = list->items[i];
-        const char *name = ask_text_or(m, "name", "?"), *version = ask_text(m, "version");
+        const char *name = tree_text_or(m, "name", "?"), *version = tree_text(m, "version");
 
         for (unsigned k = 0; k < STATES; k++) {
-            if (ask_is(m, "state", states[k]))
+            if (tree_is(m, "state", states[k]))
                 check_names_add(&by_state[k], "%s", name);
         }
-        if (ask_is(m, "twin", "true"))
+        if (tree_is(m, "twin", "true"))
             check_names_add(&twins, "%s", name);
-        if (version && ask_is(m, "state", "alive") && strcmp(version, build_version()) != 0)
+        if (version && tree_is(m, "state", "alive") && strcmp(version, build_version()) != 0)
             check_names_add(&versions, "%s has %s", name, version);
     }
     for (unsigned k = 0; k < STATES; k++)
@@ -316,11 +316,11 @@ check_members(struct check *c)
 static void
 put_finding(struct check *c, const struct tree *f)
 {
-    const char *field = ask_text(f, "field");
+    const char *field = tree_text(f, "field");
 
-    check_put(&c->lines, "policy", ask_text_or(f, "code", "?"), CHECK_WARNING,
-              ask_text_or(f, "hint", "gossamer get -A -o yaml prints the objects"), "%s%s%s",
-              field ? field : "", field ? ": " : "", ask_text_or(f, "message", "?"));
+    check_put(&c->lines, "policy", tree_text_or(f, "code", "?"), CHECK_WARNING,
+              tree_text_or(f, "hint", "gossamer get -A -o yaml prints the objects"), "%s%s%s",
+              field ? field : "", field ? ": " : "", tree_text_or(f, "message", "?"));
 }
 
 /* The node's own lines already name the objects that are not active. */
@@ -331,10 +331,10 @@ check_policy(struct check *c)
     const struct tree *lists[2] = { get(c, "/api/v1/analyze", "errors", &e) };
     size_t count = 0;
 
-    lists[1] = ask_list(e == GS_E_OK ? c->ask.root : NULL, "warnings");
+    lists[1] = tree_list(e == GS_E_OK ? c->ask.root : NULL, "warnings");
     for (size_t k = 0; k < GS_COUNT(lists); k++) {
         for (size_t i = 0; i < lists[k]->count; i++) {
-            if (!ask_is(lists[k]->items[i], "code", CODE_POLICY_PENDING) && count++ < FINDINGS_MAX)
+            if (!tree_is(lists[k]->items[i], "code", CODE_POLICY_PENDING) && count++ < FINDINGS_MAX)
                 put_finding(c, lists[k]->items[i]);
         }
     }
@@ -398,12 +398,12 @@ summary(struct check *c, const struct tree *list)
     const char *note = "";
 
     for (size_t i = 0; i < list->count; i++) {
-        const char *message = ask_text(list->items[i], "message");
+        const char *message = tree_text(list->items[i], "message");
 
-        if (ask_is(list->items[i], "name", CHECK_CAPTURE_OFF))
+        if (tree_is(list->items[i], "name", CHECK_CAPTURE_OFF))
             note = gs_arena_printf(&c->ask.arena, "; %s", message);
         if (c->lines.errors + c->lines.warnings > 0 &&
-            ask_is(list->items[i], "result", result_of(c)))
+            tree_is(list->items[i], "result", result_of(c)))
             return gs_arena_printf(&c->ask.arena, "%s: %.*s", counts_text(c),
                                    (int)strcspn(message, "\n"), message);
     }
@@ -472,8 +472,8 @@ is_utf8(void)
 static void
 write_line(struct check *c, const struct tree *line, struct gs_buf *out)
 {
-    const char *hint = cli_hint(&c->ask.arena, ask_text(line, "hint"));
-    bool ok = ask_is(line, "result", "ok"), error = ask_is(line, "result", "error");
+    const char *hint = cli_hint(&c->ask.arena, tree_text(line, "hint"));
+    bool ok = tree_is(line, "result", "ok"), error = tree_is(line, "result", "error");
     const char *mark = ok ? "√" : error ? "×" : "‼";
 
     if (!is_utf8())
@@ -483,7 +483,7 @@ write_line(struct check *c, const struct tree *line, struct gs_buf *out)
     else
         (void)gs_buf_put_str(out, mark);
     (void)gs_buf_put_str(out, " ");
-    cli_wrap(out, ask_text(line, "message"), is_utf8() ? 2 : 5);
+    cli_wrap(out, tree_text(line, "message"), is_utf8() ? 2 : 5);
     if (hint) /* not wrapped, so that a command can be copied */
         (void)gs_buf_printf(out, "    hint: %s\n", hint);
 }
@@ -491,9 +491,9 @@ write_line(struct check *c, const struct tree *line, struct gs_buf *out)
 static bool
 is_shown(const struct check *c, const struct tree *line, const char *group)
 {
-    return ask_is(line, "group", group) &&
-           (c->all || !ask_is(line, "result", "ok") || ask_is(line, "name", "old-process") ||
-            (ask_is(line, "name", CHECK_CAPTURE_OFF) && c->lines.errors + c->lines.warnings > 0));
+    return tree_is(line, "group", group) &&
+           (c->all || !tree_is(line, "result", "ok") || tree_is(line, "name", "old-process") ||
+            (tree_is(line, "name", CHECK_CAPTURE_OFF) && c->lines.errors + c->lines.warnings > 0));
 }
 
 static void
@@ -513,7 +513,7 @@ write_text(struct check *c, const struct tree *list, struct gs_buf *out)
     bool healthy = c->lines.errors + c->lines.warnings == 0;
 
     for (size_t i = 0; i < list->count && !c->quiet; i++) {
-        const char *group = ask_text(list->items[i], "group");
+        const char *group = tree_text(list->items[i], "group");
         size_t first = 0;
 
         while (first <= i && !is_shown(c, list->items[first], group))

@@ -165,8 +165,8 @@ const char *
 check_machine_setting(const struct tree *running, const char *key)
 {
     for (size_t i = 0; i < running->count; i++) {
-        if (ask_is(running->items[i], "key", key))
-            return ask_text_or(running->items[i], "value", "");
+        if (tree_is(running->items[i], "key", key))
+            return tree_text_or(running->items[i], "value", "");
     }
     return "";
 }
@@ -188,8 +188,8 @@ must_be_free(const struct tree *running, const struct gs_addr *addr)
         const struct tree *row = running->items[i];
         struct gs_addr own;
 
-        if (is_listener(running, ask_text_or(row, "key", "")) &&
-            gs_addr_parse(&own, gs_slice_str(ask_text_or(row, "value", "")), NULL) == GS_E_OK &&
+        if (is_listener(running, tree_text_or(row, "key", "")) &&
+            gs_addr_parse(&own, gs_slice_str(tree_text_or(row, "value", "")), NULL) == GS_E_OK &&
             own.port == addr->port &&
             (gs_addr_eq(&own, addr) || gs_addr_is_any(&own) || gs_addr_is_any(addr)))
             return false;

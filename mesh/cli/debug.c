@@ -16,7 +16,7 @@ print_blocks(const struct ask *a)
         { "SINCE", "since", LIST_AGE },
         { "ID", "id", LIST_TEXT, LIST_WIDE },
     };
-    const struct tree *list = ask_list(a->root, "blocks");
+    const struct tree *list = tree_list(a->root, "blocks");
 
     if (ask_print_json(a))
         return;
@@ -99,14 +99,14 @@ static const struct command unblock_command = {
 static void
 print_log_level(const struct ask *a)
 {
-    const struct tree *list = ask_list(a->root, "log");
+    const struct tree *list = tree_list(a->root, "log");
     const struct tree *row = list->count > 0 ? list->items[0] : NULL;
-    double left_s = ask_number(row, "left_s");
+    double left_s = tree_number(row, "left_s");
 
-    (void)printf("the log level is %s", ask_text_or(row, "level", "?"));
+    (void)printf("the log level is %s", tree_text_or(row, "level", "?"));
     if (left_s > 0)
         (void)printf(" for another %.0f s", left_s + 0.5);
-    (void)printf("; %s is configured\n", ask_text_or(row, "configured", "?"));
+    (void)printf("; %s is configured\n", tree_text_or(row, "configured", "?"));
 }
 
 static const struct cli_option log_options[] = {

@@ -104,7 +104,7 @@ put_text(struct gs_buf *out, struct gs_slice text, bool quote)
 static void
 put_fields(struct gs_buf *out, const struct tree *event)
 {
-    put_text(out, gs_slice_str(ask_text_or(event, "event", "?")), false);
+    put_text(out, gs_slice_str(tree_text_or(event, "event", "?")), false);
     for (const struct tree_pair *p = event->pairs; p < event->pairs + event->count; p++) {
         if (p->value->kind != TREE_SCALAR || gs_slice_eq(p->key, GS_SLICE("time")) ||
             gs_slice_eq(p->key, GS_SLICE("event")))
@@ -142,7 +142,7 @@ static void
 describe(struct gs_buf *out, const struct tree *event)
 {
     for (size_t i = 0; i < GS_COUNT(sentences); i++) {
-        if (ask_is(event, "event", sentences[i].event) &&
+        if (tree_is(event, "event", sentences[i].event) &&
             (!sentences[i].text || put_sentence(out, sentences[i].text, event)))
             return;
         gs_buf_clear(out);
@@ -154,7 +154,7 @@ describe(struct gs_buf *out, const struct tree *event)
 static bool
 print_event(const struct events *e, const struct tree *event)
 {
-    double time_s = ask_number(event, "time");
+    double time_s = tree_number(event, "time");
     struct gs_buf label, text;
     struct gs_arena arena;
     bool is_shown;
@@ -170,7 +170,7 @@ print_event(const struct events *e, const struct tree *event)
     } else {
         (void)gs_buf_put_str(&label, "  ");
         if (e->all_nodes) {
-            put_text(&label, gs_slice_str(ask_text_or(event, "at", "?")), false);
+            put_text(&label, gs_slice_str(tree_text_or(event, "at", "?")), false);
             (void)gs_buf_put_str(&label, ": ");
         }
         describe(&text, event);
@@ -190,7 +190,7 @@ print_event(const struct events *e, const struct tree *event)
 static bool
 is_last(struct events *e, const struct tree *event)
 {
-    const char *name = ask_text(event, "event");
+    const char *name = tree_text(event, "event");
 
     if (!name)
         return false;
@@ -198,7 +198,7 @@ is_last(struct events *e, const struct tree *event)
         e->code =
             cli_fail(CLI_REFUSED, "gossamer events -f",
                      "events: %s events were lost, because they came faster than they were read",
-                     ask_text(event, "lost") ? ask_text(event, "lost") : "some");
+                     tree_text(event, "lost") ? tree_text(event, "lost") : "some");
         return true;
     }
     e->moved = strcmp(name, "events.moved") == 0;
@@ -221,7 +221,7 @@ on_line(void *arg, struct gs_slice line)
     if (tree_parse_json(line, NULL, &arena, &event, &problems) != GS_E_OK)
         event = NULL;
     if (!event || event->kind != TREE_MAP || !is_last(e, event)) {
-        e->last_s = event && event->kind == TREE_MAP ? ask_number(event, "time") : e->last_s;
+        e->last_s = event && event->kind == TREE_MAP ? tree_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&
             (e->ask->format == CLI_TABLE || e->ask->format == CLI_WIDE)) {
             (void)print_event(e, event);
@@ -275,8 +275,8 @@ list(struct events *e)
 
     if (code != CLI_GO_ON || ask_print_json(e->ask))
         return code;
-    all = ask_list(e->ask->root, "events");
-    missing = ask_list(e->ask->root, "missing");
+    all = tree_list(e->ask->root, "events");
+    missing = tree_list(e->ask->root, "missing");
     for (size_t i = 0; i < missing->count; i++)
         ask_clean(missing->items[i]);
     list_print_missing(e->ask->root);

@@ -4,31 +4,32 @@
 static void
 print_endpoints(const struct tree *backend)
 {
-    const struct tree *used = ask_list(backend, "endpoints"), *unused = ask_list(backend, "unused");
+    const struct tree *used = tree_list(backend, "endpoints"),
+                      *unused = tree_list(backend, "unused");
 
     for (size_t i = 0; i < used->count; i++) {
         const struct tree *e = used->items[i];
 
-        (void)printf("           %s  node %s  %s", ask_text_or(e, "address", "?"),
-                     ask_text_or(e, "node", "?"), ask_text_or(e, "state", "?"));
-        if (ask_text(e, "why"))
-            (void)printf(": %s", ask_text(e, "why"));
-        if (ask_text(e, "cooling_s"))
+        (void)printf("           %s  node %s  %s", tree_text_or(e, "address", "?"),
+                     tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"));
+        if (tree_text(e, "why"))
+            (void)printf(": %s", tree_text(e, "why"));
+        if (tree_text(e, "cooling_s"))
             (void)printf(", cooling for some credentials for another %s s",
-                         ask_text(e, "cooling_s"));
-        if (ask_text(e, "percent")) /* only where weights differ */
-            (void)printf("  weight %.0f: %.1f %%", ask_number(e, "weight"),
-                         ask_number(e, "percent"));
+                         tree_text(e, "cooling_s"));
+        if (tree_text(e, "percent")) /* only where weights differ */
+            (void)printf("  weight %.0f: %.1f %%", tree_number(e, "weight"),
+                         tree_number(e, "percent"));
         (void)printf("\n");
     }
-    if (ask_is(backend, "panic", "true"))
+    if (tree_is(backend, "panic", "true"))
         (void)printf("           none is healthy: requests go to unhealthy ones\n");
     for (size_t i = 0; i < unused->count; i++) {
         const struct tree *e = unused->items[i];
 
-        (void)printf("           %s  node %s  %s, not used: %s\n", ask_text_or(e, "address", "?"),
-                     ask_text_or(e, "node", "?"), ask_text_or(e, "state", "?"),
-                     ask_text_or(e, "why", "?"));
+        (void)printf("           %s  node %s  %s, not used: %s\n", tree_text_or(e, "address", "?"),
+                     tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"),
+                     tree_text_or(e, "why", "?"));
     }
 }
 
@@ -45,7 +46,7 @@ print_limits(const struct tree *limits)
 static void
 print_changes(const struct tree *of, const char *key, const char *label)
 {
-    const struct tree *list = ask_list(of, key);
+    const struct tree *list = tree_list(of, key);
 
     for (size_t i = 0; i < list->count; i++)
         (void)printf("%-8s %s\n", label, list->items[i]->text.ptr);
@@ -56,12 +57,12 @@ print_backends(const struct tree *list)
 {
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *b = list->items[i];
-        const char *service = ask_text(b, "service"), *problem = ask_text(b, "problem");
-        const char *subset = ask_text_or(b, "subset", "");
+        const char *service = tree_text(b, "service"), *problem = tree_text(b, "problem");
+        const char *subset = tree_text_or(b, "subset", "");
 
-        (void)printf("backend  %5.1f %%  %s%s%s%s%s%s%s\n", ask_number(b, "percent"),
-                     service ? service : ask_text_or(b, "host", "?"), service ? "." : "",
-                     service ? ask_text_or(b, "namespace", "?") : "", subset[0] ? " subset " : "",
+        (void)printf("backend  %5.1f %%  %s%s%s%s%s%s%s\n", tree_number(b, "percent"),
+                     service ? service : tree_text_or(b, "host", "?"), service ? "." : "",
+                     service ? tree_text_or(b, "namespace", "?") : "", subset[0] ? " subset " : "",
                      subset, problem ? ": " : "", problem ? problem : "");
         if (tree_find(b, "limits") && tree_find(b, "limits")->count > 0)
             print_limits(tree_find(b, "limits"));
@@ -74,14 +75,14 @@ print_backends(const struct tree *list)
 static void
 print_retries(const struct tree *retries)
 {
-    const char *timeout = ask_text(retries, "attempt_timeout_ms");
+    const char *timeout = tree_text(retries, "attempt_timeout_ms");
 
-    if (ask_number(retries, "attempts") == 0) {
+    if (tree_number(retries, "attempts") == 0) {
         (void)printf("retries  none\n");
         return;
     }
-    (void)printf("retries  %s, on %s", ask_text_or(retries, "attempts", "?"),
-                 ask_text_or(retries, "on", "?"));
+    (void)printf("retries  %s, on %s", tree_text_or(retries, "attempts", "?"),
+                 tree_text_or(retries, "on", "?"));
     if (timeout)
         (void)printf(", %s ms for each attempt", timeout);
     (void)printf("\n");
@@ -90,29 +91,29 @@ print_retries(const struct tree *retries)
 static void
 print_text(const struct tree *root)
 {
-    const struct tree *steps = ask_list(root, "explain"), *answers = ask_list(root, "answers");
+    const struct tree *steps = tree_list(root, "explain"), *answers = tree_list(root, "answers");
     const struct tree *route = tree_find(root, "route");
     const struct tree *rule = route ? tree_find(route, "rule") : NULL;
 
     for (size_t i = 0; i < steps->count; i++)
-        (void)printf("%-8s %s\n", ask_text_or(steps->items[i], "step", ""),
-                     ask_text_or(steps->items[i], "text", ""));
-    if (ask_text(rule, "timeout_ms"))
-        (void)printf("timeout  %s ms\n", ask_text(rule, "timeout_ms"));
+        (void)printf("%-8s %s\n", tree_text_or(steps->items[i], "step", ""),
+                     tree_text_or(steps->items[i], "text", ""));
+    if (tree_text(rule, "timeout_ms"))
+        (void)printf("timeout  %s ms\n", tree_text(rule, "timeout_ms"));
     if (rule && tree_find(rule, "retries"))
         print_retries(tree_find(rule, "retries"));
     if (rule)
         print_changes(rule, "changes", "change");
-    if (ask_text(rule, "rollout"))
+    if (tree_text(rule, "rollout"))
         (void)printf("rollout  sets these weights: gossamer rollout status\n");
-    print_backends(ask_list(rule ? rule : route, "backends"));
+    print_backends(tree_list(rule ? rule : route, "backends"));
     for (size_t i = 0; i < answers->count; i++) {
         const struct tree *a = answers->items[i];
 
-        (void)printf("response %5.1f %%  ", ask_number(a, "percent"));
-        if (ask_text(a, "status"))
-            (void)printf("%s %s%s%s\n", ask_text(a, "status"), ask_text_or(a, "flag", ""),
-                         ask_text_or(a, "flag", "")[0] ? ": " : "", ask_text_or(a, "why", ""));
+        (void)printf("response %5.1f %%  ", tree_number(a, "percent"));
+        if (tree_text(a, "status"))
+            (void)printf("%s %s%s%s\n", tree_text(a, "status"), tree_text_or(a, "flag", ""),
+                         tree_text_or(a, "flag", "")[0] ? ": " : "", tree_text_or(a, "why", ""));
         else
             (void)printf("the response of the service\n");
     }

@@ -54,12 +54,12 @@ get_list(struct get *g)
 static void
 print_table(struct get *g)
 {
-    const struct tree *list = ask_list(g->ask->root, "objects");
+    const struct tree *list = tree_list(g->ask->root, "objects");
     struct tree *const *rows = list->items;
     size_t count = list->count;
 
     for (size_t i = 0; g->name && i < list->count; i++) {
-        if (ask_is(list->items[i], "name", g->name)) {
+        if (tree_is(list->items[i], "name", g->name)) {
             rows = &list->items[i];
             count = 1;
         }
@@ -85,9 +85,9 @@ warn_of_conflicts(struct get *g)
     code = get_one(g);
     if (code != CLI_GO_ON)
         return code;
-    list = ask_list(g->ask->root, "history");
+    list = tree_list(g->ask->root, "history");
     for (size_t i = 0; i < list->count; i++)
-        count += ask_is(list->items[i], "conflict", "true");
+        count += tree_is(list->items[i], "conflict", "true");
     if (count > 0)
         (void)fprintf(stderr,
                       "%zu version%s lost against another one written at the same time: see "
@@ -105,7 +105,7 @@ get(struct get *g)
     if (code != CLI_GO_ON || ask_print_json(g->ask))
         return code;
     if (g->history) {
-        const struct tree *list = ask_list(g->ask->root, "history");
+        const struct tree *list = tree_list(g->ask->root, "history");
 
         list_print(history_columns, GS_COUNT(history_columns), list->items, list->count,
                    g->ask->format);

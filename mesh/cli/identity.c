@@ -25,8 +25,8 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
     cli_table_init(&table, headers, GS_COUNT(headers));
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *c = list->items[i];
-        const char *cells[] = { ask_text(c, "use"), ask_text(c, "name"),
-                                expiry_text(arena, ask_number(c, "not_after")) };
+        const char *cells[] = { tree_text(c, "use"), tree_text(c, "name"),
+                                expiry_text(arena, tree_number(c, "not_after")) };
 
         cli_table_row(&table, cells);
     }
@@ -41,29 +41,30 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
 static int
 print_identity(struct ask *a)
 {
-    const struct tree *r = a->root, *banned = ask_list(r, "banned");
-    double age_s = (double)gs_clock_wall_ms() / 1000 - ask_number(r, "key_since");
+    const struct tree *r = a->root, *banned = tree_list(r, "banned");
+    double age_s = (double)gs_clock_wall_ms() / 1000 - tree_number(r, "key_since");
 
-    (void)printf("node          %s (%s)\n", ask_text_or(r, "node", "?"), ask_text_or(r, "id", "?"));
-    (void)printf("mode          %s\n", ask_text_or(r, "mode", "?"));
-    (void)printf("trust domain  %s\n", ask_text_or(r, "trust_domain", "-"));
-    (void)printf("plaintext     %s\n", ask_text_or(r, "plaintext", "?"));
+    (void)printf("node          %s (%s)\n", tree_text_or(r, "node", "?"),
+                 tree_text_or(r, "id", "?"));
+    (void)printf("mode          %s\n", tree_text_or(r, "mode", "?"));
+    (void)printf("trust domain  %s\n", tree_text_or(r, "trust_domain", "-"));
+    (void)printf("plaintext     %s\n", tree_text_or(r, "plaintext", "?"));
     (void)printf("mesh key      number %s, hash %.8s, on this node for %s\n",
-                 ask_text_or(r, "key_number", "?"), ask_text_or(r, "key_hash", "?"),
+                 tree_text_or(r, "key_number", "?"), tree_text_or(r, "key_hash", "?"),
                  list_age_text(&a->arena, age_s));
     for (size_t i = 0; i < banned->count; i++)
         (void)printf("banned        %.*s\n", GS_SLICE_FMT(banned->items[i]->text));
-    if (ask_text(r, "error"))
-        (void)printf("error         %s\n", ask_text(r, "error"));
-    if (ask_list(r, "identity")->count > 0)
-        print_certificates(&a->arena, ask_list(r, "identity"));
+    if (tree_text(r, "error"))
+        (void)printf("error         %s\n", tree_text(r, "error"));
+    if (tree_list(r, "identity")->count > 0)
+        print_certificates(&a->arena, tree_list(r, "identity"));
     return CLI_GOOD;
 }
 
 static int
 print_bundle(struct ask *a)
 {
-    const char *pem = ask_text(a->root, "bundle");
+    const char *pem = tree_text(a->root, "bundle");
 
     if (!pem)
         return cli_fail(CLI_REFUSED, "gossamer node identity", "this node has no certificates");

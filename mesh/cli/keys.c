@@ -87,7 +87,7 @@ show_plan(struct ask *a, const char *path)
 
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
-    list = ask_list(a->root, "keys");
+    list = tree_list(a->root, "keys");
     list_print(columns, GS_COUNT(columns), list->items, list->count, a->format);
     return given.dry_run || given.yes || is_confirmed()
                ? CLI_GO_ON
@@ -98,14 +98,14 @@ static void
 print_result(struct ask *a)
 {
     const struct tree *root = a->root;
-    double confirmed = ask_number(root, "confirmed");
+    double confirmed = tree_number(root, "confirmed");
 
     (void)printf("\n%.0f of %.0f nodes have key number %s.\n", confirmed,
-                 confirmed + (double)ask_list(root, "missing")->count,
-                 ask_text_or(root, "number", "?"));
-    if (given.without.count > 0 && ask_is(root, "mode", "off"))
+                 confirmed + (double)tree_list(root, "missing")->count,
+                 tree_text_or(root, "number", "?"));
+    if (given.without.count > 0 && tree_is(root, "mode", "off"))
         (void)printf("A banned node can still call services, because identity.mode is off.\n");
-    else if (given.without.count > 0 && !ask_is(root, "mode", "mesh"))
+    else if (given.without.count > 0 && !tree_is(root, "mode", "mesh"))
         (void)printf(
             "A banned node can call services until its certificates expire. Stop renewing them.\n");
     if (!given.file)
@@ -140,7 +140,7 @@ rotate(struct invocation *in)
     if (given.dry_run || a->format == CLI_TABLE || a->format == CLI_WIDE)
         code = show_plan(a, path);
     if (code == CLI_GO_ON && !given.dry_run) {
-        path = ask_param(a, path, "plan", ask_text(a->root, "plan")); /* if it was shown */
+        path = ask_param(a, path, "plan", tree_text(a->root, "plan")); /* if it was shown */
         code = ask_node(a, "POST", path,
                         gs_slice(to.keys[0].bytes, given.file ? CRYPTO_KEY_BYTES : 0), ASK_MS);
         if (code == CLI_GO_ON && !ask_print_json(a))

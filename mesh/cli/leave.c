@@ -40,12 +40,12 @@ forget_dead(struct ask *a)
     a->format = CLI_TABLE; /* so that the response is parsed */
     code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
     a->format = format;
-    members = ask_list(a->root, "members");
+    members = tree_list(a->root, "members");
     for (size_t i = 0; code == CLI_GO_ON && i < members->count; i++) {
         const struct tree *m = members->items[i];
 
-        if (ask_is(m, "state", "dead"))
-            code = forget(a, ask_text_or(m, "id", ""), ask_text_or(m, "name", "?"));
+        if (tree_is(m, "state", "dead"))
+            code = forget(a, tree_text_or(m, "id", ""), tree_text_or(m, "name", "?"));
     }
     return code;
 }

@@ -51,8 +51,8 @@ bytes_text(struct gs_arena *arena, double bytes)
 static const char *
 tokens_text(struct gs_arena *arena, const struct tree *row, const char *key)
 {
-    double exact = ask_number(row, key);
-    double estimated = ask_number(row, gs_arena_printf(arena, "estimated_%s", key));
+    double exact = tree_number(row, key);
+    double estimated = tree_number(row, gs_arena_printf(arena, "estimated_%s", key));
 
     if (estimated == 0)
         return gs_arena_printf(arena, "%.0f", exact);
@@ -92,13 +92,13 @@ static const char *
 cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row, bool wide)
 {
     const struct tree *t = tree_find(row, c->key);
-    const char *text = ask_text(row, c->key);
-    double number = ask_number(row, c->key);
+    const char *text = tree_text(row, c->key);
+    double number = tree_number(row, c->key);
 
     if (c->form == LIST_ITEMS)
         return t && t->kind != TREE_SCALAR ? items_text(arena, t) : text;
-    if (c->form == LIST_WHY && !text && ask_text(row, "retried"))
-        return gs_arena_printf(arena, "retried after: %s", ask_text(row, "retried"));
+    if (c->form == LIST_WHY && !text && tree_text(row, "retried"))
+        return gs_arena_printf(arena, "retried after: %s", tree_text(row, "retried"));
     if (!text || !text[0])
         return NULL;
     switch (c->form) {
@@ -106,17 +106,17 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     case LIST_ITEMS:
         break;
     case LIST_STATE:
-        if (ask_text(row, "cooling_s"))
-            text = gs_arena_printf(arena, "%s, cooling for %ss", text, ask_text(row, "cooling_s"));
-        if (!ask_text(row, "why"))
+        if (tree_text(row, "cooling_s"))
+            text = gs_arena_printf(arena, "%s, cooling for %ss", text, tree_text(row, "cooling_s"));
+        if (!tree_text(row, "why"))
             break;
-        return gs_arena_printf(arena, "%s: %s", text, ask_text(row, "why"));
+        return gs_arena_printf(arena, "%s: %s", text, tree_text(row, "why"));
     case LIST_WHY:
-        if (!ask_text(row, "not_retried"))
+        if (!tree_text(row, "not_retried"))
             break;
-        return gs_arena_printf(arena, "%s; %s", text, ask_text(row, "not_retried"));
+        return gs_arena_printf(arena, "%s; %s", text, tree_text(row, "not_retried"));
     case LIST_PERCENT: /* a single failure must not look like 100 % */
-        if (ask_is(row, "requests", "0"))
+        if (tree_is(row, "requests", "0"))
             return NULL;
         return gs_arena_printf(arena, "%.2f%%", floor(number * 10000 + 1e-6) / 100);
     case LIST_MS:
@@ -146,7 +146,7 @@ is_shown(const struct list_column *c, struct tree *const *rows, size_t count, bo
     if (c->shown == LIST_ALWAYS || (wide && c->shown != LIST_IF_PRESENT))
         return true;
     for (size_t r = 0; r < count; r++) {
-        const char *text = ask_text_or(rows[r], c->key, "");
+        const char *text = tree_text_or(rows[r], c->key, "");
 
         if ((c->shown == LIST_IF_ANY && text[0] && strcmp(text, "0") != 0) ||
             (c->shown == LIST_IF_NOT_DEFAULT && strcmp(text, "default") != 0) ||
@@ -191,23 +191,23 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
 void
 list_print_missing(const struct tree *root)
 {
-    const struct tree *missing = ask_list(root, "missing");
+    const struct tree *missing = tree_list(root, "missing");
 
-    if (ask_text(root, "left_out"))
-        (void)fprintf(stderr, "%s requests were left out\n", ask_text(root, "left_out"));
+    if (tree_text(root, "left_out"))
+        (void)fprintf(stderr, "%s requests were left out\n", tree_text(root, "left_out"));
     for (size_t i = 0; i < missing->count; i++)
-        (void)fprintf(stderr, "node %s %s\n", ask_text_or(missing->items[i], "node", "?"),
-                      ask_text_or(missing->items[i], "why", "?"));
+        (void)fprintf(stderr, "node %s %s\n", tree_text_or(missing->items[i], "node", "?"),
+                      tree_text_or(missing->items[i], "why", "?"));
 }
 
 bool
 list_lacks_old_node(const struct tree *root)
 {
-    const struct tree *missing = ask_list(root, "missing");
+    const struct tree *missing = tree_list(root, "missing");
 
     for (size_t i = 0; i < missing->count; i++) {
-        if (ask_is(missing->items[i], "why", "responded with status 400") ||
-            ask_is(missing->items[i], "why", "responded with status 404"))
+        if (tree_is(missing->items[i], "why", "responded with status 400") ||
+            tree_is(missing->items[i], "why", "responded with status 404"))
             return true;
     }
     return false;
@@ -242,12 +242,12 @@ list_get(struct ask *a, const char *path, const char *service, const char *ns)
 static int
 refuse_unless_listed(struct ask *a, const char *command, const char *service, const char *ns)
 {
-    const struct tree *list = ask_list(a->root, "services");
+    const struct tree *list = tree_list(a->root, "services");
     const char **names = gs_arena_alloc(&a->arena, (list->count + 1) * sizeof(*names));
     const char *near;
 
     for (size_t i = 0; i < list->count; i++) {
-        names[i] = ask_text_or(list->items[i], "service", "");
+        names[i] = tree_text_or(list->items[i], "service", "");
         if (strcmp(names[i], service) == 0)
             return CLI_GO_ON;
     }
@@ -266,12 +266,12 @@ list_fetch(struct ask *a, const char *path, const char *name, const char *servic
     struct ask services = { .socket = a->socket };
     int code = list_get(a, path, service, ns);
 
-    if (code == CLI_GO_ON && ask_list(a->root, name)->count == 0 && dot) { /* no name with a dot */
+    if (code == CLI_GO_ON && tree_list(a->root, name)->count == 0 && dot) { /* no name with a dot */
         ns = dot + 1;
         service = gs_arena_strdup(&a->arena, gs_slice(service, (size_t)(dot - service)));
         code = list_get(a, path, service, ns);
     }
-    if (code != CLI_GO_ON || !service || ask_list(a->root, name)->count > 0)
+    if (code != CLI_GO_ON || !service || tree_list(a->root, name)->count > 0)
         return code;
     ask_open(&services); /* a service that exists may have no rows */
     code = list_get(&services, "/api/v1/services", NULL, ns);

@@ -29,7 +29,7 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
     struct ask *a = &in->ask;
     int code = list_fetch(a, gs_arena_printf(&a->arena, "/api/v1/%s", name), name, in->operands[0],
                           only_ns);
-    const struct tree *rows = ask_list(a->root, name);
+    const struct tree *rows = tree_list(a->root, name);
 
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;

@@ -17,10 +17,10 @@ choose(struct rollback *r, const struct tree *list)
 
     for (size_t i = r->to ? 0 : 1; i < list->count && (r->to || !found); i++) {
         const struct tree *at = list->items[i];
-        const char *version = ask_text(at, "version");
+        const char *version = tree_text(at, "version");
 
-        if (!version || ask_is(at, "state", "deleted") ||
-            (r->to ? strncmp(version, r->to, strlen(r->to)) != 0 : ask_is(at, "conflict", "true")))
+        if (!version || tree_is(at, "state", "deleted") ||
+            (r->to ? strncmp(version, r->to, strlen(r->to)) != 0 : tree_is(at, "conflict", "true")))
             continue;
         if (found) {
             (void)cli_fail(CLI_USAGE, "type more of the version",
@@ -57,19 +57,20 @@ roll_back(struct rollback *r)
     code = ask_node(a, "GET", ask_param(a, path, "history", "true"), GS_SLICE_NONE, ASK_MS);
     if (code != CLI_GO_ON)
         return code;
-    list = ask_list(a->root, "history");
+    list = tree_list(a->root, "history");
     version = choose(r, list);
     if (!version)
         return r->to ? CLI_USAGE : CLI_REFUSED;
     if (!r->change.if_version)
-        r->change.if_version =
-            ask_is(list->items[0], "state", "deleted") ? "0" : ask_text(list->items[0], "version");
+        r->change.if_version = tree_is(list->items[0], "state", "deleted")
+                                   ? "0"
+                                   : tree_text(list->items[0], "version");
     code = ask_node(a, "GET", ask_param(a, path, "version", version), GS_SLICE_NONE, ASK_MS);
     if (code != CLI_GO_ON)
         return code;
     for (size_t i = 0; format == CLI_TABLE && i < list->count; i++) {
-        if (ask_is(list->items[i], "version", version) && ask_text(list->items[i], "weights"))
-            (void)printf("weights of that version: %s\n", ask_text(list->items[i], "weights"));
+        if (tree_is(list->items[i], "version", version) && tree_text(list->items[i], "weights"))
+            (void)printf("weights of that version: %s\n", tree_text(list->items[i], "weights"));
     }
     a->format = format;
     path = ask_param(a, "/api/v1/apply?settle=true", "namespace", r->change.ns);

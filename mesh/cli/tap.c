@@ -25,22 +25,22 @@ print_text(const struct tree *r)
 {
     static const char *const more[] = { "endpoint",     "node",          "model",
                                         "input_tokens", "output_tokens", "id" };
-    const struct tree *headers = ask_list(r, "headers");
-    bool is_tcp = ask_is(r, "method", "CONNECT");
+    const struct tree *headers = tree_list(r, "headers");
+    bool is_tcp = tree_is(r, "method", "CONNECT");
 
-    (void)printf("%s  %s  %s %s://%s%s  %s %s  %.1f ms ", ask_text_or(r, "time", "?"),
-                 ask_text_or(r, "caller", "-"), ask_text_or(r, "method", "?"),
-                 is_tcp ? "tcp" : "http", ask_text_or(r, "host", "?"),
-                 is_tcp ? "" : ask_text_or(r, "path", ""), ask_text_or(r, "status", "?"),
-                 ask_text_or(r, "flag", "-"), ask_number(r, "ms"));
+    (void)printf("%s  %s  %s %s://%s%s  %s %s  %.1f ms ", tree_text_or(r, "time", "?"),
+                 tree_text_or(r, "caller", "-"), tree_text_or(r, "method", "?"),
+                 is_tcp ? "tcp" : "http", tree_text_or(r, "host", "?"),
+                 is_tcp ? "" : tree_text_or(r, "path", ""), tree_text_or(r, "status", "?"),
+                 tree_text_or(r, "flag", "-"), tree_number(r, "ms"));
     if (is_tcp)
-        (void)printf("%s received=%s sent=%s", ask_text(r, "open") ? " still open" : "",
-                     ask_text_or(r, "received", "0"), ask_text_or(r, "sent", "0"));
+        (void)printf("%s received=%s sent=%s", tree_text(r, "open") ? " still open" : "",
+                     tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));
     for (size_t i = 0; i < GS_COUNT(more); i++) {
-        if (ask_text(r, more[i]))
-            (void)printf(" %s=%s", more[i], ask_text(r, more[i]));
+        if (tree_text(r, more[i]))
+            (void)printf(" %s=%s", more[i], tree_text(r, more[i]));
     }
-    (void)printf("%s%s\n", ask_text(r, "why") ? "  " : "", ask_text_or(r, "why", ""));
+    (void)printf("%s%s\n", tree_text(r, "why") ? "  " : "", tree_text_or(r, "why", ""));
     for (size_t i = 0; i < headers->count; i++) {
         if (headers->items[i]->kind == TREE_SCALAR)
             (void)printf("    %s\n", headers->items[i]->text.ptr);
@@ -67,24 +67,24 @@ print_request(const struct tree *r, enum cli_format format)
 static int
 print(struct tap *t, const struct tree *root)
 {
-    const struct tree *list = ask_list(root, "tap");
+    const struct tree *list = tree_list(root, "tap");
 
     if (!t->started)
         (void)fprintf(stderr, "waiting for requests; Ctrl-C quits\n");
-    if (ask_list(root, "missing")->count != t->missing || ask_text(root, "left_out"))
+    if (tree_list(root, "missing")->count != t->missing || tree_text(root, "left_out"))
         list_print_missing(root);
     t->started = true;
-    t->missing = ask_list(root, "missing")->count;
+    t->missing = tree_list(root, "missing")->count;
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *r = list->items[i];
-        const char *node = ask_text_or(r, "at", "?");
+        const char *node = tree_text_or(r, "at", "?");
 
-        if (ask_text(r, "refused"))
+        if (tree_text(r, "refused"))
             return cli_fail(CLI_REFUSED, "end another one, and wait 5 seconds", "tap: node %s %s",
-                            node, ask_text(r, "refused"));
-        if (ask_text(r, "dropped")) {
+                            node, tree_text(r, "refused"));
+        if (tree_text(r, "dropped")) {
             (void)fprintf(stderr, "node %s left out %s requests; add a filter\n", node,
-                          ask_text(r, "dropped"));
+                          tree_text(r, "dropped"));
             continue;
         }
         print_request(r, t->ask->format);
@@ -121,15 +121,15 @@ read_once(struct tap *t)
 static int
 find_service(const struct tap *t, struct ask *a)
 {
-    const struct tree *list = ask_list(a->root, "services");
+    const struct tree *list = tree_list(a->root, "services");
     const char **names = gs_arena_alloc(&a->arena, (list->count + 1) * sizeof(*names));
     const char *typed = gs_arena_strdup(&a->arena, gs_slice(t->service, strcspn(t->service, ":")));
     const char *near;
 
     for (size_t i = 0; i < list->count; i++) {
-        const char *ns = ask_text_or(list->items[i], "namespace", "");
+        const char *ns = tree_text_or(list->items[i], "namespace", "");
 
-        names[i] = ask_text_or(list->items[i], "service", "");
+        names[i] = tree_text_or(list->items[i], "service", "");
         if (strcmp(typed, names[i]) == 0 ||
             strcmp(typed, gs_arena_printf(&a->arena, "%s.%s", names[i], ns)) == 0 ||
             strcmp(typed, gs_arena_printf(&a->arena, "%s/%s", ns, names[i])) == 0)

@@ -156,7 +156,7 @@ fetch(struct ask *a, const char *view, const char *service)
     code = fetch_period(a, view, service, &(struct list_period){ "1m" });
     if (code == CLI_GO_ON && list_lacks_old_node(a->root))
         return fetch_period(a, view, service, &given.period);
-    if (code == CLI_GO_ON && ask_list(a->root, view)->count == 0)
+    if (code == CLI_GO_ON && tree_list(a->root, view)->count == 0)
         code = fetch_period(a, view, service, &(struct list_period){ "1h" });
     return code;
 }
@@ -175,14 +175,14 @@ struct sides { /* of one port of a service */
 static struct gs_slice
 key_of(struct gs_arena *arena, const struct tree *row, const char *port)
 {
-    return gs_slice_str(gs_arena_printf(arena, "%s %s %s", ask_text_or(row, "namespace", ""),
-                                        ask_text_or(row, "service", ""), port));
+    return gs_slice_str(gs_arena_printf(arena, "%s %s %s", tree_text_or(row, "namespace", ""),
+                                        tree_text_or(row, "service", ""), port));
 }
 
 static struct sides *
 sides_of(struct gs_map *all, struct gs_arena *arena, const struct tree *row)
 {
-    struct gs_slice key = key_of(arena, row, ask_text_or(row, "port", ""));
+    struct gs_slice key = key_of(arena, row, tree_text_or(row, "port", ""));
 
     if (!gs_map_find(all, key))
         (void)gs_map_put(all, key, gs_arena_zalloc(arena, sizeof(struct sides)));
@@ -193,19 +193,19 @@ sides_of(struct gs_map *all, struct gs_arena *arena, const struct tree *row)
 static void
 add_row(struct sides *s, const struct tree *row)
 {
-    bool is_outbound = ask_is(row, "direction", "outbound");
+    bool is_outbound = tree_is(row, "direction", "outbound");
     struct counts *c = is_outbound ? &s->outbound : &s->inbound;
-    double retries = is_outbound ? ask_number(row, "retries") : 0;
+    double retries = is_outbound ? tree_number(row, "retries") : 0;
 
-    if (!is_outbound && !ask_is(row, "direction", "inbound"))
+    if (!is_outbound && !tree_is(row, "direction", "inbound"))
         return;
     s->has_outbound = s->has_outbound || is_outbound;
-    c->requests += ask_number(row, "requests") + retries + ask_number(row, "active");
-    c->failed += ask_number(row, "failed");
-    c->client_errors += ask_number(row, "client_errors");
-    c->cancelled += ask_number(row, "cancelled");
+    c->requests += tree_number(row, "requests") + retries + tree_number(row, "active");
+    c->failed += tree_number(row, "failed");
+    c->client_errors += tree_number(row, "client_errors");
+    c->cancelled += tree_number(row, "cancelled");
     c->retries += retries;
-    c->open += ask_number(row, "open_connections");
+    c->open += tree_number(row, "open_connections");
 }
 
 /* With a margin, because the nodes do not count at the same instant. */
@@ -258,7 +258,7 @@ drop_inbound(struct gs_arena *arena, struct tree *rows)
 
         has_both = has_both || (s->has_outbound && has_other_callers(s));
         if (!s->has_outbound || has_other_callers(s) ||
-            !ask_is(rows->items[i], "direction", "inbound"))
+            !tree_is(rows->items[i], "direction", "inbound"))
             rows->items[kept++] = rows->items[i];
     }
     rows->count = kept;
@@ -278,7 +278,7 @@ drop_ports(struct ask *a, const struct tree *rows)
         struct tree *row = rows->items[i];
         const struct tree *other = gs_map_put(&previous, key_of(&a->arena, row, ""), row);
 
-        is_needed = other && ask_number(other, "port") != ask_number(row, "port");
+        is_needed = other && tree_number(other, "port") != tree_number(row, "port");
     }
     gs_map_fini(&previous);
     if (!is_needed)
@@ -290,13 +290,14 @@ drop_ports(struct ask *a, const struct tree *rows)
 static double
 uncounted_of(const struct tree *row)
 {
-    return ask_number(row, "usage_unknown") + ask_number(row, "usage_partial");
+    return tree_number(row, "usage_unknown") + tree_number(row, "usage_partial");
 }
 
 static bool
 has_tokens(const struct tree *row)
 {
-    return ask_number(row, "input_tokens") + ask_number(row, "output_tokens") + uncounted_of(row) >
+    return tree_number(row, "input_tokens") + tree_number(row, "output_tokens") +
+               uncounted_of(row) >
            0;
 }
 
@@ -328,7 +329,7 @@ print_tools(struct ask *a, const struct tree *rows)
 {
     list_print(tool_columns, GS_COUNT(tool_columns), rows->items, rows->count, a->format);
     for (size_t i = 0; i < rows->count; i++) {
-        if (!ask_is(rows->items[i], "tool", STAT_OTHER))
+        if (!tree_is(rows->items[i], "tool", STAT_OTHER))
             continue;
         (void)printf(
             "\n\"%s\" stands for tools with an unusual name, and for those beyond a limit:\n"
@@ -367,7 +368,7 @@ print_stat(struct ask *a, struct tree rows)
 static void
 print_period(struct ask *a)
 {
-    double since_s = ask_number(a->root, "since"), until_s = ask_number(a->root, "until");
+    double since_s = tree_number(a->root, "since"), until_s = tree_number(a->root, "until");
 
     (void)fflush(stdout);
     if (since_s == 0)
@@ -385,7 +386,7 @@ show(struct invocation *in, const char *view)
 {
     struct ask *a = &in->ask;
     int code = fetch(a, view, in->operands[0]);
-    const struct tree *rows = ask_list(a->root, view);
+    const struct tree *rows = tree_list(a->root, view);
 
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
@@ -411,8 +412,8 @@ show(struct invocation *in, const char *view)
 static int
 compare_rates(const void *x, const void *y)
 {
-    double a = ask_number(*(struct tree *const *)x, "rps"),
-           b = ask_number(*(struct tree *const *)y, "rps");
+    double a = tree_number(*(struct tree *const *)x, "rps"),
+           b = tree_number(*(struct tree *const *)y, "rps");
 
     return (a < b) - (a > b);
 }
@@ -420,7 +421,7 @@ compare_rates(const void *x, const void *y)
 static void
 print_busiest(struct ask *a, size_t rows_max)
 {
-    const struct tree *rows = ask_list(a->root, "edges");
+    const struct tree *rows = tree_list(a->root, "edges");
     bool by_tool = given.by == BY_TOOL;
 
     list_print_missing(a->root);
@@ -450,7 +451,7 @@ watch(struct invocation *in)
             if (repeats)
                 (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
             (void)printf("%sThe last %.0f seconds.%s\n", repeats ? "\033[H\033[J" : "",
-                         ask_number(a.root, "window_s"), repeats ? " Ctrl-C quits." : "");
+                         tree_number(a.root, "window_s"), repeats ? " Ctrl-C quits." : "");
             print_busiest(&a, size.ws_row > 4 ? size.ws_row - 4u : SIZE_MAX);
         }
         code = ask_close(&a, code);

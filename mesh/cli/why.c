@@ -8,19 +8,19 @@
 static const char *
 url_of(struct gs_arena *a, const struct tree *r)
 {
-    if (ask_is(r, "method", "CONNECT"))
-        return gs_arena_printf(a, "tcp://%s", ask_text_or(r, "host", "?"));
-    return gs_arena_printf(a, "http://%s%s", ask_text_or(r, "host", "?"),
-                           ask_text_or(r, "path", ""));
+    if (tree_is(r, "method", "CONNECT"))
+        return gs_arena_printf(a, "tcp://%s", tree_text_or(r, "host", "?"));
+    return gs_arena_printf(a, "http://%s%s", tree_text_or(r, "host", "?"),
+                           tree_text_or(r, "path", ""));
 }
 
 static void
 print_hint(struct gs_arena *a, const struct tree *r)
 {
-    const char *caller = ask_text(r, "caller");
+    const char *caller = tree_text(r, "caller");
 
     (void)printf("    try: %s %s %s", cli_hint(a, "gossamer explain"),
-                 cli_quote(a, ask_text_or(r, "method", "GET")), cli_quote(a, url_of(a, r)));
+                 cli_quote(a, tree_text_or(r, "method", "GET")), cli_quote(a, url_of(a, r)));
     if (caller && !gs_slice_starts(gs_slice_str(caller), GS_SLICE("node/")))
         (void)printf(" --from %s", cli_quote(a, caller));
     (void)printf("\n");
@@ -29,52 +29,52 @@ print_hint(struct gs_arena *a, const struct tree *r)
 static void
 print_try(const struct tree *t)
 {
-    const char *version = ask_text(t, "version"), *node = ask_text(t, "node");
+    const char *version = tree_text(t, "version"), *node = tree_text(t, "node");
 
-    (void)printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", ask_number(t, "start_ms"),
-                 ask_text_or(t, "endpoint", "?"), version ? " version " : "",
+    (void)printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", tree_number(t, "start_ms"),
+                 tree_text_or(t, "endpoint", "?"), version ? " version " : "",
                  version ? version : "", node ? " on node " : "", node ? node : "",
-                 ask_number(t, "duration_ms"));
-    if (ask_number(t, "status") > 0)
-        (void)printf(" status %s", ask_text(t, "status"));
-    if (!ask_is(t, "flag", "-"))
-        (void)printf(" %s", ask_text_or(t, "flag", ""));
-    (void)printf("%s%s\n", ask_text(t, "reason") ? " " : "", ask_text_or(t, "reason", ""));
+                 tree_number(t, "duration_ms"));
+    if (tree_number(t, "status") > 0)
+        (void)printf(" status %s", tree_text(t, "status"));
+    if (!tree_is(t, "flag", "-"))
+        (void)printf(" %s", tree_text_or(t, "flag", ""));
+    (void)printf("%s%s\n", tree_text(t, "reason") ? " " : "", tree_text_or(t, "reason", ""));
 }
 
 static void
 print_request(struct ask *a, const struct tree *r)
 {
-    const char *why = ask_text(r, "why"), *endpoint = ask_text(r, "endpoint");
-    bool has_flag = ask_text(r, "flag") && !ask_is(r, "flag", "-");
+    const char *why = tree_text(r, "why"), *endpoint = tree_text(r, "endpoint");
+    bool has_flag = tree_text(r, "flag") && !tree_is(r, "flag", "-");
 
-    (void)printf("%s  node %s  %s %s  %s%s%s", ask_text_or(r, "time", "?"),
-                 ask_text_or(r, "at", "?"), ask_text_or(r, "method", "?"), url_of(&a->arena, r),
-                 ask_text_or(r, "status", "?"), has_flag ? " " : "",
-                 has_flag ? ask_text(r, "flag") : "");
+    (void)printf("%s  node %s  %s %s  %s%s%s", tree_text_or(r, "time", "?"),
+                 tree_text_or(r, "at", "?"), tree_text_or(r, "method", "?"), url_of(&a->arena, r),
+                 tree_text_or(r, "status", "?"), has_flag ? " " : "",
+                 has_flag ? tree_text(r, "flag") : "");
     (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
-    if (ask_text(r, "tool"))
-        (void)printf("    MCP tool: %s\n", ask_text(r, "tool"));
-    if (ask_text(r, "retried"))
-        (void)printf("    retried after: %s\n", ask_text(r, "retried"));
-    if (ask_text(r, "not_retried"))
-        (void)printf("    not retried: %s\n", ask_text(r, "not_retried"));
-    if (endpoint && !ask_text(r, "node"))
+    if (tree_text(r, "tool"))
+        (void)printf("    MCP tool: %s\n", tree_text(r, "tool"));
+    if (tree_text(r, "retried"))
+        (void)printf("    retried after: %s\n", tree_text(r, "retried"));
+    if (tree_text(r, "not_retried"))
+        (void)printf("    not retried: %s\n", tree_text(r, "not_retried"));
+    if (endpoint && !tree_text(r, "node"))
         (void)printf("    attempts %s, the last one to %s outside the mesh\n",
-                     ask_text_or(r, "attempts", "?"), endpoint);
+                     tree_text_or(r, "attempts", "?"), endpoint);
     else if (endpoint)
         (void)printf("    attempts %s, the last one to %s of %s on node %s\n",
-                     ask_text_or(r, "attempts", "?"), endpoint, ask_text_or(r, "service", "?"),
-                     ask_text_or(r, "node", "?"));
-    for (size_t i = 0; i < ask_list(r, "tries")->count; i++)
-        print_try(ask_list(r, "tries")->items[i]);
-    (void)printf("    took %.1f ms%s%s%s%s\n", ask_number(r, "ms"),
-                 ask_text(r, "caller") ? ", from " : "", ask_text_or(r, "caller", ""),
-                 ask_text(r, "trace") ? ", trace " : "", ask_text_or(r, "trace", ""));
-    if (ask_is(r, "method", "CONNECT") && ask_is(r, "status", "200"))
+                     tree_text_or(r, "attempts", "?"), endpoint, tree_text_or(r, "service", "?"),
+                     tree_text_or(r, "node", "?"));
+    for (size_t i = 0; i < tree_list(r, "tries")->count; i++)
+        print_try(tree_list(r, "tries")->items[i]);
+    (void)printf("    took %.1f ms%s%s%s%s\n", tree_number(r, "ms"),
+                 tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
+                 tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
+    if (tree_is(r, "method", "CONNECT") && tree_is(r, "status", "200"))
         (void)printf("    received %s bytes from the client, sent %s\n",
-                     ask_text_or(r, "received", "0"), ask_text_or(r, "sent", "0"));
-    if (ask_is(r, "direction", "outbound") && ask_text(r, "host"))
+                     tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));
+    if (tree_is(r, "direction", "outbound") && tree_text(r, "host"))
         print_hint(&a->arena, r);
 }
 
@@ -113,7 +113,7 @@ fetch(struct ask *a, const char *id, const struct list_period *period)
     int code = list_get(a, path, service, ns);
 
     if (code != CLI_GO_ON || !service || !strchr(service, '.') ||
-        ask_list(a->root, "why")->count > 0)
+        tree_list(a->root, "why")->count > 0)
         return code;
     code = ask_service_name(a, &service, &ns);
     return code == CLI_GO_ON ? list_get(a, path, service, ns) : code;
@@ -131,13 +131,13 @@ run(struct invocation *in)
     const struct tree *list;
 
     if (code == CLI_GO_ON && is_recent &&
-        (ask_list(a->root, "why")->count == 0 || list_lacks_old_node(a->root))) {
+        (tree_list(a->root, "why")->count == 0 || list_lacks_old_node(a->root))) {
         is_recent = false;
         code = fetch(a, id, &given.period);
     }
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
-    list = ask_list(a->root, "why");
+    list = tree_list(a->root, "why");
     list_print_missing(a->root);
     if (list->count == 0 && id)
         return cli_fail(

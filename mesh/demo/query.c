@@ -23,9 +23,9 @@ query(struct ask *a, const struct cluster *c, unsigned node, const char *method,
         return false;
     if (a->status == 200 && a->root)
         return true;
-    errors = ask_list(a->root, "errors");
+    errors = tree_list(a->root, "errors");
     (void)gs_refuse(why, GS_E_IO, "n%u responded %u: %s", node, a->status,
-                    errors->count > 0 ? ask_text_or(errors->items[0], "message", "") : "");
+                    errors->count > 0 ? tree_text_or(errors->items[0], "message", "") : "");
     return false;
 }
 
@@ -35,7 +35,7 @@ has_fields(const struct tree *item, va_list fields)
     const char *key;
 
     while ((key = va_arg(fields, const char *)) != NULL) {
-        if (!gs_slice_among(gs_slice_str(ask_text(item, key)), va_arg(fields, const char *)))
+        if (!gs_slice_among(gs_slice_str(tree_text(item, key)), va_arg(fields, const char *)))
             return false;
     }
     return true;
@@ -52,7 +52,7 @@ query_count(const struct cluster *c, unsigned node, const char *path, const char
 
     (void)snprintf(full, sizeof(full), "/api/v1/%s", path);
     (void)query(&a, c, node, "GET", full, GS_SLICE_NONE, &why);
-    items = ask_list(a.root, list);
+    items = tree_list(a.root, list);
     for (size_t i = 0; i < items->count; i++) {
         va_list fields;
 
@@ -73,9 +73,9 @@ query_version(const struct cluster *c, unsigned node, char out[QUERY_VERSION_BYT
     out[0] = '\0';
     if (query(&a, c, node, "GET", "/api/v1/objects/VirtualService/default/specialist",
               GS_SLICE_NONE, &why) &&
-        ask_is(tree_find(a.root, "status"), "state", "active"))
+        tree_is(tree_find(a.root, "status"), "state", "active"))
         (void)snprintf(out, QUERY_VERSION_BYTES, "%s",
-                       ask_text_or(tree_find(a.root, "metadata"), "resourceVersion", ""));
+                       tree_text_or(tree_find(a.root, "metadata"), "resourceVersion", ""));
     (void)ask_close(&a, CLI_GOOD);
 }
 
@@ -107,15 +107,15 @@ stat_json(const struct cluster *c, unsigned node, struct json_out *j)
     struct ask a;
 
     (void)query(&a, c, node, "GET", "/api/v1/stat", GS_SLICE_NONE, &why);
-    rows = ask_list(a.root, "stat");
+    rows = tree_list(a.root, "stat");
     for (size_t i = 0; i < rows->count; i++) {
         const struct tree *row = rows->items[i];
-        double p99 = ask_number(row, "p99_ms");
+        double p99 = tree_number(row, "p99_ms");
 
-        if (!ask_is(row, "direction", "inbound"))
+        if (!tree_is(row, "direction", "inbound"))
             continue;
-        rps += ask_number(row, "rps");
-        succeeded += ask_number(row, "rps") * ask_number(row, "success_rate");
+        rps += tree_number(row, "rps");
+        succeeded += tree_number(row, "rps") * tree_number(row, "success_rate");
         p99_ms = p99 > p99_ms ? p99 : p99_ms;
     }
     (void)ask_close(&a, CLI_GOOD);

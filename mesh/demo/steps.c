@@ -131,11 +131,11 @@ post(struct tour *t, unsigned node, const char *path, const char *body, struct r
 
     *out = (struct change){ .ms = 0 };
     if (query(&a, &t->cluster, node, "POST", path, gs_slice_str(body), &why)) {
-        applied = ask_list(a.root, "applied");
-        out->confirmed = (unsigned)ask_number(a.root, "confirmed");
+        applied = tree_list(a.root, "applied");
+        out->confirmed = (unsigned)tree_number(a.root, "confirmed");
         if (applied->count > 0) /* the route is the last object */
             (void)snprintf(out->version, sizeof(out->version), "%s",
-                           ask_text_or(applied->items[applied->count - 1], "version", ""));
+                           tree_text_or(applied->items[applied->count - 1], "version", ""));
     } else {
         (void)snprintf(r->failure, sizeof(r->failure), "%s", why.text);
     }
@@ -476,7 +476,7 @@ settle(struct tour *t, struct result *r)
     if (query(&a, &t->cluster, EDITOR, "GET", "/api/v1/objects/VirtualService/default/specialist",
               GS_SLICE_NONE, &why)) {
         tour_command(t, EDITOR, "rollback vs specialist --to %s",
-                     ask_text_or(tree_find(a.root, "metadata"), "resourceVersion", "?"));
+                     tree_text_or(tree_find(a.root, "metadata"), "resourceVersion", "?"));
         post(t, EDITOR, "/api/v1/apply?settle=true", gs_arena_strdup(&a.arena, a.body), r, &change);
     }
     (void)ask_close(&a, CLI_GOOD);
@@ -582,9 +582,9 @@ print_reason(struct tour *t)
     struct ask a;
 
     (void)query(&a, &t->cluster, EDITOR, "GET", "/api/v1/rollouts", GS_SLICE_NONE, &why);
-    all = ask_list(a.root, "rollouts");
+    all = tree_list(a.root, "rollouts");
     for (struct gs_slice part,
-         rest = gs_slice_str(all->count > 0 ? ask_text_or(all->items[0], "reason", "") : "");
+         rest = gs_slice_str(all->count > 0 ? tree_text_or(all->items[0], "reason", "") : "");
          rest.len > 0 && gs_slice_cut(&rest, ';', &part);)
         tour_print(t, "    %.*s\n", GS_SLICE_FMT(gs_slice_trim(part)));
     (void)ask_close(&a, CLI_GOOD);

@@ -278,7 +278,7 @@ ask_until_taken(struct instance *in, struct gs_slice body, struct gs_why *why)
                         body, wait_ms + extra_ms + ASK_MS, why);
         if (e == GS_E_OK ? a->status != 503 : e != GS_E_IO && e != GS_E_MALFORMED)
             return e;
-        if (e == GS_E_OK && ask_list(a->root, "warnings")->count > 0)
+        if (e == GS_E_OK && tree_list(a->root, "warnings")->count > 0)
             in->last_refusal = a->root;
         (void)usleep(RETRY_US);
     }
@@ -288,15 +288,15 @@ ask_until_taken(struct instance *in, struct gs_slice body, struct gs_why *why)
 static void
 print_result(const struct ask *a)
 {
-    const char *address = ask_text(a->root, "address");
+    const char *address = tree_text(a->root, "address");
 
-    (void)printf("%s/%s%s%s: %s", ask_text_or(a->root, "namespace", "-"),
-                 ask_text_or(a->root, "service", "?"), address ? " at " : "",
-                 address ? address : "", ask_text_or(a->root, "state", "?"));
-    if (ask_number(a->root, "asked") > 0 && !ask_is(a->root, "state", "not registered"))
+    (void)printf("%s/%s%s%s: %s", tree_text_or(a->root, "namespace", "-"),
+                 tree_text_or(a->root, "service", "?"), address ? " at " : "",
+                 address ? address : "", tree_text_or(a->root, "state", "?"));
+    if (tree_number(a->root, "asked") > 0 && !tree_is(a->root, "state", "not registered"))
         (void)printf(", confirmed by %.0f of %.0f nodes in %.0f ms",
-                     ask_number(a->root, "confirmed"), ask_number(a->root, "asked"),
-                     ask_number(a->root, "ms"));
+                     tree_number(a->root, "confirmed"), tree_number(a->root, "asked"),
+                     tree_number(a->root, "ms"));
     (void)printf("\n");
     (void)fflush(stdout);
 }

@@ -118,15 +118,15 @@ list_pending(const struct ask *a, FILE *to)
     size_t count = 0;
 
     for (size_t i = 0; i < GS_COUNT(lists); i++) {
-        const struct tree *nodes = ask_list(a->root, lists[i]);
+        const struct tree *nodes = tree_list(a->root, lists[i]);
 
         for (size_t k = 0; k < nodes->count; k++) {
-            if (ask_is(nodes->items[k], "done", "true"))
+            if (tree_is(nodes->items[k], "done", "true"))
                 continue;
             count++;
             if (to)
-                (void)fprintf(to, "node %s: %s\n", ask_text_or(nodes->items[k], "node", "?"),
-                              ask_text_or(nodes->items[k], "why", "?"));
+                (void)fprintf(to, "node %s: %s\n", tree_text_or(nodes->items[k], "node", "?"),
+                              tree_text_or(nodes->items[k], "why", "?"));
         }
     }
     return count;
@@ -149,7 +149,7 @@ await_uninstall(struct ask *a, const char *method, const char *path)
     }
     if (code == CLI_GO_ON)
         (void)printf("nodes whose pods have left the mesh: %zu\n",
-                     ask_list(a->root, "uninstall")->count);
+                     tree_list(a->root, "uninstall")->count);
     return code;
 }
 
@@ -158,12 +158,12 @@ static int
 refuse_dead_members(struct ask *a)
 {
     int code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
-    const struct tree *members = ask_list(a->root, "members");
+    const struct tree *members = tree_list(a->root, "members");
 
     for (size_t i = 0; i < members->count; i++) {
-        const char *name = ask_text_or(members->items[i], "name", "?");
+        const char *name = tree_text_or(members->items[i], "name", "?");
 
-        if (ask_is(members->items[i], "state", "dead"))
+        if (tree_is(members->items[i], "state", "dead"))
             code =
                 cli_fail(CLI_REFUSED,
                          gs_arena_printf(

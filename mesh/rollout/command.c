@@ -36,50 +36,51 @@ print_step(struct ask *a, double seconds, const char *state, const char *text)
 static void
 print_decisions(struct ask *a, const struct tree *r, size_t first)
 {
-    const struct tree *all = ask_list(r, "decisions");
+    const struct tree *all = tree_list(r, "decisions");
 
     for (size_t i = first; i < all->count; i++) {
         const struct tree *d = all->items[i];
-        const char *text = ask_text_or(d, "reason", "");
+        const char *text = tree_text_or(d, "reason", "");
 
-        if (ask_text(d, "percent"))
-            text = gs_arena_printf(&a->arena, "%s gets %s %%: %s", ask_text_or(r, "canary", "?"),
-                                   ask_text(d, "percent"), text);
-        print_step(a, ask_number(d, "time"), ask_text_or(d, "state", "?"), text);
+        if (tree_text(d, "percent"))
+            text = gs_arena_printf(&a->arena, "%s gets %s %%: %s", tree_text_or(r, "canary", "?"),
+                                   tree_text(d, "percent"), text);
+        print_step(a, tree_number(d, "time"), tree_text_or(d, "state", "?"), text);
     }
 }
 
 static void
 print_status(struct ask *a, const struct tree *r)
 {
-    const char *stable = ask_text_or(r, "stable", ""), *canary = ask_text_or(r, "canary", "?");
-    const struct tree *steps = ask_list(r, "steps");
+    const char *stable = tree_text_or(r, "stable", ""), *canary = tree_text_or(r, "canary", "?");
+    const struct tree *steps = tree_list(r, "steps");
 
     (void)printf("service   %s.%s\nversions  %s%s%s\nstate     %s\nsteps    ",
-                 ask_text_or(r, "service", "?"), ask_text_or(r, "namespace", "?"), stable,
-                 stable[0] ? " to " : "", canary, ask_text_or(r, "state", "?"));
+                 tree_text_or(r, "service", "?"), tree_text_or(r, "namespace", "?"), stable,
+                 stable[0] ? " to " : "", canary, tree_text_or(r, "state", "?"));
     for (size_t i = 0; i < steps->count; i++)
-        (void)printf((double)i + 1 == ask_number(r, "step") && ask_text(r, "decider") ? " [%s %%]"
-                                                                                      : " %s %%",
+        (void)printf((double)i + 1 == tree_number(r, "step") && tree_text(r, "decider") ? " [%s %%]"
+                                                                                        : " %s %%",
                      steps->items[i]->text.ptr);
     (void)printf(", at least %s each\n",
-                 list_age_text(&a->arena, ask_number(r, "step_time_ms") / 1000));
-    if (ask_text(r, "max_latency_ms"))
+                 list_age_text(&a->arena, tree_number(r, "step_time_ms") / 1000));
+    if (tree_text(r, "max_latency_ms"))
         (void)printf("latency   at most %s ms, for 95 %% of requests\n",
-                     ask_text(r, "max_latency_ms"));
-    if (ask_text(r, "canary_requests"))
+                     tree_text(r, "max_latency_ms"));
+    if (tree_text(r, "canary_requests"))
         (void)printf("failed    %s: %s of %s first attempts; %s: %s of %s\n", canary,
-                     ask_text_or(r, "canary_failed", "?"), ask_text(r, "canary_requests"), stable,
-                     ask_text_or(r, "stable_failed", "?"), ask_text_or(r, "stable_requests", "?"));
-    if (ask_number(r, "canary_requests") > 0)
+                     tree_text_or(r, "canary_failed", "?"), tree_text(r, "canary_requests"), stable,
+                     tree_text_or(r, "stable_failed", "?"),
+                     tree_text_or(r, "stable_requests", "?"));
+    if (tree_number(r, "canary_requests") > 0)
         (void)printf(
             "margin    a failure rate up to %.2f points above that of %s could go unnoticed\n",
-            ask_number(r, "unnoticed_percent"), stable);
-    if (ask_text(r, "waiting"))
-        cli_print_wrapped("waiting   ", ask_text(r, "waiting"));
-    if (ask_text(r, "decider"))
-        (void)printf("decider   node %s gathers the counts\n", ask_text(r, "decider"));
-    if (ask_list(r, "decisions")->count > 0)
+            tree_number(r, "unnoticed_percent"), stable);
+    if (tree_text(r, "waiting"))
+        cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
+    if (tree_text(r, "decider"))
+        (void)printf("decider   node %s gathers the counts\n", tree_text(r, "decider"));
+    if (tree_list(r, "decisions")->count > 0)
         (void)printf("\n");
     print_decisions(a, r, 0);
 }
@@ -120,28 +121,28 @@ refuse_unknown(const struct watch *w)
 static int
 report_progress(struct watch *w)
 {
-    const struct tree *list = ask_list(w->ask->root, "rollouts");
+    const struct tree *list = tree_list(w->ask->root, "rollouts");
     const struct tree *r = list->count > 0 ? list->items[0] : NULL;
     uint64_t now_ms = gs_clock_wall_ms();
 
-    if (!r || (w->run[0] && !ask_is(r, "run", w->run)))
+    if (!r || (w->run[0] && !tree_is(r, "run", w->run)))
         return refuse_unknown(w);
-    (void)snprintf(w->run, sizeof(w->run), "%s", ask_text_or(r, "run", "?"));
-    if (w->ask->format < CLI_JSON && ask_list(r, "decisions")->count > w->printed) {
+    (void)snprintf(w->run, sizeof(w->run), "%s", tree_text_or(r, "run", "?"));
+    if (w->ask->format < CLI_JSON && tree_list(r, "decisions")->count > w->printed) {
         print_decisions(w->ask, r, w->printed);
-        w->printed = ask_list(r, "decisions")->count;
+        w->printed = tree_list(r, "decisions")->count;
         w->printed_ms = now_ms;
-    } else if (w->ask->format < CLI_JSON && ask_text(r, "waiting") &&
+    } else if (w->ask->format < CLI_JSON && tree_text(r, "waiting") &&
                now_ms - w->printed_ms >= WAITING_EVERY_MS) {
-        print_step(w->ask, (double)now_ms / 1000, "waiting", ask_text(r, "waiting"));
+        print_step(w->ask, (double)now_ms / 1000, "waiting", tree_text(r, "waiting"));
         w->printed_ms = now_ms;
     }
     (void)fflush(stdout);
-    if (ask_is(r, "state", "pending") || ask_is(r, "state", "running") ||
-        ask_is(r, "state", "paused"))
+    if (tree_is(r, "state", "pending") || tree_is(r, "state", "running") ||
+        tree_is(r, "state", "paused"))
         return CLI_GO_ON;
     (void)ask_print_json(w->ask);
-    return ask_is(r, "state", "promoted") ? CLI_GOOD : CLI_REFUSED;
+    return tree_is(r, "state", "promoted") ? CLI_GOOD : CLI_REFUSED;
 }
 
 /* Each response gets an arena of its own, because a rollout may last for hours. */
@@ -247,8 +248,8 @@ send_manifest(struct start *s, const char *service)
             ? ask_node(a, "POST", ask_param(a, path, "dry_run", s->change.dry_run ? "true" : NULL),
                        gs_buf_slice(&body), ASK_MS)
             : cli_fail(CLI_USAGE, "--steps 5,25,50", "rollout start: --steps needs percentages");
-    for (size_t i = 0; code == CLI_GO_ON && i < ask_list(a->root, "applied")->count; i++)
-        (void)ask_print_findings(ask_list(a->root, "applied")->items[i], "warnings", stderr);
+    for (size_t i = 0; code == CLI_GO_ON && i < tree_list(a->root, "applied")->count; i++)
+        (void)ask_print_findings(tree_list(a->root, "applied")->items[i], "warnings", stderr);
     gs_buf_fini(&body);
     return code;
 }
@@ -329,14 +330,14 @@ show_status(struct invocation *in)
     if (waits)
         return watch_to_the_end(a, w.service, w.ns);
     code = ask_node(a, "GET", status_path(&w), GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && w.service && ask_list(a->root, "rollouts")->count == 0)
+    if (code == CLI_GO_ON && w.service && tree_list(a->root, "rollouts")->count == 0)
         code = refuse_unknown(&w);
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     if (w.service)
-        print_status(a, ask_list(a->root, "rollouts")->items[0]);
+        print_status(a, tree_list(a->root, "rollouts")->items[0]);
     else
-        print_table(a, ask_list(a->root, "rollouts"));
+        print_table(a, tree_list(a->root, "rollouts"));
     list_print_missing(a->root);
     return code;
 }

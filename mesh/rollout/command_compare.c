@@ -63,7 +63,7 @@ ask_changes(struct asking *s, const char *name, const char *ns)
     int code = ask_history(s, "total=true&by=version&step=10s", "service", name, ns);
 
     if (code == CLI_GO_ON)
-        s->changed_s = compare_last_change(ask_list(s->ask->root, "history"));
+        s->changed_s = compare_last_change(tree_list(s->ask->root, "history"));
     return code;
 }
 
@@ -72,7 +72,7 @@ ask_calls(struct asking *s, const char *ns, const char *caller, const char *as)
 {
     int code = ask_history(s, "samples=true&total=true&by=caller_version", "caller",
                            gs_arena_printf(&s->ask->arena, "%s/%s", ns, caller), NULL);
-    const struct tree *rows = ask_list(s->ask->root, "history");
+    const struct tree *rows = tree_list(s->ask->root, "history");
 
     for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++)
         compare_add_calls(&s->c, rows->items[i], as);
@@ -86,7 +86,7 @@ find_labelled(const struct tree *endpoints, const char *label, const char *value
     size_t at = 0;
 
     while (at < endpoints->count &&
-           !ask_is(tree_find(endpoints->items[at], "labels"), label, value))
+           !tree_is(tree_find(endpoints->items[at], "labels"), label, value))
         at++;
     return at;
 }
@@ -98,11 +98,11 @@ ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const c
     struct ask *a = s->ask;
     const char *path = ask_param(a, "/api/v1/endpoints", "service", service);
     int code = ask_node(a, "GET", ask_param(a, path, "namespace", ns), GS_SLICE_NONE, ASK_MS);
-    const struct tree *all = ask_list(a->root, "endpoints");
+    const struct tree *all = tree_list(a->root, "endpoints");
     bool has_pods = false;
 
     for (size_t i = 0; code == CLI_GO_ON && i < all->count; i++) {
-        const char *name = ask_text(tree_find(all->items[i], "labels"), WORKLOAD_NAME_LABEL);
+        const char *name = tree_text(tree_find(all->items[i], "labels"), WORKLOAD_NAME_LABEL);
 
         has_pods = has_pods || name;
         if (name && strcmp(name, service) != 0 &&
@@ -132,14 +132,14 @@ ask_service(struct asking *s, const char *typed, const char *as)
         code = ask_history(s, "samples=true&by=version", "service", name, ns);
     if (code != CLI_GO_ON)
         return code;
-    rows = ask_list(s->ask->root, "history");
+    rows = tree_list(s->ask->root, "history");
     if (rows->count == 0)
         return cli_fail(CLI_REFUSED,
                         "gossamer edges --since 1h; for an HTTPRoute, name each backend",
                         "no node has sent a request to %s in that time", typed);
-    ns = ask_text_or(rows->items[0], "namespace", "");
+    ns = tree_text_or(rows->items[0], "namespace", "");
     for (size_t i = 0; i < rows->count; i++) {
-        if (!ask_is(rows->items[i], "namespace", ns))
+        if (!tree_is(rows->items[i], "namespace", ns))
             return cli_fail(CLI_REFUSED, "add -n NAMESPACE", "several namespaces have a service %s",
                             name);
         compare_add_requests(&s->c, rows->items[i], as);
@@ -155,14 +155,14 @@ static int
 ask_anonymous(struct asking *s, const char *service)
 {
     int code = ask_history(s, "by=caller", "direction", "outbound", NULL);
-    const struct tree *rows = ask_list(s->ask->root, "history");
+    const struct tree *rows = tree_list(s->ask->root, "history");
 
     for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++) {
         const struct tree *row = rows->items[i];
 
-        if (strncmp(ask_text_or(row, "caller", ""), "node/", 5) == 0 &&
-            !ask_is(row, "service", service) && ask_number(row, "input_tokens") > 0)
-            s->anonymous += ask_number(row, "model_responses");
+        if (strncmp(tree_text_or(row, "caller", ""), "node/", 5) == 0 &&
+            !tree_is(row, "service", service) && tree_number(row, "input_tokens") > 0)
+            s->anonymous += tree_number(row, "model_responses");
     }
     return code;
 }
@@ -183,7 +183,7 @@ find_notes(struct asking *s)
     const struct comparison *c = &s->c;
     struct gs_arena *a = &s->ask->arena;
     double invalid = 0, uncounted = 0, relayed = 0, unknown = c->unattributed;
-    double steady_s = ask_number(s->first, "until") - s->changed_s - 20; /* two steps */
+    double steady_s = tree_number(s->first, "until") - s->changed_s - 20; /* two steps */
     bool is_random = true, has_lost = false;
 
     for (size_t i = 0; i < c->versions.count; i++) {
@@ -271,8 +271,8 @@ write_json(const struct asking *s, struct json_out *j)
     const struct comparison *c = &s->c;
 
     json_obj(j);
-    json_kdouble(j, "since", ask_number(s->first, "since"));
-    json_kdouble(j, "until", ask_number(s->first, "until"));
+    json_kdouble(j, "since", tree_number(s->first, "since"));
+    json_kdouble(j, "until", tree_number(s->first, "until"));
     json_key(j, "versions");
     json_arr(j);
     for (size_t i = 0; i < c->versions.count; i++) {
@@ -292,7 +292,7 @@ write_json(const struct asking *s, struct json_out *j)
         json_str(j, s->notes[i]);
     json_arr_end(j);
     json_key(j, "missing");
-    json_tree(j, ask_list(s->first, "missing"));
+    json_tree(j, tree_list(s->first, "missing"));
     json_obj_end(j);
 }
 

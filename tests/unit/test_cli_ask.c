@@ -64,18 +64,18 @@ fields_of_responses(void **state)
     (void)state;
     gs_arena_init(&arena, NULL, 0, 1024);
     t = parse(&arena, "{\"a\": \"x\", \"n\": 1.5, \"none\": null, \"word\": \"null\", \"l\": []}");
-    assert_string_equal(ask_text(t, "a"), "x");
-    assert_string_equal(ask_text(t, "n"), "1.5");
-    assert_string_equal(ask_text(t, "word"), "null");
-    assert_null(ask_text(t, "none"));
-    assert_null(ask_text(t, "l"));
-    assert_null(ask_text(t, "absent"));
-    assert_null(ask_text(NULL, "a"));
-    assert_true(ask_is(t, "a", "x"));
-    assert_false(ask_is(t, "absent", "x"));
-    assert_int_equal(ask_list(t, "a")->count, 0);
-    assert_true(ask_number(t, "n") == 1.5);
-    assert_true(ask_number(t, "a") == 0);
+    assert_string_equal(tree_text(t, "a"), "x");
+    assert_string_equal(tree_text(t, "n"), "1.5");
+    assert_string_equal(tree_text(t, "word"), "null");
+    assert_null(tree_text(t, "none"));
+    assert_null(tree_text(t, "l"));
+    assert_null(tree_text(t, "absent"));
+    assert_null(tree_text(NULL, "a"));
+    assert_true(tree_is(t, "a", "x"));
+    assert_false(tree_is(t, "absent", "x"));
+    assert_int_equal(tree_list(t, "a")->count, 0);
+    assert_true(tree_number(t, "n") == 1.5);
+    assert_true(tree_number(t, "a") == 0);
     gs_arena_fini(&arena);
 }
 
@@ -97,11 +97,11 @@ control_characters_in_responses_are_escaped(void **state)
               "{\"a\": \"\\u001b[31m\\u007f\", \"l\": [{\"b\\u001b\": \"\\u009b\\r\\u00a0\"}],"
               " \"c\": \"one\\n\\ttwo\"}");
     ask_clean(t);
-    assert_string_equal(ask_text(t, "a"), "?[31m?");
-    assert_string_equal(ask_text(tree_find(t, "l")->items[0], "b?"), "???\xc2\xa0");
-    assert_string_equal(ask_text(t, "c"), "one\n\ttwo");
+    assert_string_equal(tree_text(t, "a"), "?[31m?");
+    assert_string_equal(tree_text(tree_find(t, "l")->items[0], "b?"), "???\xc2\xa0");
+    assert_string_equal(tree_text(t, "c"), "one\n\ttwo");
     cli_table_init(&table, headers, 2);
-    cli_table_row(&table, (const char *const[]){ ask_text(t, "c"), "x" });
+    cli_table_row(&table, (const char *const[]){ tree_text(t, "c"), "x" });
     cli_table_render(&table, false, &out);
     assert_string_equal(gs_buf_cstr(&out), "A         B\none  two  x\n");
     cli_table_fini(&table);

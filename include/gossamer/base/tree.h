@@ -30,6 +30,14 @@ struct tree *tree_at(const struct tree *root, const char *dotted_path); /* "a.b.
 /* Null in YAML 1.1, as Istio reads it: plain and one of "", "~", "null", "Null", "NULL". */
 bool tree_is_null(const struct tree *t);
 
+/* Values of a JSON object. The object may be NULL. A null counts as absent, and so does a list
+ * or object in place of a scalar. tree_text() also returns the text of a number or boolean. */
+const char *tree_text(const struct tree *object, const char *key); /* NULL: absent */
+const char *tree_text_or(const struct tree *object, const char *key, const char *otherwise);
+double tree_number(const struct tree *object, const char *key); /* 0: absent */
+bool tree_is(const struct tree *object, const char *key, const char *value);
+const struct tree *tree_list(const struct tree *object, const char *key); /* empty: absent */
+
 struct tree_docs {
     struct tree **docs;
     size_t count; /* without empty documents */
