@@ -96,9 +96,7 @@ merge_item(void *table, const struct tree *item)
     struct row r;
 
     for (size_t i = 0; i < LABELS; i++) {
-        const struct tree *t = tree_find(item, label_names[i]);
-
-        r.labels[i] = t && t->kind == TREE_SCALAR && !tree_is_null(t) ? t->text : GS_SLICE("");
+        r.labels[i] = gs_slice_str(tree_text_or(item, label_names[i], ""));
         if (r.labels[i].len > CALLER_NAME_MAX ||
             (r.labels[i].len > 0 && !stat_is_label(r.labels[i])))
             return;

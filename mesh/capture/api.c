@@ -67,12 +67,12 @@ put_host(struct json_out *j, const struct capture_host *h, const struct gs_map *
 static void
 put_hosts(struct json_out *j, const struct capture *c)
 {
-    struct tree *omitted = c->status ? tree_find(c->status, "omitted") : NULL;
+    const struct tree *omitted = tree_list(c->status, "omitted");
     struct gs_map by_process;
 
     gs_map_init(&by_process, 0);
-    for (size_t i = 0; omitted && omitted->kind == TREE_SEQ && i < omitted->count; i++)
-        (void)gs_map_put(&by_process, omitted->items[i]->text, omitted);
+    for (size_t i = 0; i < omitted->count; i++)
+        (void)gs_map_put(&by_process, omitted->items[i]->text, omitted->items[i]);
     json_key(j, "capture");
     json_arr(j);
     for (size_t i = 0; i < c->hosts.count; i++)

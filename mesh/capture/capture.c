@@ -344,7 +344,6 @@ static void
 on_received(void *arg, const struct gs_message *m)
 {
     struct capture *c = arg;
-    struct gs_problems ignored;
 
     if (m->fd >= 0)
         gs_fd_close(m->fd);
@@ -357,10 +356,7 @@ on_received(void *arg, const struct gs_message *m)
     if (m->type != PLAN_MESSAGE_STATUS)
         return;
     gs_arena_reset(&c->status_arena);
-    gs_problems_init(&ignored);
-    if (tree_parse_json(m->bytes, NULL, &c->status_arena, &c->status, &ignored) != GS_E_OK)
-        c->status = NULL;
-    gs_problems_fini(&ignored);
+    c->status = tree_from_json(m->bytes, &c->status_arena);
 }
 
 static void

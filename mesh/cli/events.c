@@ -212,14 +212,11 @@ static void
 on_line(void *arg, struct gs_slice line)
 {
     struct events *e = arg;
-    struct gs_problems problems;
     struct gs_arena arena;
-    struct tree *event = NULL;
+    struct tree *event;
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    gs_problems_init(&problems);
-    if (tree_parse_json(line, NULL, &arena, &event, &problems) != GS_E_OK)
-        event = NULL;
+    event = tree_from_json(line, &arena);
     if (!event || event->kind != TREE_MAP || !is_last(e, event)) {
         e->last_s = event && event->kind == TREE_MAP ? tree_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&
@@ -232,7 +229,6 @@ on_line(void *arg, struct gs_slice line)
         }
     }
     (void)fflush(stdout);
-    gs_problems_fini(&problems);
     gs_arena_fini(&arena);
 }
 

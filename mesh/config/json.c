@@ -171,15 +171,26 @@ tree_parse_json(struct gs_slice text, const char *file, struct gs_arena *arena, 
     return parse(text, TREE_TEXT_MAX, TREE_NODES_MAX, file, arena, out, problems);
 }
 
-struct tree *
-tree_parse_response(struct gs_slice text, struct gs_arena *arena)
+static struct tree *
+parse_quietly(struct gs_slice text, size_t text_max, size_t nodes_max, struct gs_arena *arena)
 {
     struct gs_problems problems;
     struct tree *root = NULL;
-    gs_err e;
 
     gs_problems_init(&problems);
-    e = parse(text, TREE_RESPONSE_MAX, TREE_RESPONSE_MAX / 8, NULL, arena, &root, &problems);
+    (void)parse(text, text_max, nodes_max, NULL, arena, &root, &problems);
     gs_problems_fini(&problems);
-    return e == GS_E_OK ? root : NULL;
+    return root;
+}
+
+struct tree *
+tree_from_json(struct gs_slice text, struct gs_arena *arena)
+{
+    return parse_quietly(text, TREE_TEXT_MAX, TREE_NODES_MAX, arena);
+}
+
+struct tree *
+tree_parse_response(struct gs_slice text, struct gs_arena *arena)
+{
+    return parse_quietly(text, TREE_RESPONSE_MAX, TREE_RESPONSE_MAX / 8, arena);
 }

@@ -41,14 +41,9 @@ registration_write(const char *dir, const char *name, struct gs_slice text, stru
 static const struct tree *
 parse(struct gs_slice text, struct gs_arena *a)
 {
-    struct gs_problems ignored;
-    struct tree *root = NULL;
+    const struct tree *root = tree_from_json(text, a);
 
-    gs_problems_init(&ignored);
-    if (tree_parse_json(text, NULL, a, &root, &ignored) != GS_E_OK || root->kind != TREE_MAP)
-        root = NULL;
-    gs_problems_fini(&ignored);
-    return root;
+    return root && root->kind == TREE_MAP ? root : NULL;
 }
 
 struct gs_slice

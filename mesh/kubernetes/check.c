@@ -5,6 +5,7 @@
 #include <gossamer/base/json_out.h>
 
 #include "mesh/api/check/check_parts.h"
+#include "mesh/config/json.h"
 #include "mesh/kubernetes/watch/parts.h"
 #include "mesh/instances/services.h"
 #include "mesh/instances/workloads.h"
@@ -231,7 +232,7 @@ put_override(struct check_lines *l, const struct model_object *o)
     gs_buf_init(&hint, TREE_TEXT_MAX);
     json_init(&j, &text);
     policy_export(o->object, NULL, 0, &j);
-    manifest = kube_parse(gs_buf_slice(&text), &arena);
+    manifest = tree_from_json(gs_buf_slice(&text), &arena);
     gs_buf_fini(&text);
     json_init(&j, &text);
     if (policy_kind_has_parents(o->kind))

@@ -90,41 +90,27 @@ on_retry(struct gs_timer *t)
     ask(GS_CONTAINER(t, struct member, retry));
 }
 
-static const char *
-text_of(const struct tree *root, const char *key)
-{
-    const struct tree *t = tree_find(root, key);
-
-    return t && t->kind == TREE_SCALAR && !t->plain ? t->text.ptr : NULL;
-}
-
 static void
 read_response(struct member *m)
 {
-    struct gs_problems problems;
     struct gs_arena arena;
-    struct tree *root = NULL;
-    const char *state = NULL, *why = NULL, *lost = NULL;
+    const struct tree *root;
+    const char *lost;
     struct confirm *c = m->confirm;
 
     gs_arena_init(&arena, NULL, 0, 1024);
-    gs_problems_init(&problems);
-    if (tree_parse_json(gs_buf_slice(&m->call.body), NULL, &arena, &root, &problems) == GS_E_OK) {
-        state = text_of(root, "state");
-        why = text_of(root, "why");
-        lost = text_of(root, "key");
-    }
+    root = tree_from_json(gs_buf_slice(&m->call.body), &arena);
+    lost = tree_text(root, "key");
     if (lost)
         c->lost = confirm_key(gs_slice_str(lost));
-    if (!state || (strcmp(state, "active") != 0 && strcmp(state, "pending") != 0)) {
-        settle(m, MEMBER_LAGGING, why ? why : "sent an invalid response");
+    if (!tree_is(root, "state", "active") && !tree_is(root, "state", "pending")) {
+        settle(m, MEMBER_LAGGING, tree_text_or(root, "why", "sent an invalid response"));
     } else if (!m->superseded && c->lost_path.len > 0 && tree_find(root, "superseded")) {
         m->superseded = true;
         gs_loop_arm(c->peers->loop, &m->retry, 1);
     } else {
         settle(m, MEMBER_CONFIRMED, "");
     }
-    gs_problems_fini(&problems);
     gs_arena_fini(&arena);
 }
 

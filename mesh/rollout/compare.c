@@ -21,20 +21,12 @@ compare_fini(struct comparison *c)
 
 /* ---- reading ---- */
 
-static struct gs_slice
-text_of(const struct tree *row, const char *key)
-{
-    const struct tree *t = tree_find(row, key);
-
-    return t && t->kind == TREE_SCALAR ? t->text : GS_SLICE("");
-}
-
 static double
 number_of(const struct tree *row, const char *key)
 {
     uint64_t n;
 
-    return gs_slice_to_u64(text_of(row, key), &n) ? (double)n : 0;
+    return gs_slice_to_u64(gs_slice_str(tree_text_or(row, key, "")), &n) ? (double)n : 0;
 }
 
 static void
@@ -60,7 +52,7 @@ add_usage(struct usage *u, const struct tree *row)
     u->squares[TOKENS_OUTPUT] += number_of(row, "output_squares");
     u->uncounted += number_of(row, "usage_unknown") + number_of(row, "usage_partial");
     u->relayed += number_of(row, "relayed_tokens");
-    add_histogram(&u->first_token, text_of(row, "first_token"));
+    add_histogram(&u->first_token, gs_slice_str(tree_text_or(row, "first_token", "")));
 }
 
 static bool
@@ -104,8 +96,8 @@ version_named(struct comparison *c, struct gs_slice name, struct gs_slice label,
 void
 compare_add_requests(struct comparison *c, const struct tree *row, const char *as)
 {
-    struct gs_slice name = as ? gs_slice_str(as) : text_of(row, "version");
-    struct gs_slice label = text_of(row, "label");
+    struct gs_slice name = as ? gs_slice_str(as) : gs_slice_str(tree_text_or(row, "version", ""));
+    struct gs_slice label = gs_slice_str(tree_text_or(row, "label", ""));
     struct version_figures *v;
 
     if (name.len == 0) {
@@ -124,14 +116,14 @@ compare_add_requests(struct comparison *c, const struct tree *row, const char *a
     v->score_sum += number_of(row, "score_sum") / STAT_SCORE_ONE;
     v->score_squares += number_of(row, "score_squares") / STAT_SCORE_ONE / STAT_SCORE_ONE;
     v->scores_invalid += number_of(row, "scores_invalid");
-    add_histogram(&v->latency, text_of(row, "latency"));
+    add_histogram(&v->latency, gs_slice_str(tree_text_or(row, "latency", "")));
     add_usage(&v->own, row);
 }
 
 void
 compare_add_calls(struct comparison *c, const struct tree *row, const char *as)
 {
-    struct gs_slice label = text_of(row, "caller_version");
+    struct gs_slice label = gs_slice_str(tree_text_or(row, "caller_version", ""));
     struct version_figures *found = NULL;
     size_t count = 0;
 
@@ -165,7 +157,10 @@ next_step(const struct tree *rows, size_t *at, struct gs_slice version)
         double requests = number_of(rows->items[*at], "requests");
 
         s.all += requests;
-        s.of_version += gs_slice_eq(text_of(rows->items[*at], "version"), version) ? requests : 0;
+        s.of_version +=
+            gs_slice_eq(gs_slice_str(tree_text_or(rows->items[*at], "version", "")), version)
+                ? requests
+                : 0;
     }
     return s;
 }
@@ -207,7 +202,7 @@ compare_last_change(const struct tree *rows)
     double changed_s = 0;
 
     for (size_t i = 0; i < rows->count; i++) {
-        struct gs_slice version = text_of(rows->items[i], "version");
+        struct gs_slice version = gs_slice_str(tree_text_or(rows->items[i], "version", ""));
         size_t at = GS_VEC_LOWER_BOUND(&seen, v, gs_slice_cmp(*v, version) < 0);
 
         if (version.len == 0 || (at < seen.count && gs_slice_eq(seen.items[at], version)))

@@ -138,9 +138,8 @@ number_at(const struct run_counts *r, size_t i)
 void
 runs_merge(struct runs *c, const struct tree *item)
 {
-    const struct tree *run = tree_find(item, "run"), *steps = tree_find(item, "steps");
-    const struct tree *braked = tree_find(item, "braked");
-    struct run_counts *to = run && run->kind == TREE_SCALAR ? find(c, run->text) : NULL;
+    const struct tree *steps = tree_list(item, "steps"), *braked = tree_list(item, "braked");
+    struct run_counts *to = find(c, gs_slice_str(tree_text(item, "run")));
     uint64_t age_ms = number_of(tree_find(item, "age_ms"));
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
     bool is_same_step = to && number_of(tree_find(item, "step")) == to->step;
@@ -152,9 +151,9 @@ runs_merge(struct runs *c, const struct tree *item)
     if (is_same_step && age_ms > to->age_ms)
         to->age_ms = age_ms;
     for (size_t i = is_same_step ? 0 : ROLLOUT_ROLES * JUDGE_COUNTS;
-         steps && steps->kind == TREE_SEQ && i < steps->count && number_at(to, i); i++)
+         i < steps->count && number_at(to, i); i++)
         *number_at(to, i) += number_of(steps->items[i]);
-    if (!is_same_step || !braked || braked->kind != TREE_SEQ)
+    if (!is_same_step)
         return;
     for (size_t i = 0; i < braked->count && i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
         to->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS] += number_of(braked->items[i]);
@@ -163,17 +162,15 @@ runs_merge(struct runs *c, const struct tree *item)
 void
 runs_merge_response(struct runs *c, struct gs_slice body)
 {
-    const struct tree *root, *list;
+    const struct tree *list;
     struct gs_arena arena;
     bool *seen;
 
     gs_arena_init(&arena, NULL, 0, 4096);
     seen = gs_arena_zalloc(&arena, c->count + 1);
-    root = tree_parse_response(body, &arena);
-    list = root ? tree_find(root, "counts") : NULL;
-    for (size_t i = 0; list && list->kind == TREE_SEQ && i < list->count; i++) {
-        const struct tree *run = tree_find(list->items[i], "run");
-        const struct run_counts *of = run && run->kind == TREE_SCALAR ? find(c, run->text) : NULL;
+    list = tree_list(tree_parse_response(body, &arena), "counts");
+    for (size_t i = 0; i < list->count; i++) {
+        const struct run_counts *of = find(c, gs_slice_str(tree_text(list->items[i], "run")));
 
         if (!of || seen[of - c->items])
             continue;

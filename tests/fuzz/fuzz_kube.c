@@ -1,6 +1,7 @@
 /* fuzz_kube.c - a response of the API server. Each of its objects is decoded as every kind. The
  * kept fields must decode to themselves, and a refused security policy must close something. */
 #include "mesh/kubernetes/watch/parts.h"
+#include "mesh/config/json.h"
 #include "tests/fuzz/fuzz.h"
 
 static void
@@ -22,7 +23,7 @@ static void
 decode(enum kube_kind kind, const struct tree *t, struct gs_arena *a)
 {
     struct kube_object *o = kube_object_new(kind, t), *again;
-    const struct tree *kept = o ? kube_parse(o->text, a) : NULL;
+    const struct tree *kept = o ? tree_from_json(o->text, a) : NULL;
 
     if (kept) {
         again = kube_object_new(kind, kept);

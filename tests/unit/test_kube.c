@@ -2,6 +2,7 @@
  * quotes here. */
 #include "tests/unit/models.h"
 
+#include "mesh/config/json.h"
 #include "mesh/kubernetes/watch/parts.h"
 
 static struct gs_arena arena;
@@ -24,7 +25,7 @@ quoted(const char *text)
 static const struct tree *
 json(const char *text)
 {
-    const struct tree *t = kube_parse(gs_slice_str(quoted(text)), &arena);
+    const struct tree *t = tree_from_json(gs_slice_str(quoted(text)), &arena);
 
     assert_non_null(t);
     return t;

@@ -58,27 +58,15 @@ kube_list(const struct tree *t, const char *path)
 }
 
 struct tree *
-kube_parse(struct gs_slice text, struct gs_arena *arena)
-{
-    struct gs_problems problems;
-    struct tree *t = NULL;
-
-    gs_problems_init(&problems);
-    (void)!tree_parse_json(text, NULL, arena, &t, &problems);
-    gs_problems_fini(&problems);
-    return t;
-}
-
-struct tree *
 kube_parse_item(struct items *s, struct gs_arena *arena)
 {
-    struct tree *t = kube_parse(gs_buf_slice(&s->item), arena);
+    struct tree *t = tree_from_json(gs_buf_slice(&s->item), arena);
 
     if (t)
         return t;
     items_shorten(s);
-    t = kube_parse(gs_buf_slice(&s->item), arena);
-    return t ? t : kube_parse(GS_SLICE("{}"), arena);
+    t = tree_from_json(gs_buf_slice(&s->item), arena);
+    return t ? t : tree_from_json(GS_SLICE("{}"), arena);
 }
 
 /* ---- the service account ---- */
@@ -177,7 +165,7 @@ deliver(struct kube_request *r, enum items_result what, struct gs_arena *a)
     if (r->items.item.len > 0)
         item = kube_parse_item(&r->items, a);
     gs_buf_clear(&r->items.item);
-    if (what == ITEMS_ENVELOPE && !(envelope = kube_parse(gs_buf_slice(&r->items.envelope), a)))
+    if (what == ITEMS_ENVELOPE && !(envelope = tree_from_json(gs_buf_slice(&r->items.envelope), a)))
         return false;
     /* RBAC refuses a POST before the server reads the body, so its status names no object. */
     r->lacks_permission = r->status == 403 && kube_text(envelope, "details.kind")[0] &&

@@ -68,7 +68,6 @@ const struct tree *kube_list(const struct tree *t, const char *dotted_path); /* 
                                                                    item +                          \
                                                                    kube_list(t, path)->count;      \
          item < item##_end; item++)
-struct tree *kube_parse(struct gs_slice text, struct gs_arena *arena); /* NULL: it is not JSON */
 /* Never NULL, because one tenant's object must not stop a watch. An item that the parser refuses,
  * for example for a huge number, is shortened, or else empty. */
 struct tree *kube_parse_item(struct items *s, struct gs_arena *arena);

@@ -11,6 +11,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 
+#include "mesh/config/json.h"
 #include "mesh/kubernetes/watch/parts.h"
 
 #define REFUSAL_BYTES_MAX 1000 /* the message of an Event may have 1 KiB */
@@ -166,9 +167,9 @@ kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o
     gs_arena_init(&arena, NULL, 0, 16384);
     gs_buf_init(&value, OBJECT_BYTES_MAX);
     gs_buf_init(&refusal, REFUSAL_BYTES_MAX);
-    t = kube_parse(o->text, &arena);
+    t = tree_from_json(o->text, &arena);
     if (!t) /* escapes have made its text longer than the original */
-        t = kube_parse(
+        t = tree_from_json(
             gs_slice_str(gs_arena_printf(
                 &arena, "{\"metadata\":{\"name\":\"%s\",\"namespace\":\"%s\"},\"tooLarge\":true}",
                 o->name, o->ns)),
@@ -212,7 +213,7 @@ was_created_again(const struct kube_policy *p, const struct kube_object *o)
     bool is_newer;
 
     gs_arena_init(&arena, NULL, 0, 16384);
-    t = p->deleted_ms > 0 ? kube_parse(o->text, &arena) : NULL;
+    t = p->deleted_ms > 0 ? tree_from_json(o->text, &arena) : NULL;
     is_newer = t && kube_time_ms(t, "metadata.creationTimestamp") + 1000 > p->deleted_ms;
     gs_arena_fini(&arena);
     return is_newer;

@@ -5,6 +5,7 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/label.h>
 
+#include "mesh/config/json.h"
 #include "mesh/kubernetes/watch/client.h"
 
 #define NEW_ARRAY(arena, items, count)                                                             \
@@ -661,7 +662,7 @@ kube_object_shortened(enum kube_kind kind, const struct tree *t)
         "name,namespace,uid,generation,creationTimestamp,labels{kubernetes.io/service-name}");
     json_kbool(&j, "tooLarge", true);
     json_obj_end(&j);
-    shortened = kube_parse(gs_buf_slice(&text), &arena);
+    shortened = tree_from_json(gs_buf_slice(&text), &arena);
     o = shortened ? kube_object_new(kind, shortened) : NULL;
     gs_buf_fini(&text);
     gs_arena_fini(&arena);

@@ -6,6 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
+#include "mesh/config/json.h"
 #include "mesh/kubernetes/watch/client.h"
 
 #define KEY_TEXT 400 /* a namespace, a name and two slashes */
@@ -173,7 +174,7 @@ view_read(struct view *v, const struct state_file *f)
     gs_arena_init(&arena, NULL, 0, 16384);
     for (const struct state_frame *at = f->frames; at && at < f->frames + f->count; at++) {
         unsigned kind = (unsigned)at->kind - STATE_FRAME_OBJECT;
-        const struct tree *t = kube_parse(at->bytes, &arena);
+        const struct tree *t = tree_from_json(at->bytes, &arena);
 
         if (t && kind < KUBE_KINDS) /* a later version may have more kinds */
             view_put(v, kind, t, 0);
