@@ -80,8 +80,7 @@ put_key(struct json_out *j, const struct keychain *k, struct gs_arena *a)
     json_ku64(j, "key_number", keychain_number(k));
     json_ku64(j, "key_since", k->since_wall_ms / 1000);
     json_ku64(j, "keys_accepted", k->key_count);
-    json_key(j, "banned");
-    json_arr(j);
+    json_karr(j, "banned");
     for (size_t i = 0; i < k->holders.count; i++) {
         if (k->holders.items[i].member.listing == TRUST_BANNED)
             json_str(j, gs_arena_printf(a, "%s (%s)", k->holders.items[i].name,
@@ -111,8 +110,7 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     gs_buf_init(&bundle, 8u << 20);
     json_init(&j, &out);
     json_obj(&j);
-    json_key(&j, "identity");
-    json_arr(&j);
+    json_karr(&j, "identity");
     if (c) {
         put_certificates(&j, snapshot_current(n->hub)->workloads, c, r->arena);
         credentials_bundle(c, &bundle);

@@ -95,8 +95,7 @@ answer_blocks(struct node *n, struct admin_call *c)
 {
     struct json_out *j = admin_json(c);
 
-    json_key(j, "blocks");
-    json_arr(j);
+    json_karr(j, "blocks");
     for (size_t i = 0; n->faults && i < n->faults->count; i++) {
         const struct fault *f = &n->faults->items[i];
         char id[GS_ID_TEXT];
@@ -109,8 +108,7 @@ answer_blocks(struct node *n, struct admin_call *c)
     }
     json_arr_end(j);
     json_kbool(j, "allowed", n->faults != NULL);
-    json_key(j, "missing");
-    json_arr(j);
+    json_karr(j, "missing");
     json_arr_end(j);
     admin_json_send(c);
 }
@@ -195,8 +193,7 @@ answer_log(struct node *n, struct admin_call *c)
     struct log_level_now now = log_level_now(n->log);
     struct json_out *j = admin_json(c);
 
-    json_key(j, "log");
-    json_arr(j);
+    json_karr(j, "log");
     json_obj(j);
     json_kstr(j, "level", log_level_name(now.level));
     json_kstr(j, "configured", log_level_name(now.configured));
@@ -207,8 +204,7 @@ answer_log(struct node *n, struct admin_call *c)
         json_nil(j);
     json_obj_end(j);
     json_arr_end(j);
-    json_key(j, "missing");
-    json_arr(j);
+    json_karr(j, "missing");
     json_arr_end(j);
     admin_json_send(c);
 }

@@ -150,8 +150,7 @@ finish(void *table, struct json_out *j)
 
     if (t->left_out > 0)
         json_ku64(j, "left_out", t->left_out);
-    json_key(j, "authz");
-    json_arr(j);
+    json_karr(j, "authz");
     write_rows(NULL, table, j);
     json_arr_end(j);
 }

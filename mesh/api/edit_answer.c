@@ -28,8 +28,7 @@ edit_object_of(const struct policy_object *const *objects, size_t count, const s
 static void
 warnings_json(struct json_out *j, const struct edit *e, size_t object)
 {
-    json_key(j, "warnings");
-    json_arr(j);
+    json_karr(j, "warnings");
     for (size_t i = 0; i < e->problems.count; i++) {
         const struct gs_problem *p = &e->problems.items[i];
 
@@ -75,8 +74,7 @@ state_json(struct json_out *j, const struct edit *e, const struct edit_outcome *
 static void
 applied_json(struct json_out *j, const struct edit *e)
 {
-    json_key(j, "applied");
-    json_arr(j);
+    json_karr(j, "applied");
     for (size_t i = 0; i < e->object_count; i++) {
         json_obj(j);
         key_json(j, &e->outcomes[i]);
@@ -90,8 +88,7 @@ applied_json(struct json_out *j, const struct edit *e)
 static void
 deleted_json(struct json_out *j, const struct edit *e)
 {
-    json_key(j, "deleted");
-    json_arr(j);
+    json_karr(j, "deleted");
     for (size_t i = 0; i < e->delete_count; i++) {
         json_obj(j);
         key_json(j, &e->outcomes[e->object_count + i]);
@@ -103,8 +100,7 @@ deleted_json(struct json_out *j, const struct edit *e)
 static void
 skipped_json(struct json_out *j, const struct manifest *m)
 {
-    json_key(j, "skipped");
-    json_arr(j);
+    json_karr(j, "skipped");
     for (size_t i = 0; i < m->skipped_count; i++) {
         const struct manifest_skipped *s = &m->skipped[i];
 
@@ -139,8 +135,7 @@ confirmation_json(struct json_out *j, const struct edit *e, const struct edit_co
     json_ku64(j, "asked", written + confirm_asked(c->others));
     json_ku64(j, "confirmed", (written && c->confirmed) + confirm_confirmed(c->others));
     json_kdouble(j, "ms", c->ms);
-    json_key(j, "laggards");
-    json_arr(j);
+    json_karr(j, "laggards");
     if (!c->confirmed)
         laggard_json(j, gs_slice_str(e->node->config->node), c->why);
     for (size_t at = 0; confirm_next_lagging(c->others, &at, &name, &why);)
@@ -158,8 +153,7 @@ not_saved_json(struct json_out *j, const struct edit *e)
 
     (void)snprintf(text, sizeof(text), "the change is in use, but could not be saved: %s",
                    e->commit.why);
-    json_key(j, "errors");
-    json_arr(j);
+    json_karr(j, "errors");
     gs_problem_json(j, &p);
     json_arr_end(j);
 }

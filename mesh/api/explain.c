@@ -143,14 +143,12 @@ asked_json(struct report *t)
 {
     const struct head *h = &t->a->head;
 
-    json_key(&t->j, "request");
-    json_obj(&t->j);
+    json_kobj(&t->j, "request");
     json_kslice(&t->j, "method", h->method);
     json_kslice(&t->j, "host", t->a->host_text);
     json_ku64(&t->j, "port", t->a->port);
     json_kslice(&t->j, "path", h->path);
-    json_key(&t->j, "headers");
-    json_arr(&t->j);
+    json_karr(&t->j, "headers");
     for (size_t i = 1; i < h->count; i++) { /* after Host */
         json_obj(&t->j);
         json_kslice(&t->j, "name", h->fields[i].name);
@@ -604,8 +602,7 @@ status_of(const struct report *t, enum reason r)
 static void
 answers_json(struct report *t)
 {
-    json_key(&t->j, "answers");
-    json_arr(&t->j);
+    json_karr(&t->j, "answers");
     for (enum reason r = REASON_NONE; r < REASON_COUNT; r++)
         answer_json(t, t->percents[r], r, status_of(t, r));
     json_arr_end(&t->j);
@@ -643,8 +640,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     json_init(&t.j, &out);
     json_obj(&t.j);
     asked_json(&t);
-    json_key(&t.j, "explain");
-    json_arr(&t.j);
+    json_karr(&t.j, "explain");
     explain_host(&t);
     if (t.routes && d->action != ROUTE_ACCEPT_CONNECT && d->refused != REASON_LOOP)
         explain_rules(&t, t.routes, d->rule_index, d->match_index);

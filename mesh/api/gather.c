@@ -61,8 +61,7 @@ write_missing(struct gathering *g, struct json_out *j)
 {
     struct survey_answer a;
 
-    json_key(j, "missing");
-    json_arr(j);
+    json_karr(j, "missing");
     if (g->o.local && !add_items(g, gs_buf_slice(&g->local))) {
         json_obj(j);
         json_kstr(j, "node", g->node->config->node);
@@ -111,8 +110,7 @@ write_items(struct gathering *g, struct json_out *j)
     first = first_that_fits(g);
     if (first > 0)
         json_ku64(j, "left_out", first);
-    json_key(j, g->o.list);
-    json_arr(j);
+    json_karr(j, g->o.list);
     for (size_t i = first; i < g->items.count; i++)
         json_tree(j, g->items.items[i]);
     json_arr_end(j);
@@ -145,8 +143,7 @@ write_local(struct node *n, const struct gather *o, struct gs_buf *out)
     gs_buf_init(out, LIST_BYTES_MAX);
     json_init(&j, out);
     json_obj(&j);
-    json_key(&j, o->list);
-    json_arr(&j);
+    json_karr(&j, o->list);
     o->local(n, o->arg, &j);
     json_arr_end(&j);
     json_obj_end(&j);

@@ -129,8 +129,7 @@ put_members(struct json_out *j, const struct node *n, const struct identity_rota
     };
     const struct keychain *k = &n->identity->keychain;
 
-    json_key(j, "keys");
-    json_arr(j);
+    json_karr(j, "keys");
     put_row(j, n->config->node, &n->id, "alive", "yes");
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct holder *h = &k->holders.items[i];
@@ -149,8 +148,7 @@ put_missing(struct json_out *j, const struct keychain *k)
 {
     size_t confirmed = 1;
 
-    json_key(j, "missing");
-    json_arr(j);
+    json_karr(j, "missing");
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct holder *h = &k->holders.items[i];
 

@@ -111,8 +111,7 @@ drain_json(struct json_out *j, const struct node *n, struct gs_slice name, const
         json_double(j, (double)d.since_ms / 1000);
     else
         json_nil(j);
-    json_key(j, "maintenance");
-    json_arr(j);
+    json_karr(j, "maintenance");
     if (drained) {
         (void)snprintf(object, sizeof(object), "%.*s/%.*s", GS_SLICE_FMT(d.ns),
                        GS_SLICE_FMT(d.name));
@@ -199,8 +198,7 @@ on_members(struct core_view *v)
 
     rows = list_rows(a, &count);
     j = admin_json(a->call);
-    json_key(j, "members");
-    json_arr(j);
+    json_karr(j, "members");
     for (size_t i = 0; i <= count; i++) { /* sorted by name */
         if (!told && (i == count || gs_slice_cmp(rows[i].n->name, self) >= 0)) {
             self_json(j, a);
@@ -213,8 +211,7 @@ on_members(struct core_view *v)
     json_kstr(j, "standing", v->ready ? "open" : "closed");
     (void)snprintf(mesh, sizeof(mesh), "%08x", v->mesh);
     json_kstr(j, "mesh", v->mesh ? mesh : NULL);
-    json_key(j, "missing");
-    json_arr(j);
+    json_karr(j, "missing");
     json_arr_end(j);
     gs_free(rows);
     admin_json_send(a->call);

@@ -38,8 +38,7 @@ unreadable_json(struct json_out *j, const struct model_object *o)
 
     json_obj(j);
     json_kstr(j, "kind", policy_kind_name(o->kind));
-    json_key(j, "metadata");
-    json_obj(j);
+    json_kobj(j, "metadata");
     json_kslice(j, "name", o->name);
     json_kslice(j, "namespace", o->ns);
     json_kstr(j, "resourceVersion", gs_version_text(&o->version, version));

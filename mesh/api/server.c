@@ -291,8 +291,7 @@ static void
 problems_list(struct json_out *j, const char *key, const struct gs_problems *p,
               enum gs_severity severity)
 {
-    json_key(j, key);
-    json_arr(j);
+    json_karr(j, key);
     for (size_t i = 0; i < p->count; i++) {
         if (p->items[i].severity == severity)
             gs_problem_json(j, &p->items[i]);
@@ -340,8 +339,7 @@ admin_error(struct admin_call *c, unsigned status, const char *code, const char 
     gs_buf_init(&out, 8192);
     json_init(&j, &out);
     json_obj(&j);
-    json_key(&j, "errors");
-    json_arr(&j);
+    json_karr(&j, "errors");
     gs_problem_json(&j, &p);
     json_arr_end(&j);
     json_obj_end(&j);

@@ -183,8 +183,7 @@ finish(void *arg, struct json_out *j)
     struct counting *k = arg;
     uint64_t until_ms = k->period.until_ms < k->now_ms ? k->period.until_ms : k->now_ms;
 
-    json_key(j, k->view.name);
-    json_arr(j);
+    json_karr(j, k->view.name);
     traffic_write(k->traffic, j);
     json_arr_end(j);
     json_kdouble(j, "window_s", seconds_in(k, k->period));
@@ -204,8 +203,7 @@ reply_here(struct admin_call *c, struct counting *k)
     struct json_out *j = admin_json(c);
 
     finish(k, j);
-    json_key(j, "missing");
-    json_arr(j);
+    json_karr(j, "missing");
     json_arr_end(j);
     admin_json_send(c);
 }

@@ -111,8 +111,7 @@ reply_list(struct history *h)
 {
     struct json_out *j = admin_json(h->admin);
 
-    json_key(j, "history");
-    json_arr(j);
+    json_karr(j, "history");
     for (size_t i = 0; i < h->count; i++)
         version_json(h, i, j);
     json_arr_end(j);

@@ -303,3 +303,17 @@ json_tree(struct json_out *j, const struct tree *t)
         json_obj_end(j);
     }
 }
+
+void
+json_kobj(struct json_out *j, const char *key)
+{
+    json_key(j, key);
+    json_obj(j);
+}
+
+void
+json_karr(struct json_out *j, const char *key)
+{
+    json_key(j, key);
+    json_arr(j);
+}

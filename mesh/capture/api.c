@@ -47,15 +47,13 @@ put_host(struct json_out *j, const struct capture_host *h, const struct gs_map *
     json_kslice(j, "namespace", h->named->ns);
     json_kstr(j, "address", h->address.family ? gs_addr_ip_text(&h->address, address) : NULL);
     json_kstr(j, "ports", h->named->ports);
-    json_key(j, "names");
-    json_arr(j);
+    json_karr(j, "names");
     for (size_t i = 0; i < h->named->name_count && h->address.family; i++) {
         if (!why_omitted(h, i, by_process))
             json_slice(j, h->named->names[i]);
     }
     json_arr_end(j);
-    json_key(j, "omitted");
-    json_obj(j);
+    json_kobj(j, "omitted");
     for (size_t i = 0; i < h->named->name_count; i++) {
         if (why_omitted(h, i, by_process))
             json_kstr(j, h->named->names[i].ptr, why_omitted(h, i, by_process));
@@ -73,8 +71,7 @@ put_hosts(struct json_out *j, const struct capture *c)
     gs_map_init(&by_process, 0);
     for (size_t i = 0; i < omitted->count; i++)
         (void)gs_map_put(&by_process, omitted->items[i]->text, omitted->items[i]);
-    json_key(j, "capture");
-    json_arr(j);
+    json_karr(j, "capture");
     for (size_t i = 0; i < c->hosts.count; i++)
         put_host(j, &c->hosts.items[i], &by_process);
     json_arr_end(j);
@@ -87,8 +84,7 @@ put_instances(struct json_out *j, const struct node *n, const struct snapshot *r
 {
     char address[GS_ADDR_TEXT];
 
-    json_key(j, "instances");
-    json_arr(j);
+    json_karr(j, "instances");
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
 
@@ -112,8 +108,7 @@ put_refused(struct json_out *j, const struct node *n)
 {
     char address[GS_ADDR_TEXT];
 
-    json_key(j, "refused");
-    json_arr(j);
+    json_karr(j, "refused");
     for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
         const struct refusals *r = refusals_of(n, scope);
 

@@ -428,14 +428,12 @@ write_json(struct check *c, const struct tree *list, struct gs_buf *out)
     json_kstr(&j, "summary", summary(c, list));
     admin_problems_json(&j, &c->problems);
     json_kstr(&j, "file", c->config ? c->config->file : c->options.file);
-    json_key(&j, "node");
-    json_obj(&j);
+    json_kobj(&j, "node");
     json_kstr(&j, "socket", c->ask.socket);
     json_kstr(&j, "state", c->node);
     json_kstr(&j, "why", c->why.text[0] ? c->why.text : NULL);
     json_obj_end(&j);
-    json_key(&j, "gossip");
-    json_obj(&j);
+    json_kobj(&j, "gossip");
     json_kstr(&j, "keys", c->keys);
     json_kstr(&j, "keys_file", c->keys ? c->keys_path : NULL);
     json_obj_end(&j);

@@ -188,8 +188,7 @@ config_show_json(const struct config *c, struct json_out *j)
     struct show s = { .c = c, .json = j };
 
     gs_buf_init(&s.value, VALUE_BYTES_MAX);
-    json_key(j, "config");
-    json_arr(j);
+    json_karr(j, "config");
     config_walk(c, visit_json, &s);
     json_arr_end(j);
     GS_ASSERT(!s.value.failed);

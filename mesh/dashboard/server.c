@@ -124,8 +124,7 @@ refuse(struct call *c, struct access_refusal r)
     gs_buf_init(&body, BODY_BYTES_MAX);
     json_init(&j, &body);
     json_obj(&j);
-    json_key(&j, "errors");
-    json_arr(&j);
+    json_karr(&j, "errors");
     json_obj(&j);
     json_kstr(&j, "message", r.message);
     json_obj_end(&j);

@@ -80,23 +80,20 @@ report_json(const struct result *r, struct json_out *j)
 {
     json_obj(j);
     json_kstr(j, "step", r->step);
-    json_key(j, "promised");
-    json_obj(j);
+    json_kobj(j, "promised");
     for (size_t i = 0; i < r->count; i++) {
         const struct figure *f = &r->figures[i];
 
         if (f->bound == MEASURED)
             continue;
-        json_key(j, f->name);
-        json_obj(j);
+        json_kobj(j, f->name);
         json_kdouble(j, keys[f->bound], f->promised);
         if (f->within > 0)
             json_kdouble(j, "within", f->within);
         json_obj_end(j);
     }
     json_obj_end(j);
-    json_key(j, "measured");
-    json_obj(j);
+    json_kobj(j, "measured");
     for (size_t i = 0; i < r->count; i++)
         json_kdouble(j, r->figures[i].name, r->figures[i].value);
     json_obj_end(j);

@@ -50,8 +50,7 @@ put_services(const struct cluster *c, struct json_out *j)
 {
     char text[GS_ADDR_TEXT];
 
-    json_key(j, "services");
-    json_arr(j);
+    json_karr(j, "services");
     for (const struct cluster_process *p = c->processes + c->nodes; p < c->processes + c->count;
          p++) {
         struct gs_addr at = cluster_address(c, p);
@@ -80,21 +79,18 @@ print_json(struct tour *t, const char *error)
     gs_buf_init(&out, 1u << 20);
     json_init(&j, &out);
     json_obj(&j);
-    json_key(&j, "demo");
-    json_arr(&j);
+    json_karr(&j, "demo");
     for (size_t i = 0; i < t->count; i++)
         report_json(&t->results[i], &j);
     json_arr_end(&j);
-    json_key(&j, "nodes");
-    json_arr(&j);
+    json_karr(&j, "nodes");
     for (unsigned i = 1; t->ready_ms > 0 && i <= t->cluster.nodes; i++)
         query_node_json(&t->cluster, i, &j);
     json_arr_end(&j);
     if (t->ready_ms > 0)
         put_services(&t->cluster, &j);
     json_kstr(&j, "dashboard", t->cluster.url);
-    json_key(&j, "clients");
-    json_obj(&j);
+    json_kobj(&j, "clients");
     json_ku64(&j, "requests", total->offered);
     json_ku64(&j, "failed", total->failed);
     json_kdouble(&j, "p99_ms", (double)gs_hist_quantile_us(&latency, 0.99) / 1000);

@@ -534,8 +534,7 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
         if (r->lists[k].count == 0 &&
             (for_node || shown == FOR_TOOL || (k == REASONS && !(shown & IN_DETAIL))))
             continue;
-        json_key(j, list_names[k]);
-        json_obj(j);
+        json_kobj(j, list_names[k]);
         for (size_t i = 0; i < r->lists[k].count; i++)
             json_ku64(j, r->lists[k].items[i].name, r->lists[k].items[i].count);
         json_obj_end(j);

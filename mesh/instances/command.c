@@ -47,8 +47,7 @@ put_instance(struct instance *in, struct json_out *j)
 {
     json_obj(j);
     json_kstr(j, "address", in->address);
-    json_key(j, "labels");
-    json_obj(j);
+    json_kobj(j, "labels");
     for (size_t i = 0; i < in->labels.count; i++) {
         const char *label = in->labels.items[i], *value = strchr(label, '=');
 
@@ -56,8 +55,7 @@ put_instance(struct instance *in, struct json_out *j)
                   value + 1);
     }
     json_obj_end(j);
-    json_key(j, "health");
-    json_obj(j);
+    json_kobj(j, "health");
     if (in->health && in->health[0] == '/')
         json_kstr(j, "http", in->health);
     else if (in->health && strncmp(in->health, "grpc", 4) == 0)
@@ -118,8 +116,7 @@ put_body(struct instance *in, struct gs_buf *out)
     if (in->when_unhealthy)
         json_kstr(&j, "when_unhealthy", in->when_unhealthy);
     put_listener(in, &j);
-    json_key(&j, "identity");
-    json_obj(&j);
+    json_kobj(&j, "identity");
     if (in->cgroup)
         json_kstr(&j, "cgroup", in->cgroup);
     if (in->uid != CONFIG_UINT_NONE)
@@ -127,8 +124,7 @@ put_body(struct instance *in, struct gs_buf *out)
     if (in->account)
         json_kstr(&j, "service_account", in->account);
     json_obj_end(&j);
-    json_key(&j, "instances");
-    json_arr(&j);
+    json_karr(&j, "instances");
     if (in->address)
         put_instance(in, &j);
     json_arr_end(&j);

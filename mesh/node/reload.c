@@ -379,8 +379,7 @@ node_reload_json(const struct node_reload *l, struct json_out *j)
     json_obj(j);
     json_kstr(j, "result", node_reload_result_name(l->result));
     json_kdouble(j, "time", (double)l->wall_ms / 1000);
-    json_key(j, "errors");
-    json_arr(j);
+    json_karr(j, "errors");
     for (size_t i = 0; i < l->findings.count; i++) {
         if (l->findings.items[i].severity == GS_SEV_ERROR)
             gs_problem_json(j, &l->findings.items[i]);

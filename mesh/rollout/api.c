@@ -93,8 +93,7 @@ write_decisions(struct status *s, const struct rollout *r, struct json_out *j)
          (all[count].d = progress_next_decision(s->node->model, r, &at, &all[count].time_ms));)
         count += all[count].d->reason.text.len > 0;
     qsort(all, count, sizeof(*all), compare_times);
-    json_key(j, "decisions");
-    json_arr(j);
+    json_karr(j, "decisions");
     for (size_t i = 0; i < count; i++) {
         const struct rollout_decision *d = all[i].d;
         struct rollout then = *r;
@@ -154,8 +153,7 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     if (progress_sets_percent(r))
         json_ku64(j, "percent", progress_percent(r));
     json_ku64(j, "step", r->state == ROLLOUT_PENDING ? 0 : r->step + 1);
-    json_key(j, "steps");
-    json_arr(j);
+    json_karr(j, "steps");
     for (uint32_t i = 0; i < r->step_count; i++)
         json_u64(j, r->steps[i]);
     json_arr_end(j);
@@ -193,8 +191,7 @@ finish_status(void *arg, struct json_out *j)
     const struct model *m = s->node->model;
     struct rollout r;
 
-    json_key(j, "rollouts");
-    json_arr(j);
+    json_karr(j, "rollouts");
     if (s->service.len > 0 &&
         rollout_find(m, s->service, s->ns.len > 0 ? s->ns : gs_slice_str(s->node->config->ns), &r))
         write_rollout(s, &r, j);

@@ -186,8 +186,7 @@ write_steps(const char *text, struct json_out *j)
     struct gs_slice rest = gs_slice_str(text), word;
     uint64_t percent;
 
-    json_key(j, "steps");
-    json_arr(j);
+    json_karr(j, "steps");
     while (gs_slice_cut(&rest, ',', &word)) {
         if (!gs_slice_to_u64(gs_slice_trim(word), &percent))
             return false;
@@ -206,16 +205,13 @@ write_manifest(struct start *s, const char *service, struct json_out *j)
     json_obj(j);
     json_kstr(j, "apiVersion", "gossamer.dev/v1");
     json_kstr(j, "kind", "Rollout");
-    json_key(j, "metadata");
-    json_obj(j);
+    json_kobj(j, "metadata");
     json_kstr(j, "name", service);
-    json_key(j, "annotations");
-    json_obj(j);
+    json_kobj(j, "annotations");
     json_kstr(j, ROLLOUT_RUN, gs_arena_printf(a, "%llu", (unsigned long long)gs_clock_wall_ms()));
     json_obj_end(j);
     json_obj_end(j);
-    json_key(j, "spec");
-    json_obj(j);
+    json_kobj(j, "spec");
     json_kstr(j, "host", service);
     json_kstr(j, "to", s->to);
     if (s->from)

@@ -249,13 +249,11 @@ write_number(struct json_out *j, const char *key, double value)
 static void
 write_differences(const struct comparison *c, size_t version, struct json_out *j)
 {
-    json_key(j, "differences");
-    json_obj(j);
+    json_kobj(j, "differences");
     for (enum metric m = 0; m < METRICS; m++) {
         struct interval i = compare_interval(c, version, m);
 
-        json_key(j, metrics[m].key);
-        json_obj(j);
+        json_kobj(j, metrics[m].key);
         write_number(j, "difference", compare_value(c, version, m) - compare_value(c, 0, m));
         write_number(j, "low", i.is_known ? i.low : NAN);
         write_number(j, "high", i.is_known ? i.high : NAN);
@@ -273,8 +271,7 @@ write_json(const struct asking *s, struct json_out *j)
     json_obj(j);
     json_kdouble(j, "since", tree_number(s->first, "since"));
     json_kdouble(j, "until", tree_number(s->first, "until"));
-    json_key(j, "versions");
-    json_arr(j);
+    json_karr(j, "versions");
     for (size_t i = 0; i < c->versions.count; i++) {
         json_obj(j);
         json_kstr(j, "version", c->versions.items[i].name);
@@ -286,8 +283,7 @@ write_json(const struct asking *s, struct json_out *j)
         json_obj_end(j);
     }
     json_arr_end(j);
-    json_key(j, "notes");
-    json_arr(j);
+    json_karr(j, "notes");
     for (size_t i = 0; i < s->note_count; i++)
         json_str(j, s->notes[i]);
     json_arr_end(j);

@@ -190,13 +190,11 @@ runs_write(const struct runs *c, struct json_out *j)
         if (r->steps) {
             json_ku64(j, "step", r->step);
             json_ku64(j, "age_ms", r->age_ms);
-            json_key(j, "steps");
-            json_arr(j);
+            json_karr(j, "steps");
             for (size_t i = 0; number_at(r, i); i++)
                 json_u64(j, *number_at(r, i));
             json_arr_end(j);
-            json_key(j, "braked");
-            json_arr(j);
+            json_karr(j, "braked");
             for (size_t i = 0; i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
                 json_u64(j, r->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS]);
             json_arr_end(j);

@@ -99,8 +99,7 @@ make_json(struct head *h, const struct reason_info *info, struct gs_buf *text)
     json_init(&j, text);
     json_obj(&j);
     json_kstr(&j, "type", "error");
-    json_key(&j, "error");
-    json_obj(&j);
+    json_kobj(&j, "error");
     json_kstr(&j, "type", error_type(h->status));
     json_kstr(&j, "code", info->name);
     json_kslice(&j, "message", gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0)));

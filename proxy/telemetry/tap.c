@@ -116,8 +116,7 @@ write_headers(struct json_out *j, const struct head *h)
     size_t end = j->out->len + HEADERS_BYTES_MAX;
     char line[ACCESS_TEXT_MAX], masked[ACCESS_TEXT_MAX];
 
-    json_key(j, "headers");
-    json_arr(j);
+    json_karr(j, "headers");
     for (size_t i = 0; i < h->count && j->out->len < end; i++) {
         const struct field *f = &h->fields[i];
         struct gs_slice value = masked_value(f, masked);

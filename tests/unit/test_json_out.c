@@ -31,8 +31,7 @@ test_nesting(void **state)
     (void)state;
     json_obj(&j);
     json_kstr(&j, "a", "x");
-    json_key(&j, "list");
-    json_arr(&j);
+    json_karr(&j, "list");
     json_u64(&j, UINT64_MAX);
     json_arr(&j);
     json_arr_end(&j);

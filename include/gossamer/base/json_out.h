@@ -34,3 +34,5 @@ void json_kslice(struct json_out *j, const char *key, struct gs_slice v);
 void json_ku64(struct json_out *j, const char *key, uint64_t v);
 void json_kdouble(struct json_out *j, const char *key, double v);
 void json_kbool(struct json_out *j, const char *key, bool v);
+void json_kobj(struct json_out *j, const char *key); /* these two begin the value */
+void json_karr(struct json_out *j, const char *key);

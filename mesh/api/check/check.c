@@ -41,8 +41,7 @@ respond(struct checking *k)
     struct json_out *j = admin_json(k->admin);
     bool wrong_key;
 
-    json_key(j, "check");
-    json_arr(j);
+    json_karr(j, "check");
     lines = (struct check_lines){ .j = j };
     wrong_key = check_key_put(&lines, n, &k->view, k->found.ports);
     check_network_put(&lines, n, &k->found);

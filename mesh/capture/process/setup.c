@@ -332,8 +332,7 @@ put_lines(struct json_out *j, const char *key, struct gs_slice rest)
 {
     struct gs_slice line;
 
-    json_key(j, key);
-    json_arr(j);
+    json_karr(j, key);
     while (gs_slice_cut(&rest, '\n', &line) && line.len > 0)
         json_slice(j, line);
     json_arr_end(j);
@@ -351,13 +350,11 @@ setup_status(const struct setup *s, struct gs_buf *out)
     json_kbool(&j, "capturing", setup_is_capturing(s));
     put_lines(&j, "rules", gs_buf_slice(&s->rules));
     put_lines(&j, "omitted", gs_buf_slice(&s->omitted));
-    json_key(&j, "guarded");
-    json_arr(&j);
+    json_karr(&j, "guarded");
     for (size_t i = 0; (s->installed & WITH_GUARD) && i < s->guarded.count; i++)
         json_str(&j, gs_addr_text(&s->guarded.items[i], text));
     json_arr_end(&j);
-    json_key(&j, "problems");
-    json_obj(&j);
+    json_kobj(&j, "problems");
     for (unsigned i = 0; i < SETUP_PARTS; i++) {
         if (has_failed(s, i))
             json_kstr(&j, part_names[i], s->problems[i].text);

@@ -30,12 +30,10 @@ begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, 
     json_obj(j);
     json_kstr(j, "apiVersion", policy_kind_api(kind));
     json_kstr(j, "kind", policy_kind_name(kind));
-    json_key(j, "metadata");
-    json_obj(j);
+    json_kobj(j, "metadata");
     json_kstr(j, "name", kube_text(t, "metadata.name"));
     json_kstr(j, "namespace", kube_text(t, "metadata.namespace"));
-    json_key(j, "annotations");
-    json_obj(j);
+    json_kobj(j, "annotations");
     json_kstr(j, POLICY_SOURCE, source);
     if (is_trusted(trusted, t) && !policy_kind_guards(kind))
         json_kstr(j, POLICY_TRUSTED, "true");
@@ -122,10 +120,8 @@ write_scope(struct json_out *j, const struct tree *spec)
         gateway = gateway ? gateway : *target;
     }
     if (others == 0 && is_ingress(gateway)) {
-        json_key(j, "selector");
-        json_obj(j);
-        json_key(j, "matchLabels");
-        json_obj(j);
+        json_kobj(j, "selector");
+        json_kobj(j, "matchLabels");
         json_kstr(j, KUBE_GATEWAY_LABEL, kube_text(gateway, "name"));
         json_obj_end(j);
         json_obj_end(j);
@@ -137,8 +133,7 @@ write_scope(struct json_out *j, const struct tree *spec)
         copy_member(j, spec, "targetRefs");
         return;
     }
-    json_key(j, "targetRefs");
-    json_arr(j);
+    json_karr(j, "targetRefs");
     KUBE_EACH(target, spec, "targetRefs") {
         if (!is_ingress(*target))
             json_tree(j, *target);
@@ -191,8 +186,7 @@ encode_closed(enum policy_kind kind, const struct tree *t, unsigned with, struct
     json_init(&j, &text);
     begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL,
                    with & WITH_ANNOTATIONS ? tree_at(t, "metadata.annotations") : NULL);
-    json_key(&j, "spec");
-    json_obj(&j);
+    json_kobj(&j, "spec");
     if ((with & WITH_SCOPE) && spec)
         write_scope(&j, spec);
     if (kind == POLICY_PEER_AUTHENTICATION) {

@@ -231,21 +231,18 @@ write_event(struct json_out *j, const struct kube *k, const struct subject *p, s
     char text[1200];
 
     json_obj(j);
-    json_key(j, "metadata");
-    json_obj(j);
+    json_kobj(j, "metadata");
     (void)snprintf(text, sizeof(text), "gossamer.%016" PRIx64, p->report->hash);
     json_kstr(j, "name", text);
     json_obj_end(j);
-    json_key(j, "involvedObject");
-    json_obj(j);
+    json_kobj(j, "involvedObject");
     json_kstr(j, "apiVersion", p->api);
     json_kstr(j, "kind", p->kind);
     json_kslice(j, "namespace", p->ns);
     json_kslice(j, "name", p->name);
     json_kstr(j, "uid", p->uid);
     json_obj_end(j);
-    json_key(j, "source");
-    json_obj(j);
+    json_kobj(j, "source");
     json_kstr(j, "component", "gossamer");
     json_kstr(j, "host", k->node->config->node);
     json_obj_end(j);

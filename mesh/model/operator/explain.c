@@ -11,8 +11,7 @@ write_match_text(const char *key, const struct text_match *m, struct json_out *j
     static const char *const kinds[] = { "any", "exact", "prefix", "regex", "present", "segments" };
 
     GS_ASSERT((size_t)m->kind < GS_COUNT(kinds));
-    json_key(j, key);
-    json_obj(j);
+    json_kobj(j, key);
     json_kstr(j, "kind", kinds[m->kind]);
     if (m->text.len > 0)
         json_kslice(j, "text", m->text);
@@ -22,8 +21,7 @@ write_match_text(const char *key, const struct text_match *m, struct json_out *j
 static void
 write_matches(const struct route_rule *r, struct json_out *j)
 {
-    json_key(j, "match");
-    json_arr(j);
+    json_karr(j, "match");
     for (uint32_t i = 0; i < r->match_count; i++) {
         const struct route_match *m = &r->matches[i];
 
@@ -32,14 +30,12 @@ write_matches(const struct route_rule *r, struct json_out *j)
             json_kslice(j, "name", m->name);
         if (m->uri.kind != MATCH_ANY && m->uri.kind != MATCH_PRESENT)
             write_match_text("uri", &m->uri, j);
-        json_key(j, "headers");
-        json_obj(j);
+        json_kobj(j, "headers");
         for (uint32_t f = 0; f < m->field_count; f++)
             write_match_text(m->fields[f].name.ptr, &m->fields[f].value, j);
         json_obj_end(j);
         if (m->sni_host_count > 0) {
-            json_key(j, "sni_hosts");
-            json_arr(j);
+            json_karr(j, "sni_hosts");
             for (uint32_t k = 0; k < m->sni_host_count; k++)
                 json_slice(j, m->sni_hosts[k]);
             json_arr_end(j);
@@ -77,8 +73,7 @@ write_picked(const struct snapshot *s, const struct subset *sub, const struct mo
 {
     char text[ENDPOINT_WHY_TEXT];
 
-    json_key(j, "endpoints");
-    json_arr(j);
+    json_karr(j, "endpoints");
     for (uint32_t i = 0; i < sub->count; i++) {
         const struct endpoint *e = sub->endpoints[i];
         const char *failure = endpoint_connect_failure(s->slots, e->slot);
@@ -183,8 +178,7 @@ write_unused(const struct snapshot *s, const struct subset *sub, const struct mo
 {
     uint32_t left = sub->count;
 
-    json_key(j, "unused");
-    json_arr(j);
+    json_karr(j, "unused");
     for (uint32_t i = 0; i < sub->count; i++) {
         if (ejection_of(s, sub->endpoints[i]) == 0 && !is_away(s, sub->endpoints[i]))
             continue;
@@ -217,8 +211,7 @@ write_limits(const struct connection_policy *p, struct json_out *j)
                    { "requests", p->max_requests },
                    { "retries", p->max_retries } };
 
-    json_key(j, "limits");
-    json_obj(j);
+    json_kobj(j, "limits");
     for (size_t i = 0; i < GS_COUNT(limits); i++) {
         if (limits[i].max > 0)
             json_ku64(j, limits[i].name, limits[i].max);
@@ -264,8 +257,7 @@ write_backends(const struct snapshot *s, const struct route_rule *r,
                const struct model_runtime *run, struct json_out *j)
 {
     GS_ASSERT(r->weight_total > 0 || r->backend_count == 0);
-    json_key(j, "backends");
-    json_arr(j);
+    json_karr(j, "backends");
     for (uint32_t i = 0; i < r->backend_count; i++) {
         const struct route_backend *b = &r->backends[i];
 
@@ -284,8 +276,7 @@ write_backends(const struct snapshot *s, const struct route_rule *r,
 static void
 write_retries(const struct retry_policy *p, struct json_out *j)
 {
-    json_key(j, "retries");
-    json_obj(j);
+    json_kobj(j, "retries");
     json_ku64(j, "attempts", p->count);
     json_kslice(j, "on", p->on_text);
     json_ku64(j, "backoff_ms", p->backoff_ms);
@@ -300,8 +291,7 @@ static void
 write_rule(const struct snapshot *s, const struct route_rule *r, uint32_t index,
            const struct model_runtime *run, struct json_out *j)
 {
-    json_key(j, "rule");
-    json_obj(j);
+    json_kobj(j, "rule");
     json_ku64(j, "index", index);
     if (r->name.len > 0)
         json_kslice(j, "name", r->name);
@@ -342,8 +332,7 @@ explain_json(const struct snapshot *s, const struct host_target *t, uint32_t rul
     } else if (t->routes) {
         json_kstr(j, "problem", "no rule matches: 404");
     } else {
-        json_key(j, "backends");
-        json_arr(j);
+        json_karr(j, "backends");
         json_obj(j);
         json_ku64(j, "weight", 1);
         json_kdouble(j, "percent", 100);

@@ -26,8 +26,7 @@ add(struct changes *c, const char *fmt, ...)
     (void)vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
     if (!c->any) {
-        json_key(c->j, c->key);
-        json_arr(c->j);
+        json_karr(c->j, c->key);
     }
     c->any = true;
     json_str(c->j, text);

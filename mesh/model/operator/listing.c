@@ -30,8 +30,7 @@ write_subset_names(const struct model *m, const struct catalog_service *s, struc
     const struct dr_subset *subsets[SUBSETS_MAX];
     size_t count = resolve_subsets(m, s, subsets);
 
-    json_key(j, "subsets");
-    json_arr(j);
+    json_karr(j, "subsets");
     for (size_t i = 0; i < count; i++)
         json_slice(j, subsets[i]->name.text);
     json_arr_end(j);
@@ -67,8 +66,7 @@ write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice 
             !names_wanted(m, objects_find(&m->objects, gs_slice_str(key)), ns, name))
             continue;
         if (count++ == 0) {
-            json_key(j, "without_effect");
-            json_obj(j);
+            json_kobj(j, "without_effect");
         }
         (void)snprintf(text, sizeof(text), "%s: %s", e.state, e.why);
         json_kstr(j, key, text);
@@ -82,8 +80,7 @@ model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice n
                     struct json_out *j)
 {
     json_obj(j);
-    json_key(j, "services");
-    json_arr(j);
+    json_karr(j, "services");
     for (size_t i = 0; i < m->catalog.count; i++) {
         const struct catalog_service *s = m->catalog.items[i];
         const struct object *policy = resolve_policy(m, s);
@@ -211,8 +208,7 @@ write_membership(const struct subsets *s, const struct catalog_instance *i, stru
     while (first < s->count && !catalog_selects(s->items[first], i->labels, i->label_count))
         first++;
     json_kslice(j, "subset", first < s->count ? s->items[first]->name.text : GS_SLICE(""));
-    json_key(j, "subsets");
-    json_arr(j);
+    json_karr(j, "subsets");
     for (size_t k = first; k < s->count; k++) {
         if (catalog_selects(s->items[k], i->labels, i->label_count))
             json_slice(j, s->items[k]->name.text);
@@ -233,8 +229,7 @@ write_maintenance(const struct maint_effect *w, enum endpoint_tier tier, struct 
     else
         json_str(j, w->drained ? "operator" : "owner");
     json_ku64(j, "weight", w->weight);
-    json_key(j, "maintenance");
-    json_arr(j);
+    json_karr(j, "maintenance");
     for (size_t i = 0; i < GS_COUNT(of); i++) {
         if (!of[i] || (i > 0 && of[i] == of[0]))
             continue;
@@ -270,8 +265,7 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
     else
         write_why(offer, i, maint_tier(&w, i->tier), r, j);
     json_kdouble(j, "ewma_ms", slot && r->ewma_us ? (double)r->ewma_us(r->arg, i->slot) / 1000 : 0);
-    json_key(j, "labels");
-    json_obj(j);
+    json_kobj(j, "labels");
     for (uint32_t l = 0; l < i->label_count; l++)
         json_kslice(j, i->labels[l].name.ptr, i->labels[l].value);
     json_obj_end(j);
@@ -284,8 +278,7 @@ model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice 
                      const struct model_runtime *r, struct json_out *j)
 {
     json_obj(j);
-    json_key(j, "endpoints");
-    json_arr(j);
+    json_karr(j, "endpoints");
     for (size_t i = 0; i < m->catalog.count; i++) {
         const struct catalog_service *s = m->catalog.items[i];
         const struct catalog_offer *offer = NULL;
@@ -307,8 +300,7 @@ model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice 
 static void
 write_hosts(const struct policy_object *o, struct json_out *j)
 {
-    json_key(j, "hosts");
-    json_arr(j);
+    json_karr(j, "hosts");
     if (kind_only_host(o) && o->kind != POLICY_ROLLOUT_DECISION)
         json_slice(j, kind_only_host(o)->text);
     for (size_t i = 0; o->kind == POLICY_SERVICE_ENTRY && i < o->entry.hosts.count; i++)
@@ -359,8 +351,7 @@ model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice
     struct model_object o;
 
     json_obj(j);
-    json_key(j, "objects");
-    json_arr(j);
+    json_karr(j, "objects");
     for (size_t at = 0; model_next_object(m, &at, &o);) {
         char version[GS_VERSION_TEXT];
         struct effect e;

@@ -115,8 +115,7 @@ policy_export(const struct policy_object *o, const struct gs_version *version, u
     json_obj(j);
     json_kstr(j, "apiVersion", policy_kind_api(o->kind));
     json_kstr(j, "kind", policy_kind_name(o->kind));
-    json_key(j, "metadata");
-    json_obj(j);
+    json_kobj(j, "metadata");
     write_fields(j, TYPE_policy_metadata, &metadata);
     if (version) {
         json_ku64(j, "generation", version->generation);
