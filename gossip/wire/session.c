@@ -337,17 +337,6 @@ sessions_free(struct sessions *ss)
 
 /* ---- encryption and decryption ---- */
 
-bool
-session_sender(struct gs_slice bytes, uint64_t *sender)
-{
-    struct envelope h;
-
-    if (!envelope_read(bytes, &h))
-        return false;
-    *sender = h.sender;
-    return true;
-}
-
 size_t
 session_encrypt(struct sessions *ss, struct gs_slice body, char *out)
 {

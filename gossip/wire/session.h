@@ -36,9 +36,6 @@ uint64_t short_id(const struct gs_id *id); /* the short id of a node, as in the 
 
 bool session_is_own(const struct sessions *ss, uint64_t session);
 
-/* The sender in the header, without authentication. False: not a valid packet. */
-bool session_sender(struct gs_slice bytes, uint64_t *sender);
-
 /* Encrypt a body. Writes body.len + PACKET_OVERHEAD bytes and returns their number. */
 size_t session_encrypt(struct sessions *ss, struct gs_slice body, char *out);
 

@@ -24,7 +24,6 @@
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
 
-#define NEAR_SHOWN_MAX 3
 #define VALUE_SHOWN_MAX 80
 
 struct asked {

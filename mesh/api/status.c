@@ -12,8 +12,6 @@
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 
-#define CONFIG_BYTES_MAX (16u << 20)
-
 static void
 reply_text(struct admin_call *c, unsigned status, const char *text)
 {

@@ -242,3 +242,23 @@ dropped_total(enum dropped_cause cause)
 {
     return dropped_totals[cause];
 }
+
+void
+stream_sink_ignore(void *sink)
+{
+    (void)sink;
+}
+
+size_t
+stream_sink_one_byte(void *sink)
+{
+    (void)sink;
+    return 1;
+}
+
+size_t
+stream_sink_any_bytes(void *sink)
+{
+    (void)sink;
+    return LOOP_SCRATCH_BYTES;
+}

@@ -114,7 +114,7 @@ print_capture(const struct ask *a)
 static int
 show(struct invocation *in)
 {
-    int code = ask_node(&in->ask, "GET", "/api/v1/capture", GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(&in->ask, "/api/v1/capture");
 
     return code == CLI_GO_ON && !ask_print_json(&in->ask) ? print_capture(&in->ask) : code;
 }

@@ -79,7 +79,7 @@ analyze_files(const struct files *f, struct manifest_options o, enum cli_format 
 static int
 analyze_node(struct ask *a)
 {
-    int code = ask_node(a, "GET", "/api/v1/analyze", GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(a, "/api/v1/analyze");
 
     if (code == CLI_GO_ON) {
         if (!ask_print_json(a) && ask_print_findings(a->root, "errors", stdout) +

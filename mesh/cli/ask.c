@@ -111,6 +111,12 @@ ask_node(struct ask *a, const char *method, const char *path, struct gs_slice bo
 }
 
 int
+ask_get(struct ask *a, const char *path)
+{
+    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+}
+
+int
 ask_result(const struct ask *a)
 {
     if (a->status != 200)
@@ -130,10 +136,8 @@ ask_service_name(struct ask *a, const char **name, const char **ns)
 
     if (!dot)
         return CLI_GO_ON;
-    code =
-        ask_node(a, "GET",
-                 ask_param(a, ask_param(a, "/api/v1/services", "service", typed), "namespace", *ns),
-                 GS_SLICE_NONE, ASK_MS);
+    code = ask_get(
+        a, ask_param(a, ask_param(a, "/api/v1/services", "service", typed), "namespace", *ns));
     if (code != CLI_GO_ON)
         return code;
     found = tree_list(a->root, "services");
@@ -171,8 +175,7 @@ encode(struct ask *a, const char *text)
     for (; *text; text++) {
         unsigned char c = (unsigned char)*text;
 
-        if ((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-            strchr("-._~", c))
+        if (gs_is_alnum(*text) || strchr("-._~", c))
             out[n++] = (char)c;
         else
             n += (size_t)snprintf(out + n, 4, "%%%02X", c);

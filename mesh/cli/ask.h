@@ -26,7 +26,8 @@ int ask_close(struct ask *a, int code);
  * error was printed. */
 int ask_node(struct ask *a, const char *method, const char *path, struct gs_slice body,
              uint64_t timeout_ms);
-/* The same without output. GS_E_OK whatever the status, else as cli_http. */
+int ask_get(struct ask *a, const char *path); /* the same for a GET that waits for ASK_MS */
+/* ask_node() without output. GS_E_OK whatever the status, else as cli_http. */
 gs_err ask_try(struct ask *a, const char *method, const char *path, struct gs_slice body,
                uint64_t timeout_ms, struct gs_why *why) GS_MUST_CHECK;
 int ask_result(const struct ask *a); /* what ask_node() does after ask_try() has succeeded */

@@ -29,7 +29,7 @@ print_blocks(const struct ask *a)
 static int
 blocks(struct invocation *in)
 {
-    int code = ask_node(&in->ask, "GET", "/api/v1/debug/blocks", GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(&in->ask, "/api/v1/debug/blocks");
 
     if (code == CLI_GO_ON)
         print_blocks(&in->ask);

@@ -241,7 +241,7 @@ follow(struct events *e)
     gs_err error;
 
     if (!a->socket)
-        return ask_node(a, "GET", "/", GS_SLICE_NONE, ASK_MS); /* prints the error */
+        return ask_get(a, "/"); /* prints the error */
     do {
         e->moved = false;
         if (e->last_s > 0) /* the new process has the earlier events too */
@@ -264,8 +264,7 @@ static int
 list(struct events *e)
 {
     const char *path = e->all_nodes ? "/api/v1/events?mesh=true" : "/api/v1/events";
-    int code =
-        ask_node(e->ask, "GET", list_period_path(e->ask, path, &e->period), GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(e->ask, list_period_path(e->ask, path, &e->period));
     const struct tree *all, *missing;
     size_t routine = 0;
 

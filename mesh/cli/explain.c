@@ -142,7 +142,7 @@ explain(struct invocation *in)
     path = ask_param(a, path, "sni", given.sni);
     for (size_t i = 0; i < given.headers.count; i++)
         path = ask_param(a, path, "header", given.headers.items[i]);
-    code = ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    code = ask_get(a, path);
     if (code == CLI_GO_ON && !ask_print_json(a))
         print_text(a->root);
     return code;

@@ -36,7 +36,7 @@ get_one(struct get *g)
 
     path = ask_param(g->ask, path, "version", g->version);
     path = ask_param(g->ask, path, "history", g->history ? "true" : NULL);
-    return ask_node(g->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
+    return ask_get(g->ask, path);
 }
 
 static int
@@ -47,7 +47,7 @@ get_list(struct get *g)
 
     path = ask_param(g->ask, path, "namespace", g->all ? NULL : g->ns ? g->ns : "-");
     path = ask_param(g->ask, path, "manifests", json ? "true" : NULL);
-    return ask_node(g->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
+    return ask_get(g->ask, path);
 }
 
 /* All rows, or the one with the name. */

@@ -80,7 +80,7 @@ identity(struct invocation *in)
 
     if (what && strcmp(what, "bundle") != 0)
         return cli_fail(CLI_USAGE, "gossamer node identity bundle", "unknown command \"%s\"", what);
-    code = ask_node(&in->ask, "GET", "/api/v1/identity", GS_SLICE_NONE, ASK_MS);
+    code = ask_get(&in->ask, "/api/v1/identity");
     if (code != CLI_GO_ON || ask_print_json(&in->ask))
         return code;
     return what ? print_bundle(&in->ask) : print_identity(&in->ask);

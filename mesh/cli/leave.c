@@ -38,7 +38,7 @@ forget_dead(struct ask *a)
     int code;
 
     a->format = CLI_TABLE; /* so that the response is parsed */
-    code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
+    code = ask_get(a, "/api/v1/members");
     a->format = format;
     members = tree_list(a->root, "members");
     for (size_t i = 0; code == CLI_GO_ON && i < members->count; i++) {

@@ -236,7 +236,7 @@ int
 list_get(struct ask *a, const char *path, const char *service, const char *ns)
 {
     path = ask_param(a, ask_param(a, path, "namespace", ns), "service", service);
-    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    return ask_get(a, path);
 }
 
 static int

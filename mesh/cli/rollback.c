@@ -54,7 +54,7 @@ roll_back(struct rollback *r)
     int code;
 
     a->format = CLI_TABLE; /* only the result is printed */
-    code = ask_node(a, "GET", ask_param(a, path, "history", "true"), GS_SLICE_NONE, ASK_MS);
+    code = ask_get(a, ask_param(a, path, "history", "true"));
     if (code != CLI_GO_ON)
         return code;
     list = tree_list(a->root, "history");
@@ -65,7 +65,7 @@ roll_back(struct rollback *r)
         r->change.if_version = tree_is(list->items[0], "state", "deleted")
                                    ? "0"
                                    : tree_text(list->items[0], "version");
-    code = ask_node(a, "GET", ask_param(a, path, "version", version), GS_SLICE_NONE, ASK_MS);
+    code = ask_get(a, ask_param(a, path, "version", version));
     if (code != CLI_GO_ON)
         return code;
     for (size_t i = 0; format == CLI_TABLE && i < list->count; i++) {

@@ -110,7 +110,7 @@ read_once(struct tap *t)
     path = ask_param(&a, path, "path", t->path);
     path = ask_param(&a, path, "status", t->status);
     path = ask_param(&a, path, "headers", t->headers ? "true" : NULL);
-    code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    code = ask_get(&a, path);
     if (code == CLI_GO_ON)
         code = print(t, a.root);
     (void)ask_close(&a, code);
@@ -154,8 +154,7 @@ check_service(const struct tap *t)
     int code;
 
     ask_open(&a);
-    code = ask_node(&a, "GET", ask_param(&a, "/api/v1/services", "namespace", t->ns), GS_SLICE_NONE,
-                    ASK_MS);
+    code = ask_get(&a, ask_param(&a, "/api/v1/services", "namespace", t->ns));
     if (code == CLI_GO_ON)
         code = find_service(t, &a);
     (void)ask_close(&a, code);

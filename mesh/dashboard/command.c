@@ -110,7 +110,7 @@ static const struct cli_option options[] = {
 static int
 dashboard(struct invocation *in)
 {
-    int code = ask_node(&in->ask, "GET", "/api/v1/version", GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(&in->ask, "/api/v1/version");
 
     return code == CLI_GO_ON ? run(given.listen, in->ask.socket, &given.access) : code;
 }

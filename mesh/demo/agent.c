@@ -127,13 +127,6 @@ start_request(struct calls *c, enum kind k, const char *service)
 
 /* ---- TCP, through CONNECT: one command, and one line in response ---- */
 
-static size_t
-tcp_room(void *sink)
-{
-    (void)sink;
-    return LOOP_SCRATCH_BYTES;
-}
-
 static void
 tcp_connected(void *sink)
 {
@@ -175,12 +168,6 @@ tcp_ended(void *sink, enum stream_end how)
 }
 
 static void
-tcp_drained(void *sink)
-{
-    (void)sink;
-}
-
-static void
 tcp_closed(void *sink)
 {
     struct calls *c = sink;
@@ -192,8 +179,8 @@ tcp_closed(void *sink)
 static bool
 start_tcp(struct calls *c)
 {
-    static const struct stream_sink_ops ops = { tcp_room,    tcp_data,      tcp_ended,
-                                                tcp_drained, tcp_connected, tcp_closed };
+    static const struct stream_sink_ops ops = { stream_sink_any_bytes, tcp_data,      tcp_ended,
+                                                stream_sink_ignore,    tcp_connected, tcp_closed };
 
     c->stream = stream_tcp_connect(c->o->loop, &c->o->via, &ops, c);
     if (c->stream)

@@ -203,12 +203,6 @@ sink_ended(void *sink, enum stream_end how)
 }
 
 static void
-sink_drained(void *sink)
-{
-    (void)sink;
-}
-
-static void
 sink_connected(void *sink)
 {
     struct fetch *f = sink;
@@ -242,8 +236,9 @@ static bool
 start_http1(struct fetch *f, const struct fetch_options *o, const struct head *h)
 {
     static const struct h1_sink_ops codec_ops = { on_head, on_data, on_trailers, on_end };
-    static const struct stream_sink_ops sink_ops = { sink_room,    sink_data,      sink_ended,
-                                                     sink_drained, sink_connected, on_closed };
+    static const struct stream_sink_ops sink_ops = {
+        sink_room, sink_data, sink_ended, stream_sink_ignore, sink_connected, on_closed
+    };
 
     if (o->protocol == FETCH_HTTP1) {
         h1_init(&f->codec, H1_RESPONSES, o->pool, &codec_ops, f);

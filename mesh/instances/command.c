@@ -309,7 +309,7 @@ send_change(struct instance *in)
         return cli_refuse_both(in->command, "--timeout", "--no-wait");
     in->timeout_ms = in->timeout_ms > 0 ? in->timeout_ms : WAIT_MS;
     if (!in->ask->socket) /* this prints the error */
-        return ask_node(in->ask, "GET", "/live", GS_SLICE_NONE, ASK_MS);
+        return ask_get(in->ask, "/live");
     gs_buf_init(&body, ADMIN_BODY_MAX);
     put_body(in, &body);
     e = ask_until_taken(in, gs_buf_slice(&body), &why);

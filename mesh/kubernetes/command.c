@@ -157,7 +157,7 @@ await_uninstall(struct ask *a, const char *method, const char *path)
 static int
 refuse_dead_members(struct ask *a)
 {
-    int code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(a, "/api/v1/members");
     const struct tree *members = tree_list(a->root, "members");
 
     for (size_t i = 0; i < members->count; i++) {

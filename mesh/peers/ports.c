@@ -72,24 +72,11 @@ settle(struct connection *c, enum port_result result)
     stream_close(c->stream);
 }
 
-static size_t
-on_room(void *sink)
-{
-    (void)sink;
-    return 1; /* to notice the end */
-}
-
 static void
 on_data(void *sink, struct gs_slice bytes)
 {
     (void)bytes;
     settle(sink, PORT_OPEN);
-}
-
-static void
-on_drained(void *sink)
-{
-    (void)sink;
 }
 
 static void
@@ -124,9 +111,9 @@ on_closed(void *sink)
     end_part(c->of);
 }
 
-static const struct stream_sink_ops sink_ops = { .room = on_room,
+static const struct stream_sink_ops sink_ops = { .room = stream_sink_one_byte,
                                                  .data = on_data,
-                                                 .drained = on_drained,
+                                                 .drained = stream_sink_ignore,
                                                  .ended = on_ended,
                                                  .connected = on_connected,
                                                  .closed = on_closed };

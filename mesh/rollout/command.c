@@ -325,7 +325,7 @@ show_status(struct invocation *in)
         return cli_fail(CLI_USAGE, NULL, "rollout status: --wait needs a service");
     if (waits)
         return watch_to_the_end(a, w.service, w.ns);
-    code = ask_node(a, "GET", status_path(&w), GS_SLICE_NONE, ASK_MS);
+    code = ask_get(a, status_path(&w));
     if (code == CLI_GO_ON && w.service && tree_list(a->root, "rollouts")->count == 0)
         code = refuse_unknown(&w);
     if (code != CLI_GO_ON || ask_print_json(a))

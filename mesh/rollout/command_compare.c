@@ -50,7 +50,7 @@ ask_history(struct asking *s, const char *query, const char *key, const char *va
 
     path = list_period_path(a, ask_param(a, ask_param(a, path, key, value), "namespace", ns),
                             &s->period);
-    code = ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    code = ask_get(a, path);
     if (code == CLI_GO_ON && !a->root)
         return cli_fail(CLI_REFUSED, NULL, "the node's response cannot be read");
     s->first = s->first ? s->first : a->root;
@@ -97,7 +97,7 @@ ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const c
 {
     struct ask *a = s->ask;
     const char *path = ask_param(a, "/api/v1/endpoints", "service", service);
-    int code = ask_node(a, "GET", ask_param(a, path, "namespace", ns), GS_SLICE_NONE, ASK_MS);
+    int code = ask_get(a, ask_param(a, path, "namespace", ns));
     const struct tree *all = tree_list(a->root, "endpoints");
     bool has_pods = false;
 

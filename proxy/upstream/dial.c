@@ -37,12 +37,6 @@ struct dial {
 static void connect_next(struct dial *d, enum reason last);
 
 static void
-ignore(void *sink)
-{
-    (void)sink;
-}
-
-static void
 drop_stream(struct dial *d)
 {
     gs_loop_disarm(d->worker->loop, &d->timer);
@@ -80,7 +74,7 @@ start_tls(struct dial *d)
 {
     static const struct stream_sink_ops ops = { .connected = hand_over,
                                                 .ended = on_handshake_failed,
-                                                .closed = ignore };
+                                                .closed = stream_sink_ignore };
 
     if (d->tls && d->connect_ms > 0)
         gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
@@ -101,14 +95,6 @@ tunnel_failed(struct dial *d, const char *details)
 {
     drop_stream(d);
     d->owner->failed(d->owner, REASON_CONNECT_REFUSED, details);
-}
-
-/* What follows the response belongs to the next sink. */
-static size_t
-one_byte(void *sink)
-{
-    (void)sink;
-    return 1;
 }
 
 static void
@@ -135,8 +121,11 @@ on_tunnel_ended(void *sink, enum stream_end how)
 static void
 ask_for_tunnel(struct dial *d)
 {
-    static const struct stream_sink_ops ops = { one_byte, on_tunnel_byte, on_tunnel_ended,
-                                                ignore,   NULL,           ignore };
+    /* One byte at a time, because what follows the response belongs to the next sink. */
+    static const struct stream_sink_ops ops = {
+        stream_sink_one_byte, on_tunnel_byte, on_tunnel_ended,
+        stream_sink_ignore,   NULL,           stream_sink_ignore
+    };
 
     memset(&d->response, 0, sizeof(d->response));
     if (d->connect_ms > 0) /* the proxy looks the name up, and connects */
@@ -196,7 +185,7 @@ connect_next(struct dial *d, enum reason last)
 {
     static const struct stream_sink_ops ops = { .connected = on_connected,
                                                 .ended = on_refused,
-                                                .closed = ignore };
+                                                .closed = stream_sink_ignore };
     const char *details = d->stream ? tls_failure(d->stream) : NULL;
     uint32_t count = d->name ? d->name->count : 1;
     uint16_t port = d->addr.port;

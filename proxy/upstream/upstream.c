@@ -162,18 +162,12 @@ upstream_failed(struct upstream *u, enum reason why, const char *details)
     u->worker->failure = NULL;
 }
 
-static void
-on_replaced_closed(void *sink)
-{
-    (void)sink;
-}
-
 /* The application may listen in one family only. Without the mesh, its client would now try that
  * one. False: no connect has started. */
 static bool
 connect_in_own_family(struct upstream *u)
 {
-    static const struct stream_sink_ops replaced_ops = { .closed = on_replaced_closed };
+    static const struct stream_sink_ops replaced_ops = { .closed = stream_sink_ignore };
     const struct gs_addr *to = &u->queue->at->addr;
     const struct workload_pod *pod = workload_table_pod_at(u->worker->root->workloads, to);
     struct gs_netns_path path = { pod ? pod->netns : 0,

@@ -255,15 +255,6 @@ short_id(const struct gs_id *id)
     return name;
 }
 
-bool
-session_sender(struct gs_slice bytes, uint64_t *sender)
-{
-    if (bytes.len < PACKET_HEADER_BYTES)
-        return false;
-    memcpy(sender, bytes.ptr + 2, sizeof(*sender));
-    return true;
-}
-
 static inline void
 fake_packet(char out[PACKET_HEADER_BYTES], const struct gs_id *from)
 {

@@ -72,7 +72,7 @@ test_fsm(void **state)
     assert_true(gs_fsm_is(&f, DOOR_OPEN));
     gs_fsm_move(&f, DOOR_CLOSED);
     gs_fsm_move(&f, DOOR_LOCKED);
-    assert_string_equal(gs_fsm_name(&f), "LOCKED");
+    assert_string_equal(f.def->states[f.state], "LOCKED");
     assert_panics(move_to_a_state_that_is_none, "to < f->def->count");
 }
 

@@ -31,11 +31,5 @@ gs_fsm_is(const struct gs_fsm *f, unsigned state)
     return f->state == state;
 }
 
-static inline const char *
-gs_fsm_name(const struct gs_fsm *f)
-{
-    return f->def->states[f->state];
-}
-
 /* The last transitions of this thread, oldest first, one per line. Async-signal-safe. */
 void gs_fsm_print_moves(int fd);

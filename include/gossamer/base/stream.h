@@ -36,6 +36,11 @@ struct stream_sink_ops {
     void (*closed)(void *sink);    /* after stream_close(): last call, the stream is freed next */
 };
 
+/* For a sink that ignores `drained` or `closed`, or that always has room. */
+void stream_sink_ignore(void *sink);
+size_t stream_sink_one_byte(void *sink);
+size_t stream_sink_any_bytes(void *sink);
+
 struct keep_alive { /* TCP keep-alive; 0: the default of the system */
     uint32_t idle_s, interval_s, probes;
 };

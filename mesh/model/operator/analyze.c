@@ -138,16 +138,17 @@ analyze_next_subset(const struct analyze_set *s, struct gs_slice host, struct an
     return NULL;
 }
 
-bool
-analyze_defines(const struct analyze_set *s, struct gs_slice host, struct gs_slice subset)
+const struct dr_subset *
+analyze_find_subset(const struct analyze_set *s, struct gs_slice host, struct gs_slice name)
 {
     const struct dr_subset *d;
 
-    for (struct analyze_cursor at = { 0 }; (d = analyze_next_subset(s, host, &at));) {
-        if (gs_slice_eq(d->name.text, subset))
-            return true;
+    for (struct analyze_cursor at = { 0 };
+         name.len > 0 && (d = analyze_next_subset(s, host, &at));) {
+        if (gs_slice_eq(d->name.text, name))
+            return d;
     }
-    return false;
+    return NULL;
 }
 
 /* ---- hosts ---- */
@@ -377,7 +378,7 @@ check_subset(const struct analyze_set *s, struct reader *r, const struct vs_dest
 
     if (d->to.subset.text.len == 0)
         return;
-    if (analyze_defines(s, host, d->to.subset.text)) {
+    if (analyze_find_subset(s, host, d->to.subset.text)) {
         check_rule_applies(s, r, d, host);
         return;
     }
@@ -537,7 +538,7 @@ check_mirrors(const struct analyze_set *s, struct reader *r, const struct analyz
         analyze_host(s, r, a->o, &m->to.host, host, ": nothing is mirrored", true);
         if (s->m)
             check_port(s, r, a, &(struct vs_destination){ .to = m->to }, host);
-        if (m->to.subset.text.len > 0 && !analyze_defines(s, host, m->to.subset.text))
+        if (m->to.subset.text.len > 0 && !analyze_find_subset(s, host, m->to.subset.text))
             analyze_hint_subset(
                 s, r->problems,
                 reader_warning(r, NULL, CODE_POLICY_SUBSET, m->to.subset.place,

@@ -47,7 +47,9 @@ struct analyze_cursor { /* zeroed to start */
 /* Returns the subsets that DestinationRules of the set define for a canonical host, then NULL. */
 const struct dr_subset *analyze_next_subset(const struct analyze_set *s, struct gs_slice host,
                                             struct analyze_cursor *at);
-bool analyze_defines(const struct analyze_set *s, struct gs_slice host, struct gs_slice subset);
+/* NULL: the name is empty, or the set does not define it. */
+const struct dr_subset *analyze_find_subset(const struct analyze_set *s, struct gs_slice host,
+                                            struct gs_slice name);
 /* Does a destination lead to a subset without endpoints, although its service has some? */
 bool analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
                       const struct vs_destination *d, struct gs_slice host);

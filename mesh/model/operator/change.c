@@ -127,9 +127,8 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
             for (size_t k = 0; k < rule->destinations.count; k++, at++) {
                 const struct vs_destination *d = &rule->destinations.items[k];
 
-                if (d->to.subset.text.len > 0 &&
-                    analyze_defines(before, a->hosts[at], d->to.subset.text) &&
-                    !analyze_defines(after, a->hosts[at], d->to.subset.text))
+                if (analyze_find_subset(before, a->hosts[at], d->to.subset.text) &&
+                    !analyze_find_subset(after, a->hosts[at], d->to.subset.text))
                     report_needed(c, after, a->o, d, a->hosts[at], problems);
             }
         }

@@ -65,19 +65,6 @@ shares_same_target(const struct route_share *a, const struct route_share *b)
     return gs_slice_eq(a->subset, b->subset) && gs_slice_eq(a->host, b->host);
 }
 
-const struct dr_subset *
-shares_find_subset(const struct analyze_set *s, const struct route_share *to)
-{
-    const struct dr_subset *d;
-
-    for (struct analyze_cursor at = { 0 };
-         to->subset.len > 0 && (d = analyze_next_subset(s, to->host, &at));) {
-        if (gs_slice_eq(d->name.text, to->subset))
-            return d;
-    }
-    return NULL;
-}
-
 const char *
 shares_rule_text(const struct policy_object *o, size_t rule, struct gs_arena *a)
 {
@@ -104,7 +91,7 @@ static enum health
 health_of(const struct routing *r, const struct route_share *to)
 {
     struct service_range range = { 0 };
-    const struct dr_subset *subset = shares_find_subset(r->set, to);
+    const struct dr_subset *subset = analyze_find_subset(r->set, to->host, to->subset);
     enum health health = NO_INSTANCE;
     const struct catalog_instance *e;
 

@@ -18,9 +18,6 @@ struct route_shares { /* vec.h */
 /* Appends the destinations of a route. Other objects have none. The hosts are in the arena. */
 void shares_add(struct route_shares *out, const struct policy_object *o, struct gs_arena *a);
 bool shares_same_target(const struct route_share *a, const struct route_share *b);
-/* NULL: the destination has no subset, or the set does not define it. */
-const struct dr_subset *shares_find_subset(const struct analyze_set *s,
-                                           const struct route_share *to);
 /* "VirtualService default/web http[0]", in the arena. */
 const char *shares_rule_text(const struct policy_object *o, size_t rule, struct gs_arena *a);
 /* Reports if the change moves requests of this route from healthy instances to a destination

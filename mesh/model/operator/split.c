@@ -163,7 +163,7 @@ check_subsets(struct splitting *s)
     for (size_t i = 0; i < s->count; i++) {
         struct gs_problem *item;
 
-        if (analyze_defines(&s->stored, s->host, s->weights[i].subset))
+        if (analyze_find_subset(&s->stored, s->host, s->weights[i].subset))
             continue;
         item = GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET, "%s \"%.*s\" of %.*s",
                           s->versions ? "no instance has version"

@@ -155,9 +155,9 @@ leads_to_former(const struct analyze_set *set, const struct route_share *to,
         return true;
     if (to->host.len == 0 || !gs_slice_eq(to->host, former->host))
         return false;
-    own = shares_find_subset(set, to);
-    old = shares_find_subset(set, former);
-    new = next && next->part == 1 ? shares_find_subset(set, next) : NULL;
+    own = analyze_find_subset(set, to->host, to->subset);
+    old = analyze_find_subset(set, former->host, former->subset);
+    new = next && next->part == 1 ? analyze_find_subset(set, next->host, next->subset) : NULL;
     range = catalog_host(&set->m->catalog, to->host, GS_SLICE_NONE);
     for (size_t i = 0; i < range.count && (own || to->subset.len == 0); i++) {
         for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
