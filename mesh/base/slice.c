@@ -64,6 +64,14 @@ gs_slice_starts_nocase(struct gs_slice s, struct gs_slice prefix)
     return s.len >= prefix.len && gs_mem_eq_nocase(s.ptr, prefix.ptr, prefix.len);
 }
 
+struct gs_slice
+gs_slice_lower(struct gs_slice s, char *out)
+{
+    for (size_t i = 0; i < s.len; i++)
+        out[i] = lower(s.ptr[i]);
+    return gs_slice(out, s.len);
+}
+
 bool
 gs_slice_contains(struct gs_slice s, const char *part)
 {

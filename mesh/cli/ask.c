@@ -1,8 +1,6 @@
 /* ask.c - sends a request to the node, parses the response, and prints its errors. */
 #include "mesh/cli/ask.h"
 
-#include <stdlib.h>
-
 #include <gossamer/limits.h>
 
 #include "mesh/config/json.h"

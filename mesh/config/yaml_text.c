@@ -19,14 +19,9 @@ hex4(const char *s, unsigned *out)
 {
     *out = 0;
     for (size_t i = 0; i < 4; i++) {
-        char c = s[i];
-
-        if (c >= '0' && c <= '9')
-            *out = *out * 16 + (unsigned)(c - '0');
-        else if ((c | 32) >= 'a' && (c | 32) <= 'f')
-            *out = *out * 16 + (unsigned)((c | 32) - 'a') + 10;
-        else
+        if (gs_hex_value(s[i]) < 0)
             return false;
+        *out = *out * 16 + (unsigned)gs_hex_value(s[i]);
     }
     return true;
 }

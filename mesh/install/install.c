@@ -58,19 +58,6 @@ run(const char *program, const char *argument)
 
 /* ---- files ---- */
 
-static bool
-contains(const char *path, struct gs_slice bytes)
-{
-    struct gs_buf found;
-    bool same;
-
-    gs_buf_init(&found, bytes.len + 1);
-    same = gs_file_read(path, GS_FILE_REGULAR, &found, NULL) == GS_E_OK &&
-           gs_slice_eq(gs_buf_slice(&found), bytes);
-    gs_buf_wipe(&found);
-    return same;
-}
-
 /* The file appears complete and with its mode, because systemd may use it at any moment. */
 static bool
 put(struct install *in, const char *path, struct gs_slice bytes, mode_t mode)
@@ -78,7 +65,7 @@ put(struct install *in, const char *path, struct gs_slice bytes, mode_t mode)
     char dir[PATH_MAX], temp[PATH_MAX];
     struct gs_why why;
 
-    if (gs_file_mode(path) == mode && contains(path, bytes))
+    if (gs_file_mode(path) == mode && gs_file_has(path, bytes))
         return true;
     (void)snprintf(dir, sizeof(dir), "%s", path);
     (void)snprintf(temp, sizeof(temp), "%s.new", path);
@@ -241,7 +228,7 @@ install(struct install *in, const char *key)
 
     if (gs_file_read("/proc/self/exe", GS_FILE_REGULAR, &in->program, &why) != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "/proc/self/exe %s", why.text);
-    if (packaged && !contains(PROGRAM, gs_buf_slice(&in->program)))
+    if (packaged && !gs_file_has(PROGRAM, gs_buf_slice(&in->program)))
         return cli_fail(CLI_REFUSED, "upgrade the package, or first run: sudo apt remove gossamer",
                         PROGRAM " belongs to the Debian package");
     if (key && !take_key(in, key))

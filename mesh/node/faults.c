@@ -23,16 +23,6 @@ apply(const struct faults *f)
     gs_blocked_set(addresses, count);
 }
 
-static char *
-name_text(struct gs_slice name)
-{
-    char *text = gs_zalloc(name.len + 1);
-
-    if (name.len > 0)
-        memcpy(text, name.ptr, name.len);
-    return text;
-}
-
 gs_err
 faults_block(struct faults *f, const struct roster_node *n)
 {
@@ -47,7 +37,7 @@ faults_block(struct faults *f, const struct roster_node *n)
         f->count++;
     gs_free(at->name);
     *at = (struct fault){ .id = n->id, .since_ms = gs_clock_wall_ms() };
-    at->name = name_text(n->name);
+    at->name = gs_slice_dup(n->name);
     at->addresses[0] = n->address;
     if (gs_addr_parse(&at->addresses[1], n->inbound, &ignored) != GS_E_OK)
         at->addresses[1] = n->address; /* it has no proxy */

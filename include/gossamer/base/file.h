@@ -26,6 +26,7 @@ gs_err gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, s
 int gs_file_standard_fd(const char *path);
 /* Appends to a file, which is created with mode 0640; path NULL: standard error. GS_E_IO. */
 gs_err gs_file_append(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
+bool gs_file_has(const char *path, struct gs_slice bytes); /* exactly this content? */
 unsigned gs_file_mode(const char *path);  /* permission bits; 0: not a regular file */
 uint64_t gs_file_bytes(const char *path); /* 0: not a regular file; links are not followed */
 bool gs_file_exists(const char *path);    /* of any type; true if that cannot be determined */

@@ -114,6 +114,7 @@ bool gs_slice_cut(struct gs_slice *rest, char sep, struct gs_slice *part);
 bool gs_slice_to_u64(struct gs_slice s, uint64_t *out); /* only digits, no overflow */
 /* Edit distance (insert, delete, replace, swap neighbours), or `cap` + 1 if it is greater. */
 unsigned gs_slice_distance(struct gs_slice a, struct gs_slice b, unsigned cap);
+struct gs_slice gs_slice_lower(struct gs_slice s, char *out); /* ASCII; out: room for s.len bytes */
 char *gs_slice_dup(struct gs_slice s); /* allocates a copy with a NUL at the end */
 uint64_t gs_hash(const void *p, size_t len, uint64_t seed);  /* SipHash-1-3 keyed by the seed */
 uint32_t gs_crc32c(uint32_t crc, const void *p, size_t len); /* Castagnoli; start with 0 */

@@ -186,6 +186,23 @@ sync_dir_of(const char *path)
     return fd >= 0 && close_synced(fd);
 }
 
+bool
+gs_file_has(const char *path, struct gs_slice bytes)
+{
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    char block[16384];
+    ssize_t n;
+
+    if (fd < 0)
+        return false;
+    while ((n = read(fd, block, sizeof(block))) > 0 &&
+           gs_slice_starts(bytes, gs_slice(block, (size_t)n)))
+        bytes = gs_slice_from(bytes, (size_t)n);
+    close(fd);
+    explicit_bzero(block, sizeof(block)); /* it may be a key */
+    return n == 0 && bytes.len == 0;
+}
+
 gs_err
 gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, struct gs_slice mark)
 {

@@ -18,29 +18,12 @@
 #define DERIVED "-gossamer.conflist" /* replaces the extension; '-' sorts before '.' */
 #define TEMPORARY ".gossamer.tmp"    /* no runtime reads this extension */
 #define PROGRAM_BYTES_MAX (16u << 20)
-#define BLOCK_BYTES 16384
 
 static const char *
 join(char out[PATH_MAX], const char *dir, const char *name)
 {
     (void)snprintf(out, PATH_MAX, "%s/%s", dir, name);
     return out;
-}
-
-static bool
-has_content(const char *path, struct gs_slice bytes)
-{
-    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    char block[BLOCK_BYTES];
-    ssize_t n;
-
-    if (fd < 0)
-        return false;
-    while ((n = read(fd, block, sizeof(block))) > 0 &&
-           gs_slice_starts(bytes, gs_slice(block, (size_t)n)))
-        bytes = gs_slice_from(bytes, (size_t)n);
-    close(fd);
-    return n == 0 && bytes.len == 0;
 }
 
 /* former: the content that the file must still have, or NULL. Its owner may write at any time. */
@@ -64,7 +47,7 @@ replace(const char *dir, const char *name, struct gs_slice bytes, mode_t mode,
         e = gs_refuse(why, GS_E_IO, "cannot write into %s: %s", dir, strerror(errno));
     if (fd >= 0)
         close(fd);
-    if (e == GS_E_OK && former && !has_content(path, gs_buf_slice(former)))
+    if (e == GS_E_OK && former && !gs_file_has(path, gs_buf_slice(former)))
         e = gs_refuse(why, GS_E_CONFLICT, "another program is changing %s", path);
     if (e == GS_E_OK && rename(temporary, path) != 0)
         e = gs_refuse(why, GS_E_IO, "cannot replace %s: %s", path, strerror(errno));
@@ -113,7 +96,7 @@ install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
     (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
     gs_buf_init(&program, PROGRAM_BYTES_MAX);
     e = read_file(dirname(self), CNI_PLUGIN, &program, why);
-    if (e == GS_E_OK && !has_content(join(path, bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
+    if (e == GS_E_OK && !gs_file_has(join(path, bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
         e = replace(bin_dir, CNI_PLUGIN, gs_buf_slice(&program), 0755, NULL, why);
     gs_buf_fini(&program);
     return e;
@@ -160,7 +143,7 @@ edit(const struct entry_options *o, const char *name, struct gs_slice entry, boo
     }
     if (e == GS_E_OK && entry.len > 0)
         e = install_program(o->bin_dir, gs_buf_slice(&edited), why);
-    *changed = e == GS_E_OK && !has_content(join(path, dir, list), gs_buf_slice(&edited));
+    *changed = e == GS_E_OK && !gs_file_has(join(path, dir, list), gs_buf_slice(&edited));
     if (*changed)
         e = replace(dir, list, gs_buf_slice(&edited), 0600, list == name ? &text : NULL, why);
     gs_buf_fini(&text);

@@ -61,14 +61,10 @@ static struct local_record *
 get_record(struct local *w, struct gs_slice key)
 {
     size_t at = GS_VEC_LOWER_BOUND(w, r, gs_slice_cmp(r->key, key) < 0);
-    char *copy;
 
-    if (at < w->count && gs_slice_eq(w->items[at].key, key))
-        return &w->items[at];
-    copy = gs_alloc(key.len + 1);
-    memcpy(copy, key.ptr, key.len);
-    copy[key.len] = '\0';
-    *GS_VEC_INSERT(w, at) = (struct local_record){ .key = gs_slice(copy, key.len) };
+    if (at == w->count || !gs_slice_eq(w->items[at].key, key))
+        *GS_VEC_INSERT(w, at) =
+            (struct local_record){ .key = gs_slice(gs_slice_dup(key), key.len) };
     return &w->items[at];
 }
 

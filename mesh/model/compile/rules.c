@@ -8,10 +8,8 @@ build_lower(struct gs_arena *a, struct gs_slice s)
 {
     char *out = gs_arena_bytes(a, s.len + 1);
 
-    for (size_t i = 0; i < s.len; i++)
-        out[i] = s.ptr[i] >= 'A' && s.ptr[i] <= 'Z' ? (char)(s.ptr[i] - 'A' + 'a') : s.ptr[i];
     out[s.len] = '\0';
-    return gs_slice(out, s.len);
+    return gs_slice_lower(s, out);
 }
 
 struct text_match

@@ -90,14 +90,6 @@ cut_suffix(struct gs_slice *s, struct gs_slice suffix)
     return true;
 }
 
-static size_t
-lower_into(char *out, struct gs_slice s)
-{
-    for (size_t i = 0; i < s.len; i++)
-        out[i] = s.ptr[i] >= 'A' && s.ptr[i] <= 'Z' ? (char)(s.ptr[i] - 'A' + 'a') : s.ptr[i];
-    return s.len;
-}
-
 struct gs_slice
 host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
 {
@@ -109,7 +101,7 @@ host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
         host.len = HOST_MAX; /* of a record that was not validated; no service has this name */
     if (ns.len > LABEL_MAX)
         ns.len = LABEL_MAX;
-    name = gs_slice(out, lower_into(out, host));
+    name = gs_slice_lower(host, out);
     if (host.len > 0 && host.ptr[0] == '*') {
         out[name.len] = '\0';
         return name;
@@ -120,7 +112,7 @@ host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
         (void)cut_suffix(&name, GS_SLICE(".mesh"));
     if (gs_slice_find(name, '.') < 0) {
         out[name.len] = '.';
-        name.len += 1 + lower_into(out + name.len + 1, ns);
+        name.len += 1 + gs_slice_lower(ns, out + name.len + 1).len;
     }
     GS_ASSERT(name.len < HOST_TEXT);
     out[name.len] = '\0';
