@@ -182,7 +182,7 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
         to = p->outbound[0]; /* where captured connections arrive */
     for (uint32_t i = 0; connected && i < p->opts.outbound_count; i++) {
         if (gs_addr_covers(&p->outbound[i], &to)) {
-            inbox_put(&w->adopted, fd, i, tunnel);
+            inbox_put(&w->clients.adopted, fd, i, tunnel);
             worker_wake(w);
             return;
         }

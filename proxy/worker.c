@@ -42,7 +42,7 @@ on_accepted(void *arg, int fd)
     if (admit_has_room(w, fd) &&
         (port->captures  ? outbound_capture(port, fd, &to)
          : port->forward ? outbound_forward(port, fd)
-                         : server_accept(w->loop, fd, &port->opts, &w->conns) != NULL))
+                         : server_accept(w->loop, fd, &port->opts, &w->clients.conns) != NULL))
         admit_count(w);
 }
 
@@ -50,13 +50,14 @@ on_accepted(void *arg, int fd)
 static void
 take_adopted(struct worker *w)
 {
-    for (struct inbox_item *item; (item = inbox_take(&w->adopted)); gs_free(item)) {
+    for (struct inbox_item *item; (item = inbox_take(&w->clients.adopted)); gs_free(item)) {
         struct gs_addr to;
-        struct outbound_port *port = outbound_port_of(&w->ports[item->caller], item->fd, &to);
+        struct outbound_port *port =
+            outbound_port_of(&w->clients.ports[item->caller], item->fd, &to);
         struct server_conn *c;
 
         if (!admit_has_room(w, item->fd) ||
-            !(c = server_accept(w->loop, item->fd, &port->opts, &w->conns)))
+            !(c = server_accept(w->loop, item->fd, &port->opts, &w->clients.conns)))
             continue;
         admit_count(w);
         server_conn_resume(c, port->captures ? "" : item->tunnel);
@@ -77,7 +78,7 @@ on_hand_over(struct http_handler *h, int fd, const char *tunnel)
 static void
 on_mesh_accepted(void *arg, int fd)
 {
-    inbound_accepted(((struct worker *)arg)->inbound, fd);
+    inbound_accepted(((struct worker *)arg)->peers.inbound, fd);
 }
 
 static void
@@ -86,7 +87,7 @@ on_mesh_out_of_descriptors(void *arg)
     struct worker *w = arg;
 
     counter_add(&w->counters.mesh_refused, 1);
-    (void)conn_evict(&w->conns, NULL);
+    (void)conn_evict(&w->clients.conns, NULL);
 }
 
 /* After this time, waiting connections are accepted anyway. A node that is not ready responds with
@@ -96,17 +97,17 @@ on_mesh_out_of_descriptors(void *arg)
 static void
 start_accepting(struct worker *w, enum proxy_accept whose)
 {
-    if (whose >= PROXY_ACCEPT_NODES && w->mesh_listener)
-        gs_listener_resume(w->mesh_listener);
-    if (whose >= PROXY_ACCEPT_NODES && w->former_listener)
-        gs_listener_resume(w->former_listener);
+    if (whose >= PROXY_ACCEPT_NODES && w->peers.listener)
+        gs_listener_resume(w->peers.listener);
+    if (whose >= PROXY_ACCEPT_NODES && w->peers.former_listener)
+        gs_listener_resume(w->peers.former_listener);
     if (whose < PROXY_ACCEPT_ALL)
         return;
-    gs_loop_disarm(w->loop, &w->accept_timer);
-    for (size_t i = 0; i < w->sockets.count; i++) {
-        struct outbound_socket *s = &w->sockets.items[i];
+    gs_loop_disarm(w->loop, &w->clients.accept_timer);
+    for (size_t i = 0; i < w->clients.sockets.count; i++) {
+        struct outbound_socket *s = &w->clients.sockets.items[i];
         struct gs_listener_events events = { on_accepted, admit_out_of_descriptors,
-                                             &w->ports[s->caller], DESCRIPTORS_KEPT };
+                                             &w->clients.ports[s->caller], DESCRIPTORS_KEPT };
 
         if (!s->listener)
             s->listener = gs_listener_new(w->loop, s->fd, &events);
@@ -117,7 +118,7 @@ start_accepting(struct worker *w, enum proxy_accept whose)
 static void
 on_accept_timer(struct gs_timer *t)
 {
-    start_accepting(GS_CONTAINER(t, struct worker, accept_timer), PROXY_ACCEPT_ALL);
+    start_accepting(GS_CONTAINER(t, struct worker, clients.accept_timer), PROXY_ACCEPT_ALL);
 }
 
 /* ---- drain ---- */
@@ -132,12 +133,12 @@ worker_stop(struct worker *w)
     if (w->stopped)
         return;
     GS_ASSERT(w->draining);
-    GS_ASSERT(gs_list_empty(&w->conns));
+    GS_ASSERT(gs_list_empty(&w->clients.conns));
     w->stopped = true;
     gs_defer_cancel(&w->drain_step);
     access_log_close(w->access);
     budget_stop(w);
-    inbound_drain(w->inbound);
+    inbound_drain(w->peers.inbound);
     gs_loop_disarm(w->loop, &w->retire_timer);
     gs_loop_disarm(w->loop, &w->drain_timer);
     gs_loop_disarm(w->loop, &w->sample_timer);
@@ -158,16 +159,16 @@ close_callers(struct worker *w)
     if (w->draining)
         return;
     start_accepting(w, PROXY_ACCEPT_ALL);
-    for (size_t i = 0; i < w->sockets.count; i++) {
+    for (size_t i = 0; i < w->clients.sockets.count; i++) {
         if (w->end == PROXY_CLOSE)
-            gs_listener_accept_waiting(w->sockets.items[i].listener);
-        gs_listener_close(w->sockets.items[i].listener);
+            gs_listener_accept_waiting(w->clients.sockets.items[i].listener);
+        gs_listener_close(w->clients.sockets.items[i].listener);
     }
-    w->sockets.count = 0;
+    w->clients.sockets.count = 0;
     w->draining = true;
     pod_ports_update(w);
-    reach_stop(w->reach);
-    GS_LIST_EACH_SAFE(n, &w->conns) {
+    reach_stop(w->upstream.reach);
+    GS_LIST_EACH_SAFE(n, &w->clients.conns) {
         if (w->end == PROXY_RETIRE)
             conn_hand_over(n);
         else
@@ -180,11 +181,11 @@ close_callers(struct worker *w)
 static bool
 has_older_conns(struct worker *w)
 {
-    GS_LIST_EACH(n, &w->conns) {
+    GS_LIST_EACH(n, &w->clients.conns) {
         if (conn_of_link(n)->draining)
             return true;
     }
-    return !gs_list_empty(&w->stream_conns);
+    return !gs_list_empty(&w->peers.stream_conns);
 }
 
 static void
@@ -194,18 +195,20 @@ on_drain_step(struct gs_defer *d)
 
     if (w->end == PROXY_CLOSE && !w->draining && !has_older_conns(w))
         close_callers(w);
-    if (!w->draining || w->stopped || !gs_list_empty(&w->conns) || !gs_list_empty(&w->stream_conns))
+    if (!w->draining || w->stopped || !gs_list_empty(&w->clients.conns) ||
+        !gs_list_empty(&w->peers.stream_conns))
         return;
-    if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->inbound))
+    if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->peers.inbound))
         return; /* more requests may arrive */
-    pool_close(w->pool);
-    if (!pool_empty(w->pool) || !dial_cache_close(w->dial_cache) || !knock_close(w))
+    pool_close(w->upstream.pool);
+    if (!pool_empty(w->upstream.pool) || !dial_cache_close(w->upstream.dial_cache) ||
+        !knock_close(w))
         return;
-    mesh_out_close(w->mesh_out);
-    if (!mesh_out_empty(w->mesh_out) || !inbound_empty(w->inbound))
+    mesh_out_close(w->upstream.mesh_out);
+    if (!mesh_out_empty(w->upstream.mesh_out) || !inbound_empty(w->peers.inbound))
         return;
-    api_relay_close(w->api_relay);
-    if (api_relay_empty(w->api_relay))
+    api_relay_close(w->peers.api_relay);
+    if (api_relay_empty(w->peers.api_relay))
         worker_stop(w);
 }
 
@@ -216,14 +219,14 @@ abort_connections(struct worker *w)
              atomic_load(&w->counters.connections_open));
     w->end = PROXY_ABORT;
     gs_loop_disarm(w->loop, &w->drain_timer);
-    inbound_drain(w->inbound);
+    inbound_drain(w->peers.inbound);
     close_callers(w);
-    GS_LIST_EACH_SAFE(n, &w->conns)
+    GS_LIST_EACH_SAFE(n, &w->clients.conns)
         conn_abort(n);
-    GS_LIST_EACH_SAFE(n, &w->stream_conns)
+    GS_LIST_EACH_SAFE(n, &w->peers.stream_conns)
         conn_abort(n);
-    inbound_abort(w->inbound);
-    mesh_out_abort(w->mesh_out);
+    inbound_abort(w->peers.inbound);
+    mesh_out_abort(w->upstream.mesh_out);
 }
 
 /* Kubernetes waits for the old pod, and would cut these connections in the end, maybe in use. */
@@ -248,8 +251,8 @@ on_drain_timer(struct gs_timer *t)
         return;
     }
     gs_loop_arm(w->loop, t, UNUSED_CHECK_MS);
-    abort_unused(&w->conns);
-    abort_unused(&w->stream_conns);
+    abort_unused(&w->clients.conns);
+    abort_unused(&w->peers.stream_conns);
 }
 
 static void
@@ -257,33 +260,33 @@ on_retire_timer(struct gs_timer *t)
 {
     struct worker *w = GS_CONTAINER(t, struct worker, retire_timer);
 
-    inbound_drain(w->inbound);
+    inbound_drain(w->peers.inbound);
     worker_part_closed(w);
 }
 
 static void
 close_former(struct gs_timer *t)
 {
-    struct worker *w = GS_CONTAINER(t, struct worker, former_timer);
+    struct worker *w = GS_CONTAINER(t, struct worker, peers.former_timer);
 
     gs_loop_disarm(w->loop, t);
-    gs_listener_close(w->former_listener);
-    w->former_listener = NULL;
+    gs_listener_close(w->peers.former_listener);
+    w->peers.former_listener = NULL;
 }
 
 static void
 close_inbound(struct worker *w)
 {
-    if (!w->mesh_listener)
+    if (!w->peers.listener)
         return;
     if (w->end != PROXY_RETIRE)
-        gs_listener_accept_waiting(w->mesh_listener);
-    gs_listener_close(w->mesh_listener);
-    w->mesh_listener = NULL;
-    close_former(&w->former_timer);
+        gs_listener_accept_waiting(w->peers.listener);
+    gs_listener_close(w->peers.listener);
+    w->peers.listener = NULL;
+    close_former(&w->peers.former_timer);
     for (uint32_t i = 1; i < w->opts->workers; i++) /* they get no more connections from this one */
         worker_drain(w->proxy->workers[i]);
-    api_relay_stop_outgoing(w->api_relay);
+    api_relay_stop_outgoing(w->peers.api_relay);
 }
 
 static void
@@ -296,13 +299,13 @@ drain_start(struct worker *w, enum proxy_end how)
     if (how == PROXY_ABORT) {
         abort_connections(w);
     } else if (how == PROXY_RETIRE) {
-        inbound_retire(w->inbound);
+        inbound_retire(w->peers.inbound);
         gs_loop_arm(w->loop, &w->retire_timer, RETIRE_GRACE_MS);
         if (w->root->cluster && w->root->workloads->pods.count > 0)
             gs_loop_arm(w->loop, &w->drain_timer, UNUSED_CHECK_MS);
     } else {
-        inbound_drain(w->inbound);
-        GS_LIST_EACH_SAFE(n, &w->conns)
+        inbound_drain(w->peers.inbound);
+        GS_LIST_EACH_SAFE(n, &w->clients.conns)
             conn_drain(n);
         gs_loop_arm(w->loop, &w->drain_timer, drain_ms > 0 ? drain_ms : 1);
     }
@@ -326,12 +329,12 @@ adopt(struct worker *w)
 
     w->root = snapshot_adopt(w->opts->hub, w->index);
     if (secure_adopt(w)) { /* second, so that it has all nodes of the snapshot */
-        inbound_on_trust(w->inbound);
-        mesh_out_on_trust(w->mesh_out);
+        inbound_on_trust(w->peers.inbound);
+        mesh_out_on_trust(w->upstream.mesh_out);
     }
     t = &w->root->settings;
     for (uint32_t i = 0; i <= w->opts->outbound_count; i++) {
-        struct http_server_options *o = &w->ports[i].opts;
+        struct http_server_options *o = &w->clients.ports[i].opts;
 
         o->head_ms = t->head_ms;
         o->idle_ms = t->idle_ms;
@@ -376,10 +379,10 @@ on_wake(void *arg)
     budget_update(w);
     if (atomic_exchange(&w->trim_requested, false))
         shed_spare(w);
-    inbound_take(w->inbound);
+    inbound_take(w->peers.inbound);
     take_adopted(w);
     pod_ports_update(w);
-    if (gs_timer_armed(&w->accept_timer))
+    if (gs_timer_armed(&w->clients.accept_timer))
         start_accepting(w, whose);
     while (drains && !w->stopped && next_end(w) > w->end)
         drain_start(w, next_end(w));
@@ -425,7 +428,7 @@ on_sample(struct gs_timer *t)
     atomic_store_explicit(&w->counters.loop_lag_us, w->loop->lag_max_us, memory_order_relaxed);
     w->loop->lag_max_us = 0;
     budget_update(w);
-    if (!gs_list_empty(&w->conns) || w->loop->blocks.used_bytes > 0)
+    if (!gs_list_empty(&w->clients.conns) || w->loop->blocks.used_bytes > 0)
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
 }
 
@@ -435,9 +438,9 @@ init_ports(struct worker *w)
 {
     const struct proxy_options *o = w->opts;
 
-    w->ports = gs_calloc(o->outbound_count + 1, sizeof(*w->ports));
+    w->clients.ports = gs_calloc(o->outbound_count + 1, sizeof(*w->clients.ports));
     for (uint32_t i = 0; i <= o->outbound_count; i++) {
-        struct outbound_port *port = &w->ports[i];
+        struct outbound_port *port = &w->clients.ports[i];
 
         port->handler = (struct http_handler){ outbound_begin, on_refused, on_conn_closed };
         port->worker = w;
@@ -456,9 +459,9 @@ init_ports(struct worker *w)
                                                    .hand_over = on_hand_over };
     }
     for (size_t i = w->index; i < o->listener_count; i += o->workers)
-        *GS_VEC_PUSH(&w->sockets) =
+        *GS_VEC_PUSH(&w->clients.sockets) =
             (struct outbound_socket){ o->listeners[i].caller, o->listeners[i].fd, NULL };
-    gs_loop_arm(w->loop, &w->accept_timer, ACCEPT_DELAY_MAX_MS);
+    gs_loop_arm(w->loop, &w->clients.accept_timer, ACCEPT_DELAY_MAX_MS);
 }
 
 static struct gs_listener *
@@ -486,43 +489,44 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
                                       o->seed + index + 1);
     w->stats = stat_table_new();
     w->h1 = h1_pool_new();
-    gs_list_init(&w->conns);
-    gs_list_init(&w->stream_conns);
-    gs_list_init(&w->lingering);
-    gs_list_init(&w->sessions);
-    gs_list_init(&w->mirrors);
-    gs_list_init(&w->admitted);
-    w->pool = pool_new(w);
-    w->dial_cache = dial_cache_new(w);
-    w->mesh_out = mesh_out_new(w, attempt_on_silent_node);
-    w->reach = reach_new(w);
+    gs_list_init(&w->clients.conns);
+    gs_list_init(&w->peers.stream_conns);
+    gs_list_init(&w->upstream.lingering);
+    gs_list_init(&w->upstream.sessions);
+    gs_list_init(&w->exchanges.mirrors);
+    gs_list_init(&w->exchanges.admitted);
+    w->upstream.pool = pool_new(w);
+    w->upstream.dial_cache = dial_cache_new(w);
+    w->upstream.mesh_out = mesh_out_new(w, attempt_on_silent_node);
+    w->upstream.reach = reach_new(w);
     w->access = access_log_new(w);
-    gs_map_init(&w->caller_names, o->seed);
-    gs_arena_init(&w->caller_arena, NULL, 0, 1024);
+    gs_map_init(&w->peers.caller_names, o->seed);
+    gs_arena_init(&w->peers.caller_arena, NULL, 0, 1024);
     w->observations = gs_ring_new(OBSERVATIONS_MAX, sizeof(struct observation));
-    w->inbound = inbound_new(w);
+    w->peers.inbound = inbound_new(w);
     worker_tables_init(w);
     gs_defer_init(&w->drain_step, on_drain_step);
     pthread_mutex_init(&w->wake_lock, NULL);
     w->wake = gs_wake_new(w->loop, on_wake, w);
     gs_timer_init(&w->drain_timer, on_drain_timer);
     gs_timer_init(&w->sample_timer, on_sample);
-    gs_timer_init(&w->accept_timer, on_accept_timer);
+    gs_timer_init(&w->clients.accept_timer, on_accept_timer);
     gs_timer_init(&w->retire_timer, on_retire_timer);
-    gs_timer_init(&w->former_timer, close_former);
-    inbox_init(&w->adopted);
+    gs_timer_init(&w->peers.former_timer, close_former);
+    inbox_init(&w->clients.adopted);
     gs_list_init(&w->pods);
     inbox_init(&w->pod_changes);
-    w->api_relay = api_relay_new(w, o->control_fds ? o->control_fds[index] : -1,
-                                 o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
+    w->peers.api_relay =
+        api_relay_new(w, o->control_fds ? o->control_fds[index] : -1,
+                      o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
     init_ports(w);
     adopt(w);
     shed_start(w);
     if (index == 0)
-        w->mesh_listener = paused_mesh_listener(w, o->inbound_fd);
+        w->peers.listener = paused_mesh_listener(w, o->inbound_fd);
     if (index == 0 && o->former_inbound_fd >= 0) {
-        w->former_listener = paused_mesh_listener(w, o->former_inbound_fd);
-        gs_loop_arm(w->loop, &w->former_timer, RETIRE_GRACE_MS);
+        w->peers.former_listener = paused_mesh_listener(w, o->former_inbound_fd);
+        gs_loop_arm(w->loop, &w->peers.former_timer, RETIRE_GRACE_MS);
     }
     return w;
 }
@@ -538,25 +542,25 @@ worker_free(struct worker *w)
         gs_loop_free(w->loop);
     pod_ports_free(w);
     directory_free(w);
-    pool_free(w->pool);
-    dial_cache_free(w->dial_cache);
-    mesh_out_free(w->mesh_out);
-    reach_free(w->reach);
-    inbound_free(w->inbound);
-    api_relay_free(w->api_relay);
+    pool_free(w->upstream.pool);
+    dial_cache_free(w->upstream.dial_cache);
+    mesh_out_free(w->upstream.mesh_out);
+    reach_free(w->upstream.reach);
+    inbound_free(w->peers.inbound);
+    api_relay_free(w->peers.api_relay);
     secure_fini(w);
     access_log_free(w->access);
     counts_fini(&w->counts);
-    gs_map_fini(&w->caller_names);
-    gs_arena_fini(&w->caller_arena);
+    gs_map_fini(&w->peers.caller_names);
+    gs_arena_fini(&w->peers.caller_arena);
     gs_ring_free(w->observations);
     exchange_pool_free(w);
     h1_pool_free(w->h1);
     stat_table_free(w->stats);
     worker_tables_fini(w);
-    gs_free(w->ports);
-    gs_free(w->sockets.items);
-    inbox_fini(&w->adopted);
+    gs_free(w->clients.ports);
+    gs_free(w->clients.sockets.items);
+    inbox_fini(&w->clients.adopted);
     pthread_mutex_destroy(&w->wake_lock);
     gs_free(w);
 }

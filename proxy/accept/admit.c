@@ -6,7 +6,7 @@ admit_has_room(struct worker *w, int fd)
 {
     if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
             CONNECTIONS_MAX ||
-        conn_evict(&w->conns, NULL))
+        conn_evict(&w->clients.conns, NULL))
         return true;
     counter_add(&w->counters.connections_refused, 1);
     gs_fd_close(fd);
@@ -28,5 +28,5 @@ admit_out_of_descriptors(void *port)
     struct worker *w = ((struct outbound_port *)port)->worker;
 
     counter_add(&w->counters.connections_refused, 1);
-    (void)conn_evict(&w->conns, NULL); /* for the next client */
+    (void)conn_evict(&w->clients.conns, NULL); /* for the next client */
 }

@@ -314,7 +314,7 @@ begin_outgoing(struct http_handler *handler, struct side *downstream, struct hea
     if (!read_target(h->authority, &to))
         return relay_fail(r, REASON_MISDIRECTED);
     if (c->worker->end == PROXY_RUN)
-        r->upstream = mesh_out_get(c->worker->mesh_out, &to, h->path, &r->response);
+        r->upstream = mesh_out_get(c->worker->upstream.mesh_out, &to, h->path, &r->response);
     return r->upstream ? &r->request : relay_fail(r, REASON_LIMIT);
 }
 

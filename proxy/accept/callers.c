@@ -14,7 +14,8 @@ static bool
 find_cgroup(struct worker *w, struct gs_owner process, const struct cgroup_caller **in)
 {
     const struct workload_table *t = w->root->workloads;
-    struct known_cgroup *known = &w->cgroups[(process.cgroup + process.uid) % GS_COUNT(w->cgroups)];
+    struct known_cgroup *known =
+        &w->clients.cgroups[(process.cgroup + process.uid) % GS_COUNT(w->clients.cgroups)];
 
     if (known->process.cgroup != process.cgroup || known->process.uid != process.uid ||
         known->table != t->serial) {
@@ -84,13 +85,13 @@ callers_label(struct worker *w, struct gs_slice name)
 
     if (name.len == 0 || name.len > CALLER_NAME_MAX || !stat_is_label(name))
         return STAT_OTHER;
-    label = gs_map_find(&w->caller_names, name);
+    label = gs_map_find(&w->peers.caller_names, name);
     if (label)
         return label;
-    if (w->caller_names.count == CALLER_NAMES_MAX)
+    if (w->peers.caller_names.count == CALLER_NAMES_MAX)
         return STAT_OTHER;
-    label = gs_arena_strdup(&w->caller_arena, name);
-    (void)gs_map_put(&w->caller_names, gs_slice(label, name.len), (void *)(uintptr_t)label);
+    label = gs_arena_strdup(&w->peers.caller_arena, name);
+    (void)gs_map_put(&w->peers.caller_names, gs_slice(label, name.len), (void *)(uintptr_t)label);
     return label;
 }
 

@@ -176,7 +176,8 @@ on_schedule(struct gs_defer *d)
 
     while ((a = pick_next(g)) && make_place(g, a)) {
         move(a, HANDSHAKE);
-        a->stream = mutual_accept(a->stream, g->worker->trust, GS_SLICE(TLS_HANDSHAKE_RECORD));
+        a->stream =
+            mutual_accept(a->stream, g->worker->secure.trust, GS_SLICE(TLS_HANDSHAKE_RECORD));
         stream_attach(a->stream, &arrival_ops, a);
     }
 }
@@ -213,13 +214,13 @@ on_tick(struct gs_timer *t)
 static bool
 is_trusted(const struct arrival *a, const struct trust_peer *peer)
 {
-    return trust_judge(a->gate->worker->trust, peer, gs_clock_wall_ms()) == TRUST_KEEP;
+    return trust_judge(a->gate->worker->secure.trust, peer, gs_clock_wall_ms()) == TRUST_KEEP;
 }
 
 static void
 on_closed(void *sink)
 {
-    struct inbound *in = ((struct arrival *)sink)->gate->worker->inbound;
+    struct inbound *in = ((struct arrival *)sink)->gate->worker->peers.inbound;
 
     arrival_free(sink);
     inbound_lost(in);
@@ -228,7 +229,8 @@ on_closed(void *sink)
 static struct gs_slice
 on_door_handout(struct door *d)
 {
-    return gs_buf_slice(&GS_CONTAINER(d, struct arrival, door)->gate->worker->trust->handout);
+    return gs_buf_slice(
+        &GS_CONTAINER(d, struct arrival, door)->gate->worker->secure.trust->handout);
 }
 
 static void
@@ -256,7 +258,7 @@ on_connected(void *sink)
         a->door = (struct door){ .handout = on_door_handout, .closed = on_door_closed };
         door_start(&a->door, a->stream);
     } else {
-        inbound_open(a->gate->worker->inbound, a->stream, peer);
+        inbound_open(a->gate->worker->peers.inbound, a->stream, peer);
         arrival_free(a);
     }
 }
@@ -279,7 +281,7 @@ on_first_byte(void *sink, struct gs_slice first)
         gs_loop_defer(w->loop, &a->gate->schedule);
     } else if (is_trusted(a, &peer)) {
         counter_add(&w->counters.mesh_plaintext, 1);
-        inbound_open(w->inbound, a->stream, &peer);
+        inbound_open(w->peers.inbound, a->stream, &peer);
         a->stream->sink_ops->data(a->stream->sink, first);
         arrival_free(a);
     } else {
@@ -311,7 +313,7 @@ gate_accept(struct gate *g, struct stream *s)
     a->from = stream_peer_addr(s);
     /* An IPv6 host can choose any address of its /64. */
     a->bucket = (uint32_t)(gs_hash(a->from.ip, 8, w->opts->seed) % BUCKETS);
-    a->stranger = !trust_has_address(w->trust, &a->from, TRUST_ISSUED);
+    a->stranger = !trust_has_address(w->secure.trust, &a->from, TRUST_ISSUED);
     a->accepted_ms = w->loop->now_ms;
     g->by_address[a->bucket]++;
     stream_attach(s, &arrival_ops, a);

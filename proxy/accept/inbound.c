@@ -331,7 +331,7 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
 {
     struct route_accepts accepts = route_accepts_at_pod(is->endpoint);
     struct tcp_options o = { &is->opts, connection_begin, .only_tls = accepts.only_tls };
-    struct gs_list *conns = &is->in->worker->stream_conns;
+    struct gs_list *conns = &is->in->worker->peers.stream_conns;
     char destination[HOST_BYTES_MAX + 8];
 
     if (!cluster_is_pod_service(is->name, is->port)) {
@@ -365,7 +365,7 @@ is_side_door(const struct in_link *l, const struct gs_addr *to)
     return !l->member && l->peer.level == TRUST_ISSUED &&
            workload_table_pod_at(w->root->workloads, to) &&
            (cluster_contains(w->root->cluster, &l->peer.address) ||
-            !trust_has_address(w->trust, &l->peer.address, TRUST_ISSUED));
+            !trust_has_address(w->secure.trust, &l->peer.address, TRUST_ISSUED));
 }
 
 static void
@@ -414,7 +414,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         return;
     }
     mux_accept(s);
-    server_serve(s, &is->opts, &w->stream_conns);
+    server_serve(s, &is->opts, &w->peers.stream_conns);
 }
 
 static void
@@ -463,7 +463,7 @@ caller_of(struct conn *c)
 void
 inbound_list_holders(struct inbound *in, struct holders *to)
 {
-    GS_LIST_EACH(n, &in->worker->stream_conns) {
+    GS_LIST_EACH(n, &in->worker->peers.stream_conns) {
         const struct in_stream *is =
             GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
         struct conn_usage u = conn_usage(n);
@@ -526,9 +526,10 @@ inbound_on_trust(struct inbound *in)
 
     GS_LIST_EACH_SAFE(n, &in->links) {
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
-        enum trust_verdict verdict = trust_judge(in->worker->trust, &l->peer, wall_ms);
+        enum trust_verdict verdict = trust_judge(in->worker->secure.trust, &l->peer, wall_ms);
 
-        l->member = l->member || is_member(in->worker->trust, &l->peer); /* it may have joined */
+        l->member =
+            l->member || is_member(in->worker->secure.trust, &l->peer); /* it may have joined */
         if (verdict == TRUST_DRAIN && l->distrusted_ms == 0)
             l->distrusted_ms = in->worker->loop->now_ms;
         if (verdict == TRUST_CLOSE)
@@ -586,13 +587,13 @@ call_begin(struct http_handler *handler, struct side *downstream, struct head *h
     struct in_link *l = GS_CONTAINER(handler, struct in_link, calls);
     struct worker *w = l->in->worker;
 
-    if (!trust_is_node(w->trust, &l->peer) ||
-        trust_judge(w->trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
-        return api_relay_refuse(w->api_relay, downstream, REASON_PEER_REFUSED);
+    if (!trust_is_node(w->secure.trust, &l->peer) ||
+        trust_judge(w->secure.trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
+        return api_relay_refuse(w->peers.api_relay, downstream, REASON_PEER_REFUSED);
     l->places.member = l->member;
     l->places.origin =
         (uint32_t)gs_hash(l->source.addr.ip, sizeof(l->source.addr.ip), w->opts->seed);
-    return api_relay_begin(w->api_relay, &l->places, downstream, h);
+    return api_relay_begin(w->peers.api_relay, &l->places, downstream, h);
 }
 
 void
@@ -607,7 +608,7 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     if (peer->principal.len > 0)
         l->peer.principal.ptr = memcpy(l->principal, peer->principal.ptr, peer->principal.len);
     l->source = (struct authz_source){ l->peer.principal, peer->address };
-    l->member = !w->opts->trust || is_member(w->trust, peer);
+    l->member = !w->opts->trust || is_member(w->secure.trust, peer);
     l->calls.begin = call_begin;
     l->mux = mux_new(&(struct mux_options){
         .loop = w->loop, .role = H2_SERVER, .events = &link_events, .arg = l, .calls = &l->calls });
@@ -713,7 +714,7 @@ inbound_accepted(struct inbound *in, int fd)
         proxy_mesh_add(w->proxy);
     }
     for (uint32_t i = 0; i < w->opts->workers; i++) {
-        struct inbound *other = w->proxy->workers[i]->inbound;
+        struct inbound *other = w->proxy->workers[i]->peers.inbound;
 
         if (inbound_load(other) < inbound_load(best))
             best = other;
@@ -735,7 +736,7 @@ inbound_drain(struct inbound *in)
     gate_close(in->gate);
     GS_LIST_EACH(n, &in->links)
         h2_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
-    GS_LIST_EACH_SAFE(n, &in->worker->stream_conns)
+    GS_LIST_EACH_SAFE(n, &in->worker->peers.stream_conns)
         conn_drain(n);
 }
 

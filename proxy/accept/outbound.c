@@ -270,8 +270,8 @@ outbound_forward(struct outbound_port *port, int fd)
     struct worker *w = port->worker;
     struct conn client = { .stream = stream_tcp_accept(w->loop, fd, NULL, NULL) };
 
-    if (client.stream && !serve_tcp(port, &client, port->forward, &w->conns))
-        (void)server_serve(client.stream, &port->opts, &w->conns);
+    if (client.stream && !serve_tcp(port, &client, port->forward, &w->clients.conns))
+        (void)server_serve(client.stream, &port->opts, &w->clients.conns);
     return client.stream != NULL;
 }
 
@@ -285,7 +285,7 @@ outbound_port_of(struct outbound_port *port, int fd, struct gs_addr *to)
     if (port->caller != 0 || !w->root->addresses || gs_listen_addr(fd, to) != GS_E_OK ||
         !addresses_contain(w->root->addresses, to))
         return port;
-    return &w->ports[w->opts->outbound_count];
+    return &w->clients.ports[w->opts->outbound_count];
 }
 
 /* An address without a service is its own name, so that `why` shows it. */
@@ -321,8 +321,9 @@ outbound_capture(struct outbound_port *port, int fd, const struct gs_addr *to)
         return false;
     outbound_set_captured(&client, w, to);
     gs_list_init(&client.link);
-    if (!serve_tcp(port, &client, client.destination, &w->conns))
-        conn_replace(&client, server_conn_base(server_serve(client.stream, &port->opts, &w->conns)),
+    if (!serve_tcp(port, &client, client.destination, &w->clients.conns))
+        conn_replace(&client,
+                     server_conn_base(server_serve(client.stream, &port->opts, &w->clients.conns)),
                      GS_SLICE_NONE, false);
     gs_free(client.destination);
     return true;

@@ -28,7 +28,7 @@ caller_of(struct conn *c)
 static void
 list_holders(struct worker *w, struct holders *to)
 {
-    GS_LIST_EACH(n, &w->conns)
+    GS_LIST_EACH(n, &w->clients.conns)
         holders_add_conn(to, conn_of_link(n), conn_usage(n), caller_of);
     GS_LIST_EACH(n, &w->loop->remains) {
         const struct stream_remains *r = GS_LIST_ENTRY(n, struct stream_remains, link);
@@ -36,10 +36,10 @@ list_holders(struct worker *w, struct holders *to)
 
         holders_add(to, r->peer_hash(n), u, n, r->shed);
     }
-    inbound_list_holders(w->inbound, to);
+    inbound_list_holders(w->peers.inbound, to);
     client_list_holders(w, to);
     client_h2_list_holders(w, to);
-    mesh_out_list_holders(w->mesh_out, to);
+    mesh_out_list_holders(w->upstream.mesh_out, to);
 }
 
 /* Returns how many connections and streams it has closed. */
@@ -80,11 +80,11 @@ on_shed(struct gs_defer *d)
     excess = budget_excess(w);
     if (excess == 0)
         return;
-    if (!gs_list_empty(&w->mirrors)) { /* that may be enough */
+    if (!gs_list_empty(&w->exchanges.mirrors)) { /* that may be enough */
         mirror_drop_all(w, REASON_MEMORY);
         return;
     }
-    freed = pool_shed_idle(w->pool, excess);
+    freed = pool_shed_idle(w->upstream.pool, excess);
     if (freed >= excess)
         return;
     closed = shed(w, excess - freed);

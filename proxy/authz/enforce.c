@@ -218,7 +218,7 @@ enforce_admit(struct exchange *x)
         exchange_cut(x, REASON_EXCLUDED, NULL);
         return false;
     }
-    gs_list_push_back(&x->worker->admitted, &x->attempt.admitted);
+    gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
     if (e->local && is_plaintext(x) && !(e->guard && e->guard->strict))
         count_plaintext(x, e);
     return !e->guard || passes_guard(x, e);
@@ -261,14 +261,15 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
 {
     struct gs_list open; /* ending one exchange may end others: its mirrors */
     struct gs_list *n;
-    bool new_guards = !gs_list_empty(&w->admitted) && has_changed_guards(w->root, previous);
+    bool new_guards =
+        !gs_list_empty(&w->exchanges.admitted) && has_changed_guards(w->root, previous);
     bool new_egress = w->root->names != previous->names ||
                       w->root->settings.egress_denied != previous->settings.egress_denied;
 
     if (!new_guards && !new_egress)
         return;
     gs_list_init(&open);
-    gs_list_splice(&open, &w->admitted);
+    gs_list_splice(&open, &w->exchanges.admitted);
     while ((n = gs_list_pop_front(&open))) {
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
@@ -276,7 +277,7 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
         const char *details = NULL;
         enum reason r = new_guards ? egress_check(x, &details) : REASON_NONE;
 
-        gs_list_push_back(&w->admitted, n);
+        gs_list_push_back(&w->exchanges.admitted, n);
         if (r != REASON_NONE)
             exchange_cut(x, r, details);
         else if (new_egress && egress_is_revoked(x))

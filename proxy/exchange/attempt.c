@@ -41,9 +41,9 @@ attempt_cancel(struct exchange *x, enum reason r)
         failover_on_attempt_end(x, r);
     result_end(x, r);
     a->upstream = NULL;
-    x->worker->failure = NULL; /* it does not apply to the next attempt */
+    x->worker->upstream.failure = NULL; /* it does not apply to the next attempt */
     gs_loop_disarm(x->worker->loop, &a->timer);
-    pool_cancel(x->worker->pool, &a->waiter);
+    pool_cancel(x->worker->upstream.pool, &a->waiter);
     gs_list_remove(&a->link);
     gs_list_remove(&a->admitted);
     gs_list_remove(&a->knock.link);
@@ -75,7 +75,7 @@ fail_exchange(struct exchange *x, enum reason r)
     }
     snprintf(details, sizeof(details), "%s, endpoint %s%s%.*s, attempt %u/%u",
              details_of_reason(x, r), endpoint_address(e, addr), e->origin ? "" : " node ",
-             e->origin ? 0 : (int)e->node.len, e->node.ptr, x->attempts,
+             e->origin ? 0 : (int)e->node.len, e->node.ptr, x->retries.attempts,
              exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
     exchange_fail(x, r, details);
 }
@@ -92,11 +92,11 @@ admit_origin(struct exchange *x, struct upstream *conn)
     x->attempt.peer = upstream_peer(conn);
     r = egress_check(x, &details);
     if (r != REASON_NONE || origin_logs_in(&x->head))
-        pool_retire(x->worker->pool, conn);
+        pool_retire(x->worker->upstream.pool, conn);
     if (r == REASON_NONE)
         return true;
     upstream_stream_ended(conn);
-    x->worker->failure = details;
+    x->worker->upstream.failure = details;
     fail_exchange(x, r);
     return false;
 }
@@ -105,7 +105,8 @@ admit_origin(struct exchange *x, struct upstream *conn)
 static bool
 may_resend(const struct exchange *x)
 {
-    return x->resent == 0 || (x->resent + x->attempts < ATTEMPTS_MAX && !retries_have_endpoint(x));
+    return x->retries.resent == 0 ||
+           (x->retries.resent + x->retries.attempts < ATTEMPTS_MAX && !retries_have_endpoint(x));
 }
 
 static void
@@ -116,7 +117,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     struct upstream_request request;
     struct model_names *names = NULL;
 
-    if (!GS_HOLDS(x->body_state == BODY_KEPT)) {
+    if (!GS_HOLDS(x->body.state == BODY_KEPT)) {
         upstream_stream_ended(conn);
         fail_exchange(x, REASON_OWN_FAULT);
         return;
@@ -129,7 +130,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     a->mesh = conn->mesh;
     a->is_full = false;
     a->protocol = conn->protocol;
-    if (x->deadline_ns > 0)
+    if (x->time.deadline_ns > 0)
         grpc_call_update_timeout(x);
     request.head = a->endpoint->origin ? origin_head(x) : &x->head;
     request.identity = enforce_identity(x, identity);
@@ -145,7 +146,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     if (x->cell && (x->route.source.anonymous ||
                     (!x->attempt.endpoint->local && !upstream_is_encrypted(conn))))
         stat_add(&x->cell->plaintext, 1);
-    x->body_unsent = (uint32_t)x->body.len;
+    x->body.unsent = (uint32_t)x->body.kept.len;
     body_send(x, false);
     /* Reading from the client may have stopped while there was no connection. */
     if (!x->request_ended)
@@ -202,7 +203,7 @@ get_connection(struct exchange *x, enum pool_want want)
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
-    pool_cancel(x->worker->pool, &a->waiter);
+    pool_cancel(x->worker->upstream.pool, &a->waiter);
     a->waiter.options.protocol = protocol_for(x);
     limit_sharing(x, &a->waiter.options);
     a->waiter.options.policy = s->connections;
@@ -214,9 +215,9 @@ get_connection(struct exchange *x, enum pool_want want)
         return; /* on_knocked() continues */
     if (x->head.is_connect)
         tunnel_prepare(x);
-    r = tunnel_suits_endpoint(x)
-            ? pool_acquire(x->worker->pool, a->endpoint, x->route.caller, want, &a->waiter, &conn)
-            : REASON_MISDIRECTED;
+    r = tunnel_suits_endpoint(x) ? pool_acquire(x->worker->upstream.pool, a->endpoint,
+                                                x->route.caller, want, &a->waiter, &conn)
+                                 : REASON_MISDIRECTED;
     if (conn)
         attempt_send(x, conn);
     else if (r != REASON_NONE)
@@ -256,10 +257,10 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     struct endpoint_state *at;
 
     GS_ASSERT(!a->slot);
-    x->tried.slots[x->attempts++ % TRIED_MAX] = e->slot;
-    x->tried.count = x->attempts < TRIED_MAX ? x->attempts : TRIED_MAX;
+    x->retries.tried.slots[x->retries.attempts++ % TRIED_MAX] = e->slot;
+    x->retries.tried.count = x->retries.attempts < TRIED_MAX ? x->retries.attempts : TRIED_MAX;
     a->endpoint = e;
-    x->tried.limited = false;
+    x->retries.tried.limited = false;
     x->to.addr = e->addr;
     x->to.node = copy_text(x, ACCESS_NODE_MAX, e->origin ? GS_SLICE_NONE : e->node);
     x->to.origin = copy_text(x, ACCESS_NAME_MAX,
@@ -280,7 +281,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
         at->waiting_since_ns = a->started_ns;
     gs_list_push_back(&at->awaiting, &a->link);
     if (at->remote && !gs_list_linked(&at->watched))
-        mesh_out_watch(w->mesh_out, at);
+        mesh_out_watch(w->upstream.mesh_out, at);
 }
 
 static const struct endpoint *
@@ -321,7 +322,7 @@ attempt_start(struct exchange *x)
 
     GS_ASSERT(a->trial.token == 0);
     if (!e)
-        e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->tried);
+        e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->retries.tried);
     if (e && x->failover)
         e = failover_pick(x, e);
     if (e && x->route.source.netns != 0)
@@ -409,14 +410,14 @@ decide(struct exchange *x, const struct failure *why)
     struct retry_facts f = { .policy = policy,
                              .listed = why->reason == REASON_NONE || why->is_listed ||
                                        retry_lists_failure(policy, why->reason),
-                             .retries = x->attempts - 1,
+                             .retries = x->retries.attempts - 1,
                              .progress = why->progress,
-                             .body = x->body_state,
+                             .body = x->body.state,
                              .idempotent = x->head.idempotent,
                              .stale = why->stale,
                              .inbound = exchange_is_for_node(x),
                              .others = retries_have_endpoint(x),
-                             .resent = x->resent };
+                             .resent = x->retries.resent };
     struct retry_decision d;
 
     retries_end(x);
@@ -438,7 +439,8 @@ pause_or_start(struct exchange *x)
 {
     const struct retry_policy *policy = exchange_retries(x);
     struct gs_loop *loop = x->worker->loop;
-    uint64_t pause_ms = policy ? retry_pause_ms(policy, x->attempts, gs_rng_next(&loop->rng)) : 0;
+    uint64_t pause_ms =
+        policy ? retry_pause_ms(policy, x->retries.attempts, gs_rng_next(&loop->rng)) : 0;
 
     if (pause_ms == 0) {
         attempt_start(x);
@@ -458,11 +460,11 @@ retry(struct exchange *x, const struct failure *why)
     struct side *upstream = x->attempt.upstream;
     struct access_try failed;
 
-    x->retries_used = d.exhausted && r != REASON_MOVED;
-    if (d.limit != RETRY_UNLIMITED && d.limit != x->not_retried) { /* counted once */
+    x->retries.used_up = d.exhausted && r != REASON_MOVED;
+    if (d.limit != RETRY_UNLIMITED && d.limit != x->retries.limit) { /* counted once */
         counter_add(&w->counters.retries_too_large, d.limit == RETRY_TOO_LARGE);
         counter_add(&w->counters.retries_no_memory, d.limit == RETRY_NO_MEMORY);
-        x->not_retried = (uint8_t)d.limit;
+        x->retries.limit = (uint8_t)d.limit;
     }
     switch (d.action) {
     case RETRY_GIVE_UP:
@@ -471,8 +473,8 @@ retry(struct exchange *x, const struct failure *why)
         x->attempt.upstream = NULL;
         if (upstream)
             side_reset(upstream, r);
-        x->resent++;
-        x->details = NULL;
+        x->retries.resent++;
+        x->result.details = NULL;
         counter_add(&w->counters.stale, 1);
         get_connection(x, POOL_NEW);
         return true;
@@ -490,8 +492,8 @@ retry(struct exchange *x, const struct failure *why)
             trace_on_retry(x, &failed);
         retries_use_newest(x);
         attempt_cancel(x, r == REASON_NONE ? x->attempt.grpc : r);
-        x->status = 0;
-        x->has_grpc_status = false;
+        x->result.status = 0;
+        x->result.has_grpc_status = false;
         pause_or_start(x);
         return true;
     }
@@ -507,12 +509,12 @@ reconnect(struct exchange *x)
     struct attempt *a = &x->attempt;
     struct side *upstream = a->upstream;
 
-    if (x->reconnects == RECONNECTS_MAX || exchange_is_for_node(x) || x->body_state != BODY_KEPT ||
-        (s->connections && s->connections->connect_ms > 0) || a->endpoint->tier != TIER_HEALTHY ||
-        outlier_is_ejected(a->slot) || retries_have_usable(x))
+    if (x->retries.reconnects == RECONNECTS_MAX || exchange_is_for_node(x) ||
+        x->body.state != BODY_KEPT || (s->connections && s->connections->connect_ms > 0) ||
+        a->endpoint->tier != TIER_HEALTHY || outlier_is_ejected(a->slot) || retries_have_usable(x))
         return false;
-    x->reconnects++;
-    x->details = NULL;
+    x->retries.reconnects++;
+    x->result.details = NULL;
     a->upstream = NULL;
     if (upstream)
         side_reset(upstream, REASON_CONNECT_TIMEOUT);
@@ -553,7 +555,7 @@ attempt_failed(struct exchange *x, enum reason reported)
         return;
     }
     /* A stream to another node is refused when the connect below it times out. */
-    if ((r == REASON_CONNECT_TIMEOUT || (r == REASON_CONNECT_REFUSED && x->reconnects > 0 &&
+    if ((r == REASON_CONNECT_TIMEOUT || (r == REASON_CONNECT_REFUSED && x->retries.reconnects > 0 &&
                                          slot_is_unreachable(x->attempt.slot))) &&
         reconnect(x))
         return;
@@ -571,7 +573,7 @@ attempt_timed_out(struct exchange *x)
         x->worker->loop->now_ns - (a->resent_ns > a->started_ns ? a->resent_ns : a->started_ns);
 
     /* The last attempt may have just started or got its body. Then its endpoint is not to blame. */
-    if (x->attempt.slot && 2 * lasted_ns >= x->worker->loop->now_ns - x->started_ns)
+    if (x->attempt.slot && 2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
         result_failure(x, REASON_RESPONSE_TIMEOUT);
     fail_exchange(x, REASON_RESPONSE_TIMEOUT);
 }
@@ -588,7 +590,7 @@ on_timer(struct gs_timer *t)
         gs_loop_arm(x->worker->loop, t, more_ms);
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         result_trial_lasts(x);
-    } else if (gs_fsm_is(&x->fsm, X_PAUSED) && x->attempts == 0) {
+    } else if (gs_fsm_is(&x->fsm, X_PAUSED) && x->retries.attempts == 0) {
         exchange_start(x);
     } else if (gs_fsm_is(&x->fsm, X_PAUSED)) {
         retries_use_newest(x);
@@ -630,7 +632,7 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
     bool stale = outcome == OUTCOME_STALE;
     bool timed_out = reports_error(h, "gossamer; error=connection_timeout");
 
-    x->details = details_of_node(x, h);
+    x->result.details = details_of_node(x, h);
     switch (outcome) {
     case OUTCOME_NOT_PROCESSED:
         if (timed_out && reconnect(x))
@@ -671,26 +673,27 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         failover_record_refusal(x, status, REASON_KEY_REFUSED);
         if (attempt_fail_over(x, REASON_KEY_REFUSED))
             return true;
-        x->reason = REASON_KEY_REFUSED;
+        x->result.reason = REASON_KEY_REFUSED;
         return false;
     }
     x->attempt.grpc = grpc;
     if (grpc != REASON_NONE)
         x->attempt.caller_erred = grpc_call_is_overdue(x);
     result_response(x, status, REASON_NONE);
-    x->tried.limited = h->status == 429;
+    x->retries.tried.limited = h->status == 429;
     if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x))
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
     if (retry_lists_response(policy, h) ||
         (h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&
-         ejected_has_usable(x->worker, x->route.subset, &x->tried))) {
-        x->status = h->status;
+         ejected_has_usable(x->worker, x->route.subset, &x->retries.tried))) {
+        x->result.status = h->status;
         if (retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false }))
             return true;
     }
-    x->reason = grpc;
+    x->result.reason = grpc;
     if (h->status == 403 && x->attempt.mesh && head_find(h, GS_SLICE("gossamer-outcome")))
-        x->details = details_of_node(x, h); /* a policy of the other node, and not the instance */
+        x->result.details =
+            details_of_node(x, h); /* a policy of the other node, and not the instance */
     return false;
 }
 
@@ -712,12 +715,12 @@ attempt_response(struct exchange *x, const struct head *h)
     if (head_is_interim(h))
         return false;
     if (h->status == 101 && !upgrade_was_offered(x->head.upgrade, h->upgrade)) {
-        x->worker->failure = "status 101 with a protocol that the request has not offered";
+        x->worker->upstream.failure = "status 101 with a protocol that the request has not offered";
         attempt_failed(x, REASON_UPSTREAM_UPGRADE);
         return true;
     }
     if (h->status == 407 && x->attempt.proxied_to) { /* as if it had refused a CONNECT */
-        x->worker->failure = "the corporate proxy has responded with 407";
+        x->worker->upstream.failure = "the corporate proxy has responded with 407";
         attempt_failed(x, REASON_CONNECT_REFUSED);
         return true;
     }
@@ -757,7 +760,7 @@ on_knocked(struct knock_waiter *waiter, bool allowed)
     if (allowed) {
         get_connection(x, connection_for(x));
     } else if (pod_path_may_try_other(x)) {
-        x->attempts--;
+        x->retries.attempts--;
         attempt_cancel(x, REASON_NETWORK_POLICY);
         attempt_start(x);
     } else {
@@ -770,7 +773,7 @@ attempt_init(struct exchange *x)
 {
     gs_list_init(&x->attempt.link);
     gs_list_init(&x->attempt.admitted);
-    x->tried.head = &x->head;
+    x->retries.tried.head = &x->head;
     x->to = (struct access_target){ .node = "", .service = "", .origin = "", .version = "" };
     gs_list_init(&x->attempt.waiter.link);
     x->attempt.waiter.ready = on_ready;

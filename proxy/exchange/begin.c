@@ -160,7 +160,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     if (route->service->kind == SERVICE_TARGETS)
         failover_begin(x, &failover_actions);
     fault = rule_fault(route->rule, &w->loop->rng);
-    x->fault = fault.status;
+    x->result.fault = fault.status;
     if (fault.delay_ms > 0) {
         gs_fsm_move(&x->fsm, X_PAUSED);
         gs_loop_arm(w->loop, &x->attempt.timer, fault.delay_ms);
@@ -225,7 +225,7 @@ exchange_connect(struct worker *w, struct side *downstream, struct head *h,
 
     (void)count_request(x, route, NO_ID);
     exchange_begin_response(x, REASON_NONE);
-    x->status = ok.status;
+    x->result.status = ok.status;
     side_head(downstream, &ok);
     side_end(downstream);
     exchange_end_response(x);
@@ -241,7 +241,7 @@ exchange_respond(struct worker *w, struct side *downstream, struct head *h,
     (void)count_request(x, route, route->stat);
     sample(x);
     exchange_begin_response(x, REASON_NONE);
-    x->status = rule_respond(route, h, exchange_need_id(x), downstream, &x->arena);
+    x->result.status = rule_respond(route, h, exchange_need_id(x), downstream, &x->arena);
     exchange_end_response(x);
     return &x->request;
 }

@@ -14,33 +14,33 @@ attempt_may_repeat(const struct exchange *x)
 void
 exchange_charge(struct exchange *x)
 {
-    size_t bytes =
-        x->body.cap - x->replay.bytes + (x->arena.total > x->arena_size ? x->arena.total : 0);
+    size_t bytes = x->body.kept.cap - x->body.replay.bytes +
+                   (x->arena.total > x->arena_size ? x->arena.total : 0);
 
     if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
         bytes = 0; /* it is being freed */
-    if (bytes != x->charged)
-        gs_block_pool_charge(&x->worker->loop->blocks, &x->charged, bytes);
+    if (bytes != x->body.charged)
+        gs_block_pool_charge(&x->worker->loop->blocks, &x->body.charged, bytes);
 }
 
 void
 body_drop(struct exchange *x, enum request_body why)
 {
-    gs_buf_fini(&x->body);
-    x->body_state = why;
-    x->body_unsent = 0;
-    if (x->replay.bytes > 0)
-        budget_release(x->worker, &x->replay);
+    gs_buf_fini(&x->body.kept);
+    x->body.state = why;
+    x->body.unsent = 0;
+    if (x->body.replay.bytes > 0)
+        budget_release(x->worker, &x->body.replay);
     exchange_charge(x);
 }
 
 void
 body_evict(struct replay *r)
 {
-    struct exchange *x = GS_CONTAINER(r, struct exchange, replay);
+    struct exchange *x = GS_CONTAINER(r, struct exchange, body.replay);
 
     budget_release(x->worker, r);
-    if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED) || x->body_unsent > 0)
+    if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED) || x->body.unsent > 0)
         exchange_charge(x);
     else
         body_drop(x, BODY_NO_MEMORY);
@@ -59,15 +59,15 @@ allow_size(struct exchange *x, size_t bytes)
     most = x->head.has_length ? x->head.length : REPLAY_LARGE_BYTES_MAX;
     if (!retries || retries->count == 0 || most > REPLAY_LARGE_BYTES_MAX || bytes > most)
         return false;
-    x->body.max = most + LOOP_SCRATCH_BYTES;
+    x->body.kept.max = most + LOOP_SCRATCH_BYTES;
     return true;
 }
 
 static void
 charge_as_kept(struct exchange *x)
 {
-    if (x->body.cap <= BUDGET_SMALL_BYTES || x->body.cap == x->replay.bytes ||
-        budget_keep(x->worker, &x->replay, x->body.cap))
+    if (x->body.kept.cap <= BUDGET_SMALL_BYTES || x->body.kept.cap == x->body.replay.bytes ||
+        budget_keep(x->worker, &x->body.replay, x->body.kept.cap))
         exchange_charge(x);
     else
         body_drop(x, BODY_NO_MEMORY);
@@ -77,9 +77,9 @@ charge_as_kept(struct exchange *x)
 bool
 body_hold(struct exchange *x, struct gs_slice bytes)
 {
-    if (x->body_state != BODY_KEPT)
+    if (x->body.state != BODY_KEPT)
         return true;
-    if (!GS_HOLDS(gs_buf_put_slice(&x->body, bytes) == GS_E_OK))
+    if (!GS_HOLDS(gs_buf_put_slice(&x->body.kept, bytes) == GS_E_OK))
         return false;
     exchange_charge(x);
     return true;
@@ -88,12 +88,12 @@ body_hold(struct exchange *x, struct gs_slice bytes)
 void
 body_keep(struct exchange *x, struct gs_slice bytes)
 {
-    if (x->body_state != BODY_KEPT)
+    if (x->body.state != BODY_KEPT)
         return;
     if (!attempt_may_repeat(x)) {
-        x->body_state = BODY_GONE;
-    } else if (allow_size(x, x->body.len + bytes.len) &&
-               GS_HOLDS(gs_buf_put_slice(&x->body, bytes) == GS_E_OK)) {
+        x->body.state = BODY_GONE;
+    } else if (allow_size(x, x->body.kept.len + bytes.len) &&
+               GS_HOLDS(gs_buf_put_slice(&x->body.kept, bytes) == GS_E_OK)) {
         charge_as_kept(x);
     } else {
         body_drop(x, BODY_TOO_LARGE);
@@ -106,24 +106,24 @@ body_send(struct exchange *x, bool all)
 {
     struct side *up = x->attempt.upstream;
 
-    while (x->body_unsent > 0) {
-        size_t n = x->body_unsent;
-        size_t room = all || x->body.len <= REPLAY_BYTES_MAX ? n : side_room(up);
+    while (x->body.unsent > 0) {
+        size_t n = x->body.unsent;
+        size_t room = all || x->body.kept.len <= REPLAY_BYTES_MAX ? n : side_room(up);
 
         if (room == 0)
             return;
-        side_data(up, gs_slice(x->body.ptr + x->body.len - n, n < room ? n : room));
-        x->body_unsent -= (uint32_t)(n < room ? n : room);
+        side_data(up, gs_slice(x->body.kept.ptr + x->body.kept.len - n, n < room ? n : room));
+        x->body.unsent -= (uint32_t)(n < room ? n : room);
     }
-    if (x->trailers)
-        side_trailers(up, x->trailers);
+    if (x->body.trailers)
+        side_trailers(up, x->body.trailers);
     if (x->request_ended)
         side_end(up);
-    if (x->body.len == 0)
+    if (x->body.kept.len == 0)
         return;
     if (!attempt_may_repeat(x))
         body_drop(x, BODY_GONE);
-    else if (!allow_size(x, x->body.len))
+    else if (!allow_size(x, x->body.kept.len))
         body_drop(x, BODY_TOO_LARGE);
     else
         charge_as_kept(x);

@@ -254,7 +254,7 @@ is_node_missing(const struct canary_watch *c)
         return true;
     if (c->has_response)
         return false;
-    heard_ms = mesh_out_heard_ms(w->mesh_out, &c->node);
+    heard_ms = mesh_out_heard_ms(w->upstream.mesh_out, &c->node);
     return heard_ms < c->started_ms || w->loop->now_ms - heard_ms >= REACH_SILENT_MS;
 }
 
@@ -273,7 +273,7 @@ on_still_open(struct gs_timer *t)
         return;
     }
     if (!c->is_tunnel && !is_node_missing(c) && !result_waits_for_caller(x) &&
-        x->blocked_since_ms == 0)
+        x->time.blocked_since_ms == 0)
         count_once(c, EVENT_MARKS + c->mark, &c->cell->marks[c->mark]);
     if (++c->mark < STAT_MARK_SLOW)
         gs_loop_arm(x->worker->loop, t, (uint64_t)STAT_OPEN_MS << (c->mark - 1));

@@ -69,12 +69,12 @@ exchange_check(const struct exchange *x)
     GS_ASSERT(!(waiting || sent) || x->attempt.slot);
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING) || !x->root);
     GS_ASSERT(gs_list_linked(&x->attempt.link) == ((waiting || sent) && exchange_is_balanced(x)));
-    GS_ASSERT(x->body_state != BODY_KEPT || x->root || gs_fsm_is(&x->fsm, X_FAILED) ||
+    GS_ASSERT(x->body.state != BODY_KEPT || x->root || gs_fsm_is(&x->fsm, X_FAILED) ||
               gs_fsm_is(&x->fsm, X_DONE));
     if (GS_HOLDS(!paused || gs_timer_armed(&x->attempt.timer)) &&
-        GS_HOLDS(!(waiting || sent) || x->attempts > 0) &&
+        GS_HOLDS(!(waiting || sent) || x->retries.attempts > 0) &&
         GS_HOLDS(waiting || sent || x->attempt.undecided || x->attempt.trial.token == 0) &&
-        GS_HOLDS(!x->retries_used || x->attempts > 1) &&
+        GS_HOLDS(!x->retries.used_up || x->retries.attempts > 1) &&
         GS_HOLDS(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE)))
         return;
     if (!gs_fsm_is(&x->fsm, X_DONE) && side_conn(x->downstream)) /* a mirror has a timeout */
@@ -105,10 +105,11 @@ exchange_done(struct exchange *x)
     gs_fsm_move(&x->fsm, X_DONE);
     if (x->mirrors)
         mirror_cancel(x);
-    attempt_cancel(x, x->reason); /* if the upstream still waits for the rest of the request */
-    gs_loop_disarm(w->loop, &x->timer);
-    if (gs_timer_armed(&x->stall))
-        gs_loop_disarm(w->loop, &x->stall);
+    attempt_cancel(x,
+                   x->result.reason); /* if the upstream still waits for the rest of the request */
+    gs_loop_disarm(w->loop, &x->time.timer);
+    if (gs_timer_armed(&x->time.stall))
+        gs_loop_disarm(w->loop, &x->time.stall);
     exchange_release_root(x);
     retries_end(x);
     counter_sub(&w->counters.exchanges_open, 1);
@@ -139,9 +140,9 @@ check_done(struct exchange *x)
 static void
 exchange_abandon(struct exchange *x, enum reason r)
 {
-    if (x->reason == REASON_NONE) /* a client that gets an error event leaves */
-        x->reason = r;
-    attempt_cancel(x, x->reason);
+    if (x->result.reason == REASON_NONE) /* a client that gets an error event leaves */
+        x->result.reason = r;
+    attempt_cancel(x, x->result.reason);
     x->request_ended = x->response_ended = true;
     check_done(x);
 }
@@ -184,10 +185,10 @@ exchange_begin_response(struct exchange *x, enum reason r)
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING));
     attempt_cancel(x, r);
     gs_fsm_move(&x->fsm, X_FAILED);
-    gs_loop_disarm(x->worker->loop, &x->timer);
-    x->reason = r;
-    x->is_own_response = true;
-    x->responded_ns = x->worker->loop->now_ns;
+    gs_loop_disarm(x->worker->loop, &x->time.timer);
+    x->result.reason = r;
+    x->result.is_own_response = true;
+    x->time.responded_ns = x->worker->loop->now_ns;
     if (!x->request_ended && x->head.framing != FRAMING_NONE) {
         x->request_ended = true;
         side_reset(x->downstream, REASON_NONE); /* discard the rest of the request */
@@ -221,21 +222,21 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
     if (r == REASON_MEMORY || r == REASON_LIMIT)
         counter_add(&x->worker->counters.requests_limited, 1);
     exchange_begin_response(x, r);
-    x->details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
-    x->status = r == REASON_FAULT ? x->fault : reason_info(r)->status;
+    x->result.details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
+    x->result.status = r == REASON_FAULT ? x->result.fault : reason_info(r)->status;
     if (grpc.len > 0 && reason_grpc_equivalent(grpc_status_reason(grpc)) > 0)
-        x->status = reason_grpc_equivalent(grpc_status_reason(grpc));
+        x->result.status = reason_grpc_equivalent(grpc_status_reason(grpc));
     else if (grpc.len == 0 && x->head.is_grpc)
-        grpc = grpc_call_status_for(x, r, x->status);
+        grpc = grpc_call_status_for(x, r, x->result.status);
     local_reply_send(x->downstream, &(struct local_reply){ .reason = r,
-                                                           .status = x->status,
+                                                           .status = x->result.status,
                                                            .details = details,
                                                            .via = "gossamer",
                                                            .outcome = outcome,
                                                            .id = exchange_need_id(x),
                                                            .grpc = grpc,
                                                            .retry_after_s = x->route.retry_after_s,
-                                                           .retries_used = x->retries_used,
+                                                           .retries_used = x->retries.used_up,
                                                            .to_head = x->head.is_head,
                                                            .is_json = is_json,
                                                            .edit = edit_own_response,
@@ -252,7 +253,7 @@ exchange_cut(struct exchange *x, enum reason r, const char *details)
         return;
     }
     if (details)
-        x->details = gs_arena_strdup(&x->arena, gs_slice_str(details));
+        x->result.details = gs_arena_strdup(&x->arena, gs_slice_str(details));
     if (!x->head.is_grpc || !grpc_call_end_with(x, r))
         side_reset(x->downstream, r);
     exchange_abandon(x, r);
@@ -274,13 +275,13 @@ request_data(struct side *to, struct gs_slice bytes)
 
     if (x->mcp)
         mcp_on_body(x, bytes);
-    if (x->received == 0 && bytes.len > 0 && bytes.ptr[0] == '{')
+    if (x->result.received == 0 && bytes.len > 0 && bytes.ptr[0] == '{')
         llm_on_body(x, bytes);
-    if (x->llm || x->has_prompt)
-        estimate_feed(&x->prompt, x->received, bytes);
-    x->received += bytes.len;
-    x->uploaded_ns = x->worker->loop->now_ns;
-    x->moved_ms = x->worker->loop->now_ms;
+    if (x->llm || x->body.has_prompt)
+        estimate_feed(&x->body.prompt, x->result.received, bytes);
+    x->result.received += bytes.len;
+    x->time.uploaded_ns = x->worker->loop->now_ns;
+    x->time.moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)
         tunnel_received(x->tunnel, bytes);
     if (x->mirrors)
@@ -292,9 +293,9 @@ request_data(struct side *to, struct gs_slice bytes)
             exchange_fail(x, REASON_OWN_FAULT, NULL);
         return;
     case X_SENT:
-        if (x->body_unsent > 0) {
+        if (x->body.unsent > 0) {
             if (body_hold(x, bytes))
-                x->body_unsent += (uint32_t)bytes.len;
+                x->body.unsent += (uint32_t)bytes.len;
             else
                 exchange_fail(x, REASON_OWN_FAULT, NULL);
             return;
@@ -302,7 +303,7 @@ request_data(struct side *to, struct gs_slice bytes)
         body_keep(x, bytes);
         break;
     case X_RESPONDING:
-        if (x->body_unsent > 0)
+        if (x->body.unsent > 0)
             return;
         break;
     default:
@@ -318,11 +319,11 @@ request_trailers(struct side *to, struct head *t)
     struct exchange *x = of_request(to);
     struct side *up = x->attempt.upstream;
 
-    x->trailers = gs_arena_alloc(&x->arena, sizeof(*t));
-    *x->trailers = *t;
-    head_keep(x->trailers, &x->arena);
+    x->body.trailers = gs_arena_alloc(&x->arena, sizeof(*t));
+    *x->body.trailers = *t;
+    head_keep(x->body.trailers, &x->arena);
     exchange_charge(x);
-    if (up && x->body_unsent == 0)
+    if (up && x->body.unsent == 0)
         side_trailers(up, t);
 }
 
@@ -335,10 +336,10 @@ request_end(struct side *to)
     if (x->mirrors)
         mirror_end(x);
     x->request_ended = true;
-    x->uploaded_ns = x->worker->loop->now_ns;
+    x->time.uploaded_ns = x->worker->loop->now_ns;
     if (x->response_ended)
         x->attempt.upstream = NULL; /* its connection returns to the pool */
-    if (up && x->body_unsent == 0)
+    if (up && x->body.unsent == 0)
         side_end(up);
     check_done(x);
     exchange_check(x);
@@ -371,10 +372,10 @@ request_room(struct side *to)
     size_t room;
 
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED))
-        return x->body.len < REPLAY_BYTES_MAX && !exchange_is_tight(x)
-                   ? REPLAY_BYTES_MAX - x->body.len
+        return x->body.kept.len < REPLAY_BYTES_MAX && !exchange_is_tight(x)
+                   ? REPLAY_BYTES_MAX - x->body.kept.len
                    : 0;
-    room = up && x->body_unsent == 0 ? side_room(up) : 0;
+    room = up && x->body.unsent == 0 ? side_room(up) : 0;
     if (room == 0)
         x->attempt.is_full = true;
     return room;
@@ -385,10 +386,10 @@ request_resume(struct side *to)
 {
     struct exchange *x = of_request(to);
 
-    x->moved_ms = x->worker->loop->now_ms;
-    if (x->blocked_since_ms > 0)
-        x->blocked_ms += x->moved_ms - x->blocked_since_ms;
-    x->blocked_since_ms = 0;
+    x->time.moved_ms = x->worker->loop->now_ms;
+    if (x->time.blocked_since_ms > 0)
+        x->time.blocked_ms += x->time.moved_ms - x->time.blocked_since_ms;
+    x->time.blocked_since_ms = 0;
     if (x->attempt.upstream)
         side_resume(x->attempt.upstream);
 }
@@ -398,7 +399,7 @@ request_held(struct side *to)
 {
     struct exchange *x = of_request(to);
 
-    return x->charged + side_held(x->attempt.upstream);
+    return x->body.charged + side_held(x->attempt.upstream);
 }
 
 static uintptr_t
@@ -452,7 +453,7 @@ response_head(struct side *to, struct head *h)
         exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
         return;
     }
-    if (x->body_unsent > 0 && h->status < 300) { /* the instance may still read the request */
+    if (x->body.unsent > 0 && h->status < 300) { /* the instance may still read the request */
         body_send(x, true);
         if (!x->request_ended)
             side_resume(x->downstream);
@@ -460,14 +461,14 @@ response_head(struct side *to, struct head *h)
     gs_fsm_move(&x->fsm, X_RESPONDING);
     if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes, without a timeout */
         x->request_ended = false;
-        gs_loop_disarm(w->loop, &x->timer);
+        gs_loop_disarm(w->loop, &x->time.timer);
     }
-    x->status = h->status;
-    x->responded_ns = w->loop->now_ns;
+    x->result.status = h->status;
+    x->time.responded_ns = w->loop->now_ns;
     result_read_score(x, h);
-    refused_bytes = x->body_unsent;
+    refused_bytes = x->body.unsent;
     body_drop(x, BODY_GONE);
-    x->body_unsent = refused_bytes;
+    x->body.unsent = refused_bytes;
     if ((h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
         exchange_is_balanced(x))
         affinity_on_response(x, h);
@@ -480,7 +481,7 @@ response_head(struct side *to, struct head *h)
         llm_on_response(x, h);
     if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
         h->tunnel == TUNNEL_NONE && !x->route.inbound)
-        gs_loop_arm(w->loop, &x->stall, w->root->settings.stream_idle_ms);
+        gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);
@@ -495,8 +496,8 @@ response_data(struct side *to, struct gs_slice bytes)
 {
     struct exchange *x = of_response(to);
 
-    x->sent += bytes.len;
-    x->moved_ms = x->worker->loop->now_ms;
+    x->result.sent += bytes.len;
+    x->time.moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)
         tunnel_sent(x->tunnel, bytes);
     if (x->llm)
@@ -534,11 +535,11 @@ response_end(struct side *to)
     if (x->mcp)
         mcp_on_end(x);
     x->response_ended = true;
-    gs_loop_disarm(x->worker->loop, &x->timer);
-    if (x->request_ended && x->body_unsent == 0)
+    gs_loop_disarm(x->worker->loop, &x->time.timer);
+    if (x->request_ended && x->body.unsent == 0)
         x->attempt.upstream = NULL; /* its connection returns to the pool */
     side_end(x->downstream);
-    if (x->body_unsent > 0 && !x->request_ended) { /* discard the rest of a refused request */
+    if (x->body.unsent > 0 && !x->request_ended) { /* discard the rest of a refused request */
         x->request_ended = true;
         side_reset(x->downstream, REASON_NONE);
     }
@@ -561,11 +562,12 @@ response_reset(struct side *to, enum reason why)
         exchange_cut(x, why, "it exceeds the endpoint's SETTINGS_MAX_HEADER_LIST_SIZE");
     } else if (why == REASON_OWN_FAULT) {
         exchange_cut(x, why, NULL);
-    } else if (x->request_ended && (x->tunnel ? x->sent > 0 : x->status == 101)) {
+    } else if (x->request_ended && (x->tunnel ? x->result.sent > 0 : x->result.status == 101)) {
         exchange_cut(x, REASON_CLIENT_LEFT, NULL); /* a usual reply to a FIN */
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         if (!grpc_call_is_overdue(x))
-            x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
+            x->result.details =
+                details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
         exchange_cut(x, grpc_call_is_overdue(x) ? REASON_DEADLINE : REASON_UPSTREAM_CUT, NULL);
     } else {
         attempt_failed(x, why);
@@ -581,8 +583,8 @@ response_room(struct side *to)
     if (x->llm)
         llm_prefetch(x);
     room = side_room(x->downstream);
-    if (room == 0 && x->blocked_since_ms == 0)
-        x->blocked_since_ms = x->worker->loop->now_ms;
+    if (room == 0 && x->time.blocked_since_ms == 0)
+        x->time.blocked_since_ms = x->worker->loop->now_ms;
     return room;
 }
 
@@ -592,7 +594,7 @@ response_resume(struct side *to)
     struct exchange *x = of_response(to);
 
     x->attempt.is_full = false;
-    if (x->body_unsent > 0 && gs_fsm_is(&x->fsm, X_SENT)) {
+    if (x->body.unsent > 0 && gs_fsm_is(&x->fsm, X_SENT)) {
         x->attempt.resent_ns = x->worker->loop->now_ns;
         body_send(x, false);
     }
@@ -647,17 +649,17 @@ time_left_ms(const struct exchange *x, uint64_t rule_ms)
 {
     uint64_t now_ns = x->worker->loop->now_ns, left_ms;
 
-    if (x->deadline_ns == 0 || x->route.inbound) /* then the other node has the timer */
+    if (x->time.deadline_ns == 0 || x->route.inbound) /* then the other node has the timer */
         return rule_ms;
-    left_ms = now_ns < x->deadline_ns ? (x->deadline_ns - now_ns) / 1000000 + 1 : 1;
+    left_ms = now_ns < x->time.deadline_ns ? (x->time.deadline_ns - now_ns) / 1000000 + 1 : 1;
     return rule_ms > 0 && rule_ms < left_ms ? rule_ms : left_ms;
 }
 
 static void
 on_timer(struct gs_timer *t)
 {
-    struct exchange *x = GS_CONTAINER(t, struct exchange, timer);
-    uint64_t more_ms = exchange_extension_ms(x, x->uploaded_ns, x->timeout_ms);
+    struct exchange *x = GS_CONTAINER(t, struct exchange, time.timer);
+    uint64_t more_ms = exchange_extension_ms(x, x->time.uploaded_ns, x->time.timeout_ms);
 
     if (grpc_call_is_overdue(x)) {
         result_abandoned(x);
@@ -675,16 +677,16 @@ on_timer(struct gs_timer *t)
 static void
 on_stall(struct gs_timer *t)
 {
-    struct exchange *x = GS_CONTAINER(t, struct exchange, stall);
+    struct exchange *x = GS_CONTAINER(t, struct exchange, time.stall);
     struct gs_loop *loop = x->worker->loop;
     uint64_t limit_ms = x->worker->root->settings.stream_idle_ms;
 
     if (limit_ms == 0 || x->response_ended)
         return;
     if (side_room(x->downstream) == 0)
-        x->moved_ms = loop->now_ms;
-    if (loop->now_ms - x->moved_ms < limit_ms)
-        gs_loop_arm(loop, t, x->moved_ms + limit_ms - loop->now_ms);
+        x->time.moved_ms = loop->now_ms;
+    if (loop->now_ms - x->time.moved_ms < limit_ms)
+        gs_loop_arm(loop, t, x->time.moved_ms + limit_ms - loop->now_ms);
     else
         exchange_cut(x, REASON_RESPONSE_TIMEOUT, "the response has stalled for timeouts.body_idle");
 }
@@ -705,12 +707,12 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     x->downstream = downstream;
     x->worker = w;
     x->stat = NO_ID;
-    x->started_ns = w->loop->now_ns;
+    x->time.started_ns = w->loop->now_ns;
     x->head = *h;
-    gs_buf_init(&x->body, REPLAY_BYTES_MAX + LOOP_SCRATCH_BYTES);
+    gs_buf_init(&x->body.kept, REPLAY_BYTES_MAX + LOOP_SCRATCH_BYTES);
     attempt_init(x);
-    gs_timer_init(&x->timer, on_timer);
-    gs_timer_init(&x->stall, on_stall);
+    gs_timer_init(&x->time.timer, on_timer);
+    gs_timer_init(&x->time.stall, on_stall);
     gs_list_init(&x->deferred_free.link);
     gs_fsm_init(&x->fsm, &exchange_fsm, X_WAITING);
     gs_arena_init(&x->arena, x->arena_bytes, x->arena_size,
@@ -724,14 +726,14 @@ exchange_start(struct exchange *x)
 {
     uint64_t left_ms;
 
-    x->timeout_ms = x->route.rule ? x->route.rule->timeout_ms : 0;
-    left_ms = time_left_ms(x, x->timeout_ms);
-    if (x->fault > 0) {
+    x->time.timeout_ms = x->route.rule ? x->route.rule->timeout_ms : 0;
+    left_ms = time_left_ms(x, x->time.timeout_ms);
+    if (x->result.fault > 0) {
         exchange_fail(x, REASON_FAULT, NULL);
         return;
     }
     if (left_ms > 0)
-        gs_loop_arm(x->worker->loop, &x->timer, left_ms);
+        gs_loop_arm(x->worker->loop, &x->time.timer, left_ms);
     if (x->route.rule && x->route.rule->actions)
         mirror_start(x);
     attempt_start(x);

@@ -21,9 +21,9 @@ struct attempt {
     struct side *upstream;                    /* the request is sent there; NULL: no connection */
     const struct upstream_protocol *protocol; /* of that connection */
     const struct endpoint *endpoint;          /* valid while exchange.root is pinned */
-    struct slot *slot;          /* the exchange is counted there as active; NULL: it is not */
-    struct gs_list link;        /* endpoint_state.awaiting, until the response headers */
-    struct gs_list admitted;    /* worker.admitted, unless another node has the endpoint */
+    struct slot *slot;       /* the exchange is counted there as active; NULL: it is not */
+    struct gs_list link;     /* endpoint_state.awaiting, until the response headers */
+    struct gs_list admitted; /* worker.exchanges.admitted, unless another node has the endpoint */
     struct outlier_trial trial; /* set if this attempt tests an ejected endpoint */
     struct gs_timer timer;      /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
@@ -46,30 +46,38 @@ struct attempt {
     uint8_t reset_code; /* of a gRPC call: see h2_reset_code() */
 };
 
-struct exchange {
-    struct side request;     /* receives the request, from the client's connection */
-    struct side response;    /* receives the response, from the upstream connection */
-    struct side *downstream; /* the response is sent there, to the client's connection */
-    struct worker *worker;
-    struct exchange *next_free;
-    struct snapshot *root;       /* pinned; NULL when no retry is possible any more */
-    struct snapshot *rule_root;  /* pinned: that of the rule, if it is an older one; else NULL */
-    struct exchange_route route; /* its pointers are valid while the root is pinned */
-    struct attempt attempt;
-    struct mirror *mirrors; /* that wait for the rest of the request */
-    struct affinity affinity;
-    uint32_t stat;          /* the number of its counters; NO_ID: none */
-    struct stat_cell *cell; /* of the last attempt's endpoint; NULL: none, or not chosen yet */
-    struct head head;       /* of the request */
-    struct head *unedited;  /* before the rule changed it; NULL: it did not, or nothing needs it */
-    char request_id[36];    /* a UUID, if the client sent none */
-    char hops[2];           /* x-gossamer-hops */
-    struct head *trailers;  /* of the request, kept for a retry; NULL: none */
-    struct gs_buf body;     /* of the request, kept while it may be sent (again) */
+struct exchange_body {      /* of the request: body.c */
+    struct gs_buf kept;     /* while it may be sent (again) */
     struct replay replay;   /* the part of its memory that counts as kept for a retry */
-    struct gs_timer timer;  /* timeout of the rule: for all attempts, to the end of the response */
-    struct gs_timer stall;  /* timeouts.body_idle, for the response */
-    struct gs_defer deferred_free;
+    struct head *trailers;  /* kept for a retry; NULL: none */
+    struct estimate prompt; /* if the body may be a prompt */
+    /* X_SENT: bytes at the end of `kept` that wait for room. X_RESPONDING: the instance refused the
+     * request before it got them, so it gets no more. */
+    uint32_t unsent;
+    uint32_t
+        charged; /* to the budget: the rest of `kept`, and what does not fit into arena_bytes */
+    enum request_body state; /* can the body that arrived so far be sent again? */
+    bool has_prompt;         /* the body looks like a request to a model: llm.h */
+};
+
+struct exchange_retries {       /* attempt.c and retries.c */
+    const char *first_failure;  /* why the first attempt failed; NULL: there was no other */
+    struct access_try *tries;   /* the attempts that were retried, the first one first */
+    struct subset_usage *usage; /* counts the exchange as a retry; NULL: it is not counted */
+    uint32_t tries_ended;       /* the number of retried attempts, also beyond ACCESS_TRIES_MAX */
+    uint32_t attempts;          /* started so far */
+    struct tried tried;         /* their endpoints */
+    uint8_t knocks_failed;      /* they do not count as attempts */
+    uint8_t resent;             /* times to the same endpoint, after a stale connection */
+    uint8_t reconnects;         /* the same, after a connect that timed out */
+    uint8_t limit;              /* enum retry_limit: what has prevented a retry */
+    bool first_counted;         /* in stat_cell.first_attempts */
+    bool used_up;               /* the last failure was not retried because no attempt was left */
+};
+
+struct exchange_time {     /* exchange.c */
+    struct gs_timer timer; /* timeout of the rule: for all attempts, to the end of the response */
+    struct gs_timer stall; /* timeouts.body_idle, for the response */
     uint64_t started_ns;
     uint64_t deadline_ns;  /* by grpc-timeout; 0: none */
     uint64_t moved_ms;     /* when a part of either body last arrived */
@@ -78,50 +86,67 @@ struct exchange {
     uint64_t responded_ns; /* response headers; 0: none */
     /* The client does not read fast enough: since when, or 0; and how long in all before that. */
     uint64_t blocked_since_ms, blocked_ms;
-    const char *caller;          /* its name */
+};
+
+struct exchange_result {     /* what is counted and logged in the end: result.c */
+    uint64_t received, sent; /* bytes of the bodies */
+    const char *details;     /* of the error response; NULL: none */
+    unsigned status;         /* of the response */
+    enum reason reason;      /* why it failed; REASON_NONE: it did not */
+    unsigned fault;          /* status of an injected fault; 0: none */
+    uint16_t score;          /* see result_read_score() */
+    bool has_grpc_status;    /* the response has given it */
+    bool is_own_response;    /* the proxy has made it */
+};
+
+struct exchange {
+    struct side request;     /* receives the request, from the client's connection */
+    struct side response;    /* receives the response, from the upstream connection */
+    struct side *downstream; /* the response is sent there, to the client's connection */
+    struct worker *worker;
+    struct gs_fsm fsm;
+    bool request_ended, response_ended;
+    bool continue_sent; /* the client got a 100 response */
+
+    /* The request, and where it goes: begin.c. */
+    char request_id[36]; /* a UUID, if the client sent none */
+    char hops[2];        /* x-gossamer-hops */
+    uint32_t service_id;
+    uint32_t stat;          /* the number of its counters; NO_ID: none */
+    struct stat_cell *cell; /* of the last attempt's endpoint; NULL: none, or not chosen yet */
+    struct head head;
+    struct head *unedited; /* before the rule changed it; NULL: it did not, or nothing needs it */
+    const char *caller;    /* its name */
     const char *caller_version;  /* NULL: unknown */
-    uint32_t *alike;             /* see budget_admits(); NULL: not counted */
+    struct snapshot *root;       /* pinned; NULL when no retry is possible any more */
+    struct snapshot *rule_root;  /* pinned: that of the rule, if it is an older one; else NULL */
+    struct exchange_route route; /* its pointers are valid while the root is pinned */
+    struct affinity affinity;
+
+    struct attempt attempt;
+    struct exchange_body body;
+    struct exchange_retries retries;
+    struct exchange_time time;
+    struct exchange_result result;
+
+    /* Features that most requests do not use. Each has a file of its own. */
+    struct mirror *mirrors;      /* that wait for the rest of the request */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     struct mcp_watch *mcp;       /* NULL: it is no call of an MCP tool */
     struct failover *failover;   /* NULL: it is no model call to a target */
     struct canary_watch *canary; /* NULL: no rollout judges it */
     struct trace *trace;         /* NULL: it is not sampled */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
-    const char *retried;         /* why the first attempt failed; NULL: there was no other */
-    struct access_try *tries;    /* the attempts that were retried, the first one first */
-    uint32_t tries_ended;        /* their number, also beyond ACCESS_TRIES_MAX */
-    /* X_SENT: bytes at the end of `body` that wait for room. X_RESPONDING: the instance refused the
-     * request before it got them, so it gets no more. */
-    uint32_t body_unsent;
-    uint32_t
-        charged; /* to the budget: the rest of `body`, and what does not fit into arena_bytes */
-    uint32_t service_id;
-    uint32_t attempts;                /* started so far */
-    struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */
-    struct tried tried;               /* their endpoints */
-    uint16_t score;                   /* see result_read_score() */
-    uint8_t knocks_failed;            /* they do not count as attempts */
-    uint8_t resent;                   /* times to the same endpoint, after a stale connection */
-    uint8_t reconnects;               /* the same, after a connect that timed out */
-    uint8_t not_retried;              /* enum retry_limit */
-    unsigned status;                  /* of the response */
-    enum reason reason;               /* why it failed; REASON_NONE: it did not */
-    const char *details;              /* of the error response; NULL: none */
-    unsigned fault;                   /* status of an injected fault; 0: none */
-    uint64_t received, sent;          /* bytes of the bodies */
-    struct estimate prompt;           /* of the request's body, if that may be a prompt */
-    struct gs_fsm fsm;
-    enum request_body body_state; /* can the body that arrived so far be sent again? */
-    bool request_ended, response_ended;
-    bool has_grpc_status;    /* the response has given it */
-    bool is_own_response;    /* the proxy has made it */
-    bool continue_sent;      /* the client got a 100 response */
-    bool has_prompt;         /* the body looks like a request to a model: llm.h */
-    bool first_counted;      /* in stat_cell.first_attempts */
-    bool retries_used;       /* the last failure was not retried because no attempt was left */
+
+    /* Its memory. */
+    uint32_t *alike; /* see budget_admits(); NULL: not counted */
+    struct exchange *next_free;
+    struct gs_defer deferred_free;
+
+    /* exchange_new() does not clear the members from here on. */
     struct access_target to; /* of the last attempt, if there was one */
     struct gs_arena arena;
-    uint32_t arena_size; /* EXCHANGE_ARENA_BYTES, or fitted to the request; not cleared */
+    uint32_t arena_size; /* EXCHANGE_ARENA_BYTES, or fitted to the request */
     _Alignas(16) char arena_bytes[];
 };
 
@@ -149,7 +174,7 @@ exchange_is_balanced(const struct exchange *x)
 static inline uint64_t
 attempt_uploaded_ns(const struct exchange *x)
 {
-    return x->attempt.resent_ns > x->uploaded_ns ? x->attempt.resent_ns : x->uploaded_ns;
+    return x->attempt.resent_ns > x->time.uploaded_ns ? x->attempt.resent_ns : x->time.uploaded_ns;
 }
 
 /* Does another node read the response, and decide about retries? */

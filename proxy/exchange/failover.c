@@ -113,9 +113,9 @@ find_next(const struct exchange *x)
 
     for (uint32_t i = 0; i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
-        unsigned cost = e->priority + (balance_avoids(x->worker, e, &x->tried) ? 256u : 0);
+        unsigned cost = e->priority + (balance_avoids(x->worker, e, &x->retries.tried) ? 256u : 0);
 
-        if (!tried_has(&x->tried, e) && !is_silent(x, e) && (!best || cost < best_cost)) {
+        if (!tried_has(&x->retries.tried, e) && !is_silent(x, e) && (!best || cost < best_cost)) {
             best = e;
             best_cost = cost;
         }
@@ -151,7 +151,7 @@ failover_has_usable(const struct exchange *x)
 {
     const struct endpoint *next = find_next(x);
 
-    return next && !balance_avoids(x->worker, next, &x->tried);
+    return next && !balance_avoids(x->worker, next, &x->retries.tried);
 }
 
 /* A slow response is better than none. So the time is limited only if another target can serve. */
@@ -184,7 +184,7 @@ record_silence(struct exchange *x, const struct preview *p, enum reason r)
         r == REASON_RESPONSE_TIMEOUT || (r == REASON_CLIENT_LEFT && waited_ms >= SILENCE_MIN_MS);
 
     if (gave_up && !p->has_ended && waited_ms > p->longest_ms) {
-        if (!result_waits_for_caller(x) && x->blocked_since_ms == 0)
+        if (!result_waits_for_caller(x) && x->time.blocked_since_ms == 0)
             silence_on_nothing(all, x->failover->key, waited_ms, now_ms);
     } else if (p->has_content || p->has_ended) {
         silence_on_content(all, x->failover->key, p->longest_ms, now_ms);
@@ -253,10 +253,10 @@ send_kept(struct exchange *x, enum reason r)
         return;
     }
     x->failover->actions->begin_response(x, e.reason);
-    x->is_own_response = false;
+    x->result.is_own_response = false;
     x->llm = NULL; /* an error has no tokens */
-    x->status = h->status;
-    x->sent = e.response->len;
+    x->result.status = h->status;
+    x->result.sent = e.response->len;
     if (h->framing != FRAMING_NONE) {
         h->framing = FRAMING_LENGTH;
         h->has_length = true;
@@ -287,7 +287,7 @@ failover_on_own_error(struct exchange *x, enum reason r)
 void
 failover_record_refusal(struct exchange *x, unsigned status, enum reason r)
 {
-    x->status = status;
+    x->result.status = status;
     x->attempt.caller_erred = origin_has_callers_key(x);
     result_response(x, status, r);
 }
@@ -331,10 +331,10 @@ record_error(struct exchange *x, const struct preview *p)
         return r;
     }
     r = p->head.status < 400 ? REASON_STREAM_ERROR : REASON_NONE;
-    x->status = p->head.status;
+    x->result.status = p->head.status;
     x->attempt.caller_erred = p->blame != BLAME_SERVER;
-    result_response(x, x->status, REASON_NONE);
-    if (p->blame == BLAME_SERVER && (x->status == 429 || x->status == 503))
+    result_response(x, x->result.status, REASON_NONE);
+    if (p->blame == BLAME_SERVER && (x->result.status == 429 || x->result.status == 503))
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, &p->head);
     return r;
 }
@@ -358,8 +358,8 @@ failover_on_response(struct exchange *x, const struct head *h)
         if (wants_next(x, p) && x->failover->actions->fail_over(x, r))
             return true;
     }
-    x->status = h->status;
-    x->reason = r;
+    x->result.status = h->status;
+    x->result.reason = r;
     if (x->failover->kept.rank < rank_of(p) ||
         (rank_of(p) == RANK_RETRYABLE && !x->failover->kept.response))
         return false;
@@ -379,7 +379,8 @@ failover_on_attempt_end(struct exchange *x, enum reason r)
     preview_stop(p);
     if (r == REASON_STREAM_ERROR && p->blame != BLAME_NOBODY && p->blame != BLAME_SERVER)
         x->attempt.caller_erred = refusal_of(x, p->blame) == REASON_NONE || f->has_callers_key;
-    if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->caller != 0 && x->responded_ns)
+    if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->caller != 0 &&
+        x->time.responded_ns)
         silence_on_error(&x->worker->proxy->silences, f->key, preview_waited_ms(p),
                          x->worker->loop->now_ms);
     if (p->head.status >= 300 || p->blame != BLAME_NOBODY)
@@ -387,5 +388,5 @@ failover_on_attempt_end(struct exchange *x, enum reason r)
     if (f->caller != 0)
         record_silence(x, p, r);
     if (r == REASON_CLIENT_LEFT && !p->has_content && !p->has_ended)
-        x->status = 0; /* headers alone are no success */
+        x->result.status = 0; /* headers alone are no success */
 }

@@ -20,7 +20,7 @@ grpc_call_begin(struct exchange *x)
     uint64_t us;
 
     if (f && grpc_timeout_parse(f->value, &us) && us <= TIMEOUT_US_MAX)
-        x->deadline_ns = x->started_ns + us * 1000;
+        x->time.deadline_ns = x->time.started_ns + us * 1000;
 }
 
 void
@@ -29,12 +29,12 @@ grpc_call_update_timeout(struct exchange *x)
     uint64_t now_ns = x->worker->loop->now_ns;
     struct head *h = &x->head;
 
-    if (x->deadline_ns == 0 || now_ns - x->started_ns < 1000000)
+    if (x->time.deadline_ns == 0 || now_ns - x->time.started_ns < 1000000)
         return;
     for (struct field *f = h->fields; f < h->fields + h->count; f++) {
         if (gs_slice_eq_nocase(f->name, GS_SLICE("grpc-timeout")))
             f->value = grpc_timeout_text(
-                now_ns < x->deadline_ns ? (x->deadline_ns - now_ns) / 1000 + 1 : 1,
+                now_ns < x->time.deadline_ns ? (x->time.deadline_ns - now_ns) / 1000 + 1 : 1,
                 gs_arena_bytes(&x->arena, GRPC_TIMEOUT_TEXT));
     }
 }
@@ -42,11 +42,11 @@ grpc_call_update_timeout(struct exchange *x)
 bool
 grpc_call_is_overdue(const struct exchange *x)
 {
-    uint64_t margin_ns = (x->deadline_ns - x->started_ns) / 10 + 2000000;
+    uint64_t margin_ns = (x->time.deadline_ns - x->time.started_ns) / 10 + 2000000;
 
-    return x->deadline_ns > 0 &&
+    return x->time.deadline_ns > 0 &&
            x->worker->loop->now_ns + (margin_ns < OVERDUE_NS_MAX ? margin_ns : OVERDUE_NS_MAX) >=
-               x->deadline_ns;
+               x->time.deadline_ns;
 }
 
 /* ---- the status ---- */
@@ -58,7 +58,7 @@ grpc_call_read_status(struct exchange *x, const struct head *h)
     enum reason r = status ? grpc_status_reason(status->value) : REASON_NONE;
     struct gs_buf text;
 
-    x->has_grpc_status = status != NULL;
+    x->result.has_grpc_status = status != NULL;
     if (r == REASON_NONE)
         return r;
     message = head_find(h, GS_SLICE("grpc-message"));
@@ -71,7 +71,7 @@ grpc_call_read_status(struct exchange *x, const struct head *h)
                                                               ? message->value.len
                                                               : MESSAGE_BYTES_MAX));
     }
-    x->details = gs_arena_strdup(&x->arena, gs_buf_slice(&text));
+    x->result.details = gs_arena_strdup(&x->arena, gs_buf_slice(&text));
     gs_buf_fini(&text);
     return r;
 }
@@ -85,7 +85,7 @@ grpc_call_on_head(struct exchange *x, struct head *h)
             h->status = 200;
             h->phrase = GS_SLICE("OK");
         }
-    } else if (h->framing == FRAMING_LENGTH && h->length == 0 && x->has_grpc_status) {
+    } else if (h->framing == FRAMING_LENGTH && h->length == 0 && x->result.has_grpc_status) {
         h->framing = FRAMING_NONE; /* "Trailers-Only" must end the stream with its head */
     } else if (h->framing == FRAMING_LENGTH) {
         h->framing = FRAMING_CHUNKED; /* so that trailers can follow in HTTP/1.1 */
@@ -101,21 +101,21 @@ grpc_call_on_trailers(struct exchange *x, const struct head *t)
 
     if (outcome && !x->head.http2)
         return false; /* see grpc_call_end_with(); HTTP/1 clients may ignore trailers */
-    if (x->status != 200 || x->reason != REASON_NONE)
+    if (x->result.status != 200 || x->result.reason != REASON_NONE)
         return true;
-    x->reason = grpc_call_read_status(x, t);
+    x->result.reason = grpc_call_read_status(x, t);
     if (outcome && mux_outcome_parse(outcome->value) == OUTCOME_UNKNOWN)
-        x->reason = REASON_UPSTREAM_CUT; /* a reset is a failure, whatever its status */
+        x->result.reason = REASON_UPSTREAM_CUT; /* a reset is a failure, whatever its status */
     return true;
 }
 
 void
 grpc_call_on_end(struct exchange *x)
 {
-    if (x->has_grpc_status || x->status != 200 || x->reason != REASON_NONE)
+    if (x->result.has_grpc_status || x->result.status != 200 || x->result.reason != REASON_NONE)
         return;
-    x->reason = REASON_GRPC_UNKNOWN; /* as the client sees it */
-    x->details = "the response has no grpc-status";
+    x->result.reason = REASON_GRPC_UNKNOWN; /* as the client sees it */
+    x->result.details = "the response has no grpc-status";
 }
 
 /* The resets of another node are its own. It reports those of its instance as a status. */
@@ -155,11 +155,12 @@ grpc_call_end_with(struct exchange *x, enum reason r)
                                 .dropped = !exchange_is_for_node(x) } };
     struct gs_buf text;
 
-    if (!x->head.http2 || x->status != 200 || x->has_grpc_status || x->response_ended)
+    if (!x->head.http2 || x->result.status != 200 || x->result.has_grpc_status || x->response_ended)
         return false;
     gs_buf_init(&text, 2048);
     (void)gs_buf_put_str(&text, "gossamer: ");
-    grpc_message_encode(&text, gs_slice_str(x->details ? x->details : reason_info(r)->text));
+    grpc_message_encode(&text,
+                        gs_slice_str(x->result.details ? x->result.details : reason_info(r)->text));
     fields[1].value = gs_slice_trim(gs_buf_slice(&text));
     side_reset(x->downstream, REASON_NONE);
     side_trailers(x->downstream, &(struct head){ .fields = fields, .count = GS_COUNT(fields) });

@@ -13,7 +13,7 @@ void grpc_call_update_timeout(struct exchange *x); /* before each attempt: what 
 bool grpc_call_is_overdue(const struct exchange *x);
 
 /* The status in a response's head or trailers. REASON_NONE: OK, or there is none. Otherwise it sets
- * x->details. */
+ * x->result.details. */
 enum reason grpc_call_read_status(struct exchange *x, const struct head *h);
 void grpc_call_on_head(struct exchange *x, struct head *h); /* before it goes to the client */
 /* False: another node has cut the response, and the client must get a reset instead. */

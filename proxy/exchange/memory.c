@@ -29,12 +29,12 @@ allocate(const struct worker *w, const struct head *h)
 struct exchange *
 exchange_alloc(struct worker *w, const struct head *h)
 {
-    struct exchange *x = w->free_exchanges;
+    struct exchange *x = w->exchanges.spare;
 
     if (!x)
         return allocate(w, h);
-    w->free_exchanges = x->next_free;
-    w->free_exchange_count--;
+    w->exchanges.spare = x->next_free;
+    w->exchanges.spare_count--;
     gs_cache_prefetch(x->next_free, offsetof(struct exchange, to));
     return x;
 }
@@ -47,7 +47,7 @@ do_free(struct gs_defer *g)
 
     gs_arena_fini(&x->arena);
     body_drop(x, BODY_GONE);
-    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
+    if (w->exchanges.spare_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
         exchange_is_tight(x)) {
         gs_free(x);
         return;
@@ -55,9 +55,9 @@ do_free(struct gs_defer *g)
     GS_ASSERT(gs_fsm_is(&x->fsm, X_DONE));
     GS_ASSERT(!x->root);
     GS_ASSERT(!gs_list_linked(&x->attempt.link));
-    x->next_free = w->free_exchanges;
-    w->free_exchanges = x;
-    w->free_exchange_count++;
+    x->next_free = w->exchanges.spare;
+    w->exchanges.spare = x;
+    w->exchanges.spare_count++;
 }
 
 void
@@ -69,11 +69,11 @@ exchange_free_later(struct exchange *x)
 void
 exchange_pool_free(struct worker *w)
 {
-    while (w->free_exchanges) {
-        struct exchange *x = w->free_exchanges;
+    while (w->exchanges.spare) {
+        struct exchange *x = w->exchanges.spare;
 
-        w->free_exchanges = x->next_free;
+        w->exchanges.spare = x->next_free;
         gs_free(x);
     }
-    w->free_exchange_count = 0;
+    w->exchanges.spare_count = 0;
 }

@@ -18,7 +18,7 @@ struct mirror {
     struct side response;
     struct side *request; /* of the copy's exchange */
     struct worker *worker;
-    struct gs_list link;     /* worker.mirrors; not linked: closed */
+    struct gs_list link;     /* worker.exchanges.mirrors; not linked: closed */
     struct exchange *source; /* NULL: all of the request has arrived */
     struct mirror *next;     /* of the same source */
     struct gs_buf backlog;
@@ -71,8 +71,8 @@ close_if_done(struct mirror *m)
         return;
     detach(m);
     gs_list_remove(&m->link);
-    GS_ASSERT(w->mirror_backlog_bytes >= m->backlog.len);
-    w->mirror_backlog_bytes -= m->backlog.len;
+    GS_ASSERT(w->exchanges.mirror_backlog_bytes >= m->backlog.len);
+    w->exchanges.mirror_backlog_bytes -= m->backlog.len;
     counter_sub(&w->counters.mirrors_open, 1);
     gs_loop_disarm(w->loop, &m->timer);
     gs_defer_cancel(&m->later);
@@ -104,8 +104,8 @@ mirror_cancel(struct exchange *x)
 void
 mirror_drop_all(struct worker *w, enum reason why)
 {
-    while (!gs_list_empty(&w->mirrors))
-        drop(GS_LIST_ENTRY(w->mirrors.next, struct mirror, link), why);
+    while (!gs_list_empty(&w->exchanges.mirrors))
+        drop(GS_LIST_ENTRY(w->exchanges.mirrors.next, struct mirror, link), why);
 }
 
 /* ---- the request ---- */
@@ -120,7 +120,7 @@ send_backlog(struct gs_defer *d)
         len = len < m->backlog.len ? len : m->backlog.len;
         side_data(m->request, gs_slice(m->backlog.ptr, len));
         gs_buf_consume(&m->backlog, len);
-        m->worker->mirror_backlog_bytes -= len;
+        m->worker->exchanges.mirror_backlog_bytes -= len;
     }
     if (m->backlog.len > 0)
         return;
@@ -142,12 +142,12 @@ mirror_data(struct exchange *x, struct gs_slice bytes)
 
     for (struct mirror *m = x->mirrors; m; m = m->next) { /* a dropped one is freed later */
         if (w->loop->blocks.pressure != GS_PRESSURE_NONE ||
-            w->mirror_backlog_bytes + bytes.len > MIRRORS_BACKLOG_BYTES ||
+            w->exchanges.mirror_backlog_bytes + bytes.len > MIRRORS_BACKLOG_BYTES ||
             gs_buf_put_slice(&m->backlog, bytes) != GS_E_OK) {
             drop(m, REASON_LIMIT);
             continue;
         }
-        w->mirror_backlog_bytes += bytes.len;
+        w->exchanges.mirror_backlog_bytes += bytes.len;
         gs_block_pool_charge(&w->loop->blocks, &m->charged, m->backlog.cap);
         gs_loop_defer(w->loop, &m->later);
     }
@@ -160,8 +160,8 @@ mirror_end(struct exchange *x)
 
     while ((m = x->mirrors)) {
         detach(m);
-        if (x->trailers) {
-            m->trailers = *x->trailers;
+        if (x->body.trailers) {
+            m->trailers = *x->body.trailers;
             head_keep(&m->trailers, &m->arena);
         }
         gs_loop_defer(x->worker->loop, &m->later);
@@ -229,7 +229,7 @@ start_copy(struct exchange *x, const struct exchange_route *route)
     m->next = x->mirrors;
     x->mirrors = m;
     gs_list_init(&m->link);
-    gs_list_push_back(&w->mirrors, &m->link);
+    gs_list_push_back(&w->exchanges.mirrors, &m->link);
     gs_buf_init(&m->backlog, MIRROR_BACKLOG_BYTES);
     gs_arena_init(&m->arena, NULL, 0, 1024);
     gs_defer_init(&m->later, send_backlog);
@@ -293,8 +293,8 @@ mirror_start(struct exchange *x)
         else
             counter_add(&w->counters.mirrors_dropped, 1);
     }
-    if (x->body.len > 0) /* it arrived during an injected delay */
-        mirror_data(x, gs_buf_slice(&x->body));
+    if (x->body.kept.len > 0) /* it arrived during an injected delay */
+        mirror_data(x, gs_buf_slice(&x->body.kept));
     if (x->request_ended)
         mirror_end(x);
 }

@@ -228,7 +228,7 @@ on_end(struct side *to)
     struct exchange *x = p->exchange;
 
     p->has_ended = true;
-    if (p->state == PREVIEW_HOLDING && x->request_ended && x->body_unsent == 0)
+    if (p->state == PREVIEW_HOLDING && x->request_ended && x->body.unsent == 0)
         x->attempt.upstream = NULL; /* its connection returns to the pool, also before a retry */
     if (release(p))
         side_end(&x->response);
@@ -289,7 +289,7 @@ is_follow_up(const struct exchange *x)
                                         "\"encrypted_content\":", "\"item_reference\"" };
 
     for (size_t i = 0; i < GS_COUNT(keys); i++) {
-        if (has_field(gs_buf_slice(&x->body), gs_slice_str(keys[i])))
+        if (has_field(gs_buf_slice(&x->body.kept), gs_slice_str(keys[i])))
             return true;
     }
     return false;

@@ -65,12 +65,12 @@ latency_ns(const struct exchange *x)
 bool
 result_waits_for_caller(const struct exchange *x)
 {
-    bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->continue_sent;
+    bool awaits_100 = x->head.expects_100 && x->result.received == 0 && !x->continue_sent;
 
     return !x->request_ended && !awaits_100 && x->head.framing != FRAMING_NONE &&
            !gs_fsm_is(&x->fsm, X_WAITING) &&
            (!x->attempt.upstream ||
-            (!x->attempt.is_full && x->body_unsent == 0 && side_room(x->attempt.upstream) > 0));
+            (!x->attempt.is_full && x->body.unsent == 0 && side_room(x->attempt.upstream) > 0));
 }
 
 /* May the endpoint have given up, or the time have run out, because of the caller? */
@@ -78,7 +78,8 @@ static bool
 caller_was_slow(const struct exchange *x)
 {
     uint64_t now_ms = x->worker->loop->now_ms, age_ms = attempt_age_ns(x) / 1000000;
-    uint64_t blocked_ms = x->blocked_ms + (x->blocked_since_ms ? now_ms - x->blocked_since_ms : 0);
+    uint64_t blocked_ms =
+        x->time.blocked_ms + (x->time.blocked_since_ms ? now_ms - x->time.blocked_since_ms : 0);
 
     if (blocked_ms >= SLOW_CALLER_MS || (blocked_ms > 0 && blocked_ms >= age_ms / 2))
         return true;
@@ -188,7 +189,7 @@ result_trial_lasts(struct exchange *x)
         return;
     if (x->tunnel) /* it is still silent */
         outlier_trial_cancelled(a->slot, &a->trial);
-    else if (x->reason == REASON_NONE)
+    else if (x->result.reason == REASON_NONE)
         record_success(x);
 }
 
@@ -219,7 +220,7 @@ record_outcome(struct exchange *x, struct endpoint_state *at, enum request_resul
 
     if (result != RESULT_SUCCESS) {
         atomic_fetch_add(result == RESULT_CANCELLED ? &at->cancelled : &at->client_errors, 1);
-        at->last_status = x->status;
+        at->last_status = x->result.status;
         at->fruitless_ms = now_ms;
         return;
     }
@@ -254,9 +255,9 @@ result_tunnel_moved(struct exchange *x)
 static void
 count_first_attempt(struct exchange *x, bool failed)
 {
-    if (x->first_counted)
+    if (x->retries.first_counted)
         return;
-    x->first_counted = true;
+    x->retries.first_counted = true;
     stat_add(&x->cell->first_attempts, 1);
     if (failed)
         stat_add(&x->cell->first_failed, 1);
@@ -271,7 +272,7 @@ use_cell(struct exchange *x, const struct stat_key *key)
     if (!c)
         return;
     stat_active(c, 1);
-    if (x->cell && x->attempts > 1)
+    if (x->cell && x->retries.attempts > 1)
         count_first_attempt(x, true);
     if (x->cell)
         stat_active(x->cell, -1);
@@ -279,7 +280,7 @@ use_cell(struct exchange *x, const struct stat_key *key)
     if (!x->route.rule || x->route.rule->backend_count <= 1)
         return;
     atomic_store_explicit(&c->is_weighted, true, memory_order_relaxed);
-    if (x->attempts == 1 && x->route.backend->weight < x->route.rule->weight_total)
+    if (x->retries.attempts == 1 && x->route.backend->weight < x->route.rule->weight_total)
         stat_add(&c->random, 1);
 }
 
@@ -297,9 +298,9 @@ result_read_score(struct exchange *x, const struct head *h)
         return;
     (void)snprintf(text, sizeof(text), "%.*s", GS_SLICE_FMT(f->value));
     score = strtod(text, &end);
-    x->score = end > text && end == text + f->value.len && score >= 0 && score <= 1
-                   ? (uint16_t)(score * STAT_SCORE_ONE + 1.5)
-                   : INVALID_SCORE;
+    x->result.score = end > text && end == text + f->value.len && score >= 0 && score <= 1
+                          ? (uint16_t)(score * STAT_SCORE_ONE + 1.5)
+                          : INVALID_SCORE;
 }
 
 static void
@@ -322,41 +323,42 @@ count_http(struct stat_cell *c, const struct exchange *x, enum reason r, bool re
     if (x->head.is_connect) /* tunnel.c counts its bytes as they pass */
         return;
     /* A local attempt without a response gets the status that another node would have sent. */
-    o.status = (x->status > 0 ? x->status : reason_info(r)->status) & 1023;
+    o.status = (x->result.status > 0 ? x->result.status : reason_info(r)->status) & 1023;
     o.reason = r & 255;
     o.is_grpc = x->head.is_grpc;
     o.retries_used = retries_used;
     stat_cell_outcome(c, o);
-    stat_add(&c->bytes[STAT_RECEIVED], x->received);
-    stat_add(&c->bytes[STAT_SENT], x->sent);
+    stat_add(&c->bytes[STAT_RECEIVED], x->result.received);
+    stat_add(&c->bytes[STAT_SENT], x->result.sent);
 }
 
 void
 result_count(struct exchange *x)
 {
     struct worker *w = x->worker;
-    uint64_t until = x->responded_ns ? x->responded_ns : w->loop->now_ns;
-    enum reason r = x->reason;
+    uint64_t until = x->time.responded_ns ? x->time.responded_ns : w->loop->now_ns;
+    enum reason r = x->result.reason;
     enum request_result result;
 
     if (!x->cell)
         use_cell(x, &(struct stat_key){ x->caller, x->caller_version });
     if (!x->cell) {
-        counter_add(&w->counters.refused[x->reason], x->reason != REASON_NONE);
+        counter_add(&w->counters.refused[x->result.reason], x->result.reason != REASON_NONE);
         return;
     }
-    result = stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000,
-                                (w->loop->now_ns - x->started_ns) / 1000);
+    result = stat_cell_response(x->cell, x->result.status, x->result.reason,
+                                (until - x->time.started_ns) / 1000,
+                                (w->loop->now_ns - x->time.started_ns) / 1000);
     count_first_attempt(x, result == RESULT_FAILURE);
-    if (x->score != NO_SCORE)
-        count_score(x->cell, x->score);
-    if (x->retries_used) /* in addition to x->reason */
+    if (x->result.score != NO_SCORE)
+        count_score(x->cell, x->result.score);
+    if (x->retries.used_up) /* in addition to x->result.reason */
         stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
-    if (x->details && r == REASON_NONE) { /* another node made the response */
-        r = details_node_reason(x->details);
+    if (x->result.details && r == REASON_NONE) { /* another node made the response */
+        r = details_node_reason(x->result.details);
         stat_add(&x->cell->reasons[r], 1);
     }
-    count_http(x->cell, x, r, x->retries_used);
+    count_http(x->cell, x, r, x->retries.used_up);
     stat_active(x->cell, -1);
     stat_table_use(w->stats, x->stat, -1);
 }
@@ -476,8 +478,8 @@ decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned statu
 static void
 decide(struct exchange *x, struct endpoint_state *at, enum reason r)
 {
-    enum request_result result = result_classify(x->status, r);
-    bool is_tunnel = x->status == 101;
+    enum request_result result = result_classify(x->result.status, r);
+    bool is_tunnel = x->result.status == 101;
     bool is_broken = r == REASON_UPSTREAM_CUT || r == REASON_RESPONSE_TIMEOUT;
     unsigned grpc = r != REASON_NONE ? reason_grpc_equivalent(r) : 0;
 
@@ -497,7 +499,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         record_outcome(x, at, result);
     if (!exchange_is_balanced(x))
         return;
-    if (x->status < 400 && grpc == 0) {
+    if (x->result.status < 400 && grpc == 0) {
         balance_count(x->worker, at, BALANCE_SUCCESS);
         if ((x->llm || x->failover || x->attempt.has_key) &&
             evidence_of(x, at)->hidden_failure != REASON_NONE)
@@ -513,7 +515,7 @@ result_end(struct exchange *x, enum reason r)
     uint64_t now_ns = x->worker->loop->now_ns;
 
     if (x->canary)
-        judge(x, x->mcp ? mcp_status(x, r) : x->status, r);
+        judge(x, x->mcp ? mcp_status(x, r) : x->result.status, r);
     if (a->undecided && !x->tunnel)
         decide(x, a->undecided, r);
     a->undecided = NULL;
@@ -522,9 +524,10 @@ result_end(struct exchange *x, enum reason r)
     if (!a->cell)
         return;
     count_http(a->cell, x, r, false);
-    (void)stat_cell_response(a->cell, x->status, r,
-                             ((x->responded_ns ? x->responded_ns : now_ns) - a->started_ns) / 1000,
-                             (now_ns - a->started_ns) / 1000);
+    (void)stat_cell_response(
+        a->cell, x->result.status, r,
+        ((x->time.responded_ns ? x->time.responded_ns : now_ns) - a->started_ns) / 1000,
+        (now_ns - a->started_ns) / 1000);
     stat_active(a->cell, -1);
     a->cell = NULL;
 }

@@ -63,8 +63,8 @@ has_untried(const struct exchange *x, bool usable)
     if (!s)
         s = x->route.subset;
     for (uint32_t i = 0; i < s->count; i++) {
-        if (!tried_has(&x->tried, s->endpoints[i]) &&
-            !(usable && balance_avoids(x->worker, s->endpoints[i], &x->tried)))
+        if (!tried_has(&x->retries.tried, s->endpoints[i]) &&
+            !(usable && balance_avoids(x->worker, s->endpoints[i], &x->retries.tried)))
             return true;
     }
     return false;
@@ -85,9 +85,9 @@ retries_have_usable(const struct exchange *x)
 void
 retries_end(struct exchange *x)
 {
-    if (x->retry_usage)
-        usage_release(&x->retry_usage->retries);
-    x->retry_usage = NULL;
+    if (x->retries.usage)
+        usage_release(&x->retries.usage->retries);
+    x->retries.usage = NULL;
 }
 
 /* maxRetries of the connection pool. */
@@ -96,12 +96,12 @@ begin_retry(struct exchange *x)
 {
     const struct upstream_options *l = &x->attempt.waiter.options;
 
-    GS_ASSERT(!x->retry_usage);
+    GS_ASSERT(!x->retries.usage);
     if (!l->usage)
         return true;
     if (!usage_take_retry(l->usage, l->policy))
         return false;
-    x->retry_usage = l->usage;
+    x->retries.usage = l->usage;
     return true;
 }
 

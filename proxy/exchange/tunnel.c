@@ -43,9 +43,11 @@ bool
 tunnel_may_be_tls(const struct exchange *x)
 {
     if (slots_evidence(x->root->slots, x->attempt.endpoint->slot)->speaks_http)
-        x->worker->failure = "it has responded to plain HTTP; for TLS, set appProtocol: https";
+        x->worker->upstream.failure =
+            "it has responded to plain HTTP; for TLS, set appProtocol: https";
     else if (x->route.subset->tls || (!x->route.inbound && needs_http(x->route.subset)))
-        x->worker->failure = "its DestinationRule needs HTTP; for TLS, set appProtocol: https";
+        x->worker->upstream.failure =
+            "its DestinationRule needs HTTP; for TLS, set appProtocol: https";
     else
         return true;
     return false;
@@ -86,7 +88,7 @@ arm(struct tunnel_state *t)
 static void
 cut(struct exchange *x, enum reason r)
 {
-    x->reason = r;
+    x->result.reason = r;
     side_reset(x->downstream, r);
     side_reset(&x->request, r);
 }
@@ -181,5 +183,5 @@ tunnel_close(struct exchange *x, enum reason r)
     count(t, STAT_TCP_CLOSED, 1);
     count(t, STAT_TCP_CLOSED_MS, x->worker->loop->now_ms - t->opened_ms);
     if (r == REASON_UPSTREAM_CUT)
-        x->details = "the connection to the endpoint was reset or lost";
+        x->result.details = "the connection to the endpoint was reset or lost";
 }

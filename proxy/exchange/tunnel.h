@@ -15,7 +15,7 @@ tunnel_is_unexpected(const struct exchange *x)
 bool tunnel_may_be_tls(const struct exchange *x); /* for the next function */
 
 /* Does the endpoint's own node declare the protocol that this exchange has, HTTP or TCP? If not, it
- * sets worker.failure. Applies to every exchange. */
+ * sets worker.upstream.failure. Applies to every exchange. */
 static inline bool
 tunnel_suits_endpoint(const struct exchange *x)
 {
@@ -26,8 +26,9 @@ tunnel_suits_endpoint(const struct exchange *x)
     if (x->head.is_connect == (e->protocol == WORKLOAD_TCP) || e->protocol == WORKLOAD_AUTO ||
         (e->origin && !e->origin->is_target))
         return true;
-    x->worker->failure = x->head.is_connect ? "it is declared as HTTP, and takes no TCP connections"
-                                            : "it is declared as TCP, and takes no HTTP requests";
+    x->worker->upstream.failure = x->head.is_connect
+                                      ? "it is declared as HTTP, and takes no TCP connections"
+                                      : "it is declared as TCP, and takes no HTTP requests";
     return false;
 }
 

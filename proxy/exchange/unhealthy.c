@@ -28,7 +28,8 @@ next_waiting(struct gs_list *waiting, struct endpoint_state *at)
 static void
 leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint *e)
 {
-    struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
+    struct endpoint_state *at =
+        atomic_load_explicit(&w->tables.endpoints[e->slot], memory_order_relaxed);
     struct gs_list waiting;
     struct exchange *x;
 
@@ -56,7 +57,7 @@ attempt_on_silent_node(struct endpoint_state *at)
         const struct service *service;
         const struct subset *newest = retries_newest_subset(x, &service);
 
-        if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->tried))
+        if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
             attempt_retry_elsewhere(x);
     }
 }

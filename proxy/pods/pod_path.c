@@ -79,7 +79,7 @@ find_other(struct exchange *x)
         if (is_denied(x, e))
             continue;
         found = e;
-        if (!tried_has(&x->tried, e) && !outlier_is_ejected(worker_slot(x->worker, e)))
+        if (!tried_has(&x->retries.tried, e) && !outlier_is_ejected(worker_slot(x->worker, e)))
             break;
     }
     return found;
@@ -98,7 +98,7 @@ pod_path_avoid_denied(struct exchange *x, const struct endpoint *e)
 bool
 pod_path_may_try_other(struct exchange *x)
 {
-    return ++x->knocks_failed < FAILED_KNOCKS_MAX && find_other(x);
+    return ++x->retries.knocks_failed < FAILED_KNOCKS_MAX && find_other(x);
 }
 
 /* ---- connections ---- */

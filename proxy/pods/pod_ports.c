@@ -16,7 +16,7 @@
 static struct outbound_port *
 template_of(const struct worker *w)
 {
-    return &w->ports[w->opts->outbound_count];
+    return &w->clients.ports[w->opts->outbound_count];
 }
 
 /* ---- the end of a port ---- */
@@ -65,8 +65,8 @@ drain_conns_of(const struct pod_port *p, struct gs_list *conns)
 static void
 drain_conns(const struct pod_port *p)
 {
-    drain_conns_of(p, &p->out.worker->conns);
-    drain_conns_of(p, &p->out.worker->stream_conns);
+    drain_conns_of(p, &p->out.worker->clients.conns);
+    drain_conns_of(p, &p->out.worker->peers.stream_conns);
 }
 
 static void
@@ -212,7 +212,7 @@ follow(struct worker *w, struct pod_port *p)
     configure(p, &p->out, w);
     configure(p, &p->in, w);
     drain_if_leaving(p, pod);
-    if (gs_timer_armed(&w->accept_timer) || (!p->removed && !pod))
+    if (gs_timer_armed(&w->clients.accept_timer) || (!p->removed && !pod))
         return;
     for (struct outbound_socket *s = p->sockets.items; s < p->sockets.items + p->sockets.count; s++)
         s->listener = s->listener ? s->listener : gs_listener_new(w->loop, s->fd, &events);

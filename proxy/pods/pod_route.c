@@ -416,12 +416,12 @@ pod_route_serve(struct pod_port *p, int fd, enum pod_content content)
     o.http = ends.listener_port == POD_INBOUND_PORT ? &p->in.opts : &p->out.opts;
     if (content == POD_CONTENT_UNKNOWN &&
         (o.http == &p->in.opts ? plan_inbound(p, &ends, &o) : plan_outbound(p, &client, &o))) {
-        c = tcp_server_start(client.stream, &o, client.destination, &w->conns);
+        c = tcp_server_start(client.stream, &o, client.destination, &w->clients.conns);
         c->captured = client.captured;
         c->peer = client.peer;
         c->to_netns = client.to_netns;
     } else {
-        struct server_conn *http = server_serve(client.stream, o.http, &w->conns);
+        struct server_conn *http = server_serve(client.stream, o.http, &w->clients.conns);
 
         if (content == POD_CONTENT_HTTP)
             server_conn_resume(http, "");

@@ -329,7 +329,7 @@ affinity_recall(const struct exchange *x)
         const struct endpoint *e = s->endpoints[i];
         const struct slot *slot = worker_slot(x->worker, e);
 
-        if ((uint32_t)e->hash == (uint32_t)word && !tried_has(&x->tried, e) &&
+        if ((uint32_t)e->hash == (uint32_t)word && !tried_has(&x->retries.tried, e) &&
             !outlier_is_ejected(slot) && !slot_is_unreachable(slot))
             return e;
     }

@@ -24,7 +24,8 @@ check_unused(const struct pool_queue *q)
 struct endpoint_state *
 worker_endpoint(struct worker *w, const struct endpoint *e)
 {
-    struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
+    struct endpoint_state *at =
+        atomic_load_explicit(&w->tables.endpoints[e->slot], memory_order_relaxed);
 
     GS_ASSERT(e->generation % 2 == 1); /* the slot is in use */
     if (at && atomic_load_explicit(&at->generation, memory_order_relaxed) == e->generation)
@@ -34,9 +35,9 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         pool_queue_init(&at->queue, at, 0);
         gs_list_init(&at->awaiting);
         gs_list_init(&at->watched);
-        atomic_store_explicit(&w->endpoints[e->slot], at, memory_order_release);
-        if (e->slot != SLOT_EGRESS && e->slot >= w->endpoints_end)
-            w->endpoints_end = e->slot + 1;
+        atomic_store_explicit(&w->tables.endpoints[e->slot], at, memory_order_release);
+        if (e->slot != SLOT_EGRESS && e->slot >= w->tables.endpoints_end)
+            w->tables.endpoints_end = e->slot + 1;
     }
     check_unused(&at->queue);
     GS_LIST_EACH(n, &at->queue.more)
@@ -67,7 +68,7 @@ const struct endpoint_state *
 proxy_endpoint(const struct proxy *p, uint32_t worker, uint32_t slot)
 {
     const struct endpoint_state *at =
-        atomic_load_explicit(&p->workers[worker]->endpoints[slot], memory_order_acquire);
+        atomic_load_explicit(&p->workers[worker]->tables.endpoints[slot], memory_order_acquire);
     const struct slot *s = slots_at(snapshot_current(p->opts.hub)->slots, slot);
 
     return at && atomic_load(&at->generation) == atomic_load(&s->generation) ? at : NULL;
@@ -88,18 +89,18 @@ struct service_state *
 worker_service(struct worker *w, uint32_t id)
 {
     GS_ASSERT(id < SERVICES_MAX);
-    if (!w->services[id])
-        w->services[id] = gs_zalloc(sizeof(struct service_state));
-    return w->services[id];
+    if (!w->tables.services[id])
+        w->tables.services[id] = gs_zalloc(sizeof(struct service_state));
+    return w->tables.services[id];
 }
 
 struct host_state *
 worker_host(struct worker *w, uint32_t id)
 {
     GS_ASSERT(id < VIRTUAL_HOSTS_MAX);
-    if (!w->hosts[id])
-        w->hosts[id] = gs_zalloc(sizeof(struct host_state));
-    return w->hosts[id];
+    if (!w->tables.hosts[id])
+        w->tables.hosts[id] = gs_zalloc(sizeof(struct host_state));
+    return w->tables.hosts[id];
 }
 
 /* Called by other threads. The worker may be stopping, which closes w->wake. */
@@ -115,22 +116,22 @@ worker_wake(struct worker *w)
 void
 worker_tables_init(struct worker *w)
 {
-    w->endpoints = gs_calloc(SLOT_EGRESS + 1, sizeof(*w->endpoints));
-    w->services = gs_calloc(SERVICES_MAX, sizeof(struct service_state *));
-    w->hosts = gs_calloc(VIRTUAL_HOSTS_MAX, sizeof(struct host_state *));
+    w->tables.endpoints = gs_calloc(SLOT_EGRESS + 1, sizeof(*w->tables.endpoints));
+    w->tables.services = gs_calloc(SERVICES_MAX, sizeof(struct service_state *));
+    w->tables.hosts = gs_calloc(VIRTUAL_HOSTS_MAX, sizeof(struct host_state *));
 }
 
 void
 worker_tables_fini(struct worker *w)
 {
-    for (uint32_t i = 0; i < w->endpoints_end; i++)
-        endpoint_free(atomic_load(&w->endpoints[i]));
-    endpoint_free(atomic_load(&w->endpoints[SLOT_EGRESS]));
+    for (uint32_t i = 0; i < w->tables.endpoints_end; i++)
+        endpoint_free(atomic_load(&w->tables.endpoints[i]));
+    endpoint_free(atomic_load(&w->tables.endpoints[SLOT_EGRESS]));
     for (uint32_t i = 0; i < SERVICES_MAX; i++)
-        gs_free(w->services[i]);
+        gs_free(w->tables.services[i]);
     for (uint32_t i = 0; i < VIRTUAL_HOSTS_MAX; i++)
-        gs_free(w->hosts[i]);
-    gs_free(w->hosts);
-    gs_free(w->endpoints);
-    gs_free(w->services);
+        gs_free(w->tables.hosts[i]);
+    gs_free(w->tables.hosts);
+    gs_free(w->tables.endpoints);
+    gs_free(w->tables.services);
 }

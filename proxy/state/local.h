@@ -122,65 +122,95 @@ struct known_cgroup { /* of a client: proxy/accept/callers.c */
     const struct cgroup_caller *in;
 };
 
+struct worker_clients {                     /* proxy/accept */
+    struct outbound_port *ports;            /* one per caller */
+    GS_VEC(struct outbound_socket) sockets; /* empty once they are closed */
+    struct gs_list conns;
+    struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
+    struct inbox adopted;
+    struct known_cgroup cgroups[61]; /* by id; a prime, because ids grow in equal steps */
+};
+
+struct worker_peers { /* connections from other nodes: accept/inbound.c */
+    struct inbound *inbound;
+    struct api_relay *api_relay;
+    struct gs_list stream_conns;         /* their streams to local instances */
+    struct gs_listener *listener;        /* only one worker has it; else NULL */
+    struct gs_listener *former_listener; /* proxy_options.former_inbound_fd */
+    struct gs_timer former_timer;
+    struct gs_map caller_names; /* in caller_arena */
+    struct gs_arena caller_arena;
+};
+
+struct worker_upstream { /* proxy/upstream */
+    struct pool *pool;
+    struct dial_cache *dial_cache;
+    struct mesh_out *mesh_out;
+    struct reach *reach;
+    struct knocks *knocks;    /* NULL: not needed yet */
+    struct gs_list lingering; /* of client.c: they send the rest of an ended exchange */
+    struct gs_list sessions;  /* of client_h2.c */
+    const char *failure;      /* details, while a connection reports its failure; else NULL */
+};
+
+struct worker_exchanges {    /* proxy/exchange */
+    struct gs_list admitted; /* attempt.admitted: requests in flight that guards apply to */
+    struct gs_list mirrors;  /* copies of requests, in flight */
+    size_t mirror_backlog_bytes;
+    struct exchange *spare; /* freed ones, for the next requests */
+    uint32_t spare_count;
+};
+
+struct worker_tables {                           /* local.c; entries are allocated on first use */
+    _Atomic(struct endpoint_state *) *endpoints; /* by slot */
+    uint32_t endpoints_end;                      /* no later one was used, except SLOT_EGRESS */
+    struct service_state **services;             /* SERVICES_MAX */
+    struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX */
+};
+
+struct worker_secure {                     /* secure.c */
+    struct trust *trust;                   /* changes only between two events */
+    GS_VEC(char *) principals;             /* by caller; NULL: not needed yet */
+    uint64_t refusal_log_ms[REASON_COUNT]; /* when secure_refused() may log the reason again */
+};
+
 struct worker {
     struct proxy *proxy;
     const struct proxy_options *opts;
     struct gs_loop *loop;
     uint32_t index;
     struct snapshot *root; /* current snapshot; changes only between two events */
-    struct stat_table *stats;
     struct h1_pool *h1;
-    struct outbound_port *ports;            /* one per caller */
-    GS_VEC(struct outbound_socket) sockets; /* empty once they are closed */
-    struct gs_list conns;                   /* of clients */
-    struct gs_list stream_conns;            /* streams of other nodes to local instances */
-    struct gs_list lingering; /* of client.c: they send the rest of an ended exchange */
-    struct gs_list sessions;  /* of client_h2.c */
-    struct gs_list mirrors;   /* copies of requests, in flight */
-    struct gs_list admitted;  /* attempt.admitted: requests in flight that guards apply to */
-    struct counts counts;
     struct budget budget;
-    size_t mirror_backlog_bytes;
-    struct pool *pool;
-    struct dial_cache *dial_cache;
-    struct mesh_out *mesh_out;
-    struct reach *reach;
-    struct gs_list pods;      /* struct pod_port */
-    struct inbox pod_changes; /* see pod_ports_update() */
-    struct knocks *knocks;    /* NULL: not needed yet, as for the next one */
-    struct directory *directory;
-    struct inbound *inbound;
-    struct api_relay *api_relay;
+
+    struct worker_clients clients;
+    struct worker_peers peers;
+    struct worker_upstream upstream;
+    struct worker_exchanges exchanges;
+    struct worker_tables tables;
+    struct worker_secure secure;
+
+    /* Captured pods: proxy/pods. */
+    struct gs_list pods;         /* struct pod_port */
+    struct inbox pod_changes;    /* see pod_ports_update() */
+    struct directory *directory; /* NULL: not needed yet */
+
+    /* What it reports. */
+    struct stat_table *stats;
+    struct counts counts;
     struct access_log *access;
-    struct gs_map caller_names; /* on other nodes; in caller_arena */
-    struct gs_arena caller_arena;
-    struct known_cgroup cgroups[61]; /* by id; a prime, because ids grow in equal steps */
-    const char *failure;          /* details, while a connection reports its failure; else NULL */
     struct gs_ring *observations; /* for the control thread: observe.h */
-    _Atomic bool observed;        /* it was woken for them */
-    _Atomic(struct endpoint_state *) *endpoints; /* by slot; allocated on first use */
-    uint32_t endpoints_end;                      /* no later one was used, except SLOT_EGRESS */
-    struct service_state **services;             /* SERVICES_MAX; allocated on first use */
-    struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX; the same */
-    struct exchange *free_exchanges;
-    uint32_t free_exchange_count;
-    struct gs_listener *mesh_listener;   /* only one worker has it; else NULL */
-    struct gs_listener *former_listener; /* proxy_options.former_inbound_fd */
+    _Atomic bool observed;        /* the control thread was woken for them */
+    struct worker_counters counters;
+
+    /* Start, drain and stop: worker.c. */
     struct gs_wake *wake;
-    struct gs_defer drain_step; /* continues the drain */
-    struct gs_timer drain_timer;
-    struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
-    struct gs_timer sample_timer;
-    struct gs_timer retire_timer, former_timer;
-    enum proxy_end end;
-    bool draining, stopped;    /* draining: the listeners of applications are closed */
     pthread_mutex_t wake_lock; /* for `wake`: other threads may use it while this one closes it */
     _Atomic bool drain_requested, trim_requested;
-    struct inbox adopted;
-    struct trust *trust;                   /* changes only between two events: secure.h */
-    GS_VEC(char *) principals;             /* by caller; NULL: not needed yet */
-    uint64_t refusal_log_ms[REASON_COUNT]; /* when secure_refused() may log the reason again */
-    struct worker_counters counters;
+    struct gs_defer drain_step; /* continues the drain */
+    struct gs_timer drain_timer, sample_timer, retire_timer;
+    enum proxy_end end;
+    bool draining, stopped; /* draining: the listeners of applications are closed */
 };
 
 static inline void

@@ -13,17 +13,17 @@
 static const struct credentials *
 credentials_of(const struct worker *w)
 {
-    return w->trust->credentials[w->trust->level];
+    return w->secure.trust->credentials[w->secure.trust->level];
 }
 
 void
 secure_fini(struct worker *w)
 {
-    for (size_t i = 0; i < w->principals.count; i++)
-        gs_free(w->principals.items[i]);
-    gs_free(w->principals.items);
-    memset(&w->principals, 0, sizeof(w->principals));
-    trust_unref(w->trust);
+    for (size_t i = 0; i < w->secure.principals.count; i++)
+        gs_free(w->secure.principals.items[i]);
+    gs_free(w->secure.principals.items);
+    memset(&w->secure.principals, 0, sizeof(w->secure.principals));
+    trust_unref(w->secure.trust);
 }
 
 bool
@@ -31,12 +31,12 @@ secure_adopt(struct worker *w)
 {
     struct trust *newest = proxy_trust(w->proxy);
 
-    if (newest == w->trust) {
+    if (newest == w->secure.trust) {
         trust_unref(newest);
         return false;
     }
     secure_fini(w);
-    w->trust = newest;
+    w->secure.trust = newest;
     return true;
 }
 
@@ -47,12 +47,12 @@ secure_principal(struct worker *w, uint32_t caller)
 
     if (!credentials_of(w))
         return GS_SLICE("");
-    while (w->principals.count <= caller)
-        *GS_VEC_PUSH(&w->principals) = NULL;
-    if (!w->principals.items[caller]) /* an id keeps its service account */
-        w->principals.items[caller] = gs_strdup(
+    while (w->secure.principals.count <= caller)
+        *GS_VEC_PUSH(&w->secure.principals) = NULL;
+    if (!w->secure.principals.items[caller]) /* an id keeps its service account */
+        w->secure.principals.items[caller] = gs_strdup(
             credentials_principal(credentials_of(w), worker_caller(w, caller)->account, id));
-    return gs_slice_str(w->principals.items[caller]);
+    return gs_slice_str(w->secure.principals.items[caller]);
 }
 
 struct gs_slice
@@ -67,9 +67,9 @@ secure_refused(struct worker *w, const struct gs_addr *peer, enum reason why, co
     char address[GS_ADDR_TEXT];
 
     counter_add(&w->counters.refused[why], 1);
-    if (w->loop->now_ms < w->refusal_log_ms[why])
+    if (w->loop->now_ms < w->secure.refusal_log_ms[why])
         return;
-    w->refusal_log_ms[why] = w->loop->now_ms + REFUSAL_LOG_MS;
+    w->secure.refusal_log_ms[why] = w->loop->now_ms + REFUSAL_LOG_MS;
     GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_WARN, "tls.refused",
                    "peer=%s reason=%s count=%" PRIu64 " why=\"%s\"", gs_addr_text(peer, address),
                    reason_info(why)->name, atomic_load(&w->counters.refused[why]),

@@ -301,27 +301,27 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
     };
     struct access_try last;
 
-    put_request(l, &(struct access_entry){ .started_ns = x->started_ns,
-                                           .responded_ns = x->responded_ns,
-                                           .received = x->received,
-                                           .sent = x->sent,
+    put_request(l, &(struct access_entry){ .started_ns = x->time.started_ns,
+                                           .responded_ns = x->time.responded_ns,
+                                           .received = x->result.received,
+                                           .sent = x->result.sent,
                                            .head = &x->head,
                                            .id = exchange_id(x),
                                            .caller = x->caller,
                                            .direction = x->route.inbound  ? "inbound"
                                                         : x->route.egress ? "egress"
                                                                           : "outbound",
-                                           .status = x->status,
-                                           .reason = x->reason,
-                                           .details = x->details,
-                                           .retried = x->retried,
-                                           .retries_used = x->retries_used,
-                                           .not_retried = retry_limits[x->not_retried],
+                                           .status = x->result.status,
+                                           .reason = x->result.reason,
+                                           .details = x->result.details,
+                                           .retried = x->retries.first_failure,
+                                           .retries_used = x->retries.used_up,
+                                           .not_retried = retry_limits[x->retries.limit],
                                            .state = state,
                                            .stat = x->stat,
-                                           .attempts = x->attempts,
-                                           .to = x->attempts > 0 ? &x->to : NULL,
-                                           .tries = x->tries,
+                                           .attempts = x->retries.attempts,
+                                           .to = x->retries.attempts > 0 ? &x->to : NULL,
+                                           .tries = x->retries.tries,
                                            .last_try = details_last_try(x, &last) ? &last : NULL,
                                            .tokens = llm_tokens(x),
                                            .tool = x->mcp ? mcp_tool(x) : NULL });
@@ -333,7 +333,7 @@ access_log_add(struct access_log *l, const struct exchange *x)
     const struct worker *w = x->worker;
 
     if (w->root->settings.access_format != ACCESS_OFF ||
-        is_notable(x->reason, x->status, x->attempts) ||
+        is_notable(x->result.reason, x->result.status, x->retries.attempts) ||
         taps_are_open(&w->proxy->taps, w->loop->now_ms))
         put_exchange(l, x, ACCESS_ENDED);
 }

@@ -6,7 +6,7 @@
 const char *
 details_of_reason(struct exchange *x, enum reason r)
 {
-    const char *more = x->worker->failure;
+    const char *more = x->worker->upstream.failure;
 
     if (!more || !more[0])
         return reason_info(r)->text;
@@ -127,10 +127,10 @@ static struct access_try
 current_try(const struct exchange *x, enum reason r, const char *of_node)
 {
     struct access_try t = { .to = &x->to,
-                            .number = x->attempts,
+                            .number = x->retries.attempts,
                             .started_ns = x->attempt.started_ns,
                             .ended_ns = x->worker->loop->now_ns,
-                            .status = x->is_own_response || of_node ? 0 : x->status,
+                            .status = x->result.is_own_response || of_node ? 0 : x->result.status,
                             .reason = r };
     const char *blank = of_node ? strchr(of_node, ' ') : NULL;
 
@@ -148,16 +148,17 @@ current_try(const struct exchange *x, enum reason r, const char *of_node)
 bool
 details_last_try(const struct exchange *x, struct access_try *out)
 {
-    if (x->tries_ended >= x->attempts)
+    if (x->retries.tries_ended >= x->retries.attempts)
         return false;
-    *out = current_try(x, x->reason, x->reason == REASON_NONE ? x->details : NULL);
+    *out = current_try(x, x->result.reason,
+                       x->result.reason == REASON_NONE ? x->result.details : NULL);
     return true;
 }
 
 static void
 keep_try(struct exchange *x, const struct access_try *t)
 {
-    struct access_try **end = &x->tries;
+    struct access_try **end = &x->retries.tries;
 
     while (*end)
         end = &(*end)->next;
@@ -170,21 +171,21 @@ details_on_retry(struct exchange *x, enum reason r)
 {
     bool is_status = r == REASON_NONE; /* then the details are those of a gRPC status */
     struct access_try t =
-        current_try(x, is_status ? x->attempt.grpc : r, is_status ? NULL : x->details);
+        current_try(x, is_status ? x->attempt.grpc : r, is_status ? NULL : x->result.details);
     char addr[GS_ADDR_TEXT];
 
-    if (!is_status && !x->details)
+    if (!is_status && !x->result.details)
         t.text = details_of_reason(x, r);
-    if (x->tries_ended++ < ACCESS_TRIES_MAX)
+    if (x->retries.tries_ended++ < ACCESS_TRIES_MAX)
         keep_try(x, &t);
-    if (!x->retried)
-        x->retried = x->details;
-    x->details = NULL;
-    if (x->retried)
+    if (!x->retries.first_failure)
+        x->retries.first_failure = x->result.details;
+    x->result.details = NULL;
+    if (x->retries.first_failure)
         return t;
-    x->retried =
+    x->retries.first_failure =
         gs_arena_printf(&x->arena, "%s, endpoint %s",
-                        r == REASON_NONE ? gs_arena_printf(&x->arena, "status %u", x->status)
+                        r == REASON_NONE ? gs_arena_printf(&x->arena, "status %u", x->result.status)
                                          : details_of_reason(x, r),
                         access_target_text(&x->to, addr));
     return t;

@@ -160,12 +160,12 @@ is_prompt(struct gs_slice body)
 void
 llm_on_body(struct exchange *x, struct gs_slice first)
 {
-    if (!is_wanted(x) || x->status != 0 ||
+    if (!is_wanted(x) || x->result.status != 0 ||
         (is_watching(x) && (x->llm->is_model || x->llm->has_no_prompt)))
         return;
-    x->has_prompt = is_prompt(first);
+    x->body.has_prompt = is_prompt(first);
     if (is_watching(x))
-        x->llm->is_model = x->has_prompt;
+        x->llm->is_model = x->body.has_prompt;
 }
 
 /* ---- on the node of an instance: see relayed.h ---- */
@@ -267,7 +267,8 @@ llm_on_response(struct exchange *x, struct head *h)
         x->llm = NULL;
         return;
     }
-    coding = events || x->llm || x->has_prompt ? head_find(h, GS_SLICE("content-encoding")) : NULL;
+    coding =
+        events || x->llm || x->body.has_prompt ? head_find(h, GS_SLICE("content-encoding")) : NULL;
     is_compressed = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
     if (!events && !x->llm && !is_compressed) {
         if (!x->head.idempotent && is_json(h))
@@ -278,7 +279,7 @@ llm_on_response(struct exchange *x, struct head *h)
     }
     watch(x);
     x->llm->is_unreadable = is_compressed;
-    x->llm->is_model = x->llm->is_model || (is_compressed && x->has_prompt);
+    x->llm->is_model = x->llm->is_model || (is_compressed && x->body.has_prompt);
     x->llm->tokens.events = events;
     x->llm->is_provider = x->llm->is_model || (events && x->route.service->kind == SERVICE_TARGETS);
     if (events && !x->attempt.endpoint->origin)
@@ -302,7 +303,8 @@ announce(struct exchange *x)
     struct relayed_usage usage = usage_hash(&x->llm->tokens), *last = &x->llm->announced;
 
     if (usage.counts != last->counts || usage.with_id != last->with_id)
-        relayed_put(&x->worker->proxy->relayed, x->service_id, x->caller, x->started_ns, usage);
+        relayed_put(&x->worker->proxy->relayed, x->service_id, x->caller, x->time.started_ns,
+                    usage);
     *last = usage;
 }
 
@@ -311,8 +313,8 @@ llm_prefetch(const struct exchange *x)
 {
     if (!is_watching(x))
         return;
-    __builtin_prefetch(&x->moved_ms);
-    __builtin_prefetch(&x->sent);
+    __builtin_prefetch(&x->time.moved_ms);
+    __builtin_prefetch(&x->result.sent);
     __builtin_prefetch(&x->affinity.announcement);
     gs_cache_prefetch(x->llm, sizeof(*x->llm));
     gs_cache_prefetch(x->llm->tokens.prefix, sizeof(*x->llm->tokens.prefix));
@@ -355,7 +357,7 @@ judge_error(struct exchange *x, struct gs_slice bytes)
     }
     if (l->error_len > ERROR_BYTES && !x->attempt.is_error_cut)
         counter_add(&x->worker->counters.llm_long_errors, 1);
-    x->reason = REASON_STREAM_ERROR;
+    x->result.reason = REASON_STREAM_ERROR;
     x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
                               blame_error(200, bytes) == BLAME_MODEL;
 }
@@ -373,14 +375,14 @@ read_body(struct exchange *x, struct gs_slice bytes)
                 l->tokens.prefix = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.prefix));
         } else {
             l->model = stat_table_model(x->worker->stats, x->cell, l->tokens.model);
-            gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->started_ns) / 1000);
+            gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->time.started_ns) / 1000);
         }
         l->token_ns = now_ns;
         l->text_events++;
     }
     if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
         announce(x); /* before the relay gets these bytes */
-    if (!l->is_provider || x->reason == REASON_STREAM_ERROR)
+    if (!l->is_provider || x->result.reason == REASON_STREAM_ERROR)
         return;
     if (l->tokens.has_error)
         judge_error(x, bytes);
@@ -441,10 +443,10 @@ expects_usage(const struct exchange *x)
 
     if (!l->is_model)
         return l->tokens.has_usage || (l->tokens.has_model && l->tokens.events);
-    if (x->status == 200)
+    if (x->result.status == 200)
         return !l->tokens.has_error || l->model;
-    return x->attempts > 0 &&
-           (x->reason == REASON_CLIENT_LEFT || x->reason == REASON_RESPONSE_TIMEOUT);
+    return x->retries.attempts > 0 &&
+           (x->result.reason == REASON_CLIENT_LEFT || x->result.reason == REASON_RESPONSE_TIMEOUT);
 }
 
 /* Without a usage, a caller that leaves looks like an SDK that does not wait for the last chunk. */
@@ -457,7 +459,7 @@ is_partial(const struct exchange *x)
     if (t->has_usage)
         return t->is_first_count || (t->is_running_count && (!l->is_complete || t->has_error));
     return l->text_events > 0 &&
-           (t->has_error || (!l->is_complete && x->reason != REASON_CLIENT_LEFT));
+           (t->has_error || (!l->is_complete && x->result.reason != REASON_CLIENT_LEFT));
 }
 
 /* An event has about one token. */
@@ -469,10 +471,11 @@ count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens 
 
     stat_add(&m->tokens[mark], 1);
     counter_add(&x->worker->counters.llm_no_usage, 1);
-    if (!l->is_model && !x->has_prompt) /* an agent may pass on the events of its own call */
+    if (!l->is_model && !x->body.has_prompt) /* an agent may pass on the events of its own call */
         return;
     if (tokens_count(&l->tokens, TOKENS_INPUT) == 0)
-        stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT], estimate_tokens(&x->prompt, x->received));
+        stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT],
+                 estimate_tokens(&x->body.prompt, x->result.received));
     if (l->text_events > output)
         stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], l->text_events - output);
 }
@@ -485,13 +488,13 @@ llm_end(struct exchange *x)
     struct stat_model *m;
 
     /* SDKs do not wait for the last chunk, and MCP's stream of notifications has none. */
-    if (x->reason == REASON_CLIENT_LEFT &&
+    if (x->result.reason == REASON_CLIENT_LEFT &&
         (t->is_answered || (t->events && x->head.idempotent && x->head.has_mcp_session)))
-        x->reason = REASON_NONE;
+        x->result.reason = REASON_NONE;
     if (!is_watching(x) || !x->cell || (!t->events && !expects_usage(x)))
         return;
     m = stat_table_model(w->stats, x->cell, t->model);
-    gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->started_ns) / 1000);
+    gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);
     if (is_relayed(x)) {
         stat_add(&m->tokens[TOKENS_RELAYED],
                  tokens_count(t, TOKENS_INPUT) + tokens_count(t, TOKENS_OUTPUT));

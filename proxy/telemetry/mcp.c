@@ -59,7 +59,8 @@ mcp_on_body(struct exchange *x, struct gs_slice bytes)
 
     if (m->request.is_complete)
         return;
-    if (x->received == 0 && bytes.len > 0 && bytes.ptr[0] != '{' && (uint8_t)bytes.ptr[0] > ' ') {
+    if (x->result.received == 0 && bytes.len > 0 && bytes.ptr[0] != '{' &&
+        (uint8_t)bytes.ptr[0] > ' ') {
         x->mcp = NULL;
         return;
     }
@@ -108,12 +109,14 @@ mcp_on_data(struct exchange *x, struct gs_slice bytes)
         return;
     m->result_ns = x->worker->loop->now_ns;
     if (m->response.result == RPC_TOOL_ERROR) {
-        x->reason = REASON_TOOL_ERROR;
-        x->details = gs_arena_printf(&x->arena, "the MCP tool %s reported an error", mcp_tool(x));
+        x->result.reason = REASON_TOOL_ERROR;
+        x->result.details =
+            gs_arena_printf(&x->arena, "the MCP tool %s reported an error", mcp_tool(x));
     } else if (m->response.result == RPC_ERROR) {
-        x->reason = REASON_RPC_ERROR;
-        x->details = gs_arena_printf(&x->arena, "JSON-RPC error %" PRId64 " for the MCP tool %s",
-                                     m->response.code, mcp_tool(x));
+        x->result.reason = REASON_RPC_ERROR;
+        x->result.details =
+            gs_arena_printf(&x->arena, "JSON-RPC error %" PRId64 " for the MCP tool %s",
+                            m->response.code, mcp_tool(x));
     }
 }
 
@@ -123,10 +126,11 @@ mcp_on_end(struct exchange *x)
 {
     const struct mcp_watch *m = x->mcp;
 
-    if (!m->is_readable || m->result_ns > 0 || m->lexer.has_event_id || x->reason != REASON_NONE)
+    if (!m->is_readable || m->result_ns > 0 || m->lexer.has_event_id ||
+        x->result.reason != REASON_NONE)
         return;
-    x->reason = REASON_TOOL_ERROR;
-    x->details = gs_arena_printf(
+    x->result.reason = REASON_TOOL_ERROR;
+    x->result.details = gs_arena_printf(
         &x->arena, "the response for the MCP tool %s ended without a result", mcp_tool(x));
 }
 
@@ -196,7 +200,7 @@ counted_name(const struct exchange *x)
 unsigned
 mcp_status(const struct exchange *x, enum reason r)
 {
-    return x->mcp->lexer.rpc && r == REASON_CLIENT_LEFT ? 0 : x->status;
+    return x->mcp->lexer.rpc && r == REASON_CLIENT_LEFT ? 0 : x->result.status;
 }
 
 void
@@ -206,12 +210,15 @@ mcp_end(struct exchange *x)
     struct worker *w = x->worker;
     struct stat_tool *t;
 
-    if (x->reason == REASON_CLIENT_LEFT && m->result_ns > 0) /* SDKs do not wait for the end */
-        x->reason = REASON_NONE;
+    if (x->result.reason == REASON_CLIENT_LEFT &&
+        m->result_ns > 0) /* SDKs do not wait for the end */
+        x->result.reason = REASON_NONE;
     if (!m->request.is_complete || !x->cell || x->route.inbound)
         return;
     t = stat_table_tool(w->stats, x->cell, counted_name(x));
-    stat_add(&t->results[result_classify(mcp_status(x, x->reason), x->reason)], 1);
-    stat_add(&t->errors, x->reason == REASON_TOOL_ERROR || x->reason == REASON_RPC_ERROR);
-    gs_hist_add(&t->time, ((m->result_ns ? m->result_ns : w->loop->now_ns) - x->started_ns) / 1000);
+    stat_add(&t->results[result_classify(mcp_status(x, x->result.reason), x->result.reason)], 1);
+    stat_add(&t->errors,
+             x->result.reason == REASON_TOOL_ERROR || x->result.reason == REASON_RPC_ERROR);
+    gs_hist_add(&t->time,
+                ((m->result_ns ? m->result_ns : w->loop->now_ns) - x->time.started_ns) / 1000);
 }

@@ -376,7 +376,7 @@ trace_on_attempt(struct exchange *x)
     const struct endpoint *e = x->attempt.endpoint;
     struct trace *t = x->trace;
 
-    if (x->attempts > 1) {
+    if (x->retries.attempts > 1) {
         make_id(x, t->client);
         make_id(x, t->server);
     }
@@ -407,21 +407,21 @@ trace_end(struct exchange *x)
 {
     const struct trace *t = x->trace;
     struct access_try last = { NULL },
-                      whole = { .started_ns = x->started_ns,
+                      whole = { .started_ns = x->time.started_ns,
                                 .ended_ns = x->worker->loop->now_ns,
-                                .status = x->status,
-                                .reason = x->reason,
-                                .flag = gs_slice_str(reason_info(x->reason)->flag) };
+                                .status = x->result.status,
+                                .reason = x->result.reason,
+                                .flag = gs_slice_str(reason_info(x->result.reason)->flag) };
     bool has_last = details_last_try(x, &last);
 
     if (x->route.inbound) {
         record(x, &whole, SPAN_SERVER, t->server, t->context.span);
-    } else if (x->tries_ended > 0) {
+    } else if (x->retries.tries_ended > 0) {
         if (has_last)
             record_try(x, &last, t->request);
         record(x, &whole, SPAN_INTERNAL, t->request, t->context.span);
     } else {
-        last.started_ns = x->started_ns; /* with an injected delay */
+        last.started_ns = x->time.started_ns; /* with an injected delay */
         record_try(x, has_last ? &last : &whole, t->context.span);
     }
 }

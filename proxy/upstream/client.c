@@ -105,7 +105,7 @@ close_when_sent(struct client_conn *c)
     c->written_before = c->up.stream->sent;
     gs_loop_arm(loop_of(c), &c->linger, LINGER_MS);
     if (!gs_list_linked(&c->link))
-        gs_list_push_back(&c->up.worker->lingering, &c->link);
+        gs_list_push_back(&c->up.worker->upstream.lingering, &c->link);
 }
 
 static void
@@ -117,7 +117,7 @@ shed_lingering(struct gs_list *link)
 void
 client_list_holders(struct worker *w, struct holders *to)
 {
-    GS_LIST_EACH(n, &w->lingering) {
+    GS_LIST_EACH(n, &w->upstream.lingering) {
         const struct client_conn *c = GS_LIST_ENTRY(n, struct client_conn, link);
         struct conn_usage u = { .bytes = stream_held(c->up.stream),
                                 .stalled_ms = stream_stalled_ms(c->up.stream) };
@@ -379,9 +379,9 @@ sink_room(void *sink)
 static void
 fail_with_details(struct client_conn *c, enum reason why, const char *details)
 {
-    c->up.worker->failure = details;
+    c->up.worker->upstream.failure = details;
     client_fail(c, why);
-    c->up.worker->failure = NULL;
+    c->up.worker->upstream.failure = NULL;
 }
 
 /* The body often waits until the headers are acknowledged. But in a steady stream of small events,

@@ -56,7 +56,7 @@ on_request_closed(void *arg)
     struct client_h2 *c = arg;
 
     if (awaits_server(c) && c->up.worker->loop->now_ms - c->asked_ms >= H2_SILENT_MS)
-        pool_retire(c->up.worker->pool, &c->up);
+        pool_retire(c->up.worker->upstream.pool, &c->up);
     upstream_stream_ended(&c->up);
 }
 
@@ -89,7 +89,7 @@ on_changed(void *arg)
     if (upstream_is_connecting(u) && allowed > 0)
         upstream_ready(u, allowed);
     else if (!upstream_is_connecting(u) && allowed != u->streams_max)
-        pool_resize(u->worker->pool, u, allowed);
+        pool_resize(u->worker->upstream.pool, u, allowed);
 }
 
 static void
@@ -121,7 +121,7 @@ start(struct upstream *u)
                               .to_node = u->mesh,
                               .forwards = true });
     gs_list_init(&c->link);
-    gs_list_push_back(&u->worker->sessions, &c->link);
+    gs_list_push_back(&u->worker->upstream.sessions, &c->link);
     stream_attach(u->stream, &h2_sink_ops, c->h2);
     h2_start(c->h2, u->stream);
     if (!u->probes) /* its streams may be silent for days */
@@ -141,7 +141,7 @@ shed(struct gs_list *link)
 void
 client_h2_list_holders(struct worker *w, struct holders *to)
 {
-    GS_LIST_EACH(n, &w->sessions) {
+    GS_LIST_EACH(n, &w->upstream.sessions) {
         const struct h2 *m = GS_LIST_ENTRY(n, struct client_h2, link)->h2;
 
         holders_add(to, HOLDER_NODE, h2_own_usage(m), n, shed);

@@ -73,7 +73,7 @@ hash_header(const struct worker *w, const struct origin *o, const struct head *r
         if (gs_slice_eq(o->headers[i].name, gs_slice_str(name)))
             value = &o->headers[i].value;
     }
-    return value ? gs_hash(value->ptr, value->len, w->trust->credential_key ^ hash) : hash;
+    return value ? gs_hash(value->ptr, value->len, w->secure.trust->credential_key ^ hash) : hash;
 }
 
 /* Cookies count only without an API key, because providers change them with each response. */

@@ -280,11 +280,11 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
     if (to->connect)
         d->connect = gs_strdup(to->connect);
     if (to->proxied_name)
-        d->proxied = dial_cache_name(w->dial_cache, to->proxied_name);
+        d->proxied = dial_cache_name(w->upstream.dial_cache, to->proxied_name);
     if (to->host)
-        d->name = dial_cache_name(w->dial_cache, to->host);
+        d->name = dial_cache_name(w->upstream.dial_cache, to->host);
     if (to->tls) {
-        d->tls = dial_cache_tls(w->dial_cache, to->tls);
+        d->tls = dial_cache_tls(w->upstream.dial_cache, to->tls);
         d->sni = gs_strdup(to->sni);
     }
     if (to->tls && !to->tls->insecure)

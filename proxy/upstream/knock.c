@@ -160,7 +160,7 @@ find(struct worker *w, uint64_t netns, const struct gs_addr *to)
 {
     struct knock_key key = key_of(netns, to);
 
-    return w->knocks ? gs_map_find(&w->knocks->by_key, bytes_of(&key)) : NULL;
+    return w->upstream.knocks ? gs_map_find(&w->upstream.knocks->by_key, bytes_of(&key)) : NULL;
 }
 
 static bool
@@ -192,20 +192,20 @@ knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to, struct k
 {
     struct knock *k = find(w, netns, to);
 
-    if (!w->knocks) {
-        w->knocks = gs_zalloc(sizeof(*w->knocks));
-        w->knocks->worker = w;
-        gs_map_init(&w->knocks->by_key, w->opts->seed);
-        gs_list_init(&w->knocks->by_start);
-        gs_timer_init(&w->knocks->sweep, on_sweep);
+    if (!w->upstream.knocks) {
+        w->upstream.knocks = gs_zalloc(sizeof(*w->upstream.knocks));
+        w->upstream.knocks->worker = w;
+        gs_map_init(&w->upstream.knocks->by_key, w->opts->seed);
+        gs_list_init(&w->upstream.knocks->by_start);
+        gs_timer_init(&w->upstream.knocks->sweep, on_sweep);
     }
     if (!k) {
         k = gs_alloc(sizeof(*k));
-        *k = (struct knock){ .key = key_of(netns, to), .all = w->knocks, .to = *to };
+        *k = (struct knock){ .key = key_of(netns, to), .all = w->upstream.knocks, .to = *to };
         gs_list_init(&k->link);
         gs_list_init(&k->waiters);
         gs_timer_init(&k->timer, on_timeout);
-        (void)gs_map_put(&w->knocks->by_key, bytes_of(&k->key), k);
+        (void)gs_map_put(&w->upstream.knocks->by_key, bytes_of(&k->key), k);
     }
     gs_list_push_back(&k->waiters, &waiter->link);
     start(k);
@@ -214,9 +214,9 @@ knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to, struct k
 void
 knock_forget(struct worker *w, uint64_t netns)
 {
-    if (!w->knocks)
+    if (!w->upstream.knocks)
         return;
-    GS_LIST_EACH(n, &w->knocks->by_start) {
+    GS_LIST_EACH(n, &w->upstream.knocks->by_start) {
         struct knock *k = GS_LIST_ENTRY(n, struct knock, link);
 
         if (k->key.netns == netns)
@@ -227,15 +227,15 @@ knock_forget(struct worker *w, uint64_t netns)
 bool
 knock_close(struct worker *w)
 {
-    if (!w->knocks)
+    if (!w->upstream.knocks)
         return true;
-    gs_loop_disarm(w->loop, &w->knocks->sweep);
-    GS_LIST_EACH_SAFE(n, &w->knocks->by_start)
+    gs_loop_disarm(w->loop, &w->upstream.knocks->sweep);
+    GS_LIST_EACH_SAFE(n, &w->upstream.knocks->by_start)
         forget(GS_LIST_ENTRY(n, struct knock, link));
-    if (w->knocks->streams > 0)
+    if (w->upstream.knocks->streams > 0)
         return false;
-    gs_map_fini(&w->knocks->by_key);
-    gs_free(w->knocks);
-    w->knocks = NULL;
+    gs_map_fini(&w->upstream.knocks->by_key);
+    gs_free(w->upstream.knocks);
+    w->upstream.knocks = NULL;
     return true;
 }

@@ -66,7 +66,7 @@ principal_of(const struct link *l)
 static enum trust_verdict
 judge(const struct link *l, uint64_t wall_ms)
 {
-    const struct trust *t = l->out->worker->trust;
+    const struct trust *t = l->out->worker->secure.trust;
     const struct trust_member *m = trust_find(t, &l->peer->node);
     struct stream *below = h2_below(l->mux);
     const struct trust_peer *verified = below ? mutual_peer(below) : NULL;
@@ -114,7 +114,7 @@ on_sweep(struct gs_timer *t)
 static void
 node_unreachable(struct mesh_out *o, const struct gs_id *node)
 {
-    if (reach_set_unreachable(o->worker->reach, node))
+    if (reach_set_unreachable(o->worker->upstream.reach, node))
         proxy_suspect_hint(o->worker->proxy, node);
 }
 
@@ -341,9 +341,9 @@ on_changed(void *arg)
     if (h2_failure(l->mux) != REASON_NONE)
         node_unreachable(l->out, &l->peer->node);
     else
-        reach_on_input(w->reach, &l->peer->node, h2_heard_ms(l->mux));
+        reach_on_input(w->upstream.reach, &l->peer->node, h2_heard_ms(l->mux));
     if (h2_open_room(l->mux) == 0)
-        pool_drop_stale_streams(w->pool);
+        pool_drop_stale_streams(w->upstream.pool);
 }
 
 static void
@@ -430,10 +430,11 @@ link_new(struct mesh_out *o, struct peer *p)
         return NULL;
     }
     stream_tcp_watch_peer(below);
-    l->level = trust_level_to(w->trust, &p->node);
+    l->level = trust_level_to(w->secure.trust, &p->node);
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {
-        below = mutual_connect(below, w->trust, &p->node, worker_caller(w, p->caller)->account);
+        below =
+            mutual_connect(below, w->secure.trust, &p->node, worker_caller(w, p->caller)->account);
         stream_attach(below, &h2_sink_ops, l->mux);
     }
     h2_start(l->mux, below);

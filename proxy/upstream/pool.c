@@ -709,7 +709,7 @@ waiters_to_fail(const struct pool_queue *q)
 void
 pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
-    const char *details = p->worker->failure;
+    const char *details = p->worker->upstream.failure;
     uint32_t count = 0;
     struct pool_waiter *w;
 
@@ -722,7 +722,7 @@ pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
     }
     for (count = count < q->waiting ? count : q->waiting;
          count > 0 && (w = first_waiter(p, q, false)); count--) {
-        p->worker->failure = details;
+        p->worker->upstream.failure = details;
         w->ready(w, NULL, why);
     }
     serve_waiters(p, q);

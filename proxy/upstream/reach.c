@@ -94,7 +94,7 @@ probe(struct reach *r, struct unreachable_node *u)
 {
     const struct endpoint *e = mark_endpoints(r, u);
 
-    if (!e || !mesh_out_probe(r->worker->mesh_out,
+    if (!e || !mesh_out_probe(r->worker->upstream.mesh_out,
                               &(struct mesh_target){ .node = e->owner, .mesh = e->mesh }))
         remove_node(r, u);
 }

@@ -36,7 +36,7 @@ upstream_closed(struct upstream *u)
 {
     GS_ASSERT(upstream_is_closing(u));
     GS_ASSERT(!gs_list_linked(&u->available));
-    pool_closed(u->worker->pool, u);
+    pool_closed(u->worker->upstream.pool, u);
     gs_loop_free_later(u->worker->loop, &u->deferred_free, do_free);
 }
 
@@ -52,7 +52,7 @@ upstream_close(struct upstream *u)
     if (upstream_is_closing(u))
         return;
     gs_fsm_move(&u->fsm, UPSTREAM_CLOSING);
-    pool_update(u->worker->pool, u);
+    pool_update(u->worker->upstream.pool, u);
     gs_loop_disarm(u->worker->loop, &u->timer);
     dial_free(u->dial);
     u->dial = NULL;
@@ -84,7 +84,7 @@ upstream_stream_ended(struct upstream *u)
     u->reused = true;
     u->idle_since_ms = u->worker->loop->now_ms;
     u->doubtful = u->doubtful || u->mesh || u->dial || u->expires_ms > 0;
-    pool_stream_freed(u->worker->pool, u);
+    pool_stream_freed(u->worker->upstream.pool, u);
 }
 
 bool
@@ -116,7 +116,7 @@ upstream_ready(struct upstream *u, uint32_t streams_max)
     gs_fsm_move(&u->fsm, UPSTREAM_OPEN);
     u->idle_since_ms = u->worker->loop->now_ms;
     u->streams_max = streams_max;
-    pool_connected(u->worker->pool, u);
+    pool_connected(u->worker->upstream.pool, u);
 }
 
 /* Any user can listen on a port while its instance is down, and health checks notice that too late.
@@ -157,9 +157,9 @@ void
 upstream_failed(struct upstream *u, enum reason why, const char *details)
 {
     upstream_close(u);
-    u->worker->failure = details;
-    pool_connect_failed(u->worker->pool, u->queue, why);
-    u->worker->failure = NULL;
+    u->worker->upstream.failure = details;
+    pool_connect_failed(u->worker->upstream.pool, u->queue, why);
+    u->worker->upstream.failure = NULL;
 }
 
 /* The application may listen in one family only. Without the mesh, its client would now try that
@@ -253,7 +253,7 @@ on_timer(struct gs_timer *t)
         return;
     }
     if (u->mesh && !u->started)
-        mesh_out_timed_out(u->worker->mesh_out, &u->queue->at->owner, u->idle_since_ms);
+        mesh_out_timed_out(u->worker->upstream.mesh_out, &u->queue->at->owner, u->idle_since_ms);
     upstream_failed(u, REASON_CONNECT_TIMEOUT,
                     u->started ? "the server sent no HTTP/2 settings" : NULL);
 }
@@ -294,7 +294,7 @@ connect_stream(struct upstream *u, const struct upstream_options *o)
     to.authority = gs_slice_str(gs_addr_text(o->address ? o->address : &at->addr, authority));
     if (o->source && o->source->family != 0)
         to.source = gs_slice_str(gs_addr_ip_text(o->source, source));
-    return mesh_out_open(u->worker->mesh_out, &to, &connecting_ops, u);
+    return mesh_out_open(u->worker->upstream.mesh_out, &to, &connecting_ops, u);
 }
 
 static struct upstream *

@@ -32,8 +32,8 @@ bench_init(struct bench *b)
     b->worker.loop = &b->loop;
     b->worker.root = &b->root;
     b->worker.proxy = &b->shared;
-    b->worker.endpoints = test_calloc(SLOTS_MAX, sizeof(*b->worker.endpoints));
-    b->worker.hosts = test_calloc(VIRTUAL_HOSTS_MAX, sizeof(*b->worker.hosts));
+    b->worker.tables.endpoints = test_calloc(SLOTS_MAX, sizeof(*b->worker.tables.endpoints));
+    b->worker.tables.hosts = test_calloc(VIRTUAL_HOSTS_MAX, sizeof(*b->worker.tables.hosts));
     b->root.slots = slots_new();
     b->loop.now_ms = 1000;
     b->loop.now_ns = 1000000000;
@@ -54,10 +54,10 @@ static void
 bench_fini(struct bench *b)
 {
     for (uint32_t i = 0; i < ENDPOINTS; i++)
-        gs_free(atomic_load(&b->worker.endpoints[i]));
-    gs_free(b->worker.hosts[0]);
-    test_free(b->worker.endpoints);
-    test_free(b->worker.hosts);
+        gs_free(atomic_load(&b->worker.tables.endpoints[i]));
+    gs_free(b->worker.tables.hosts[0]);
+    test_free(b->worker.tables.endpoints);
+    test_free(b->worker.tables.hosts);
     slots_free(b->root.slots);
 }
 

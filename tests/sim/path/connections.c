@@ -376,9 +376,9 @@ a_last_request_needs_no_lingering(struct mesh *m)
         }
         mesh_until(m, l->ended);
         expect(m, l->answers == 1 && l->answer.status == 200 && l->how == STREAM_EOF);
-        expect(m, gs_list_empty(&w->conns) == !rows[i].lingers);
+        expect(m, gs_list_empty(&w->clients.conns) == !rows[i].lingers);
         line_close(l);
-        mesh_until(m, gs_list_empty(&w->conns));
+        mesh_until(m, gs_list_empty(&w->clients.conns));
     }
 }
 

@@ -446,9 +446,9 @@ freed_memory_is_returned(struct mesh *m)
         (void)ask_start(m, &(struct ask){ .how = "late:1500" });
     mesh_until(m, m->calls_open == 0);
     mesh_run(m, 10 * MS);
-    expect(m, w->free_exchange_count > 0);
+    expect(m, w->exchanges.spare_count > 0);
     mesh_run(m, 3 * SECOND);
-    expect(m, w->free_exchange_count == 0);
+    expect(m, w->exchanges.spare_count == 0);
 }
 
 static void
@@ -529,7 +529,7 @@ a_client_that_has_left_is_evicted(struct mesh *m)
         expect(m, w->counters.exchanges_open == 1);
         loop_touch(w->loop);
         stream_sim_left_queries = 0;
-        expect(m, conn_evict(&w->conns, NULL) == leaves);
+        expect(m, conn_evict(&w->clients.conns, NULL) == leaves);
         expect(m, stream_sim_left_queries == 0); /* each would be a system call */
         mesh_run(m, 10 * MS);
         expect(m, w->counters.exchanges_open == !leaves);

@@ -123,7 +123,7 @@ a_trial_at_a_lost_node(struct mesh *m)
     }
     expect(m, a->held == 1 && !c->over);
     cut_off(m, 0, true);
-    reach_set_unreachable(m->nodes[0].proxy->workers[0]->reach, &node);
+    reach_set_unreachable(m->nodes[0].proxy->workers[0]->upstream.reach, &node);
     instance_listen(a, false);
     mesh_run(m, 100 * MS);
     cut_off(m, 0, false);

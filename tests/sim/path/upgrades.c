@@ -82,7 +82,7 @@ no_reset_waits_for_an_unwanted_client(struct mesh *m)
 
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         struct line *l = switched(m);
-        struct conn *c = conn_of_link(w->conns.prev);
+        struct conn *c = conn_of_link(w->clients.conns.prev);
 
         loop_touch(w->loop);
         c->protocol->abort(c, rows[i].why);
