@@ -35,7 +35,7 @@ find_cgroup(struct worker *w, struct gs_owner process, const struct cgroup_calle
  * cause that by closing its socket early. */
 static bool
 identify_process(struct worker *w, const struct listener_caller *listener, struct conn *conn,
-                 const struct caller **from)
+                 const struct caller **from, struct exchange_source *source)
 {
     const struct workload_table *t = w->root->workloads;
     bool by_owner = t->user_count + t->cgroup_count > 0 && !listener->ignores_users;
@@ -50,6 +50,7 @@ identify_process(struct worker *w, const struct listener_caller *listener, struc
         !workload_table_instance(t, owner))
         owner = GS_OWNER_NONE;
     found = by_owner ? workload_table_caller(t, owner, in) : NULL;
+    source->may_be_tool = found && owner.uid == 0 && !in && listener == t->listeners;
     if (found)
         *from = found;
     else if (listener->only_cgroup ||
@@ -70,7 +71,7 @@ callers_identify(const struct outbound_port *port, struct conn *conn, struct exc
         route->source.anonymous = route->source.remote = true;
         route->source.client = conn_peer(conn);
         route->source.unidentified = route->source.client.family == 0; /* after a reset */
-    } else if (!identify_process(port->worker, listener, conn, &from)) {
+    } else if (!identify_process(port->worker, listener, conn, &from, &route->source)) {
         route->source.anonymous = route->source.unidentified = true;
         route->source.client = port->worker->root->settings.address;
     }

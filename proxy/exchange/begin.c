@@ -16,6 +16,17 @@ static const struct failover_actions failover_actions = {
     exchange_fail,     exchange_begin_response, exchange_end_response,
 };
 
+/* An operator who tries a service with curl has the same user as a service that root runs, and may
+ * have the same cgroup. So root's call to the very service that it is taken for counts for the node. */
+static bool
+seems_to_call_itself(const char *caller, const struct exchange_route *route)
+{
+    struct gs_slice name = gs_slice_str(caller), ns;
+
+    return route->service && gs_slice_cut(&name, '/', &ns) && gs_slice_eq(ns, route->service->ns) &&
+           gs_slice_eq(name, route->service->name);
+}
+
 static void
 count_request(struct exchange *x, const struct exchange_route *route, uint32_t stat)
 {
@@ -24,6 +35,7 @@ count_request(struct exchange *x, const struct exchange_route *route, uint32_t s
     } else {
         x->caller = worker_caller(x->worker, route->caller)->name;
         x->caller_version = worker_caller(x->worker, route->caller)->version;
+        x->counts_for_node = route->source.may_be_tool && seems_to_call_itself(x->caller, route);
     }
     x->stat = stat;
     stat_table_use(x->worker->stats, stat, 1);

@@ -8,6 +8,7 @@ struct exchange_source {             /* who has sent a request */
     bool remote;                     /* a client on another host */
     bool anonymous;                  /* it has no principal, whoever forwards the request */
     bool unidentified;               /* anonymous, but it may have hidden its principal */
+    bool may_be_tool;                /* a process of root outside any declared cgroup */
     struct gs_addr client;           /* of an anonymous one, or of a pod; else family 0 */
     uint64_t netns;                  /* of a pod on this node; else 0 */
 };

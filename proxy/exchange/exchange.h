@@ -106,7 +106,8 @@ struct exchange {
     struct worker *worker;
     struct gs_fsm fsm;
     bool request_ended, response_ended;
-    bool continue_sent; /* the client got a 100 response */
+    bool continue_sent;   /* the client got a 100 response */
+    bool counts_for_node; /* instead of `caller`: see begin.c */
 
     /* The request, and where it goes: begin.c. */
     char request_id[36]; /* a UUID, if the client sent none */

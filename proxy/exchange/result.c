@@ -332,6 +332,14 @@ count_http(struct stat_cell *c, const struct exchange *x, enum reason r, bool re
     stat_add(&c->bytes[STAT_SENT], x->result.sent);
 }
 
+static struct stat_key
+key_of(const struct exchange *x, const struct stat_callee *callee)
+{
+    if (x->counts_for_node)
+        return (struct stat_key){ worker_caller(x->worker, 0)->name, NULL, callee };
+    return (struct stat_key){ x->caller, x->caller_version, callee };
+}
+
 void
 result_count(struct exchange *x)
 {
@@ -340,8 +348,11 @@ result_count(struct exchange *x)
     enum reason r = x->result.reason;
     enum request_result result;
 
-    if (!x->cell)
-        use_cell(x, &(struct stat_key){ x->caller, x->caller_version });
+    if (!x->cell) {
+        const struct stat_key key = key_of(x, NULL);
+
+        use_cell(x, &key);
+    }
     if (!x->cell) {
         counter_add(&w->counters.refused[x->result.reason], x->result.reason != REASON_NONE);
         return;
@@ -388,7 +399,7 @@ result_begin(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
     const struct endpoint *e = a->endpoint;
-    const struct stat_key key = { x->caller, x->caller_version, e->callee };
+    const struct stat_key key = key_of(x, e->callee);
 
     GS_ASSERT(!a->cell);
     use_cell(x, &key);

@@ -42,6 +42,20 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     assert "default/agent" in bare.cli("top")[0]
 
 
+@pytest.mark.skipif(os.getuid() != 0, reason="the rule is only for root")
+def test_a_tool_that_root_runs_is_no_service_that_calls_itself(mesh):
+    """The requests go to an instance on the same node, and to one on another node."""
+    here = mesh.node([service("tools", v1=mesh.app("here"))])
+    mesh.node([service("tools", v1=mesh.app("there"))])
+    mesh.wait_endpoints("tools", {app.address: "healthy" for app in mesh.apps})
+    sent = 0
+    while not all(any(r.target == "/by-hand" for r in app.requests) for app in mesh.apps):
+        assert here.ask(target="/by-hand").status == 200 and sent < 1000
+        sent += 1
+    wait_for("the edge", lambda: edges(here).get(("node/n1", "tools")) == sent)
+    assert list(edges(here)) == [("node/n1", "tools")]
+
+
 def test_history_survives_a_reload_and_a_restart(mesh):
     app = mesh.app("tools")
     n, peer = mesh.node([service("tools", v1=app), service("agent", v2=mesh.app("agent"))]), mesh.node()
