@@ -249,6 +249,53 @@ def findings():
         f"\n## {group}\n\n" + table(["name", "level", "message", "hint"], sorted(rows)) for group, rows in sorted(groups.items())))
 
 
+SIZES = ((1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes"))
+TIMES = ((3600000, "h"), (60000, "min"), (1000, "s"), (1, "ms"))
+UNITS = {"US": " µs", "PERCENT": "%", "MB": " MiB", "DAYS": " days", "FACTOR": " times"}  # by a word of the name
+
+
+def limit_text(name, value, about):
+    """The value with its unit. A size or a time gets the largest unit that keeps it exact."""
+    def scaled(value, units):
+        return next(f"{value // size:,} {unit}" for size, unit in units if value % size == 0)
+
+    words = name.split("_")
+    if name.endswith("_PER_S"):
+        return f"{value:,} per second"
+    if unit := next((UNITS[word] for word in words if word in UNITS), None):
+        return f"{value:,}{unit}"
+    if words[-1] in ("MS", "S"):
+        return scaled(value * (1000 if words[-1] == "S" else 1), TIMES)
+    if "BYTES" in words or about.startswith("Bytes"):
+        return scaled(value, SIZES)
+    return f"{value:,}"
+
+
+def limits():
+    def prose(comment):
+        text = re.sub(r"\n \*", "", comment)
+        is_word = re.match(r"[a-z]+\b(?!\.\w)", text)  # not a key such as proxy.buffer_mb
+        return (text[0].upper() + text[1:] if is_word else text).rstrip(".")
+
+    header = source("include/gossamer/limits.h")
+    parts = re.split(r"^/\* ---- (.*) ---- \*/\n", header, flags=re.M)
+    page = ("These values are compiled into the program. Some are defaults that the [configuration](configuration.md) or a policy can change.\n"
+            "The names are those in `include/gossamer/limits.h`. A worker is one thread of the proxy (`proxy.workers`).\n"
+            "[Supported manifests](../examples/manifests/README.md#limits) has a short list of the limits that you are most likely to reach.\n")
+    count = 0
+    for title, section in zip(parts[1::2], parts[2::2]):
+        rows = []
+        for above, name, value, beside in re.findall(r"^(?:/\* ((?:.|\n \* )*) \*/\n)?#define (\w+) (.*?)(?: +/\* (.*) \*/)?$", section, re.M):
+            about = ". ".join(prose(comment) for comment in (above, beside) if comment)
+            assert about, f"{name} in limits.h needs a comment, and its #define must be one line"
+            rows.append((code(name), limit_text(name, number(value), about), about + "."))
+        count += len(rows)
+        title = re.sub(r" \([^)]*/[^)]*\)", "", title)  # without the paths of source files
+        page += f"\n## {prose(title)}\n\n" + table(["limit", "value", "meaning and reason"], rows)
+    assert count == header.count("\n#define "), "a limit has another form, or is in no section"
+    return page
+
+
 PAGES = {
     "commands.md": ("Commands", "each command, with its options", commands),
     "configuration.md": ("Configuration", "each key of a node's file", configuration),
@@ -257,6 +304,7 @@ PAGES = {
     "api.md": ("HTTP API", "each route of a node", routes),
     "errors.md": ("Errors", "why a request ends, and the codes of errors and warnings", errors),
     "findings.md": ("Findings of `check`", "each problem that it reports", findings),
+    "limits.md": ("Limits", "each built-in size, count and timeout, with its reason", limits),
 }
 
 
@@ -264,8 +312,7 @@ def main():
     check_chart()
     pages = {name: f"# {title}\n\n{write()}" for name, (title, _, write) in PAGES.items()}
     pages["README.md"] = ("# Reference\n\n`./run reference` generates these pages from the source, so do not edit them.\n\n" +
-                          "".join(f"- [{title}]({name}): {about}\n" for name, (title, about, _) in PAGES.items()) +
-                          "\n[Supported manifests](../examples/manifests/README.md#limits) lists the limits.\n")
+                          "".join(f"- [{title}]({name}): {about}\n" for name, (title, about, _) in PAGES.items()))
     stale = []
     for name, text in pages.items():
         text = text.replace("](../examples/", "](../")  # lint reads the links above from this folder
