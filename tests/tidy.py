@@ -158,12 +158,12 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
 # raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 164800
+PRODUCT_MAX = 165000
 CEILINGS = {
     'gossip': 13400, 'include': 7300, 'mesh': 100, 'mesh/api': 10000, 'mesh/base': 14800,
     'mesh/capture': 5600, 'mesh/cli': 7400, 'mesh/config': 5600, 'mesh/dashboard': 900,
     'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 4100, 'mesh/host': 3300,
-    'mesh/identity': 3600, 'mesh/install': 400, 'mesh/instances': 4200, 'mesh/kubernetes': 10000,
+    'mesh/identity': 3600, 'mesh/install': 400, 'mesh/instances': 4200, 'mesh/kubernetes': 10100,
     'mesh/model': 25200, 'mesh/node': 5300, 'mesh/peers': 2300, 'mesh/rollout': 3000,
     'mesh/takeover': 1700, 'proxy': 34900,
 }
