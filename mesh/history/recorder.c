@@ -441,3 +441,15 @@ recorder_error(const struct recorder *r)
 {
     return r->error.text[0] ? r->error.text : NULL;
 }
+
+void
+recorder_check(const struct recorder *r)
+{
+    GS_ASSERT(!r->is_loading && !r->is_inheriting);
+    GS_ASSERT(r->began_ms <= r->sampled_ms);
+    GS_ASSERT(r->phase == RECORDING || !gs_timer_armed(&r->timer));
+    GS_ASSERT(r->phase == RECORDING || (r->phase == CLOSED) == !r->job);
+    /* After a failed write, nothing is appended until a rewrite has succeeded. */
+    GS_ASSERT(!r->error.text[0] || r->must_rewrite || (r->job && r->job->kind == JOB_REWRITE));
+    GS_ASSERT(!r->must_rewrite || !r->job || r->job->kind != JOB_APPEND);
+}

@@ -56,3 +56,4 @@ void recorder_follow_open(struct recorder *r, struct carried *all, struct gs_sli
 bool recorder_is_saving(const struct recorder *r);
 uint64_t recorder_began_ms(const struct recorder *r); /* when recording began; since 1970 */
 const char *recorder_error(const struct recorder *r); /* of the last write; NULL: it succeeded */
+void recorder_check(const struct recorder *r);        /* for tests, between events */

@@ -540,3 +540,24 @@ table_fini(struct table *t)
     gs_buf_fini(&t->reports);
     sockets_stop(&t->sockets);
 }
+
+void
+table_check(const struct table *t)
+{
+    size_t count = 0, lent = 0;
+
+    EACH_POD(p, t) {
+        count++;
+        GS_ASSERT(find(t, p->plan.uid) == p);
+        GS_ASSERT(p->report.netns == 0 || p->report.netns == p->box.netns);
+        GS_ASSERT(p->announced == 0 || p->announced == p->box.netns);
+        GS_ASSERT(p->box.netns != 0 || (p->box.listener_count == 0 && p->applied == 0));
+        for (size_t i = 0; i < t->sockets.allowed.count; i++)
+            lent += t->sockets.allowed.items[i].netns == p->box.netns &&
+                    t->sockets.allowed.items[i].fd == p->box.fd;
+    }
+    GS_ASSERT(count == t->count);
+    GS_ASSERT(count <= PODS_MAX);
+    GS_ASSERT(lent == t->sockets.allowed.count);
+    GS_ASSERT(gs_timer_armed(&t->scan) == scans(t));
+}

@@ -53,7 +53,8 @@ struct table {
 
 gs_err table_init(struct table *t, struct gs_loop *loop, struct gs_why *why) GS_MUST_CHECK;
 void table_fini(struct table *t);
-void table_clear(struct table *t); /* forgets all pods */
+void table_clear(struct table *t);       /* forgets all pods */
+void table_check(const struct table *t); /* for tests, between events */
 void table_set_duty(struct table *t, enum table_duty duty);
 /* Reports all pods to the node. NULL: the node has exited; the pods stay captured. */
 void table_set_node(struct table *t, struct gs_channel *node);

@@ -305,3 +305,17 @@ kube_hides_record(struct node *n, const struct model_record *r)
     drop_if_gone(k, p);
     return hidden;
 }
+
+void
+kube_policies_check(const struct kube *k)
+{
+    for (size_t i = 0; i < k->policies.count; i++) {
+        const struct kube_policy *p = k->policies.items[i];
+
+        GS_ASSERT(i == 0 || gs_slice_cmp(k->policies.items[i - 1]->key, p->key) < 0);
+        GS_ASSERT(p->exists || p->copy.len > 0 || k->sources[p->kind].follows_copies);
+        GS_ASSERT(p->exists || (p->value.len == 0 && !p->refusal));
+        GS_ASSERT(!p->exists || p->refusal || (p->value.len > 0 && !p->value_closes));
+        GS_ASSERT(!p->copy_closes || p->copy.len > 0);
+    }
+}

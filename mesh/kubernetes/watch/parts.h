@@ -158,6 +158,7 @@ void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_o
 void kube_sync_policies(struct kube *k, enum kube_kind kind);
 bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
 void kube_policies_fini(struct kube *k);
+void kube_policies_check(const struct kube *k); /* for tests, between events */
 
 /* ---- ignored.c ---- */
 

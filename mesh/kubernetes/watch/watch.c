@@ -273,3 +273,18 @@ kube_watch_stop(struct kube_watch *w)
     gs_free(w->next_page);
     w->next_page = NULL;
 }
+
+void
+kube_watch_check(const struct kube_watch *w)
+{
+    if (!w->request.client)
+        return;
+    GS_ASSERT(w->request.is_stopped || w->request.is_active || gs_timer_armed(&w->timer));
+    GS_ASSERT(!w->request.is_stopped || !gs_timer_armed(&w->timer));
+    GS_ASSERT(w->version < GS_COUNT(w->paths) && w->paths[w->version]);
+    GS_ASSERT(w->is_listed || w->failing_ms != 0);
+    GS_ASSERT(!w->error.text[0] || w->failing_ms != 0);
+    GS_ASSERT(!w->is_missing || (w->is_optional && w->is_listed));
+    GS_ASSERT(!w->is_renewing || w->is_watching);
+    GS_ASSERT(!w->next_page || (w->request.is_active && !w->is_watching));
+}
