@@ -41,7 +41,8 @@ request(struct kube_watch *w)
 
     w->is_watching = w->resource_version[0];
     w->epoch += !w->is_watching && !w->next_page;
-    w->started_ms = loop_of(w)->now_ms;
+    if (w->is_watching || w->version == 0)
+        w->started_ms = loop_of(w)->now_ms;
     gs_buf_init(&url, HEAD_LINE_MAX);
     if (w->is_watching)
         (void)gs_buf_printf(&url, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%u",
@@ -251,7 +252,17 @@ kube_watch_confirm(struct kube_watch *w, uint64_t since_ms)
     else if (!w->request.is_active && w->started_ms <= since_ms && w->request.retry_after_ms == 0)
         gs_loop_arm(loop_of(w), &w->timer, LOOP_TICK_MS);
     return w->failing_ms == 0 && w->started_ms > since_ms &&
-           (w->is_missing || (is_open && loop_of(w)->now_ms >= w->started_ms + SETTLED_MS));
+           (w->is_missing ? !w->request.is_active
+                          : is_open && loop_of(w)->now_ms >= w->started_ms + SETTLED_MS);
+}
+
+void
+kube_watch_list_again(struct kube_watch *w)
+{
+    if (!w->is_watching || !w->request.is_active || w->request.status != 200)
+        return;
+    w->resource_version[0] = '\0';
+    renew(w);
 }
 
 void

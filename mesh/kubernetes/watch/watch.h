@@ -32,7 +32,7 @@ struct kube_watch {
     bool is_listed;       /* a list has completed since this process started */
     bool is_missing;      /* the server has none of its versions */
     uint64_t failing_ms;  /* since when it has not been current; 0: it is */
-    uint64_t started_ms;  /* of the current request */
+    uint64_t started_ms;  /* of the current request; for a list, of that for the newest version */
     unsigned last_status; /* the HTTP status of the last failure */
     struct gs_why error;  /* of the last failure */
     /* For watch.c. */
