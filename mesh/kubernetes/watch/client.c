@@ -11,6 +11,7 @@
 #include "mesh/config/json.h"
 
 #define HEAD_MS 30000 /* the server needs seconds for a page of a large cluster */
+#define SILENCE_MS 30000
 #define TOKEN_BYTES_MAX 16384
 #define RETRY_AFTER_MAX_S 60
 
@@ -246,6 +247,13 @@ kube_request_fail(struct kube_request *r, const char *why)
         fetch_cancel(r->fetch);
     else
         gs_loop_defer(r->client->loop, &r->failed);
+}
+
+void
+kube_request_expire(struct kube_request *r)
+{
+    if (r->is_active && r->client->loop->now_ms > r->heard_ms + SILENCE_MS)
+        kube_request_fail(r, "the server stopped sending");
 }
 
 void

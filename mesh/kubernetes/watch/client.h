@@ -55,6 +55,8 @@ struct kube_request {
 void kube_request_start(struct kube_request *r, const char *method, const char *path,
                         struct gs_slice body);
 void kube_request_fail(struct kube_request *r, const char *why); /* `done` follows */
+/* Fails a request whose response has stalled. Call it regularly; a watch has a limit of its own. */
+void kube_request_expire(struct kube_request *r);
 void kube_request_stop(struct kube_request *r); /* for good; r must outlive the loop */
 
 /* Reading objects. A value that is missing, null or of another type is "", 0 or empty. */

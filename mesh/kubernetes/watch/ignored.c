@@ -13,8 +13,7 @@
 
 #define ROUND_MS 8000
 #define ROUND_MS_PER_NODE 250 /* limits the requests of all nodes together */
-#define SILENCE_MS 30000
-#define VERSIONS_MAX 64 /* of all groups */
+#define VERSIONS_MAX 64       /* of all groups */
 
 /* ---- one object ---- */
 
@@ -367,8 +366,7 @@ kube_ignored_run(struct kube *k)
 {
     struct kube_discovery *d = &k->discovery;
 
-    if (d->request.is_active && kube_now_ms(k) > d->request.heard_ms + SILENCE_MS)
-        kube_request_fail(&d->request, "the server stopped sending");
+    kube_request_expire(&d->request);
     if (kube_now_ms(k) < d->due_ms)
         return;
     d->due_ms = UINT64_MAX;

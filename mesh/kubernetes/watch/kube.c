@@ -14,6 +14,7 @@
 #define TICK_MS 1000
 #define NAMESPACE_WAIT_MS 3000  /* between new watches, while a pod lacks its Namespace */
 #define FRESH_WAIT_MS 3000      /* for the lists, if there is a saved view */
+#define ROOM_MS 30000           /* between attempts for objects that had no room */
 #define SAVED_OBJECTS_PER_S 500 /* a larger view is saved less often */
 
 static void
@@ -323,12 +324,38 @@ on_batch(struct gs_timer *t)
     kube_taint_run(k);
 }
 
+/* Other objects may have shrunk or left. The API sends no event for those that had no room. */
+static void
+use_free_room(struct kube *k)
+{
+    if (!k->is_applied || k->node->duty != NODE_ACTIVE || kube_now_ms(k) < k->room_ms)
+        return;
+    k->room_ms = kube_now_ms(k) + ROOM_MS;
+    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
+        if (view_has_room_again(&k->view, kind))
+            kube_watch_list_again(&k->sources[kind].watch);
+    }
+    for (size_t i = 0; i < k->view.kinds[KUBE_SERVICE].count; i++) {
+        const struct kube_object *o = k->view.kinds[KUBE_SERVICE].items[i];
+        enum kube_excess excess = o->service.excess;
+
+        if (excess != KUBE_EXCESS_NONE)
+            put_service(k, o->ns, gs_slice_str(o->name));
+        if (o->service.excess != excess)
+            k->pods_changed |= kube_reselect(&k->view, o);
+    }
+}
+
 static void
 on_tick(struct gs_timer *t)
 {
     struct kube *k = GS_CONTAINER(t, struct kube, tick);
 
     gs_loop_arm(k->node->loop, t, TICK_MS);
+    kube_request_expire(&k->event);
+    kube_request_expire(&k->untaint);
+    kube_request_expire(&k->secret.update);
+    use_free_room(k);
     on_batch(&k->batch);
     kube_ignored_run(k);
     if (kube_now_ms(k) >= k->save_ms)

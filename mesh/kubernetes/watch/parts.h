@@ -101,6 +101,7 @@ struct kube {
     bool pods_changed, subsets_changed, addresses_changed, zones_changed;
     struct gs_timer batch, tick;
     uint64_t pods_due_ms;     /* when a pod leaves the mesh; 0: none does */
+    uint64_t room_ms;         /* when to try the objects again that had no room */
     uint64_t save_ms;         /* when to save the view; 0: it has not changed */
     struct view_save *saving; /* NULL: no write is in progress */
     struct state_saver saver; /* for the current save */

@@ -183,6 +183,7 @@ on_poll(struct gs_timer *t)
         gs_loop_stop(f->client.loop);
         return;
     }
+    kube_request_expire(&s->update);
     f->empty_ms = s->json.len > 0 ? f->empty_ms + POLL_MS : 0;
     if (f->empty_ms >= REFILL_MS) {
         gs_random_bytes(key, sizeof(key));

@@ -15,6 +15,8 @@
 #define POLICY_TEXT_MAX (4 * OBJECT_BYTES_MAX)
 #define NAMESPACE_TEXT_MAX (8u << 20) /* for each kind */
 #define NAMESPACE_POLICY_MAX (2u << 20)
+#define OBJECT_LIMIT(kind) ((kind) < KUBE_POLICY ? OBJECT_TEXT_MAX : POLICY_TEXT_MAX)
+#define NAMESPACE_LIMIT(kind) ((kind) < KUBE_POLICY ? NAMESPACE_TEXT_MAX : NAMESPACE_POLICY_MAX)
 
 static size_t
 lower_bound(const struct view_range *all, struct gs_slice key)
@@ -90,8 +92,28 @@ has_room(const struct view *v, const struct kube_object *o)
         return true;
     for (size_t i = 0; i < near.count; i++)
         bytes += strcmp(near.items[i]->name, o->name) != 0 ? near.items[i]->text.len : 0;
-    return o->kind < KUBE_POLICY ? o->text.len <= OBJECT_TEXT_MAX && bytes <= NAMESPACE_TEXT_MAX
-                                 : o->text.len <= POLICY_TEXT_MAX && bytes <= NAMESPACE_POLICY_MAX;
+    return o->text.len <= OBJECT_LIMIT(o->kind) && bytes <= NAMESPACE_LIMIT(o->kind);
+}
+
+bool
+view_has_room_again(const struct view *v, enum kube_kind kind)
+{
+    struct view_range near;
+
+    for (size_t at = 0; at < v->kinds[kind].count; at += near.count) {
+        size_t bytes = 0;
+
+        near = view_within(v, kind, v->kinds[kind].items[at]->ns, NULL);
+        for (size_t i = 0; i < near.count; i++)
+            bytes += near.items[i]->text.len;
+        for (size_t i = 0; i < near.count; i++) {
+            const struct kube_object *o = near.items[i];
+
+            if (o->wanted_len > 0 && bytes - o->text.len + o->wanted_len <= NAMESPACE_LIMIT(kind))
+                return true;
+        }
+    }
+    return false;
 }
 
 void
@@ -99,10 +121,11 @@ view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epo
 {
     struct kube_object *o = kube_object_new(kind, t), *before = NULL;
     struct view_range *all = &v->kinds[kind];
-    size_t at;
+    size_t at, wanted_len = 0;
 
     gs_pulse_beat();
     if (o && !has_room(v, o)) {
+        wanted_len = o->text.len <= OBJECT_LIMIT(kind) ? o->text.len : 0;
         kube_object_free(o);
         o = kube_object_shortened(kind, t);
     }
@@ -117,10 +140,12 @@ view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epo
         (void)GS_VEC_INSERT(all, at);
     if (before && gs_slice_eq(before->text, o->text)) {
         before->epoch = epoch;
+        before->wanted_len = wanted_len;
         kube_object_free(o);
         return;
     }
     o->epoch = epoch;
+    o->wanted_len = wanted_len;
     all->items[at] = o;
     v->changed(v, kind, before, o);
     kube_object_free(before);
