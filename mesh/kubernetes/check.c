@@ -48,9 +48,9 @@ put_watches(struct check_lines *l, const struct kube *k)
         if (w->error.text[0] && w->last_status == 403)
             judge(&all, w);
     }
-    if (k->secret.update.status == 403)
+    if (k->secret.needs_update && k->secret.update.status == 403)
         check_names_add(&all.forbidden, "update secrets");
-    if (k->event.status == 403 && k->event.lacks_permission)
+    if (k->reported && k->event.status == 403 && k->event.lacks_permission)
         check_names_add(&all.forbidden, "create events");
     if (all.forbidden.count > 0)
         check_put(l, GROUP, "permissions", CHECK_ERROR, "apply the manifests or the chart again",

@@ -17,6 +17,7 @@ struct kube_secret {
     struct gs_why invalid;      /* why the key is not valid; empty: it is valid or absent */
     uint32_t epoch;
     uint64_t update_ms; /* no update before this time */
+    bool needs_update;  /* it is empty, or has a retired key */
 };
 
 struct kube_report { /* the Event that describes an object */

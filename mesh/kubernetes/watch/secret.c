@@ -128,9 +128,11 @@ fill(struct kube_secret *s, const uint8_t key[CRYPTO_KEY_BYTES])
 void
 kube_secret_follow(struct kube_secret *s, struct identity *i)
 {
+    s->needs_update = false;
     if (s->json.len == 0 || s->invalid.text[0] || i->keychain.unconfirmed)
         return;
-    if (s->keys.count == 0 || !identity_offer_keys(i, &s->keys))
+    s->needs_update = s->keys.count == 0 || !identity_offer_keys(i, &s->keys);
+    if (s->needs_update)
         fill(s, i->keychain.keys[0].bytes);
 }
 

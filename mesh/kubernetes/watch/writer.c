@@ -373,8 +373,10 @@ kube_writer_run(struct kube *k)
     if (k->node->duty != NODE_ACTIVE || !gs_fsm_is(&k->node->phase, NODE_READY))
         return;
     forget_deleted(k, rank < WRITERS);
-    if (rank >= WRITERS)
+    if (rank >= WRITERS) {
+        k->reported = NULL; /* other nodes send it */
         return;
+    }
     write_copies(k, (uint64_t)rank * TURN_MS);
     (void)node_records_flush(k->node->records);
     gs_arena_init(&arena, NULL, 0, 4096);
