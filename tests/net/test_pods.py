@@ -425,6 +425,19 @@ def test_the_entry_is_restored(machine):
     assert {p.name: p.read_text() for p in machine.conf.iterdir()} == {"1-one.conf": single, path.name: LIST}
 
 
+def test_the_temporary_file_causes_no_new_attempt(machine):
+    """On a full disk, each attempt creates and removes this file. An edit through a link causes no event."""
+    process = machine.run()
+    assert "cni" not in machine.findings()
+    os.link(machine.conf / "10-pods.conflist", machine.folder / "link")
+    (machine.folder / "link").write_text(LIST)
+    (machine.conf / ".gossamer.tmp").touch()
+    for _ in range(10):
+        assert machine.ready(process).returncode == 0 and not machine.has_entry()
+    (machine.conf / "other").touch()
+    wait_for("the entry", machine.has_entry)
+
+
 def test_a_node_that_is_not_ready_holds_only_meshed_pods(machine):
     machine.node.state.mkdir(parents=True, exist_ok=True)
     (machine.node.state / "mesh.state").write_text("damaged")

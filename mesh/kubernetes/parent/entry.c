@@ -16,7 +16,6 @@
 #include "mesh/kubernetes/parent/cni.h"
 
 #define DERIVED "-gossamer.conflist" /* replaces the extension; '-' sorts before '.' */
-#define TEMPORARY ".gossamer.tmp"    /* no runtime reads this extension */
 #define PROGRAM_BYTES_MAX (16u << 20)
 
 static const char *
@@ -36,7 +35,7 @@ replace(const char *dir, const char *name, struct gs_slice bytes, mode_t mode,
     int fd;
     gs_err e = GS_E_OK;
 
-    (void)unlink(join(temporary, dir, TEMPORARY));
+    (void)unlink(join(temporary, dir, ENTRY_TEMPORARY));
     fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (stat(join(path, dir, name), &st) != 0 || !former)
         st = (struct stat){ .st_mode = mode };

@@ -4,6 +4,8 @@
 
 #include <gossamer/base/buf.h>
 
+#define ENTRY_TEMPORARY ".gossamer.tmp" /* no runtime reads this extension */
+
 struct entry_options {
     const char *conf_dir, *bin_dir;  /* as mounted in this container */
     const char *socket, *namespaces; /* for the plugin; the same paths on the host */

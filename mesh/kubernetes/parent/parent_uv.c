@@ -178,9 +178,10 @@ on_conf_dir(uv_fs_event_t *h, const char *name, int events, int status)
 {
     struct parent *p = h->data;
 
-    (void)name;
     (void)events;
     (void)status;
+    if (name && strcmp(name, ENTRY_TEMPORARY) == 0) /* or each failed write would cause the next */
+        return;
     gs_loop_clock(p->loop);
     gs_loop_arm(p->loop, &p->entry, ENTRY_SOON_MS);
 }
