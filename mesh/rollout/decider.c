@@ -237,7 +237,7 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
 
 /* ---- writing ---- */
 
-struct writing { /* one transaction */
+struct writing { /* one transaction; a final decision follows in a second one */
     struct gossip_call call;
     struct gs_arena arena;
     struct gossip_op ops[ORPHANS_MAX];
@@ -249,9 +249,14 @@ run_writing(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_
 {
     struct writing *w = GS_CONTAINER(call, struct writing, call);
     struct gossip_put_result results[GS_COUNT(w->ops)];
+    const struct gossip_op *last = &w->ops[w->count - 1];
+    bool is_apart = w->count > 1 && last->kind == POLICY_ROLLOUT_DECISION && !last->remove;
     struct gs_why why;
+    gs_err e = gossip_put(g, now_ms, wall_ms, w->ops, w->count - is_apart, results, &why);
 
-    if (gossip_put(g, now_ms, wall_ms, w->ops, w->count, results, &why) == GS_E_LIMIT)
+    if (e == GS_E_OK && is_apart)
+        e = gossip_put(g, now_ms, wall_ms, last, 1, results, &why);
+    if (e == GS_E_LIMIT)
         LOG_ERROR("rollout.not_recorded", "why=\"%s\"", why.text);
 }
 
@@ -286,6 +291,8 @@ write_change(struct decider *d, const struct model_change *c)
     w->call = (struct gossip_call){ .run = run_writing, .done = free_writing };
     gs_arena_init(&w->arena, NULL, 0, 4096);
     gs_buf_init(&value, OBJECT_BYTES_MAX);
+    for (size_t i = 0; i < c->delete_count; i++)
+        add_op(w, c->deletes[i], GS_SLICE(""));
     for (size_t i = 0; i < c->object_count && fits; i++) {
         const struct policy_object *o = c->objects[i];
 
@@ -293,8 +300,6 @@ write_change(struct decider *d, const struct model_change *c)
         fits = policy_encode(o, &value) == GS_E_OK;
         add_op(w, (struct model_key){ o->kind, o->ns, o->name }, gs_buf_slice(&value));
     }
-    for (size_t i = 0; i < c->delete_count; i++)
-        add_op(w, c->deletes[i], GS_SLICE(""));
     gs_buf_fini(&value);
     if (fits) {
         gossip_loop_call(d->node->peers.gossip, &w->call);
@@ -304,11 +309,13 @@ write_change(struct decider *d, const struct model_change *c)
     free_writing(&w->call);
 }
 
-/* The decision goes first, so that a rollback does not wait for a large route. */
+/* A rollback goes first, so that it does not wait for a large route. Any other decision is written
+ * only after its route, because nothing would repeat a failed write of the route later. */
 static void
-write_apart(struct decider *d, struct model_change c)
+write_apart(struct decider *d, struct model_change c, enum rollout_state state)
 {
-    if (c.object_count > 0 && c.objects[c.object_count - 1]->kind == POLICY_ROLLOUT_DECISION)
+    if (state == ROLLOUT_ROLLED_BACK && c.object_count > 0 &&
+        c.objects[c.object_count - 1]->kind == POLICY_ROLLOUT_DECISION)
         write_change(d, &(struct model_change){ &c.objects[--c.object_count], 1 });
     if (c.object_count + c.delete_count > 0)
         write_change(d, &c);
@@ -326,7 +333,7 @@ make_move(struct decider *d, const struct rollout *r, struct rollout_move move)
     gs_arena_init(&arena, NULL, 0, 4096);
     gs_problems_init(&problems);
     if (rollout_plan(d->node->model, r, &move, &arena, &change, &problems) == GS_E_OK)
-        write_apart(d, change);
+        write_apart(d, change, move.state);
     else if (r->state != ROLLOUT_PENDING)
         LOG_WARN("rollout.blocked", "object=%.*s/%.*s why=\"%s\"", GS_SLICE_FMT(r->object->ns),
                  GS_SLICE_FMT(r->object->name), problems.items[0].message);

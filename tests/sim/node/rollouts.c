@@ -3,6 +3,9 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include <gossamer/policy.h>
+
+#include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
@@ -316,6 +319,22 @@ only_its_own_namespace(struct mesh *m)
 }
 
 /* It never promotes for lack of data. The counts survive the deciding node, and a take-over. */
+/* The store has room for a decision, but not for the route. */
+static void
+a_promotion_waits_for_its_route(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    gossip_sim_refused_kind = POLICY_VIRTUAL_SERVICE;
+    start_traffic(m, ALL);
+    mesh_run(m, 45 * SECOND);
+    stop_traffic(m);
+    expect(m, are_all(m, ALL, "running"));
+    gossip_sim_refused_kind = 0;
+    mesh_run(m, 3 * SECOND);
+    expect(m, are_all(m, ALL, "promoted"));
+    expect_version(m, 2);
+}
+
 static void
 the_decider_dies(struct mesh *m)
 {
@@ -658,6 +677,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.other_rules_take_part", other_rules_take_part, FIVE },
     { "rollout.only_its_own_namespace", only_its_own_namespace, FIVE },
+    { "rollout.a_promotion_waits_for_its_route", a_promotion_waits_for_its_route, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
     { "rollout.the_only_canary_is_killed", the_only_canary_is_killed, FIVE },
