@@ -190,13 +190,24 @@ send_to(struct traces *t, const struct gs_addr *address)
         on_result(t, why.text[0] ? why.text : strerror(errno));
 }
 
+/* Keeps the address that has worked. After a failure, takes the next one. */
+static struct gs_addr
+choose_address(const struct traces *t, const struct gs_resolve *r)
+{
+    for (uint32_t i = 0; i < r->count; i++) {
+        if (gs_addr_eq(&r->addrs[i], &t->known))
+            return r->addrs[(i + (t->failures > 0)) % r->count];
+    }
+    return r->addrs[t->failures % r->count];
+}
+
 static void
 on_resolved(struct gs_resolve *r)
 {
     struct traces *t = GS_CONTAINER(r, struct traces, resolve);
 
     if (r->result == GS_RESOLVED && r->count > 0)
-        t->known = r->addrs[t->failures % r->count];
+        t->known = choose_address(t, r);
     if (r->result != GS_RESOLVE_UNKNOWN && t->known.family != 0)
         send_to(t, &t->known);
     else
@@ -342,6 +353,11 @@ traces_new(struct gs_loop *loop, const struct config *c, struct proxy *p)
 void
 traces_configure(struct traces *t)
 {
+    if (t && t->resolve.lookup) { /* the new headers must not reach the former collector */
+        gs_resolve_cancel(&t->resolve);
+        t->is_busy = false;
+        gs_loop_arm(t->loop, &t->timer, POLL_MS);
+    }
     if (t && !t->is_busy && !t->closed && t->config->tracing.endpoint)
         gs_loop_arm(t->loop, &t->timer, POLL_MS);
 }
