@@ -12,6 +12,8 @@
 
 #define ROUND_MS 30000
 #define ROUND_MS_PER_NAME 1000 /* so that many services do not flood the name server */
+#define PROBE_FIRST_MS 500
+#define PROBE_MAX_MS 8000
 #define MISSES_MAX 20
 #define FILE_BYTES_MAX 65536
 
@@ -82,7 +84,7 @@ checksum(const struct search_domain *d)
 }
 
 /* A real name becomes free only when its domain denies it, or has long left the search list.
- * If the random label has failed in a domain, other names count as free there for the whole round,
+ * If the random label has failed in a domain, other names count as free there until it responds,
  * so that machines without DNS work. A result in the virtual range comes from our own line in the
  * hosts file, and does not make a name real. */
 static void
@@ -118,6 +120,8 @@ judge(struct real_names *r, struct name_verdict *v)
     *v = now;
 }
 
+static void ask_next(struct real_names *r);
+
 static void
 on_result(struct gs_resolve *lookup)
 {
@@ -127,11 +131,13 @@ on_result(struct gs_resolve *lookup)
 
     if (r->asked == 0)
         d->of_any_name = lookup->result;
+    if (d->of_any_name == GS_RESOLVE_FAILED)
+        gs_loop_arm(r->loop, &r->probe, r->probe_ms);
     if (--r->waiting > 0)
         return;
     if (at < r->book->all.count && r->book->all.items[at]->ip == r->asked)
         judge(r, &r->book->all.items[at]->verdicts[r->asked_kind]);
-    real_names_ask(r);
+    ask_next(r);
 }
 
 static void
@@ -158,11 +164,12 @@ next_name(struct real_names *r)
 {
     const struct address_book *b = r->book;
 
-    for (size_t i = 0; i < b->all.count * NAME_KINDS; i++) {
-        const struct name_verdict *v = &b->all.items[i / NAME_KINDS]->verdicts[i % NAME_KINDS];
+    for (; r->next_new < b->all.count * NAME_KINDS; r->next_new++) {
+        struct booking *k = b->all.items[r->next_new / NAME_KINDS];
+        enum name_kind kind = r->next_new % NAME_KINDS;
 
-        if (v->name && v->state == NAME_UNASKED)
-            return choose(r, b->all.items[i / NAME_KINDS], i % NAME_KINDS);
+        if (k->verdicts[kind].name && k->verdicts[kind].state == NAME_UNASKED)
+            return choose(r, k, kind);
     }
     for (size_t i = address_book_index(b, (uint32_t)(r->next / NAME_KINDS)) * NAME_KINDS;
          i < b->all.count * NAME_KINDS; i++) {
@@ -174,11 +181,15 @@ next_name(struct real_names *r)
             return choose(r, k, i % NAME_KINDS);
         }
     }
-    return NULL;
+    r->pass = r->pass == PASS_REPEATS ? PASS_RUNS : PASS_DONE;
+    if (r->pass == PASS_DONE)
+        return NULL;
+    r->next = 0;
+    return next_name(r);
 }
 
-void
-real_names_ask(struct real_names *r)
+static void
+ask_next(struct real_names *r)
 {
     for (struct name_verdict *v; r->domains && r->waiting == 0 && (v = next_name(r));) {
         for (struct search_domain *d = r->domains; d < r->domains + r->domain_count; d++) {
@@ -187,6 +198,46 @@ real_names_ask(struct real_names *r)
         }
         if (r->waiting == 0) /* no domain can be asked */
             judge(r, v);
+    }
+}
+
+void
+real_names_ask(struct real_names *r)
+{
+    r->next_new = 0;
+    ask_next(r);
+}
+
+/* ---- domains that have failed ---- */
+
+/* Once the domain responds, it must be asked for the names that the round has passed. */
+static void
+on_probed(struct gs_resolve *probe)
+{
+    struct search_domain *d = GS_CONTAINER(probe, struct search_domain, probe);
+    struct real_names *r = d->owner;
+
+    d->of_any_name = probe->result;
+    if (probe->result == GS_RESOLVE_FAILED) {
+        gs_loop_arm(r->loop, &r->probe, r->probe_ms);
+        return;
+    }
+    r->pass = PASS_REPEATS;
+    ask_next(r);
+}
+
+static void
+on_probe(struct gs_timer *t)
+{
+    struct real_names *r = GS_CONTAINER(t, struct real_names, probe);
+
+    r->probe_ms *= r->probe_ms < PROBE_MAX_MS ? 2 : 1;
+    for (struct search_domain *d = r->domains; d < r->domains + r->domain_count; d++) {
+        if (d->of_any_name != GS_RESOLVE_FAILED || d->probe.lookup)
+            continue;
+        memcpy(d->probe.host, d->lookup.host, sizeof(d->probe.host));
+        d->probe.done = on_probed;
+        gs_resolve_start(r->loop, &d->probe);
     }
 }
 
@@ -199,7 +250,9 @@ real_names_start(struct real_names *r)
 
     real_names_stop(r);
     find_domains(r);
-    r->next = 0;
+    r->next = r->next_new = 0;
+    r->pass = PASS_RUNS;
+    r->probe_ms = PROBE_FIRST_MS;
     r->asked = 0;
     (void)snprintf(label, sizeof(label), "gossamer-%016" PRIx64, gs_rng_seed_from_system());
     for (size_t i = 0; i < r->domain_count; i++)
@@ -210,18 +263,26 @@ real_names_start(struct real_names *r)
 void
 real_names_stop(struct real_names *r)
 {
-    for (size_t i = 0; i < r->domain_count; i++)
+    for (size_t i = 0; i < r->domain_count; i++) {
         gs_resolve_cancel(&r->domains[i].lookup);
+        gs_resolve_cancel(&r->domains[i].probe);
+    }
     gs_free(r->domains);
     r->domains = NULL;
     r->domain_count = r->waiting = 0;
     gs_loop_disarm(r->loop, &r->round);
+    gs_loop_disarm(r->loop, &r->probe);
 }
 
+/* After an unfinished round, the next one goes on with the name that was being asked. */
 static void
 on_round(struct gs_timer *t)
 {
-    real_names_start(GS_CONTAINER(t, struct real_names, round));
+    struct real_names *r = GS_CONTAINER(t, struct real_names, round);
+    uint64_t next = r->pass == PASS_DONE || r->next == 0 ? 0 : r->next - 1;
+
+    real_names_start(r);
+    r->next = next;
 }
 
 void
@@ -229,5 +290,6 @@ real_names_init(struct real_names *r, struct gs_loop *loop, struct address_book 
                 void (*changed)(struct real_names *r))
 {
     *r = (struct real_names){ .loop = loop, .book = book, .changed = changed };
+    gs_timer_init(&r->probe, on_probe);
     gs_timer_init(&r->round, on_round);
 }

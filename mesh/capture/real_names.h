@@ -11,6 +11,7 @@
 
 struct search_domain {
     struct gs_resolve lookup;
+    struct gs_resolve probe; /* repeats the random label while that fails */
     struct real_names *owner;
     enum name_kind kind;
     bool is_searched;                /* it is in the search list, so its name server should work */
@@ -26,8 +27,11 @@ struct real_names {
     size_t domain_count, waiting;
     uint32_t asked; /* the address of the booking; 0: the random label is being asked */
     enum name_kind asked_kind;
-    uint64_t next; /* where the round goes on: an address x NAME_KINDS + a kind */
-    struct gs_timer round;
+    uint64_t next;   /* where the round goes on: an address x NAME_KINDS + a kind */
+    size_t next_new; /* no name before it is new: an index x NAME_KINDS + a kind */
+    enum { PASS_RUNS, PASS_REPEATS, PASS_DONE } pass; /* of this round over all names */
+    uint64_t probe_ms;                                /* the pause before the next probe */
+    struct gs_timer round, probe;
 };
 
 void real_names_init(struct real_names *r, struct gs_loop *loop, struct address_book *book,
