@@ -31,7 +31,6 @@
 #define AGAIN_MS 1000
 #define BUSY_MS 100    /* another program writes the hosts file */
 #define READY_MS 5000  /* a node that hangs must not block the boot */
-#define PAUSE_FACTOR 4 /* after setup_apply(), pause for this many times its duration */
 #define TICK_MS 500    /* see limit_lingering() */
 #define RELOAD_MS 1000 /* refusals outlast their node for that long, so a reload leaves no gap */
 #define STORE_NAME "nftables"
@@ -108,7 +107,7 @@ on_apply(struct gs_timer *t)
     bool again = setup_apply(&p->setup);
 
     gs_loop_clock(p->loop);
-    p->rest_until_ms = p->loop->now_ms + (p->loop->now_ms - begun_ms) * PAUSE_FACTOR;
+    p->rest_until_ms = p->loop->now_ms + setup_pause_ms(p->loop->now_ms - begun_ms);
     if (again)
         apply_within(p, p->setup.hosts_busy % SETUP_BUSY_TRIES > 0 ? BUSY_MS : AGAIN_MS);
     if (captured != setup_is_capturing(&p->setup))

@@ -19,6 +19,8 @@
 
 /* After raw (-300), and before connection tracking and NAT, such as Docker's published ports. */
 #define CHAIN_PRIORITY (-290)
+#define PAUSE_FACTOR 4    /* after setup_apply(), pause for this many times its duration */
+#define PAUSE_MAX_MS 2000 /* the duration includes any time in which the process was stopped */
 
 static const char *const part_names[SETUP_PARTS] = { "plan",  "listener", "range", "guard",
                                                      "rules", "route",    "hosts" };
@@ -233,6 +235,12 @@ setup_apply(struct setup *s)
     if (s->hosts_stale || captured != setup_is_capturing(s))
         apply_names(s, setup_is_capturing(s) ? &s->plan : &(struct plan){ .bits = 0 });
     return s->plan.guards.count > 0 || s->table_stale || s->routes_stale || s->hosts_stale;
+}
+
+uint64_t
+setup_pause_ms(uint64_t took_ms)
+{
+    return took_ms < PAUSE_MAX_MS / PAUSE_FACTOR ? took_ms * PAUSE_FACTOR : PAUSE_MAX_MS;
 }
 
 bool
