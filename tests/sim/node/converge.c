@@ -87,6 +87,7 @@ has_converged(const struct mesh *m, struct gs_why *why)
 
         if (!runs(n))
             continue;
+        process_check(n->process);
         first = first ? first : n;
         if (!process_is_ready(n->process)) {
             (void)gs_refuse(why, GS_E_STALE, "n%u is not ready", i);

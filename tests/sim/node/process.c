@@ -11,6 +11,8 @@
 
 #include "mesh/config/config.h"
 #include "mesh/features.h"
+#include "mesh/history/recorder.h"
+#include "mesh/kubernetes/watch/parts.h"
 #include "mesh/model/operator/rollout.h"
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"
@@ -82,7 +84,7 @@ start(struct machine *m, struct node_run_options o, struct gs_why *why)
     o.notify = &p->notify;
     p->options = o;
     p->machine = machines.here = m;
-    p->source = (struct config_opts){ .file = PROCESS_CONFIG };
+    p->source = (struct config_opts){ .file = PROCESS_CONFIG, .env = m->env };
     p->config = read_config(&p->source, why);
     runs = p->config && running_start(p->config, &p->options, &p->running, why) == GS_E_OK;
     machines.here = here;
@@ -153,6 +155,7 @@ process_free(struct process *p)
     struct machine *here = machines.here;
 
     GS_ASSERT(p->over);
+    process_check(p);
     machines.here = p->machine;
     running_free(p->running);
     machines.here = here;
@@ -215,6 +218,48 @@ process_kill_all(struct machine *m)
 }
 
 /* ---- state ---- */
+
+void
+process_check(const struct process *p)
+{
+    const struct node *n = &p->running->node;
+    const struct kube *k = kube_of(n);
+
+    if (n->recorder)
+        recorder_check(n->recorder);
+    if (!k)
+        return;
+    kube_policies_check(k);
+    kube_watch_check(&k->secret.watch);
+    for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
+        kube_watch_check(&k->sources[kind].watch);
+}
+
+const struct model *
+process_model(const struct process *p)
+{
+    return p->running->node.model;
+}
+
+const struct view *
+process_view(const struct process *p)
+{
+    const struct kube *k = kube_of(&p->running->node);
+
+    return k ? &k->view : NULL;
+}
+
+struct kube_watch *
+process_watch(const struct process *p, unsigned kind)
+{
+    return &kube_of(&p->running->node)->sources[kind].watch;
+}
+
+struct kube_request *
+process_untaint(const struct process *p)
+{
+    return &kube_of(&p->running->node)->untaint;
+}
 
 const struct identity *
 process_identity(const struct process *p)

@@ -37,6 +37,12 @@ void process_lie(struct process *p, struct gs_slice evidence);
 
 /* ---- state ---- */
 
+void process_check(const struct process *p); /* aborts if an invariant does not hold */
+const struct model *process_model(const struct process *p);
+/* Of Kubernetes. The view is NULL if that is off. */
+const struct view *process_view(const struct process *p);
+struct kube_watch *process_watch(const struct process *p, unsigned kind);
+struct kube_request *process_untaint(const struct process *p);
 struct gossip_loop *process_gossip(const struct process *p);
 bool process_saw_clone(const struct process *p);
 bool process_is_clone(const struct process *p); /* and has no new id yet */

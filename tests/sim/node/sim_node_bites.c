@@ -16,6 +16,8 @@
 
 #include "gossip/records/record.h"
 #include "mesh/host/state.h"
+#include "mesh/kubernetes/watch/view.h"
+#include "mesh/kubernetes/watch/watch.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/endpoints.h"
 #include "proxy/exchange/exchange.h"
@@ -42,6 +44,9 @@ enum mutation {
     COUNTS_HALF,     /* of the requests */
     LEAKS_SLOT,      /* of a service other than the first */
     TRUSTS_ERRORS,   /* an error counts as a good latency */
+    NEVER_SWEEPS,    /* a list keeps the objects that it lacks */
+    KEEPS_POLICY,    /* the model keeps a policy that the API has deleted */
+    NEVER_WAITS,     /* a watch does not back off */
 };
 
 static enum mutation mutation;
@@ -51,6 +56,7 @@ static enum mutation mutation;
     type __wrap_##name(__VA_ARGS__)
 
 struct identity;
+struct kube;
 struct node_records;
 struct ssl_st;
 
@@ -244,6 +250,34 @@ __wrap_balance_result_of(const struct subset *s, const struct endpoint *e, unsig
     return mutation == TRUSTS_ERRORS ? BALANCE_SUCCESS : __real_balance_result_of(s, e, status);
 }
 
+WRAP(void, view_sweep, struct view *v, enum kube_kind kind, uint32_t epoch);
+WRAP(void, kube_delete_policy, struct kube *k, enum kube_kind kind, const struct kube_object *o);
+WRAP(void, kube_request_start, struct kube_request *r, const char *method, const char *path,
+     struct gs_slice body);
+
+void
+__wrap_view_sweep(struct view *v, enum kube_kind kind, uint32_t epoch)
+{
+    if (mutation != NEVER_SWEEPS)
+        __real_view_sweep(v, kind, epoch);
+}
+
+void
+__wrap_kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o)
+{
+    if (mutation != KEEPS_POLICY)
+        __real_kube_delete_policy(k, kind, o);
+}
+
+void
+__wrap_kube_request_start(struct kube_request *r, const char *method, const char *path,
+                          struct gs_slice body)
+{
+    if (mutation == NEVER_WAITS && strchr(path, '?')) /* a list or a watch */
+        GS_CONTAINER(r, struct kube_watch, request)->failures = 0;
+    __real_kube_request_start(r, method, path, body);
+}
+
 /* ---- the cases ---- */
 
 static struct path_result
@@ -298,6 +332,9 @@ CASE(too_many, "takeover.the_old_process_goes_on", COUNTS_TWICE, PATH_COUNTS)
 CASE(too_few, "takeover.the_old_process_goes_on", COUNTS_HALF, PATH_COUNTS)
 CASE(slot, "authz.another_user_listens", LEAKS_SLOT, PATH_REST)
 CASE(attracts, "broken.other_balancers@here", TRUSTS_ERRORS, PATH_EXPECTED)
+CASE(view, "kubernetes.changes_during_an_outage", NEVER_SWEEPS, PATH_DIVERGED)
+CASE(model, "kubernetes.changes_during_an_outage", KEEPS_POLICY, PATH_DIVERGED)
+CASE(busy, "kubernetes.a_crd_comes_and_goes", NEVER_WAITS, PATH_BUSY)
 
 /* The simulator aborts if a process does not end. */
 static void
@@ -328,7 +365,8 @@ main(void)
         cmocka_unit_test(cable),       cmocka_unit_test(certificate), cmocka_unit_test(banned),
         cmocka_unit_test(denied),      cmocka_unit_test(revoked),     cmocka_unit_test(handed_over),
         cmocka_unit_test(old_process), cmocka_unit_test(too_many),    cmocka_unit_test(too_few),
-        cmocka_unit_test(slot),        cmocka_unit_test(attracts),
+        cmocka_unit_test(slot),        cmocka_unit_test(attracts),    cmocka_unit_test(view),
+        cmocka_unit_test(model),       cmocka_unit_test(busy),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -82,10 +82,11 @@ write_config(const struct node *n)
                   "proxy: { outbound: '%s', inbound: '%s', forward: [%s] }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
                   "timeouts: { response: %llums, takeover: %llums }\n"
-                  "gossip:\n  key_file: " WHOLE_KEY_FILE "\n  bind: '%s'\n  join:\n",
+                  "gossip:\n%s  bind: '%s'\n  join:\n",
                   n->machine->index, at_port(n, 4140, text[0]),
                   at_port(n, 4143 + n->inbound_shift, text[1]), forward, at_port(n, 4191, text[2]),
                   (unsigned long long)t->response_ms, (unsigned long long)n->takeover_ms,
+                  n->mesh->keeps_key ? "" : "  key_file: " WHOLE_KEY_FILE "\n",
                   at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
         gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);

@@ -29,6 +29,7 @@ struct machine {
     int64_t clock_ns;       /* offset of its wall clock */
     struct gs_list files;   /* file_sim.c */
     bool disk_full;
+    char *const *env;                  /* of the processes that start; may be NULL */
     uint32_t client_uid, listener_uid; /* the users of all its sockets; 0: they are not reported */
     uint64_t client_cgroup; /* that of a listener is its port; cgroup N is the unit "uN.service" */
     uint64_t cgroup_shift;  /* is added for listeners */
@@ -46,6 +47,8 @@ struct machines {
     struct gs_rng system; /* for gs_random_bytes() */
     uint64_t delay_ns;    /* minimum delay of a packet between two machines */
     uint64_t jitter_ns;   /* maximum additional delay */
+    uint64_t lookup_ns;   /* additional time for the lookup of a name */
+    uint32_t lookups;     /* that have started */
     uint32_t split_ppm;   /* of writes that arrive in pieces */
     uint32_t loss_ppm;    /* of datagrams between two machines */
     uint32_t twice_ppm;   /* of datagrams that arrive twice */

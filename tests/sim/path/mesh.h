@@ -192,6 +192,7 @@ enum path_oracle {
     PATH_KILLED,    /* a GET failed because another node was killed */
     PATH_DIVERGED,  /* nodes have different views of the mesh */
     PATH_LOST,      /* an acknowledged change was lost */
+    PATH_BUSY,      /* a node repeats a request without a pause */
     PATH_EXPECTED,  /* an expectation of the scenario failed */
     PATH_ORACLES
 };
@@ -213,6 +214,7 @@ struct mesh {
     uint64_t changed_ns;          /* last change of the usable instances */
     bool only_kills;              /* no other faults: GETs to living nodes must succeed */
     bool has_rollout;             /* from version 1 to 2 */
+    bool keeps_key;               /* whole nodes have the mesh key in state_dir */
     uint32_t dying;               /* killed processes that are not freed yet */
     const char *more_config;      /* of whole nodes; may be NULL */
     const char *more_services;    /* items of `services`, after those of the instances */

@@ -72,7 +72,8 @@ gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
     gs_list_init(&lookup->news.link);
     r->lookup = lookup;
     loop_hold(l, 1);
-    machines_at(machines.now_ns + LOOKUP_NS, on_found, lookup, 0);
+    machines.lookups++;
+    machines_at(machines.now_ns + LOOKUP_NS + machines.lookup_ns, on_found, lookup, 0);
 }
 
 void

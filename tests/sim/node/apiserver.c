@@ -1,0 +1,393 @@
+/* apiserver.c - lists, watches and their faults. Start reading at on_request(). */
+#include "tests/sim/node/apiserver.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+
+#define TEXT_MAX (8u << 20)
+/* The oracle for busy loops. A missing CRD needs up to 3 requests for each of about 8 attempts. */
+#define WINDOW_NS (10 * SECOND)
+#define WINDOW_REQUESTS 40
+
+struct api api;
+
+static bool
+happens(uint32_t percent)
+{
+    return gs_rng_below(&api.mesh->rng, 100) < percent;
+}
+
+static const char *
+plural_of(unsigned kind)
+{
+    return kind < KUBE_KINDS ? kube_plural(kind) : kind == API_SECRETS ? "secrets" : "other paths";
+}
+
+/* ---- responses ---- */
+
+/* The chunks end at random places. */
+static void
+send_text(struct server_conn *c, struct gs_slice text)
+{
+    while (text.len > 0) {
+        size_t len = 1 + gs_rng_below(&api.mesh->rng, 2 * (uint32_t)text.len);
+
+        len = len < text.len ? len : text.len;
+        server_chunk(c, gs_slice_head(text, len));
+        text = gs_slice_from(text, len);
+    }
+}
+
+static void
+send_event(struct server_conn *c, const char *type, const char *object)
+{
+    struct gs_buf line;
+
+    gs_buf_init(&line, TEXT_MAX);
+    gs_buf_printf(&line, "{\"type\":\"%s\",\"object\":%s}\n", type, object);
+    send_text(c, gs_buf_slice(&line));
+    gs_buf_fini(&line);
+}
+
+/* In an open watch, the status is an event. */
+static void
+send_status(struct server_conn *c, unsigned status)
+{
+    char text[128];
+
+    (void)snprintf(text, sizeof(text),
+                   "{\"kind\":\"Status\",\"message\":\"no\",\"details\":{\"kind\":\"x\"},"
+                   "\"code\":%u}",
+                   status);
+    if (c->is_watch) {
+        send_event(c, "ERROR", text);
+    } else {
+        server_head(c, status, status == 429 ? "retry-after: 2\r\n" : "");
+        send_text(c, gs_slice_str(text));
+    }
+    server_end(c);
+}
+
+static void
+strike(struct server_conn *c, enum api_fault fault)
+{
+    static const unsigned statuses[API_FAULTS] = {
+        [API_FORBIDDEN] = 403, [API_TOO_MANY] = 429, [API_BROKEN] = 500
+    };
+    struct gs_slice start = GS_SLICE("{\"type\":\"ADDED\",\"object\":{\"metadata\":{\"na");
+    bool was_watch = c->is_watch;
+
+    api.struck[fault]++;
+    machine_trace(&machines.at[0], NULL, "api fault", c->kind, fault);
+    if (statuses[fault] != 0) {
+        send_status(c, statuses[fault]);
+        return;
+    }
+    c->is_watch = false; /* so it gets no more events */
+    if (fault == API_HANGS)
+        return;
+    if (!was_watch)
+        server_head(c, 200, "");
+    if (fault != API_ENDS || c->ends_ns == 0)
+        send_text(c, gs_slice_head(start, 1 + gs_rng_below(&api.mesh->rng, (uint32_t)start.len)));
+    if (fault == API_ENDS)
+        server_end(c);
+    if (fault == API_CUTS) {
+        stream_flush(c->stream);
+        server_reset(c);
+    }
+}
+
+/* ---- lists and watches ---- */
+
+bool
+apiserver_exists(const struct api_version *v, uint64_t at)
+{
+    return (uint64_t)(v - api.versions.items) < at && (v->replaced == 0 || v->replaced > at) &&
+           strcmp(v->type, "DELETED") != 0;
+}
+
+/* The number that follows this text in the URL; 0: there is none. */
+static uint64_t
+parameter(const char *url, const char *name)
+{
+    const char *at = strstr(url, name);
+
+    return at ? strtoull(at + strlen(name), NULL, 10) : 0;
+}
+
+/* A continue token is "VERSION/INDEX". All pages show the objects at that version. */
+static void
+list(struct server_conn *c, const char *url)
+{
+    uint64_t at = parameter(url, "&continue="), next = parameter(url, "%2F");
+    uint32_t count = 0;
+    struct gs_buf items, page;
+
+    if (at != 0 && at < api.compacted) {
+        api.gone_pages++;
+        send_status(c, 410);
+        return;
+    }
+    api.lists[c->kind] += at == 0;
+    at = at != 0 ? at : api.versions.count;
+    gs_buf_init(&items, TEXT_MAX);
+    gs_buf_init(&page, TEXT_MAX);
+    for (; next < at && count < api.page_objects; next++) {
+        const struct api_version *v = &api.versions.items[next];
+
+        if (v->kind == c->kind && apiserver_exists(v, at))
+            gs_buf_printf(&items, "%s%s", count++ > 0 ? "," : "", v->text);
+    }
+    gs_buf_printf(&page, "{\"metadata\":{\"resourceVersion\":\"%" PRIu64 "\"", at);
+    if (next < at)
+        gs_buf_printf(&page, ",\"continue\":\"%" PRIu64 "/%" PRIu64 "\"", at, next);
+    gs_buf_printf(&page, "},\"items\":[%s]}", gs_buf_cstr(&items));
+    server_head(c, 200, "");
+    send_text(c, gs_buf_slice(&page));
+    server_end(c);
+    gs_buf_fini(&items);
+    gs_buf_fini(&page);
+    if (next < at && happens(api.expiry_percent)) {
+        apiserver_put(API_OTHER, "lease", "", "\"spec\":{}");
+        api.compacted = api.versions.count;
+    }
+}
+
+static void
+catch_up(struct server_conn *c)
+{
+    for (; c->is_watch && c->sent < api.versions.count; c->sent++) {
+        const struct api_version *v = &api.versions.items[c->sent];
+
+        if (v->kind == c->kind)
+            send_event(c, v->type, v->text);
+    }
+}
+
+/* Real servers report 410 in both ways: as the status, and as an event. */
+static void
+watch(struct server_conn *c, const char *url)
+{
+    c->sent = parameter(url, "&resourceVersion=");
+    expect(api.mesh, c->sent > 0 && c->sent <= api.versions.count);
+    if (c->sent >= api.compacted || happens(50)) {
+        server_head(c, 200, "");
+        c->is_watch = true;
+    }
+    if (c->sent >= api.compacted) {
+        catch_up(c);
+        return;
+    }
+    api.gone_watches++;
+    send_status(c, 410);
+}
+
+/* ---- requests ---- */
+
+static unsigned
+kind_of(struct gs_slice path)
+{
+    char end[64];
+
+    for (unsigned kind = 0; kind < API_OTHER; kind++) {
+        (void)snprintf(end, sizeof(end), "/%s", plural_of(kind));
+        if (gs_slice_ends(path, gs_slice_str(end)))
+            return kind;
+    }
+    return API_OTHER;
+}
+
+static bool
+is_served(unsigned kind, const char *url)
+{
+    char version[32];
+
+    if (kind < KUBE_POLICY || kind >= KUBE_KINDS)
+        return true;
+    (void)snprintf(version, sizeof(version), "/%s/", api.served[kind] ? api.served[kind] : "");
+    return strstr(url, version);
+}
+
+/* The token of each node is its index. */
+static void
+count_request(struct server_conn *c)
+{
+    struct gs_slice token = message_field(&c->request, "authorization");
+    unsigned node = (unsigned)(token.ptr[token.len - 1] - '0');
+    struct api_window *w = &api.windows[node][c->kind];
+
+    api.requests[c->kind]++;
+    if (machines.now_ns >= w->since_ns + WINDOW_NS)
+        *w = (struct api_window){ machines.now_ns };
+    if (++w->requests > WINDOW_REQUESTS)
+        mesh_fail(api.mesh, PATH_BUSY, "n%u sent %u requests for %s within 10 s", node, w->requests,
+                  plural_of(c->kind));
+}
+
+static void
+on_request(struct server_conn *c)
+{
+    bool is_write = !gs_slice_eq(message_word(&c->request, 0), GS_SLICE("GET"));
+    char url[512];
+
+    (void)snprintf(url, sizeof(url), "%.*s", GS_SLICE_FMT(message_word(&c->request, 1)));
+    c->kind = kind_of(gs_slice(url, strcspn(url, "?")));
+    api.writes += is_write;
+    if (strstr(url, "watch=1"))
+        c->ends_ns = machines.now_ns + parameter(url, "timeoutSeconds=") * SECOND;
+    if (!strstr(url, "&continue="))
+        count_request(c);
+    if (api.faults[c->kind] != API_NO_FAULT && happens(api.fault_percent)) {
+        strike(c, api.faults[c->kind]);
+    } else if (!is_served(c->kind, url)) {
+        send_status(c, 404);
+    } else if (c->kind == API_OTHER) {
+        server_head(c, is_write ? 201 : 200, "");
+        send_text(c, GS_SLICE("{}"));
+        server_end(c);
+    } else if (c->ends_ns > 0) {
+        watch(c, url);
+    } else {
+        list(c, url);
+    }
+}
+
+/* ---- for scenarios ---- */
+
+#define EACH_WATCH(c)                                                                              \
+    GS_LIST_EACH_SAFE(at_, &api.server.conns)                                                      \
+        for (struct server_conn *c = GS_LIST_ENTRY(at_, struct server_conn, link);                 \
+             c && c->is_watch; c = NULL)
+
+static struct api_version *
+find(unsigned kind, const char *name)
+{
+    for (size_t i = api.versions.count; i-- > 0;) {
+        struct api_version *v = &api.versions.items[i];
+
+        if (v->kind == kind && strcmp(v->name, name) == 0)
+            return apiserver_exists(v, api.versions.count) ? v : NULL;
+    }
+    return NULL;
+}
+
+const struct api_version *
+apiserver_find(unsigned kind, const char *name)
+{
+    return find(kind, name);
+}
+
+static void
+add_version(unsigned kind, const char *name, const char *type, const char *labels, const char *body)
+{
+    struct api_version *former = find(kind, name), v = { kind, .type = former ? type : "ADDED" };
+    uint64_t version = api.versions.count + 1;
+    struct gs_buf text;
+
+    (void)snprintf(v.name, sizeof(v.name), "%s", name);
+    (void)snprintf(v.labels, sizeof(v.labels), "%s", labels);
+    v.uid = former ? former->uid : version;
+    v.generation = former ? former->generation + 1 : 1;
+    if (former)
+        former->replaced = version;
+    gs_buf_init(&text, TEXT_MAX);
+    gs_buf_printf(&text,
+                  "{\"metadata\":{\"name\":\"%s\",%s\"uid\":\"0-%" PRIu64 "\","
+                  "\"generation\":%" PRIu64 ",\"resourceVersion\":\"%" PRIu64 "\","
+                  "\"creationTimestamp\":\"2020-01-01T00:00:00Z\",\"labels\":{%s}},%s}",
+                  name, kind > KUBE_NODE ? "\"namespace\":\"shop\"," : "", v.uid, v.generation,
+                  version, labels, body);
+    v.text = gs_slice_dup(gs_buf_slice(&text));
+    gs_buf_fini(&text);
+    *GS_VEC_PUSH(&api.versions) = v;
+    machine_trace(&machines.at[0], NULL, v.type, kind, version);
+    EACH_WATCH(c)
+    catch_up(c);
+}
+
+void
+apiserver_put(unsigned kind, const char *name, const char *labels, const char *body)
+{
+    add_version(kind, name, "MODIFIED", labels, body);
+}
+
+/* The event has the last labels, because they are part of the key of a slice. */
+void
+apiserver_delete(unsigned kind, const char *name)
+{
+    const struct api_version *v = find(kind, name);
+
+    if (v)
+        add_version(kind, name, "DELETED", v->labels, "\"spec\":{}");
+}
+
+void
+apiserver_serve(enum kube_kind kind, const char *version)
+{
+    for (size_t i = 0; !version && i < api.versions.count; i++) {
+        struct api_version v = api.versions.items[i];
+
+        if (v.kind == kind)
+            apiserver_delete(kind, v.name);
+    }
+    api.served[kind] = version;
+    EACH_WATCH(c)
+    {
+        if (c->kind == kind)
+            server_end(c);
+    }
+}
+
+void
+apiserver_tick(void)
+{
+    char text[96];
+
+    (void)snprintf(text, sizeof(text), "{\"metadata\":{\"resourceVersion\":\"%zu\"}}",
+                   api.versions.count);
+    EACH_WATCH(c)
+    {
+        api.bookmarks++;
+        send_event(c, "BOOKMARK", text);
+        if (machines.now_ns >= c->ends_ns)
+            server_end(c);
+    }
+}
+
+void
+apiserver_strike(unsigned kind, enum api_fault fault)
+{
+    EACH_WATCH(c)
+    {
+        if (c->kind == kind)
+            strike(c, fault);
+    }
+}
+
+void
+apiserver_start(void)
+{
+    server_start(&api.server, api.mesh, 0, API_PORT, on_request);
+}
+
+void
+apiserver_init(struct mesh *m)
+{
+    GS_ASSERT(m->node_count <= API_NODES_MAX);
+    api = (struct api){ .mesh = m, .fault_percent = 100, .page_objects = 500 };
+    gs_list_init(&api.server.conns);
+    for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
+        api.served[kind] = strchr(policy_kind_api(kube_resources[kind].policy), '/') + 1;
+}
+
+void
+apiserver_fini(void)
+{
+    server_stop(&api.server);
+    for (size_t i = 0; i < api.versions.count; i++)
+        gs_free(api.versions.items[i].text);
+    gs_free(api.versions.items);
+}

@@ -1,0 +1,472 @@
+/* kubernetes.c - the watch of the Kubernetes API, against the server of apiserver.c. */
+#include <gossamer/base/alloc.h>
+
+#include "mesh/kubernetes/watch/view.h"
+#include "mesh/kubernetes/watch/watch.h"
+#include "tests/sim/node/cluster.h"
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+
+#define RULES KUBE_POLICY /* DestinationRules */
+#define ROUTES (KUBE_POLICY + 1)
+#define NAMES 6 /* of each kind */
+#define SERVICE_LABEL "\"kubernetes.io/service-name\":\"%s\""
+/* A silent watch is opened again after 90 s, and a missing CRD counts after 60 s more. */
+#define RECOVERY_NS (180 * SECOND)
+
+static const unsigned changing[] = { KUBE_NAMESPACE, KUBE_SERVICE, KUBE_SLICE,
+                                     KUBE_POD,       RULES,        ROUTES };
+
+static uint32_t
+below(struct mesh *m, uint32_t limit)
+{
+    return gs_rng_below(&m->rng, limit);
+}
+
+/* ---- objects ---- */
+
+static void
+put_service(const char *name, unsigned first_port, unsigned ports)
+{
+    struct gs_buf body;
+
+    gs_buf_init(&body, 65536);
+    gs_buf_put_str(&body, "\"spec\":{\"selector\":{\"app\":\"a\"},\"ports\":[");
+    for (unsigned i = 0; i < ports; i++)
+        gs_buf_printf(&body, "%s{\"port\":%u}", i > 0 ? "," : "", first_port + i);
+    gs_buf_put_str(&body, "]}");
+    apiserver_put(KUBE_SERVICE, name, "", gs_buf_cstr(&body));
+    gs_buf_fini(&body);
+}
+
+static void
+put_slice(const char *name, const char *service, unsigned endpoints)
+{
+    struct gs_buf body;
+    char labels[80];
+
+    (void)snprintf(labels, sizeof(labels), SERVICE_LABEL, service);
+    gs_buf_init(&body, 65536);
+    gs_buf_put_str(&body, "\"ports\":[{\"port\":8080}],\"endpoints\":[");
+    for (unsigned i = 0; i < endpoints; i++)
+        gs_buf_printf(&body, "%s{\"addresses\":[\"10.244.0.%u\"]}", i > 0 ? "," : "", i + 1);
+    gs_buf_put_str(&body, "]");
+    apiserver_put(KUBE_SLICE, name, labels, gs_buf_cstr(&body));
+    gs_buf_fini(&body);
+}
+
+/* One policy in five is refused. The pods have texts that look like the end of an object. */
+static void
+put_random(struct mesh *m, unsigned kind, const char *name)
+{
+    const char *unknown = below(m, 5) == 0 ? ",\"unknown\":1" : "";
+    char labels[80] = "", body[256] = "\"spec\":{}", service[8];
+
+    (void)snprintf(service, sizeof(service), "o%u", below(m, NAMES));
+    if (kind == KUBE_SERVICE) {
+        put_service(name, 80 + below(m, 3), 1 + below(m, 2));
+        return;
+    }
+    if (kind == KUBE_SLICE) {
+        put_slice(name, service, below(m, 4));
+        return;
+    }
+    if (kind == KUBE_NAMESPACE)
+        (void)snprintf(labels, sizeof(labels), "\"istio-injection\":\"%s\"", service);
+    else if (kind == KUBE_POD)
+        (void)snprintf(labels, sizeof(labels), "\"app\":\"a\",\"text\":\"%s\\\"}]\\\\\"", service);
+    else if (kind == RULES)
+        (void)snprintf(body, sizeof(body),
+                       "\"spec\":{\"host\":\"%s\",\"subsets\":[{\"name\":\"%s\","
+                       "\"labels\":{\"a\":\"b\"}}]%s}",
+                       name, service, unknown);
+    else
+        (void)snprintf(body, sizeof(body),
+                       "\"spec\":{\"hosts\":[\"%s\"],\"http\":[{\"route\":[{\"destination\":"
+                       "{\"host\":\"%s\"}}]}]%s}",
+                       name, service, unknown);
+    apiserver_put(kind, name, labels, body);
+}
+
+static void
+change_objects(struct mesh *m, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        unsigned kind = changing[below(m, GS_COUNT(changing))];
+        char name[8];
+
+        (void)snprintf(name, sizeof(name), "o%u", below(m, NAMES));
+        if (below(m, 3) == 0)
+            apiserver_delete(kind, name);
+        else if (kind < KUBE_POLICY || api.served[kind])
+            put_random(m, kind, name);
+    }
+}
+
+/* ---- steps of the scenarios ---- */
+
+static void
+start(struct mesh *m, unsigned changes)
+{
+    apiserver_init(m);
+    api.page_objects = 2;
+    change_objects(m, changes);
+    cluster_start(m, "");
+    cluster_converge_within(m, 20 * SECOND);
+    cluster_run(m, SECOND); /* until all watches are open */
+}
+
+static void
+set_fault(unsigned kind, enum api_fault fault)
+{
+    api.faults[kind] = fault;
+    if (fault != API_NO_FAULT)
+        apiserver_strike(kind, fault);
+}
+
+static void
+set_all_faults(enum api_fault fault)
+{
+    for (unsigned kind = 0; kind < API_KINDS; kind++)
+        set_fault(kind, fault);
+}
+
+/* Like many changes of objects that no node watches. */
+static void
+compact(void)
+{
+    apiserver_put(API_OTHER, "lease", "", "\"spec\":{}");
+    api.compacted = api.versions.count;
+}
+
+static bool
+check_has(struct mesh *m, const char *text)
+{
+    return strstr(operator_get(&m->nodes[0], "/api/v1/check"), text);
+}
+
+static struct kube_watch *
+watch_of(struct mesh *m, unsigned kind)
+{
+    return process_watch(m->nodes[0].process, kind);
+}
+
+/* ---- lists and watches ---- */
+
+static void
+changes_during_an_outage(struct mesh *m)
+{
+    start(m, 60);
+    put_random(m, RULES, "gone");
+    cluster_converge_within(m, SECOND);
+    server_stop(&api.server);
+    change_objects(m, 30);
+    apiserver_delete(RULES, "gone");
+    compact();
+    cluster_run(m, 30 * SECOND);
+    api.expiry_percent = 30;
+    apiserver_start();
+    cluster_run(m, 15 * SECOND);
+    api.expiry_percent = 0;
+    cluster_converge_within(m, 30 * SECOND);
+    expect(m, api.gone_watches > 0 && api.gone_pages > 0);
+    apiserver_fini();
+}
+
+/* No fault but 410 needs a new list. */
+static void
+each_fault_ends(struct mesh *m)
+{
+    start(m, 30);
+    machines.split_ppm = 500000;
+    for (enum api_fault fault = API_NO_FAULT + 1; fault < API_FAULTS; fault++) {
+        set_fault(KUBE_SERVICE, fault);
+        set_fault(RULES, fault);
+        put_random(m, KUBE_SERVICE, "o0");
+        put_random(m, RULES, "o0");
+        cluster_run(m, 20 * SECOND);
+        set_all_faults(API_NO_FAULT);
+        cluster_converge_within(m, RECOVERY_NS);
+        cluster_run(m, 2 * SECOND);
+        expect(m, api.struck[fault] >= 2);
+    }
+    expect(m, api.lists[KUBE_SERVICE] == 1 && api.lists[RULES] == 1);
+    apiserver_fini();
+}
+
+static void
+retry_after_is_followed(struct mesh *m)
+{
+    start(m, 0);
+    api.faults[KUBE_SERVICE] = API_TOO_MANY;
+    apiserver_strike(KUBE_SERVICE, API_CUTS);
+    cluster_until(m, api.struck[API_TOO_MANY] == 1);
+    cluster_run(m, 2 * SECOND);
+    expect(m, api.struck[API_TOO_MANY] == 1);
+    apiserver_fini();
+}
+
+static void
+a_bookmark_saves_a_list(struct mesh *m)
+{
+    start(m, 10);
+    compact();
+    cluster_until(m, api.bookmarks > 0);
+    cluster_run(m, SECOND);
+    apiserver_strike(KUBE_SERVICE, API_CUTS);
+    put_service("late", 80, 1);
+    cluster_converge_within(m, 5 * SECOND);
+    expect(m, api.lists[KUBE_SERVICE] == 1);
+    apiserver_fini();
+}
+
+static void
+a_crd_comes_and_goes(struct mesh *m)
+{
+    static const char *const versions[] = { "v1alpha3", "v1", NULL, "v1beta1" };
+
+    apiserver_init(m);
+    apiserver_serve(RULES, NULL);
+    cluster_start(m, "");
+    cluster_converge_within(m, 20 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(versions); i++) {
+        cluster_run(m, 20 * SECOND);
+        apiserver_serve(RULES, versions[i]);
+        if (versions[i])
+            put_random(m, RULES, versions[i]);
+        cluster_converge_within(m, 15 * SECOND);
+    }
+    apiserver_fini();
+}
+
+/* The writer would delete the copy of an object that another node has just seen. */
+static void
+only_a_response_confirms_a_missing_crd(struct mesh *m)
+{
+    struct kube_watch *w;
+    uint64_t since_ms;
+
+    start(m, 0);
+    w = watch_of(m, RULES);
+    apiserver_serve(RULES, NULL);
+    cluster_converge_within(m, 20 * SECOND);
+    since_ms = m->nodes[0].loop->now_ms;
+    api.faults[RULES] = API_HANGS;
+    cluster_until(m, api.struck[API_HANGS] > 0);
+    expect(m, w->started_ms > since_ms && !kube_watch_confirm(w, since_ms));
+    api.faults[RULES] = API_NO_FAULT;
+    cluster_until(m, w->failing_ms != 0);
+    cluster_until(m, w->failing_ms == 0);
+    expect(m, kube_watch_confirm(w, since_ms));
+
+    /* The newest version was requested too early, although the older ones were not. */
+    machines.lookup_ns = 100 * MS;
+    cluster_until(m, w->request.is_active);
+    since_ms = w->started_ms;
+    cluster_until(m, !w->request.is_active);
+    expect(m, !kube_watch_confirm(w, since_ms));
+    apiserver_fini();
+}
+
+/* ---- limits ---- */
+
+static void
+a_policy_gets_room_again(struct mesh *m)
+{
+    size_t bytes = 250000; /* a namespace has room for eight */
+    char *body = gs_alloc(bytes + 32), name[8];
+
+    start(m, 0);
+    (void)snprintf(body, bytes + 32, "\"spec\":{\"text\":\"%0*d\"}", (int)bytes, 0);
+    for (int i = 0; i < 9; i++) {
+        (void)snprintf(name, sizeof(name), "o%d", i);
+        apiserver_put(RULES, name, "", body);
+    }
+    gs_free(body);
+    cluster_run(m, 35 * SECOND);
+    expect(
+        m,
+        view_find(process_view(m->nodes[0].process), RULES, "shop", GS_SLICE("o8"))->is_too_large);
+    expect(m, api.lists[RULES] == 1);
+    apiserver_delete(RULES, "o0");
+    cluster_run(m, 35 * SECOND);
+    cluster_converge_within(m, 0);
+    expect(m, api.lists[RULES] == 2);
+    apiserver_fini();
+}
+
+static void
+a_service_gets_room_again(struct mesh *m)
+{
+    static const char *const names[] = { "first", "second" };
+
+    start(m, 0);
+    for (size_t i = 0; i < GS_COUNT(names); i++) { /* a namespace has room for 16,384 */
+        put_service(names[i], 80, 40);
+        put_slice(names[i], names[i], 250);
+        cluster_converge_within(m, SECOND);
+    }
+    expect(m, check_has(m, "services shop/second"));
+    apiserver_delete(KUBE_SERVICE, "first");
+    cluster_run(m, 35 * SECOND);
+    expect(m, !check_has(m, "services shop/second"));
+    apiserver_fini();
+}
+
+/* ---- writes ---- */
+
+static void
+put_refused_policy(void)
+{
+    apiserver_put(RULES, "wrong", "", "\"spec\":{\"host\":\"a\",\"unknown\":1}");
+}
+
+/* The node has the key, and the Secret is empty. */
+static void
+start_with_secret(struct mesh *m, enum api_fault fault)
+{
+    struct machine *at = m->nodes[0].machine;
+
+    apiserver_init(m);
+    api.faults[API_OTHER] = fault;
+    apiserver_put(API_SECRETS, "key", "", "\"data\":{}");
+    disk_put(at, "/var/lib/gossamer/gossip.key", disk_get(at, WHOLE_KEY_FILE));
+    m->keeps_key = true;
+    cluster_start(m, ", key_secret: key");
+    cluster_until(m, api.writes == 1);
+}
+
+static void
+a_stalled_event_is_repeated(struct mesh *m)
+{
+    start(m, 0);
+    api.faults[API_OTHER] = API_STALLS;
+    put_refused_policy();
+    cluster_until(m, api.writes == 1);
+    put_random(m, RULES, "wrong");
+    put_refused_policy();
+    cluster_until(m, api.writes == 2);
+    apiserver_fini();
+}
+
+static void
+a_stalled_secret_is_repeated(struct mesh *m)
+{
+    start_with_secret(m, API_STALLS);
+    cluster_until(m, api.writes == 2);
+    apiserver_fini();
+}
+
+/* The simulator has no parent, so the scenario sends the request. */
+static void
+a_stalled_untaint_ends(struct mesh *m)
+{
+    struct kube_request *r;
+
+    start(m, 0);
+    api.faults[API_OTHER] = API_STALLS;
+    r = process_untaint(m->nodes[0].process);
+    kube_request_start(r, "PATCH", "/api/v1/nodes/n0", GS_SLICE("[]"));
+    cluster_until(m, r->status == 200);
+    cluster_until(m, !r->is_active);
+    apiserver_fini();
+}
+
+static void
+a_403_ends_with_the_need_to_write(struct mesh *m)
+{
+    start_with_secret(m, API_FORBIDDEN);
+    put_refused_policy();
+    cluster_run(m, 2500 * MS);
+    expect(m, check_has(m, "update secrets") && check_has(m, "create events"));
+    apiserver_put(API_SECRETS, "key", "", /* the key of whole.c */
+                  "\"data\":{\"mesh.key\":"
+                  "\"TURFeU16UTFOamM0T1dGaVkyUmxaakF4TWpNME5UWTNPRGxoWW1Oa1pXWT0K\"}");
+    apiserver_delete(RULES, "wrong");
+    cluster_run(m, 2 * SECOND);
+    expect(m, !check_has(m, "update secrets"));
+    expect(m, !check_has(m, "create events"));
+    apiserver_fini();
+}
+
+/* ---- all at once ---- */
+
+static void
+strike(struct mesh *m)
+{
+    static const char *const versions[] = { NULL, "v1", "v1beta1", "v1alpha3" };
+    enum api_fault fault = (enum api_fault)below(m, API_FAULTS);
+    struct node *n = &m->nodes[below(m, m->node_count)];
+    uint32_t choice = below(m, 16);
+
+    if (choice < 6) {
+        set_fault(changing[below(m, GS_COUNT(changing))], fault);
+    } else if (choice < 7) {
+        set_all_faults(fault);
+    } else if (choice < 9) {
+        set_all_faults(API_NO_FAULT);
+    } else if (choice < 11) {
+        compact();
+    } else if (choice < 12) {
+        apiserver_serve(RULES + below(m, 2), versions[below(m, GS_COUNT(versions))]);
+    } else if (choice < 13) {
+        server_stop(&api.server);
+    } else if (choice < 14 && n->process && !process_is_stopping(n->process)) {
+        whole_restart(n);
+    } else if (choice < 15 && n->process && !process_is_stopping(n->process)) {
+        node_kill(n);
+        node_start(n);
+    }
+}
+
+static void
+chaos(struct mesh *m)
+{
+    start(m, 40);
+    machines.split_ppm = below(m, 4) * 250000;
+    machines.jitter_ns = below(m, 3) * MS;
+    api.page_objects = 1 + below(m, 4);
+    api.fault_percent = 40 + below(m, 61);
+    api.expiry_percent = below(m, 30);
+    for (int i = 0; i < 60; i++) {
+        if (!api.server.listener && below(m, 3) == 0)
+            apiserver_start();
+        strike(m);
+        change_objects(m, below(m, 6));
+        cluster_run(m, below(m, 6000) * MS);
+    }
+    set_all_faults(API_NO_FAULT);
+    api.expiry_percent = 0;
+    if (!api.server.listener)
+        apiserver_start();
+    cluster_converge_within(m, RECOVERY_NS);
+    change_objects(m, 20); /* a stalled watch may have missed nothing so far */
+    cluster_converge_within(m, RECOVERY_NS);
+    apiserver_fini();
+}
+
+#define SCENARIO(name, count, node_count)                                                          \
+    {                                                                                              \
+        "kubernetes." #name, name, .where = ONLY_EVERYWHERE, .seeds = count, .setup = {            \
+            WHOLE,                                                                                 \
+            .nodes = node_count,                                                                   \
+            .instances = 1                                                                         \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path kubernetes_scenarios[] = {
+    SCENARIO(changes_during_an_outage, 2, 1),
+    SCENARIO(each_fault_ends, 1, 1),
+    SCENARIO(retry_after_is_followed, 1, 1),
+    SCENARIO(a_bookmark_saves_a_list, 1, 1),
+    SCENARIO(a_crd_comes_and_goes, 1, 1),
+    SCENARIO(only_a_response_confirms_a_missing_crd, 1, 1),
+    SCENARIO(a_policy_gets_room_again, 1, 1),
+    SCENARIO(a_service_gets_room_again, 1, 1),
+    SCENARIO(a_stalled_event_is_repeated, 1, 1),
+    SCENARIO(a_stalled_secret_is_repeated, 1, 1),
+    SCENARIO(a_stalled_untaint_ends, 1, 1),
+    SCENARIO(a_403_ends_with_the_need_to_write, 1, 1),
+    SCENARIO(chaos, 2, 2),
+    { NULL },
+};
