@@ -27,6 +27,27 @@ foreach name : ['malloc', 'calloc', 'realloc', 'aligned_alloc', 'free']
 endforeach
 live_memory_dep = declare_dependency(sources: 'live_memory.c', link_args: live_wraps)
 
+# These tests replace the calls that would reach the kernel or the DNS.
+real_names_wraps = '-Wl,--wrap=gs_resolve_start,--wrap=gs_resolve_cancel,--wrap=gs_file_read'
+setup_wraps = []
+foreach name : ['nft_claim', 'nft_commit', 'routes_check_free', 'routes_set', 'hosts_file_update']
+    setup_wraps += '-Wl,--wrap=' + name
+endforeach
+pod_table_wraps = []
+foreach name : [
+    'gs_channel_send',
+    'refused_change',
+    'refused_replace',
+    'sandbox_apply',
+    'sandbox_clean',
+    'sandbox_find_addresses',
+    'sandbox_is_in_use',
+    'sandbox_open',
+    'scan_run',
+]
+    pod_table_wraps += '-Wl,--wrap=' + name
+endforeach
+
 # A test is one line: test_NAME.c, and what it links.
 unit_tests = {
     'actions': [config_dep, model_dep, proxy_dep],
@@ -38,6 +59,9 @@ unit_tests = {
     'capacity': [config_dep, model_dep, proxy_dep, live_memory_dep],
     'capture': mesh_dep,
     'pods': mesh_dep,
+    'pod_table': [mesh_dep, declare_dependency(link_args: pod_table_wraps)],
+    'real_names': [mesh_dep, declare_dependency(link_args: real_names_wraps)],
+    'setup': [mesh_dep, declare_dependency(link_args: setup_wraps)],
     'refusals': mesh_dep,
     'catalog': [config_dep, model_dep],
     'cli': mesh_dep,
@@ -154,7 +178,9 @@ if not cmocka_dep.found()
 endif
 
 # These start threads, so CI runs them under TSan. no_threads.c fails any other test that does.
-threaded = ['frozen', 'gossip_uv', 'outlier', 'persist', 'rate', 'retry', 'ring', 'snapshot']
+threaded = [
+    'frozen', 'gossip_uv', 'outlier', 'persist', 'pod_table', 'rate', 'retry', 'ring', 'snapshot',
+]
 no_threads_lib = static_library('no_threads', 'no_threads.c')
 
 foreach name, dependencies : unit_tests
