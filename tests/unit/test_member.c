@@ -466,6 +466,23 @@ test_ids_with_the_same_prefix_are_rejected(void **state)
     cores_free(c);
 }
 
+/* Without the flag, version 0.2.0 sends packets in a format that this version cannot read. */
+static void
+test_the_record_has_the_flag_for_0_2_0(void **state)
+{
+    struct cores *c = cores_new(1);
+    struct gossip_record r;
+    struct wire_node n;
+
+    (void)state;
+    core_new(c, 0, 1);
+    assert_true(gossip_find(c->at[0].g, GOSSIP_OWNER, &c->at[0].id, GS_SLICE("node"), &r));
+    assert_int_equal(wire_read_node(r.value, &n), GS_E_OK);
+    assert_true(n.has_format_2);
+    assert_non_null(memmem(r.value.ptr, r.value.len, "\x04\x02", 2)); /* field 4 is 2 */
+    cores_free(c);
+}
+
 int
 main(void)
 {
@@ -486,6 +503,7 @@ main(void)
         cmocka_unit_test(test_invalid_claims_change_nothing),
         cmocka_unit_test(test_refutation_stays_in_bounds),
         cmocka_unit_test(test_ids_with_the_same_prefix_are_rejected),
+        cmocka_unit_test(test_the_record_has_the_flag_for_0_2_0),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

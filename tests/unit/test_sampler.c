@@ -1,4 +1,4 @@
-/* test_sampler.c - gossamer_requests_total does not fall when the counters of callers expire. */
+/* test_sampler.c - /metrics keeps the counts of expired callers, and of replaced processes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,6 +6,8 @@
 #include <stdio.h>
 
 #include <cmocka.h>
+
+#include <gossamer/base/alloc.h>
 
 #include "mesh/history/sampler.h"
 #include "proxy/state/local.h"
@@ -68,10 +70,44 @@ requests_of_expired_cells_still_count(void **state)
     stat_names_free(from.names);
 }
 
+/* After a reload, the old process still counts, and passes its tallies to the new one. */
+static void
+denied_retries_are_inherited(void **state)
+{
+    static struct proxy proxy;
+    struct sampler_source from = { stat_names_new(), &proxy };
+    struct history_key key = {
+        { [HISTORY_NAMESPACE] = GS_SLICE("default"), [HISTORY_SERVICE] = GS_SLICE("web") }
+    };
+    uint32_t id = stat_names_get(
+        from.names, &(struct stat_label){ .ns = GS_SLICE("default"), .service = GS_SLICE("web") });
+    struct inheritance names = { 0 };
+    struct stat_sum sum = { 0 };
+    struct tally t = { NULL };
+
+    (void)state;
+    stat_names_ref(from.names, id);
+    proxy.inherited = stat_table_new();
+    tally_put(&t, TALLY_REQUESTS, 5);
+    tally_put(&t, TALLY_RETRIES_DENIED, 3);
+    sampler_inherit(&from, &names, &key, &t);
+    stat_sum_add(&sum, stat_table_peek(proxy_stat_inherited(&proxy), id));
+    assert_int_equal(sum.requests, 5);
+    assert_int_equal(sum.retries_denied, 3);
+    gs_free(t.items);
+    stat_table_free(proxy.inherited);
+    sampler_inheritance_fini(&names);
+    stat_names_unref(from.names, id);
+    stat_names_free(from.names);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(requests_of_expired_cells_still_count) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(requests_of_expired_cells_still_count),
+        cmocka_unit_test(denied_retries_are_inherited),
+    };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
