@@ -220,8 +220,8 @@ count_request(struct server_conn *c)
     struct api_window *w = &api.windows[node][c->kind];
 
     api.requests[c->kind]++;
-    if (machines.now_ns >= w->since_ns + WINDOW_NS)
-        *w = (struct api_window){ machines.now_ns };
+    if (machines.now_ns >= w->since_ns + WINDOW_NS || w->starts != api.mesh->nodes[node].starts)
+        *w = (struct api_window){ machines.now_ns, api.mesh->nodes[node].starts };
     if (++w->requests > WINDOW_REQUESTS)
         mesh_fail(api.mesh, PATH_BUSY, "n%u sent %u requests for %s within 10 s", node, w->requests,
                   plural_of(c->kind));

@@ -48,6 +48,7 @@ struct api {
     uint32_t struck[API_FAULTS], gone_watches, gone_pages, bookmarks;
     struct api_window {
         uint64_t since_ns;
+        uint32_t starts; /* of the node; each process has its own backoff */
         uint32_t requests;
     } windows[API_NODES_MAX][API_KINDS];
 };

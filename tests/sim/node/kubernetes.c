@@ -164,7 +164,7 @@ changes_during_an_outage(struct mesh *m)
     apiserver_delete(RULES, "gone");
     compact();
     cluster_run(m, 30 * SECOND);
-    api.expiry_percent = 30;
+    api.expiry_percent = 100;
     apiserver_start();
     cluster_run(m, 15 * SECOND);
     api.expiry_percent = 0;
