@@ -12,9 +12,11 @@
 
 #define BATCH_MS 20
 #define TICK_MS 1000
-#define NAMESPACE_WAIT_MS 3000  /* between new watches, while a pod lacks its Namespace */
-#define FRESH_WAIT_MS 3000      /* for the lists, if there is a saved view */
-#define ROOM_MS 30000           /* between attempts for objects that had no room */
+#define NAMESPACE_WAIT_MS 3000 /* between new watches, while a pod lacks its Namespace */
+#define FRESH_WAIT_MS 3000     /* for the lists, if there is a saved view */
+#define ROOM_MS 30000          /* between attempts for objects that had no room */
+#define ROOM_MS_PER_NODE 250   /* limits the lists of all nodes together */
+#define ROOM_DOUBLINGS_MAX 6
 #define SAVED_OBJECTS_PER_S 500 /* a larger view is saved less often */
 
 static void
@@ -324,25 +326,44 @@ on_batch(struct gs_timer *t)
     kube_taint_run(k);
 }
 
-/* Other objects may have shrunk or left. The API sends no event for those that had no room. */
+/* A tenant can cause these lists on all nodes, so each one doubles the pause before the next. */
+static void
+list_again(struct kube *k, struct kube_source *s)
+{
+    uint64_t pause_ms = ROOM_MS + ROOM_MS_PER_NODE * k->view.kinds[KUBE_NODE].count;
+
+    if (kube_now_ms(k) > s->relist_ms + (pause_ms << ROOM_DOUBLINGS_MAX))
+        s->doublings = 0;
+    s->relist_ms = kube_now_ms(k) + (pause_ms << s->doublings);
+    s->doublings += s->doublings < ROOM_DOUBLINGS_MAX;
+    kube_watch_list_again(&s->watch);
+}
+
+/* Other objects may have shrunk or left. The API sends no event for those that had no room.
+ * A large Service takes milliseconds, so each tick tries only one. */
 static void
 use_free_room(struct kube *k)
 {
+    const struct view_range *services = &k->view.kinds[KUBE_SERVICE];
+
     if (!k->is_applied || k->node->duty != NODE_ACTIVE || kube_now_ms(k) < k->room_ms)
         return;
-    k->room_ms = kube_now_ms(k) + ROOM_MS;
-    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
-        if (view_has_room_again(&k->view, kind))
-            kube_watch_list_again(&k->sources[kind].watch);
-    }
-    for (size_t i = 0; i < k->view.kinds[KUBE_SERVICE].count; i++) {
-        const struct kube_object *o = k->view.kinds[KUBE_SERVICE].items[i];
+    while (k->room_next < services->count) {
+        const struct kube_object *o = services->items[k->room_next++];
         enum kube_excess excess = o->service.excess;
 
-        if (excess != KUBE_EXCESS_NONE)
-            put_service(k, o->ns, gs_slice_str(o->name));
+        if (excess == KUBE_EXCESS_NONE)
+            continue;
+        put_service(k, o->ns, gs_slice_str(o->name));
         if (o->service.excess != excess)
             k->pods_changed |= kube_reselect(&k->view, o);
+        return;
+    }
+    k->room_next = 0;
+    k->room_ms = kube_now_ms(k) + ROOM_MS;
+    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
+        if (kube_now_ms(k) >= k->sources[kind].relist_ms && view_has_room_again(&k->view, kind))
+            list_again(k, &k->sources[kind]);
     }
 }
 

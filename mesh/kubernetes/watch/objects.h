@@ -127,7 +127,7 @@ struct kube_object { /* the arena has everything, also the items of its vectors 
     struct gs_slice text;  /* the kept fields, as JSON */
     enum kube_kind kind;
     bool is_too_large; /* it exceeds a limit, so only its metadata is used */
-    size_t wanted_len; /* of its full text, if only its namespace lacks the room; otherwise 0 */
+    size_t wanted_len; /* the length of its full text if its namespace is full; else 0 */
     uint32_t epoch;    /* see struct kube_watch */
     union {            /* policy has only its text */
         struct kube_namespace namespace;

@@ -46,6 +46,8 @@ struct kube_source { /* the watch of one kind */
     struct kube_watch watch;
     struct kube *kube;
     bool follows_copies; /* the model has policy from gossip, because the watch was not current */
+    uint64_t relist_ms;  /* no list for objects without room before this time */
+    unsigned doublings;  /* of the pause between such lists */
 };
 
 #define KUBE_OTHER_KINDS_MAX 64
@@ -102,7 +104,8 @@ struct kube {
     bool pods_changed, subsets_changed, addresses_changed, zones_changed;
     struct gs_timer batch, tick;
     uint64_t pods_due_ms;     /* when a pod leaves the mesh; 0: none does */
-    uint64_t room_ms;         /* when to try the objects again that had no room */
+    uint64_t room_ms;         /* when to retry the objects that had no room */
+    size_t room_next;         /* the index of the next Service to retry */
     uint64_t save_ms;         /* when to save the view; 0: it has not changed */
     struct view_save *saving; /* NULL: no write is in progress */
     struct state_saver saver; /* for the current save */

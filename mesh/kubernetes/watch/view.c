@@ -90,8 +90,14 @@ has_room(const struct view *v, const struct kube_object *o)
 
     if (o->kind <= KUBE_NODE)
         return true;
-    for (size_t i = 0; i < near.count; i++)
-        bytes += strcmp(near.items[i]->name, o->name) != 0 ? near.items[i]->text.len : 0;
+    for (size_t i = 0; i < near.count; i++) {
+        const struct kube_object *other = near.items[i];
+
+        if (strcmp(other->name, o->name) != 0)
+            bytes += other->text.len;
+        else if (!other->is_too_large && o->text.len <= other->text.len)
+            return true; /* although shortened objects may have overfilled the namespace */
+    }
     return o->text.len <= OBJECT_LIMIT(o->kind) && bytes <= NAMESPACE_LIMIT(o->kind);
 }
 

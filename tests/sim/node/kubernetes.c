@@ -282,7 +282,6 @@ a_policy_gets_room_again(struct mesh *m)
         (void)snprintf(name, sizeof(name), "o%d", i);
         apiserver_put(RULES, name, "", body);
     }
-    gs_free(body);
     cluster_run(m, 35 * SECOND);
     expect(
         m,
@@ -292,6 +291,47 @@ a_policy_gets_room_again(struct mesh *m)
     cluster_run(m, 35 * SECOND);
     cluster_converge_within(m, 0);
     expect(m, api.lists[RULES] == 2);
+
+    for (int i = 0; i < 12; i++) { /* a tenant does that on purpose, for 8 minutes */
+        (void)snprintf(name, sizeof(name), "p%d", i);
+        apiserver_put(RULES, name, "", body);
+        (void)snprintf(name, sizeof(name), i == 0 ? "o8" : "p%d", i - 1);
+        apiserver_delete(RULES, name);
+        cluster_run(m, 40 * SECOND);
+    }
+    expect(m, api.lists[RULES] > 2 && api.lists[RULES] <= 6);
+    gs_free(body);
+    apiserver_fini();
+}
+
+/* The last object is shortened, and its rest still overfills the namespace. */
+static void
+a_new_list_keeps_what_has_room(struct mesh *m)
+{
+    size_t bytes = 250000;
+    char *body = gs_alloc(bytes + 32), name[8];
+    const struct view *v;
+
+    start(m, 0);
+    v = process_view(m->nodes[0].process);
+    for (int i = 0; i < 10; i++) {
+        size_t used = 0, len = bytes;
+
+        for (size_t k = 0; k < v->kinds[RULES].count; k++)
+            used += v->kinds[RULES].items[k]->text.len;
+        if (i == 8) /* it leaves about 30 bytes of 2 MiB */
+            len = (2u << 20) - used - (v->kinds[RULES].items[0]->text.len - bytes) - 30;
+        (void)snprintf(body, bytes + 32, "\"spec\":{\"text\":\"%0*d\"}", (int)len, 0);
+        (void)snprintf(name, sizeof(name), "o%d", i);
+        apiserver_put(RULES, name, "", body);
+        cluster_run(m, SECOND);
+    }
+    gs_free(body);
+    kube_watch_list_again(watch_of(m, RULES));
+    cluster_run(m, 2 * SECOND);
+    expect(m, api.lists[RULES] == 2 && v->kinds[RULES].count == 10);
+    for (size_t k = 0; k < 10; k++)
+        expect(m, v->kinds[RULES].items[k]->is_too_large == (k == 9));
     apiserver_fini();
 }
 
@@ -462,6 +502,7 @@ const struct scenario_of_path kubernetes_scenarios[] = {
     SCENARIO(a_crd_comes_and_goes, 1, 1),
     SCENARIO(only_a_response_confirms_a_missing_crd, 1, 1),
     SCENARIO(a_policy_gets_room_again, 1, 1),
+    SCENARIO(a_new_list_keeps_what_has_room, 1, 1),
     SCENARIO(a_service_gets_room_again, 1, 1),
     SCENARIO(a_stalled_event_is_repeated, 1, 1),
     SCENARIO(a_stalled_secret_is_repeated, 1, 1),
