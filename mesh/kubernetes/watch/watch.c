@@ -41,8 +41,9 @@ request(struct kube_watch *w)
 
     w->is_watching = w->resource_version[0];
     w->epoch += !w->is_watching && !w->next_page;
+    w->sent_ms = loop_of(w)->now_ms;
     if (w->is_watching || w->version == 0)
-        w->started_ms = loop_of(w)->now_ms;
+        w->started_ms = w->sent_ms;
     gs_buf_init(&url, HEAD_LINE_MAX);
     if (w->is_watching)
         (void)gs_buf_printf(&url, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%u",
@@ -246,10 +247,11 @@ bool
 kube_watch_confirm(struct kube_watch *w, uint64_t since_ms)
 {
     bool is_open = w->is_watching && w->request.is_active && w->request.status == 200;
+    uint64_t tried_ms = w->failing_ms != 0 ? w->sent_ms : w->started_ms;
 
     if (is_open && w->started_ms <= since_ms)
         renew(w);
-    else if (!w->request.is_active && w->started_ms <= since_ms && w->request.retry_after_ms == 0)
+    else if (!w->request.is_active && tried_ms <= since_ms && w->request.retry_after_ms == 0)
         gs_loop_arm(loop_of(w), &w->timer, LOOP_TICK_MS);
     return w->failing_ms == 0 && w->started_ms > since_ms &&
            (w->is_missing ? !w->request.is_active

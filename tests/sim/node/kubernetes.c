@@ -268,6 +268,28 @@ only_a_response_confirms_a_missing_crd(struct mesh *m)
     apiserver_fini();
 }
 
+/* The oracle for busy loops judges it. */
+static void
+a_failing_list_of_an_old_version_backs_off(struct mesh *m)
+{
+    uint64_t since_ms;
+
+    apiserver_init(m);
+    apiserver_serve(RULES, "v1beta1");
+    cluster_start(m, "");
+    cluster_converge_within(m, 20 * SECOND);
+    cluster_run(m, SECOND);
+    since_ms = m->nodes[0].loop->now_ms;
+    api.faults[RULES] = API_BROKEN;
+    kube_watch_list_again(watch_of(m, RULES));
+    for (int i = 0; i < 200; i++) {
+        cluster_run(m, 30 * MS);
+        expect(m, !kube_watch_confirm(watch_of(m, RULES), since_ms));
+    }
+    expect(m, api.struck[API_BROKEN] > 1);
+    apiserver_fini();
+}
+
 /* ---- limits ---- */
 
 static void
@@ -501,6 +523,7 @@ const struct scenario_of_path kubernetes_scenarios[] = {
     SCENARIO(a_bookmark_saves_a_list, 1, 1),
     SCENARIO(a_crd_comes_and_goes, 1, 1),
     SCENARIO(only_a_response_confirms_a_missing_crd, 1, 1),
+    SCENARIO(a_failing_list_of_an_old_version_backs_off, 1, 1),
     SCENARIO(a_policy_gets_room_again, 1, 1),
     SCENARIO(a_new_list_keeps_what_has_room, 1, 1),
     SCENARIO(a_service_gets_room_again, 1, 1),
