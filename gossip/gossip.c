@@ -574,6 +574,16 @@ gossip_put(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gos
     return records_put(&g->records, now_ms, wall_ms, ops, n, results, why);
 }
 
+gs_err
+gossip_check_room(struct gossip *g, const struct gossip_op *ops, size_t n, struct gs_why *why)
+{
+    struct quota_use before = g->quota;
+    gs_err e = quota_check_put(g, ops, n, why);
+
+    g->quota = before;
+    return e;
+}
+
 bool
 gossip_find(const struct gossip *g, enum gossip_class class, const struct gs_id *owner,
             struct gs_slice key, struct gossip_record *out)

@@ -237,7 +237,7 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
 
 /* ---- writing ---- */
 
-struct writing { /* one transaction; a final decision follows in a second one */
+struct writing { /* one transaction; a decision in the last op is written separately */
     struct gossip_call call;
     struct gs_arena arena;
     struct gossip_op ops[ORPHANS_MAX];
@@ -252,8 +252,10 @@ run_writing(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_
     const struct gossip_op *last = &w->ops[w->count - 1];
     bool is_apart = w->count > 1 && last->kind == POLICY_ROLLOUT_DECISION && !last->remove;
     struct gs_why why;
-    gs_err e = gossip_put(g, now_ms, wall_ms, w->ops, w->count - is_apart, results, &why);
+    gs_err e = is_apart ? gossip_check_room(g, w->ops, w->count, &why) : GS_E_OK;
 
+    if (e == GS_E_OK)
+        e = gossip_put(g, now_ms, wall_ms, w->ops, w->count - is_apart, results, &why);
     if (e == GS_E_OK && is_apart)
         e = gossip_put(g, now_ms, wall_ms, last, 1, results, &why);
     if (e == GS_E_LIMIT)

@@ -177,6 +177,29 @@ forged_sender(void **state)
     cores_free(c);
 }
 
+/* Given  a full store
+ * Then   a test for room costs no quota, and fails when a write would */
+static void
+a_test_for_room(void **state)
+{
+    struct cores *c = cores_with_intruder(2);
+    struct gossip_op op = { .kind = CORES_KIND, .key = GS_SLICE("new"), .value = GS_SLICE("x") };
+    char key[16];
+    unsigned written = 0;
+
+    (void)state;
+    cores_run(c, 2000);
+    flood(c, false);
+    for (unsigned i = 0; i < WRITER_RECORDS_MAX; i++)
+        assert_int_equal(gossip_check_room(c->at[0].g, &op, 1, NULL), GS_E_OK);
+    while (gossip_check_room(c->at[0].g, &op, 1, NULL) == GS_E_OK) {
+        (void)snprintf(key, sizeof(key), "own%u", written++);
+        (void)core_put(c, 0, key, GS_SLICE("x"), false); /* it asserts success */
+    }
+    assert_int_equal(written, WRITER_RECORDS_MAX / 2);
+    cores_free(c);
+}
+
 /* Given  an honest node that passes on lies in its own name to a full store
  * Then   deletions cost it no quota, and objects only for a while */
 static void
@@ -385,8 +408,8 @@ main(void)
         cmocka_unit_test(forged_services),    cmocka_unit_test(forged_sequence),
         cmocka_unit_test(forged_clone),       cmocka_unit_test(clone_behind_a_firewall),
         cmocka_unit_test(places_for_streams), cmocka_unit_test(a_new_key),
-        cmocka_unit_test(relayed_lies),       cmocka_unit_test(forged_sender),
-        cmocka_unit_test(invented_deletions),
+        cmocka_unit_test(a_test_for_room),    cmocka_unit_test(relayed_lies),
+        cmocka_unit_test(forged_sender),      cmocka_unit_test(invented_deletions),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

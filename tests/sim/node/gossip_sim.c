@@ -359,14 +359,25 @@ gossip_sim_core(struct gossip_loop *l)
 uint16_t gossip_sim_refused_kind;
 
 __typeof__(gossip_put) __real_gossip_put, __wrap_gossip_put;
+__typeof__(gossip_check_room) __wrap_gossip_check_room;
+
+gs_err
+__wrap_gossip_check_room(struct gossip *g, const struct gossip_op *ops, size_t n,
+                         struct gs_why *why)
+{
+    (void)g;
+    for (size_t i = 0; i < n; i++) {
+        if (ops[i].kind == gossip_sim_refused_kind)
+            return gs_refuse(why, GS_E_LIMIT, "the record store is full");
+    }
+    return GS_E_OK;
+}
 
 gs_err
 __wrap_gossip_put(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gossip_op *ops,
                   size_t n, struct gossip_put_result *results, struct gs_why *why)
 {
-    for (size_t i = 0; i < n; i++) {
-        if (ops[i].kind == gossip_sim_refused_kind)
-            return gs_refuse(why, GS_E_LIMIT, "the record store is full");
-    }
-    return __real_gossip_put(g, now_ms, wall_ms, ops, n, results, why);
+    gs_err e = __wrap_gossip_check_room(g, ops, n, why);
+
+    return e != GS_E_OK ? e : __real_gossip_put(g, now_ms, wall_ms, ops, n, results, why);
 }

@@ -39,7 +39,7 @@ node_lib = static_library('node',
     dependencies: [mesh_portable_dep, path_dep])
 node_dep = declare_dependency(
     link_with: [node_lib, path_lib, machines_lib],
-    link_args: '-Wl,--wrap=gossip_put', # see gossip_sim_refused_kind
+    link_args: '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
     dependencies: [mesh_portable_dep, path_dep])
 
 # sim_node_bites.c stands between these and their callers in other files of the product.

@@ -318,16 +318,17 @@ only_its_own_namespace(struct mesh *m)
                                   "spec: { host: tools.default, to: v2 }\n") == 422);
 }
 
-/* It never promotes for lack of data. The counts survive the deciding node, and a take-over. */
-/* The store has room for a decision, but not for the route. */
+/* The store has room for the route or for the decision, but not for both. */
 static void
-a_promotion_waits_for_its_route(struct mesh *m)
+a_promotion_waits_for_room(struct mesh *m)
 {
     start_rollout(m, ROLLOUT("tools", ""));
     gossip_sim_refused_kind = POLICY_VIRTUAL_SERVICE;
     start_traffic(m, ALL);
     mesh_run(m, 45 * SECOND);
     stop_traffic(m);
+    gossip_sim_refused_kind = POLICY_ROLLOUT_DECISION;
+    mesh_run(m, 3 * SECOND);
     expect(m, are_all(m, ALL, "running"));
     gossip_sim_refused_kind = 0;
     mesh_run(m, 3 * SECOND);
@@ -335,6 +336,7 @@ a_promotion_waits_for_its_route(struct mesh *m)
     expect_version(m, 2);
 }
 
+/* It never promotes for lack of data. The counts survive the deciding node, and a take-over. */
 static void
 the_decider_dies(struct mesh *m)
 {
@@ -677,7 +679,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.other_rules_take_part", other_rules_take_part, FIVE },
     { "rollout.only_its_own_namespace", only_its_own_namespace, FIVE },
-    { "rollout.a_promotion_waits_for_its_route", a_promotion_waits_for_its_route, FIVE },
+    { "rollout.a_promotion_waits_for_room", a_promotion_waits_for_room, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
     { "rollout.the_only_canary_is_killed", the_only_canary_is_killed, FIVE },
