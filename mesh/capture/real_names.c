@@ -280,9 +280,11 @@ on_round(struct gs_timer *t)
 {
     struct real_names *r = GS_CONTAINER(t, struct real_names, round);
     uint64_t next = r->pass == PASS_DONE || r->next == 0 ? 0 : r->next - 1;
+    bool repeats = r->pass == PASS_REPEATS;
 
     real_names_start(r);
     r->next = next;
+    r->pass = repeats ? PASS_REPEATS : PASS_RUNS;
 }
 
 void

@@ -138,6 +138,22 @@ a_failed_probe_is_repeated_within_the_round(void **state)
 }
 
 static void
+a_new_round_still_repeats_the_passed_names(void **state)
+{
+    (void)state;
+    verdict(0)->name = "db";
+    w.is_down = true;
+    respond(UINT32_MAX);
+    fire(&w.real.round);
+    respond(NAMES); /* half of the names */
+    w.is_down = false;
+    w.real.pass = PASS_REPEATS; /* as after a probe that has succeeded */
+    fire(&w.real.round);
+    respond(UINT32_MAX);
+    assert_int_equal(verdict(0)->state, NAME_REAL);
+}
+
+static void
 slow_rounds_reach_the_last_name(void **state)
 {
     (void)state;
@@ -185,6 +201,8 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_failed_probe_is_repeated_within_the_round, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_new_round_still_repeats_the_passed_names, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(slow_rounds_reach_the_last_name, setup, teardown),
         cmocka_unit_test_setup_teardown(a_new_name_comes_first, setup, teardown),

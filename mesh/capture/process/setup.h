@@ -50,7 +50,7 @@ void setup_set_refused(struct setup *s, struct gs_slice message);
 void setup_prepare_listener(struct setup *s, int fd);
 /* True: call it again in a second, because something has failed or instances are guarded. */
 bool setup_apply(struct setup *s);
-/* The pause after a call of setup_apply() that took so long. */
+/* Returns the pause after a setup_apply() that took took_ms. */
 uint64_t setup_pause_ms(uint64_t took_ms);
 bool setup_is_capturing(const struct setup *s);
 /* Removes the names and the route. False: something is left, which was logged. */
