@@ -60,7 +60,8 @@ def findings(node):
     p = subprocess.run([BIN, "check", "-o", "json", "--timeout", "60s", "--socket", node.socket],
                        capture_output=True, env=environment())
     return {x["name"]: x["message"] for x in json.loads(p.stdout)["check"]
-            if x["result"] != "ok" and (x["group"] == "capture" or x["name"] == "guard")}
+            if x["result"] != "ok" and x["name"] != "podman"  # it depends on this machine's packages
+            and (x["group"] == "capture" or x["name"] == "guard")}
 
 
 class Capture:

@@ -430,7 +430,14 @@ def test_the_temporary_file_causes_no_new_attempt(machine):
     process = machine.run()
     assert "cni" not in machine.findings()
     os.link(machine.conf / "10-pods.conflist", machine.folder / "link")
-    (machine.folder / "link").write_text(LIST)
+
+    def is_edited():  # the events of the parent's own installation may cause one more attempt
+        (machine.folder / "link").unlink()
+        os.link(machine.conf / "10-pods.conflist", machine.folder / "link")
+        (machine.folder / "link").write_text(LIST)
+        return all(machine.ready(process).returncode == 0 and not machine.has_entry() for _ in range(10))
+
+    wait_for("an edit that lasts", is_edited)
     (machine.conf / ".gossamer.tmp").touch()
     for _ in range(10):
         assert machine.ready(process).returncode == 0 and not machine.has_entry()

@@ -26,7 +26,7 @@ enum api_fault {
     API_FORBIDDEN,
     API_TOO_MANY, /* with Retry-After */
     API_BROKEN,   /* 500 */
-    API_HANGS,    /* before the head */
+    API_HANGS,    /* before the response headers */
     API_STALLS,   /* in the body */
     API_CUTS,     /* a reset in the body */
     API_ENDS,     /* a watch ends at once, and a list ends inside an object */
