@@ -1,5 +1,6 @@
 # Suites: unit (cmocka), sim, net (pytest against the real binary), fuzz (corpus replay), lint.
-# Parts of them: threads (unit tests that start some), oracles (tests of the simulators themselves).
+# Parts of them: threads (unit tests that start some), oracles (tests of the simulators and of lint
+# themselves, which `./run test` runs only if it is asked to, and CI always).
 # A test that cannot run here exits 77, which is a skip. tests/summary.py counts the cases inside.
 python = find_program('/usr/bin/python3', 'python3') # the one python3-pytest is installed for
 
@@ -16,8 +17,8 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity', 'providers',
                   'output', 'routing', 'tcp', 'servers', 'dashboard'],
-    'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
-                  'instances', 'observing', 'takeover', 'tracing'],
+    'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances'],
+    'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing'],
     'net_capture': ['capture', 'networks'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes', 'rollouts'],
@@ -60,7 +61,8 @@ foreach name, arguments : {
     'cycles-self-test': [files('cycles.py'), '--self-test'],
     'summary-self-test': [files('summary.py'), '--self-test'],
 }
-    test(name, python, args: ['-B', arguments], suite: 'lint', timeout: 120)
+    test(name, python, args: ['-B', arguments], timeout: 120,
+        suite: name == 'tidy-self-test' ? ['lint', 'oracles'] : 'lint')
 endforeach
 test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],
     depends: gossamer, suite: 'lint', timeout: 120)

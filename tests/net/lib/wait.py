@@ -15,14 +15,16 @@ DEADLINE_S = 60
 
 
 def wait_for(what, condition, pause_s=0.01):
-    """Poll until condition() returns something true, and return that."""
-    end = time.monotonic() + DEADLINE_S
+    """Poll until condition() returns something true, and return that. A long wait polls less often,
+    because a poll may start a process, and other tests need the processor."""
+    start = time.monotonic()
     while True:
         value = condition()
         if value:
             return value
-        assert time.monotonic() < end, f"still waiting for: {what}"
-        time.sleep(pause_s)
+        waited_s = time.monotonic() - start
+        assert waited_s < DEADLINE_S, f"still waiting for: {what}"
+        time.sleep(max(pause_s, min(waited_s / 10, 0.1)))
 
 
 def environment(**more):
