@@ -555,7 +555,7 @@ chunk_ext_byte(struct h1_guard *g, char c, struct gs_why *why)
         g->state = G_CHUNK_LF;
         return REASON_NONE;
     }
-    if ((c < 0x20 && c >= 0 && c != '\t') || c == 0x7f)
+    if (((unsigned char)c < 0x20 && c != '\t') || c == 0x7f)
         return reject_chunk(g, why, "control character in a chunk extension");
     if (++g->ext_bytes > CHUNK_EXT_BYTES_MAX)
         return reject_chunk(g, why, "chunk extensions are too long");
