@@ -16,7 +16,7 @@ static struct {
     enum cli_format format;
     uint32_t nodes, seed;
     bool automatic, json;
-} given = { .nodes = 5, .seed = SEED_NONE };
+} given = { .tour.dashboard = { 4, 0, { 127, 0, 0, 1 } }, .nodes = 5, .seed = SEED_NONE };
 
 static const struct cli_option options[] = {
     { 0, "auto", CLI_SWITCH, &given.automatic, NULL, "stop the mesh after the last step" },
@@ -24,6 +24,8 @@ static const struct cli_option options[] = {
     { 0, "no-tour", CLI_SWITCH, &given.tour.skip, NULL, "only run the mesh and its clients" },
     { 0, "nodes", CLI_VALUE, &given.nodes, "N", "number of nodes, 3 to 9 (5)",
       CLI_NUMBER(CLUSTER_NODES_MIN, CLUSTER_NODES_MAX) },
+    { 0, "dashboard", CLI_VALUE, &given.tour.dashboard, "ADDRESS",
+      "address of the dashboard (127.0.0.1, a free port)", CLI_ADDRESS(0) },
     { 0, "seed", CLI_VALUE, &given.seed, "N", "chooses the node that is killed",
       CLI_NUMBER(0, SEED_NONE - 1) },
     { 0, "json", CLI_SWITCH, &given.json, NULL, "the same as --auto -o json" },

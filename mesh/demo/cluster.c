@@ -262,9 +262,11 @@ cluster_start_process(struct cluster *c, struct cluster_process *p, struct gs_wh
     struct cluster_path config = cluster_path(c, "n%u.yaml", p->node), log = log_of(c, p);
     const char *argv[WORDS_MAX] = { "gossamer", "run", "--allow-faults", "-c", config.text };
     struct cluster_path socket = cluster_socket(c, 1);
-    const char *dashboard[] = { "gossamer", "dashboard", "--socket", socket.text, NULL };
+    char line[LINE_BYTES], text[GS_ADDR_TEXT];
+    const char *listen = gs_addr_text(&c->dashboard_listen, text);
+    const char *dashboard[] = { "gossamer", "dashboard", "--socket", socket.text,
+                                "--listen", listen,      NULL };
     pid_t parent = getpid();
-    char line[LINE_BYTES];
 
     GS_ASSERT(p->pid == 0);
     if (p->app)

@@ -42,8 +42,9 @@ struct cluster {
     unsigned nodes, count; /* processes[0] is node 1; the services follow the nodes */
     struct cluster_process processes[CLUSTER_NODES_MAX * (1 + CLUSTER_APPS)];
     struct cluster_process dashboard; /* its `node` is 0 */
-    char url[160];                    /* of the dashboard */
-    bool v2_fails;                    /* for tests: promises that cannot be kept */
+    struct gs_addr dashboard_listen;
+    char url[160]; /* of the dashboard */
+    bool v2_fails; /* for tests: promises that cannot be kept */
 };
 
 struct cluster_path {

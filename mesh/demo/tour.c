@@ -1,6 +1,7 @@
 /* tour.c - runs the steps, and prints what happened. */
 #include "mesh/demo/tour.h"
 
+#include <limits.h>
 #include <stdarg.h>
 #include <time.h>
 #include <unistd.h>
@@ -162,31 +163,50 @@ run_step(struct tour *t, const struct step *s)
         report_print(r);
 }
 
+/* Our image has no shell, so commands must come from outside the container. Both engines set the
+ * host name to the container's ID. */
+static void
+print_second_terminal(const struct tour *t)
+{
+    char program[4096] = "", host[HOST_NAME_MAX + 1] = "";
+    const char *dir = t->cluster.dir;
+
+    if (access("/bin/sh", F_OK) != 0 && gethostname(host, sizeof(host) - 1) == 0) {
+        tour_print(t, "  $ alias gossamer='%s exec -w %s -e GOSSAMER_SOCKET=n1.sock %s gossamer'\n",
+                   access("/run/.containerenv", F_OK) == 0 ? "podman" : "docker", dir, host);
+        return;
+    }
+    if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0 && strrchr(program, '/'))
+        *strrchr(program, '/') = '\0';
+    tour_print(t, "  $ cd %s\n  $ export GOSSAMER_SOCKET=$PWD/n1.sock PATH=%s:$PATH\n", dir,
+               program);
+}
+
 static void
 start(struct tour *t)
 {
     const struct cluster *c = &t->cluster;
     gs_err e = cluster_start(&t->cluster, &t->why);
     struct gs_addr outbound = addresses_get(&c->addresses, 1, PORT_OUTBOUND);
-    char program[4096] = "";
+    char text[GS_ADDR_TEXT];
 
     if (e != GS_E_OK) {
         tour_fail(t, e);
         return;
     }
     load_init(&t->load, &outbound);
-    if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0 && strrchr(program, '/'))
-        *strrchr(program, '/') = '\0';
+    if (!gs_addr_is_loopback(&c->dashboard_listen))
+        (void)fprintf(stderr, "gossamer: warning: the dashboard listens on %s without encryption\n",
+                      gs_addr_text(&c->dashboard_listen, text));
     tour_print(
         t,
         "%s\n\n"
         "Open that address to watch the demo in the dashboard.\n\n"
         "%u nodes run on this machine, n1 to n%u. Clients ask a triage agent, which asks a\n"
         "specialist. The specialist uses a gRPC search tool, a TCP store and a language model\n"
-        "with two providers. To try the commands below, begin in a second terminal with:\n"
-        "  $ cd %s\n"
-        "  $ export GOSSAMER_SOCKET=$PWD/n1.sock PATH=%s:$PATH\n",
-        c->url, c->nodes, c->nodes, c->dir, program);
+        "with two providers. To try the commands below, begin in a second terminal with:\n",
+        c->url, c->nodes, c->nodes);
+    print_second_terminal(t);
 }
 
 /* Until Ctrl-C, with requests. Processes may end: the user is free to kill them. */
@@ -269,6 +289,7 @@ tour_run(const struct tour_options *o)
     struct gs_why why = { "" };
     gs_err e;
 
+    t.cluster.dashboard_listen = o->dashboard;
     clear_environment();
     block_signals(&t.signals);
     start(&t);

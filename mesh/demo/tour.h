@@ -9,6 +9,7 @@
 #define TOUR_STEPS 12
 
 struct tour_options {
+    struct gs_addr dashboard; /* where it listens */
     unsigned nodes;
     uint32_t seed;   /* chooses the node that is killed */
     bool stay;       /* keep the mesh running until Ctrl-C */
