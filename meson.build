@@ -108,13 +108,17 @@ if is_variable('mesh_dep')
             override_options: ['b_sanitize=none', 'b_coverage=false'])
     endif
 
-    if not meson.is_cross_build() # the program has to run here
+    if meson.can_run_host_binaries()
+        emulator = []
+        if meson.is_cross_build() and find_program('exe_wrapper', required: false).found()
+            emulator = find_program('exe_wrapper') # from the cross file
+        endif
         datadir = get_option('datadir')
         mandir = get_option('mandir')
         custom_target('reference',
             output: ['gossamer.1', 'gossamer.yaml.5', 'gossamer.bash', '_gossamer', 'gossamer.fish'],
             command: [find_program('python3'), files('mesh/cli/reference.py'),
-                      gossamer, meson.project_version(), meson.current_build_dir()],
+                      gossamer, meson.project_version(), meson.current_build_dir(), emulator],
             depends: gossamer_cni, # so `./run build` leaves it too
             install: true,
             install_dir: [

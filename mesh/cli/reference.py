@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""reference.py PROGRAM VERSION FOLDER - writes the manual pages and the shell completions of gossamer.
+"""reference.py PROGRAM VERSION FOLDER [EMULATOR] - writes the manual pages and the shell completions.
 
 Everything comes from `gossamer --help` and the help of each command, so from the tables that parse
 the options. The build runs this."""
@@ -9,11 +9,12 @@ import subprocess
 import sys
 
 program, version, folder = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3])
+emulator = sys.argv[4:]  # of a cross build
 
 
 def help_of(*words):
-    return subprocess.run([program, *words, "--help"], check=True, capture_output=True,
-                          text=True).stdout
+    return subprocess.run([*emulator, program, *words, "--help"], check=True,
+                          capture_output=True, text=True).stdout
 
 
 class Command:

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""image.py NAME:TAG SOURCE[=PATH]... [-- COMMAND...] >IMAGE.tar
+"""image.py [--arch=ARCH] NAME:TAG SOURCE[=PATH]... [-- COMMAND...] >IMAGE.tar
 
 Makes a container image from files and folders of this machine, without a container engine. A program
 that is named as a SOURCE brings its shared libraries. The format is that of `docker save`.
-The same files give the same bytes.
+The same files give the same bytes. With --arch=arm64 on another machine, it needs qemu-user.
 """
 import hashlib
 import io
@@ -16,12 +16,16 @@ import sys
 import tarfile
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+NATIVE = ARCHITECTURES.get(os.uname().machine, os.uname().machine)
+FOREIGN_LDD = {"arm64": ["qemu-aarch64", "/lib/ld-linux-aarch64.so.1", "--list"]}
 
 
-def libraries(path):
+def libraries(path, arch):
     if not os.path.isfile(path) or not os.access(path, os.X_OK):
         return []
-    return re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", path], capture_output=True, text=True).stdout)
+    ldd = ["ldd"] if arch == NATIVE else FOREIGN_LDD[arch]
+    listing = subprocess.run([*ldd, os.path.abspath(path)], capture_output=True, text=True).stdout
+    return re.findall(r"(/\S+) \(0x", listing)
 
 
 def normalize(entry):
@@ -31,28 +35,29 @@ def normalize(entry):
     return entry
 
 
-def make_layer(sources):
+def make_layer(sources, arch):
     files = {}
     for source, _, path in (text.partition("=") for text in sources):
         files[path or source] = source
-        files.update((library, library) for library in libraries(source))
+        files.update((library, library) for library in libraries(source, arch))
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode="w") as tar:
-        for folder in sorted({str(p) for path in files for p in pathlib.PurePath(path.strip("/")).parents} - {"."}):
+        folders = {str(p) for path in files for p in pathlib.PurePath(path.strip("/")).parents}
+        for folder in sorted(folders - {"."} | {"tmp"}):
             entry = tarfile.TarInfo(folder)
             entry.type = tarfile.DIRTYPE
-            tar.addfile(normalize(entry))
+            entry.mode = 0o1777 if folder == "tmp" else 0o755
+            tar.addfile(entry)
         for path, source in sorted(files.items()):
             tar.add(os.path.realpath(source), path.strip("/") or ".", filter=normalize)
     return data.getvalue()
 
 
-def write_image(name, layer, command, out):
+def write_image(name, arch, layer, command, out):
     digest = hashlib.sha256(layer).hexdigest()
-    machine = os.uname().machine
     config = json.dumps({
         "os": "linux",
-        "architecture": ARCHITECTURES.get(machine, machine),
+        "architecture": arch,
         "config": {"Entrypoint": command, "Env": ["PATH=/usr/sbin:/usr/bin:/bin"]},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
     }).encode()
@@ -67,10 +72,11 @@ def write_image(name, layer, command, out):
 
 
 def main(args):
+    arch = args.pop(0).removeprefix("--arch=") if args and args[0].startswith("--arch=") else NATIVE
     if len(args) < 2 or sys.stdout.isatty():
         sys.exit(__doc__)
     end = args.index("--") if "--" in args else len(args)
-    write_image(args[0], make_layer(args[1:end]), args[end + 1:], sys.stdout.buffer)
+    write_image(args[0], arch, make_layer(args[1:end], arch), args[end + 1:], sys.stdout.buffer)
 
 
 if __name__ == "__main__":
