@@ -1,5 +1,6 @@
 """What the documentation shows works: examples as they are written, the README, the demo."""
 import contextlib
+import io
 import json
 import os
 import pathlib
@@ -8,6 +9,9 @@ import shutil
 import signal
 import subprocess
 import sys
+import tarfile
+import urllib.error
+import urllib.request
 
 import pytest
 
@@ -192,6 +196,29 @@ def test_guides_link_to_files_that_exist():
         assert f"`{folder.name}/`" in (EXAMPLES / "README.md").read_text()
 
 
+# ---- other machines ----
+
+
+@pytest.mark.parametrize("command", ["demo", "test", "dist", "deb", "image"])
+def test_without_apt_run_prints_the_container_commands_of_the_guides(command, tmp_path):
+    for tool in ("cat", "dirname"):
+        (tmp_path / tool).symlink_to(shutil.which(tool))
+    p = subprocess.run([ROOT / "run", command], env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+    printed = re.findall(r"^  (docker .*)", p.stderr, re.M)
+    assert p.returncode == 77 and len(printed) == 2, p.stderr
+    for guide in (ROOT / "README.md", EXAMPLES / "container" / "README.md"):
+        assert re.findall(r"^    (docker (?:build|run) .*)", guide.read_text(), re.M) == printed
+
+
+def test_an_image_has_its_architecture_and_a_tmp_for_all_users():
+    data = subprocess.check_output([ROOT / "mesh/install/image.py", "--arch=arm64", "a:1", f"{ROOT}/LICENSE=/LICENSE"])
+    with tarfile.open(fileobj=io.BytesIO(data)) as image:
+        manifest, = json.load(image.extractfile("manifest.json"))
+        assert json.load(image.extractfile(manifest["Config"]))["architecture"] == "arm64"
+        with tarfile.open(fileobj=image.extractfile(manifest["Layers"][0])) as layer:
+            assert layer.getmember("tmp").mode == 0o1777
+
+
 # ---- the demo ----
 
 
@@ -258,6 +285,23 @@ def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
         for command in ("check", "events", "why", "compare specialist"):
             lines = on_terminal(*command.split(), "--socket", socket).splitlines()
             assert lines and all(len(line) <= 100 for line in lines), lines
+    finally:
+        p.terminate()
+        p.communicate()
+    assert p.returncode == 0
+
+
+def test_the_demo_serves_its_dashboard_at_the_given_address(demo):
+    host = new_address()
+    p = demo("--no-tour", "--json", "--nodes", "3", "--dashboard", f"{host}:4192")
+    try:
+        page, token = json.loads(p.stdout.readline())["dashboard"].split("#token=")
+        assert page == f"http://{host}:4192/"
+        get = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+        members = page + "api/v1/members"
+        get(urllib.request.Request(members, headers={"Authorization": f"Bearer {token}"})).close()
+        with pytest.raises(urllib.error.HTTPError, match="401"):
+            get(members)
     finally:
         p.terminate()
         p.communicate()

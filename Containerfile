@@ -1,0 +1,18 @@
+# Builds the image of `./run image` on any system that has docker or podman:
+#
+#     docker build -t gossamer:dev -f Containerfile .
+#
+# examples/container/README.md shows how to run the demo in it. BASE must be a Debian 12.
+ARG BASE=debian:12
+
+FROM ${BASE} AS build
+WORKDIR /src
+COPY . .
+# The archive has one layer, which becomes the root directory of the next stage.
+RUN ./run image && mkdir /archive /image && \
+    tar -xf build-dist/gossamer-image.tar -C /archive && tar -xpf /archive/*.tar -C /image
+
+FROM scratch
+COPY --from=build /image/ /
+ENV PATH=/usr/sbin:/usr/bin:/bin
+ENTRYPOINT ["gossamer"]
