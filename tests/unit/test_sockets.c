@@ -1,5 +1,6 @@
 /* test_sockets.c - the budget of a loop counts what the kernel and OpenSSL hold for its streams. */
 #include <errno.h>
+#include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <setjmp.h>
@@ -464,6 +465,19 @@ openssl_is_counted(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* qemu-user cuts the value of a socket option to one int, unless it knows the option. */
+static bool
+is_meminfo_cut(void)
+{
+    uint32_t info[SK_MEMINFO_VARS];
+    socklen_t len = sizeof(info);
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    bool cut = getsockopt(fd, SOL_SOCKET, SO_MEMINFO, info, &len) == 0 && len == sizeof(int);
+
+    (void)close(fd);
+    return cut;
+}
+
 int
 main(void)
 {
@@ -485,6 +499,10 @@ main(void)
         TEST(openssl_is_counted),
     };
 
+    if (is_meminfo_cut()) {
+        print_message("SKIPPED the emulator does not report the memory of a socket\n");
+        return 77;
+    }
     tls_count_memory();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
