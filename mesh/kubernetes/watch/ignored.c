@@ -180,12 +180,6 @@ on_listed(struct kube_watch *w)
     kind->has_more = kind->has_more && kind->objects.count == KUBE_IGNORED_MAX;
 }
 
-static void
-on_failed(struct kube_watch *w)
-{
-    (void)w; /* check reads its state */
-}
-
 static bool
 is_empty(struct kube_watch *w)
 {
@@ -195,7 +189,7 @@ is_empty(struct kube_watch *w)
 static void
 start_watch(struct kube_other *kind)
 {
-    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, on_failed,
+    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, NULL,
                                                      is_empty };
 
     kind->watch = (struct kube_watch){

@@ -88,12 +88,6 @@ on_listed(struct kube_watch *w)
 }
 
 static void
-on_failed(struct kube_watch *w)
-{
-    (void)w; /* it is logged, and `check` reads it from the watch */
-}
-
-static void
 on_updated(struct kube_request *r)
 {
     if (!r->error.text[0])
@@ -139,7 +133,7 @@ kube_secret_follow(struct kube_secret *s, struct identity *i)
 void
 kube_secret_start(struct kube_secret *s, struct kube_client *c)
 {
-    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, on_failed };
+    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, NULL };
 
     s->update = (struct kube_request){ c, .done = on_updated };
     s->watch =

@@ -206,7 +206,8 @@ on_failure(struct kube_watch *w)
     w->last_status = r->status;
     w->failing_ms = w->failing_ms != 0 ? w->failing_ms : loop_of(w)->now_ms;
     retry_later(w);
-    w->events->failed(w);
+    if (w->events->failed)
+        w->events->failed(w);
 }
 
 static void

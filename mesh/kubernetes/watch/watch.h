@@ -16,7 +16,7 @@ struct kube_watch_events {
     void (*deleted)(struct kube_watch *w, const struct tree *object);
     /* A list is complete. Objects that were not put in this `epoch` no longer exist. */
     void (*listed)(struct kube_watch *w);
-    void (*failed)(struct kube_watch *w);
+    void (*failed)(struct kube_watch *w);   /* may be NULL */
     bool (*is_empty)(struct kube_watch *w); /* has the caller no objects? Only for a CRD */
 };
 

@@ -69,11 +69,7 @@ catalog_fini(struct catalog *c)
 static int
 compare(const struct catalog_service *s, const struct endpoints_key *k)
 {
-    int order = gs_slice_cmp(s->ns, k->ns);
-
-    if (order == 0)
-        order = gs_slice_cmp(s->name, k->name);
-    return order != 0 ? order : (int)s->port - (int)k->port;
+    return endpoints_key_compare(&(struct endpoints_key){ s->ns, s->name, s->port }, k);
 }
 
 static size_t

@@ -369,23 +369,13 @@ add_entry(struct drafts *all, const struct object *o)
 
 /* ---- offers ---- */
 
-static int
-compare_keys(const struct endpoints_key *a, const struct endpoints_key *b)
-{
-    int order = gs_slice_cmp(a->ns, b->ns);
-
-    if (order == 0)
-        order = gs_slice_cmp(a->name, b->name);
-    return order != 0 ? order : (int)a->port - (int)b->port;
-}
-
 /* Within a service: the configuration first, then visible ServiceEntries, the older one first. A
  * tenant's entries come last, because they would hide the service from other namespaces. */
 static int
 compare_drafts(const void *left, const void *right)
 {
     const struct draft *a = left, *b = right;
-    int order = compare_keys(&a->key, &b->key);
+    int order = endpoints_key_compare(&a->key, &b->key);
 
     if (order == 0)
         order = a->is_of_tenant - b->is_of_tenant;
@@ -465,7 +455,8 @@ put_offers(struct model *m, const struct drafts *all)
         const struct draft *d = &all->items[i];
         struct catalog_service *s = catalog_get(&m->catalog, &d->key);
 
-        for (end = i; end < all->count && compare_keys(&all->items[end].key, &d->key) == 0;)
+        for (end = i;
+             end < all->count && endpoints_key_compare(&all->items[end].key, &d->key) == 0;)
             end++;
         if (s)
             put_offer(m, s, d, end - i, seed);

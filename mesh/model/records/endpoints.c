@@ -11,6 +11,16 @@
 
 _Static_assert(ENDPOINTS_KEY_TEXT <= RECORD_KEY_MAX, "every service can be published");
 
+int
+endpoints_key_compare(const struct endpoints_key *a, const struct endpoints_key *b)
+{
+    int order = gs_slice_cmp(a->ns, b->ns);
+
+    if (order == 0)
+        order = gs_slice_cmp(a->name, b->name);
+    return order != 0 ? order : (int)a->port - (int)b->port;
+}
+
 gs_err
 endpoints_key_check(const struct endpoints_key *k, struct gs_why *why)
 {

@@ -30,6 +30,7 @@ struct endpoints_key {
     uint16_t port;
 };
 
+int endpoints_key_compare(const struct endpoints_key *a, const struct endpoints_key *b);
 gs_err endpoints_key_check(const struct endpoints_key *k, struct gs_why *why) GS_MUST_CHECK;
 /* "NS/NAME:PORT" of a valid key. Returns out. */
 const char *endpoints_key_text(const struct endpoints_key *k, char out[ENDPOINTS_KEY_TEXT]);

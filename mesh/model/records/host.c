@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/addr.h>
+#include <gossamer/base/label.h>
 
 #define HOST_MAX 255
 #define LABEL_MAX 63
@@ -43,13 +44,9 @@ is_number(struct gs_slice s)
 static bool
 is_dns_label(struct gs_slice s)
 {
-    if (s.len == 0 || s.len > LABEL_MAX || !gs_is_alnum(s.ptr[0]) || !gs_is_alnum(s.ptr[s.len - 1]))
-        return false;
-    for (size_t i = 0; i < s.len; i++) {
-        if (!gs_is_alnum(s.ptr[i]) && s.ptr[i] != '-')
-            return false;
-    }
-    return true;
+    char lower[LABEL_MAX];
+
+    return s.len <= LABEL_MAX && name_is_label(gs_slice_lower(s, lower));
 }
 
 gs_err
