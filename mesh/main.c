@@ -51,7 +51,7 @@ main(int argc, char **argv)
 {
     /* No core dump: keys and credentials are all over the heap, and even in registers. */
     (void)prctl(PR_SET_DUMPABLE, 0);
-    /* Reopen closed standard descriptors, so that libuv does not get them. Using them still fails. */
+    /* Reopen closed standard descriptors, or libuv would get them. Using them still fails. */
     for (int fd = 0; fd <= STDERR_FILENO; fd++) {
         if (fcntl(fd, F_GETFD) < 0)
             (void)open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY);

@@ -12,5 +12,5 @@ gs_err tree_parse_json(struct gs_slice text, const char *file, struct gs_arena *
                        struct tree **out, struct gs_problems *problems) GS_MUST_CHECK;
 /* Parses JSON without reporting a reason. NULL: invalid. */
 struct tree *tree_from_json(struct gs_slice text, struct gs_arena *arena);
-/* Like tree_from_json(), for a response of a node, which may be as large as TREE_RESPONSE_MAX. NULL: invalid. */
+/* Like tree_from_json(), for a node's response, which may be as large as TREE_RESPONSE_MAX. */
 struct tree *tree_parse_response(struct gs_slice text, struct gs_arena *arena);

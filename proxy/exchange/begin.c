@@ -17,7 +17,7 @@ static const struct failover_actions failover_actions = {
 };
 
 /* An operator who tries a service with curl has the same user as a service that root runs, and may
- * have the same cgroup. So root's call to the very service that it is taken for counts for the node. */
+ * have the same cgroup. So root's call to that same service counts for the node. */
 static bool
 seems_to_call_itself(const char *caller, const struct exchange_route *route)
 {

@@ -29,7 +29,7 @@ json_scan_text(const char *p, const char *end)
     return p;
 }
 
-/* Decodes \u00XX, as which Go writes '&', and \/. Any other escape becomes a backslash.
+/* Decodes \/ and \u00XX, as in Go's \u0026 for '&'. Any other escape becomes a backslash.
  * out: room for text.len bytes. */
 static inline struct gs_slice
 json_scan_unescape(struct gs_slice text, char *out)
