@@ -145,7 +145,7 @@ a_new_round_still_repeats_the_passed_names(void **state)
     w.is_down = true;
     respond(UINT32_MAX);
     fire(&w.real.round);
-    respond(NAMES); /* half of the names */
+    respond(NAMES);
     w.is_down = false;
     w.real.pass = PASS_REPEATS; /* as after a probe that has succeeded */
     fire(&w.real.round);

@@ -328,15 +328,19 @@ on_batch(struct gs_timer *t)
 
 /* A tenant can cause these lists on all nodes, so each one doubles the pause before the next. */
 static void
-list_again(struct kube *k, struct kube_source *s)
+list_again(struct kube *k, enum kube_kind kind)
 {
     uint64_t pause_ms = ROOM_MS + ROOM_MS_PER_NODE * k->view.kinds[KUBE_NODE].count;
+    struct kube_source *s = &k->sources[kind];
 
-    if (kube_now_ms(k) > s->relist_ms + (pause_ms << ROOM_DOUBLINGS_MAX))
+    s->relist_ms = kube_now_ms(k) + ROOM_MS;
+    if (!view_has_room_again(&k->view, kind) || !kube_watch_list_again(&s->watch))
+        return;
+    if (kube_now_ms(k) > s->relisted_ms + (2 * pause_ms << ROOM_DOUBLINGS_MAX))
         s->doublings = 0;
-    s->relist_ms = kube_now_ms(k) + (pause_ms << s->doublings);
+    s->relisted_ms = kube_now_ms(k);
+    s->relist_ms = s->relisted_ms + (pause_ms << s->doublings);
     s->doublings += s->doublings < ROOM_DOUBLINGS_MAX;
-    kube_watch_list_again(&s->watch);
 }
 
 /* Other objects may have shrunk or left. The API sends no event for those that had no room.
@@ -346,7 +350,13 @@ use_free_room(struct kube *k)
 {
     const struct view_range *services = &k->view.kinds[KUBE_SERVICE];
 
-    if (!k->is_applied || k->node->duty != NODE_ACTIVE || kube_now_ms(k) < k->room_ms)
+    if (!k->is_applied || k->node->duty != NODE_ACTIVE)
+        return;
+    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
+        if (kube_now_ms(k) >= k->sources[kind].relist_ms)
+            list_again(k, kind);
+    }
+    if (kube_now_ms(k) < k->room_ms)
         return;
     while (k->room_next < services->count) {
         const struct kube_object *o = services->items[k->room_next++];
@@ -361,10 +371,6 @@ use_free_room(struct kube *k)
     }
     k->room_next = 0;
     k->room_ms = kube_now_ms(k) + ROOM_MS;
-    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
-        if (kube_now_ms(k) >= k->sources[kind].relist_ms && view_has_room_again(&k->view, kind))
-            list_again(k, &k->sources[kind]);
-    }
 }
 
 static void

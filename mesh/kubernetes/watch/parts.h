@@ -45,9 +45,10 @@ struct kube_policy { /* an object of the API, or only its copy in gossip */
 struct kube_source { /* the watch of one kind */
     struct kube_watch watch;
     struct kube *kube;
-    bool follows_copies; /* the model has policy from gossip, because the watch was not current */
-    uint64_t relist_ms;  /* no list for objects without room before this time */
-    unsigned doublings;  /* of the pause between such lists */
+    bool follows_copies;  /* the model has policy from gossip, because the watch was not current */
+    uint64_t relist_ms;   /* no list for objects without room before this time */
+    uint64_t relisted_ms; /* the last such list */
+    unsigned doublings;   /* of the pause between such lists */
 };
 
 #define KUBE_OTHER_KINDS_MAX 64

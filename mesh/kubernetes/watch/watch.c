@@ -259,13 +259,14 @@ kube_watch_confirm(struct kube_watch *w, uint64_t since_ms)
                           : is_open && loop_of(w)->now_ms >= w->started_ms + SETTLED_MS);
 }
 
-void
+bool
 kube_watch_list_again(struct kube_watch *w)
 {
     if (!w->is_watching || !w->request.is_active || w->request.status != 200)
-        return;
+        return false;
     w->resource_version[0] = '\0';
     renew(w);
+    return true;
 }
 
 void

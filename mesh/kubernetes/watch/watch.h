@@ -51,5 +51,5 @@ void kube_watch_stop(struct kube_watch *w); /* w must outlive the loop */
 /* Has the server confirmed a connection that was opened after this time? If not, opens a new one.
  * A connection that looks idle may be dead. */
 bool kube_watch_confirm(struct kube_watch *w, uint64_t since_ms);
-void kube_watch_list_again(struct kube_watch *w);  /* no effect unless a watch is open */
+bool kube_watch_list_again(struct kube_watch *w);  /* false: no watch is open, so nothing happens */
 void kube_watch_check(const struct kube_watch *w); /* for tests, between events */

@@ -310,7 +310,11 @@ a_policy_gets_room_again(struct mesh *m)
         view_find(process_view(m->nodes[0].process), RULES, "shop", GS_SLICE("o8"))->is_too_large);
     expect(m, api.lists[RULES] == 1);
     apiserver_delete(RULES, "o0");
-    cluster_run(m, 35 * SECOND);
+    cluster_run(m, 100 * MS);
+    server_stop(&api.server); /* attempts without a watch do not lengthen the pause */
+    cluster_run(m, 250 * SECOND);
+    apiserver_start();
+    cluster_run(m, 65 * SECOND);
     cluster_converge_within(m, 0);
     expect(m, api.lists[RULES] == 2);
 
