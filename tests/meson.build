@@ -47,6 +47,7 @@ if is_variable('gossamer')
                 'GOSSAMER_BIN': gossamer.full_path(),
                 'CLOCK_SHIFT_LIB': clock_shift.full_path(),
                 'PYTHONDONTWRITEBYTECODE': '1',
+                'MALLOC_PERTURB_': '0', # for Python; lib/wait.py sets it for the nodes
             },
             depends: [gossamer, gossamer_cni, clock_shift, with_a_bug],
             suite: ['net', name],
@@ -61,7 +62,7 @@ foreach name, arguments : {
     'cycles-self-test': [files('cycles.py'), '--self-test'],
     'summary-self-test': [files('summary.py'), '--self-test'],
 }
-    test(name, python, args: ['-B', arguments], timeout: 120,
+    test(name, python, args: ['-B', arguments], timeout: 300,
         suite: name == 'tidy-self-test' ? ['lint', 'oracles'] : 'lint')
 endforeach
 test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],

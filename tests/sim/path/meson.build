@@ -76,6 +76,7 @@ if cmocka_dep.found()
     test('sim_path',
         executable('sim_path', 'sim_path.c', dependencies: [path_dep, cases_dep]),
         suite: 'sim',
+        priority: 1,
         timeout: 600)
     test('sim_path_bites',
         executable('sim_path_bites', 'sim_path_bites.c',
