@@ -19,6 +19,8 @@ jobs:
       matrix:
         debian: ['12', '13']
         arch: [amd64, arm64] # arm64 is cross-compiled
+        exclude:
+          - { debian: '13', arch: arm64 } # its msgpack packages cannot be installed for both architectures
     container:
       image: debian:${{ matrix.debian }}
     steps:
