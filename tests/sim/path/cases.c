@@ -1,4 +1,5 @@
-/* cases.c - runs scenarios as cmocka tests. Short ones run twice, with the same hash. */
+/* cases.c - runs scenarios as cmocka tests. With GOSSAMER_TWICE=1, as in CI, short ones
+ * run twice, and must have the same hash. */
 #include "tests/sim/path/cases.h"
 
 #include <inttypes.h>
@@ -32,7 +33,7 @@ run_case(void **state)
         print_error("%s\nagain: ./run sim --scenario %s --seed %" PRIu64 " --trace\n", first.why,
                     path_name(r, name), r->seed);
     assert_false(first.failed);
-    if (getenv("GOSSAMER_ONCE")) /* for sanitizers, which find nothing new in the same run */
+    if (!getenv("GOSSAMER_TWICE"))
         return;
     if (r->seed > 1 || (first.lines > SHORT_LINES && !strstr(r->scenario->name, "chaos")))
         return; /* chaos uses most of what the long ones use */
