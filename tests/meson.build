@@ -47,7 +47,6 @@ if is_variable('gossamer')
                 'GOSSAMER_BIN': gossamer.full_path(),
                 'CLOCK_SHIFT_LIB': clock_shift.full_path(),
                 'PYTHONDONTWRITEBYTECODE': '1',
-                'MALLOC_PERTURB_': '0', # for Python; lib/wait.py sets it for the nodes
             },
             depends: [gossamer, gossamer_cni, clock_shift, with_a_bug],
             suite: ['net', name],

@@ -29,6 +29,5 @@ def wait_for(what, condition, pause_s=0.01):
 
 def environment(**more):
     """The environment for a program under test, without the GOSSAMER_* variables of the test run.
-    A node aborts on every failed assertion, and glibc overwrites its new and freed memory."""
-    return {**{k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}, "GOSSAMER_ABORT": "1",
-            "MALLOC_PERTURB_": "165", **more}
+    A node aborts on every failed assertion."""
+    return {**{k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}, "GOSSAMER_ABORT": "1", **more}

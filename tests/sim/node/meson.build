@@ -79,7 +79,6 @@ if cmocka_dep.found()
         timeout: 600)
     test('sim_node',
         executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep]),
-        env: { 'MALLOC_PERTURB_': '0' }, # it takes a fifth of the time; CI runs this test with ASan
         suite: 'sim',
         priority: 3,
         timeout: 600)
