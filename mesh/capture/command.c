@@ -65,8 +65,8 @@ print_refused(const struct tree *all)
     for (size_t i = 0; i < all->count; i++) {
         const struct tree *r = all->items[i];
 
-        (void)printf("refused: connect() to %s.%s at %s, because %s\n", tree_text(r, "service"),
-                     tree_text(r, "namespace"), tree_text(r, "address"), tree_text(r, "why"));
+        cli_printf("refused: connect() to %s.%s at %s, because %s\n", tree_text(r, "service"),
+                   tree_text(r, "namespace"), tree_text(r, "address"), tree_text(r, "why"));
     }
 }
 
@@ -99,13 +99,13 @@ print_capture(const struct ask *a)
         const struct tree *omitted = tree_find(hosts->items[i], "omitted");
 
         for (size_t k = 0; omitted && omitted->kind == TREE_MAP && k < omitted->count; k++)
-            (void)printf("left out: %.*s, because %.*s\n", GS_SLICE_FMT(omitted->pairs[k].key),
-                         GS_SLICE_FMT(omitted->pairs[k].value->text));
+            cli_printf("left out: %.*s, because %.*s\n", GS_SLICE_FMT(omitted->pairs[k].key),
+                       GS_SLICE_FMT(omitted->pairs[k].value->text));
     }
     print_refused(tree_list(a->root, "refused"));
     (void)puts("\nrules of the nftables table inet " SETUP_TABLE ":");
     for (size_t i = 0; i < rules->count; i++)
-        (void)printf("  %.*s\n", GS_SLICE_FMT(rules->items[i]->text));
+        cli_printf("  %.*s\n", GS_SLICE_FMT(rules->items[i]->text));
     if (!tree_is(process, "capturing", "true") || tree_find(process, "problems")->count > 0)
         (void)puts("\ncapture has a problem\n  hint: gossamer check");
     return CLI_GOOD;

@@ -51,7 +51,7 @@ print_findings(const struct manifest *m, const struct gs_problems *problems, enu
         if (m->skipped_count > 0)
             (void)gs_buf_printf(&out, ", %zu skipped", m->skipped_count);
         (void)gs_buf_put_str(&out, "\n");
-        cli_print(gs_buf_slice(&out));
+        cli_print_lines(stdout, gs_buf_cstr(&out));
     }
     gs_buf_fini(&out);
 }

@@ -238,7 +238,7 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
 
         gs_problem_print(&p, &out);
     }
-    (void)fwrite(out.ptr, 1, out.len, to);
+    cli_print_lines(to, gs_buf_cstr(&out));
     gs_buf_fini(&out);
     gs_arena_fini(&arena);
     return list->count;

@@ -13,7 +13,8 @@
 #include "mesh/history/period.h"
 
 #define UUID_LEN 36
-#define ID_SHOWN 8 /* characters of a UUID */
+#define ID_SHOWN 8    /* characters of a UUID */
+#define OVER_MS 30000 /* a cause has ended if an equally bad one went on for that much longer */
 #define OUTPUT_BYTES_MAX (64u << 20)
 
 /* The worst first. */
@@ -29,6 +30,7 @@ struct cause {
     const char *id; /* of the last request */
     enum harm harm;
     bool may_be_relayed; /* the service itself responded, or took too long */
+    bool is_over;
     size_t count;
     uint64_t last_ms;
 };
@@ -122,6 +124,9 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
     } else {
         return;
     }
+    if (tree_text(attempt, "version"))
+        new.instance =
+            gs_arena_printf(c->arena, "%s (%s)", new.instance, tree_text(attempt, "version"));
     key = gs_arena_printf(c->arena, "%s %s %s %s", new.service, new.instance, new.node, new.text);
     cause = gs_map_find(&c->by_key, gs_slice_str(key));
     if (!cause) {
@@ -198,6 +203,8 @@ compare_causes(const void *x, const void *y)
 
     if (a->harm != b->harm)
         return a->harm < b->harm ? -1 : 1;
+    if (a->is_over != b->is_over)
+        return a->is_over ? 1 : -1;
     if (a->count != b->count)
         return a->count > b->count ? -1 : 1;
     return (a->last_ms < b->last_ms) - (a->last_ms > b->last_ms);
@@ -234,6 +241,7 @@ void
 causes_print(struct gs_arena *arena, const struct tree *requests)
 {
     struct causes c = { .arena = arena };
+    uint64_t newest_ms[HARM_CALLER + 1] = { 0 };
 
     gs_map_init(&c.by_key, gs_clock_ns());
     gs_map_init(&c.sent, gs_clock_ns());
@@ -245,6 +253,13 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
         if (r->harm == HARM_FAILED && r->may_be_relayed &&
             2 * *failed_calls(&c, r->service) >= (double)r->count)
             r->harm = HARM_RELAYED;
+        if (r->last_ms > newest_ms[r->harm])
+            newest_ms[r->harm] = r->last_ms;
+    }
+    for (size_t i = 0; i < c.all.count; i++) {
+        struct cause *r = c.all.items[i];
+
+        r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm];
     }
     if (c.all.count > 0)
         qsort(c.all.items, c.all.count, sizeof(*c.all.items), compare_causes);

@@ -28,10 +28,10 @@ print_objects(struct change *c, const char *list_name)
         }
         if (c->ask->format != CLI_WIDE)
             version = ask_short_version(&c->ask->arena, version);
-        (void)printf("%s %s/%s: %s%s%s%s%s%s\n", tree_text_or(o, "kind", "?"),
-                     tree_text_or(o, "namespace", "-"), tree_text_or(o, "name", "?"),
-                     would ? "would be " : "", state, version ? ", version " : "",
-                     version ? version : "", why ? ": " : "", why ? why : "");
+        cli_printf("%s %s/%s: %s%s%s%s%s%s\n", tree_text_or(o, "kind", "?"),
+                   tree_text_or(o, "namespace", "-"), tree_text_or(o, "name", "?"),
+                   would ? "would be " : "", state, version ? ", version " : "",
+                   version ? version : "", why ? ": " : "", why ? why : "");
     }
 }
 

@@ -88,6 +88,10 @@ size_t cli_width(void);
 void cli_wrap(struct gs_buf *out, const char *text, size_t indent);
 /* Prints the label, and then the text as above. */
 void cli_print_wrapped(const char *label, const char *text);
+/* Prints whole lines. On a terminal, the rest of a long line follows with more indentation. */
+void cli_print_lines(FILE *to, const char *text);
+/* Like printf(), but each line goes to cli_print_lines() once it is complete. Main thread. */
+void cli_printf(const char *fmt, ...) GS_PRINTF(1, 2);
 
 struct cli_table {
     const char *const *headers;

@@ -158,6 +158,7 @@ cli_print_json(enum cli_format format, struct gs_slice json)
 /* ---- wrapped text ---- */
 
 #define WRAP_MIN 24 /* characters; a narrower column of text is harder to read than a long line */
+#define HANGING_INDENT 4
 
 size_t
 cli_width(void)
@@ -236,6 +237,42 @@ cli_print_wrapped(const char *label, const char *text)
     cli_wrap(&out, text, width_of(gs_slice_str(label)));
     cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);
+}
+
+void
+cli_print_lines(FILE *to, const char *text)
+{
+    size_t width = isatty(fileno(to)) ? cli_width() : SIZE_MAX;
+    struct gs_buf out;
+
+    gs_buf_init(&out, TREE_RESPONSE_MAX);
+    while (*text) {
+        size_t indent = strspn(text, " ") + HANGING_INDENT;
+        struct gs_slice line = take_line(&text, width);
+
+        (void)gs_buf_printf(&out, "%.*s\n", GS_SLICE_FMT(line));
+        while (line.ptr[line.len] == ' ') {
+            line = take_line(&text, width > indent + WRAP_MIN ? width - indent : WRAP_MIN);
+            (void)gs_buf_printf(&out, "%*s%.*s\n", (int)indent, "", GS_SLICE_FMT(line));
+        }
+    }
+    (void)fputs(gs_buf_cstr(&out), to);
+    gs_buf_fini(&out);
+}
+
+void
+cli_printf(const char *fmt, ...)
+{
+    static struct gs_buf line = { .max = TREE_RESPONSE_MAX };
+    va_list ap;
+
+    va_start(ap, fmt);
+    (void)gs_buf_vprintf(&line, fmt, ap);
+    va_end(ap);
+    if (!gs_slice_ends(gs_buf_slice(&line), GS_SLICE("\n")))
+        return;
+    cli_print_lines(stdout, gs_buf_cstr(&line));
+    gs_buf_clear(&line);
 }
 
 /* ---- tables ---- */

@@ -49,7 +49,7 @@ static const struct {
     { "member.forgotten", "Node {name} was forgotten" },
     { "member.known", "Node {name} is known as {was}" },
     { "member.left", "Node {name} left the mesh" },
-    { "member.restarting", "Node {name} restarts" },
+    { "member.restarting", "Node {name} restarts or reloads" },
     { "member.suspect", "Node {name} does not respond" },
     { "member.twin", "Two nodes have the name {name}: {hint}" },
     { "member.up", "Node {name} is alive (before: {was})" },

@@ -10,37 +10,37 @@ print_endpoints(const struct tree *backend)
     for (size_t i = 0; i < used->count; i++) {
         const struct tree *e = used->items[i];
 
-        (void)printf("           %s  node %s  %s", tree_text_or(e, "address", "?"),
-                     tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"));
+        cli_printf("           %s  node %s  %s", tree_text_or(e, "address", "?"),
+                   tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"));
         if (tree_text(e, "why"))
-            (void)printf(": %s", tree_text(e, "why"));
+            cli_printf(": %s", tree_text(e, "why"));
         if (tree_text(e, "cooling_s"))
-            (void)printf(", cooling for some credentials for another %s s",
-                         tree_text(e, "cooling_s"));
+            cli_printf(", cooling for some credentials for another %s s",
+                       tree_text(e, "cooling_s"));
         if (tree_text(e, "percent")) /* only where weights differ */
-            (void)printf("  weight %.0f: %.1f %%", tree_number(e, "weight"),
-                         tree_number(e, "percent"));
-        (void)printf("\n");
+            cli_printf("  weight %.0f: %.1f %%", tree_number(e, "weight"),
+                       tree_number(e, "percent"));
+        cli_printf("\n");
     }
     if (tree_is(backend, "panic", "true"))
-        (void)printf("           none is healthy: requests go to unhealthy ones\n");
+        cli_printf("           none is healthy: requests go to unhealthy ones\n");
     for (size_t i = 0; i < unused->count; i++) {
         const struct tree *e = unused->items[i];
 
-        (void)printf("           %s  node %s  %s, not used: %s\n", tree_text_or(e, "address", "?"),
-                     tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"),
-                     tree_text_or(e, "why", "?"));
+        cli_printf("           %s  node %s  %s, not used: %s\n", tree_text_or(e, "address", "?"),
+                   tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"),
+                   tree_text_or(e, "why", "?"));
     }
 }
 
 static void
 print_limits(const struct tree *limits)
 {
-    (void)printf("           at most");
+    cli_printf("           at most");
     for (size_t i = 0; i < limits->count; i++)
-        (void)printf("%s %s %s", i > 0 ? "," : "", limits->pairs[i].value->text.ptr,
-                     limits->pairs[i].key.ptr);
-    (void)printf(" at once\n");
+        cli_printf("%s %s %s", i > 0 ? "," : "", limits->pairs[i].value->text.ptr,
+                   limits->pairs[i].key.ptr);
+    cli_printf(" at once\n");
 }
 
 static void
@@ -49,7 +49,7 @@ print_changes(const struct tree *of, const char *key, const char *label)
     const struct tree *list = tree_list(of, key);
 
     for (size_t i = 0; i < list->count; i++)
-        (void)printf("%-8s %s\n", label, list->items[i]->text.ptr);
+        cli_printf("%-8s %s\n", label, list->items[i]->text.ptr);
 }
 
 static void
@@ -60,10 +60,10 @@ print_backends(const struct tree *list)
         const char *service = tree_text(b, "service"), *problem = tree_text(b, "problem");
         const char *subset = tree_text_or(b, "subset", "");
 
-        (void)printf("backend  %5.1f %%  %s%s%s%s%s%s%s\n", tree_number(b, "percent"),
-                     service ? service : tree_text_or(b, "host", "?"), service ? "." : "",
-                     service ? tree_text_or(b, "namespace", "?") : "", subset[0] ? " subset " : "",
-                     subset, problem ? ": " : "", problem ? problem : "");
+        cli_printf("backend  %5.1f %%  %s%s%s%s%s%s%s\n", tree_number(b, "percent"),
+                   service ? service : tree_text_or(b, "host", "?"), service ? "." : "",
+                   service ? tree_text_or(b, "namespace", "?") : "", subset[0] ? " subset " : "",
+                   subset, problem ? ": " : "", problem ? problem : "");
         if (tree_find(b, "limits") && tree_find(b, "limits")->count > 0)
             print_limits(tree_find(b, "limits"));
         print_changes(b, "changes", "");
@@ -78,14 +78,14 @@ print_retries(const struct tree *retries)
     const char *timeout = tree_text(retries, "attempt_timeout_ms");
 
     if (tree_number(retries, "attempts") == 0) {
-        (void)printf("retries  none\n");
+        cli_printf("retries  none\n");
         return;
     }
-    (void)printf("retries  %s, on %s", tree_text_or(retries, "attempts", "?"),
-                 tree_text_or(retries, "on", "?"));
+    cli_printf("retries  %s, on %s", tree_text_or(retries, "attempts", "?"),
+               tree_text_or(retries, "on", "?"));
     if (timeout)
-        (void)printf(", %s ms for each attempt", timeout);
-    (void)printf("\n");
+        cli_printf(", %s ms for each attempt", timeout);
+    cli_printf("\n");
 }
 
 static void
@@ -96,26 +96,26 @@ print_text(const struct tree *root)
     const struct tree *rule = route ? tree_find(route, "rule") : NULL;
 
     for (size_t i = 0; i < steps->count; i++)
-        (void)printf("%-8s %s\n", tree_text_or(steps->items[i], "step", ""),
-                     tree_text_or(steps->items[i], "text", ""));
+        cli_printf("%-8s %s\n", tree_text_or(steps->items[i], "step", ""),
+                   tree_text_or(steps->items[i], "text", ""));
     if (tree_text(rule, "timeout_ms"))
-        (void)printf("timeout  %s ms\n", tree_text(rule, "timeout_ms"));
+        cli_printf("timeout  %s ms\n", tree_text(rule, "timeout_ms"));
     if (rule && tree_find(rule, "retries"))
         print_retries(tree_find(rule, "retries"));
     if (rule)
         print_changes(rule, "changes", "change");
     if (tree_text(rule, "rollout"))
-        (void)printf("rollout  sets these weights: gossamer rollout status\n");
+        cli_printf("rollout  sets these weights: gossamer rollout status\n");
     print_backends(tree_list(rule ? rule : route, "backends"));
     for (size_t i = 0; i < answers->count; i++) {
         const struct tree *a = answers->items[i];
 
-        (void)printf("response %5.1f %%  ", tree_number(a, "percent"));
+        cli_printf("response %5.1f %%  ", tree_number(a, "percent"));
         if (tree_text(a, "status"))
-            (void)printf("%s %s%s%s\n", tree_text(a, "status"), tree_text_or(a, "flag", ""),
-                         tree_text_or(a, "flag", "")[0] ? ": " : "", tree_text_or(a, "why", ""));
+            cli_printf("%s %s%s%s\n", tree_text(a, "status"), tree_text_or(a, "flag", ""),
+                       tree_text_or(a, "flag", "")[0] ? ": " : "", tree_text_or(a, "why", ""));
         else
-            (void)printf("the response of the service\n");
+            cli_printf("the response of the service\n");
     }
 }
 

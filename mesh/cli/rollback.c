@@ -8,8 +8,16 @@ struct rollback {
     const char *kind, *name, *to;
 };
 
-/* The version that --to names or begins with; else the latest one before the current one that was
- * in effect. NULL: an error was printed. */
+static const char *
+history_hint(const struct rollback *r, const char *more)
+{
+    return gs_arena_printf(
+        &r->change.ask->arena, "gossamer get %s %s%s%s --history lists the versions%s", r->kind,
+        r->name, r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "", more);
+}
+
+/* The version that --to names or begins with; else the latest one before the current one that has
+ * not lost a conflict. NULL: an error was printed. */
 static const char *
 choose(struct rollback *r, const struct tree *list)
 {
@@ -31,9 +39,9 @@ choose(struct rollback *r, const struct tree *list)
     }
     if (found)
         return found;
-    hint = gs_arena_printf(&r->change.ask->arena,
-                           "gossamer get %s %s%s%s --history lists the versions", r->kind, r->name,
-                           r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "");
+    hint = history_hint(r, "");
+    if (!r->to && list->count > 0 && tree_text(list->items[0], "weights"))
+        hint = "to take the requests away from a version: gossamer split SERVICE GOOD-VERSION=100";
     if (r->to)
         (void)cli_fail(CLI_USAGE, hint, "rollback: %s %s has no version %s", r->kind, r->name,
                        r->to);
@@ -74,7 +82,14 @@ roll_back(struct rollback *r)
     }
     a->format = format;
     path = ask_param(a, "/api/v1/apply?settle=true", "namespace", r->change.ns);
-    return change_request(&r->change, "POST", path, a->body);
+    code = change_request(&r->change, "POST", path, a->body);
+    list = tree_list(a->root, "applied");
+    if (list->count > 0 && tree_is(list->items[0], "state", "pending")) {
+        (void)fflush(stdout);
+        (void)fprintf(stderr, "that version cannot take effect now\n  hint: %s\n",
+                      cli_hint(&a->arena, history_hint(r, "; choose one with --to")));
+    }
+    return code;
 }
 
 static struct rollback given;

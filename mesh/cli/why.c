@@ -31,15 +31,14 @@ print_try(const struct tree *t)
 {
     const char *version = tree_text(t, "version"), *node = tree_text(t, "node");
 
-    (void)printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", tree_number(t, "start_ms"),
-                 tree_text_or(t, "endpoint", "?"), version ? " version " : "",
-                 version ? version : "", node ? " on node " : "", node ? node : "",
-                 tree_number(t, "duration_ms"));
+    cli_printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", tree_number(t, "start_ms"),
+               tree_text_or(t, "endpoint", "?"), version ? " version " : "", version ? version : "",
+               node ? " on node " : "", node ? node : "", tree_number(t, "duration_ms"));
     if (tree_number(t, "status") > 0)
-        (void)printf(" status %s", tree_text(t, "status"));
+        cli_printf(" status %s", tree_text(t, "status"));
     if (!tree_is(t, "flag", "-"))
-        (void)printf(" %s", tree_text_or(t, "flag", ""));
-    (void)printf("%s%s\n", tree_text(t, "reason") ? " " : "", tree_text_or(t, "reason", ""));
+        cli_printf(" %s", tree_text_or(t, "flag", ""));
+    cli_printf("%s%s\n", tree_text(t, "reason") ? " " : "", tree_text_or(t, "reason", ""));
 }
 
 static void
@@ -48,32 +47,32 @@ print_request(struct ask *a, const struct tree *r)
     const char *why = tree_text(r, "why"), *endpoint = tree_text(r, "endpoint");
     bool has_flag = tree_text(r, "flag") && !tree_is(r, "flag", "-");
 
-    (void)printf("%s  node %s  %s %s  %s%s%s", tree_text_or(r, "time", "?"),
-                 tree_text_or(r, "at", "?"), tree_text_or(r, "method", "?"), url_of(&a->arena, r),
-                 tree_text_or(r, "status", "?"), has_flag ? " " : "",
-                 has_flag ? tree_text(r, "flag") : "");
-    (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
+    cli_printf("%s  node %s  %s %s  %s%s%s", tree_text_or(r, "time", "?"),
+               tree_text_or(r, "at", "?"), tree_text_or(r, "method", "?"), url_of(&a->arena, r),
+               tree_text_or(r, "status", "?"), has_flag ? " " : "",
+               has_flag ? tree_text(r, "flag") : "");
+    cli_printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (tree_text(r, "tool"))
-        (void)printf("    MCP tool: %s\n", tree_text(r, "tool"));
+        cli_printf("    MCP tool: %s\n", tree_text(r, "tool"));
     if (tree_text(r, "retried"))
-        (void)printf("    retried after: %s\n", tree_text(r, "retried"));
+        cli_printf("    retried after: %s\n", tree_text(r, "retried"));
     if (tree_text(r, "not_retried"))
-        (void)printf("    not retried: %s\n", tree_text(r, "not_retried"));
+        cli_printf("    not retried: %s\n", tree_text(r, "not_retried"));
     if (endpoint && !tree_text(r, "node"))
-        (void)printf("    attempts %s, the last one to %s outside the mesh\n",
-                     tree_text_or(r, "attempts", "?"), endpoint);
+        cli_printf("    attempts %s, the last one to %s outside the mesh\n",
+                   tree_text_or(r, "attempts", "?"), endpoint);
     else if (endpoint)
-        (void)printf("    attempts %s, the last one to %s of %s on node %s\n",
-                     tree_text_or(r, "attempts", "?"), endpoint, tree_text_or(r, "service", "?"),
-                     tree_text_or(r, "node", "?"));
+        cli_printf("    attempts %s, the last one to %s of %s on node %s\n",
+                   tree_text_or(r, "attempts", "?"), endpoint, tree_text_or(r, "service", "?"),
+                   tree_text_or(r, "node", "?"));
     for (size_t i = 0; i < tree_list(r, "tries")->count; i++)
         print_try(tree_list(r, "tries")->items[i]);
-    (void)printf("    took %.1f ms%s%s%s%s\n", tree_number(r, "ms"),
-                 tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
-                 tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
+    cli_printf("    took %.1f ms%s%s%s%s\n", tree_number(r, "ms"),
+               tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
+               tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
     if (tree_is(r, "method", "CONNECT") && tree_is(r, "status", "200"))
-        (void)printf("    received %s bytes from the client, sent %s\n",
-                     tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));
+        cli_printf("    received %s bytes from the client, sent %s\n",
+                   tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));
     if (tree_is(r, "direction", "outbound") && tree_text(r, "host"))
         print_hint(&a->arena, r);
 }

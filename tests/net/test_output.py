@@ -112,6 +112,38 @@ def test_why_starts_with_the_likeliest_cause(stub):
     assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)
 
 
+def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):
+    old = record("me", "web", 500, ("web2", 500, "-"), time=time.strftime("%FT%T.000Z", time.gmtime(time.time() - 120)))
+    old["tries"][0]["version"] = "v2"
+    records = [old] * 9 + [record("me", "web", 502, ("web1", 502, "-"))]
+    assert [r["INSTANCE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web1", "web2 (v2)"]
+
+
+def test_sentences_wrap_on_a_terminal_and_lose_no_word(stub):
+    long = " ".join(f"word{i}" for i in range(40))
+    for command, response in (("explain GET http://web/", {"explain": [{"step": "problem", "text": long}]}),
+                              ("why abc", {"why": [record("me", "web", 503, why=long)]}),
+                              ("analyze", {"warnings": [{"code": "GS0200", "message": long, "hint": long}]})):
+        piped, wrapped = cli(*command.split(), *stub(response)), on_terminal(*command.split(), *stub(response))
+        assert long in "".join(piped) and sorted(wrapped.split()) == sorted("".join(piped).split())
+        assert max(map(len, wrapped.splitlines())) <= 100, wrapped
+
+
+def test_edges_has_no_empty_column_for_providers(stub):
+    rows = [traffic("web", "outbound", 5, version="v1", provider=None)]
+    assert "PROVIDER" not in cli("edges", "--by", "version", *stub({"edges": rows}))[0]
+
+
+def test_rollback_names_the_next_step_when_it_cannot_help(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"), v2=mesh.app("b"))])
+    mesh.wait_endpoints("tools", {app.address: "healthy" for app in mesh.apps})
+    n.cli("split", "tools", "v1=90", "v2=10")
+    assert "gossamer split" in n.cli("rollback", "vs", "tools", code=1)[1]
+    mesh.apply(n, routes("tools", v1=90, typo=10))
+    mesh.apply(n, routes("tools", v1=50, v2=50))
+    assert "choose one with --to" in n.cli("rollback", "vs", "tools")[1]
+
+
 def test_why_loses_no_cause(stub):
     records = [*[record("outsider", "web", 500, ("web1", 500, "-"), direction="inbound", id="passed on")] * 9,
                record("web", "db", 500, ("db1", 500, "-"), id="passed on"),
