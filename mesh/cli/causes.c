@@ -14,7 +14,7 @@
 
 #define UUID_LEN 36
 #define ID_SHOWN 8    /* characters of a UUID */
-#define OVER_MS 30000 /* a cause has ended if an equally bad one went on for that much longer */
+#define OVER_MS 30000 /* a cause has ended if an equally bad, current one is that much newer */
 #define OUTPUT_BYTES_MAX (64u << 20)
 
 /* The worst first. */
@@ -259,7 +259,8 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
     for (size_t i = 0; i < c.all.count; i++) {
         struct cause *r = c.all.items[i];
 
-        r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm];
+        r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm] &&
+                     newest_ms[r->harm] + OVER_MS > gs_clock_wall_ms();
     }
     if (c.all.count > 0)
         qsort(c.all.items, c.all.count, sizeof(*c.all.items), compare_causes);

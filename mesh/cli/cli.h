@@ -88,7 +88,8 @@ size_t cli_width(void);
 void cli_wrap(struct gs_buf *out, const char *text, size_t indent);
 /* Prints the label, and then the text as above. */
 void cli_print_wrapped(const char *label, const char *text);
-/* Prints whole lines. On a terminal, the rest of a long line follows with more indentation. */
+/* Prints whole lines. On a terminal, the rest of a long line follows with more indentation.
+ * A hint stays on one line, so that its command can be copied. */
 void cli_print_lines(FILE *to, const char *text);
 /* Like printf(), but each line goes to cli_print_lines() once it is complete. Main thread. */
 void cli_printf(const char *fmt, ...) GS_PRINTF(1, 2);

@@ -248,7 +248,8 @@ cli_print_lines(FILE *to, const char *text)
     gs_buf_init(&out, TREE_RESPONSE_MAX);
     while (*text) {
         size_t indent = strspn(text, " ") + HANGING_INDENT;
-        struct gs_slice line = take_line(&text, width);
+        bool is_hint = strncmp(text, "  hint: ", strlen("  hint: ")) == 0;
+        struct gs_slice line = take_line(&text, is_hint ? SIZE_MAX : width);
 
         (void)gs_buf_printf(&out, "%.*s\n", GS_SLICE_FMT(line));
         while (line.ptr[line.len] == ' ') {

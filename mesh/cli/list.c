@@ -150,7 +150,7 @@ is_shown(const struct list_column *c, struct tree *const *rows, size_t count, bo
 
         if ((c->shown == LIST_IF_ANY && text[0] && strcmp(text, "0") != 0) ||
             (c->shown == LIST_IF_NOT_DEFAULT && strcmp(text, "default") != 0) ||
-            (c->shown == LIST_IF_PRESENT && tree_find(rows[r], c->key)))
+            (c->shown == LIST_IF_PRESENT && text[0]))
             return true;
     }
     return false;

@@ -39,7 +39,7 @@ enum list_shown {
     LIST_WIDE,           /* never */
     LIST_IF_ANY,         /* if some row has a value other than 0 */
     LIST_IF_NOT_DEFAULT, /* if a row has another value than "default" */
-    LIST_IF_PRESENT,     /* if some row has the field */
+    LIST_IF_PRESENT,     /* if some row has a text for it */
 };
 
 struct list_column {

@@ -40,8 +40,10 @@ choose(struct rollback *r, const struct tree *list)
     if (found)
         return found;
     hint = history_hint(r, "");
-    if (!r->to && list->count > 0 && tree_text(list->items[0], "weights"))
-        hint = "to take the requests away from a version: gossamer split SERVICE GOOD-VERSION=100";
+    if (!r->to && list->count == 1 && tree_text(list->items[0], "weights"))
+        hint = gs_arena_printf(&r->change.ask->arena,
+                               "to move all requests: gossamer split SERVICE VERSION=100%s%s",
+                               r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "");
     if (r->to)
         (void)cli_fail(CLI_USAGE, hint, "rollback: %s %s has no version %s", r->kind, r->name,
                        r->to);

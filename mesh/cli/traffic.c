@@ -96,7 +96,7 @@ static const struct list_column edge_columns[] = {
     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
     { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },
-    { "PROVIDER", "provider", LIST_TEXT, LIST_IF_ANY },
+    { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT },
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },

@@ -117,16 +117,20 @@ def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):
     old["tries"][0]["version"] = "v2"
     records = [old] * 9 + [record("me", "web", 502, ("web1", 502, "-"))]
     assert [r["INSTANCE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web1", "web2 (v2)"]
+    for r in records:  # all have ended, so the count decides
+        r["time"] = "2020-01-01T00:05:00.000Z" if r is not old else "2020-01-01T00:00:00.000Z"
+    assert [r["INSTANCE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web2 (v2)", "web1"]
 
 
 def test_sentences_wrap_on_a_terminal_and_lose_no_word(stub):
     long = " ".join(f"word{i}" for i in range(40))
     for command, response in (("explain GET http://web/", {"explain": [{"step": "problem", "text": long}]}),
                               ("why abc", {"why": [record("me", "web", 503, why=long)]}),
-                              ("analyze", {"warnings": [{"code": "GS0200", "message": long, "hint": long}]})):
+                              ("analyze", {"warnings": [{"code": "GS0200", "message": long, "hint": "gossamer " + long}]})):
         piped, wrapped = cli(*command.split(), *stub(response)), on_terminal(*command.split(), *stub(response))
         assert long in "".join(piped) and sorted(wrapped.split()) == sorted("".join(piped).split())
-        assert max(map(len, wrapped.splitlines())) <= 100, wrapped
+        assert [line for line in wrapped.splitlines() if len(line) > 100] == (
+            [f"  hint: {line.split('hint: ')[1]}" for line in piped[0].splitlines() if "hint: " in line]), wrapped
 
 
 def test_edges_has_no_empty_column_for_providers(stub):
