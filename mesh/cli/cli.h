@@ -177,8 +177,7 @@ struct cli_answer {
  * GS_E_MALFORMED or GS_E_LIMIT. */
 gs_err cli_http(const char *socket, const char *method, const char *path, struct gs_slice body,
                 uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why) GS_MUST_CHECK;
-/* GET of a stream: calls line(arg, ...) for each line until the node ends it. Its headers must
- * arrive within a minute. If the status is
+/* GET of a stream: calls line(arg, ...) for each line until the node ends it. If the status is
  * not 200, the body is in *out. */
 gs_err cli_http_follow(const char *socket, const char *path,
                        void (*line)(void *arg, struct gs_slice line), void *arg,
