@@ -61,7 +61,7 @@ foreach name, arguments : {
     'cycles-self-test': [files('cycles.py'), '--self-test'],
     'summary-self-test': [files('summary.py'), '--self-test'],
 }
-    test(name, python, args: ['-B', arguments], timeout: 300,
+    test(name, python, args: ['-B', arguments], timeout: 120,
         suite: name == 'tidy-self-test' ? ['lint', 'oracles'] : 'lint')
 endforeach
 test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],
