@@ -1,5 +1,7 @@
 /* main.c - the list of commands. Each is defined in cli/, or in the folder of its feature. */
+#include <fcntl.h>
 #include <sys/prctl.h>
+#include <unistd.h>
 
 #include <gossamer/tls.h>
 
@@ -49,6 +51,11 @@ main(int argc, char **argv)
 {
     /* No core dump: keys and credentials are all over the heap, and even in registers. */
     (void)prctl(PR_SET_DUMPABLE, 0);
+    /* Reopen closed standard descriptors, or libuv would get them. Using them still fails. */
+    for (int fd = 0; fd <= STDERR_FILENO; fd++) {
+        if (fcntl(fd, F_GETFD) < 0)
+            (void)open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY);
+    }
     tls_count_memory();
 #ifdef GS_PORTABLE
     tls_ignore_host_config();

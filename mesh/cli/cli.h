@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/buf.h>
+#include <gossamer/base/loop.h>
 #include <gossamer/base/problem.h>
 
 #include "mesh/config/config.h"
@@ -172,18 +173,19 @@ struct cli_answer {
     struct gs_buf body;
 };
 
-/* A request to the admin socket. The caller calls gs_buf_fini for out->body. Returns GS_E_OK
+/* A request to the admin socket. Main thread. The caller calls gs_buf_fini for out->body. Returns GS_E_OK
  * whatever the status; GS_E_NOT_FOUND: nobody listens; GS_E_TIMEOUT, GS_E_DENIED, GS_E_IO,
  * GS_E_MALFORMED or GS_E_LIMIT. */
 gs_err cli_http(const char *socket, const char *method, const char *path, struct gs_slice body,
                 uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why) GS_MUST_CHECK;
-/* GET of a stream: calls line(arg, ...) for each line until the node ends it. If the status is
- * not 200, the body is in *out. */
+/* GET of a stream: calls line(arg, ...) for each line until the node ends it. Its headers must
+ * arrive within a minute. If the status is not 200, the body is in *out. */
 gs_err cli_http_follow(const char *socket, const char *path,
                        void (*line)(void *arg, struct gs_slice line), void *arg,
                        struct cli_answer *out, struct gs_why *why) GS_MUST_CHECK;
-/* GET http://HOST/PATH at this address. */
-gs_err cli_http_tcp(const struct gs_addr *to, const char *host, const char *path,
-                    uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why) GS_MUST_CHECK;
+/* GET http://HOST/PATH at this address. loop: only this thread turns it meanwhile. */
+gs_err cli_http_tcp(struct gs_loop *loop, const struct gs_addr *to, const char *host,
+                    const char *path, uint64_t timeout_ms, struct cli_answer *out,
+                    struct gs_why *why) GS_MUST_CHECK;
 /* Prints why there was no response, and what to do. Returns the exit code. */
 int cli_unreachable(gs_err e, const char *socket, const struct gs_why *why);

@@ -1,277 +1,141 @@
-/* cli_http.c - a blocking HTTP client with one connection for each request. */
+/* cli_http.c - a blocking HTTP client: each request is one fetch, for which the caller's
+ * loop turns. */
 #include "mesh/cli/cli.h"
 
 #include <errno.h>
-#include <poll.h>
-#include <stdlib.h>
-#include <sys/socket.h>
-#include <sys/un.h>
-#include <unistd.h>
 
-#include <gossamer/base/clock.h>
-#include <gossamer/h1.h>
+#include "mesh/fetch/fetch.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)
-#define READ_BYTES 65536
+#define FOLLOW_HEAD_MS 60000
 
 struct call {
-    int fd;
-    uint64_t deadline_ms;
-    struct h1 codec;
-    unsigned status;
-    bool whole;
-    struct gs_buf *body;
+    struct fetch *fetch; /* NULL: it has ended */
+    struct cli_answer answer;
     void (*line)(void *arg, struct gs_slice line); /* NULL: collect the body */
     void *arg;
+    gs_err error;
+    struct gs_why *why;
 };
 
-static uint64_t
-now_ms(void)
-{
-    return gs_clock_ns() / 1000000;
-}
-
-/* ---- the response ---- */
-
 static void
-on_head(void *sink, struct head *h)
+on_head(void *arg, const struct head *h)
 {
-    struct call *c = sink;
+    struct call *c = arg;
 
-    c->status = h->status; /* the last one counts: 1xx come first */
+    c->answer.status = h->status;
 }
 
 static void
-on_data(void *sink, struct gs_slice bytes)
+on_data(void *arg, struct gs_slice bytes)
 {
-    struct call *c = sink;
+    struct call *c = arg;
+    struct gs_buf *body = &c->answer.body;
     ptrdiff_t end;
 
-    (void)gs_buf_put_slice(c->body, bytes); /* read_answer() checks for overflow */
-    if (!c->line || c->status != 200)
-        return;
-    while ((end = gs_slice_find(gs_buf_slice(c->body), '\n')) >= 0) {
-        c->line(c->arg, gs_slice_head(gs_buf_slice(c->body), (size_t)end));
-        gs_buf_consume(c->body, (size_t)end + 1);
+    if (gs_buf_put_slice(body, bytes) != GS_E_OK) {
+        c->error =
+            gs_refuse(c->why, GS_E_LIMIT, "the response is larger than %u bytes", ANSWER_BYTES_MAX);
+        fetch_cancel(c->fetch);
+    }
+    while (c->line && c->answer.status == 200 &&
+           (end = gs_slice_find(gs_buf_slice(body), '\n')) >= 0) {
+        c->line(c->arg, gs_slice_head(gs_buf_slice(body), (size_t)end));
+        gs_buf_consume(body, (size_t)end + 1);
     }
 }
 
 static void
-on_end(void *sink)
+on_closed(void *arg, const struct fetch_result *r)
 {
-    struct call *c = sink;
+    struct call *c = arg;
 
-    c->whole = true;
-}
-
-static const struct h1_sink_ops answer_ops = { on_head, on_data, NULL, on_end };
-
-/* ---- the socket ---- */
-
-static gs_err
-refuse_errno(struct gs_why *why, int error)
-{
-    gs_err e = error == ENOENT || error == ECONNREFUSED ? GS_E_NOT_FOUND
-               : error == EACCES || error == EPERM      ? GS_E_DENIED
-                                                        : GS_E_IO;
-
-    return gs_refuse(why, e, "%s", strerror(error));
+    if (r->error)
+        c->error = gs_refuse(c->why, r->kind, "%s", r->error);
+    c->fetch = NULL;
 }
 
 static gs_err
-wait_for(struct call *c, short events, struct gs_why *why)
+refuse_connect(struct gs_why *why, int error)
 {
-    for (;;) {
-        struct pollfd p = { .fd = c->fd, .events = events };
-        uint64_t now = now_ms();
-        int n;
-
-        if (now >= c->deadline_ms)
-            return gs_refuse(why, GS_E_TIMEOUT, "timeout");
-        n = poll(&p, 1, c->deadline_ms - now > INT32_MAX ? INT32_MAX : (int)(c->deadline_ms - now));
-        if (n > 0)
-            return GS_E_OK;
-        if (n < 0 && errno != EINTR)
-            return refuse_errno(why, errno);
-    }
-}
-
-static gs_err
-connect_to(struct call *c, const struct sockaddr_storage *to, socklen_t len, struct gs_why *why)
-{
-    int error = 0;
-    socklen_t size = sizeof(error);
-    gs_err e;
-
-    c->fd = socket(to->ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (c->fd < 0)
-        return refuse_errno(why, errno);
-    if (connect(c->fd, (const struct sockaddr *)to, len) == 0)
-        return GS_E_OK;
-    if (errno == EAGAIN) /* the queue of a unix socket is full */
+    if (error == EAGAIN) /* the queue of a unix socket is full */
         return gs_refuse(why, GS_E_TIMEOUT, "it accepts no connections");
-    if (errno != EINPROGRESS)
-        return refuse_errno(why, errno);
-    e = wait_for(c, POLLOUT, why);
-    if (e == GS_E_OK && getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &error, &size) == 0 && error != 0)
-        e = refuse_errno(why, error);
-    return e;
+    return gs_refuse(why,
+                     error == ENOENT || error == ECONNREFUSED ? GS_E_NOT_FOUND
+                     : error == EACCES || error == EPERM      ? GS_E_DENIED
+                                                              : GS_E_IO,
+                     "%s", strerror(error));
 }
 
+/* o: has the server, the request and the timeout. Without a loop, this is the main thread. */
 static gs_err
-send_all(struct call *c, struct gs_slice bytes, struct gs_why *why)
+perform(struct call c, struct fetch_options o, struct cli_answer *out)
 {
-    while (bytes.len > 0) {
-        ssize_t n = send(c->fd, bytes.ptr, bytes.len, MSG_NOSIGNAL);
+    static const struct fetch_events events = { on_head, on_data, NULL, on_closed };
+    static struct gs_loop *main_loop;
 
-        if (n >= 0) {
-            bytes = gs_slice_from(bytes, (size_t)n);
-        } else if (errno == EAGAIN) {
-            gs_err e = wait_for(c, POLLOUT, why);
-
-            if (e != GS_E_OK)
-                return e;
-        } else if (errno == EPIPE || errno == ECONNRESET) {
-            return GS_E_OK; /* it may have responded already */
-        } else if (errno != EINTR) {
-            return refuse_errno(why, errno);
-        }
-    }
-    return GS_E_OK;
-}
-
-static gs_err
-feed(struct call *c, struct gs_slice bytes, struct gs_why *why)
-{
-    size_t used;
-
-    while (bytes.len > 0 && !c->whole) {
-        if (h1_feed(&c->codec, bytes, &used, why) != REASON_NONE)
-            return GS_E_MALFORMED;
-        GS_ASSERT(used <= bytes.len);
-        bytes = gs_slice_from(bytes, used);
-    }
-    if (c->body->failed)
-        return gs_refuse(why, GS_E_LIMIT, "the response is larger than %u bytes", ANSWER_BYTES_MAX);
-    return GS_E_OK;
-}
-
-static gs_err
-read_answer(struct call *c, struct gs_why *why)
-{
-    char bytes[READ_BYTES];
-    gs_err e = GS_E_OK;
-
-    while (e == GS_E_OK && !c->whole) {
-        ssize_t n = recv(c->fd, bytes, sizeof(bytes), 0);
-
-        if (n > 0)
-            e = feed(c, gs_slice(bytes, (size_t)n), why);
-        else if (n < 0 && errno == EAGAIN)
-            e = wait_for(c, POLLIN, why);
-        else if (n < 0 && errno == EINTR)
-            continue;
-        else if (n < 0)
-            e = refuse_errno(why, errno);
-        else if (h1_feed_eof(&c->codec, why) != REASON_NONE || !c->whole)
-            return gs_refuse(why, GS_E_IO, "the connection was closed before the response");
-    }
-    return e;
-}
-
-static gs_err
-exchange(struct call *c, const struct head *request, struct gs_slice host, struct gs_slice body,
-         struct gs_why *why)
-{
-    struct gs_buf out;
-    gs_err e;
-
-    gs_buf_init(&out, 65536);
-    h1_write_request(&out, request, host,
-                     &(struct field){ GS_SLICE("connection"), GS_SLICE("close") });
-    GS_ASSERT(!out.failed);
-    e = send_all(c, gs_buf_slice(&out), why);
-    if (e == GS_E_OK)
-        e = send_all(c, body, why);
-    gs_buf_fini(&out);
-    return e == GS_E_OK ? read_answer(c, why) : e;
-}
-
-/* c: has the deadline, and who takes the lines */
-static gs_err
-perform(struct call *c, const struct sockaddr_storage *to, socklen_t len, struct head *request,
-        struct gs_slice host, struct gs_slice body, struct cli_answer *out, struct gs_why *why)
-{
-    struct h1_pool *pool = h1_pool_new();
-    struct cli_answer answer = { 0 };
-    gs_err e;
-
-    request->is_request = true;
-    request->framing = body.len > 0 ? FRAMING_LENGTH : FRAMING_NONE;
-    request->length = body.len;
-    c->body = &answer.body;
-    gs_buf_init(&answer.body, ANSWER_BYTES_MAX);
-    h1_init(&c->codec, H1_RESPONSES, pool, &answer_ops, c);
-    h1_expect(&c->codec, false);
-    e = connect_to(c, to, len, why);
-    if (e == GS_E_OK)
-        e = exchange(c, request, host, body, why);
-    if (c->fd >= 0)
-        (void)close(c->fd);
-    h1_fini(&c->codec);
-    h1_pool_free(pool);
-    answer.status = c->status;
-    if (e == GS_E_OK)
-        *out = answer;
+    gs_buf_init(&c.answer.body, ANSWER_BYTES_MAX);
+    if (!o.loop)
+        o.loop = main_loop = main_loop ? main_loop : gs_loop_new("client", 0);
+    gs_loop_clock(o.loop);
+    o.protocol = FETCH_HTTP1;
+    o.pool = h1_pool_new();
+    o.times_body = !c.line;
+    o.events = &events;
+    o.arg = &c;
+    if (!(c.fetch = fetch_start(&o)))
+        c.error = refuse_connect(c.why, errno);
+    while (c.fetch)
+        (void)gs_loop_turn(o.loop, true);
+    h1_pool_free(o.pool);
+    if (c.error == GS_E_OK)
+        *out = c.answer;
     else
-        gs_buf_fini(&answer.body);
-    return e;
+        gs_buf_fini(&c.answer.body);
+    return c.error;
 }
 
-static gs_err
-ask_socket(struct call *c, const char *path, struct head *request, struct gs_slice body,
-           struct cli_answer *out, struct gs_why *why)
+static struct head
+request(const char *method, const char *host, const char *path)
 {
-    struct sockaddr_storage to = { .ss_family = AF_UNIX };
-    struct sockaddr_un *un = (struct sockaddr_un *)&to;
-
-    if (strlen(path) >= sizeof(un->sun_path))
-        return gs_refuse(why, GS_E_IO, "the path is longer than %zu bytes",
-                         sizeof(un->sun_path) - 1);
-    memcpy(un->sun_path, path, strlen(path));
-    return perform(c, &to, sizeof(*un), request, GS_SLICE("localhost"), body, out, why);
+    return (struct head){ .method = gs_slice_str(method),
+                          .authority = gs_slice_str(host),
+                          .path = gs_slice_str(path) };
 }
 
 gs_err
 cli_http(const char *socket, const char *method, const char *path, struct gs_slice body,
          uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why)
 {
-    struct call c = { .deadline_ms = now_ms() + timeout_ms };
-    struct head request = { .method = gs_slice_str(method), .path = gs_slice_str(path) };
+    struct fetch_options o = { .socket = socket,
+                               .request = request(method, "localhost", path),
+                               .body = body,
+                               .timeout_ms = timeout_ms > 0 ? timeout_ms : 1 };
 
-    return ask_socket(&c, socket, &request, body, out, why);
+    return perform((struct call){ .why = why }, o, out);
 }
 
 gs_err
 cli_http_follow(const char *socket, const char *path, void (*line)(void *arg, struct gs_slice line),
                 void *arg, struct cli_answer *out, struct gs_why *why)
 {
-    struct call c = { .deadline_ms = UINT64_MAX, .line = line, .arg = arg };
-    struct head request = { .method = GS_SLICE("GET"), .path = gs_slice_str(path) };
+    struct fetch_options o = { .socket = socket,
+                               .request = request("GET", "localhost", path),
+                               .timeout_ms = FOLLOW_HEAD_MS };
 
-    return ask_socket(&c, socket, &request, GS_SLICE_NONE, out, why);
+    return perform((struct call){ .line = line, .arg = arg, .why = why }, o, out);
 }
 
 gs_err
-cli_http_tcp(const struct gs_addr *to, const char *host, const char *path, uint64_t timeout_ms,
-             struct cli_answer *out, struct gs_why *why)
+cli_http_tcp(struct gs_loop *loop, const struct gs_addr *to, const char *host, const char *path,
+             uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why)
 {
-    struct call c = { .deadline_ms = now_ms() + timeout_ms };
-    struct head request = { .method = GS_SLICE("GET"), .path = gs_slice_str(path) };
-    struct sockaddr_storage sa;
-    socklen_t len = gs_addr_to_sockaddr(to, &sa);
+    struct fetch_options o = { .loop = loop,
+                               .address = *to,
+                               .request = request("GET", host, path),
+                               .timeout_ms = timeout_ms };
 
-    return perform(&c, &sa, len, &request, gs_slice_str(host), GS_SLICE_NONE, out, why);
+    return perform((struct call){ .why = why }, o, out);
 }
 
 int

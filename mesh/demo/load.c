@@ -18,6 +18,18 @@ load_init(struct load *l, const struct gs_addr *to)
     *l = (struct load){ .to = *to };
     GS_ASSERT(pthread_mutex_init(&l->turn, NULL) == 0);
     GS_ASSERT(pthread_mutex_init(&l->lock, NULL) == 0);
+    for (unsigned i = 0; i < LOAD_CLIENTS; i++)
+        l->clients[i] = (struct load_client){ l, gs_loop_new("load", 0) };
+}
+
+void
+load_fini(struct load *l)
+{
+    for (struct load_client *c = l->clients; c < l->clients + LOAD_CLIENTS && c->loop; c++) {
+        gs_loop_stop(c->loop);
+        gs_loop_run(c->loop);
+        gs_loop_free(c->loop);
+    }
 }
 
 /* False: no more requests. */
@@ -61,14 +73,15 @@ count_response(struct load_count *c, int version, bool backup, const char *failu
 
 /* The agent's response contains those of the services behind it. */
 static int
-ask(const struct load *l, bool *backup, char *failure, size_t size)
+ask(const struct load_client *c, bool *backup, char *failure, size_t size)
 {
     struct gs_why why = { "" };
     struct cli_answer answer;
     const char *body;
     int version = 0;
 
-    if (cli_http_tcp(&l->to, "triage", "/ask", TIMEOUT_MS, &answer, &why) != GS_E_OK) {
+    if (cli_http_tcp(c->loop, &c->load->to, "triage", "/ask", TIMEOUT_MS, &answer, &why) !=
+        GS_E_OK) {
         (void)snprintf(failure, size, "%.190s", why.text);
         return 0;
     }
@@ -86,7 +99,8 @@ ask(const struct load *l, bool *backup, char *failure, size_t size)
 static void *
 client(void *arg)
 {
-    struct load *l = arg;
+    struct load_client *c = arg;
+    struct load *l = c->load;
     char failure[200];
 
     while (wait_for_turn(l)) {
@@ -98,7 +112,7 @@ client(void *arg)
         count_offered(&l->count);
         count_offered(&l->total);
         (void)pthread_mutex_unlock(&l->lock);
-        version = ask(l, &backup, failure, sizeof(failure));
+        version = ask(c, &backup, failure, sizeof(failure));
         (void)pthread_mutex_lock(&l->lock);
         count_response(&l->count, version, backup, failure);
         count_response(&l->total, version, backup, failure);
@@ -117,7 +131,7 @@ load_start(struct load *l, unsigned per_second)
     l->next_us = cluster_now_us();
     l->interval_us = 1000000 / per_second;
     for (unsigned i = 0; i < LOAD_CLIENTS; i++)
-        GS_ASSERT(pthread_create(&l->clients[i], NULL, client, l) == 0);
+        GS_ASSERT(pthread_create(&l->clients[i].thread, NULL, client, &l->clients[i]) == 0);
 }
 
 void
@@ -133,7 +147,7 @@ load_stop(struct load *l, struct load_count *out)
 {
     l->stopping = true;
     for (unsigned i = 0; i < LOAD_CLIENTS; i++)
-        GS_ASSERT(pthread_join(l->clients[i], NULL) == 0);
+        GS_ASSERT(pthread_join(l->clients[i].thread, NULL) == 0);
     *out = l->count;
     GS_ASSERT(out->offered == out->completed + out->failed);
 }

@@ -18,7 +18,11 @@ struct load_count {
 
 struct load {
     struct gs_addr to; /* the node's outbound port */
-    pthread_t clients[LOAD_CLIENTS];
+    struct load_client {
+        struct load *load;
+        struct gs_loop *loop;
+        pthread_t thread;
+    } clients[LOAD_CLIENTS];
     pthread_mutex_t turn, lock; /* turn: held by the client that waits to send next */
     _Atomic bool stopping;
     uint64_t next_us, interval_us;
@@ -27,6 +31,7 @@ struct load {
 };
 
 void load_init(struct load *l, const struct gs_addr *to);
+void load_fini(struct load *l);
 void load_start(struct load *l, unsigned per_second);
 void load_read(struct load *l, struct load_count *out);
 /* Waits for all responses. */

@@ -308,5 +308,6 @@ tour_run(const struct tour_options *o)
         t.error = e;
     }
     cluster_remove_files(&t.cluster);
+    load_fini(&t.load);
     return finish(&t);
 }

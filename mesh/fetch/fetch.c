@@ -14,9 +14,10 @@ struct fetch {
     void *arg;
     struct gs_timer timer;
     uint64_t timeout_ms;
-    bool connected;
+    bool times_body, connected;
     bool ended; /* the connection is closing */
     struct gs_why error;
+    gs_err kind;
     /* FETCH_TCP and FETCH_HTTP1 */
     struct stream *stream;
     struct gs_buf request; /* sent once it is connected */
@@ -65,7 +66,8 @@ on_timeout(struct gs_timer *t)
     struct fetch *f = GS_CONTAINER(t, struct fetch, timer);
     struct gs_why why;
 
-    (void)gs_refuse(&why, GS_E_TIMEOUT, "no response within %g s", (double)f->timeout_ms / 1000);
+    f->kind =
+        gs_refuse(&why, GS_E_TIMEOUT, "no response within %g s", (double)f->timeout_ms / 1000);
     end(f, why.text);
 }
 
@@ -85,8 +87,8 @@ on_closed(void *sink)
     struct fetch *f = sink;
 
     GS_ASSERT(f->ended);
-    f->events->closed(
-        f->arg, &(struct fetch_result){ f->connected, f->error.text[0] ? f->error.text : NULL });
+    f->events->closed(f->arg, &(struct fetch_result){
+                                  f->connected, f->error.text[0] ? f->error.text : NULL, f->kind });
     fetch_free(f);
 }
 
@@ -100,7 +102,8 @@ on_head(void *sink, struct head *h)
     f->connected = true;
     if (f->ended || head_is_interim(h))
         return;
-    gs_loop_disarm(f->loop, &f->timer);
+    if (!f->times_body)
+        gs_loop_disarm(f->loop, &f->timer);
     if (f->events->head)
         f->events->head(f->arg, h);
 }
@@ -178,10 +181,12 @@ sink_data(void *sink, struct gs_slice bytes)
     struct gs_why why = { "" };
     size_t used;
 
-    if (f->connect.len > 0)
+    if (f->connect.len > 0) {
         read_tunnel(f, bytes);
-    else if (h1_feed(&f->codec, bytes, &used, &why) != REASON_NONE)
+    } else if (h1_feed(&f->codec, bytes, &used, &why) != REASON_NONE) {
+        f->kind = GS_E_MALFORMED;
         end(f, why.text[0] ? why.text : "the response is not HTTP");
+    }
 }
 
 /* The end of the connection may be the end of the body, which the codec then reports. */
@@ -364,7 +369,9 @@ fetch_start(const struct fetch_options *o)
                          .events = o->events,
                          .arg = o->arg,
                          .tls = o->tls,
-                         .timeout_ms = o->timeout_ms };
+                         .timeout_ms = o->timeout_ms,
+                         .times_body = o->times_body,
+                         .kind = GS_E_IO };
     h.has_length = o->body.len > 0;
     h.length = o->body.len;
     h.framing = h.has_length ? FRAMING_LENGTH : FRAMING_NONE;

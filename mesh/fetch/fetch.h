@@ -1,4 +1,4 @@
-/* fetch.h - a streaming HTTP client: one request on a connection of its own. Control thread.
+/* fetch.h - a streaming HTTP client: one request on a connection of its own. Loop thread.
  *
  *     fetch_start ─▶ head ─▶ data ... ─▶ trailers ─▶ closed
  *          └──────────┴── error, timeout or fetch_cancel ──▲
@@ -28,6 +28,7 @@ struct fetch_result {
     bool connected;
     /* Such as "connection refused". NULL: the response was complete, or the caller cancelled. */
     const char *error;
+    gs_err kind; /* of the error: GS_E_TIMEOUT, GS_E_MALFORMED if it is not HTTP/1, or GS_E_IO */
 };
 
 struct fetch_events { /* their arguments are borrowed; all but `closed` may be NULL */
@@ -51,6 +52,7 @@ struct fetch_options { /* borrowed until fetch_start() returns, except for event
     struct head request;
     struct gs_slice body;
     uint64_t timeout_ms; /* until the head of the final response; must not be 0 */
+    bool times_body;     /* the timeout lasts until the end of the response */
     const struct fetch_events *events;
     void *arg;
 };

@@ -47,6 +47,8 @@ struct gs_loop *gs_loop_new(const char *name, uint64_t seed);
 void gs_loop_free(struct gs_loop *l); /* all handles must be closed */
 /* Until gs_loop_stop() was called and all handles are closed. */
 void gs_loop_run(struct gs_loop *l);
+/* One turn. may_wait: until something happens. False: the loop has ended. */
+bool gs_loop_turn(struct gs_loop *l, bool may_wait);
 void gs_loop_stop(struct gs_loop *l); /* any thread */
 /* Make the loop's thread call call(arg) soon. Several sends may cause one call. */
 struct gs_wake;

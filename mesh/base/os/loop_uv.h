@@ -30,9 +30,6 @@ gs_loop_uv(struct gs_loop *l)
     return &gs_loop_uv_of(l)->uv;
 }
 
-/* One turn. may_wait: until something happens. False: the loop has ended. */
-bool gs_loop_turn(struct gs_loop *l, bool may_wait);
-
 /* Polls a non-blocking socket as uv_poll_t does, with the same events and errors. For streams and
  * listeners: uv_poll_t costs six more system calls for each connection. */
 struct gs_poll {
