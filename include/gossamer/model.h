@@ -289,22 +289,15 @@ struct split_weight {
 /* "v1=90". GS_E_INVALID with a reason for any other text. */
 gs_err split_weight_parse(struct gs_slice text, struct split_weight *out, struct gs_why *why)
     GS_MUST_CHECK;
-/* Makes the VirtualService that gives `host` these weights, in `arena`: a changed copy of the one
- * that has the host, or a new one. ns: the namespace of a short name. An error if the present one
- * has no rule to change, a subset is not defined, or all weights are 0.
- * returns   GS_E_OK or GS_E_INVALID */
-gs_err model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
-                   const struct split_weight *weights, size_t count, struct gs_arena *arena,
-                   struct policy_object **out, struct gs_problems *problems) GS_MUST_CHECK;
-
-/* Fills in all that `split` writes and deletes, in the arena. That is the route, or its
- * WeightOverride if Kubernetes owns it, and a DestinationRule if the service has no subsets.
- * out->force is read. Arguments as for model_split(). */
+/* Fills in all that `split` writes and deletes to give `host` these weights, in the arena. That is
+ * the route, or its WeightOverride if Kubernetes owns it, and a DestinationRule if the service has
+ * no subsets. ns: the namespace of a short name. out->force is read.
+ * returns   GS_E_INVALID if no rule can be changed, a subset is not defined, or all weights are 0 */
 gs_err model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,
                           const struct split_weight *weights, size_t count, struct gs_arena *arena,
                           struct model_change *out, struct gs_problems *problems) GS_MUST_CHECK;
 
-/* For a changed copy that model_split() has made: the WeightOverride with the same effect, in the
+/* For a copy of a route with other weights: the WeightOverride with the same effect, in the
  * arena. NULL: these are the VirtualService's own weights. */
 struct policy_object *model_override(const struct model *m, const struct policy_object *wanted,
                                      struct gs_arena *arena);

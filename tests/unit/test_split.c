@@ -3,6 +3,20 @@
 
 #include "mesh/model/operator/moves.h"
 
+/* The route that `split` would write. */
+static gs_err
+changed_route(const struct model *m, struct gs_slice host, struct gs_slice ns,
+              const struct split_weight *weights, size_t count, struct gs_arena *arena,
+              struct policy_object **out, struct gs_problems *problems)
+{
+    struct model_change c = { .force = true };
+    gs_err e = model_split_change(m, host, ns, weights, count, arena, &c, problems);
+
+    if (e == GS_E_OK)
+        *out = (struct policy_object *)(uintptr_t)c.objects[c.object_count - 1];
+    return e;
+}
+
 static const struct deed once = { .generation = 1 };
 
 static char last_hint[1024];
@@ -28,8 +42,8 @@ assert_split(const struct world *w, const char *service, const char *shares, con
     gs_arena_init(&arena, NULL, 0, 1024);
     gs_buf_init(&out, 65536);
     json_init(&j, &out);
-    if (model_split(w->model, gs_slice_str(service), GS_SLICE("default"), weights, count, &arena,
-                    &o, &problems) == GS_E_OK)
+    if (changed_route(w->model, gs_slice_str(service), GS_SLICE("default"), weights, count, &arena,
+                      &o, &problems) == GS_E_OK)
         policy_export(o, NULL, 0, &j);
     else
         (void)gs_buf_put_str(&out, problems.items[0].message);
@@ -255,8 +269,8 @@ weights_that_are_too_large_are_rejected(void **state)
     (void)model_flush(w->model, 1000);
     gs_problems_init(&problems);
     gs_arena_init(&arena, NULL, 0, 1024);
-    assert_int_equal(model_split(w->model, GS_SLICE("web"), GS_SLICE("default"), &huge, 1, &arena,
-                                 &o, &problems),
+    assert_int_equal(changed_route(w->model, GS_SLICE("web"), GS_SLICE("default"), &huge, 1, &arena,
+                                   &o, &problems),
                      GS_E_INVALID);
     assert_null(o);
     gs_arena_fini(&arena);
@@ -378,9 +392,9 @@ other_rules_follow_or_are_named(void **state)
         start_world(&w, rows[i / 2].manifests);
         gs_problems_init(&problems);
         gs_arena_init(&arena, NULL, 0, 1024);
-        assert_int_equal(model_split(w.model, GS_SLICE("web"), GS_SLICE("default"),
-                                     &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena, &o,
-                                     &problems),
+        assert_int_equal(changed_route(w.model, GS_SLICE("web"), GS_SLICE("default"),
+                                       &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena, &o,
+                                       &problems),
                          GS_E_OK);
         put_object(&w, i % 2 && moved[0] ? model_override(w.model, o, &arena) : o,
                    (struct deed){ 2 });

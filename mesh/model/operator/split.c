@@ -1,5 +1,5 @@
 /* split.c - `gossamer split web v1=90 v2=10`: changes the weights of a VirtualService, HTTPRoute
- * or GRPCRoute, or makes a new VirtualService. Start reading at model_split(). */
+ * or GRPCRoute, or makes a new VirtualService. Start reading at split_plan(). */
 #include "mesh/model/operator/split.h"
 
 #include <inttypes.h>
@@ -609,21 +609,6 @@ split_route(struct splitting *s, struct gs_slice ns)
         return o;
     GS_ASSERT(s->problems->errors > errors);
     return NULL;
-}
-
-gs_err
-model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
-            const struct split_weight *weights, size_t count, struct gs_arena *arena,
-            struct policy_object **out, struct gs_problems *problems)
-{
-    struct split_plan plan = { 0 };
-    struct splitting s = { m, host, .weights = weights, count, arena, problems, &plan };
-    struct policy_object *o = split_route(&s, ns);
-
-    split_rules_warn(&plan, problems);
-    if (o)
-        *out = o;
-    return o ? GS_E_OK : GS_E_INVALID;
 }
 
 /* ---- a WeightOverride instead of a change ---- */
