@@ -148,6 +148,16 @@ def test_rollback_names_the_next_step_when_it_cannot_help(mesh):
     assert "choose one with --to" in n.cli("rollback", "vs", "tools")[1]
 
 
+def test_a_misspelled_host_does_not_end_a_split(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    good = routes("tools", {"route": [{"destination": {"host": "tools"}}]})
+    mesh.apply(n, good)
+    typo = json.dumps({**good, "spec": {**good["spec"], "hosts": ["tols"]}}).encode()
+    assert "replaces the service tools" in json.dumps(n.api("POST", "apply", typo, status=422))
+    n.api("POST", "apply?force=true", typo)
+    mesh.apply(n, good)
+
+
 def test_why_loses_no_cause(stub):
     records = [*[record("outsider", "web", 500, ("web1", 500, "-"), direction="inbound", id="passed on")] * 9,
                record("web", "db", 500, ("db1", 500, "-"), id="passed on"),

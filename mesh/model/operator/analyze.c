@@ -81,8 +81,8 @@ analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_
         *at = (struct analyze_object){ .o = o, .born_hlc = UINT64_MAX };
     at->hosts = object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
-    for (size_t i = 0; i < (o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count);
-         i++)
+    at->own_count = o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count;
+    for (size_t i = 0; i < at->own_count; i++)
         index_last(s, at->hosts[i]);
 }
 
@@ -192,6 +192,13 @@ has_entry(const struct analyze_set *s, struct gs_slice canonical)
     return false;
 }
 
+bool
+analyze_is_known(const struct analyze_set *s, struct gs_slice canonical, struct gs_slice ns)
+{
+    return !s->m || canonical.ptr[0] == '*' ||
+           catalog_host(&s->m->catalog, canonical, ns).count > 0 || has_entry(s, canonical);
+}
+
 void
 analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
              const struct policy_text *host, struct gs_slice canonical, const char *effect,
@@ -201,8 +208,7 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     struct gs_problem *item;
 
     gs_pulse_beat();
-    if (!s->m || canonical.ptr[0] == '*' ||
-        catalog_host(&s->m->catalog, canonical, o->ns).count > 0 || has_entry(s, canonical))
+    if (analyze_is_known(s, canonical, o->ns))
         return;
     near = nearest_service(&s->m->catalog, canonical);
     if (!near && !needed)

@@ -12,7 +12,8 @@ struct analyze_object {
     uint64_t born_hlc;      /* creation time; UINT64_MAX: not stored yet */
     struct gs_slice *hosts; /* canonical: see object_hosts() */
     size_t host_count;
-    bool report; /* report findings about it */
+    size_t own_count; /* the first hosts, without the destinations of a VirtualService */
+    bool report;      /* report findings about it */
 };
 
 struct analyze_set {
@@ -62,6 +63,8 @@ void analyze_run(const struct analyze_set *s, struct gs_problems *problems);
 void analyze_reader(struct reader *r, const struct policy_object *o, struct gs_problems *problems);
 /* analyze_match.c: rules of a VirtualService that no request reaches. The path of r is "spec". */
 void analyze_matches(struct reader *r, const struct virtual_service *vs);
+/* Does a service or a ServiceEntry have the host, or may one have it? */
+bool analyze_is_known(const struct analyze_set *s, struct gs_slice canonical, struct gs_slice ns);
 /* Warns if no service has the host. effect: ends the message. needed false: only if it looks like a
  * typo. */
 void analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,

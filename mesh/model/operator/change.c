@@ -8,6 +8,7 @@
 #include "mesh/model/operator/rollout.h"
 #include "mesh/model/operator/shares.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/kinds.h"
 
 static bool
 same(const struct model_object *o, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
@@ -136,6 +137,63 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
     }
 }
 
+/* ---- misspelled hosts ---- */
+
+/* The version of the object before the transaction; NULL: it is new. */
+static const struct analyze_object *
+find_former(const struct analyze_set *before, const struct policy_object *o)
+{
+    for (size_t i = 0; i < before->count; i++) {
+        const struct policy_object *b = before->items[i].o;
+
+        if (b->kind == o->kind && gs_slice_eq(b->ns, o->ns) && gs_slice_eq(b->name, o->name))
+            return &before->items[i];
+    }
+    return NULL;
+}
+
+/* A host that `a` has and `other` lacks; empty: none. */
+static struct gs_slice
+host_only_of(const struct analyze_set *s, const struct analyze_object *a,
+             const struct analyze_object *other, bool is_known)
+{
+    for (size_t i = 0; i < a->own_count; i++) {
+        size_t k = 0;
+
+        while (k < other->own_count && !gs_slice_eq(a->hosts[i], other->hosts[k]))
+            k++;
+        if (k == other->own_count && analyze_is_known(s, a->hosts[i], a->o->ns) == is_known)
+            return a->hosts[i];
+    }
+    return GS_SLICE_NONE;
+}
+
+/* An object that moves from a service to a host without one stops having its effect. */
+static void
+check_hosts(const struct model_change *c, const struct analyze_set *before,
+            const struct analyze_set *after, struct gs_problems *problems)
+{
+    for (size_t i = 0; !c->force && i < after->count; i++) {
+        const struct analyze_object *a = &after->items[i];
+        const struct analyze_object *b = a->report ? find_former(before, a->o) : NULL;
+        struct gs_slice new, old;
+        struct gs_problem *item;
+
+        if (!b || (a->o->kind != POLICY_VIRTUAL_SERVICE && !kind_only_host(a->o)))
+            continue;
+        new = host_only_of(after, a, b, false);
+        old = host_only_of(after, b, a, true);
+        if (new.len == 0 || old.len == 0)
+            continue;
+        item =
+            gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_HOST, a->o->file, a->o->place.line,
+                            a->o->place.column, "spec",
+                            "this change replaces the service %.*s with %.*s, which does not exist",
+                            GS_SLICE_FMT(old), GS_SLICE_FMT(new));
+        gs_problem_hint(problems, item, "correct the host, or use --force");
+    }
+}
+
 /* ---- requests for subsets without endpoints ---- */
 
 /* A destination of the rule that has no endpoint. NULL: another one has, and gets requests.
@@ -186,14 +244,9 @@ failing_service(const struct analyze_set *s, const struct analyze_object *a)
 static bool
 failed_before(const struct analyze_set *before, const struct policy_object *vs)
 {
-    for (size_t i = 0; i < before->count; i++) {
-        const struct analyze_object *b = &before->items[i];
+    const struct analyze_object *b = find_former(before, vs);
 
-        if (b->o->kind == vs->kind && gs_slice_eq(b->o->ns, vs->ns) &&
-            gs_slice_eq(b->o->name, vs->name))
-            return failing_service(before, b) != NULL;
-    }
-    return false;
+    return b && failing_service(before, b);
 }
 
 static void
@@ -244,18 +297,13 @@ static const struct vs_destination *
 new_empty_share(const struct analyze_set *before, const struct analyze_set *after,
                 const struct analyze_object *a)
 {
+    const struct analyze_object *b = find_former(before, a->o);
     const struct vs_destination *d, *old = NULL;
 
-    for (size_t at = 0; (d = next_empty_share(after, a, &at)); old = NULL) {
-        for (const struct analyze_object *b = before->items;
-             !old && b && b < before->items + before->count; b++) {
-            bool is_same = b->o->kind == a->o->kind && gs_slice_eq(b->o->ns, a->o->ns) &&
-                           gs_slice_eq(b->o->name, a->o->name);
-
-            for (size_t k = 0; is_same && (old = next_empty_share(before, b, &k)) &&
-                               !gs_slice_eq(old->to.subset.text, d->to.subset.text);)
-                continue;
-        }
+    for (size_t at = 0; (d = next_empty_share(after, a, &at));) {
+        for (size_t k = 0; b && (old = next_empty_share(before, b, &k)) &&
+                           !gs_slice_eq(old->to.subset.text, d->to.subset.text);)
+            continue;
         if (!old)
             return d;
     }
@@ -429,6 +477,7 @@ model_check_change(const struct model *m, const struct model_change *c,
     analyze_add_stored(&before);
     fill_after(m, c, &after);
     check_needed(c, &before, &after, problems);
+    check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
     analyze_run(&after, problems);
     analyze_fini(&before);
