@@ -2,6 +2,7 @@
  * the object is changed at the same time. */
 #include "mesh/cli/change.h"
 #include "mesh/cli/command.h"
+#include "mesh/model/records/codes.h"
 
 struct rollback {
     struct change change;
@@ -16,10 +17,36 @@ history_hint(const struct rollback *r, const char *more)
         r->name, r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "", more);
 }
 
+/* Would this version be pending, because it names a subset that nothing defines? */
+static bool
+would_be_pending(const struct rollback *r, const char *path, const char *version)
+{
+    struct ask *a = r->change.ask;
+    const char *trial = ask_param(a, "/api/v1/apply?dry_run=true", "namespace", r->change.ns);
+    const struct tree *list;
+    struct gs_why why;
+
+    if (ask_try(a, "GET", ask_param(a, path, "version", version), GS_SLICE_NONE, ASK_MS, &why) !=
+            GS_E_OK ||
+        ask_try(a, "POST", trial, a->body, ASK_MS, &why) != GS_E_OK)
+        return false; /* the real request reports the error */
+    list = tree_list(a->root, "applied");
+    list = tree_list(list->count > 0 ? list->items[0] : NULL, "warnings");
+    for (size_t i = 0; i < list->count; i++) {
+        if (tree_is(list->items[i], "code", CODE_POLICY_SUBSET)) {
+            (void)fprintf(stderr, "skipping version %s: %s\n",
+                          ask_short_version(&a->arena, version),
+                          tree_text_or(list->items[i], "message", "?"));
+            return true;
+        }
+    }
+    return false;
+}
+
 /* The version that --to names or begins with; else the latest one before the current one that has
- * not lost a conflict. NULL: an error was printed. */
+ * not lost a conflict, and can take effect. NULL: an error was printed. */
 static const char *
-choose(struct rollback *r, const struct tree *list)
+choose(struct rollback *r, const char *path, const struct tree *list)
 {
     const char *found = NULL, *hint;
 
@@ -28,7 +55,8 @@ choose(struct rollback *r, const struct tree *list)
         const char *version = tree_text(at, "version");
 
         if (!version || tree_is(at, "state", "deleted") ||
-            (r->to ? strncmp(version, r->to, strlen(r->to)) != 0 : tree_is(at, "conflict", "true")))
+            (r->to ? strncmp(version, r->to, strlen(r->to)) != 0
+                   : tree_is(at, "conflict", "true") || would_be_pending(r, path, version)))
             continue;
         if (found) {
             (void)cli_fail(CLI_USAGE, "type more of the version",
@@ -48,8 +76,8 @@ choose(struct rollback *r, const struct tree *list)
         (void)cli_fail(CLI_USAGE, hint, "rollback: %s %s has no version %s", r->kind, r->name,
                        r->to);
     else
-        (void)cli_fail(CLI_REFUSED, hint, "rollback: %s %s has no previous version", r->kind,
-                       r->name);
+        (void)cli_fail(CLI_REFUSED, hint, "rollback: %s %s has no previous version%s", r->kind,
+                       r->name, list->count > 1 ? " that can take effect" : "");
     return NULL;
 }
 
@@ -68,7 +96,7 @@ roll_back(struct rollback *r)
     if (code != CLI_GO_ON)
         return code;
     list = tree_list(a->root, "history");
-    version = choose(r, list);
+    version = choose(r, path, list);
     if (!version)
         return r->to ? CLI_USAGE : CLI_REFUSED;
     if (!r->change.if_version)
@@ -114,7 +142,8 @@ const struct command cmd_rollback = {
     .name = "rollback",
     .summary = "restore the previous version of an object",
     .help = "Restore the previous version of an object, as a new version. A second rollback\n"
-            "undoes the first. This also restores a deleted object. KIND is as for gossamer get.\n"
+            "undoes the first. This also restores a deleted object. A version that names an\n"
+            "undefined subset is skipped. KIND is as for gossamer get.\n"
             "gossamer get KIND NAME --history lists the versions.",
     .operands = { "KIND NAME", 2, 2 },
     CLI_OPTIONS(options),
