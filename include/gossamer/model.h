@@ -292,7 +292,7 @@ gs_err split_weight_parse(struct gs_slice text, struct split_weight *out, struct
 /* Fills in all that `split` writes and deletes to give `host` these weights, in the arena. That is
  * the route, or its WeightOverride if Kubernetes owns it, and a DestinationRule if the service has
  * no subsets. ns: the namespace of a short name. out->force is read.
- * returns   GS_E_INVALID if no rule can be changed, a subset is not defined, or all weights are 0 */
+ * returns   GS_E_INVALID if no rule can be changed, a subset is undefined, or all weights are 0 */
 gs_err model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,
                           const struct split_weight *weights, size_t count, struct gs_arena *arena,
                           struct model_change *out, struct gs_problems *problems) GS_MUST_CHECK;

@@ -55,6 +55,52 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
     admin_reply_json(c, 200, &out);
 }
 
+/* Only the node of an instance has the result of its health check. */
+static void
+write_failed_checks(struct node *n, void *unused, struct json_out *j)
+{
+    const struct snapshot *root = n->proxy ? snapshot_current(n->hub) : NULL;
+    const struct model_runtime runtime = node_runtime(n);
+
+    (void)unused;
+    for (uint32_t i = 0; root && i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+            char addr[GS_ADDR_TEXT], text[ENDPOINT_WHY_TEXT];
+            const char *why = e->local ? endpoint_why(e, &runtime, text) : NULL;
+
+            if (!why)
+                continue;
+            json_obj(j);
+            json_kslice(j, "service", s->name);
+            json_kslice(j, "namespace", s->ns);
+            json_kstr(j, "address", gs_addr_text(&e->addr, addr));
+            json_kstr(j, "node", n->config->node);
+            json_kstr(j, "why", why);
+            json_obj_end(j);
+        }
+    }
+}
+
+static const struct gather failed_checks = { "unhealthy", "/api/v1/failed-checks",
+                                             write_failed_checks };
+
+void
+api_failed_checks(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    (void)r;
+    gather_reply(n, c, &failed_checks);
+}
+
+void
+api_unhealthy(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    (void)r;
+    gather_start(n, c, &failed_checks);
+}
+
 /* ---- stat, edges and history ----
  *
  *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version|tool]   of this node, or of all

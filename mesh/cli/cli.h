@@ -173,8 +173,8 @@ struct cli_answer {
     struct gs_buf body;
 };
 
-/* A request to the admin socket. Main thread. The caller calls gs_buf_fini for out->body. Returns GS_E_OK
- * whatever the status; GS_E_NOT_FOUND: nobody listens; GS_E_TIMEOUT, GS_E_DENIED, GS_E_IO,
+/* A request to the admin socket. Main thread. The caller calls gs_buf_fini for out->body. Returns
+ * GS_E_OK whatever the status; GS_E_NOT_FOUND: nobody listens; GS_E_TIMEOUT, GS_E_DENIED, GS_E_IO,
  * GS_E_MALFORMED or GS_E_LIMIT. */
 gs_err cli_http(const char *socket, const char *method, const char *path, struct gs_slice body,
                 uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why) GS_MUST_CHECK;

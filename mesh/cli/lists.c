@@ -1,4 +1,7 @@
 /* lists.c - the commands that print one list of the node: each is a table of columns. */
+#include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
+
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
@@ -21,6 +24,43 @@ print_without_effect(struct ask *a)
                                                 GS_SLICE_FMT(p->value->text)));
 }
 
+static struct gs_slice
+instance_key(struct ask *a, const struct tree *row)
+{
+    return gs_slice_str(gs_arena_printf(
+        &a->arena, "%s %s %s %s", tree_text_or(row, "node", ""), tree_text_or(row, "namespace", ""),
+        tree_text_or(row, "service", ""), tree_text_or(row, "address", "")));
+}
+
+/* Asks the other nodes why their instances are unhealthy. Without a response, a row keeps its text,
+ * which names the node to ask. */
+static void
+add_remote_reasons(struct ask *a, const struct tree *rows)
+{
+    struct tree *root = a->root;
+    const struct tree *list;
+    struct gs_map by_key;
+    struct gs_why why;
+
+    gs_map_init(&by_key, gs_clock_ns());
+    for (size_t i = 0; i < rows->count; i++) {
+        if (tree_is(rows->items[i], "state", "unhealthy") && tree_text(rows->items[i], "why"))
+            (void)gs_map_put(&by_key, instance_key(a, rows->items[i]), rows->items[i]);
+    }
+    if (by_key.count > 0 &&
+        ask_try(a, "GET", "/api/v1/unhealthy", GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK) {
+        list = tree_list(a->root, "unhealthy");
+        for (size_t i = 0; i < list->count; i++) {
+            struct tree *row = gs_map_find(&by_key, instance_key(a, list->items[i]));
+
+            if (row && tree_text(list->items[i], "why"))
+                tree_find(row, "why")->text = tree_find(list->items[i], "why")->text;
+        }
+    }
+    gs_map_fini(&by_key);
+    a->root = root;
+}
+
 /* The name of the command is also that of the request, and of the list in its response. */
 static int
 run(struct invocation *in, const struct list_column *columns, size_t count, const char *if_empty)
@@ -34,6 +74,7 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list_print_missing(a->root);
+    add_remote_reasons(a, rows);
     if (rows->count > 0)
         list_print(columns, count, rows->items, rows->count, a->format);
     else

@@ -50,6 +50,15 @@ def test_an_unhealthy_instance_gets_no_requests(mesh, check):
         mesh.wait_endpoints("tools", {down.address: "healthy"})
 
 
+def test_each_node_reports_why_an_instance_is_unhealthy(mesh):
+    _, a, _ = pair(mesh, CHECK)
+    other = mesh.node()
+    a.healthy = False
+    mesh.wait_endpoints("tools", {a.address: "unhealthy"})
+    assert re.search(rf"{a.address} +n1 +unhealthy: .*503", other.cli("endpoints")[0])
+    assert f"tools at {a.address} (on node n1)" in str(other.api("GET", "check"))
+
+
 def test_an_instance_is_used_after_its_first_good_check(mesh):
     a = mesh.app("a")
     a.healthy = False

@@ -385,7 +385,7 @@ other_rules_follow_or_are_named(void **state)
     for (size_t i = 0; i < 2 * GS_COUNT(rows); i++) {
         const char *moved = rows[i / 2].moved, *named = rows[i / 2].named;
         struct gs_problems problems;
-        struct policy_object *o;
+        struct policy_object *o = NULL;
         struct gs_arena arena;
         struct world w;
 

@@ -256,12 +256,14 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
             if (why)
                 check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
                                 gs_addr_text(&e->addr, addr), why);
+            else if (!e->local && !e->origin && e->tier == TIER_UNHEALTHY)
+                check_names_add(&names, "%.*s at %s (on node %.*s)", GS_SLICE_FMT(s->name),
+                                gs_addr_text(&e->addr, addr), GS_SLICE_FMT(e->node));
         }
     }
     if (names.count > 0)
         check_put(l, "data plane", "instances", CHECK_WARNING, "gossamer endpoints",
-                  "instances on this machine fail their health check: %s",
-                  check_names_text(&names));
+                  "these instances fail their health check: %s", check_names_text(&names));
 }
 
 /* While an application is down, any user can listen on its port. */
