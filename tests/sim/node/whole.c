@@ -10,6 +10,8 @@
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 
+#define SEEDS_MAX 32
+
 struct killed { /* a killed node whose memory is not freed yet */
     struct node node;
     struct process *process;
@@ -90,7 +92,7 @@ write_config(const struct node *n)
                   at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
         gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
-    for (uint32_t i = 0; !n->mesh->setup.join && i < n->mesh->node_count; i++)
+    for (uint32_t i = 0; !n->mesh->setup.join && i < n->mesh->node_count && i < SEEDS_MAX; i++)
         gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
     gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)

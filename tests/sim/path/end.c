@@ -95,7 +95,7 @@ static void on_packet(void *subject, uint64_t unused);
 static bool
 is_cut(const struct machine *from, const struct machine *to)
 {
-    return from->cut >> to->index & 1;
+    return from->cut[to->index];
 }
 
 static void

@@ -139,10 +139,7 @@ machine_trace(const struct machine *m, const struct machine *about, const char *
 void
 machines_cut(struct machine *from, struct machine *to, bool cut)
 {
-    if (cut)
-        from->cut |= UINT64_C(1) << to->index;
-    else
-        from->cut &= ~(UINT64_C(1) << to->index);
+    from->cut[to->index] = cut;
     machine_trace(from, to, cut ? "cut" : "joined", 0, 0);
     if (cut)
         ends_on_cut(from, to);

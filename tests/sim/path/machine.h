@@ -19,12 +19,12 @@
 #include "tests/sim/trace.h"
 
 #define SIM_TTL_MS 5000 /* of all names */
-#define MACHINES_MAX 64
+#define MACHINES_MAX 100
 
 struct machine {
     uint32_t index;
     struct gs_addr address; /* 10.0.0.INDEX+1, no port */
-    uint64_t cut;           /* bit set of the machines that its packets do not reach, by index */
+    bool cut[MACHINES_MAX]; /* the machines that its packets do not reach, by index */
     bool silent;            /* closed ports drop packets instead of refusing connections */
     int64_t clock_ns;       /* offset of its wall clock */
     struct gs_list files;   /* file_sim.c */

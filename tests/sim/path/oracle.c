@@ -106,8 +106,7 @@ is_usable(const struct node *from, const struct instance *i)
 
     return i->listener && owner->proxy && !loop_is_frozen(owner->loop) &&
            !loop_is_frozen(i->loop) && proxy_is_ready(owner->proxy) &&
-           !(from->machine->cut >> i->machine->index & 1) &&
-           !(i->machine->cut >> from->machine->index & 1);
+           !from->machine->cut[i->machine->index] && !i->machine->cut[from->machine->index];
 }
 
 /* The version that the rule has chosen; 0: unknown. */

@@ -87,8 +87,8 @@ arrive(void *subject, uint64_t unused)
         datagram_free(d);
         return;
     }
-    if (from->cut >> to->index & 1 || d->to.port == to->dropped_udp ||
-        (u && u->count == UNREAD_MAX) || (!u && (!d->bytes || to->silent))) {
+    if (from->cut[to->index] || d->to.port == to->dropped_udp || (u && u->count == UNREAD_MAX) ||
+        (!u && (!d->bytes || to->silent))) {
         datagram_free(d);
     } else if (u) {
         gs_list_push_back(&u->unread, &d->link);
