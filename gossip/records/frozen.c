@@ -80,7 +80,7 @@ gossip_freeze(const struct gossip *g)
     for (size_t i = 0; i < s->count; i++) {
         const struct record *r = s->items[i];
 
-        if (records_is_own(&g->records, &r->current->r))
+        if (records_is_own(&g->records, &r->current->r) && r->current->r.kind < GOSSIP_KIND_SAVED)
             continue; /* this node writes its own records again at each start */
         add_version(f, r->current);
         for (unsigned k = 0; k < r->former_count; k++)
@@ -221,6 +221,20 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
     default:
         return gs_refuse(why, GS_E_UNSUPPORTED, "unknown frame kind %u", kind);
     }
+}
+
+bool
+gossip_frame_is_own(const struct gossip *g, uint16_t kind, struct gs_slice bytes,
+                    struct gossip_record *out)
+{
+    struct wire_record w;
+
+    if (kind != GOSSIP_FRAME_RECORD || wire_read_record(bytes, &w) != GS_E_OK ||
+        !records_is_own(&g->records, &w.r))
+        return false;
+    *out = w.r;
+    out->source = NULL;
+    return true;
 }
 
 bool

@@ -29,6 +29,8 @@ enum gossip_class {
 
 /* Kinds below this number are internal to the store and are not reported as RECORD events. */
 #define GOSSIP_KIND_USER 16
+/* gossip_freeze() has this node's own records only from this kind on: see gossip_frame_is_own(). */
+#define GOSSIP_KIND_SAVED 64
 
 /* One version of a record. Borrowed: valid until the next call that takes a non-const gossip. */
 struct gossip_record {
@@ -449,6 +451,10 @@ void gossip_frozen_free(struct gossip_frozen *f); /* any thread; NULL is fine */
 gs_err gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kind,
                       struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
 
+/* Is it a record about this node? gossip_restore() drops those. *out borrows the bytes, and has no
+ * source. */
+bool gossip_frame_is_own(const struct gossip *g, uint16_t kind, struct gs_slice bytes,
+                         struct gossip_record *out);
 /* Is the frame about a member, and not about policy or the mesh as a whole? */
 bool gossip_frame_is_of_member(uint16_t kind, struct gs_slice bytes);
 

@@ -68,6 +68,19 @@ features_stop(struct node *n)
     }
 }
 
+uint64_t
+features_on_drained(struct node *n)
+{
+    uint64_t most_ms = 0;
+
+    EACH_WITH(n, on_drained, i) {
+        uint64_t ms = n->features.list[i]->on_drained(n->features.states[i]);
+
+        most_ms = ms > most_ms ? ms : most_ms;
+    }
+    return most_ms;
+}
+
 void
 features_free(struct node *n)
 {
@@ -107,6 +120,16 @@ features_zone(const struct node *n)
 }
 
 /* ---- changes ---- */
+
+bool
+features_on_event(struct node *n, const struct gossip_event *e)
+{
+    EACH_WITH(n, on_event, i) {
+        if (n->features.list[i]->on_event(n->features.states[i], e))
+            return true;
+    }
+    return false;
+}
 
 void
 features_on_flush(struct node *n, const struct model_flush_result *f)

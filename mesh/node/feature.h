@@ -8,6 +8,7 @@
 
 struct check_lines;
 struct config;
+struct gossip_event;
 struct gs_problems;
 struct model_flush_result;
 struct node;
@@ -28,7 +29,12 @@ struct feature {
     void (*on_restored)(void *self); /* the model has the workloads and the saved records */
     void (*start)(void *self);       /* no other process of the node is active */
     void (*on_flush)(void *self, const struct model_flush_result *f);
+    /* Also gets the records that other processes of this node wrote; those have no `source`.
+     * True: the record is the feature's own, so the node neither applies, logs nor saves it. */
+    bool (*on_event)(void *self, const struct gossip_event *e);
     void (*stop)(void *self); /* also after a start that has failed */
+    /* The last request has ended. Returns how long its last records need to spread, in ms. */
+    uint64_t (*on_drained)(void *self);
     void (*free)(void *self); /* after the loop has ended */
 
     /* What it must list before the node is ready; NULL: nothing. See node_on_feature_ready(). */
@@ -63,7 +69,9 @@ void features_create(struct node *n, enum feature_stage stage);
 void features_on_restored(struct node *n);
 void features_start(struct node *n);
 void features_on_flush(struct node *n, const struct model_flush_result *f);
+bool features_on_event(struct node *n, const struct gossip_event *e);
 void features_stop(struct node *n);
+uint64_t features_on_drained(struct node *n); /* the longest time */
 void features_free(struct node *n);
 void features_check_name(const struct node *n, const char *name, struct gs_problems *problems);
 void features_put_findings(struct check_lines *l, const struct node *n);

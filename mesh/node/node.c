@@ -174,8 +174,11 @@ static bool
 restore_frame(struct running *r, const struct state_frame *f, size_t *unknown)
 {
     struct gs_why why = { "" };
+    struct gossip_event own = { GOSSIP_EVENT_RECORD };
     gs_err e = GS_E_OK;
 
+    if (gossip_frame_is_own(r->core, f->kind, f->bytes, &own.record))
+        (void)features_on_event(&r->node, &own);
     if (f->kind == MODEL_FRAME_ACTIVE)
         e = model_restore(r->node.model, f->bytes, &why);
     else if (f->kind == MODEL_FRAME_FORMER)
@@ -606,6 +609,7 @@ running_new(struct config *c, const struct node_run_options *o)
     r->takeover = takeover_new(r);
     r->node.on_takeover = takeover_serve;
     r->node.on_close_instance = takeover_close_instance;
+    r->node.pass_record = takeover_pass_record;
     r->node.notify = o->notify;
     r->node.buffer_mb = o->buffer_mb;
     r->node.has_parent = o->has_parent;

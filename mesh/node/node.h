@@ -77,6 +77,7 @@ struct node {
     struct gs_list instance_watches;
     struct evidence *evidence; /* NULL: proxy.mode is off */
     struct traces *traces;     /* the same */
+    struct spending *spending; /* a feature provides it for the proxy */
     struct gs_id id;
     struct gs_addr gossip_addr; /* as published to other nodes */
     struct location *location;
@@ -100,6 +101,7 @@ struct node {
     struct gs_list old_uses;    /* struct old_use, of those that have reported it */
     void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
     void (*on_close_instance)(struct node *n, const struct instance_key *k); /* for old processes */
+    void (*pass_record)(struct node *n, const struct gossip_event *e); /* to the newest process */
     uint32_t buffer_mb; /* see struct node_run_options */
     bool has_parent;    /* the same */
     struct notify *notify;
@@ -165,6 +167,10 @@ void node_records_adopted(void *records);
 void node_use_changed(struct node *n);                    /* calls instance_watch.use_changed */
 void node_meta(const struct node *n, struct gs_buf *out); /* appends this node's metadata */
 void node_publish_meta(struct node *n);                   /* after a change of it */
+/* Write a record of a feature about this node; an empty value removes it. Once another process has
+ * taken over, that one's feature gets the record instead. */
+void node_records_put_own(struct node *n, uint16_t kind, struct gs_slice key,
+                          struct gs_slice value);
 /* Write the evidence record of this node: see evidence_options.publish. */
 void node_records_put_evidence(void *node, struct gs_slice value);
 /* Remove w->link from its list to stop this. */

@@ -231,9 +231,23 @@ on_traces_sent(void *arg)
 }
 
 static void
+on_spread(struct gs_timer *t)
+{
+    struct running *r = GS_CONTAINER(t, struct running, stop.spread);
+
+    traces_close(r->node.traces, on_traces_sent, r);
+}
+
+static void
 on_drained(void *arg)
 {
-    traces_close(((struct running *)arg)->node.traces, on_traces_sent, arg);
+    struct running *r = arg;
+    uint64_t spread_ms = features_on_drained(&r->node);
+
+    if (r->stop.leaving && spread_ms > 0)
+        gs_loop_arm(r->node.loop, &r->stop.spread, spread_ms);
+    else
+        on_spread(&r->stop.spread);
 }
 
 static void
@@ -427,4 +441,5 @@ node_stop_init(struct running *r)
     gs_fsm_init(&r->stop.fsm, &stop_def, STOP_NOT);
     gs_timer_init(&r->stop.notice_timer, poll_notice);
     gs_timer_init(&r->stop.cut, on_cut);
+    gs_timer_init(&r->stop.spread, on_spread);
 }

@@ -142,6 +142,19 @@ publish_own(struct node *n)
 }
 
 void
+node_records_put_own(struct node *n, uint16_t kind, struct gs_slice key, struct gs_slice value)
+{
+    struct gossip_record r = { GOSSIP_OWNER, kind, .key = key, .value = value,
+                               .version.writer = n->id };
+
+    if (n->duty == NODE_RETIRED)
+        n->pass_record(n, &(struct gossip_event){ GOSSIP_EVENT_RECORD, r });
+    else
+        put_own(n, kind,
+                &(struct model_own){ .key = key, .value = value, .removed = value.len == 0 });
+}
+
+void
 node_records_put_evidence(void *node, struct gs_slice value)
 {
     put_own(node, MODEL_KIND_EVIDENCE,
@@ -366,13 +379,14 @@ node_records_on_restored(struct node_records *r, const struct gossip_event *e)
     if (e->type == GOSSIP_EVENT_NODE && e->node.state != GOSSIP_UNKNOWN) /* gossip_inherit() */
         roster_restore(n->peers.members, &e->node,
                        gs_clock_wall_ms() - (n->loop->now_ms - e->node.since_ms));
-    (void)update_model(n, e);
+    if (!features_on_event(n, e))
+        (void)update_model(n, e);
 }
 
 void
 node_records_follow(struct node_records *r, const struct gossip_event *e)
 {
-    if (update_model(r->node, e))
+    if (!features_on_event(r->node, e) && update_model(r->node, e))
         node_records_flush_later(r);
 }
 
@@ -413,6 +427,8 @@ node_records_on_event(struct node_records *r, const struct gossip_event *e)
     struct node *n = r->node;
     uint64_t wall_ms = gs_clock_wall_ms();
 
+    if (features_on_event(n, e))
+        return;
     if (e->type == GOSSIP_EVENT_RECORD && e->record.class == GOSSIP_OWNER &&
         e->record.kind == MODEL_KIND_EVIDENCE &&
         gs_slice_eq(e->record.key, GS_SLICE(EVIDENCE_KEY))) {

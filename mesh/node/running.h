@@ -35,11 +35,12 @@ enum stop_state {
 };
 
 struct node_stop {
-    struct gs_fsm fsm;   /* enum stop_state */
-    bool leaving;        /* the node leaves the mesh; else it counts as a restart */
-    bool again;          /* node_start_again(), and no signal since */
-    struct gs_timer cut; /* ends the requests that delay it */
-    unsigned signals;    /* SIGTERM and SIGINT so far */
+    struct gs_fsm fsm;      /* enum stop_state */
+    bool leaving;           /* the node leaves the mesh; else it counts as a restart */
+    bool again;             /* node_start_again(), and no signal since */
+    struct gs_timer cut;    /* ends the requests that delay it */
+    struct gs_timer spread; /* before a leave withdraws the records */
+    unsigned signals;       /* SIGTERM and SIGINT so far */
     struct announce *announce;
     struct gossip_call notice; /* announces the leave or the restart */
     struct gs_timer notice_timer;

@@ -1,7 +1,7 @@
 /* links.c - connections between the processes of a node, and their use after a take-over.
  *
  *     newest ── EVENT, KEYS, CLOSE, STOP ──▶ each retired one
- *            ◀── CONNECTION, REPORT, OPEN, IN_USE, BYE ──
+ *            ◀── CONNECTION, EVENT, REPORT, OPEN, IN_USE, BYE ──
  *
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
 #include <signal.h>
@@ -244,6 +244,17 @@ takeover_pass(struct takeover *t, int fd, const char *tunnel)
 }
 
 void
+takeover_pass_record(struct node *n, const struct gossip_event *e)
+{
+    struct takeover *t = running_of(n)->takeover;
+
+    if (gs_fsm_is(&t->fsm, TAKEOVER_RETIRED) && t->other)
+        link_send(t->other, &(struct message){ MESSAGE_EVENT, .event = *e }, -1);
+    else
+        (void)features_on_event(n, e);
+}
+
+void
 takeover_reload(void *takeover, int signum)
 {
     struct takeover *t = takeover;
@@ -264,6 +275,8 @@ on_older_message(struct link *l, const struct message *m, int *fd)
     } else if (m->type == MESSAGE_RELOAD &&
                m->reload_ms + CONFIG_AGE_MS >= l->of->node->started_ms) {
         takeover_reload(l->of, SIGHUP);
+    } else if (m->type == MESSAGE_EVENT) {
+        takeover_pass_record(l->of->node, &m->event);
     } else if (m->type == MESSAGE_REPORT) {
         if (!gs_list_linked(&l->report.link))
             gs_list_push_back(&l->of->node->old_reports, &l->report.link);

@@ -22,7 +22,7 @@ enum message_type {                     /* +: with a descriptor */
                     MESSAGE_READY = 7,
                     MESSAGE_DONE = 8, /* the old process has retired */
                     /* To a retired process: */
-                    MESSAGE_EVENT = 9,
+                    MESSAGE_EVENT = 9, /* also from it: takeover_pass_record() */
                     MESSAGE_KEYS = 10,
                     MESSAGE_FOLLOW =
                         11, /* + the other end of an OLDER, which replaces this connection */

@@ -28,6 +28,8 @@ void takeover_on_keys(struct takeover *t);
 void takeover_close_instance(struct node *n, const struct instance_key *k);
 /* Pass a connection of an application to the process that serves them now. Takes the descriptor. */
 void takeover_pass(struct takeover *t, int fd, const char *tunnel);
+/* The same for a record that this node's features need: see feature.on_event. */
+void takeover_pass_record(struct node *n, const struct gossip_event *e);
 /* Handles SIGHUP. A new process may have read the configuration too early, so it reloads as
  * well. */
 void takeover_reload(void *takeover, int signum);
