@@ -1,6 +1,7 @@
 /* features.c - the features of a node. Each may use those before it. */
 #include "mesh/features.h"
 
+#include "mesh/budgets/budgets.h"
 #include "mesh/kubernetes/watch/kube.h"
 #include "mesh/capture/capture.h"
 #include "mesh/rollout/decider.h"
@@ -8,5 +9,11 @@
 #include "mesh/capture/refusals.h"
 
 const struct feature *const all_features[] = {
-    &refusals_feature, &capture_feature, &rollout_feature, &pods_feature, &kube_feature, NULL,
+    &refusals_feature,
+    &capture_feature,
+    &rollout_feature,
+    &pods_feature,
+    &kube_feature,
+    &budgets_feature,
+    NULL,
 };

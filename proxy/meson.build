@@ -105,6 +105,7 @@ proxy_sources = files(
     'route/route_decide.c',
     'route/rule.c',
     'route/secrets.c',
+    'route/spending.c',
     'state/budget.c',
     'state/directory.c',
     'state/holders.c',

@@ -89,9 +89,9 @@ def help_of(name):
 def commands(group=""):
     text = help_of(group)
     if " COMMAND" not in text.partition("\n")[0]:
-        return f"\n## gossamer {group}\n\n```\n{text}```\n"
+        return f"\n## gossamer {group}\n\n```\n{text}```\n" + (commands("limits reset") if group == "limits" else "")
     listed = text.partition("COMMAND --help")[0]
-    names = re.findall(r"^  (\w[\w-]*) ", listed, re.M) + ([] if group else ["version"])
+    names = re.findall(r"^  (\w[\w-]*) ", listed, re.M) + ([] if group else ["undrain", "version"])
     return ("" if group else f"```\n{text}```\n") + "".join(commands(f"{group} {name}".strip()) for name in names)
 
 
@@ -103,7 +103,8 @@ def configuration():
         f"**`{key}`**: `{kind}`\n\n" + re.sub(r"^    ", "- ", lines, flags=re.M) + "\n" for key, kind, lines in keys)[:-1]
 
 
-SCALARS = {"policy_text": "text", "policy_int": "integer", "policy_number": "number", "policy_bool": "true or false",
+SCALARS = {"policy_text": "text", "policy_int": "integer", "policy_count": "integer",
+           "policy_number": "number", "policy_bool": "true or false",
            "policy_port": "port", "policy_time": "duration", "any": "anything"}
 
 

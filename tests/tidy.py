@@ -32,7 +32,7 @@ LAYERS = {
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
 MESH_LAYERS = ('fetch', 'host', 'history', 'peers', 'identity', 'node', 'api', 'capture', 'rollout',
-               'kubernetes')
+               'budgets', 'kubernetes')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 LAYERS['core'] = LAYERS['api'] + ('core',)
 LAYERS['privileged'] = LAYERS['host'] + ('privileged',)  # these processes know nothing of a node
@@ -62,7 +62,7 @@ FOLDERS = (  # first match wins
     ('mesh/node/node.c', 'core'),  # these start and stop everything but the features
     ('mesh/node/node_', 'core'),
     ('mesh/takeover/', 'core'),
-    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'kubernetes')),
+    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'kubernetes')),
     ('mesh/capture/check', 'mesh'),  # a part of the command `check`
     ('mesh/capture/process/', 'privileged'),
     ('mesh/kubernetes/parent/', 'privileged'),
@@ -83,6 +83,7 @@ INTERFACES = {
     'route.h': 'proxy',
     'observe.h': 'proxy',
     'spans.h': 'proxy',
+    'spending.h': 'proxy',
     'h1.h': 'proxy',
     'h2.h': 'proxy',
     'mux.h': 'proxy',
@@ -158,14 +159,14 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
 # raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 164700
+PRODUCT_MAX = 167000
 CEILINGS = {
-    'gossip': 13300, 'include': 7500, 'mesh': 100, 'mesh/api': 9900, 'mesh/base': 14900,
-    'mesh/capture': 5600, 'mesh/cli': 7300, 'mesh/config': 5600, 'mesh/dashboard': 900,
+    'gossip': 13300, 'include': 7600, 'mesh': 100, 'mesh/api': 9900, 'mesh/base': 14900,
+    'mesh/budgets': 1200, 'mesh/capture': 5600, 'mesh/cli': 7300, 'mesh/config': 5600, 'mesh/dashboard': 900,
     'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 4100, 'mesh/host': 3300,
     'mesh/identity': 3500, 'mesh/install': 400, 'mesh/instances': 4100, 'mesh/kubernetes': 10100,
-    'mesh/model': 25100, 'mesh/node': 5300, 'mesh/peers': 2200, 'mesh/rollout': 3000,
-    'mesh/takeover': 1700, 'proxy': 34900,
+    'mesh/model': 25200, 'mesh/node': 5300, 'mesh/peers': 2200, 'mesh/rollout': 3000,
+    'mesh/takeover': 1700, 'proxy': 35600,
 }
 
 FILE_MAX = 800

@@ -121,6 +121,14 @@ groups:
           summary: 'Version {{ $labels.version }} of {{ $labels.service }} was rolled back.'
           description: Run `gossamer rollout status {{ $labels.service }} -n {{ $labels.namespace }}` for the reason.
 
+      # Every node reports the usage of the whole mesh.
+      - alert: GossamerBudgetNearlyUsed
+        expr: max by (namespace, service, policy, limit, caller) (gossamer_budget_used / gossamer_budget_allowed) >= 0.8
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.caller }} has used {{ $value | humanizePercentage }} of the budget {{ $labels.limit }}.'
+          description: Run `gossamer limits {{ $labels.service }} -n {{ $labels.namespace }}`.
+
       - alert: GossamerCertificateExpiring
         expr: gossamer_identity_expiry_timestamp_seconds - time() < 15 * 60
         for: 1m

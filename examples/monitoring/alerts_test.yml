@@ -151,6 +151,24 @@ tests:
       - alertname: GossamerRolloutRolledBack
         eval_time: 36m
 
+  - name: a budget is nearly used
+    interval: 1m
+    input_series:
+      - series: gossamer_budget_used{instance="a1", namespace="default", service="llm", policy="default/llm", limit="each", caller="default/triage"}
+        values: 790 900
+      - series: gossamer_budget_allowed{instance="a1", namespace="default", service="llm", policy="default/llm", limit="each", caller="default/triage"}
+        values: 1000 1000
+    alert_rule_test:
+      - alertname: GossamerBudgetNearlyUsed
+        eval_time: 0m
+      - alertname: GossamerBudgetNearlyUsed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { namespace: default, service: llm, policy: default/llm, limit: each, caller: default/triage, severity: warning }
+            exp_annotations:
+              summary: default/triage has used 90% of the budget each.
+              description: Run `gossamer limits llm -n default`.
+
   - name: the job is missing
     interval: 30s
     input_series:

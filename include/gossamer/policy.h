@@ -370,6 +370,8 @@ struct rl_limit {
     struct policy_text route, caller;  /* name of a rule; NAME or NAMESPACE/NAME; empty: any */
     POLICY_LIST(struct vs_match) matches;
     struct rl_per per;
+    struct policy_count tokens; /* of a budget, instead of requests */
+    struct policy_text reset;   /* given: it is a budget */
 };
 
 struct rate_limits {

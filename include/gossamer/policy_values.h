@@ -23,6 +23,11 @@ struct policy_int {
     uint32_t n;
 };
 
+struct policy_count { /* a whole number up to POLICY_COUNT_MAX */
+    struct policy_place place;
+    uint64_t n;
+};
+
 struct policy_port {
     struct policy_place place;
     uint16_t n; /* 0: not given */

@@ -10,6 +10,7 @@
 
 struct proxy;
 struct corporate_proxies;
+struct spending;
 struct trust;
 
 struct proxy_listener { /* each outbound address needs one for every worker, and may have more */
@@ -37,6 +38,7 @@ struct proxy_options {
     struct gs_loop *shared;        /* run on this loop, without threads (--threads 1); else NULL */
     struct snapshot_hub *hub;      /* its snapshots include timeouts and workloads */
     struct stat_names *stat_names; /* for hosts that pods call outside the mesh; may be NULL */
+    struct spending *spending;     /* needed if a snapshot has a budget */
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted; or NULL */
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
     struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */

@@ -423,7 +423,9 @@ struct route_table {        /* the rules of one policy object */
     bool for_connections;
 };
 
-struct rate_limit {       /* for all workers of a node together */
+enum budget_reset { BUDGET_HOURLY, BUDGET_DAILY, BUDGET_MONTHLY }; /* in UTC */
+
+struct rate_limit { /* a rate for all workers of a node together, or a budget for the whole mesh */
     struct gs_slice text; /* "RateLimit ai/tools search: 10 requests in 1s", shown to users */
     uint64_t id;          /* the same in all snapshots */
     uint64_t interval_ns; /* to earn one request */
@@ -434,6 +436,11 @@ struct rate_limit {       /* for all workers of a node together */
     uint32_t match_count;
     bool per_caller;
     struct gs_slice per_header; /* each value has its own allowance; may be empty */
+    /* Of a budget, which has no interval and no burst: see spending.h. */
+    uint64_t allowance;           /* in each window; 0: it is a rate */
+    struct gs_slice object, name; /* "ai/llm", and the name of the limit */
+    enum budget_reset reset;
+    bool counts_tokens;
 };
 
 /* A host and port for which there are rules or rate limits. */

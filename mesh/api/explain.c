@@ -443,8 +443,9 @@ explain_limits(struct report *t)
 
         if (rate_applies(l, t->from, t->decision.to.routes, &t->a->head))
             step(t, "limit",
-                 gs_arena_printf(t->a->arena, "%s, on each node; further ones get 429",
-                                 l->text.ptr));
+                 gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
+                                 l->allowance > 0 ? "in the whole mesh (gossamer limits)"
+                                                  : "on each node"));
     }
 }
 

@@ -134,6 +134,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         return list_age_text(arena, wall_seconds() - number);
     case LIST_AGE_MS:
         return list_age_text(arena, wall_seconds() - number / 1000);
+    case LIST_UNTIL:
+        return list_age_text(arena, number - wall_seconds());
     case LIST_VERSION:
         return wide ? text : ask_short_version(arena, text);
     }

@@ -29,6 +29,7 @@ enum list_form {
     LIST_SPAN_MS, /* 200000 is "3m20s"; less than a second: as LIST_MS */
     LIST_AGE,     /* seconds since 1970: how long ago, "3m20s" */
     LIST_AGE_MS,  /* the same in milliseconds */
+    LIST_UNTIL,   /* seconds since 1970: how long until then */
     LIST_ITEMS,   /* a list, or an object as name:value, joined by commas */
     LIST_VERSION, /* shortened, except in wide tables */
 };

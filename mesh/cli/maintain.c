@@ -69,7 +69,7 @@ maintain(struct invocation *in)
 
 const struct command cmd_drain = {
     .name = "drain",
-    .summary = "stop sending requests to a node or an instance",
+    .summary = "stop sending requests to a node or an instance; undrain reverses it",
     .help = "Stop sending new requests to a node, or to instances of a service. Requests in\n"
             "flight are completed. This lasts until undrain, also over restarts. A drained node\n"
             "still serves its own applications. A drained instance is used if no other is left.\n"
@@ -81,7 +81,7 @@ const struct command cmd_drain = {
 
 const struct command cmd_undrain = {
     .name = "undrain",
-    .summary = "send requests there again",
+    .summary = "send requests to a drained node or instance again",
     .help = "Undo gossamer drain. Pass the same argument that you passed to drain.\n"
             "gossamer get Maintenance -A lists everything that is drained.",
     .operands = { "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT", 1, 1 },

@@ -78,6 +78,7 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .shared = options->one_thread ? n->loop : NULL,
                                .hub = n->hub,
                                .stat_names = n->stat_names,
+                               .spending = n->spending,
                                .ejections = options->ejections,
                                .suspect_hints = options->suspect_hints,
                                .observations = evidence_wake(n->evidence),

@@ -6,6 +6,7 @@
 
 #include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/listener.h>
 
 #include "proxy/accept/callers.h"
@@ -20,16 +21,29 @@
 
 static void
 limit_rate(struct worker *w, const struct route_query *q, struct route_decision *d,
-           uint32_t *retry_after_s)
+           struct exchange_route *route)
 {
-    struct rate_request request = { q->from, d->to.routes, q->head, w->loop->now_ns };
-    const struct rate_limit *l = rate_take(w->proxy->rates, d->to.vhost, &request, retry_after_s);
+    struct spending *spending = w->proxy->opts.spending;
+    struct rate_request request = { q->from,  d->to.routes,
+                                    q->head,  w->loop->now_ns,
+                                    spending, d->action == ROUTE_FORWARD ? &route->charge : NULL };
+    const struct rate_limit *l =
+        rate_take(w->proxy->rates, d->to.vhost, &request, &route->retry_after_s);
+    struct spending_window window;
+    char time[GS_TIME_TEXT];
 
     if (!l)
         return;
     d->action = ROUTE_REFUSE;
-    d->refused = REASON_RATE_LIMITED;
-    (void)snprintf(d->details, sizeof(d->details), "%.*s", GS_SLICE_FMT(l->text));
+    d->refused = l->allowance > 0 ? REASON_BUDGET : REASON_RATE_LIMITED;
+    if (l->allowance == 0) {
+        (void)snprintf(d->details, sizeof(d->details), "%.*s", GS_SLICE_FMT(l->text));
+        return;
+    }
+    window = spending_window(l->reset, spending_wall_ms(spending, w->loop->now_ms));
+    (void)snprintf(d->details, sizeof(d->details), "%s: %.*s; it is reset at %s",
+                   reason_info(d->refused)->text, GS_SLICE_FMT(l->text),
+                   gs_time_text(window.end_ms, time));
 }
 
 /* The counter cell of a request that gets no subset. */
@@ -167,7 +181,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         route->original.family = 0; /* it is an address of that entry alone */
     if (d.to.vhost && d.to.vhost->limit_count > 0 &&
         (d.action == ROUTE_FORWARD || d.action == ROUTE_RESPOND))
-        limit_rate(w, q, &d, &route->retry_after_s);
+        limit_rate(w, q, &d, route);
     route->service = d.service;
     route->subset = d.subset;
     route->rule = d.rule;

@@ -24,11 +24,12 @@ struct exchange_route { /* destination of a request */
     const struct route_match *match;     /* of the rule; NULL: it has none */
     const struct route_backend *backend; /* of the rule */
     uint64_t session;                    /* see struct affinity */
-    uint64_t steered_by;    /* the session or the key that chose the backend; 0: the weights did */
-    uint32_t retry_after_s; /* for exchange_refuse(); 0: none */
-    bool inbound;           /* from another node, which applies the rules */
-    bool is_only_proxy;     /* inbound, but no other node reads the response or retries */
-    bool to_own_pod;        /* egress, but into the pod of source.netns, as for kubelet's probes */
+    uint64_t steered_by; /* the session or the key that chose the backend; 0: the weights did */
+    struct spending_charge *charge; /* of token budgets; the exchange settles it; NULL: none */
+    uint32_t retry_after_s;         /* for exchange_refuse(); 0: none */
+    bool inbound;                   /* from another node, which applies the rules */
+    bool is_only_proxy;             /* inbound, but no other node reads the response or retries */
+    bool to_own_pod; /* egress, but into the pod of source.netns, as for kubelet's probes */
     /* The address that a client has connected to in a pod, if the request must go there instead of
      * to the endpoint's; else family 0. */
     struct gs_addr original;

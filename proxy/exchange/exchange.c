@@ -117,6 +117,8 @@ exchange_done(struct exchange *x)
         (*x->alike)--;
     if (x->route.egress)
         counter_sub(&w->counters.egress_open, 1);
+    if (x->route.charge)
+        llm_settle(x);
     if (x->llm)
         llm_end(x);
     if (x->mcp)

@@ -133,7 +133,7 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
     struct bucket *b = NULL;
     uint64_t key = l->id;
 
-    if (!rate_applies(l, q->from, q->routes, q->head))
+    if (l->allowance > 0 || !rate_applies(l, q->from, q->routes, q->head))
         return NULL;
     if (l->per_caller)
         key = gs_hash(q->from->name, strlen(q->from->name), key);
@@ -166,28 +166,70 @@ give_back(struct bucket *b, const struct rate_limit *l)
 {
     uint64_t full_ns = b ? atomic_load(&b->full_ns) : 0;
 
-    while (full_ns >= l->interval_ns &&
+    while (b && full_ns >= l->interval_ns &&
            !atomic_compare_exchange_weak(&b->full_ns, &full_ns, full_ns - l->interval_ns))
         ;
+}
+
+/* Returns the budget that has nothing left, or NULL. */
+static const struct rate_limit *
+take_budgets(const struct virtual_host *host, const struct rate_request *q, uint32_t *wait_s)
+{
+    struct spending_request r = { .caller = q->from->name,
+                                  .has_body = q->charge && q->head->framing != FRAMING_NONE,
+                                  .body_bytes = q->head->has_length ? q->head->length : 0,
+                                  .now_ms = q->now_ns / 1000000 };
+    const struct rate_limit **budgets = gs_alloc(host->limit_count * sizeof(*budgets)),
+                            *empty = NULL;
+    struct spending_charge *charge = NULL;
+
+    for (const struct rate_limit *l = host->limits; l < host->limits + host->limit_count; l++) {
+        if (l->allowance > 0 && rate_applies(l, q->from, q->routes, q->head))
+            budgets[r.count++] = l;
+    }
+    r.budgets = budgets;
+    if (r.count > 0)
+        empty = spending_take(q->spending, &r, &charge);
+    gs_free(budgets);
+    if (q->charge)
+        *q->charge = charge;
+    else if (charge)
+        spending_settle(charge, 0, 0);
+    if (empty) {
+        uint64_t wall_ms = spending_wall_ms(q->spending, r.now_ms);
+
+        *wait_s =
+            (uint32_t)((spending_window(empty->reset, wall_ms).end_ms - wall_ms + 999) / 1000);
+    }
+    return empty;
 }
 
 const struct rate_limit *
 rate_take(struct rates *r, const struct virtual_host *host, const struct rate_request *q,
           uint32_t *wait_s)
 {
-    for (uint32_t i = 0; i < host->limit_count; i++) {
-        struct bucket *b = bucket_of(r, &host->limits[i], q);
-        uint64_t wait_ns = b ? take(b, &host->limits[i], q->now_ns) : 0;
+    const struct rate_limit *reached = NULL;
+    bool has_budget = false;
+    uint32_t taken = 0;
 
-        GS_ASSERT(host->limits[i].interval_ns > 0);
-        if (wait_ns == 0)
-            continue;
-        for (uint32_t k = 0; k < i; k++)
-            give_back(bucket_of(r, &host->limits[k], q), &host->limits[k]);
-        *wait_s = (uint32_t)((wait_ns + NS_PER_S - 1) / NS_PER_S);
-        return &host->limits[i];
+    while (taken < host->limit_count && !reached) {
+        const struct rate_limit *l = &host->limits[taken];
+        struct bucket *b = bucket_of(r, l, q);
+        uint64_t wait_ns = b ? take(b, l, q->now_ns) : 0;
+
+        GS_ASSERT(l->interval_ns > 0 || l->allowance > 0);
+        has_budget = has_budget || l->allowance > 0;
+        if (wait_ns > 0) {
+            *wait_s = (uint32_t)((wait_ns + NS_PER_S - 1) / NS_PER_S);
+            reached = l;
+        }
+        taken += wait_ns == 0;
     }
-    return NULL;
+    if (!reached && has_budget)
+        reached = take_budgets(host, q, wait_s);
+    for (uint32_t k = 0; reached && k < taken; k++)
+        give_back(bucket_of(r, &host->limits[k], q), &host->limits[k]);
+    return reached;
 }
 
 /* ---- take-overs ---- */

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <gossamer/route.h>
+#include <gossamer/spending.h>
 
 struct rates;
 struct rates *rate_new(uint64_t secret); /* keys the hash of header values */
@@ -13,6 +14,9 @@ struct rate_request {
     const struct route_table *routes; /* of the host; NULL: none */
     const struct head *head;
     uint64_t now_ns;
+    struct spending *spending; /* for budgets */
+    /* Gets the tokens that are reserved, or NULL. NULL: no model gets the request. */
+    struct spending_charge **charge;
 };
 /* Counts a request for all limits of the host that apply to it, and returns NULL. If one of them is
  * reached, it counts for none: returns that limit, and sets *wait_s (at least 1). */

@@ -182,7 +182,7 @@ limits_requests(const struct virtual_host *host)
     for (uint32_t i = 0; host && i < host->limit_count; i++) {
         const struct rate_limit *l = &host->limits[i];
 
-        if (l->match_count > 0 || l->route.len > 0 || l->per_header.len > 0)
+        if (l->match_count > 0 || l->route.len > 0 || l->per_header.len > 0 || l->counts_tokens)
             return true;
     }
     return false;

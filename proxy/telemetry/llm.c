@@ -1,6 +1,8 @@
 /* llm.c - measures the tokens and the timing of model responses and other event streams. */
 #include "proxy/telemetry/llm.h"
 
+#include <gossamer/spending.h>
+
 #include "proxy/exchange/blame.h"
 #include "proxy/telemetry/tokens.h"
 
@@ -35,9 +37,16 @@ is_watching(const struct exchange *x)
 }
 
 static bool
-is_wanted(const struct exchange *x)
+is_measured(const struct exchange *x)
 {
     return x->stat != NO_ID && !x->route.inbound && !x->worker->root->settings.llm_ignored;
+}
+
+/* A budget needs the tokens, even if the metrics do not. */
+static bool
+is_wanted(const struct exchange *x)
+{
+    return is_measured(x) || x->route.charge;
 }
 
 #define ROW(end, kind)                                                                             \
@@ -373,7 +382,7 @@ read_body(struct exchange *x, struct gs_slice bytes)
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
             if (!l->tokens.prefix && now_ns - l->token_ns < BUSY_GAP_NS)
                 l->tokens.prefix = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.prefix));
-        } else {
+        } else if (!x->route.charge || is_measured(x)) {
             l->model = stat_table_model(x->worker->stats, x->cell, l->tokens.model);
             gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->time.started_ns) / 1000);
         }
@@ -444,7 +453,7 @@ expects_usage(const struct exchange *x)
     if (!l->is_model)
         return l->tokens.has_usage || (l->tokens.has_model && l->tokens.events);
     if (x->result.status == 200)
-        return !l->tokens.has_error || l->model;
+        return !l->tokens.has_error || l->text_events > 0;
     return x->retries.attempts > 0 &&
            (x->result.reason == REASON_CLIENT_LEFT || x->result.reason == REASON_RESPONSE_TIMEOUT);
 }
@@ -462,22 +471,45 @@ is_partial(const struct exchange *x)
            (t->has_error || (!l->is_complete && x->result.reason != REASON_CLIENT_LEFT));
 }
 
-/* An event has about one token. */
+/* The tokens that are missing from the usage. An event has about one token. */
+static uint64_t
+estimate_of(const struct exchange *x, enum stat_tokens kind)
+{
+    const struct llm_watch *l = x->llm;
+    uint64_t counted = tokens_count(&l->tokens, kind);
+
+    if (!l->is_model && !x->body.has_prompt) /* an agent may pass on the events of its own call */
+        return 0;
+    if (kind == TOKENS_INPUT)
+        return counted == 0 ? estimate_tokens(&x->body.prompt, x->result.received) : 0;
+    return l->text_events > counted ? l->text_events - counted : 0;
+}
+
 static void
 count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens mark)
 {
-    const struct llm_watch *l = x->llm;
-    uint64_t output = tokens_count(&l->tokens, TOKENS_OUTPUT);
-
     stat_add(&m->tokens[mark], 1);
     counter_add(&x->worker->counters.llm_no_usage, 1);
-    if (!l->is_model && !x->body.has_prompt) /* an agent may pass on the events of its own call */
-        return;
-    if (tokens_count(&l->tokens, TOKENS_INPUT) == 0)
-        stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT],
-                 estimate_tokens(&x->body.prompt, x->result.received));
-    if (l->text_events > output)
-        stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], l->text_events - output);
+    stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT], estimate_of(x, TOKENS_INPUT));
+    stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], estimate_of(x, TOKENS_OUTPUT));
+}
+
+/* A caller can prevent a count, for example with a signed request for a compressed response. So a
+ * response without any count and without events costs a token for every four bytes. */
+void
+llm_settle(struct exchange *x)
+{
+    const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
+    uint64_t counted = 0, estimated = 0;
+
+    if (l && l->tokens.has_usage)
+        counted = tokens_count(&l->tokens, TOKENS_INPUT) + tokens_count(&l->tokens, TOKENS_OUTPUT);
+    if (l && (l->tokens.has_usage ? is_partial(x) : expects_usage(x)))
+        estimated = estimate_of(x, TOKENS_INPUT) + estimate_of(x, TOKENS_OUTPUT);
+    if (l && l->is_model && x->result.status == 200 && !l->tokens.has_usage &&
+        !l->tokens.has_error && l->text_events == 0)
+        estimated += x->result.sent / 4;
+    spending_settle(x->route.charge, counted + estimated, estimated);
 }
 
 void
@@ -491,7 +523,8 @@ llm_end(struct exchange *x)
     if (x->result.reason == REASON_CLIENT_LEFT &&
         (t->is_answered || (t->events && x->head.idempotent && x->head.has_mcp_session)))
         x->result.reason = REASON_NONE;
-    if (!is_watching(x) || !x->cell || (!t->events && !expects_usage(x)))
+    if (!is_watching(x) || !x->cell || (!t->events && !expects_usage(x)) ||
+        (x->route.charge && !is_measured(x)))
         return;
     m = stat_table_model(w->stats, x->cell, t->model);
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);

@@ -38,6 +38,7 @@ fuzz_targets = {
     'history': mesh_dep,
     'trace_context': proxy_dep,
     'traffic': mesh_dep,
+    'usage': proxy_dep,
     'workload': mesh_dep,
 }
 

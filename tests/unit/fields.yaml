@@ -379,6 +379,11 @@ items:
     host: web
     port: 81
     limits: [{ requests: 1 }]
+- metadata: { name: budget }
+  spec:
+    host: web
+    scope: mesh
+    limits: [{ name: a, tokens: 5000000000, reset: daily }]
 ---
 apiVersion: gossamer.dev/v1
 kind: MaintenanceList

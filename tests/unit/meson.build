@@ -165,6 +165,7 @@ unit_tests = {
     'tokens': proxy_dep,
     'tokens_rpc': proxy_dep,
     'corporate': proxy_dep,
+    'spending': proxy_dep,
     'traffic': [config_dep, model_dep],
     'wire': gossip_dep,
     'workload': base_dep,

@@ -4,7 +4,9 @@
 #include "proxy/route/rate.h"
 
 #define LIMITS(text) RATE_LIMIT("host: web, limits: [" text "]")
+#define BUDGETS(text) RATE_LIMIT("host: web, scope: mesh, limits: [" text "]")
 
+static struct spending *spending;
 static struct rates *rates;
 static const struct virtual_host *host;
 static uint64_t now_s;
@@ -30,10 +32,10 @@ ask(const char *who)
     char name[32];
 
     (void)snprintf(name, sizeof(name), "default/%s", who);
-    (void)rate_take(
-        rates, host,
-        &(struct rate_request){ &(struct caller){ .name = name }, &routes, &h, now_s * 1000000000 },
-        &wait_s);
+    (void)rate_take(rates, host,
+                    &(struct rate_request){ &(struct caller){ .name = name }, &routes, &h,
+                                            now_s * 1000000000, spending },
+                    &wait_s);
     return wait_s;
 }
 
@@ -243,11 +245,62 @@ workers_share_one_allowance(void **state)
 }
 
 static void
+workers_share_one_budget(void **state)
+{
+    _Atomic unsigned passed = 0;
+    pthread_t threads[4];
+
+    spending = spending_new(1);
+    apply(*state, BUDGETS("{ name: a, requests: 50000, reset: daily }"));
+    for (size_t i = 0; i < GS_COUNT(threads); i++)
+        assert_int_equal(pthread_create(&threads[i], NULL, ask_often, &passed), 0);
+    for (size_t i = 0; i < GS_COUNT(threads); i++)
+        assert_int_equal(pthread_join(threads[i], NULL), 0);
+    assert_int_equal(atomic_load(&passed), 50000);
+    spending_free(spending);
+}
+
+static void
+a_refused_request_uses_no_other_limit(void **state)
+{
+    rates = rate_new(1);
+    spending = spending_new(1);
+    now_s = 3000;
+    apply(*state, BUDGETS("{ name: all, requests: 3, reset: daily }, "
+                          "{ name: each, requests: 1, reset: hourly, per: { caller: true } }"));
+    apply(*state, "apiVersion: gossamer.dev/v1\nkind: RateLimit\nmetadata: { name: rate }\n"
+                  "spec: { host: web, limits: [{ requests: 2, period: 2s }] }\n");
+    assert_int_equal(ask("a"), 0);
+    for (int i = 0; i < 5; i++)
+        assert_int_equal(ask("a"), 600);
+    assert_int_equal(ask("b"), 0);
+    assert_int_equal(ask("c"), 1);
+    now_s = 3600;
+    assert_int_equal(ask("a"), 0);
+    assert_int_equal(ask("c"), 23 * 3600);
+    spending_free(spending);
+    rate_free(rates);
+}
+
+static void
 mistakes_are_reported(void **state)
 {
     (void)state;
-    assert_findings("mesh", RATE_LIMIT("scope: mesh, host: web, limits: [{ requests: 1 }]"),
-                    "3:16 GS0103 spec.scope\n", "scope: mesh is not supported");
+    assert_findings("rate in the mesh", BUDGETS("{ name: a, requests: 1, period: 1s }"),
+                    "3:74 GS0103 spec.limits[0].period\n", "not supported with scope: mesh");
+    assert_findings("by header",
+                    BUDGETS("{ name: a, tokens: 1, reset: daily, per: { header: k } }"),
+                    "3:93 GS0103 spec.limits[0].per.header\n", NULL);
+    assert_findings("no scope", LIMITS("{ name: a, tokens: 1, reset: daily }"),
+                    "3:48 GS0106 spec.limits[0].tokens\n", "only a budget");
+    assert_findings("no name", BUDGETS("{ tokens: 1, reset: daily }"),
+                    "3:42 GS0105 spec.limits[0].name\n", NULL);
+    assert_findings("both", BUDGETS("{ name: a, tokens: 1, requests: 1, reset: weekly }"),
+                    "3:61 GS0106 spec.limits[0].tokens\n3:84 GS0106 spec.limits[0].reset\n", NULL);
+    assert_findings("large", BUDGETS("{ name: a, tokens: 9000000000000, reset: monthly }"), "",
+                    NULL);
+    assert_findings("large rate", LIMITS("{ requests: 1000001 }"),
+                    "3:41 GS0106 spec.limits[0].requests\n", NULL);
     assert_findings("zero", LIMITS("{ requests: 0 }"), "3:41 GS0106 spec.limits[0].requests\n",
                     NULL);
     assert_findings("overflow", LIMITS("{ period: 24h, requests: 1, burst: 1000000 }"),
@@ -267,6 +320,9 @@ main(void)
         cmocka_unit_test_setup_teardown(no_spelling_of_a_path_avoids_a_limit, world_setup,
                                         world_teardown),
         cmocka_unit_test_setup_teardown(no_spelling_of_a_header_avoids_a_limit, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(workers_share_one_budget, world_setup, world_teardown),
+        cmocka_unit_test_setup_teardown(a_refused_request_uses_no_other_limit, world_setup,
                                         world_teardown),
         cmocka_unit_test(mistakes_are_reported),
     };

@@ -21,24 +21,59 @@ describe(struct gs_arena *a, const struct object *o, size_t index, uint64_t peri
         l->per.header.text.ptr));
 }
 
+/* A rate keeps its state until its name or its numbers change. */
+static void
+build_rate(struct gs_arena *a, const struct object *o, size_t index, struct rate_limit *out)
+{
+    const struct rl_limit *from = &o->active->object->rate.limits.items[index];
+    uint64_t period_ms = from->period.ms > 0 ? from->period.ms : PERIOD_MS;
+
+    out->text = describe(a, o, index, period_ms);
+    out->interval_ns = period_ms * 1000000 / from->requests.n;
+    out->burst = from->burst.place.given ? from->burst.n : from->requests.n;
+    out->id = gs_hash(out->text.ptr, out->text.len, 0);
+}
+
+/* A budget keeps its usage when its numbers change. Other nodes and later versions use its id. */
+static void
+build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *from,
+             struct rate_limit *out)
+{
+    static const char *const windows[] = { "an hour", "a day", "a month" };
+    const char *unit = from->tokens.place.given ? "token" : "request", *id;
+
+    out->counts_tokens = from->tokens.place.given;
+    out->allowance = out->counts_tokens ? from->tokens.n : from->requests.n;
+    out->reset = gs_slice_among(from->reset.text, "hourly")  ? BUDGET_HOURLY
+                 : gs_slice_among(from->reset.text, "daily") ? BUDGET_DAILY
+                                                             : BUDGET_MONTHLY;
+    out->object =
+        gs_slice_str(gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name)));
+    out->name = gs_arena_copy(a, from->name.text);
+    out->text = gs_slice_str(
+        gs_arena_printf(a, "RateLimit %s %s: %llu %s%s %s%s", out->object.ptr, out->name.ptr,
+                        (unsigned long long)out->allowance, unit, out->allowance == 1 ? "" : "s",
+                        windows[out->reset], out->per_caller ? ", per caller" : ""));
+    id = gs_arena_printf(a, "%s %s %s %d", out->object.ptr, out->name.ptr, unit, out->per_caller);
+    out->id = gs_hash(id, strlen(id), 0);
+}
+
 static struct rate_limit
 build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t port)
 {
     const struct rl_limit *from = &o->active->object->rate.limits.items[index];
     struct route_match *matches = gs_arena_alloc(a, (from->matches.count + 1) * sizeof(*matches));
-    uint64_t period_ms = from->period.ms > 0 ? from->period.ms : PERIOD_MS;
-    struct rate_limit out = { .text = describe(a, o, index, period_ms),
-                              .interval_ns = period_ms * 1000000 / from->requests.n,
-                              .burst = from->burst.place.given ? from->burst.n : from->requests.n,
-                              .route = gs_arena_copy(a, from->route.text),
+    struct rate_limit out = { .route = gs_arena_copy(a, from->route.text),
                               .caller = gs_arena_copy(a, from->caller.text),
                               .matches = matches,
                               .match_count = (uint32_t)from->matches.count,
                               .per_caller = from->per.caller.yes,
                               .per_header = build_lower(a, from->per.header.text) };
 
-    /* So a limit keeps its state until its name or its numbers change. */
-    out.id = gs_hash(out.text.ptr, out.text.len, 0);
+    if (from->reset.place.given)
+        build_budget(a, o, from, &out);
+    else
+        build_rate(a, o, index, &out);
     if (out.caller.len > 0 && gs_slice_find(out.caller, '/') < 0)
         out.caller =
             gs_slice_str(gs_arena_printf(a, "%.*s/%s", GS_SLICE_FMT(o->ns), out.caller.ptr));

@@ -366,12 +366,33 @@ has_rule(const struct analyze_set *s, struct gs_slice host, struct gs_slice name
     return has;
 }
 
+static bool
+has_port_without_http(const struct analyzing *z)
+{
+    uint16_t port = z->a->o->rate.port.n;
+    struct service_range range = { .count = 0 };
+
+    if (z->s->m)
+        range = catalog_host(&z->s->m->catalog, z->a->hosts[0], z->a->o->ns);
+    for (size_t i = 0; i < range.count; i++) {
+        if ((port == 0 || range.items[i]->port == port) && !offers_carry_http(range.items[i]))
+            return true;
+    }
+    return false;
+}
+
 static void
 check_limit(struct reader *r, enum field_type type, const void *message, void *arg)
 {
     const struct rl_limit *l = message;
     const struct analyzing *z = arg;
 
+    if (type == TYPE_rl_limit && l->tokens.place.given && has_port_without_http(z))
+        gs_problem_hint(r->problems,
+                        reader_warning(r, "tokens", CODE_POLICY_NO_EFFECT, l->tokens.place,
+                                       "no tokens are counted on a port that carries TCP or TLS"),
+                        "let callers use http://, and the node TLS: see `external` in gossamer "
+                        "config --help");
     if (type == TYPE_rl_limit && l->route.place.given &&
         !has_rule(z->s, z->a->hosts[0], l->route.text))
         gs_problem_hint(r->problems,

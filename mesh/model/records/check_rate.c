@@ -5,6 +5,13 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
+struct checking {
+    bool has_budgets;
+    size_t states; /* of all regular expressions */
+};
+
+_Static_assert(RATE_REQUESTS_MAX == 1000000, "an error names it");
+
 static bool
 is_caller(struct gs_slice name)
 {
@@ -16,22 +23,77 @@ is_caller(struct gs_slice name)
 }
 
 static void
-check_limit(struct reader *r, const struct rl_limit *l)
+check_bucket(struct reader *r, const struct rl_limit *l)
 {
     double period_s = l->period.ms > 0 ? (double)l->period.ms / 1000 : 1;
     uint32_t burst = l->burst.n > 0 ? l->burst.n : l->requests.n;
 
-    if (!l->requests.place.given)
+    if (l->tokens.place.given || l->reset.place.given)
+        gs_problem_hint(r->problems,
+                        reader_error(r, l->tokens.place.given ? "tokens" : "reset",
+                                     CODE_POLICY_VALUE,
+                                     l->tokens.place.given ? l->tokens.place : l->reset.place,
+                                     "only a budget has this field"),
+                        "write scope: mesh beside host, and put limits with a period into another "
+                        "RateLimit");
+    else if (!l->requests.place.given)
         (void)reader_missing(r, "requests", l->requests.place,
                              "the number of requests in each period is required");
-    else if (l->requests.n == 0)
+    else if (l->requests.n == 0 || l->requests.n > RATE_REQUESTS_MAX)
         (void)reader_error(r, "requests", CODE_POLICY_VALUE, l->requests.place,
-                           "must be at least 1");
+                           l->requests.n == 0 ? "must be at least 1" : "must be at most 1000000");
     else if (period_s * burst / l->requests.n > RATE_REFILL_DAYS_MAX * 86400.0)
         (void)reader_error(r, "period", CODE_POLICY_LIMIT, l->period.place,
                            "it would take more than a year to earn one burst");
     if (l->burst.place.given && l->burst.n == 0)
         (void)reader_error(r, "burst", CODE_POLICY_VALUE, l->burst.place, "must be at least 1");
+}
+
+/* Gossip is too slow for these: it would admit whole bursts. */
+static void
+refuse_in_budget(struct reader *r, const char *field, struct policy_place at)
+{
+    if (at.given)
+        gs_problem_hint(r->problems,
+                        reader_error(r, field, CODE_POLICY_UNSUPPORTED, at,
+                                     "is not supported with scope: mesh"),
+                        "for a budget, write reset: hourly, daily or monthly; for a rate, write "
+                        "scope: node, and divide `requests` by the number of calling nodes");
+}
+
+static void
+check_budget(struct reader *r, const struct rl_limit *l)
+{
+    bool has_tokens = l->tokens.place.given;
+
+    refuse_in_budget(r, "period", l->period.place);
+    refuse_in_budget(r, "burst", l->burst.place);
+    refuse_in_budget(r, "per.header", l->per.header.place);
+    if (!l->name.place.given)
+        (void)reader_missing(r, "name", l->name.place,
+                             "a budget needs a name, under which its usage is kept");
+    if (has_tokens && l->requests.place.given)
+        (void)reader_error(r, "tokens", CODE_POLICY_VALUE, l->tokens.place,
+                           "a budget counts either tokens or requests; write two limits");
+    else if (!has_tokens && !l->requests.place.given && !l->requests.place.reported)
+        (void)reader_missing(r, "tokens", l->tokens.place, "tokens or requests is required");
+    else if (has_tokens ? l->tokens.n == 0 : l->requests.place.given && l->requests.n == 0)
+        (void)reader_error(r, has_tokens ? "tokens" : "requests", CODE_POLICY_VALUE,
+                           has_tokens ? l->tokens.place : l->requests.place, "must be at least 1");
+    if (!l->reset.place.given && !l->period.place.given)
+        (void)reader_missing(r, "reset", l->reset.place, "hourly, daily or monthly is required");
+    else if (l->reset.place.given && !gs_slice_among(l->reset.text, "hourly daily monthly"))
+        (void)reader_error(r, "reset", CODE_POLICY_VALUE, l->reset.place,
+                           "must be hourly, daily or monthly");
+}
+
+static void
+check_limit(struct reader *r, const struct rl_limit *l, bool is_budget)
+{
+    if (is_budget)
+        check_budget(r, l);
+    else
+        check_bucket(r, l);
     if (l->name.place.given && !name_is_label(l->name.text))
         (void)reader_error(r, "name", CODE_POLICY_VALUE, l->name.place,
                            "must have only lower-case letters, digits and '-'");
@@ -44,34 +106,32 @@ check_limit(struct reader *r, const struct rl_limit *l)
 }
 
 static void
-check_part(struct reader *r, enum field_type type, const void *message, void *states)
+check_part(struct reader *r, enum field_type type, const void *message, void *arg)
 {
+    struct checking *c = arg;
+
     if (type == TYPE_rl_limit)
-        check_limit(r, message);
+        check_limit(r, message, c->has_budgets);
     else if (type == TYPE_vs_match)
-        check_match(r, message, states);
+        check_match(r, message, &c->states);
 }
 
 void
 check_rate_limits(struct reader *r, const struct policy_object *o)
 {
     const struct rate_limits *rate = &o->rate;
-    size_t states = 0;
+    struct checking c = { gs_slice_among(rate->scope.text, "mesh") };
 
     check_host(r, "host", &rate->host);
-    if (gs_slice_among(rate->scope.text, "mesh"))
-        gs_problem_hint(r->problems,
-                        reader_error(r, "scope", CODE_POLICY_UNSUPPORTED, rate->scope.place,
-                                     "scope: mesh is not supported in this version"),
-                        "write scope: node, and divide `requests` by the number of calling nodes");
-    else if (rate->scope.place.given && !gs_slice_among(rate->scope.text, "node"))
-        (void)reader_error(r, "scope", CODE_POLICY_VALUE, rate->scope.place, "must be node");
+    if (rate->scope.place.given && !gs_slice_among(rate->scope.text, "node mesh"))
+        (void)reader_error(r, "scope", CODE_POLICY_VALUE, rate->scope.place,
+                           "must be node or mesh");
     if (rate->limits.count == 0 && !rate->limits.place.reported)
         gs_problem_hint(r->problems,
                         reader_error(r, "limits", CODE_POLICY_MISSING, rate->limits.place,
                                      "at least one limit is required"),
                         "write limits: [{ requests: 100, period: 1s }]");
-    field_visit(r, TYPE_rate_limits, rate, check_part, &states);
+    field_visit(r, TYPE_rate_limits, rate, check_part, &c);
     for (size_t i = 0; i < rate->limits.count; i++) {
         const struct policy_text *name = &rate->limits.items[i].name;
 

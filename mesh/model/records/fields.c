@@ -14,6 +14,7 @@
 #include "mesh/model/records/fields.def"
 extern struct policy_text sample_policy_text;
 extern struct policy_int sample_policy_int;
+extern struct policy_count sample_policy_count;
 extern struct policy_port sample_policy_port;
 extern struct policy_number sample_policy_number;
 extern struct policy_bool sample_policy_bool;
@@ -73,6 +74,7 @@ static const uint16_t first_rows[] = {
 static const size_t bytes[] = {
     [TYPE_policy_text] = sizeof(struct policy_text),
     [TYPE_policy_int] = sizeof(struct policy_int),
+    [TYPE_policy_count] = sizeof(struct policy_count),
     [TYPE_policy_port] = sizeof(struct policy_port),
     [TYPE_policy_number] = sizeof(struct policy_number),
     [TYPE_policy_bool] = sizeof(struct policy_bool),
@@ -205,6 +207,8 @@ field_set_number(const struct field *f, void *value, int64_t n)
         ((struct policy_port *)value)->n = (uint16_t)n;
     else if (f->type == TYPE_policy_number)
         ((struct policy_number *)value)->millionths = (uint64_t)n;
+    else if (f->type == TYPE_policy_count)
+        ((struct policy_count *)value)->n = (uint64_t)n;
     else
         ((struct policy_int *)value)->n = (uint32_t)n;
     return true;
@@ -217,6 +221,8 @@ field_number(const struct field *f, const void *value)
         return ((const struct policy_port *)value)->n;
     if (f->type == TYPE_policy_number)
         return ((const struct policy_number *)value)->millionths;
+    if (f->type == TYPE_policy_count)
+        return ((const struct policy_count *)value)->n;
     return ((const struct policy_int *)value)->n;
 }
 
@@ -266,7 +272,8 @@ bool
 field_check_number(struct reader *r, const struct field *f, struct policy_place at, int64_t n)
 {
     bool port = f->type == TYPE_policy_port;
-    int64_t most = f->type == TYPE_policy_number ? INT32_MAX * FIELD_MILLION : INT32_MAX;
+    int64_t whole = f->type == TYPE_policy_count ? POLICY_COUNT_MAX : INT32_MAX;
+    int64_t most = f->type == TYPE_policy_number ? whole * FIELD_MILLION : whole;
 
     if (n >= port && n <= (port ? UINT16_MAX : most))
         return true;
@@ -275,8 +282,8 @@ field_check_number(struct reader *r, const struct field *f, struct policy_place 
                              "a port is a number from 1 to 65535, not %" PRId64, n);
     else
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
-                             "must be from 0 to %" PRId32 ", not %" PRId64,
-                             f->max > 0 ? (int32_t)f->max : INT32_MAX, n);
+                             "must be from 0 to %" PRId64 ", not %" PRId64,
+                             f->max > 0 ? f->max : whole, n);
     return false;
 }
 

@@ -6,6 +6,7 @@
 enum field_type {
     TYPE_policy_text,
     TYPE_policy_int,
+    TYPE_policy_count,
     TYPE_policy_port,
     TYPE_policy_number, /* with a fraction */
     TYPE_policy_bool,

@@ -96,9 +96,13 @@ static const char *
 type_text(enum field_type t)
 {
     static const char *const texts[] = {
-        [TYPE_policy_text] = "text",      [TYPE_policy_int] = "a whole number",
-        [TYPE_policy_port] = "a port",    [TYPE_policy_number] = "a number",
-        [TYPE_policy_bool] = "a boolean", [TYPE_policy_time] = "a duration",
+        [TYPE_policy_text] = "text",
+        [TYPE_policy_int] = "a whole number",
+        [TYPE_policy_port] = "a port",
+        [TYPE_policy_number] = "a number",
+        [TYPE_policy_bool] = "a boolean",
+        [TYPE_policy_time] = "a duration",
+        [TYPE_policy_count] = "a whole number",
     };
 
     return t < GS_COUNT(texts) ? texts[t] : "a map";
@@ -177,6 +181,7 @@ is_written_as(const struct tree *t, enum field_type type)
     case TYPE_policy_time:
         return s.type == SCALAR_TEXT;
     case TYPE_policy_int:
+    case TYPE_policy_count:
     case TYPE_policy_port:
         return (s.type == SCALAR_INT || s.type == SCALAR_FLOAT) && s.integral;
     case TYPE_policy_number:
@@ -248,6 +253,7 @@ read_scalar(struct reader *r, const struct tree *t, const struct field *f, void 
             ((struct policy_text *)out)->text = gs_arena_copy(r->arena, t->text);
         return true;
     case TYPE_policy_int:
+    case TYPE_policy_count:
     case TYPE_policy_port:
         return field_check_number(r, f, at, n) && (!out || field_set_number(f, out, n));
     case TYPE_policy_number:

@@ -1,0 +1,111 @@
+/* spending.h - how much of each budget the whole mesh has used. Workers charge it, and the control
+ * thread exchanges it with other nodes (mesh/budgets/). All functions take a lock.
+ *
+ * An account counts one budget, for one caller or for all, in one calendar window. It has one share
+ * for each process that has charged it. The numbers of a share only grow, so two copies merge by
+ * their maxima, in any order and any number of times.
+ * Source: Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data
+ * Types" (2011), 3.1.3. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/snapshot.h>
+
+#define SPENDING_OTHERS "(others)" /* the caller of an account, beyond SPENDING_OWN_BYTES */
+
+struct spending;
+
+/* source: random, and not 0. It names the shares of this process. */
+struct spending *spending_new(uint64_t source);
+void spending_free(struct spending *s); /* accepts NULL */
+/* The wake is sent when spending_news() rises. NULL: nothing is sent from now on. */
+void spending_set_wake(struct spending *s, struct gs_wake *w);
+
+/* ---- windows ---- */
+
+struct spending_window {
+    uint64_t start_ms, end_ms; /* since 1970 */
+};
+
+struct spending_window spending_window(enum budget_reset reset, uint64_t wall_ms);
+/* Windows follow this clock, which is the monotonic one plus an offset. The accounts of later
+ * windows are dropped only with a clock that other nodes have confirmed. */
+struct spending_clock {
+    int64_t offset_ms;
+    bool is_confirmed;
+};
+void spending_set_clock(struct spending *s, struct spending_clock c);
+uint64_t spending_wall_ms(const struct spending *s, uint64_t now_ms);
+
+/* ---- requests ---- */
+
+struct spending_request {
+    const struct rate_limit *const *budgets; /* that apply */
+    uint32_t count;
+    const char *caller;
+    bool has_body;       /* without one, no tokens are reserved */
+    uint64_t body_bytes; /* 0: not known yet */
+    uint64_t now_ms;     /* monotonic */
+};
+
+struct spending_charge; /* the tokens that are reserved for one request */
+
+/* Charges all budgets, and returns NULL. *charge is then due to spending_settle(), unless it is
+ * NULL. If a budget has nothing left, this charges none, and returns that one. */
+const struct rate_limit *spending_take(struct spending *s, const struct spending_request *r,
+                                       struct spending_charge **charge);
+/* Replaces the reservation, and frees it. estimated: the part of the tokens that is an estimate. */
+void spending_settle(struct spending_charge *c, uint64_t tokens, uint64_t estimated);
+
+/* ---- records ---- */
+
+enum spending_news {
+    SPENDING_NO_NEWS,
+    SPENDING_SMALL_NEWS,
+    SPENDING_LARGE_NEWS, /* a thousandth of an allowance, or any part of its last fifth */
+};
+
+enum spending_news spending_news(struct spending *s); /* since spending_write_own() */
+/* Writes the shares of this process, at most RECORD_VALUE_MAX bytes. */
+void spending_write_own(struct spending *s, struct gs_buf *out);
+/* Merges what either write function has written. False: it is malformed, and nothing changed. */
+bool spending_merge(struct spending *s, struct gs_slice record);
+
+/* The shares of other processes need a record of this node, unless another record covers them.
+ * Call spending_uncover(), then spending_cover() for each record, then spending_write_kept(). */
+enum spending_cover {
+    SPENDING_UNCOVERED,
+    SPENDING_COVERED_FOR_NOW, /* if this node keeps the share too, the other one will drop it */
+    SPENDING_COVERED,
+};
+void spending_uncover(struct spending *s);
+void spending_cover(struct spending *s, struct gs_slice record, enum spending_cover how);
+/* Fills the buffers in order, with at most RECORD_VALUE_MAX bytes each. It omits windows that have
+ * ended, or nodes would pass those on for ever. */
+void spending_write_kept(struct spending *s, uint64_t now_ms,
+                         struct gs_buf out[static SPENDING_KEPT_RECORDS]);
+
+/* Drops the accounts of other windows than the present ones. False: there were none. */
+bool spending_sweep(struct spending *s, uint64_t now_ms);
+
+/* ---- for operators ---- */
+
+struct spending_row {
+    char caller[CALLER_NAME_MAX + 1];  /* "": all callers */
+    uint64_t used, estimated, refused; /* since the window began, or since its last reset */
+    uint64_t cleared;                  /* by resets; it grows with each one that has an effect */
+};
+
+/* The accounts of a budget in the present window, by caller. Zero the row to start. */
+bool spending_next(struct spending *s, uint64_t id, struct spending_window w,
+                   struct spending_row *row, size_t *at);
+/* Clears that account. The reset is a share, so it spreads with spending_write_kept(). */
+void spending_reset(struct spending *s, uint64_t id, struct spending_window w, const char *caller);
+
+struct spending_counters {
+    uint64_t accounts;
+    uint64_t dropped; /* shares that did not fit into memory or into the records */
+    uint64_t pooled;  /* requests that were charged to SPENDING_OTHERS */
+};
+struct spending_counters spending_counters(struct spending *s);

@@ -1,0 +1,425 @@
+/* api.c - budgets for operators: their list, the reset, the findings of `check`, and the metrics.
+ *
+ *     GET  /api/v1/limits[?service=&namespace=]                {"limits": [...]}
+ *     POST /api/v1/limits/reset?service=&limit=[&caller=...]   {"reset": [...], "asked", "missing"}
+ *     GET  /api/v1/usage[?budget=&reset=]                      clocks and "cleared", for peers */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/api/check/check_lines.h"
+#include "mesh/api/metrics.h"
+#include "mesh/api/params.h"
+#include "mesh/budgets/budgets.h"
+#include "mesh/config/config.h"
+#include "mesh/config/json.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/survey.h"
+
+#define CONFIRM_MS 5000
+#define CONFIRM_WAIT_MS 1000 /* for each round */
+#define CONFIRM_PAUSE_MS 100
+#define CLOCK_ERROR_MAX_MS 60000
+#define GROUP "budgets"
+
+/* ---- the accounts of the budgets that are in effect ---- */
+
+struct listed {
+    const struct rate_limit *budget;
+    struct gs_slice service, ns;
+    struct spending_window window;
+    struct spending_row row;
+};
+
+struct listing {
+    GS_VEC(struct listed) rows;
+    uint64_t wall_ms;
+};
+
+static int
+compare_listed(const void *left, const void *right)
+{
+    const struct listed *a = left, *b = right;
+    int order = gs_slice_cmp(a->ns, b->ns);
+
+    order = order != 0 ? order : gs_slice_cmp(a->service, b->service);
+    order = order != 0 ? order : gs_slice_cmp(a->budget->text, b->budget->text);
+    return order != 0 ? order : strcmp(a->row.caller, b->row.caller);
+}
+
+/* A budget without an account gets one empty row. */
+static void
+list_budget(const struct node *n, struct listed l, struct listing *out)
+{
+    size_t at = 0;
+
+    l.window = spending_window(l.budget->reset, out->wall_ms);
+    while (spending_next(n->spending, l.budget->id, l.window, &l.row, &at))
+        *GS_VEC_PUSH(&out->rows) = l;
+    if (at == 0)
+        *GS_VEC_PUSH(&out->rows) = l;
+}
+
+/* An empty filter matches all. Free rows.items before the next snapshot is published. */
+static struct listing
+list_all(const struct node *n, struct gs_slice service, struct gs_slice ns)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+    struct listing out = { .wall_ms = spending_wall_ms(n->spending, n->loop->now_ms) };
+    size_t kept = 0;
+
+    for (uint32_t i = 0; i < root->vhost_count; i++) {
+        const struct virtual_host *v = root->vhosts[i];
+        const struct service *s = v ? snapshot_service(root, v->service) : NULL;
+
+        for (uint32_t k = 0; v && k < v->limit_count; k++) {
+            const struct rate_limit *b = &v->limits[k];
+            struct listed l = { b, s ? s->name : v->name,
+                                s ? s->ns : gs_slice_before(b->object, '/') };
+
+            if (b->allowance > 0 && (service.len == 0 || gs_slice_eq(service, l.service)) &&
+                (ns.len == 0 || gs_slice_eq(ns, l.ns)))
+                list_budget(n, l, &out);
+        }
+    }
+    if (out.rows.count > 0)
+        qsort(out.rows.items, out.rows.count, sizeof(struct listed), compare_listed);
+    for (size_t i = 0; i < out.rows.count; i++) { /* each port of a host has the same budgets */
+        if (kept == 0 || compare_listed(&out.rows.items[kept - 1], &out.rows.items[i]) != 0)
+            out.rows.items[kept++] = out.rows.items[i];
+    }
+    out.rows.count = kept;
+    return out;
+}
+
+static struct listing
+list_asked(const struct node *n, const struct admin_request *r)
+{
+    struct gs_slice service = GS_SLICE(""), ns = GS_SLICE("");
+
+    (void)admin_query(r, "service", &service);
+    (void)admin_query(r, "namespace", &ns);
+    return list_all(n, service, ns);
+}
+
+static const char *
+unit_of(const struct listed *l)
+{
+    return l->budget->counts_tokens ? "tokens" : "requests";
+}
+
+static struct gs_slice
+caller_of(const struct listed *l)
+{
+    if (l->row.caller[0])
+        return gs_slice_str(l->row.caller);
+    if (l->budget->caller.len > 0)
+        return l->budget->caller;
+    return l->budget->per_caller ? GS_SLICE("(each)") : GS_SLICE("(all)");
+}
+
+static void
+put_row(const struct listed *l, struct json_out *j)
+{
+    json_obj(j);
+    json_kslice(j, "service", l->service);
+    json_kslice(j, "namespace", l->ns);
+    json_kslice(j, "policy", l->budget->object);
+    json_kslice(j, "limit", l->budget->name);
+    json_kslice(j, "caller", caller_of(l));
+    json_kstr(j, "unit", unit_of(l));
+    json_ku64(j, "used", l->row.used);
+    json_ku64(j, "allowed", l->budget->allowance);
+    json_ku64(j, "estimated", l->row.estimated);
+    json_ku64(j, "refused", l->row.refused);
+    json_ku64(j, "since", l->window.start_ms / 1000);
+    json_ku64(j, "reset", l->window.end_ms / 1000);
+    json_obj_end(j);
+}
+
+void
+api_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct listing all = list_asked(n, r);
+    struct json_out *j = admin_json(c);
+
+    json_karr(j, "limits");
+    for (size_t i = 0; i < all.rows.count; i++)
+        put_row(&all.rows.items[i], j);
+    json_arr_end(j);
+    admin_json_send(c);
+    gs_free(all.rows.items);
+}
+
+/* ---- the reset ---- */
+
+/* It only grows, so a node with at least the same sum has the reset. */
+static uint64_t
+cleared_of(const struct node *n, uint64_t id, enum budget_reset reset)
+{
+    struct spending_window w =
+        spending_window(reset, spending_wall_ms(n->spending, n->loop->now_ms));
+    struct spending_row row = { "" };
+    uint64_t sum = 0;
+
+    for (size_t at = 0; spending_next(n->spending, id, w, &row, &at);)
+        sum += row.cleared;
+    return sum;
+}
+
+void
+api_usage(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    const struct budgets *b = feature_state(n, GROUP);
+    struct json_out *j = admin_json(c);
+    struct gs_slice text;
+    uint64_t id, reset;
+
+    mesh_clock_put(&b->clock, j);
+    if (admin_query(r, "budget", &text) && gs_slice_to_u64(text, &id) &&
+        admin_query(r, "reset", &text) && gs_slice_to_u64(text, &reset) && reset <= BUDGET_MONTHLY)
+        json_ku64(j, "cleared", cleared_of(n, id, (enum budget_reset)reset));
+    admin_json_send(c);
+}
+
+struct resetting { /* in the arena of the request */
+    struct node *node;
+    struct admin_call *admin;
+    struct gs_arena *arena;
+    struct json_out *response;
+    const char *path;
+    uint64_t cleared, until_ms;
+    struct survey *survey;
+    struct gs_timer pause;
+};
+
+static bool
+has_reset(const struct resetting *t, const struct survey_answer *a)
+{
+    struct gs_arena arena;
+    bool has;
+
+    gs_arena_init(&arena, NULL, 0, 256);
+    has = a->status == 200 &&
+          tree_number(tree_parse_response(a->body, &arena), "cleared") >= (double)t->cleared;
+    gs_arena_fini(&arena);
+    return has;
+}
+
+static void
+on_responses(void *arg)
+{
+    struct resetting *t = arg;
+    struct json_out *j = t->response;
+    struct survey_answer a;
+    size_t asked = 0;
+    bool is_awaited = false;
+
+    while (survey_next(t->survey, &asked, &a))
+        is_awaited = is_awaited || (a.status != 404 && !has_reset(t, &a));
+    if (is_awaited && t->node->loop->now_ms < t->until_ms &&
+        gs_fsm_is(&t->node->phase, NODE_READY) && t->node->duty == NODE_ACTIVE) {
+        gs_loop_arm(t->node->loop, &t->pause, CONFIRM_PAUSE_MS);
+        return;
+    }
+    json_ku64(j, "asked", asked + 1);
+    json_karr(j, "missing");
+    for (size_t at = 0; survey_next(t->survey, &at, &a);) {
+        if (has_reset(t, &a))
+            continue;
+        json_obj(j);
+        json_kslice(j, "node", a.node);
+        json_kstr(j, "why", a.status == 200 ? "has not received the reset yet" : a.why);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+    survey_free(t->survey);
+    admin_json_send(t->admin);
+}
+
+static void
+on_pause(struct gs_timer *timer)
+{
+    struct resetting *t = GS_CONTAINER(timer, struct resetting, pause);
+
+    survey_free(t->survey);
+    t->survey = survey_start(
+        &t->node->peers, &(struct survey_options){ t->path, CONFIRM_WAIT_MS, 0, on_responses, t });
+}
+
+/* "triage" means "default/triage" too. */
+static bool
+is_meant(const struct listed *l, struct gs_slice limit, struct gs_slice caller)
+{
+    struct gs_slice name = caller_of(l), ns;
+
+    return gs_slice_eq(l->budget->name, limit) &&
+           (caller.len == 0 || gs_slice_eq(name, caller) ||
+            (gs_slice_cut(&name, '/', &ns) && gs_slice_eq(name, caller)));
+}
+
+/* The first row that is meant. NULL: an error was sent. */
+static const struct listed *
+find_meant(struct admin_call *c, const struct listing *all, struct gs_slice limit,
+           struct gs_slice caller)
+{
+    const struct listed *found = NULL;
+    bool has_limit = false;
+
+    for (const struct listed *l = all->rows.items; l && l < all->rows.items + all->rows.count;
+         l++) {
+        has_limit = has_limit || gs_slice_eq(l->budget->name, limit);
+        if (!is_meant(l, limit, caller))
+            continue;
+        if (found && (found->budget->id != l->budget->id || caller.len > 0)) {
+            admin_error(c, 400, "GS0400",
+                        "write SERVICE.NAMESPACE and NAMESPACE/CALLER, and give the budgets of a "
+                        "service different names",
+                        "several budgets or callers have these names");
+            return NULL;
+        }
+        found = found ? found : l;
+    }
+    if (!found && has_limit)
+        admin_error(c, 404, CODE_POLICY_NOT_FOUND, "gossamer limits lists the callers",
+                    "budget %.*s has no usage of the caller %.*s", GS_SLICE_FMT(limit),
+                    GS_SLICE_FMT(caller));
+    else if (!found)
+        admin_error(c, 404, CODE_POLICY_NOT_FOUND, "gossamer limits lists the budgets",
+                    "this service has no budget %.*s", GS_SLICE_FMT(limit));
+    return found;
+}
+
+static void
+confirm_reset(struct resetting *t, const struct rate_limit *budget)
+{
+    t->cleared = cleared_of(t->node, budget->id, budget->reset);
+    t->until_ms = t->node->loop->now_ms + CONFIRM_MS;
+    t->path = gs_arena_printf(t->arena, MESH_CLOCK_PATH "?budget=%" PRIu64 "&reset=%u", budget->id,
+                              budget->reset);
+    gs_timer_init(&t->pause, on_pause);
+    on_pause(&t->pause);
+}
+
+void
+api_limits_reset(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const names[] = { "service", "namespace", "limit", "caller" };
+    struct gs_slice limit = GS_SLICE(""), caller = GS_SLICE("");
+    const char *hint, *why = node_refuses(n, &hint);
+    const struct listed *first;
+    struct resetting *t;
+    struct listing all;
+
+    if (why)
+        admin_error(c, 503, "GS0503", hint, "node %s %s", n->config->node, why);
+    if (why || !params_known(c, r, names, GS_COUNT(names)))
+        return;
+    (void)admin_query(r, "limit", &limit);
+    (void)admin_query(r, "caller", &caller);
+    all = list_asked(n, r);
+    if ((first = find_meant(c, &all, limit, caller))) {
+        t = gs_arena_alloc(r->arena, sizeof(*t));
+        *t = (struct resetting){ n, c, r->arena, admin_json(c) };
+        json_karr(t->response, "reset");
+        for (const struct listed *l = first; l < all.rows.items + all.rows.count; l++) {
+            if (!is_meant(l, limit, caller))
+                continue;
+            put_row(l, t->response);
+            spending_reset(n->spending, l->budget->id, l->window, l->row.caller);
+        }
+        json_arr_end(t->response);
+        budgets_keep(feature_state(n, GROUP));
+        persist_save(n->persist, NULL);
+        confirm_reset(t, first->budget);
+    }
+    gs_free(all.rows.items);
+}
+
+/* ---- findings and metrics ---- */
+
+static void
+put_findings(struct check_lines *lines, const struct node *n)
+{
+    const struct budgets *b = feature_state(n, GROUP);
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""));
+    struct spending_counters now = spending_counters(n->spending);
+    struct check_names names = { .count = 0 };
+    int64_t error_ms = mesh_clock_error_ms(&b->clock);
+
+    for (const struct listed *l = all.rows.items; l && l < all.rows.items + all.rows.count; l++) {
+        if (l->row.used >= l->budget->allowance - l->budget->allowance / 5)
+            check_names_add(&names, "%.*s of %.*s for %.*s (%" PRIu64 " %%)",
+                            GS_SLICE_FMT(l->budget->name), GS_SLICE_FMT(l->service),
+                            GS_SLICE_FMT(caller_of(l)),
+                            (uint64_t)(100.0 * (double)l->row.used / (double)l->budget->allowance));
+    }
+    gs_free(all.rows.items);
+    if (names.count > 0)
+        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
+                  "at least 80 %% of these budgets is used: %s", check_names_text(&names));
+    if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
+        check_put(lines, GROUP, "budget-room", CHECK_WARNING,
+                  "use fewer budgets with per: caller, or a shorter window",
+                  "budgets have too many callers, so some usage is pooled or not counted");
+    if (now.accounts > 0 && b->clock.is_compared && llabs(error_ms) > CLOCK_ERROR_MAX_MS)
+        check_put(lines, GROUP, "budget-clock", CHECK_WARNING, "timedatectl",
+                  "this node's clock is %" PRId64 " s %s; its budgets use the time of other nodes",
+                  (int64_t)llabs(error_ms) / 1000, error_ms > 0 ? "ahead" : "behind");
+}
+
+static void
+put_series(struct gs_buf *o, const char *name, const struct listed *l, uint64_t value)
+{
+    (void)gs_buf_put_str(o, name);
+    metrics_label(o, "{namespace", l->ns);
+    metrics_label(o, ",service", l->service);
+    metrics_label(o, ",policy", l->budget->object);
+    metrics_label(o, ",limit", l->budget->name);
+    metrics_label(o, ",caller", caller_of(l));
+    (void)gs_buf_printf(o, ",unit=\"%s\"} %" PRIu64 "\n", unit_of(l), value);
+}
+
+static void
+put_metrics(const struct node *n, struct gs_buf *o)
+{
+    const struct budgets *b = feature_state(n, GROUP);
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""));
+    struct spending_counters c = spending_counters(n->spending);
+
+    metrics_family(o, "gossamer_budget_used", "gauge",
+                   "Tokens or requests that the whole mesh has used in the present window.");
+    for (size_t i = 0; i < all.rows.count; i++)
+        put_series(o, "gossamer_budget_used", &all.rows.items[i], all.rows.items[i].row.used);
+    metrics_family(o, "gossamer_budget_allowed", "gauge",
+                   "Tokens or requests that a budget allows in each window.");
+    for (size_t i = 0; i < all.rows.count; i++)
+        put_series(o, "gossamer_budget_allowed", &all.rows.items[i],
+                   all.rows.items[i].budget->allowance);
+    gs_free(all.rows.items);
+    metrics_value(o, "gossamer_budget_shares_dropped_total", "counter",
+                  "Times that the usage of a process did not fit into memory or into a record.",
+                  (double)c.dropped);
+    metrics_value(o, "gossamer_budget_requests_pooled_total", "counter",
+                  "Requests that were charged to (others), because this node has too many callers.",
+                  (double)c.pooled);
+    metrics_value(o, "gossamer_budget_records_malformed_total", "counter",
+                  "Records of usage from other nodes that could not be read.",
+                  (double)b->malformed);
+}
+
+const struct feature budgets_feature = {
+    .name = GROUP,
+    .stage = FEATURE_HAS_MODEL,
+    .create = budgets_new,
+    .start = budgets_start,
+    .on_event = budgets_on_event,
+    .stop = budgets_stop,
+    .on_drained = budgets_on_drained,
+    .free = budgets_free,
+    .put_findings = put_findings,
+    .put_metrics = put_metrics,
+};

@@ -1,0 +1,368 @@
+/* budgets.c - exchanges the shares of spending.h with other nodes. Start reading at
+ * budgets_on_event().
+ *
+ *     workers ─▶ spending ─▶ record "usage": the shares of this process
+ *                  ▲    └──▶ records "usage/1" ...: shares that no live node has in a record
+ *                  └── the records of all nodes, which mesh.state has, too
+ *
+ * The store drops the records of a process that has ended, and of a node that has left. All nodes
+ * still have those shares in memory. The first one that notices the gap publishes them again. */
+#include "mesh/budgets/budgets.h"
+
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
+
+#define RECORDS (1 + SPENDING_KEPT_RECORDS) /* of a node */
+#define KEY_BYTES 16
+#define SOON_MS 500
+#define LATER_MS 10000
+#define KEEP_AFTER_MS 1000 /* plus a random time, so that one node is first */
+#define KEEP_SPREAD_MS 100 /* of that time, for each member */
+#define KEEP_SPREAD_MAX_MS 10000
+#define SAVE_MS 10000
+#define SWEEP_MS 60000
+#define SPREAD_MS 300 /* for the last record, before a node that leaves withdraws it */
+
+struct writer {
+    struct gs_id id;
+    struct gossip_record records[RECORDS]; /* holds references; source NULL: it has none */
+};
+
+static struct gs_slice
+key_of(unsigned index, char out[static KEY_BYTES])
+{
+    (void)snprintf(out, KEY_BYTES, index == 0 ? "usage" : "usage/%u", index);
+    return gs_slice_str(out);
+}
+
+static void
+arm_once(struct budgets *b, struct gs_timer *t, uint64_t after_ms)
+{
+    if (b->wake && !gs_timer_armed(t))
+        gs_loop_arm(b->node->loop, t, after_ms);
+}
+
+/* ---- this node's records ---- */
+
+/* Takes the buffer. */
+static void
+write_record(struct budgets *b, unsigned index, struct gs_buf *value)
+{
+    char key[KEY_BYTES];
+
+    if (value->len > 0 || (b->written & 1U << index))
+        node_records_put_own(b->node, BUDGETS_RECORD_KIND, key_of(index, key), gs_buf_slice(value));
+    b->written = value->len > 0 ? b->written | 1U << index : b->written & ~(1U << index);
+    gs_buf_fini(value);
+}
+
+static void
+publish(struct budgets *b)
+{
+    struct gs_buf value;
+
+    gs_loop_disarm(b->node->loop, &b->publish);
+    b->published_ms = b->node->loop->now_ms;
+    gs_buf_init(&value, 2 * RECORD_VALUE_MAX);
+    spending_write_own(b->node->spending, &value);
+    write_record(b, 0, &value);
+}
+
+static void
+on_publish(struct gs_timer *t)
+{
+    publish(GS_CONTAINER(t, struct budgets, publish));
+}
+
+static void
+on_news(void *arg)
+{
+    struct budgets *b = arg;
+    struct gs_loop *loop = b->node->loop;
+    enum spending_news news = spending_news(b->node->spending);
+    uint64_t due_ms =
+        b->published_ms + (news == SPENDING_LARGE_NEWS || b->is_stopping ? SOON_MS : LATER_MS);
+
+    if (news == SPENDING_NO_NEWS || !b->wake)
+        return;
+    if (b->published_ms == 0 || due_ms <= loop->now_ms)
+        publish(b);
+    else
+        gs_loop_arm(loop, &b->publish, due_ms - loop->now_ms);
+    mesh_clock_on_use(&b->clock);
+    arm_once(b, &b->sweep, SWEEP_MS);
+}
+
+/* A member from the state file counts until it is found dead. */
+static bool
+may_be_live(const struct budgets *b, const struct gs_id *id)
+{
+    const struct roster_node *r = roster_find(b->node->peers.members, id);
+
+    return r && (r->state == GOSSIP_UNKNOWN || gossip_is_live(r->state));
+}
+
+/* If two nodes keep the same share, the one with the higher id drops it. */
+void
+budgets_keep(struct budgets *b)
+{
+    struct spending *s = b->node->spending;
+    struct gs_buf values[SPENDING_KEPT_RECORDS];
+
+    gs_loop_disarm(b->node->loop, &b->keep);
+    if (!b->wake || b->node->duty == NODE_RETIRED)
+        return;
+    spending_uncover(s);
+    for (size_t i = 0; i < b->writers.count; i++) {
+        const struct writer *w = b->writers.items[i];
+        bool is_lower = memcmp(&w->id, &b->node->id, sizeof(w->id)) < 0;
+
+        for (unsigned k = 0; k < RECORDS && may_be_live(b, &w->id); k++)
+            spending_cover(s, w->records[k].value,
+                           k == 0 || is_lower ? SPENDING_COVERED : SPENDING_COVERED_FOR_NOW);
+    }
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
+        gs_buf_init(&values[i], 2 * RECORD_VALUE_MAX);
+    spending_write_kept(s, b->node->loop->now_ms, values);
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
+        write_record(b, 1 + i, &values[i]);
+}
+
+static void
+on_keep(struct gs_timer *t)
+{
+    budgets_keep(GS_CONTAINER(t, struct budgets, keep));
+}
+
+static void
+keep_later(struct budgets *b)
+{
+    uint32_t spread_ms = KEEP_AFTER_MS;
+    const struct roster_node *r;
+
+    for (size_t at = 0;
+         spread_ms < KEEP_SPREAD_MAX_MS && roster_next(b->node->peers.members, &at, &r);)
+        spread_ms += KEEP_SPREAD_MS;
+    arm_once(b, &b->keep, KEEP_AFTER_MS + gs_rng_below(&b->node->loop->rng, spread_ms));
+}
+
+static void
+on_save(struct gs_timer *t)
+{
+    persist_soon(GS_CONTAINER(t, struct budgets, save)->node->persist);
+}
+
+static void
+on_sweep(struct gs_timer *t)
+{
+    struct budgets *b = GS_CONTAINER(t, struct budgets, sweep);
+
+    mesh_clock_check(&b->clock);
+    if (spending_sweep(b->node->spending, b->node->loop->now_ms)) {
+        publish(b);
+        budgets_keep(b);
+    }
+    b->swept = b->sweeping;
+    b->sweeping = spending_counters(b->node->spending);
+    if (b->sweeping.accounts > 0 || memcmp(&b->swept, &b->sweeping, sizeof(b->swept)) != 0)
+        arm_once(b, t, SWEEP_MS);
+}
+
+/* ---- the records of other nodes ---- */
+
+static size_t
+writer_index(const struct budgets *b, const struct gs_id *id)
+{
+    return GS_VEC_LOWER_BOUND(&b->writers, w, memcmp(&(*w)->id, id, sizeof(*id)) < 0);
+}
+
+static struct writer *
+find_writer(const struct budgets *b, const struct gs_id *id)
+{
+    size_t at = writer_index(b, id);
+
+    return at < b->writers.count && gs_id_eq(&b->writers.items[at]->id, id) ? b->writers.items[at]
+                                                                            : NULL;
+}
+
+static void
+drop_record(struct gossip_record *r)
+{
+    if (r->source)
+        gossip_record_drop(r);
+    *r = (struct gossip_record){ .source = NULL };
+}
+
+static void
+remove_writer(struct budgets *b, size_t at)
+{
+    for (unsigned i = 0; i < RECORDS; i++)
+        drop_record(&b->writers.items[at]->records[i]);
+    gs_free(b->writers.items[at]);
+    GS_VEC_REMOVE(&b->writers, at);
+}
+
+/* False: it is a usual update, which leaves no share without a record. */
+static bool
+remember(struct budgets *b, unsigned index, const struct gossip_record *r)
+{
+    struct writer *w = find_writer(b, &r->version.writer);
+    struct gossip_record *former;
+    bool is_update;
+
+    if (!w) {
+        size_t at = writer_index(b, &r->version.writer);
+
+        w = *GS_VEC_INSERT(&b->writers, at) = gs_zalloc(sizeof(*w));
+        w->id = r->version.writer;
+    }
+    former = &w->records[index];
+    is_update = index == 0 && former->source && r->value.len >= former->value.len &&
+                r->version.generation == former->version.generation;
+    drop_record(former);
+    *former = *r;
+    gossip_record_keep(r);
+    return !is_update || !may_be_live(b, &w->id);
+}
+
+static void
+on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
+{
+    bool is_own = gs_id_eq(&r->version.writer, &b->node->id);
+
+    if (!spending_merge(b->node->spending, r->value)) {
+        b->malformed++;
+        return;
+    }
+    /* A record without a source is from another process of this node. */
+    if (!r->source || (!is_own && remember(b, index, r)))
+        keep_later(b);
+    if (b->node->duty != NODE_RETIRED)
+        arm_once(b, &b->save, SAVE_MS);
+    if (b->wake && r->value.len > 0)
+        mesh_clock_check(&b->clock);
+    arm_once(b, &b->sweep, SWEEP_MS);
+}
+
+bool
+budgets_on_event(void *self, const struct gossip_event *e)
+{
+    struct budgets *b = self;
+    const struct gossip_record *r = &e->record;
+    char key[KEY_BYTES];
+
+    if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN) {
+        if (gs_timer_armed(&b->sweep)) /* there are accounts */
+            mesh_clock_check(&b->clock);
+        if (find_writer(b, &e->node.id))
+            keep_later(b);
+        if (find_writer(b, &e->node.id) &&
+            (e->type == GOSSIP_EVENT_FORGOTTEN || e->node.state == GOSSIP_LEFT))
+            remove_writer(b, writer_index(b, &e->node.id));
+    }
+    if (e->type != GOSSIP_EVENT_RECORD || r->class != GOSSIP_OWNER ||
+        r->kind != BUDGETS_RECORD_KIND)
+        return false;
+    for (unsigned i = 0; i < RECORDS; i++) {
+        if (gs_slice_eq(r->key, key_of(i, key))) {
+            on_record(b, i, r);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* With the former time, the sweep may have dropped accounts that are current. */
+static void
+on_clock(struct mesh_clock *c)
+{
+    struct budgets *b = GS_CONTAINER(c, struct budgets, clock);
+
+    for (size_t i = 0; i < b->writers.count; i++) {
+        for (unsigned k = 0; k < RECORDS; k++)
+            (void)spending_merge(b->node->spending, b->writers.items[i]->records[k].value);
+    }
+    keep_later(b);
+    arm_once(b, &b->sweep, SWEEP_MS);
+}
+
+/* ---- start and end ---- */
+
+void *
+budgets_new(struct node *n)
+{
+    struct budgets *b = gs_zalloc(sizeof(*b));
+
+    b->node = n;
+    n->spending = spending_new(gs_rng_seed_from_system() | 1);
+    mesh_clock_init(&b->clock, n, on_clock);
+    gs_timer_init(&b->publish, on_publish);
+    gs_timer_init(&b->keep, on_keep);
+    gs_timer_init(&b->save, on_save);
+    gs_timer_init(&b->sweep, on_sweep);
+    return b;
+}
+
+/* The store restores no records of this node, so their shares are only in memory now. */
+void
+budgets_start(void *self)
+{
+    struct budgets *b = self;
+
+    b->wake = gs_wake_new(b->node->loop, on_news, b);
+    spending_set_wake(b->node->spending, b->wake);
+    if (spending_counters(b->node->spending).accounts == 0)
+        return;
+    budgets_keep(b);
+    persist_save(b->node->persist, NULL);
+    mesh_clock_check(&b->clock);
+    arm_once(b, &b->sweep, SWEEP_MS);
+}
+
+/* Requests go on for a while. A process that takes over gets its first report now. */
+void
+budgets_stop(void *self)
+{
+    struct budgets *b = self;
+
+    b->is_stopping = true;
+    mesh_clock_stop(&b->clock);
+    gs_loop_disarm(b->node->loop, &b->save);
+    if (b->wake)
+        publish(b);
+}
+
+uint64_t
+budgets_on_drained(void *self)
+{
+    struct budgets *b = self;
+    struct gs_loop *loop = b->node->loop;
+    bool is_recent = spending_news(b->node->spending) != SPENDING_NO_NEWS ||
+                     loop->now_ms < b->published_ms + SPREAD_MS;
+
+    publish(b);
+    if (gs_timer_armed(&b->keep))
+        budgets_keep(b);
+    spending_set_wake(b->node->spending, NULL);
+    gs_wake_close(b->wake);
+    b->wake = NULL;
+    gs_loop_disarm(loop, &b->save);
+    gs_loop_disarm(loop, &b->sweep);
+    return is_recent && (b->written & 1) ? SPREAD_MS : 0;
+}
+
+void
+budgets_free(void *self)
+{
+    struct budgets *b = self;
+
+    while (b->writers.count > 0)
+        remove_writer(b, b->writers.count - 1);
+    spending_free(b->node->spending);
+    gs_free(b->writers.items);
+    gs_free(b);
+}

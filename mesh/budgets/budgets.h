@@ -1,0 +1,36 @@
+/* budgets.h - budgets for the whole mesh, as a feature of a node. Control thread. */
+#pragma once
+
+#include <gossamer/gossip.h>
+#include <gossamer/spending.h>
+
+#include "mesh/budgets/mesh_clock.h"
+#include "mesh/node/feature.h"
+
+#define BUDGETS_RECORD_KIND GOSSIP_KIND_SAVED
+
+struct budgets {
+    struct node *node;
+    struct mesh_clock clock;
+    GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
+    struct gs_wake *wake;            /* NULL: this process does not serve the node */
+    struct gs_timer publish, keep, save, sweep;
+    uint64_t published_ms; /* the record of this process */
+    uint32_t written;      /* a bit for each record that this process has in the store */
+    uint64_t malformed;    /* records */
+    struct spending_counters swept, sweeping; /* at the last two sweeps, for `check` */
+    bool is_stopping;
+};
+
+extern const struct feature budgets_feature; /* api.c */
+
+/* The functions of the feature. */
+void *budgets_new(struct node *n);
+void budgets_start(void *self);
+bool budgets_on_event(void *self, const struct gossip_event *e);
+void budgets_stop(void *self);
+uint64_t budgets_on_drained(void *self);
+void budgets_free(void *self);
+
+/* Publishes the shares that no other record has, such as a reset. */
+void budgets_keep(struct budgets *b);

@@ -1,0 +1,94 @@
+/* command.c - `gossamer limits`: shows and resets budgets. */
+#include "mesh/cli/command.h"
+#include "mesh/cli/list.h"
+
+static const char *only_ns;
+
+static const struct cli_option options[] = {
+    { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "namespace of the service" },
+};
+
+static int
+show(struct invocation *in)
+{
+    static const struct list_column columns[] = {
+        { "SERVICE", "service" },
+        { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+        { "POLICY", "policy", LIST_TEXT, LIST_WIDE },
+        { "LIMIT", "limit" },
+        { "CALLER", "caller" },
+        { "USED", "used" },
+        { "ALLOWED", "allowed" },
+        { "UNIT", "unit" },
+        { "ESTIMATED", "estimated", LIST_TEXT, LIST_IF_ANY },
+        { "REFUSED", "refused" },
+        { "RESET IN", "reset", LIST_UNTIL },
+    };
+    struct ask *a = &in->ask;
+    int code = list_fetch(a, "/api/v1/limits", "limits", in->operands[0], only_ns);
+    const struct tree *rows = tree_list(a->root, "limits");
+
+    if (code != CLI_GO_ON || ask_print_json(a))
+        return code;
+    if (rows->count > 0)
+        list_print(columns, GS_COUNT(columns), rows->items, rows->count, a->format);
+    else
+        (void)fprintf(stderr, "there are no budgets: apply a RateLimit with scope: mesh\n");
+    return code;
+}
+
+static int
+reset(struct invocation *in)
+{
+    const char *service = in->operands[0], *ns = only_ns, *path;
+    struct ask *a = &in->ask;
+    int code = ask_service_name(a, &service, &ns);
+    const struct tree *list;
+
+    path = ask_param(a, ask_param(a, "/api/v1/limits/reset", "service", service), "namespace", ns);
+    path = ask_param(a, ask_param(a, path, "limit", in->operands[1]), "caller", in->operands[2]);
+    if (code == CLI_GO_ON)
+        code = ask_node(a, "POST", path, GS_SLICE_NONE, ASK_MS);
+    if (code != CLI_GO_ON)
+        return code;
+    list = tree_list(a->root, "missing");
+    if (!ask_print_json(a)) {
+        const struct tree *rows = tree_list(a->root, "reset");
+
+        for (size_t i = 0; i < rows->count; i++)
+            cli_printf("%s of %s for %s: cleared %s %s\n", tree_text(rows->items[i], "limit"),
+                       service, tree_text(rows->items[i], "caller"),
+                       tree_text(rows->items[i], "used"), tree_text(rows->items[i], "unit"));
+        (void)printf("confirmed by %.0f of %.0f nodes\n",
+                     tree_number(a->root, "asked") - (double)list->count,
+                     tree_number(a->root, "asked"));
+    }
+    if (list->count == 0)
+        return CLI_GOOD;
+    (void)fflush(stdout);
+    list_print_missing(a->root);
+    return cli_fail(CLI_TIMEOUT, "gossamer members", "the reset reaches these nodes later");
+}
+
+static const struct command reset_command = {
+    .name = "limits reset",
+    .summary = "clear the usage of a budget on all nodes",
+    .help = "Clear the usage of a budget on all nodes, for one caller or for all. LIMIT is the\n"
+            "name of the budget. Its window still ends at the same time.",
+    .operands = { "SERVICE[.NS] LIMIT [CALLER]", 2, 3 },
+    CLI_OPTIONS(options),
+    .run = reset,
+};
+
+const struct command cmd_limits = {
+    .name = "limits",
+    .summary = "show how much of each budget is used, or reset it",
+    .help = "Show how much of each budget the whole mesh has used, by caller. A budget is a\n"
+            "RateLimit with scope: mesh. USED includes what is reserved for requests in flight,\n"
+            "and the ESTIMATED tokens of responses without a count.\n\n"
+            "gossamer limits reset SERVICE LIMIT [CALLER] clears the usage.",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(options),
+    .run = show,
+    .commands = CLI_COMMANDS(&reset_command),
+};

@@ -1,0 +1,172 @@
+/* mesh_clock.c - asks other nodes for their time, but only while a budget is in use. */
+#include "mesh/budgets/mesh_clock.h"
+
+#include <stdlib.h>
+
+#include <gossamer/base/clock.h>
+#include <gossamer/spending.h>
+
+#include "mesh/config/json.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
+#include "mesh/peers/survey.h"
+
+#define ASKED_MAX 6
+#define WAIT_MS 1000
+#define RETRY_MS 200
+#define REFRESH_MS 60000
+#define TOLERANCE_MS 2000 /* more than WAIT_MS, by which a response may be old */
+#define TIME_MAX_MS 1e15
+
+static int64_t
+own_offset_ms(void)
+{
+    return (int64_t)(gs_clock_wall_ms() - gs_clock_ns() / 1000000);
+}
+
+static int
+compare_offsets(const void *left, const void *right)
+{
+    const int64_t *a = left, *b = right;
+
+    return (*a > *b) - (*a < *b);
+}
+
+static bool
+has_jumped(const struct mesh_clock *c)
+{
+    return llabs(own_offset_ms() - c->own_offset_ms) > TOLERANCE_MS;
+}
+
+/* How far each time under that key is ahead of the own clock. Returns how many there are. */
+static size_t
+read_differences(const struct mesh_clock *c, const char *key, int64_t out[static ASKED_MAX])
+{
+    struct survey_answer a;
+    struct gs_arena arena;
+    size_t count = 0;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    for (size_t at = 0; survey_next(c->survey, &at, &a);) {
+        double ms = a.status == 200 ? tree_number(tree_parse_response(a.body, &arena), key) : 0;
+
+        if (ms > 0 && ms < TIME_MAX_MS)
+            out[count++] = (int64_t)ms - (int64_t)gs_clock_wall_ms();
+    }
+    gs_arena_fini(&arena);
+    return count;
+}
+
+/* Three clocks are enough. In a mesh of two, both are. */
+static size_t
+clocks_needed(const struct mesh_clock *c)
+{
+    const struct roster_node *r;
+    size_t others = 0;
+
+    for (size_t at = 0; others < 2 && roster_next(c->node->peers.members, &at, &r);)
+        others += r->state != GOSSIP_LEFT;
+    return others < 2 ? 2 : 3;
+}
+
+/* With an even number of clocks, this takes the middle one that is nearer to the own clock. With too
+ * few, it takes the time of a node that has compared enough of them earlier. */
+static void
+on_responses(void *arg)
+{
+    struct mesh_clock *c = arg;
+    int64_t all[1 + ASKED_MAX] = { 0 }, low, high, before_ms = c->own_offset_ms + c->correction_ms;
+    size_t count = 1 + read_differences(c, "time_ms", all + 1);
+    bool was_compared = c->is_compared, is_enough = count >= clocks_needed(c);
+
+    if (!is_enough && read_differences(c, "mesh_time_ms", all) > 0) {
+        count = 1;
+        is_enough = true;
+    }
+    survey_free(c->survey);
+    c->survey = NULL;
+    if (!is_enough && !has_jumped(c)) /* an earlier correction stays */
+        return;
+    qsort(all, count, sizeof(*all), compare_offsets);
+    low = all[(count - 1) / 2];
+    high = all[count / 2];
+    c->correction_ms = llabs(low) < llabs(high) ? low : high;
+    c->correction_ms = llabs(c->correction_ms) > TOLERANCE_MS ? c->correction_ms : 0;
+    c->own_offset_ms = own_offset_ms();
+    c->is_compared = is_enough;
+    spending_set_clock(
+        c->node->spending,
+        (struct spending_clock){ c->own_offset_ms + c->correction_ms, c->is_compared });
+    if (c->is_compared != was_compared ||
+        llabs(c->own_offset_ms + c->correction_ms - before_ms) > TOLERANCE_MS)
+        c->on_change(c);
+}
+
+static void
+ask(struct mesh_clock *c)
+{
+    struct node *n = c->node;
+
+    c->asked_ms = roster_any_alive(n->peers.members) ? n->loop->now_ms : 0;
+    c->survey = survey_start(&n->peers, &(struct survey_options){ MESH_CLOCK_PATH, WAIT_MS,
+                                                                  ASKED_MAX, on_responses, c });
+}
+
+void
+mesh_clock_check(struct mesh_clock *c)
+{
+    struct gs_loop *loop = c->node->loop;
+
+    if (c->is_stopped || gs_timer_armed(&c->pause) || (c->is_compared && !has_jumped(c)))
+        return;
+    if (c->survey || (c->asked_ms > 0 && loop->now_ms < c->asked_ms + RETRY_MS))
+        gs_loop_arm(loop, &c->pause, RETRY_MS);
+    else
+        ask(c);
+}
+
+static void
+on_pause(struct gs_timer *t)
+{
+    mesh_clock_check(GS_CONTAINER(t, struct mesh_clock, pause));
+}
+
+void
+mesh_clock_on_use(struct mesh_clock *c)
+{
+    mesh_clock_check(c);
+    if (!c->survey && !c->is_stopped && c->node->loop->now_ms >= c->asked_ms + REFRESH_MS)
+        ask(c);
+}
+
+void
+mesh_clock_put(const struct mesh_clock *c, struct json_out *j)
+{
+    json_ku64(j, "time_ms", gs_clock_wall_ms());
+    if (c->is_compared && !has_jumped(c))
+        json_ku64(j, "mesh_time_ms", gs_clock_wall_ms() + (uint64_t)c->correction_ms);
+}
+
+int64_t
+mesh_clock_error_ms(const struct mesh_clock *c)
+{
+    return (int64_t)(gs_clock_wall_ms() -
+                     spending_wall_ms(c->node->spending, gs_clock_ns() / 1000000));
+}
+
+void
+mesh_clock_init(struct mesh_clock *c, struct node *n, void (*on_change)(struct mesh_clock *c))
+{
+    *c = (struct mesh_clock){ n, on_change, .own_offset_ms = own_offset_ms() };
+    gs_timer_init(&c->pause, on_pause);
+    spending_set_clock(n->spending, (struct spending_clock){ c->own_offset_ms });
+}
+
+void
+mesh_clock_stop(struct mesh_clock *c)
+{
+    c->is_stopped = true;
+    gs_loop_disarm(c->node->loop, &c->pause);
+    survey_free(c->survey);
+    c->survey = NULL;
+}

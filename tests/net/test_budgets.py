@@ -1,0 +1,64 @@
+"""Budgets for the whole mesh. Their bounds, failures and clocks are tested in simulated time."""
+import gzip
+import json
+import re
+
+from lib import http1
+from lib.gossamer import manifest, service
+from lib.wait import wait_for
+from test_providers import JSON, USAGE, response
+
+
+def budget(**limit):
+    return manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [{"name": "each", "reset": "monthly", **limit}]})
+
+
+def call(node, **kw):
+    return node.ask("POST", "/v1/chat/completions", host="llm", fields=JSON, body=b"{%398s}" % b"", **kw)
+
+
+def start(mesh, count):
+    app = mesh.app("a")
+    app.raw = response(USAGE)
+    return app, *(mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}/raw"]}]) for _ in range(count))
+
+
+def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
+    app, a, b = start(mesh, 2)
+    mesh.apply(a, budget(tokens=100))
+    assert call(a).status == 200
+    wait_for("the usage", lambda: b.json("limits")["limits"][0]["used"] == 120)
+    b.take_over()
+    refused = call(b)
+    assert (refused.status, len(app.requests)) == (429, 1)
+    error = json.loads(refused.body)["error"]
+    assert error["code"] == "insufficient_quota" and "default/llm each: 100 tokens a month" in error["message"]
+    assert re.search(r"llm +each +\(all\) +120 +100 +tokens +1 ", b.cli("limits", "llm")[0])
+    assert "each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
+    assert b.counter("gossamer_budget_used", limit="each") == 120
+    assert "100 tokens a month" in b.cli("explain", "POST", "http://llm/")[0]
+    wait_for("why", lambda: "budget used up" in b.cli("why")[0])
+    assert "no usage of the caller" in a.cli("limits", "reset", "llm", "each", "typo", code=1)[1]
+    assert "confirmed by 2 of 2 nodes" in a.cli("limits", "reset", "llm", "each")[0]
+    assert call(b).status == 200
+
+
+def test_only_an_error_is_free(mesh):
+    app, n = start(mesh, 1)
+    mesh.apply(n, budget(tokens=10**10, per={"caller": True}))
+    text, packed = {"model": "m", "choices": [{"delta": {"content": "a"}}]}, gzip.compress(json.dumps(USAGE).encode())
+    used = 0
+    for app.raw, tokens in [
+        (b"HTTP/1.1 400 S\r\nContent-Length: 0\r\n\r\n", 0),
+        (response(text, text, text), 100 + 3),
+        (http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Encoding", "gzip"), ("Content-Length", len(packed))]) + packed,
+         100 + len(packed) // 4),
+    ]:
+        call(n)
+        used += tokens
+        wait_for(f"{used} tokens", lambda: [(r["used"], r["estimated"]) for r in n.api("GET", "limits")["limits"]] == [(used, used)])
+
+
+def test_tokens_cannot_be_counted_in_tcp(mesh):
+    n = mesh.node([{**service("llm", v1=mesh.app("a")), "protocol": "tcp"}])
+    assert "no tokens are counted" in json.dumps(mesh.apply(n, budget(tokens=1)))

@@ -1,0 +1,495 @@
+/* budgets.c - agents call a model through many nodes, against one budget. The provider counts what
+ * they really use. Prompts and outputs are log-normal, and a stream has 30 tokens a second. */
+#include <math.h>
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "tests/sim/node/gossip_sim.h"
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/server.h"
+#include "tests/sim/node/whole.h"
+
+#define PORT 9100
+#define PROVIDER "external: [{ name: llm, first_token: 0s, targets: ['http://0.test:9100'] }]\n"
+#define BUDGET(limit)                                                                              \
+    "apiVersion: gossamer.dev/v1\nkind: RateLimit\nmetadata: { name: llm }\n"                      \
+    "spec: { host: llm, scope: mesh, limits: [{ name: all, " limit " }] }\n"
+#define ALLOWANCE 2000000
+#define DEMAND_PER_S (3.0 * ALLOWANCE / 240)
+#define DAY (24 * 3600 * (int64_t)SECOND)
+#define TEXT_EVENT "data: {\"model\":\"m\",\"choices\":[{\"delta\":{\"content\":\"a\"}}]}\n\n"
+#define HANG_UP ": hang up\n\n"
+
+enum spread { ON_THREE, ON_ALL, MOVING, SKEWED };
+
+static const struct workload_row {
+    const char *name;
+    enum spread spread;
+    double prompt; /* the mean, in tokens */
+    bool hangs_up;
+    double bound; /* of the overshoot, as a share of the allowance */
+} rows[] = {
+    { "on three nodes", ON_THREE, 1500, false, 0.10 },
+    { "on all nodes", ON_ALL, 1500, false, 0.10 },
+    { "moving", MOVING, 1500, false, 0.10 },
+    { "mostly on one node", SKEWED, 1500, false, 0.10 },
+    { "long prompts on three nodes", ON_THREE, 50000, false, 0.15 },
+    { "long prompts on all nodes", ON_ALL, 50000, false, 0.15 },
+    { "every caller hangs up", ON_THREE, 1500, true, 0.25 },
+};
+
+struct agent_call { /* what the provider does is in the headers */
+    struct stream *stream;
+    struct gs_buf request;
+    struct message response;
+    struct gs_defer deferred_free;
+};
+
+static struct {
+    struct server server;
+    uint64_t used; /* by the provider's count */
+    uint32_t open, admitted, refused;
+    uint64_t least_refused; /* what was used at the first refusal */
+    char refusal[320];
+} world;
+
+/* ---- the provider ---- */
+
+static void
+on_request(struct server_conn *c)
+{
+    uint64_t output = message_number(&c->request, "x-output");
+
+    world.used += message_number(&c->request, "x-prompt") + output;
+    server_head(c, 200, "content-type: text/event-stream\r\n");
+    server_chunk(c, GS_SLICE(TEXT_EVENT));
+    c->ends_ns = machines.now_ns + SECOND + output * SECOND / 30;
+}
+
+/* An event has more than one token, on average. */
+static void
+end_stream(struct server_conn *c)
+{
+    uint64_t output = message_number(&c->request, "x-output");
+    struct gs_buf text;
+
+    c->ends_ns = 0;
+    gs_buf_init(&text, 8u << 20);
+    if (message_number(&c->request, "x-hangs-up")) {
+        for (uint64_t i = 1; i < output * 4 / 5; i++)
+            (void)gs_buf_put_str(&text, TEXT_EVENT);
+        (void)gs_buf_put_str(&text, HANG_UP);
+        server_chunk(c, gs_buf_slice(&text));
+    } else {
+        (void)gs_buf_printf(&text,
+                            "data: {\"model\":\"m\",\"usage\":{\"prompt_tokens\":%llu,"
+                            "\"completion_tokens\":%llu}}\n\ndata: [DONE]\n\n",
+                            (unsigned long long)message_number(&c->request, "x-prompt"),
+                            (unsigned long long)output);
+        server_chunk(c, gs_buf_slice(&text));
+        server_end(c);
+        message_init(&c->request, false, false); /* the node reuses the connection */
+    }
+    gs_buf_fini(&text);
+}
+
+static void
+run_for(struct mesh *m, uint64_t ns)
+{
+    for (uint64_t end_ns = machines.now_ns + ns; machines.now_ns < end_ns;) {
+        mesh_run(m, end_ns - machines.now_ns < 100 * MS ? end_ns - machines.now_ns : 100 * MS);
+        GS_LIST_EACH_SAFE(l, &world.server.conns) {
+            struct server_conn *c = GS_LIST_ENTRY(l, struct server_conn, link);
+
+            if (c->ends_ns > 0 && c->ends_ns <= machines.now_ns)
+                end_stream(c);
+        }
+    }
+}
+
+/* ---- agents ---- */
+
+static void
+on_connected(void *sink)
+{
+    struct agent_call *a = sink;
+
+    stream_write_slice(a->stream, gs_buf_slice(&a->request));
+}
+
+static void
+on_data(void *sink, struct gs_slice bytes)
+{
+    struct agent_call *a = sink;
+
+    (void)message_feed(&a->response, bytes);
+    if (a->response.state == MESSAGE_WHOLE || gs_slice_contains(bytes, HANG_UP))
+        stream_abort(a->stream);
+}
+
+static void
+on_ended(void *sink, enum stream_end how)
+{
+    (void)how;
+    stream_abort(((struct agent_call *)sink)->stream);
+}
+
+static void
+free_call(struct gs_defer *d)
+{
+    struct agent_call *a = GS_CONTAINER(d, struct agent_call, deferred_free);
+
+    world.open--;
+    world.admitted += a->response.status == 200;
+    if (a->response.status == 429 && world.refused++ == 0)
+        world.least_refused = world.used;
+    if (a->response.status == 429)
+        (void)snprintf(world.refusal, sizeof(world.refusal), "%.*s",
+                       GS_SLICE_FMT(message_field(&a->response, "proxy-status")));
+    gs_buf_fini(&a->request);
+    gs_free(a);
+}
+
+static void
+on_closed(void *sink)
+{
+    struct agent_call *a = sink;
+
+    gs_loop_free_later(a->stream->loop, &a->deferred_free, free_call);
+}
+
+static void
+start_call(struct node *n, uint64_t prompt, uint64_t bytes, uint64_t output, bool hangs_up)
+{
+    static const struct stream_sink_ops ops = { stream_sink_any_bytes, on_data,      on_ended,
+                                                stream_sink_ignore,    on_connected, on_closed };
+    struct gs_loop *loop = n->mesh->outside[n->machine->index];
+    struct agent_call *a = gs_zalloc(sizeof(*a));
+
+    message_init(&a->response, true, false);
+    gs_buf_init(&a->request, 64u << 20);
+    (void)gs_buf_printf(&a->request,
+                        "POST /v1/chat/completions HTTP/1.1\r\nhost: llm\r\nx-prompt: %llu\r\n"
+                        "x-output: %llu\r\nx-hangs-up: %d\r\ncontent-length: %llu\r\n\r\n%*s",
+                        (unsigned long long)prompt, (unsigned long long)output, hangs_up,
+                        (unsigned long long)bytes, (int)bytes, "");
+    world.open++;
+    n->raw_requests++;
+    loop_touch(loop);
+    a->stream = stream_tcp_connect(loop, &n->outbounds[0], &ops, a);
+}
+
+/* One call of 1,000 tokens. True: it was admitted. */
+static bool
+is_admitted(struct mesh *m, uint32_t node)
+{
+    uint32_t admitted = world.admitted, refused = world.refused;
+
+    start_call(&m->nodes[node], 990, 4000, 10, false);
+    run_for(m, 2 * SECOND);
+    expect(m, world.admitted + world.refused == admitted + refused + 1);
+    return world.admitted > admitted;
+}
+
+static void
+begin(struct mesh *m, const char *more_config, const char *budget)
+{
+    memset(&world, 0, sizeof(world));
+    server_start(&world.server, m, 0, PORT, on_request);
+    converge_within(m, 30 * SECOND);
+    m->more_config = more_config;
+    mesh_publish(m);
+    mesh_run(m, 2 * SECOND);
+    expect(m, apply(&m->nodes[0], budget) == 200);
+}
+
+static void
+end(struct mesh *m)
+{
+    server_stop(&world.server);
+    mesh_until(m, world.open == 0);
+}
+
+/* As `gossamer limits` shows it; UINT64_MAX: no response. */
+static uint64_t
+number_on(struct mesh *m, uint32_t node, const char *key)
+{
+    const char *at = strstr(operator_get(&m->nodes[node], "/api/v1/limits"), key);
+
+    return at ? strtoull(at + strlen(key), NULL, 10) : UINT64_MAX;
+}
+
+static bool
+all_show(struct mesh *m, uint64_t used)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        if (m->nodes[i].process && number_on(m, i, "\"used\":") != used)
+            return false;
+    }
+    return true;
+}
+
+/* ---- the bounds ---- */
+
+static double
+uniform(struct mesh *m)
+{
+    return ((double)(gs_rng_next(&m->rng) >> 11) + 1) / 0x1p53;
+}
+
+static double
+around(struct mesh *m, double mean, double sigma)
+{
+    double radius = sqrt(-2 * log(uniform(m))), normal = radius * cos(2 * M_PI * uniform(m));
+
+    return mean * exp(sigma * normal - sigma * sigma / 2);
+}
+
+/* The last node is the busiest one, and the first one is never disturbed. */
+static struct node *
+choose_node(struct mesh *m, enum spread spread, double seconds)
+{
+    uint32_t last = m->node_count - 1, i = gs_rng_below(&m->rng, m->node_count);
+
+    if (spread == ON_THREE)
+        i = last - gs_rng_below(&m->rng, 3);
+    else if (spread == MOVING)
+        i = last - (uint32_t)(seconds / 20) % m->node_count;
+    else if (spread == SKEWED && uniform(m) < 0.9)
+        i = last;
+    return m->nodes[i].process && process_is_ready(m->nodes[i].process) ? &m->nodes[i]
+                                                                        : &m->nodes[0];
+}
+
+static void
+restart_killed(void *node, uint64_t loses_disk)
+{
+    struct node *n = node;
+
+    if (loses_disk)
+        disk_lose(n->machine);
+    node_start(n);
+}
+
+static void
+disturb(struct mesh *m, unsigned fault)
+{
+    struct node *n =
+        &m->nodes[m->node_count - 1 - gs_rng_below(&m->rng, 2) * gs_rng_below(&m->rng, 2)];
+
+    if (!n->process || !process_is_ready(n->process) || process_count(n->machine) > 1)
+        return;
+    if (fault <= 1) {
+        node_kill(n);
+        machines_at(machines.now_ns + (1 + gs_rng_below(&m->rng, 10)) * SECOND, restart_killed, n,
+                    fault);
+    } else if (fault == 2) {
+        whole_restart(n);
+    } else if (fault == 3) {
+        whole_leave(n);
+    } else {
+        (void)whole_take_over(n);
+    }
+}
+
+/* Sends three times the allowance in 240 s, and stops 15 s after the first refusal. */
+static void
+offer_load(struct mesh *m, const struct workload_row *row)
+{
+    double seconds = 0, next_fault = 5 + 15 * uniform(m), until = 240;
+
+    while (seconds < until) {
+        double pause = -log(uniform(m)) * (row->prompt + 500) / DEMAND_PER_S;
+        double prompt = around(m, row->prompt, 0.8), output = around(m, 500, 1.0);
+
+        run_for(m, (uint64_t)(pause * (double)SECOND));
+        seconds += pause;
+        start_call(choose_node(m, row->spread, seconds), (uint64_t)prompt,
+                   (uint64_t)(4 * prompt * around(m, 0.9, 0.2)) + 1, (uint64_t)output,
+                   row->hangs_up);
+        if (seconds > next_fault) {
+            disturb(m, gs_rng_below(&m->rng, 5));
+            next_fault += 15 + 15 * uniform(m);
+        }
+        if (world.refused > 0 && until == 240)
+            until = seconds + 15;
+        if (world.refused > 0 && world.open == 0)
+            break;
+    }
+}
+
+static void
+the_overshoot_is_bounded(struct mesh *m)
+{
+    const struct workload_row *row = &rows[m->setup.seed % GS_COUNT(rows)];
+    double over;
+
+    begin(m, PROVIDER, BUDGET("tokens: 2000000, reset: daily"));
+    m->nodes[m->node_count - 1].machine->clock_ns = (gs_rng_below(&m->rng, 3) - INT64_C(1)) * DAY;
+    offer_load(m, row);
+    run_for(m, 11 * SECOND); /* a killed node returns */
+    over = (double)world.used / ALLOWANCE - 1;
+    if (m->setup.trace)
+        (void)fprintf(m->setup.trace, "%s: overshoot %.1f %%, first refusal at %.1f %%\n",
+                      row->name, 100 * over, 100.0 * (double)world.least_refused / ALLOWANCE);
+    if (world.refused == 0 || over > row->bound || world.least_refused < ALLOWANCE / 5 * 4)
+        mesh_fail(m, PATH_EXPECTED, "%s: overshoot %.1f %%, %u refused, the first at %llu tokens",
+                  row->name, 100 * over, world.refused, (unsigned long long)world.least_refused);
+    end(m);
+    mesh_until(m, m->dying == 0);
+    converge_within(m, 60 * SECOND);
+}
+
+/* ---- exact counts ---- */
+
+static void
+restart_all(struct mesh *m, bool kills)
+{
+    for (uint32_t i = 0; i < m->node_count; i++)
+        (kills ? node_kill : whole_restart)(&m->nodes[i]);
+    for (uint32_t i = 0; kills && i < m->node_count; i++)
+        node_start(&m->nodes[i]);
+    mesh_run(m, 10 * SECOND);
+    converge_within(m, 20 * SECOND);
+}
+
+static void
+usage_outlives_processes(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 4000, reset: daily"));
+    expect(m, is_admitted(m, 0) && is_admitted(m, 1) && all_show(m, 2000));
+    start_call(&m->nodes[2], 400, 4000, 600, false); /* it ends in the old process */
+    run_for(m, SECOND);
+    (void)whole_take_over(&m->nodes[2]);
+    run_for(m, 5 * SECOND);
+    expect(m, all_show(m, 2000 + 400 + 1000));
+    run_for(m, 25 * SECOND);
+    expect(m, all_show(m, 3000));
+    expect(m, apply(&m->nodes[0], BUDGET("tokens: 3500, reset: daily")) == 200);
+    expect(m, is_admitted(m, 2) && !is_admitted(m, 0));
+    expect(m, strstr(world.refusal, "RateLimit default/llm all: 3500 tokens a day; it is reset at "
+                                    "2024-11-20T00:00:00Z"));
+    restart_all(m, false);
+    expect(m, all_show(m, 4000) && !is_admitted(m, 1));
+    mesh_run(m, 25 * SECOND);
+    restart_all(m, true);
+    expect(m, all_show(m, 4000) && number_on(m, 0, "\"refused\":") == 2);
+    end(m);
+}
+
+static void
+a_single_node_keeps_its_usage(struct mesh *m)
+{
+    begin(m, PROVIDER "metrics: { llm: false }\n", BUDGET("tokens: 2000, reset: monthly"));
+    for (uint64_t used = 1000; used <= 2000; used += 1000) {
+        expect(m, is_admitted(m, 0));
+        whole_restart(&m->nodes[0]);
+        mesh_run(m, 5 * SECOND);
+        expect(m, all_show(m, used));
+    }
+    restart_all(m, true);
+    expect(m, !is_admitted(m, 0));
+    end(m);
+}
+
+/* No process that has seen the calls remains. */
+static void
+usage_outlives_nodes(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("requests: 3, reset: daily"));
+    expect(m, is_admitted(m, 0) && is_admitted(m, 1));
+    start_call(&m->nodes[2], 1, 1, 1, false);
+    start_call(&m->nodes[2], 1, 1, 1, false);
+    run_for(m, 100 * MS);
+    whole_leave(&m->nodes[2]);
+    run_for(m, 10 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        node_kill(&m->nodes[i]);
+        mesh_run(m, 20 * SECOND);
+        restart_killed(&m->nodes[i], true);
+        mesh_run(m, 5 * SECOND);
+    }
+    expect(m, all_show(m, 3) && number_on(m, 0, "\"refused\":") == 1 && !is_admitted(m, 2));
+    end(m);
+}
+
+static uint64_t
+records_received(struct mesh *m)
+{
+    struct gossip_counters c;
+
+    gossip_counters(gossip_sim_core(process_gossip(m->nodes[0].process)), &c);
+    return c.news;
+}
+
+static void
+a_reset_or_a_new_window_clears_it(struct mesh *m)
+{
+    struct apply reset = { NULL };
+    uint64_t news;
+
+    begin(m, PROVIDER, BUDGET("tokens: 1000, reset: hourly"));
+    expect(m, is_admitted(m, 1) && !is_admitted(m, 2));
+    operator_post(&reset, &m->nodes[0], "/api/v1/limits/reset?service=llm&limit=all", "");
+    mesh_until(m, reset.over);
+    expect(m, reset.status == 200 && reset.asked == 3 && all_show(m, 0));
+    node_kill(&m->nodes[0]);
+    mesh_run(m, 20 * SECOND);
+    restart_killed(&m->nodes[0], true);
+    mesh_run(m, 20 * SECOND);
+    expect(m, is_admitted(m, 0) && !is_admitted(m, 1));
+    mesh_run(m, 20 * SECOND);
+    news = records_received(m);
+    mesh_run(m, 130 * SECOND);
+    expect(m, records_received(m) == news); /* an idle node publishes nothing */
+    for (uint32_t i = 0; i < m->node_count; i++)
+        machines.at[i].clock_ns = DAY / 24;
+    mesh_run(m, 130 * SECOND);
+    expect(m, is_admitted(m, 2) && all_show(m, 1000) && !is_admitted(m, 0));
+    for (uint32_t i = 0; i < m->node_count; i++)
+        machines.at[i].clock_ns = DAY;
+    mesh_run(m, 130 * SECOND);
+    news = records_received(m);
+    mesh_run(m, 130 * SECOND);
+    expect(m, records_received(m) == news); /* no node passes on the shares of past windows */
+    end(m);
+}
+
+static void
+a_wrong_clock_gives_no_allowance(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 2000, reset: daily"));
+    expect(m, is_admitted(m, 0));
+    m->nodes[2].machine->clock_ns = DAY;
+    node_kill(&m->nodes[1]); /* so the two clocks that remain have no majority */
+    whole_restart(&m->nodes[2]);
+    mesh_run(m, 70 * SECOND);
+    expect(m, all_show(m, 1000));
+    node_start(&m->nodes[1]);
+    mesh_run(m, 5 * SECOND);
+    expect(m, is_admitted(m, 2) && all_show(m, 2000) && !is_admitted(m, 2) && !is_admitted(m, 1));
+    expect(m, strstr(operator_get(&m->nodes[2], "/api/v1/check"), "clock is 86400 s ahead"));
+    end(m);
+}
+
+#define ON(count)                                                                                  \
+    .where = ONLY_EVERYWHERE,                                                                      \
+    .setup = { WHOLE, .nodes = count, .instances = 1, .identity = "mode: off" }
+
+const struct scenario_of_path budget_scenarios[] = {
+    { "spending.bounds_of_3", the_overshoot_is_bounded, ON(3) },
+    { "spending.usage_outlives_processes", usage_outlives_processes, ON(3) },
+    { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
+    { "spending.usage_outlives_nodes", usage_outlives_nodes, ON(3) },
+    { "spending.a_reset_or_a_new_window_clears_it", a_reset_or_a_new_window_clears_it, ON(3) },
+    { "spending.a_wrong_clock_gives_no_allowance", a_wrong_clock_gives_no_allowance, ON(3) },
+    { NULL },
+};
+
+const struct scenario_of_path long_budget_scenarios[] = {
+    { "spending.bounds_of_10", the_overshoot_is_bounded, ON(10) },
+    { "spending.bounds_of_100", the_overshoot_is_bounded, ON(100) },
+    { NULL },
+};

@@ -1,0 +1,183 @@
+/* test_spending.c - windows, reservations and the limits of the accounts of budgets. Their exchange
+ * between nodes is in tests/sim/node/budgets.c. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include <gossamer/base/clock.h>
+#include <gossamer/spending.h>
+
+#include <cmocka.h>
+
+static const struct rate_limit tokens = {
+    .id = 1, .allowance = 100000, .reset = BUDGET_DAILY, .counts_tokens = true, .per_caller = true
+};
+static const struct rate_limit *const budgets[] = { &tokens };
+
+/* NULL: it is refused. */
+static struct spending_charge *
+take(struct spending *s, const char *caller, uint64_t body_bytes)
+{
+    struct spending_charge *c;
+
+    (void)spending_take(s, &(struct spending_request){ budgets, 1, caller, true, body_bytes }, &c);
+    return c;
+}
+
+static struct spending_row
+row_of(struct spending *s, const char *caller)
+{
+    struct spending_row row = { "" };
+
+    for (size_t at = 0; spending_next(s, 1, spending_window(BUDGET_DAILY, 0), &row, &at);) {
+        if (strcmp(row.caller, caller) == 0)
+            return row;
+    }
+    return (struct spending_row){ "" };
+}
+
+static void
+pass_on(struct spending *from, struct spending *to)
+{
+    struct gs_buf record;
+
+    gs_buf_init(&record, 2 * RECORD_VALUE_MAX);
+    spending_write_own(from, &record);
+    assert_true(record.len <= RECORD_VALUE_MAX);
+    assert_true(spending_merge(to, gs_buf_slice(&record)));
+    assert_false(spending_merge(to, gs_slice(record.ptr, record.len - 1)));
+    gs_buf_fini(&record);
+}
+
+static void
+windows_follow_the_calendar(void **state)
+{
+    static const struct {
+        enum budget_reset reset;
+        uint64_t seconds;
+        const char *start, *end;
+    } rows[] = {
+        { BUDGET_HOURLY, 1709251199, "2024-02-29T23:00:00Z", "2024-03-01T00:00:00Z" },
+        { BUDGET_DAILY, 1709251199, "2024-02-29T00:00:00Z", "2024-03-01T00:00:00Z" },
+        { BUDGET_MONTHLY, 1709251199, "2024-02-01T00:00:00Z", "2024-03-01T00:00:00Z" },
+        { BUDGET_MONTHLY, 1709251200, "2024-03-01T00:00:00Z", "2024-04-01T00:00:00Z" },
+        { BUDGET_MONTHLY, 1798761599, "2026-12-01T00:00:00Z", "2027-01-01T00:00:00Z" },
+        { BUDGET_MONTHLY, 4105123200, "2100-02-01T00:00:00Z", "2100-03-01T00:00:00Z" },
+    };
+    char text[GS_TIME_TEXT];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct spending_window w = spending_window(rows[i].reset, rows[i].seconds * 1000);
+
+        assert_string_equal(gs_time_text(w.start_ms, text), rows[i].start);
+        assert_string_equal(gs_time_text(w.end_ms, text), rows[i].end);
+    }
+}
+
+static void
+a_reservation_is_replaced(void **state)
+{
+    struct spending *s = spending_new(1);
+    struct spending_charge *small = take(s, "a", 400), *large = take(s, "a", 1 << 20);
+
+    (void)state;
+    assert_int_equal(row_of(s, "a").used, 100 + 1000 + 10000 + 1000);
+    spending_settle(small, 0, 0);
+    assert_false(spending_sweep(s, UINT64_C(3) * 86400000)); /* a call is in flight */
+    spending_settle(large, 99999, 7);
+    assert_int_equal(row_of(s, "a").used, 99999);
+    spending_settle(take(s, "a", 400), 50000, 0); /* one token was left */
+    assert_null(take(s, "a", 400));
+    assert_int_equal(row_of(s, "a").estimated + row_of(s, "a").refused, 7 + 1);
+    spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
+    spending_settle(take(s, "a", 400), 5, 0);
+    assert_int_equal(row_of(s, "a").used + row_of(s, "a").estimated + row_of(s, "a").refused, 5);
+    assert_false(spending_sweep(s, 86400000));
+    assert_true(spending_sweep(s, 86400000 + 600000));
+    spending_free(s);
+}
+
+static void
+small_changes_can_wait(void **state)
+{
+    static const struct rate_limit requests = { .id = 2, .allowance = 5000 };
+    struct spending_request r = { (const struct rate_limit *[]){ &requests }, 1, "a" };
+    struct spending *s = spending_new(1), *other = spending_new(2);
+    struct spending_charge *c;
+
+    (void)state;
+    assert_int_equal(spending_news(s), SPENDING_NO_NEWS);
+    for (unsigned used = 1; used <= 4000; used++) {
+        assert_null(spending_take(s, &r, &c));
+        assert_int_equal(spending_news(s),
+                         used == 5 || used == 4000 ? SPENDING_LARGE_NEWS : SPENDING_SMALL_NEWS);
+        if (used >= 5)
+            pass_on(s, other);
+    }
+    spending_free(s);
+    spending_free(other);
+}
+
+static void
+further_callers_share_an_account(void **state)
+{
+    struct spending *s = spending_new(1), *other = spending_new(2);
+    char name[32];
+
+    (void)state;
+    for (unsigned i = 0; i < 2000; i++) {
+        (void)snprintf(name, sizeof(name), "default/agent-%04u", i);
+        spending_settle(take(s, name, 0), 1, 0);
+    }
+    pass_on(s, other);
+    assert_in_range(spending_counters(s).pooled, 1, 1400);
+    assert_int_equal(row_of(other, SPENDING_OTHERS).used, spending_counters(s).pooled);
+    assert_int_equal(spending_counters(s).dropped, 0);
+    spending_free(s);
+    spending_free(other);
+}
+
+static void
+other_nodes_cannot_fill_the_memory(void **state)
+{
+    struct spending *s = spending_new(UINT64_MAX);
+    struct gs_buf kept[SPENDING_KEPT_RECORDS];
+    uint64_t dropped;
+
+    (void)state;
+    for (uint64_t source = 1; source <= SPENDING_SHARES_MAX + 10; source++) {
+        struct spending *other = spending_new(source);
+
+        spending_settle(take(other, "a", 0), 1, 0);
+        pass_on(other, s);
+        spending_free(other);
+    }
+    assert_int_equal(row_of(s, "a").used, SPENDING_SHARES_MAX);
+    assert_int_equal(dropped = spending_counters(s).dropped, 10);
+    spending_settle(take(s, "b", 0), 3, 0);
+    assert_int_equal(row_of(s, "b").used, 3);
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
+        gs_buf_init(&kept[i], 2 * RECORD_VALUE_MAX);
+    spending_write_kept(s, 0, kept);
+    assert_true(spending_counters(s).dropped > dropped);
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++) {
+        assert_in_range(kept[i].len, RECORD_VALUE_MAX - 100, RECORD_VALUE_MAX);
+        gs_buf_fini(&kept[i]);
+    }
+    spending_free(s);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(windows_follow_the_calendar),
+        cmocka_unit_test(a_reservation_is_replaced),
+        cmocka_unit_test(small_changes_can_wait),
+        cmocka_unit_test(further_callers_share_an_account),
+        cmocka_unit_test(other_nodes_cannot_fill_the_memory),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
