@@ -80,8 +80,8 @@ ask(const struct load_client *c, bool *backup, char *failure, size_t size)
     const char *body;
     int version = 0;
 
-    if (cli_http_tcp(c->loop, &c->load->to, "triage", "/ask", TIMEOUT_MS, &answer, &why) !=
-        GS_E_OK) {
+    if (cli_http_tcp(c->loop, &c->load->to, "triage", "/ask", GS_SLICE_NONE, TIMEOUT_MS, &answer,
+                     &why) != GS_E_OK) {
         (void)snprintf(failure, size, "%.190s", why.text);
         return 0;
     }

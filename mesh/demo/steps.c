@@ -656,6 +656,67 @@ release_good(struct tour *t, struct result *r, unsigned unused)
     add_load(t, r, &c);
 }
 
+/* ---- an agent that loops ---- */
+
+static const char budget[] = "apiVersion: gossamer.dev/v1\n"
+                             "kind: RateLimit\n"
+                             "metadata: { name: model }\n"
+                             "spec:\n"
+                             "  host: model\n"
+                             "  scope: mesh\n"
+                             "  limits:\n"
+                             "  - { name: triage, caller: triage, tokens: 1000, reset: daily }\n";
+
+/* Calls the model from the port of an agent until that fails. Returns the last status. */
+static unsigned
+loop_as(struct tour *t, const struct cluster_process *p, unsigned *calls)
+{
+    struct cli_answer answer = { 200 };
+    struct gs_addr port = addresses_get(&t->cluster.addresses, p->node, p->app->outbound);
+
+    for (*calls = 0; answer.status == 200 && *calls < COUNTED && t->error == GS_E_OK; ++*calls) {
+        if (cli_http_tcp(NULL, &port, "model", "/v1/chat/completions",
+                         GS_SLICE("{\"messages\":[{\"role\":\"user\",\"content\":\"Again.\"}]}"),
+                         LIMIT_MS, &answer, &(struct gs_why){ "" }) != GS_E_OK)
+            return 0;
+        gs_buf_fini(&answer.body);
+        tour_sleep(t, 1);
+    }
+    return answer.status;
+}
+
+static void
+stop_loop(struct tour *t, struct result *r, unsigned unused)
+{
+    gs_err e =
+        cluster_write(cluster_path(&t->cluster, "budget.yaml").text, gs_slice_str(budget), &t->why);
+    struct change change;
+    struct load_count c;
+    const struct cluster_process *triage = &t->cluster.processes[t->cluster.nodes];
+    unsigned calls, status;
+
+    (void)unused;
+    while (strcmp(triage->app->service, "triage") != 0)
+        triage++;
+    if (e != GS_E_OK)
+        tour_fail(t, e);
+    tour_command(t, EDITOR, "apply -f budget.yaml    # triage may use 1000 tokens a day");
+    post(t, EDITOR, "/api/v1/apply?name=budget.yaml&wait=30s", budget, r, &change);
+    load_start(&t->load, RATE);
+    status = loop_as(t, triage, &calls);
+    tour_sleep(t, AROUND_MS);
+    load_stop(&t->load, &c);
+    report_add(r, "loop_calls", calls, AT_LEAST, 2);
+    report_add(r, "loop_status", status, IS, 429);
+    tour_print(t,
+               "  Triage called the model in a loop, and call %u got %u. The specialist went on.\n",
+               calls, status);
+    add_load(t, r, &c);
+    tour_command(t, triage->node, "limits model");
+    tour_command(t, triage->node, "limits reset model triage");
+    post(t, triage->node, "/api/v1/limits/reset?service=model&limit=triage", "", r, &change);
+}
+
 /* ---- a provider that is rate limited ---- */
 
 /* It stays so, which the dashboard then shows. */
@@ -706,5 +767,6 @@ const struct step steps[TOUR_STEPS] = {
     { "rotate", "The mesh key and all certificates are replaced under load", rotate, 0 },
     { "release-bad", "A bad release is rolled back automatically", release_bad, 0 },
     { "release-good", "The bug is fixed, and the next release is promoted", release_good, 0 },
+    { "budget", "An agent loops, and its budget stops it", stop_loop, 0 },
     { "provider", "The first model provider starts to respond 429", limit_provider, 0 },
 };

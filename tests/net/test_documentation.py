@@ -181,7 +181,7 @@ def test_guides_use_commands_that_exist():
         for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = line.partition("#")[0].split()
             assert words[0] in commands, (path, line)
-            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") else words[:1]
+            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") or words[:2] == ["limits", "reset"] else words[:1]
             options = {w for w in words if w.startswith("--")} - {"--help"}
             if options:
                 text = cli(*command, "--help")[0]
@@ -256,7 +256,7 @@ def broken_promises(steps):
 def test_the_demo_keeps_its_promises(demo):
     p = demo("--auto", "--json")
     steps = json.loads(p.communicate()[0])["demo"]
-    assert len(steps) == 12 and all(step["promised"] for step in steps)
+    assert len(steps) == 13 and all(step["promised"] for step in steps)
     assert not broken_promises(steps)
     assert all(step["held"] for step in steps)
     assert p.returncode == 0
@@ -311,7 +311,7 @@ def test_the_demo_serves_its_dashboard_at_the_given_address(demo):
 def test_the_demo_ends_cleanly(demo):
     p = demo("--auto", "--nodes", "3")
     assert p.stdout.readline().startswith("http://127.")
-    assert any("[2/12]" in line for line in p.stdout)
+    assert any("[2/13]" in line for line in p.stdout)
     p.send_signal(signal.SIGINT)
     p.communicate()
     assert p.returncode == 1

@@ -142,6 +142,23 @@ function tokenPanel(rows) {
   ], models));
 }
 
+function budgetPanel(budgets) {
+  const share = (b) => b.used / b.allowed;
+  const level = (b) => (share(b) >= 1 ? 'failing' : share(b) >= 0.8 ? 'degraded' : 'ok');
+  const used = (b) => `${short(b.used)} of ${short(b.allowed)} ${b.unit}`;
+  return panel('Budgets', { class: 'budgets', note: 'For the whole mesh, in the present window' },
+    table([
+      { title: 'Budget', cell: (b) => h('strong', b.limit) },
+      { title: 'Caller', cell: (b) => b.caller },
+      { title: 'Share', cell: (b) => status(level(b), percent(share(b))) },
+      { title: 'Used', number: true, cell: used },
+      { title: 'Estimated', number: true, optional: true, cell: (b) => (b.estimated ? `${short(b.estimated)} tokens` : null) },
+      { title: 'Refused', number: true, cell: (b) => count(b.refused, 'request') },
+      { title: 'Reset in', number: true, cell: (b) => duration(Math.max(b.reset - now(), 1) * 1000) },
+    ], [...budgets].sort((a, b) => share(b) - share(a)).slice(0, ROWS_MAX), (b) => ({ class: level(b) })),
+    limitNote(ROWS_MAX, budgets.length, 'budget'));
+}
+
 // rows: a map from the name to the row of the history. The first column shows the name.
 function trafficPanel(title, rows, columns) {
   const items = [...rows].map(([name, row]) => ({ name, row })).sort(byText((i) => i.name));
@@ -214,6 +231,7 @@ export function serviceView(namespace = '', name = '') {
   });
   const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? { since: '70s' } }));
   const endpoints = new Feed(2000, () => api('endpoints', filter));
+  const budgets = new Feed(2000, () => api('limits', filter));
   const events = new Feed(5000, () => api('events', { mesh: true, since: rangeStart() }));
   const policy = new Feed(5000, () => api('objects', { manifests: true }));
   let rolloutState;
@@ -295,6 +313,7 @@ export function serviceView(namespace = '', name = '') {
       failed.current && causePanel(service, failed.data.why, total),
       h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
       rollouts.data?.rollouts.map(rolloutPanel),
+      budgets.data?.limits.length > 0 && budgetPanel(budgets.data.limits),
       chartPanel(service),
       h('div.columns', { 'data-key': 'traffic' },
         byProvider.size > 0 && providerPanel(service, byProvider),
