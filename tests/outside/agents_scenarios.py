@@ -1,12 +1,15 @@
 """The SDKs of OpenAI, Anthropic and MCP call through a node. llama.cpp is the fallback of a scripted provider."""
 import asyncio
 import atexit
+import collections
+import concurrent.futures
 import contextlib
 import functools
 import os
 import subprocess
 import sys
 import time
+import types
 import unittest.mock
 
 import anthropic
@@ -293,7 +296,55 @@ def reported(what):
         report(what, False, repr(e))
 
 
-PARTS = {"errors": errors, "silence": silence, "tokens": tokens, "replies": replies, "conversations": conversations, "mcp": tools}
+def budget():
+    """Each agent has an instance and a port on each of five nodes. One loops on all of them at once."""
+    allowance, each, usage = 200000, 2000, {"prompt_tokens": 1500, "completion_tokens": 500}
+    calls = collections.Counter()
+
+    def generate(h):
+        calls[h.body["user"]] += 1
+        time.sleep(1)
+        h.reply(200, {"id": "1", "model": "m", "choices": [], "usage": usage})
+
+    def agent(name, node):
+        with through(types.SimpleNamespace(outbound=(node.host, ports[name]))):
+            client = openai.OpenAI(base_url="http://llm/v1", api_key="none")  # with its default retries
+        return functools.partial(client.chat.completions.create, model="m", user=name, messages=[{"role": "user", "content": "word " * 1100}])
+
+    def loop(call):
+        return next((e for _ in range(allowance // each) if (e := failure(call))), None)
+
+    def refused(node):
+        return sum(row["refused"] for row in node.api("GET", "limits")["limits"])
+
+    ports, url = {"looper": 5181, "helper": 5182}, Provider(generate).url
+    with contextlib.closing(gossamer.Mesh()) as mesh, concurrent.futures.ThreadPoolExecutor(6) as pool:
+        for _ in range(5):
+            n = mesh.node(start=False, external=[{"name": "llm", "targets": [url]}])
+            n.config["services"] = [{**gossamer.service(name, v1=mesh.app(name)), "outbound": f"{n.host}:{port}"} for name, port in ports.items()]
+            n.write()
+            n.start()
+        mesh.wait_members()
+        mesh.apply(n, gossamer.manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [
+            {"name": "each-agent", "tokens": allowance, "reset": "monthly", "per": {"caller": True}}]}))
+        loopers, helpers = ([agent(name, n) for n in mesh.nodes] for name in ports)
+        loops, failed = [pool.submit(loop, call) for call in loopers], []
+        while not all(f.done() for f in loops) or calls["helper"] < 25:
+            failed += filter(None, [failure(helpers[calls["helper"] % 5])])
+        used = calls["looper"] * each
+        report("the agent is stopped within 10 % of its budget", abs(used - allowance) <= allowance / 10, f"{used} of {allowance} tokens")
+        report("its exception names the budget", all(isinstance(f.result(), openai.RateLimitError) and "each-agent" in str(f.result())
+                                                     for f in loops), repr(loops[0].result()))
+        expect("the SDK does not retry", lambda: refused(n), 5, 30)
+        report("no call of the other agent fails", not failed, f"{calls['helper']} calls; {failed}")
+        for step in gossamer.Node.stop, gossamer.Node.start:
+            for n in mesh.nodes:
+                step(n)
+        expect("after a restart of all nodes, it is still stopped", lambda: [status(failure(call)) for call in loopers], [429] * 5, 0)
+        expect("and the other agent is not", lambda: failure(helpers[0]), None, 0)
+
+
+PARTS = {"budget": budget, "errors": errors, "silence": silence, "tokens": tokens, "replies": replies, "conversations": conversations, "mcp": tools}
 
 
 def main(names):

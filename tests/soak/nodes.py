@@ -22,7 +22,8 @@ WORKERS = {"n1": 2, "n2": 1, "n3": 3}
 PROTOCOLS = ("http", "http2", "grpc", "tcp", "auto")
 TIMEOUTS = {"connect": "30s", "head": "30s", "body_idle": "40s", "idle": "5m"}
 HEALTH = {"tcp": True, "interval": "1s", "timeout": "5m"}
-CHANGES = ("apply", "register", "sighup", "take_over")
+CHANGES = ("apply", "register", "sighup", "take_over", "spend")
+PROVIDERS = ("good-llm", "good-llm1", "bad-llm", "bad-llm1")
 
 
 class Cluster:
@@ -62,6 +63,7 @@ class Cluster:
             "failover": [self.provider("refusing", both, status="503"), self.provider("good-reserve", both)],
             "bad-llm": [self.provider("bad-llm", both), {**self.provider("bad-reserve", both), "models": {"*": "m"}}],
             "bad-llm1": [{**self.provider("bad-llm1", old), "models": {"big": "a-longer-name"}}],
+            "spent": [f"http://{new_address()}:9"],
             "bad-tls": [f"https://{self.server('bad-tls').address}"],
         }
         return [{"name": name, "protocol": "auto", "ca_file": str(self.folder / "ca.pem"), "targets": value}
@@ -98,6 +100,10 @@ class Cluster:
         for s in services:
             self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
         self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares))
+        self.mesh.apply(self.nodes[0], *(budgets(host, {"name": "tokens", "tokens": 10**13}, {"name": "requests", "requests": 10**9})
+                                         for host in PROVIDERS), budgets("spent", {"name": "one", "requests": 1}))
+        assert self.nodes[0].ask(host="spent").status == 503
+        wait_for("the first usage", lambda: all(usage(n)["spent", "one"] == 1 for n in self.nodes))
         self.idle = {n.name: (status_mb(n.process.pid, "VmRSS"), len(descriptors(n.process.pid))) for n in self.nodes}
         assert all(count for _, count in self.idle.values()), "cannot list the descriptors of the nodes"
 
@@ -127,6 +133,11 @@ class Cluster:
         options = ["--protocol", service.partition("-")[2], "--label", "version=v1"]
         self.nodes[index].cli(*(["register", *options] if service in self.registered else ["deregister"]),
                               service, address, "--no-wait")
+
+    def spend(self, _, node):
+        """A run that crosses the end of a month fails here."""
+        if (status := node.ask(host="spent").status) != 429:
+            fault("budgets", "a budget that was used up has admitted a request", f"status {status} on {node.name}")
 
     def sighup(self, rng, node):
         before = len(node.logged("config.reloaded"))
@@ -207,6 +218,18 @@ class Cluster:
             if count := now.get("contained_assertions_total"):
                 fault("assertions", f"{n.name} counts contained assertions", count)
 
+    def check_budgets(self):
+        """The nodes agree, and no reload has lost a request."""
+        end = time.monotonic() + 30
+        while (views := [usage(n) for n in self.nodes]).count(views[0]) < len(views) and time.monotonic() < end:
+            time.sleep(0.5)
+        log("the budgets have counted " + ", ".join(f"{used} {limit} of {host}" for (host, limit), used in views[0].items()))
+        if views.count(views[0]) < len(views):
+            fault("budgets", "the nodes have different sums", views)
+        for host in PROVIDERS:
+            if views[0][host, "requests"] < (calls := sum(offered["checked", host, p] for p in ("http1", "http2", "grpc"))):
+                fault("budgets", "requests were not counted", f"{host} has {views[0][host, 'requests']} of {calls}")
+
     def stop(self):
         for n in (n for n in self.nodes if n.process):
             if not n.runs():
@@ -261,6 +284,14 @@ def policy(rng, service):
         manifest("RateLimit", service, {"host": service, "limits": [
             {"name": "all", "requests": rng.choice((20, 10**6)) if bad else 10**6}]}),
     ]
+
+
+def budgets(host, *limits):
+    return manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": [{**limit, "reset": "monthly"} for limit in limits]})
+
+
+def usage(node):
+    return {(row["service"], row["limit"]): row["used"] for row in node.api("GET", "limits")["limits"]}
 
 
 def metrics(node):

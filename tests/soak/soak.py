@@ -24,7 +24,7 @@ from servers import Dealer  # noqa: E402
 CHECKED, WITNESSES, HOSTILE = 24, 16, 40  # clients at a time
 EXTRA_S = 240  # a slow machine may need longer to offer every kind
 CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "changes", "memory", "idle again",
-          "coverage", "harness")
+          "budgets", "coverage", "harness")
 
 
 def arguments():
@@ -101,11 +101,12 @@ async def run(args, cluster):
         await cluster.start()
         log("the mesh is ready")
         if not await load(args, cluster):
-            return {"memory", "idle again", "coverage"}
+            return {"memory", "idle again", "budgets", "coverage"}
         log("the load has ended")
         for server in cluster.servers:
             server.disconnect()
         await asyncio.to_thread(cluster.check_idle)
+        await asyncio.to_thread(cluster.check_budgets)
     finally:
         for server in cluster.servers:
             server.disconnect()
