@@ -67,6 +67,7 @@ proxy_sources = files(
     'exchange/exchange.c',
     'exchange/failover.c',
     'exchange/grpc_call.c',
+    'exchange/hold.c',
     'exchange/memory.c',
     'exchange/mirror.c',
     'exchange/model_names.c',

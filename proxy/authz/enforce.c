@@ -209,8 +209,9 @@ passes_guard(struct exchange *x, const struct endpoint *e)
 bool
 enforce_admit(struct exchange *x)
 {
-    /* A delayed request was routed by an older snapshot, but the newest policy decides. */
-    const struct endpoint *e = x->root == x->worker->root ? NULL : current_endpoint(x);
+    /* A held request was routed by an older snapshot, but the newest policy decides. */
+    const struct endpoint *e =
+        x->root == x->worker->root ? NULL : (current_pod_endpoint(x) ?: current_endpoint(x));
 
     if (!e)
         e = x->attempt.endpoint;
@@ -236,7 +237,7 @@ decide_again(struct exchange *x, const struct endpoint *e)
                      "closed by when_unhealthy: close, or by deregister --close");
         return;
     }
-    if (!e || !e->guard)
+    if (!e || !e->guard || x->hold) /* after a hold, enforce_admit() decides */
         return;
     v = authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head)
             .enforced;

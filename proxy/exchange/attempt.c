@@ -21,6 +21,7 @@
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/failover.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/model_names.h"
@@ -37,6 +38,8 @@ attempt_cancel(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     struct side *upstream = a->upstream;
 
+    if (x->hold)
+        hold_cancel(x);
     if (x->failover)
         failover_on_attempt_end(x, r);
     result_end(x, r);
@@ -249,12 +252,31 @@ copy_text(struct exchange *x, size_t most, struct gs_slice s)
     return out;
 }
 
-static void
-use_endpoint(struct exchange *x, const struct endpoint *e)
+/* From now on, the time counts against the endpoint. */
+static inline void
+await_response(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
     struct worker *w = x->worker;
     struct endpoint_state *at;
+
+    a->started_ns = w->loop->now_ns;
+    if (!x->route.inbound && attempt_limit_ms(x) > 0) /* else the other node limits the time */
+        gs_loop_arm(w->loop, &a->timer, attempt_limit_ms(x));
+    if (!exchange_is_balanced(x))
+        return;
+    at = worker_endpoint(w, a->endpoint);
+    if (gs_list_empty(&at->awaiting))
+        at->waiting_since_ns = a->started_ns;
+    gs_list_push_back(&at->awaiting, &a->link);
+    if (at->remote && !gs_list_linked(&at->watched))
+        mesh_out_watch(w->upstream.mesh_out, at);
+}
+
+static void
+use_endpoint(struct exchange *x, const struct endpoint *e)
+{
+    struct attempt *a = &x->attempt;
 
     GS_ASSERT(!a->slot);
     x->retries.tried.slots[x->retries.attempts++ % TRIED_MAX] = e->slot;
@@ -269,19 +291,9 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
                                              : GS_SLICE_NONE);
     x->to.service = copy_text(x, ACCESS_NAME_MAX, e->service);
     x->to.version = copy_text(x, ACCESS_VERSION_MAX, endpoint_version(x->route.subset, e));
-    a->started_ns = w->loop->now_ns;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
-    if (!x->route.inbound && attempt_limit_ms(x) > 0) /* else the other node limits the time */
-        gs_loop_arm(w->loop, &a->timer, attempt_limit_ms(x));
-    if (!exchange_is_balanced(x))
-        return;
-    at = worker_endpoint(w, e);
-    if (gs_list_empty(&at->awaiting))
-        at->waiting_since_ns = a->started_ns;
-    gs_list_push_back(&at->awaiting, &a->link);
-    if (at->remote && !gs_list_linked(&at->watched))
-        mesh_out_watch(w->upstream.mesh_out, at);
+    await_response(x);
 }
 
 static const struct endpoint *
@@ -313,6 +325,20 @@ connection_for(const struct exchange *x)
     return h->idempotent ? POOL_ANY : POOL_CHECKED;
 }
 
+static inline void
+admit_and_connect(struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+
+    if ((e->local || e->origin) && !enforce_admit(x))
+        return;
+    if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head)) {
+        exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
+        return;
+    }
+    get_connection(x, connection_for(x));
+}
+
 void
 attempt_start(struct exchange *x)
 {
@@ -337,45 +363,18 @@ attempt_start(struct exchange *x)
     result_begin(x);
     if (x->trace)
         trace_on_attempt(x);
-    if ((e->local || e->origin) && !enforce_admit(x))
-        return;
-    if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head)) {
-        exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
-        return;
-    }
-    get_connection(x, connection_for(x));
+    admit_and_connect(x);
+}
+
+void
+attempt_continue(struct exchange *x)
+{
+    gs_list_remove(&x->attempt.admitted);
+    await_response(x);
+    admit_and_connect(x);
 }
 
 /* ---- retries ---- */
-
-static enum retry_cause
-cause_of(enum reason r)
-{
-    switch (r) {
-    case REASON_CONNECT_REFUSED:
-    case REASON_CONNECT_TIMEOUT:
-    case REASON_DNS:
-    case REASON_TLS:
-    case REASON_UPSTREAM_NOT_HTTP2:
-    case REASON_LIMIT:
-        return RETRY_CONNECT;
-    case REASON_PEER_REFUSED:
-    case REASON_MISDIRECTED:
-        return RETRY_REFUSED;
-    case REASON_RESPONSE_TIMEOUT:
-        return RETRY_TIMEOUT;
-    case REASON_MOVED:
-        return RETRY_UNHEALTHY;
-    case REASON_NONE:
-    case REASON_KEY_REFUSED:
-    case REASON_NO_CREDIT:
-    case REASON_ACCOUNT_REFUSED:
-    case REASON_STREAM_ERROR:
-        return RETRY_STATUS;
-    default:
-        return RETRY_RESET;
-    }
-}
 
 /* How far the request was when the connection failed or the time was over. */
 static enum request_progress
@@ -479,9 +478,9 @@ retry(struct exchange *x, const struct failure *why)
         get_connection(x, POOL_NEW);
         return true;
     case RETRY_OTHER:
-        counter_add(&w->counters.retries[cause_of(r)], 1);
+        counter_add(&w->counters.retries[retries_cause(r)], 1);
         if (x->cell)
-            stat_add(&x->cell->retries[cause_of(r)], 1);
+            stat_add(&x->cell->retries[retries_cause(r)], 1);
         if (r != REASON_NONE) /* the endpoint of the session may be gone */
             x->affinity.session = 0;
         if (x->failover)
@@ -526,8 +525,8 @@ reconnect(struct exchange *x)
 static enum reason
 credible_reason(const struct exchange *x, enum reason r)
 {
-    bool denies =
-        r == REASON_UPSTREAM_UNREAD || cause_of(r) == RETRY_CONNECT || cause_of(r) == RETRY_REFUSED;
+    bool denies = r == REASON_UPSTREAM_UNREAD || retries_cause(r) == RETRY_CONNECT ||
+                  retries_cause(r) == RETRY_REFUSED;
 
     return denies && gs_fsm_is(&x->fsm, X_SENT) && x->attempt.got_interim ? REASON_UPSTREAM_RESET
                                                                           : r;
@@ -573,7 +572,7 @@ attempt_timed_out(struct exchange *x)
         x->worker->loop->now_ns - (a->resent_ns > a->started_ns ? a->resent_ns : a->started_ns);
 
     /* The last attempt may have just started or got its body. Then its endpoint is not to blame. */
-    if (x->attempt.slot && 2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
+    if (a->slot && !x->hold && 2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
         result_failure(x, REASON_RESPONSE_TIMEOUT);
     fail_exchange(x, REASON_RESPONSE_TIMEOUT);
 }
@@ -590,8 +589,8 @@ on_timer(struct gs_timer *t)
         gs_loop_arm(x->worker->loop, t, more_ms);
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         result_trial_lasts(x);
-    } else if (gs_fsm_is(&x->fsm, X_PAUSED) && x->retries.attempts == 0) {
-        exchange_start(x);
+    } else if (x->hold) {
+        hold_end(x, HOLD_TIMED_OUT);
     } else if (gs_fsm_is(&x->fsm, X_PAUSED)) {
         retries_use_newest(x);
         attempt_start(x);

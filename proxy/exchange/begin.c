@@ -5,6 +5,7 @@
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/failover.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/llm.h"
@@ -125,12 +126,11 @@ begin_egress(struct exchange *x)
     counter_add(&x->worker->counters.egress_open, 1);
 }
 
-struct side *
-exchange_begin(struct worker *w, struct side *downstream, struct head *h,
-               const struct exchange_route *route)
+struct exchange *
+exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
+                 const struct exchange_route *route)
 {
     struct exchange *x = exchange_new(w, downstream, h);
-    struct rule_fault fault;
 
     x->route = *route;
     x->affinity.session = route->session;
@@ -154,13 +154,13 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), &x->head, sizeof(*h));
     if ((route->rule || route->foreign) && !rule_edit_request(route, &x->head, &x->arena)) {
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
-        return &x->request;
+        return x;
     }
     exchange_charge(x);
     if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
         !budget_admits(w, x->caller, x->stat, &x->alike)) {
         exchange_fail(x, REASON_MEMORY, NULL);
-        return &x->request;
+        return x;
     }
     if (h->is_grpc) {
         grpc_call_begin(x);
@@ -171,15 +171,38 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     }
     if (route->service->kind == SERVICE_TARGETS)
         failover_begin(x, &failover_actions);
-    fault = rule_fault(route->rule, &w->loop->rng);
+    return x;
+}
+
+static void
+on_delay_over(struct exchange *x, enum hold_result result, void *arg)
+{
+    (void)result;
+    (void)arg;
+    exchange_start(x);
+}
+
+void
+exchange_proceed(struct exchange *x)
+{
+    struct rule_fault fault = rule_fault(x->route.rule, &x->worker->loop->rng);
+
     x->result.fault = fault.status;
-    if (fault.delay_ms > 0) {
-        gs_fsm_move(&x->fsm, X_PAUSED);
-        gs_loop_arm(w->loop, &x->attempt.timer, fault.delay_ms);
-    } else {
+    if (fault.delay_ms > 0)
+        hold_start(x, fault.delay_ms, on_delay_over, NULL);
+    else
         exchange_start(x);
-    }
     exchange_check(x);
+}
+
+struct side *
+exchange_begin(struct worker *w, struct side *downstream, struct head *h,
+               const struct exchange_route *route)
+{
+    struct exchange *x = exchange_prepare(w, downstream, h, route);
+
+    if (gs_fsm_is(&x->fsm, X_WAITING))
+        exchange_proceed(x);
     return &x->request;
 }
 

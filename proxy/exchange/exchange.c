@@ -19,6 +19,7 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/failover.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/tunnel.h"
@@ -73,7 +74,8 @@ exchange_check(const struct exchange *x)
               gs_fsm_is(&x->fsm, X_DONE));
     if (GS_HOLDS(!paused || gs_timer_armed(&x->attempt.timer)) &&
         GS_HOLDS(!(waiting || sent) || x->retries.attempts > 0) &&
-        GS_HOLDS(waiting || sent || x->attempt.undecided || x->attempt.trial.token == 0) &&
+        GS_HOLDS(x->attempt.trial.token == 0 || waiting || sent || x->attempt.undecided ||
+                 x->hold) &&
         GS_HOLDS(!x->retries.used_up || x->retries.attempts > 1) &&
         GS_HOLDS(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE)))
         return;
@@ -293,6 +295,8 @@ request_data(struct side *to, struct gs_slice bytes)
     case X_PAUSED:
         if (!body_hold(x, bytes))
             exchange_fail(x, REASON_OWN_FAULT, NULL);
+        else if (x->hold)
+            hold_on_request(x);
         return;
     case X_SENT:
         if (x->body.unsent > 0) {
@@ -343,6 +347,8 @@ request_end(struct side *to)
         x->attempt.upstream = NULL; /* its connection returns to the pool */
     if (up && x->body.unsent == 0)
         side_end(up);
+    else if (x->hold)
+        hold_on_request(x);
     check_done(x);
     exchange_check(x);
 }
@@ -366,6 +372,18 @@ request_reset(struct side *to, enum reason why)
         exchange_fail(x, why, NULL);
 }
 
+/* While there is no connection. A hold for the body reads on when memory is tight. Otherwise such
+ * holds would keep it tight, and neither end nor reach the level at which some are closed. */
+static size_t
+room_to_wait(const struct exchange *x)
+{
+    size_t kept = x->body.kept.len;
+
+    if (x->hold && x->hold->body_bytes > 0)
+        return exchange_is_tight(x) ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
+    return kept < REPLAY_BYTES_MAX && !exchange_is_tight(x) ? REPLAY_BYTES_MAX - kept : 0;
+}
+
 static size_t
 request_room(struct side *to)
 {
@@ -374,9 +392,7 @@ request_room(struct side *to)
     size_t room;
 
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED))
-        return x->body.kept.len < REPLAY_BYTES_MAX && !exchange_is_tight(x)
-                   ? REPLAY_BYTES_MAX - x->body.kept.len
-                   : 0;
+        return room_to_wait(x);
     room = up && x->body.unsent == 0 ? side_room(up) : 0;
     if (room == 0)
         x->attempt.is_full = true;

@@ -25,7 +25,7 @@ struct attempt {
     struct gs_list link;     /* endpoint_state.awaiting, until the response headers */
     struct gs_list admitted; /* worker.exchanges.admitted, unless another node has the endpoint */
     struct outlier_trial trial; /* set if this attempt tests an ejected endpoint */
-    struct gs_timer timer;      /* its timeout, or X_PAUSED: the pause before the next one */
+    struct gs_timer timer;      /* its timeout; in X_PAUSED, the end of the pause or the hold */
     uint64_t started_ns;
     uint64_t resent_ns; /* when a part of a kept body last got room in the connection */
     /* Counts it as an inbound request of a local instance, or for its target; NULL: neither. */
@@ -131,6 +131,7 @@ struct exchange {
     struct exchange_result result;
 
     /* Features that most requests do not use. Each has a file of its own. */
+    struct hold *hold;           /* NULL: the request is not held */
     struct mirror *mirrors;      /* that wait for the rest of the request */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     struct mcp_watch *mcp;       /* NULL: it is no call of an MCP tool */
@@ -208,16 +209,22 @@ struct exchange *exchange_alloc(struct worker *w,
                                 const struct head *h); /* only arena_size is set */
 void exchange_free_later(struct exchange *x);          /* at the end of the loop's turn */
 
+/* begin.c: the two halves of exchange_begin(), for a hold in between (hold.h). The second may
+ * follow only if the first has left the exchange in X_WAITING; otherwise it has failed. */
+struct exchange *exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
+                                  const struct exchange_route *route);
+void exchange_proceed(struct exchange *x);
+
 /* exchange.c, for begin.c */
 struct exchange *exchange_new(struct worker *w, struct side *downstream, const struct head *h);
 void exchange_check(const struct exchange *x); /* invariants; aborts */
 struct gs_slice exchange_need_id(struct exchange *x);
+void exchange_start(struct exchange *x); /* after an injected delay */
 /* Before and after a response of the proxy itself. */
 void exchange_begin_response(struct exchange *x, enum reason r);
 void exchange_end_response(struct exchange *x);
 
 /* exchange.c, for attempt.c */
-void exchange_start(struct exchange *x); /* after an injected delay */
 /* End the exchange with an error response from the proxy. details: NULL for the reason's text. */
 void exchange_fail(struct exchange *x, enum reason r, const char *details);
 /* The same in any state: a response that has begun is reset. */
@@ -229,6 +236,7 @@ void exchange_release_root(struct exchange *x); /* no retry is possible any more
 /* attempt.c, for exchange.c */
 void attempt_init(struct exchange *x);
 void attempt_start(struct exchange *x);
+void attempt_continue(struct exchange *x); /* after a hold in enforce_admit(), which runs again */
 /* There was no response: retry, or fail the exchange. */
 void attempt_failed(struct exchange *x, enum reason r);
 void attempt_timed_out(struct exchange *x); /* the time for all attempts is over */
@@ -246,8 +254,9 @@ bool attempt_judge_status(struct exchange *x, const struct head *h);
 void attempt_retry_elsewhere(struct exchange *x);
 
 /* retries.c */
-bool retries_spend(struct exchange *x); /* false: the budget or maxRetries allows none */
-void retries_end(struct exchange *x);   /* it does not count as a retry any more */
+enum retry_cause retries_cause(enum reason r); /* under which a retry is counted */
+bool retries_spend(struct exchange *x);        /* false: the budget or maxRetries allows none */
+void retries_end(struct exchange *x);          /* it does not count as a retry any more */
 bool retries_have_endpoint(const struct exchange *x); /* that was not tried yet */
 bool retries_have_usable(const struct exchange *x); /* one that the balancer does not avoid, too */
 void retries_use_newest(struct exchange *x);        /* the subset of the newest snapshot */

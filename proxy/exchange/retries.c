@@ -121,3 +121,32 @@ retries_spend(struct exchange *x)
         stat_add(&x->cell->retries_denied, 1);
     return false;
 }
+
+enum retry_cause
+retries_cause(enum reason r)
+{
+    switch (r) {
+    case REASON_CONNECT_REFUSED:
+    case REASON_CONNECT_TIMEOUT:
+    case REASON_DNS:
+    case REASON_TLS:
+    case REASON_UPSTREAM_NOT_HTTP2:
+    case REASON_LIMIT:
+        return RETRY_CONNECT;
+    case REASON_PEER_REFUSED:
+    case REASON_MISDIRECTED:
+        return RETRY_REFUSED;
+    case REASON_RESPONSE_TIMEOUT:
+        return RETRY_TIMEOUT;
+    case REASON_MOVED:
+        return RETRY_UNHEALTHY;
+    case REASON_NONE:
+    case REASON_KEY_REFUSED:
+    case REASON_NO_CREDIT:
+    case REASON_ACCOUNT_REFUSED:
+    case REASON_STREAM_ERROR:
+        return RETRY_STATUS;
+    default:
+        return RETRY_RESET;
+    }
+}
