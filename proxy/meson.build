@@ -58,6 +58,8 @@ proxy_sources = files(
     'authz/counts.c',
     'authz/decide.c',
     'authz/enforce.c',
+    'authz/mcp_hold.c',
+    'authz/mcp_read.c',
     'exchange/attempt.c',
     'exchange/begin.c',
     'exchange/blame.c',

@@ -68,7 +68,7 @@ enum authz_action { AUTHZ_ALLOW, AUTHZ_DENY, AUTHZ_AUDIT };
 struct authz_policy {
     enum authz_action action;
     bool dry_run;
-    bool reads_path;
+    bool reads_path, reads_mcp; /* the latter: it names mcp-method or mcp-name */
     uint16_t port; /* of the service, if the policy targets it; 0: that of the instance counts */
     const struct authz_rule *rules;
     uint32_t rule_count;
@@ -83,8 +83,8 @@ struct authz_guard { /* everything that applies to one instance */
     struct gs_addr instance;
     const struct authz_policy *const *policies;
     uint32_t policy_count;
-    bool reads_path, has_dry_run;    /* true for any of them */
-    const struct authz_name *strict; /* refuses plaintext; NULL: nothing does */
+    bool reads_path, reads_mcp, has_dry_run; /* true for any of them */
+    const struct authz_name *strict;         /* refuses plaintext; NULL: nothing does */
     /* portLevelMtls, if the instance stands for all ports of a pod. */
     const struct authz_port_mode *modes;
     uint32_t mode_count;

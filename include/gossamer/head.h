@@ -84,6 +84,7 @@ struct head {
 
     struct field *fields;
     size_t count;
+    const struct mcp_call *mcp; /* for policies and limits: mcp_call.h; NULL: it was not read */
 };
 
 /* Context for checking a response head. */

@@ -136,6 +136,13 @@
 #define AUTHZ_COUNTS_MAX 4096 /* rules, services and results per worker; further ones: "other" */
 #define AUTHZ_CLIENTS_MAX 64  /* plaintext clients that a worker names; further ones: "other" */
 
+/* ---- rules and limits by MCP tool ---- */
+#define MCP_BODY_BYTES_MAX (4u << 20) /* a request that is read; a larger one is unreadable */
+#define MCP_NAME_BYTES_MAX 2048       /* a method, a name or a URI; a longer one is unreadable */
+#define MCP_DEPTH_MAX 200    /* levels of nesting in a request; a deeper one is unreadable */
+#define MCP_ID_BYTES_MAX 128 /* a request's id; with a longer one, a refusal has the real status */
+#define MCP_HOLD_MS 300000   /* for the whole body to arrive; then the request gets 408 */
+
 /* ---- memory for traffic (proxy/state/budget.h), and connections to the inbound port ---- */
 #define BUDGET_MB 44                   /* proxy.buffer_mb if the size of the memory is unknown */
 #define BUDGET_STEP_BYTES (128 * 1024) /* a worker reports changes of this size to the others */

@@ -5,8 +5,8 @@
  *     GET /api/v1/explain?method=CONNECT&url=tcp://db:5432&sni=db.example.com
  *
  *     {"request": {...},
- *      "explain": [{"step": "host" | "egress" | "rule" | "limit" | "authz" | "problem" | "try",
- *                   "text": ...}, ...],
+ *      "explain": [{"step": "host" | "egress" | "rule" | "mcp" | "limit" | "authz" | "problem" |
+ *                           "try", "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
@@ -14,6 +14,7 @@
 #include <gossamer/base/path.h>
 #include <gossamer/head.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/mcp_call.h>
 #include <gossamer/proxy.h>
 #include <gossamer/route.h>
 #include <gossamer/trust.h>
@@ -32,7 +33,8 @@ struct asked {
     char host[HOST_BYTES_MAX + 1];
     struct gs_slice host_text;
     uint16_t port;
-    bool is_bytes; /* the URL begins with tcp:// */
+    struct mcp_call call; /* the headers stand for the body */
+    bool is_bytes;        /* the URL begins with tcp:// */
     struct gs_arena *arena;
 };
 
@@ -50,6 +52,7 @@ struct report { /* the response */
     struct gs_slice domain;
     double percents[REASON_COUNT];  /* of the requests, by how they end */
     char last_authz[3][AUTHZ_TEXT]; /* most instances decide alike, which is shown once */
+    bool has_shown_mcp;
 };
 
 /* ---- the request ---- */
@@ -112,6 +115,20 @@ read_header(struct admin_call *c, struct asked *a, struct gs_slice text)
         return bad(c, NULL, "omit the Host header: the URL has the host");
     a->fields[a->head.count++] = f;
     return true;
+}
+
+static void
+assume_call(struct asked *a)
+{
+    struct gs_slice *values = a->call.values;
+
+    values[MCP_METHOD] = head_value(&a->head, GS_SLICE("mcp-method"));
+    values[MCP_NAME] = head_value(&a->head, GS_SLICE("mcp-name"));
+    if (values[MCP_NAME].ptr && !values[MCP_METHOD].ptr)
+        values[MCP_METHOD] = GS_SLICE("tools/call");
+    if (a->head.is_connect || a->head.upgrade.len > 0)
+        a->call = (struct mcp_call){ .unreadable = "it switches to another protocol" };
+    a->head.mcp = &a->call;
 }
 
 static bool
@@ -435,9 +452,33 @@ explain_rules(struct report *t, const struct route_table *r, int rule, int match
                              rule_name(t, &r->rules[rule], (uint32_t)rule), match));
 }
 
+/* Once, before the first limit or policy that names the method or the name. */
+static void
+explain_mcp(struct report *t)
+{
+    const struct mcp_call *c = &t->a->call;
+    const struct gs_slice *v = c->values;
+    const char *call = "the request has neither; add them as headers to try a call";
+
+    if (t->has_shown_mcp)
+        return;
+    t->has_shown_mcp = true;
+    if (c->unreadable)
+        call = gs_arena_printf(t->a->arena, "the request is unreadable, because %s", c->unreadable);
+    else if (v[MCP_METHOD].ptr)
+        call =
+            gs_arena_printf(t->a->arena, "assuming %.*s%s%.*s, whose refusal is a JSON-RPC error",
+                            shown(v[MCP_METHOD]), v[MCP_METHOD].ptr, v[MCP_NAME].ptr ? " " : "",
+                            shown(v[MCP_NAME]), v[MCP_NAME].ptr ?: "");
+    step(t, "mcp",
+         gs_arena_printf(t->a->arena, "mcp-method and mcp-name come from the body: %s", call));
+}
+
 static void
 explain_limits(struct report *t)
 {
+    if (t->decision.to.vhost && t->decision.to.vhost->reads_mcp)
+        explain_mcp(t);
     for (uint32_t i = 0; t->decision.to.vhost && i < t->decision.to.vhost->limit_count; i++) {
         const struct rate_limit *l = &t->decision.to.vhost->limits[i];
 
@@ -498,6 +539,8 @@ explain_guards(struct report *t, const struct service *s, const struct subset *o
         const struct authz_verdict all[] = { d.enforced, d.dry_run, { AUTHZ_AUDITED, d.audit } };
         char text[AUTHZ_TEXT];
 
+        if (g && g->reads_mcp)
+            explain_mcp(t);
         denied += d.enforced.result != AUTHZ_ALLOWED;
         for (size_t k = 0; k < GS_COUNT(all); k++) {
             if (all[k].by &&
@@ -622,6 +665,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     if (!read_asked(c, r, &a))
         return;
+    assume_call(&a);
     runtime.from = t.from = read_caller(&t, r);
     runtime.subset_for = route_subset_for;
     t.query =

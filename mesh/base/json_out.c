@@ -86,9 +86,9 @@ json_arr_end(struct json_out *j)
     close_level(j, ']');
 }
 
-/* Length of the valid UTF-8 sequence at the start of s, or 0 (Unicode 15, table 3-7). */
-static size_t
-utf8_len(const unsigned char *s, size_t left)
+/* Source: Unicode 15, table 3-7. */
+size_t
+json_utf8_len(const unsigned char *s, size_t left)
 {
     unsigned char low = 0x80, high = 0xbf;
     size_t len;
@@ -143,7 +143,7 @@ put_quoted(struct json_out *j, struct gs_slice s)
     put(j, "\"", 1);
     for (size_t i = 0; i < s.len;) {
         const unsigned char *at = (const unsigned char *)s.ptr + i;
-        size_t n = utf8_len(at, s.len - i);
+        size_t n = json_utf8_len(at, s.len - i);
 
         size_t control = gs_slice_control(gs_slice_from(s, i));
 

@@ -69,8 +69,8 @@ clocks_needed(const struct mesh_clock *c)
     return others < 2 ? 2 : 3;
 }
 
-/* With an even number of clocks, this takes the middle one that is nearer to the own clock. With too
- * few, it takes the time of a node that has compared enough of them earlier. */
+/* With an even number of clocks, this takes the middle one that is nearer to the own clock. With
+ * too few, it takes the time of a node that has compared enough of them earlier. */
 static void
 on_responses(void *arg)
 {

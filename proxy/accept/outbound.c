@@ -10,6 +10,7 @@
 #include <gossamer/base/listener.h>
 
 #include "proxy/accept/callers.h"
+#include "proxy/authz/mcp_hold.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
@@ -45,6 +46,110 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
                    reason_info(d->refused)->text, GS_SLICE_FMT(l->text),
                    gs_time_text(window.end_ms, time));
 }
+
+/* ---- limits by MCP tool ---- */
+
+struct held_limits { /* in the arena of the exchange, which pins the snapshot */
+    struct route_query query;
+    struct host_target to;
+    struct head head; /* as the client sent it */
+};
+
+/* Until it is read, a request meets all conditions on its method and its name. */
+static bool
+limits_need_body(const struct route_query *q, const struct route_decision *d)
+{
+    for (uint32_t i = 0; i < d->to.vhost->limit_count; i++) {
+        const struct rate_limit *l = &d->to.vhost->limits[i];
+
+        if (l->reads_mcp && rate_applies(l, q->from, d->to.routes, q->head))
+            return d->action == ROUTE_FORWARD && mcp_read_bytes(q->head) > 0;
+    }
+    return false;
+}
+
+/* h: the head of the query. A rule may edit it, so policies read the request again. */
+static void
+limit_call(struct worker *w, const struct route_query *q, struct head *h,
+           const struct mcp_call *call, struct route_decision *d, struct exchange_route *route)
+{
+    h->mcp = call;
+    limit_rate(w, q, d, route);
+    h->mcp = NULL;
+    if (d->action == ROUTE_REFUSE)
+        mcp_read_describe(call, d->details, sizeof(d->details));
+}
+
+/* False: the limits have to wait for the body. A request that a rule responds to calls nothing. */
+static bool
+limit_by_head(struct worker *w, const struct route_query *q, struct head *h,
+              struct route_decision *d, struct exchange_route *route)
+{
+    struct mcp_call call = { .unreadable = NULL };
+
+    if (d->to.vhost->reads_mcp && limits_need_body(q, d))
+        return false;
+    if (d->to.vhost->reads_mcp && d->action == ROUTE_FORWARD && mcp_read_bytes(h) == 0)
+        call = mcp_read(h, GS_SLICE_NONE, NULL);
+    limit_call(w, q, h, &call, d, route);
+    return true;
+}
+
+static void
+on_body(struct exchange *x, enum hold_result result, void *arg)
+{
+    struct held_limits *held = arg;
+    struct route_decision d = { .action = ROUTE_FORWARD, .to = held->to };
+    const struct mcp_call *call;
+
+    if (result == HOLD_TIMED_OUT) {
+        exchange_fail(x, REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
+        return;
+    }
+    call = mcp_hold_read(x, &held->head);
+    limit_call(x->worker, &held->query, &held->head, call, &d, &x->route);
+    if (d.action == ROUTE_FORWARD) {
+        exchange_proceed(x);
+        return;
+    }
+    x->head.mcp = call; /* for its id */
+    result_use_cell(x); /* so that it counts for its tool */
+    exchange_fail(x, d.refused, d.details);
+}
+
+/* Limits also see headers that are not forwarded, which head_keep() would leave out. */
+static void
+keep_for_limits(struct head *h, struct gs_arena *arena)
+{
+    const struct field *sent = h->fields;
+
+    h->fields = gs_arena_alloc(arena, (h->count + 1) * sizeof(*sent));
+    for (size_t i = 0; i < h->count; i++)
+        h->fields[i] = (struct field){ sent[i].name, sent[i].value, sent[i].id,
+                                       .dropped = field_is_void(&sent[i]) };
+    head_keep(h, arena);
+}
+
+static struct side *
+begin_held(struct worker *w, struct side *downstream, struct head *h, const struct route_query *q,
+           const struct route_decision *d, const struct exchange_route *route)
+{
+    struct exchange *x = exchange_prepare(w, downstream, h, route);
+    struct held_limits *held;
+
+    if (!gs_fsm_is(&x->fsm, X_WAITING))
+        return &x->request;
+    held = gs_arena_alloc(&x->arena, sizeof(*held));
+    *held = (struct held_limits){ *q, d->to, *h };
+    held->query.head = &held->head;
+    keep_for_limits(&held->head, &x->arena);
+    exchange_charge(x);
+    if (!mcp_hold_start(x, &held->head, on_body, held))
+        on_body(x, HOLD_RELEASED, held);
+    return &x->request;
+}
+
+/* ---- requests ---- */
 
 /* The counter cell of a request that gets no subset. */
 static uint32_t
@@ -167,6 +272,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     struct worker *w = port->worker;
     char authority[AUTHORITY_TEXT];
     struct route_decision d;
+    bool needs_body = false;
 
     if (affinity_may_have_session(h))
         take_session(h, q);
@@ -181,7 +287,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         route->original.family = 0; /* it is an address of that entry alone */
     if (d.to.vhost && d.to.vhost->limit_count > 0 &&
         (d.action == ROUTE_FORWARD || d.action == ROUTE_RESPOND))
-        limit_rate(w, q, &d, route);
+        needs_body = !limit_by_head(w, q, h, &d, route);
     route->service = d.service;
     route->subset = d.subset;
     route->rule = d.rule;
@@ -193,7 +299,8 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         egress_route(route);
     route->needs_entry = route->service && route->service->kind == SERVICE_ENTRY;
     if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
-        return exchange_begin(w, downstream, h, route);
+        return needs_body ? begin_held(w, downstream, h, q, &d, route)
+                          : exchange_begin(w, downstream, h, route);
     route->stat = cell_of(&d.to);
     if (d.action == ROUTE_RESPOND) {
         prepare_redirect(q, &d, route);

@@ -8,6 +8,7 @@
 
 #include <gossamer/head.h>
 #include <gossamer/limits.h>
+#include <gossamer/mcp_call.h>
 #include <gossamer/base/path.h>
 
 struct request {
@@ -213,8 +214,23 @@ lists_lines(const struct authz_condition *c, bool blocks, const struct head *h, 
 }
 
 static bool
+lists_call(const struct authz_condition *c, bool blocks, const struct mcp_call *call,
+           enum mcp_key key)
+{
+    if (mcp_is_unreadable(call))
+        return blocks;
+    if (call->is_ignored)
+        return !blocks;
+    return call->values[key].ptr && lists_text(c, call->values[key], gs_slice_eq);
+}
+
+static bool
 lists_header(const struct authz_condition *c, bool blocks, const struct head *h)
 {
+    enum mcp_key key = mcp_key_of(c->header);
+
+    if (key != MCP_KEYS)
+        return lists_call(c, blocks, h->mcp, key);
     if (gs_slice_eq(c->header, GS_SLICE("upgrade")))
         return h->upgrade.len > 0 && lists_line(c, blocks, h->upgrade, gs_slice_eq_nocase);
     if (lists_lines(c, blocks, h, gs_slice_eq_nocase) == blocks)

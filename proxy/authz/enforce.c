@@ -9,6 +9,7 @@
 #include <gossamer/workload.h>
 
 #include "proxy/accept/callers.h"
+#include "proxy/authz/mcp_hold.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/state/secure.h"
@@ -115,6 +116,7 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
     len = strlen(authz_describe(e->guard, v, from, why));
     if (v.result == AUTHZ_DENIED && !path_is_plain(path_without_query(x->head.path)))
         (void)snprintf(why + len, sizeof(why) - len, "; each reading of the path must be allowed");
+    mcp_read_describe(x->head.mcp, why, sizeof(why));
     log_verdict(x, v.result, why);
     if (v.result == AUTHZ_DENIED || v.result == AUTHZ_PLAINTEXT_REFUSED)
         exchange_cut(x, v.result == AUTHZ_DENIED ? REASON_DENIED : REASON_PLAINTEXT, why);
@@ -206,6 +208,60 @@ passes_guard(struct exchange *x, const struct endpoint *e)
     return d.enforced.result == AUTHZ_ALLOWED;
 }
 
+/* ---- rules by MCP tool ---- */
+
+static bool
+is_read(const struct exchange *x)
+{
+    return x->head.mcp && !x->head.mcp->is_ignored;
+}
+
+/* Compares the best case with the worst. So an upload to another path is not held, and a caller
+ * that is denied anyway cannot make this node hold its body. Leaves the best case in the head. */
+static bool
+depends_on_body(struct exchange *x, const struct endpoint *e)
+{
+    static const struct mcp_call ignored = { .is_ignored = true };
+    struct authz_source from = source_of(x);
+    struct authz_guard copy;
+    const struct authz_guard *g = guard_of(x, e, &copy);
+    struct authz_decision best, worst;
+
+    x->head.mcp = NULL;
+    worst = authz_decide(g, &from, secure_trust_domain(x->worker), &x->head);
+    x->head.mcp = &ignored;
+    best = authz_decide(g, &from, secure_trust_domain(x->worker), &x->head);
+    return best.enforced.result == AUTHZ_ALLOWED &&
+           (worst.enforced.result != AUTHZ_ALLOWED || best.enforced.by != worst.enforced.by ||
+            best.dry_run.by != worst.dry_run.by || best.audit != worst.audit);
+}
+
+static void
+on_body(struct exchange *x, enum hold_result result, void *arg)
+{
+    (void)arg;
+    if (result == HOLD_TIMED_OUT) {
+        exchange_fail(x, REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
+        return;
+    }
+    x->head.mcp = mcp_hold_read(x, &x->head);
+    attempt_continue(x);
+}
+
+/* Sets x->head.mcp. False: the request is held for that. */
+static bool
+read_call(struct exchange *x, const struct endpoint *e)
+{
+    if (is_read(x) || !depends_on_body(x, e))
+        return true;
+    if (mcp_hold_start(x, &x->head, on_body, NULL))
+        return false;
+    x->head.mcp = mcp_hold_read(x, &x->head);
+    return true;
+}
+
+/* ---- admission ---- */
+
 bool
 enforce_admit(struct exchange *x)
 {
@@ -220,6 +276,8 @@ enforce_admit(struct exchange *x)
         return false;
     }
     gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
+    if (e->guard && e->guard->reads_mcp && !read_call(x, e))
+        return false;
     if (e->local && is_plaintext(x) && !(e->guard && e->guard->strict))
         count_plaintext(x, e);
     return !e->guard || passes_guard(x, e);
@@ -239,6 +297,8 @@ decide_again(struct exchange *x, const struct endpoint *e)
     }
     if (!e || !e->guard || x->hold) /* after a hold, enforce_admit() decides */
         return;
+    if (e->guard->reads_mcp && !is_read(x) && depends_on_body(x, e))
+        x->head.mcp = mcp_hold_read_late(x);
     v = authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head)
             .enforced;
     if (v.result != AUTHZ_ALLOWED)

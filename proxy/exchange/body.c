@@ -59,7 +59,8 @@ allow_size(struct exchange *x, size_t bytes)
     most = x->head.has_length ? x->head.length : REPLAY_LARGE_BYTES_MAX;
     if (!retries || retries->count == 0 || most > REPLAY_LARGE_BYTES_MAX || bytes > most)
         return false;
-    x->body.kept.max = most + LOOP_SCRATCH_BYTES;
+    if (x->body.kept.max < most + LOOP_SCRATCH_BYTES) /* a hold may have allowed more */
+        x->body.kept.max = most + LOOP_SCRATCH_BYTES;
     return true;
 }
 

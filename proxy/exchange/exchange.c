@@ -15,6 +15,7 @@
 #include "proxy/exchange/exchange.h"
 
 #include <gossamer/base/pulse.h>
+#include <gossamer/mcp_call.h>
 
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/grpc_call.h"
@@ -222,6 +223,8 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
     const char *outcome = outcome_of(x, r);
     struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
     bool is_json = failover_is_model_call(&x->head);
+    bool is_refusal = r == REASON_DENIED || r == REASON_RATE_LIMITED || r == REASON_BUDGET;
+    struct gs_slice rpc_id = is_refusal && x->head.mcp ? x->head.mcp->id : GS_SLICE_NONE;
 
     if (r == REASON_MEMORY || r == REASON_LIMIT)
         counter_add(&x->worker->counters.requests_limited, 1);
@@ -239,6 +242,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
                                                            .outcome = outcome,
                                                            .id = exchange_need_id(x),
                                                            .grpc = grpc,
+                                                           .rpc_id = rpc_id,
                                                            .retry_after_s = x->route.retry_after_s,
                                                            .retries_used = x->retries.used_up,
                                                            .to_head = x->head.is_head,
@@ -500,6 +504,8 @@ response_head(struct side *to, struct head *h)
     if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
         h->tunnel == TUNNEL_NONE && !x->route.inbound)
         gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
+    if (h->status == 403 && x->attempt.mesh)
+        local_reply_pass_on(h);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);

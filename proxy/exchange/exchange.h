@@ -268,7 +268,8 @@ const struct subset *retries_newest_subset(const struct exchange *x,
 bool result_waits_for_caller(const struct exchange *x);
 void result_read_score(struct exchange *x, const struct head *h); /* headers or trailers */
 void result_count(struct exchange *x);                            /* the exchange has ended */
-void result_begin(struct exchange *x);                            /* the endpoint is chosen */
+void result_use_cell(struct exchange *x); /* sets x->cell, also without an endpoint */
+void result_begin(struct exchange *x);    /* the endpoint is chosen */
 /* The endpoint's final response headers. hidden: a failure of its account, or REASON_NONE. */
 void result_response(struct exchange *x, unsigned status, enum reason hidden);
 void result_failure(struct exchange *x, enum reason r); /* no response, or an invalid one */

@@ -341,6 +341,14 @@ key_of(const struct exchange *x, const struct stat_callee *callee)
 }
 
 void
+result_use_cell(struct exchange *x)
+{
+    const struct stat_key key = key_of(x, NULL);
+
+    use_cell(x, &key);
+}
+
+void
 result_count(struct exchange *x)
 {
     struct worker *w = x->worker;
@@ -348,11 +356,8 @@ result_count(struct exchange *x)
     enum reason r = x->result.reason;
     enum request_result result;
 
-    if (!x->cell) {
-        const struct stat_key key = key_of(x, NULL);
-
-        use_cell(x, &key);
-    }
+    if (!x->cell)
+        result_use_cell(x);
     if (!x->cell) {
         counter_add(&w->counters.refused[x->result.reason], x->result.reason != REASON_NONE);
         return;

@@ -10,6 +10,7 @@
 
 #include "proxy/http/grpc.h"
 
+#define FIELD_RPC "gossamer-jsonrpc"
 #define SDK_WAIT_MAX_S 60 /* some SDKs sleep for any Retry-After, even for a day */
 
 static void
@@ -109,6 +110,47 @@ make_json(struct head *h, const struct reason_info *info, struct gs_buf *text)
     h->fields[1].value = GS_SLICE("application/json");
 }
 
+/* An error status ends the whole session of some MCP clients, so it becomes the error's code. As
+ * with gRPC, another node gets the real status, counts it, and changes it to 200 itself. */
+static void
+make_rpc(struct head *h, const struct local_reply *r, struct gs_buf *text)
+{
+    struct gs_buf line = *text;
+    struct json_out j;
+
+    gs_buf_init(text, 6 * line.len + r->rpc_id.len + 256);
+    json_init(&j, text);
+    json_obj(&j);
+    json_kstr(&j, "jsonrpc", "2.0");
+    json_key(&j, "id");
+    json_raw(&j, r->rpc_id);
+    json_kobj(&j, "error");
+    json_ku64(&j, "code", h->status);
+    json_kslice(&j, "message", gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0)));
+    if (r->retry_after_s > 0) { /* SDKs do not show the headers */
+        json_kobj(&j, "data");
+        json_ku64(&j, "retry_after_s", r->retry_after_s);
+        json_obj_end(&j);
+    }
+    json_obj_end(&j);
+    json_obj_end(&j);
+    gs_buf_fini(&line);
+    h->fields[1].value = GS_SLICE("application/json");
+    if (r->outcome)
+        h->fields[h->count++] = (struct field){ GS_SLICE(FIELD_RPC), GS_SLICE("error") };
+    else
+        h->status = 200;
+}
+
+void
+local_reply_pass_on(struct head *h)
+{
+    if (!head_find(h, GS_SLICE(FIELD_RPC)))
+        return;
+    h->status = 200;
+    h->phrase = gs_slice_str(status_phrase(h->status));
+}
+
 static const struct reason_info *
 info_of(enum reason r)
 {
@@ -150,7 +192,9 @@ local_reply_send(struct side *response, const struct local_reply *r)
     if (r->retry_after_s > SDK_WAIT_MAX_S)
         fields[h.count++] =
             (struct field){ .name = GS_SLICE("x-should-retry"), .value = GS_SLICE("false") };
-    if (r->is_json && r->grpc.len == 0)
+    if (r->rpc_id.len > 0 && r->grpc.len == 0)
+        make_rpc(&h, r, &text);
+    else if (r->is_json && r->grpc.len == 0)
         make_json(&h, info, &text);
     if (r->grpc.len > 0)
         make_grpc(&h, r, &text);

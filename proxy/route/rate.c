@@ -8,6 +8,7 @@
 #include "proxy/route/rate.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/mcp_call.h>
 
 #include "proxy/route/match.h"
 #include "proxy/state/local.h"
@@ -108,19 +109,22 @@ bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint6
 }
 
 /* NULL: it is missing, or its lines differ, so that a server might use any of them. */
-static const struct field *
+static const struct gs_slice *
 find_header(const struct head *h, struct gs_slice name)
 {
-    const struct field *found = NULL;
+    enum mcp_key key = mcp_key_of(name);
+    const struct gs_slice *found = NULL;
 
+    if (key != MCP_KEYS)
+        return h->mcp && h->mcp->values[key].ptr ? &h->mcp->values[key] : NULL;
     for (size_t i = 0; i < h->count; i++) {
         const struct field *f = &h->fields[i];
 
         if (!field_names_alike(f->name, name) || field_is_void(f))
             continue;
-        if (found && !gs_slice_eq(found->value, f->value))
+        if (found && !gs_slice_eq(*found, f->value))
             return NULL;
-        found = f;
+        found = &f->value;
     }
     return found;
 }
@@ -129,7 +133,7 @@ find_header(const struct head *h, struct gs_slice name)
 static struct bucket *
 bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
 {
-    const struct field *header;
+    const struct gs_slice *header;
     struct bucket *b = NULL;
     uint64_t key = l->id;
 
@@ -139,8 +143,7 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         key = gs_hash(q->from->name, strlen(q->from->name), key);
     header = l->per_header.len > 0 ? find_header(q->head, l->per_header) : NULL;
     if (header)
-        b = bucket_of_value(r, l, gs_hash(header->value.ptr, header->value.len, key ^ r->secret),
-                            q->now_ns);
+        b = bucket_of_value(r, l, gs_hash(header->ptr, header->len, key ^ r->secret), q->now_ns);
     if (!b)
         b = find_bucket(r->configured, key, q->now_ns);
     return b ? b : &r->configured[key % RATE_BUCKETS];

@@ -3,6 +3,7 @@
 #include <gossamer/route.h>
 
 #include <gossamer/base/path.h>
+#include <gossamer/mcp_call.h>
 
 #include "proxy/route/match.h"
 #include "proxy/state/local.h"
@@ -165,6 +166,29 @@ other_spelling_matches(const struct field_match *m, const struct head *h)
     return false;
 }
 
+/* The same as field_matches(), for a value from the body of an MCP request. */
+static bool
+call_matches(const struct field_match *m, const struct mcp_call *call, enum mcp_key key)
+{
+    if (mcp_is_unreadable(call))
+        return true;
+    if (call->values[key].ptr)
+        return route_text_matches(&m->value, call->values[key]) != m->without;
+    return m->without &&
+           (m->value.kind == MATCH_PRESENT || !route_text_matches(&m->value, GS_SLICE("")));
+}
+
+/* A limit counts a request if a server might read it in a way that meets the condition. */
+static bool
+may_match(const struct field_match *m, const struct head *h)
+{
+    enum mcp_key key = mcp_key_of(m->name);
+
+    if (key != MCP_KEYS)
+        return call_matches(m, h->mcp, key);
+    return field_matches(m, h) || other_spelling_matches(m, h);
+}
+
 static bool
 source_matches(const struct route_match *m, const struct caller *from)
 {
@@ -230,8 +254,7 @@ match_holds(const struct route_match *m, const struct caller *from, const struct
     if (m->other.len > 0 || !uri_matches(&m->uri, path) || !source_matches(m, from))
         return false;
     for (uint32_t i = 0; i < m->field_count; i++) {
-        if (!field_matches(&m->fields[i], h) &&
-            !(path->any_spelling && other_spelling_matches(&m->fields[i], h)))
+        if (path->any_spelling ? !may_match(&m->fields[i], h) : !field_matches(&m->fields[i], h))
             return false;
     }
     return true;

@@ -22,6 +22,7 @@ fuzz_targets = {
     'keys': mesh_dep,
     'kube': mesh_dep,
     'manifest': [config_dep, model_dep],
+    'mcp_read': [proxy_dep, jansson_dep],
     'model_names': proxy_dep,
     'netlink': mesh_dep,
     'packet': gossip_dep,

@@ -1,5 +1,6 @@
 """AuthorizationPolicy, callers and places, with real users and sockets."""
 import contextlib
+import json
 import os
 import re
 import socket
@@ -119,3 +120,34 @@ def test_no_other_name_leads_to_a_protected_instance(mesh):
         with contextlib.suppress(ConnectionResetError):
             assert tunnel.sock.recv(1) == b""
     assert len(app.requests) == 2
+
+
+def test_rules_and_limits_by_mcp_tool(mesh):
+    def policy(action, name, **target):
+        return manifest("AuthorizationPolicy", "tools", {
+            **target, "action": action, "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": [name]}]}]})
+
+    def by_tool():
+        return {r["tool"]: (r["requests"], r["client_errors"]) for r in near.json("stat", "tools", "--by", "tool")["stat"]}
+
+    app = mesh.app("a")
+    far, near = mesh.node([service("tools", v1=app)]), mesh.node()
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    app.raw = b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n"
+    for action, warning in ("ALLOW", "cannot start a session"), ("DENY", "also denies uploads"):
+        mesh.apply(near, policy(action, "delete_*"))
+        assert warning in "".join(near.cli("analyze"))
+    mesh.apply(near, policy("DENY", "delete_*", targetRefs=[{"kind": "Service", "name": "tools"}]), manifest(
+        "RateLimit", "tools", {"host": "tools", "limits": [{"requests": 1, "period": "1h", "per": {"header": "mcp-name"}}]}))
+    assert "GS0229" not in "".join(near.cli("analyze"))
+    assert near.call_tool("search").status == 202
+    for node, tool, code in (near, "search", 429), (near, "delete_all", 403), (far, "delete_all", 403):
+        r = node.call_tool(tool, {"text": "hush"})
+        got = json.loads(r.body)
+        assert (r.status, got["id"], got["error"]["code"]) == (200, 1, code) and not r.get("gossamer-jsonrpc")
+        assert got["error"]["message"].endswith(f"MCP tools/call {tool}") and ("data" in got["error"]) == (code == 429)
+    assert len(app.requests) == 1
+    wait_for("the counts", lambda: by_tool() == {"search": (2, 1), "delete_all": (2, 2)})
+    assert {(r["tool"], r["status"]) for r in near.json("why")["why"]} == {("search", 429), ("delete_all", 403)}
+    out = near.cli("explain", "POST", "http://tools/mcp", "-H", "mcp-name: delete_all")[0]
+    assert "assuming tools/call delete_all" in out and "denied by AuthorizationPolicy default/tools" in out

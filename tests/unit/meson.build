@@ -135,6 +135,7 @@ unit_tests = {
     'probe': gossip_dep,
     'problem': base_dep,
     'authz': [config_dep, model_dep, proxy_dep],
+    'mcp_read': [config_dep, model_dep, proxy_dep],
     'rate': [config_dep, model_dep, proxy_dep, threads_dep],
     'record': gossip_dep,
     'regex': base_dep,

@@ -28,6 +28,8 @@ void json_nil(struct json_out *j);
 void json_raw(struct json_out *j, struct gs_slice text); /* must be valid JSON */
 struct tree;
 void json_tree(struct json_out *j, const struct tree *t); /* one that was parsed from JSON */
+/* Length of the valid UTF-8 sequence at the start of s, or 0. left: at least 1. */
+size_t json_utf8_len(const unsigned char *s, size_t left);
 /* key and value in one call */
 void json_kstr(struct json_out *j, const char *key, const char *v);
 void json_kslice(struct json_out *j, const char *key, struct gs_slice v);

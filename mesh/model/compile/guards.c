@@ -7,6 +7,7 @@
 #include <gossamer/base/path.h>
 #include <gossamer/base/pulse.h>
 #include <gossamer/cluster.h>
+#include <gossamer/mcp_call.h>
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/security.h"
@@ -130,7 +131,7 @@ name_of(const struct building *b, const struct object *o, const char *rule)
 struct compiling { /* one policy */
     struct gs_arena *arena;
     struct gs_slice ns;
-    bool reads_path;
+    bool reads_path, reads_mcp;
     GS_VEC(struct authz_condition) conditions; /* of the current clause */
 };
 
@@ -167,6 +168,8 @@ add_condition(struct compiling *c, struct authz_condition condition,
     if (condition.key == AUTHZ_HEADER)
         condition.header = build_lower(c->arena, condition.header);
     c->reads_path = c->reads_path || condition.key == AUTHZ_PATH;
+    if (condition.key == AUTHZ_HEADER && mcp_key_of(condition.header) != MCP_KEYS)
+        c->reads_mcp = true;
     *GS_VEC_PUSH(&c->conditions) = condition;
 }
 
@@ -252,6 +255,7 @@ build_policy(const struct building *b, const struct object *o)
                                                                    : AUTHZ_ALLOW,
         .dry_run = security_is_dry_run(o->active->object),
         .reads_path = c.reads_path,
+        .reads_mcp = c.reads_mcp,
         .port = targets > 0 ? b->service->port : 0,
         .rules = rules,
         .rule_count = (uint32_t)a->rules.count,
@@ -277,6 +281,7 @@ add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g
             c->built = is_unreadable(c->o) ? build_deny_all(b, c->o) : build_policy(b, c->o);
         all[g->policy_count++] = c->built;
         g->reads_path = g->reads_path || c->built->reads_path;
+        g->reads_mcp = g->reads_mcp || c->built->reads_mcp;
         g->has_dry_run = g->has_dry_run || c->built->dry_run;
         if (c->built->action == AUTHZ_ALLOW && allowing++ <= NAMES_SHOWN)
             g->allowing =

@@ -2,6 +2,7 @@
 #include "mesh/model/compile/build.h"
 
 #include <gossamer/base/scalar.h>
+#include <gossamer/mcp_call.h>
 
 #define PERIOD_MS 1000
 
@@ -99,6 +100,18 @@ confine(struct rate_limit *l, struct gs_slice ns, struct gs_arena *a, uint16_t p
     l->match_count += l->match_count == 0;
 }
 
+static bool
+reads_mcp(const struct rate_limit *l)
+{
+    for (const struct route_match *m = l->matches; m < l->matches + l->match_count; m++) {
+        for (uint32_t i = 0; i < m->field_count; i++) {
+            if (mcp_key_of(m->fields[i].name) != MCP_KEYS)
+                return true;
+        }
+    }
+    return mcp_key_of(l->per_header) != MCP_KEYS;
+}
+
 void
 rates_build(const struct object_list *objects, const struct catalog_service *s, struct gs_arena *a,
             struct virtual_host *out)
@@ -119,6 +132,8 @@ rates_build(const struct object_list *objects, const struct catalog_service *s, 
 
             if (object_is_confined(o, s))
                 confine(&l, o->ns, a, out->port);
+            l.reads_mcp = reads_mcp(&l);
+            out->reads_mcp = out->reads_mcp || l.reads_mcp;
             limits[out->limit_count++] = l;
         }
     }

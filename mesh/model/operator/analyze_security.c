@@ -1,6 +1,7 @@
 /* analyze_security.c - AuthorizationPolicies and PeerAuthentications that protect less than they
  * seem to. */
 #include <gossamer/base/pulse.h>
+#include <gossamer/mcp_call.h>
 #include <gossamer/workload.h>
 
 #include "mesh/model/compile/build.h"
@@ -224,6 +225,74 @@ check_on_tcp(struct reader *r, const struct authorization *a, const struct az_ru
                     "limit the rule to HTTP services with ports, or the policy with a selector");
 }
 
+/* ---- rules by MCP tool ---- */
+
+/* A condition of the rule that no request without a name meets; NULL: it has none. */
+static const struct az_values *
+find_tool_names(const struct az_rule *rule)
+{
+    struct security_field f[SECURITY_FIELDS_MAX];
+
+    for (size_t i = 0; i < rule->when.count; i++) {
+        if (security_fields(TYPE_az_when, &rule->when.items[i], f) > 0 && f->key == AUTHZ_HEADER &&
+            mcp_key_of(f->header) == MCP_NAME && f->values->any.count > 0)
+            return f->values;
+    }
+    return NULL;
+}
+
+static bool
+allows(const struct policy_object *o)
+{
+    return o->kind == POLICY_AUTHORIZATION && !gs_slice_among(o->authz.action.text, "DENY AUDIT");
+}
+
+/* Any other ALLOW rule counts, whatever it selects, so the warning is never wrong. */
+static bool
+may_allow_sessions(const struct analyze_set *s, const struct policy_object *o)
+{
+    for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
+        if (!allows(b->o) ||
+            (!gs_slice_eq(b->o->ns, o->ns) && !gs_slice_eq(b->o->ns, s->m->o.root_ns)))
+            continue;
+        for (size_t i = 0; i < b->o->authz.rules.count; i++) {
+            if (!find_tool_names(&b->o->authz.rules.items[i]))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void
+check_tools(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
+            const struct selected *selected)
+{
+    bool denies = gs_slice_eq(o->authz.action.text, GS_SLICE("DENY"));
+
+    for (size_t i = 0; i < o->authz.rules.count; i++) {
+        const struct az_rule *rule = &o->authz.rules.items[i];
+        const struct az_values *names = find_tool_names(rule);
+
+        if (!names)
+            continue;
+        if (allows(o) && !may_allow_sessions(s, o))
+            gs_problem_hint(r->problems,
+                            reader_warning(r, NULL, CODE_POLICY_PARTLY, names->any.items->place,
+                                           "no rule allows initialize or tools/list, which have "
+                                           "no mcp-name, so clients cannot start a session"),
+                            "add a rule for mcp-name with notValues: [\"*\"]");
+        else if (denies && selected->targets + o->authz.selector.labels.count + rule->to.count == 0)
+            gs_problem_hint(r->problems,
+                            reader_warning(r, NULL, CODE_POLICY_PARTLY, names->any.items->place,
+                                           "this rule also denies uploads, gRPC and WebSockets of "
+                                           "all other services, which are unreadable as MCP"),
+                            "limit the policy to MCP servers with targetRefs or a selector");
+        else
+            continue;
+        return;
+    }
+}
+
 /* ---- PeerAuthentications ---- */
 
 /* Does `wide` select every instance that `narrow` selects, in the same scope? */
@@ -278,6 +347,7 @@ analyze_security(const struct analyze_set *s, struct reader *r, const struct ana
                         selected.targets > 0 ? "targets" : "labels");
     } else if (o->kind == POLICY_AUTHORIZATION) {
         field_visit(r, TYPE_authorization, &o->authz, check_ports, &selected);
+        check_tools(s, r, o, &selected);
         for (size_t i = 0; selected.tcp && i < o->authz.rules.count; i++)
             check_on_tcp(r, &o->authz, &o->authz.rules.items[i], selected.tcp);
     } else {

@@ -1,0 +1,390 @@
+/* mcp_read.c - a strict reader of JSON-RPC requests. Start reading at mcp_read().
+ *
+ * The request is forwarded unchanged, so its server must find the same values. Servers differ: the
+ * first or the last of two keys wins, Go ignores the case of keys, Python detects UTF-16, and
+ * Express inflates gzip. No SDK writes such requests, so they are unreadable instead of guessed.
+ *
+ * The lexers in model_names.c and tokens.c read streams, and accept anything. This one validates a
+ * whole document (RFC 8259), because a lenient server might end a string or an object elsewhere. */
+#include "proxy/authz/mcp_read.h"
+
+#include <stdio.h>
+
+#include <gossamer/base/base64.h>
+#include <gossamer/base/json_out.h>
+
+#include "proxy/exchange/model_names.h"
+#include "proxy/telemetry/json_scan.h"
+
+#define SHOWN_BYTES 80 /* of a method or a name */
+
+enum scope { IN_MESSAGE, IN_PARAMS, ELSEWHERE };
+enum member { MEMBER_METHOD, MEMBER_PARAMS, MEMBER_NAME, MEMBER_URI, MEMBER_ID, MEMBER_OTHER };
+
+struct reader {
+    const char *at, *end;
+    struct gs_slice found[ELSEWHERE][MEMBER_OTHER]; /* as JSON; empty: it is missing */
+    const char *flaw;                               /* the first reason why it is unreadable */
+};
+
+static void
+note_flaw(struct reader *r, const char *why)
+{
+    if (!r->flaw)
+        r->flaw = why;
+}
+
+/* ---- JSON; these functions return false if it is not valid ---- */
+
+static bool
+take(struct reader *r, char c)
+{
+    if (r->at == r->end || *r->at != c)
+        return false;
+    r->at++;
+    return true;
+}
+
+static void
+skip_blanks(struct reader *r)
+{
+    while (take(r, ' ') || take(r, '\n') || take(r, '\r') || take(r, '\t'))
+        ;
+}
+
+static bool
+take_word(struct reader *r, struct gs_slice word)
+{
+    if (!gs_slice_starts(gs_slice(r->at, (size_t)(r->end - r->at)), word))
+        return false;
+    r->at += word.len;
+    return true;
+}
+
+static bool
+take_digits(struct reader *r)
+{
+    const char *start = r->at;
+
+    while (r->at < r->end && *r->at >= '0' && *r->at <= '9')
+        r->at++;
+    return r->at > start;
+}
+
+static bool
+read_number(struct reader *r)
+{
+    (void)take(r, '-');
+    if ((!take(r, '0') && !take_digits(r)) || (take(r, '.') && !take_digits(r)))
+        return false;
+    if (!take(r, 'e') && !take(r, 'E'))
+        return true;
+    (void)(take(r, '+') || take(r, '-'));
+    return take_digits(r);
+}
+
+/* After the backslash. Half of a surrogate pair is valid: JavaScript writes it for a cut text. */
+static bool
+read_escape(struct reader *r)
+{
+    if (!take(r, 'u'))
+        return r->at < r->end && gs_slice_find(GS_SLICE("\"\\/bfnrt"), *r->at++) >= 0;
+    for (int i = 0; i < 4; i++) {
+        if (r->at == r->end || gs_hex_value(*r->at++) < 0)
+            return false;
+    }
+    return true;
+}
+
+static bool
+read_text(struct reader *r)
+{
+    const char *end = json_scan_text(r->at, r->end);
+
+    for (size_t len = 1; r->at < end && len > 0; r->at += len) {
+        const unsigned char *c = (const unsigned char *)r->at;
+
+        len = *c < 0x80 ? 1 : json_utf8_len(c, (size_t)(end - r->at));
+    }
+    return r->at == end;
+}
+
+/* After the first quote. */
+static bool
+read_string(struct reader *r)
+{
+    while (read_text(r)) {
+        if (!take(r, '\\'))
+            return take(r, '"');
+        if (!read_escape(r))
+            return false;
+    }
+    return false;
+}
+
+/* Beyond ASCII, Go takes U+017F for an "s". */
+static enum member
+member_of(struct reader *r, enum scope scope, struct gs_slice key)
+{
+    static const char *const names[] = { "method", "params", "name", "uri" };
+
+    for (size_t i = 0; i < key.len; i++) {
+        if (key.ptr[i] == '\\' || (unsigned char)key.ptr[i] >= 0x80)
+            note_flaw(r, "a key has an escape, or is not ASCII");
+    }
+    for (enum member m = 0; m < GS_COUNT(names); m++) {
+        if (!gs_slice_eq_nocase(key, gs_slice_str(names[m])))
+            continue;
+        if (!gs_slice_eq(key, gs_slice_str(names[m])) || r->found[scope][m].len > 0)
+            note_flaw(r, "method, params, name or uri occurs twice, or in upper case");
+        return m;
+    }
+    return gs_slice_eq(key, GS_SLICE("id")) ? MEMBER_ID : MEMBER_OTHER;
+}
+
+static bool read_value(struct reader *r, enum scope scope, unsigned depth);
+
+static bool
+read_member(struct reader *r, enum scope scope, unsigned depth)
+{
+    const char *start = r->at;
+    enum member m = MEMBER_OTHER;
+
+    if (!take(r, '"') || !read_string(r))
+        return false;
+    if (scope != ELSEWHERE)
+        m = member_of(r, scope, gs_slice(start + 1, (size_t)(r->at - start) - 2));
+    skip_blanks(r);
+    if (!take(r, ':'))
+        return false;
+    skip_blanks(r);
+    start = r->at;
+    if (!read_value(r, scope == IN_MESSAGE && m == MEMBER_PARAMS ? IN_PARAMS : ELSEWHERE, depth))
+        return false;
+    if (m != MEMBER_OTHER && r->at < r->end) /* else a number may be cut off */
+        r->found[scope][m] = gs_slice(start, (size_t)(r->at - start));
+    return true;
+}
+
+/* An object or an array, after its first byte. */
+static bool
+read_items(struct reader *r, char closer, enum scope scope, unsigned depth)
+{
+    if (depth > MCP_DEPTH_MAX) {
+        note_flaw(r, "it is nested too deeply");
+        return false;
+    }
+    skip_blanks(r);
+    if (take(r, closer))
+        return true;
+    do {
+        skip_blanks(r);
+        if (closer == '}' ? !read_member(r, scope, depth) : !read_value(r, ELSEWHERE, depth))
+            return false;
+        skip_blanks(r);
+    } while (take(r, ','));
+    return take(r, closer);
+}
+
+static bool
+read_value(struct reader *r, enum scope scope, unsigned depth)
+{
+    if (take(r, '"'))
+        return read_string(r);
+    if (take(r, '{'))
+        return read_items(r, '}', scope, depth + 1);
+    if (take(r, '['))
+        return read_items(r, ']', scope, depth + 1);
+    return take_word(r, GS_SLICE("true")) || take_word(r, GS_SLICE("false")) ||
+           take_word(r, GS_SLICE("null")) || read_number(r);
+}
+
+static void
+read_message(struct reader *r)
+{
+    bool is_object;
+
+    skip_blanks(r);
+    if (take(r, '[')) {
+        note_flaw(r, "it is a batch");
+        return;
+    }
+    is_object = take(r, '{') && read_items(r, '}', IN_MESSAGE, 1);
+    skip_blanks(r);
+    if (!is_object || r->at != r->end)
+        note_flaw(r, "it is not one JSON object in UTF-8");
+}
+
+/* ---- the values ---- */
+
+/* JavaScript would turn ["a"] into "a", and parsers of URIs remove blanks at both ends. */
+static struct gs_slice
+text_of(struct reader *r, struct gs_slice json, struct gs_arena *arena)
+{
+    struct gs_slice text;
+
+    if (json.len == 0 || json.ptr[0] != '"' || json.len - 2 > MCP_NAME_BYTES_MAX) {
+        note_flaw(r, "the method or the name is missing, too long, or no string");
+        return GS_SLICE_NONE;
+    }
+    for (size_t i = 0; i < json.len; i++) {
+        if (json.ptr[i] == '\\' && json.ptr[i + 1] != '/')
+            note_flaw(r, "the method or the name has an escape");
+    }
+    text =
+        json_scan_unescape(gs_slice(json.ptr + 1, json.len - 2), gs_arena_bytes(arena, json.len));
+    if (gs_slice_trim(text).len < text.len)
+        note_flaw(r, "the method or the name begins or ends with a blank");
+    return text;
+}
+
+/* Source: MCP 2026-07-28, "Transports", which defines Mcp-Name for these methods. */
+static void
+read_values(struct reader *r, struct gs_arena *arena, struct mcp_call *out)
+{
+    static const char named[] = "tools/call prompts/get resources/read";
+    struct gs_slice method = r->found[IN_MESSAGE][MEMBER_METHOD];
+    enum member name;
+
+    if (method.len == 0) /* the client responds to a request of the server */
+        return;
+    method = out->values[MCP_METHOD] = text_of(r, method, arena);
+    if (r->flaw || !gs_slice_among_nocase(method, named))
+        return;
+    if (!gs_slice_among(method, named))
+        note_flaw(r, "the method is in upper case");
+    name = gs_slice_eq(method, GS_SLICE("resources/read")) ? MEMBER_URI : MEMBER_NAME;
+    out->values[MCP_NAME] = text_of(r, r->found[IN_PARAMS][name], arena);
+}
+
+/* On the old transport, the client ignores the response to a POST, and does not accept events. */
+static struct gs_slice
+id_of(const struct reader *r, const struct head *h, struct gs_arena *arena)
+{
+    struct gs_slice id = r->found[IN_MESSAGE][MEMBER_ID];
+    bool is_response = !r->flaw && r->found[IN_MESSAGE][MEMBER_METHOD].len == 0;
+
+    if (id.len == 0 || id.len > MCP_ID_BYTES_MAX || !strchr("\"-0123456789", id.ptr[0]) ||
+        is_response)
+        return GS_SLICE_NONE;
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
+        if (gs_slice_eq_nocase(f->name, GS_SLICE("accept")) &&
+            gs_slice_contains(f->value, "text/event-stream"))
+            return gs_arena_copy(arena, id);
+    }
+    return GS_SLICE_NONE;
+}
+
+/* ---- the head ---- */
+
+/* A value that does not suit a header is sent as "=?base64?...?=". */
+static bool
+header_has(struct gs_slice header, struct gs_slice value)
+{
+    const struct gs_slice start = GS_SLICE("=?base64?"), end = GS_SLICE("?=");
+    char text[BASE64_TEXT(MCP_NAME_BYTES_MAX)];
+
+    if (header.len < start.len + end.len || !gs_slice_starts(header, start) ||
+        !gs_slice_ends(header, end))
+        return gs_slice_eq(header, value);
+    return gs_slice_eq(gs_slice(header.ptr + start.len, header.len - start.len - end.len),
+                       base64_encode(value, BASE64_STANDARD, text));
+}
+
+/* A server or a gateway behind this node may act on the headers. Extensions of MCP send Mcp-Name
+ * with further methods; that name is ignored. */
+static bool
+headers_agree(const struct head *h, const struct mcp_call *c)
+{
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
+        enum mcp_key key = field_names_alike(f->name, GS_SLICE("mcp-method")) ? MCP_METHOD
+                           : field_names_alike(f->name, GS_SLICE("mcp-name")) ? MCP_NAME
+                                                                              : MCP_KEYS;
+
+        if (key == MCP_KEYS || field_is_void(f))
+            continue;
+        if (!c->values[MCP_METHOD].ptr ||
+            (c->values[key].ptr && !header_has(f->value, c->values[key])))
+            return false;
+    }
+    return true;
+}
+
+/* NULL: the body may be readable. A JSON object can also be a valid form with other values. */
+static const char *
+flaw_of_head(const struct head *h)
+{
+    if (h->is_connect || h->upgrade.len > 0)
+        return "it switches to another protocol";
+    if (!model_names_can_read(h))
+        return "it is compressed, or not in UTF-8";
+    for (const struct field *f = h->fields; head_has_body(h) && f < h->fields + h->count; f++) {
+        if (gs_slice_eq_nocase(f->name, GS_SLICE("content-type"))
+                ? !gs_slice_eq_nocase(gs_slice_trim(gs_slice_before(f->value, ';')),
+                                      GS_SLICE("application/json"))
+                : field_names_alike(f->name, GS_SLICE("content-type")))
+            return "its content type is not application/json";
+        if (field_names_alike(f->name, GS_SLICE("content-encoding")) &&
+            !gs_slice_eq_nocase(f->name, GS_SLICE("content-encoding")))
+            return "it may be compressed";
+    }
+    return NULL;
+}
+
+static bool
+is_declared_large(const struct head *h)
+{
+    return h->has_length && h->length > MCP_BODY_BYTES_MAX;
+}
+
+size_t
+mcp_read_bytes(const struct head *h)
+{
+    if (!head_has_body(h) || flaw_of_head(h))
+        return 0;
+    return is_declared_large(h) ? BUDGET_SMALL_BYTES : MCP_BODY_BYTES_MAX; /* the former: the id */
+}
+
+struct mcp_call
+mcp_read(const struct head *h, struct gs_slice body, struct gs_arena *arena)
+{
+    struct reader r = { .flaw = flaw_of_head(h) };
+    struct mcp_call c = { .unreadable = NULL };
+
+    if (!r.flaw && body.len > 0) {
+        if (is_declared_large(h) || body.len > MCP_BODY_BYTES_MAX)
+            note_flaw(&r, "its body is larger than 4 MiB");
+        r.at = body.ptr;
+        r.end = body.ptr + body.len;
+        read_message(&r);
+        read_values(&r, arena, &c);
+    }
+    if (!r.flaw && !headers_agree(h, &c))
+        note_flaw(&r, "Mcp-Method or Mcp-Name contradicts the body");
+    if (r.flaw)
+        c = (struct mcp_call){ .unreadable = r.flaw };
+    c.id = id_of(&r, h, arena);
+    return c;
+}
+
+/* ---- for people ---- */
+
+void
+mcp_read_describe(const struct mcp_call *c, char *text, size_t size)
+{
+    char shown[MCP_KEYS][SHOWN_BYTES + 1] = { "", "" };
+    size_t len = strlen(text);
+
+    if (c && c->unreadable)
+        (void)snprintf(text + len, size - len, "; unreadable as MCP: %s", c->unreadable);
+    if (!c || !c->values[MCP_METHOD].ptr)
+        return;
+    for (enum mcp_key key = 0; key < MCP_KEYS; key++) {
+        struct gs_slice v = c->values[key];
+
+        for (size_t i = 0; i < v.len && i < SHOWN_BYTES && v.ptr[i] != '?'; i++)
+            shown[key][i] = v.ptr[i] > ' ' && v.ptr[i] < 0x7f ? v.ptr[i] : '_';
+    }
+    (void)snprintf(text + len, size - len, "; MCP %s%s%s", shown[MCP_METHOD],
+                   shown[MCP_NAME][0] ? " " : "", shown[MCP_NAME]);
+}

@@ -1,0 +1,276 @@
+/* tool_rules.c - policies and limits by MCP tool, which hold a request until its body is complete.
+ * Node 0 has the caller and the instance v1, node 1 has v2. */
+#include <gossamer/base/alloc.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/whole.h"
+
+#define OBJECT(api, kind, spec)                                                                    \
+    "---\n{ apiVersion: " api "/v1, kind: " kind ", metadata: { name: tools }, spec: { " spec      \
+    " } }\n"
+#define POLICY(spec) OBJECT("security.istio.io", "AuthorizationPolicy", spec)
+#define NAMED(values) "when: [{ key: 'request.headers[mcp-name]', values: [" values "] }]"
+#define DENY_DELETE POLICY("action: DENY, rules: [{ " NAMED("'delete_*'") " }]")
+#define LIMITS(list) OBJECT("gossamer.dev", "RateLimit", "host: tools, limits: [" list "]")
+#define RULE(fields)                                                                               \
+    OBJECT("networking.istio.io", "VirtualService", "hosts: [tools], http: [{ " fields " }]")
+#define CALL(tool) "{\"id\":1,\"method\":\"tools/call\",\"params\":{\"name\":\"" tool "\"}}"
+
+static void
+put(struct mesh *m, const char *yaml)
+{
+    expect(m, apply(&m->nodes[0], yaml) == 200);
+}
+
+/* Puts the instance of the next calls on that node. */
+static void
+use_node(struct mesh *m, uint32_t node)
+{
+    converge_within(m, 10 * SECOND);
+    put(m, whole_split(100 - 100 * node, 100 * node));
+}
+
+static struct call *
+start(struct mesh *m, struct ask a)
+{
+    a.method = a.method ?: "POST";
+    a.fields = a.fields ?: MCP_FIELDS;
+    return ask_start(m, &a);
+}
+
+static struct call *
+finish(struct mesh *m, struct call *c)
+{
+    mesh_until(m, c->over);
+    return c;
+}
+
+static bool
+runs(struct mesh *m, struct ask a)
+{
+    const struct call *c = finish(m, start(m, a));
+
+    return c->status == 200 && !c->proxy_status[0] && c->arrived > 0 &&
+           c->arrivals[c->arrived - 1].complete;
+}
+
+static bool
+is_refused(struct mesh *m, struct ask a, unsigned status, const char *why)
+{
+    const struct call *c = finish(m, start(m, a));
+
+    return c->status == status && strstr(c->proxy_status, why) && c->arrived == 0;
+}
+
+/* The name follows that many bytes of arguments. The caller frees the result. */
+static char *
+large_call(const char *tool, int bytes)
+{
+    char *text = gs_alloc((size_t)bytes + 100);
+
+    (void)snprintf(
+        text, (size_t)bytes + 100,
+        "{\"id\":1,\"method\":\"tools/call\",\"params\":{\"a\":\"%*s\",\"name\":\"%s\"}}", bytes,
+        "", tool);
+    return text;
+}
+
+static void
+expect_no_blame(struct mesh *m)
+{
+    for (size_t i = 0; i < PROXY_EJECTION_CAUSES; i++)
+        expect(m, node_counters(&m->nodes[0]).ejections[i] == 0);
+}
+
+static void
+a_denied_tool_never_runs(struct mesh *m)
+{
+    static const struct ask ways[] = { { .chunked = false },
+                                       { .chunked = true },
+                                       { .expects = true },
+                                       { .pauses_ms = 1000, .trickles = true } };
+    char *large[] = { large_call("search", 300000), large_call("delete_all", 300000) };
+    struct stat_sum sum;
+
+    for (uint32_t node = 0; node < 2; node++) {
+        use_node(m, node);
+        put(m, DENY_DELETE);
+        for (size_t i = 0; i < 2 * GS_COUNT(ways); i++) {
+            struct ask a = ways[i / 2];
+
+            a.text = i % 2 && !a.trickles ? large[0] : CALL("search");
+            expect(m, runs(m, a));
+            a.text = i % 2 && !a.trickles ? large[1] : CALL("delete_all");
+            expect(m, is_refused(m, a, 200, "MCP tools/call delete_all"));
+        }
+        expect(m, runs(m, (struct ask){ "GET" }) && runs(m, (struct ask){ "DELETE" }));
+        expect(m, runs(m, (struct ask){ .text = "{\"id\":1,\"result\":{}}" }));
+        expect(m, is_refused(m, (struct ask){ .text = MCP_CALL("delete_all") }, 403, "denied"));
+        expect(m, is_refused(m, (struct ask){ .text = "[" CALL("a") "]" }, 403, "a batch"));
+    }
+    sum = node_stat(&m->nodes[0]);
+    expect(m, sum.client_errors == 20 && sum.reasons[REASON_DENIED] == 20 && retries_in(&sum) == 0);
+    expect_no_blame(m);
+    gs_free(large[0]);
+    gs_free(large[1]);
+}
+
+/* A limit only counts such a body, so it must pass after its hold. */
+static void
+a_large_body_is_unreadable(struct mesh *m)
+{
+    char *text = large_call("search", MCP_BODY_BYTES_MAX + 600000);
+
+    use_node(m, 0);
+    put(m, LIMITS("{ requests: 2, period: 1h, match: [{ headers: { mcp-name: { exact: a } } }] }"));
+    expect(m, runs(m, (struct ask){ .text = text, .chunked = true }));
+    put(m, DENY_DELETE);
+    expect(m, is_refused(m, (struct ask){ .text = text }, 200, "larger than 4 MiB"));
+    expect(m, is_refused(m, (struct ask){ .text = CALL("a") }, 200, "RL "));
+    gs_free(text);
+}
+
+static bool
+is_held(struct mesh *m, const char *path)
+{
+    struct call *c = start(m, (struct ask){ .path = path, .text = CALL("a"), .pauses_ms = 2000 });
+    bool held;
+
+    mesh_run(m, SECOND);
+    held = c->arrived == 0 && !c->over;
+    (void)finish(m, c);
+    return held;
+}
+
+static void
+only_what_a_rule_concerns_is_held(struct mesh *m)
+{
+    use_node(m, 1);
+    put(m,
+        POLICY("action: DENY, rules: [{ to: [{ operation: { paths: [/mcp] } }], " NAMED("b") " }]")
+            LIMITS("{ requests: 9, per: { header: mcp-name }, match: [{ uri: "
+                   "{ exact: /limited } }] }"));
+    expect(m, is_held(m, "/mcp") && is_held(m, "/limited") && !is_held(m, "/upload"));
+    put(m, POLICY("rules: [{ from: [{ source: { namespaces: [other] } }], " NAMED("a") " }]"));
+    expect(m, !is_held(m, "/mcp"));
+    put(m, POLICY("action: AUDIT, rules: [{ " NAMED("b") " }]"));
+    expect(m, is_held(m, "/mcp") && runs(m, (struct ask){ .text = CALL("b") }));
+    expect(m, runs(m, (struct ask){ .text = "[]" }));
+}
+
+static void
+a_new_policy_spares_other_tools(struct mesh *m)
+{
+    for (uint32_t node = 0; node < 2; node++) {
+        char *large = large_call("search", 100000); /* it is not kept for a retry */
+        struct call *good[2], *bad, *uploading, *held;
+
+        use_node(m, node);
+        put(m, POLICY("rules: [{}]"));
+        good[0] = start(m, (struct ask){ .text = CALL("search"), .how = "late:3000" });
+        good[1] = start(m, (struct ask){ .text = large, .how = "late:3000" });
+        bad = start(m, (struct ask){ .text = CALL("delete_all"), .how = "late:3000" });
+        uploading = start(m, (struct ask){ .text = CALL("delete_all"), .pauses_ms = 3000 });
+        mesh_run(m, 500 * MS);
+        put(m, DENY_DELETE);
+        held = start(m, (struct ask){ .text = CALL("drop"), .pauses_ms = 2000 });
+        mesh_run(m, 500 * MS);
+        put(m, POLICY("action: DENY, rules: [{ " NAMED("drop") " }]"));
+        expect(m, strstr(finish(m, bad)->proxy_status, "delete_all"));
+        expect(m, finish(m, uploading)->status == 403 && !uploading->arrivals[0].complete);
+        expect(m, strstr(finish(m, held)->proxy_status, "drop") && held->arrived == 0);
+        for (size_t i = 0; i < GS_COUNT(good); i++)
+            expect(m, finish(m, good[i])->status == 200 && !good[i]->proxy_status[0]);
+        gs_free(large);
+    }
+}
+
+/* The first instance has no policy, and fails before the body is complete. */
+static void
+a_retry_is_held(struct mesh *m)
+{
+    uint64_t retried = 0;
+
+    converge_within(m, 10 * SECOND);
+    put(m, POLICY("selector: { matchLabels: { version: v1 } }, action: DENY, rules: [{ " NAMED(
+               "'delete_*'") " }]"));
+    instance_listen(&m->instances[1], false);
+    for (int i = 0; i < 10; i++) {
+        struct ask a = { .text = i % 2 ? CALL("search") : CALL("delete_all"), .pauses_ms = 20 };
+        struct stat_sum sum;
+
+        expect(m, i % 2 ? runs(m, a) : is_refused(m, a, 200, "delete_all"));
+        sum = node_stat(&m->nodes[0]);
+        retried = retries_in(&sum);
+    }
+    expect(m, retried > 0);
+}
+
+static void
+a_slow_body_is_not_the_fault_of_the_instance(struct mesh *m)
+{
+    struct ask slow = { .text = CALL("search"), .pauses_ms = 20000, .trickles = true };
+    struct call *calls[2 * OUTLIER_ERRORS];
+
+    use_node(m, 0);
+    put(m, DENY_DELETE);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = start(m, slow);
+    mesh_run(m, MCP_HOLD_MS * MS + SECOND);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == 408 && calls[i]->arrived == 0);
+    put(m, RULE("route: [{ destination: { host: tools, subset: v1 } }], timeout: 1s"));
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, is_refused(m, slow, 504, "timed out"));
+    (void)start(m, (struct ask){ .text = CALL("search"), .pauses_ms = 500, .leaves_ms = 100 });
+    mesh_run(m, SECOND);
+    expect_no_blame(m);
+}
+
+static void
+limits_count_by_the_body(struct mesh *m)
+{
+    char *large = large_call("other", 600000);
+    struct ask search = { .text = CALL("search") }, other = { .text = large, .how = "503" };
+
+    use_node(m, 1);
+    put(m, LIMITS("{ requests: 3, period: 1h, match: [{ headers: { mcp-name: { exact: search } } "
+                  "}] }, { requests: 1, period: 1h, match: [{ headers: { proxy-authorization: "
+                  "{ exact: a } } }] }")
+               RULE("route: [{ destination: { host: tools } }], retries: { attempts: 1, retryOn: "
+                    "'503' }, headers: { request: { remove: [mcp-name] } }"));
+    expect(m, runs(m, search) && runs(m, other) && runs(m, (struct ask){ "GET" }));
+    expect(m, runs(m, (struct ask){ .text = "[]" }));
+    expect(m, runs(m, (struct ask){ .text = CALL("a"), .fields = MCP_FIELDS "mcp-name: b\r\n" }));
+    for (int i = 0; i < 2; i++, search.expects = true)
+        expect(m, is_refused(m, search, 200, "3 requests in 1h; MCP tools/call search"));
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_RATE_LIMITED] == 2);
+    other = (struct ask){ .text = CALL("a"), .fields = "proxy-authorization: a\r\n" };
+    expect(m, runs(m, other) && is_refused(m, other, 429, "1 request in 1h"));
+    put(m, LIMITS("{ requests: 1, period: 1h, per: { header: mcp-name } }"));
+    expect(m, runs(m, search) && runs(m, (struct ask){ .text = CALL("a") }));
+    expect(m, is_refused(m, search, 200, "per mcp-name"));
+    gs_free(large);
+}
+
+static const struct retry_policy by_its_route; /* so the oracles accept a repeated POST */
+
+#define TWO                                                                                        \
+    .where = ONLY_EVERYWHERE,                                                                      \
+    .setup = { WHOLE, .nodes = 2, .instances = 2, .identity = "mode: mesh" }
+
+const struct scenario_of_path tool_rule_scenarios[] = {
+    { "tools.a_denied_tool_never_runs", a_denied_tool_never_runs, TWO },
+    { "tools.a_denied_tool_with_http2", a_denied_tool_never_runs, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 2, .instances = 2, .identity = "mode: mesh",
+                 .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS } },
+    { "tools.a_large_body_is_unreadable", a_large_body_is_unreadable, TWO },
+    { "tools.only_what_a_rule_concerns_is_held", only_what_a_rule_concerns_is_held, TWO },
+    { "tools.a_new_policy_spares_other_tools", a_new_policy_spares_other_tools, TWO },
+    { "tools.a_retry_is_held", a_retry_is_held, TWO },
+    { "tools.a_slow_body_is_not_the_fault_of_the_instance",
+      a_slow_body_is_not_the_fault_of_the_instance, TWO },
+    { "tools.limits_count_by_the_body", limits_count_by_the_body, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 2, .instances = 2, .retries = &by_its_route } },
+    { NULL },
+};
