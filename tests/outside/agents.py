@@ -6,7 +6,8 @@
     conversations     follow-ups with previous_response_id
     replies           the node's own errors, and a long Retry-After
     budget            an agent loops on five nodes, and its budget stops it
-    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`.
+    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`
+    tool-rules        policies and limits by tool in each version of MCP, and requests that are unreadable.
 
 The first four parts need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
 """

@@ -19,6 +19,7 @@ import openai
 
 import counterparts
 import agents_provider as scripted
+import agents_rules
 from agents_provider import Provider, error, fails
 from kube import lab
 from kube.lab import expect, report
@@ -229,9 +230,9 @@ def conversations():
         expect("the conversation continues when its target recovers", follow_up, None, 0)
 
 
-def tool_server(behavior):
+def tool_server(*arguments):
     host = new_address()
-    spawn(sys.executable, counterparts.HERE / "agents_tool.py", host, str(PORT), behavior)
+    spawn(sys.executable, counterparts.HERE / "agents_tool.py", host, str(PORT), *arguments)
     return f"{host}:{PORT}"
 
 
@@ -286,6 +287,12 @@ def tools():
                 check_canary(node, mode, wanted)
         with reported(f"MCP {mode}"), tool_service(v1=good, v2=other) as node:
             check_bad_arguments(node, mode)
+
+
+def tool_rules():
+    agents_rules.check_sdk(tool_server("good"), through)
+    agents_rules.check_old_transport(tool_server("good", "sse"), through)
+    agents_rules.check_unreadable()
 
 
 @contextlib.contextmanager
@@ -344,7 +351,8 @@ def budget():
         expect("and the other agent is not", lambda: failure(helpers[0]), None, 0)
 
 
-PARTS = {"budget": budget, "errors": errors, "silence": silence, "tokens": tokens, "replies": replies, "conversations": conversations, "mcp": tools}
+PARTS = {"errors": errors, "silence": silence, "tokens": tokens, "replies": replies, "conversations": conversations, "budget": budget, "mcp": tools,
+         "tool-rules": tool_rules}
 
 
 def main(names):

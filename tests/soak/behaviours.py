@@ -6,9 +6,10 @@ a well-behaved peer would send. Most kinds are the same for a request and for a 
 import asyncio
 import contextlib
 import dataclasses
+import gzip
 import random
 
-from ledger import body, send_body
+from ledger import body, send_body, tool_call
 from wire import *  # noqa: F403
 
 H2, BYTES = ("http2", "grpc"), ("websocket", "tcp")
@@ -251,6 +252,37 @@ async def odd_json(t):
             b'{"usage":{"prompt_tokens":1e99,"completion_tokens":-1}}', b"\nevent: endpoint\ndata: /" + b"x" * 9000,
         ) + t.pick(b"", b"\n\n", b"\r"))
     await t.out.finish(t.trailers)
+
+
+@kind("client", "http1", "http2")
+async def hidden_tool(t):
+    """Calls a denied tool in a way that some server would accept."""
+    plain, harmless = (tool_call(t.id, t.size, b'"name":"%s"' % name) for name in (b"delete_all", b"search"))
+    data, more = t.pick(
+        (plain, {"mcp-name": "search"}), (plain, {"expect": "100-continue"}), (b"[%s]" % plain, {}), (harmless + plain, {}),
+        (gzip.compress(plain, 1), {"content-encoding": "gzip"}), (plain.decode().encode("utf-16"), {}),
+        (tool_call(t.id, 2**22, b'"name":"delete_all"'), {}),
+        (tool_call(t.id, t.size, t.pick(b'"name":"search","name":"delete_all"', b'"name":"search","Name":"delete_all"',
+                                        b'"name":"\\u0064elete_all"')), {}))
+    t.begin({"x-soak-denied": 1, "accept": "text/event-stream", **more, **t.pick({}, {"content-length": len(data)})})
+    await t.out.send(data[:-20])
+    await asyncio.sleep(t.pick(0, 0.1, 1.2))
+    await t.out.send(data[-20:])
+    await t.out.finish()
+
+
+@kind("client", "http2")
+async def endless_calls(t):
+    """A node holds each of these bodies, and together they can exceed its budget."""
+    async def send(stream):
+        with contextlib.suppress(*ENDED):
+            stream.send_head({**t.head, "x-soak-denied": 1})
+            await stream.send(data)
+
+    data = tool_call(t.id, 3 << 20, b'"name":"delete_all"')[:-1]
+    await asyncio.gather(*(send(t.session.open()) for _ in range(t.pick(2, 2, 20))))
+    await t.pause()
+    t.link.reset()
 
 
 @kind("server", *HTTP)

@@ -7,12 +7,13 @@
 import asyncio
 import contextlib
 import itertools
+import json
 import random
 import struct
 import zlib
 
 from behaviours import BYTES, H2, HTTP, KINDS, Turn
-from ledger import body, deck, fault, offered, send_body, spawn
+from ledger import TOOLS, body, deck, fault, offered, send_body, spawn, tool_call
 from wire import *  # noqa: F403
 
 CALL_S = 90  # only ends a checked call that hangs; a stream gets it for each message
@@ -21,6 +22,7 @@ CROWDS = (10, 10, 10, 30, 150)  # connections
 SERVICES = {"http1": ("http", "http2", "auto", "llm"), "http2": ("http2", "http", "auto", "llm", "llm1"),
             "grpc": ("grpc", "auto", "llm"), "websocket": ("http", "auto"), "tcp": ("tcp", "auto")}
 CHECKED = [(f"good-{s}", p) for p, services in SERVICES.items() for s in services] + [("failover", "http1")]
+CHECKED += [(TOOLS, "http1"), (TOOLS, "http2")]
 WITNESSED = [(f"bad-{s}", p) for p, services in SERVICES.items() for s in services] + [("bad-tls", "http1")]
 numbers = itertools.count(1)
 
@@ -108,6 +110,8 @@ class Caller:
     async def call(self, call):
         if self.protocol in BYTES:
             return await self.call_bytes(call)
+        if self.service == TOOLS:
+            return await self.call_tool(call)
         if self.sort == "checked" and self.session and (self.protocol == "grpc" or self.rng.random() < 0.2):
             return await self.call_stream(call)
         if self.sort == "witness" and self.session:  # calls begin while others misbehave or end
@@ -130,6 +134,25 @@ class Caller:
             demand("x-soak-length" in head or message.trailers.get("x-soak-end") == call, "the trailers are missing")
             demand(response["x-soak-key"] == "1" or "@" in response["x-soak-from"], "the provider got no key")
             self.count(response["x-soak-from"])
+
+    async def call_tool(self, call):
+        """A denied call gets a JSON-RPC error, and its connection stays usable."""
+        message, size, denied = self.message(), self.size(), self.rng.random() < 0.5
+        sent = tool_call(call, self.size(), b'"name":"delete_all"' if denied else b'"name":"search"')
+        message.send_head({**self.request(call, size), "accept": "application/json, text/event-stream",
+                           **self.rng.choice(({}, {"content-length": len(sent)})), **({"x-soak-denied": 1} if denied else {})})
+        await message.send(sent)
+        await message.finish()
+        if not denied:
+            response = await self.receive(message, call, size)
+            demand(response.get("x-soak-crc") == str(zlib.crc32(sent)), "the server got another body")
+            return self.count(response["x-soak-from"])
+        head, got = await self.expect(message, "200"), b""
+        while data := await message.read():
+            got += data
+        demand("proxy-status" in head, "a denied tool has responded")
+        demand(json.loads(got)["id"] == call and json.loads(got)["error"]["code"] == 403, "the refusal is wrong")
+        offered["checked", "denied_tool", self.protocol] += 1
 
     async def upload(self, message, call, size):
         with contextlib.suppress(*ENDED):
@@ -242,6 +265,7 @@ async def misbehave(rng, nodes, cards):
 
     for name, protocol in cards:
         service = rng.choice(("good-", "good-", "bad-")) + rng.choice(SERVICES.get(protocol, ("tcp",)))
+        service = TOOLS if name in ("hidden_tool", "endless_calls") else service
         node, seed = rng.choice(nodes), rng.random()
         await asyncio.gather(*(connection(Caller("hostile", random.Random(seed), node, service, protocol), name)
                                for _ in range(rng.choice(CROWDS) if name == "crowd" else 1)))

@@ -17,6 +17,12 @@ began = time.monotonic()
 EVENT = b'data: {"choices":[{"delta":{"content":"%016x"}}]}   \n\n'
 EVENTS = 4099
 TEXT = b"".join(EVENT % random.Random(i).getrandbits(64) for i in range(EVENTS))
+TOOLS = "goodmcp-http"  # a well-behaved service, for which a policy always denies the tools delete_*
+
+
+def tool_call(call, size, names):
+    """The names follow the arguments."""
+    return b'{"id":"%s","method":"tools/call","params":{"arguments":"%s",%s}}' % (call.encode(), b"x" * size, names)
 
 
 def body(call, size, start=0):

@@ -9,7 +9,7 @@ import ssl
 import subprocess
 import time
 
-from ledger import deck, fault, log, offered
+from ledger import TOOLS, deck, fault, log, offered
 from lib.addresses import new_address
 from lib.gossamer import Mesh, documents, manifest, route, routes, subsets
 from lib.metrics import parse, total
@@ -24,6 +24,9 @@ TIMEOUTS = {"connect": "30s", "head": "30s", "body_idle": "40s", "idle": "5m"}
 HEALTH = {"tcp": True, "interval": "1s", "timeout": "5m"}
 CHANGES = ("apply", "register", "sighup", "take_over", "spend")
 PROVIDERS = ("good-llm", "good-llm1", "bad-llm", "bad-llm1")
+TOOL_RULE = manifest("AuthorizationPolicy", "by-tool", {
+    "targetRefs": [{"kind": "Service", "name": TOOLS}], "action": "DENY",
+    "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}]})
 
 
 class Cluster:
@@ -72,7 +75,7 @@ class Cluster:
     async def start(self):
         """Each service has instances on two nodes. The third node has one that comes and goes."""
         external, names, services = self.externals(), list(WORKERS), {name: [] for name in WORKERS}
-        for i, (sort, protocol) in enumerate((s, p) for s in ("good", "bad") for p in PROTOCOLS):
+        for i, (sort, protocol) in enumerate([*((s, p) for s in ("good", "bad") for p in PROTOCOLS), TOOLS.split("-")]):
             service = f"{sort}-{protocol}"
             for k, node in enumerate((names * 2)[i % 3:i % 3 + 3]):
                 address = self.server(f"{service}@{node}").address
@@ -99,7 +102,7 @@ class Cluster:
         self.mesh.wait_members()
         for s in services:
             self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
-        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares))
+        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE)
         self.mesh.apply(self.nodes[0], *(budgets(host, {"name": "tokens", "tokens": 10**13}, {"name": "requests", "requests": 10**9})
                                          for host in PROVIDERS), budgets("spent", {"name": "one", "requests": 1}))
         assert self.nodes[0].ask(host="spent").status == 503
@@ -282,7 +285,8 @@ def policy(rng, service):
                                                   "action": "DENY", "rules": [denied]}),
         manifest("PeerAuthentication", "default", {"mtls": {"mode": rng.choice(("STRICT", "PERMISSIVE"))}}),
         manifest("RateLimit", service, {"host": service, "limits": [
-            {"name": "all", "requests": rng.choice((20, 10**6)) if bad else 10**6}]}),
+            {"name": "all", "requests": rng.choice((20, 10**6)) if bad else 10**6,
+             **(some(per=[{"header": "mcp-name"}]) if service == TOOLS else {})}]}),
     ]
 
 

@@ -11,7 +11,7 @@ import time
 import zlib
 
 from behaviours import BYTES, HTTP, KINDS, Turn
-from ledger import arrivals, deck, fault, offered, send_body, spawn
+from ledger import TOOLS, arrivals, deck, fault, offered, send_body, spawn
 from wire import *  # noqa: F403
 
 HEADER_LIST_BYTES = 16384
@@ -99,6 +99,8 @@ class Server:
         t, crc = self.turn(out, request, protocol), 0
         if t.id.startswith("checked") and self.name.startswith("good"):
             arrivals[t.id] = time.monotonic(), self.name
+        if "x-soak-denied" in request and self.name.startswith(TOOLS):
+            fault("tool rules", "a call of a denied tool has reached its server", f"{t.id} at {self.name}")
         if "x-soak-echo" in request:
             t.begin()
             while data := await out.read():

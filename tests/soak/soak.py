@@ -23,8 +23,8 @@ from servers import Dealer  # noqa: E402
 
 CHECKED, WITNESSES, HOSTILE = 24, 16, 40  # clients at a time
 EXTRA_S = 240  # a slow machine may need longer to offer every kind
-CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "changes", "memory", "idle again",
-          "budgets", "coverage", "harness")
+CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "tool rules", "changes", "memory",
+          "idle again", "budgets", "coverage", "harness")
 
 
 def arguments():
@@ -63,6 +63,7 @@ async def load(args, cluster):
     cards = [(name, protocol) for name in chosen(args, "client") for protocol in KINDS["client", name][1]]
     planned = [*cluster.dealer.planned, *(("client", *card) for card in cards),
                *(("checked", *card) for card in clients.CHECKED),
+               *(("checked", "denied_tool", p) for p in ("http1", "http2")),
                *(("checked", where, p) for where in ("local", "remote") for p in (*HTTP, *BYTES))]
     spawn(checked.run(args.seed, CHECKED, nodes, stop), polite)
     clients.start("witness", args.seed, WITNESSES, nodes, stop, polite)
