@@ -1,0 +1,9 @@
+# One node with an MCP server.
+node: a1
+state_dir: /tmp/gossamer-tool-rules   # delete it to start afresh
+gossip: { bind: 127.0.0.1:4190 }      # a mesh of one node, closed to other machines
+proxy: { outbound: 127.0.0.1:4140, inbound: 127.0.0.1:4143 }
+admin: { listen: 127.0.0.1:4191 }
+services:
+- name: tools
+  instances: [{ address: 127.0.0.1:9001 }]
