@@ -1,0 +1,78 @@
+/* policy_security.h - the messages of the kinds that control access: a part of policy.h. */
+#pragma once
+
+#include <gossamer/policy_values.h>
+
+struct az_selector {
+    struct policy_place place;
+    POLICY_LIST(struct policy_pair) labels;
+};
+
+struct az_target {
+    struct policy_place place;
+    struct policy_text group, kind, name, ns;
+};
+
+struct az_values { /* two fields, such as `paths` and `notPaths` */
+    POLICY_LIST(struct policy_text) any, none;
+};
+
+struct az_source {
+    struct policy_place place;
+    struct az_values principals, namespaces, accounts, domains, ips, remote_ips;
+};
+
+struct az_operation {
+    struct policy_place place;
+    struct az_values hosts, ports, methods, paths;
+};
+
+struct az_from {
+    struct policy_place place;
+    struct az_source source;
+};
+
+struct az_to {
+    struct policy_place place;
+    struct az_operation operation;
+};
+
+struct az_when {
+    struct policy_place place;
+    struct policy_text key;
+    struct az_values values;
+};
+
+struct az_rule {
+    struct policy_place place;
+    POLICY_LIST(struct az_from) from;
+    POLICY_LIST(struct az_to) to;
+    POLICY_LIST(struct az_when) when;
+};
+
+struct authorization {
+    struct policy_place place;
+    struct az_selector selector;
+    struct az_target target; /* the older spelling of one item of `targets` */
+    POLICY_LIST(struct az_target) targets;
+    struct policy_text action; /* empty: ALLOW */
+    POLICY_LIST(struct az_rule) rules;
+};
+
+struct pa_mtls {
+    struct policy_place place;
+    struct policy_text mode; /* empty or UNSET: inherited */
+};
+
+struct pa_port {
+    struct gs_slice name; /* the port of the instance */
+    struct policy_place name_place;
+    struct pa_mtls value;
+};
+
+struct peer_authentication {
+    struct policy_place place;
+    struct az_selector selector;
+    struct pa_mtls mtls;
+    POLICY_LIST(struct pa_port) ports;
+};
