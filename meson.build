@@ -77,6 +77,7 @@ yaml_dep = dependency('yaml-0.1', static: portable)
 cares_dep = dependency('libcares', version: '>=1.18', static: portable)
 protobuf_dep = dependency('libprotobuf-c', version: '>=1.3', static: portable)
 jansson_dep = dependency('jansson', version: '>=2.13', static: portable)
+cjose_dep = dependency('cjose', version: '>=0.6.2', static: portable)
 
 # The order is the architecture: each folder makes one library of the files it lists, linked with
 # nothing but what stands above it here and its own dependencies (tests/unit proves that each
