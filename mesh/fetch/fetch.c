@@ -85,10 +85,13 @@ static void
 on_closed(void *sink)
 {
     struct fetch *f = sink;
+    uint64_t status = 0;
 
     GS_ASSERT(f->ended);
-    f->events->closed(f->arg, &(struct fetch_result){
-                                  f->connected, f->error.text[0] ? f->error.text : NULL, f->kind });
+    (void)gs_slice_to_u64(gs_slice_str(f->tunnel.status + strlen("HTTP/1.1 ")), &status);
+    f->events->closed(f->arg,
+                      &(struct fetch_result){ f->connected, f->error.text[0] ? f->error.text : NULL,
+                                              f->kind, (unsigned)status });
     fetch_free(f);
 }
 
@@ -228,6 +231,8 @@ connect_to(const struct fetch_options *o, const struct stream_sink_ops *ops, voi
 {
     if (o->protocol == FETCH_TCP)
         return stream_tcp_test(o->loop, &o->address, ops, sink);
+    if (o->fd)
+        return stream_tcp_accept(o->loop, *o->fd, ops, sink);
     return o->socket ? stream_unix_connect(o->loop, o->socket, ops, sink)
                      : stream_tcp_connect(o->loop, &o->address, ops, sink);
 }
@@ -255,7 +260,7 @@ start_http1(struct fetch *f, const struct fetch_options *o, const struct head *h
         GS_ASSERT(o->tls && gs_buf_put_str(&f->connect, o->connect) == GS_E_OK);
     }
     f->stream = connect_to(o, &sink_ops, f);
-    if (f->stream && o->socket) /* it is connected at once, without an event */
+    if (f->stream && (o->socket || o->fd)) /* it is connected at once, without an event */
         sink_connected(f);
     return f->stream != NULL;
 }

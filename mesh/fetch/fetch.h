@@ -29,6 +29,7 @@ struct fetch_result {
     /* Such as "connection refused". NULL: the response was complete, or the caller cancelled. */
     const char *error;
     gs_err kind; /* of the error: GS_E_TIMEOUT, GS_E_MALFORMED if it is not HTTP/1, or GS_E_IO */
+    unsigned tunnel_status; /* of the response to `connect`; 0: none */
 };
 
 struct fetch_events { /* their arguments are borrowed; all but `closed` may be NULL */
@@ -44,9 +45,10 @@ struct fetch_options { /* borrowed until fetch_start() returns, except for event
     struct gs_loop *loop;
     enum fetch_protocol protocol;
     struct gs_addr address;
-    const char *socket;          /* the path of a unix socket instead; NULL: use the address */
-    struct h1_pool *pool;        /* for FETCH_HTTP1 */
-    const struct fetch_tls *tls; /* for FETCH_HTTP1 to an address; NULL: plaintext */
+    const char *socket;   /* the path of a unix socket instead; NULL: use the address */
+    const int *fd;        /* for FETCH_HTTP1: an open connection instead, which it takes; or NULL */
+    struct h1_pool *pool; /* for FETCH_HTTP1 */
+    const struct fetch_tls *tls; /* for FETCH_HTTP1, not with `socket`; NULL: plaintext */
     const char *connect;         /* with tls: corporate_connect(), if the address is a proxy */
     /* Uses method, authority, path, fields and te_trailers. Not CONNECT. */
     struct head request;
