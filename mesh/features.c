@@ -7,13 +7,9 @@
 #include "mesh/rollout/decider.h"
 #include "mesh/kubernetes/pods.h"
 #include "mesh/capture/refusals.h"
+#include "mesh/issuers/issuers.h"
 
 const struct feature *const all_features[] = {
-    &refusals_feature,
-    &capture_feature,
-    &rollout_feature,
-    &pods_feature,
-    &kube_feature,
-    &budgets_feature,
-    NULL,
+    &refusals_feature, &capture_feature, &rollout_feature, &pods_feature,
+    &kube_feature,     &budgets_feature, &issuers_feature, NULL,
 };

@@ -190,6 +190,19 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
     gs_fd_close(fd);
 }
 
+int
+proxy_connect(struct proxy *p, struct gs_why *why)
+{
+    int pair[2];
+
+    GS_ASSERT(!p->drain.done);
+    if (gs_socket_pair(pair, why) != GS_E_OK)
+        return -1;
+    inbox_put(&p->workers[0]->clients.adopted, pair[1], p->opts.outbound_count + 1, "");
+    worker_wake(p->workers[0]);
+    return pair[0];
+}
+
 void
 proxy_pod_add(struct proxy *p, uint64_t netns, const int *fds, size_t count)
 {

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include <gossamer/authn.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/ring.h>
@@ -438,17 +439,19 @@ init_ports(struct worker *w)
 {
     const struct proxy_options *o = w->opts;
 
-    w->clients.ports = gs_calloc(o->outbound_count + 1, sizeof(*w->clients.ports));
-    for (uint32_t i = 0; i <= o->outbound_count; i++) {
+    w->clients.ports = gs_calloc(o->outbound_count + 2, sizeof(*w->clients.ports));
+    for (uint32_t i = 0; i < o->outbound_count + 2; i++) {
+        bool listens = i < o->outbound_count;
         struct outbound_port *port = &w->clients.ports[i];
 
         port->handler = (struct http_handler){ outbound_begin, on_refused, on_conn_closed };
         port->worker = w;
         port->captures = i == o->outbound_count;
-        port->caller = port->captures ? 0 : i;
-        if (!port->captures && i >= o->outbound_count - o->forward_count)
+        port->is_own = i > o->outbound_count;
+        port->caller = listens ? i : 0;
+        if (listens && i >= o->outbound_count - o->forward_count)
             port->forward = o->forwards[i - (o->outbound_count - o->forward_count)];
-        port->exposed = !port->captures && !gs_addr_is_loopback(&o->outbounds[i]);
+        port->exposed = listens && !gs_addr_is_loopback(&o->outbounds[i]);
         port->opts = (struct http_server_options){ .handler = &port->handler,
                                                    .pool = w->h1,
                                                    .drain_idle_ms = DRAIN_IDLE_MS,
@@ -495,6 +498,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->upstream.sessions);
     gs_list_init(&w->exchanges.mirrors);
     gs_list_init(&w->exchanges.admitted);
+    gs_list_init(&w->exchanges.keyless);
     w->upstream.pool = pool_new(w);
     w->upstream.dial_cache = dial_cache_new(w);
     w->upstream.mesh_out = mesh_out_new(w, attempt_on_silent_node);
@@ -551,6 +555,7 @@ worker_free(struct worker *w)
     secure_fini(w);
     access_log_free(w->access);
     counts_fini(&w->counts);
+    authn_cache_free(w->exchanges.tokens);
     gs_map_fini(&w->peers.caller_names);
     gs_arena_fini(&w->peers.caller_arena);
     gs_ring_free(w->observations);

@@ -18,7 +18,7 @@ net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity', 'providers',
                   'output', 'routing', 'tcp', 'servers', 'dashboard'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances'],
-    'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing'],
+    'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens'],
     'net_capture': ['capture', 'networks'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes', 'rollouts'],

@@ -32,7 +32,7 @@ LAYERS = {
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
 MESH_LAYERS = ('fetch', 'host', 'history', 'peers', 'identity', 'node', 'api', 'capture', 'rollout',
-               'budgets', 'kubernetes')
+               'budgets', 'issuers', 'kubernetes')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 LAYERS['core'] = LAYERS['api'] + ('core',)
 LAYERS['privileged'] = LAYERS['host'] + ('privileged',)  # these processes know nothing of a node
@@ -62,7 +62,7 @@ FOLDERS = (  # first match wins
     ('mesh/node/node.c', 'core'),  # these start and stop everything but the features
     ('mesh/node/node_', 'core'),
     ('mesh/takeover/', 'core'),
-    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'kubernetes')),
+    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'issuers', 'kubernetes')),
     ('mesh/capture/check', 'mesh'),  # a part of the command `check`
     ('mesh/capture/process/', 'privileged'),
     ('mesh/kubernetes/parent/', 'privileged'),
@@ -105,7 +105,8 @@ LIBRARIES = (
     ('nghttp2', r'nghttp2/.*', ('proxy/http2/*.c',)),
     ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire/wire.c', 'mesh/model/records/codec.c')),
     ('libyaml', r'yaml\.h', ('mesh/config/yaml.c',)),
-    ('jansson', r'jansson\.h', ('mesh/config/json.c',)),
+    ('jansson', r'jansson\.h', ('mesh/config/json.c', 'mesh/base/tls/jwt.c')),
+    ('cjose', r'cjose/.*', ('mesh/base/tls/jwt.c',)),
     ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
     ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h',
      ('mesh/identity/spiffe.c', 'mesh/instances/health_grpc.c', 'mesh/history/otlp.c')),
@@ -159,14 +160,14 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
 # raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 168000
+PRODUCT_MAX = 171400
 CEILINGS = {
-    'gossip': 13300, 'include': 7700, 'mesh': 100, 'mesh/api': 10000, 'mesh/base': 14900,
+    'gossip': 13300, 'include': 7900, 'mesh': 100, 'mesh/api': 10000, 'mesh/base': 15400,
     'mesh/budgets': 1200, 'mesh/capture': 5600, 'mesh/cli': 7300, 'mesh/config': 5600, 'mesh/dashboard': 900,
     'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 4100, 'mesh/host': 3300,
     'mesh/identity': 3500, 'mesh/install': 400, 'mesh/instances': 4100, 'mesh/kubernetes': 10100,
-    'mesh/model': 25300, 'mesh/node': 5300, 'mesh/peers': 2200, 'mesh/rollout': 3000,
-    'mesh/takeover': 1700, 'proxy': 36500,
+    'mesh/model': 25800, 'mesh/node': 5300, 'mesh/peers': 2200, 'mesh/rollout': 3000,
+    'mesh/issuers': 1100, 'mesh/takeover': 1700, 'proxy': 37400,
 }
 
 FILE_MAX = 800
@@ -816,6 +817,7 @@ def cases():
                             ('llhttp', 'llhttp.h'), ('nghttp2', 'nghttp2/nghttp2.h'),
                             ('msgpack-c', 'msgpack/pack.h'), ('libyaml', 'yaml.h'),
                             ('jansson', 'jansson.h'), ('c-ares', 'ares.h'),
+                            ('cjose', 'cjose/cjose.h'),
                             ('protobuf-c', 'protobuf-c/protobuf-c.h'),
                             ('protobuf-c', 'workload.pb-c.h')):
         assert any(library == row[0] for row in LIBRARIES), library

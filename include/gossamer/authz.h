@@ -5,6 +5,8 @@
 
 #include <gossamer/base/addr.h>
 
+struct authn_rule;
+struct authn_token;
 struct head;
 struct proxy;
 
@@ -20,6 +22,8 @@ enum authz_key {
     AUTHZ_METHOD,
     AUTHZ_PATH,
     AUTHZ_HEADER,
+    AUTHZ_USER,  /* "ISSUER/SUBJECT" of a token */
+    AUTHZ_CLAIM, /* of a token */
 };
 
 static inline bool
@@ -43,6 +47,7 @@ struct authz_condition {
     struct gs_slice header; /* AUTHZ_HEADER: its name in lower case */
     const struct authz_value *values;
     uint32_t count;
+    const char *const *claim; /* AUTHZ_CLAIM: for jwt_claim(); `header` has it with dots */
 };
 
 struct authz_clause { /* all conditions must hold */
@@ -54,6 +59,7 @@ struct authz_name {     /* what a decision is logged and counted under */
     const char *policy; /* "NS/NAME"; empty: none */
     const char *rule;   /* "rules[0]", "STRICT", "default", "unreadable" */
     uint64_t id;        /* a hash of both and the service */
+    const char *kind;   /* of the policy; NULL: none */
 };
 
 struct authz_rule { /* one of `from` and one of `to` must hold, if there are any; and `when` */
@@ -88,14 +94,19 @@ struct authz_guard { /* everything that applies to one instance */
     /* portLevelMtls, if the instance stands for all ports of a pod. */
     const struct authz_port_mode *modes;
     uint32_t mode_count;
-    struct authz_name fallback; /* no rule matches */
-    const char *allowing;       /* names of the ALLOW policies, for users */
+    struct authz_name fallback;                /* no rule matches */
+    const char *allowing;                      /* names of the ALLOW policies, for users */
+    const struct authn_rule *const *jwt_rules; /* of all RequestAuthentications: authn.h */
+    uint32_t jwt_rule_count;
 };
 
 struct authz_source {
     struct gs_slice principal; /* a verified SPIFFE ID; empty: plaintext */
     struct gs_addr addr;       /* family 0: unknown */
     bool unidentified;         /* it may have hidden its principal */
+    /* The valid tokens of the request. With several, it must be allowed with each of them. */
+    uint32_t token_count;
+    const struct authn_token *tokens;
 };
 
 enum authz_result {
@@ -106,6 +117,8 @@ enum authz_result {
     AUTHZ_WOULD_DENY,
     AUTHZ_PLAINTEXT, /* accepted by PERMISSIVE; policies may still deny it */
     AUTHZ_PLAINTEXT_REFUSED,
+    AUTHZ_TOKEN_ACCEPTED, /* policies may still deny the request */
+    AUTHZ_TOKEN_REFUSED,
 };
 const char *authz_result_text(enum authz_result r); /* "would_deny" */
 

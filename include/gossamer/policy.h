@@ -615,6 +615,7 @@ struct policy_object {
         struct rate_limits rate;
         struct authorization authz;
         struct peer_authentication peer;
+        struct request_authentication authn;
         struct destination_rule dr;
         struct service_entry entry;
         struct note note;

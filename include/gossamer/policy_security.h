@@ -19,7 +19,7 @@ struct az_values { /* two fields, such as `paths` and `notPaths` */
 
 struct az_source {
     struct policy_place place;
-    struct az_values principals, namespaces, accounts, domains, ips, remote_ips;
+    struct az_values principals, namespaces, accounts, domains, ips, remote_ips, users;
 };
 
 struct az_operation {
@@ -75,4 +75,32 @@ struct peer_authentication {
     struct az_selector selector;
     struct pa_mtls mtls;
     POLICY_LIST(struct pa_port) ports;
+};
+
+struct ra_header {
+    struct policy_place place;
+    struct policy_text name, prefix;
+};
+
+struct ra_output {
+    struct policy_place place;
+    struct policy_text header, claim;
+};
+
+struct ra_rule {
+    struct policy_place place;
+    struct policy_text issuer, keys, url, old_url, payload_header, presence;
+    POLICY_LIST(struct policy_text) audiences, parameters, cookies, spaced;
+    POLICY_LIST(struct ra_header) headers;
+    POLICY_LIST(struct ra_output) outputs;
+    struct policy_bool forwards;
+    struct policy_time timeout;
+};
+
+struct request_authentication {
+    union {
+        struct policy_place place;
+        struct authorization scope; /* only its selector and targets; also policy_object.authz */
+    };
+    POLICY_LIST(struct ra_rule) rules;
 };

@@ -500,6 +500,7 @@ endpoint_workload(const struct service *s, const struct endpoint *e)
 
 struct address_table;
 struct cluster_table;
+struct jwt_sources;
 struct workload_table;
 struct names; /* host and port -> ids of a service and a virtual host */
 
@@ -561,6 +562,7 @@ struct snapshot {
     struct snapshot_settings settings;
     uint32_t workers;
     struct unlisted *unlisted; /* NULL: none was made yet */
+    struct jwt_sources *keys;  /* of the issuers of tokens; NULL: none was needed yet */
     struct snapshot_pin pins[];
 };
 
@@ -702,6 +704,8 @@ uint64_t snapshot_set_workloads(struct snapshot_hub *h, struct workload_table *t
 uint64_t snapshot_set_addresses(struct snapshot_hub *h, struct address_table *t);
 /* The same with new addresses of the cluster. Takes its own reference. */
 uint64_t snapshot_set_cluster(struct snapshot_hub *h, struct cluster_table *t);
+/* The same with new keys of issuers. Takes its own reference. */
+uint64_t snapshot_set_keys(struct snapshot_hub *h, struct jwt_sources *t);
 void snapshot_reap(struct snapshot_hub *h); /* free roots and blobs that are no longer used */
 const struct snapshot *snapshot_current(const struct snapshot_hub *h);
 uint64_t snapshot_adopted_by_all(const struct snapshot_hub *h); /* least seq of the workers */

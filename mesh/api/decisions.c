@@ -205,7 +205,8 @@ decisions_warn(struct edit *e)
     bool guards = false;
 
     for (size_t i = 0; i < e->object_count; i++)
-        guards = guards || policy_kind_guards(e->objects[i]->kind);
+        guards = guards || (policy_kind_guards(e->objects[i]->kind) &&
+                            e->objects[i]->kind != POLICY_REQUEST_AUTHENTICATION);
     if (!guards)
         return;
     if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF)

@@ -5,12 +5,13 @@
  *     GET /api/v1/explain?method=CONNECT&url=tcp://db:5432&sni=db.example.com
  *
  *     {"request": {...},
- *      "explain": [{"step": "host" | "egress" | "rule" | "mcp" | "limit" | "authz" | "problem" |
- *                           "try", "text": ...}, ...],
+ *      "explain": [{"step": "host" | "egress" | "rule" | "mcp" | "limit" | "token" | "authz" |
+ *                           "problem" | "try", "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
-#include <gossamer/authz.h>
+#include <gossamer/authn.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/path.h>
 #include <gossamer/head.h>
 #include <gossamer/base/json_out.h>
@@ -53,6 +54,8 @@ struct report { /* the response */
     double percents[REASON_COUNT];  /* of the requests, by how they end */
     char last_authz[3][AUTHZ_TEXT]; /* most instances decide alike, which is shown once */
     bool has_shown_mcp;
+    const char *last_token; /* the same */
+    struct authn_cache *tokens;
 };
 
 /* ---- the request ---- */
@@ -523,33 +526,79 @@ read_source(struct report *t)
     trust_unref(trust);
 }
 
-/* Returns the share of the instances that deny the request. */
-static double
-explain_guards(struct report *t, const struct service *s, const struct subset *of,
-               const struct head *h)
+/* Only nodes with a selected instance have keys. Others show what a genuine token would get. */
+static enum reason
+explain_tokens(struct report *t, const struct authz_guard *g, struct head *h,
+               struct authn_result *r)
 {
-    uint32_t count = of->count < GUARDS_MAX ? of->count : GUARDS_MAX, denied = 0;
+    struct authn_proof assumed[JWT_TOKENS_MAX];
+    struct authn_query q = { g, h, t->root->keys, t->tokens, gs_clock_wall_ms(), assumed };
+    char text[AUTHZ_TEXT];
+    const char *line;
+
+    authn_verify(&q, r);
+    while (r->fault == JWT_NO_KEYS && r->lacking.source_id == 0 && q.proof_count < JWT_TOKENS_MAX) {
+        assumed[q.proof_count++] = r->lacking;
+        authn_verify(&q, r);
+    }
+    line = r->fault == JWT_VALID && r->count == 0
+               ? "the request has no token where a RequestAuthentication looks for one"
+               : gs_arena_printf(t->a->arena, "%s%s",
+                                 q.proof_count > 0 ? "if its signature is right, which only the "
+                                                     "instance's node can check: "
+                                                   : "",
+                                 authn_describe(r, text));
+    if (!t->last_token || strcmp(line, t->last_token) != 0)
+        step(t, "token", t->last_token = line);
+    if (r->fault != JWT_VALID)
+        return r->fault == JWT_AUDIENCE ? REASON_DENIED : REASON_BAD_TOKEN;
+    return authn_edit(g, r, h, t->a->arena) ? REASON_NONE : REASON_HEAD_TOO_LARGE;
+}
+
+/* Returns why the instance's node refuses the request, or REASON_NONE. */
+static enum reason
+explain_guard(struct report *t, const struct authz_guard *g, struct head h)
+{
+    struct authz_source from = t->source;
+    struct authn_result tokens = { .count = 0 };
+    enum reason r = g->jwt_rule_count > 0 ? explain_tokens(t, g, &h, &tokens) : REASON_NONE;
+    struct authz_decision d;
+
+    if (r != REASON_NONE)
+        return r;
+    from.tokens = tokens.tokens;
+    from.token_count = tokens.count;
+    d = authz_decide(g, &from, t->domain, &h);
+    for (size_t k = 0; k < GS_COUNT(t->last_authz); k++) {
+        const struct authz_verdict all[] = { d.enforced, d.dry_run, { AUTHZ_AUDITED, d.audit } };
+        char text[AUTHZ_TEXT];
+
+        if (all[k].by && strcmp(authz_describe(g, all[k], &from, text), t->last_authz[k]) != 0)
+            step(t, "authz", memcpy(t->last_authz[k], text, sizeof(text)));
+    }
+    return d.enforced.result == AUTHZ_ALLOWED ? REASON_NONE : REASON_DENIED;
+}
+
+/* Adds the share of the requests that go to this subset. */
+static void
+explain_guards(struct report *t, const struct service *s, const struct subset *of,
+               const struct head *h, double percent)
+{
+    uint32_t count = of->count < GUARDS_MAX ? of->count : GUARDS_MAX, ends[REASON_COUNT] = { 0 };
     struct gs_arena arena;
 
     gs_arena_init(&arena, NULL, 0, 4096);
     for (uint32_t i = 0; i < count; i++, gs_arena_reset(&arena)) {
         const struct authz_guard *g = model_guard(t->node->model, s, of->endpoints[i], &arena);
-        struct authz_decision d = g ? authz_decide(g, &t->source, t->domain, h)
-                                    : (struct authz_decision){ .audit = NULL };
-        const struct authz_verdict all[] = { d.enforced, d.dry_run, { AUTHZ_AUDITED, d.audit } };
-        char text[AUTHZ_TEXT];
 
         if (g && g->reads_mcp)
             explain_mcp(t);
-        denied += d.enforced.result != AUTHZ_ALLOWED;
-        for (size_t k = 0; k < GS_COUNT(all); k++) {
-            if (all[k].by &&
-                strcmp(authz_describe(g, all[k], &t->source, text), t->last_authz[k]) != 0)
-                step(t, "authz", memcpy(t->last_authz[k], text, sizeof(text)));
-        }
+        ends[g ? explain_guard(t, g, *h) : REASON_NONE]++;
     }
     gs_arena_fini(&arena);
-    return count > 0 ? (double)denied / count : 0;
+    for (enum reason r = REASON_NONE; count > 0 && r < REASON_COUNT; r++)
+        t->percents[r] += percent * ends[r] / count;
+    t->percents[REASON_NO_ENDPOINT] += count == 0 ? percent : 0;
 }
 
 /* ---- the responses ---- */
@@ -559,7 +608,7 @@ static void
 predict_forward(struct report *t, const struct route_decision *d, double percent)
 {
     const struct route_actions *a = d->rule ? d->rule->actions : NULL;
-    double aborted = a ? percent * a->abort_share / SHARE_ALL : 0, denied;
+    double aborted = a ? percent * a->abort_share / SHARE_ALL : 0;
     struct head h = t->a->head;
 
     if (!route_preview(d, &h, t->a->arena)) {
@@ -567,10 +616,7 @@ predict_forward(struct report *t, const struct route_decision *d, double percent
         return;
     }
     t->percents[REASON_FAULT] += aborted;
-    percent -= aborted;
-    denied = percent * explain_guards(t, d->service, d->subset, &h);
-    t->percents[REASON_DENIED] += denied;
-    t->percents[d->subset->count > 0 ? REASON_NONE : REASON_NO_ENDPOINT] += percent - denied;
+    explain_guards(t, d->service, d->subset, &h, percent - aborted);
 }
 
 static void
@@ -690,7 +736,9 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
         explain_rules(&t, t.routes, d->rule_index, d->match_index);
     explain_limits(&t);
     read_source(&t);
+    t.tokens = authn_cache_new(0);
     predict(&t, d, 100);
+    authn_cache_free(t.tokens);
     if (d->to.service || d->to.routes)
         explain_problems(&t, d->rule_index);
     json_arr_end(&t.j);

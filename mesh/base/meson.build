@@ -9,6 +9,7 @@ base_sources = files(
     'cache.c',
     'check.c',
     'snapshot/cluster.c',
+    'snapshot/jwt_sources.c',
     'snapshot/pod_target.c',
     'contain.c',
     'err.c',
@@ -41,6 +42,7 @@ base_sources = files(
     'tls/credentials.c',
     'tls/door.c',
     'tls/external.c',
+    'tls/jwt.c',
     'tls/mutual.c',
     'tls/svid.c',
     'tls/tls.c',
@@ -79,7 +81,7 @@ base_os_sources = files(
 base_lib = static_library('base', base_sources,
     implicit_include_directories: false,
     include_directories: inc,
-    dependencies: [crypto_dep, libm_dep, ssl_dep, threads_dep])
+    dependencies: [cjose_dep, crypto_dep, jansson_dep, libm_dep, ssl_dep, threads_dep])
 
 # Without base_os: for libraries that the simulator links, too.
 base_portable_dep = declare_dependency(

@@ -1,4 +1,4 @@
-/* json.c - converts the values of jansson to a tree; the only user of jansson. */
+/* json.c - converts the values of jansson to a tree. */
 #include "mesh/config/json.h"
 
 #include <inttypes.h>

@@ -26,7 +26,8 @@ enum state_type {
     STATE_NODE = 2,
     STATE_KEYS = 3,
     STATE_ADDRESSES = 4,
-    STATE_CLUSTER = 5
+    STATE_CLUSTER = 5,
+    STATE_ISSUERS = 11
 };
 
 /* Frame kinds are assigned in gossip.h (1..15), model.h (16..31) and this file (32..). */
@@ -34,6 +35,7 @@ enum {
     STATE_FRAME_NODE = 32,
     STATE_FRAME_KEYS = 33,
     STATE_FRAME_ADDRESS = 40,
+    STATE_FRAME_ISSUER = 46,
     STATE_FRAME_OBJECT = 64,   /* plus an enum kube_kind */
     STATE_FRAME_KEEP = 0xfffe, /* first:u32 count:u32 */
     STATE_FRAME_END = 0xffff

@@ -71,7 +71,8 @@ callers_identify(const struct outbound_port *port, struct conn *conn, struct exc
         route->source.anonymous = route->source.remote = true;
         route->source.client = conn_peer(conn);
         route->source.unidentified = route->source.client.family == 0; /* after a reset */
-    } else if (!identify_process(port->worker, listener, conn, &from, &route->source)) {
+    } else if (!port->is_own &&
+               !identify_process(port->worker, listener, conn, &from, &route->source)) {
         route->source.anonymous = route->source.unidentified = true;
         route->source.client = port->worker->root->settings.address;
     }

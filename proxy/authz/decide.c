@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include <gossamer/authn.h>
 #include <gossamer/head.h>
 #include <gossamer/limits.h>
 #include <gossamer/mcp_call.h>
@@ -19,6 +20,7 @@ struct request {
     bool in_own_domain;
     struct gs_slice path; /* in the current reading; empty: it cannot be read safely */
     unsigned reading;
+    const struct authn_token *token; /* the current one; NULL: the request has none */
 };
 
 /* ---- values ---- */
@@ -166,6 +168,70 @@ lists_host(const struct authz_condition *c, struct gs_slice authority)
            lists_text(c, gs_slice_str(host), gs_slice_eq_nocase);
 }
 
+/* ---- tokens ---- */
+
+/* A wildcard never matches an empty claim. */
+static bool
+claim_matches(struct authz_value v, struct gs_slice pattern, struct gs_slice text)
+{
+    v.text = pattern;
+    return text.len > 0 && text_matches(&v, text, gs_slice_eq);
+}
+
+/* An issuer may have slashes. So a value is split at its last one, and a '*' stays on its side. */
+static bool
+user_matches(const struct authz_value *v, const struct jwt *t)
+{
+    ptrdiff_t slash = gs_slice_rfind(v->text, '/');
+    struct gs_slice issuer, subject;
+
+    if (slash < 0)
+        return v->form != AUTHZ_EXACT && t->issuer.len > 0 && t->subject.len > 0 &&
+               claim_matches(*v, v->text, v->form == AUTHZ_PREFIX ? t->issuer : t->subject);
+    issuer = gs_slice_head(v->text, (size_t)slash);
+    subject = gs_slice_from(v->text, (size_t)slash + 1);
+    if (v->form == AUTHZ_SUFFIX)
+        return claim_matches(*v, issuer, t->issuer) && gs_slice_eq(subject, t->subject);
+    return gs_slice_eq(issuer, t->issuer) && claim_matches(*v, subject, t->subject);
+}
+
+static bool
+lists_user(const struct authz_condition *c, const struct jwt *t)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (user_matches(&c->values[i], t))
+            return true;
+    }
+    return false;
+}
+
+static bool
+is_spaced(const struct authn_rule *rule, struct gs_slice claim)
+{
+    for (uint32_t i = 0; i < rule->spaced_count; i++) {
+        if (gs_slice_eq(rule->spaced[i], claim))
+            return true;
+    }
+    return gs_slice_eq(claim, GS_SLICE("scope")) || gs_slice_eq(claim, GS_SLICE("permission"));
+}
+
+/* As in Istio, only strings match, alone or in a list. */
+static bool
+lists_claim(const struct authz_condition *c, const struct authn_token *t)
+{
+    const struct jwt_value *v = jwt_claim(t->jwt, c->claim);
+    bool splits = is_spaced(t->rule, c->header) && !jwt_is_list(v);
+    struct gs_slice rest, word;
+
+    for (size_t at = 0; jwt_next_string(v, &at, &rest);) {
+        while (gs_slice_cut(&rest, splits ? ' ' : '\0', &word)) { /* no claim has a NUL */
+            if (word.len > 0 && lists_text(c, word, gs_slice_eq))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* ---- conditions ---- */
 
 /* Does it count against a request if the condition lists its value? */
@@ -267,6 +333,10 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
         return r->path.len == 0 ? blocks : lists_path(c, blocks, r);
     case AUTHZ_HEADER:
         return lists_header(c, blocks, r->head);
+    case AUTHZ_USER:
+        return r->token && lists_user(c, r->token->jwt);
+    case AUTHZ_CLAIM:
+        return r->token && lists_claim(c, r->token);
     }
     GS_UNREACHABLE("authz key");
 }
@@ -325,7 +395,8 @@ find_rule(const struct request *r, enum authz_action action, enum scope scope)
         none = &r->guard->fallback;
         for (const struct authz_rule *u = p->rules; u < p->rules + p->rule_count; u++) {
             if (r->head->is_connect && action == AUTHZ_ALLOW &&
-                (one_needs_http(u->to, u->to_count) || one_needs_http(&u->when, 1)))
+                (one_needs_http(u->from, u->from_count) || one_needs_http(u->to, u->to_count) ||
+                 one_needs_http(&u->when, 1)))
                 continue;
             if (one_holds(p, u->from, u->from_count, r) && one_holds(p, u->to, u->to_count, r) &&
                 one_holds(p, &u->when, 1, r))
@@ -415,10 +486,13 @@ authz_decide(const struct authz_guard *g, const struct authz_source *from, struc
     if (g->strict && from->principal.len == 0)
         return (struct authz_decision){ .enforced = { AUTHZ_PLAINTEXT_REFUSED, g->strict } };
     read_principal(&r, domain);
-    if (g->reads_path)
-        decide_all_readings(r, &d);
-    else
-        decide_reading(&r, &d);
+    for (uint32_t i = 0; i == 0 || i < from->token_count; i++) {
+        r.token = from->token_count > 0 ? &from->tokens[i] : NULL;
+        if (g->reads_path)
+            decide_all_readings(r, &d);
+        else
+            decide_reading(&r, &d);
+    }
     GS_ASSERT(d.enforced.by);
     if (d.dry_run.result == d.enforced.result && d.dry_run.by == d.enforced.by)
         d.dry_run.by = NULL;
@@ -438,6 +512,8 @@ static const struct {
     [AUTHZ_WOULD_DENY] = { "would_deny", "dry run: would be denied" },
     [AUTHZ_PLAINTEXT] = { "plaintext", "plaintext is accepted" },
     [AUTHZ_PLAINTEXT_REFUSED] = { "plaintext_refused", "mutual TLS is required" },
+    [AUTHZ_TOKEN_ACCEPTED] = { "token_accepted", "the token is valid" },
+    [AUTHZ_TOKEN_REFUSED] = { "token_refused", "no valid token" },
 };
 
 const char *
@@ -456,15 +532,16 @@ authz_describe(const struct authz_guard *g, struct authz_verdict v, const struct
     char why[AUTHZ_TEXT / 2], ip[GS_ADDR_TEXT];
 
     if (v.by != &g->fallback)
-        (void)snprintf(why, sizeof(why), " by %s %.140s %s",
-                       v.by == g->strict ? "PeerAuthentication" : "AuthorizationPolicy",
-                       v.by->policy, v.by->rule);
+        (void)snprintf(why, sizeof(why), " by %s %.140s %s", v.by->kind, v.by->policy, v.by->rule);
     else if (v.result == AUTHZ_DENIED || v.result == AUTHZ_WOULD_DENY)
         (void)snprintf(why, sizeof(why), ": no rule of AuthorizationPolicy %.140s allows it",
                        g->allowing);
     else
         (void)snprintf(why, sizeof(why), ": no rule denies it");
-    (void)snprintf(out, AUTHZ_TEXT, "%s%s; caller %.*s at %s", results[v.result].words, why,
+    (void)snprintf(out, AUTHZ_TEXT, "%s%s%s; caller %.*s at %s", results[v.result].words, why,
+                   g->jwt_rule_count == 0   ? ""
+                   : from->token_count == 0 ? "; no token"
+                                            : "; valid token",
                    (int)(who.len < 110 ? who.len : 110), who.ptr, gs_addr_ip_text(&from->addr, ip));
     return out;
 }

@@ -9,9 +9,11 @@
 #include <gossamer/workload.h>
 
 #include "proxy/accept/callers.h"
+#include "proxy/authz/end_user.h"
 #include "proxy/authz/mcp_hold.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* of each text that a client chooses */
@@ -192,20 +194,90 @@ guard_of(const struct exchange *x, const struct endpoint *e, struct authz_guard 
     return copy;
 }
 
-static bool
-passes_guard(struct exchange *x, const struct endpoint *e)
-{
-    struct authz_source from = source_of(x);
-    struct authz_guard copy;
-    struct authz_decision d =
-        authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head);
+/* ---- tokens ---- */
 
-    if (d.audit)
-        apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
-    if (d.dry_run.by)
-        apply_verdict(x, e, &from, d.dry_run);
-    apply_verdict(x, e, &from, d.enforced);
-    return d.enforced.result == AUTHZ_ALLOWED;
+/* Plaintext that STRICT refuses is not worth a verification. */
+static bool
+reads_tokens(const struct authz_guard *g, const struct authz_source *from)
+{
+    return g->jwt_rule_count > 0 && !(g->strict && from->principal.len == 0);
+}
+
+/* It is counted for its cause instead of its rule. A token for another audience is genuine, so it
+ * gets 403, as in Istio. */
+static void
+refuse_token(struct exchange *x, const struct endpoint *e, const struct authn_result *r)
+{
+    struct authz_name cause = { r->rule->name.policy, authn_fault_label(r->fault) };
+    char why[AUTHZ_TEXT];
+
+    cause.id = gs_hash(cause.policy, strlen(cause.policy),
+                       gs_hash(e->service.ptr, e->service.len, r->fault));
+    counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_TOKEN_REFUSED, &cause }, NULL);
+    log_verdict(x, AUTHZ_TOKEN_REFUSED, authn_describe(r, why));
+    exchange_cut(x, r->fault == JWT_AUDIENCE ? REASON_DENIED : REASON_BAD_TOKEN, why);
+}
+
+static void
+on_keys(struct exchange *x, enum hold_result result, void *unused)
+{
+    (void)result; /* end_user_ask_keys() knows when the time is over */
+    (void)unused;
+    attempt_continue(x);
+}
+
+/* False: the exchange has failed, or waits for keys. */
+static bool
+admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *from,
+             struct authn_result *r)
+{
+    struct head original;
+    uint64_t wait_ms;
+
+    end_user_verify(x, e->guard, &original, r);
+    if (r->fault != JWT_VALID && (wait_ms = end_user_ask_keys(x, r)) > 0) {
+        hold_start(x, wait_ms, on_keys, NULL);
+        gs_list_push_back(&x->worker->exchanges.keyless, &x->hold->link);
+    } else if (r->fault != JWT_VALID) {
+        refuse_token(x, e, r);
+    } else if (!end_user_edit(x, e->guard, r)) {
+        exchange_fail(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
+    } else {
+        from->tokens = r->tokens;
+        from->token_count = r->count;
+        return true;
+    }
+    return false;
+}
+
+/* For an open request. *h gets its head as the new policy would have made it. False: the exchange
+ * has failed, or the decision follows when a new issuer's keys have arrived. */
+static bool
+review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *from,
+              struct authn_result *r, struct head *h, struct gs_arena *arena)
+{
+    end_user_verify(x, e->guard, h, r);
+    x->user->is_undecided = r->fault != JWT_VALID && r->lacks_first_keys;
+    if (r->fault != JWT_VALID && !x->user->is_undecided)
+        refuse_token(x, e, r);
+    if (r->fault != JWT_VALID)
+        return false;
+    (void)!authn_edit(e->guard, r, h, arena); /* this head is not sent */
+    from->tokens = r->tokens;
+    from->token_count = r->count;
+    return true;
+}
+
+/* A request that still lacks its key is held again. */
+static void
+release_keyless(struct worker *w)
+{
+    struct gs_list waiting, *n;
+
+    gs_list_init(&waiting);
+    gs_list_splice(&waiting, &w->exchanges.keyless);
+    while ((n = gs_list_pop_front(&waiting)))
+        hold_end(GS_LIST_ENTRY(n, struct hold, link)->exchange, HOLD_RELEASED);
 }
 
 /* ---- rules by MCP tool ---- */
@@ -217,20 +289,18 @@ is_read(const struct exchange *x)
 }
 
 /* Compares the best case with the worst. So an upload to another path is not held, and a caller
- * that is denied anyway cannot make this node hold its body. Leaves the best case in the head. */
+ * that is denied anyway cannot make this node hold its body. Leaves the best case in h. */
 static bool
-depends_on_body(struct exchange *x, const struct endpoint *e)
+depends_on_body(const struct exchange *x, const struct authz_guard *g,
+                const struct authz_source *from, struct head *h)
 {
     static const struct mcp_call ignored = { .is_ignored = true };
-    struct authz_source from = source_of(x);
-    struct authz_guard copy;
-    const struct authz_guard *g = guard_of(x, e, &copy);
     struct authz_decision best, worst;
 
-    x->head.mcp = NULL;
-    worst = authz_decide(g, &from, secure_trust_domain(x->worker), &x->head);
-    x->head.mcp = &ignored;
-    best = authz_decide(g, &from, secure_trust_domain(x->worker), &x->head);
+    h->mcp = NULL;
+    worst = authz_decide(g, from, secure_trust_domain(x->worker), h);
+    h->mcp = &ignored;
+    best = authz_decide(g, from, secure_trust_domain(x->worker), h);
     return best.enforced.result == AUTHZ_ALLOWED &&
            (worst.enforced.result != AUTHZ_ALLOWED || best.enforced.by != worst.enforced.by ||
             best.dry_run.by != worst.dry_run.by || best.audit != worst.audit);
@@ -250,9 +320,9 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
 
 /* Sets x->head.mcp. False: the request is held for that. */
 static bool
-read_call(struct exchange *x, const struct endpoint *e)
+read_call(struct exchange *x, const struct authz_guard *g, const struct authz_source *from)
 {
-    if (is_read(x) || !depends_on_body(x, e))
+    if (is_read(x) || !depends_on_body(x, g, from, &x->head))
         return true;
     if (mcp_hold_start(x, &x->head, on_body, NULL))
         return false;
@@ -260,7 +330,36 @@ read_call(struct exchange *x, const struct endpoint *e)
     return true;
 }
 
-/* ---- admission ---- */
+/* ---- attempts, and open requests ---- */
+
+/* After a hold, this runs again. So nothing is counted before the last hold is over. Tokens come
+ * first, because they may decide whether the body matters. */
+static bool
+passes_guard(struct exchange *x, const struct endpoint *e)
+{
+    struct authz_source from = source_of(x);
+    struct authz_guard copy;
+    const struct authz_guard *g = guard_of(x, e, &copy);
+    struct authn_result tokens;
+    struct authz_decision d;
+
+    if ((reads_tokens(g, &from) && !admit_tokens(x, e, &from, &tokens)) ||
+        (g->reads_mcp && !read_call(x, g, &from)))
+        return false;
+    if (e->local && is_plaintext(x) && !e->guard->strict)
+        count_plaintext(x, e);
+    for (uint32_t i = 0; i < from.token_count; i++)
+        counts_add(x->worker, e->service,
+                   (struct authz_verdict){ AUTHZ_TOKEN_ACCEPTED, &from.tokens[i].rule->name },
+                   NULL);
+    d = authz_decide(g, &from, secure_trust_domain(x->worker), &x->head);
+    if (d.audit)
+        apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
+    if (d.dry_run.by)
+        apply_verdict(x, e, &from, d.dry_run);
+    apply_verdict(x, e, &from, d.enforced);
+    return d.enforced.result == AUTHZ_ALLOWED;
+}
 
 bool
 enforce_admit(struct exchange *x)
@@ -276,19 +375,23 @@ enforce_admit(struct exchange *x)
         return false;
     }
     gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
-    if (e->guard && e->guard->reads_mcp && !read_call(x, e))
-        return false;
-    if (e->local && is_plaintext(x) && !(e->guard && e->guard->strict))
+    if (e->guard)
+        return passes_guard(x, e);
+    if (e->local && is_plaintext(x))
         count_plaintext(x, e);
-    return !e->guard || passes_guard(x, e);
+    return true;
 }
 
 static void
 decide_again(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
+    struct authz_verdict v = { AUTHZ_ALLOWED };
+    const struct authz_guard *g;
     struct authz_guard copy;
-    struct authz_verdict v;
+    struct authn_result tokens;
+    struct head h = x->head;
+    struct gs_arena arena;
 
     if (e && e->excluded == EXCLUDE_ALL) {
         exchange_cut(x, REASON_EXCLUDED,
@@ -297,10 +400,15 @@ decide_again(struct exchange *x, const struct endpoint *e)
     }
     if (!e || !e->guard || x->hold) /* after a hold, enforce_admit() decides */
         return;
-    if (e->guard->reads_mcp && !is_read(x) && depends_on_body(x, e))
-        x->head.mcp = mcp_hold_read_late(x);
-    v = authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head)
-            .enforced;
+    g = guard_of(x, e, &copy);
+    gs_arena_init(&arena, NULL, 0, 2048);
+    if (!reads_tokens(g, &from) || review_tokens(x, e, &from, &tokens, &h, &arena)) {
+        if (g->reads_mcp && !is_read(x) && depends_on_body(x, g, &from, &h))
+            h.mcp = mcp_hold_read_late(x);
+        x->head.mcp = h.mcp;
+        v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;
+    }
+    gs_arena_fini(&arena);
     if (v.result != AUTHZ_ALLOWED)
         apply_verdict(x, e, &from, v);
 }
@@ -326,15 +434,19 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
         !gs_list_empty(&w->exchanges.admitted) && has_changed_guards(w->root, previous);
     bool new_egress = w->root->names != previous->names ||
                       w->root->settings.egress_denied != previous->settings.egress_denied;
+    bool new_keys = w->root->keys != previous->keys;
 
-    if (!new_guards && !new_egress)
+    if (new_guards || new_keys)
+        release_keyless(w);
+    if (!new_guards && !new_egress && !new_keys)
         return;
     gs_list_init(&open);
     gs_list_splice(&open, &w->exchanges.admitted);
     while ((n = gs_list_pop_front(&open))) {
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
-        const struct endpoint *of_pod = new_guards ? current_pod_endpoint(x) : NULL;
+        bool has_keys_now = new_keys && x->user && x->user->is_undecided;
+        const struct endpoint *of_pod = new_guards || has_keys_now ? current_pod_endpoint(x) : NULL;
         const char *details = NULL;
         enum reason r = new_guards ? egress_check(x, &details) : REASON_NONE;
 
@@ -345,7 +457,7 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
             exchange_cut(x, REASON_EGRESS, "no ServiceEntry allows this open call");
         else if (of_pod)
             decide_again(x, of_pod);
-        else if (w->root->unlisted != previous->unlisted ||
+        else if (has_keys_now || w->root->unlisted != previous->unlisted ||
                  (s && (s->guarded || s->closes) && s != snapshot_service(previous, x->service_id)))
             decide_again(x, current_endpoint(x));
     }

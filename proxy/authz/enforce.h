@@ -6,8 +6,8 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/exchange.h"
 
-/* For each attempt at a local instance or an origin. False: the exchange has failed with 403, or
- * is held (hold.h). */
+/* For each attempt at a local instance or an origin. False: the exchange was refused, or is held
+ * (hold.h). */
 bool enforce_admit(struct exchange *x);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */
 void enforce_on_snapshot(struct worker *w, const struct snapshot *previous);

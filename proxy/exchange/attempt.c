@@ -16,6 +16,7 @@
 
 #include <stdio.h>
 
+#include "proxy/authz/end_user.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/grpc_call.h"
@@ -347,6 +348,8 @@ attempt_start(struct exchange *x)
     bool again = exchange_retries(x) && exchange_retries(x)->same_endpoints;
 
     GS_ASSERT(a->trial.token == 0);
+    if (x->user)
+        end_user_restore(x);
     if (!e)
         e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->retries.tried);
     if (e && x->failover)
@@ -690,7 +693,8 @@ attempt_judge_status(struct exchange *x, const struct head *h)
             return true;
     }
     x->result.reason = grpc;
-    if (h->status == 403 && x->attempt.mesh && head_find(h, GS_SLICE("gossamer-outcome")))
+    if ((h->status == 401 || h->status == 403) && x->attempt.mesh &&
+        head_find(h, GS_SLICE("gossamer-outcome")))
         x->result.details =
             details_of_node(x, h); /* a policy of the other node, and not the instance */
     return false;

@@ -139,6 +139,7 @@ struct exchange {
     struct canary_watch *canary; /* NULL: no rollout judges it */
     struct trace *trace;         /* NULL: it is not sampled */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
+    struct end_user *user;       /* NULL: no RequestAuthentication has applied to it */
 
     /* Its memory. */
     uint32_t *alike; /* see budget_admits(); NULL: not counted */

@@ -60,7 +60,8 @@ struct server_conn {
 static inline bool
 server_resets_at_once(enum reason why)
 {
-    return why == REASON_DENIED || why == REASON_PLAINTEXT || why == REASON_LIMIT;
+    return why == REASON_DENIED || why == REASON_PLAINTEXT || why == REASON_BAD_TOKEN ||
+           why == REASON_LIMIT;
 }
 
 /* server.c */

@@ -105,6 +105,7 @@ struct outbound_port {
     const char *forward;  /* "HOST:PORT" of the only service that it leads to; NULL: any */
     bool captures;        /* its connections were made to virtual addresses */
     bool exposed;         /* other hosts may reach it */
+    bool is_own;          /* its connections come from proxy_connect() */
     struct pod_port *pod; /* whose connections it serves; NULL: those of this host */
     struct http_server_options opts;
 };
@@ -123,7 +124,7 @@ struct known_cgroup { /* of a client: proxy/accept/callers.c */
 };
 
 struct worker_clients {                     /* proxy/accept */
-    struct outbound_port *ports;            /* one per caller */
+    struct outbound_port *ports;            /* one per caller, for capture, and for the node */
     GS_VEC(struct outbound_socket) sockets; /* empty once they are closed */
     struct gs_list conns;
     struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
@@ -153,9 +154,11 @@ struct worker_upstream { /* proxy/upstream */
     const char *failure;      /* details, while a connection reports its failure; else NULL */
 };
 
-struct worker_exchanges {    /* proxy/exchange */
-    struct gs_list admitted; /* attempt.admitted: requests in flight that guards apply to */
-    struct gs_list mirrors;  /* copies of requests, in flight */
+struct worker_exchanges {       /* proxy/exchange */
+    struct gs_list admitted;    /* attempt.admitted: requests in flight that guards apply to */
+    struct gs_list mirrors;     /* copies of requests, in flight */
+    struct gs_list keyless;     /* attempt.admitted: those that wait for the keys of an issuer */
+    struct authn_cache *tokens; /* NULL: not needed yet */
     size_t mirror_backlog_bytes;
     struct exchange *spare; /* freed ones, for the next requests */
     uint32_t spare_count;

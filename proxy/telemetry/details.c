@@ -97,7 +97,7 @@ details_of_refusal(const struct head *response, char out[static DETAILS_NODE_MAX
     (void)snprintf(out, DETAILS_NODE_MAX + 1, "%s", blank ? blank + 1 : "");
     if (r == REASON_CONNECT_REFUSED || r == REASON_CONNECT_TIMEOUT || r == REASON_TLS)
         return r;
-    if (response->status == 403)
+    if (response->status == 401 || response->status == 403)
         return REASON_DENIED;
     return response->status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED;
 }

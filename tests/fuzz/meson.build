@@ -19,6 +19,7 @@ fuzz_targets = {
     'evidence': mesh_dep,
     'health': mesh_dep,
     'hosts': mesh_dep,
+    'jwt': [model_dep, proxy_dep],
     'keys': mesh_dep,
     'kube': mesh_dep,
     'manifest': [config_dep, model_dep],

@@ -63,7 +63,7 @@ def test_policy_decides_by_caller(mesh):
 
     policy["spec"]["selector"] = {"matchLabels": {"app": "typo"}}
     assert "no instance" in b.cli("apply", "-", stdin=documents(policy).decode())[1]
-    rule["from"][0]["source"]["requestPrincipals"] = ["*"]
+    rule["when"] = [{"key": "connection.sni", "values": ["a"]}]
     b.cli("apply", "--allow-unsupported", "-", stdin=documents(policy).decode(), code=1)
 
 

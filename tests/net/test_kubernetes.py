@@ -9,6 +9,7 @@ import pytest
 
 from lib.gossamer import manifest, note, route, routes, service, subsets
 from lib.kube import (ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
+from lib.tokens import Key, bearer, key_set
 from lib.wait import wait_for
 
 
@@ -200,18 +201,39 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
         assert "Kubernetes" in n.cli("delete", "vs", "a", code=5)[1]
     assert "old" in findings(node)["namespaces"]["message"]
 
-    jwt = {"from": [{"source": {"requestPrincipals": ["*"]}}]}
-    policy = manifest("AuthorizationPolicy", "jwt", {"selector": {"matchLabels": {"version": "v1"}}, "rules": [jwt]})
+    sni = {"when": [{"key": "connection.sni", "values": ["a"]}]}
+    policy = manifest("AuthorizationPolicy", "sni", {"selector": {"matchLabels": {"version": "v1"}}, "rules": [sni]})
     api.put(policy)
     answers(node, "web", status=403)
     event, = wait_for("the Event", lambda: api.all("events"))
-    assert "spec.rules[0].from[0].source.requestPrincipals" in event["message"]
-    assert event["involvedObject"]["name"] == "jwt"
-    api.put(manifest("AuthorizationPolicy", "jwt", {"action": "AUDIT", "rules": [jwt]}))
+    assert "spec.rules[0].when[0].key" in event["message"]
+    assert event["involvedObject"]["name"] == "sni"
+    api.put(manifest("AuthorizationPolicy", "sni", {"action": "AUDIT", "rules": [sni]}))
     answers(node, "web", "app")
     wait_for("the second Event", lambda: any("has no effect" in e["message"] for e in api.all("events")))
     api.delete(policy, direct("a", 201))
     wait_for("the copies to be deleted", lambda: set(objects(vm)) == {"settled"})
+
+
+def test_tokens_are_verified_or_else_nothing_passes(mesh, api):
+    """The keys come from a VM. As in the DaemonSet, the node has no proxy port."""
+    def status(token):
+        return vm.ask(host="web", fields=bearer(token)).status
+
+    key, login = Key("k"), mesh.app("login")
+    login.raw = b"HTTP/1.1 200 OK\r\n\r\n" + key_set(key).encode()
+    api.put(kube_node("n1"))
+    mesh.node([service("web", v1=mesh.app("web"))], kubernetes=api.config(), proxy={"outbound": None})
+    vm, good = mesh.node([service("login", v1=login)]), key.token("me")
+    scope = {"targetRefs": [{"kind": "Service", "name": "web"}]}
+    api.put(manifest("RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwks": '{"keys": []}'}]}))
+    answers(vm, "web", status=403)
+    event, = wait_for("the Event", lambda: api.all("events"))
+    assert "spec.jwtRules[0].jwks" in event["message"] and "is closed" in event["message"]
+    assert status(good) == 403 and vm.ask(host="login").status == 200
+    api.put(manifest("RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwksUri": "http://login/raw"}]}))
+    answers(vm, "web", "web")
+    assert [status(good), status("bad")] == [200, 401]
 
 
 def test_objects_that_are_not_applied_are_reported(mesh, api):
@@ -223,20 +245,20 @@ def test_objects_that_are_not_applied_are_reported(mesh, api):
         return findings(node).get(finding, {}).get("message", "").partition(": ")[2]
 
     security, networking, gateway = "security.istio.io", "networking.istio.io", "gateway.networking.k8s.io"
-    errors = [other(security, "RequestAuthentication", "tokens"), other(security, "Future", "root", "istio-system"),
+    errors = [other(security, "Future", "tokens"), other(security, "Future", "root", "istio-system"),
               other(networking, "Sidecar", "closed", outboundTrafficPolicy={"mode": "REGISTRY_ONLY"})]
     warnings = [other(gateway, "TCPRoute", "tcp", "plain", parentRefs=[{"kind": "Service", "name": "db"}]),
                 other("gateway.networking.x-k8s.io", "XFuture", "everywhere", None), other("gossamer.dev/v2", "RateLimit", "later")]
     api.versions["ratelimits"] = ["v2"]
     api.forbidden.add("telemetries")
     api.put(kube_node("n1"), namespace("default", meshed=True), direct("a", 201), kube_service("a"), *errors, *warnings,
-            other("telemetry.istio.io", "Telemetry", "unseen"), other(security, "RequestAuthentication", "unmeshed", "plain"),
-            other(security, "RequestAuthentication", "ingress", "istio-system", selector={"matchLabels": {"istio": "ingressgateway"}}),
+            other("telemetry.istio.io", "Telemetry", "unseen"), other(security, "Future", "unmeshed", "plain"),
+            other(security, "Future", "ingress", "istio-system", selector={"matchLabels": {"istio": "ingressgateway"}}),
             other(gateway, "TCPRoute", "edge", parentRefs=[{"name": "edge"}]), other(gateway, "Gateway", "edge"),
             other("example.com", "AuthPolicy", "foreign"))
     node = mesh.node(kubernetes=api.config())
     wait_for("the Events", lambda: len(api.all("events")) >= 6)
-    assert set(named("unenforced").split(", ")) == {"RequestAuthentication default/tokens", "Future istio-system/root", "Sidecar default/closed"}
+    assert set(named("unenforced").split(", ")) == {"Future default/tokens", "Future istio-system/root", "Sidecar default/closed"}
     assert set(named("ignored").split(", ")) == {"TCPRoute plain/tcp", "XFuture everywhere", "RateLimit default/later"}
     assert [findings(node)[name]["result"] for name in ("unenforced", "ignored")] == ["error", "warning"]
     assert "telemetries" in findings(node)["permissions"]["message"]

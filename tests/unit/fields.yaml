@@ -445,6 +445,8 @@ items:
       - source: { ipBlocks: [10.0.0.1], notIpBlocks: [10.0.0.1] }
       - source: { remoteIpBlocks: [10.0.0.0], notRemoteIpBlocks: [10.0.0.0] }
       - source: { remoteIpBlocks: [10.0.0.1], notRemoteIpBlocks: [10.0.0.1] }
+      - source: { requestPrincipals: [i/s], notRequestPrincipals: [i/s] }
+      - source: { requestPrincipals: [i/x], notRequestPrincipals: [i/x] }
     - to:
       - operation: { hosts: [web], notHosts: [web] }
       - operation: { hosts: [x], notHosts: [x] }
@@ -463,3 +465,33 @@ items:
   spec: { selector: { matchLabels: { version: v1 } }, mtls: { mode: STRICT } }
 - metadata: { name: port }
   spec: { selector: { matchLabels: { version: v1 } }, portLevelMtls: { 9001: { mode: STRICT } } }
+---
+apiVersion: security.istio.io/v1
+kind: RequestAuthenticationList
+items:
+- metadata: { name: selector }
+  spec:
+    selector: { matchLabels: { version: v1 } }
+    jwtRules:
+    - issuer: https://i
+      jwksUri: https://k
+      timeout: 1s
+      audiences: [a]
+      fromHeaders: [{ name: h, prefix: p }]
+      fromParams: [p]
+      fromCookies: [c]
+      outputPayloadToHeader: p
+      outputClaimToHeaders: [{ header: h, claim: c }]
+      forwardOriginalToken: true
+      spaceDelimitedClaims: [s]
+      presence: REQUIRED
+- metadata: { name: target }
+  spec: { targetRef: { kind: Service, name: db }, jwtRules: [{ issuer: "https://i" }] }
+- metadata: { name: targets }
+  spec: { targetRefs: [{ kind: Service, name: db }], jwtRules: [{ issuer: "https://i" }] }
+- metadata: { name: keys }
+  spec:
+    jwtRules:
+    - { issuer: "https://i", jwks_uri: "https://k" }
+    - issuer: https://i
+      jwks: '{"keys": [{"kty": "EC", "crv": "P-256", "x": "Z75vw0dQA-WO-8YBtli1RXNYHEWQuZL2xRQrx8YOEdM", "y": "rBtuEis2m4xq8u925-FKDNbmjnP6JY6K146y99zUHPg", "kid": "a"}]}'

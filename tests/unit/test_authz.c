@@ -244,10 +244,7 @@ static void
 mistakes_are_reported(void **state)
 {
     static const char *const mistakes[][2] = {
-        { ALLOW(FROM("requestPrincipals: ['*']")),
-          "GS0103 spec.rules[0].from[0].source.requestPrincipals" },
-        { ALLOW(WHEN("request.auth.claims[iss]", "values: [a]")),
-          "GS0103 spec.rules[0].when[0].key" },
+        { ALLOW(WHEN("connection.sni", "values: [a]")), "GS0103 spec.rules[0].when[0].key" },
         { ALLOW(WHEN("request.headers[connection]", "values: [a]")), "GS0103" },
         { POLICY("a", "action: CUSTOM"), "GS0103 spec.action" },
         { POLICY("a", "targetRefs: [{ kind: Gateway, name: g }]"), "GS0103" },

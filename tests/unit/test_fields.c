@@ -13,7 +13,7 @@
 
 #include "tests/unit/messages.h"
 
-#include <gossamer/authz.h>
+#include <gossamer/authn.h>
 
 static const struct {
     enum field_type message;
@@ -55,15 +55,34 @@ static const struct caller callers[] = { { .name = "default/a", .ns = GS_SLICE("
 
 /* ---- results ---- */
 
+/* test_authn.c shows what each member does. */
+static void
+describe_jwt_rule(struct gs_buf *out, const struct authn_rule *r)
+{
+    (void)gs_buf_printf(out, "%s %s %u %u %u %d %d", r->issuer.ptr, r->source.ptr,
+                        (unsigned)r->timeout_ms, r->audience_count, r->spaced_count, r->forwards,
+                        r->is_required);
+    for (uint32_t i = 0; i < r->location_count; i++)
+        (void)gs_buf_printf(out, " %s %s", r->locations[i].name.ptr, r->locations[i].prefix.ptr);
+    for (uint32_t i = 0; i < r->output_count; i++)
+        (void)gs_buf_printf(out, " %s", r->outputs[i].header.ptr);
+}
+
 static void
 describe_decisions(struct gs_buf *out, const struct service *s, const struct head *h)
 {
-    const struct authz_source sources[] = { { GS_SLICE("spiffe://td/ns/a/sa/a"), { 4, 0, { 10 } } },
+    const struct jwt user = { .issuer = GS_SLICE("i"), .subject = GS_SLICE("s") };
+    const struct authz_source sources[] = { { GS_SLICE("spiffe://td/ns/a/sa/a"),
+                                              { 4, 0, { 10 } },
+                                              .token_count = 1,
+                                              .tokens = &(struct authn_token){ &user } },
                                             { GS_SLICE("") } };
 
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
         const struct authz_guard *g = s->endpoints[i].guard;
 
+        for (uint32_t k = 0; g && k < g->jwt_rule_count; k++)
+            describe_jwt_rule(out, g->jwt_rules[k]);
         for (size_t k = 0; k < GS_COUNT(sources); k++)
             (void)gs_buf_printf(
                 out, "%d",

@@ -587,7 +587,7 @@ translated(enum policy_kind kind, const char *spec, const char **refusal)
 }
 
 #define WEB "'selector':{'matchLabels':{'app':'web'}}"
-#define JWT "'rules':[{'from':[{'source':{'requestPrincipals':['*']}}]}]"
+#define SNI "'rules':[{'when':[{'key':'connection.sni','values':['a']}]}]"
 #define DENY "'action':'DENY','rules':[{}]"
 
 static void
@@ -597,14 +597,14 @@ a_refused_policy_names_its_field_and_opens_nothing(void **state)
         enum policy_kind kind;
         const char *object, *field, *effect;
     } rows[] = {
-        { POLICY_AUTHORIZATION, "'spec':{" WEB "," JWT "}", "requestPrincipals", "{" WEB "}" },
-        { POLICY_AUTHORIZATION, "'spec':{" WEB ",'action':'DENY'," JWT "}", "requestPrincipals",
+        { POLICY_AUTHORIZATION, "'spec':{" WEB "," SNI "}", "connection.sni", "{" WEB "}" },
+        { POLICY_AUTHORIZATION, "'spec':{" WEB ",'action':'DENY'," SNI "}", "connection.sni",
           "{" WEB "," DENY "}" },
         { POLICY_AUTHORIZATION, "'spec':{" WEB ",'action':'CUSTOM','rules':[{}]}", "spec.action",
           "{" WEB "," DENY "}" },
         { POLICY_AUTHORIZATION, "'spec':{" WEB ",'acton':'DENY'}", "acton", "{" WEB "," DENY "}" },
         { POLICY_AUTHORIZATION, "'spec':{'selector':{'matchLabel':{}}}", "matchLabel", "{}" },
-        { POLICY_AUTHORIZATION, "'spec':{'action':'AUDIT'," JWT "}", "requestPrincipals",
+        { POLICY_AUTHORIZATION, "'spec':{'action':'AUDIT'," SNI "}", "connection.sni",
           "{'action':'AUDIT'}" },
         { POLICY_PEER_AUTHENTICATION, "'spec':{'action':'AUDIT'}", "action",
           "{'mtls':{'mode':'STRICT'}}" },
@@ -623,6 +623,9 @@ a_refused_policy_names_its_field_and_opens_nothing(void **state)
         { POLICY_AUTHORIZATION, "'tooLarge':true", "too large", "{" DENY "}" },
         { POLICY_PEER_AUTHENTICATION, "'spec':{" WEB ",'mtls':{'mode':'STRCT'}}", "spec.mtls.mode",
           "{" WEB ",'mtls':{'mode':'STRICT'}}" },
+        { POLICY_REQUEST_AUTHENTICATION, "'spec':{" WEB ",'jwtRules':[{}]}", "issuer",
+          "{" WEB "}" },
+        { POLICY_REQUEST_AUTHENTICATION, "'spec':{'action':'AUDIT'}", "action", "{}" },
         { POLICY_VIRTUAL_SERVICE, "'spec':{'hosts':['a'],'htp':[]}", "htp", "" },
         { POLICY_HTTP_ROUTE, "'spec':{'parentRefs':[{'kind':'Gateway','name':'edge'}],'x':1}", "",
           "" },

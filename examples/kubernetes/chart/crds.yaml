@@ -123,6 +123,27 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  name: requestauthentications.security.istio.io
+  labels: { app.kubernetes.io/name: gossamer }
+spec:
+  group: security.istio.io
+  scope: Namespaced
+  names: { kind: RequestAuthentication, plural: requestauthentications, shortNames: [ra] }
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: { status: {} }
+      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
+    - name: v1beta1
+      served: true
+      storage: false
+      subresources: { status: {} }
+      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
   name: ratelimits.gossamer.dev
   labels: { app.kubernetes.io/name: gossamer }
 spec:

@@ -35,7 +35,7 @@ rank_of(struct pod_target t)
 
         rank += !p->dry_run && p->action != AUTHZ_AUDIT;
     }
-    return rank;
+    return rank + (t.endpoint->guard && t.endpoint->guard->jwt_rule_count > 0);
 }
 
 /* A pod may be in the table several times, while some of its instances are leaving. */

@@ -15,6 +15,7 @@
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
 #include <gossamer/cluster.h>
+#include <gossamer/jwt.h>
 #include <gossamer/stats.h>
 #include <gossamer/workload.h>
 
@@ -51,6 +52,7 @@ struct snapshot_hub {
     struct address_table *addresses;  /* the same */
     struct cluster_table *cluster;    /* the same */
     struct unlisted *unlisted;        /* the same */
+    struct jwt_sources *keys;         /* the same */
     struct caller_ids caller_ids;
     struct snapshot_settings settings;
     uint64_t seq;
@@ -260,6 +262,7 @@ root_free(struct snapshot_hub *h, struct root *r)
     workload_table_unref(r->workloads);
     addresses_unref(r->addresses);
     cluster_unref(r->cluster);
+    jwt_sources_unref(r->snapshot->keys);
     gs_free(r->snapshot);
     gs_free(r);
     GS_ASSERT(h->live > 0);
@@ -309,6 +312,7 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
     s->addresses = r->addresses = addresses_ref(h->addresses);
     s->cluster = r->cluster = cluster_ref(h->cluster);
+    s->keys = jwt_sources_ref(h->keys);
     s->unlisted = h->unlisted = p->unlisted ? p->unlisted : h->unlisted;
     if (s->unlisted)
         s->unlisted->roots++;
@@ -378,6 +382,13 @@ uint64_t
 snapshot_set_cluster(struct snapshot_hub *h, struct cluster_table *t)
 {
     h->cluster = t;
+    return publish_copy(h);
+}
+
+uint64_t
+snapshot_set_keys(struct snapshot_hub *h, struct jwt_sources *t)
+{
+    h->keys = t;
     return publish_copy(h);
 }
 

@@ -21,7 +21,7 @@ function applies(object, service, endpoints) {
   if (kind === 'WeightOverride') {
     return service.policy?.endsWith(`/${namespace}/${name.replace(/\.(http|grpc)route$/, '')}`);
   }
-  if (kind !== 'AuthorizationPolicy' && kind !== 'PeerAuthentication') {
+  if (!['AuthorizationPolicy', 'PeerAuthentication', 'RequestAuthentication'].includes(kind)) {
     return keyOf(object) === service.policy || (spec.parentRefs ?? []).some(isService)
       || [spec.host ?? [], spec.hosts ?? []].flat().some((host) => namesHost(host, namespace, service));
   }

@@ -172,7 +172,8 @@ leaves_gateways_open(const struct tree *spec)
 enum { WITH_ANNOTATIONS = 1, WITH_SCOPE = 2 };
 
 /* The strictest policy that the object could mean. An ALLOW policy without rules allows nothing,
- * and leaves other ALLOW policies in effect. A misspelt field may be the action. */
+ * and leaves other ALLOW policies in effect. A misspelt field may be the action. For a
+ * RequestAuthentication, the annotation alone makes the model deny all calls. */
 static bool
 encode_closed(enum policy_kind kind, const struct tree *t, unsigned with, struct gs_buf *value)
 {
@@ -192,10 +193,11 @@ encode_closed(enum policy_kind kind, const struct tree *t, unsigned with, struct
     if (kind == POLICY_PEER_AUTHENTICATION) {
         json_key(&j, "mtls");
         json_raw(&j, GS_SLICE("{\"mode\":\"STRICT\"}"));
-    } else if (kube_is(spec, "action", "AUDIT")) {
+    } else if (kind == POLICY_AUTHORIZATION && kube_is(spec, "action", "AUDIT")) {
         json_kstr(&j, "action", "AUDIT"); /* without a value, the model would deny all calls */
-    } else if (!has_only(spec, known) ||
-               !(kube_is(spec, "action", "") || kube_is(spec, "action", "ALLOW"))) {
+    } else if (kind == POLICY_AUTHORIZATION &&
+               (!has_only(spec, known) ||
+                !(kube_is(spec, "action", "") || kube_is(spec, "action", "ALLOW")))) {
         json_kstr(&j, "action", "DENY");
         json_key(&j, "rules");
         json_raw(&j, GS_SLICE("[{}]"));
@@ -237,7 +239,8 @@ kube_translate(enum policy_kind kind, const struct tree *t, const struct config_
         if (encode(&j, value, refusal))
             return value->len > 0 ? GS_E_OK : GS_E_NOT_FOUND;
     }
-    if (kind == POLICY_AUTHORIZATION && leaves_gateways_open(tree_find(t, "spec")))
+    if (policy_kind_guards(kind) && kind != POLICY_PEER_AUTHENTICATION &&
+        leaves_gateways_open(tree_find(t, "spec")))
         (void)gs_buf_put_str(refusal, "; pods of its gateways may stay open");
     /* The fault may be in the scope or in an annotation. Keep as much as is valid. */
     for (int with = WITH_SCOPE | WITH_ANNOTATIONS; policy_kind_guards(kind) && with >= 0; with--) {

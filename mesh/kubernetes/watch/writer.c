@@ -161,7 +161,7 @@ outcome_of(const struct kube_policy *p)
         return "The object has no effect.";
     if (!p->value_closes)
         return "The last good version stays in effect.";
-    return kube_resources[p->kind].policy == POLICY_AUTHORIZATION
+    return kube_resources[p->kind].policy != POLICY_PEER_AUTHENTICATION
                ? "Until it is fixed, what it selects is closed."
                : "Until it is fixed, what it selects is STRICT.";
 }

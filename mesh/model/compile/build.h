@@ -207,7 +207,7 @@ const struct route_rule *rollouts_rule_at(const struct virtual_host *v, size_t i
 uint32_t rollouts_backend(const struct route_rule *rule, const struct catalog_service *s,
                           struct gs_slice version);
 
-/* ---- AuthorizationPolicies and PeerAuthentications (guards.c) ---- */
+/* ---- the policy that controls access (guards.c) ---- */
 
 /* Appends the hashes of the objects that may apply to the local instances of a service. */
 void guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
@@ -220,6 +220,12 @@ struct unlisted *unlisted_build(const struct model *m);
 /* Does the object apply to this instance? */
 bool guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
                    const struct endpoint *e);
+
+struct authz_condition;
+/* jwt_rules.c. The caller sets the name. */
+struct authn_rule *jwt_rules_build(const struct ra_rule *r, struct gs_arena *a);
+/* Sets the claim of a condition from "[a][b]". */
+void jwt_rules_claim(struct authz_condition *c, struct gs_slice brackets, struct gs_arena *a);
 
 /* ---- served.c ---- */
 

@@ -1,8 +1,9 @@
-/* guards.c - from AuthorizationPolicies and PeerAuthentications to the guard of an endpoint:
+/* guards.c - from the three kinds of security policy to the guard of an endpoint:
  * a local instance, or a server outside the mesh, to which this node connects.
  *
- * If this node cannot read the newest version of an object, only its namespace is known. Then an
- * AuthorizationPolicy denies all requests there, and a PeerAuthentication is STRICT. */
+ * If this node cannot read the newest version of an object, only its namespace is known. Then a
+ * PeerAuthentication is STRICT, and the other kinds deny all requests there. */
+#include <gossamer/authn.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/path.h>
 #include <gossamer/base/pulse.h>
@@ -16,7 +17,8 @@
 
 struct candidate {
     const struct object *o;
-    const struct authz_policy *built; /* shared by the instances; NULL: not needed yet */
+    const struct authz_policy *built;    /* shared by the instances; NULL: not needed yet */
+    const struct authn_rule **jwt_rules; /* the same */
 };
 
 struct building {
@@ -93,7 +95,7 @@ guards_select(const struct model *m, const struct policy_object *o, const struct
     const struct az_selector *selector = security_selector(o);
     struct dr_subset subset = { .labels = { .items = selector->labels.items,
                                             .count = selector->labels.count } };
-    bool authorizes = o->kind == POLICY_AUTHORIZATION, same_ns = gs_slice_eq(o->ns, s->ns);
+    bool authorizes = o->kind != POLICY_PEER_AUTHENTICATION, same_ns = gs_slice_eq(o->ns, s->ns);
     bool mesh_wide =
         gs_slice_eq(o->ns, m->o.root_ns) && (authorizes || selector->labels.count == 0);
     size_t count = 0;
@@ -124,6 +126,7 @@ name_of(const struct building *b, const struct object *o, const char *rule)
         n.policy =
             gs_arena_printf(b->arena, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
         n.id = gs_hash(o->key.ptr, o->key.len, n.id);
+        n.kind = policy_kind_name(o->kind);
     }
     return n;
 }
@@ -167,6 +170,8 @@ add_condition(struct compiling *c, struct authz_condition condition,
         values[condition.count++] = build_value(c, condition.key, items[i].text);
     if (condition.key == AUTHZ_HEADER)
         condition.header = build_lower(c->arena, condition.header);
+    if (condition.key == AUTHZ_CLAIM)
+        jwt_rules_claim(&condition, condition.header, c->arena);
     c->reads_path = c->reads_path || condition.key == AUTHZ_PATH;
     if (condition.key == AUTHZ_HEADER && mcp_key_of(condition.header) != MCP_KEYS)
         c->reads_mcp = true;
@@ -228,7 +233,7 @@ build_deny_all(const struct building *b, const struct object *o)
     struct authz_policy *p = gs_arena_alloc(b->arena, sizeof(*p));
     struct authz_rule *rule = gs_arena_zalloc(b->arena, sizeof(*rule));
 
-    rule->name = name_of(b, o, "unreadable");
+    rule->name = name_of(b, o, is_unreadable(o) ? "unreadable" : "refused");
     *p = (struct authz_policy){ .action = AUTHZ_DENY, .rules = rule, .rule_count = 1 };
     return p;
 }
@@ -263,6 +268,17 @@ build_policy(const struct building *b, const struct object *o)
     return p;
 }
 
+/* A RequestAuthentication has no rule that denies, so Kubernetes marks a refused one. */
+static bool
+denies_all(const struct object *o)
+{
+    if (o->kind == POLICY_PEER_AUTHENTICATION)
+        return false;
+    return is_unreadable(o) ||
+           (o->kind == POLICY_REQUEST_AUTHENTICATION &&
+            gs_slice_eq(policy_source(o->active->object), GS_SLICE(POLICY_SOURCE_CLOSED)));
+}
+
 static void
 add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g)
 {
@@ -274,11 +290,11 @@ add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g
     for (size_t i = 0; i < b->candidates.count; i++) {
         struct candidate *c = &b->candidates.items[i];
 
-        if (c->o->kind != POLICY_AUTHORIZATION ||
+        if ((c->o->kind != POLICY_AUTHORIZATION && !denies_all(c->o)) ||
             (!is_unreadable(c->o) && !guards_select(b->m, c->o->active->object, b->service, e)))
             continue;
         if (!c->built)
-            c->built = is_unreadable(c->o) ? build_deny_all(b, c->o) : build_policy(b, c->o);
+            c->built = denies_all(c->o) ? build_deny_all(b, c->o) : build_policy(b, c->o);
         all[g->policy_count++] = c->built;
         g->reads_path = g->reads_path || c->built->reads_path;
         g->reads_mcp = g->reads_mcp || c->built->reads_mcp;
@@ -289,6 +305,48 @@ add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g
                                 allowing > NAMES_SHOWN ? "..." : name_of(b, c->o, "").policy,
                                 c->built->dry_run ? " (dry run)" : "");
     }
+}
+
+/* ---- RequestAuthentication ---- */
+
+static const struct authn_rule **
+build_jwt_rules(const struct building *b, const struct object *o)
+{
+    const struct request_authentication *a = &o->active->object->authn;
+    const struct authn_rule **all = gs_arena_alloc(b->arena, (a->rules.count + 1) * sizeof(void *));
+
+    gs_pulse_beat();
+    for (size_t i = 0; i < a->rules.count; i++) {
+        struct authn_rule *rule = jwt_rules_build(&a->rules.items[i], b->arena);
+
+        rule->name = name_of(b, o, gs_arena_printf(b->arena, "jwtRules[%zu]", i));
+        all[i] = rule;
+    }
+    return all;
+}
+
+/* The rules of all objects that select the endpoint apply together. */
+static void
+add_jwt_rules(struct building *b, const struct endpoint *e, struct authz_guard *g)
+{
+    GS_VEC(const struct authn_rule *) all = { NULL };
+
+    for (size_t i = 0; i < b->candidates.count; i++) {
+        struct candidate *c = &b->candidates.items[i];
+
+        if (c->o->kind != POLICY_REQUEST_AUTHENTICATION || denies_all(c->o) ||
+            !guards_select(b->m, c->o->active->object, b->service, e))
+            continue;
+        if (!c->jwt_rules)
+            c->jwt_rules = build_jwt_rules(b, c->o);
+        for (size_t k = 0; k < c->o->active->object->authn.rules.count; k++)
+            *GS_VEC_PUSH(&all) = c->jwt_rules[k];
+    }
+    if (all.count > 0)
+        g->jwt_rules = memcpy(gs_arena_alloc(b->arena, all.count * sizeof(void *)), all.items,
+                              all.count * sizeof(void *));
+    g->jwt_rule_count = (uint32_t)all.count;
+    gs_free(all.items);
 }
 
 /* ---- PeerAuthentication ---- */
@@ -403,10 +461,11 @@ build_guard(struct building *b, const struct endpoint *e)
     if (b->candidates.count == 0)
         return NULL;
     add_policies(b, e, &g);
+    add_jwt_rules(b, e, &g);
     g.strict = strict_at(b, e, e->addr.port);
     if (cluster_is_pod_service(b->service->name, b->service->port))
         add_port_modes(b, e, &g);
-    if (!g.strict && g.policy_count + g.mode_count == 0)
+    if (!g.strict && g.policy_count + g.mode_count + g.jwt_rule_count == 0)
         return NULL;
     g.fallback = name_of(b, NULL, "default");
     return memcpy(gs_arena_alloc(b->arena, sizeof(g)), &g, sizeof(g));

@@ -9,6 +9,7 @@ model_compile_lib = static_library('model_compile', files(
     'hosts.c',
     'http_filters.c',
     'http_routes.c',
+    'jwt_rules.c',
     'rates.c',
     'rollouts.c',
     'left_out.c',

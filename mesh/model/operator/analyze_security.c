@@ -1,5 +1,4 @@
-/* analyze_security.c - AuthorizationPolicies and PeerAuthentications that protect less than they
- * seem to. */
+/* analyze_security.c - security policy that protects less than it seems to. */
 #include <gossamer/base/pulse.h>
 #include <gossamer/mcp_call.h>
 #include <gossamer/workload.h>
@@ -21,7 +20,7 @@ find_selected(const struct model *m, const struct policy_object *o, struct selec
 {
     const struct snapshot *root = snapshot_current(m->o.hub);
 
-    if (o->kind == POLICY_AUTHORIZATION)
+    if (o->kind != POLICY_PEER_AUTHENTICATION)
         (void)security_targets(&o->authz, &out->targets);
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
@@ -209,6 +208,8 @@ check_on_tcp(struct reader *r, const struct authorization *a, const struct az_ru
     bool denies = gs_slice_eq(a->action.text, GS_SLICE("DENY"));
     struct http_field found = { .name = NULL };
 
+    for (size_t i = 0; i < rule->from.count; i++)
+        find_http_field(TYPE_az_source, &rule->from.items[i].source, &found);
     for (size_t i = 0; i < rule->to.count; i++)
         find_http_field(TYPE_az_operation, &rule->to.items[i].operation, &found);
     for (size_t i = 0; i < rule->when.count; i++)
@@ -293,6 +294,86 @@ check_tools(const struct analyze_set *s, struct reader *r, const struct policy_o
     }
 }
 
+/* ---- tokens ---- */
+
+static void
+find_token_field(struct reader *r, enum field_type type, const void *message, void *found)
+{
+    struct security_field fields[SECURITY_FIELDS_MAX];
+    size_t count = security_fields(type, message, fields);
+
+    (void)r;
+    for (const struct security_field *f = fields; f < fields + count; f++) {
+        if (f->key == AUTHZ_USER || f->key == AUTHZ_CLAIM)
+            *(bool *)found |= f->values->any.count + f->values->none.count > 0;
+    }
+}
+
+static bool
+reads_tokens(struct reader *r, const struct policy_object *o)
+{
+    bool found = false;
+
+    if (o->kind == POLICY_AUTHORIZATION)
+        field_visit(r, TYPE_authorization, &o->authz, find_token_field, &found);
+    return found;
+}
+
+static bool
+requires_token(struct reader *r, const struct policy_object *o)
+{
+    for (size_t i = 0; o->kind == POLICY_REQUEST_AUTHENTICATION && i < o->authn.rules.count; i++) {
+        if (gs_slice_eq(o->authn.rules.items[i].presence.text, GS_SLICE("REQUIRED")))
+            return true;
+    }
+    return reads_tokens(r, o) && !security_is_dry_run(o) &&
+           !gs_slice_eq(o->authz.action.text, GS_SLICE("AUDIT"));
+}
+
+static bool
+share_instance(const struct model *m, const struct policy_object *a, const struct policy_object *b)
+{
+    const struct snapshot *root = snapshot_current(m->o.hub);
+
+    gs_pulse_beat();
+    if (!gs_slice_eq(a->ns, b->ns) && !gs_slice_eq(a->ns, m->o.root_ns) &&
+        !gs_slice_eq(b->ns, m->o.root_ns))
+        return false;
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            if (guards_select(m, a, s, &s->endpoints[k]) &&
+                guards_select(m, b, s, &s->endpoints[k]))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A RequestAuthentication and an AuthorizationPolicy about tokens each need the other. */
+static void
+check_partner(const struct analyze_set *s, struct reader *r, const struct policy_object *o)
+{
+    bool verifies = o->kind == POLICY_REQUEST_AUTHENTICATION;
+
+    if (!verifies && !reads_tokens(r, o))
+        return;
+    for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
+        if ((verifies ? requires_token(r, b->o) : b->o->kind == POLICY_REQUEST_AUTHENTICATION) &&
+            share_instance(s->m, o, b->o))
+            return;
+    }
+    gs_problem_hint(
+        r->problems,
+        reader_warning(r, NULL, CODE_POLICY_TOKENS, o->place,
+                       verifies ? "requests without a token pass, because no policy requires one"
+                                : "no request has a token's principal or claims, because no "
+                                  "RequestAuthentication selects the same instances"),
+        verifies ? "add an AuthorizationPolicy with requestPrincipals: [\"*\"]"
+                 : "add a RequestAuthentication with the issuer");
+}
+
 /* ---- PeerAuthentications ---- */
 
 /* Does `wide` select every instance that `narrow` selects, in the same scope? */
@@ -346,10 +427,13 @@ analyze_security(const struct analyze_set *s, struct reader *r, const struct ana
                         "compare its namespace and %s with: gossamer endpoints -o wide",
                         selected.targets > 0 ? "targets" : "labels");
     } else if (o->kind == POLICY_AUTHORIZATION) {
+        check_partner(s, r, o);
         field_visit(r, TYPE_authorization, &o->authz, check_ports, &selected);
         check_tools(s, r, o, &selected);
         for (size_t i = 0; selected.tcp && i < o->authz.rules.count; i++)
             check_on_tcp(r, &o->authz, &o->authz.rules.items[i], selected.tcp);
+    } else if (o->kind == POLICY_REQUEST_AUTHENTICATION) {
+        check_partner(s, r, o);
     } else {
         for (size_t i = 0; i < o->peer.ports.count; i++)
             check_port(r, &selected, "portLevelMtls", o->peer.ports.items[i].name,

@@ -361,6 +361,7 @@ why_object(const struct subject *j)
         return why_service_entry(j);
     case POLICY_AUTHORIZATION:
     case POLICY_PEER_AUTHENTICATION:
+    case POLICY_REQUEST_AUTHENTICATION:
         return why_security(j);
     case POLICY_MAINTENANCE:
         return why_maintenance(j);

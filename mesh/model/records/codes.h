@@ -46,6 +46,7 @@
 #define CODE_POLICY_NO_CALLER "GS0232" /* a principal that no workload has */
 #define CODE_POLICY_TWICE "GS0230"     /* several Maintenances have the same target */
 #define CODE_POLICY_IDLE "GS0231"      /* a Maintenance without any effect */
+#define CODE_POLICY_TOKENS "GS0238"    /* tokens are verified but not required, or the reverse */
 
 /* Notes */
 #define CODE_POLICY_NOT_CAPTURED "GS0250" /* a host that only the proxy port leads to */

@@ -134,7 +134,8 @@ policy_kind_routes(enum policy_kind k)
 bool
 policy_kind_guards(enum policy_kind k)
 {
-    return k == POLICY_AUTHORIZATION || k == POLICY_PEER_AUTHENTICATION;
+    return k == POLICY_AUTHORIZATION || k == POLICY_PEER_AUTHENTICATION ||
+           k == POLICY_REQUEST_AUTHENTICATION;
 }
 
 bool

@@ -54,7 +54,7 @@ static const char *const mesh_kinds[] = {
     "AuthorizationPolicy",
     "PeerAuthentication",
     "GRPCRoute",
-    "RequestAuthentication", /* not supported */
+    "RequestAuthentication",
     /* Istio's other kinds. Other projects use some of these names, too. */
     "Gateway",
     "Sidecar",

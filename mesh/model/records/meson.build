@@ -5,6 +5,7 @@ model_records_lib = static_library('model_records', files(
     'check_http_route.c',
     'check_l4.c',
     'check_entry.c',
+    'check_jwt.c',
     'check_maintenance.c',
     'check_rate.c',
     'check_rollout.c',

@@ -1,4 +1,5 @@
-/* security.c - parses and checks the values in an AuthorizationPolicy or PeerAuthentication. */
+/* security.c - parses and checks the values in an AuthorizationPolicy or PeerAuthentication, and
+ * the scope of a RequestAuthentication. */
 #include "mesh/model/records/security.h"
 
 #include <gossamer/base/label.h>
@@ -13,14 +14,40 @@
 
 /* ---- fields ---- */
 
-static const char *const when_names[] = {
-    "source.principal",   "source.namespace", "source.serviceAccount",
-    "source.trustDomain", "source.ip",        "remote.ip",
-    "destination.ip",     "destination.port", "request.headers[NAME]"
-};
+static const char *const when_names[] = { "source.principal",
+                                          "source.namespace",
+                                          "source.serviceAccount",
+                                          "source.trustDomain",
+                                          "source.ip",
+                                          "remote.ip",
+                                          "destination.ip",
+                                          "destination.port",
+                                          "request.auth.principal",
+                                          "request.auth.audiences",
+                                          "request.auth.presenter",
+                                          "request.auth.claims[NAME]",
+                                          "request.headers[NAME]" };
 static const enum authz_key when_keys[] = { AUTHZ_PRINCIPAL,   AUTHZ_NAMESPACE, AUTHZ_ACCOUNT,
                                             AUTHZ_DOMAIN,      AUTHZ_SOURCE_IP, AUTHZ_SOURCE_IP,
-                                            AUTHZ_INSTANCE_IP, AUTHZ_PORT };
+                                            AUTHZ_INSTANCE_IP, AUTHZ_PORT,      AUTHZ_USER };
+
+static bool
+read_claim(struct gs_slice key, struct security_field *out)
+{
+    const struct gs_slice start = GS_SLICE("request.auth.claims[");
+
+    out->key = AUTHZ_CLAIM;
+    if (gs_slice_eq(key, GS_SLICE("request.auth.audiences")))
+        out->header = GS_SLICE("[aud]");
+    else if (gs_slice_eq(key, GS_SLICE("request.auth.presenter")))
+        out->header = GS_SLICE("[azp]");
+    else if (gs_slice_starts(key, start) && gs_slice_ends(key, GS_SLICE("]")) &&
+             key.len > start.len + 1)
+        out->header = gs_slice_from(key, start.len - 1);
+    else
+        return false;
+    return true;
+}
 
 static bool
 read_key(struct gs_slice key, struct security_field *out)
@@ -33,7 +60,7 @@ read_key(struct gs_slice key, struct security_field *out)
             return true;
     }
     if (!gs_slice_starts(key, start) || !gs_slice_ends(key, GS_SLICE("]")))
-        return false;
+        return read_claim(key, out);
     out->header = gs_slice(key.ptr + start.len, key.len - start.len - 1);
     if (gs_slice_eq_nocase(out->header, GS_SLICE("host")) ||
         gs_slice_among(out->header, ":authority"))
@@ -56,6 +83,7 @@ security_fields(enum field_type type, const void *message,
             { "trustDomains", "notTrustDomains", AUTHZ_DOMAIN, &s->domains },
             { "ipBlocks", "notIpBlocks", AUTHZ_SOURCE_IP, &s->ips },
             { "remoteIpBlocks", "notRemoteIpBlocks", AUTHZ_SOURCE_IP, &s->remote_ips },
+            { "requestPrincipals", "notRequestPrincipals", AUTHZ_USER, &s->users },
         };
 
         memcpy(out, all, sizeof(all));
@@ -100,7 +128,7 @@ security_targets(const struct authorization *a, size_t *count)
 const struct az_selector *
 security_selector(const struct policy_object *o)
 {
-    return o->kind == POLICY_AUTHORIZATION ? &o->authz.selector : &o->peer.selector;
+    return o->kind == POLICY_PEER_AUTHENTICATION ? &o->peer.selector : &o->authz.selector;
 }
 
 /* ---- values ---- */
@@ -195,12 +223,17 @@ static const char *
 find_mistake(enum authz_key key, const struct authz_value *v)
 {
     static const char *const removed[] = { "//", "/./", "/../", ";", "?", "%2F", "%2f" };
+    ptrdiff_t slash = gs_slice_rfind(v->text, '/');
 
     if (key != AUTHZ_HEADER && v->form != AUTHZ_TEMPLATE && v->form != AUTHZ_GLOB &&
         gs_slice_contains(v->text, "*"))
         return "only one '*' at the beginning or at the end is a wildcard; others are plain text";
     if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !gs_slice_contains(v->text, "/"))
         return "no caller has this principal: write cluster.local/ns/NAMESPACE/sa/SERVICE";
+    if (key == AUTHZ_USER && v->form != AUTHZ_SUFFIX &&
+        (slash < 0 ? v->form == AUTHZ_EXACT
+                   : gs_slice_ends(gs_slice_head(v->text, (size_t)slash), GS_SLICE(":/"))))
+        return "no token matches this: write ISSUER/SUBJECT, or ISSUER/* for all subjects";
     if (key == AUTHZ_PATH && v->form != AUTHZ_SUFFIX && !gs_slice_starts(v->text, GS_SLICE("/")))
         return "no path matches this, because every path begins with '/'";
     for (size_t i = 0; key == AUTHZ_PATH && i < GS_COUNT(removed); i++) {
@@ -376,23 +409,31 @@ check_dry_run(const struct reader *spec, const struct policy_object *o)
 }
 
 void
-check_authorization(struct reader *r, const struct policy_object *o)
+security_check_scope(struct reader *r, const struct policy_object *o, enum field_type spec)
 {
     const struct authorization *a = &o->authz;
     struct gs_slice ns = o->ns;
 
     check_dry_run(r, o);
+    reader_require(r, a->selector.place.given + a->target.place.given + (a->targets.count > 0) <= 1,
+                   NULL, a->place, "only one of selector, targetRef and targetRefs may be given");
+    field_visit(r, spec, a, check_part, &ns);
+}
+
+void
+check_authorization(struct reader *r, const struct policy_object *o)
+{
+    const struct authorization *a = &o->authz;
+
     if (gs_slice_among(a->action.text, "CUSTOM"))
         (void)reader_error(r, "action", CODE_POLICY_UNSUPPORTED, a->action.place,
                            "the action CUSTOM is not supported in this version");
     else
         reader_require_word(r, "action", &a->action, "ALLOW, DENY, AUDIT");
-    reader_require(r, a->selector.place.given + a->target.place.given + (a->targets.count > 0) <= 1,
-                   NULL, a->place, "only one of selector, targetRef and targetRefs may be given");
     reader_require(r, a->rules.count > 0 || !gs_slice_among(a->action.text, "DENY"), "rules",
                    a->rules.place,
                    "DENY without rules denies nothing; `rules: [{}]` denies everything");
-    field_visit(r, TYPE_authorization, a, check_part, &ns);
+    security_check_scope(r, o, TYPE_authorization);
 }
 
 void

@@ -9,12 +9,12 @@ struct security_field {
     const char *name, *not_name;
     enum authz_key key;
     const struct az_values *values;
-    struct gs_slice header;
+    struct gs_slice header; /* or the names of a claim, as "[a][b]" */
 };
 
 /* The fields of an az_source, az_operation or az_when. Returns how many; 0 for other messages and
  * for an unknown key. */
-#define SECURITY_FIELDS_MAX 6
+#define SECURITY_FIELDS_MAX 7
 size_t security_fields(enum field_type type, const void *message,
                        struct security_field out[SECURITY_FIELDS_MAX]);
 
@@ -24,3 +24,5 @@ const char *security_value(enum authz_key key, struct gs_slice text, struct auth
 bool security_is_dry_run(const struct policy_object *o);
 const struct az_target *security_targets(const struct authorization *a, size_t *count);
 const struct az_selector *security_selector(const struct policy_object *o);
+/* Checks the selector, the targets and the other az_* messages. Not for a PeerAuthentication. */
+void security_check_scope(struct reader *r, const struct policy_object *o, enum field_type spec);

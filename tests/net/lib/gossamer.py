@@ -351,7 +351,7 @@ def documents(*objects):
 
 def manifest(kind, name, spec, namespace="default"):
     group = "gossamer.dev" if kind in ("Note", "Maintenance", "RateLimit", "Rollout") else "networking.istio.io"
-    if kind in ("AuthorizationPolicy", "PeerAuthentication"):
+    if kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication"):
         group = "security.istio.io"
     return {"apiVersion": f"{group}/v1", "kind": kind,
             "metadata": {"name": name, "namespace": namespace}, "spec": spec}

@@ -169,10 +169,10 @@ def policies():
     apply(ns, weighted(50, 50))
     expect("it ends when the route's weights change", seen, {"v1", "v2"})
 
-    apply(ns, policy("AuthorizationPolicy", "tokens", rules=[{"from": [{"source": {"requestPrincipals": ["*"]}}]}]))
+    apply(ns, policy("AuthorizationPolicy", "by-name", rules=[{"when": [{"key": "connection.sni", "values": ["a"]}]}]))
     expect("an ALLOW that cannot be enforced closes", seen, {403})
-    expect("an Event names its field", events, r"(?i)authorizationpolicy/tokens.*requestPrincipals")
-    lab.kubectl("-n", ns, "delete", "authorizationpolicy", "tokens")
+    expect("an Event names its field", events, r"(?i)authorizationpolicy/by-name.*connection.sni")
+    lab.kubectl("-n", ns, "delete", "authorizationpolicy", "by-name")
     expect("deleting it opens again", seen, {"v1", "v2"})
     apply(ns, policy("AuthorizationPolicy", "sni", action="DENY", rules=[{"when": [{"key": "connection.sni", "values": ["a"]}]}]))
     expect("a DENY that cannot be enforced closes", seen, {403})

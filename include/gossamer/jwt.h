@@ -1,0 +1,98 @@
+/* jwt.h - JSON Web Tokens (RFC 7519), and the public keys that verify them (RFC 7517). */
+#pragma once
+
+#include <stdatomic.h>
+
+#include <gossamer/base/arena.h>
+#include <gossamer/base/err.h>
+
+/* Why a token is refused. If several rules refuse it, the highest value is reported. */
+enum jwt_fault {
+    JWT_VALID,
+    JWT_MISSING,
+    JWT_AMBIGUOUS,
+    JWT_MALFORMED,
+    JWT_ALGORITHM,
+    JWT_CRITICAL,
+    JWT_ISSUER,
+    JWT_EXPIRED,
+    JWT_EARLY,
+    JWT_NO_KEYS,
+    JWT_UNKNOWN_KEY,
+    JWT_SIGNATURE,
+    JWT_AUDIENCE,
+};
+
+/* ---- keys ---- */
+
+struct jwt_keys; /* immutable, so any thread may verify with them; one thread counts references */
+
+/* Reads a key set, and skips the keys that cannot verify an RS, PS or ES signature. With GS_E_OK,
+ * `why` is about the first skipped key, or empty.
+ * returns  GS_E_OK; GS_E_MALFORMED; GS_E_UNSUPPORTED: no key is usable; GS_E_LIMIT */
+gs_err jwt_keys_parse(struct gs_slice json, struct jwt_keys **out, struct gs_why *why)
+    GS_MUST_CHECK;
+struct jwt_keys *jwt_keys_ref(struct jwt_keys *k); /* these two accept NULL */
+void jwt_keys_unref(struct jwt_keys *k);
+size_t jwt_keys_count(const struct jwt_keys *k);
+/* A JSON list with the public parts of the usable keys. Borrowed. */
+struct gs_slice jwt_keys_text(const struct jwt_keys *k);
+bool jwt_keys_include(const struct jwt_keys *k, const struct jwt_keys *part); /* in any order */
+
+/* ---- tokens ---- */
+
+struct jwt_value; /* a JSON value inside a token */
+
+struct jwt {                         /* one thread uses it */
+    struct gs_slice text, payload;   /* as sent; the payload is the part between the dots */
+    struct gs_slice issuer, subject; /* a NULL ptr: the token has no such claim */
+    const struct jwt_value *claims, *audiences; /* audiences may be NULL */
+    double not_before_s, expires_s;             /* since 1970; infinite if the token has none */
+    size_t bytes;                               /* an estimate of its memory */
+};
+
+/* Copies the text. Nothing is verified yet. *out is set only with JWT_VALID. */
+enum jwt_fault jwt_parse(struct gs_slice text, struct jwt **out);
+void jwt_free(struct jwt *t); /* accepts NULL */
+/* Did one of the keys verify the signature before? That needs no cryptography. */
+bool jwt_was_verified(const struct jwt *t, const struct jwt_keys *k);
+/* JWT_VALID, JWT_SIGNATURE, or JWT_UNKNOWN_KEY if newer keys might verify the token. */
+enum jwt_fault jwt_verify(struct jwt *t, const struct jwt_keys *k);
+
+/* Follows a list of names that ends with NULL. NULL: there is no such claim. */
+const struct jwt_value *jwt_claim(const struct jwt *t, const char *const *path);
+bool jwt_is_list(const struct jwt_value *v); /* accepts NULL */
+/* Returns a string once, or each string of a list. v may be NULL. *at: 0 at first. */
+bool jwt_next_string(const struct jwt_value *v, size_t *at, struct gs_slice *out);
+/* As a header has it, in the arena: lists and objects are JSON in base64. Empty for null. */
+struct gs_slice jwt_value_text(const struct jwt_value *v, struct gs_arena *arena);
+
+/* ---- the keys of all issuers, as a part of a snapshot ---- */
+
+/* The name of a source is one of these words, and then a key set, its URL, or an issuer's URL. */
+#define JWT_SOURCE_INLINE "jwks "
+#define JWT_SOURCE_URL "jwksUri "
+#define JWT_SOURCE_ISSUER "issuer "
+
+struct jwt_source {
+    struct gs_slice name;
+    uint64_t id;            /* the same in all snapshots; never 0 */
+    struct jwt_keys *keys;  /* NULL: this node has none */
+    uint64_t next_fetch_ms; /* the earliest fetch that a token can cause; UINT64_MAX: none */
+    bool is_new;            /* it has no keys, and its first fetch has not ended */
+    _Atomic bool is_wanted; /* a worker has asked for that fetch */
+};
+
+struct jwt_sources {
+    uint32_t refs;            /* control thread */
+    struct jwt_source *items; /* sorted by name; each has a reference to its keys */
+    size_t count;
+    void (*on_wanted)(void *arg); /* any thread */
+    void *arg;
+    struct gs_arena arena; /* has the items and their names */
+};
+
+struct jwt_sources *jwt_sources_new(size_t count);          /* the items are zeroed */
+struct jwt_sources *jwt_sources_ref(struct jwt_sources *s); /* these three accept NULL */
+void jwt_sources_unref(struct jwt_sources *s);
+struct jwt_source *jwt_sources_find(const struct jwt_sources *s, struct gs_slice name);

@@ -1,0 +1,42 @@
+/* jwt_sources.c - the table of issuers' keys that snapshots share. */
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+#include <gossamer/jwt.h>
+
+struct jwt_sources *
+jwt_sources_new(size_t count)
+{
+    struct jwt_sources *s = gs_zalloc(sizeof(*s));
+
+    gs_arena_init(&s->arena, NULL, 0, 1024);
+    s->items = gs_arena_zalloc(&s->arena, (count + 1) * sizeof(*s->items));
+    s->count = count;
+    return jwt_sources_ref(s);
+}
+
+struct jwt_sources *
+jwt_sources_ref(struct jwt_sources *s)
+{
+    if (s)
+        s->refs++;
+    return s;
+}
+
+void
+jwt_sources_unref(struct jwt_sources *s)
+{
+    if (!s || --s->refs > 0)
+        return;
+    for (size_t i = 0; i < s->count; i++)
+        jwt_keys_unref(s->items[i].keys);
+    gs_arena_fini(&s->arena);
+    gs_free(s);
+}
+
+struct jwt_source *
+jwt_sources_find(const struct jwt_sources *s, struct gs_slice name)
+{
+    size_t at = s ? GS_VEC_LOWER_BOUND(s, item, gs_slice_cmp(item->name, name) < 0) : 0;
+
+    return s && at < s->count && gs_slice_eq(s->items[at].name, name) ? &s->items[at] : NULL;
+}

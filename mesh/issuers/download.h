@@ -1,0 +1,25 @@
+/* download.h - gets an issuer's key set through this node's own proxy. So a URL can name a service
+ * of the mesh, and `egress` and the corporate proxy apply as for an application. Control thread. */
+#pragma once
+
+#include <gossamer/jwt.h>
+
+#include "mesh/fetch/fetch.h"
+
+struct download;
+
+struct download_context { /* of all downloads; it must outlive the loop */
+    struct gs_loop *loop;
+    struct proxy *proxy;
+    struct h1_pool *pool;
+    struct tls_context *roots; /* NULL: not needed yet */
+};
+
+/* keys: a reference for the callee; NULL: it has failed, and `why` has the reason. */
+typedef void (*download_cb)(void *arg, struct jwt_keys *keys, const char *why);
+
+/* source: the name of a struct jwt_source with a valid URL. timeout_ms covers all its requests.
+ * Calls done once, from the loop, and frees itself. */
+struct download *download_start(struct download_context *c, struct gs_slice source,
+                                uint64_t timeout_ms, download_cb done, void *arg);
+void download_cancel(struct download *d); /* done is not called; accepts NULL */

@@ -1,0 +1,542 @@
+/* issuers.c - decides when keys are fetched, kept and dropped. Start at issuers_update(). */
+#include "mesh/issuers/issuers.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/authn.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
+#include <gossamer/proxy.h>
+
+#include "mesh/config/config.h"
+#include "mesh/host/state.h"
+#include "mesh/model/records/check_jwt.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/survey.h"
+
+#define KEPT_MS (JWT_KEYS_KEPT_DAYS * UINT64_C(86400000))
+#define RESAVE_MS 3600000 /* unchanged keys are saved this often, for their time */
+#define PAUSE_MS 100      /* the shortest one between two downloads */
+#define RETRY_MS 1000     /* after the first failure; it doubles */
+#define SLOW_MS 1000      /* a node without keys asks its peers after a download of this length */
+#define PEERS_MS 2000     /* for their responses; both together are less than JWT_WAIT_MS */
+
+/* ---- one source ---- */
+
+static uint64_t
+age_ms(uint64_t since_ms)
+{
+    uint64_t wall_ms = gs_clock_wall_ms();
+
+    return wall_ms > since_ms ? wall_ms - since_ms : 0;
+}
+
+bool
+issuers_saved(const struct issuer *i, struct saved_keys *out)
+{
+    *out = (struct saved_keys){ i->name, i->keys, age_ms(i->fetched_ms), gs_clock_wall_ms() };
+    return i->is_fetched && i->keys && out->age_ms < KEPT_MS;
+}
+
+uint64_t
+issuers_hash(struct gs_slice name)
+{
+    return gs_hash(name.ptr, name.len, 0);
+}
+
+static struct gs_slice
+without_kind(struct gs_slice name)
+{
+    return gs_slice_from(name, (size_t)(gs_slice_find(name, ' ') + 1));
+}
+
+struct gs_slice
+issuers_url(const struct issuer *i)
+{
+    return gs_slice_before(without_kind(i->name), '?');
+}
+
+/* Takes the reference. */
+static void
+set_keys(struct issuer *i, struct jwt_keys *keys, uint64_t keys_age_ms)
+{
+    uint64_t wall_ms = gs_clock_wall_ms();
+
+    jwt_keys_unref(i->keys);
+    i->keys = keys;
+    i->fetched_ms = wall_ms > keys_age_ms ? wall_ms - keys_age_ms : 0;
+    i->saved_ms = 0;
+}
+
+static void
+drop_old_keys(struct issuer *i)
+{
+    if (!i->is_fetched || !i->keys || age_ms(i->fetched_ms) < KEPT_MS)
+        return;
+    LOG_WARN("issuer.keys_expired", "url=%.*s", GS_SLICE_FMT(issuers_url(i)));
+    set_keys(i, NULL, 0);
+}
+
+static void
+stop_fetching(struct issuer *i)
+{
+    gs_loop_disarm(i->all->node->loop, &i->timer);
+    download_cancel(i->download);
+    survey_free(i->survey);
+    i->download = NULL;
+    i->survey = NULL;
+}
+
+static void
+issuer_free(struct issuer *i)
+{
+    jwt_keys_unref(i->keys);
+    gs_free(i);
+}
+
+/* ---- the snapshot, and the file ---- */
+
+static void
+on_wanted(void *arg)
+{
+    struct issuers *all = arg;
+
+    (void)pthread_mutex_lock(&all->wake_lock);
+    if (all->wake)
+        gs_wake_send(all->wake);
+    (void)pthread_mutex_unlock(&all->wake_lock);
+}
+
+/* Each new table makes the waiting requests try again. */
+static void
+publish(struct issuers *all)
+{
+    struct jwt_sources *t = jwt_sources_new(all->used);
+    struct jwt_source *s = t->items;
+
+    for (size_t k = 0; k < all->sorted.count; k++) {
+        const struct issuer *i = all->sorted.items[k];
+        bool may_fetch = i->is_fetched && all->phase != ISSUERS_STOPPED;
+
+        if (i->is_used)
+            *s++ = (struct jwt_source){ gs_arena_copy(&t->arena, i->name), i->id,
+                                        jwt_keys_ref(i->keys),
+                                        may_fetch ? i->next_fetch_ms : UINT64_MAX,
+                                        may_fetch && !i->keys && i->failures == 0 };
+    }
+    GS_ASSERT(s == t->items + t->count);
+    t->on_wanted = on_wanted;
+    t->arg = all;
+    snapshot_reap(all->node->hub);
+    (void)snapshot_set_keys(all->node->hub, t);
+    jwt_sources_unref(t);
+}
+
+static void
+write_file(struct gs_work *w)
+{
+    struct issuers *all = GS_CONTAINER(w, struct issuers, save.work);
+
+    if (state_save(all->save.dir, SAVED_FILE, gs_buf_slice(&all->save.bytes), &all->save.error) ==
+        GS_E_OK)
+        all->save.error.text[0] = '\0';
+}
+
+static void save(struct issuers *all);
+
+static void
+on_written(struct gs_work *w)
+{
+    struct issuers *all = GS_CONTAINER(w, struct issuers, save.work);
+
+    gs_buf_fini(&all->save.bytes);
+    all->save.has_failed = all->save.error.text[0] != '\0';
+    if (all->save.has_failed)
+        LOG_WARN("issuers.not_saved", "why=\"%s\"", all->save.error.text);
+    if (all->save.again)
+        save(all);
+}
+
+static void
+save(struct issuers *all)
+{
+    struct state_writer w;
+    struct gs_slice bytes;
+    struct saved_keys s;
+
+    all->save.again = all->save.bytes.len > 0;
+    if (all->save.again || all->node->duty != NODE_ACTIVE) /* another process may own the file */
+        return;
+    state_writer_init(&w, STATE_ISSUERS);
+    for (size_t k = 0; k < all->sorted.count; k++) {
+        struct gs_buf text;
+        struct json_out j;
+
+        if (!issuers_saved(all->sorted.items[k], &s))
+            continue;
+        all->sorted.items[k]->saved_ms = all->sorted.items[k]->fetched_ms;
+        gs_buf_init(&text, TREE_TEXT_MAX);
+        json_init(&j, &text);
+        json_obj(&j);
+        saved_write(&s, &j);
+        json_obj_end(&j);
+        state_put(&w, STATE_FRAME_ISSUER, gs_buf_slice(&text));
+        gs_buf_fini(&text);
+    }
+    all->save.has_failed = state_end(&w, &bytes) != GS_E_OK;
+    if (all->save.has_failed) {
+        LOG_WARN("issuers.not_saved", "why=\"%s\"", "the keys are too large");
+        state_writer_fini(&w);
+        return;
+    }
+    all->save.bytes = w.out;
+    gs_work_start(all->node->loop, &all->save.work);
+}
+
+/* ---- peers ---- */
+
+/* The only place where keys come from another node. Any member may supply them, as it may write
+ * the policy that names them. They never replace keys of this node. True: it took some. */
+static bool
+accept_from_peers(struct issuer *i, const struct survey *survey)
+{
+    struct saved_keys best = { .age_ms = KEPT_MS }, s;
+    struct gs_slice from = GS_SLICE_NONE;
+    struct survey_answer a;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    for (size_t at = 0; !i->keys && survey_next(survey, &at, &a); gs_arena_reset(&arena)) {
+        gs_pulse_beat();
+        if (a.status != 200 || !saved_read(a.body, &arena, &s))
+            continue;
+        if (gs_slice_eq(s.source, i->name) && s.age_ms < best.age_ms) {
+            jwt_keys_unref(best.keys);
+            best = s;
+            from = a.node;
+        } else {
+            jwt_keys_unref(s.keys);
+        }
+    }
+    gs_arena_fini(&arena);
+    if (!best.keys)
+        return false;
+    set_keys(i, best.keys, best.age_ms);
+    LOG_INFO("issuer.keys_from_peer", "url=%.*s peer=%.*s", GS_SLICE_FMT(issuers_url(i)),
+             GS_SLICE_FMT(from));
+    return true;
+}
+
+static void
+on_peers(void *arg)
+{
+    struct issuer *i = arg;
+
+    if (accept_from_peers(i, i->survey)) {
+        publish(i->all);
+        save(i->all);
+    }
+    survey_free(i->survey);
+    i->survey = NULL;
+}
+
+/* A wrong URL makes all nodes ask all others, so they do that ever more rarely. */
+static void
+ask_peers(struct issuer *i)
+{
+    char path[sizeof(ISSUERS_PATH) + 20];
+
+    if (i->keys || i->survey || (i->failures & (i->failures - 1)) != 0)
+        return;
+    (void)snprintf(path, sizeof(path), ISSUERS_PATH "%" PRIu64, issuers_hash(i->name));
+    i->survey = survey_start(&i->all->node->peers,
+                             &(struct survey_options){ path, PEERS_MS, 0, on_peers, i });
+}
+
+/* ---- downloads ---- */
+
+/* Returns the pause before a token may cause the next download. One that has brought a new key was
+ * not in vain, so the issuer can change its keys again at once. */
+static uint64_t
+note_success(struct issuer *i, struct jwt_keys *keys)
+{
+    bool has_gained = !i->keys || !jwt_keys_include(i->keys, keys);
+
+    if (has_gained || !jwt_keys_include(keys, i->keys)) {
+        set_keys(i, keys, 0);
+        LOG_INFO("issuer.keys", "url=%.*s keys=%zu", GS_SLICE_FMT(issuers_url(i)),
+                 jwt_keys_count(keys));
+    } else { /* the workers' caches stay valid */
+        jwt_keys_unref(keys);
+        i->fetched_ms = gs_clock_wall_ms();
+    }
+    if (i->failures > 0)
+        LOG_INFO("issuer.recovered", "url=%.*s", GS_SLICE_FMT(issuers_url(i)));
+    i->failures = 0;
+    i->succeeded++;
+    gs_loop_arm(i->all->node->loop, &i->timer,
+                JWT_REFRESH_MS - gs_rng_below(&i->all->node->loop->rng, JWT_REFRESH_MS / 10));
+    if (i->saved_ms == 0 || age_ms(i->saved_ms) >= RESAVE_MS || i->all->save.has_failed)
+        save(i->all);
+    return i->is_wanted && !has_gained ? JWT_UNKNOWN_KEY_MS : PAUSE_MS;
+}
+
+/* The same. */
+static uint64_t
+note_failure(struct issuer *i, const char *why)
+{
+    uint64_t pause_ms = i->failures < 6 ? (uint64_t)RETRY_MS << i->failures : JWT_FETCH_MAX_MS;
+
+    if (i->failures++ == 0 || strcmp(i->error.text, why) != 0)
+        LOG_WARN("issuer.failed", "url=%.*s why=\"%s\"", GS_SLICE_FMT(issuers_url(i)), why);
+    (void)gs_refuse(&i->error, GS_E_IO, "%s", why);
+    i->failed++;
+    drop_old_keys(i);
+    ask_peers(i);
+    gs_loop_arm(i->all->node->loop, &i->timer, pause_ms);
+    return pause_ms < JWT_UNKNOWN_KEY_MS ? pause_ms : JWT_UNKNOWN_KEY_MS;
+}
+
+static void
+on_downloaded(void *arg, struct jwt_keys *keys, const char *why)
+{
+    struct issuer *i = arg;
+
+    i->download = NULL;
+    i->next_fetch_ms =
+        i->all->node->loop->now_ms + (keys ? note_success(i, keys) : note_failure(i, why));
+    i->is_wanted = false;
+    publish(i->all);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct issuer *i = GS_CONTAINER(t, struct issuer, timer);
+
+    if (i->download) {
+        ask_peers(i);
+        return;
+    }
+    if (!proxy_is_ready(i->all->node->proxy)) { /* it would refuse the request */
+        gs_loop_arm(i->all->node->loop, t, PAUSE_MS);
+        return;
+    }
+    i->download = download_start(&i->all->downloads, i->name, i->timeout_ms, on_downloaded, i);
+    gs_loop_arm(i->all->node->loop, t, SLOW_MS);
+}
+
+/* A download that is running may be too early for a token. Its request then asks again. */
+static void
+on_wake(void *arg)
+{
+    struct issuers *all = arg;
+    struct gs_loop *loop = all->node->loop;
+
+    for (size_t k = 0; all->phase == ISSUERS_RUNNING && k < all->sorted.count; k++) {
+        struct issuer *i = all->sorted.items[k];
+        struct jwt_source *s = jwt_sources_find(snapshot_current(all->node->hub)->keys, i->name);
+
+        if (!s || !atomic_load(&s->is_wanted) || i->is_wanted || i->download)
+            continue;
+        i->is_wanted = true;
+        if (i->timer.due_ms > i->next_fetch_ms)
+            gs_loop_arm(loop, &i->timer,
+                        i->next_fetch_ms > loop->now_ms ? i->next_fetch_ms - loop->now_ms : 0);
+    }
+}
+
+/* ---- which sources are in use ---- */
+
+static struct issuer *
+issuer_new(struct issuers *all, struct gs_slice name)
+{
+    struct issuer *i = gs_zalloc(sizeof(*i) + name.len);
+    struct key_url url;
+
+    i->all = all;
+    i->name = gs_slice(memcpy(i + 1, name.ptr, name.len), name.len);
+    i->id = ++all->last_id;
+    gs_timer_init(&i->timer, on_timer);
+    if (gs_slice_starts(name, GS_SLICE(JWT_SOURCE_INLINE)))
+        (void)!jwt_keys_parse(without_kind(name), &i->keys, NULL); /* the model has checked it */
+    else
+        i->is_fetched = key_url_parse(without_kind(name), &url);
+    return i;
+}
+
+/* Finds or adds one. NULL: there are too many. There is room for those in use, for as many new
+ * ones, and for as many that are only kept. */
+static struct issuer *
+get_issuer(struct issuers *all, struct gs_slice name)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&all->sorted, i, gs_slice_cmp((*i)->name, name) < 0);
+
+    if (at == all->sorted.count || !gs_slice_eq(all->sorted.items[at]->name, name)) {
+        struct issuer *i = all->sorted.count < 3 * JWT_SOURCES_MAX ? issuer_new(all, name) : NULL;
+
+        if (!i)
+            return NULL;
+        *GS_VEC_INSERT(&all->sorted, at) = i;
+    }
+    return all->sorted.items[at];
+}
+
+static void
+select_sources(struct issuers *all, const struct authz_guard *g)
+{
+    for (uint32_t k = 0; g && k < g->jwt_rule_count; k++) {
+        struct issuer *i = get_issuer(all, g->jwt_rules[k]->source);
+
+        gs_pulse_beat();
+        all->has_left_out |= !i;
+        if (i && (!i->is_selected || i->timeout_ms < g->jwt_rules[k]->timeout_ms))
+            i->timeout_ms = g->jwt_rules[k]->timeout_ms;
+        if (i)
+            i->is_selected = true;
+    }
+}
+
+static void
+select_all(struct issuers *all, const struct snapshot *root)
+{
+    all->has_left_out = false;
+    for (size_t k = 0; k < all->sorted.count; k++)
+        all->sorted.items[k]->is_selected = false;
+    for (uint32_t id = 0; id < root->service_count; id++) {
+        const struct service *s = root->services[id];
+
+        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++)
+            select_sources(all, s->endpoints[k].guard);
+    }
+    for (uint32_t k = 0; root->unlisted && k < root->unlisted->count; k++)
+        select_sources(all, root->unlisted->items[k].endpoint.guard);
+}
+
+static void
+begin_use(struct issuer *i)
+{
+    i->is_used = true;
+    i->is_wanted = false;
+    i->next_fetch_ms = i->failures = 0;
+    i->all->used++;
+    drop_old_keys(i);
+    if (i->is_fetched && i->all->phase == ISSUERS_RUNNING)
+        gs_loop_arm(i->all->node->loop, &i->timer, 0);
+}
+
+/* A source that is in use never loses its place to a new one. */
+void
+issuers_update(struct issuers *all)
+{
+    bool has_changed = false;
+    size_t kept = 0;
+
+    select_all(all, snapshot_current(all->node->hub));
+    for (size_t k = 0; k < all->sorted.count; k++) {
+        struct issuer *i = all->sorted.items[k];
+
+        if (i->is_used && !i->is_selected) {
+            stop_fetching(i);
+            i->is_used = false;
+            all->used--;
+            has_changed = true;
+        }
+    }
+    for (size_t k = all->sorted.count; k-- > 0;) {
+        struct issuer *i = all->sorted.items[k];
+
+        if (i->is_selected && !i->is_used && all->used < JWT_SOURCES_MAX) {
+            begin_use(i);
+            has_changed = true;
+        }
+        all->has_left_out |= i->is_selected && !i->is_used;
+        if (!i->is_used &&
+            (!issuers_saved(i, &(struct saved_keys){ 0 }) || ++kept > JWT_SOURCES_MAX)) {
+            GS_VEC_REMOVE(&all->sorted, k);
+            issuer_free(i);
+        }
+    }
+    if (has_changed)
+        publish(all);
+}
+
+/* ---- start and stop ---- */
+
+static void
+restore(void *arg, const struct saved_keys *s)
+{
+    struct issuer *i = s->age_ms < KEPT_MS ? get_issuer(arg, s->source) : NULL;
+
+    if (!i || !i->is_fetched) {
+        jwt_keys_unref(s->keys);
+        return;
+    }
+    set_keys(i, s->keys, s->age_ms + age_ms(s->wall_ms));
+    i->saved_ms = i->fetched_ms;
+}
+
+void *
+issuers_new(struct node *n)
+{
+    struct issuers *all;
+
+    if (!n->proxy)
+        return NULL;
+    all = gs_zalloc(sizeof(*all));
+    all->node = n;
+    all->downloads = (struct download_context){ n->loop, n->proxy, h1_pool_new() };
+    all->save.work = (struct gs_work){ write_file, on_written };
+    all->save.dir = n->config->state_dir;
+    (void)pthread_mutex_init(&all->wake_lock, NULL);
+    all->wake = gs_wake_new(n->loop, on_wake, all);
+    saved_load(all->save.dir, restore, all);
+    issuers_update(all);
+    return all;
+}
+
+void
+issuers_start(void *self)
+{
+    struct issuers *all = self;
+
+    all->phase = ISSUERS_RUNNING;
+    for (size_t k = 0; k < all->sorted.count; k++) {
+        if (all->sorted.items[k]->is_used && all->sorted.items[k]->is_fetched)
+            gs_loop_arm(all->node->loop, &all->sorted.items[k]->timer, 0);
+    }
+}
+
+/* The workers keep their keys while they drain. */
+void
+issuers_stop(void *self)
+{
+    struct issuers *all = self;
+
+    all->phase = ISSUERS_STOPPED;
+    for (size_t k = 0; k < all->sorted.count; k++)
+        stop_fetching(all->sorted.items[k]);
+    (void)pthread_mutex_lock(&all->wake_lock);
+    gs_wake_close(all->wake);
+    all->wake = NULL;
+    (void)pthread_mutex_unlock(&all->wake_lock);
+    if (all->used > 0)
+        publish(all);
+}
+
+void
+issuers_free(void *self)
+{
+    struct issuers *all = self;
+
+    for (size_t k = 0; k < all->sorted.count; k++)
+        issuer_free(all->sorted.items[k]);
+    gs_free(all->sorted.items);
+    tls_context_free(all->downloads.roots);
+    h1_pool_free(all->downloads.pool);
+    (void)pthread_mutex_destroy(&all->wake_lock);
+    gs_free(all);
+}

@@ -1,0 +1,72 @@
+/* issuers.h - keeps the keys that verify end users' tokens, for the instances of this node.
+ * Control thread.
+ *
+ *     guards ─▶ sources in use ─▶ download, state_dir or peers ─▶ snapshot ─▶ workers
+ *                                    ▲                                           │
+ *                                    └───────── a token has an unknown key ──────┘ */
+#pragma once
+
+#include <pthread.h>
+
+#include <gossamer/base/vec.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/issuers/download.h"
+#include "mesh/issuers/saved.h"
+#include "mesh/node/feature.h"
+
+#define ISSUERS_PATH "/api/v1/issuer-keys?source="
+
+struct issuer { /* one source of keys */
+    struct issuers *all;
+    struct gs_slice name; /* as in struct jwt_source; owned */
+    uint64_t id;
+    bool is_fetched;  /* it has a URL */
+    bool is_used;     /* by a guard; else its keys are only kept, for later and for peers */
+    bool is_selected; /* the same, in the snapshot that is being examined */
+    struct jwt_keys *keys;
+    uint64_t fetched_ms, saved_ms; /* wall clock: the last success, and the one that the file has */
+
+    uint64_t timeout_ms;
+    uint64_t next_fetch_ms;    /* as in struct jwt_source */
+    bool is_wanted;            /* a token has caused the next or the current download */
+    struct gs_timer timer;     /* until the next download; during one, until peers are asked */
+    struct download *download; /* NULL: none is running */
+    struct survey *survey;     /* the same */
+    unsigned failures;         /* in a row */
+    struct gs_why error;       /* of the last one */
+    uint64_t succeeded, failed;
+};
+
+struct issuers {
+    struct node *node;
+    GS_VEC(struct issuer *) sorted; /* by name */
+    size_t used;
+    bool has_left_out; /* the guards have more than JWT_SOURCES_MAX */
+    enum { ISSUERS_CREATED, ISSUERS_RUNNING, ISSUERS_STOPPED } phase;
+    uint64_t last_id;
+    struct download_context downloads;
+    pthread_mutex_t wake_lock; /* workers outlive `wake` */
+    struct gs_wake *wake;
+    struct {
+        struct gs_work work;
+        const char *dir;
+        struct gs_buf bytes; /* empty: no save is running */
+        bool again;          /* it is out of date already */
+        struct gs_why error; /* the pool's thread writes it */
+        bool has_failed;
+    } save;
+};
+
+extern const struct feature issuers_feature;
+
+void *issuers_new(struct node *n); /* NULL: the node has no proxy */
+void issuers_start(void *issuers);
+void issuers_update(struct issuers *all); /* after the guards may have changed */
+void issuers_stop(void *issuers);
+void issuers_free(void *issuers);
+
+/* False: it has no fetched keys, or they are too old. */
+bool issuers_saved(const struct issuer *i, struct saved_keys *out);
+uint64_t issuers_hash(struct gs_slice name);         /* names a source in ISSUERS_PATH */
+struct gs_slice issuers_url(const struct issuer *i); /* for users; a query may be secret */

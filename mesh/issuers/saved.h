@@ -1,0 +1,21 @@
+/* saved.h - fetched keys as they are saved in state_dir, and as other nodes get them. */
+#pragma once
+
+#include <gossamer/base/json_out.h>
+#include <gossamer/jwt.h>
+
+#define SAVED_FILE "issuers.state"
+
+struct saved_keys {
+    struct gs_slice source; /* the name of a struct jwt_source */
+    struct jwt_keys *keys;
+    uint64_t age_ms;  /* since their last successful fetch, by any node */
+    uint64_t wall_ms; /* at which they had that age */
+};
+
+/* Writes the members of an open object. That is a key set, too. */
+void saved_write(const struct saved_keys *s, struct json_out *j);
+/* False: it is not such an object. The source is in the arena, and the keys have a reference. */
+bool saved_read(struct gs_slice text, struct gs_arena *arena, struct saved_keys *out) GS_MUST_CHECK;
+/* Calls each() for the key sets in the file; it takes their reference. Blocks on disk I/O. */
+void saved_load(const char *dir, void (*each)(void *arg, const struct saved_keys *s), void *arg);

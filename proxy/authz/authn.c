@@ -1,0 +1,463 @@
+/* authn.c - finds the tokens of a request, and verifies them. Start reading at authn_verify().
+ *
+ *     each header, parameter and cookie ─▶ the rules that look there ─▶ one must accept the token
+ *     token ─▶ cache, or parse ─▶ issuer ─▶ times ─▶ signature, unless cached ─▶ audience
+ *
+ * The instance may use any of the tokens, so all must be valid. */
+#include <gossamer/authn.h>
+
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/pulse.h>
+#include <gossamer/head.h>
+
+#define KEY_BYTES 24 /* the end of a token is a part of its signature, and so nearly unique */
+
+/* ---- the cache: only tokens with a valid signature get in, so strangers cannot empty it ---- */
+
+struct cached {
+    struct gs_list link;
+    struct jwt *jwt;
+};
+
+struct authn_cache {
+    struct gs_map by_end;
+    struct gs_list all; /* the least recently used first */
+    size_t count, bytes;
+};
+
+static struct gs_slice
+key_of(struct gs_slice token)
+{
+    return gs_slice_from(token, token.len > KEY_BYTES ? token.len - KEY_BYTES : 0);
+}
+
+static struct jwt *
+cache_find(struct authn_cache *c, struct gs_slice token)
+{
+    struct cached *e = gs_map_find(&c->by_end, key_of(token));
+
+    if (!e || !gs_slice_eq(e->jwt->text, token))
+        return NULL;
+    gs_list_remove(&e->link);
+    gs_list_push_back(&c->all, &e->link);
+    return e->jwt;
+}
+
+/* Frees nothing, because the current request may use any entry. */
+static void
+cache_add(struct authn_cache *c, struct jwt *t)
+{
+    struct cached *e = gs_alloc(sizeof(*e));
+
+    e->jwt = t;
+    gs_list_init(&e->link);
+    gs_list_push_back(&c->all, &e->link);
+    (void)gs_map_remove(&c->by_end, key_of(t->text)); /* the map borrows its keys */
+    (void)gs_map_put(&c->by_end, key_of(t->text), e);
+    c->count++;
+    c->bytes += t->bytes;
+}
+
+static void
+cache_trim(struct authn_cache *c, size_t count)
+{
+    while (c->count > count || c->bytes > JWT_CACHE_BYTES) {
+        struct cached *e = GS_LIST_ENTRY(gs_list_pop_front(&c->all), struct cached, link);
+
+        if (gs_map_find(&c->by_end, key_of(e->jwt->text)) == e)
+            (void)gs_map_remove(&c->by_end, key_of(e->jwt->text));
+        c->count--;
+        c->bytes -= e->jwt->bytes;
+        jwt_free(e->jwt);
+        gs_free(e);
+    }
+}
+
+struct authn_cache *
+authn_cache_new(uint64_t seed)
+{
+    struct authn_cache *c = gs_zalloc(sizeof(*c));
+
+    gs_map_init(&c->by_end, seed);
+    gs_list_init(&c->all);
+    return c;
+}
+
+void
+authn_cache_free(struct authn_cache *c)
+{
+    if (!c)
+        return;
+    cache_trim(c, 0);
+    gs_map_fini(&c->by_end);
+    gs_free(c);
+}
+
+/* ---- one token and one rule ---- */
+
+struct judging {
+    const struct authn_query *q;
+    struct authn_result *out;
+    struct gs_slice text; /* the token that was read last, in the head */
+    struct jwt *jwt;      /* NULL: it could not be parsed */
+    enum jwt_fault fault; /* why not */
+    bool is_cached;       /* else it must be freed */
+};
+
+static void
+forget_token(struct judging *j)
+{
+    if (!j->is_cached)
+        jwt_free(j->jwt);
+    *j = (struct judging){ j->q, j->out };
+}
+
+/* Most rules look at the same token, so it is read only once. */
+static void
+read_token(struct judging *j, struct gs_slice text)
+{
+    if (j->text.ptr == text.ptr && j->text.len == text.len)
+        return;
+    forget_token(j);
+    j->text = text;
+    j->jwt = cache_find(j->q->cache, text);
+    j->is_cached = j->jwt != NULL;
+    if (!j->jwt)
+        j->fault = jwt_parse(text, &j->jwt);
+}
+
+static bool
+has_proof(const struct authn_proof *all, uint32_t count, struct authn_proof wanted)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (all[i].at == wanted.at && all[i].source_id == wanted.source_id)
+            return true;
+    }
+    return false;
+}
+
+static enum jwt_fault
+check_signature(struct judging *j, struct jwt_source *s)
+{
+    struct authn_result *r = j->out;
+    /* The keys follow their guard in the next snapshot, unless there is no room for them. */
+    bool follows = !s && (!j->q->sources || j->q->sources->count < JWT_SOURCES_MAX);
+    uint64_t fetch_ms = s ? s->next_fetch_ms : follows ? 0 : UINT64_MAX;
+    enum jwt_fault fault = JWT_NO_KEYS;
+
+    if (s && s->keys) {
+        if (jwt_was_verified(j->jwt, s->keys))
+            return JWT_VALID;
+        gs_pulse_beat();
+        r->verifications++;
+        fault = jwt_verify(j->jwt, s->keys);
+    }
+    if ((fault == JWT_NO_KEYS || fault == JWT_UNKNOWN_KEY) && fetch_ms < r->fetch_ms) {
+        r->fetch_ms = fetch_ms;
+        r->source = s;
+    }
+    r->lacks_first_keys |= follows || (s && s->is_new);
+    if (fault == JWT_NO_KEYS)
+        r->lacking = (struct authn_proof){ j->text.ptr, s ? s->id : 0 };
+    return fault;
+}
+
+static enum jwt_fault
+check_times(const struct jwt *t, uint64_t wall_ms)
+{
+    double now_s = (double)wall_ms / 1000;
+
+    if (now_s - JWT_LEEWAY_S > t->expires_s)
+        return JWT_EXPIRED;
+    return now_s + JWT_LEEWAY_S < t->not_before_s ? JWT_EARLY : JWT_VALID;
+}
+
+/* Envoy compares audiences without a scheme and a final slash. */
+static struct gs_slice
+bare_audience(struct gs_slice a)
+{
+    if (gs_slice_starts(a, GS_SLICE("http://")))
+        a = gs_slice_from(a, strlen("http://"));
+    else if (gs_slice_starts(a, GS_SLICE("https://")))
+        a = gs_slice_from(a, strlen("https://"));
+    a.len -= gs_slice_ends(a, GS_SLICE("/"));
+    return a;
+}
+
+static bool
+has_audience(const struct authn_rule *rule, const struct jwt *t)
+{
+    struct gs_slice a;
+
+    for (size_t at = 0; rule->audience_count > 0 && jwt_next_string(t->audiences, &at, &a);) {
+        for (uint32_t i = 0; i < rule->audience_count; i++) {
+            if (gs_slice_eq(a, rule->audiences[i]) ||
+                gs_slice_eq(bare_audience(a), bare_audience(rule->audiences[i])))
+                return true;
+        }
+    }
+    return rule->audience_count == 0;
+}
+
+static enum jwt_fault
+judge_token(struct judging *j, const struct authn_rule *rule, struct gs_slice text)
+{
+    struct authn_result *r = j->out;
+    struct jwt_source *source;
+    struct authn_proof proof;
+    enum jwt_fault fault;
+
+    read_token(j, text);
+    if (!j->jwt)
+        return j->fault;
+    if (rule->issuer.len > 0 && !gs_slice_eq(rule->issuer, j->jwt->issuer))
+        return JWT_ISSUER;
+    source = jwt_sources_find(j->q->sources, rule->source);
+    proof = (struct authn_proof){ text.ptr, source ? source->id : 0 };
+    if (!has_proof(j->q->proofs, j->q->proof_count, proof) &&
+        ((fault = check_times(j->jwt, j->q->wall_ms)) != JWT_VALID ||
+         (fault = check_signature(j, source)) != JWT_VALID))
+        return fault;
+    if (!j->is_cached)
+        cache_add(j->q->cache, j->jwt);
+    j->is_cached = true;
+    if (r->proof_count < JWT_TOKENS_MAX && !has_proof(r->proofs, r->proof_count, proof))
+        r->proofs[r->proof_count++] = proof;
+    return has_audience(rule, j->jwt) ? JWT_VALID : JWT_AUDIENCE;
+}
+
+/* ---- where tokens are ---- */
+
+static bool
+is_parameter(struct gs_slice sent, struct gs_slice name)
+{
+    size_t at = 0, len = 0;
+
+    for (; at < sent.len && len < name.len; len++) {
+        int c = (unsigned char)sent.ptr[at++];
+
+        if (c == '%' && at + 1 < sent.len && gs_hex_value(sent.ptr[at]) >= 0) {
+            c = gs_hex_value(sent.ptr[at]) * 16 + gs_hex_value(sent.ptr[at + 1]);
+            at += 2;
+        }
+        if (c != (unsigned char)name.ptr[len])
+            return false;
+    }
+    return at == sent.len && len == name.len;
+}
+
+/* As in Envoy, the prefix may be anywhere in a header. Its case is ignored, because an instance
+ * would also take "bearer X" for a token. */
+static bool
+find_token(const struct authn_location *l, const struct authn_token *in, struct gs_slice *out)
+{
+    if (l->place != in->place ||
+        !(in->place == AUTHN_HEADER
+              ? in->name.len == l->name.len &&
+                    (gs_slice_eq_nocase(in->name, l->name) || field_names_alike(in->name, l->name))
+          : in->place == AUTHN_PARAMETER ? is_parameter(in->name, l->name)
+                                         : gs_slice_eq(in->name, l->name)))
+        return false;
+    for (struct gs_slice rest = in->value; rest.len >= l->prefix.len;
+         rest = gs_slice_from(rest, 1)) {
+        if (gs_slice_starts_nocase(rest, l->prefix)) {
+            *out = gs_slice_trim(gs_slice_from(rest, l->prefix.len));
+            return true;
+        }
+    }
+    return false;
+}
+
+/* JWT_MISSING: the rule finds no token there. */
+static enum jwt_fault
+judge_rule(struct judging *j, const struct authn_rule *rule, const struct authn_token *in)
+{
+    enum jwt_fault worst = JWT_MISSING;
+    struct gs_slice text;
+
+    for (uint32_t i = 0; i < rule->location_count; i++) {
+        enum jwt_fault fault =
+            find_token(&rule->locations[i], in, &text) ? judge_token(j, rule, text) : JWT_MISSING;
+
+        if (fault == JWT_VALID)
+            return fault;
+        worst = fault > worst ? fault : worst;
+    }
+    return worst;
+}
+
+/* Servers differ in which line of a repeated header they use. */
+static bool
+is_repeated(const struct head *h, struct gs_slice name)
+{
+    size_t count = 0;
+
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++)
+        count += f->name.len == name.len && !f->dropped &&
+                 (f->name.ptr == name.ptr || field_names_alike(f->name, name));
+    return count > 1;
+}
+
+static bool
+refuse(struct authn_result *r, enum jwt_fault fault, const struct authn_rule *rule)
+{
+    r->fault = fault;
+    r->rule = rule;
+    return false;
+}
+
+/* Examines one header, parameter or cookie. False: the request is refused. */
+static bool
+examine(struct judging *j, struct authn_token in)
+{
+    const struct authz_guard *g = j->q->guard;
+    struct authn_result *r = j->out;
+    enum jwt_fault worst = JWT_MISSING;
+
+    for (uint32_t i = 0; i < g->jwt_rule_count && worst != JWT_VALID; i++) {
+        enum jwt_fault fault = judge_rule(j, g->jwt_rules[i], &in);
+
+        if (fault == JWT_VALID || fault > worst) {
+            worst = fault;
+            in.rule = g->jwt_rules[i];
+        }
+    }
+    if (worst != JWT_VALID)
+        return worst == JWT_MISSING || refuse(r, worst, in.rule);
+    r->fetch_ms = UINT64_MAX; /* the keys of earlier rules no longer matter */
+    r->lacks_first_keys = false;
+    if (r->count == JWT_TOKENS_MAX ||
+        (in.place == AUTHN_HEADER && is_repeated(j->q->head, in.name)))
+        return refuse(r, JWT_AMBIGUOUS, in.rule);
+    in.jwt = j->jwt;
+    r->tokens[r->count++] = in;
+    return true;
+}
+
+/* A query, or the value of a Cookie header. */
+static bool
+examine_pairs(struct judging *j, enum authn_place place, struct gs_slice rest)
+{
+    struct gs_slice value, name;
+
+    while (gs_slice_cut(&rest, place == AUTHN_COOKIE ? ';' : '&', &value)) {
+        if (!gs_slice_cut(&value, '=', &name) || !value.ptr)
+            continue;
+        value = gs_slice_trim(value);
+        if (place == AUTHN_COOKIE && value.len > 1 && value.ptr[0] == '"' &&
+            value.ptr[value.len - 1] == '"')
+            value = gs_slice(value.ptr + 1, value.len - 2);
+        if (!examine(j, (struct authn_token){
+                            .place = place, .name = gs_slice_trim(name), .value = value }))
+            return false;
+    }
+    return true;
+}
+
+static bool
+examine_head(struct judging *j, const struct head *h)
+{
+    ptrdiff_t mark = gs_slice_find(h->path, '?');
+    uint64_t lengths = 0; /* of the names of headers with tokens; most headers have another one */
+    bool reads_cookies = false;
+
+    for (uint32_t i = 0; i < j->q->guard->jwt_rule_count; i++) {
+        const struct authn_rule *rule = j->q->guard->jwt_rules[i];
+
+        for (uint32_t k = 0; k < rule->location_count; k++) {
+            lengths |= (uint64_t)(rule->locations[k].place == AUTHN_HEADER)
+                       << rule->locations[k].name.len % 64;
+            reads_cookies |= rule->locations[k].place == AUTHN_COOKIE;
+        }
+    }
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
+        if (!f->dropped && (lengths >> f->name.len % 64 & 1) &&
+            !examine(j, (struct authn_token){
+                            .place = AUTHN_HEADER, .name = f->name, .value = f->value }))
+            return false;
+        if (reads_cookies && !f->dropped && gs_slice_eq_nocase(f->name, GS_SLICE("cookie")) &&
+            !examine_pairs(j, AUTHN_COOKIE, f->value))
+            return false;
+    }
+    return mark < 0 || examine_pairs(j, AUTHN_PARAMETER, gs_slice_from(h->path, (size_t)mark + 1));
+}
+
+/* ---- the request ---- */
+
+static bool
+is_preflight(const struct head *h)
+{
+    return gs_slice_eq(h->method, GS_SLICE("OPTIONS")) &&
+           head_value(h, GS_SLICE("origin")).len > 0 &&
+           head_value(h, GS_SLICE("access-control-request-method")).len > 0;
+}
+
+/* An earlier rule may have taken the token that a required one accepts, too. */
+static bool
+meets_rule(struct judging *j, const struct authn_rule *rule)
+{
+    for (uint32_t i = 0; rule->is_required && i < j->out->count; i++) {
+        if (j->out->tokens[i].rule == rule || judge_rule(j, rule, &j->out->tokens[i]) == JWT_VALID)
+            return true;
+    }
+    return !rule->is_required || refuse(j->out, JWT_MISSING, rule);
+}
+
+void
+authn_verify(const struct authn_query *q, struct authn_result *out)
+{
+    struct judging j = { q, out };
+    bool passes;
+
+    memset(out, 0, offsetof(struct authn_result, tokens));
+    out->fetch_ms = UINT64_MAX;
+    cache_trim(q->cache, JWT_CACHE_MAX);
+    if (is_preflight(q->head))
+        return;
+    passes = q->head->is_connect || examine_head(&j, q->head); /* TCP has no tokens */
+    for (uint32_t i = 0; passes && i < q->guard->jwt_rule_count; i++)
+        passes = meets_rule(&j, q->guard->jwt_rules[i]);
+    forget_token(&j);
+}
+
+/* ---- texts ---- */
+
+static const struct {
+    const char *label, *words;
+} faults[] = {
+    [JWT_VALID] = { "valid", "the token is valid" },
+    [JWT_MISSING] = { "missing", "the rule requires a token" },
+    [JWT_AMBIGUOUS] = { "ambiguous",
+                        "the token's header is repeated, or there are too many tokens" },
+    [JWT_MALFORMED] = { "malformed", "the token is not a signed JWT" },
+    [JWT_ALGORITHM] = { "algorithm", "the token's algorithm is not RS, PS or ES" },
+    [JWT_CRITICAL] = { "critical", "the token needs an extension (crit)" },
+    [JWT_ISSUER] = { "issuer", "no rule has the token's issuer" },
+    [JWT_EXPIRED] = { "expired", "the token has expired" },
+    [JWT_EARLY] = { "not_yet_valid", "the token is not valid yet" },
+    [JWT_NO_KEYS] = { "no_keys", "the node has no keys of the issuer (see gossamer check)" },
+    [JWT_UNKNOWN_KEY] = { "unknown_key", "no key of the issuer has signed the token" },
+    [JWT_SIGNATURE] = { "signature", "the token's signature is wrong" },
+    [JWT_AUDIENCE] = { "audience", "the token is for another audience" },
+};
+
+const char *
+authn_fault_label(enum jwt_fault f)
+{
+    return faults[f].label;
+}
+
+const char *
+authn_describe(const struct authn_result *r, char out[AUTHZ_TEXT])
+{
+    const struct authn_rule *rule = r->fault == JWT_VALID ? r->tokens[0].rule : r->rule;
+
+    GS_ASSERT(r->fault != JWT_VALID || r->count > 0);
+    (void)snprintf(out, AUTHZ_TEXT, "%s; RequestAuthentication %.140s %s", faults[r->fault].words,
+                   rule->name.policy, rule->name.rule);
+    return out;
+}

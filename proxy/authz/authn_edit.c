@@ -1,0 +1,104 @@
+/* authn_edit.c - removes the tokens from a request, and writes their claims into headers. */
+#include <gossamer/authn.h>
+#include <gossamer/head.h>
+
+static bool
+is_alike(struct gs_slice a, struct gs_slice b)
+{
+    return a.len == b.len && (a.ptr == b.ptr || field_names_alike(a, b));
+}
+
+/* Instances trust the headers of claims, so no client may send one, with or without a token. */
+static bool
+is_removed(const struct authz_guard *g, const struct authn_result *r, struct gs_slice name)
+{
+    for (const struct authn_token *t = r->tokens; t < r->tokens + r->count; t++) {
+        if (t->place == AUTHN_HEADER && !t->rule->forwards && is_alike(t->name, name))
+            return true;
+    }
+    for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
+        for (uint32_t k = 0; k < g->jwt_rules[i]->output_count; k++) {
+            if (is_alike(g->jwt_rules[i]->outputs[k].header, name))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void
+remove_parameter(struct head *h, const struct authn_token *t, struct gs_arena *arena)
+{
+    struct gs_slice rest = h->path, pair;
+    char *start = gs_arena_bytes(arena, rest.len + 1), *at, separator = '?';
+
+    (void)gs_slice_cut(&rest, '?', &pair);
+    at = mempcpy(start, pair.ptr, pair.len);
+    while (gs_slice_cut(&rest, '&', &pair)) {
+        if (gs_slice_eq(gs_slice_before(pair, '='), t->name))
+            continue;
+        *at++ = separator;
+        at = mempcpy(at, pair.ptr, pair.len);
+        separator = '&';
+    }
+    h->path = gs_slice(start, (size_t)(at - start));
+}
+
+/* Empty: there is no such claim, or no header could carry it unchanged. Users often choose claims,
+ * so "admin\r\n..." and "admin " must not become "admin". */
+static struct gs_slice
+output_value(const struct authn_output *o, const struct jwt *t, struct gs_arena *arena)
+{
+    const struct jwt_value *v;
+    struct gs_slice text;
+
+    if (!o->claim)
+        return gs_arena_copy(arena, t->payload);
+    v = jwt_claim(t, o->claim);
+    text = jwt_value_text(v ? v : jwt_claim(t, (const char *[]){ o->dotted, NULL }), arena);
+    for (size_t i = 0; i < text.len; i++) {
+        if ((unsigned char)text.ptr[i] < 0x20 || text.ptr[i] == 0x7f)
+            return GS_SLICE_NONE;
+    }
+    return gs_slice_trim(text).len == text.len ? text : GS_SLICE_NONE;
+}
+
+/* Only the first value for a header counts. `added` is the first field that came from a token. */
+static size_t
+add_output(struct head *h, const struct field *added, const struct authn_output *o,
+           const struct jwt *t, struct gs_arena *arena)
+{
+    struct gs_slice value;
+
+    for (; added < h->fields + h->count; added++) {
+        if (is_alike(added->name, o->header))
+            return 0;
+    }
+    value = output_value(o, t, arena);
+    if (value.len > 0) /* the head may outlive the snapshot */
+        h->fields[h->count++] = (struct field){ gs_arena_copy(arena, o->header), value };
+    return value.len;
+}
+
+bool
+authn_edit(const struct authz_guard *g, const struct authn_result *r, struct head *h,
+           struct gs_arena *arena)
+{
+    const struct field *from = h->fields, *end = from + h->count, *added;
+    size_t room = h->count + 2, bytes = 0; /* as after head_keep() */
+
+    for (uint32_t i = 0; i < r->count; i++)
+        room += r->tokens[i].rule->output_count;
+    h->fields = gs_arena_alloc(arena, room * sizeof(*h->fields));
+    for (h->count = 0; from < end; from++) {
+        if (!is_removed(g, r, from->name))
+            h->fields[h->count++] = *from;
+    }
+    added = h->fields + h->count;
+    for (const struct authn_token *t = r->tokens; t < r->tokens + r->count; t++) {
+        if (t->place == AUTHN_PARAMETER && !t->rule->forwards)
+            remove_parameter(h, t, arena);
+        for (uint32_t i = 0; i < t->rule->output_count && bytes <= HEAD_BYTES_MAX; i++)
+            bytes += add_output(h, added, &t->rule->outputs[i], t->jwt, arena);
+    }
+    return bytes <= HEAD_BYTES_MAX;
+}

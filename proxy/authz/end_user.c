@@ -1,0 +1,87 @@
+/* end_user.c - verifies the tokens of an exchange with the worker's cache and keys. */
+#include "proxy/authz/end_user.h"
+
+#include <gossamer/base/clock.h>
+
+static void
+put_original(const struct end_user *u, struct head *h)
+{
+    if (!u->fields)
+        return;
+    h->fields = u->fields;
+    h->count = u->count;
+    h->path = u->path;
+}
+
+void
+end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *original,
+                struct authn_result *out)
+{
+    struct worker *w = x->worker;
+    uint64_t age_ms = (w->loop->now_ns - x->time.started_ns) / 1000000,
+             wall_ms = gs_clock_wall_ms();
+    struct end_user *u = x->user ? x->user : gs_arena_zalloc(&x->arena, sizeof(*u));
+
+    if (!w->exchanges.tokens)
+        w->exchanges.tokens = authn_cache_new(w->opts->seed);
+    x->user = u;
+    *original = x->head;
+    put_original(u, original);
+    authn_verify(&(struct authn_query){ g, original, w->root->keys, w->exchanges.tokens,
+                                        wall_ms > age_ms ? wall_ms - age_ms : 0, u->proofs,
+                                        u->proof_count },
+                 out);
+    counter_add(&w->counters.jwt_verifications, out->verifications);
+    if (out->fault != JWT_VALID)
+        return;
+    u->proof_count = out->proof_count;
+    memcpy(u->proofs, out->proofs, out->proof_count * sizeof(*u->proofs));
+}
+
+uint64_t
+end_user_ask_keys(struct exchange *x, const struct authn_result *r)
+{
+    const struct jwt_sources *all = x->worker->root->keys;
+    uint64_t now_ms = x->worker->loop->now_ms;
+    struct end_user *u = x->user;
+    uint64_t deadline_ms = u->deadline_ms > 0 ? u->deadline_ms : now_ms + JWT_WAIT_MS;
+
+    if (r->source && r->fetch_ms != UINT64_MAX && !atomic_exchange(&r->source->is_wanted, true))
+        all->on_wanted(all->arg);
+    if (r->fetch_ms >= deadline_ms || now_ms >= deadline_ms)
+        return 0;
+    counter_add(&x->worker->counters.jwt_waits, u->deadline_ms == 0);
+    u->deadline_ms = deadline_ms;
+    return deadline_ms - now_ms;
+}
+
+bool
+end_user_edit(struct exchange *x, const struct authz_guard *g, const struct authn_result *r)
+{
+    struct end_user *u = x->user;
+    bool fits;
+
+    end_user_restore(x);
+    u->fields = x->head.fields;
+    u->count = x->head.count;
+    u->path = x->head.path;
+    u->unedited = x->unedited;
+    fits = authn_edit(g, r, &x->head, &x->arena);
+    if (fits && x->unedited && x->attempt.endpoint->origin) { /* origin_head() may start from it */
+        x->unedited =
+            memcpy(gs_arena_alloc(&x->arena, sizeof(x->head)), u->unedited, sizeof(x->head));
+        fits = authn_edit(g, r, x->unedited, &x->arena);
+    }
+    exchange_charge(x);
+    return fits;
+}
+
+void
+end_user_restore(struct exchange *x)
+{
+    struct end_user *u = x->user;
+
+    put_original(u, &x->head);
+    x->unedited = u->fields ? u->unedited : x->unedited;
+    u->fields = NULL;
+}

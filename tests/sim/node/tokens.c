@@ -1,0 +1,181 @@
+/* tokens.c - when nodes fetch the keys of an issuer, and what requests with tokens get meanwhile.
+ * Node 0 has the instance v1, node 1 has v2. The issuer runs on the machine of node 1. */
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/server.h"
+#include "tests/sim/node/whole.h"
+
+#define PORT 8443
+#define OBJECT(kind, spec)                                                                         \
+    "---\n{ apiVersion: security.istio.io/v1, kind: " kind                                         \
+    ", metadata: { name: a }, spec: { " spec " } }\n"
+#define LOGIN                                                                                      \
+    OBJECT("RequestAuthentication", "jwtRules: [{ issuer: i, jwksUri: 'http://1.test:8443/', "     \
+                                    "outputClaimToHeaders: [{ header: x-user, claim: sub }] }]")
+#define ALLOW(user)                                                                                \
+    OBJECT("AuthorizationPolicy",                                                                  \
+           "rules: [{ from: [{ source: { requestPrincipals: [" user "] } }] }]")
+
+/* Two keys, and for each a token of the user "i/ann". */
+static const char key_a[] =
+    "{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"Z75vw0dQA-WO-8YBtli1RXNYHEWQuZL2xRQrx8Y"
+    "OEdM\",\"y\":\"rBtuEis2m4xq8u925-FKDNbmjnP6JY6K146y99zUHPg\",\"kid\":\"a\"}";
+static const char key_b[] =
+    "{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"cziq5CPkJ0onJafp__Mn9usLHNCPGomuCuZxfH8"
+    "Lxv4\",\"y\":\"ns83EW9paUbXx7Byz8zEszjKObBzinGnDnBtH6JteFc\",\"kid\":\"b\"}";
+static const char token_a[] =
+    "authorization: Bearer "
+    "eyJhbGciOiJFUzI1NiIsImtpZCI6ImEifQ.eyJpc3MiOiJpIiwic3ViIjoiYW5uIn0.qEJiCfTsYVDpE4MMQ2rFlC6"
+    "ASFO1ef_mnftyMqJfyCtFuTPFU1gPUTUTWR4TfQ9CauOkG960CoUERFmNZ3IFBg"
+    "\r\n";
+static const char token_b[] =
+    "authorization: Bearer "
+    "eyJhbGciOiJFUzI1NiIsImtpZCI6ImIifQ.eyJpc3MiOiJpIiwic3ViIjoiYW5uIn0.H24tHZgNQs5bewUCWPJOBE-"
+    "G0LXioypdIWm6M4a-XokJ5omyKdeE0BT70riOE1GBoPdb-04q60oLxknqC45VnQ"
+    "\r\n";
+
+static struct {
+    struct server server;
+    const char *key; /* "": the set is empty; NULL: it does not respond */
+    uint32_t requests;
+} issuer;
+
+static void
+on_request(struct server_conn *c)
+{
+    issuer.requests++;
+    if (!issuer.key)
+        return;
+    server_head(c, 200, "connection: close\r\n"); /* it reads one request */
+    server_chunk(c, GS_SLICE("{\"keys\":["));
+    if (issuer.key[0])
+        server_chunk(c, gs_slice_str(issuer.key));
+    server_chunk(c, GS_SLICE("]}"));
+    server_end(c);
+}
+
+static void
+start(struct mesh *m, uint32_t v1_percent)
+{
+    issuer.key = key_a;
+    issuer.requests = 0;
+    server_start(&issuer.server, m, 1, PORT, on_request);
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(v1_percent, 100 - v1_percent)) == 200);
+}
+
+static unsigned
+status_with(struct mesh *m, const char *token)
+{
+    return ask(m, &(struct ask){ .method = "POST", .body = 100000, .fields = token })->status;
+}
+
+static uint64_t
+refusal_ns(struct mesh *m, const char *token)
+{
+    const struct call *c = ask(m, &(struct ask){ .fields = token });
+
+    expect(m, c->status == 401 && c->arrived == 0);
+    return c->over_ns - c->asked_ns;
+}
+
+static void
+an_unknown_key_causes_few_fetches(struct mesh *m)
+{
+    start(m, gs_rng_below(&m->rng, 2) * 100);
+    expect(m, apply(&m->nodes[0], LOGIN ALLOW("i/ann")) == 200);
+    expect(m, status_with(m, token_a) == 200);
+    mesh_run(m, SECOND);
+    expect(m, issuer.requests == 2);
+    for (uint64_t end_ns = machines.now_ns + 25 * SECOND; machines.now_ns < end_ns;
+         mesh_run(m, 500 * MS))
+        expect(m, refusal_ns(m, token_b) < 5500 * MS);
+    expect(m, issuer.requests >= 4 && issuer.requests <= 6);
+    mesh_run(m, 20 * SECOND);
+    for (int i = 0; i < 4; i++) { /* each change is followed at once */
+        issuer.key = i % 2 ? key_a : key_b;
+        expect(m, status_with(m, i % 2 ? token_a : token_b) == 200);
+    }
+    issuer.key = key_b; /* no token asks for it */
+    mesh_run(m, 301 * SECOND);
+    (void)refusal_ns(m, token_a);
+    server_stop(&issuer.server);
+}
+
+static void
+keys_last_for_seven_days(struct mesh *m)
+{
+    start(m, 100);
+    expect(m, apply(&m->nodes[0], LOGIN) == 200 && status_with(m, token_a) == 200);
+    issuer.key = "";
+    (void)refusal_ns(m, token_b);
+    expect(m, status_with(m, token_a) == 200);
+    issuer.key = NULL;
+    for (uint32_t i = 0; i < 2; i++)
+        m->nodes[i].machine->clock_ns += (7 * 24 * 3600 - 200) * (int64_t)SECOND;
+    for (uint32_t i = 0; i < 2; i++) /* so both have only their files */
+        node_kill(&m->nodes[i]);
+    for (uint32_t i = 0; i < 2; i++)
+        node_start(&m->nodes[i]);
+    converge_within(m, 30 * SECOND);
+    expect(m, status_with(m, token_a) == 200);
+    mesh_run(m, 300 * SECOND);
+    expect(m, refusal_ns(m, token_a) < 5500 * MS);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/check"), "has no keys of"));
+    issuer.key = key_a;
+    mesh_run(m, 10 * SECOND);
+    expect(m, status_with(m, token_a) == 200);
+    server_stop(&issuer.server);
+}
+
+/* Each node edits the request for its own instance. */
+static void
+a_retry_has_the_token_again(struct mesh *m)
+{
+    issuer.key = key_a;
+    server_start(&issuer.server, m, 1, PORT, on_request);
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], LOGIN ALLOW("i/ann")) == 200);
+    for (int i = 0; i < 4; i++) {
+        const struct call *c =
+            ask(m, &(struct ask){
+                       .how = "reset", .then = "ok", .fields = token_a, .node = &m->nodes[i % 2] });
+
+        expect(m, c->status == 200 && c->arrived == 2);
+        expect(m, message_field(&m->last_request, "authorization").len == 0);
+        expect(m, gs_slice_eq(message_field(&m->last_request, "x-user"), GS_SLICE("ann")));
+    }
+    server_stop(&issuer.server);
+}
+
+/* A new issuer's keys arrive after its policy. A change of keys is no change of policy. */
+static void
+only_policy_ends_an_open_request(struct mesh *m)
+{
+    struct call *valid, *forged;
+
+    start(m, gs_rng_below(&m->rng, 2) * 100);
+    valid = ask_start(m, &(struct ask){ .how = "hold", .fields = token_a });
+    forged = ask_start(m, &(struct ask){ .how = "hold", .fields = token_b });
+    mesh_until(m, valid->arrived + forged->arrived == 2);
+    expect(m, apply(&m->nodes[0], LOGIN ALLOW("'*'")) == 200);
+    mesh_until(m, forged->over);
+    expect(m, forged->status == 401);
+    mesh_run(m, 11 * SECOND); /* its key has caused a fetch in vain */
+    issuer.key = key_b;
+    expect(m, status_with(m, token_b) == 200);
+    expect(m, apply(&m->nodes[0], ALLOW("i/ann")) == 200 && !valid->over);
+    expect(m, apply(&m->nodes[0], ALLOW("i/bob")) == 200);
+    mesh_until(m, valid->over);
+    expect(m, valid->status == 403);
+    server_stop(&issuer.server);
+}
+
+#define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
+
+const struct scenario_of_path token_scenarios[] = {
+    { "tokens.an_unknown_key_causes_few_fetches", an_unknown_key_causes_few_fetches, TWO },
+    { "tokens.keys_last_for_seven_days", keys_last_for_seven_days, TWO },
+    { "tokens.a_retry_has_the_token_again", a_retry_has_the_token_again, TWO },
+    { "tokens.only_policy_ends_an_open_request", only_policy_ends_an_open_request, TWO },
+    { NULL },
+};

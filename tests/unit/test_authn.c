@@ -1,0 +1,393 @@
+/* test_authn.c - from RequestAuthentications to what happens to a request with tokens.
+ * tests/net/test_tokens.py has the algorithms and the attacks on signatures. */
+#include "tests/unit/messages.h"
+
+#include <cjose/cjose.h>
+
+#include <gossamer/authn.h>
+
+#define NOW_MS UINT64_C(1000000000) /* 1,000,000 s */
+#define LOGIN(rules)                                                                               \
+    OBJECT("security.istio.io", "RequestAuthentication", "l", "jwtRules: [" rules "]")
+#define RULE(fields) "{ issuer: 'https://i', jwksUri: 'http://k', " fields " }"
+#define OTHER(fields) "{ issuer: o, jwksUri: 'http://k', " fields " }"
+#define POLICY(action, rule)                                                                       \
+    LOGIN(RULE("spaceDelimitedClaims: [a.b]") "," OTHER(""))                                       \
+    OBJECT("security.istio.io", "AuthorizationPolicy", "p",                                        \
+           "action: " action ", rules: [{ " rule " }]")
+#define USERS(values) POLICY("ALLOW", "from: [{ source: { requestPrincipals: [" values "] } }]")
+#define WHEN(key, values) "when: [{ key: 'request." key "', values: [" values "] }]"
+#define CLAIM(header, claim) "outputClaimToHeaders: [{ header: " header ", claim: '" claim "' }]"
+/* In a request, <...> is a token with these claims, and ~ a space. */
+#define ANN "'iss':'https://i','sub':'ann'"
+#define WITH(claims) "GET / authorization:Bearer~<" claims ">"
+#define AS_ANN(claims) WITH(ANN "," claims)
+
+static cjose_jwk_t *secret;
+static struct jwt_sources *sources;
+static struct gs_arena arena;
+
+static struct jwt_keys *
+read_keys(const char *list, struct gs_why *why)
+{
+    struct jwt_keys *keys = NULL;
+
+    (void)!jwt_keys_parse(gs_slice_str(gs_arena_printf(&arena, "{\"keys\":[%s]}", list)), &keys,
+                          why);
+    return keys;
+}
+
+static int
+set_up(void **state)
+{
+    char *jwk;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    secret = cjose_jwk_create_EC_random(CJOSE_JWK_EC_P_256, NULL);
+    jwk = cjose_jwk_to_json(secret, true, NULL);
+    sources = jwt_sources_new(1);
+    sources->items[0] = (struct jwt_source){ GS_SLICE(JWT_SOURCE_URL "http://k"), 1,
+                                             read_keys(jwk, NULL), UINT64_MAX };
+    free(jwk);
+    return 0;
+}
+
+static int
+tear_down(void **state)
+{
+    (void)state;
+    jwt_sources_unref(sources);
+    (void)cjose_jwk_release(secret);
+    gs_arena_fini(&arena);
+    return 0;
+}
+
+static const char *
+sign(struct gs_slice claims)
+{
+    char *json = (char *)(uintptr_t)gs_arena_printf(&arena, "{%.*s}", GS_SLICE_FMT(claims));
+    cjose_header_t *header = cjose_header_new(NULL);
+    const char *text;
+    cjose_jws_t *jws;
+
+    for (char *at = json; *at; at++)
+        *at = *at == '\'' ? '"' : *at == '~' ? ' ' : *at;
+    assert_true(cjose_header_set(header, "alg", "ES256", NULL));
+    jws = cjose_jws_sign(secret, header, (const uint8_t *)json, strlen(json), NULL);
+    assert_true(cjose_jws_export(jws, &text, NULL));
+    text = gs_arena_strdup(&arena, gs_slice_str(text));
+    cjose_jws_release(jws);
+    cjose_header_release(header);
+    return text;
+}
+
+static struct gs_slice
+expand(struct gs_slice rest)
+{
+    struct gs_slice part;
+    const char *text = "";
+
+    for (bool is_token = false; gs_slice_cut(&rest, is_token ? '>' : '<', &part); is_token ^= true)
+        text = gs_arena_printf(&arena, "%s%s", text,
+                               is_token ? sign(part) : gs_arena_strdup(&arena, part));
+    for (char *at = (char *)(uintptr_t)text; *at; at++)
+        *at = *at == '~' ? ' ' : *at;
+    return gs_slice_str(text);
+}
+
+static void
+read_request(const char *text, struct head *h, struct field fields[8])
+{
+    read_message(text, h, fields);
+    h->path = expand(h->path);
+    for (size_t i = 0; i < h->count; i++)
+        fields[i].value = expand(fields[i].value);
+}
+
+static const struct authz_guard *
+load(struct world *w, const char *text)
+{
+    world_init(w);
+    set_web(w);
+    (void)model_flush(w->model, 0);
+    (void)put_text(w, text, (struct deed){ 0 });
+    (void)model_flush(w->model, 0);
+    return find_service(w, "web", 80)->endpoints[0].guard;
+}
+
+/* The fault, "denied", or what the instance gets. A token is shown as T. */
+static const char *
+outcome(const struct authz_guard *g, const char *request)
+{
+    struct authn_cache *cache = authn_cache_new(1);
+    struct authn_result r;
+    struct field fields[8];
+    const char *text;
+    struct head h;
+
+    read_request(request, &h, fields);
+    authn_verify(&(struct authn_query){ g, &h, sources, cache, NOW_MS }, &r);
+    text = r.fault != JWT_VALID ? authn_fault_label(r.fault) : NULL;
+    if (!text && !authn_edit(g, &r, &h, &arena))
+        text = "too large";
+    if (!text &&
+        authz_decide(g, &(struct authz_source){ .token_count = r.count, .tokens = r.tokens },
+                     GS_SLICE("td"), &h)
+                .enforced.result != AUTHZ_ALLOWED)
+        text = "denied";
+    if (!text) {
+        text = gs_slice_contains(h.path, "eyJhbG") ? "T" : gs_arena_strdup(&arena, h.path);
+        for (const struct field *f = h.fields; f < h.fields + h.count; f++)
+            text = gs_arena_printf(
+                &arena, "%s %.*s:%s", text, GS_SLICE_FMT(f->name),
+                gs_slice_contains(f->value, "eyJhbG") ? "T" : gs_arena_strdup(&arena, f->value));
+    }
+    authn_cache_free(cache);
+    return text;
+}
+
+static const struct {
+    const char *policy; /* NULL: that of the row before */
+    const char *request, *outcome;
+} rows[] = {
+    /* where tokens are */
+    { LOGIN(RULE("")), "GET / authorization:Basic~eA", "/ authorization:Basic eA" },
+    { NULL, WITH(ANN) " a:b", "/ a:b" },
+    { NULL, "GET / Authorization:bearer~~<" ANN ">", "/" },
+    { NULL, "GET / authorization:bEARER~x", "malformed" },
+    { NULL, "GET / authorization:Basic~x,Bearer~x", "malformed" },
+    { NULL, WITH(ANN) ",x", "malformed" },
+    { NULL, WITH(ANN) " authorization:Basic~eA", "ambiguous" },
+    { NULL, "GET /p?a=1&access_token=<" ANN ">&b", "/p?a=1&b" },
+    { NULL, "GET /p?access_token=<" ANN ">", "/p" },
+    { NULL, "GET /?access_token=<" ANN ">&access%5Ftoken=x", "malformed" },
+    { NULL, "GET /?access_token=x authorization:Bearer~<" ANN ">", "malformed" },
+    { NULL, "OPTIONS / origin:a access-control-request-method:PUT authorization:Bearer~x",
+      "/ origin:a access-control-request-method:PUT authorization:Bearer x" },
+    { NULL, "OPTIONS / origin:a authorization:Bearer~x", "malformed" },
+    { LOGIN(RULE("forwardOriginalToken: true")),
+      "GET /?access_token=<" ANN "> authorization:Bearer~<" ANN ">", "T authorization:T" },
+    { LOGIN(RULE("fromHeaders: [{ name: X-T, prefix: 't=' }], fromParams: [p], fromCookies: [c]")),
+      "GET /?access_token=x authorization:Bearer~x x-t:y",
+      "/?access_token=x authorization:Bearer x x-t:y" },
+    { NULL, "GET /?p=<" ANN "> x-t:t=<" ANN "> cookie:a=b;~c=\"<" ANN ">\"", "/ cookie:T" },
+    { NULL, "GET / cookie:c=<" ANN ">;c=x", "malformed" },
+    { NULL, "GET / x-t:t=<" ANN "> x_t:y", "ambiguous" },
+    { NULL,
+      "GET /?p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN
+      ">&p=<" ANN ">&p=<" ANN ">",
+      "ambiguous" },
+    /* several rules */
+    { LOGIN(RULE("") "," OTHER("fromHeaders: [{ name: o }]")), "GET / o:<'iss':'o'>", "/" },
+    { NULL, WITH("'iss':'o'"), "issuer" },
+    { NULL, WITH(ANN) " o:x", "malformed" },
+    { LOGIN(RULE("audiences: [a]") "," RULE("audiences: [b], forwardOriginalToken: true")),
+      AS_ANN("'aud':'b'"), "/ authorization:T" },
+    { LOGIN("{ jwksUri: 'http://k' }"), WITH("'sub':'x'"), "/" },
+    { LOGIN("{ issuer: o, jwksUri: 'http://elsewhere' }"), WITH("'iss':'o'"), "no_keys" },
+    { LOGIN(
+          RULE("") "," RULE("presence: REQUIRED") "," OTHER("presence: REQUIRED, fromParams: [o]")),
+      "GET /?o=<'iss':'o'> authorization:Bearer~<" ANN ">", "/" },
+    { NULL, WITH(ANN), "missing" },
+    { NULL, "CONNECT /", "missing" },
+    /* registered claims */
+    { LOGIN(RULE("")), AS_ANN("'exp':999940.5,'nbf':1000060,'n':99999999999999999999"), "/" },
+    { NULL, AS_ANN("'exp':999939"), "expired" },
+    { NULL, AS_ANN("'exp':0"), "expired" },
+    { NULL, AS_ANN("'nbf':1000061"), "not_yet_valid" },
+    { NULL, AS_ANN("'exp':'1'"), "malformed" },
+    { NULL, AS_ANN("'sub':'root'"), "malformed" },
+    { NULL, WITH("'iss':'https://i','sub':1"), "malformed" },
+    { NULL, WITH("'iss':'https://i/'"), "issuer" },
+    { LOGIN(RULE("audiences: [a, 'https://b/']")), AS_ANN("'aud':['x','b']"), "/" },
+    { NULL, AS_ANN("'aud':'ab'"), "audience" },
+    { NULL, WITH(ANN), "audience" },
+    /* headers for the instance */
+    { LOGIN(RULE(CLAIM("X-C", "a.b"))), "GET / x-c:1 X_C:2 x.c:3", "/" },
+    { NULL, "OPTIONS / origin:a access-control-request-method:PUT x-c:1",
+      "/ origin:a access-control-request-method:PUT" },
+    { NULL, AS_ANN("'a':{'b':'v'}") " x-c:1", "/ x-c:v" },
+    { NULL, AS_ANN("'a.b':true"), "/ x-c:true" },
+    { NULL, AS_ANN("'a':{'b':1562182722}"), "/ x-c:1562182722" },
+    { NULL, AS_ANN("'a':{'b':['v']}"), "/ x-c:WyJ2Il0=" },
+    { NULL, AS_ANN("'a':{'b':'v\\r\\nadmin:1'}"), "/" },
+    { NULL, AS_ANN("'a':{'b':'v~'}"), "/" },
+    { LOGIN(OTHER("outputPayloadToHeader: p")), WITH("'iss':'o'") " p:x", "/ p:eyJpc3MiOiJvIn0" },
+    { LOGIN(RULE(CLAIM("u", "sub"))) OBJECT("security.istio.io", "AuthorizationPolicy", "p",
+                                            "rules: [{" WHEN("headers[u]", "ann") "}]"),
+      WITH(ANN), "/ u:ann" },
+    { NULL, "GET / u:ann", "denied" },
+    /* principals */
+    { USERS("'*'"), WITH(ANN), "/" },
+    { NULL, "GET /", "denied" },
+    { NULL, "CONNECT /", "denied" },
+    { NULL, WITH("'iss':'o'"), "denied" },
+    { USERS("'https://i/ann'"), WITH(ANN), "/" },
+    { NULL, "GET /?access_token=<'iss':'o','sub':'ann'> authorization:Bearer~<" ANN ">", "denied" },
+    { USERS("'o/a/b'"), WITH("'iss':'o','sub':'a/b'"), "denied" },
+    { USERS("'https://i/a*'"), WITH(ANN), "/" },
+    { NULL, WITH("'iss':'https://i','sub':'bob'"), "denied" },
+    { USERS("'*i/ann'"), WITH(ANN), "/" },
+    { NULL, WITH("'iss':'o','sub':'i/ann'"), "denied" },
+    { USERS("'*nn', 'o*'"), WITH(ANN), "/" },
+    { NULL, WITH("'iss':'o','sub':'x'"), "/" },
+    { NULL, WITH("'iss':'https://i','sub':'o'"), "denied" },
+    { POLICY("DENY", "from: [{ source: { notRequestPrincipals: ['*'] } }]"), WITH(ANN), "/" },
+    { NULL, "GET /", "denied" },
+    { NULL, "CONNECT /", "denied" },
+    /* conditions */
+    { POLICY("ALLOW", WHEN("auth.principal", "'https://i/*'")), WITH(ANN), "/" },
+    { POLICY("ALLOW", WHEN("auth.audiences", "a")), AS_ANN("'aud':['x','a']"), "/" },
+    { POLICY("ALLOW", WHEN("auth.presenter", "a")), AS_ANN("'azp':'a'"), "/" },
+    { NULL, AS_ANN("'aud':'a'"), "denied" },
+    { POLICY("ALLOW", WHEN("auth.claims[g][h]", "'x*', 'true'")), AS_ANN("'g':{'h':[1,'xy']}"),
+      "/" },
+    { NULL, AS_ANN("'g':{'h':true}"), "denied" },
+    { NULL, AS_ANN("'g':{'h':'a~x'}"), "denied" },
+    { NULL, AS_ANN("'g':'x','h':'x'"), "denied" },
+    { POLICY("ALLOW", WHEN("auth.claims[https://a.b/c]", "'*'")), AS_ANN("'https://a.b/c':'x'"),
+      "/" },
+    { NULL, AS_ANN("'https://a.b/c':''"), "denied" },
+    { POLICY("ALLOW", WHEN("auth.claims[scope]", "w")), AS_ANN("'scope':'r~w'"), "/" },
+    { NULL, AS_ANN("'scope':['r~w']"), "denied" },
+    { POLICY("ALLOW", WHEN("auth.claims[a][b]", "w")), AS_ANN("'a':{'b':'r~w'}"), "/" },
+    { NULL, WITH("'iss':'o','a':{'b':'r~w'}"), "denied" },
+    /* On Kubernetes, this stands for a refused object. */
+    { OBJECT("security.istio.io", "RequestAuthentication",
+             "l, annotations: { gossamer.dev/source: kubernetes-refused }", ""),
+      "GET /", "denied" },
+};
+
+static void
+requests_have_their_outcome(void **state)
+{
+    const struct authz_guard *g = NULL;
+    struct world w;
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const char *got;
+
+        if (rows[i].policy && i > 0)
+            world_fini(&w);
+        g = rows[i].policy ? load(&w, rows[i].policy) : g;
+        if (strcmp(got = outcome(g, rows[i].request), rows[i].outcome) != 0)
+            fail_msg("row %zu: %s gives \"%s\"", i, rows[i].request, got);
+    }
+    world_fini(&w);
+}
+
+static struct authn_result
+verify(const struct authn_query *q, const char *token)
+{
+    struct authn_result r;
+
+    q->head->fields[0].value = gs_slice_str(gs_arena_printf(&arena, "Bearer %s", token));
+    authn_verify(q, &r);
+    return r;
+}
+
+static void
+the_cache_is_exact_and_bounded(void **state)
+{
+    const char *token = sign(GS_SLICE(ANN ",'exp':1000000")), *other = sign(GS_SLICE(ANN));
+    struct jwt_keys *keys = sources->items[0].keys;
+    struct field fields[8];
+    struct world w;
+    struct head h;
+    struct authn_query q = { load(&w, LOGIN(RULE(""))), &h, sources, authn_cache_new(1), NOW_MS };
+
+    (void)state;
+    read_message("GET / authorization:", &h, fields);
+    assert_int_equal(verify(&q, token).verifications, 1);
+    assert_int_equal(verify(&q, token).verifications, 0);
+    assert_int_equal(
+        verify(&q, gs_arena_printf(&arena, "%.*s%s", (int)(strrchr(other, '.') - other), other,
+                                   strrchr(token, '.')))
+            .fault,
+        JWT_UNKNOWN_KEY);
+    q.wall_ms += 61000;
+    assert_int_equal(verify(&q, token).fault, JWT_EXPIRED);
+    q.wall_ms = NOW_MS;
+    sources->items[0].keys =
+        read_keys(gs_arena_printf(&arena, "%.*s", (int)jwt_keys_text(keys).len - 2,
+                                  jwt_keys_text(keys).ptr + 1),
+                  NULL);
+    assert_int_equal(verify(&q, token).verifications, 1);
+    jwt_keys_unref(keys);
+    for (unsigned i = 0; i <= JWT_CACHE_MAX; i++) {
+        assert_int_equal(verify(&q, sign(GS_SLICE(ANN))).fault, JWT_VALID);
+        if (i == 0)
+            assert_int_equal(verify(&q, other).verifications, 1);
+        assert_int_equal(verify(&q, other).verifications, 0);
+    }
+    assert_int_equal(verify(&q, token).verifications, 1);
+    authn_cache_free(q.cache);
+    world_fini(&w);
+}
+
+static void
+unusable_keys_are_skipped(void **state)
+{
+    static const char *const keys[][2] = {
+        { "", "no usable key" },
+        { "{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"x\":\"AA\"}", "RSA and EC" },
+        { "{\"kty\":\"RSA\",\"n\":\"AQAB\",\"e\":\"AQAB\"}", "2048" },
+        { "{\"kty\":\"RSA\",\"alg\":\"ES256\"}", "does not fit" },
+        { "{\"kty\":\"EC\",\"crv\":\"secp256k1\"}", "curves" },
+        { "{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"AQ\",\"y\":\"AQ\"}", "point" },
+    };
+    struct gs_why why;
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        if (read_keys(keys[i][0], &why) || !strstr(why.text, keys[i][1]))
+            fail_msg("%s: %s", keys[i][0], why.text);
+    }
+    assert_false(gs_slice_contains(jwt_keys_text(sources->items[0].keys), "\"d\""));
+}
+
+static void
+mistakes_are_reported(void **state)
+{
+    static const char *const mistakes[][2] = {
+        { LOGIN("{ audiences: [a] }"), "GS0106 spec.jwtRules[0].issuer" },
+        { LOGIN("{ issuer: a }"), "GS0229 spec.jwtRules[0].issuer" },
+        { LOGIN("{ issuer: a, jwks: '{}' }"), "GS0106 spec.jwtRules[0].jwks" },
+        { LOGIN("{ issuer: a, jwks: '{\"keys\":[{\"kty\":\"oct\"}]}' }"), "GS0103" },
+        { LOGIN("{ issuer: a, jwksUri: 'http://a@k' }"), "GS0106 spec.jwtRules[0].jwksUri" },
+        { LOGIN("{ issuer: a, jwks_uri: 'file:///k' }"), "GS0106 spec.jwtRules[0].jwks_uri" },
+        { LOGIN(RULE("jwks_uri: 'http://k'")), "GS0106 spec.jwtRules[0]" },
+        { LOGIN(RULE("timeout: 61s")), "GS0106 spec.jwtRules[0].timeout" },
+        { LOGIN(RULE("audiences: ['']")), "GS0106 spec.jwtRules[0].audiences[0]" },
+        { LOGIN(RULE("fromHeaders: [{ prefix: a }]")), "GS0105" },
+        { LOGIN(RULE("outputPayloadToHeader: Content_Length")), "GS0106" },
+        { LOGIN(RULE(CLAIM("x-forwarded-client-cert", "sub"))), "GS0106" },
+        { USERS("'https://i*'"), "GS0201" },
+        { POLICY("ALLOW", WHEN("auth.claims[]", "a")), "GS0103" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(mistakes); i++) {
+        struct reading r;
+
+        reading_init(&r, mistakes[i][0], strlen(mistakes[i][0]));
+        if (r.problems.count != 1 || !strstr(gs_buf_cstr(&r.found), mistakes[i][1]))
+            fail_msg("found %s in %s", gs_buf_cstr(&r.found), mistakes[i][0]);
+        reading_fini(&r);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(requests_have_their_outcome),
+        cmocka_unit_test(the_cache_is_exact_and_bounded),
+        cmocka_unit_test(unusable_keys_are_skipped),
+        cmocka_unit_test(mistakes_are_reported),
+    };
+
+    return cmocka_run_group_tests(tests, set_up, tear_down);
+}
