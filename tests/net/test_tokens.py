@@ -1,0 +1,158 @@
+"""End users' tokens: what PyJWT signs, the known attacks, and an issuer that changes its keys or is down."""
+import hashlib
+import hmac
+import ipaddress
+import json
+import ssl
+import types
+
+import jwt
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from lib import http1, token_tasks
+from lib.app import App
+from lib.gossamer import manifest, service
+from lib.issuer import PEM, Issuer, name
+from lib.tokens import Key, b64, bearer, key_set, tampered
+from lib.wait import wait_for
+
+REQUIRED = manifest("AuthorizationPolicy", "required", {"targetRefs": [{"kind": "Service", "name": "tools"}],
+                                                        "rules": [{"from": [{"source": {"requestPrincipals": ["*"]}}]}]})
+
+
+def login(**rule):
+    return manifest("RequestAuthentication", "login", {"targetRefs": [{"kind": "Service", "name": "tools"}], "jwtRules": [rule]})
+
+
+class KeyServer(App):
+    """Serves .keys, and a discovery document that leads to them through a redirect."""
+
+    def start(self):
+        self.port = 5181  # a node refuses calls to the port of a protected instance, at any local address
+        super().start()
+
+    def _respond(self, stream, m):
+        if m.target == "/.well-known/openid-configuration":
+            return self._send(stream, m, 200, json.dumps({"jwks_uri": f"https://{self.address}/moved"}).encode())
+        if m.target == "/moved":
+            return self._send(stream, m, 302, b"", [("Location", "/keys")])
+        return self._send(stream, m, 200, self.keys.encode()) if m.target == "/keys" else super()._respond(stream, m)
+
+
+def key_server(mesh, *keys):
+    mesh.apps.append(KeyServer("keys"))
+    mesh.apps[-1].keys = key_set(*keys)
+    return mesh.apps[-1]
+
+
+def test_each_algorithm_passes_and_no_attack(mesh):
+    app, rsa, theirs = mesh.app("tools"), Key("rsa", "RS256"), Key("theirs")
+    curves = [Key(algorithm, algorithm) for algorithm in ("ES256", "ES384", "ES512")]
+    evil = key_server(mesh, theirs)
+    a, b = mesh.node([service("tools", v1=app)]), mesh.node()
+    keys = key_set(rsa, *curves, rsa.jwk(kid="enc", use="enc"), rsa.jwk(kid="only-ps", alg="PS256"),
+                   rsa.jwk(kid="wraps", key_ops=["wrapKey"]), {"kty": "oct", "kid": "oct", "k": b64(b"secret")})
+    mesh.apply(a, login(issuer="me", audiences=["web"], jwks=keys), REQUIRED)
+    claims = {"iss": "me", "sub": "ann", "aud": "web"}
+    good = [rsa.token(algorithm=kind + bits, **claims) for kind in ("RS", "PS") for bits in ("256", "384", "512")]
+    good += [key.token(**claims) for key in curves]
+
+    def with_secret(secret, kid):  # PyJWT refuses to use a public key as a secret
+        text = f"{b64(json.dumps({'alg': 'HS256', 'kid': kid}).encode())}.{good[0].split('.')[1]}"
+        return f"{text}.{b64(hmac.digest(secret, text.encode(), hashlib.sha256))}"
+
+    public = rsa.secret.public_key().public_bytes(PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+    unsigned = jwt.encode(claims, None, "none")
+    attacks = {
+        "algorithm": [unsigned, unsigned + good[0].split(".")[2], with_secret(public, "rsa"), with_secret(b"secret", "oct"),
+                      with_secret(json.dumps(rsa.jwk()).encode(), "rsa")],
+        "critical": [rsa.token(header={"crit": ["x"], "x": 1}, **claims)],
+        "unknown_key": [*(theirs.token(header=header, **claims) for header in (
+            {}, {"jku": f"http://{evil.address}/keys"}, {"x5u": f"http://{evil.address}/keys"}, {"jwk": theirs.jwk()},
+            {"kid": "/dev/null"})), *(rsa.token(header={"kid": kid}, **claims) for kid in ("enc", "wraps"))],
+        "signature": [*(tampered(token, sub="root") for token in good), theirs.token(header={"kid": "ES256"}, **claims),
+                      rsa.token(header={"kid": "only-ps"}, **claims), curves[0].token(algorithm="ES384", **claims),
+                      good[6].rpartition(".")[0] + "." + b64(bytes(64))],
+        "expired": [rsa.token(life_s=-90, **claims)],
+        "issuer": [rsa.token(**{**claims, "iss": "you"})],
+    }
+    for node in a, b:
+        assert [node.ask(fields=bearer(token)).status for token in good] == [200] * len(good)
+        for token in (token for tokens in attacks.values() for token in tokens):
+            r = node.ask(fields=bearer(token))
+            assert r.status == 401 and 'error="invalid_token"' in r.get("www-authenticate"), token
+        assert node.ask(fields=bearer(rsa.token(**{**claims, "aud": "db"}))).status == node.ask().status == 403
+    assert len(app.requests) == 2 * len(good) and not evil.requests
+    assert {r["rule"]: r["requests"] for r in b.json("authz", "tools")["authz"] if r["result"] == "token_refused"} == {
+        "audience": 2, **{cause: 2 * len(tokens) for cause, tokens in attacks.items()}}
+
+    expired = attacks["expired"][0]
+    why = b.cli("why", b.ask(target=f"/?access_token={expired}").get("x-request-id"))[0]
+    assert "has expired; RequestAuthentication default/login" in why and expired not in why + a.tail() + b.tail()
+    for node, token, wanted in ((a, good[0], "allowed by"), (a, attacks["signature"][0], "signature is wrong"),
+                                (b, good[0], "if its signature is right"), (b, expired, "401")):
+        assert wanted in node.cli("explain", "GET", "http://tools/", "-H", f"Authorization: Bearer {token}")[0]
+    assert "GS0238" not in "".join(a.cli("analyze"))
+    a.cli("delete", "ap", "required")
+    assert "requests without a token pass" in "".join(a.cli("analyze"))
+
+
+def test_keys_outlast_their_issuer(mesh):
+    """The issuer has HTTPS and discovery. It changes its keys twice without notice, and then goes down."""
+    keys, ca, secret = [Key(f"k{i}") for i in range(3)], Issuer(), ec.generate_private_key(ec.SECP256R1())
+    server = key_server(mesh, keys[0])
+    leaf = ca.sign(name("keys"), secret, 3600, x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(server.host))]))
+    (mesh.folder / "ca.pem").write_bytes(ca.root.public_bytes(PEM))
+    (mesh.folder / "leaf.pem").write_bytes(leaf.public_bytes(PEM) + secret.private_bytes(
+        PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+    server.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.tls.load_cert_chain(mesh.folder / "leaf.pem")
+    issuer, env = f"https://{server.address}/", {"SSL_CERT_FILE": str(mesh.folder / "ca.pem")}
+    a = mesh.node([service("tools", v1=mesh.app("a"))], env=env)
+    mesh.apply(a, login(issuer=issuer), REQUIRED)
+    for key in keys:
+        server.keys = key_set(key)
+        assert a.ask(fields=bearer(key.token(issuer))).status == 200
+    wait_for("the file", lambda: (a.state / "issuers.state").exists() and b'"k2"' in (a.state / "issuers.state").read_bytes())
+
+    def finding(node, wanted):
+        return wait_for(wanted, lambda: [c for c in node.api("GET", "check")["check"] if c["name"] == wanted and c["result"] != "ok"])[0]
+
+    server.stop()
+    token = bearer(keys[2].token(issuer))
+    a.take_over()
+    assert a.ask(fields=token).status == 200
+    a.kill()
+    assert a.start().ask(fields=token).status == 200
+    assert server.address in finding(a, "issuer_unreachable")["message"]
+    b = mesh.node([service("tools", v2=mesh.app("b"))], env=env)
+    a.cli("drain", a.name)
+    with http1.Client(b.outbound) as c:
+        assert c.ask(fields=token).body == b"b" and b.logged("issuer.keys_from_peer")
+    silent = key_server(mesh)
+    mesh.apply(a, login(issuer=issuer, jwksUri=f"http://{silent.address}/silent", timeout="0.1s"))
+    assert finding(b, "issuer_keys")["result"] == "error"
+    wait_for("the fetches to be given up", lambda: len(silent.abandoned) >= 2)
+
+
+def test_the_tasks_of_istios_manual(mesh):
+    """The keys come from a service on the caller's node."""
+    def call(path, fields):
+        before = len(app.requests)
+        status = near.ask(target=path, host="web", fields=fields).status
+        return status, {k.lower(): v for r in app.requests[before:] for k, v in r.fields}
+
+    def expect(what, probe, wanted):
+        assert probe() == wanted, what
+
+    app, key = mesh.app("web"), Key("k", "RS256")
+    web = service("web", v1=app)
+    web["instances"][0]["labels"]["app"] = "web"
+    mesh.node([web], egress="deny")
+    near = mesh.node([service("login", v1=key_server(mesh, key))])
+    token_tasks.run(types.SimpleNamespace(
+        key=key, url="http://login.default.svc.cluster.local/keys", call=call, expect=expect,
+        put=lambda kind, name, **spec: mesh.apply(near, manifest(kind, name, spec)),
+        delete=lambda kind, name: near.cli("delete", kind, name)))
