@@ -9,6 +9,7 @@ import ssl
 import subprocess
 import time
 
+import users
 from ledger import TOOLS, deck, fault, log, offered
 from lib.addresses import new_address
 from lib.gossamer import Mesh, documents, manifest, route, routes, subsets
@@ -84,6 +85,11 @@ class Cluster:
                     continue
                 services[node].append({"name": service, "protocol": protocol, "instances": [
                     {"address": address, "labels": {"version": f"v{k + 1}"}, "health": HEALTH}]})
+        self.login = users.Login("login", new_address())
+        self.servers += [self.login, *(users.Member(f"{users.SERVICE}@{node}", new_address()) for node in names[:2])]
+        for server, node in zip(self.servers[-3:], names[2:] + names[:2]):
+            services[node].append({"name": server.name.partition("@")[0], "protocol": "auto",
+                                   "instances": [{"address": server.address, "health": HEALTH}]})
         for server in self.servers:
             await server.start()
         for name, workers in WORKERS.items():
@@ -102,7 +108,7 @@ class Cluster:
         self.mesh.wait_members()
         for s in services:
             self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
-        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE)
+        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE, *users.POLICY)
         self.mesh.apply(self.nodes[0], *(budgets(host, {"name": "tokens", "tokens": 10**13}, {"name": "requests", "requests": 10**9})
                                          for host in PROVIDERS), budgets("spent", {"name": "one", "requests": 1}))
         assert self.nodes[0].ask(host="spent").status == 503

@@ -15,6 +15,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "net"))
 
 import checked  # noqa: E402
 import clients  # noqa: E402
+import users  # noqa: E402
 from behaviours import BYTES, HTTP, KINDS  # noqa: E402
 from ledger import deck, fault, faults, log, offered, spawn  # noqa: E402
 from lib.wait import BIN  # noqa: E402
@@ -23,8 +24,8 @@ from servers import Dealer  # noqa: E402
 
 CHECKED, WITNESSES, HOSTILE = 24, 16, 40  # clients at a time
 EXTRA_S = 240  # a slow machine may need longer to offer every kind
-CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "tool rules", "changes", "memory",
-          "idle again", "budgets", "coverage", "harness")
+CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "tool rules", "tokens", "changes",
+          "memory", "idle again", "budgets", "coverage", "harness")
 
 
 def arguments():
@@ -67,6 +68,8 @@ async def load(args, cluster):
                *(("checked", where, p) for where in ("local", "remote") for p in (*HTTP, *BYTES))]
     spawn(checked.run(args.seed, CHECKED, nodes, stop), polite)
     clients.start("witness", args.seed, WITNESSES, nodes, stop, polite)
+    users.start(rng, nodes, cluster.login, stop, polite)
+    planned += users.PLANNED
     dealt = deck(rng("hostile"), cards)
     for i in range(HOSTILE):
         spawn(clients.misbehave(rng(f"hostile {i}"), nodes, dealt), hostile)
