@@ -23,6 +23,7 @@ var (
 	kind    = flag.String("kind", "http", "serve, link, or a client: http, ws, stall")
 	addr    = flag.String("addr", "", "where to listen or to connect")
 	host    = flag.String("host", "app", "Host header")
+	header  = flag.String("header", "", "a further header of each request: NAME: VALUE")
 	path    = flag.String("path", "/", "with unread=MS, wait=MS, bytes=N, or events=N and every=MS")
 	clients = flag.Int("clients", 1, "connections")
 	count   = flag.Int("count", 1, "requests or messages for each connection")
@@ -137,6 +138,9 @@ func exchange(c net.Conn, in *bufio.Reader) string {
 	} else if *kind == "ws" {
 		more = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
 			"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
+	}
+	if *header != "" {
+		more += *header + "\r\n"
 	}
 	c.SetDeadline(time.Now().Add(2 * time.Minute))
 	fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: load\r\nAccept: */*\r\n%s\r\n", method, *path, *host, more)
