@@ -12,13 +12,13 @@ import time
 import traceback
 
 import counterparts
-from kube import changes, conformance, lab, meanings, operating, releases, size, traffic
+from kube import changes, conformance, lab, meanings, operating, releases, size, tokens, traffic
 
 SKIPPED = 77
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
 PARTS = {part.__name__.replace("_", "-"): part for part in [
     traffic.smoke, *BASIC, traffic.ipv6, meanings.capture, meanings.services, meanings.empty, meanings.policies,
-    meanings.tenants, meanings.egress,
+    meanings.tenants, meanings.egress, tokens.tokens,
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
     conformance.backends, changes.power, operating.uninstall, operating.helm, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Compares `gossamer analyze` with Kubernetes and Istio, on the manifests of public repositories.
 
-Exit: 0 if at least 49 of the 50 drawn documents get the same verdict, 1 if not, 77 if it cannot run.
+Exit: 0 if at least 49 of the 50 drawn documents get the same verdict, and no valid one is refused
+for its use of tokens. 1 if not, 77 if it cannot run.
 """
 import argparse
 import collections
@@ -16,8 +17,10 @@ import tempfile
 import textwrap
 
 SEED, VALID, INVALID, NEEDED = 16, 35, 15, 49
-KINDS = "kind: *[\"']?(VirtualService|DestinationRule|ServiceEntry|HTTPRoute|GRPCRoute)"
-GROUPS = r"^apiVersion: *[\"']?(networking\.istio\.io|gateway\.networking\.k8s\.io)/"
+ROUTING = ("VirtualService|DestinationRule|ServiceEntry|HTTPRoute|GRPCRoute",
+           r"^apiVersion: *[\"']?(networking\.istio\.io|gateway\.networking\.k8s\.io)/")
+TOKENS = ("RequestAuthentication|AuthorizationPolicy",
+          r"^kind: *[\"']?RequestAuthentication|[rR]equestPrincipals:|request\.auth\.")
 CRDS = ("manifests/charts/base/files/crd-all.gen.yaml",
         "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml",
         "config/crd/standard/gateway.networking.k8s.io_grpcroutes.yaml")
@@ -35,16 +38,16 @@ def git(checkout, *args):
                           errors="replace").stdout
 
 
-def find_documents(checkouts):
+def find_documents(checkouts, kinds, needed):
     """Distinct documents of YAML files, Markdown and Go strings, without templates: {text: file}."""
-    found = {}
+    found, kind = {}, f"kind: *[\"']?({kinds})"
     for checkout in checkouts:
-        for name in git(checkout, "grep", "-lE", KINDS, "HEAD", "--", "*.yaml", "*.yml", "*.md",
+        for name in git(checkout, "grep", "-lE", kind, "HEAD", "--", "*.yaml", "*.yml", "*.md",
                         "*.go").splitlines():
             borders = r"^ *---.*$|^ *```.*$" + ("|`" if name.endswith(".go") else "")
             for part in re.split(borders, git(checkout, "show", name), flags=re.M):
                 text = textwrap.dedent(part).strip() + "\n"
-                if re.search(f"^{KINDS}\\b", text, re.M) and re.search(GROUPS, text, re.M) \
+                if re.search(f"^{kind}\\b", text, re.M) and re.search(needed, text, re.M) \
                         and not re.search(r"\{\{|%[sdvq]\b", text):
                     found.setdefault(text, name.removeprefix("HEAD:"))
     return dict(sorted(found.items()))
@@ -88,6 +91,13 @@ def compare(reference, errors):
     return UNSUPPORTED
 
 
+def is_refused_for_tokens(row):
+    """Some documents also use what gossamer lacks, such as a Gateway as the target."""
+    return row.errors and not row.reference and not any(
+        e["code"] == "GS0103" and not re.search(r"jwtRules|Principals|request\.auth", e.get("field", "") + e["message"])
+        for e in row.errors)
+
+
 def report(title, rows, is_shown):
     counts = collections.Counter(row.result for row in rows)
     print(f"{title}: {len(rows)} documents, {sum(bool(row.reference) for row in rows)} invalid")
@@ -106,7 +116,9 @@ def main():
     parser.add_argument("--verbose", action="store_true", help="print the messages of both sides")
     parser.add_argument("checkouts", nargs="*", help="git repositories; they are only read")
     args = parser.parse_args()
-    files = find_documents(args.checkouts) or skip("name the checkouts: see tests/outside/README.md")
+    files = find_documents(args.checkouts, *ROUTING) or skip("name the checkouts: see tests/outside/README.md")
+    routing = len(files)
+    files.update(find_documents(args.checkouts, *TOKENS))
     with tempfile.TemporaryDirectory() as folder:
         references = reference_errors(list(files), args.checkouts, args.verdict, pathlib.Path(folder))
     Row = collections.namedtuple("Row", "file reference errors result")
@@ -114,12 +126,14 @@ def main():
     for (text, file), reference in zip(files.items(), references):
         errors = own_errors(args.gossamer, text)
         rows.append(Row(file, reference, errors, compare(reference, errors)))
+    rows, tokens = rows[:routing], rows[routing:]
     draw = random.Random(SEED)
     drawn = draw.sample([r for r in rows if not r.reference], VALID) + \
         draw.sample([r for r in rows if r.reference], INVALID)
     report("all", rows, lambda r: args.verbose and r.result != SAME)
     good = report("drawn", drawn, lambda r: r.result != SAME or (args.verbose and r.reference))
-    return good < NEEDED
+    report("tokens", tokens, lambda r: is_refused_for_tokens(r) or (args.verbose and r.result != SAME))
+    return good < NEEDED or any(map(is_refused_for_tokens, tokens))
 
 
 if __name__ == "__main__":

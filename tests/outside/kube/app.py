@@ -3,6 +3,7 @@
     app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count; finishes its requests on SIGTERM
     app.py grpc              gRPC health on port 9000
     app.py ask-grpc TARGET   one call and one stream
+    app.py tokens PORT       HTTP: /keys returns the body of the last POST; other paths return the headers of the request
     app.py version HOST PORT BEHAVIOR   a version to roll out: good, bad, hangs, or asks=WORDS, which calls a model
     app.py grpc-version HOST PORT BEHAVIOR   the same with gRPC: good or bad
     app.py press URL...      requests to each http:// or grpc:// URL until the input ends; $PROXY is an optional address
@@ -155,6 +156,25 @@ def version(host, port, behavior):
     Server((host, int(port)), Version).serve_forever()
 
 
+class Tokens(Handler):
+    keys = b""
+
+    def do_POST(self):
+        Tokens.keys = self.rfile.read(int(self.headers["content-length"]))
+        self.do_GET()
+
+    def do_GET(self):
+        body = self.keys if self.path == "/keys" else json.dumps({"headers": {k.lower(): v for k, v in self.headers.items()}}).encode()
+        self.send_response(200)
+        self.send_header("content-length", len(body))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+def tokens(port):
+    Server(("", int(port)), Tokens).serve_forever()
+
+
 def grpc_version(host, port, behavior):
     import concurrent.futures
     import grpc
@@ -291,4 +311,4 @@ def sniff(*words):
     print(json.dumps(counts))
 
 
-{f.__name__.replace("_", "-"): f for f in (web, grpc, ask_grpc, version, grpc_version, press, call, load, sniff)}[sys.argv[1]](*sys.argv[2:])
+{f.__name__.replace("_", "-"): f for f in (web, grpc, ask_grpc, version, tokens, grpc_version, press, call, load, sniff)}[sys.argv[1]](*sys.argv[2:])

@@ -294,7 +294,7 @@ def service(name, app=None, **spec):
 
 
 def policy(kind, name, **spec):
-    group = "security" if kind in ("AuthorizationPolicy", "PeerAuthentication") else "networking"
+    group = "security" if kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication") else "networking"
     return {"apiVersion": f"{group}.istio.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 

@@ -15,6 +15,7 @@ import (
 	"istio.io/istio/pkg/config/validation"
 
 	networking "istio.io/api/networking/v1alpha3"
+	security "istio.io/api/security/v1beta1"
 	metadata "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -31,6 +32,10 @@ func admit(o *unstructured.Unstructured) error {
 		c.Spec, check = &networking.DestinationRule{}, validation.ValidateDestinationRule
 	case "ServiceEntry":
 		c.Spec, check = &networking.ServiceEntry{}, validation.ValidateServiceEntry
+	case "RequestAuthentication":
+		c.Spec, check = &security.RequestAuthentication{}, validation.ValidateRequestAuthentication
+	case "AuthorizationPolicy":
+		c.Spec, check = &security.AuthorizationPolicy{}, validation.ValidateAuthorizationPolicy
 	default:
 		return nil
 	}
