@@ -342,10 +342,22 @@ test_base64(void **state)
     assert_int_equal(base64_decode(GS_SLICE("Z==="), BASE64_STANDARD, NULL), -1);
 }
 
+/* A take-over passes the owners of instances in this order, also from and to version 0.2.0. */
+static void
+addresses_sort_by_port_first(void **state)
+{
+    const struct gs_addr a = { .family = 4, .ip = { 10, 0, 0, 2 }, .port = 80 },
+                         b = { .family = 4, .ip = { 10, 0, 0, 1 }, .port = 81 };
+
+    (void)state;
+    assert_true(gs_addr_cmp_port_first(&a, &b) < 0 && gs_addr_cmp(&a, &b) > 0);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(addresses_sort_by_port_first),
         cmocka_unit_test(test_err),
         cmocka_unit_test(test_fsm),
         cmocka_unit_test(test_panic_prints_recent_state_changes),

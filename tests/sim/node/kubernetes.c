@@ -364,18 +364,21 @@ a_new_list_keeps_what_has_room(struct mesh *m)
 static void
 a_service_gets_room_again(struct mesh *m)
 {
-    static const char *const names[] = { "first", "second" };
+    static const char *const names[] = { "first", "second", "third" };
 
     start(m, 0);
     for (size_t i = 0; i < GS_COUNT(names); i++) { /* a namespace has room for 16,384 */
-        put_service(names[i], 80, 40);
+        put_service(names[i], 80, i == 0 ? 40 : 26);
         put_slice(names[i], names[i], 250);
         cluster_converge_within(m, SECOND);
     }
     expect(m, check_has(m, "services shop/second"));
     apiserver_delete(KUBE_SERVICE, "first");
-    cluster_run(m, 35 * SECOND);
-    expect(m, !check_has(m, "services shop/second"));
+    for (int i = 0; i < 70 && check_has(m, "services shop/second"); i++)
+        cluster_run(m, 500 * MS);
+    expect(m, check_has(m, "services shop/third")); /* each tick tries only one */
+    cluster_run(m, 2 * SECOND);
+    expect(m, !check_has(m, "services shop/"));
     apiserver_fini();
 }
 
