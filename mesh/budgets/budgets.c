@@ -107,15 +107,12 @@ may_be_live(const struct budgets *b, const struct gs_id *id)
 }
 
 /* If two nodes keep the same share, the one with the higher id drops it. */
-void
-budgets_keep(struct budgets *b)
+static void
+write_kept(struct budgets *b)
 {
     struct spending *s = b->node->spending;
     struct gs_buf values[SPENDING_KEPT_RECORDS];
 
-    gs_loop_disarm(b->node->loop, &b->keep);
-    if (!b->wake || b->node->duty == NODE_RETIRED)
-        return;
     spending_uncover(s);
     for (size_t i = 0; i < b->writers.count; i++) {
         const struct writer *w = b->writers.items[i];
@@ -130,6 +127,14 @@ budgets_keep(struct budgets *b)
     spending_write_kept(s, b->node->loop->now_ms, values);
     for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
         write_record(b, 1 + i, &values[i]);
+}
+
+void
+budgets_keep(struct budgets *b)
+{
+    gs_loop_disarm(b->node->loop, &b->keep);
+    if (b->wake && b->node->duty != NODE_RETIRED)
+        write_kept(b);
 }
 
 static void
@@ -323,7 +328,8 @@ budgets_start(void *self)
     arm_once(b, &b->sweep, SWEEP_MS);
 }
 
-/* Requests go on for a while. A process that takes over gets its first report now. */
+/* Requests go on for a while. A process that takes over gets its first report now, and the shares
+ * that have arrived since the state was saved for it. */
 void
 budgets_stop(void *self)
 {
@@ -334,6 +340,9 @@ budgets_stop(void *self)
     gs_loop_disarm(b->node->loop, &b->save);
     if (b->wake)
         publish(b);
+    if (b->wake && b->node->duty == NODE_RETIRED &&
+        spending_counters(b->node->spending).accounts > 0)
+        write_kept(b);
 }
 
 uint64_t

@@ -221,33 +221,41 @@ on_all_drained(struct running *r)
     }
 }
 
+static void
+on_spread(struct gs_timer *t)
+{
+    on_all_drained(GS_CONTAINER(t, struct running, stop.spread));
+}
+
+/* Features end only now, because old processes report to them until they exit. */
+static void
+on_old_processes_gone(struct running *r)
+{
+    uint64_t spread_ms = r->node.duty == NODE_RETIRED ? 0 : features_on_drained(&r->node);
+
+    if (r->stop.leaving && spread_ms > 0)
+        gs_loop_arm(r->node.loop, &r->stop.spread, spread_ms);
+    else
+        on_all_drained(r);
+}
+
 /* A service manager kills the old processes when this one exits, so wait for them. */
 static void
 on_traces_sent(void *arg)
 {
     struct running *r = arg;
 
-    takeover_close(r->takeover, on_all_drained);
-}
-
-static void
-on_spread(struct gs_timer *t)
-{
-    struct running *r = GS_CONTAINER(t, struct running, stop.spread);
-
-    traces_close(r->node.traces, on_traces_sent, r);
+    if (r->node.duty == NODE_RETIRED) /* its last reports need the link to the new process */
+        (void)features_on_drained(&r->node);
+    takeover_close(r->takeover, on_old_processes_gone);
 }
 
 static void
 on_drained(void *arg)
 {
     struct running *r = arg;
-    uint64_t spread_ms = features_on_drained(&r->node);
 
-    if (r->stop.leaving && spread_ms > 0)
-        gs_loop_arm(r->node.loop, &r->stop.spread, spread_ms);
-    else
-        on_spread(&r->stop.spread);
+    traces_close(r->node.traces, on_traces_sent, r);
 }
 
 static void

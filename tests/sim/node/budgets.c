@@ -394,6 +394,32 @@ a_single_node_keeps_its_usage(struct mesh *m)
     end(m);
 }
 
+/* No other node has a copy of what an old process reports last. */
+static void
+old_processes_are_counted(struct mesh *m)
+{
+    struct node *n = &m->nodes[0];
+
+    begin(m, PROVIDER, BUDGET("tokens: 1000000, reset: daily"));
+    start_call(n, 50000, 40, 90, false);
+    run_for(m, SECOND);
+    (void)whole_take_over(n);
+    while (world.open > 0)
+        run_for(m, 100 * MS);
+    run_for(m, 600 * MS);
+    (void)whole_take_over(n);
+    run_for(m, 15 * SECOND);
+    expect(m, all_show(m, 50090));
+    start_call(n, 50000, 40, 90, false);
+    run_for(m, SECOND);
+    (void)whole_take_over(n);
+    run_for(m, SECOND);
+    whole_restart(n);
+    run_for(m, 15 * SECOND);
+    expect(m, all_show(m, 2 * 50090));
+    end(m);
+}
+
 /* No process that has seen the calls remains. */
 static void
 usage_outlives_nodes(struct mesh *m)
@@ -482,6 +508,7 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.bounds_of_3", the_overshoot_is_bounded, ON(3) },
     { "spending.usage_outlives_processes", usage_outlives_processes, ON(3) },
     { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
+    { "spending.old_processes_are_counted", old_processes_are_counted, ON(1) },
     { "spending.usage_outlives_nodes", usage_outlives_nodes, ON(3) },
     { "spending.a_reset_or_a_new_window_clears_it", a_reset_or_a_new_window_clears_it, ON(3) },
     { "spending.a_wrong_clock_gives_no_allowance", a_wrong_clock_gives_no_allowance, ON(3) },
