@@ -119,10 +119,11 @@
 #define RATE_REFILL_DAYS_MAX 366 /* longest refill of a burst; keeps times in ns from overflowing */
 #define POLICY_COUNT_MAX 10000000000000 /* tokens of a budget; a record has 46 bits */
 #define SPENDING_OUTPUT_TOKENS 1000     /* reserved for the response of a model, until it ends */
-#define SPENDING_OWN_BYTES (48 * 1024)  /* usage by caller of one process: about 700 accounts */
-#define SPENDING_KEPT_RECORDS 8     /* per node, for ended processes: about 900 shares in each */
+#define SPENDING_UNREAD_TOKENS 4000     /* the most for a response without a count or events */
+#define SPENDING_OWN_BYTES (48 * 1024)  /* usage by caller of one process: about 650 accounts */
+#define SPENDING_KEPT_RECORDS 8     /* per node, for ended processes: about 800 shares in each */
 #define SPENDING_ACCOUNTS_MAX 16384 /* budgets by caller and window, from other nodes */
-#define SPENDING_SHARES_MAX 65536   /* their shares, one for each process; 48 bytes each */
+#define SPENDING_SHARES_MAX 65536   /* their shares, one for each process; 56 bytes each */
 #define RATE_BUCKETS 65536 /* token buckets per node, and as many for headers; 24 bytes each */
 
 /* ---- authorization ---- */

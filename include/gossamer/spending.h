@@ -12,6 +12,7 @@
 #include <gossamer/base/loop.h>
 #include <gossamer/snapshot.h>
 
+#define SPENDING_BYTES_PER_TOKEN 4
 #define SPENDING_OTHERS "(others)" /* the caller of an account, beyond SPENDING_OWN_BYTES */
 
 struct spending;
@@ -49,14 +50,24 @@ struct spending_request {
     uint64_t now_ms;     /* monotonic */
 };
 
-struct spending_charge; /* the tokens that are reserved for one request */
+struct spending_charge; /* what is reserved for one request */
 
-/* Charges all budgets, and returns NULL. *charge is then due to spending_settle(), unless it is
- * NULL. If a budget has nothing left, this charges none, and returns that one. */
+struct spending_cost {
+    uint64_t requests;  /* 1, or 0 if policy has refused it */
+    uint64_t counted;   /* tokens, by the provider */
+    uint64_t estimated; /* further ones, of a call that is known to be for a model */
+    uint64_t guessed;   /* the same for any other call; it costs at most a tenth of an allowance */
+};
+
+/* Charges all budgets, and returns NULL. *charge is then due to spending_settle(). If a budget has
+ * nothing left, this charges none, and returns that one. */
 const struct rate_limit *spending_take(struct spending *s, const struct spending_request *r,
                                        struct spending_charge **charge);
-/* Replaces the reservation, and frees it. estimated: the part of the tokens that is an estimate. */
-void spending_settle(struct spending_charge *c, uint64_t tokens, uint64_t estimated);
+bool spending_counts_tokens(const struct spending_charge *c); /* takes no lock */
+/* Raises the reservation for a body whose length was not known. */
+void spending_on_body(struct spending_charge *c, uint64_t body_bytes);
+/* Replaces the reservation, and frees it. */
+void spending_settle(struct spending_charge *c, struct spending_cost cost);
 
 /* ---- records ---- */
 

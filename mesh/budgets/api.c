@@ -362,9 +362,10 @@ put_findings(struct check_lines *lines, const struct node *n)
         check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
                   "at least 80 %% of these budgets is used: %s", check_names_text(&names));
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
-        check_put(lines, GROUP, "budget-room", CHECK_WARNING,
-                  "use fewer budgets with per: caller, or a shorter window",
-                  "budgets have too many callers, so some usage is pooled or not counted");
+        check_put(
+            lines, GROUP, "budget-room", CHECK_WARNING,
+            "use fewer budgets with per: caller, or a shorter window",
+            "budgets have too many callers and restarts, so some usage is pooled or not counted");
     if (now.accounts > 0 && b->clock.is_compared && llabs(error_ms) > CLOCK_ERROR_MAX_MS)
         check_put(lines, GROUP, "budget-clock", CHECK_WARNING, "timedatectl",
                   "this node's clock is %" PRId64 " s %s; its budgets use the time of other nodes",

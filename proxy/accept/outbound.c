@@ -14,6 +14,7 @@
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/exchange/upgrade.h"
 #include "proxy/route/match.h"
 #include "proxy/route/rate.h"
 #include "proxy/tcp/tcp_server.h"
@@ -33,8 +34,10 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
     struct spending_window window;
     char time[GS_TIME_TEXT];
 
-    if (!l)
+    if (!l) {
+        route->counts_tokens = route->charge && spending_counts_tokens(route->charge);
         return;
+    }
     d->action = ROUTE_REFUSE;
     d->refused = l->allowance > 0 ? REASON_BUDGET : REASON_RATE_LIMITED;
     if (l->allowance == 0) {
@@ -87,8 +90,13 @@ limit_by_head(struct worker *w, const struct route_query *q, struct head *h,
 {
     struct mcp_call call = { .unreadable = NULL };
 
-    if (d->to.vhost->reads_mcp && limits_need_body(q, d))
+    if (d->to.vhost->reads_mcp && upgrade_is_optional(h->upgrade))
+        h->upgrade = GS_SLICE_NONE;
+    if (d->to.vhost->reads_mcp && limits_need_body(q, d)) {
+        for (uint32_t i = 0; i < d->to.vhost->limit_count; i++)
+            route->counts_tokens |= d->to.vhost->limits[i].counts_tokens;
         return false;
+    }
     if (d->to.vhost->reads_mcp && d->action == ROUTE_FORWARD && mcp_read_bytes(h) == 0)
         call = mcp_read(h, GS_SLICE_NONE, NULL);
     limit_call(w, q, h, &call, d, route);

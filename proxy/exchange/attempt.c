@@ -694,9 +694,10 @@ attempt_judge_status(struct exchange *x, const struct head *h)
     }
     x->result.reason = grpc;
     if ((h->status == 401 || h->status == 403) && x->attempt.mesh &&
-        head_find(h, GS_SLICE("gossamer-outcome")))
-        x->result.details =
-            details_of_node(x, h); /* a policy of the other node, and not the instance */
+        head_find(h, GS_SLICE("gossamer-outcome"))) {
+        x->result.details = details_of_node(x, h);
+        x->result.is_refused_by_node = true;
+    }
     return false;
 }
 

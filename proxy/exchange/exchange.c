@@ -16,7 +16,9 @@
 
 #include <gossamer/base/pulse.h>
 #include <gossamer/mcp_call.h>
+#include <gossamer/spending.h>
 
+#include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/failover.h"
@@ -345,6 +347,8 @@ request_end(struct side *to)
 
     if (x->mirrors)
         mirror_end(x);
+    if (x->route.charge && x->head.framing != FRAMING_NONE && !x->head.has_length)
+        spending_on_body(x->route.charge, x->result.received);
     x->request_ended = true;
     x->time.uploaded_ns = x->worker->loop->now_ns;
     if (x->response_ended)

@@ -197,7 +197,7 @@ take_budgets(const struct virtual_host *host, const struct rate_request *q, uint
     if (q->charge)
         *q->charge = charge;
     else if (charge)
-        spending_settle(charge, 0, 0);
+        spending_settle(charge, (struct spending_cost){ .requests = 1 });
     if (empty) {
         uint64_t wall_ms = spending_wall_ms(q->spending, r.now_ms);
 

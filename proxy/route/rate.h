@@ -15,7 +15,7 @@ struct rate_request {
     const struct head *head;
     uint64_t now_ns;
     struct spending *spending; /* for budgets */
-    /* Gets the tokens that are reserved, or NULL. NULL: no model gets the request. */
+    /* Gets what is reserved, or NULL. NULL: no model gets the request. */
     struct spending_charge **charge;
 };
 /* Counts a request for all limits of the host that apply to it, and returns NULL. If one of them is

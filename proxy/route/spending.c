@@ -2,10 +2,11 @@
  *
  * A record is a list of shares. All numbers are big endian:
  *
- *     key length:u16 | key | source:u64 | charged:u48 returned:u48 estimated:u48 refused:u48
+ *     key length:u16 | key | source:u64 | the NUMBERS, each u48
  *     key:  budget:u64 | start of the window:u32 | its length:u16 | caller       (times in hours)
  *
- * A reset is the share of source 0. Its numbers are subtracted from the sums of the others. */
+ * A reset is the share of source 0. Its numbers are subtracted from the sums of the others. As
+ * RESERVED, it has the reservations that were open, because a killed process never ends its own. */
 #include <gossamer/spending.h>
 
 #include <pthread.h>
@@ -24,9 +25,9 @@
 #define NUMBER_MAX ((UINT64_C(1) << 46) - 1) /* so that no sum of shares overflows */
 #define RESET 0                              /* as a source */
 #define MARGIN_MS 300000                     /* clocks differ, and streams end late */
-#define BYTES_PER_TOKEN 4
+#define WINDOW_HOURS_MAX (31 * 24)
 
-enum { CHARGED, RETURNED, ESTIMATED, REFUSED, NUMBERS };
+enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 
 struct share {
     uint64_t source;
@@ -51,6 +52,7 @@ struct spending {
     _Atomic bool is_confirmed;
     GS_VEC(struct account *) accounts; /* by key */
     size_t shares, own_bytes;
+    uint64_t cleared_hour; /* in which account_for() has last dropped ended windows */
     enum spending_news news;
     struct gs_wake *wake;
     uint64_t dropped, pooled;
@@ -61,7 +63,8 @@ struct spending_charge {
     uint32_t count;
     struct reservation {
         struct account *account;
-        uint64_t tokens, allowance;
+        uint64_t amount, allowance;
+        bool counts_tokens;
     } items[];
 };
 
@@ -203,31 +206,91 @@ since_reset(const struct account *a, unsigned which)
 static uint64_t
 used_of(const struct account *a)
 {
-    return minus(since_reset(a, CHARGED), a->sums[RETURNED]);
+    return since_reset(a, CHARGED) + minus(since_reset(a, RESERVED), a->sums[RELEASED]);
+}
+
+/* margin_ms: after the end of its window. */
+static bool
+is_current(const struct spending *s, const struct account *a, uint64_t now_ms, uint64_t margin_ms)
+{
+    uint64_t wall_ms = spending_wall_ms(s, now_ms);
+    uint64_t start_ms = gs_get_be(a->key.ptr + 8, 4) * HOUR_MS;
+    uint64_t end_ms = start_ms + gs_get_be(a->key.ptr + 12, 2) * HOUR_MS;
+
+    return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + MARGIN_MS || !s->is_confirmed);
+}
+
+static void
+free_account(struct spending *s, struct account *a)
+{
+    s->shares -= a->shares.count;
+    s->own_bytes -= find_share(a, s->source) ? entry_bytes(a->key) : 0;
+    gs_free(a->shares.items);
+    gs_free(a);
+}
+
+/* False: all accounts are current. */
+static bool
+drop_accounts(struct spending *s, uint64_t now_ms, uint64_t margin_ms)
+{
+    size_t kept = 0, before = s->accounts.count;
+
+    for (size_t i = 0; i < before; i++) {
+        struct account *a = s->accounts.items[i];
+
+        if (a->charges > 0 || is_current(s, a, now_ms, margin_ms))
+            s->accounts.items[kept++] = a;
+        else
+            free_account(s, a);
+    }
+    s->accounts.count = kept;
+    return kept < before;
 }
 
 /* ---- requests ---- */
 
 static void
-add(struct spending *s, struct account *a, unsigned which, uint64_t amount, uint64_t allowance)
+add(struct spending *s, struct account *a, unsigned which, uint64_t amount)
 {
     struct share *own = get_share(s, a, s->source);
+
+    raise_to(a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
+}
+
+/* change: of the account's usage, in either direction. */
+static void
+note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allowance)
+{
     enum spending_news news = SPENDING_SMALL_NEWS;
 
-    if (amount == 0)
-        return;
-    raise_to(a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
-    if (which == CHARGED || which == RETURNED) {
-        a->unpublished += amount;
-        if (a->unpublished >= allowance / 1000 || used_of(a) >= allowance - allowance / 5)
-            news = SPENDING_LARGE_NEWS;
-    }
+    a->unpublished += change;
+    if (change > 0 &&
+        (a->unpublished >= allowance / 1000 || used_of(a) >= allowance - allowance / 5))
+        news = SPENDING_LARGE_NEWS;
     if (news > s->news && s->wake)
         gs_wake_send(s->wake);
     s->news = news > s->news ? news : s->news;
 }
 
-/* The account has a share of this process afterwards. */
+static bool
+is_nearly_full(const struct spending *s, size_t accounts)
+{
+    return s->own_bytes + accounts * entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)) >
+           SPENDING_OWN_BYTES;
+}
+
+/* Windows end on the hour. Their accounts must not take the room of the new ones. */
+static void
+make_room(struct spending *s, const struct spending_request *r)
+{
+    uint64_t hour = spending_wall_ms(s, r->now_ms) / HOUR_MS;
+
+    if (hour == s->cleared_hour || !is_nearly_full(s, r->count))
+        return;
+    s->cleared_hour = hour;
+    (void)drop_accounts(s, r->now_ms, 0);
+}
+
 static struct account *
 account_for(struct spending *s, const struct rate_limit *l, const struct spending_request *r)
 {
@@ -247,11 +310,28 @@ account_for(struct spending *s, const struct rate_limit *l, const struct spendin
 }
 
 static uint64_t
-tokens_to_reserve(const struct rate_limit *l, const struct spending_request *r)
+at_most_a_tenth(uint64_t tokens, uint64_t allowance)
 {
-    uint64_t prompt = r->body_bytes / BYTES_PER_TOKEN, most = l->allowance / 10;
+    return tokens < allowance / 10 ? tokens : allowance / 10;
+}
 
-    return r->has_body ? (prompt < most ? prompt : most) + SPENDING_OUTPUT_TOKENS : 0;
+/* Raises a reservation. */
+static void
+reserve(struct spending *s, struct reservation *r, uint64_t amount)
+{
+    if (amount <= r->amount)
+        return;
+    add(s, r->account, RESERVED, amount - r->amount);
+    note_news(s, r->account, amount - r->amount, r->allowance);
+    r->amount = amount;
+}
+
+static void
+reserve_tokens(struct spending *s, struct reservation *r, uint64_t body_bytes)
+{
+    reserve(s, r,
+            at_most_a_tenth(body_bytes / SPENDING_BYTES_PER_TOKEN, r->allowance) +
+                SPENDING_OUTPUT_TOKENS);
 }
 
 const struct rate_limit *
@@ -260,43 +340,72 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
     struct spending_charge *c = gs_alloc(sizeof(*c) + r->count * sizeof(c->items[0]));
     const struct rate_limit *empty = NULL;
 
-    *c = (struct spending_charge){ s };
+    *c = (struct spending_charge){ s, r->count };
     pthread_mutex_lock(&s->lock);
-    for (uint32_t i = 0; i < r->count && !empty; i++) {
-        c->items[i].account = account_for(s, r->budgets[i], r);
-        if (used_of(c->items[i].account) >= r->budgets[i]->allowance) {
-            empty = r->budgets[i];
-            add(s, c->items[i].account, REFUSED, 1, empty->allowance);
-        }
-    }
+    make_room(s, r);
     for (uint32_t i = 0; i < r->count && !empty; i++) {
         const struct rate_limit *l = r->budgets[i];
-        struct reservation now = { c->items[i].account,
-                                   l->counts_tokens ? tokens_to_reserve(l, r) : 1, l->allowance };
+        struct account *a = account_for(s, l, r);
 
-        add(s, now.account, CHARGED, now.tokens, l->allowance);
-        if (l->counts_tokens) {
-            now.account->charges++;
-            c->items[c->count++] = now;
+        c->items[i] = (struct reservation){ a, 0, l->allowance, l->counts_tokens };
+        if (used_of(a) >= l->allowance) {
+            empty = l;
+            add(s, a, REFUSED, 1);
+            note_news(s, a, 0, l->allowance);
         }
     }
+    for (struct reservation *item = c->items; item < c->items + c->count && !empty; item++) {
+        item->account->charges++;
+        if (!item->counts_tokens)
+            reserve(s, item, 1);
+        else if (r->has_body)
+            reserve_tokens(s, item, r->body_bytes);
+    }
     pthread_mutex_unlock(&s->lock);
-    *charge = c->count > 0 ? c : NULL;
-    if (c->count == 0)
+    *charge = empty ? NULL : c;
+    if (empty)
         gs_free(c);
     return empty;
 }
 
+bool
+spending_counts_tokens(const struct spending_charge *c)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->items[i].counts_tokens)
+            return true;
+    }
+    return false;
+}
+
 void
-spending_settle(struct spending_charge *c, uint64_t tokens, uint64_t estimated)
+spending_on_body(struct spending_charge *c, uint64_t body_bytes)
+{
+    pthread_mutex_lock(&c->of->lock);
+    for (struct reservation *r = c->items; r < c->items + c->count; r++) {
+        if (r->counts_tokens)
+            reserve_tokens(c->of, r, body_bytes);
+    }
+    pthread_mutex_unlock(&c->of->lock);
+}
+
+void
+spending_settle(struct spending_charge *c, struct spending_cost cost)
 {
     struct spending *s = c->of;
 
     pthread_mutex_lock(&s->lock);
     for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
-        add(s, r->account, CHARGED, minus(tokens, r->tokens), r->allowance);
-        add(s, r->account, RETURNED, minus(r->tokens, tokens), r->allowance);
-        add(s, r->account, ESTIMATED, estimated, r->allowance);
+        uint64_t estimated =
+            r->counts_tokens ? cost.estimated + at_most_a_tenth(cost.guessed, r->allowance) : 0;
+        uint64_t amount = r->counts_tokens ? cost.counted + estimated : cost.requests;
+
+        add(s, r->account, CHARGED, amount);
+        add(s, r->account, RELEASED, r->amount);
+        add(s, r->account, ESTIMATED, estimated);
+        if (amount + r->amount > 0)
+            note_news(s, r->account, minus(amount, r->amount) + minus(r->amount, amount),
+                      r->allowance);
         GS_ASSERT(r->account->charges > 0);
         r->account->charges--;
     }
@@ -332,7 +441,8 @@ next_entry(struct cursor *c, struct entry *out)
         out->share.n[i] = cursor_be(c, NUMBER_BYTES);
         c->failed = c->failed || out->share.n[i] > NUMBER_MAX;
     }
-    c->failed = c->failed || out->key.len < PREFIX_BYTES || out->key.len > KEY_BYTES_MAX;
+    c->failed = c->failed || out->key.len < PREFIX_BYTES || out->key.len > KEY_BYTES_MAX ||
+                gs_get_be(out->key.ptr + 12, 2) > WINDOW_HOURS_MAX;
     for (size_t i = PREFIX_BYTES; i < out->key.len; i++) /* the caller is shown to operators */
         c->failed = c->failed || (uint8_t)out->key.ptr[i] < ' ' || (uint8_t)out->key.ptr[i] > '~';
     return !c->failed;
@@ -372,7 +482,7 @@ merge_entry(struct spending *s, const struct entry *e)
 
     if (e->share.source == s->source) /* another node has kept a copy */
         return;
-    if (!share &&
+    if (!share && !(a && e->share.source == RESET) &&
         (s->shares >= SPENDING_SHARES_MAX || (!a && s->accounts.count >= SPENDING_ACCOUNTS_MAX))) {
         s->dropped++;
         return;
@@ -429,17 +539,6 @@ spending_cover(struct spending *s, struct gs_slice record, enum spending_cover h
     }
 }
 
-/* margin_ms: after the end of its window. */
-static bool
-is_current(const struct spending *s, const struct account *a, uint64_t now_ms, uint64_t margin_ms)
-{
-    uint64_t wall_ms = spending_wall_ms(s, now_ms);
-    uint64_t start_ms = gs_get_be(a->key.ptr + 8, 4) * HOUR_MS;
-    uint64_t end_ms = start_ms + gs_get_be(a->key.ptr + 12, 2) * HOUR_MS;
-
-    return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + MARGIN_MS || !s->is_confirmed);
-}
-
 void
 spending_write_kept(struct spending *s, uint64_t now_ms,
                     struct gs_buf out[static SPENDING_KEPT_RECORDS])
@@ -464,33 +563,15 @@ spending_write_kept(struct spending *s, uint64_t now_ms,
     pthread_mutex_unlock(&s->lock);
 }
 
-static void
-free_account(struct spending *s, struct account *a)
-{
-    s->shares -= a->shares.count;
-    s->own_bytes -= find_share(a, s->source) ? entry_bytes(a->key) : 0;
-    gs_free(a->shares.items);
-    gs_free(a);
-}
-
 bool
 spending_sweep(struct spending *s, uint64_t now_ms)
 {
-    size_t kept = 0, before;
+    bool has_dropped;
 
     pthread_mutex_lock(&s->lock);
-    before = s->accounts.count;
-    for (size_t i = 0; i < before; i++) {
-        struct account *a = s->accounts.items[i];
-
-        if (a->charges > 0 || is_current(s, a, now_ms, MARGIN_MS))
-            s->accounts.items[kept++] = a;
-        else
-            free_account(s, a);
-    }
-    s->accounts.count = kept;
+    has_dropped = drop_accounts(s, now_ms, MARGIN_MS);
     pthread_mutex_unlock(&s->lock);
-    return kept < before;
+    return has_dropped;
 }
 
 /* ---- for operators ---- */
@@ -512,7 +593,8 @@ spending_next(struct spending *s, uint64_t id, struct spending_window w, struct 
         reset = find_share(a, RESET);
         *row = (struct spending_row){ "", used_of(a), since_reset(a, ESTIMATED),
                                       since_reset(a, REFUSED) };
-        row->cleared = reset ? reset->n[CHARGED] + reset->n[ESTIMATED] + reset->n[REFUSED] : 0;
+        for (unsigned i = 0; reset && i < NUMBERS; i++)
+            row->cleared += reset->n[i];
         memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
         ++*at;
     } else {
@@ -533,7 +615,8 @@ spending_reset(struct spending *s, uint64_t id, struct spending_window w, const 
     if (a) {
         struct share *reset = get_share(s, a, RESET);
 
-        raise_to(a, reset, CHARGED, minus(a->sums[CHARGED], a->sums[RETURNED]));
+        raise_to(a, reset, CHARGED, a->sums[CHARGED]);
+        raise_to(a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
         raise_to(a, reset, ESTIMATED, a->sums[ESTIMATED]);
         raise_to(a, reset, REFUSED, a->sums[REFUSED]);
     }

@@ -46,7 +46,7 @@ is_measured(const struct exchange *x)
 static bool
 is_wanted(const struct exchange *x)
 {
-    return is_measured(x) || x->route.charge;
+    return is_measured(x) || x->route.counts_tokens;
 }
 
 #define ROW(end, kind)                                                                             \
@@ -133,6 +133,8 @@ llm_on_request(struct exchange *x)
     struct head *h = &x->head;
     enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
 
+    if (x->route.counts_tokens && !llm_is_signed(h)) /* the caller chooses how to spell the path */
+        llm_ask_uncompressed(h);
     if (path == LLM_PATH_OTHER ||
         (path != LLM_PATH_MODEL && (x->route.egress || x->route.service->kind == SERVICE_MESH)))
         return;
@@ -382,7 +384,7 @@ read_body(struct exchange *x, struct gs_slice bytes)
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
             if (!l->tokens.prefix && now_ns - l->token_ns < BUSY_GAP_NS)
                 l->tokens.prefix = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.prefix));
-        } else if (!x->route.charge || is_measured(x)) {
+        } else if (!x->route.counts_tokens || is_measured(x)) {
             l->model = stat_table_model(x->worker->stats, x->cell, l->tokens.model);
             gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->time.started_ns) / 1000);
         }
@@ -446,6 +448,13 @@ is_relayed(struct exchange *x)
 
 /* A provider may also bill a request whose response has never arrived. */
 static bool
+is_abandoned(const struct exchange *x)
+{
+    return x->retries.attempts > 0 &&
+           (x->result.reason == REASON_CLIENT_LEFT || x->result.reason == REASON_RESPONSE_TIMEOUT);
+}
+
+static bool
 expects_usage(const struct exchange *x)
 {
     const struct llm_watch *l = x->llm;
@@ -454,8 +463,7 @@ expects_usage(const struct exchange *x)
         return l->tokens.has_usage || (l->tokens.has_model && l->tokens.events);
     if (x->result.status == 200)
         return !l->tokens.has_error || l->text_events > 0;
-    return x->retries.attempts > 0 &&
-           (x->result.reason == REASON_CLIENT_LEFT || x->result.reason == REASON_RESPONSE_TIMEOUT);
+    return is_abandoned(x);
 }
 
 /* Without a usage, a caller that leaves looks like an SDK that does not wait for the last chunk. */
@@ -494,22 +502,49 @@ count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens 
     stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], estimate_of(x, TOKENS_OUTPUT));
 }
 
-/* A caller can prevent a count, for example with a signed request for a compressed response. So a
- * response without any count and without events costs a token for every four bytes. */
+/* Providers do not bill these by the tokens of the request's body. */
+static bool
+is_free_without_count(const struct exchange *x)
+{
+    static const char *const ends[] = { "/count_tokens", "/input_tokens", ":countTokens",
+                                        "/tokenize",     "/detokenize",   "/files" };
+    struct gs_slice path = gs_slice_before(x->head.path, '?');
+    bool is_listed = llm_path_of(path) == LLM_PATH_NO_PROMPT;
+
+    for (size_t i = 0; i < GS_COUNT(ends); i++)
+        is_listed = is_listed || gs_slice_ends(path, gs_slice_str(ends[i]));
+    return is_listed && !x->mcp && !x->head.is_grpc;
+}
+
+static bool
+is_refused(const struct exchange *x)
+{
+    return x->result.is_refused_by_node ||
+           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403));
+}
+
+/* A caller can keep the node from recognizing a call, and some providers have no count that it can
+ * read. So any other request that may have succeeded costs tokens for its bytes. */
 void
 llm_settle(struct exchange *x)
 {
     const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
-    uint64_t counted = 0, estimated = 0;
+    struct spending_cost cost = { .requests = !is_refused(x) };
+    bool is_billed = x->result.status / 100 == 2 ? !(l && l->tokens.has_error) : is_abandoned(x);
+    uint64_t output = x->result.sent / SPENDING_BYTES_PER_TOKEN;
 
-    if (l && l->tokens.has_usage)
-        counted = tokens_count(&l->tokens, TOKENS_INPUT) + tokens_count(&l->tokens, TOKENS_OUTPUT);
-    if (l && (l->tokens.has_usage ? is_partial(x) : expects_usage(x)))
-        estimated = estimate_of(x, TOKENS_INPUT) + estimate_of(x, TOKENS_OUTPUT);
-    if (l && l->is_model && x->result.status == 200 && !l->tokens.has_usage &&
-        !l->tokens.has_error && l->text_events == 0)
-        estimated += x->result.sent / 4;
-    spending_settle(x->route.charge, counted + estimated, estimated);
+    output = output < SPENDING_UNREAD_TOKENS ? output : SPENDING_UNREAD_TOKENS;
+    if (l && l->tokens.has_usage) {
+        cost.counted =
+            tokens_count(&l->tokens, TOKENS_INPUT) + tokens_count(&l->tokens, TOKENS_OUTPUT);
+        if (is_partial(x))
+            cost.estimated = estimate_of(x, TOKENS_INPUT) + estimate_of(x, TOKENS_OUTPUT);
+    } else if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
+        cost.estimated = estimate_of(x, TOKENS_INPUT) + (l->text_events ?: output);
+    } else if (is_billed && x->result.received > 0 && !is_free_without_count(x)) {
+        cost.guessed = estimate_tokens(&x->body.prompt, x->result.received) + output;
+    }
+    spending_settle(x->route.charge, cost);
 }
 
 void
@@ -524,7 +559,7 @@ llm_end(struct exchange *x)
         (t->is_answered || (t->events && x->head.idempotent && x->head.has_mcp_session)))
         x->result.reason = REASON_NONE;
     if (!is_watching(x) || !x->cell || (!t->events && !expects_usage(x)) ||
-        (x->route.charge && !is_measured(x)))
+        (x->route.counts_tokens && !is_measured(x)))
         return;
     m = stat_table_model(w->stats, x->cell, t->model);
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);

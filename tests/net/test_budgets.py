@@ -59,6 +59,37 @@ def test_only_an_error_is_free(mesh):
         wait_for(f"{used} tokens", lambda: [(r["used"], r["estimated"]) for r in n.api("GET", "limits")["limits"]] == [(used, used)])
 
 
+def test_a_caller_cannot_hide_a_call(mesh):
+    """Also with a limit by tool, which makes the budget wait for the body."""
+    def costs(tokens, path="/v1/chat/completion%73", body=b" " * 400, fields=JSON):
+        nonlocal used
+        assert n.ask("POST", path, host="llm", fields=[*fields, ("Accept-Encoding", "gzip")], body=body).status == 200
+        used += tokens
+        wait_for(f"{used} tokens", lambda: [r["used"] for r in n.api("GET", "limits")["limits"]] == [used])
+
+    app, used = mesh.app("a"), 0
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}/raw"]}], metrics={"llm": False})
+    by_tool = {"host": "llm", "limits": [{"requests": 99, "per": {"header": "mcp-name"}}]}
+    for more in [], [manifest("RateLimit", "tools", by_tool)]:
+        mesh.apply(n, budget(tokens=10**10), *more)
+        app.raw = response(USAGE)
+        costs(120)
+        assert app.requests[-1].get("accept-encoding") == "identity"
+        for size in 40, 100_000:
+            app.raw = http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Length", size)]) + b" " * size
+            costs(100 + min(size // 4, 4000), "/api/chat")
+        costs(100 + 4000, fields=[("Content-Type", "application/grpc")])
+        costs(0, "/v1/messages/count_tokens")
+
+
+def test_a_denied_call_is_free(mesh):
+    far, near = mesh.node([service("llm", v1=mesh.app("a"))]), mesh.node()
+    mesh.apply(far, budget(requests=1), manifest("AuthorizationPolicy", "a", {"rules": [{"to": [{"operation": {"methods": ["GET"]}}]}]}))
+    assert [call(n).status for n in (far, near)] == [403, 403]
+    wait_for("the reservations to end", lambda: not any(r["used"] for n in (far, near) for r in n.api("GET", "limits")["limits"]))
+    assert [near.ask(host="llm").status for _ in "12"] == [200, 429]
+
+
 def test_tokens_cannot_be_counted_in_tcp(mesh):
     n = mesh.node([{**service("llm", v1=mesh.app("a")), "protocol": "tcp"}])
     assert "no tokens are counted" in json.dumps(mesh.apply(n, budget(tokens=1)))

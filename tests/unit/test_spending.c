@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/clock.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/spending.h>
 
 #include <cmocka.h>
@@ -22,6 +23,12 @@ take(struct spending *s, const char *caller, uint64_t body_bytes)
 
     (void)spending_take(s, &(struct spending_request){ budgets, 1, caller, true, body_bytes }, &c);
     return c;
+}
+
+static void
+settle(struct spending_charge *c, uint64_t counted)
+{
+    spending_settle(c, (struct spending_cost){ 1, counted });
 }
 
 static struct spending_row
@@ -83,18 +90,35 @@ a_reservation_is_replaced(void **state)
 
     (void)state;
     assert_int_equal(row_of(s, "a").used, 100 + 1000 + 10000 + 1000);
-    spending_settle(small, 0, 0);
+    settle(small, 0);
     assert_false(spending_sweep(s, UINT64_C(3) * 86400000)); /* a call is in flight */
-    spending_settle(large, 99999, 7);
+    spending_settle(large, (struct spending_cost){ .counted = 99992, .estimated = 7 });
     assert_int_equal(row_of(s, "a").used, 99999);
-    spending_settle(take(s, "a", 400), 50000, 0); /* one token was left */
+    settle(take(s, "a", 400), 50000); /* one token was left */
     assert_null(take(s, "a", 400));
     assert_int_equal(row_of(s, "a").estimated + row_of(s, "a").refused, 7 + 1);
     spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
-    spending_settle(take(s, "a", 400), 5, 0);
+    settle(take(s, "a", 400), 5);
     assert_int_equal(row_of(s, "a").used + row_of(s, "a").estimated + row_of(s, "a").refused, 5);
     assert_false(spending_sweep(s, 86400000));
     assert_true(spending_sweep(s, 86400000 + 600000));
+    spending_free(s);
+}
+
+static void
+a_reset_gives_no_credit(void **state)
+{
+    struct spending *s = spending_new(1);
+    struct spending_charge *open = take(s, "a", 0);
+
+    (void)state;
+    spending_on_body(open, 20000);
+    assert_int_equal(row_of(s, "a").used, 5000 + 1000);
+    spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
+    assert_int_equal(row_of(s, "a").used, 0); /* its process may have been killed */
+    settle(open, 0);
+    spending_settle(take(s, "a", 0), (struct spending_cost){ .counted = 5, .guessed = 50000 });
+    assert_int_equal(row_of(s, "a").used, 5 + 10000);
     spending_free(s);
 }
 
@@ -110,6 +134,7 @@ small_changes_can_wait(void **state)
     assert_int_equal(spending_news(s), SPENDING_NO_NEWS);
     for (unsigned used = 1; used <= 4000; used++) {
         assert_null(spending_take(s, &r, &c));
+        settle(c, 0);
         assert_int_equal(spending_news(s),
                          used == 5 || used == 4000 ? SPENDING_LARGE_NEWS : SPENDING_SMALL_NEWS);
         if (used >= 5)
@@ -128,12 +153,15 @@ further_callers_share_an_account(void **state)
     (void)state;
     for (unsigned i = 0; i < 2000; i++) {
         (void)snprintf(name, sizeof(name), "default/agent-%04u", i);
-        spending_settle(take(s, name, 0), 1, 0);
+        settle(take(s, name, 0), 1);
     }
     pass_on(s, other);
     assert_in_range(spending_counters(s).pooled, 1, 1400);
     assert_int_equal(row_of(other, SPENDING_OTHERS).used, spending_counters(s).pooled);
     assert_int_equal(spending_counters(s).dropped, 0);
+    spending_set_clock(s, (struct spending_clock){ 86400000 }); /* the next day has room again */
+    settle(take(s, name, 0), 1);
+    assert_int_equal(spending_counters(s).pooled, row_of(other, SPENDING_OTHERS).used);
     spending_free(s);
     spending_free(other);
 }
@@ -149,13 +177,13 @@ other_nodes_cannot_fill_the_memory(void **state)
     for (uint64_t source = 1; source <= SPENDING_SHARES_MAX + 10; source++) {
         struct spending *other = spending_new(source);
 
-        spending_settle(take(other, "a", 0), 1, 0);
+        settle(take(other, "a", 0), 1);
         pass_on(other, s);
         spending_free(other);
     }
     assert_int_equal(row_of(s, "a").used, SPENDING_SHARES_MAX);
     assert_int_equal(dropped = spending_counters(s).dropped, 10);
-    spending_settle(take(s, "b", 0), 3, 0);
+    settle(take(s, "b", 0), 3);
     assert_int_equal(row_of(s, "b").used, 3);
     for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
         gs_buf_init(&kept[i], 2 * RECORD_VALUE_MAX);
@@ -168,15 +196,42 @@ other_nodes_cannot_fill_the_memory(void **state)
     spending_free(s);
 }
 
+/* Budget 1 on the first day, for the caller "a", with 9 tokens. */
+static bool
+merge_share(struct spending *s, uint16_t hours, uint64_t source)
+{
+    char record[2 + 15 + 8 + 5 * 6] = { 0, 15, [9] = 1, [16] = 'a', [30] = 9 };
+
+    (void)gs_put_be(record + 14, hours, 2);
+    (void)gs_put_be(record + 17, source, 8);
+    return spending_merge(s, gs_slice(record, sizeof(record)));
+}
+
+static void
+a_full_table_can_be_cleared(void **state)
+{
+    struct spending *s = spending_new(UINT64_MAX);
+
+    (void)state;
+    assert_false(merge_share(s, 32 * 24, 1)); /* it would stay for longer than a month */
+    for (uint64_t source = 1; source <= SPENDING_SHARES_MAX; source++)
+        assert_true(merge_share(s, 24, source));
+    assert_true(merge_share(s, 24, 0));
+    assert_int_equal(row_of(s, "a").used, 9 * (SPENDING_SHARES_MAX - 1));
+    spending_free(s);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(windows_follow_the_calendar),
         cmocka_unit_test(a_reservation_is_replaced),
+        cmocka_unit_test(a_reset_gives_no_credit),
         cmocka_unit_test(small_changes_can_wait),
         cmocka_unit_test(further_callers_share_an_account),
         cmocka_unit_test(other_nodes_cannot_fill_the_memory),
+        cmocka_unit_test(a_full_table_can_be_cleared),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
