@@ -54,7 +54,6 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
 
 struct held_limits { /* in the arena of the exchange, which pins the snapshot */
     struct route_query query;
-    struct host_target to;
     struct head head; /* as the client sent it */
 };
 
@@ -107,7 +106,7 @@ static void
 on_body(struct exchange *x, enum hold_result result, void *arg)
 {
     struct held_limits *held = arg;
-    struct route_decision d = { .action = ROUTE_FORWARD, .to = held->to };
+    struct route_decision d;
     const struct mcp_call *call;
 
     if (result == HOLD_TIMED_OUT) {
@@ -115,8 +114,13 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
         return;
     }
     call = mcp_hold_read(x, &held->head);
-    limit_call(x->worker, &held->query, &held->head, call, &d, &x->route);
+    held->query.root = x->worker->root; /* limits and endpoints may have changed during the hold */
+    route_decide(&held->query, &d);
+    d.action = ROUTE_FORWARD;
+    if (d.to.vhost)
+        limit_call(x->worker, &held->query, &held->head, call, &d, &x->route);
     if (d.action == ROUTE_FORWARD) {
+        retries_use_newest(x);
         exchange_proceed(x);
         return;
     }
@@ -140,7 +144,7 @@ keep_for_limits(struct head *h, struct gs_arena *arena)
 
 static struct side *
 begin_held(struct worker *w, struct side *downstream, struct head *h, const struct route_query *q,
-           const struct route_decision *d, const struct exchange_route *route)
+           const struct exchange_route *route)
 {
     struct exchange *x = exchange_prepare(w, downstream, h, route);
     struct held_limits *held;
@@ -148,7 +152,7 @@ begin_held(struct worker *w, struct side *downstream, struct head *h, const stru
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         return &x->request;
     held = gs_arena_alloc(&x->arena, sizeof(*held));
-    *held = (struct held_limits){ *q, d->to, *h };
+    *held = (struct held_limits){ *q, *h };
     held->query.head = &held->head;
     keep_for_limits(&held->head, &x->arena);
     exchange_charge(x);
@@ -307,7 +311,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         egress_route(route);
     route->needs_entry = route->service && route->service->kind == SERVICE_ENTRY;
     if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
-        return needs_body ? begin_held(w, downstream, h, q, &d, route)
+        return needs_body ? begin_held(w, downstream, h, q, route)
                           : exchange_begin(w, downstream, h, route);
     route->stat = cell_of(&d.to);
     if (d.action == ROUTE_RESPOND) {

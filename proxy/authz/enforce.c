@@ -14,6 +14,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/upgrade.h"
 #include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* of each text that a client chooses */
@@ -324,6 +325,8 @@ read_call(struct exchange *x, const struct authz_guard *g, const struct authz_so
 {
     if (is_read(x) || !depends_on_body(x, g, from, &x->head))
         return true;
+    if (upgrade_is_optional(x->head.upgrade))
+        x->head.upgrade = GS_SLICE_NONE;
     if (mcp_hold_start(x, &x->head, on_body, NULL))
         return false;
     x->head.mcp = mcp_hold_read(x, &x->head);

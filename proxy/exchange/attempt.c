@@ -204,6 +204,7 @@ get_connection(struct exchange *x, enum pool_want want)
         failover_on_attempt_end(x, REASON_NONE);
     a->upstream = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
+    a->held_for = HOLD_NONE;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
@@ -372,6 +373,8 @@ attempt_start(struct exchange *x)
 void
 attempt_continue(struct exchange *x)
 {
+    if (retries_choose_again(x))
+        return;
     gs_list_remove(&x->attempt.admitted);
     await_response(x);
     admit_and_connect(x);
@@ -390,7 +393,7 @@ progress_of(const struct exchange *x, enum reason r)
         return REQUEST_SENT;
     if (r != REASON_RESPONSE_TIMEOUT && r != REASON_MOVED && r != REASON_UPSTREAM_BROKE)
         return REQUEST_PROCESSED;
-    if (x->attempt.got_interim)
+    if (x->attempt.got_interim || x->attempt.held_for != HOLD_NONE)
         return REQUEST_SENT;
     return r == REASON_UPSTREAM_BROKE ||
                    x->attempt.protocol->has_responded(model_names_unwrap(x->attempt.upstream))
@@ -561,7 +564,8 @@ attempt_failed(struct exchange *x, enum reason reported)
                                          slot_is_unreachable(x->attempt.slot))) &&
         reconnect(x))
         return;
-    if (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x)))
+    if (!hold_may_cause(x, r) &&
+        (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x))))
         result_failure(x, r);
     if (!retry(x, &(struct failure){ r, progress_of(x, r), stale }))
         fail_exchange(x, r);
@@ -575,7 +579,8 @@ attempt_timed_out(struct exchange *x)
         x->worker->loop->now_ns - (a->resent_ns > a->started_ns ? a->resent_ns : a->started_ns);
 
     /* The last attempt may have just started or got its body. Then its endpoint is not to blame. */
-    if (a->slot && !x->hold && 2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
+    if (a->slot && !x->hold && !hold_may_cause(x, REASON_RESPONSE_TIMEOUT) &&
+        2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
         result_failure(x, REASON_RESPONSE_TIMEOUT);
     fail_exchange(x, REASON_RESPONSE_TIMEOUT);
 }

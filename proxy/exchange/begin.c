@@ -179,6 +179,8 @@ on_delay_over(struct exchange *x, enum hold_result result, void *arg)
 {
     (void)result;
     (void)arg;
+    if (exchange_is_balanced(x))
+        retries_use_newest(x);
     exchange_start(x);
 }
 

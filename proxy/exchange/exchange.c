@@ -468,6 +468,8 @@ response_head(struct side *to, struct head *h)
     if (attempt_response(x, h))
         return;
     if (head_is_interim(h)) {
+        if (hold_read_report(x, h))
+            return;
         /* A retry gets another 100. */
         if ((h->status != 100 || !x->continue_sent) && side_accepts(x->downstream, h))
             side_head(x->downstream, h);
@@ -666,7 +668,8 @@ exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t l
 
     if (x->head.is_connect || x->head.framing == FRAMING_NONE)
         return 0;
-    if (x->attempt.upstream && has_idle_limit(x) && result_waits_for_caller(x))
+    if ((x->attempt.upstream || (x->hold && x->hold->body_bytes > 0)) && has_idle_limit(x) &&
+        result_waits_for_caller(x))
         return limit_ms;
     return uploaded_ns > 0 && quiet_ms < limit_ms ? limit_ms - quiet_ms : 0;
 }

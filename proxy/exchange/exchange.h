@@ -43,6 +43,7 @@ struct attempt {
     bool is_error_cut;  /* preview.c has counted the provider's error as too long */
     bool caller_erred;  /* the request itself may have caused the provider's error */
     bool mesh;          /* through another node, which reports whether the request was processed */
+    uint8_t held_for;   /* enum hold_cause: why that node has held it */
     uint8_t reset_code; /* of a gRPC call: see h2_reset_code() */
 };
 
@@ -262,6 +263,8 @@ void retries_end(struct exchange *x);          /* it does not count as a retry a
 bool retries_have_endpoint(const struct exchange *x); /* that was not tried yet */
 bool retries_have_usable(const struct exchange *x); /* one that the balancer does not avoid, too */
 void retries_use_newest(struct exchange *x);        /* the subset of the newest snapshot */
+/* After a hold: restarts the attempt if its subset has changed. That counts as no retry. */
+bool retries_choose_again(struct exchange *x);
 const struct subset *retries_newest_subset(const struct exchange *x,
                                            const struct service **service);
 

@@ -1,6 +1,43 @@
 /* hold.c - holds a request before it is sent. The timer of the attempt limits the time. */
 #include "proxy/exchange/hold.h"
 
+#define FIELD_HELD "gossamer-held"
+
+static const char *const cause_names[] = { [HOLD_FOR_BODY] = "body", [HOLD_FOR_KEYS] = "keys" };
+
+static void
+send_continue(struct exchange *x, struct field *report)
+{
+    x->continue_sent = true;
+    side_head(x->downstream, &(struct head){ .status = 100,
+                                             .phrase = GS_SLICE("Continue"),
+                                             .fields = report,
+                                             .count = report != NULL });
+}
+
+void
+hold_report(struct exchange *x, enum hold_cause cause)
+{
+    if (exchange_is_for_node(x))
+        send_continue(x, &(struct field){ GS_SLICE(FIELD_HELD), gs_slice_str(cause_names[cause]) });
+}
+
+bool
+hold_read_report(struct exchange *x, const struct head *h)
+{
+    const struct field *f = x->attempt.mesh ? head_find(h, GS_SLICE(FIELD_HELD)) : NULL;
+
+    if (!f)
+        return false;
+    if (x->attempt.held_for != HOLD_FOR_KEYS)
+        x->attempt.held_for = gs_slice_eq(f->value, gs_slice_str(cause_names[HOLD_FOR_KEYS]))
+                                  ? HOLD_FOR_KEYS
+                                  : HOLD_FOR_BODY;
+    if (x->head.expects_100 && !x->continue_sent)
+        send_continue(x, NULL);
+    return true;
+}
+
 void
 hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *arg)
 {
@@ -17,18 +54,16 @@ hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *arg)
 void
 hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms, hold_cb on_over, void *arg)
 {
-    struct head go_on = { .status = 100, .phrase = GS_SLICE("Continue") };
-
     GS_ASSERT(!x->request_ended && x->body.kept.len <= bytes);
     hold_start(x, limit_ms, on_over, arg);
     x->hold->body_bytes = bytes;
     /* One read ends the hold, and another may follow before the connection has room. */
     if (x->body.kept.max < bytes + 2 * LOOP_SCRATCH_BYTES)
         x->body.kept.max = bytes + 2 * LOOP_SCRATCH_BYTES;
-    if (x->head.expects_100 && !x->continue_sent) {
-        x->continue_sent = true;
-        side_head(x->downstream, &go_on);
-    }
+    if (x->head.expects_100 || !x->head.has_length || x->head.length > REPLAY_BYTES_MAX)
+        hold_report(x, HOLD_FOR_BODY); /* a small body is not shed */
+    if (x->head.expects_100 && !x->continue_sent)
+        send_continue(x, NULL);
     side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
 }
 
@@ -54,4 +89,15 @@ hold_on_request(struct exchange *x)
 {
     if (x->hold->body_bytes > 0 && (x->request_ended || x->body.kept.len > x->hold->body_bytes))
         hold_end(x, HOLD_RELEASED);
+}
+
+/* A node that has held the request resets it if memory runs out. It reports a failure of its
+ * instance with a response. */
+bool
+hold_may_cause(const struct exchange *x, enum reason r)
+{
+    if (r == REASON_RESPONSE_TIMEOUT)
+        return x->attempt.held_for == HOLD_FOR_KEYS;
+    return x->attempt.held_for != HOLD_NONE &&
+           (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_RESET);
 }

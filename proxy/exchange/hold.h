@@ -28,6 +28,14 @@ void hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *ar
  * yet. A client that waits for a 100 response gets it now. */
 void hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms, hold_cb on_over, void *arg);
 
+/* Another node must not blame the instance for what happens during a hold. So it gets a 100
+ * response with the cause. */
+enum hold_cause { HOLD_NONE, HOLD_FOR_BODY, HOLD_FOR_KEYS };
+void hold_report(struct exchange *x, enum hold_cause cause);
+/* On that other node, for an interim response. False: it is no such report. */
+bool hold_read_report(struct exchange *x, const struct head *h);
+bool hold_may_cause(const struct exchange *x, enum reason r); /* that failure of the attempt */
+
 /* The others need x->hold. */
 void hold_end(struct exchange *x, enum hold_result result); /* calls its function */
 void hold_cancel(struct exchange *x);                       /* does not call it */

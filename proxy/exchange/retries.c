@@ -52,6 +52,22 @@ retries_use_newest(struct exchange *x)
     x->attempt.endpoint = NULL;
 }
 
+/* The endpoint may have become unhealthy during the hold, or may be gone. */
+bool
+retries_choose_again(struct exchange *x)
+{
+    const struct service *service;
+
+    if (!exchange_is_balanced(x) || !retries_newest_subset(x, &service))
+        return false;
+    x->retries.attempts--;
+    x->retries.tried.count -= x->retries.attempts < TRIED_MAX;
+    retries_use_newest(x);
+    attempt_cancel(x, REASON_MOVED);
+    attempt_start(x);
+    return true;
+}
+
 static bool
 has_untried(const struct exchange *x, bool usable)
 {

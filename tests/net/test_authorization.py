@@ -151,3 +151,16 @@ def test_rules_and_limits_by_mcp_tool(mesh):
     assert {(r["tool"], r["status"]) for r in near.json("why")["why"]} == {("search", 429), ("delete_all", 403)}
     out = near.cli("explain", "POST", "http://tools/mcp", "-H", "mcp-name: delete_all")[0]
     assert "assuming tools/call delete_all" in out and "denied by AuthorizationPolicy default/tools" in out
+
+
+def test_held_bodies_eject_no_instance(mesh):
+    """The instance's node runs out of memory while it waits for the last bytes."""
+    far, near = mesh.node([service("tools", v1=[mesh.app("a"), mesh.app("b")])], proxy={"buffer_mb": 16}), mesh.node()
+    mesh.apply(near, manifest("AuthorizationPolicy", "tools", {"action": "DENY", "rules": [
+        {"when": [{"key": "request.headers[mcp-name]", "values": ["delete"]}]}]}))
+    with contextlib.ExitStack() as clients:
+        for _ in range(20):
+            with contextlib.suppress(OSError):
+                clients.enter_context(near.client()).send(http1.request("POST", body=b" " * 4_000_000)[:-1])
+        wait_for("the resets", lambda: near.stat("tools").get("503", 0) >= 12)
+    assert far.logged("proxy.buffers_full") and not near.logged("endpoint.ejected")

@@ -206,6 +206,59 @@ a_retry_is_held(struct mesh *m)
     expect(m, retried > 0);
 }
 
+/* The other node has read the request, but its instance has not. */
+static void
+a_held_request_fails_over(struct mesh *m)
+{
+    char *large = large_call("search", 200000);
+
+    converge_within(m, 10 * SECOND);
+    put(m, DENY_DELETE);
+    instance_listen(&m->instances[1], false);
+    for (int i = 0; i < 8; i++)
+        expect(m, runs(m, (struct ask){ .text = m->setup.seed % 2 ? large : CALL("a"),
+                                        .expects = m->setup.seed % 2 == 0 }));
+    gs_free(large);
+}
+
+static void
+a_hold_ends_with_the_newest_snapshot(struct mesh *m)
+{
+    struct ask slow = { .text = CALL("a"), .pauses_ms = 20000 };
+    struct call *calls[6];
+
+    converge_within(m, 10 * SECOND);
+    put(m, LIMITS("{ requests: 9, per: { header: mcp-name } }"));
+    calls[0] = start(m, slow);
+    mesh_run(m, SECOND);
+    put(m, LIMITS("{ requests: 1, period: 1h, per: { header: mcp-name } }"));
+    expect(m, runs(m, (struct ask){ .text = CALL("a") }));
+    expect(m, strstr(finish(m, calls[0])->proxy_status, "1 request in 1h"));
+    for (uint32_t node = 0; node < 2; node++) { /* a policy holds them, and then a limit */
+        put(m, node == 0 ? DENY_DELETE LIMITS("{ requests: 99 }")
+                         : LIMITS("{ requests: 99, per: { header: mcp-name } }"));
+        for (size_t i = 0; i < GS_COUNT(calls); i++)
+            calls[i] = start(m, slow);
+        mesh_run(m, SECOND);
+        m->instances[0].unready = true;
+        for (size_t i = 0; i < GS_COUNT(calls); i++)
+            expect(m, finish(m, calls[i])->arrived == 1 &&
+                          calls[i]->arrivals[0].at == &m->instances[1]);
+        m->instances[0].unready = false;
+        mesh_run(m, 60 * SECOND);
+    }
+}
+
+static void
+an_offer_of_tls_is_dropped(struct mesh *m)
+{
+    use_node(m, 1);
+    put(m, DENY_DELETE);
+    expect(m,
+           runs(m, (struct ask){ "GET", .fields = "connection: upgrade\r\nupgrade: TLS/1.2\r\n" }));
+    expect(m, message_field(&m->last_request, "upgrade").len == 0);
+}
+
 static void
 a_slow_body_is_not_the_fault_of_the_instance(struct mesh *m)
 {
@@ -220,8 +273,7 @@ a_slow_body_is_not_the_fault_of_the_instance(struct mesh *m)
     for (size_t i = 0; i < GS_COUNT(calls); i++)
         expect(m, calls[i]->status == 408 && calls[i]->arrived == 0);
     put(m, RULE("route: [{ destination: { host: tools, subset: v1 } }], timeout: 1s"));
-    for (size_t i = 0; i < GS_COUNT(calls); i++)
-        expect(m, is_refused(m, slow, 504, "timed out"));
+    expect(m, runs(m, (struct ask){ .text = CALL("search"), .pauses_ms = 3000 }));
     (void)start(m, (struct ask){ .text = CALL("search"), .pauses_ms = 500, .leaves_ms = 100 });
     mesh_run(m, SECOND);
     expect_no_blame(m);
@@ -268,6 +320,11 @@ const struct scenario_of_path tool_rule_scenarios[] = {
     { "tools.only_what_a_rule_concerns_is_held", only_what_a_rule_concerns_is_held, TWO },
     { "tools.a_new_policy_spares_other_tools", a_new_policy_spares_other_tools, TWO },
     { "tools.a_retry_is_held", a_retry_is_held, TWO },
+    { "tools.a_held_request_fails_over", a_held_request_fails_over, TWO },
+    { "tools.a_hold_ends_with_the_newest_snapshot", a_hold_ends_with_the_newest_snapshot,
+      .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 2, .instances = 2, .http_checks = true } },
+    { "tools.an_offer_of_tls_is_dropped", an_offer_of_tls_is_dropped, TWO },
     { "tools.a_slow_body_is_not_the_fault_of_the_instance",
       a_slow_body_is_not_the_fault_of_the_instance, TWO },
     { "tools.limits_count_by_the_body", limits_count_by_the_body, .where = ONLY_EVERYWHERE,

@@ -296,7 +296,7 @@ has_rule(const struct node *n)
 {
     const struct snapshot *s = n->hub ? snapshot_current(n->hub) : NULL;
 
-    return s && s->vhost_count > 0 && s->vhosts[0] &&
+    return s && s->vhost_count > 0 && s->vhosts[0] && s->vhosts[0]->table_count > 0 &&
            s->vhosts[0]->tables[0].rules[0].backends[0].subset != SUBSET_ALL;
 }
 
