@@ -439,8 +439,9 @@ init_ports(struct worker *w)
 {
     const struct proxy_options *o = w->opts;
 
-    w->clients.ports = gs_calloc(o->outbound_count + 2, sizeof(*w->clients.ports));
-    for (uint32_t i = 0; i < o->outbound_count + 2; i++) {
+    w->clients.ports =
+        gs_calloc(o->outbound_count + PROXY_FOR_TENANT + 1, sizeof(*w->clients.ports));
+    for (uint32_t i = 0; i <= o->outbound_count + PROXY_FOR_TENANT; i++) {
         bool listens = i < o->outbound_count;
         struct outbound_port *port = &w->clients.ports[i];
 
@@ -448,6 +449,7 @@ init_ports(struct worker *w)
         port->worker = w;
         port->captures = i == o->outbound_count;
         port->is_own = i > o->outbound_count;
+        port->is_for_tenant = i == o->outbound_count + PROXY_FOR_TENANT;
         port->caller = listens ? i : 0;
         if (listens && i >= o->outbound_count - o->forward_count)
             port->forward = o->forwards[i - (o->outbound_count - o->forward_count)];

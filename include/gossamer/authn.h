@@ -81,6 +81,8 @@ void authn_verify(const struct authn_query *q, struct authn_result *out);
  * instead of the client's copies. The former fields stay intact. False: the claims are too long. */
 bool authn_edit(const struct authz_guard *g, const struct authn_result *r, struct head *h,
                 struct gs_arena *arena) GS_MUST_CHECK;
+bool authn_uses_header(const struct authz_guard *g,
+                       struct gs_slice name); /* for tokens or claims */
 
 const char *authn_fault_label(enum jwt_fault f); /* "expired" */
 /* "the token has expired; RequestAuthentication ai/login jwtRules[0]". Returns out. */

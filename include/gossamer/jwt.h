@@ -20,6 +20,7 @@ enum jwt_fault {
     JWT_NO_KEYS,
     JWT_UNKNOWN_KEY,
     JWT_SIGNATURE,
+    JWT_TOO_COSTLY,
     JWT_AUDIENCE,
 };
 
@@ -56,8 +57,9 @@ enum jwt_fault jwt_parse(struct gs_slice text, struct jwt **out);
 void jwt_free(struct jwt *t); /* accepts NULL */
 /* Did one of the keys verify the signature before? That needs no cryptography. */
 bool jwt_was_verified(const struct jwt *t, const struct jwt_keys *k);
-/* JWT_VALID, JWT_SIGNATURE, or JWT_UNKNOWN_KEY if newer keys might verify the token. */
-enum jwt_fault jwt_verify(struct jwt *t, const struct jwt_keys *k);
+/* JWT_VALID, JWT_SIGNATURE, or JWT_UNKNOWN_KEY if newer keys might verify the token. Each key
+ * that it tries lowers *checks_left. JWT_TOO_COSTLY: none was left. */
+enum jwt_fault jwt_verify(struct jwt *t, const struct jwt_keys *k, uint32_t *checks_left);
 
 /* Follows a list of names that ends with NULL. NULL: there is no such claim. */
 const struct jwt_value *jwt_claim(const struct jwt *t, const char *const *path);
@@ -69,10 +71,18 @@ struct gs_slice jwt_value_text(const struct jwt_value *v, struct gs_arena *arena
 
 /* ---- the keys of all issuers, as a part of a snapshot ---- */
 
-/* The name of a source is one of these words, and then a key set, its URL, or an issuer's URL. */
-#define JWT_SOURCE_INLINE "jwks "
-#define JWT_SOURCE_URL "jwksUri "
-#define JWT_SOURCE_ISSUER "issuer "
+enum jwt_source_kind { JWT_SOURCE_INLINE, JWT_SOURCE_URL, JWT_SOURCE_ISSUER };
+
+struct jwt_source_parts { /* of a source's name */
+    struct gs_slice ns;   /* of the rule; it decides what a short host name means */
+    bool is_of_tenant;
+    enum jwt_source_kind kind;
+    struct gs_slice text; /* a key set, its URL, or an issuer's URL */
+};
+
+/* "shop tenant jwksUri http://login/keys". So the names of a namespace sort together. */
+struct gs_slice jwt_source_name(struct jwt_source_parts p, struct gs_arena *arena);
+struct jwt_source_parts jwt_source_parts(struct gs_slice name); /* points into the name */
 
 struct jwt_source {
     struct gs_slice name;

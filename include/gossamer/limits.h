@@ -146,20 +146,22 @@
 
 /* ---- end users' tokens (JWT) ---- */
 #define JWT_RULES_MAX 64   /* jwtRules per RequestAuthentication; items of each list in a rule */
-#define JWT_TOKENS_MAX 8   /* tokens in one request; each may cost a check of its signature */
+#define JWT_TOKENS_MAX 8   /* tokens in one request */
+#define JWT_CHECKS_MAX 32  /* tokens parsed and keys tried for one request; then it gets 401 */
 #define JWT_LEEWAY_S 60    /* for `exp` and `nbf`, because clocks differ; as in Istio */
 #define JWT_CACHE_MAX 1024 /* verified tokens that a worker keeps; it verifies others again */
-#define JWT_CACHE_BYTES (8u << 20) /* the memory of those tokens; a usual one takes 4 KiB */
-#define JWT_KEYS_MAX 100           /* usable keys of an issuer; a token without `kid` may try all */
+#define JWT_CACHE_BYTES (8u << 20)      /* the memory of those tokens; a usual one takes 4 KiB */
+#define JWT_KEYS_MAX 100                /* usable keys of an issuer */
 #define JWT_KEYS_BYTES_MAX (512 * 1024) /* a fetched key set or discovery document */
-#define JWT_SOURCES_MAX 256      /* key sets that one node uses; tokens for further ones get 401 */
-#define JWT_REFRESH_MS 300000    /* between fetches of an issuer's keys */
-#define JWT_UNKNOWN_KEY_MS 10000 /* after an unknown key has caused a fetch in vain, none does */
-#define JWT_WAIT_MS 5000         /* a request waits this long for keys */
-#define JWT_FETCH_MS 5000        /* for a fetch, unless the rule has a `timeout`; as in Istio */
-#define JWT_FETCH_MAX_MS 60000   /* the longest `timeout`, and the longest pause after a failure */
-#define JWT_REDIRECTS_MAX 3      /* redirects that a fetch follows */
-#define JWT_KEYS_KEPT_DAYS 7     /* keys stay in use after the last successful fetch; as in Istio */
+#define JWT_SOURCES_MAX 256       /* key sets that one node uses; tokens for further ones get 401 */
+#define JWT_TENANT_SOURCES_MAX 16 /* of those, for one tenant on Kubernetes */
+#define JWT_REFRESH_MS 300000     /* between fetches of an issuer's keys */
+#define JWT_UNKNOWN_KEY_MS 10000  /* after an unknown key has caused a fetch in vain, none does */
+#define JWT_WAIT_MS 5000          /* a request waits this long for keys */
+#define JWT_FETCH_MS 5000         /* for a fetch, unless the rule has a `timeout`; as in Istio */
+#define JWT_FETCH_MAX_MS 60000    /* the longest `timeout`, and the longest pause after a failure */
+#define JWT_REDIRECTS_MAX 3       /* redirects that a fetch follows */
+#define JWT_KEYS_KEPT_DAYS 7 /* keys stay in use after the last successful fetch; as in Istio */
 
 /* ---- memory for traffic (proxy/state/budget.h), and connections to the inbound port ---- */
 #define BUDGET_MB 44                   /* proxy.buffer_mb if the size of the memory is unknown */

@@ -77,9 +77,13 @@ void proxy_trim(struct proxy *p); /* the workers free the memory that they keep 
  * neither a listener's nor a virtual one. Not after proxy_drain(). tunnel: the destination of its
  * CONNECT, or "". */
 void proxy_adopt(struct proxy *p, int fd, const char *tunnel);
+/* For a tenant, the node calls no address of its own machine. It has its identity only at a service
+ * without routes, in the namespace that the request has in PROXY_TENANT_FIELD. */
+enum proxy_purpose { PROXY_FOR_NODE = 1, PROXY_FOR_TENANT };
+#define PROXY_TENANT_FIELD "gossamer-tenant"
 /* A connection to the proxy for the node itself, which needs no open port. Its caller is the node.
  * Returns a descriptor for stream_tcp_accept(), or -1. Not after proxy_drain(). */
-int proxy_connect(struct proxy *p, struct gs_why *why);
+int proxy_connect(struct proxy *p, enum proxy_purpose purpose, struct gs_why *why);
 void proxy_free(struct proxy *p); /* after done; joins the threads */
 
 /* What the workers have learned from traffic, for the process that takes over. Control thread. */

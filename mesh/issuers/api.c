@@ -23,7 +23,7 @@ next_remote(const struct issuers *all, size_t *at)
     while (all && *at < all->sorted.count) {
         const struct issuer *i = all->sorted.items[(*at)++];
 
-        if (i->is_used && !gs_slice_starts(i->name, GS_SLICE(JWT_SOURCE_INLINE)))
+        if (i->is_used && jwt_source_parts(i->name).kind != JWT_SOURCE_INLINE)
             return i;
     }
     return NULL;
@@ -84,8 +84,9 @@ put_findings(struct check_lines *l, const struct node *n)
         check_put(
             l, "security", "issuer_limit", CHECK_ERROR,
             "let RequestAuthentications share their jwksUri, or move instances to other nodes",
-            "some tokens get 401, because this node's instances need more than %d key sets",
-            JWT_SOURCES_MAX);
+            "some tokens get 401, because this node's instances need more than %d key sets, "
+            "or a tenant more than %d",
+            JWT_SOURCES_MAX, JWT_TENANT_SOURCES_MAX);
     if (all && all->save.has_failed)
         check_put(l, "security", "issuer_keys_unsaved", CHECK_WARNING,
                   "see issuers.not_saved in the log",

@@ -9,6 +9,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/corporate.h>
 #include <gossamer/proxy.h>
+#include <gossamer/workload.h>
 
 #include "mesh/config/json.h"
 #include "mesh/model/records/check_jwt.h"
@@ -22,7 +23,8 @@ struct download {
     struct gs_timer timer;
     uint64_t timeout_ms;
     struct gs_arena arena;
-    bool discovers; /* the response names the URL of the keys */
+    struct jwt_source_parts source; /* in the arena */
+    bool discovers;                 /* the response names the URL of the keys */
     unsigned redirects;
     struct gs_why error; /* the first one; empty: none */
     /* The current request. */
@@ -159,13 +161,27 @@ on_closed(void *arg, const struct fetch_result *r)
 
 /* ---- requests ---- */
 
+/* The proxy would look for a short name in the namespace of the node. */
+static const char *
+full_host(struct download *d)
+{
+    const struct snapshot *root = snapshot_current(d->context->hub);
+    const char *host = d->url.host;
+
+    if (strpbrk(host, ".:") || gs_slice_eq_nocase(gs_slice_str(host), GS_SLICE("localhost")) ||
+        gs_slice_eq(d->source.ns, root->workloads->listeners[0].caller.ns))
+        return host;
+    return gs_arena_printf(&d->arena, "%s.%.*s.svc", host, GS_SLICE_FMT(d->source.ns));
+}
+
 /* url: in the arena. HTTPS goes through a tunnel, as for applications. */
 static void
 request(struct download *d, const char *url)
 {
     static const struct fetch_events events = { on_head, on_data, .closed = on_closed };
     struct field fields[] = { { GS_SLICE("accept"), GS_SLICE("application/json, */*") },
-                              { GS_SLICE("user-agent"), GS_SLICE("gossamer") } };
+                              { GS_SLICE("user-agent"), GS_SLICE("gossamer") },
+                              { GS_SLICE(PROXY_TENANT_FIELD), d->source.ns } };
     struct download_context *c = d->context;
     int fd;
     struct fetch_options o = { c->loop,
@@ -181,6 +197,7 @@ request(struct download *d, const char *url)
     bool needs_https = u->is_https;
     struct gs_why why = { "" };
     enum tls_file wrong;
+    const char *host;
 
     d->location = NULL;
     gs_buf_clear(&d->body);
@@ -189,19 +206,25 @@ request(struct download *d, const char *url)
                                 needs_https ? "HTTPS" : "HTTP or HTTPS"));
         return;
     }
-    o.request.authority = u->authority;
+    host = full_host(d);
+    o.request.authority = host == u->host || u->is_https
+                              ? u->authority
+                              : gs_slice_str(gs_arena_printf(&d->arena, "%s:%u", host, u->port));
+    o.request.count += d->source.is_of_tenant && !u->is_https;
     o.request.path = gs_slice_str(
         gs_arena_printf(&d->arena, "%s%.*s%s%.*s", u->is_https ? "" : "http://",
-                        u->is_https ? 0 : (int)u->authority.len, u->authority.ptr,
+                        u->is_https ? 0 : (int)o.request.authority.len, o.request.authority.ptr,
                         gs_slice_starts(u->path, GS_SLICE("/")) ? "" : "/", GS_SLICE_FMT(u->path)));
     if (u->is_https &&
         (c->roots || tls_context_new(system_roots, &c->roots, &wrong, &why) == GS_E_OK)) {
         d->tls = (struct fetch_tls){ c->roots, u->host };
         o.tls = &d->tls;
         o.connect = corporate_connect(&(struct corporate_proxy){ NULL },
-                                      corporate_authority(u->host, u->port, &d->arena), &d->arena);
+                                      corporate_authority(host, u->port, &d->arena), &d->arena);
     }
-    if ((u->is_https && !o.tls) || (fd = proxy_connect(c->proxy, &why)) < 0)
+    if ((u->is_https && !o.tls) ||
+        (fd = proxy_connect(c->proxy, d->source.is_of_tenant ? PROXY_FOR_TENANT : PROXY_FOR_NODE,
+                            &why)) < 0)
         fail(d, why.text);
     else
         d->fetch = fetch_start(&o);
@@ -212,11 +235,13 @@ download_start(struct download_context *c, struct gs_slice source, uint64_t time
                download_cb done, void *arg)
 {
     struct download *d = gs_alloc(sizeof(*d));
-    struct gs_slice url = gs_slice_from(source, gs_slice_before(source, ' ').len + 1);
+    struct gs_slice url;
 
-    *d = (struct download){ c, done, arg, .timeout_ms = timeout_ms,
-                            .discovers = gs_slice_starts(source, GS_SLICE(JWT_SOURCE_ISSUER)) };
+    *d = (struct download){ c, done, arg, .timeout_ms = timeout_ms };
     gs_arena_init(&d->arena, NULL, 0, 1024);
+    d->source = jwt_source_parts(gs_arena_copy(&d->arena, source));
+    d->discovers = d->source.kind == JWT_SOURCE_ISSUER;
+    url = d->source.text;
     gs_buf_init(&d->body, JWT_KEYS_BYTES_MAX);
     gs_timer_init(&d->timer, on_timer);
     gs_loop_arm(c->loop, &d->timer, timeout_ms);

@@ -11,6 +11,7 @@ struct download;
 struct download_context { /* of all downloads; it must outlive the loop */
     struct gs_loop *loop;
     struct proxy *proxy;
+    struct snapshot_hub *hub;
     struct h1_pool *pool;
     struct tls_context *roots; /* NULL: not needed yet */
 };

@@ -47,16 +47,10 @@ issuers_hash(struct gs_slice name)
     return gs_hash(name.ptr, name.len, 0);
 }
 
-static struct gs_slice
-without_kind(struct gs_slice name)
-{
-    return gs_slice_from(name, (size_t)(gs_slice_find(name, ' ') + 1));
-}
-
 struct gs_slice
 issuers_url(const struct issuer *i)
 {
-    return gs_slice_before(without_kind(i->name), '?');
+    return gs_slice_before(jwt_source_parts(i->name).text, '?');
 }
 
 /* Takes the reference. */
@@ -355,16 +349,17 @@ static struct issuer *
 issuer_new(struct issuers *all, struct gs_slice name)
 {
     struct issuer *i = gs_zalloc(sizeof(*i) + name.len);
+    struct jwt_source_parts parts = jwt_source_parts(name);
     struct key_url url;
 
     i->all = all;
     i->name = gs_slice(memcpy(i + 1, name.ptr, name.len), name.len);
     i->id = ++all->last_id;
     gs_timer_init(&i->timer, on_timer);
-    if (gs_slice_starts(name, GS_SLICE(JWT_SOURCE_INLINE)))
-        (void)!jwt_keys_parse(without_kind(name), &i->keys, NULL); /* the model has checked it */
+    if (parts.kind == JWT_SOURCE_INLINE)
+        (void)!jwt_keys_parse(parts.text, &i->keys, NULL); /* the model has checked it */
     else
-        i->is_fetched = key_url_parse(without_kind(name), &url);
+        i->is_fetched = key_url_parse(parts.text, &url);
     return i;
 }
 
@@ -385,11 +380,27 @@ get_issuer(struct issuers *all, struct gs_slice name)
     return all->sorted.items[at];
 }
 
+/* Is the source one more than its namespace may have? */
+static bool
+exceeds_share(const struct issuers *all, struct gs_slice name)
+{
+    struct jwt_source_parts parts = jwt_source_parts(name);
+    struct gs_slice start = gs_slice_head(name, parts.ns.len + 1);
+    size_t selected = 0;
+
+    for (size_t k = GS_VEC_LOWER_BOUND(&all->sorted, i, gs_slice_cmp((*i)->name, start) < 0);
+         k < all->sorted.count && gs_slice_starts(all->sorted.items[k]->name, start); k++)
+        selected +=
+            all->sorted.items[k]->is_selected && !gs_slice_eq(all->sorted.items[k]->name, name);
+    return parts.is_of_tenant && selected >= JWT_TENANT_SOURCES_MAX;
+}
+
 static void
 select_sources(struct issuers *all, const struct authz_guard *g)
 {
     for (uint32_t k = 0; g && k < g->jwt_rule_count; k++) {
-        struct issuer *i = get_issuer(all, g->jwt_rules[k]->source);
+        struct gs_slice name = g->jwt_rules[k]->source;
+        struct issuer *i = exceeds_share(all, name) ? NULL : get_issuer(all, name);
 
         gs_pulse_beat();
         all->has_left_out |= !i;
@@ -488,7 +499,7 @@ issuers_new(struct node *n)
         return NULL;
     all = gs_zalloc(sizeof(*all));
     all->node = n;
-    all->downloads = (struct download_context){ n->loop, n->proxy, h1_pool_new() };
+    all->downloads = (struct download_context){ n->loop, n->proxy, n->hub, h1_pool_new() };
     all->save.work = (struct gs_work){ write_file, on_written };
     all->save.dir = n->config->state_dir;
     (void)pthread_mutex_init(&all->wake_lock, NULL);

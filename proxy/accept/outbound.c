@@ -277,6 +277,19 @@ take_session(struct head *h, struct route_query *q)
     q->session = route_take_session(h);
 }
 
+/* See PROXY_FOR_TENANT. The tenant's rules could send or mirror the request anywhere. */
+static void
+confine_to_tenant(const struct route_query *q, const struct route_decision *d,
+                  struct exchange_source *s)
+{
+    s->is_for_tenant = true;
+    s->anonymous = s->unidentified =
+        d->rule || !d->service || d->service->kind != SERVICE_MESH ||
+        !gs_slice_eq(d->service->ns, head_value(q->head, GS_SLICE(PROXY_TENANT_FIELD)));
+    if (s->anonymous)
+        s->client = q->root->settings.address;
+}
+
 struct side *
 outbound_route(struct outbound_port *port, struct side *downstream, struct head *h,
                struct route_query *q, struct exchange_route *route)
@@ -293,6 +306,8 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         route_follow(q, pick_backend(w, q, &d, downstream, &route->steered_by), &d);
     else if (q->session != 0)
         route->steered_by = affinity_session_key(h);
+    if (port->is_for_tenant)
+        confine_to_tenant(q, &d, &route->source);
     if (port->captures && !(port->pod && h->is_connect) && !may_keep_host(q, &d))
         replace_host(q, h, &d, authority);
     if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))

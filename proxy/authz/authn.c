@@ -14,6 +14,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/head.h>
 
+#define INNER_NAME_BYTES 256 /* keeps the search for names inside a pair linear */
 #define KEY_BYTES 24 /* the end of a token is a part of its signature, and so nearly unique */
 
 /* ---- the cache: only tokens with a valid signature get in, so strangers cannot empty it ---- */
@@ -102,6 +103,7 @@ authn_cache_free(struct authn_cache *c)
 struct judging {
     const struct authn_query *q;
     struct authn_result *out;
+    uint32_t checks_left; /* to parse a token takes one, and so does each key that is tried */
     struct gs_slice text; /* the token that was read last, in the head */
     struct jwt *jwt;      /* NULL: it could not be parsed */
     enum jwt_fault fault; /* why not */
@@ -113,7 +115,7 @@ forget_token(struct judging *j)
 {
     if (!j->is_cached)
         jwt_free(j->jwt);
-    *j = (struct judging){ j->q, j->out };
+    *j = (struct judging){ j->q, j->out, j->checks_left };
 }
 
 /* Most rules look at the same token, so it is read only once. */
@@ -126,8 +128,10 @@ read_token(struct judging *j, struct gs_slice text)
     j->text = text;
     j->jwt = cache_find(j->q->cache, text);
     j->is_cached = j->jwt != NULL;
-    if (!j->jwt)
-        j->fault = jwt_parse(text, &j->jwt);
+    if (j->jwt)
+        return;
+    j->fault = j->checks_left > 0 ? jwt_parse(text, &j->jwt) : JWT_TOO_COSTLY;
+    j->checks_left -= j->checks_left > 0;
 }
 
 static bool
@@ -153,8 +157,9 @@ check_signature(struct judging *j, struct jwt_source *s)
         if (jwt_was_verified(j->jwt, s->keys))
             return JWT_VALID;
         gs_pulse_beat();
-        r->verifications++;
-        fault = jwt_verify(j->jwt, s->keys);
+        r->verifications += j->checks_left;
+        fault = jwt_verify(j->jwt, s->keys, &j->checks_left);
+        r->verifications -= j->checks_left;
     }
     if ((fault == JWT_NO_KEYS || fault == JWT_UNKNOWN_KEY) && fetch_ms < r->fetch_ms) {
         r->fetch_ms = fetch_ms;
@@ -232,8 +237,9 @@ judge_token(struct judging *j, const struct authn_rule *rule, struct gs_slice te
 
 /* ---- where tokens are ---- */
 
+/* Of a parameter or a cookie. ASP.NET ignores the case, and PHP reads "a.b" as "a_b". */
 static bool
-is_parameter(struct gs_slice sent, struct gs_slice name)
+has_name(struct gs_slice sent, struct gs_slice name)
 {
     size_t at = 0, len = 0;
 
@@ -244,10 +250,25 @@ is_parameter(struct gs_slice sent, struct gs_slice name)
             c = gs_hex_value(sent.ptr[at]) * 16 + gs_hex_value(sent.ptr[at + 1]);
             at += 2;
         }
-        if (c != (unsigned char)name.ptr[len])
+        if (!field_names_alike(gs_slice(&(char){ (char)c }, 1), gs_slice(name.ptr + len, 1)))
             return false;
     }
     return at == sent.len && len == name.len;
+}
+
+/* Applications split a header at any white space. */
+static bool
+has_prefix(struct gs_slice text, struct gs_slice prefix)
+{
+    for (size_t i = 0; i < prefix.len; i++) {
+        bool is_blank = (unsigned char)text.ptr[i] <= ' ' || (unsigned char)text.ptr[i] > '~';
+
+        if (prefix.ptr[i] == ' '
+                ? !is_blank
+                : !gs_slice_eq_nocase(gs_slice(text.ptr + i, 1), gs_slice(prefix.ptr + i, 1)))
+            return false;
+    }
+    return true;
 }
 
 /* As in Envoy, the prefix may be anywhere in a header. Its case is ignored, because an instance
@@ -259,15 +280,18 @@ find_token(const struct authn_location *l, const struct authn_token *in, struct 
         !(in->place == AUTHN_HEADER
               ? in->name.len == l->name.len &&
                     (gs_slice_eq_nocase(in->name, l->name) || field_names_alike(in->name, l->name))
-          : in->place == AUTHN_PARAMETER ? is_parameter(in->name, l->name)
-                                         : gs_slice_eq(in->name, l->name)))
+              : has_name(in->name, l->name)))
         return false;
     for (struct gs_slice rest = in->value; rest.len >= l->prefix.len;
          rest = gs_slice_from(rest, 1)) {
-        if (gs_slice_starts_nocase(rest, l->prefix)) {
-            *out = gs_slice_trim(gs_slice_from(rest, l->prefix.len));
-            return true;
-        }
+        if (!gs_slice_starts(rest, l->prefix) &&
+            !has_prefix(rest, l->prefix)) /* the first is faster */
+            continue;
+        /* In this header, an instance takes the second word, whatever follows it. */
+        *out = rest.ptr != in->value.ptr && gs_slice_eq(l->name, GS_SLICE("authorization"))
+                   ? in->value
+                   : gs_slice_trim(gs_slice_from(rest, l->prefix.len));
+        return true;
     }
     return false;
 }
@@ -338,22 +362,41 @@ examine(struct judging *j, struct authn_token in)
     return true;
 }
 
-/* A query, or the value of a Cookie header. */
+/* most: the longest name, in bytes. */
+static bool
+examine_pair(struct judging *j, enum authn_place place, struct gs_slice pair, size_t most)
+{
+    const char *mark = memchr(pair.ptr, '=', pair.len < most ? pair.len : most);
+    struct authn_token in = { .place = place };
+
+    if (!mark)
+        return true;
+    in.name = gs_slice_trim(gs_slice_head(pair, (size_t)(mark - pair.ptr)));
+    in.value = gs_slice_trim(gs_slice_from(pair, (size_t)(mark + 1 - pair.ptr)));
+    if (place == AUTHN_COOKIE && in.value.len > 1 && in.value.ptr[0] == '"' &&
+        in.value.ptr[in.value.len - 1] == '"')
+        in.value = gs_slice(in.value.ptr + 1, in.value.len - 2);
+    return examine(j, in);
+}
+
+/* A query, or the value of a Cookie header. Some servers know further separators. */
 static bool
 examine_pairs(struct judging *j, enum authn_place place, struct gs_slice rest)
 {
-    struct gs_slice value, name;
+    struct gs_slice pair;
 
-    while (gs_slice_cut(&rest, place == AUTHN_COOKIE ? ';' : '&', &value)) {
-        if (!gs_slice_cut(&value, '=', &name) || !value.ptr)
-            continue;
-        value = gs_slice_trim(value);
-        if (place == AUTHN_COOKIE && value.len > 1 && value.ptr[0] == '"' &&
-            value.ptr[value.len - 1] == '"')
-            value = gs_slice(value.ptr + 1, value.len - 2);
-        if (!examine(j, (struct authn_token){
-                            .place = place, .name = gs_slice_trim(name), .value = value }))
-            return false;
+    while (gs_slice_cut(&rest, place == AUTHN_COOKIE ? ';' : '&', &pair)) {
+        pair = gs_slice_trim(pair);
+        for (size_t i = 0; i < pair.len; i++) {
+            bool may_begin =
+                i == 0 || (place == AUTHN_COOKIE ? pair.ptr[i - 1] == ',' || pair.ptr[i - 1] <= ' '
+                                                 : pair.ptr[i - 1] == ';');
+
+            if (may_begin && pair.ptr[i] > ' ' &&
+                !examine_pair(j, place, gs_slice_from(pair, i),
+                              i == 0 ? pair.len : INNER_NAME_BYTES))
+                return false;
+        }
     }
     return true;
 }
@@ -410,7 +453,7 @@ meets_rule(struct judging *j, const struct authn_rule *rule)
 void
 authn_verify(const struct authn_query *q, struct authn_result *out)
 {
-    struct judging j = { q, out };
+    struct judging j = { q, out, JWT_CHECKS_MAX };
     bool passes;
 
     memset(out, 0, offsetof(struct authn_result, tokens));
@@ -442,6 +485,7 @@ static const struct {
     [JWT_NO_KEYS] = { "no_keys", "the node has no keys of the issuer (see gossamer check)" },
     [JWT_UNKNOWN_KEY] = { "unknown_key", "no key of the issuer has signed the token" },
     [JWT_SIGNATURE] = { "signature", "the token's signature is wrong" },
+    [JWT_TOO_COSTLY] = { "too_costly", "too many keys or rules fit the token; give it a kid" },
     [JWT_AUDIENCE] = { "audience", "the token is for another audience" },
 };
 

@@ -8,6 +8,33 @@ is_alike(struct gs_slice a, struct gs_slice b)
     return a.len == b.len && (a.ptr == b.ptr || field_names_alike(a, b));
 }
 
+static bool
+is_output(const struct authz_guard *g, struct gs_slice name)
+{
+    for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
+        for (uint32_t k = 0; k < g->jwt_rules[i]->output_count; k++) {
+            if (is_alike(g->jwt_rules[i]->outputs[k].header, name))
+                return true;
+        }
+    }
+    return false;
+}
+
+bool
+authn_uses_header(const struct authz_guard *g, struct gs_slice name)
+{
+    for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
+        const struct authn_location *all = g->jwt_rules[i]->locations;
+
+        for (const struct authn_location *l = all; l < all + g->jwt_rules[i]->location_count; l++) {
+            if (l->place != AUTHN_PARAMETER &&
+                is_alike(l->place == AUTHN_COOKIE ? GS_SLICE("cookie") : l->name, name))
+                return true;
+        }
+    }
+    return is_output(g, name);
+}
+
 /* Instances trust the headers of claims, so no client may send one, with or without a token. */
 static bool
 is_removed(const struct authz_guard *g, const struct authn_result *r, struct gs_slice name)
@@ -16,13 +43,7 @@ is_removed(const struct authz_guard *g, const struct authn_result *r, struct gs_
         if (t->place == AUTHN_HEADER && !t->rule->forwards && is_alike(t->name, name))
             return true;
     }
-    for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
-        for (uint32_t k = 0; k < g->jwt_rules[i]->output_count; k++) {
-            if (is_alike(g->jwt_rules[i]->outputs[k].header, name))
-                return true;
-        }
-    }
-    return false;
+    return is_output(g, name);
 }
 
 static void

@@ -232,6 +232,7 @@ static bool
 admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *from,
              struct authn_result *r)
 {
+    bool has_waited = x->user && x->user->deadline_ms > 0;
     struct head original;
     uint64_t wait_ms;
 
@@ -239,6 +240,8 @@ admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *
     if (r->fault != JWT_VALID && (wait_ms = end_user_ask_keys(x, r)) > 0) {
         hold_start(x, wait_ms, on_keys, NULL);
         gs_list_push_back(&x->worker->exchanges.keyless, &x->hold->link);
+        if (!has_waited)
+            hold_report(x, HOLD_FOR_KEYS);
     } else if (r->fault != JWT_VALID) {
         refuse_token(x, e, r);
     } else if (!end_user_edit(x, e->guard, r)) {
@@ -261,6 +264,11 @@ review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source 
     x->user->is_undecided = r->fault != JWT_VALID && r->lacks_first_keys;
     if (r->fault != JWT_VALID && !x->user->is_undecided)
         refuse_token(x, e, r);
+    r->count = r->fault == JWT_VALID ? r->count : 0;
+    if (gs_fsm_is(&x->fsm, X_WAITING) && !end_user_edit(x, e->guard, r)) { /* it is not sent yet */
+        exchange_fail(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
+        return false;
+    }
     if (r->fault != JWT_VALID)
         return false;
     (void)!authn_edit(e->guard, r, h, arena); /* this head is not sent */
@@ -349,6 +357,8 @@ passes_guard(struct exchange *x, const struct endpoint *e)
     if ((reads_tokens(g, &from) && !admit_tokens(x, e, &from, &tokens)) ||
         (g->reads_mcp && !read_call(x, g, &from)))
         return false;
+    if (x->user && x->body.trailers)
+        enforce_on_trailers(x, x->body.trailers);
     if (e->local && is_plaintext(x) && !e->guard->strict)
         count_plaintext(x, e);
     for (uint32_t i = 0; i < from.token_count; i++)
@@ -383,6 +393,16 @@ enforce_admit(struct exchange *x)
     if (e->local && is_plaintext(x))
         count_plaintext(x, e);
     return true;
+}
+
+void
+enforce_on_trailers(struct exchange *x, struct head *t)
+{
+    const struct endpoint *e =
+        x->attempt.slot ? (current_pod_endpoint(x) ?: current_endpoint(x)) : NULL;
+
+    for (struct field *f = t->fields; f < t->fields + t->count; f++)
+        f->dropped = f->dropped || !e || (e->guard && authn_uses_header(e->guard, f->name));
 }
 
 static void

@@ -9,6 +9,8 @@
 /* For each attempt at a local instance or an origin. False: the exchange was refused, or is held
  * (hold.h). */
 bool enforce_admit(struct exchange *x);
+/* Only with x->user. Drops the trailers that an instance could take for a token or a claim. */
+void enforce_on_trailers(struct exchange *x, struct head *t);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */
 void enforce_on_snapshot(struct worker *w, const struct snapshot *previous);
 

@@ -9,6 +9,7 @@ struct exchange_source {             /* who has sent a request */
     bool anonymous;                  /* it has no principal, whoever forwards the request */
     bool unidentified;               /* anonymous, but it may have hidden its principal */
     bool may_be_tool;                /* a process of root outside any declared cgroup */
+    bool is_for_tenant;              /* the node fetches a URL that a tenant has chosen */
     struct gs_addr client;           /* of an anonymous one, or of a pod; else family 0 */
     uint64_t netns;                  /* of a pod on this node; else 0 */
 };

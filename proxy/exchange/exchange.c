@@ -292,8 +292,8 @@ request_data(struct side *to, struct gs_slice bytes)
     x->result.received += bytes.len;
     x->time.uploaded_ns = x->worker->loop->now_ns;
     x->time.moved_ms = x->worker->loop->now_ms;
-    if (x->tunnel)
-        tunnel_received(x->tunnel, bytes);
+    if (x->tunnel && !tunnel_received(x->tunnel, bytes))
+        return;
     if (x->mirrors)
         mirror_data(x, bytes);
     switch ((enum exchange_state)x->fsm.state) {
@@ -331,6 +331,8 @@ request_trailers(struct side *to, struct head *t)
     struct exchange *x = of_request(to);
     struct side *up = x->attempt.upstream;
 
+    if (x->user)
+        enforce_on_trailers(x, t);
     x->body.trailers = gs_arena_alloc(&x->arena, sizeof(*t));
     *x->body.trailers = *t;
     head_keep(x->body.trailers, &x->arena);

@@ -2,8 +2,7 @@
 #include "proxy/exchange/tunnel.h"
 
 #include "proxy/accept/callers.h"
-
-#define TLS_HANDSHAKE '\x16'
+#include "proxy/tcp/detect.h"
 
 struct tunnel_state { /* in the arena of its exchange */
     struct exchange *x;
@@ -14,6 +13,8 @@ struct tunnel_state { /* in the arena of its exchange */
     uint64_t report_ms;            /* when it is next reported as open */
     bool reported;
     bool may_be_plaintext; /* outside the mesh, unless the client begins with TLS */
+    bool has_sent;
+    struct detect_disguise disguise; /* at a local instance that may take HTTP */
 };
 
 /* ---- connecting ---- */
@@ -144,6 +145,8 @@ tunnel_open(struct exchange *x, struct upstream *conn)
                                 .lifetime_ms = policy ? policy->lifetime_ms : 0,
                                 .report_ms = now_ms + TCP_REPORT_MS,
                                 .may_be_plaintext = x->cell && in_clear && e->origin };
+    if (!e->local || e->protocol == WORKLOAD_TCP)
+        t->disguise.state = DISGUISE_NONE;
     count(t, STAT_TCP_OPENED, 1);
     if (x->cell && (x->route.source.anonymous || (in_clear && !e->origin)))
         stat_add(&x->cell->plaintext, 1);
@@ -154,20 +157,39 @@ tunnel_open(struct exchange *x, struct upstream *conn)
                                             .tunnel = TUNNEL_BYTES });
 }
 
-void
+/* The caller's node watches for identity headers, but it does not have the names of claims. */
+static bool
+may_forge_claims(struct tunnel_state *t, struct gs_slice bytes)
+{
+    return t->disguise.state != DISGUISE_NONE &&
+           (detect_disguise(&t->disguise, bytes) || t->disguise.state == DISGUISE_NAME ||
+            t->disguise.state == DISGUISE_REST) &&
+           t->x->user;
+}
+
+bool
 tunnel_received(struct tunnel_state *t, struct gs_slice bytes)
 {
+    if (may_forge_claims(t, bytes)) {
+        t->x->result.details = "these bytes may be a request, whose tokens cannot be verified";
+        cut(t->x, REASON_DENIED);
+        return false;
+    }
     if (t->may_be_plaintext && bytes.ptr[0] != TLS_HANDSHAKE)
         stat_add(&t->x->cell->plaintext, 1);
     t->may_be_plaintext = false;
     t->active_ms = t->x->worker->loop->now_ms;
     count(t, STAT_TCP_RECEIVED, bytes.len);
     result_tunnel_moved(t->x);
+    return true;
 }
 
 void
 tunnel_sent(struct tunnel_state *t, struct gs_slice bytes)
 {
+    if (!t->has_sent && t->disguise.state != DISGUISE_NONE)
+        detect_disguise_on_server(&t->disguise, bytes);
+    t->has_sent = true;
     t->active_ms = t->x->worker->loop->now_ms;
     count(t, STAT_TCP_SENT, bytes.len);
     result_tunnel_moved(t->x);

@@ -36,6 +36,7 @@ void tunnel_prepare(struct exchange *x); /* adapts the attempt's upstream_option
 /* The endpoint has accepted the connection. It gets no request, and the client gets a 200. */
 void tunnel_open(struct exchange *x, struct upstream *conn);
 /* After tunnel_open(): */
-void tunnel_received(struct tunnel_state *t, struct gs_slice bytes); /* from the client */
-void tunnel_sent(struct tunnel_state *t, struct gs_slice bytes);     /* to the client */
+/* From the client. False: the connection was reset. */
+bool tunnel_received(struct tunnel_state *t, struct gs_slice bytes);
+void tunnel_sent(struct tunnel_state *t, struct gs_slice bytes); /* to the client */
 void tunnel_close(struct exchange *x, enum reason r);

@@ -106,6 +106,7 @@ struct outbound_port {
     bool captures;        /* its connections were made to virtual addresses */
     bool exposed;         /* other hosts may reach it */
     bool is_own;          /* its connections come from proxy_connect() */
+    bool is_for_tenant;   /* with PROXY_FOR_TENANT */
     struct pod_port *pod; /* whose connections it serves; NULL: those of this host */
     struct http_server_options opts;
 };

@@ -11,6 +11,7 @@ from lib.gossamer import manifest, note, route, routes, service, subsets
 from lib.kube import (ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
 from lib.tokens import Key, bearer, key_set
 from lib.wait import wait_for
+from test_tokens import key_server
 
 
 @pytest.fixture
@@ -234,6 +235,23 @@ def test_tokens_are_verified_or_else_nothing_passes(mesh, api):
     api.put(manifest("RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwksUri": "http://login/raw"}]}))
     answers(vm, "web", "web")
     assert [status(good), status("bad")] == [200, 401]
+
+
+def test_a_tenant_cannot_misuse_the_fetch_of_keys(mesh, api):
+    ours, theirs, local = Key("k"), Key("k"), key_server(mesh)
+    shop, vault = key_server(mesh, ours), mesh.app("vault")
+    urls = ["http://login/keys", "http://vault.bank/do", f"http://{local.address}/keys", *(f"http://login/{i}" for i in range(14))]
+    api.put(kube_node("n1"), manifest("RequestAuthentication", "login", {"selector": {"matchLabels": {"version": "v1"}}, "jwtRules": [
+        {"issuer": f"i{i}", "jwksUri": url} for i, url in enumerate(urls)]}, "shop"))
+    n = mesh.node([service("web", namespace="shop", v1=mesh.app("web")), service("login", namespace="shop", v2=shop),
+                   service("login", v2=key_server(mesh, theirs)), service("vault", namespace="bank", v2=vault)],
+                  kubernetes=api.config(), egress="allow")
+    wait_for("the refusal", lambda: "cannot choose an address" in n.tail(99))
+    wait_for("the keys", lambda: n.logged("issuer.keys"))
+    assert [n.ask(host="web.shop", fields=bearer(key.token("i0"))).status for key in (ours, theirs)] == [200, 401]
+    assert "/node/" in shop.requests[0].get("x-forwarded-client-cert")
+    assert not wait_for("the fetch", lambda: vault.requests)[0].get("x-forwarded-client-cert")
+    assert not local.requests and "issuer_limit" in json.dumps(n.api("GET", "check"))
 
 
 def test_objects_that_are_not_applied_are_reported(mesh, api):

@@ -7,6 +7,7 @@ import ssl
 import types
 
 import jwt
+import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -135,6 +136,23 @@ def test_keys_outlast_their_issuer(mesh):
     mesh.apply(a, login(issuer=issuer, jwksUri=f"http://{silent.address}/silent", timeout="0.1s"))
     assert finding(b, "issuer_keys")["result"] == "error"
     wait_for("the fetches to be given up", lambda: len(silent.abandoned) >= 2)
+
+
+def test_no_claim_is_forged_beside_the_headers(mesh):
+    app = mesh.app("tools")
+    far, near = mesh.node([{**service("tools", v1=app), "protocol": "auto"}]), mesh.node()
+    mesh.apply(far, login(issuer="me", jwks=key_set(Key("k")), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}]))
+    for node in far, near:
+        with node.client() as c:
+            c.send(http1.head("POST / HTTP/1.1", [("Host", "tools"), ("Transfer-Encoding", "chunked")]) +
+                   http1.chunked(b"a", [("X_User", "root"), ("Authorization", "Bearer forged"), ("sum", "1")]))
+            assert c.response().status == 200 and app.requests[-1].trailers == [("sum", "1")]
+        with node.client() as c:
+            assert c.send(http1.request("CONNECT", "tools:80")).response_head().status == 200
+            c.send(b"GET /c\r\nx-user: root\r\n\r\n")
+            with pytest.raises(http1.Cut, match="reset"):
+                c.take(1)
+    far.wait_counter(2, "gossamer_requests_failed_total", reason="denied")
 
 
 def test_the_tasks_of_istios_manual(mesh):

@@ -47,7 +47,7 @@ set_up(void **state)
     secret = cjose_jwk_create_EC_random(CJOSE_JWK_EC_P_256, NULL);
     jwk = cjose_jwk_to_json(secret, true, NULL);
     sources = jwt_sources_new(1);
-    sources->items[0] = (struct jwt_source){ GS_SLICE(JWT_SOURCE_URL "http://k"), 1,
+    sources->items[0] = (struct jwt_source){ GS_SLICE("default trusted jwksUri http://k"), 1,
                                              read_keys(jwk, NULL), UINT64_MAX };
     free(jwk);
     return 0;
@@ -159,6 +159,10 @@ static const struct {
     { NULL, "GET / authorization:Basic~x,Bearer~x", "malformed" },
     { NULL, WITH(ANN) ",x", "malformed" },
     { NULL, WITH(ANN) " authorization:Basic~eA", "ambiguous" },
+    { NULL, "GET /?access_token=<" ANN "> authorization:Bearer\tx", "malformed" },
+    { NULL, "GET / authorization:Basic~x~Bearer~<" ANN ">", "malformed" },
+    { NULL, "GET /?a=1;access_token=x", "malformed" },
+    { NULL, "GET /?Access.Token=x", "malformed" },
     { NULL, "GET /p?a=1&access_token=<" ANN ">&b", "/p?a=1&b" },
     { NULL, "GET /p?access_token=<" ANN ">", "/p" },
     { NULL, "GET /?access_token=<" ANN ">&access%5Ftoken=x", "malformed" },
@@ -173,6 +177,7 @@ static const struct {
       "/?access_token=x authorization:Bearer x x-t:y" },
     { NULL, "GET /?p=<" ANN "> x-t:t=<" ANN "> cookie:a=b;~c=\"<" ANN ">\"", "/ cookie:T" },
     { NULL, "GET / cookie:c=<" ANN ">;c=x", "malformed" },
+    { NULL, "GET / cookie:c=<" ANN ">;a=b~c=x", "malformed" },
     { NULL, "GET / x-t:t=<" ANN "> x_t:y", "ambiguous" },
     { NULL,
       "GET /?p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN
@@ -328,6 +333,32 @@ the_cache_is_exact_and_bounded(void **state)
 }
 
 static void
+a_request_has_few_checks(void **state)
+{
+    const char *token = sign(GS_SLICE(ANN)), *other = sign(GS_SLICE("'iss':'https://i'")),
+               *rules = RULE("");
+    struct field fields[8];
+    struct authn_result r;
+    struct authn_query q;
+    struct world w;
+    struct head h;
+
+    (void)state;
+    for (int i = 0; i < JWT_CHECKS_MAX; i++)
+        rules = gs_arena_printf(&arena, "%s," RULE(""), rules);
+    q = (struct authn_query){ load(&w, gs_arena_printf(&arena, LOGIN("%s"), rules)), &h, sources,
+                              authn_cache_new(1), NOW_MS };
+    read_message("GET / authorization:", &h, fields);
+    r = verify(&q, gs_arena_printf(&arena, "%.*s%s", (int)(strrchr(other, '.') - other), other,
+                                   strrchr(token, '.')));
+    assert_int_equal(r.fault, JWT_TOO_COSTLY);
+    assert_int_equal(r.verifications, JWT_CHECKS_MAX - 1);
+    assert_int_equal(verify(&q, token).fault, JWT_VALID);
+    authn_cache_free(q.cache);
+    world_fini(&w);
+}
+
+static void
 unusable_keys_are_skipped(void **state)
 {
     static const char *const keys[][2] = {
@@ -345,6 +376,8 @@ unusable_keys_are_skipped(void **state)
         if (read_keys(keys[i][0], &why) || !strstr(why.text, keys[i][1]))
             fail_msg("%s: %s", keys[i][0], why.text);
     }
+    assert_null(read_keys(gs_arena_printf(&arena, "{\"kid\":\"%257s\"}", ""), &why));
+    assert_non_null(strstr(why.text, "kid"));
     assert_false(gs_slice_contains(jwt_keys_text(sources->items[0].keys), "\"d\""));
 }
 
@@ -385,6 +418,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_have_their_outcome),
         cmocka_unit_test(the_cache_is_exact_and_bounded),
+        cmocka_unit_test(a_request_has_few_checks),
         cmocka_unit_test(unusable_keys_are_skipped),
         cmocka_unit_test(mistakes_are_reported),
     };

@@ -40,3 +40,27 @@ jwt_sources_find(const struct jwt_sources *s, struct gs_slice name)
 
     return s && at < s->count && gs_slice_eq(s->items[at].name, name) ? &s->items[at] : NULL;
 }
+
+static const char *const kinds[] = { "jwks", "jwksUri", "issuer" };
+
+struct gs_slice
+jwt_source_name(struct jwt_source_parts p, struct gs_arena *arena)
+{
+    return gs_slice_str(gs_arena_printf(arena, "%.*s %s %s %.*s", GS_SLICE_FMT(p.ns),
+                                        p.is_of_tenant ? "tenant" : "trusted", kinds[p.kind],
+                                        GS_SLICE_FMT(p.text)));
+}
+
+struct jwt_source_parts
+jwt_source_parts(struct gs_slice name)
+{
+    struct gs_slice trust = GS_SLICE_NONE, kind = GS_SLICE_NONE;
+    struct jwt_source_parts p = { .text = name };
+
+    (void)(gs_slice_cut(&p.text, ' ', &p.ns) && gs_slice_cut(&p.text, ' ', &trust) &&
+           gs_slice_cut(&p.text, ' ', &kind));
+    p.is_of_tenant = !gs_slice_eq(trust, GS_SLICE("trusted"));
+    while (p.kind < JWT_SOURCE_ISSUER && !gs_slice_eq(kind, gs_slice_str(kinds[p.kind])))
+        p.kind++;
+    return p;
+}

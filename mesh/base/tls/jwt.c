@@ -17,7 +17,8 @@
 #define RSA_BYTES_MIN 256 /* RFC 7518 3.3 */
 #define RSA_BYTES_MAX 1024
 #define EXPONENT_BYTES_MAX 8 /* a longer one makes each verification slow */
-#define VALUE_BYTES 160      /* about what jansson needs for a member of an object */
+#define KEY_ID_BYTES_MAX 256
+#define VALUE_BYTES 160 /* about what jansson needs for a member of an object */
 
 static const struct algorithm {
     const char *name;
@@ -181,6 +182,8 @@ read_key(const json_t *jwk, struct gs_arena *arena, struct key *out)
         verifies |= gs_slice_eq(string_of(json_array_get(operations, i)), GS_SLICE("verify"));
     if (!verifies || (string_at(jwk, "use").len > 0 && !has_string(jwk, "use", "sig")))
         return "it is not meant for signatures";
+    if (string_at(jwk, "kid").len > KEY_ID_BYTES_MAX)
+        return "its `kid` is longer than 256 bytes";
     out->algorithm = find_algorithm(jwk);
     if (!out->algorithm && string_at(jwk, "alg").len > 0)
         return "only the algorithms RS, PS and ES are supported";
@@ -425,16 +428,18 @@ jwt_was_verified(const struct jwt *jwt, const struct jwt_keys *k)
 }
 
 static bool
+fits(const struct token *t, const struct key *key)
+{
+    return (key->algorithm ? key->algorithm == t->algorithm : !t->algorithm->curve) &&
+           key->signature_bytes == t->signature_bytes;
+}
+
+static bool
 is_signed_by(const struct token *t, const struct key *key)
 {
-    cjose_jws_t *jws;
-    bool is_valid;
+    cjose_jws_t *jws = cjose_jws_import(t->text, t->jwt.text.len, NULL);
+    bool is_valid = jws && cjose_jws_verify(jws, key->jwk, NULL);
 
-    if ((key->algorithm ? key->algorithm != t->algorithm : t->algorithm->curve != NULL) ||
-        key->signature_bytes != t->signature_bytes)
-        return false;
-    jws = cjose_jws_import(t->text, t->jwt.text.len, NULL);
-    is_valid = jws && cjose_jws_verify(jws, key->jwk, NULL);
     cjose_jws_release(jws);
     ERR_clear_error();
     return is_valid;
@@ -442,7 +447,7 @@ is_signed_by(const struct token *t, const struct key *key)
 
 /* As in Envoy, ids are compared only if both the token and the key have one. */
 enum jwt_fault
-jwt_verify(struct jwt *jwt, const struct jwt_keys *k)
+jwt_verify(struct jwt *jwt, const struct jwt_keys *k, uint32_t *checks_left)
 {
     struct token *t = (struct token *)jwt;
     enum jwt_fault fault = JWT_UNKNOWN_KEY;
@@ -452,12 +457,17 @@ jwt_verify(struct jwt *jwt, const struct jwt_keys *k)
 
         if (have_ids && !gs_slice_eq(t->key_id, key->id))
             continue;
+        fault = have_ids ? JWT_SIGNATURE : fault;
+        if (!fits(t, key))
+            continue;
+        if (*checks_left == 0)
+            return JWT_TOO_COSTLY;
+        --*checks_left;
         if (is_signed_by(t, key)) {
             memmove(t->verified_by + 1, t->verified_by, sizeof(t->verified_by) - sizeof(k->serial));
             t->verified_by[0] = k->serial;
             return JWT_VALID;
         }
-        fault = have_ids ? JWT_SIGNATURE : fault;
     }
     return fault;
 }

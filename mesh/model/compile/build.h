@@ -223,7 +223,8 @@ bool guards_select(const struct model *m, const struct policy_object *o, const s
 
 struct authz_condition;
 /* jwt_rules.c. The caller sets the name. */
-struct authn_rule *jwt_rules_build(const struct ra_rule *r, struct gs_arena *a);
+struct authn_rule *jwt_rules_build(const struct object *o, const struct ra_rule *r,
+                                   struct gs_arena *a);
 /* Sets the claim of a condition from "[a][b]". */
 void jwt_rules_claim(struct authz_condition *c, struct gs_slice brackets, struct gs_arena *a);
 

@@ -317,7 +317,7 @@ build_jwt_rules(const struct building *b, const struct object *o)
 
     gs_pulse_beat();
     for (size_t i = 0; i < a->rules.count; i++) {
-        struct authn_rule *rule = jwt_rules_build(&a->rules.items[i], b->arena);
+        struct authn_rule *rule = jwt_rules_build(o, &a->rules.items[i], b->arena);
 
         rule->name = name_of(b, o, gs_arena_printf(b->arena, "jwtRules[%zu]", i));
         all[i] = rule;

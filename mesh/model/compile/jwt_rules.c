@@ -82,24 +82,26 @@ build_outputs(const struct ra_rule *r, struct authn_rule *out, struct gs_arena *
     }
 }
 
-static const char *
-source_name(const struct ra_rule *r, struct gs_arena *a)
+static struct gs_slice
+source_name(const struct object *o, const struct ra_rule *r, struct gs_arena *a)
 {
-    if (r->keys.text.len > 0)
-        return gs_arena_printf(a, JWT_SOURCE_INLINE "%.*s", GS_SLICE_FMT(r->keys.text));
-    if (ra_rule_url(r)->text.len > 0)
-        return gs_arena_printf(a, JWT_SOURCE_URL "%.*s", GS_SLICE_FMT(ra_rule_url(r)->text));
-    return gs_arena_printf(a, JWT_SOURCE_ISSUER "%.*s", GS_SLICE_FMT(r->issuer.text));
+    struct jwt_source_parts p = { o->ns, object_is_of_tenant(o), JWT_SOURCE_INLINE, r->keys.text };
+
+    if (p.text.len == 0) {
+        p.kind = ra_rule_url(r)->text.len > 0 ? JWT_SOURCE_URL : JWT_SOURCE_ISSUER;
+        p.text = p.kind == JWT_SOURCE_URL ? ra_rule_url(r)->text : r->issuer.text;
+    }
+    return jwt_source_name(p, a);
 }
 
 struct authn_rule *
-jwt_rules_build(const struct ra_rule *r, struct gs_arena *a)
+jwt_rules_build(const struct object *o, const struct ra_rule *r, struct gs_arena *a)
 {
     struct authn_rule *out = gs_arena_alloc(a, sizeof(*out));
 
     *out = (struct authn_rule){
         .issuer = gs_arena_copy(a, r->issuer.text),
-        .source = gs_slice_str(source_name(r, a)),
+        .source = source_name(o, r, a),
         .timeout_ms = r->timeout.ms > 0 ? r->timeout.ms : JWT_FETCH_MS,
         .audiences = copy_texts(r->audiences.items, r->audiences.count, a),
         .audience_count = (uint32_t)r->audiences.count,

@@ -170,6 +170,26 @@ only_policy_ends_an_open_request(struct mesh *m)
     server_stop(&issuer.server);
 }
 
+/* The caller's node gives up while the other one waits for keys. */
+static void
+forged_tokens_eject_nothing(struct mesh *m)
+{
+    start(m, 0);
+    expect(m, apply(&m->nodes[0], LOGIN "---\n{ apiVersion: networking.istio.io/v1, kind: "
+                                        "VirtualService, metadata: { name: tools }, "
+                                        "spec: { hosts: [tools], http: [{ route: [{ destination: { "
+                                        "host: tools } }], timeout: 1s }] } }\n") == 200);
+    expect(m, status_with(m, token_a) == 200);
+    issuer.key = NULL;
+    for (int i = 0; i < 8 * OUTLIER_ERRORS; i++)
+        (void)ask_start(m, &(struct ask){ .fields = token_b });
+    mesh_run(m, 2 * SECOND);
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_RESPONSE_TIMEOUT] == 8 * OUTLIER_ERRORS);
+    for (size_t i = 0; i < PROXY_EJECTION_CAUSES; i++)
+        expect(m, node_counters(&m->nodes[0]).ejections[i] == 0);
+    server_stop(&issuer.server);
+}
+
 #define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
 
 const struct scenario_of_path token_scenarios[] = {
@@ -177,5 +197,6 @@ const struct scenario_of_path token_scenarios[] = {
     { "tokens.keys_last_for_seven_days", keys_last_for_seven_days, TWO },
     { "tokens.a_retry_has_the_token_again", a_retry_has_the_token_again, TWO },
     { "tokens.only_policy_ends_an_open_request", only_policy_ends_an_open_request, TWO },
+    { "tokens.forged_tokens_eject_nothing", forged_tokens_eject_nothing, TWO },
     { NULL },
 };
