@@ -19,7 +19,7 @@ net_groups = {
                   'output', 'routing', 'tcp', 'servers', 'dashboard'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances'],
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens'],
-    'net_capture': ['capture', 'networks'],
+    'net_capture': ['budgets', 'capture', 'networks'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes', 'rollouts'],
 }

@@ -176,7 +176,7 @@ GUIDES = [ROOT / "README.md", *EXAMPLES.glob("**/README.md")]
 
 def test_guides_use_commands_that_exist():
     """Every command line in a code block, by its command and its long options."""
-    commands = re.findall(r"^  (\w+) ", cli("--help")[0], re.M)
+    commands = [a or b for a, b in re.findall(r"^  (\w+) |; (\w+) reverses it", cli("--help")[0], re.M)]
     for path in GUIDES:
         for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = line.partition("#")[0].split()

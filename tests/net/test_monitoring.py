@@ -122,7 +122,8 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     mesh.node([service("tools", v1=app)], identity=issuer.write(mesh.folder / "a", "spiffe://x/a"))
     n = mesh.node(identity=issuer.write(mesh.folder / "b", "spiffe://x/b"))
     mesh.wait_endpoints("tools", {app.address: "healthy"})
-    mesh.apply(n, subsets("tools", "v1"), routes("tools", v1=1))
+    mesh.apply(n, subsets("tools", "v1"), routes("tools", v1=1), manifest("RateLimit", "tools", {
+        "host": "tools", "scope": "mesh", "limits": [{"name": "all", "requests": 99, "reset": "monthly"}]}))
     app.raw = (b'HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n'
                b'data: {"model": "m", "choices": [{"delta": {"content": "a"}}]}\n\n')
     assert n.ask("POST", "/raw", body=b"{}").status == 200
