@@ -85,6 +85,10 @@ static const struct {
     { NAME("cachedContentTokenCount"), KEY_COUNT + USAGE_CACHE_READ },
     { NAME("candidatesTokenCount"), KEY_COUNT + USAGE_OUTPUT },
     { NAME("totalTokenCount"), KEY_COUNT + USAGE_TOTAL },
+    { NAME("inputTokens"), KEY_COUNT + USAGE_INPUT }, /* Bedrock's Converse API */
+    { NAME("outputTokens"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("cacheReadInputTokens"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("cacheWriteInputTokens"), KEY_COUNT + USAGE_CACHE_WRITE },
 };
 
 /* ---- JSON-RPC, only with t->rpc. Of two equal keys the last one wins, as in MCP's SDKs. ---- */

@@ -77,6 +77,10 @@ static const struct row {
       "{\"usage\":{\"prompt_tokens\":50,\"completion_tokens\":2,\"total_tokens\":52,"
       "\"prompt_cache_hit_tokens\":40,\"prompt_cache_miss_tokens\":10}}",
       "", 50, 2, 40, 0 },
+    { "Bedrock", false,
+      "{\"usage\":{\"inputTokens\":5,\"outputTokens\":3,\"cacheReadInputTokens\":4,\"totalTokens\":"
+      "12}}",
+      "", 9, 3, 4, 0 },
     { "Gemini", false,
       "{\"usageMetadata\":{\"promptTokenCount\":15,\"toolUsePromptTokenCount\":5,"
       "\"cachedContentTokenCount\":4,\"candidatesTokenCount\":30,\"thoughtsTokenCount\":50,"
