@@ -63,6 +63,14 @@ struct spending_cost {
  * nothing left, this charges none, and returns that one. */
 const struct rate_limit *spending_take(struct spending *s, const struct spending_request *r,
                                        struct spending_charge **charge);
+enum spending_state {
+    SPENDING_LEFT,
+    SPENDING_RESERVED, /* nothing is left now, but requests in flight may return over a fifth */
+    SPENDING_USED_UP,
+};
+enum spending_state spending_state(struct spending *s, const struct rate_limit *l,
+                                   const char *caller, uint64_t now_ms);
+
 bool spending_counts_tokens(const struct spending_charge *c); /* takes no lock */
 /* Raises the reservation for a body whose length was not known. */
 void spending_on_body(struct spending_charge *c, uint64_t body_bytes);

@@ -18,6 +18,7 @@
 #include <gossamer/mcp_call.h>
 #include <gossamer/proxy.h>
 #include <gossamer/route.h>
+#include <gossamer/spending.h>
 #include <gossamer/trust.h>
 
 #include "mesh/api/check/check_parts.h"
@@ -477,20 +478,28 @@ explain_mcp(struct report *t)
          gs_arena_printf(t->a->arena, "mcp-method and mcp-name come from the body: %s", call));
 }
 
-static void
+/* False: a budget is used up. */
+static bool
 explain_limits(struct report *t)
 {
+    bool admits = true;
+
     if (t->decision.to.vhost && t->decision.to.vhost->reads_mcp)
         explain_mcp(t);
     for (uint32_t i = 0; t->decision.to.vhost && i < t->decision.to.vhost->limit_count; i++) {
         const struct rate_limit *l = &t->decision.to.vhost->limits[i];
 
-        if (rate_applies(l, t->from, t->decision.to.routes, &t->a->head))
-            step(t, "limit",
-                 gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
-                                 l->allowance > 0 ? "in the whole mesh (gossamer limits)"
-                                                  : "on each node"));
+        if (!rate_applies(l, t->from, t->decision.to.routes, &t->a->head))
+            continue;
+        step(t, "limit",
+             gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
+                             l->allowance > 0 ? "in the whole mesh (gossamer limits)"
+                                              : "on each node"));
+        if (l->allowance > 0 && spending_state(t->node->spending, l, t->from->name,
+                                               t->node->loop->now_ms) == SPENDING_USED_UP)
+            admits = false;
     }
+    return admits || t->decision.action == ROUTE_REFUSE;
 }
 
 /* Shares of the requests that have no healthy endpoint, and what to do. */
@@ -734,10 +743,12 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     explain_host(&t);
     if (t.routes && d->action != ROUTE_ACCEPT_CONNECT && d->refused != REASON_LOOP)
         explain_rules(&t, t.routes, d->rule_index, d->match_index);
-    explain_limits(&t);
     read_source(&t);
     t.tokens = authn_cache_new(0);
-    predict(&t, d, 100);
+    if (explain_limits(&t))
+        predict(&t, d, 100);
+    else
+        t.percents[REASON_BUDGET] = 100;
     authn_cache_free(t.tokens);
     if (d->to.service || d->to.routes)
         explain_problems(&t, d->rule_index);

@@ -33,7 +33,9 @@ show(struct invocation *in)
     if (rows->count > 0)
         list_print(columns, GS_COUNT(columns), rows->items, rows->count, a->format);
     else
-        (void)fprintf(stderr, "there are no budgets: apply a RateLimit with scope: mesh\n");
+        (void)fprintf(
+            stderr,
+            "there are no budgets: apply a RateLimit with scope: mesh; rates are not listed\n");
     return code;
 }
 

@@ -20,6 +20,7 @@
 #include "proxy/tcp/tcp_server.h"
 
 #define AUTHORITY_TEXT (HOST_BYTES_MAX + 8)
+#define RESERVED_WAIT_S 5
 
 static void
 limit_rate(struct worker *w, const struct route_query *q, struct route_decision *d,
@@ -42,6 +43,13 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
     d->refused = l->allowance > 0 ? REASON_BUDGET : REASON_RATE_LIMITED;
     if (l->allowance == 0) {
         (void)snprintf(d->details, sizeof(d->details), "%.*s", GS_SLICE_FMT(l->text));
+        return;
+    }
+    if (spending_state(spending, l, q->from->name, w->loop->now_ms) == SPENDING_RESERVED) {
+        d->refused = REASON_RATE_LIMITED;
+        route->retry_after_s = RESERVED_WAIT_S;
+        (void)snprintf(d->details, sizeof(d->details),
+                       "%.*s; requests in flight have reserved the rest", GS_SLICE_FMT(l->text));
         return;
     }
     window = spending_window(l->reset, spending_wall_ms(spending, w->loop->now_ms));

@@ -368,6 +368,24 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
     return empty;
 }
 
+enum spending_state
+spending_state(struct spending *s, const struct rate_limit *l, const char *caller, uint64_t now_ms)
+{
+    struct spending_window w = spending_window(l->reset, spending_wall_ms(s, now_ms));
+    enum spending_state state = SPENDING_LEFT;
+    char bytes[KEY_BYTES_MAX];
+    const struct account *a;
+
+    pthread_mutex_lock(&s->lock);
+    a = find_account(s, make_key(l->id, w, l->per_caller ? caller : "", bytes));
+    if (a && used_of(a) >= l->allowance)
+        state = l->counts_tokens && since_reset(a, CHARGED) < l->allowance - l->allowance / 5
+                    ? SPENDING_RESERVED
+                    : SPENDING_USED_UP;
+    pthread_mutex_unlock(&s->lock);
+    return state;
+}
+
 bool
 spending_counts_tokens(const struct spending_charge *c)
 {

@@ -4,10 +4,12 @@
 #include <gossamer/spending.h>
 
 #include "proxy/exchange/blame.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/telemetry/tokens.h"
 
 #define PROMPT_BYTES 256
 #define ERROR_BYTES 2048
+#define VERDICT_NS 1000000000  /* another node refuses a request sooner than this */
 #define BUSY_GAP_NS 1000000000 /* for a slower stream, memory matters more than speed */
 
 struct llm_watch { /* in the arena of the exchange */
@@ -77,6 +79,7 @@ static const struct {
     ROW(":batchEmbedContents", LLM_PATH_NO_PROMPT),
     ROW(":rawPredict", LLM_PATH_PROVIDER), /* Vertex AI */
     ROW(":streamRawPredict", LLM_PATH_PROVIDER),
+    ROW("/converse", LLM_PATH_PROVIDER), /* Bedrock */
     ROW("/messages", LLM_PATH_MAYBE),
     ROW("/responses", LLM_PATH_MAYBE),
 };
@@ -516,11 +519,29 @@ is_free_without_count(const struct exchange *x)
     return is_listed && !x->mcp && !x->head.is_grpc;
 }
 
+/* A caller without access must not use up a budget, also if it leaves before it is refused. */
 static bool
-is_refused(const struct exchange *x)
+may_be_refused(const struct exchange *x)
 {
+    const struct attempt *a = &x->attempt;
+
+    if (x->result.reason == REASON_CLIENT_LEFT && x->result.status == 0)
+        return !a->protocol || (a->mesh && (a->held_for == HOLD_FOR_KEYS ||
+                                            x->worker->loop->now_ns - a->started_ns < VERDICT_NS));
     return x->result.is_refused_by_node ||
-           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403));
+           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403)) ||
+           (x->result.reason == REASON_RESPONSE_TIMEOUT && a->held_for == HOLD_FOR_KEYS);
+}
+
+/* Has a server that may be a model got the request, and reported no error? */
+static bool
+may_be_billed(const struct exchange *x, const struct llm_watch *l)
+{
+    if (x->head.is_connect || x->result.status == 101 || x->result.received == 0)
+        return false;
+    if (x->result.status / 100 != 2 || (x->head.is_grpc && x->result.reason != REASON_NONE))
+        return is_abandoned(x);
+    return !(l && l->tokens.has_error);
 }
 
 /* A caller can keep the node from recognizing a call, and some providers have no count that it can
@@ -529,19 +550,20 @@ void
 llm_settle(struct exchange *x)
 {
     const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
-    struct spending_cost cost = { .requests = !is_refused(x) };
-    bool is_billed = x->result.status / 100 == 2 ? !(l && l->tokens.has_error) : is_abandoned(x);
+    struct spending_cost cost = { .requests = 1 };
     uint64_t output = x->result.sent / SPENDING_BYTES_PER_TOKEN;
 
     output = output < SPENDING_UNREAD_TOKENS ? output : SPENDING_UNREAD_TOKENS;
-    if (l && l->tokens.has_usage) {
+    if (may_be_refused(x)) {
+        cost.requests = 0;
+    } else if (l && l->tokens.has_usage) {
         cost.counted =
             tokens_count(&l->tokens, TOKENS_INPUT) + tokens_count(&l->tokens, TOKENS_OUTPUT);
         if (is_partial(x))
             cost.estimated = estimate_of(x, TOKENS_INPUT) + estimate_of(x, TOKENS_OUTPUT);
     } else if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
         cost.estimated = estimate_of(x, TOKENS_INPUT) + (l->text_events ?: output);
-    } else if (is_billed && x->result.received > 0 && !is_free_without_count(x)) {
+    } else if (may_be_billed(x, l) && !is_free_without_count(x)) {
         cost.guessed = estimate_tokens(&x->body.prompt, x->result.received) + output;
     }
     spending_settle(x->route.charge, cost);

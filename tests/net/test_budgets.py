@@ -8,6 +8,8 @@ from lib.gossamer import manifest, service
 from lib.wait import wait_for
 from test_providers import JSON, USAGE, response
 
+GRPC = [("Content-Type", "application/grpc")]
+
 
 def budget(**limit):
     return manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [{"name": "each", "reset": "monthly", **limit}]})
@@ -36,7 +38,7 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     assert re.search(r"llm +each +\(all\) +120 +100 +tokens +1 ", b.cli("limits", "llm")[0])
     assert "each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
     assert b.counter("gossamer_budget_used", limit="each") == 120
-    assert "100 tokens a month" in b.cli("explain", "POST", "http://llm/")[0]
+    assert re.search("100 tokens a month.*429.*budget used up", b.cli("explain", "POST", "http://llm/")[0], re.S)
     wait_for("why", lambda: "budget used up" in b.cli("why")[0])
     assert "no usage of the caller" in a.cli("limits", "reset", "llm", "each", "typo", code=1)[1]
     assert "confirmed by 2 of 2 nodes" in a.cli("limits", "reset", "llm", "each")[0]
@@ -78,8 +80,10 @@ def test_a_caller_cannot_hide_a_call(mesh):
         for size in 40, 100_000:
             app.raw = http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Length", size)]) + b" " * size
             costs(100 + min(size // 4, 4000), "/api/chat")
-        costs(100 + 4000, fields=[("Content-Type", "application/grpc")])
         costs(0, "/v1/messages/count_tokens")
+        for status, tokens in (14, 0), (0, 100):
+            app.raw = http1.head("HTTP/1.1 200 S", [*GRPC, ("grpc-status", status), ("Content-Length", 0)])
+            costs(tokens, fields=GRPC)
 
 
 def test_a_denied_call_is_free(mesh):
@@ -92,4 +96,9 @@ def test_a_denied_call_is_free(mesh):
 
 def test_tokens_cannot_be_counted_in_tcp(mesh):
     n = mesh.node([{**service("llm", v1=mesh.app("a")), "protocol": "tcp"}])
-    assert "no tokens are counted" in json.dumps(mesh.apply(n, budget(tokens=1)))
+    assert "no tokens are counted" in json.dumps(mesh.apply(n, budget(tokens=1000)))
+    with n.client() as c:
+        assert c.send(http1.request("CONNECT", "llm:80")).response_head().status == 200
+        assert c.ask("POST", body=b" " * 4000).status == 200
+    wait_for("the connection to end", lambda: n.counter("gossamer_exchanges_open") == 0)
+    assert not any(r["used"] for r in n.api("GET", "limits")["limits"])

@@ -394,6 +394,19 @@ a_single_node_keeps_its_usage(struct mesh *m)
     end(m);
 }
 
+static void
+reservations_refuse_only_for_now(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 2000, reset: daily"));
+    start_call(&m->nodes[0], 10, 40, 90, false);
+    start_call(&m->nodes[0], 10, 40, 90, false);
+    run_for(m, 100 * MS);
+    expect(m, !is_admitted(m, 0) && strstr(world.refusal, "requests in flight have reserved"));
+    run_for(m, 3 * SECOND);
+    expect(m, is_admitted(m, 0));
+    end(m);
+}
+
 /* No other node has a copy of what an old process reports last. */
 static void
 old_processes_are_counted(struct mesh *m)
@@ -508,6 +521,7 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.bounds_of_3", the_overshoot_is_bounded, ON(3) },
     { "spending.usage_outlives_processes", usage_outlives_processes, ON(3) },
     { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
+    { "spending.reservations_refuse_only_for_now", reservations_refuse_only_for_now, ON(1) },
     { "spending.old_processes_are_counted", old_processes_are_counted, ON(1) },
     { "spending.usage_outlives_nodes", usage_outlives_nodes, ON(3) },
     { "spending.a_reset_or_a_new_window_clears_it", a_reset_or_a_new_window_clears_it, ON(3) },

@@ -190,6 +190,24 @@ forged_tokens_eject_nothing(struct mesh *m)
     server_stop(&issuer.server);
 }
 
+/* The caller leaves before the instance's node refuses it. */
+static void
+forged_tokens_use_no_budget(struct mesh *m)
+{
+    start(m, m->setup.seed % 2 * 100);
+    expect(m,
+           apply(&m->nodes[0], LOGIN
+                 "---\n{ apiVersion: gossamer.dev/v1, kind: RateLimit, metadata: { name: tools }, "
+                 "spec: { host: tools, scope: mesh, limits: [{ name: a, requests: 2, reset: daily "
+                 "}] } }\n") == 200);
+    expect(m, status_with(m, token_a) == 200);
+    issuer.key = NULL;
+    (void)ask(m, &(struct ask){ .fields = token_b, .leaves_ms = 2000 });
+    mesh_run(m, SECOND);
+    expect(m, status_with(m, token_a) == 200 && status_with(m, token_a) == 429);
+    server_stop(&issuer.server);
+}
+
 #define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
 
 const struct scenario_of_path token_scenarios[] = {
@@ -198,5 +216,6 @@ const struct scenario_of_path token_scenarios[] = {
     { "tokens.a_retry_has_the_token_again", a_retry_has_the_token_again, TWO },
     { "tokens.only_policy_ends_an_open_request", only_policy_ends_an_open_request, TWO },
     { "tokens.forged_tokens_eject_nothing", forged_tokens_eject_nothing, TWO },
+    { "tokens.forged_tokens_use_no_budget", forged_tokens_use_no_budget, TWO },
     { NULL },
 };
