@@ -105,14 +105,6 @@ admit_origin(struct exchange *x, struct upstream *conn)
     return false;
 }
 
-/* Without another endpoint, a request that is not executed uses all its attempts at this one. */
-static bool
-may_resend(const struct exchange *x)
-{
-    return x->retries.resent == 0 ||
-           (x->retries.resent + x->retries.attempts < ATTEMPTS_MAX && !retries_have_endpoint(x));
-}
-
 static void
 attempt_send(struct exchange *x, struct upstream *conn)
 {
@@ -130,7 +122,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
         return;
     gs_fsm_move(&x->fsm, X_SENT);
     /* A new HTTP/2 connection may get a GOAWAY before its first response, too. */
-    a->reused = conn->reused || (conn->protocol == &upstream_http2 && may_resend(x));
+    a->reused = conn->reused || (conn->protocol == &upstream_http2 && retries_may_resend(x));
     a->mesh = conn->mesh;
     a->is_full = false;
     a->protocol = conn->protocol;
@@ -373,8 +365,11 @@ attempt_start(struct exchange *x)
 void
 attempt_continue(struct exchange *x)
 {
-    if (retries_choose_again(x))
+    if (retries_take_back(x)) {
+        attempt_cancel(x, REASON_MOVED);
+        attempt_start(x);
         return;
+    }
     gs_list_remove(&x->attempt.admitted);
     await_response(x);
     admit_and_connect(x);

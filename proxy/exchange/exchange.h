@@ -263,8 +263,9 @@ void retries_end(struct exchange *x);          /* it does not count as a retry a
 bool retries_have_endpoint(const struct exchange *x); /* that was not tried yet */
 bool retries_have_usable(const struct exchange *x); /* one that the balancer does not avoid, too */
 void retries_use_newest(struct exchange *x);        /* the subset of the newest snapshot */
-/* After a hold: restarts the attempt if its subset has changed. That counts as no retry. */
-bool retries_choose_again(struct exchange *x);
+/* After a hold. True: the subset has changed, so the attempt must start again, as the same one. */
+bool retries_take_back(struct exchange *x);
+bool retries_may_resend(const struct exchange *x); /* to the same endpoint */
 const struct subset *retries_newest_subset(const struct exchange *x,
                                            const struct service **service);
 

@@ -60,8 +60,8 @@ hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms, hold_cb on_ov
     /* One read ends the hold, and another may follow before the connection has room. */
     if (x->body.kept.max < bytes + 2 * LOOP_SCRATCH_BYTES)
         x->body.kept.max = bytes + 2 * LOOP_SCRATCH_BYTES;
-    if (x->head.expects_100 || !x->head.has_length || x->head.length > REPLAY_BYTES_MAX)
-        hold_report(x, HOLD_FOR_BODY); /* a small body is not shed */
+    if (x->head.expects_100 || (x->head.has_length && x->head.length > REPLAY_BYTES_MAX))
+        hold_report(x, HOLD_FOR_BODY);
     if (x->head.expects_100 && !x->continue_sent)
         send_continue(x, NULL);
     side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
@@ -87,6 +87,9 @@ hold_end(struct exchange *x, enum hold_result result)
 void
 hold_on_request(struct exchange *x)
 {
+    /* A small body is not shed, and a node of 0.2.0 would pass the report on to its client. */
+    if (x->hold->body_bytes > 0 && x->body.kept.len > REPLAY_BYTES_MAX && !x->continue_sent)
+        hold_report(x, HOLD_FOR_BODY);
     if (x->hold->body_bytes > 0 && (x->request_ended || x->body.kept.len > x->hold->body_bytes))
         hold_end(x, HOLD_RELEASED);
 }

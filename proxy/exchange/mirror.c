@@ -249,12 +249,12 @@ start_copy(struct exchange *x, const struct exchange_route *route)
     m->request = exchange_begin(w, &m->response, &h, route);
 }
 
-/* After an injected delay, the ids in the rule may be those of an older snapshot. */
+/* After a hold, the ids in the rule may be those of an older snapshot. */
 static bool
 find_destination(const struct exchange *x, const struct route_mirror *to,
                  struct exchange_route *out)
 {
-    const struct service *then = snapshot_service(x->root, to->service);
+    const struct service *then = snapshot_service(x->rule_root ?: x->root, to->service);
     const struct service *now = snapshot_service(x->worker->root, to->service);
     uint32_t subset;
 

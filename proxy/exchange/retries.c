@@ -54,7 +54,7 @@ retries_use_newest(struct exchange *x)
 
 /* The endpoint may have become unhealthy during the hold, or may be gone. */
 bool
-retries_choose_again(struct exchange *x)
+retries_take_back(struct exchange *x)
 {
     const struct service *service;
 
@@ -63,8 +63,6 @@ retries_choose_again(struct exchange *x)
     x->retries.attempts--;
     x->retries.tried.count -= x->retries.attempts < TRIED_MAX;
     retries_use_newest(x);
-    attempt_cancel(x, REASON_MOVED);
-    attempt_start(x);
     return true;
 }
 
@@ -96,6 +94,14 @@ bool
 retries_have_usable(const struct exchange *x)
 {
     return has_untried(x, true);
+}
+
+/* Without another endpoint, a request that is not executed uses all its attempts at this one. */
+bool
+retries_may_resend(const struct exchange *x)
+{
+    return x->retries.resent == 0 ||
+           (x->retries.resent + x->retries.attempts < ATTEMPTS_MAX && !retries_have_endpoint(x));
 }
 
 void

@@ -249,6 +249,27 @@ a_hold_ends_with_the_newest_snapshot(struct mesh *m)
     }
 }
 
+#define SUBSETS(a, b)                                                                              \
+    OBJECT("networking.istio.io", "DestinationRule",                                               \
+           "host: tools, subsets: [{ name: " a ", labels: { version: " a " } }, { name: " b        \
+           ", labels: { version: " b " } }]")
+
+static void
+a_mirror_keeps_its_subset_during_a_hold(struct mesh *m)
+{
+    struct call *c;
+
+    converge_within(m, 10 * SECOND);
+    put(m, SUBSETS("v1", "v2") LIMITS("{ requests: 9, per: { header: mcp-name } }")
+               RULE("route: [{ destination: { host: tools, subset: v1 } }], mirror: { host: tools, "
+                    "subset: v2 }"));
+    c = start(m, (struct ask){ .text = CALL("a"), .pauses_ms = 2000 });
+    mesh_run(m, SECOND);
+    put(m, SUBSETS("v2", "v1"));
+    mesh_run(m, 3 * SECOND);
+    expect(m, c->status == 200 && c->copies[0].at == &m->instances[1]);
+}
+
 static void
 an_offer_of_tls_is_dropped(struct mesh *m)
 {
@@ -324,6 +345,8 @@ const struct scenario_of_path tool_rule_scenarios[] = {
     { "tools.a_hold_ends_with_the_newest_snapshot", a_hold_ends_with_the_newest_snapshot,
       .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 2, .instances = 2, .http_checks = true } },
+    { "tools.a_mirror_keeps_its_subset_during_a_hold", a_mirror_keeps_its_subset_during_a_hold,
+      TWO },
     { "tools.an_offer_of_tls_is_dropped", an_offer_of_tls_is_dropped, TWO },
     { "tools.a_slow_body_is_not_the_fault_of_the_instance",
       a_slow_body_is_not_the_fault_of_the_instance, TWO },
