@@ -103,6 +103,7 @@ struct jwt_sources {
 };
 
 struct jwt_sources *jwt_sources_new(size_t count);          /* the items are zeroed */
-struct jwt_sources *jwt_sources_ref(struct jwt_sources *s); /* these three accept NULL */
+struct jwt_sources *jwt_sources_ref(struct jwt_sources *s); /* these four accept NULL */
 void jwt_sources_unref(struct jwt_sources *s);
 struct jwt_source *jwt_sources_find(const struct jwt_sources *s, struct gs_slice name);
+bool jwt_sources_have_room(const struct jwt_sources *s, struct gs_slice name); /* for a new one */

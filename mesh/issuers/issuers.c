@@ -395,14 +395,19 @@ exceeds_share(const struct issuers *all, struct gs_slice name)
     return parts.is_of_tenant && selected >= JWT_TENANT_SOURCES_MAX;
 }
 
+enum which { ONLY_IN_USE, ALSO_NEW };
+
 static void
-select_sources(struct issuers *all, const struct authz_guard *g)
+select_sources(struct issuers *all, const struct authz_guard *g, enum which which)
 {
     for (uint32_t k = 0; g && k < g->jwt_rule_count; k++) {
         struct gs_slice name = g->jwt_rules[k]->source;
-        struct issuer *i = exceeds_share(all, name) ? NULL : get_issuer(all, name);
+        struct issuer *i;
 
         gs_pulse_beat();
+        if (which == ONLY_IN_USE && !jwt_sources_find(snapshot_current(all->node->hub)->keys, name))
+            continue;
+        i = exceeds_share(all, name) ? NULL : get_issuer(all, name);
         all->has_left_out |= !i;
         if (i && (!i->is_selected || i->timeout_ms < g->jwt_rules[k]->timeout_ms))
             i->timeout_ms = g->jwt_rules[k]->timeout_ms;
@@ -412,19 +417,16 @@ select_sources(struct issuers *all, const struct authz_guard *g)
 }
 
 static void
-select_all(struct issuers *all, const struct snapshot *root)
+select_all(struct issuers *all, const struct snapshot *root, enum which which)
 {
-    all->has_left_out = false;
-    for (size_t k = 0; k < all->sorted.count; k++)
-        all->sorted.items[k]->is_selected = false;
     for (uint32_t id = 0; id < root->service_count; id++) {
         const struct service *s = root->services[id];
 
         for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++)
-            select_sources(all, s->endpoints[k].guard);
+            select_sources(all, s->endpoints[k].guard, which);
     }
     for (uint32_t k = 0; root->unlisted && k < root->unlisted->count; k++)
-        select_sources(all, root->unlisted->items[k].endpoint.guard);
+        select_sources(all, root->unlisted->items[k].endpoint.guard, which);
 }
 
 static void
@@ -446,7 +448,12 @@ issuers_update(struct issuers *all)
     bool has_changed = false;
     size_t kept = 0;
 
-    select_all(all, snapshot_current(all->node->hub));
+    all->has_left_out = false;
+    for (size_t k = 0; k < all->sorted.count; k++)
+        all->sorted.items[k]->is_selected = false;
+    if (all->used >= JWT_TENANT_SOURCES_MAX)
+        select_all(all, snapshot_current(all->node->hub), ONLY_IN_USE);
+    select_all(all, snapshot_current(all->node->hub), ALSO_NEW);
     for (size_t k = 0; k < all->sorted.count; k++) {
         struct issuer *i = all->sorted.items[k];
 

@@ -104,6 +104,8 @@ struct judging {
     const struct authn_query *q;
     struct authn_result *out;
     uint32_t checks_left; /* to parse a token takes one, and so does each key that is tried */
+    /* It reads a header that has something like a token, but not the rule's prefix; else NULL. */
+    const struct authn_rule *overlooks;
     struct gs_slice text; /* the token that was read last, in the head */
     struct jwt *jwt;      /* NULL: it could not be parsed */
     enum jwt_fault fault; /* why not */
@@ -115,7 +117,7 @@ forget_token(struct judging *j)
 {
     if (!j->is_cached)
         jwt_free(j->jwt);
-    *j = (struct judging){ j->q, j->out, j->checks_left };
+    *j = (struct judging){ j->q, j->out, j->checks_left, j->overlooks };
 }
 
 /* Most rules look at the same token, so it is read only once. */
@@ -145,11 +147,11 @@ has_proof(const struct authn_proof *all, uint32_t count, struct authn_proof want
 }
 
 static enum jwt_fault
-check_signature(struct judging *j, struct jwt_source *s)
+check_signature(struct judging *j, const struct authn_rule *rule, struct jwt_source *s)
 {
     struct authn_result *r = j->out;
     /* The keys follow their guard in the next snapshot, unless there is no room for them. */
-    bool follows = !s && (!j->q->sources || j->q->sources->count < JWT_SOURCES_MAX);
+    bool follows = !s && jwt_sources_have_room(j->q->sources, rule->source);
     uint64_t fetch_ms = s ? s->next_fetch_ms : follows ? 0 : UINT64_MAX;
     enum jwt_fault fault = JWT_NO_KEYS;
 
@@ -225,7 +227,7 @@ judge_token(struct judging *j, const struct authn_rule *rule, struct gs_slice te
     proof = (struct authn_proof){ text.ptr, source ? source->id : 0 };
     if (!has_proof(j->q->proofs, j->q->proof_count, proof) &&
         ((fault = check_times(j->jwt, j->q->wall_ms)) != JWT_VALID ||
-         (fault = check_signature(j, source)) != JWT_VALID))
+         (fault = check_signature(j, rule, source)) != JWT_VALID))
         return fault;
     if (!j->is_cached)
         cache_add(j->q->cache, j->jwt);
@@ -250,7 +252,8 @@ has_name(struct gs_slice sent, struct gs_slice name)
             c = gs_hex_value(sent.ptr[at]) * 16 + gs_hex_value(sent.ptr[at + 1]);
             at += 2;
         }
-        if (!field_names_alike(gs_slice(&(char){ (char)c }, 1), gs_slice(name.ptr + len, 1)))
+        if (!gs_slice_eq_nocase(gs_slice(&(char){ (char)c }, 1), gs_slice(name.ptr + len, 1)) &&
+            !(name.ptr[len] == '_' && (c == '.' || c == ' ' || c == '+' || c == '[')))
             return false;
     }
     return at == sent.len && len == name.len;
@@ -271,17 +274,22 @@ has_prefix(struct gs_slice text, struct gs_slice prefix)
     return true;
 }
 
+static bool
+is_at(const struct authn_location *l, const struct authn_token *in)
+{
+    if (l->place != in->place)
+        return false;
+    if (in->place != AUTHN_HEADER)
+        return has_name(in->name, l->name);
+    return in->name.len == l->name.len &&
+           (gs_slice_eq_nocase(in->name, l->name) || field_names_alike(in->name, l->name));
+}
+
 /* As in Envoy, the prefix may be anywhere in a header. Its case is ignored, because an instance
  * would also take "bearer X" for a token. */
 static bool
 find_token(const struct authn_location *l, const struct authn_token *in, struct gs_slice *out)
 {
-    if (l->place != in->place ||
-        !(in->place == AUTHN_HEADER
-              ? in->name.len == l->name.len &&
-                    (gs_slice_eq_nocase(in->name, l->name) || field_names_alike(in->name, l->name))
-              : has_name(in->name, l->name)))
-        return false;
     for (struct gs_slice rest = in->value; rest.len >= l->prefix.len;
          rest = gs_slice_from(rest, 1)) {
         if (!gs_slice_starts(rest, l->prefix) &&
@@ -304,9 +312,12 @@ judge_rule(struct judging *j, const struct authn_rule *rule, const struct authn_
     struct gs_slice text;
 
     for (uint32_t i = 0; i < rule->location_count; i++) {
-        enum jwt_fault fault =
-            find_token(&rule->locations[i], in, &text) ? judge_token(j, rule, text) : JWT_MISSING;
+        enum jwt_fault fault = JWT_MISSING;
 
+        if (!is_at(&rule->locations[i], in))
+            continue;
+        if (find_token(&rule->locations[i], in, &text))
+            fault = judge_token(j, rule, text);
         if (fault == JWT_VALID)
             return fault;
         worst = fault > worst ? fault : worst;
@@ -334,6 +345,17 @@ refuse(struct authn_result *r, enum jwt_fault fault, const struct authn_rule *ru
     return false;
 }
 
+/* For a header without a token. A JWT has two dots. */
+static bool
+is_overlooked(const struct authn_rule *rule, const struct authn_token *in)
+{
+    for (uint32_t i = 0; in->place == AUTHN_HEADER && i < rule->location_count; i++) {
+        if (is_at(&rule->locations[i], in))
+            return gs_slice_find(in->value, '.') != gs_slice_rfind(in->value, '.');
+    }
+    return false;
+}
+
 /* Examines one header, parameter or cookie. False: the request is refused. */
 static bool
 examine(struct judging *j, struct authn_token in)
@@ -350,6 +372,8 @@ examine(struct judging *j, struct authn_token in)
             in.rule = g->jwt_rules[i];
         }
     }
+    for (uint32_t i = 0; worst == JWT_MISSING && i < g->jwt_rule_count; i++)
+        j->overlooks = is_overlooked(g->jwt_rules[i], &in) ? g->jwt_rules[i] : j->overlooks;
     if (worst != JWT_VALID)
         return worst == JWT_MISSING || refuse(r, worst, in.rule);
     r->fetch_ms = UINT64_MAX; /* the keys of earlier rules no longer matter */
@@ -462,6 +486,8 @@ authn_verify(const struct authn_query *q, struct authn_result *out)
     if (is_preflight(q->head))
         return;
     passes = q->head->is_connect || examine_head(&j, q->head); /* TCP has no tokens */
+    if (passes && out->count > 0 && j.overlooks) /* the instance might use that one instead */
+        passes = refuse(out, JWT_AMBIGUOUS, j.overlooks);
     for (uint32_t i = 0; passes && i < q->guard->jwt_rule_count; i++)
         passes = meets_rule(&j, q->guard->jwt_rules[i]);
     forget_token(&j);
@@ -475,7 +501,7 @@ static const struct {
     [JWT_VALID] = { "valid", "the token is valid" },
     [JWT_MISSING] = { "missing", "the rule requires a token" },
     [JWT_AMBIGUOUS] = { "ambiguous",
-                        "the token's header is repeated, or there are too many tokens" },
+                        "a token's header is repeated or lacks its prefix, or there are too many" },
     [JWT_MALFORMED] = { "malformed", "the token is not a signed JWT" },
     [JWT_ALGORITHM] = { "algorithm", "the token's algorithm is not RS, PS or ES" },
     [JWT_CRITICAL] = { "critical", "the token needs an extension (crit)" },

@@ -32,6 +32,7 @@ end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *or
                                         u->proof_count },
                  out);
     counter_add(&w->counters.jwt_verifications, out->verifications);
+    u->lacks_token = out->fault == JWT_MISSING;
     if (out->fault != JWT_VALID)
         return;
     u->proof_count = out->proof_count;
@@ -84,4 +85,13 @@ end_user_restore(struct exchange *x)
     put_original(u, &x->head);
     x->unedited = u->fields ? u->unedited : x->unedited;
     u->fields = NULL;
+}
+
+struct field
+end_user_challenge(const struct exchange *x)
+{
+    return (struct field){ GS_SLICE("www-authenticate"),
+                           x->user && x->user->lacks_token
+                               ? GS_SLICE("Bearer realm=\"gossamer\"")
+                               : GS_SLICE("Bearer realm=\"gossamer\", error=\"invalid_token\"") };
 }

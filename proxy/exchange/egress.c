@@ -66,7 +66,7 @@ egress_check(const struct exchange *x, const char **details)
         *details = "this is a protected instance: call it by the name of its service";
     else if (peer->is_here && peer->is_chosen && x->route.source.remote)
         *details = "a client on another host cannot choose an address of this machine";
-    else if (peer->is_here && peer->is_chosen && x->route.source.is_for_tenant)
+    else if (peer->is_here && x->route.source.is_for_tenant)
         *details = "a tenant cannot choose an address of this machine";
     return *details ? REASON_DENIED : REASON_NONE;
 }

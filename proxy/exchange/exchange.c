@@ -18,6 +18,7 @@
 #include <gossamer/mcp_call.h>
 #include <gossamer/spending.h>
 
+#include "proxy/authz/end_user.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/grpc_call.h"
@@ -215,6 +216,8 @@ edit_own_response(void *exchange, struct head *h)
 {
     struct exchange *x = exchange;
 
+    if (x->result.reason == REASON_BAD_TOKEN)
+        h->fields[h->count++] = end_user_challenge(x);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
 }

@@ -184,11 +184,6 @@ local_reply_send(struct side *response, const struct local_reply *r)
     if (r->outcome)
         fields[h.count++] = (struct field){ .name = GS_SLICE("gossamer-outcome"),
                                             .value = gs_slice_str(r->outcome) };
-    if (r->reason == REASON_BAD_TOKEN) /* RFC 6750 3 */
-        fields[h.count++] =
-            (struct field){ .name = GS_SLICE("www-authenticate"),
-                            .value =
-                                GS_SLICE("Bearer realm=\"gossamer\", error=\"invalid_token\"") };
     if (r->retry_after_s > 0) {
         (void)snprintf(seconds, sizeof(seconds), "%u", r->retry_after_s);
         fields[h.count++] =

@@ -240,18 +240,27 @@ def test_tokens_are_verified_or_else_nothing_passes(mesh, api):
 def test_a_tenant_cannot_misuse_the_fetch_of_keys(mesh, api):
     ours, theirs, local = Key("k"), Key("k"), key_server(mesh)
     shop, vault = key_server(mesh, ours), mesh.app("vault")
-    urls = ["http://login/keys", "http://vault.bank/do", f"http://{local.address}/keys", *(f"http://login/{i}" for i in range(14))]
-    api.put(kube_node("n1"), manifest("RequestAuthentication", "login", {"selector": {"matchLabels": {"version": "v1"}}, "jwtRules": [
+    urls = ["http://login/keys", "http://vault.bank/do", f"http://{local.address}/keys", "http://relay/",
+            *(f"http://login/{i}" for i in range(13))]
+    api.put(kube_node("n1"), kube_service("relay", "shop"),
+            manifest("ServiceEntry", "here", {"hosts": ["here.example"], "resolution": "STATIC", "endpoints": [{"address": local.host}],
+                                              "ports": [{"name": "http", "number": local.port, "protocol": "HTTP"}]}, "shop"),
+            manifest("VirtualService", "relay", {"hosts": ["relay"], "http": [
+                {"route": [{"destination": {"host": "here.example", "port": {"number": local.port}}}]}]}, "shop"))
+    api.put(manifest("RequestAuthentication", "login", {"selector": {"matchLabels": {"version": "v1"}}, "jwtRules": [
         {"issuer": f"i{i}", "jwksUri": url} for i, url in enumerate(urls)]}, "shop"))
     n = mesh.node([service("web", namespace="shop", v1=mesh.app("web")), service("login", namespace="shop", v2=shop),
                    service("login", v2=key_server(mesh, theirs)), service("vault", namespace="bank", v2=vault)],
                   kubernetes=api.config(), egress="allow")
-    wait_for("the refusal", lambda: "cannot choose an address" in n.tail(99))
+    wait_for("the refusals", lambda: {e["url"] for e in n.logged("issuer.failed") if "cannot choose" in e["why"]} == set(urls[2:4]))
     wait_for("the keys", lambda: n.logged("issuer.keys"))
     assert [n.ask(host="web.shop", fields=bearer(key.token("i0"))).status for key in (ours, theirs)] == [200, 401]
     assert "/node/" in shop.requests[0].get("x-forwarded-client-cert")
     assert not wait_for("the fetch", lambda: vault.requests)[0].get("x-forwarded-client-cert")
     assert not local.requests and "issuer_limit" in json.dumps(n.api("GET", "check"))
+    waits = n.counter("gossamer_jwt_waits_total")
+    assert n.ask(host="web.shop", fields=bearer(ours.token("i16"))).status == 401
+    assert n.counter("gossamer_jwt_waits_total") == waits
 
 
 def test_objects_that_are_not_applied_are_reported(mesh, api):

@@ -98,6 +98,8 @@ def test_each_algorithm_passes_and_no_attack(mesh):
     assert "GS0238" not in "".join(a.cli("analyze"))
     a.cli("delete", "ap", "required")
     assert "requests without a token pass" in "".join(a.cli("analyze"))
+    mesh.apply(a, login(issuer="me", jwks=keys, presence="REQUIRED"))
+    assert b.ask().get("www-authenticate") == 'Bearer realm="gossamer"'
 
 
 def test_keys_outlast_their_issuer(mesh):
@@ -152,7 +154,7 @@ def test_no_claim_is_forged_beside_the_headers(mesh):
             c.send(b"GET /c\r\nx-user: root\r\n\r\n")
             with pytest.raises(http1.Cut, match="reset"):
                 c.take(1)
-    far.wait_counter(2, "gossamer_requests_failed_total", reason="denied")
+    wait_for("the reason", lambda: "tokens cannot be verified" in far.cli("why")[0])
 
 
 def test_the_tasks_of_istios_manual(mesh):

@@ -2,6 +2,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>
 #include <gossamer/jwt.h>
+#include <gossamer/limits.h>
 
 struct jwt_sources *
 jwt_sources_new(size_t count)
@@ -63,4 +64,15 @@ jwt_source_parts(struct gs_slice name)
     while (p.kind < JWT_SOURCE_ISSUER && !gs_slice_eq(kind, gs_slice_str(kinds[p.kind])))
         p.kind++;
     return p;
+}
+
+bool
+jwt_sources_have_room(const struct jwt_sources *s, struct gs_slice name)
+{
+    struct jwt_source_parts parts = jwt_source_parts(name);
+    size_t of_namespace = 0;
+
+    for (size_t i = 0; s && parts.is_of_tenant && i < s->count; i++)
+        of_namespace += gs_slice_starts(s->items[i].name, gs_slice_head(name, parts.ns.len + 1));
+    return !s || (s->count < JWT_SOURCES_MAX && of_namespace < JWT_TENANT_SOURCES_MAX);
 }
