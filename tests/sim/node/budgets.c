@@ -17,6 +17,8 @@
     "apiVersion: gossamer.dev/v1\nkind: RateLimit\nmetadata: { name: llm }\n"                      \
     "spec: { host: llm, scope: mesh, limits: [{ name: all, " limit " }] }\n"
 #define ALLOWANCE 2000000
+/* The last call overshoots by up to its own size, so no bound holds for prompts without a limit. */
+#define CONTEXT_TOKENS 200000
 #define DEMAND_PER_S (3.0 * ALLOWANCE / 240)
 #define DAY (24 * 3600 * (int64_t)SECOND)
 #define TEXT_EVENT "data: {\"model\":\"m\",\"choices\":[{\"delta\":{\"content\":\"a\"}}]}\n\n"
@@ -302,7 +304,8 @@ offer_load(struct mesh *m, const struct workload_row *row)
 
     while (seconds < until) {
         double pause = -log(uniform(m)) * (row->prompt + 500) / DEMAND_PER_S;
-        double prompt = around(m, row->prompt, 0.8), output = around(m, 500, 1.0);
+        double prompt = fmin(around(m, row->prompt, 0.8), CONTEXT_TOKENS),
+               output = around(m, 500, 1.0);
 
         run_for(m, (uint64_t)(pause * (double)SECOND));
         seconds += pause;
