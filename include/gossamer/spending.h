@@ -57,6 +57,7 @@ struct spending_cost {
     uint64_t counted;   /* tokens, by the provider */
     uint64_t estimated; /* further ones, of a call that is known to be for a model */
     uint64_t guessed;   /* the same for any other call; it costs at most a tenth of an allowance */
+    bool is_undecided;  /* policy might have refused it, so only a budget for each caller pays */
 };
 
 /* Charges all budgets, and returns NULL. *charge is then due to spending_settle(). If a budget has

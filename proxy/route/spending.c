@@ -64,7 +64,7 @@ struct spending_charge {
     struct reservation {
         struct account *account;
         uint64_t amount, allowance;
-        bool counts_tokens;
+        bool counts_tokens, per_caller;
     } items[];
 };
 
@@ -347,7 +347,7 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
         const struct rate_limit *l = r->budgets[i];
         struct account *a = account_for(s, l, r);
 
-        c->items[i] = (struct reservation){ a, 0, l->allowance, l->counts_tokens };
+        c->items[i] = (struct reservation){ a, 0, l->allowance, l->counts_tokens, l->per_caller };
         if (used_of(a) >= l->allowance) {
             empty = l;
             add(s, a, REFUSED, 1);
@@ -418,6 +418,8 @@ spending_settle(struct spending_charge *c, struct spending_cost cost)
             r->counts_tokens ? cost.estimated + at_most_a_tenth(cost.guessed, r->allowance) : 0;
         uint64_t amount = r->counts_tokens ? cost.counted + estimated : cost.requests;
 
+        if (cost.is_undecided && !r->per_caller)
+            amount = estimated = 0;
         add(s, r->account, CHARGED, amount);
         add(s, r->account, RELEASED, r->amount);
         add(s, r->account, ESTIMATED, estimated);

@@ -519,18 +519,28 @@ is_free_without_count(const struct exchange *x)
     return is_listed && !x->mcp && !x->head.is_grpc;
 }
 
-/* A caller without access must not use up a budget, also if it leaves before it is refused. */
 static bool
-may_be_refused(const struct exchange *x)
+is_refused(const struct exchange *x)
+{
+    return x->result.is_refused_by_node ||
+           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403));
+}
+
+/* Has the caller ended its request before a policy could refuse it? */
+static bool
+is_undecided(const struct exchange *x)
 {
     const struct attempt *a = &x->attempt;
+    enum reason r = x->result.reason;
+    bool is_by_caller =
+        r == REASON_CLIENT_LEFT || r == REASON_DEADLINE || x->result.status / 100 == 4;
 
-    if (x->result.reason == REASON_CLIENT_LEFT && x->result.status == 0)
-        return !a->protocol || (a->mesh && (a->held_for == HOLD_FOR_KEYS ||
-                                            x->worker->loop->now_ns - a->started_ns < VERDICT_NS));
-    return x->result.is_refused_by_node ||
-           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403)) ||
-           (x->result.reason == REASON_RESPONSE_TIMEOUT && a->held_for == HOLD_FOR_KEYS);
+    if (x->result.status != 0 && !x->result.is_own_response)
+        return false;
+    if (a->mesh && a->held_for == HOLD_FOR_KEYS)
+        return true;
+    return is_by_caller &&
+           (!a->protocol || (a->mesh && x->worker->loop->now_ns - x->time.started_ns < VERDICT_NS));
 }
 
 /* Has a server that may be a model got the request, and reported no error? */
@@ -539,7 +549,8 @@ may_be_billed(const struct exchange *x, const struct llm_watch *l)
 {
     if (x->head.is_connect || x->result.status == 101 || x->result.received == 0)
         return false;
-    if (x->result.status / 100 != 2 || (x->head.is_grpc && x->result.reason != REASON_NONE))
+    if (x->result.status / 100 != 2 ||
+        (x->result.has_grpc_status && x->result.reason != REASON_NONE))
         return is_abandoned(x);
     return !(l && l->tokens.has_error);
 }
@@ -550,11 +561,11 @@ void
 llm_settle(struct exchange *x)
 {
     const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
-    struct spending_cost cost = { .requests = 1 };
+    struct spending_cost cost = { .requests = 1, .is_undecided = is_undecided(x) };
     uint64_t output = x->result.sent / SPENDING_BYTES_PER_TOKEN;
 
     output = output < SPENDING_UNREAD_TOKENS ? output : SPENDING_UNREAD_TOKENS;
-    if (may_be_refused(x)) {
+    if (is_refused(x)) {
         cost.requests = 0;
     } else if (l && l->tokens.has_usage) {
         cost.counted =

@@ -78,7 +78,7 @@ static const struct {
     { NAME("cached_tokens"), KEY_COUNT + USAGE_CACHED },
     { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
     { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
-    { NAME("modelVersion"), KEY_MODEL }, /* Gemini's own API, from here on */
+    { NAME("modelVersion"), KEY_MODEL }, /* Gemini's own API */
     { NAME("usageMetadata"), KEY_USAGE },
     { NAME("promptTokenCount"), KEY_COUNT + USAGE_PROMPT },
     { NAME("toolUsePromptTokenCount"), KEY_COUNT + USAGE_TOOL_PROMPT },

@@ -117,7 +117,8 @@ a_reset_gives_no_credit(void **state)
     spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
     assert_int_equal(row_of(s, "a").used, 0); /* its process may have been killed */
     settle(open, 0);
-    spending_settle(take(s, "a", 0), (struct spending_cost){ .counted = 5, .guessed = 50000 });
+    spending_settle(take(s, "a", 0),
+                    (struct spending_cost){ .counted = 5, .guessed = 50000, .is_undecided = true });
     assert_int_equal(row_of(s, "a").used, 5 + 10000);
     spending_free(s);
 }
