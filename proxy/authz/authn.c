@@ -14,6 +14,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/head.h>
 
+#define CLAIMS_BYTES_MIN 14  /* {"sub":"a"} in Base64 has 15 */
 #define INNER_NAME_BYTES 256 /* keeps the search for names inside a pair linear */
 #define KEY_BYTES 24 /* the end of a token is a part of its signature, and so nearly unique */
 
@@ -104,7 +105,7 @@ struct judging {
     const struct authn_query *q;
     struct authn_result *out;
     uint32_t checks_left; /* to parse a token takes one, and so does each key that is tried */
-    /* It reads a header that has something like a token, but not the rule's prefix; else NULL. */
+    /* The rule whose header has a token without its prefix, or NULL. */
     const struct authn_rule *overlooks;
     struct gs_slice text; /* the token that was read last, in the head */
     struct jwt *jwt;      /* NULL: it could not be parsed */
@@ -239,6 +240,12 @@ judge_token(struct judging *j, const struct authn_rule *rule, struct gs_slice te
 
 /* ---- where tokens are ---- */
 
+static bool
+is_like_underscore(int c)
+{
+    return c == '_' || c == '.' || c == ' ' || c == '+' || c == '[';
+}
+
 /* Of a parameter or a cookie. ASP.NET ignores the case, and PHP reads "a.b" as "a_b". */
 static bool
 has_name(struct gs_slice sent, struct gs_slice name)
@@ -253,7 +260,7 @@ has_name(struct gs_slice sent, struct gs_slice name)
             at += 2;
         }
         if (!gs_slice_eq_nocase(gs_slice(&(char){ (char)c }, 1), gs_slice(name.ptr + len, 1)) &&
-            !(name.ptr[len] == '_' && (c == '.' || c == ' ' || c == '+' || c == '[')))
+            !(is_like_underscore(c) && is_like_underscore(name.ptr[len])))
             return false;
     }
     return at == sent.len && len == name.len;
@@ -345,13 +352,27 @@ refuse(struct authn_result *r, enum jwt_fault fault, const struct authn_rule *ru
     return false;
 }
 
-/* For a header without a token. A JWT has two dots. */
+/* Is there a word between two dots that is long enough for the claims of a token? */
+static bool
+may_have_claims(struct gs_slice rest)
+{
+    struct gs_slice part;
+
+    (void)gs_slice_cut(&rest, '.', &part);
+    while (gs_slice_cut(&rest, '.', &part) && rest.ptr) {
+        if (part.len >= CLAIMS_BYTES_MIN && gs_slice_find(part, ' ') < 0)
+            return true;
+    }
+    return false;
+}
+
+/* For a header in which the rule has found no token. */
 static bool
 is_overlooked(const struct authn_rule *rule, const struct authn_token *in)
 {
     for (uint32_t i = 0; in->place == AUTHN_HEADER && i < rule->location_count; i++) {
         if (is_at(&rule->locations[i], in))
-            return gs_slice_find(in->value, '.') != gs_slice_rfind(in->value, '.');
+            return may_have_claims(in->value);
     }
     return false;
 }
@@ -500,8 +521,8 @@ static const struct {
 } faults[] = {
     [JWT_VALID] = { "valid", "the token is valid" },
     [JWT_MISSING] = { "missing", "the rule requires a token" },
-    [JWT_AMBIGUOUS] = { "ambiguous",
-                        "a token's header is repeated or lacks its prefix, or there are too many" },
+    [JWT_AMBIGUOUS] = { "ambiguous", "there are too many tokens, or a token's header is repeated "
+                                     "or lacks its prefix" },
     [JWT_MALFORMED] = { "malformed", "the token is not a signed JWT" },
     [JWT_ALGORITHM] = { "algorithm", "the token's algorithm is not RS, PS or ES" },
     [JWT_CRITICAL] = { "critical", "the token needs an extension (crit)" },

@@ -197,6 +197,7 @@ get_connection(struct exchange *x, enum pool_want want)
     a->upstream = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->held_for = HOLD_NONE;
+    a->is_corporate = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);

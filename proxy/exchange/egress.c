@@ -66,8 +66,9 @@ egress_check(const struct exchange *x, const char **details)
         *details = "this is a protected instance: call it by the name of its service";
     else if (peer->is_here && peer->is_chosen && x->route.source.remote)
         *details = "a client on another host cannot choose an address of this machine";
-    else if (peer->is_here && x->route.source.is_for_tenant)
-        *details = "a tenant cannot choose an address of this machine";
+    else if (x->route.source.is_for_tenant && !x->attempt.is_corporate &&
+             (peer->is_here || gs_addr_is_metadata(&peer->addr)))
+        *details = "a tenant cannot choose an address of this machine, or of its metadata";
     return *details ? REASON_DENIED : REASON_NONE;
 }
 

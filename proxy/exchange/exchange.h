@@ -36,6 +36,7 @@ struct attempt {
     uint32_t subset_stat;   /* finds the subset again, once the snapshot is released */
     struct dial_peer peer;  /* of a connection to an origin */
     const char *proxied_to; /* "HOST:PORT", if a corporate proxy reads the request; else NULL */
+    bool is_corporate;      /* `peer` is a corporate proxy */
     bool reused;            /* the connection has carried another exchange */
     bool got_interim;   /* so the endpoint has read the request, but not begun the final response */
     bool is_full;       /* the upload waits for room in the connection */
@@ -263,7 +264,7 @@ void retries_end(struct exchange *x);          /* it does not count as a retry a
 bool retries_have_endpoint(const struct exchange *x); /* that was not tried yet */
 bool retries_have_usable(const struct exchange *x); /* one that the balancer does not avoid, too */
 void retries_use_newest(struct exchange *x);        /* the subset of the newest snapshot */
-/* After a hold. True: the subset has changed, so the attempt must start again, as the same one. */
+/* After a hold. True: the subset has changed, so restart the attempt. That is no retry. */
 bool retries_take_back(struct exchange *x);
 bool retries_may_resend(const struct exchange *x); /* to the same endpoint */
 const struct subset *retries_newest_subset(const struct exchange *x,

@@ -129,6 +129,7 @@ use_corporate_proxy(struct exchange *x, struct dial_target *t)
         t->connect = corporate_connect(p, to, &x->arena);
     else
         x->attempt.proxied_to = to;
+    x->attempt.is_corporate = true;
     t->proxied_name = t->choice >= DIAL_BY_WILDCARD ? t->host : NULL;
     t->addr = (struct gs_addr){ 0 };
     t->host = gs_addr_parse_ip(&t->addr, gs_slice_str(p->host)) ? NULL : p->host;

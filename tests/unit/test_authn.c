@@ -165,7 +165,9 @@ static const struct {
     { NULL, "GET /?Access.Token=x", "malformed" },
     { NULL, "GET /?access-token=x authorization:JWT~a.b.c",
       "/?access-token=x authorization:JWT a.b.c" },
-    { NULL, "GET /?access_token=<" ANN "> authorization:JWT~a.b.c", "ambiguous" },
+    { NULL, "GET /?access_token=<" ANN "> authorization:JWT~<" ANN ">", "ambiguous" },
+    { NULL, "GET /?access_token=<" ANN "> authorization:Digest~x.example.com",
+      "/ authorization:Digest x.example.com" },
     { NULL, "GET /p?a=1&access_token=<" ANN ">&b", "/p?a=1&b" },
     { NULL, "GET /p?access_token=<" ANN ">", "/p" },
     { NULL, "GET /?access_token=<" ANN ">&access%5Ftoken=x", "malformed" },
@@ -186,6 +188,7 @@ static const struct {
       "GET /?p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN ">&p=<" ANN
       ">&p=<" ANN ">&p=<" ANN ">",
       "ambiguous" },
+    { LOGIN(RULE("fromCookies: [a.b]")), "GET / cookie:a_b=x;a.b=<" ANN ">", "malformed" },
     /* several rules */
     { LOGIN(RULE("") "," OTHER("fromHeaders: [{ name: o }]")), "GET / o:<'iss':'o'>", "/" },
     { NULL, WITH("'iss':'o'"), "issuer" },
