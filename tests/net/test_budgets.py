@@ -87,12 +87,22 @@ def test_a_caller_cannot_hide_a_call(mesh):
             costs(tokens, fields=GRPC)
 
 
+def test_a_chunked_prompt_is_reserved_at_its_end(mesh):
+    n = mesh.node([service("llm", v1=mesh.app("a"))])
+    mesh.apply(n, budget(tokens=10**6))
+    with n.client() as c:
+        c.send(http1.head("POST /silent HTTP/1.1", [("Host", "llm"), ("Transfer-Encoding", "chunked")]) + http1.chunked(b" " * 400))
+        wait_for("the reservation", lambda: [r["used"] for r in n.api("GET", "limits")["limits"]] == [100 + 1000])
+
+
 def test_a_denied_call_is_free(mesh):
     far, near = mesh.node([service("llm", v1=mesh.app("a"))]), mesh.node()
-    mesh.apply(far, budget(requests=1), manifest("AuthorizationPolicy", "a", {"rules": [{"to": [{"operation": {"methods": ["GET"]}}]}]}))
+    mesh.apply(far, budget(requests=100), manifest("AuthorizationPolicy", "a", {"rules": [{"to": [{"operation": {"methods": ["GET"]}}]}]}))
     assert [call(n).status for n in (far, near)] == [403, 403]
-    wait_for("the reservations to end", lambda: not any(r["used"] for n in (far, near) for r in n.api("GET", "limits")["limits"]))
-    assert [near.ask(host="llm").status for _ in "12"] == [200, 429]
+    with near.client() as c:
+        assert c.send(b"POST / HTTP/1.1\r\nHost: llm\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n").response().status == 400
+    assert [n.ask(host="llm").status for n in (far, near)] == [200, 200]
+    wait_for("two requests", lambda: [r["used"] for n in (far, near) for r in n.api("GET", "limits")["limits"]] == [2, 2])
 
 
 def test_tokens_cannot_be_counted_in_tcp(mesh):

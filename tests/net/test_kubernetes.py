@@ -11,7 +11,8 @@ from lib.gossamer import manifest, note, route, routes, service, subsets
 from lib.kube import (ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
 from lib.tokens import Key, bearer, key_set
 from lib.wait import wait_for
-from test_tokens import key_server
+from test_providers import Corporate
+from test_tokens import KeyServer, key_server
 
 
 @pytest.fixture
@@ -241,7 +242,7 @@ def test_a_tenant_cannot_misuse_the_fetch_of_keys(mesh, api):
     ours, theirs, local = Key("k"), Key("k"), key_server(mesh)
     shop, vault = key_server(mesh, ours), mesh.app("vault")
     urls = ["http://login/keys", "http://vault.bank/do", f"http://{local.address}/keys", "http://relay/",
-            *(f"http://login/{i}" for i in range(13))]
+            *(f"http://login/{i}" for i in range(11)), "http://login.shop/keys", "http://login/beyond"]
     api.put(kube_node("n1"), kube_service("relay", "shop"),
             manifest("ServiceEntry", "here", {"hosts": ["here.example"], "resolution": "STATIC", "endpoints": [{"address": local.host}],
                                               "ports": [{"name": "http", "number": local.port, "protocol": "HTTP"}]}, "shop"),
@@ -261,6 +262,22 @@ def test_a_tenant_cannot_misuse_the_fetch_of_keys(mesh, api):
     waits = n.counter("gossamer_jwt_waits_total")
     assert n.ask(host="web.shop", fields=bearer(ours.token("i16"))).status == 401
     assert n.counter("gossamer_jwt_waits_total") == waits
+    api.put(manifest("RequestAuthentication", "a", {"jwtRules": [{"issuer": "new", "jwksUri": "http://login/new", "presence": "OPTIONAL"}],
+                                                    "selector": {"matchLabels": {"version": "v1"}}}, "shop"))
+    wait_for("the object", lambda: "no keys" in n.ask(host="web.shop", fields=bearer(ours.token("new"))).get("proxy-status"))
+    assert n.ask(host="web.shop", fields=bearer(ours.token("i15"))).status == 200  # it keeps its place
+
+
+def test_a_tenant_fetches_keys_through_a_corporate_proxy(mesh, api):
+    class Proxy(Corporate, KeyServer):
+        """It has the port of a KeyServer."""
+
+    proxy = Proxy("proxy")
+    mesh.apps.append(proxy)
+    api.put(kube_node("n1"), manifest("RequestAuthentication", "a", {"jwtRules": [{"issuer": "i", "jwksUri": "http://192.0.2.1/keys"}]}, "shop"))
+    mesh.node([service("web", namespace="shop", v1=mesh.app("web"))], kubernetes=api.config(), egress="allow",
+              env={"http_proxy": f"http://{proxy.address}"})
+    assert wait_for("the fetch", lambda: proxy.requests)[0].target == "http://192.0.2.1/keys"
 
 
 def test_objects_that_are_not_applied_are_reported(mesh, api):

@@ -208,6 +208,27 @@ forged_tokens_use_no_budget(struct mesh *m)
     server_stop(&issuer.server);
 }
 
+static void
+a_waiting_request_loses_a_forged_claim(struct mesh *m)
+{
+    struct call *waiting;
+
+    start(m, 100);
+    expect(m, apply(&m->nodes[0], "{ apiVersion: networking.istio.io/v1, kind: DestinationRule, "
+                                  "metadata: { name: tools }, "
+                                  "spec: { host: tools, subsets: [{ name: v1, labels: { version: "
+                                  "v1 } }, { name: v2, labels: { version: v2 } }], trafficPolicy: "
+                                  "{ connectionPool: { tcp: { maxConnections: 1 } } } } }") == 200);
+    (void)ask_start(m, &(struct ask){ .how = "late:700" });
+    mesh_run(m, 10 * MS);
+    waiting = ask_start(m, &(struct ask){ .fields = "x-user: root\r\n" });
+    mesh_run(m, 10 * MS);
+    expect(m, apply(&m->nodes[0], LOGIN) == 200 && waiting->arrived == 0);
+    mesh_until(m, waiting->over);
+    expect(m, waiting->status == 200 && message_field(&m->last_request, "x-user").len == 0);
+    server_stop(&issuer.server);
+}
+
 #define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
 
 const struct scenario_of_path token_scenarios[] = {
@@ -217,5 +238,7 @@ const struct scenario_of_path token_scenarios[] = {
     { "tokens.only_policy_ends_an_open_request", only_policy_ends_an_open_request, TWO },
     { "tokens.forged_tokens_eject_nothing", forged_tokens_eject_nothing, TWO },
     { "tokens.forged_tokens_use_no_budget", forged_tokens_use_no_budget, TWO },
+    { "tokens.a_waiting_request_loses_a_forged_claim", a_waiting_request_loses_a_forged_claim,
+      TWO },
     { NULL },
 };

@@ -224,6 +224,12 @@ a_held_request_fails_over(struct mesh *m)
 static void
 a_hold_ends_with_the_newest_snapshot(struct mesh *m)
 {
+    static const char *const holds[] = {
+        DENY_DELETE LIMITS("{ requests: 99 }"),
+        LIMITS("{ requests: 99, per: { header: mcp-name } }"),
+        LIMITS("{ requests: 99 }") RULE("route: [{ destination: { host: tools } }], fault: { "
+                                        "delay: { fixedDelay: 25s, percentage: { value: 100 } } }"),
+    };
     struct ask slow = { .text = CALL("a"), .pauses_ms = 20000 };
     struct call *calls[6];
 
@@ -234,9 +240,8 @@ a_hold_ends_with_the_newest_snapshot(struct mesh *m)
     put(m, LIMITS("{ requests: 1, period: 1h, per: { header: mcp-name } }"));
     expect(m, runs(m, (struct ask){ .text = CALL("a") }));
     expect(m, strstr(finish(m, calls[0])->proxy_status, "1 request in 1h"));
-    for (uint32_t node = 0; node < 2; node++) { /* a policy holds them, and then a limit */
-        put(m, node == 0 ? DENY_DELETE LIMITS("{ requests: 99 }")
-                         : LIMITS("{ requests: 99, per: { header: mcp-name } }"));
+    for (size_t k = 0; k < GS_COUNT(holds); k++) {
+        put(m, holds[k]);
         for (size_t i = 0; i < GS_COUNT(calls); i++)
             calls[i] = start(m, slow);
         mesh_run(m, SECOND);
