@@ -14,7 +14,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/head.h>
 
-#define CLAIMS_BYTES_MIN 14  /* {"sub":"a"} in Base64 has 15 */
+#define CLAIMS_BYTES_MIN 10  /* {"a":1} in Base64 */
 #define INNER_NAME_BYTES 256 /* keeps the search for names inside a pair linear */
 #define KEY_BYTES 24 /* the end of a token is a part of its signature, and so nearly unique */
 
@@ -352,7 +352,7 @@ refuse(struct authn_result *r, enum jwt_fault fault, const struct authn_rule *ru
     return false;
 }
 
-/* Is there a word between two dots that is long enough for the claims of a token? */
+/* Is there text between two dots that is long enough for the claims of a token? */
 static bool
 may_have_claims(struct gs_slice rest)
 {
@@ -360,7 +360,7 @@ may_have_claims(struct gs_slice rest)
 
     (void)gs_slice_cut(&rest, '.', &part);
     while (gs_slice_cut(&rest, '.', &part) && rest.ptr) {
-        if (part.len >= CLAIMS_BYTES_MIN && gs_slice_find(part, ' ') < 0)
+        if (part.len >= CLAIMS_BYTES_MIN)
             return true;
     }
     return false;

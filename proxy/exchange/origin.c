@@ -130,7 +130,10 @@ use_corporate_proxy(struct exchange *x, struct dial_target *t)
     else
         x->attempt.proxied_to = to;
     x->attempt.is_corporate = true;
-    t->proxied_name = t->choice >= DIAL_BY_WILDCARD ? t->host : NULL;
+    t->proxied_name = t->choice >= DIAL_BY_WILDCARD ||
+                              (t->choice == DIAL_BY_POLICY && x->route.source.is_for_tenant)
+                          ? t->host
+                          : NULL;
     t->addr = (struct gs_addr){ 0 };
     t->host = gs_addr_parse_ip(&t->addr, gs_slice_str(p->host)) ? NULL : p->host;
     t->addr.port = p->port;

@@ -538,9 +538,9 @@ is_undecided(const struct exchange *x)
     if (x->result.status != 0 && !x->result.is_own_response)
         return false;
     if (a->mesh && a->held_for == HOLD_FOR_KEYS)
-        return true;
+        return is_by_caller || r == REASON_RESPONSE_TIMEOUT;
     return is_by_caller &&
-           (!a->protocol || (a->mesh && x->worker->loop->now_ns - x->time.started_ns < VERDICT_NS));
+           (!a->protocol || (a->mesh && x->worker->loop->now_ns - a->started_ns < VERDICT_NS));
 }
 
 /* Has a server that may be a model got the request, and reported no error? */

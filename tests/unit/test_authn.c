@@ -166,6 +166,7 @@ static const struct {
     { NULL, "GET /?access-token=x authorization:JWT~a.b.c",
       "/?access-token=x authorization:JWT a.b.c" },
     { NULL, "GET /?access_token=<" ANN "> authorization:JWT~<" ANN ">", "ambiguous" },
+    { NULL, "GET /?access_token=<" ANN "> authorization:JWT~a.eyJp~ZCI6MX0.b", "ambiguous" },
     { NULL, "GET /?access_token=<" ANN "> authorization:Digest~x.example.com",
       "/ authorization:Digest x.example.com" },
     { NULL, "GET /p?a=1&access_token=<" ANN ">&b", "/p?a=1&b" },
