@@ -73,7 +73,7 @@ async def call(c, kind, token, user):
         while await message.read():
             pass
         offered["user", kind, c.protocol] += 1
-        if not c.reusable:
+        if not c.reusable or c.session and c.session.going_away:
             break
 
 
