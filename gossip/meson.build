@@ -29,7 +29,6 @@ gossip_sources = files(
     'sync/seeds.c',
     'sync/streams.c',
     'sync/sync.c',
-    'wire/crypto.c',
     'wire/envelope.c',
     'wire/outbox.c',
     'wire/packet.c',

@@ -78,7 +78,6 @@ FOLDERS = (  # first match wins
 INTERFACES = {
     'gossip.h': 'gossip',
     'gossip_loop.h': 'gossip',
-    'crypto.h': 'gossip',
     'proxy.h': 'proxy',
     'route.h': 'proxy',
     'observe.h': 'proxy',
@@ -100,7 +99,7 @@ BOTH_SIDES = ('mesh/node/node.c',)
 # Library, its headers, its homes. libuv's types may also stand in the private headers *_uv.h.
 LIBRARIES = (
     ('libuv', r'uv\.h|uv/.*', ('*_uv.c', '*_uv.h')),
-    ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*', 'gossip/wire/crypto.c')),
+    ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*',)),
     ('llhttp', r'llhttp\.h|llhttp/.*', ('proxy/http/h1.c',)),
     ('nghttp2', r'nghttp2/.*', ('proxy/http2/*.c',)),
     ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire/wire.c', 'mesh/model/records/codec.c')),

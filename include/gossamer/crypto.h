@@ -1,4 +1,4 @@
-/* crypto.h - cryptography for gossip/: hashes, the node's key, packet encryption. Hides OpenSSL. */
+/* crypto.h - hashes, the node's key, and packet encryption. Hides OpenSSL. */
 #pragma once
 
 #include <gossamer/limits.h>

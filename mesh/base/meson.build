@@ -40,6 +40,7 @@ base_sources = files(
     'timers.c',
     'tls/ca.c',
     'tls/credentials.c',
+    'tls/crypto.c',
     'tls/door.c',
     'tls/external.c',
     'tls/jwt.c',

@@ -1,4 +1,4 @@
-/* crypto.c - all cryptography of gossip/, using OpenSSL: hashes, the node's Ed25519 key and its
+/* crypto.c - the cryptography that is not TLS, using OpenSSL: hashes, the node's Ed25519 key and its
  * file, and packet encryption. */
 #include <gossamer/crypto.h>
 
@@ -11,10 +11,9 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/rng.h>
-
-#include "gossip/wire/wire.h"
 
 #define SEED_BYTES 32
 #define PATH_BYTES 4096
