@@ -23,6 +23,7 @@ gossip_refusal_name(enum gossip_refusal r)
         [GOSSIP_REFUSAL_FORGED] = "forged",   [GOSSIP_REFUSAL_REPLAYED] = "replayed",
         [GOSSIP_REFUSAL_UNKNOWN] = "unknown", [GOSSIP_REFUSAL_MALFORMED] = "malformed",
         [GOSSIP_REFUSAL_OWN] = "own",         [GOSSIP_REFUSAL_MESH] = "mesh",
+        [GOSSIP_REFUSAL_SENDER] = "sender",   [GOSSIP_REFUSAL_FORMAT] = "format",
     };
 
     GS_ASSERT(r < GOSSIP_REFUSALS);

@@ -12,7 +12,7 @@
 static size_t
 bytes_needed(const struct gossip_event *e)
 {
-    size_t bytes = e->key.len + e->node.name.len + e->node.meta.len +
+    size_t bytes = e->key.len + e->node.name.len + e->node.meta.len + e->node.grant.len +
                    (e->node.public_key ? CRYPTO_PUBLIC_BYTES : 0) +
                    e->transaction.count * sizeof(struct gossip_member);
 
@@ -52,6 +52,8 @@ event_copy_new(const struct gossip_event *e)
     move_text(&c->e.key, &at);
     move_text(&c->e.node.name, &at);
     move_text(&c->e.node.meta, &at);
+    move_text(&c->e.node.grant, &at);
+    c->e.node.terms = terms_moved(&e->node.terms, at - e->node.terms.text.len); /* they end it */
     if (e->node.public_key) {
         c->e.node.public_key = memcpy(at, e->node.public_key, CRYPTO_PUBLIC_BYTES);
         at += CRYPTO_PUBLIC_BYTES;

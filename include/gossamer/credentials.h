@@ -10,20 +10,26 @@
 #define CREDENTIALS_NEVER_MS UINT64_C(253402300799000) /* no expiry: RFC 5280 4.1.2.5 */
 
 struct credentials;
+struct grant;
+struct key_share;
 
 struct credentials_mesh { /* borrowed */
     const uint8_t *node_seed;
     const char *domain, *node;
     const struct credentials_ca {
         uint8_t seed[CREDENTIALS_SEED_BYTES];
-        struct gs_digest key; /* hash of the mesh key, for the subject */
+        struct gs_digest key;          /* hash of the mesh key, for the subject */
+        const struct key_share *share; /* on a limited node, instead of the seed; else NULL */
     } * cas;
     size_t count;
-    size_t issuer; /* index of the one that signs this node's certificates */
+    size_t issuer;             /* index of the one that signs this node's certificates */
+    const struct grant *grant; /* of a limited node, which signs them itself; else NULL */
 };
 
 /* Credentials that issue an SVID for any caller. The same input gives the same bytes. */
 struct credentials *credentials_derive(const struct credentials_mesh *m);
+/* For key_share.root_signature. */
+void credentials_sign_root(const struct credentials_ca *ca, uint8_t out[64]);
 /* For the key door: they prove the node key, and nothing else. */
 struct credentials *credentials_self_signed(const uint8_t node_seed[CREDENTIALS_SEED_BYTES]);
 

@@ -24,6 +24,10 @@ void crypto_sign(const struct crypto_node_key *k, struct gs_slice message,
                  uint8_t out[CRYPTO_SIGNATURE_BYTES]);
 bool crypto_verify(const uint8_t public_key[CRYPTO_PUBLIC_BYTES], struct gs_slice message,
                    const uint8_t signature[CRYPTO_SIGNATURE_BYTES]) GS_MUST_CHECK;
+/* The secret that two nodes share: X25519 (RFC 7748) with their Ed25519 keys. Takes 0.1 ms.
+ * False: `theirs` is not a usable key. */
+bool crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_PUBLIC_BYTES],
+                        uint8_t out[32]) GS_MUST_CHECK;
 
 /* Read the key in DIR/node.key (32 raw bytes, an Ed25519 seed). If the file does
  * not exist, create a key and write it atomically with mode 0600. Blocks on disk I/O; any thread. A
@@ -40,14 +44,20 @@ gs_err crypto_node_key_load(const char *dir, struct crypto_node_key *out, struct
 #define CRYPTO_NONCE_BYTES 12
 #define CRYPTO_TAG_BYTES 16
 
-struct crypto_keyring { /* the mesh's gossip keys; all decrypt, the first one encrypts */
-    struct {
-        uint32_t id; /* crypto_keyring_id() */
-        uint8_t bytes[CRYPTO_KEY_BYTES];
-    } keys[GOSSIP_KEYS_MAX];
+struct crypto_mesh_key {
+    uint32_t id;                      /* crypto_keyring_id() */
+    uint8_t bytes[CRYPTO_KEY_BYTES];  /* zero on a limited node */
+    uint8_t gossip[CRYPTO_KEY_BYTES]; /* encrypts packets */
+    uint8_t ca[CRYPTO_PUBLIC_BYTES];  /* verifies grants */
+};
+
+struct crypto_keyring { /* the keys of the mesh; all decrypt, the first one encrypts */
+    struct crypto_mesh_key keys[GOSSIP_KEYS_MAX];
     size_t count;
 };
 
+void crypto_mesh_key_derive(const uint8_t key[CRYPTO_KEY_BYTES], struct crypto_mesh_key *out);
+void crypto_ca_key(const uint8_t key[CRYPTO_KEY_BYTES], struct crypto_node_key *out);
 /* The first 4 bytes of the key's SHA-256, big endian. Packets name their key by it. */
 uint32_t crypto_keyring_id(const uint8_t key[CRYPTO_KEY_BYTES]);
 /* Does nothing if the key is there already. GS_E_LIMIT: more than GOSSIP_KEYS_MAX keys.

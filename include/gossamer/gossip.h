@@ -16,10 +16,9 @@
 #include <gossamer/base/addr.h>
 #include <gossamer/limits.h>
 #include <gossamer/base/version.h>
+#include <gossamer/grant.h>
 
 struct gossip;
-struct crypto_keyring;
-struct crypto_node_key;
 struct version;
 
 enum gossip_class {
@@ -74,10 +73,12 @@ struct gossip_options {
     struct gs_addr address;            /* where other nodes reach this one, UDP and TCP */
     struct gs_slice meta;              /* metadata of this node, up to GOSSIP_META_MAX bytes */
     const struct crypto_keyring *keys; /* copied; see gossip_set_keys() */
-    /* The key whose id is `self`; copied. NULL: clones of this node are not detected. */
+    /* The key whose id is `self`; copied. NULL: the core speaks only format 2, whose senders are not
+     * authenticated, and clones of this node are not detected. */
     const struct crypto_node_key *key;
-    uint64_t session; /* random, new for each process */
-    uint64_t seed;    /* for the core's random numbers */
+    const struct grant *grant; /* of that key; see gossip_set_grant() */
+    uint64_t session;          /* random, new for each process */
+    uint64_t seed;             /* for the core's random numbers */
     struct gossip_tuning tuning;
     uint32_t new_mesh; /* the id of a mesh that this node creates, above 1; 0: a random one */
     /* The node gets its policy from elsewhere too, so it needs no majority to create a mesh. */
@@ -90,6 +91,12 @@ void gossip_free(struct gossip *g);
 /* Replace the mesh keys: all decrypt, the first one encrypts. Copies them. Sessions and open
  * streams continue. */
 void gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyring *keys);
+/* Replace the grant of this node, which must be under the key that encrypts. Copies it. A limited
+ * node stays one, and keeps its name. */
+void gossip_set_grant(struct gossip *g, uint64_t now_ms, const struct grant *grant);
+/* Does this node accept only packets of format 3? It does from the time when all members speak that
+ * format. Limited nodes cannot join before that. */
+bool gossip_authenticates(const struct gossip *g);
 /* When the last authentic, fresh packet arrived under this key (CRYPTO_KEY_BYTES). 0: never, or
  * the key is not in the ring. */
 uint64_t gossip_key_used_ms(const struct gossip *g, const uint8_t *key);
@@ -129,6 +136,8 @@ struct gossip_node { /* one member; borrowed until the next call that takes a no
     struct gs_slice name;
     struct gs_slice meta;
     const uint8_t *public_key; /* CRYPTO_PUBLIC_BYTES, matches the id; NULL: not published */
+    struct gs_slice grant;     /* empty: it speaks only format 2. May be of a former key */
+    struct terms terms;        /* of that grant; zeroed: a full node */
 };
 
 const char *gossip_state_name(enum gossip_state s); /* "alive" */
@@ -183,10 +192,15 @@ void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node 
  *       or no peer has any
  *     - it has no seeds and remembers no members: it creates a mesh
  *     - more than half of the seeds' nodes have responded, all are new, and it has the lowest id:
- *       it creates a mesh */
+ *       it creates a mesh
+ * Only full nodes count as peers, and only they create a mesh. */
 bool gossip_is_ready(const struct gossip *g);
 bool gossip_lacks_majority(const struct gossip *g);  /* it is new, and waits for more seeds */
 void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
+/* The same after one exchange with this member, whose policy is accepted although it is limited.
+ * GS_E_NOT_FOUND: it is not alive. */
+gs_err gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
+bool gossip_is_opening(const struct gossip *g); /* that exchange has not ended yet */
 /* The disk has lost policy, or may have. Only a ready peer or gossip_open() then makes this node
  * ready, also after further restarts. Call before gossip_join(). */
 void gossip_set_policy_lost(struct gossip *g);
@@ -315,15 +329,30 @@ enum gossip_event_type {
     /* A packet under a key that this node lacks came from the address of `node`, which may be
      * dead. It is not authenticated. At most one per second and member. */
     GOSSIP_EVENT_UNKNOWN_KEY,
+    /* `sender` tried what its invite does not allow: see `denial`. `key` is that of the record, or
+     * the name of the invite. At most one per second of each denial. */
+    GOSSIP_EVENT_DENIED,
     /* Of each of the following types, the latest event is never lost. */
-    GOSSIP_EVENT_MESH,       /* the mesh id is now `mesh` */
-    GOSSIP_EVENT_OTHER_MESH, /* the node at `address` belongs to another `mesh`; repeated */
-    GOSSIP_EVENT_SEEN_AS,    /* a peer sees this node at `address`, which it does not announce */
+    GOSSIP_EVENT_MESH,          /* the mesh id is now `mesh` */
+    GOSSIP_EVENT_OTHER_MESH,    /* the node at `address` belongs to another `mesh`; repeated */
+    GOSSIP_EVENT_SEEN_AS,       /* a peer sees this node at `address`, which it does not announce */
+    GOSSIP_EVENT_AUTHENTICATES, /* gossip_authenticates() has become true */
+    GOSSIP_EVENT_OLD_FORMAT,    /* the node at `address` is refused for its format; repeated */
+    GOSSIP_EVENT_INVITE_FULL,   /* `sender` refuses this node: its invite has no room; repeated */
     /* The processes at `address` and `clone` both have the id `sender`. The first one keeps it. */
     GOSSIP_EVENT_CLONE,
     /* This process is that clone. The core is silent from now on: start again with a new id. */
     GOSSIP_EVENT_ID_LOST,
 };
+
+enum gossip_denial {
+    GOSSIP_DENIAL_POLICY, /* it wrote policy */
+    GOSSIP_DENIAL_RECORD, /* it wrote a record about itself that its terms do not allow */
+    GOSSIP_DENIAL_GRANT,  /* its grant is forged, or does not fit its name */
+    GOSSIP_DENIAL_NODES,  /* its invite has all the members that it allows */
+    GOSSIP_DENIALS,
+};
+const char *gossip_denial_name(enum gossip_denial d);
 
 struct gossip_member {
     struct gs_slice key;
@@ -345,6 +374,7 @@ struct gossip_event { /* pointers are valid until the next call on the gossip */
     struct gs_version version;
     struct gs_id sender; /* zero: this node's state file */
     uint64_t ahead_ms;
+    enum gossip_denial denial;
     struct gossip_node node;
     enum gossip_state former; /* former state of the node; UNKNOWN for a new one */
     struct gs_addr address, clone;
@@ -388,6 +418,8 @@ enum gossip_refusal {
     GOSSIP_REFUSAL_MALFORMED, /* authentic, but with invalid content */
     GOSSIP_REFUSAL_OWN,       /* sent by this node */
     GOSSIP_REFUSAL_MESH,      /* from another mesh with the same key */
+    GOSSIP_REFUSAL_SENDER,    /* without proof of its sender; normal at a first contact */
+    GOSSIP_REFUSAL_FORMAT,    /* from a version that cannot authenticate senders */
     GOSSIP_REFUSALS,
 };
 const char *gossip_refusal_name(enum gossip_refusal r);
@@ -399,8 +431,10 @@ struct gossip_counters {
     uint64_t sent[GOSSIP_VIAS], sent_bytes[GOSSIP_VIAS], received[GOSSIP_VIAS];
     uint64_t received_bytes[GOSSIP_VIAS]; /* encrypted bytes, without IP headers */
     uint64_t refused_packets[GOSSIP_REFUSALS];
-    uint64_t unknown_key_ms; /* when the last packet came under an unknown key; 0: never */
-    uint64_t no_room_ms;     /* when a record was last refused for lack of room; 0: never */
+    uint64_t denied[GOSSIP_DENIALS];
+    uint64_t hints, hints_dropped; /* news from limited nodes that this node checked, or ignored */
+    uint64_t unknown_key_ms;       /* when the last packet came under an unknown key; 0: never */
+    uint64_t no_room_ms;           /* when a record was last refused for lack of room; 0: never */
     uint64_t probes, probes_failed, suspicions, refutations, deaths, stalls;
     uint64_t syncs, syncs_failed, syncs_busy, actions_dropped, challenges;
     uint64_t streams_evicted, streams_timed_out; /* accepted ones */
@@ -430,7 +464,8 @@ enum gossip_frame_kind { /* frame kinds of mesh.state that the store uses */
                          GOSSIP_FRAME_LOST = 5, /* empty; see gossip_set_policy_lost() */
                          GOSSIP_FRAME_LEFT =
                              6, /* when a member left; 0.2.0 writes GOSSIP_FRAME_DEAD */
-                         GOSSIP_FRAME_NEW = 7, /* empty: this node has never been ready */
+                         GOSSIP_FRAME_NEW = 7,           /* empty: this node has never been ready */
+                         GOSSIP_FRAME_AUTHENTICATES = 8, /* empty; see gossip_authenticates() */
 };
 
 struct gossip_frame {

@@ -5,7 +5,9 @@
 
 #include <gossamer/credentials.h>
 #include <gossamer/reason.h>
+#include <gossamer/base/arena.h>
 #include <gossamer/base/stream.h>
+#include <gossamer/grant.h>
 
 /* Two nodes use the lower of their levels, so a mesh can move up node by node. */
 enum trust_level {
@@ -21,6 +23,9 @@ struct trust_member {
     enum trust_level level;
     uint64_t principal; /* TRUST_ISSUED: trust_principal_hash() of its SPIFFE ID */
     bool live;
+    bool limited;                /* it has an invite, and never gets the mesh key */
+    struct gs_digest terms_hash; /* of those that it is listed with */
+    struct terms terms;          /* zeroed if only their hash is known */
     enum trust_listing {
         TRUST_UNLISTED,
         TRUST_LISTED, /* it may have the newest mesh key */
@@ -41,8 +46,12 @@ struct trust {
     /* One reference each; NULL: none. Root 0 of TRUST_MESH belongs to the newest mesh key. */
     struct credentials *credentials[TRUST_LEVELS];
     bool revoking; /* a banned node has the older keys, so they count only for listed members */
-    struct credentials *door; /* one reference */
-    struct gs_buf handout;    /* secret: what listed members get at the key door */
+    struct credentials *door;      /* one reference */
+    bool limited;                  /* this node is */
+    struct gs_buf handout;         /* secret: what full members get at the key door */
+    struct gs_buf limited_handout; /* the same for limited members, without their grant */
+    struct crypto_node_key ca;     /* secret: of the newest key; signs those grants */
+    struct gs_arena terms;         /* has the texts of the members' terms */
     uint64_t credential_key; /* secret, and the same on all nodes: hashes credentials in requests */
     size_t count;
     struct trust_member items[]; /* by id */
@@ -60,6 +69,7 @@ struct trust_peer { /* the other end of a connection */
     struct gs_digest root;     /* fingerprint */
     uint64_t not_after_ms;     /* since 1970 */
     bool door;                 /* it uses the key door, so only `node` is proven */
+    bool limited;              /* its certificate has a grant */
 };
 
 enum trust_verdict { TRUST_KEEP, TRUST_DRAIN, TRUST_CLOSE };
@@ -71,6 +81,12 @@ enum trust_level trust_level_to(const struct trust *t, const struct gs_id *node)
 bool trust_has_address(const struct trust *t, const struct gs_addr *a, enum trust_level at_most);
 /* Is the peer a node? With TRUST_ISSUED, any workload may have a valid certificate. */
 bool trust_is_node(const struct trust *t, const struct trust_peer *p);
+/* Is the peer a full node? A plaintext peer counts as one. With TRUST_ISSUED, a full member must
+ * announce its SPIFFE ID. */
+bool trust_is_full(const struct trust *t, const struct trust_peer *p);
+/* The member that the peer has proven to be, or NULL. With TRUST_ISSUED, it is one that announces
+ * the peer's SPIFFE ID: a full one if there is one. */
+const struct trust_member *trust_member_of(const struct trust *t, const struct trust_peer *p);
 /* What to do with a connection. A new one needs TRUST_KEEP. */
 enum trust_verdict trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms);
 uint64_t trust_principal_hash(struct gs_slice spiffe_id);
@@ -98,12 +114,14 @@ enum reason mutual_refusal(struct stream *s);
 
 struct door { /* embedded; must stay valid until `closed` */
     /* Called before the handout is sent, because a ban may have come during the handshake. Returns
-     * the handout; empty: close instead. */
-    struct gs_slice (*handout)(struct door *d);
+     * the current trust. */
+    const struct trust *(*trust)(struct door *d);
+    uint64_t flags; /* added to those of the handout */
     /* The last call. received: borrowed; empty if the exchange failed. */
     void (*closed)(struct door *d, struct gs_slice received);
     struct stream *stream; /* abort it to end the exchange */
     struct gs_id peer;
+    bool limited;        /* the peer is */
     enum reason refusal; /* mutual_refusal() */
     struct gs_buf received;
     bool complete;

@@ -14,6 +14,7 @@ base_sources = files(
     'contain.c',
     'err.c',
     'fsm.c',
+    'grant.c',
     'hist.c',
     'json_out.c',
     'label.c',

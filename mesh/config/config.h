@@ -12,6 +12,7 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/problem.h>
+#include <gossamer/grant.h>
 #include <gossamer/snapshot.h>
 
 struct gs_buf;
@@ -172,7 +173,8 @@ struct config {
     const char *file;      /* the file that was read; NULL: none */
     uint64_t file_hash;    /* of its content */
     const char *node;
-    const char *zone; /* NULL: none */
+    struct terms invite; /* zeroed unless the key file is an invite: see config_set_invite() */
+    const char *zone;    /* NULL: none */
     const char *ns, *root_namespace;
     const char *state_dir;
     struct {

@@ -32,7 +32,6 @@ struct visit {
     struct gs_list link;
     struct doors *doors;
     struct gs_timer deadline;
-    struct gs_buf handout;
     enum purpose { ANNOUNCE, ASK } purpose;
 };
 
@@ -259,15 +258,10 @@ on_response(struct doors *d, const struct door *door, struct gs_slice received)
 
 static void announce_more(struct doors *d);
 
-static struct gs_slice
-on_visit_handout(struct door *door)
+static const struct trust *
+on_visit_trust(struct door *door)
 {
-    struct visit *v = GS_CONTAINER(door, struct visit, door);
-
-    if (is_listed(v->doors, &door->peer))
-        rotation_handout(v->doors->o.keychain, v->purpose == ANNOUNCE ? KEY_HANDOUT_NEW : 0,
-                         &v->handout);
-    return gs_buf_slice(&v->handout);
+    return *GS_CONTAINER(door, struct visit, door)->doors->o.trust;
 }
 
 static void
@@ -284,7 +278,6 @@ on_visit_closed(struct door *door, struct gs_slice received)
         on_response(d, door, received);
     else if (d->wake && received.len > 0 && on_handout(d, &door->peer, received, &o))
         doors_ask(d, &door->peer);
-    gs_buf_wipe(&v->handout);
     gs_free(v);
     announce_more(d);
 }
@@ -305,10 +298,11 @@ visit_address(struct doors *d, const struct gs_addr *to, enum purpose purpose)
     if (!s)
         return false;
     v = gs_alloc(sizeof(*v));
-    *v = (struct visit){ .door = { .handout = on_visit_handout, .closed = on_visit_closed },
+    *v = (struct visit){ .door = { .trust = on_visit_trust,
+                                   .flags = purpose == ANNOUNCE ? KEY_HANDOUT_NEW : 0,
+                                   .closed = on_visit_closed },
                          .doors = d,
                          .purpose = purpose };
-    gs_buf_init(&v->handout, DOOR_HANDOUT_MAX);
     gs_timer_init(&v->deadline, on_deadline);
     gs_loop_arm(d->o.loop, &v->deadline, VISIT_MS);
     gs_list_push_back(&d->visits, &v->link);

@@ -231,6 +231,16 @@ identity_rival(const struct identity *i)
     return h && h->member.listing == TRUST_LISTED && !holder_has(h, KEY_NEWEST) ? h : NULL;
 }
 
+const struct terms *
+identity_terms(const struct identity *i, const struct gs_id *node)
+{
+    const struct holder *h = holders_find(&i->keychain, node);
+
+    if (gs_id_eq(node, &i->o.key->id))
+        return terms_are_limited(&i->o.config->invite) ? &i->o.config->invite : NULL;
+    return h && h->member.limited ? &h->member.terms : NULL;
+}
+
 const struct credentials *
 identity_credentials(const struct identity *i)
 {

@@ -92,6 +92,9 @@ void identity_meta(const struct identity *i, struct codec_meta *out); /* sets ou
 /* Its own certificates; NULL: identity is off, or the Workload API has issued none yet. */
 const struct credentials *identity_credentials(const struct identity *i);
 bool identity_is_ready(const struct identity *i); /* it has the certificates that it needs */
+/* The terms of this node or of a member, also of one that is restored from disk. Borrowed until the
+ * next event. NULL: it is a full node, or is not known. */
+const struct terms *identity_terms(const struct identity *i, const struct gs_id *node);
 const struct holder *identity_rival(const struct identity *i); /* see keychain.rival; NULL: none */
 
 struct identity_rotation {

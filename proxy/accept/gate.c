@@ -226,11 +226,10 @@ on_closed(void *sink)
     inbound_lost(in);
 }
 
-static struct gs_slice
-on_door_handout(struct door *d)
+static const struct trust *
+on_door_trust(struct door *d)
 {
-    return gs_buf_slice(
-        &GS_CONTAINER(d, struct arrival, door)->gate->worker->secure.trust->handout);
+    return GS_CONTAINER(d, struct arrival, door)->gate->worker->secure.trust;
 }
 
 static void
@@ -239,7 +238,7 @@ on_door_closed(struct door *d, struct gs_slice received)
     struct arrival *a = GS_CONTAINER(d, struct arrival, door);
     const struct proxy_options *o = a->gate->worker->opts;
 
-    if (received.len > 0)
+    if (received.len > 0 && !d->limited)
         o->on_handout(o->handout_arg, &d->peer, received);
     on_closed(a);
 }
@@ -255,7 +254,7 @@ on_connected(void *sink)
         refuse(a, REASON_TLS_NOT_MEMBER);
     } else if (peer->door) {
         move(a, DOOR);
-        a->door = (struct door){ .handout = on_door_handout, .closed = on_door_closed };
+        a->door = (struct door){ .trust = on_door_trust, .closed = on_door_closed };
         door_start(&a->door, a->stream);
     } else {
         inbound_open(a->gate->worker->peers.inbound, a->stream, peer);

@@ -2,6 +2,9 @@
  * clock, and Ed25519 signatures are deterministic. So all nodes compute the same root. */
 #include "mesh/base/tls/parts.h"
 
+/* The extension with a grant. The arc is a UUID (ITU-T X.667), which needs no registration. */
+#define GRANT_OID "2.25.118407529143826170598201733461785927314"
+
 EVP_PKEY *
 ca_key(const uint8_t seed[CREDENTIALS_SEED_BYTES])
 {
@@ -66,11 +69,32 @@ finish(X509 *x, const X509 *issuer, EVP_PKEY *key)
     return parsed;
 }
 
+/* The signature is the last field of a certificate (RFC 5280 4.1). Frees x. */
+static X509 *
+replace_signature(X509 *x, const uint8_t signature[CRYPTO_SIGNATURE_BYTES])
+{
+    unsigned char *der = NULL;
+    int len = i2d_X509(x, &der);
+    const unsigned char *at = der;
+
+    GS_ASSERT(len > CRYPTO_SIGNATURE_BYTES);
+    memcpy(der + len - CRYPTO_SIGNATURE_BYTES, signature, CRYPTO_SIGNATURE_BYTES);
+    X509_free(x);
+    x = d2i_X509(NULL, &at, len);
+    GS_ASSERT(x);
+    OPENSSL_free(der);
+    return x;
+}
+
+/* A limited node builds the same certificate with another key, and then replaces its signature. */
 struct svid
 ca_root(const struct credentials_ca *ca)
 {
     EVP_PKEY *key = ca_key(ca->seed);
-    X509 *x = begin(key);
+    EVP_PKEY *subject = ca->share ? EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL,
+                                                                ca->share->ca, CRYPTO_PUBLIC_BYTES)
+                                  : NULL;
+    X509 *x = begin(subject ? subject : key);
     char name[64], hash[GS_DIGEST_TEXT];
 
     (void)snprintf(name, sizeof(name), "mesh CA %s", gs_digest_text(&ca->key, hash));
@@ -78,11 +102,26 @@ ca_root(const struct credentials_ca *ca)
     add_extension(x, x, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
     add_extension(x, x, NID_key_usage, "critical,keyCertSign");
     add_extension(x, x, NID_subject_key_identifier, "hash");
-    return (struct svid){ .leaf = finish(x, x, key), .key = key };
+    x = finish(x, x, key);
+    EVP_PKEY_free(subject);
+    return (struct svid){ .leaf = ca->share ? replace_signature(x, ca->share->root_signature) : x,
+                          .key = key };
 }
 
-X509 *
-ca_issue(const struct svid *root, EVP_PKEY *key, const char *spiffe_id)
+void
+credentials_sign_root(const struct credentials_ca *ca, uint8_t out[64])
+{
+    struct svid root = ca_root(ca);
+    const ASN1_BIT_STRING *signature;
+
+    X509_get0_signature(&signature, NULL, root.leaf);
+    GS_ASSERT(ASN1_STRING_length(signature) == CRYPTO_SIGNATURE_BYTES);
+    memcpy(out, ASN1_STRING_get0_data(signature), CRYPTO_SIGNATURE_BYTES);
+    svid_fini(&root);
+}
+
+static X509 *
+begin_leaf(EVP_PKEY *key, const char *spiffe_id)
 {
     X509 *x = begin(key);
     struct gs_id node = svid_node(x);
@@ -93,12 +132,51 @@ ca_issue(const struct svid *root, EVP_PKEY *key, const char *spiffe_id)
     GS_ASSERT(ASN1_INTEGER_set_uint64(X509_get_serialNumber(x), serial | UINT64_C(1) << 63));
     add_name(x, "CN", gs_id_text(&node, name));
     (void)snprintf(name, sizeof(name), "URI:%s", spiffe_id);
-    add_extension(x, root->leaf, NID_subject_alt_name, name);
-    add_extension(x, root->leaf, NID_basic_constraints, "critical,CA:FALSE");
-    add_extension(x, root->leaf, NID_key_usage, "critical,digitalSignature");
-    add_extension(x, root->leaf, NID_ext_key_usage, "serverAuth,clientAuth");
+    add_extension(x, x, NID_subject_alt_name, name);
+    add_extension(x, x, NID_basic_constraints, "critical,CA:FALSE");
+    add_extension(x, x, NID_key_usage, "critical,digitalSignature");
+    add_extension(x, x, NID_ext_key_usage, "serverAuth,clientAuth");
+    return x;
+}
+
+X509 *
+ca_issue(const struct svid *root, EVP_PKEY *key, const char *spiffe_id)
+{
+    X509 *x = begin_leaf(key, spiffe_id);
+
     add_extension(x, root->leaf, NID_authority_key_identifier, "keyid:always");
     return finish(x, root->leaf, root->key);
+}
+
+X509 *
+ca_issue_granted(EVP_PKEY *key, const char *spiffe_id, struct gs_slice grant)
+{
+    ASN1_OBJECT *oid = OBJ_txt2obj(GRANT_OID, 1);
+    ASN1_OCTET_STRING *value = ASN1_OCTET_STRING_new();
+    X509 *x = begin_leaf(key, spiffe_id);
+    X509_EXTENSION *e;
+
+    GS_ASSERT(oid && value);
+    GS_ASSERT(ASN1_OCTET_STRING_set(value, (const unsigned char *)grant.ptr, (int)grant.len));
+    e = X509_EXTENSION_create_by_OBJ(NULL, oid, 0, value);
+    GS_ASSERT(e && X509_add_ext(x, e, -1));
+    X509_EXTENSION_free(e);
+    ASN1_OCTET_STRING_free(value);
+    ASN1_OBJECT_free(oid);
+    return finish(x, x, key);
+}
+
+struct gs_slice
+ca_find_grant(const X509 *leaf)
+{
+    ASN1_OBJECT *oid = OBJ_txt2obj(GRANT_OID, 1);
+    int at = oid ? X509_get_ext_by_OBJ(leaf, oid, -1) : -1;
+    const ASN1_OCTET_STRING *value =
+        at >= 0 ? X509_EXTENSION_get_data(X509_get_ext(leaf, at)) : NULL;
+
+    ASN1_OBJECT_free(oid);
+    return value ? gs_slice(ASN1_STRING_get0_data(value), (size_t)ASN1_STRING_length(value))
+                 : GS_SLICE_NONE;
 }
 
 X509 *

@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include <gossamer/base/clock.h>
+#include <gossamer/base/cursor.h>
 
 #include "mesh/base/tls/parts.h"
 
@@ -18,6 +19,7 @@ credentials_new(size_t count, const char *domain, const char *node)
     c->node = gs_strdup(node);
     c->roots = sk_X509_new_null();
     GS_ASSERT(c->roots);
+    gs_buf_init(&c->grant, GRANT_BYTES_MAX);
     return c;
 }
 
@@ -39,6 +41,8 @@ credentials_unref(struct credentials *c)
     svid_fini(&c->issuer);
     sk_X509_pop_free(c->roots, X509_free);
     gs_free(c->fingerprints);
+    gs_free(c->issuers);
+    gs_buf_fini(&c->grant);
     gs_free(c->domain);
     gs_free(c->node);
     gs_free(c);
@@ -127,6 +131,13 @@ credentials_principal(const struct credentials *c, const char *caller, char out[
     return out;
 }
 
+static X509 *
+issue(const struct credentials *c, const char *id)
+{
+    return c->grant.len > 0 ? ca_issue_granted(c->svids[0].key, id, gs_buf_slice(&c->grant))
+                            : ca_issue(&c->issuer, c->svids[0].key, id);
+}
+
 bool
 credentials_present(const struct credentials *c, const char *caller, SSL *ssl)
 {
@@ -137,7 +148,7 @@ credentials_present(const struct credentials *c, const char *caller, SSL *ssl)
 
     if (s)
         return SSL_use_cert_and_key(ssl, s->leaf, s->key, s->chain, 1) == 1;
-    leaf = ca_issue(&c->issuer, c->svids[0].key, id);
+    leaf = issue(c, id);
     used = SSL_use_cert_and_key(ssl, leaf, c->svids[0].key, NULL, 1) == 1;
     X509_free(leaf);
     return used;
@@ -151,9 +162,15 @@ credentials_derive(const struct credentials_mesh *m)
     char id[SPIFFE_ID_MAX + 1];
 
     GS_ASSERT(m->issuer < m->count);
+    if (m->grant)
+        grant_write(m->grant, &c->grant);
+    c->issuers = gs_calloc(m->count, sizeof(*c->issuers));
     for (size_t i = 0; i < m->count; i++) {
         struct svid root = ca_root(&m->cas[i]);
+        struct grant_issuer *issuer = &c->issuers[sk_X509_num(c->roots)];
 
+        issuer->key = (uint32_t)gs_get_be(m->cas[i].key.bytes, 4);
+        GS_ASSERT(svid_public_key(root.leaf, issuer->ca));
         add_root(c, root.leaf);
         if (i == m->issuer)
             c->issuer = root;
@@ -161,9 +178,30 @@ credentials_derive(const struct credentials_mesh *m)
             svid_fini(&root);
     }
     node->key = ca_key(m->node_seed);
-    node->leaf = ca_issue(&c->issuer, node->key, wanted_id(c, NULL, id));
+    node->leaf = issue(c, wanted_id(c, NULL, id));
     GS_ASSERT(svid_check(node->leaf, &node->id) == REASON_NONE); /* schema.def limits the names */
     return c;
+}
+
+/* The handshake proves that the peer has the leaf's key, so the leaf's signature adds nothing. */
+enum reason
+credentials_check_grant(const struct credentials *c, const struct svid *s, struct gs_slice grant,
+                        struct gs_digest *root)
+{
+    struct gs_id node = svid_node(s->leaf);
+    uint8_t key[CRYPTO_PUBLIC_BYTES];
+    struct grant g;
+
+    if (!grant_read(grant, &g) || !svid_public_key(s->leaf, key))
+        return REASON_TLS_CHAIN;
+    for (int i = 0; i < sk_X509_num(c->roots); i++) {
+        if (c->issuers[i].key != g.key || !grant_verify(&g, c->issuers[i].ca, key))
+            continue;
+        *root = c->fingerprints[i];
+        return terms_allow_principal(&g.terms, &node, gs_slice_str(s->id)) ? REASON_NONE
+                                                                           : REASON_TLS_NOT_GRANTED;
+    }
+    return REASON_TLS_UNKNOWN_CA;
 }
 
 struct credentials *

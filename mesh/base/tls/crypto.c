@@ -14,6 +14,8 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/rng.h>
+#include <openssl/bn.h>
+#include <openssl/err.h>
 
 #define SEED_BYTES 32
 #define PATH_BYTES 4096
@@ -88,6 +90,62 @@ crypto_verify(const uint8_t public_key[CRYPTO_PUBLIC_BYTES], struct gs_slice mes
     return valid;
 }
 
+/* RFC 7748 4.1: u = (1 + y) / (1 - y). OpenSSL has no function for it. */
+static bool
+montgomery_of(const uint8_t edwards[CRYPTO_PUBLIC_BYTES], uint8_t out[CRYPTO_PUBLIC_BYTES])
+{
+    BN_CTX *ctx = BN_CTX_new();
+    BIGNUM *p, *y, *u;
+    bool valid;
+
+    GS_ASSERT(ctx);
+    BN_CTX_start(ctx);
+    p = BN_CTX_get(ctx);
+    y = BN_CTX_get(ctx);
+    u = BN_CTX_get(ctx);
+    GS_ASSERT(u && BN_set_bit(p, 255) && BN_sub_word(p, 19));
+    GS_ASSERT(BN_lebin2bn(edwards, CRYPTO_PUBLIC_BYTES, y));
+    (void)BN_clear_bit(y, 255); /* the sign of x */
+    GS_ASSERT(BN_mod_sub(u, BN_value_one(), y, p, ctx) && BN_add_word(y, 1));
+    valid = !BN_is_zero(u) && BN_mod_inverse(u, u, p, ctx) && BN_mod_mul(u, u, y, p, ctx) &&
+            BN_bn2lebinpad(u, out, CRYPTO_PUBLIC_BYTES) == CRYPTO_PUBLIC_BYTES;
+    BN_CTX_end(ctx);
+    BN_CTX_free(ctx);
+    return valid;
+}
+
+/* One key may sign and agree on secrets: Thormarker, "On using the same key pair for Ed25519 and an
+ * X25519 based KEM", 2021. So a node's id is all that it takes to authenticate its packets. */
+bool
+crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_PUBLIC_BYTES],
+                   uint8_t out[32])
+{
+    uint8_t scalar[EVP_MAX_MD_SIZE], point[CRYPTO_PUBLIC_BYTES], shared[CRYPTO_KEY_BYTES];
+    size_t len = sizeof(shared);
+    EVP_PKEY *own, *peer;
+    EVP_PKEY_CTX *ctx;
+    bool valid;
+
+    if (!montgomery_of(theirs, point))
+        return false;
+    GS_ASSERT(EVP_Digest(k->seed, SEED_BYTES, scalar, NULL, EVP_sha512(), NULL) == 1);
+    own = EVP_PKEY_new_raw_private_key(EVP_PKEY_X25519, NULL, scalar, SEED_BYTES);
+    peer = EVP_PKEY_new_raw_public_key(EVP_PKEY_X25519, NULL, point, sizeof(point));
+    ctx = EVP_PKEY_CTX_new(own, NULL);
+    GS_ASSERT(peer && ctx && EVP_PKEY_derive_init(ctx) == 1);
+    valid = EVP_PKEY_derive_set_peer(ctx, peer) == 1 && EVP_PKEY_derive(ctx, shared, &len) == 1;
+    if (valid) /* OpenSSL refuses points of low order */
+        crypto_hkdf(shared, GS_SLICE("gossamer pair 1"), out);
+    else
+        ERR_clear_error();
+    OPENSSL_cleanse(scalar, sizeof(scalar));
+    OPENSSL_cleanse(shared, sizeof(shared));
+    EVP_PKEY_CTX_free(ctx);
+    EVP_PKEY_free(peer);
+    EVP_PKEY_free(own);
+    return valid;
+}
+
 static gs_err
 read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
 {
@@ -150,6 +208,27 @@ crypto_keyring_id(const uint8_t key[CRYPTO_KEY_BYTES])
     return (uint32_t)gs_get_be((const char *)d.bytes, 4);
 }
 
+void
+crypto_ca_key(const uint8_t key[CRYPTO_KEY_BYTES], struct crypto_node_key *out)
+{
+    crypto_hkdf(key, GS_SLICE("gossamer ca 1"), out->seed);
+    crypto_node_key_derive(out);
+}
+
+/* Version 0.2.0 derives the gossip key too, but only to hash the credentials in requests. */
+void
+crypto_mesh_key_derive(const uint8_t key[CRYPTO_KEY_BYTES], struct crypto_mesh_key *out)
+{
+    struct crypto_node_key ca;
+
+    out->id = crypto_keyring_id(key);
+    memcpy(out->bytes, key, sizeof(out->bytes));
+    crypto_hkdf(key, GS_SLICE("gossamer credentials 1"), out->gossip);
+    crypto_ca_key(key, &ca);
+    memcpy(out->ca, ca.public_key, sizeof(out->ca));
+    OPENSSL_cleanse(&ca, sizeof(ca));
+}
+
 gs_err
 crypto_keyring_add(struct crypto_keyring *r, const uint8_t key[CRYPTO_KEY_BYTES],
                    struct gs_why *why)
@@ -168,8 +247,7 @@ crypto_keyring_add(struct crypto_keyring *r, const uint8_t key[CRYPTO_KEY_BYTES]
     if (r->count == GOSSIP_KEYS_MAX)
         return gs_refuse(why, GS_E_LIMIT, "more than %d gossip keys: remove the old ones",
                          GOSSIP_KEYS_MAX);
-    r->keys[r->count].id = id;
-    memcpy(r->keys[r->count++].bytes, key, CRYPTO_KEY_BYTES);
+    crypto_mesh_key_derive(key, &r->keys[r->count++]);
     return GS_E_OK;
 }
 

@@ -1,6 +1,10 @@
 /* door.c - one exchange at the key door. A handout has no length: close_notify ends it. */
 #include <gossamer/trust.h>
 
+#include <gossamer/base/cursor.h>
+
+#include "mesh/base/tls/parts.h"
+
 static size_t
 on_room(void *sink)
 {
@@ -41,20 +45,39 @@ on_ended(void *sink, enum stream_end how)
     on_drained(d);
 }
 
+/* A handout starts with 8 bytes of flags. That of a limited member ends with its new grant. */
+static void
+send_handout(struct door *d, const struct trust *t)
+{
+    const struct trust_member *m = trust_find(t, &d->peer);
+    struct gs_slice handout = gs_buf_slice(m->limited ? &t->limited_handout : &t->handout);
+    uint8_t key[CRYPTO_PUBLIC_BYTES], signature[CRYPTO_SIGNATURE_BYTES], flags[8];
+
+    d->limited = m->limited;
+    gs_put_be(flags, gs_get_be(handout.ptr, sizeof(flags)) | d->flags, sizeof(flags));
+    stream_write_slice(d->stream, gs_slice(flags, sizeof(flags)));
+    stream_write_slice(d->stream, gs_slice_from(handout, sizeof(flags)));
+    if (!m->limited)
+        return;
+    GS_ASSERT(svid_public_key(SSL_get0_peer_certificate(tls_find(d->stream)->ssl), key));
+    grant_sign(&t->ca, GRANT_RENEWED, key, &m->terms_hash, signature);
+    stream_write_slice(d->stream, gs_slice(signature, sizeof(signature)));
+}
+
 static void
 on_connected(void *sink)
 {
     struct door *d = sink;
-    struct gs_slice handout;
+    const struct trust_peer *peer = mutual_peer(d->stream);
+    const struct trust *t = d->trust(d);
 
-    GS_ASSERT(mutual_peer(d->stream)->door);
-    d->peer = mutual_peer(d->stream)->node;
-    handout = d->handout(d);
-    if (handout.len == 0) {
+    GS_ASSERT(peer->door);
+    d->peer = peer->node;
+    if (trust_judge(t, peer, 0) != TRUST_KEEP) {
         stream_abort(d->stream);
         return;
     }
-    stream_write_slice(d->stream, handout);
+    send_handout(d, t);
     stream_shutdown(d->stream);
 }
 

@@ -37,6 +37,21 @@ check_name(const struct tls *t, const struct svid *s)
 }
 
 static enum reason
+check_issuer(struct tls *t, const struct credentials *c, struct svid *s)
+{
+    struct gs_slice grant = t->peer.level == TRUST_MESH ? ca_find_grant(s->leaf) : GS_SLICE_NONE;
+    enum reason why;
+
+    t->peer.limited = grant.ptr != NULL;
+    if (t->peer.limited) {
+        why = svid_check(s->leaf, &s->id);
+        return why != REASON_NONE ? why : credentials_check_grant(c, s, grant, &t->peer.root);
+    }
+    why = svid_verify(c, s, gs_clock_wall_ms(), &t->peer.root);
+    return why != REASON_NONE ? why : svid_check(s->leaf, &s->id);
+}
+
+static enum reason
 check_svid(struct tls *t, struct svid *s)
 {
     const struct credentials *c = t->trust->credentials[t->peer.level];
@@ -44,10 +59,11 @@ check_svid(struct tls *t, struct svid *s)
 
     if (!c)
         return REASON_TLS_NO_IDENTITY;
-    if ((why = svid_verify(c, s, gs_clock_wall_ms(), &t->peer.root)) != REASON_NONE ||
-        (why = svid_check(s->leaf, &s->id)) != REASON_NONE)
+    why = check_issuer(t, c, s);
+    if (s->id) /* the stream frees it */
+        t->peer.principal = gs_slice_str(s->id);
+    if (why != REASON_NONE)
         return why;
-    t->peer.principal = gs_slice_str(s->id);
     t->peer.not_after_ms = svid_time_ms(X509_get0_notAfter(s->leaf));
     return check_name(t, s);
 }

@@ -61,6 +61,7 @@ bool svid_has_mesh_path(const char *id); /* /node/NAME or /ns/NS/sa/NAME */
 /* Verifies the chain. wall_ms 0: ignore dates. *root: its fingerprint. */
 enum reason svid_verify(const struct credentials *c, const struct svid *s, uint64_t wall_ms,
                         struct gs_digest *root);
+bool svid_public_key(X509 *x, uint8_t out[CRYPTO_PUBLIC_BYTES]); /* false: it is not Ed25519 */
 struct gs_id svid_node(X509 *leaf); /* the hash of its key; zero if that is not Ed25519 */
 struct gs_digest svid_fingerprint(const X509 *x);
 uint64_t svid_time_ms(const ASN1_TIME *t); /* since 1970; 0: earlier or invalid */
@@ -73,16 +74,28 @@ struct credentials {
     STACK_OF(X509) * roots;
     struct gs_digest *fingerprints; /* of the roots */
     struct svid issuer;             /* only if derived; has no id */
+    struct grant_issuer {
+        uint32_t key;
+        uint8_t ca[CRYPTO_PUBLIC_BYTES];
+    } * issuers;         /* one for each root; only if derived */
+    struct gs_buf grant; /* of a limited node; else empty */
     size_t count;
     struct svid svids[]; /* the node's comes first */
 };
 
 /* Makes the connection present the SVID of the caller. False: OpenSSL refuses it. */
 bool credentials_present(const struct credentials *c, const char *caller, SSL *ssl);
+/* Checks the grant of a limited node's leaf, which svid_check() has accepted. *root: the
+ * fingerprint of the CA that signed the grant. */
+enum reason credentials_check_grant(const struct credentials *c, const struct svid *s,
+                                    struct gs_slice grant, struct gs_digest *root);
 
 /* ---- ca.c: the caller frees the results ---- */
 
 EVP_PKEY *ca_key(const uint8_t seed[CREDENTIALS_SEED_BYTES]);
 struct svid ca_root(const struct credentials_ca *ca);
 X509 *ca_issue(const struct svid *root, EVP_PKEY *key, const char *spiffe_id);
+/* The leaf of a limited node: self-signed, with the grant in an extension. */
+X509 *ca_issue_granted(EVP_PKEY *key, const char *spiffe_id, struct gs_slice grant);
+struct gs_slice ca_find_grant(const X509 *leaf); /* borrowed; ptr NULL: it has none */
 X509 *ca_self_signed(EVP_PKEY *key);

@@ -213,17 +213,26 @@ svid_verify(const struct credentials *c, const struct svid *s, uint64_t wall_ms,
 
 /* ---- fields ---- */
 
+bool
+svid_public_key(X509 *x, uint8_t out[CRYPTO_PUBLIC_BYTES])
+{
+    ASN1_OBJECT *algorithm;
+    const unsigned char *bytes;
+    int len;
+
+    if (!X509_PUBKEY_get0_param(&algorithm, &bytes, &len, NULL, X509_get_X509_PUBKEY(x)) ||
+        OBJ_obj2nid(algorithm) != NID_ED25519 || len != CRYPTO_PUBLIC_BYTES)
+        return false;
+    memcpy(out, bytes, CRYPTO_PUBLIC_BYTES);
+    return true;
+}
+
 struct gs_id
 svid_node(X509 *leaf)
 {
-    unsigned char hash[EVP_MAX_MD_SIZE];
-    struct gs_id id = { { 0 } };
-    ASN1_OBJECT *algorithm;
+    uint8_t key[CRYPTO_PUBLIC_BYTES];
 
-    if (X509_PUBKEY_get0_param(&algorithm, NULL, NULL, NULL, X509_get_X509_PUBKEY(leaf)) &&
-        OBJ_obj2nid(algorithm) == NID_ED25519 && X509_pubkey_digest(leaf, EVP_sha256(), hash, NULL))
-        memcpy(id.bytes, hash, sizeof(id.bytes));
-    return id;
+    return svid_public_key(leaf, key) ? crypto_key_id(key) : (struct gs_id){ { 0 } };
 }
 
 struct gs_digest

@@ -23,6 +23,8 @@ trust_new(size_t members)
     t->refs = 1;
     t->count = members;
     gs_buf_init(&t->handout, DOOR_HANDOUT_MAX);
+    gs_buf_init(&t->limited_handout, DOOR_HANDOUT_MAX);
+    gs_arena_init(&t->terms, NULL, 0, 4096);
     return t;
 }
 
@@ -43,6 +45,9 @@ trust_unref(struct trust *t)
         credentials_unref(t->credentials[i]);
     credentials_unref(t->door);
     gs_buf_wipe(&t->handout);
+    gs_buf_wipe(&t->limited_handout);
+    gs_arena_fini(&t->terms);
+    explicit_bzero(&t->ca, sizeof(t->ca));
     gs_free(t);
 }
 
@@ -97,19 +102,46 @@ trust_has_address(const struct trust *t, const struct gs_addr *a, enum trust_lev
     return false;
 }
 
-bool
-trust_is_node(const struct trust *t, const struct trust_peer *p)
+const struct trust_member *
+trust_member_of(const struct trust *t, const struct trust_peer *p)
 {
+    const struct trust_member *found = NULL;
     uint64_t principal;
 
     if (p->level != TRUST_ISSUED)
-        return true;
+        return p->level == TRUST_MESH ? trust_find(t, &p->node) : NULL;
     principal = trust_principal_hash(p->principal);
-    for (size_t i = 0; i < t->count; i++) {
+    for (size_t i = 0; i < t->count && (!found || found->limited); i++) {
         if (t->items[i].principal == principal && t->items[i].listing != TRUST_BANNED)
-            return true;
+            found = &t->items[i];
     }
-    return false;
+    return found;
+}
+
+bool
+trust_is_node(const struct trust *t, const struct trust_peer *p)
+{
+    return p->level != TRUST_ISSUED || trust_member_of(t, p);
+}
+
+/* A banned full node can sign anything with the CA of a former key. So under such a key, the key
+ * record decides what a limited member may do. */
+static bool
+is_bound_by_record(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
+{
+    return m && m->limited &&
+           (!t->credentials[TRUST_MESH] ||
+            credentials_find_root(t->credentials[TRUST_MESH], &p->root) != 0);
+}
+
+bool
+trust_is_full(const struct trust *t, const struct trust_peer *p)
+{
+    const struct trust_member *m = trust_member_of(t, p);
+
+    if (p->level == TRUST_ISSUED)
+        return m && !m->limited;
+    return !p->limited && !is_bound_by_record(t, p, m);
 }
 
 /* The highest level of a member that may still connect with the level of p. */
@@ -138,6 +170,8 @@ judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust
 {
     int root = credentials_find_root(t->credentials[TRUST_MESH], &p->root);
 
+    if (is_bound_by_record(t, p, m) && !terms_allow_principal(&m->terms, &m->id, p->principal))
+        return TRUST_CLOSE;
     if (t->level != TRUST_MESH && (!m || m->level < TRUST_MESH || m->level > at_most))
         return m && m->listing == TRUST_LISTED ? TRUST_DRAIN : TRUST_CLOSE;
     if (root == 0 || (root > 0 && !t->revoking))
@@ -164,7 +198,8 @@ trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
     const struct trust_member *m = trust_find(t, &p->node);
 
     if (p->door)
-        return m && m->listing == TRUST_LISTED ? TRUST_KEEP : TRUST_CLOSE;
+        return m && m->listing == TRUST_LISTED && !(m->limited && t->limited) ? TRUST_KEEP
+                                                                              : TRUST_CLOSE;
     if (p->level < t->floor)
         return judge_below_floor(t, wall_ms);
     if (m && m->listing == TRUST_BANNED)
