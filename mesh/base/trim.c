@@ -12,6 +12,17 @@
 #include <gossamer/base/alloc.h>
 
 #define STACK_MARGIN_BYTES 16384 /* for the calls that drop the rest */
+#define LARGE_BYTES (256 * 1024) /* from this size on, an allocation has its own mapping */
+
+/* By default, glibc raises both thresholds to fit the largest block that was freed. After one body
+ * of 4 MiB, such bodies grow inside the heap and leave their old copies there. Each thread also
+ * keeps 8 MiB at the top of its heap, which malloc_trim() does not release. */
+void
+gs_trim_large_buffers(void)
+{
+    (void)mallopt(M_MMAP_THRESHOLD, LARGE_BYTES); /* fails only with a sanitizer's malloc() */
+    (void)mallopt(M_TRIM_THRESHOLD, 2 * LARGE_BYTES);
+}
 
 static int
 drop_object(struct dl_phdr_info *o, size_t size, void *arg)

@@ -196,6 +196,7 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.ends_container = container_ends_with("", getpid());
     if (!abort_always || !abort_always[0])
         gs_contain_start();
+    gs_trim_large_buffers();
     gs_log_queue_start();
     watchdog_start(o.has_parent ? WATCHDOG_LIMIT_MS : 0);
     e = node_run(c, &o, &why);

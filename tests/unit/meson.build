@@ -182,7 +182,8 @@ endif
 
 # These start threads, so CI runs them under TSan. no_threads.c fails any other test that does.
 threaded = [
-    'frozen', 'gossip_uv', 'outlier', 'persist', 'pod_table', 'rate', 'retry', 'ring', 'snapshot',
+    'frozen', 'gossip_uv', 'memory', 'outlier', 'persist', 'pod_table', 'rate', 'retry', 'ring',
+    'snapshot',
 ]
 no_threads_lib = static_library('no_threads', 'no_threads.c')
 

@@ -2,12 +2,19 @@
 #include "panics.h"
 
 #include <inttypes.h>
+#include <malloc.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <unistd.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>
 #include <gossamer/base/arena.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/base/map.h>
+#include <gossamer/base/thread.h>
+#include <gossamer/base/trim.h>
 
 static void
 overflowing_calloc(void)
@@ -236,6 +243,65 @@ test_map_basics(void **state)
     gs_map_fini(NULL);
 }
 
+static long
+resident_kib(void)
+{
+    FILE *f = fopen("/proc/self/statm", "r");
+    char line[128], *rest;
+
+    GS_ASSERT(f && fgets(line, sizeof(line), f));
+    (void)fclose(f);
+    (void)strtol(line, &rest, 10);
+    return strtol(rest, NULL, 10) * (sysconf(_SC_PAGESIZE) / 1024);
+}
+
+struct unused_memory {
+    long held_kib, freed_kib; /* while the bodies are held, and after they are freed */
+};
+
+/* Like a worker that gets a large body, and then three at the same time. */
+static void *
+hold_bodies(void *result)
+{
+    static const char piece[16384];
+    const long body_kib = 2048, before = resident_kib();
+    struct unused_memory *unused = result;
+    struct gs_buf bodies[3];
+
+    gs_buf_init(&bodies[0], 4u << 20);
+    (void)gs_buf_reserve(&bodies[0], 4u << 20);
+    gs_buf_fini(&bodies[0]);
+    for (size_t i = 0; i < GS_COUNT(bodies); i++)
+        gs_buf_init(&bodies[i], 4u << 20);
+    while (bodies[0].len < (size_t)body_kib * 1024) {
+        for (size_t i = 0; i < GS_COUNT(bodies); i++)
+            (void)gs_buf_put(&bodies[i], piece, sizeof(piece));
+    }
+    unused->held_kib = resident_kib() - before - (long)GS_COUNT(bodies) * body_kib;
+    for (size_t i = 0; i < GS_COUNT(bodies); i++)
+        gs_buf_fini(&bodies[i]);
+    gs_trim_heap();
+    unused->freed_kib = resident_kib() - before;
+    return NULL;
+}
+
+static void
+test_large_buffers_leave_no_unused_memory(void **state)
+{
+    struct unused_memory unused;
+    pthread_t worker;
+
+    (void)state;
+    if (GS_ASAN || mallinfo2().arena == 0)
+        skip(); /* a sanitizer has its own malloc() */
+    (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
+    gs_trim_large_buffers();
+    gs_thread_start(&worker, hold_bodies, &unused);
+    assert_int_equal(pthread_join(worker, NULL), 0);
+    if (unused.held_kib > 1536 || unused.freed_kib > 1536)
+        fail_msg("unused KiB: %ld with bodies, %ld after them", unused.held_kib, unused.freed_kib);
+}
+
 int
 main(void)
 {
@@ -245,6 +311,7 @@ main(void)
         cmocka_unit_test(test_buf_printf_at_the_edge),
         cmocka_unit_test(test_buf_reserve),
         cmocka_unit_test(test_buf_grows_by_single_bytes),
+        cmocka_unit_test(test_large_buffers_leave_no_unused_memory),
         cmocka_unit_test(test_arena),
         cmocka_unit_test(test_arena_must_be_initialised),
         cmocka_unit_test(test_map_against_an_array),

@@ -3,6 +3,9 @@
 
 #include <stddef.h>
 
+/* From now on, a large buffer grows without a copy, and its pages return to the system when it is
+ * freed. Call before threads start. */
+void gs_trim_large_buffers(void);
 /* Drop the resident pages of read-only segments, which are read again from the page cache when
  * used, and free memory at the top of the heap. OpenSSL alone leaves 2 MiB after creating one key.
  * Call after startup, and when little of the code is needed any more. */
