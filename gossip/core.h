@@ -15,6 +15,9 @@
 #include "gossip/members/probe.h"
 #include "gossip/records/records.h"
 #include "gossip/members/revocation.h"
+#include "gossip/roles/hints.h"
+#include "gossip/roles/invites.h"
+#include "gossip/roles/senders.h"
 #include "gossip/sync/rumor.h"
 #include "gossip/sync/readiness.h"
 #include "gossip/sync/sync.h"
@@ -38,6 +41,9 @@ struct gossip {
     struct self own;
     struct clone clone;
     struct admission admission;
+    struct senders senders;
+    struct invites invites;
+    struct hints hints;
     struct quota_use quota; /* of this node */
     struct outbox outbox;
     uint64_t left_ms;         /* while leaving: when to stop sending; 0: done */
@@ -57,7 +63,36 @@ struct source { /* where a packet of a verified session came from */
     struct gs_addr address;
     uint64_t sender; /* short id */
     uint32_t key;    /* id of the mesh key that encrypted it */
+    enum role role;
+    uint32_t grant_key; /* id of the mesh key that its role depends on */
+    bool is_surplus;    /* a stranger whose invite has no room */
+    bool is_donor;      /* see gossip_open_from() */
 };
+
+static inline bool
+gossip_is_limited(const struct gossip *g)
+{
+    return terms_are_limited(&g->senders.terms);
+}
+
+/* Is this node limited, or a member? */
+static inline bool
+gossip_has_limited(const struct gossip *g)
+{
+    return gossip_is_limited(g) || g->members.limited > 0;
+}
+
+/* A token bucket. *full_ms: when it is full again. */
+static inline bool
+rate_allows(uint64_t *full_ms, uint64_t now_ms, uint64_t every_ms, uint64_t burst)
+{
+    uint64_t next_ms = (*full_ms > now_ms ? *full_ms : now_ms) + every_ms;
+
+    if (next_ms > now_ms + burst * every_ms)
+        return false;
+    *full_ms = next_ms;
+    return true;
+}
 
 static inline bool
 same_host(const struct gs_addr *a, const struct gs_addr *b)
@@ -73,7 +108,8 @@ same_host(const struct gs_addr *a, const struct gs_addr *b)
 static inline bool
 source_is_initial(const struct gossip *g, const struct source *from)
 {
-    return from->kind == SOURCE_OPENED && !g->readiness.ready;
+    return from->kind == SOURCE_OPENED && !g->readiness.ready &&
+           (from->role == ROLE_FULL || from->is_donor);
 }
 
 /* Digest roots of everything that this node has. */
@@ -95,6 +131,9 @@ gossip_flags(const struct gossip *g)
 
 /* ---- gossip.c ---- */
 
+/* Merge a record of a sender that is believed. False: it was refused. */
+bool gossip_merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms,
+                         const struct source *from, struct gs_slice bytes);
 /* Process the claims and records of a packet from a verified session. */
 void gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
                     const struct wire_packet *p);

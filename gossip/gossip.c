@@ -1,7 +1,7 @@
 /* gossip.c - the entry points of the core. Start reading at gossip_recv(): a packet changes nothing
  * unless its session is verified, it can be decoded completely, and all values are in range.
  *
- *     gossip_recv ─▶ session_decrypt ─▶ wire_read_packet ─▶ gossip_process: claims, records
+ *     gossip_recv ─▶ session_decrypt ─▶ senders_identify ─▶ gossip_process: claims, records
  *                        │ unverified session     └▶ probe_recv ─▶ responses
  *                        └─▶ a challenge          └▶ sync_roots, pull_announced, pull_requested
  *     gossip_put ─▶ records_put ─▶ unsent ─▶ rumor_tick ─▶ packets
@@ -14,6 +14,8 @@
 
 #include "gossip/core.h"
 #include "gossip/sync/pull.h"
+
+#define KEY_FIELD_BYTES (CRYPTO_PUBLIC_BYTES + 24) /* with a proof, and a token more */
 
 const char *
 gossip_refusal_name(enum gossip_refusal r)
@@ -74,6 +76,7 @@ gossip_new(const struct gossip_options *o)
     GS_ASSERT(o->boot > 0);
     g->sessions = sessions_new(&o->self, o->session, o->keys, &g->rng);
     clone_init(&g->clone, o);
+    senders_init(g, o);
     self_publish(g, 0);
     members_add_self(g);
     return g;
@@ -86,6 +89,7 @@ gossip_free(struct gossip *g)
         return;
     rumors_fini(&g->rumors);
     gs_free(g->revocation.senders);
+    gs_buf_fini(&g->senders.grant);
     members_fini(&g->members);
     records_fini(&g->records);
     probes_fini(&g->probes);
@@ -106,9 +110,9 @@ gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyring *
 }
 
 uint64_t
-gossip_key_used_ms(const struct gossip *g, const uint8_t *key)
+gossip_key_used_ms(const struct gossip *g, uint32_t key)
 {
-    return sessions_key_used_ms(g->sessions, crypto_keyring_id(key));
+    return sessions_key_used_ms(g->sessions, key);
 }
 
 void
@@ -173,6 +177,7 @@ gossip_leave(struct gossip *g, uint64_t now_ms)
     g->left_ms = now_ms + LEAVE_MS;
     if (g->sessions)
         rumor_own(g, now_ms);
+    hints_announce(g, now_ms);
 }
 
 bool
@@ -197,6 +202,7 @@ gossip_restart(struct gossip *g, uint64_t now_ms)
     g->restart_ms = now_ms + RESTART_ANNOUNCE_MS;
     if (g->sessions)
         rumor_own(g, now_ms);
+    hints_announce(g, now_ms);
 }
 
 bool
@@ -220,6 +226,7 @@ gossip_resume(struct gossip *g, uint64_t now_ms, uint64_t session)
     self_exceed(g, now_ms, g->records.boot + 1);
     clone_renew(&g->clone, g->records.boot, session);
     self_publish(g, now_ms);
+    g->readiness.limited_seen = false;
     g->readiness.peer_seen = false; /* so it fetches what the other process has received */
     seeds_retry(g, now_ms);
 }
@@ -234,7 +241,8 @@ gossip_is_ready(const struct gossip *g)
 
 /* A node has exactly one record of kind NODE, and never deletes it. *n: its value. */
 static bool
-is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, struct wire_node *n)
+is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, struct wire_node *n,
+               struct grant *grant)
 {
     bool is_node = gs_slice_eq(r->key, GS_SLICE("node"));
 
@@ -242,32 +250,43 @@ is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, st
         return false;
     if (!is_node)
         return r->kind >= GOSSIP_KIND_USER;
-    return r->kind == GOSSIP_KIND_NODE && !r->tombstone && bytes <= NODE_RECORD_BYTES_MAX &&
-           wire_read_node(r->value, n) == GS_E_OK;
+    return r->kind == GOSSIP_KIND_NODE && !r->tombstone && wire_read_node(r->value, n) == GS_E_OK &&
+           (n->grant.len == 0 || grant_read(n->grant, grant)) &&
+           bytes <= NODE_RECORD_BYTES_MAX + grant->terms.text.len;
 }
 
 /* Every record about a node belongs to a member, so that it is removed with the member. */
 static bool
 admit_owner(struct gossip *g, uint64_t now_ms, const struct source *from,
-            const struct gs_version *v, const struct wire_node *n)
+            const struct gossip_record *r, const struct wire_node *n, const struct terms *terms)
 {
+    const struct gs_version *v = &r->version;
     const struct member *m = members_find(&g->members, &v->writer);
 
-    if (forgotten_has(&g->members.forgotten, now_ms, &v->writer, v->generation))
+    if (from->role != ROLE_FULL && r->kind == GOSSIP_KIND_NODE) /* it has just sent that itself */
+        forgotten_remove(&g->members.forgotten, &v->writer);
+    if (forgotten_has(&g->members.forgotten, now_ms, &v->writer, v->generation) ||
+        (m && member_is_dismissed(member_hot(&g->members, m)) &&
+         v->generation <= member_hot(&g->members, m)->boot))
+        return false;
+    if (terms_are_limited(terms) ? !invites_admit_node(g, now_ms, r, n, terms)
+                                 : !invites_admit_record(g, now_ms, r))
         return false;
     if (m)
-        return !member_is_dismissed(member_hot(&g->members, m)) ||
-               v->generation > member_hot(&g->members, m)->boot;
+        return true;
     if (member_key_matches(n, &v->writer))
         admission_evict_impostor(g, now_ms, &v->writer);
-    return admission_add(g, now_ms, from, &v->writer) != NULL;
+    return admission_add(g, now_ms, terms_are_limited(terms) ? NULL : from, &v->writer) != NULL;
 }
 
-static void
-merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
-             const struct gs_id *sender, struct gs_slice bytes)
+bool
+gossip_merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+                    struct gs_slice bytes)
 {
+    const struct member *m = members_find_short_id(&g->members, from->sender);
+    struct gs_id sender = m ? m->id : (struct gs_id){ { 0 } };
     struct wire_node n = { .public_key = NULL };
+    struct grant grant = { 0 };
     enum gossip_merged outcome;
     struct wire_record w;
     struct record *r;
@@ -275,54 +294,65 @@ merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct s
     struct gs_why why;
 
     if (wire_read_record(bytes, &w) != GS_E_OK ||
-        (w.r.class == GOSSIP_OWNER && !is_valid_owned(&w.r, bytes.len, wall_ms, &n))) {
+        (w.r.class == GOSSIP_OWNER && !is_valid_owned(&w.r, bytes.len, wall_ms, &n, &grant))) {
         g->records.malformed++;
-        return;
+        return false;
     }
     if (records_is_own(&g->records, &w.r)) {
         self_merge(g, now_ms, from, &w, bytes);
-        return;
+        return true;
     }
-    if (w.r.class == GOSSIP_OWNER && !admit_owner(g, now_ms, from, &w.r.version, &n))
-        return;
+    if (w.r.class == GOSSIP_OWNER && !admit_owner(g, now_ms, from, &w.r, &n, &grant.terms))
+        return false;
     if (!quota_admits(g, now_ms, from, &w.r, bytes)) {
         g->n.refused++;
         if (!w.r.tombstone)
             g->n.no_room_ms = now_ms;
-        return;
+        return false;
     }
-    e = records_merge(&g->records, now_ms, wall_ms, sender, bytes, &outcome, &r, &why);
+    e = records_merge(&g->records, now_ms, wall_ms, &sender, bytes, &outcome, &r, &why);
     if (e == GS_E_LIMIT)
         g->n.no_room_ms = now_ms;
     if (e != GS_E_OK)
-        return; /* already counted */
+        return false; /* already counted */
     if (outcome == GOSSIP_STALE && r)
         rumor_heard(&r->rumor);
     if (outcome == GOSSIP_NEWS && w.r.class == GOSSIP_OWNER && w.r.kind == GOSSIP_KIND_NODE)
         member_on_record(g, now_ms, r);
+    return true;
 }
 
-void
-gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
-               const struct wire_packet *p)
+static void
+merge_all(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+          const struct wire_packet *p)
 {
-    static const struct gs_id nobody;
-    struct member *m = members_find_short_id(&g->members, from->sender);
     struct wire_claim_at at = { 0 };
     struct wire_claim c;
 
-    if (m && (from->kind == SOURCE_OPENED || p->probe.type == WIRE_ACK))
-        admission_proven(g, m);
-    if (m && from->kind == SOURCE_DATAGRAM && p->probe.type == WIRE_ACK)
-        m->acked_ms = now_ms;
     for (size_t i = 0; i < p->record_count; i++)
-        merge_record(g, now_ms, wall_ms, from, m ? &m->id : &nobody, p->records[i]);
+        (void)gossip_merge_record(g, now_ms, wall_ms, from, p->records[i]);
     while (wire_next_claim(p, &at, &c)) {
         if (c.boot > records_ceiling(wall_ms))
             g->n.refused++;
         else
             (void)member_merge(g, now_ms, &c, from);
     }
+}
+
+void
+gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+               const struct wire_packet *p)
+{
+    struct member *m = members_find_short_id(&g->members, from->sender);
+
+    if (m && (from->kind == SOURCE_OPENED || p->probe.type == WIRE_ACK))
+        admission_proven(g, m);
+    if (m && from->kind == SOURCE_DATAGRAM && p->probe.type == WIRE_ACK)
+        m->acked_ms = now_ms;
+    if (from->role == ROLE_FULL)
+        merge_all(g, now_ms, wall_ms, from, p);
+    else
+        hints_process(g, now_ms, wall_ms, from, p);
     if (m)
         member_heard(m, now_ms);
 }
@@ -337,7 +367,7 @@ refuse(struct gossip *g, enum gossip_refusal why)
 }
 
 /* Respond to an unverified session with a challenge, and with an ack if it sent a ping. The
- * response is never longer than the request, so this node cannot be used to amplify an attack. */
+ * response is no longer than the request and this node's key, so it cannot amplify an attack. */
 static void
 challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
           const struct session_packet *o, const struct wire_packet *p, size_t answered_bytes)
@@ -345,16 +375,45 @@ challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
     struct packet_builder room;
     size_t before = g->outbox.count;
 
-    if (!session_may_challenge(g->sessions, now_ms, o->sender))
+    if (!session_may_challenge(g->sessions, now_ms, o))
         return;
     packet_init(&room);
     if (p->probe.type == WIRE_PING && short_id(&p->probe.target) == short_id(&g->self))
         room.p.probe = (struct wire_probe){ .type = WIRE_ACK, .sequence = p->probe.sequence };
     else if (gossip_flags(g) == 0 && p->echo == 0)
         room.p.pad = GS_SLICE("-"); /* so that the peer may respond with its flags */
-    transmit_packet(g, now_ms, o->sender, from, &room);
-    transmit_limit_last(g, before, answered_bytes);
+    if (o->verdict == PACKET_ANONYMOUS)
+        transmit_to_anonymous(g, o, from, p->challenge);
+    else
+        transmit_packet(g, now_ms, o->sender, from, &room);
+    transmit_limit_last(g, before,
+                        answered_bytes + (g->senders.grant.len > 0 ? KEY_FIELD_BYTES : 0));
     g->n.challenges++;
+}
+
+static void
+on_roots(struct gossip *g, uint64_t now_ms, const struct source *from, const struct wire_packet *p)
+{
+    if (from->role == ROLE_FULL)
+        hints_on_full_roots(g, now_ms, &from->address, p->roots);
+    sync_roots(g, now_ms, &from->address, p->roots);
+    if (from->role != ROLE_FULL)
+        return;
+    readiness_heard(g, now_ms, p->flags, p->roots);
+    if (!g->readiness.ready && (p->flags & WIRE_READY))
+        sync_contact(g, now_ms, &from->address);
+}
+
+/* A stranger is asked for its record, which may be too large for a datagram. */
+static void
+meet_stranger(struct gossip *g, uint64_t now_ms, const struct source *from,
+              const struct session_packet *o, const struct wire_packet *p)
+{
+    if ((p->flags & WIRE_LARGE) && p->announce.len == WIRE_NOTE_BYTES)
+        pull_announced(g, now_ms, from->sender, &from->address, p->announce, true);
+    if (p->probe.type != WIRE_ACK && !from->is_surplus && !g->members.leaving &&
+        session_may_ask(g->sessions, now_ms, o->sender))
+        hints_ask(g, now_ms, from->sender, &from->address, WIRE_ASK_RECORD);
 }
 
 static void
@@ -362,27 +421,35 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
                  const struct session_packet *o, const struct wire_packet *p)
 {
     struct source source = { SOURCE_DATAGRAM, *from, o->sender, o->key };
+    const struct session_pair *known = session_pair(g->sessions, o->sender);
+    struct session_pair pair = known ? *known : (struct session_pair){ 0 };
+    uint32_t asked = p->flags & (WIRE_ASK_CLAIM | WIRE_ASK_RECORD);
     uint64_t sender = o->sender;
 
+    senders_identify(g, now_ms, wall_ms, &source, o, p, &pair);
     seeds_heard(g, now_ms, &source);
     if (p->flags & WIRE_KNOCK)
         challenge(g, now_ms, from, o, p, PACKET_BYTES_MAX);
-    mesh_id_reunite(g, now_ms, sender, o->mesh, p);
-    if (!mesh_id_accepts(g, now_ms, from, o->mesh, p->flags) || (p->flags & WIRE_KNOCK))
+    if (source.role == ROLE_FULL)
+        mesh_id_reunite(g, now_ms, sender, o->mesh, p);
+    if (!mesh_id_accepts(g, now_ms, &source, o->mesh, p->flags) || (p->flags & WIRE_KNOCK))
         return;
     gossip_process(g, now_ms, wall_ms, &source, p);
+    if (asked != 0 || (p->challenge != 0 && gossip_has_limited(g) &&
+                       (g->members.leaving || g->members.restarting)))
+        hints_answer(g, now_ms, sender, from, asked);
     if (p->probe.type)
         probe_recv(g, now_ms, sender, from, &p->probe);
+    if (source.role == ROLE_STRANGER) {
+        meet_stranger(g, now_ms, &source, o, p);
+        return;
+    }
     if (p->announce.len > 0)
         pull_announced(g, now_ms, sender, from, p->announce, p->flags & WIRE_LARGE);
     if (p->pull.len > 0)
         pull_requested(g, now_ms, sender, from, p->pull);
-    if (p->has_roots) {
-        sync_roots(g, now_ms, from, p->roots);
-        readiness_heard(g, now_ms, p->flags, p->roots);
-        if (!g->readiness.ready && (p->flags & WIRE_READY))
-            sync_contact(g, now_ms, from);
-    }
+    if (p->has_roots)
+        on_roots(g, now_ms, &source, p);
 }
 
 /* A ping without other content is not repeated once the challenge has acknowledged it. */
@@ -390,7 +457,9 @@ static bool
 is_still_wanted(const struct gossip *g, const struct wire_packet *p)
 {
     return p->probe.type != WIRE_PING || p->claims.len > 0 || p->record_count > 0 ||
-           p->announce.len > 0 || p->pull.len > 0 || probe_is_pending(g, p->probe.sequence);
+           p->announce.len > 0 || p->pull.len > 0 ||
+           (p->flags & (WIRE_ASK_CLAIM | WIRE_ASK_RECORD)) ||
+           probe_is_pending(g, p->probe.sequence);
 }
 
 /* The peer has sent a challenge: send it again what it could not accept before. */
@@ -446,14 +515,12 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
     }
     o = session_decrypt(g->sessions, bytes, NULL, plain);
     if (o.verdict == PACKET_REJECTED) {
-        refuse(g, o.refusal);
-        if (o.refusal == GOSSIP_REFUSAL_KEY)
-            members_unknown_key(g, now_ms, from, o.sender);
+        senders_refuse(g, now_ms, from, &o);
         if (o.refusal == GOSSIP_REFUSAL_OWN)
             process_own(g, now_ms, from, &o, records);
         return;
     }
-    if (g->members.leaving && o.verdict == PACKET_UNVERIFIED)
+    if (g->members.leaving && o.verdict != PACKET_ACCEPTED && !gossip_has_limited(g))
         return;
     if (wire_read_packet(o.body, &p, records) != GS_E_OK) {
         refuse(g, GOSSIP_REFUSAL_MALFORMED);
@@ -463,10 +530,12 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
         refuse(g, GOSSIP_REFUSAL_KEY);
         return;
     }
+    if (o.verdict == PACKET_ANONYMOUS)
+        senders_prove(g, now_ms, from, &o, &p, NULL);
     t = (struct session_tokens){ p.challenge, p.echo };
-    began = session_verify(g->sessions, now_ms, &o, &t);
-    if (o.verdict == PACKET_UNVERIFIED && !began) {
-        refuse(g, GOSSIP_REFUSAL_UNKNOWN);
+    began = o.verdict != PACKET_ANONYMOUS && session_verify(g->sessions, now_ms, &o, &t);
+    if (o.verdict != PACKET_ACCEPTED && !began) {
+        refuse(g, o.refusal);
         challenge(g, now_ms, from, &o, &p, bytes.len);
         return;
     }
@@ -542,6 +611,8 @@ gossip_tick(struct gossip *g, uint64_t now_ms)
     readiness_tick(g, now_ms);
     mesh_id_tick(g, now_ms);
     clone_tick(g, now_ms);
+    senders_tick(g, now_ms);
+    hints_tick(g, now_ms);
     rumor_tick(g, now_ms);
 }
 
@@ -558,7 +629,7 @@ gossip_deadline_ms(const struct gossip *g)
     if (g->restart_ms != 0)
         due = earlier(due, g->restart_ms);
     due = earlier(due, accusation_deadline_ms(g));
-    due = earlier(due, syncs_deadline_ms(g));
+    due = earlier(due, earlier(syncs_deadline_ms(g), hints_deadline_ms(g)));
     due = earlier(due, earlier(g->seeds.retry_ms, g->admission.audit_ms));
     due = earlier(due, earlier(self_deadline_ms(g), clone_deadline_ms(g)));
     return earlier(due, readiness_deadline_ms(g));
@@ -570,6 +641,8 @@ gs_err
 gossip_put(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gossip_op *ops,
            size_t n, struct gossip_put_result *results, struct gs_why *why)
 {
+    if (gossip_is_limited(g))
+        return gs_refuse(why, GS_E_DENIED, "a limited node cannot change policy");
     if (g->sessions && quota_check_put(g, ops, n, why) != GS_E_OK)
         return GS_E_LIMIT;
     return records_put(&g->records, now_ms, wall_ms, ops, n, results, why);
@@ -687,7 +760,9 @@ gossip_self(const struct gossip *g)
                                  .restarting = g->members.restarting && !g->members.leaving,
                                  .address = g->address,
                                  .name = g->name,
-                                 .meta = g->meta };
+                                 .meta = g->meta,
+                                 .grant = gs_buf_slice(&g->senders.grant),
+                                 .terms = g->senders.terms };
 }
 
 static uint32_t

@@ -43,6 +43,17 @@ notices_put(struct notices *n, enum gossip_event_type type, struct gs_slice key,
 }
 
 void
+notices_deny(struct notices *n, enum gossip_denial denial, struct gs_slice key,
+             const struct gs_id *sender)
+{
+    size_t at = n->count;
+
+    notices_put(n, GOSSIP_EVENT_DENIED, key, &(struct gs_version){ 0 }, sender, 0);
+    if (n->count > at)
+        n->ring[(n->first + at) % GOSSIP_NOTICES_MAX].denial = denial;
+}
+
+void
 notices_report(struct notices *n, enum gossip_event_type type, const struct report *r)
 {
     unsigned at = type - GOSSIP_EVENT_MESH;
@@ -86,6 +97,7 @@ notices_next(struct notices *n, struct gossip_event *out)
         .version = n->out.version,
         .sender = n->out.sender,
         .ahead_ms = n->out.ahead_ms,
+        .denial = n->out.denial,
     };
     return true;
 }

@@ -10,6 +10,7 @@ struct notice {
     struct gs_version version;
     struct gs_id sender;
     uint64_t ahead_ms;
+    enum gossip_denial denial;
 };
 
 struct report { /* the latest event of a type from GOSSIP_EVENT_MESH on */
@@ -31,5 +32,7 @@ void notices_fini(struct notices *n); /* a zeroed struct is empty */
 /* Copies all arguments. sender may be NULL. */
 void notices_put(struct notices *n, enum gossip_event_type type, struct gs_slice key,
                  const struct gs_version *version, const struct gs_id *sender, uint64_t ahead_ms);
+void notices_deny(struct notices *n, enum gossip_denial denial, struct gs_slice key,
+                  const struct gs_id *sender);
 void notices_report(struct notices *n, enum gossip_event_type type, const struct report *r);
 bool notices_next(struct notices *n, struct gossip_event *out);

@@ -6,15 +6,18 @@
 #include "gossip/core.h"
 
 static char *
-encrypt(struct gossip *g, const struct wire_packet *p, size_t body_max, size_t *len)
+encrypt(struct gossip *g, const struct session_to *to, struct wire_packet *p, size_t *len)
 {
+    size_t overhead = PACKET_OVERHEAD + PACKET_PROOF_BYTES;
     struct gs_buf body;
     char *bytes;
 
-    gs_buf_init(&body, body_max);
+    if (to->format != PACKET_FORMAT_2 && (p->challenge != 0 || p->echo != 0))
+        p->public_key = g->clone.key.public_key;
+    gs_buf_init(&body, (to->stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) - overhead);
     GS_ASSERT(wire_put_packet(&body, p) == GS_E_OK); /* the caller has checked the size */
-    bytes = gs_alloc(gs_buf_slice(&body).len + PACKET_OVERHEAD);
-    *len = session_encrypt(g->sessions, gs_buf_slice(&body), bytes);
+    bytes = gs_alloc(gs_buf_slice(&body).len + overhead);
+    *len = session_encrypt(g->sessions, to, gs_buf_slice(&body), bytes);
     gs_buf_fini(&body);
     return bytes;
 }
@@ -22,8 +25,8 @@ encrypt(struct gossip *g, const struct wire_packet *p, size_t body_max, size_t *
 /* ---- datagrams ---- */
 
 static void
-queue_packet(struct gossip *g, const struct gs_addr *to, const struct session_tokens *t,
-             struct wire_packet *p)
+queue_packet(struct gossip *g, const struct session_to *peer, const struct gs_addr *to,
+             const struct session_tokens *t, struct wire_packet *p)
 {
     size_t len;
     char *bytes;
@@ -37,7 +40,7 @@ queue_packet(struct gossip *g, const struct gs_addr *to, const struct session_to
     p->challenge = t->challenge;
     p->echo = t->echo;
     p->flags |= gossip_flags(g);
-    bytes = encrypt(g, p, PACKET_BODY_MAX, &len);
+    bytes = encrypt(g, peer, p, &len);
     g->n.sent[GOSSIP_DATAGRAM]++;
     g->n.sent_bytes[GOSSIP_DATAGRAM] += len;
     outbox_datagram(&g->outbox, to, bytes, len);
@@ -47,21 +50,34 @@ void
 transmit_packet(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
                 struct packet_builder *r)
 {
+    struct session_to receiver = senders_address(g, peer, to);
     struct session_tokens t = session_tokens(g->sessions, now_ms, peer);
 
     if (peer != 0 && (t.challenge != 0 || t.echo != 0) &&
         !(packet_is_empty(r) && r->p.probe.type == 0))
         outbox_keep(&g->outbox, now_ms, peer, to, &r->p);
-    queue_packet(g, to, &t, &r->p);
+    queue_packet(g, &receiver, to, &t, &r->p);
+}
+
+void
+transmit_to_anonymous(struct gossip *g, const struct session_packet *o, const struct gs_addr *to,
+                      uint64_t challenge)
+{
+    struct session_tokens t = session_tokens_for_anonymous(g->sessions, o, challenge);
+
+    if (t.challenge != 0 || t.echo != 0)
+        queue_packet(g, &(struct session_to){ PACKET_FORMAT_3, o->sender }, to, &t,
+                     &(struct wire_packet){ 0 });
 }
 
 void
 transmit_again(struct gossip *g, uint64_t now_ms, const struct outbox_kept *k,
                struct wire_packet *p)
 {
+    struct session_to receiver = senders_address(g, k->peer, &k->to);
     struct session_tokens t = session_tokens(g->sessions, now_ms, k->peer);
 
-    queue_packet(g, &k->to, &t, p);
+    queue_packet(g, &receiver, &k->to, &t, p);
 }
 
 void
@@ -76,9 +92,9 @@ transmit_limit_last(struct gossip *g, size_t before, size_t max)
 /* ---- streams ---- */
 
 char *
-transmit_encrypt(struct gossip *g, const struct wire_packet *p, size_t *len)
+transmit_encrypt(struct gossip *g, struct session_stream *s, struct wire_packet *p, size_t *len)
 {
-    return encrypt(g, p, FRAME_BYTES_MAX - PACKET_OVERHEAD, len);
+    return encrypt(g, &(struct session_to){ s->format, .stream = s }, p, len);
 }
 
 void

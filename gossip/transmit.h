@@ -4,12 +4,16 @@
 
 #include "gossip/wire/outbox.h"
 #include "gossip/wire/packet.h"
+#include "gossip/wire/session.h"
 
 struct gossip;
 
 /* Send a datagram. peer is a short id. */
 void transmit_packet(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
                      struct packet_builder *r);
+/* Respond to an anonymous datagram that had this challenge, with nothing but tokens. */
+void transmit_to_anonymous(struct gossip *g, const struct session_packet *o,
+                           const struct gs_addr *to, uint64_t challenge);
 /* Send a kept datagram with new tokens. p: its decoded body. */
 void transmit_again(struct gossip *g, uint64_t now_ms, const struct outbox_kept *k,
                     struct wire_packet *p);
@@ -17,5 +21,6 @@ void transmit_again(struct gossip *g, uint64_t now_ms, const struct outbox_kept 
 void transmit_limit_last(struct gossip *g, size_t before, size_t max);
 
 /* Encrypt a frame (the caller owns it), and send one (takes ownership). */
-char *transmit_encrypt(struct gossip *g, const struct wire_packet *p, size_t *len);
+char *transmit_encrypt(struct gossip *g, struct session_stream *s, struct wire_packet *p,
+                       size_t *len);
 void transmit_frame(struct gossip *g, uint32_t stream, char *bytes, size_t len);

@@ -142,6 +142,7 @@ mesh_sources = files(
     'identity/files.c',
     'identity/holders.c',
     'identity/identity.c',
+    'identity/invites.c',
     'identity/issued.c',
     'identity/key_files.c',
     'identity/key_record.c',

@@ -111,6 +111,8 @@ gossip_forget(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
 {
     struct member *m = members_find(&g->members, id);
 
+    if (gossip_is_limited(g))
+        return GS_E_DENIED;
     if (!m || !m->record)
         return GS_E_NOT_FOUND;
     if (member_is_live(&g->members, m))
@@ -460,6 +462,19 @@ is_in_grace(const struct gossip *g, const struct member *m, const struct wire_cl
            (c->state == GOSSIP_SUSPECT || c->state == GOSSIP_DEAD);
 }
 
+/* No other node believes what a limited node has found. So the member does not raise its
+ * incarnation for that, and only repeats its claim. */
+static bool
+is_own_denial(const struct gossip *g, const struct member *m, const struct wire_claim *c,
+              const struct source *from)
+{
+    const struct member_hot *h = member_hot(&g->members, m);
+
+    return gossip_is_limited(g) && from->sender == short_id(&m->id) && c->state == GOSSIP_ALIVE &&
+           c->boot == h->boot && c->incarnation == h->incarnation &&
+           (h->state == GOSSIP_SUSPECT || h->state == GOSSIP_DEAD);
+}
+
 /* May a claim add a new member? */
 static bool
 may_add(const struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
@@ -497,6 +512,8 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
         c.state = GOSSIP_SUSPECT; /* the operator was on the other side of a partition */
     if (is_in_grace(g, m, &c))
         return MEMBER_STALE;
+    if (is_own_denial(g, m, &c, from))
+        return apply(g, now_ms, m, &c);
     if (is_late_restart(member_hot(t, m), &c))
         return merge_late_restart(g, now_ms, m, &c);
     order = compare(member_hot(t, m), &c);
@@ -554,6 +571,11 @@ member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
     m->public_key = member_key_matches(&n, id) ? n.public_key : NULL;
     if (m->public_key && g->readiness.started)
         clone_on_member(g, now_ms, id, &n);
+    members_set_grant(&g->members, m, n.grant);
+    session_set_format(g->sessions, short_id(id),
+                       m->grant.len > 0 ? PACKET_FORMAT_3 : PACKET_FORMAT_2_OR_3);
+    if (terms_are_limited(&m->terms))
+        senders_authenticate(g);
     version_ref(v);
     version_free(m->record);
     m->record = v;
@@ -599,5 +621,7 @@ member_node(const struct gossip *g, const struct member *m)
                                  .address = m->address,
                                  .name = m->name,
                                  .meta = m->meta,
-                                 .public_key = m->public_key };
+                                 .public_key = m->public_key,
+                                 .grant = m->grant,
+                                 .terms = m->terms };
 }

@@ -31,6 +31,7 @@ struct member_hot { /* frequently used fields */
     uint8_t state;      /* enum gossip_state */
     uint8_t has_record; /* its record is known, so it has an address and a name */
     uint8_t audits;     /* pings of admission.c without a response */
+    uint8_t limited;    /* its record has terms */
     struct member *cold;
 };
 _Static_assert(sizeof(struct member_hot) <= 32, "keep it small: one per member, scanned often");
@@ -40,8 +41,14 @@ struct member {
     uint32_t at;            /* index in members.items */
     struct version *record; /* its own record, reference-counted; NULL if unknown */
     struct gs_addr address;
-    struct gs_slice name, meta;           /* point into *record */
-    const uint8_t *public_key;            /* the same; NULL unless it matches the id */
+    struct gs_slice name, meta; /* point into *record */
+    const uint8_t *public_key;  /* the same; NULL unless it matches the id */
+    struct gs_slice grant;      /* the same; empty: it speaks only format 2 */
+    struct terms terms;         /* of that grant */
+    uint32_t grant_key;         /* the same */
+    enum { GRANT_UNCHECKED, GRANT_VALID, GRANT_FORGED } verdict;
+    uint64_t hints_ms;    /* when the account of its hints is full again */
+    uint64_t quiet_ms[2]; /* until then, hints that it is alive [0] or not [1] are ignored */
     struct quota_use quota, direct_quota; /* direct: for what came from its own address */
     uint64_t renew_ms;                    /* when direct_quota starts again */
     uint32_t srtt_us, rttvar_us;          /* RFC 6298; 0: not measured */
@@ -68,6 +75,7 @@ struct members {
     struct member_hot *items; /* sorted by id */
     size_t count, cap;
     size_t by_state[GOSSIP_LEFT + 1];
+    size_t limited; /* members with terms, in any state */
     struct gs_list suspects, restarts, changed;
     uint64_t root; /* sum of member_digest() over all members and this node */
     struct forgotten forgotten;
@@ -101,6 +109,10 @@ size_t members_live(const struct members *t);
 /* Pick up to `max` (PICK_MAX) different live members at random, but not `other` (NULL: any). */
 #define PICK_MAX 16
 size_t members_pick(struct gossip *g, const struct member *other, struct member **out, size_t max);
+struct member *members_pick_full(struct gossip *g); /* a live one; NULL: there is none */
+bool members_full_at(const struct members *t, const struct gs_addr *address); /* in any state */
+/* Sets what the member takes from the grant in its record. */
+void members_set_grant(struct members *t, struct member *m, struct gs_slice bytes);
 
 static inline bool
 member_is_presumed_alive(const struct member_hot *h)

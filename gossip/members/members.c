@@ -145,6 +145,51 @@ members_pick(struct gossip *g, const struct member *other, struct member **out, 
     return count < max ? pick_from_all(g, other, out, max) : count;
 }
 
+struct member *
+members_pick_full(struct gossip *g)
+{
+    struct member *picked = NULL;
+    uint32_t seen = 0;
+
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member_hot *h = &g->members.items[i];
+
+        if (hot_is_live(h) && !h->limited && gs_rng_below(&g->rng, ++seen) == 0)
+            picked = h->cold;
+    }
+    return picked;
+}
+
+bool
+members_full_at(const struct members *t, const struct gs_addr *address)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct member_hot *h = &t->items[i];
+
+        if (h->has_record && !h->limited && gs_addr_eq(&h->cold->address, address))
+            return true;
+    }
+    return false;
+}
+
+void
+members_set_grant(struct members *t, struct member *m, struct gs_slice bytes)
+{
+    struct member_hot *h = member_hot(t, m);
+    struct grant grant = { 0 };
+
+    if (!grant_read(bytes, &grant))
+        bytes = GS_SLICE_NONE;
+    if (!gs_slice_eq(bytes, m->grant))
+        m->verdict = GRANT_UNCHECKED;
+    m->grant = bytes;
+    m->terms = grant.terms;
+    m->grant_key = grant.key;
+    t->limited -= h->limited;
+    h->limited = terms_are_limited(&grant.terms);
+    t->limited += h->limited;
+}
+
 /* ---- coming and going ---- */
 
 static void
@@ -196,6 +241,7 @@ members_remove(struct gossip *g, struct member *m)
     GS_ASSERT(t->by_state[h->state] > 0);
     if (h->has_record) /* a member without a record cannot come back */
         forgotten_put(&t->forgotten, &m->id, members_last_boot(h), t->reaped_ms + DEAD_KEPT_MS);
+    members_set_grant(t, m, GS_SLICE_NONE);
     records_forget(&g->records, &m->id);
     session_forget(g->sessions, short_id(&m->id));
     if (h->has_record && member_is_dismissed(h)) {
@@ -318,6 +364,7 @@ check_one(const struct members *t, size_t i)
     GS_ASSERT(h->state <= GOSSIP_LEFT);
     GS_ASSERT(h->boot <= BOOT_MAX);
     GS_ASSERT(h->has_record == (m->record != NULL));
+    GS_ASSERT(h->limited == terms_are_limited(&m->terms));
     GS_ASSERT((h->state == GOSSIP_SUSPECT) == (m->suspicion != NULL));
     GS_ASSERT((m->suspicion != NULL) == gs_list_linked(&m->suspect));
     GS_ASSERT(!m->suspicion || m->suspicion->count > 0);

@@ -22,6 +22,7 @@
 #define RELAY_PERCENT 80
 #define DEAD_PER_PERIOD 3     /* dead members contacted per period */
 #define DEAD_STREAM_FACTOR 15 /* one in 15 contacts also uses TCP: every 30 s, as in serf */
+#define ACCUSED_MAX 64        /* further ones are probed in their turn */
 #define DEAD_LONG_MS 3600000
 /* Then only one contact in 15 is made: every 30 s instead of every 2 s. */
 #define DEAD_LONG_FACTOR 15
@@ -30,6 +31,7 @@ void
 probes_fini(struct probes *p)
 {
     gs_free(p->round.items);
+    gs_free(p->accused.items);
 }
 
 static uint64_t
@@ -89,11 +91,12 @@ send_probe(struct gossip *g, uint64_t now_ms, uint64_t to, const struct gs_addr 
 {
     const struct member *target =
         probe->type == WIRE_UNREACHABLE ? members_find(&g->members, &probe->target) : NULL;
+    const struct member *m = members_find_short_id(&g->members, to);
     struct packet_builder room;
 
     packet_init(&room);
     room.p.probe = *probe;
-    add_claim_about(g, members_find_short_id(&g->members, to), &room);
+    add_claim_about(g, m, &room);
     if (target &&
         gs_list_linked(&target->restart)) /* the asker may have missed that the target restarts */
         add_claim_about(g, target, &room);
@@ -101,7 +104,10 @@ send_probe(struct gossip *g, uint64_t now_ms, uint64_t to, const struct gs_addr 
         room.p.has_roots = true;
         gossip_roots(g, room.p.roots);
     }
-    rumor_fill(g, &room);
+    /* Otherwise a limited node could use up all sends of a rumor. */
+    if (!gossip_has_limited(g) ||
+        (m && !terms_are_limited(&m->terms) && gs_addr_eq(&m->address, address)))
+        rumor_fill(g, &room);
     transmit_packet(g, now_ms, to, address, &room);
 }
 
@@ -258,14 +264,16 @@ fail_own(struct gossip *g, uint64_t now_ms, struct member *m)
     }
     /* A healthy helper sends a NACK if the target does not respond. A missing NACK suggests that
      * this node itself is not receiving packets. */
-    probe_health(g, o.asked > o.nacks ? 2 : 1);
+    if (!o.is_extra)
+        probe_health(g, o.asked > o.nacks ? 2 : 1);
 }
 
 static void
 succeed_own(struct gossip *g)
 {
+    if (!g->probes.own.is_extra)
+        probe_health(g, -1);
     end_own(g);
-    probe_health(g, -1);
 }
 
 /* The target of the current probe. Ends the probe and returns NULL if the target is no longer
@@ -316,6 +324,41 @@ probe_now(struct gossip *g, uint64_t now_ms, const struct member *m)
 {
     if (m->record) /* otherwise its address is unknown */
         send_ping(g, now_ms, &m->id, &m->address, ++g->probes.sequence);
+}
+
+/* ---- accusations ---- */
+
+void
+probe_accused(struct gossip *g, uint64_t now_ms, const struct member *m)
+{
+    if (g->probes.accused.count < ACCUSED_MAX && member_hot(&g->members, m)->state == GOSSIP_ALIVE)
+        *GS_VEC_PUSH(&g->probes.accused) = (struct accusation){ m->id, now_ms };
+}
+
+static uint64_t
+accused_deadline_ms(const struct probes *p)
+{
+    return p->own.phase == PROBE_IDLE && p->accused.count > 0
+               ? p->accused.items[0].at_ms + PROBE_TIMEOUT_MIN_MS
+               : UINT64_MAX;
+}
+
+static void
+probe_next_accused(struct gossip *g, uint64_t now_ms)
+{
+    struct probes *p = &g->probes;
+
+    while (now_ms >= accused_deadline_ms(p)) {
+        struct accusation a = p->accused.items[0];
+        struct member *m = members_find(&g->members, &a.member);
+
+        GS_VEC_REMOVE(&p->accused, 0);
+        if (!m || !m->record || member_hot(&g->members, m)->state != GOSSIP_ALIVE ||
+            m->acked_ms >= a.at_ms)
+            continue;
+        begin_own(g, now_ms, m);
+        p->own.is_extra = true;
+    }
 }
 
 /* ---- dead members ---- */
@@ -684,17 +727,12 @@ step_others(struct gossip *g, uint64_t now_ms)
     }
 }
 
-void
-probes_tick(struct gossip *g, uint64_t now_ms)
+static void
+probe_next_in_round(struct gossip *g, uint64_t now_ms)
 {
-    struct probes *p = &g->probes;
     struct member *m;
 
-    step_others(g, now_ms);
-    step_own(g, now_ms);
-    if (now_ms < p->next_ms || p->own.phase != PROBE_IDLE)
-        return;
-    p->next_ms = now_ms + period_ms(g);
+    g->probes.next_ms = now_ms + period_ms(g);
     if (g->members.count == 0)
         return;
     contact_dead(g, now_ms);
@@ -703,12 +741,24 @@ probes_tick(struct gossip *g, uint64_t now_ms)
         begin_own(g, now_ms, m);
 }
 
+void
+probes_tick(struct gossip *g, uint64_t now_ms)
+{
+    step_others(g, now_ms);
+    step_own(g, now_ms);
+    if (now_ms >= g->probes.next_ms && g->probes.own.phase == PROBE_IDLE)
+        probe_next_in_round(g, now_ms);
+    probe_next_accused(g, now_ms);
+}
+
 uint64_t
 probes_deadline_ms(const struct gossip *g)
 {
     const struct probes *p = &g->probes;
     uint64_t due = p->own.phase == PROBE_IDLE ? p->next_ms : p->own.deadline_ms;
 
+    if (accused_deadline_ms(p) < due)
+        due = accused_deadline_ms(p);
     for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && p->relays[i].deadline_ms < due)
             due = p->relays[i].deadline_ms;

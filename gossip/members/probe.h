@@ -30,6 +30,12 @@ struct probe_own {
     uint8_t nacked;  /* bit per helper */
     uint32_t stream; /* TCP stream; 0: none */
     bool tcp_failed;
+    bool is_extra; /* after an accusation: it does not change this node's health */
+};
+
+struct accusation { /* by a limited node */
+    struct gs_id member;
+    uint64_t at_ms;
 };
 
 struct probe_relay { /* a ping on behalf of another node */
@@ -58,8 +64,9 @@ struct probes {
     struct probe_relay relays[PROBE_RELAYS_MAX];
     size_t relays_end; /* no relay from here on is used; most of the time it is 0 */
     struct death_check death_checks[DEATH_CHECKS_MAX];
-    GS_VEC(struct gs_id) round; /* members to probe in this round, shuffled */
-    size_t round_at;            /* the next one */
+    GS_VEC(struct gs_id) round;        /* members to probe in this round, shuffled */
+    size_t round_at;                   /* the next one */
+    GS_VEC(struct accusation) accused; /* probed between the regular probes; oldest first */
     uint32_t sequence;
     uint32_t health; /* Lifeguard's local health score, 0..HEALTH_MAX; 0 is healthy */
     uint64_t next_ms;
@@ -77,6 +84,8 @@ void probe_add(struct gossip *g, const struct member *m);
 /* Ping the member now, without a timeout. It can refute a suspicion, or its host reports that the
  * process is gone. */
 void probe_now(struct gossip *g, uint64_t now_ms, const struct member *m);
+/* The member was just pinged. Unless it responds, it is probed as soon as possible. */
+void probe_accused(struct gossip *g, uint64_t now_ms, const struct member *m);
 
 /* Process the probe part of a packet. Responses go to `from`. */
 void probe_recv(struct gossip *g, uint64_t now_ms, uint64_t sender, const struct gs_addr *from,

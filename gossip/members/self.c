@@ -14,9 +14,11 @@
 void
 self_publish(struct gossip *g, uint64_t now_ms)
 {
-    struct wire_node n = {
-        .name = g->name, .address = g->address, .meta = g->meta, .has_format_2 = true
-    };
+    struct wire_node n = { .name = g->name,
+                           .address = g->address,
+                           .meta = g->meta,
+                           .has_format_2 = true,
+                           .grant = gs_buf_slice(&g->senders.grant) };
     struct gossip_op op = { .kind = GOSSIP_KIND_NODE, .key = GS_SLICE("node") };
     struct gossip_put_result ignored;
     struct gs_buf value;
@@ -24,7 +26,7 @@ self_publish(struct gossip *g, uint64_t now_ms)
     if (g->members.leaving)
         return;
     clone_describe(&g->clone, &n);
-    gs_buf_init(&value, NODE_RECORD_BYTES_MAX);
+    gs_buf_init(&value, NODE_RECORD_BYTES_MAX + INVITE_BYTES_MAX);
     GS_ASSERT(wire_put_node(&value, &n) == GS_E_OK);
     op.value = gs_buf_slice(&value);
     /* There is room for this record even in a full store. */
@@ -54,7 +56,7 @@ gossip_set_address(struct gossip *g, uint64_t now_ms, const struct gs_addr *addr
     probe_health(g, -HEALTH_MAX);
     for (size_t i = 0; i < g->seeds.count; i++)
         g->seeds.items[i].node = 0; /* another node may get the former address */
-    g->readiness.peer_seen = false;
+    g->readiness.peer_seen = g->readiness.limited_seen = false;
     seeds_retry(g, now_ms);
 }
 
@@ -63,6 +65,9 @@ gossip_put_own(struct gossip *g, uint64_t now_ms, const struct gossip_op *op,
                struct gossip_put_result *result, struct gs_why *why)
 {
     GS_ASSERT(op->kind >= GOSSIP_KIND_USER);
+    if (gossip_is_limited(g) && !terms_allow_record(&g->senders.terms, op->key))
+        return gs_refuse(why, GS_E_DENIED, "the invite of this node does not allow %.*s",
+                         GS_SLICE_FMT(op->key));
     if (g->sessions && !op->remove && quota_check_own(g, op, why) != GS_E_OK)
         return GS_E_LIMIT;
     if (op->remove && g->own.sweep_ms == 0)

@@ -6,7 +6,7 @@
  *
  * Policy and the records of nodes each have a shared part of their own.
  *
- * Any key holder can send under a member's id. So records from the member's own address have a
+ * A full node can write under any member's id. So records from the member's own address have a
  * second quota, which such lies do not use up.
  *
  * Writers can be invented, so a quota for each of them alone would not protect the store. After
@@ -68,12 +68,12 @@ charge(struct quota_use *use, size_t div, size_t records, size_t bytes)
 
 static bool
 fits_owner(const struct store *s, const struct gs_id *owner, const struct record *former,
-           size_t bytes)
+           size_t bytes, size_t bytes_max)
 {
     struct store_use use = store_use_of(s, owner);
 
     return (former || use.records < OWNER_RECORDS_MAX) &&
-           use.bytes + bytes <= OWNER_BYTES_MAX + (former ? former->current->r.bytes.len : 0);
+           use.bytes + bytes <= bytes_max + (former ? former->current->r.bytes.len : 0);
 }
 
 static bool
@@ -128,7 +128,8 @@ quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
     if (needs_no_room(former, r, bytes))
         return true;
     if (r->class == GOSSIP_OWNER && r->kind != GOSSIP_KIND_NODE &&
-        !fits_owner(s, k.owner, former, bytes.len))
+        !fits_owner(s, k.owner, former, bytes.len,
+                    m ? invites_owner_bytes(&m->terms) : OWNER_BYTES_MAX))
         return false;
     if (m && has_recovered(s, GOSSIP_OPERATOR) && has_recovered(s, GOSSIP_OWNER))
         m->quota = m->direct_quota = (struct quota_use){ 0 };
@@ -181,15 +182,16 @@ gs_err
 quota_check_own(const struct gossip *g, const struct gossip_op *op, struct gs_why *why)
 {
     size_t bytes = store_use_of(&g->records.store, &g->self).bytes;
+    size_t most = invites_owner_bytes(&g->senders.terms);
     struct gossip_record former;
 
     if (records_find(&g->records, GOSSIP_OWNER, &g->self, op->key, &former))
         bytes -= former.bytes.len;
-    if (bytes + op->value.len + ENVELOPE_BYTES <= OWNER_BYTES_MAX)
+    if (bytes + op->value.len + ENVELOPE_BYTES <= most)
         return GS_E_OK;
     return gs_refuse(why, GS_E_LIMIT,
-                     "the services of one node may take %u bytes: use fewer instances or labels",
-                     OWNER_BYTES_MAX);
+                     "the services of one node may take %zu bytes: use fewer instances or labels",
+                     most);
 }
 
 /* Former versions make room when it is needed, so they do not count. */
@@ -207,5 +209,5 @@ gossip_fill(const struct gossip *g, struct gossip_fill *out)
     for (size_t i = 0; i < s->count; i++)
         out->bytes[s->items[i]->current->r.class].used += s->items[i]->current->r.bytes.len;
     out->own_records = (struct gossip_level){ own.records - own.tombstones, OWNER_RECORDS_MAX };
-    out->own_bytes = (struct gossip_level){ own.bytes, OWNER_BYTES_MAX };
+    out->own_bytes = (struct gossip_level){ own.bytes, invites_owner_bytes(&g->senders.terms) };
 }

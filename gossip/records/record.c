@@ -195,8 +195,8 @@ version_order(const struct version *a, const struct version *b)
 
 /* ---- one key ---- */
 
-static uint64_t
-hash_key(const struct gossip_record *r)
+uint64_t
+record_key_hash(const struct gossip_record *r)
 {
     char text[1 + GS_ID_BYTES + RECORD_KEY_MAX];
     struct gs_digest d;
@@ -223,7 +223,7 @@ record_new(struct version *current)
     gs_list_init(&r->changed);
     gs_list_init(&r->unsent);
     rumor_init(&r->rumor);
-    r->key_hash = hash_key(&current->r);
+    r->key_hash = record_key_hash(&current->r);
     return r;
 }
 

@@ -86,6 +86,7 @@ struct record *record_new(struct version *current); /* takes ownership */
 /* The record's part of the digest: the current version and all conflicts, so that conflicts reach
  * every node. */
 uint64_t record_digest(const struct record *r);
+uint64_t record_key_hash(const struct gossip_record *r); /* see record.key_hash */
 void record_free(struct record *r);
 /* Merge another version of the key; takes ownership. The current version and the set of conflicts
  * do not depend on the order of arrival, unless there are more than RECORD_HISTORY_MAX versions. */

@@ -59,7 +59,14 @@ adopt(struct gossip *g, uint64_t now_ms, uint32_t id)
 }
 
 bool
-mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint32_t theirs,
+mesh_id_fits(const struct gossip *g, uint32_t theirs, uint32_t flags)
+{
+    return theirs == g->mesh.id || theirs == 0 || g->mesh.id == 0 ||
+           !(gossip_flags(g) & flags & WIRE_POLICY);
+}
+
+bool
+mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct source *from, uint32_t theirs,
                 uint32_t flags)
 {
     bool our_policy = gossip_flags(g) & WIRE_POLICY, their_policy = flags & WIRE_POLICY;
@@ -67,15 +74,19 @@ mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, u
 
     if (theirs == ours)
         return true;
-    if (our_policy && their_policy && ours != 0 && theirs != 0) {
+    if (!mesh_id_fits(g, theirs, flags)) {
         g->n.refused_packets[GOSSIP_REFUSAL_MESH]++;
         if (now_ms >= g->mesh.report_ms) {
             g->mesh.report_ms = now_ms + REPORT_EVERY_MS;
             notices_report(&g->records.notices, GOSSIP_EVENT_OTHER_MESH,
-                           &(struct report){ .address = *from, .mesh = theirs });
+                           &(struct report){ .address = from->address, .mesh = theirs });
         }
         return false;
     }
+    if (from->role == ROLE_LIMITED && theirs != 0)
+        g->readiness.mesh_seen = true;
+    if (from->role != ROLE_FULL && !from->is_donor)
+        return true;
     if (our_policy != their_policy ? their_policy : ours == 0 || (theirs != 0 && theirs < ours))
         adopt(g, now_ms, theirs);
     return true;
@@ -133,7 +144,7 @@ mesh_id_tick(struct gossip *g, uint64_t now_ms)
 {
     struct mesh_id *m = &g->mesh;
 
-    if (m->id != 0 || !g->readiness.ready)
+    if (m->id != 0 || !g->readiness.ready || gossip_is_limited(g))
         return;
     if (!may_inherit(&g->members))
         m->inherit_ms = 0;

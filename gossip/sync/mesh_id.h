@@ -3,6 +3,7 @@
 
 #include <gossamer/gossip.h>
 
+struct source;
 struct wire_packet;
 
 struct mesh_id {
@@ -17,10 +18,11 @@ struct mesh_id {
 
 void mesh_id_set(struct gossip *g, uint32_t id);
 void mesh_id_create(struct gossip *g); /* draws a random one */
-/* Call for each packet of a verified session; may adopt the sender's id. False: ignore the
+/* Call for each packet of a verified session; may adopt the id of a full sender. False: ignore the
  * packet. */
-bool mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint32_t theirs,
+bool mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct source *from, uint32_t theirs,
                      uint32_t flags) GS_MUST_CHECK;
+bool mesh_id_fits(const struct gossip *g, uint32_t theirs, uint32_t flags); /* changes nothing */
 /* Call before that, for a datagram. It may undo the adoption of an id. */
 void mesh_id_reunite(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t theirs,
                      const struct wire_packet *p);

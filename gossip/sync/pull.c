@@ -10,17 +10,34 @@
 #define PULL_AGAIN_MS 100
 #define PULL_PACKETS_MAX 16 /* enough for a full request of small records */
 
-static bool
-was_pulled_recently(struct syncs *s, uint64_t now_ms, const char *note)
+bool
+pull_is_recent(struct gossip *g, uint64_t now_ms, const char *note)
 {
-    for (size_t i = 0; i < GS_COUNT(s->pulled); i++) {
-        if (s->pulled[i].at_ms + PULL_AGAIN_MS > now_ms && s->pulled[i].at_ms != 0 &&
-            memcmp(s->pulled[i].note, note, WIRE_NOTE_BYTES) == 0)
-            return true;
-    }
-    memcpy(s->pulled[s->pulled_next % GS_COUNT(s->pulled)].note, note, WIRE_NOTE_BYTES);
-    s->pulled[s->pulled_next++ % GS_COUNT(s->pulled)].at_ms = now_ms;
+    struct pulled_note *last =
+        &g->syncs.pulled[gs_hash(note, WIRE_NOTE_BYTES, 0) % GS_COUNT(g->syncs.pulled)];
+
+    if (last->at_ms != 0 && last->at_ms + PULL_AGAIN_MS > now_ms &&
+        memcmp(last->note, note, WIRE_NOTE_BYTES) == 0)
+        return true;
+    memcpy(last->note, note, WIRE_NOTE_BYTES);
+    last->at_ms = now_ms;
     return false;
+}
+
+void
+pull_from(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+          struct gs_slice notes, bool large)
+{
+    struct packet_builder room;
+
+    if (large) {
+        sync_pull(g, now_ms, to, notes);
+        return;
+    }
+    packet_init(&room);
+    for (size_t at = 0; at < notes.len; at += WIRE_NOTE_BYTES)
+        (void)packet_pull(&room, notes.ptr + at);
+    transmit_packet(g, now_ms, peer, to, &room);
 }
 
 /* Copies the notes of records that are missing here to `wanted`. Records that are here count as
@@ -39,7 +56,7 @@ filter_missing(struct gossip *g, uint64_t now_ms, struct gs_slice notes, char *w
             rumor_heard(&r->rumor);
             continue;
         }
-        if (was_pulled_recently(&g->syncs, now_ms, note))
+        if (pull_is_recent(g, now_ms, note))
             continue;
         memcpy(wanted + len, note, WIRE_NOTE_BYTES);
         len += WIRE_NOTE_BYTES;
@@ -52,22 +69,13 @@ pull_announced(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs
                struct gs_slice notes, bool large)
 {
     char wanted[PACKET_NOTES_MAX * WIRE_NOTE_BYTES];
-    struct packet_builder room;
     size_t len;
 
     if (notes.len > sizeof(wanted))
         notes.len = sizeof(wanted);
     len = filter_missing(g, now_ms, notes, wanted);
-    if (len == 0)
-        return;
-    if (large) {
-        sync_pull(g, now_ms, from, gs_slice(wanted, len));
-        return;
-    }
-    packet_init(&room);
-    for (size_t at = 0; at < len; at += WIRE_NOTE_BYTES)
-        (void)packet_pull(&room, wanted + at);
-    transmit_packet(g, now_ms, peer, from, &room);
+    if (len > 0)
+        pull_from(g, now_ms, peer, from, gs_slice(wanted, len), large);
 }
 
 struct pulled { /* the response to a pull */

@@ -3,6 +3,11 @@
 
 #include <gossamer/gossip.h>
 
+/* Was this note requested a moment ago? If not, it counts as requested now. */
+bool pull_is_recent(struct gossip *g, uint64_t now_ms, const char *note);
+/* Request up to PACKET_NOTES_MAX records. large: some do not fit into a datagram. */
+void pull_from(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+               struct gs_slice notes, bool large);
 /* A peer announces records: request those that are missing here. */
 void pull_announced(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *from,
                     struct gs_slice notes, bool large);

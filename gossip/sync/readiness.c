@@ -5,7 +5,8 @@
  *        └─ no seeds and no known members, or see may_create(): it creates a mesh ──▶
  *
  * A node that was ready too early would use policy that was replaced while it was down, and respond
- * with 404 for services that exist. */
+ * with 404 for services that exist. Only full nodes count as peers, because a limited one can
+ * withhold any policy. */
 #include "gossip/sync/readiness.h"
 
 #include "gossip/core.h"
@@ -48,10 +49,29 @@ gossip_open(struct gossip *g, uint64_t now_ms)
     if (s->ready)
         return;
     become_ready(g);
-    if (g->mesh.id == 0 && !s->had_policy && !s->had_members && !s->policy_seen)
+    if (g->mesh.id == 0 && !s->had_policy && !s->had_members && !s->policy_seen &&
+        !gossip_is_limited(g))
         mesh_id_create(g);
     for (size_t i = members_pick(g, NULL, peers, PICK_MAX); i-- > 0;)
         probe_now(g, now_ms, peers[i]);
+}
+
+gs_err
+gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    const struct member *m = members_find(&g->members, id);
+
+    if (!m || !member_is_live(&g->members, m))
+        return GS_E_NOT_FOUND;
+    g->readiness.donated = GS_E_IO;
+    sync_with_donor(g, now_ms, m);
+    return GS_E_OK;
+}
+
+gs_err
+gossip_opened_from(const struct gossip *g)
+{
+    return syncs_have_donor(g) ? GS_E_AGAIN : g->readiness.donated;
 }
 
 void
@@ -80,7 +100,7 @@ readiness_join(struct gossip *g, uint64_t now_ms)
     s->wait_until_ms = now_ms + READY_WAIT_MS;
     s->create_ms = now_ms + CREATE_WAIT_MS;
     g->records.filling = !s->had_policy || s->lost;
-    if (s->lost)
+    if (s->lost || (s->is_new && gossip_is_limited(g)))
         return;
     if (g->members.count == 0 && (s->is_new ? g->seeds.count : gossip_other_seeds(g)) == 0)
         gossip_open(g, now_ms);
@@ -133,7 +153,8 @@ sees_no_policy(const struct gossip *g)
 {
     const struct readiness *s = &g->readiness;
 
-    return s->is_new && !s->lost && !s->lost_seen && !s->policy_seen && !has_policy(g);
+    return s->is_new && !s->lost && !s->lost_seen && !s->policy_seen && !has_policy(g) &&
+           !s->mesh_seen && !gossip_is_limited(g);
 }
 
 /* Is there no sign that a mesh exists? */
@@ -171,7 +192,7 @@ may_start_alone(const struct gossip *g, uint64_t now_ms)
 {
     const struct readiness *s = &g->readiness;
 
-    if (s->lost)
+    if (s->lost || (s->is_new && gossip_is_limited(g)))
         return false;
     if (s->had_policy || (s->had_members && !s->policy_seen))
         return true;
@@ -191,10 +212,20 @@ is_first_of_several(const struct gossip *g)
     for (size_t i = 0; i < g->members.count; i++) {
         const struct member *lowest = g->members.items[i].cold;
 
-        if (member_is_live(&g->members, lowest))
+        if (member_is_live(&g->members, lowest) && !terms_are_limited(&lowest->terms))
             return short_id(&g->self) < short_id(&lowest->id) && !gossip_lacks_majority(g) &&
                    (g->readiness.create_ms == UINT64_MAX ||
                     (seeds_all_responded(g) && syncs_are_idle(g)));
+    }
+    return false;
+}
+
+static bool
+has_full_peer(const struct members *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (member_is_presumed_alive(&t->items[i]) && !t->items[i].limited)
+            return true;
     }
     return false;
 }
@@ -206,7 +237,7 @@ may_create(const struct gossip *g, uint64_t now_ms)
 {
     if (!is_all_new(g))
         return false;
-    if (members_live(&g->members) > 0)
+    if (has_full_peer(&g->members))
         return is_first_of_several(g);
     return g->readiness.create_ms == UINT64_MAX && gossip_other_seeds(g) == 0 &&
            !sees_another_key(g, now_ms);

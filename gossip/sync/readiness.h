@@ -18,6 +18,9 @@ struct readiness {
     bool ready_peer_seen;   /* a ready peer responded; wait for its records */
     bool policy_matches;    /* the last ready peer that responded has the same policy */
     bool policy_seen;       /* a peer has policy */
+    bool limited_seen;      /* a limited peer responded */
+    bool mesh_seen;         /* a limited peer belongs to a mesh */
+    gs_err donated;         /* see gossip_opened_from() */
     bool peer_seen;         /* a peer responded */
     uint64_t wait_until_ms; /* when to stop waiting for a ready peer */
     uint64_t create_ms;     /* until then, a new node waits for all seeds; UINT64_MAX: passed */
@@ -25,7 +28,7 @@ struct readiness {
 
 void readiness_init(struct readiness *s);
 void readiness_join(struct gossip *g, uint64_t now_ms);
-/* A peer sent its flags and digest roots. */
+/* A full peer sent its flags and digest roots. */
 void readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_t *roots);
 /* A digest exchange with a ready peer has finished, so this node has all that it had. Their
  * digests may still differ because of a wrong clock or a tombstone that only one has dropped. */

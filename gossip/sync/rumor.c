@@ -252,6 +252,20 @@ drop_all(struct rumors *r)
         ;
 }
 
+/* A few full nodes among many limited ones must get policy first, because all others pull it. */
+static void
+put_full_first(struct gossip *g, struct member **to, size_t count)
+{
+    struct member *full = members_pick_full(g);
+
+    for (size_t i = 0; i < count; i++) {
+        if (to[i] == full)
+            return;
+    }
+    if (full)
+        to[0] = full;
+}
+
 void
 rumor_tick(struct gossip *g, uint64_t now_ms)
 {
@@ -263,6 +277,8 @@ rumor_tick(struct gossip *g, uint64_t now_ms)
     if (now_ms < r->flush_ms)
         return;
     count = members_pick(g, NULL, to, RUMOR_FANOUT);
+    if (count > 0 && g->members.limited > 0 && !gossip_is_limited(g))
+        put_full_first(g, to, count);
     for (size_t i = 0; i < count && !is_empty(r); i++)
         send_round_to(g, now_ms, to[i]);
     if (count == 0)

@@ -63,9 +63,19 @@ gossip_set_seeds(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds,
 
         if (!find(s, &seeds[i]))
             s->items[s->count++] = known ? *known : (struct seed){ .address = seeds[i] };
+        find(s, &seeds[i])->is_remote = false;
         if (!known)
             seeds_retry(g, now_ms);
     }
+}
+
+void
+gossip_set_seed_remote(struct gossip *g, const struct gs_addr *address)
+{
+    struct seed *seed = find(&g->seeds, address);
+
+    if (seed)
+        seed->is_remote = true;
 }
 
 size_t
@@ -84,7 +94,7 @@ gossip_set_seed_nodes(struct gossip *g, size_t count)
     g->seeds.nodes = count;
 }
 
-/* The short id of the live node at a seed; 0: there is none. */
+/* The short id of the live full node at a seed; 0: there is none. */
 static uint64_t
 node_at(const struct gossip *g, const struct seed *s)
 {
@@ -92,7 +102,9 @@ node_at(const struct gossip *g, const struct seed *s)
 
     if (is_self(g, s))
         return short_id(&g->self);
-    return m ? short_id(&m->id) : is_live(g, s->node) ? s->node : 0;
+    if (!m && is_live(g, s->node))
+        m = members_find_short_id(&g->members, s->node);
+    return m && !terms_are_limited(&m->terms) ? short_id(&m->id) : 0;
 }
 
 struct gossip_quorum
@@ -132,7 +144,14 @@ has_joined(const struct gossip *g)
 {
     const struct readiness *r = &g->readiness;
 
-    return r->peer_seen && members_live(&g->members) > 0 && (r->ready || r->timeouts == 0);
+    return (r->peer_seen || (r->ready && r->limited_seen)) && members_live(&g->members) > 0 &&
+           (r->ready || r->timeouts == 0);
+}
+
+bool
+seeds_are_silent(const struct gossip *g)
+{
+    return g->seeds.backoff_ms > 2 * RETRY_FIRST_MS;
 }
 
 void
@@ -140,6 +159,10 @@ seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from)
 {
     struct seed *seed = find(&g->seeds, &from->address);
 
+    if (seed && seed->is_remote && from->sender == short_id(&g->self))
+        return;
+    if (from->role == ROLE_LIMITED && from->kind != SOURCE_DATAGRAM)
+        g->readiness.limited_seen = true;
     if (seed)
         seed->node = from->sender;
     if (seed && from->kind == SOURCE_DATAGRAM)
@@ -194,6 +217,7 @@ contact_seeds(struct gossip *g, uint64_t now_ms, size_t most)
     }
 }
 
+/* Full members come first, because only they can make this node ready. */
 static void
 contact_members(struct gossip *g, uint64_t now_ms, size_t most)
 {
@@ -201,10 +225,10 @@ contact_members(struct gossip *g, uint64_t now_ms, size_t most)
     size_t start = t->count ? gs_rng_below(&g->rng, (uint32_t)t->count) : 0;
     size_t contacted = 0;
 
-    for (size_t i = 0; i < t->count && contacted < most; i++) {
+    for (size_t i = 0; i < 2 * t->count && contacted < most; i++) {
         const struct member_hot *h = &t->items[(start + i) % t->count];
 
-        if (h->has_record && h->state != GOSSIP_LEFT &&
+        if (h->has_record && h->state != GOSSIP_LEFT && h->limited == (i >= t->count) &&
             sync_start(g, now_ms, &h->cold->address, true) == GS_E_OK)
             contacted++;
     }

@@ -10,6 +10,7 @@ struct seed {
     struct gs_addr address; /* family 0: a name that is not resolved */
     uint64_t node;          /* short id of the node that last responded there; 0: none has */
     uint64_t datagram_ms;   /* when the last one came from there; 0: never */
+    bool is_remote;         /* see gossip_set_seed_remote() */
 };
 
 struct seeds {
@@ -26,5 +27,6 @@ struct seeds {
 void seeds_retry(struct gossip *g, uint64_t now_ms);
 /* A packet of a verified session arrived, or one that this process sent. */
 void seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from);
+bool seeds_are_silent(const struct gossip *g); /* the first contacts have found nobody */
 bool seeds_all_responded(const struct gossip *g);
 void seeds_tick(struct gossip *g, uint64_t now_ms); /* due at retry_ms */

@@ -9,6 +9,8 @@
 #include "gossip/core.h"
 
 #define ROOT_PATIENCE_MS 1000 /* a difference that lasts this long is not just news in transit */
+#define SYNC_IN_LIMITED_MAX                                                                        \
+    (SYNC_ACCEPTED_MAX - SYNC_IN_MAX) /* limited nodes pull from full ones */
 #define HANDSHAKE_MS 500 /* a stream with an authentic first frame has this long to be verified */
 
 /* ---- the table ---- */
@@ -26,7 +28,7 @@ end(struct sync *s)
         gs_free(s->held[i].bytes);
     gs_free(s->queued.items);
     gs_free(s->pull);
-    *s = (struct sync){ 0 };
+    explicit_bzero(s, sizeof(*s));
 }
 
 void
@@ -99,6 +101,7 @@ void
 streams_finish(struct gossip *g, struct sync *s)
 {
     GS_ASSERT(s->used);
+    GS_ASSERT(!s->is_current);
     outbox_close(&g->outbox, s->stream);
     end(s);
 }
@@ -110,6 +113,8 @@ streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s)
     bool probe = s->purpose == SYNC_PROBE;
 
     g->n.syncs_failed += s->purpose != SYNC_SERVE && !probe;
+    if (s->to_full)
+        hints_compare_soon(g, now_ms);
     streams_finish(g, s);
     if (probe)
         probe_stream_done(g, now_ms, stream, false, false);
@@ -128,6 +133,8 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
     join = s->join;
     address = s->address;
     g->n.syncs_failed += !probe && s->purpose != SYNC_SERVE;
+    if (s->to_full)
+        hints_compare_soon(g, now_ms);
     end(s);
     if (probe)
         probe_stream_done(g, now_ms, stream, false, refused);
@@ -159,23 +166,34 @@ is_accepted(const struct sync *s)
     return s->used && s->purpose == SYNC_SERVE;
 }
 
-static bool
-is_host_of_member(const struct members *t, const struct gs_addr *address)
+/* A full one if there is one, because a limited node can announce any address. */
+static const struct member *
+find_member_at_host(const struct members *t, const struct gs_addr *address)
 {
+    const struct member *found = NULL;
+
     for (size_t i = 0; i < t->count; i++) {
-        if (t->items[i].has_record && same_host(&t->items[i].cold->address, address))
-            return true;
+        if (!t->items[i].has_record || !same_host(&t->items[i].cold->address, address))
+            continue;
+        found = t->items[i].cold;
+        if (!t->items[i].limited)
+            break;
     }
-    return false;
+    return found;
 }
 
+/* All hosts of one invite count as one. */
 static size_t
-places_of(const struct gossip *g, const struct gs_addr *host)
+places_of(const struct gossip *g, const struct sync *s)
 {
     size_t n = 0;
 
-    for (size_t i = 0; i < SYNCS_MAX; i++)
-        n += is_accepted(&g->syncs.all[i]) && same_host(&g->syncs.all[i].address, host);
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        const struct sync *other = &g->syncs.all[i];
+
+        n += is_accepted(other) && (same_host(&other->address, &s->address) ||
+                                    (s->invite != 0 && other->invite == s->invite));
+    }
     return n;
 }
 
@@ -183,7 +201,7 @@ places_of(const struct gossip *g, const struct gs_addr *host)
 static size_t
 rank(const struct gossip *g, const struct sync *s)
 {
-    return (s->from_member || s->session.verified ? 0 : SYNCS_MAX) + places_of(g, &s->address);
+    return (s->from_member || s->session.verified ? 0 : SYNCS_MAX) + places_of(g, s);
 }
 
 static bool
@@ -217,14 +235,16 @@ pick_victim(struct gossip *g, uint64_t now_ms, size_t newcomer)
 uint32_t
 gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *from)
 {
-    bool from_member = is_host_of_member(&g->members, from);
+    const struct member *m = find_member_at_host(&g->members, from);
+    struct sync newcomer = { .address = *from,
+                             .invite = m ? invites_hash(g, &m->terms) : 0,
+                             .from_member = m != NULL };
     struct sync *s;
 
     if (!g->sessions || g->members.leaving || g->clone.state == CLONE_SILENT)
         return 0;
     if (count(g, SYNC_SERVE) >= SYNC_ACCEPTED_MAX) {
-        s = pick_victim(g, now_ms,
-                        rank(g, &(struct sync){ .address = *from, .from_member = from_member }));
+        s = pick_victim(g, now_ms, rank(g, &newcomer));
         if (!s)
             return 0;
         g->n.streams_evicted++;
@@ -233,7 +253,8 @@ gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *fr
     s = take_slot(g, now_ms, SYNC_SERVE);
     GS_ASSERT(s); /* each purpose has its own share of the table */
     s->address = *from;
-    s->from_member = from_member;
+    s->from_member = newcomer.from_member;
+    s->invite = newcomer.invite;
     s->state = SYNC_HELLO;
     return s->stream;
 }
@@ -251,7 +272,7 @@ bool
 streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s)
 {
     struct sync *victim = NULL;
-    size_t serving = 0;
+    size_t serving = 0, most = gossip_has_limited(g) ? SYNC_IN_LIMITED_MAX : SYNC_IN_MAX;
 
     for (size_t i = 0; i < SYNCS_MAX; i++) {
         struct sync *other = &g->syncs.all[i];
@@ -259,13 +280,12 @@ streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s)
         if (!is_accepted(other) || other->state != SYNC_SENDING)
             continue;
         serving++;
-        if (now_ms - other->since_ms > SYNC_TIMEOUT_MS ||
-            places_of(g, &other->address) > places_of(g, &s->address) + 1)
+        if (now_ms - other->since_ms > SYNC_TIMEOUT_MS || places_of(g, other) > places_of(g, s) + 1)
             victim = other;
     }
-    if (serving >= SYNC_IN_MAX && victim)
+    if (serving >= most && victim)
         streams_finish(g, victim);
-    return serving < SYNC_IN_MAX || victim;
+    return serving < most || victim;
 }
 
 /* ---- opening streams ---- */
@@ -279,8 +299,30 @@ open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_p
         return NULL;
     s->address = *to;
     s->state = SYNC_CONNECTING;
+    s->session.format = senders_address(g, 0, to).format;
+    s->to_full = purpose != SYNC_PROBE && gossip_has_limited(g) && members_full_at(&g->members, to);
     outbox_open(&g->outbox, s->stream, to);
     return s;
+}
+
+/* Limited nodes can stall their streams, so one of those makes way for a stream to a full node. */
+static bool
+make_room(struct gossip *g, const struct gs_addr *to, size_t most)
+{
+    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) < most)
+        return true;
+    if (!gossip_has_limited(g) || !members_full_at(&g->members, to))
+        return false;
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *s = &g->syncs.all[i];
+
+        if (s->used && (s->purpose == SYNC_DIGEST || s->purpose == SYNC_PULL) && !s->to_full &&
+            s->donor == 0 && !s->is_current) {
+            streams_finish(g, s);
+            return true;
+        }
+    }
+    return false;
 }
 
 gs_err
@@ -289,15 +331,12 @@ sync_start(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, bool joi
     size_t most = SYNC_OUT_MAX + (join ? 2 : 0);
     struct sync *s;
 
-    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= most)
-        return GS_E_LIMIT;
     for (size_t i = 0; i < SYNCS_MAX; i++) { /* one exchange per peer at a time */
         s = &g->syncs.all[i];
         if (s->used && s->purpose == SYNC_DIGEST && gs_addr_eq(&s->address, to))
             return GS_E_LIMIT;
     }
-    s = open_to(g, now_ms, to, SYNC_DIGEST);
-    if (!s)
+    if (!make_room(g, to, most) || !(s = open_to(g, now_ms, to, SYNC_DIGEST)))
         return GS_E_LIMIT;
     s->join = join;
     g->syncs.digest_due_ms = now_ms + ROOT_PAUSE_MS;
@@ -333,11 +372,32 @@ sync_pull(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, struct 
 {
     struct sync *s;
 
-    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= SYNC_OUT_MAX + 2 ||
-        !(s = open_to(g, now_ms, from, SYNC_PULL)))
+    if (!make_room(g, from, SYNC_OUT_MAX + 2) || !(s = open_to(g, now_ms, from, SYNC_PULL)))
         return; /* a later digest exchange will fetch them */
     s->pull = gs_slice_dup(notes);
     s->pull_len = notes.len;
+}
+
+void
+sync_with_donor(struct gossip *g, uint64_t now_ms, const struct member *m)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *s = &g->syncs.all[i];
+
+        if (s->used && (s->purpose == SYNC_DIGEST || s->purpose == SYNC_PULL))
+            streams_finish(g, s);
+    }
+    open_to(g, now_ms, &m->address, SYNC_DIGEST)->donor = short_id(&m->id);
+}
+
+bool
+syncs_have_donor(const struct gossip *g)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        if (g->syncs.all[i].donor != 0)
+            return true;
+    }
+    return false;
 }
 
 uint32_t

@@ -42,7 +42,7 @@ send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
         p->seen_as = s->address;
     p->has_roots = s->purpose != SYNC_PROBE;
     gossip_roots(g, p->roots);
-    bytes = transmit_encrypt(g, p, &len);
+    bytes = transmit_encrypt(g, &s->session, p, &len);
     if (!s->sending) {
         s->sending = true;
         transmit_frame(g, s->stream, bytes, len);
@@ -96,7 +96,10 @@ send_buckets(struct gossip *g, uint64_t now_ms, struct sync *s)
 static void
 send_request(struct gossip *g, uint64_t now_ms, struct sync *s)
 {
-    struct wire_packet p = { 0 };
+    struct gs_slice record[1] = { self_record(g) };
+    struct wire_packet p = { .records = record,
+                             .record_count =
+                                 s->session.format == PACKET_FORMAT_3 && s->purpose == SYNC_PULL };
 
     switch (s->purpose) {
     case SYNC_DIGEST:
@@ -233,20 +236,22 @@ send_next(struct gossip *g, struct sync *s)
 
 /* The client's response to masks. */
 static void
-on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source *from,
+         const struct wire_packet *p)
 {
     struct wire_claims claims;
     struct wire_packet out = { .flags = p->flags & WIRE_MORE };
     struct gs_buf pull;
 
     if (!s->has_entries)
-        s->peer_was_ready = p->flags & WIRE_READY;
+        s->peer_was_ready = (p->flags & WIRE_READY) && (from->role == ROLE_FULL || from->is_donor);
     s->has_entries = true;
     put_claims(g, now_ms, p->masks[0], &claims, &out);
     gs_buf_init(&pull, SYNC_ENTRIES_MAX * WIRE_NOTE_BYTES);
     for (enum gossip_class c = GOSSIP_OPERATOR; c <= GOSSIP_OWNER; c++) {
         digest_request_records(g, p, c, &pull);
-        digest_queue_records(g, p, c, s);
+        if (from->role != ROLE_STRANGER)
+            digest_queue_records(g, p, c, s);
     }
     out.pull = gs_buf_slice(&pull);
     send_frame(g, s, &out);
@@ -276,8 +281,32 @@ send_busy(struct gossip *g, struct sync *s)
     send_frame(g, s, &out);
 }
 
+/* With this node's record, so that the stranger can believe it. A claim makes a forgotten node
+ * return with a higher boot. */
 static void
-serve(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+refuse_stranger(struct gossip *g, struct sync *s, const struct source *from)
+{
+    const struct member *m = members_find_short_id(&g->members, from->sender);
+    struct gs_slice record[1] = { self_record(g) };
+    struct wire_packet out = { .flags = WIRE_BUSY | WIRE_DONE |
+                                        (from->is_surplus ? WIRE_INVITE_FULL : 0),
+                               .records = record,
+                               .record_count = 1 };
+    char bytes[WIRE_CLAIM_BYTES];
+
+    if (m) {
+        struct wire_claim c = member_claim(g, m);
+
+        wire_put_claim(bytes, &c);
+        out.claims = gs_slice(bytes, sizeof(bytes));
+    }
+    s->done_out = true;
+    send_frame(g, s, &out);
+}
+
+static void
+serve(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source *from,
+      const struct wire_packet *p)
 {
     struct wire_packet out = { 0 };
 
@@ -288,6 +317,10 @@ serve(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packe
         if (short_id(&p->probe.target) != short_id(&g->self))
             out.probe.type = 0; /* the ping was for a former owner of this address */
         send_frame(g, s, &out);
+        return;
+    }
+    if (from->role == ROLE_STRANGER) {
+        refuse_stranger(g, s, from);
         return;
     }
     if (s->state != SYNC_SENDING && !streams_may_serve(g, now_ms, s)) {
@@ -317,7 +350,7 @@ on_end(struct gossip *g, uint64_t now_ms, struct sync *s)
 /* Both sides now have all records of both. If digests still differ, exchanges cannot fix that (for
  * example a wrong clock, or a record that one side rejects), so do them less often. */
 static void
-adjust_pause(struct gossip *g, const struct sync *s, const struct wire_packet *p)
+adjust_pause(struct gossip *g, uint64_t now_ms, const struct sync *s, const struct wire_packet *p)
 {
     uint64_t ours[WIRE_CLASSES];
 
@@ -325,6 +358,10 @@ adjust_pause(struct gossip *g, const struct sync *s, const struct wire_packet *p
         return;
     if (s->peer_was_ready)
         readiness_exchanged(g);
+    if (s->donor == s->session.sender && s->has_entries) {
+        g->readiness.donated = GS_E_OK;
+        gossip_open(g, now_ms);
+    }
     gossip_roots(g, ours);
     if (memcmp(ours, p->roots, sizeof(ours)) == 0)
         g->syncs.pause_ms = ROOT_PAUSE_MS;
@@ -350,7 +387,8 @@ on_probe_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct w
 }
 
 static void
-on_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+on_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source *from,
+         const struct wire_packet *p)
 {
     if (s->purpose == SYNC_PROBE) {
         on_probe_reply(g, now_ms, s, p);
@@ -358,16 +396,21 @@ on_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_pa
     }
     if (p->flags & WIRE_BUSY) {
         g->n.syncs_busy++;
+        if ((p->flags & WIRE_INVITE_FULL) && from->role == ROLE_FULL)
+            notices_report(&g->records.notices, GOSSIP_EVENT_INVITE_FULL,
+                           &(struct report){ .address = s->address });
+        else if (s->to_full)
+            hints_compare_soon(g, now_ms);
         streams_finish(g, s);
         return;
     }
     if (p->has_masks && s->state == SYNC_REQUESTED && s->purpose == SYNC_DIGEST) {
-        on_masks(g, now_ms, s, p);
+        on_masks(g, now_ms, s, from, p);
         send_next(g, s);
     }
     if (p->flags & WIRE_DONE) {
         s->done_in = true;
-        adjust_pause(g, s, p);
+        adjust_pause(g, now_ms, s, p);
     }
     if (s->done_in && s->done_out && !s->sending)
         on_end(g, now_ms, s);
@@ -385,13 +428,14 @@ on_unverified(struct gossip *g, struct sync *s)
 }
 
 static void
-on_seen_as(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
+on_seen_as(struct gossip *g, uint64_t now_ms, struct gs_addr *address)
 {
     if (address->family == 0 || same_host(address, &g->address) || now_ms < g->syncs.seen_as_ms)
         return;
     g->syncs.seen_as_ms = now_ms + SEEN_AS_EVERY_MS;
     notices_report(&g->records.notices, GOSSIP_EVENT_SEEN_AS,
                    &(struct report){ .address = *address });
+    address->family = 0;
 }
 
 /* The client completes the handshake, so that the server reports the other mesh too. */
@@ -403,34 +447,59 @@ on_other_mesh(struct gossip *g, uint64_t now_ms, struct sync *s)
     streams_fail(g, now_ms, s);
 }
 
+static struct source
+source_of(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
+          const struct session_packet *o, const struct wire_packet *p)
+{
+    struct source from = { s->purpose == SYNC_SERVE ? SOURCE_ACCEPTED : SOURCE_OPENED, s->address,
+                           o->sender, o->key };
+
+    senders_identify(g, now_ms, wall_ms, &from, o, p, &s->session.pair);
+    if (from.role == ROLE_FULL) {
+        s->has_full_peer = true;
+        s->grant_key = from.grant_key;
+        s->invite = 0;
+    } else if (from.role == ROLE_LIMITED) {
+        s->invite = invites_hash(g, &members_find_short_id(&g->members, from.sender)->terms);
+        from.is_donor = s->donor == from.sender;
+    } else if (s->has_full_peer && senders_accept_key(g, s->grant_key)) {
+        from.role = ROLE_FULL;
+    }
+    /* This node has ignored a part of what the peer sent. */
+    if (from.role != ROLE_FULL && !from.is_donor)
+        s->peer_was_ready = false;
+    return from;
+}
+
 static void
 on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
          const struct session_packet *o, const struct wire_packet *p)
 {
-    struct source from = { s->purpose == SYNC_SERVE ? SOURCE_ACCEPTED : SOURCE_OPENED, s->address,
-                           o->sender, o->key };
-    uint32_t stream = s->stream;
+    struct source from = source_of(g, now_ms, wall_ms, s, o, p);
 
-    if (!mesh_id_accepts(g, now_ms, &s->address, o->mesh, p->flags)) {
+    if (!mesh_id_accepts(g, now_ms, &from, o->mesh, p->flags)) {
         on_other_mesh(g, now_ms, s);
         return;
     }
     streams_progress(s, now_ms);
     seeds_heard(g, now_ms, &from);
-    on_seen_as(g, now_ms, &p->seen_as);
+    if (p->seen_as.family != 0)
+        s->seen_as = p->seen_as;
+    if (from.role == ROLE_FULL)
+        on_seen_as(g, now_ms, &s->seen_as);
     if (s->state == SYNC_HELLO && s->purpose != SYNC_SERVE) {
         send_request(g, now_ms, s);
         return;
     }
+    s->is_current = true;
     gossip_process(g, now_ms, wall_ms, &from, p);
-    if (p->has_roots)
+    s->is_current = false;
+    if (p->has_roots && from.role == ROLE_FULL)
         readiness_heard(g, now_ms, p->flags, p->roots);
-    s = streams_find(g, stream);
-    GS_ASSERT(s); /* processing a packet closes no stream */
     if (s->purpose == SYNC_SERVE)
-        serve(g, now_ms, s, p);
+        serve(g, now_ms, s, &from, p);
     else
-        on_reply(g, now_ms, s, p);
+        on_reply(g, now_ms, s, &from, p);
 }
 
 /* ---- called by the event loop ---- */
@@ -459,12 +528,16 @@ refuse_frame(struct gossip *g, uint64_t now_ms, struct sync *s, enum gossip_refu
 
 /* Verify the sender of a frame. If that fails, the stream is closed. */
 static bool
-verify_frame(struct gossip *g, uint64_t now_ms, struct sync *s, const struct session_packet *o,
+verify_frame(struct gossip *g, uint64_t now_ms, struct sync *s, struct session_packet *o,
              const struct wire_packet *p)
 {
     struct session_tokens t = { p->challenge, p->echo };
     bool verified = o->verdict == PACKET_ACCEPTED;
 
+    if (o->verdict == PACKET_ANONYMOUS && s->state != SYNC_HELLO)
+        return refuse_frame(g, now_ms, s, o->refusal);
+    if (o->verdict == PACKET_ANONYMOUS)
+        senders_prove(g, now_ms, &s->address, o, p, &s->session);
     if (!verified)
         verified = session_stream_verify(g->sessions, now_ms, &s->session, o, &t);
     if (verified) {
@@ -475,7 +548,7 @@ verify_frame(struct gossip *g, uint64_t now_ms, struct sync *s, const struct ses
         on_unverified(g, s);
         return false;
     }
-    return refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_UNKNOWN);
+    return refuse_frame(g, now_ms, s, o->refusal);
 }
 
 void
@@ -499,9 +572,8 @@ gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_
     plain = gs_alloc(bytes.len + 1);
     o = session_decrypt(g->sessions, bytes, &s->session, plain);
     if (o.verdict == PACKET_REJECTED) {
-        if (o.refusal == GOSSIP_REFUSAL_KEY)
-            members_unknown_key(g, now_ms, &s->address, o.sender);
-        (void)refuse_frame(g, now_ms, s, o.refusal);
+        senders_refuse(g, now_ms, &s->address, &o);
+        streams_fail(g, now_ms, s);
         gs_free(plain);
         return;
     }

@@ -18,6 +18,7 @@
 #include <gossamer/gossip.h>
 #include <gossamer/base/vec.h>
 
+#include "gossip/roles/senders.h"
 #include "gossip/wire/session.h"
 #include "gossip/wire/wire.h"
 
@@ -44,6 +45,13 @@ struct sync {
     struct gs_addr address;
     struct session_stream session;
     uint64_t since_ms, deadline_ms;
+    uint64_t invite;        /* invites_hash() of the peer, or of the member at its host */
+    uint64_t donor;         /* short id; see gossip_open_from(); 0: none */
+    struct gs_addr seen_as; /* not reported yet, because the peer's role is not known */
+    bool has_full_peer;     /* it has shown a grant under `grant_key` */
+    uint32_t grant_key;
+    bool to_full;     /* opened to the address of a full member */
+    bool is_current;  /* one of its frames is being processed, so it must stay open */
     bool from_member; /* accepted from the host of a member */
     bool sending;     /* a frame is being sent */
     bool join;        /* opened to join the mesh */
@@ -72,11 +80,11 @@ struct syncs {
     uint64_t digest_due_ms; /* no digest exchange starts before this time */
     uint64_t seen_as_ms;    /* no GOSSIP_EVENT_SEEN_AS before this time */
     uint64_t pause_ms;      /* between exchanges; longer while they leave a difference */
-    struct {
+    struct pulled_note {
         char note[WIRE_NOTE_BYTES];
         uint64_t at_ms;
-    } pulled[64]; /* recent requests, so that a record is not requested from several peers */
-    size_t pulled_next;
+    } pulled
+        [512]; /* recent requests by hash, so that a record is not requested from several peers */
 };
 
 void syncs_init(struct syncs *s);
@@ -93,6 +101,8 @@ void sync_contact(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);
 /* A peer's digest roots from a probe: start an exchange if they differ and none is in progress. */
 void sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer,
                 const uint64_t *roots);
+void sync_with_donor(struct gossip *g, uint64_t now_ms, const struct member *m);
+bool syncs_have_donor(const struct gossip *g);
 /* Fetch records (notes) that are too large for a datagram. */
 void sync_pull(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                struct gs_slice notes);

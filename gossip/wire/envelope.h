@@ -1,10 +1,16 @@
 /* envelope.h - the header of a packet and its encryption.
  *
- *     c2 | key 4 | mesh 4 | sender 8 | session 8 | sequence 6 | hash 6 | body | tag 16
+ *     c3 | key 4 | mesh 4 | sender 8 | session 8 | sequence 6 | hash 6 | body | tag 16 | proof 16
  *
  * Integers are big endian. `key` is the start of the mesh key's SHA-256, and `sender` the start of
  * the node id (its short id). The body is encrypted with AES-256-GCM, and the header is associated
- * data. The key for that is HKDF(mesh key, "gossamer packet 2" || sender || session).
+ * data. The key for that is HKDF(gossip key, "gossamer packet 3" || sender || session).
+ *
+ * Every member can do that in any name. So `proof` is a keyed hash of the packet, under a secret of
+ * only its sender and its receiver (session.c). It is zero if the sender does not know the receiver.
+ *
+ * Format 2 starts with c2, has no proof, and uses the mesh key itself. So only a full node can send
+ * it. The highest bit of `sequence` shows that the sender speaks format 3 too.
  *
  * The nonce is hash || sequence. `hash` is a keyed hash of the rest of the packet. So a VM snapshot
  * that is started twice repeats sequence numbers, but no nonce for different packets. */
@@ -14,23 +20,31 @@
 
 #define PACKET_HEADER_BYTES 37
 #define PACKET_OVERHEAD (PACKET_HEADER_BYTES + CRYPTO_TAG_BYTES)
+#define PACKET_PROOF_BYTES CRYPTO_KEYED_HASH_BYTES /* after that, in format 3 */
 #define PACKET_SEQUENCE_MAX ((UINT64_C(1) << 47) - 1)
+
+enum packet_format {
+    PACKET_FORMAT_2,
+    PACKET_FORMAT_2_OR_3, /* format 2, for a receiver that may not speak 3 */
+    PACKET_FORMAT_3,
+};
 
 struct envelope {
     uint32_t key;  /* crypto_keyring_id() */
     uint32_t mesh; /* 0: none */
     uint64_t sender, session, sequence;
+    enum packet_format format;
 };
 
 /* Reads the header without authenticating it. False: not a packet. */
 bool envelope_read(struct gs_slice bytes, struct envelope *out) GS_MUST_CHECK;
 /* The key for all packets of this sender and session. */
-void envelope_derive(const struct envelope *e, const uint8_t mesh_key[CRYPTO_KEY_BYTES],
+void envelope_derive(const struct envelope *e, const struct crypto_mesh_key *mesh_key,
                      uint8_t out[CRYPTO_KEY_BYTES]);
-/* Writes body.len + PACKET_OVERHEAD bytes and returns their number. */
+/* Writes body.len + PACKET_OVERHEAD bytes and returns their number. The caller adds the proof. */
 size_t envelope_encrypt(struct crypto_aead *a, const struct envelope *e,
                         const uint8_t key[CRYPTO_KEY_BYTES],
                         const uint8_t hash_key[CRYPTO_KEY_BYTES], struct gs_slice body, char *out);
-/* bytes: accepted by envelope_read(). False: authentication failed. */
+/* bytes: accepted by envelope_read(), without the proof. False: authentication failed. */
 bool envelope_decrypt(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES],
                       struct gs_slice bytes, char *plain) GS_MUST_CHECK;

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-/* Reserved in every packet for the fields that are not lists: tokens, probe, flags, roots. */
-#define PACKET_FIXED_BYTES 112
+/* Reserved in every packet for the fields that are not lists: tokens, key, probe, flags, roots. */
+#define PACKET_FIXED_BYTES 148
 #define PACKET_LIST_BYTES (PACKET_BODY_MAX - PACKET_FIXED_BYTES)
 #define LIST_HEAD_BYTES 4   /* field number, type and length of a list */
 #define RECORD_HEAD_BYTES 3 /* type and length of one record */

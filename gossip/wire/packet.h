@@ -4,10 +4,10 @@
 #include "gossip/wire/envelope.h"
 #include "gossip/wire/wire.h"
 
-#define PACKET_BODY_MAX (PACKET_BYTES_MAX - PACKET_OVERHEAD)
+#define PACKET_BODY_MAX (PACKET_BYTES_MAX - PACKET_OVERHEAD - PACKET_PROOF_BYTES)
 
 /* A packet under construction. Its lists grow until the packet is full. */
-#define PACKET_NOTES_MAX 90
+#define PACKET_NOTES_MAX 80
 #define PACKET_CLAIMS_MAX 24
 
 struct packet_builder {

@@ -2,6 +2,7 @@
  * session_decrypt(), then session_verify().
  *
  *     session_decrypt ─┬─ REJECTED: own packet, unknown key, forged or replayed
+ *                      ├─ ANONYMOUS ─▶ session_meet, session_prove: one of the next two
  *                      ├─ ACCEPTED: from the sender's verified session; updates its replay window
  *                      └─ UNVERIFIED ─▶ session_verify ─┬─ echoes our challenge: now verified
  *                                                       └─ else only its challenge is kept
@@ -31,6 +32,7 @@ _Static_assert((DERIVED_MAX & (DERIVED_MAX - 1)) == 0, "must be a power of two")
 struct derived {              /* the key derived for one session */
     uint64_t sender, session; /* session 0: none */
     bool valid;               /* false: not derived yet */
+    bool is_3;                /* for format 3 */
     uint32_t from;            /* id of the mesh key */
     uint8_t key[CRYPTO_KEY_BYTES];
 };
@@ -46,6 +48,8 @@ struct challenge {
     uint64_t drawn_ms;
 };
 
+enum quiet { QUIET_CHALLENGE, QUIET_ANONYMOUS, QUIET_ASK, QUIETS };
+
 struct peer {
     uint64_t short_id;
     struct gs_list link; /* in `verified` or `unverified`, least recently used first */
@@ -59,8 +63,10 @@ struct peer {
     struct challenge ours;
     uint64_t echo; /* challenge to echo to the peer; 0: none */
     uint64_t echo_ms;
-    uint64_t answered_ms; /* last response to an unverified session */
-    bool answered;        /* answered_ms is valid */
+    uint64_t quiet_ms[QUIETS]; /* no such packet before this time */
+    struct session_pair pair;
+    bool has_format;
+    enum packet_format format; /* for packets to it */
 };
 
 struct sessions {
@@ -70,6 +76,8 @@ struct sessions {
     struct crypto_keyring ring;
     uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
     struct derived own;
+    struct crypto_node_key node_key;
+    enum { SPEAKS_2, SPEAKS_BOTH, SPEAKS_3 } speaks;
     uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
     struct gs_rng *rng;
     struct crypto_aead *aead;
@@ -87,10 +95,12 @@ struct sessions {
 static void
 derive(const struct sessions *ss, size_t key, const struct envelope *h, struct derived *out)
 {
-    *out = (struct derived){
-        .sender = h->sender, .session = h->session, .valid = true, .from = ss->ring.keys[key].id
-    };
-    envelope_derive(h, ss->ring.keys[key].bytes, out->key);
+    *out = (struct derived){ .sender = h->sender,
+                             .session = h->session,
+                             .valid = true,
+                             .is_3 = h->format == PACKET_FORMAT_3,
+                             .from = ss->ring.keys[key].id };
+    envelope_derive(h, &ss->ring.keys[key], out->key);
 }
 
 uint64_t
@@ -131,7 +141,38 @@ sessions_set_keys(struct sessions *ss, const struct crypto_keyring *keys)
         d->valid = false;
         explicit_bzero(d->key, sizeof(d->key));
     }
-    crypto_hkdf(keys->keys[0].bytes, GS_SLICE("gossamer nonce 1"), ss->hash_key);
+    crypto_hkdf(keys->keys[0].gossip, GS_SLICE("gossamer nonce 1"), ss->hash_key);
+}
+
+const uint8_t *
+sessions_find_ca(const struct sessions *ss, uint32_t key)
+{
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (ss->ring.keys[i].id == key)
+            return ss->ring.keys[i].ca;
+    }
+    return NULL;
+}
+
+void
+sessions_set_node_key(struct sessions *ss, const struct crypto_node_key *key)
+{
+    GS_ASSERT(short_id(&key->id) == ss->short_id);
+    ss->node_key = *key;
+    ss->speaks = SPEAKS_BOTH;
+}
+
+void
+sessions_authenticate(struct sessions *ss)
+{
+    GS_ASSERT(ss->speaks != SPEAKS_2);
+    ss->speaks = SPEAKS_3;
+}
+
+bool
+sessions_authenticates(const struct sessions *ss)
+{
+    return ss->speaks == SPEAKS_3;
 }
 
 void
@@ -151,7 +192,8 @@ sessions_set_mesh(struct sessions *ss, uint32_t mesh)
 static bool
 is_key_of(const struct derived *d, const struct envelope *h)
 {
-    return d->valid && d->session == h->session && d->sender == h->sender && d->from == h->key;
+    return d->valid && d->session == h->session && d->sender == h->sender && d->from == h->key &&
+           d->is_3 == (h->format == PACKET_FORMAT_3);
 }
 
 static struct derived *
@@ -251,7 +293,7 @@ peer_free(struct sessions *ss, struct peer *p)
 {
     GS_ASSERT(gs_map_remove(&ss->peers, map_key(&p->short_id)) == p);
     gs_list_remove(&p->link);
-    explicit_bzero(&p->key, sizeof(p->key));
+    explicit_bzero(p, sizeof(*p));
     gs_free(p);
 }
 
@@ -335,20 +377,111 @@ sessions_free(struct sessions *ss)
     gs_free(ss);
 }
 
+/* ---- proofs of senders ---- */
+
+const struct session_pair *
+session_pair(const struct sessions *ss, uint64_t peer)
+{
+    const struct peer *p = peer_find(ss, peer);
+
+    return p && p->pair.is_known ? &p->pair : NULL;
+}
+
+void
+session_meet(struct sessions *ss, uint64_t peer, const uint8_t *public_key)
+{
+    struct gs_id id = crypto_key_id(public_key);
+    struct peer *p = peer_find(ss, peer);
+
+    if (short_id(&id) != peer || peer == ss->short_id)
+        return;
+    if (p && p->pair.is_known)
+        peer_free(ss, p);
+    p = peer_get(ss, peer);
+    memcpy(p->pair.public_key, public_key, CRYPTO_PUBLIC_BYTES);
+    p->pair.is_known = crypto_pair_secret(&ss->node_key, public_key, p->pair.secret);
+}
+
+bool
+session_format(const struct sessions *ss, uint64_t peer, enum packet_format *out)
+{
+    const struct peer *p = peer_find(ss, peer);
+
+    if (ss->speaks != SPEAKS_BOTH)
+        *out = ss->speaks == SPEAKS_3 ? PACKET_FORMAT_3 : PACKET_FORMAT_2;
+    else if (p && p->has_format)
+        *out = p->format;
+    else
+        return false;
+    return true;
+}
+
+void
+session_set_format(struct sessions *ss, uint64_t peer, enum packet_format format)
+{
+    struct peer *p = peer_find(ss, peer);
+
+    if (p) {
+        p->has_format = true;
+        p->format = format;
+    }
+}
+
+/* The header names the sender, and only one other node has the secret. chain: NULL for a datagram. */
+static void
+prove(struct sessions *ss, const struct session_pair *pair, const uint8_t *chain,
+      struct gs_slice packet, uint8_t out[PACKET_PROOF_BYTES])
+{
+    uint8_t head[1 + PACKET_PROOF_BYTES] = { chain != NULL };
+
+    if (chain)
+        memcpy(head + 1, chain, PACKET_PROOF_BYTES);
+    crypto_keyed_hash(ss->aead, pair->secret, gs_slice(head, sizeof(head)), packet, out);
+}
+
+static bool
+has_proof(struct sessions *ss, const struct session_packet *o, struct session_stream *s)
+{
+    const struct session_pair *pair = s ? &s->pair : session_pair(ss, o->sender);
+    size_t len = o->bytes.len - PACKET_PROOF_BYTES;
+    uint8_t proof[PACKET_PROOF_BYTES], differs = 0;
+
+    if (o->format != PACKET_FORMAT_3 || !pair || !pair->is_known)
+        return false;
+    prove(ss, pair, s ? s->received : NULL, gs_slice_head(o->bytes, len), proof);
+    for (size_t i = 0; i < sizeof(proof); i++) /* in constant time */
+        differs |= proof[i] ^ (uint8_t)o->bytes.ptr[len + i];
+    if (s && differs == 0)
+        memcpy(s->received, proof, sizeof(proof));
+    return differs == 0;
+}
+
 /* ---- encryption and decryption ---- */
 
 size_t
-session_encrypt(struct sessions *ss, struct gs_slice body, char *out)
+session_encrypt(struct sessions *ss, const struct session_to *to, struct gs_slice body, char *out)
 {
     struct envelope h = { .key = ss->ring.keys[0].id,
                           .mesh = ss->mesh,
                           .sender = ss->short_id,
                           .session = ss->session,
-                          .sequence = ++ss->sequence };
+                          .sequence = ++ss->sequence,
+                          .format = to->format };
+    const struct session_pair *pair = to->stream ? &to->stream->pair : session_pair(ss, to->peer);
+    uint8_t proof[PACKET_PROOF_BYTES] = { 0 };
+    size_t len;
 
-    if (!ss->own.valid)
+    if (!is_key_of(&ss->own, &h))
         derive(ss, 0, &h, &ss->own);
-    return envelope_encrypt(ss->aead, &h, ss->own.key, ss->hash_key, body, out);
+    len = envelope_encrypt(ss->aead, &h, ss->own.key, ss->hash_key, body, out);
+    if (h.format != PACKET_FORMAT_3)
+        return len;
+    if (pair && pair->is_known)
+        prove(ss, pair, to->stream ? to->stream->sent : NULL, gs_slice(out, len), proof);
+    if (to->stream)
+        memcpy(to->stream->sent, proof, sizeof(proof));
+    memcpy(out + len, proof, sizeof(proof));
+    return len + sizeof(proof);
 }
 
 static bool
@@ -416,37 +549,86 @@ mark_received(struct sessions *ss, struct peer *p, const struct envelope *h,
     peer_touch(ss, p);
 }
 
+/* The sender is proven, or need not be. */
+static void
+judge(struct sessions *ss, struct session_packet *o, struct session_stream *stream)
+{
+    struct envelope h = { .session = o->session, .sequence = o->sequence };
+    struct peer *p = peer_find(ss, o->sender);
+
+    o->verdict = PACKET_UNVERIFIED;
+    o->refusal = GOSSIP_REFUSAL_UNKNOWN;
+    if (stream ? stream->verified : p && p->key.session == o->session) {
+        o->verdict = PACKET_ACCEPTED;
+        mark_received(ss, p, &h, stream);
+    }
+}
+
+static bool
+read_envelope(const struct sessions *ss, struct gs_slice bytes, struct envelope *h)
+{
+    if (!envelope_read(bytes, h) || (ss->speaks == SPEAKS_2 && h->format == PACKET_FORMAT_3))
+        return false;
+    if (ss->speaks == SPEAKS_2)
+        h->format = PACKET_FORMAT_2;
+    return true;
+}
+
+/* A limited node has no mesh key, and so cannot read format 2. */
+static bool
+can_decrypt(const struct sessions *ss, const struct envelope *h)
+{
+    static const uint8_t none[CRYPTO_KEY_BYTES];
+
+    return h->format == PACKET_FORMAT_3 || memcmp(ss->ring.keys[0].bytes, none, sizeof(none)) != 0;
+}
+
 struct session_packet
 session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_stream *stream,
                 char *plain)
 {
     struct session_packet o = { .verdict = PACKET_REJECTED, .refusal = GOSSIP_REFUSAL_JUNK };
+    struct gs_slice encrypted = bytes;
     struct envelope h;
-    struct peer *p;
 
-    if (bytes.len > (stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) || !envelope_read(bytes, &h))
+    if (bytes.len > (stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) ||
+        !read_envelope(ss, bytes, &h) || !can_decrypt(ss, &h))
         return o;
-    p = peer_find(ss, h.sender);
+    encrypted.len -= h.format == PACKET_FORMAT_3 ? PACKET_PROOF_BYTES : 0;
     o.sender = h.sender;
     o.session = h.session;
     o.sequence = h.sequence;
-    o.refusal = decrypt_body(ss, p, &h, stream, bytes, plain);
+    o.refusal = decrypt_body(ss, peer_find(ss, h.sender), &h, stream, encrypted, plain);
     if (o.refusal != GOSSIP_REFUSALS)
         return o;
-    o.body = gs_slice(plain, bytes.len - PACKET_OVERHEAD);
+    o.body = gs_slice(plain, encrypted.len - PACKET_OVERHEAD);
+    o.bytes = bytes;
     o.key = h.key;
     o.mesh = h.mesh;
+    o.format = h.format;
     if (h.sender == ss->short_id) {
         o.refusal = GOSSIP_REFUSAL_OWN;
-        return o;
-    }
-    o.verdict = PACKET_UNVERIFIED;
-    o.refusal = GOSSIP_REFUSAL_UNKNOWN;
-    if (stream ? stream->verified : p && p->key.session == h.session) {
-        o.verdict = PACKET_ACCEPTED;
-        mark_received(ss, p, &h, stream);
+    } else if (h.format == PACKET_FORMAT_2 && ss->speaks == SPEAKS_3) {
+        o.refusal = GOSSIP_REFUSAL_FORMAT;
+    } else if (h.format == PACKET_FORMAT_2 || has_proof(ss, &o, stream)) {
+        judge(ss, &o, stream);
+    } else {
+        o.verdict = PACKET_ANONYMOUS;
+        o.refusal = GOSSIP_REFUSAL_SENDER;
     }
     return o;
+}
+
+void
+session_prove(struct sessions *ss, struct session_packet *o, struct session_stream *stream)
+{
+    const struct session_pair *pair = session_pair(ss, o->sender);
+
+    GS_ASSERT(o->verdict == PACKET_ANONYMOUS);
+    if (stream && stream->sender == 0 && pair)
+        stream->pair = *pair;
+    if (has_proof(ss, o, stream))
+        judge(ss, o, stream);
 }
 
 /* ---- tokens ---- */
@@ -553,15 +735,22 @@ handle_unverified(struct sessions *ss, struct peer *p, const struct session_pack
     return false;
 }
 
+static enum packet_format
+response_format(const struct session_packet *o)
+{
+    return o->format == PACKET_FORMAT_2 ? PACKET_FORMAT_2_OR_3 : PACKET_FORMAT_3;
+}
+
 bool
 session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet *o,
                const struct session_tokens *t)
 {
     struct peer *p;
 
-    GS_ASSERT(o->verdict != PACKET_REJECTED);
+    GS_ASSERT(o->verdict == PACKET_ACCEPTED || o->verdict == PACKET_UNVERIFIED);
     update_time(ss, now_ms);
     p = peer_get(ss, o->sender);
+    session_set_format(ss, o->sender, response_format(o));
     if (p->key.session != o->session)
         return o->verdict == PACKET_UNVERIFIED && handle_unverified(ss, p, o, t);
     if (o->verdict == PACKET_ACCEPTED)
@@ -569,18 +758,40 @@ session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet
     return false;
 }
 
-bool
-session_may_challenge(struct sessions *ss, uint64_t now_ms, uint64_t sender)
+struct session_tokens
+session_tokens_for_anonymous(struct sessions *ss, const struct session_packet *o,
+                             uint64_t challenge)
 {
-    struct peer *p;
+    struct peer *p = peer_get(ss, o->sender);
+
+    return (struct session_tokens){ p->key.session == o->session ? 0 : challenge_of(ss, &p->ours),
+                                    challenge };
+}
+
+static bool
+may_send(struct sessions *ss, uint64_t now_ms, uint64_t peer, enum quiet what)
+{
+    uint64_t *quiet_ms;
 
     update_time(ss, now_ms);
-    p = peer_get(ss, sender);
-    if (p->answered && ss->now_ms - p->answered_ms < CHALLENGE_EVERY_MS)
+    quiet_ms = &peer_get(ss, peer)->quiet_ms[what];
+    if (ss->now_ms < *quiet_ms)
         return false;
-    p->answered = true;
-    p->answered_ms = ss->now_ms;
+    *quiet_ms = ss->now_ms + CHALLENGE_EVERY_MS;
     return true;
+}
+
+bool
+session_may_challenge(struct sessions *ss, uint64_t now_ms, const struct session_packet *o)
+{
+    return may_send(ss, now_ms, o->sender,
+                    o->verdict == PACKET_ANONYMOUS ? QUIET_ANONYMOUS : QUIET_CHALLENGE);
+}
+
+bool
+session_may_ask(struct sessions *ss, uint64_t now_ms, uint64_t peer)
+{
+    return may_send(ss, now_ms, peer, QUIET_ASK);
 }
 
 void
@@ -640,6 +851,7 @@ verify_by_stream(struct sessions *ss, const struct session_stream *s,
     struct envelope h = { .sender = o->sender, .session = o->session, .sequence = o->sequence };
     struct peer *p = peer_get(ss, o->sender);
 
+    session_set_format(ss, o->sender, response_format(o));
     if (p->key.session == o->session && !is_contradicted(p, s, o))
         mark_received(ss, p, &h, NULL);
     else if (!peer_is_verified(p) || s->drawn_at > p->verified_at)
@@ -650,7 +862,7 @@ bool
 session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_stream *s,
                       const struct session_packet *o, const struct session_tokens *t)
 {
-    bool news = !s->verified && t->echo == s->challenge;
+    bool news = o->verdict == PACKET_UNVERIFIED && t->echo == s->challenge;
 
     GS_ASSERT(o->verdict != PACKET_REJECTED);
     GS_ASSERT(s->sender == 0 || s->sender == o->sender);
@@ -660,6 +872,8 @@ session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_strea
     s->sender = o->sender;
     s->session = o->session;
     s->last = o->sequence;
+    if (ss->speaks != SPEAKS_2)
+        s->format = response_format(o);
     if (t->challenge != 0)
         s->echo = t->challenge;
     if (news) {

@@ -10,6 +10,10 @@
  *     A ◀─ echo a, challenge b ── B    A has verified B, and keeps b to echo it
  *     A ── echo b, anything ──▶ B      B has verified A and accepts this packet and later ones
  *
+ * In format 3, packets with tokens also carry the sender's public key. A packet without a valid
+ * proof of its sender is anonymous: it gets a response, and changes no session. The first packet to
+ * an address is always anonymous.
+ *
  * There is one replay window per sender for datagrams. A stream is verified by the same echoes in
  * its first frames. After that its sequence numbers must increase (struct session_stream). */
 #pragma once
@@ -32,16 +36,49 @@ uint64_t sessions_key_used_ms(const struct sessions *ss, uint32_t key);
 void sessions_note_key(struct sessions *ss, uint64_t now_ms, uint32_t key);
 void sessions_set_mesh(struct sessions *ss, uint32_t mesh); /* for the headers of our packets */
 
+/* Speak format 3 too. Copies the key. */
+void sessions_set_node_key(struct sessions *ss, const struct crypto_node_key *key);
+/* Speak only format 3 from now on. */
+void sessions_authenticate(struct sessions *ss);
+bool sessions_authenticates(const struct sessions *ss);
+const uint8_t *sessions_find_ca(const struct sessions *ss,
+                                uint32_t key); /* NULL: not in the ring */
+
 uint64_t short_id(const struct gs_id *id); /* the short id of a node, as in the packet header */
 
 bool session_is_own(const struct sessions *ss, uint64_t session);
 
-/* Encrypt a body. Writes body.len + PACKET_OVERHEAD bytes and returns their number. */
-size_t session_encrypt(struct sessions *ss, struct gs_slice body, char *out);
+struct session_pair { /* zeroed: the peer's key is not known */
+    bool is_known;
+    uint8_t public_key[CRYPTO_PUBLIC_BYTES], secret[CRYPTO_KEY_BYTES];
+};
+
+/* The pair with this peer; NULL: session_meet() was not called for it. Valid until the next call. */
+const struct session_pair *session_pair(const struct sessions *ss, uint64_t peer);
+/* Derive the secret with a peer, which takes 0.1 ms. A session under another key ends. Does nothing
+ * if the key does not belong to that short id. */
+void session_meet(struct sessions *ss, uint64_t peer, const uint8_t *public_key);
+/* The format for a peer, by its last packet or by session_set_format(). False: it is not known. */
+bool session_format(const struct sessions *ss, uint64_t peer, enum packet_format *out);
+void session_set_format(struct sessions *ss, uint64_t peer, enum packet_format format);
+
+struct session_stream;
+
+struct session_to {
+    enum packet_format format;
+    uint64_t peer;                 /* of a datagram; 0: any node at an address */
+    struct session_stream *stream; /* of a frame; else NULL */
+};
+
+/* Encrypt a body. Writes at most body.len + PACKET_OVERHEAD + PACKET_PROOF_BYTES bytes and returns
+ * their number. */
+size_t session_encrypt(struct sessions *ss, const struct session_to *to, struct gs_slice body,
+                       char *out);
 
 enum packet_verdict {
     PACKET_ACCEPTED,   /* from a verified session, not seen before: process it */
     PACKET_UNVERIFIED, /* authentic, but its session is not verified: read only its tokens */
+    PACKET_ANONYMOUS,  /* any member may have sent it: see session_prove() */
     PACKET_REJECTED,   /* see `refusal`: count it and do not respond */
 };
 
@@ -49,9 +86,11 @@ struct session_packet {
     enum packet_verdict verdict;
     enum gossip_refusal refusal;
     uint64_t sender, session, sequence;
-    uint32_t key;         /* id of the mesh key that decrypted it */
-    uint32_t mesh;        /* 0: the sender has no mesh id */
-    struct gs_slice body; /* points into `plain`; unset unless it is authentic */
+    uint32_t key;          /* id of the mesh key that decrypted it */
+    uint32_t mesh;         /* 0: the sender has no mesh id */
+    struct gs_slice body;  /* points into `plain`; unset unless it is authentic */
+    struct gs_slice bytes; /* as received */
+    enum packet_format format;
 };
 
 /* State of one stream. `sender`, `session` and `last` are 0 until the peer's first frame. */
@@ -61,6 +100,10 @@ struct session_stream {
     uint64_t echo;      /* to echo to the peer; 0: none */
     uint64_t drawn_at;  /* value of sessions.events when `challenge` was drawn */
     bool verified;
+    enum packet_format format; /* of the frames that this side sends */
+    struct session_pair pair;
+    /* The last proof in each direction. The next one covers it, so no frame can be left out. */
+    uint8_t sent[PACKET_PROOF_BYTES], received[PACKET_PROOF_BYTES];
 };
 
 /* Decrypt a packet. `plain` has room for bytes.len. Changes no state unless the result is
@@ -69,6 +112,9 @@ struct session_stream {
  * number is above its last. */
 struct session_packet session_decrypt(struct sessions *ss, struct gs_slice bytes,
                                       struct session_stream *stream, char *plain);
+/* Check the proof of an anonymous packet, after session_meet(). If it is valid, the verdict changes
+ * as in session_decrypt(). A stream takes the sender's pair from its first frame in any case. */
+void session_prove(struct sessions *ss, struct session_packet *o, struct session_stream *stream);
 
 /* ---- tokens: present in every packet ---- */
 
@@ -85,9 +131,17 @@ struct session_tokens session_tokens(struct sessions *ss, uint64_t now_ms, uint6
  * was verified before. */
 bool session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet *o,
                     const struct session_tokens *t) GS_MUST_CHECK;
-/* May we respond to this unverified session now? At most once per sender in CHALLENGE_EVERY_MS. A
- * call that returns true uses up the permission. */
-bool session_may_challenge(struct sessions *ss, uint64_t now_ms, uint64_t sender) GS_MUST_CHECK;
+/* The tokens for the response to an anonymous datagram, which had this challenge. */
+struct session_tokens session_tokens_for_anonymous(struct sessions *ss,
+                                                   const struct session_packet *o,
+                                                   uint64_t challenge);
+/* May we respond to this packet with a challenge now? At most once per sender in
+ * CHALLENGE_EVERY_MS, and once more for anonymous packets. A call that returns true uses up the
+ * permission. */
+bool session_may_challenge(struct sessions *ss, uint64_t now_ms, const struct session_packet *o)
+    GS_MUST_CHECK;
+bool session_may_ask(struct sessions *ss, uint64_t now_ms,
+                     uint64_t peer);                     /* for its record; the same */
 void session_forget(struct sessions *ss, uint64_t peer); /* unless it is verified */
 bool session_is_verified(const struct sessions *ss, uint64_t peer);
 

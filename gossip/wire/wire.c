@@ -133,16 +133,18 @@ wire_put_node(struct gs_buf *out, const struct wire_node *n)
     GS_ASSERT(n->meta.len <= GOSSIP_META_MAX);
     msgpack_packer_init(&p, out, on_bytes);
     (void)msgpack_pack_map(&p, 3 + (size_t)n->has_format_2 + (size_t)(n->public_key != NULL) +
-                                   (size_t)(n->proof.len > 0));
+                                   (size_t)(n->proof.len > 0) + (size_t)(n->grant.len > 0));
     put_bin(&p, WIRE_NODE_NAME, n->name.ptr, n->name.len);
     put_address(&p, WIRE_NODE_ADDRESS, &n->address);
     put_bin(&p, WIRE_NODE_META, n->meta.ptr, n->meta.len);
     if (n->has_format_2)
-        put_uint(&p, WIRE_NODE_FORMAT, 2);
+        put_uint(&p, WIRE_NODE_FORMAT, n->grant.len > 0 ? 3 : 2);
     if (n->public_key)
         put_bin(&p, WIRE_NODE_KEY, n->public_key, CRYPTO_PUBLIC_BYTES);
     if (n->proof.len > 0)
         put_bin(&p, WIRE_NODE_PROOF, n->proof.ptr, n->proof.len);
+    if (n->grant.len > 0)
+        put_bin(&p, WIRE_NODE_GRANT, n->grant.ptr, n->grant.len);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -172,7 +174,8 @@ packet_fields(const struct wire_packet *w)
            (size_t)(w->pull.len > 0) + (size_t)(w->buckets.len > 0) + (size_t)w->has_masks +
            (size_t)(w->entries[1].len > 0) + (size_t)(w->entries[2].len > 0) +
            (size_t)(w->pad.len > 0) + (size_t)has_digest(w) + (size_t)(w->marks.len > 0) +
-           (size_t)(w->ages.len > 0) + (size_t)(w->seen_as.family != 0);
+           (size_t)(w->ages.len > 0) + (size_t)(w->seen_as.family != 0) +
+           (size_t)(w->public_key != NULL);
 }
 
 static void
@@ -265,6 +268,8 @@ wire_put_packet(struct gs_buf *out, const struct wire_packet *w)
     put_list(&p, WIRE_PACKET_AGES, w->ages, WIRE_AGE_BYTES);
     if (w->seen_as.family != 0)
         put_address(&p, WIRE_PACKET_SEEN_AS, &w->seen_as);
+    if (w->public_key)
+        put_bin(&p, WIRE_PACKET_KEY, w->public_key, CRYPTO_PUBLIC_BYTES);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -519,6 +524,15 @@ get_address(struct fields *c, unsigned number, struct gs_addr *out)
     c->bad = c->bad || out->port == 0;
 }
 
+/* Absent: NULL. */
+static const uint8_t *
+get_public_key(struct fields *c, unsigned number)
+{
+    if (!field(c, number))
+        return NULL;
+    return (const uint8_t *)get_bin(c, number, CRYPTO_PUBLIC_BYTES, CRYPTO_PUBLIC_BYTES).ptr;
+}
+
 gs_err
 wire_read_node(struct gs_slice bytes, struct wire_node *out)
 {
@@ -533,10 +547,8 @@ wire_read_node(struct gs_slice bytes, struct wire_node *out)
     get_address(&c, WIRE_NODE_ADDRESS, &n.address);
     n.meta = get_bin(&c, WIRE_NODE_META, 0, GOSSIP_META_MAX);
     n.has_format_2 = field(&c, WIRE_NODE_FORMAT) && get_uint(&c, WIRE_NODE_FORMAT, 2, UINT8_MAX);
-    if (field(&c, WIRE_NODE_KEY))
-        n.public_key =
-            (const uint8_t *)get_bin(&c, WIRE_NODE_KEY, CRYPTO_PUBLIC_BYTES, CRYPTO_PUBLIC_BYTES)
-                .ptr;
+    n.public_key = get_public_key(&c, WIRE_NODE_KEY);
+    n.grant = get_list(&c, WIRE_NODE_GRANT, 1);
     n.proof = get_list(&c, WIRE_NODE_PROOF, 1);
     e = map_close(&u, &c);
     if (e == GS_E_OK)
@@ -619,6 +631,7 @@ get_packet(struct fields *c, struct wire_packet *w, struct gs_slice *records)
     w->records = records;
     w->challenge = get_token(c, WIRE_PACKET_CHALLENGE);
     w->echo = get_token(c, WIRE_PACKET_ECHO);
+    w->public_key = get_public_key(c, WIRE_PACKET_KEY);
     get_probe(c, &w->probe);
     if (field(c, WIRE_PACKET_FLAGS))
         w->flags = (uint32_t)get_uint(c, WIRE_PACKET_FLAGS, 1, UINT32_MAX);

@@ -38,6 +38,7 @@ struct wire_node {
     bool has_format_2;         /* without it, version 0.2.0 sends packets in an older format */
     const uint8_t *public_key; /* NULL: absent */
     struct gs_slice proof;     /* empty: absent */
+    struct gs_slice grant;     /* the same; a node with a grant speaks format 3 */
 };
 
 gs_err wire_put_node(struct gs_buf *out, const struct wire_node *n) GS_MUST_CHECK;
@@ -92,14 +93,18 @@ enum {                  /* wire_packet.flags */
        WIRE_BUSY = 8,   /* stream: too many exchanges, try again later */
        /* Some announced records do not fit into a datagram: pull them over a stream. */
        WIRE_LARGE = 16,
-       WIRE_KNOCK = 32, /* to a seed: any node at this address should respond */
-       WIRE_LOST = 64,  /* the sender has lost its policy, and waits for a ready peer */
-       WIRE_MORE = 128, /* stream: the server has more entries; the client asks for them */
+       WIRE_KNOCK = 32,         /* to a seed: any node at this address should respond */
+       WIRE_LOST = 64,          /* the sender has lost its policy, and waits for a ready peer */
+       WIRE_MORE = 128,         /* stream: the server has more entries; the client asks for them */
+       WIRE_ASK_CLAIM = 256,    /* respond with your own claim, and your digest roots */
+       WIRE_ASK_RECORD = 512,   /* the same, and with your node record */
+       WIRE_INVITE_FULL = 1024, /* stream: the client is refused, because its invite has no room */
 };
 
 /* Lists are binary strings; the functions below decode them. */
 struct wire_packet {
-    uint64_t challenge, echo; /* 0: absent */
+    uint64_t challenge, echo;  /* 0: absent */
+    const uint8_t *public_key; /* of the sender; NULL: absent */
     struct wire_probe probe;
     uint32_t flags;
     bool has_roots;

@@ -73,12 +73,12 @@ struct gossip_options {
     struct gs_addr address;            /* where other nodes reach this one, UDP and TCP */
     struct gs_slice meta;              /* metadata of this node, up to GOSSIP_META_MAX bytes */
     const struct crypto_keyring *keys; /* copied; see gossip_set_keys() */
-    /* The key whose id is `self`; copied. NULL: the core speaks only format 2, whose senders are not
-     * authenticated, and clones of this node are not detected. */
+    /* The key whose id is `self`; copied. NULL: clones of this node are not detected. */
     const struct crypto_node_key *key;
-    const struct grant *grant; /* of that key; see gossip_set_grant() */
-    uint64_t session;          /* random, new for each process */
-    uint64_t seed;             /* for the core's random numbers */
+    /* Of that key; see gossip_set_grant(). NULL: the core speaks only format 2, as 0.2.0 does. */
+    const struct grant *grant;
+    uint64_t session; /* random, new for each process */
+    uint64_t seed;    /* for the core's random numbers */
     struct gossip_tuning tuning;
     uint32_t new_mesh; /* the id of a mesh that this node creates, above 1; 0: a random one */
     /* The node gets its policy from elsewhere too, so it needs no majority to create a mesh. */
@@ -97,9 +97,9 @@ void gossip_set_grant(struct gossip *g, uint64_t now_ms, const struct grant *gra
 /* Does this node accept only packets of format 3? It does from the time when all members speak that
  * format. Limited nodes cannot join before that. */
 bool gossip_authenticates(const struct gossip *g);
-/* When the last authentic, fresh packet arrived under this key (CRYPTO_KEY_BYTES). 0: never, or
+/* When the last authentic, fresh packet arrived under the key with this id. 0: never, or
  * the key is not in the ring. */
-uint64_t gossip_key_used_ms(const struct gossip *g, const uint8_t *key);
+uint64_t gossip_key_used_ms(const struct gossip *g, uint32_t key);
 /* Under all keys but `newest` (crypto_keyring_id), accept no policy, and only packets of these
  * senders. Copies them. senders NULL: all keys count again. */
 void gossip_revoke_keys(struct gossip *g, uint32_t newest, const struct gs_id *senders,
@@ -157,12 +157,15 @@ struct gossip_quorum {
     size_t responded, nodes; /* of the nodes at the seeds; both include this one if it is a seed */
 };
 struct gossip_quorum gossip_quorum(const struct gossip *g);
+/* This seed is no address of this machine. So if this node's own packets come from there, another
+ * one has sent them back. Call after gossip_set_seeds(). */
+void gossip_set_seed_remote(struct gossip *g, const struct gs_addr *seed);
 /* How many seeds are not this node itself. */
 size_t gossip_other_seeds(const struct gossip *g);
 /* Announce a new address of this node. */
 void gossip_set_address(struct gossip *g, uint64_t now_ms, const struct gs_addr *address);
 /* Remove a member and its records on all nodes. It can join again. GS_E_NOT_FOUND.
- * GS_E_CONFLICT: it is alive or suspected. */
+ * GS_E_CONFLICT: it is alive or suspected. GS_E_DENIED: this node is limited. */
 gs_err gossip_forget(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
 /* Replace this node's metadata. Copied. */
 void gossip_set_meta(struct gossip *g, uint64_t now_ms, struct gs_slice meta);
@@ -200,7 +203,8 @@ void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without wai
 /* The same after one exchange with this member, whose policy is accepted although it is limited.
  * GS_E_NOT_FOUND: it is not alive. */
 gs_err gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
-bool gossip_is_opening(const struct gossip *g); /* that exchange has not ended yet */
+/* The result of that exchange. GS_E_AGAIN: it has not ended. GS_E_IO: it has failed. */
+gs_err gossip_opened_from(const struct gossip *g) GS_MUST_CHECK;
 /* The disk has lost policy, or may have. Only a ready peer or gossip_open() then makes this node
  * ready, also after further restarts. Call before gossip_join(). */
 void gossip_set_policy_lost(struct gossip *g);
@@ -289,7 +293,8 @@ struct gossip_put_result {
  * returns   GS_E_CONFLICT   an if_version does not match; why names the key and its version
  *           GS_E_NOT_FOUND  a key to remove does not exist
  *           GS_E_LIMIT      RECORDS_MAX, RECORDS_BYTES_MAX, RECORD_VALUE_MAX or RECORD_KEY_MAX
- *           GS_E_INVALID    duplicate key */
+ *           GS_E_INVALID    duplicate key
+ *           GS_E_DENIED     this node is limited */
 gs_err gossip_put(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gossip_op *ops,
                   size_t n, struct gossip_put_result *results, struct gs_why *why) GS_MUST_CHECK;
 
@@ -338,7 +343,7 @@ enum gossip_event_type {
     GOSSIP_EVENT_SEEN_AS,       /* a peer sees this node at `address`, which it does not announce */
     GOSSIP_EVENT_AUTHENTICATES, /* gossip_authenticates() has become true */
     GOSSIP_EVENT_OLD_FORMAT,    /* the node at `address` is refused for its format; repeated */
-    GOSSIP_EVENT_INVITE_FULL,   /* `sender` refuses this node: its invite has no room; repeated */
+    GOSSIP_EVENT_INVITE_FULL,   /* the node at `address` finds no room in this node's invite */
     /* The processes at `address` and `clone` both have the id `sender`. The first one keeps it. */
     GOSSIP_EVENT_CLONE,
     /* This process is that clone. The core is silent from now on: start again with a new id. */

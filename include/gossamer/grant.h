@@ -93,7 +93,7 @@ struct invite { /* secret; wipe it after use */
 /* Draws a key for the invite. */
 void invite_make(const struct key_share *share, const struct crypto_node_key *ca,
                  const struct terms *t, struct invite *out);
-void invite_write(const struct invite *i, struct gs_buf *out); /* appends one line, without end */
+void invite_write(const struct invite *i, struct gs_buf *out); /* appends one line */
 /* False: the line is damaged. */
 bool invite_read(struct gs_slice line, struct invite *out) GS_MUST_CHECK;
 struct terms invite_terms(const struct invite *i);

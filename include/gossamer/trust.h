@@ -24,6 +24,7 @@ struct trust_member {
     uint64_t principal; /* TRUST_ISSUED: trust_principal_hash() of its SPIFFE ID */
     bool live;
     bool limited;                /* it has an invite, and never gets the mesh key */
+    bool misstated;              /* it announces other terms than it is listed with */
     struct gs_digest terms_hash; /* of those that it is listed with */
     struct terms terms;          /* zeroed if only their hash is known */
     enum trust_listing {

@@ -13,6 +13,7 @@
 #include "mesh/identity/doors.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
+#include "mesh/peers/peers.h"
 
 /* ---- GET /api/v1/identity ---- */
 
@@ -122,6 +123,10 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     json_kstr(&j, "trust_domain", c ? credentials_domain(c) : NULL);
     json_kstr(&j, "plaintext", plaintext_text(i->trust));
     json_kstr(&j, "error", i->source_error.text[0] ? i->source_error.text : NULL);
+    if (i->keychain.limited) {
+        json_kslice(&j, "invite", n->config->invite.name);
+        json_kslice(&j, "runs", n->config->invite.services);
+    }
     put_key(&j, &i->keychain, r->arena);
     json_kstr(&j, "bundle", c ? gs_buf_cstr(&bundle) : NULL);
     json_obj_end(&j);
@@ -241,6 +246,7 @@ static void
 check_keys(struct check_lines *l, const struct identity *i)
 {
     const struct holder *rival = identity_rival(i);
+    char address[GS_ADDR_TEXT];
 
     if (key_files_is_outdated(i)) /* every rotation ends like this, so it is no warning */
         check_put(l, GROUP, "key-file", CHECK_OK, NULL,
@@ -255,7 +261,21 @@ check_keys(struct check_lines *l, const struct identity *i)
                   "two nodes have banned each other, and %s follows the other one. Give the nodes "
                   "that you trust a new key file, and make them a new mesh",
                   rival->name);
-    if (doors_locked_out(i->doors) && holders_alive(&i->keychain) == 0)
+    if (i->o.peers->loop->now_ms < i->too_old_ms)
+        check_put(l, GROUP, "format", CHECK_ERROR, "upgrade that node",
+                  "the node at %s is refused, because its version cannot authenticate its packets",
+                  gs_addr_text(&i->too_old, address));
+    if (i->o.peers->loop->now_ms < i->no_room_ms)
+        check_put(l, GROUP, "invite", CHECK_ERROR, "gossamer invite --help",
+                  "this node is refused, because the invite %.*s has all the nodes that it allows",
+                  GS_SLICE_FMT(i->o.config->invite.name));
+    if (!doors_locked_out(i->doors) || holders_alive(&i->keychain) > 0)
+        return;
+    if (i->keychain.limited)
+        check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer invite --help",
+                  "the full nodes have banned this node or do not know it. If you trust it, "
+                  "install a new invite");
+    else
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer keys export --help",
                   "the other nodes have banned this node or do not know it. If you trust it, "
                   "export the key on one of them into this node's key file, and restart");
@@ -267,11 +287,10 @@ check_identity_put(struct check_lines *l, const struct node *n)
     const struct identity *i = n->identity;
 
     if (i->level == TRUST_MESH)
-        check_put(l, GROUP, "identity", CHECK_OK, NULL,
-                  "mutual TLS is on, with one shared key. A compromised node can act as any "
-                  "service and change policy until it is banned. "
-                  "Whoever gets the key can read recorded gossip. To limit nodes to their own "
-                  "services, use SPIRE (identity.mode: spiffe)");
+        check_put(
+            l, GROUP, "identity", CHECK_OK, NULL,
+            "mutual TLS is on. A node with the mesh key can act as any service and change policy "
+            "until it is banned. To limit a node to its own services, give it an invite");
     else if (i->level == TRUST_ISSUED)
         check_issued(l, i);
     check_members(l, i);

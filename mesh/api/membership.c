@@ -12,6 +12,8 @@
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 
+#define OPEN_POLL_MS 10
+
 struct change {
     struct gossip_call call;
     struct node_commit commit;
@@ -22,6 +24,8 @@ struct change {
     struct gs_id meant; /* `name`, if that has the form of an id */
     bool is_id;         /* a member has it, so it means no other node */
     size_t gone, live;  /* nodes that the name fits */
+    gs_err opened;      /* with `from` */
+    struct gs_timer poll;
 };
 
 static void
@@ -46,6 +50,8 @@ on_changed(struct gossip_call *call)
     node_commit(c->node, &c->commit);
 }
 
+static void on_poll(struct gs_timer *t);
+
 static void
 start(struct node *n, struct admin_call *admin, struct gs_slice name, struct gossip_call call)
 {
@@ -57,6 +63,7 @@ start(struct node *n, struct admin_call *admin, struct gs_slice name, struct gos
     }
     c = gs_alloc(sizeof(*c));
     *c = (struct change){ .call = call, .node = n, .admin = admin, .name = name, .id = n->id };
+    gs_timer_init(&c->poll, on_poll);
     gossip_loop_call(n->peers.gossip, &c->call);
 }
 
@@ -68,13 +75,74 @@ run_open(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t w
     gossip_open(g, now_ms);
 }
 
+static void
+run_open_from(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct change *c = GS_CONTAINER(call, struct change, call);
+    struct gossip_node n;
+
+    (void)wall_ms;
+    if (c->opened == GS_E_AGAIN) {
+        c->opened = gossip_opened_from(g);
+        return;
+    }
+    c->is_id = gs_id_parse(&c->meant, c->name) == GS_E_OK;
+    for (size_t at = 0; gossip_next_node(g, &at, &n);) {
+        if (gossip_is_live(n.state) &&
+            (c->is_id ? gs_id_eq(&n.id, &c->meant) : gs_slice_eq(n.name, c->name))) {
+            c->live++;
+            c->meant = n.id;
+        }
+    }
+    c->opened = c->live == 1 && gossip_open_from(g, now_ms, &c->meant) == GS_E_OK ? GS_E_AGAIN
+                                                                                  : GS_E_NOT_FOUND;
+}
+
+static void
+on_opened_from(struct gossip_call *call)
+{
+    struct change *c = GS_CONTAINER(call, struct change, call);
+
+    if (c->opened == GS_E_OK) {
+        c->name = gs_slice_str(c->node->config->node);
+        on_changed(call);
+    } else if (c->opened == GS_E_AGAIN && !gs_fsm_is(&c->node->phase, NODE_DRAINING)) {
+        gs_loop_arm(c->node->loop, &c->poll, OPEN_POLL_MS);
+    } else {
+        admin_error(c->admin, c->live == 1 ? 503 : 404, c->live == 1 ? "GS0503" : "GS0404",
+                    "gossamer members",
+                    c->live == 1
+                        ? "the policy of %.*s did not arrive. It may belong to another mesh"
+                        : "no single node that is alive has the name or id %.*s",
+                    GS_SLICE_FMT(c->name));
+        gs_free(c);
+    }
+}
+
+static void
+on_poll(struct gs_timer *t)
+{
+    struct change *c = GS_CONTAINER(t, struct change, poll);
+
+    if (gs_fsm_is(&c->node->phase, NODE_DRAINING))
+        on_opened_from(&c->call);
+    else
+        gossip_loop_call(c->node->peers.gossip, &c->call);
+}
+
 void
 api_open(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    if (!params_known(c, r, NULL, 0))
+    static const char *const known[] = { "from" };
+    struct gs_slice from;
+
+    if (!params_known(c, r, known, GS_COUNT(known)))
         return;
-    start(n, c, gs_arena_copy(r->arena, gs_slice_str(n->config->node)),
-          (struct gossip_call){ .run = run_open, .done = on_changed });
+    if (admin_query(r, "from", &from))
+        start(n, c, from, (struct gossip_call){ .run = run_open_from, .done = on_opened_from });
+    else
+        start(n, c, gs_arena_copy(r->arena, gs_slice_str(n->config->node)),
+              (struct gossip_call){ .run = run_open, .done = on_changed });
 }
 
 /* ---- forget ---- */

@@ -48,6 +48,8 @@ static void
 put_packets(struct gs_buf *o, const struct gossip_counters *c)
 {
     static const char refused[] = "gossamer_gossip_refused_packets_total";
+    static const char denied[] = "gossamer_gossip_denied_total";
+    static const char hints[] = "gossamer_gossip_hints_total";
 
     by_direction(o, "gossamer_gossip_packets_total",
                  "Encrypted packets, by direction and transport.", c->sent, c->received);
@@ -58,6 +60,14 @@ put_packets(struct gs_buf *o, const struct gossip_counters *c)
     for (unsigned i = 0; i < GOSSIP_REFUSALS; i++)
         metrics_series(o, refused, "reason", gossip_refusal_name((enum gossip_refusal)i),
                        c->refused_packets[i]);
+    metrics_family(o, denied, "counter",
+                   "What limited nodes tried against their invites, by kind.");
+    for (unsigned i = 0; i < GOSSIP_DENIALS; i++)
+        metrics_series(o, denied, "kind", gossip_denial_name((enum gossip_denial)i), c->denied[i]);
+    metrics_family(o, hints, "counter",
+                   "News that limited nodes relayed: checked, or dropped in a flood.");
+    metrics_series(o, hints, "result", "checked", c->hints);
+    metrics_series(o, hints, "result", "dropped", c->hints_dropped);
 }
 
 static void

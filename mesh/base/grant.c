@@ -249,6 +249,7 @@ invite_write(const struct invite *i, struct gs_buf *out)
     memcpy(bytes + len, checksum.bytes, CHECKSUM_BYTES);
     gs_buf_put_slice(out, GS_SLICE(INVITE_PREFIX));
     gs_buf_put_slice(out, base64_encode(gs_slice(bytes, len + CHECKSUM_BYTES), BASE64_URL, text));
+    gs_buf_put_str(out, "\n");
     explicit_bzero(bytes, sizeof(bytes));
     explicit_bzero(text, sizeof(text));
 }

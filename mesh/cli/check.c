@@ -78,6 +78,7 @@ check_keys(struct check *c)
     if ((source == KEYS_GIVEN || (source == KEYS_KEPT && access(c->keys_path, F_OK) == 0)) &&
         config_load_keys(c->keys_path, &keys, &c->problems) == GS_E_OK)
         config_keys_fini(&keys);
+    (void)!keys_apply_invite(c->config, NULL, &c->problems);
 }
 
 static void

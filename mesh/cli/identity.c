@@ -46,6 +46,9 @@ print_identity(struct ask *a)
 
     (void)printf("node          %s (%s)\n", tree_text_or(r, "node", "?"),
                  tree_text_or(r, "id", "?"));
+    if (tree_text(r, "invite"))
+        (void)printf("invite        %s\nruns          %s\n", tree_text(r, "invite"),
+                     tree_text_or(r, "runs", ""));
     (void)printf("mode          %s\n", tree_text_or(r, "mode", "?"));
     (void)printf("trust domain  %s\n", tree_text_or(r, "trust_domain", "-"));
     (void)printf("plaintext     %s\n", tree_text_or(r, "plaintext", "?"));

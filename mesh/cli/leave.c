@@ -84,10 +84,17 @@ const struct command cmd_forget = {
     .run = forget_nodes,
 };
 
+static const char *donor;
+
+static const struct cli_option open_options[] = {
+    { 0, "from", CLI_TEXT, &donor, "NODE", "first take the policy of this limited node" },
+};
+
 static int
 open_node(struct invocation *in)
 {
-    return ask_and_print(&in->ask, "POST", "/api/v1/open", ASK_MS, "node", " is ready");
+    return ask_and_print(&in->ask, "POST", ask_param(&in->ask, "/api/v1/open", "from", donor),
+                         SYNC_LIFE_MS + ASK_MS, "node", " is ready");
 }
 
 const struct command cmd_open = {
@@ -96,6 +103,9 @@ const struct command cmd_open = {
     .help = "Make this node ready although no node of gossip.join responds. A new node creates\n"
             "a mesh without policy. It still joins an existing mesh later, unless you apply\n"
             "policy first: two meshes that both have policy never merge.\n\n"
-            "A node whose mesh.state was damaged then serves without the policy that it lost.",
+            "A node whose mesh.state was damaged then serves without the policy that it lost.\n\n"
+            "If all full nodes have lost their disks, use --from with a limited node that you\n"
+            "trust, and then read the output of gossamer get.",
+    CLI_OPTIONS(open_options),
     .run = open_node,
 };

@@ -344,10 +344,12 @@ const char *config_env(char *const *env, const char *name); /* NULL: unset or em
 
 /* The gossip keys of a file, in order: base64 of 32 bytes, one on each line. Empty lines and lines
  * that start with # are skipped. At most GOSSIP_KEYS_MAX. Every bad line is an error. A file that
- * all users can read is an error, one that a group can read is a warning. */
+ * all users can read is an error, one that a group can read is a warning. Instead of keys, a file
+ * may have one invite. */
 struct config_keys {
     uint8_t (*items)[CONFIG_KEY_BYTES];
     size_t count;
+    struct invite *invite; /* NULL: there are keys */
 };
 
 gs_err config_load_keys(const char *path, struct config_keys *out, struct gs_problems *problems)
@@ -355,6 +357,10 @@ gs_err config_load_keys(const char *path, struct config_keys *out, struct gs_pro
 void config_keys_fini(struct config_keys *k); /* wipes the keys */
 /* The same for the content of such a file. path: for findings. */
 gs_err config_parse_keys(struct gs_slice text, const char *path, struct config_keys *out,
+                         struct gs_problems *problems) GS_MUST_CHECK;
+/* Makes c the configuration of a limited node: sets `invite` and `node`. Copies the terms.
+ * GS_E_INVALID: it has what the terms do not allow. id: NULL if only the problems matter. */
+gs_err config_set_invite(struct config *c, const struct terms *t, const struct gs_id *id,
                          struct gs_problems *problems) GS_MUST_CHECK;
 #define CONFIG_KEY_TEXT 45 /* a key as text, with NUL */
 void config_key_text(const uint8_t key[CONFIG_KEY_BYTES], char out[CONFIG_KEY_TEXT]);

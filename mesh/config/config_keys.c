@@ -71,6 +71,24 @@ refuse_unreadable(struct gs_problems *problems, const char *path, const char *wh
 }
 
 static void
+take_invite(struct config_keys *k, struct gs_slice text, const char *path, unsigned line,
+            struct gs_problems *problems)
+{
+    struct gs_problem *item;
+
+    if (!k->invite && k->count == 0) {
+        k->invite = gs_zalloc(sizeof(*k->invite));
+        if (invite_read(text, k->invite))
+            return;
+    }
+    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, line, 1, NULL,
+                           k->count == 0 && k->invite->terms[0] == '\0'
+                               ? "the invite is damaged or incomplete"
+                               : "a file has either one invite or mesh keys");
+    gs_problem_hint(problems, item, "copy the output of gossamer invite into it, and nothing else");
+}
+
+static void
 take_line(struct config_keys *k, struct gs_slice text, const char *path, unsigned line,
           struct gs_problems *problems)
 {
@@ -81,7 +99,9 @@ take_line(struct config_keys *k, struct gs_slice text, const char *path, unsigne
     text = gs_slice_trim(text);
     if (text.len == 0 || text.ptr[0] == '#')
         return;
-    if (!decode_key(text, key))
+    if (k->invite || gs_slice_starts(text, GS_SLICE(INVITE_PREFIX)))
+        take_invite(k, text, path, line, problems);
+    else if (!decode_key(text, key))
         refuse(problems, path, line,
                "not a key: write one key on each line, as base64 of 32 bytes");
     else if (known(k, key))
@@ -121,7 +141,7 @@ config_parse_keys(struct gs_slice text, const char *path, struct config_keys *ou
     _Static_assert(GOSSIP_KEYS_MAX == 16, "a message has this number");
     for (unsigned n = 1; gs_slice_cut(&text, '\n', &line); n++)
         take_line(&k, line, path, n, problems);
-    if (k.count == 0 && problems->errors == errors_before)
+    if (k.count == 0 && !k.invite && problems->errors == errors_before)
         refuse(problems, path, 0, "the file has no key");
     if (problems->errors > errors_before) {
         config_keys_fini(&k);
@@ -164,6 +184,9 @@ config_keys_fini(struct config_keys *k)
     if (!k || !k->items)
         return;
     explicit_bzero(k->items, GOSSIP_KEYS_MAX * CONFIG_KEY_BYTES);
+    if (k->invite)
+        explicit_bzero(k->invite, sizeof(*k->invite));
+    gs_free(k->invite);
     gs_free(k->items);
     *k = (struct config_keys){ 0 };
 }

@@ -653,3 +653,65 @@ config_rules_check_services(const struct config *c, struct gs_problems *problems
                          field, "%s", problem);
     }
 }
+
+/* ---- limited nodes ---- */
+
+static void
+check_invited(const struct rules *r, size_t index, const char *name, const char *key)
+{
+    const struct config_service *s = &r->c->services.items[index];
+    const struct terms *t = &r->c->invite;
+    char path[SCHEMA_PATH_MAX], field[SCHEMA_PATH_MAX];
+
+    if (!name || terms_list(t, gs_slice_str(s->ns), gs_slice_str(name)))
+        return;
+    (void)snprintf(path, sizeof(path), "services[].%s", key);
+    (void)snprintf(field, sizeof(field), "services[%zu].%s", index, key);
+    gs_problem_hint(r->problems,
+                    report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, s, schema_get(path), field,
+                           "the invite of this node does not name %s/%s", s->ns, name),
+                    "on a full node, run: gossamer invite %.*s --runs %.*s%s%s/%s",
+                    GS_SLICE_FMT(t->name), GS_SLICE_FMT(t->services),
+                    t->services.len > 0 ? "," : "", s->ns, name);
+}
+
+static void
+refuse_for_limited(const struct rules *r, const char *path, const char *text, const char *hint)
+{
+    gs_problem_hint(
+        r->problems,
+        report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, r->c, schema_get(path), path, "%s", text), "%s",
+        hint);
+}
+
+gs_err
+config_set_invite(struct config *c, const struct terms *t, const struct gs_id *id,
+                  struct gs_problems *problems)
+{
+    const struct rules r = { c, problems };
+    size_t errors_before = problems->errors;
+    char name[TERMS_NODE_TEXT];
+
+    c->invite = terms_moved(t, gs_arena_strdup(&c->arena, t->text));
+    if (config_is_given(c, schema_get("node")) &&
+        (t->nodes > 1 || !gs_slice_eq(t->name, gs_slice_str(c->node))))
+        refuse_for_limited(&r, "node", "the invite sets the name of a limited node",
+                           "remove this setting");
+    else if (id)
+        c->node = gs_arena_strdup(&c->arena, gs_slice_str(terms_node_name(t, id, name)));
+    if (c->identity.mode == CONFIG_IDENTITY_OFF)
+        refuse_for_limited(&r, "identity.mode", "a limited node needs mutual TLS",
+                           "remove this setting");
+    if (c->identity.rotate_every_ms != 0)
+        refuse_for_limited(&r, "identity.rotate_every", "a limited node cannot rotate the mesh key",
+                           "set it on the full nodes");
+    if (c->kubernetes.enabled)
+        refuse_for_limited(&r, "kubernetes.enabled", "the Nodes of a cluster are full nodes",
+                           "use the mesh key instead of an invite");
+    for (size_t i = 0; i < c->services.count; i++) {
+        check_invited(&r, i, c->services.items[i].name, "name");
+        check_invited(&r, i, c->services.items[i].identity.service_account,
+                      "identity.service_account");
+    }
+    return problems->errors > errors_before ? GS_E_INVALID : GS_E_OK;
+}

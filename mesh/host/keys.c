@@ -31,24 +31,64 @@ tell(const struct gs_problems *p, const char *path, struct gs_why *why)
     return GS_E_OK;
 }
 
-gs_err
-keys_read(const char *path, struct crypto_keyring *out, struct gs_why *why)
+static gs_err
+read_file(const char *path, struct config_keys *out, struct gs_why *why)
 {
-    struct config_keys keys = { 0 };
     struct gs_problems problems;
     gs_err e;
 
     gs_problems_init(&problems);
-    e = config_load_keys(path, &keys, &problems);
+    e = config_load_keys(path, out, &problems);
     if (e != GS_E_OK || problems.count > 0) {
         gs_err told = tell(&problems, path, why);
 
         e = e != GS_E_OK ? told : e;
     }
-    for (size_t i = 0; e == GS_E_OK && i < keys.count; i++)
-        e = crypto_keyring_add(out, keys.items[i], why);
-    config_keys_fini(&keys);
     gs_problems_fini(&problems);
+    return e;
+}
+
+gs_err
+keys_to_ring(const struct config_keys *keys, struct crypto_keyring *out, struct gs_why *why)
+{
+    gs_err e = GS_E_OK;
+
+    for (size_t i = 0; e == GS_E_OK && i < keys->count; i++)
+        e = crypto_keyring_add(out, keys->items[i], why);
+    return e;
+}
+
+gs_err
+keys_read(const char *path, struct crypto_keyring *out, struct gs_why *why)
+{
+    struct config_keys keys = { 0 };
+    gs_err e = read_file(path, &keys, why);
+
+    if (e == GS_E_OK && keys.invite)
+        e = gs_refuse(why, GS_E_INVALID, "%s is an invite, not a mesh key", path);
+    if (e == GS_E_OK)
+        e = keys_to_ring(&keys, out, why);
+    config_keys_fini(&keys);
+    return e;
+}
+
+gs_err
+keys_apply_invite(struct config *c, const struct gs_id *id, struct gs_problems *problems)
+{
+    struct config_keys keys = { 0 };
+    struct gs_problems ignored;
+    char path[KEYS_PATH_MAX];
+    gs_err e = GS_E_OK;
+
+    gs_problems_init(&ignored);
+    if (keys_find(c, path) <= KEYS_KEPT && config_load_keys(path, &keys, &ignored) == GS_E_OK &&
+        keys.invite) {
+        struct terms t = invite_terms(keys.invite);
+
+        e = config_set_invite(c, &t, id, problems);
+    }
+    config_keys_fini(&keys);
+    gs_problems_fini(&ignored);
     return e;
 }
 
@@ -69,17 +109,15 @@ keys_write(const char *path, const uint8_t key[CRYPTO_KEY_BYTES], struct gs_why 
 }
 
 static gs_err
-make_key(const char *path, struct crypto_keyring *out, struct gs_why *why)
+make_key(const char *path, struct config_keys *out, struct gs_why *why)
 {
     uint8_t key[CONFIG_KEY_BYTES];
     gs_err e;
 
     gs_random_bytes(key, sizeof(key));
     e = keys_write(path, key, why);
-    if (e == GS_E_OK)
-        e = crypto_keyring_add(out, key, why);
     explicit_bzero(key, sizeof(key));
-    return e;
+    return e == GS_E_OK ? read_file(path, out, why) : e;
 }
 
 /* ---- loading ---- */
@@ -118,9 +156,8 @@ keys_missing_text(const char *path, char out[256])
 }
 
 gs_err
-keys_load(const struct config *c, struct crypto_keyring *out, bool *founded, struct gs_why *why)
+keys_load(const struct config *c, struct config_keys *out, bool *founded, struct gs_why *why)
 {
-    struct crypto_keyring ring = { .count = 0 };
     char path[KEYS_PATH_MAX], text[256];
     enum keys_source source = keys_find(c, path);
     gs_err e = GS_E_OK;
@@ -130,19 +167,15 @@ keys_load(const struct config *c, struct crypto_keyring *out, bool *founded, str
     switch (source) {
     case KEYS_GIVEN:
     case KEYS_KEPT:
-        e = keys_read(path, &ring, why);
+        e = read_file(path, out, why);
         break;
     case KEYS_MADE:
-        e = make_key(path, &ring, why);
+        e = make_key(path, out, why);
         break;
     case KEYS_MISSING:
         e = gs_refuse(why, GS_E_INVALID, "%s", keys_missing_text(path, text));
         break;
     }
-    if (e == GS_E_OK) {
-        *out = ring;
-        *founded = source == KEYS_MADE;
-    }
-    crypto_keyring_wipe(&ring);
+    *founded = source == KEYS_MADE;
     return e;
 }

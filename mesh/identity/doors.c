@@ -1,7 +1,7 @@
 /* doors.c - sends new keys to members, and fetches missed ones. Start reading at on_handout().
  *
  * A node that was away does not know who was banned meanwhile. So it takes a key only if more than
- * half of the members that have a newer one name the same. */
+ * half of the members that have a newer one name the same. Only full members are asked, and vote. */
 #include "mesh/identity/doors.h"
 
 #include <pthread.h>
@@ -61,11 +61,11 @@ struct doors {
 };
 
 static bool
-is_listed(const struct doors *d, const struct gs_id *id)
+is_voter(const struct doors *d, const struct gs_id *id)
 {
     const struct holder *h = holders_find(d->o.keychain, id);
 
-    return h && h->member.listing == TRUST_LISTED;
+    return h && h->member.listing == TRUST_LISTED && !h->member.limited;
 }
 
 static void
@@ -111,9 +111,9 @@ needs_majority(const struct doors *d, const struct gs_id *from, const struct key
 static bool
 on_handout(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struct key_handout *o)
 {
-    if (!is_listed(d, from))
+    if (!is_voter(d, from))
         return false;
-    if (key_handout_read(bytes, o) != GS_E_OK) {
+    if (key_handout_read(bytes, o) != GS_E_OK || !rotation_can_use(d->o.keychain, o)) {
         d->malformed++;
         return false;
     }
@@ -152,7 +152,7 @@ is_valid(const struct doors *d, const struct letter *vote)
         if (bans(&d->round.votes[i], vote) && !bans(vote, &d->round.votes[i]))
             return false;
     }
-    return is_listed(d, &vote->from);
+    return is_voter(d, &vote->from);
 }
 
 /* Keys that follow the same ban count together. Members that have yet to respond count against. */
@@ -203,7 +203,7 @@ update_unconfirmed(struct doors *d)
 
     for (const struct letter *v = d->round.votes; v < d->round.votes + d->round.vote_count; v++)
         unconfirmed |=
-            is_listed(d, &v->from) && !key_record_knows_ban(&k->record, &v->handout.record);
+            is_voter(d, &v->from) && !key_record_knows_ban(&k->record, &v->handout.record);
     if (unconfirmed == k->unconfirmed)
         return;
     k->unconfirmed = unconfirmed;
@@ -241,7 +241,7 @@ on_response(struct doors *d, const struct door *door, struct gs_slice received)
     struct key_handout o;
 
     r->open--;
-    r->responses += received.len > 0;
+    r->responses += received.len > 0 && !door->limited;
     r->refusals += door->refusal == REASON_TLS_ALERT;
     if (received.len > 0 && on_handout(d, &door->peer, received, &o))
         add_vote(r, &door->peer, received);
@@ -316,6 +316,7 @@ static bool
 visit(struct doors *d, const struct holder *h, enum purpose purpose)
 {
     return h && h->member.listing == TRUST_LISTED && h->member.inbound.family != 0 &&
+           (purpose == ANNOUNCE || !h->member.limited) &&
            visit_address(d, &h->member.inbound, purpose);
 }
 
@@ -327,19 +328,21 @@ announce_more(struct doors *d)
                     ANNOUNCE);
 }
 
-/* Dead members come last. They are visited because a hostile node can report anyone as dead. */
+/* Full members that are up come first, and dead members last. Those are visited because a hostile
+ * node can report anyone as dead. */
 void
 doors_announce(struct doors *d)
 {
     const struct keychain *k = d->o.keychain;
 
     d->unannounced.count = 0;
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-        size_t at = holder_is_up(h) ? d->unannounced.count : 0;
+    for (unsigned urgency = 0; urgency <= 2; urgency++) {
+        for (size_t i = 0; i < k->holders.count; i++) {
+            const struct holder *h = &k->holders.items[i];
 
-        if (h->in_gossip)
-            *GS_VEC_INSERT(&d->unannounced, at) = h->member.id;
+            if (h->in_gossip && urgency == (!holder_is_up(h) ? 0u : h->member.limited ? 1 : 2))
+                *GS_VEC_PUSH(&d->unannounced) = h->member.id;
+        }
     }
     announce_more(d);
 }
@@ -363,7 +366,8 @@ doors_set_seeds(struct doors *d, const struct gs_addr *seeds, size_t count)
         bool known = false;
 
         for (size_t n = 0; n < k->holders.count; n++)
-            known |= gs_addr_eq(&k->holders.items[n].member.inbound, &seeds[i]);
+            known |= !k->holders.items[n].member.limited &&
+                     gs_addr_eq(&k->holders.items[n].member.inbound, &seeds[i]);
         if (!known)
             d->seeds[d->seed_count++] = seeds[i];
     }
@@ -398,9 +402,10 @@ on_ask(struct gs_timer *t)
 void
 doors_ask(struct doors *d, const struct gs_id *first)
 {
+    const struct holder *h = first ? holders_find(d->o.keychain, first) : NULL;
     uint64_t now_ms = d->o.loop->now_ms;
 
-    if (!d->wake || (first && !is_listed(d, first)))
+    if (!d->wake || (first && (!h || h->member.listing != TRUST_LISTED)))
         return;
     if (first)
         d->ask_first = *first;

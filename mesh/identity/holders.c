@@ -1,7 +1,9 @@
 /* holders.c - which members have which keys.
  *
- * A member is listed by a key record, or by its proof of the newest key. Gossip alone lists nobody,
- * because gossip still has the records of banned nodes. */
+ * A member is listed by a key record, or by what it shows of the newest key. Between full nodes,
+ * that is a proof of the mesh key. In all other cases it is a grant, and proofs of the gossip key
+ * show only who has which key. Gossip alone lists nobody, because it still has the records of
+ * banned nodes. */
 #include <gossamer/base/alloc.h>
 
 #include "mesh/identity/keychain.h"
@@ -28,6 +30,7 @@ static void
 remove_holder(struct keychain *k, size_t at)
 {
     gs_free(k->holders.items[at].name);
+    holder_set_grant(&k->holders.items[at], GS_SLICE_NONE);
     GS_VEC_REMOVE(&k->holders, at);
     k->changed |= KEYCHAIN_MEMBERS | KEYCHAIN_STATE;
 }
@@ -65,6 +68,79 @@ remove_longest_absent(struct keychain *k)
         remove_holder(k, (size_t)(oldest - k->holders.items));
 }
 
+/* ---- roles ---- */
+
+static void
+update_terms(struct holder *h)
+{
+    struct gs_digest hash = crypto_digest(h->announced.text);
+    struct trust_member *m = &h->member;
+
+    if (m->listing == TRUST_UNLISTED) {
+        m->limited = terms_are_limited(&h->announced);
+        m->terms_hash = hash;
+    }
+    m->terms =
+        m->limited && gs_digest_eq(&hash, &m->terms_hash) ? h->announced : (struct terms){ 0 };
+    m->misstated = m->limited && h->grant.len > 0 && !terms_are_limited(&m->terms);
+}
+
+void
+holder_set_grant(struct holder *h, struct gs_slice bytes)
+{
+    struct grant grant = { 0 };
+
+    if (gs_slice_eq(bytes, h->grant))
+        return;
+    gs_free((void *)(uintptr_t)h->grant.ptr);
+    h->grant = bytes.len > 0 ? gs_slice(gs_slice_dup(bytes), bytes.len) : GS_SLICE_NONE;
+    (void)!grant_read(h->grant, &grant);
+    h->announced = grant.terms;
+    h->verdict = HOLDER_UNCHECKED;
+    update_terms(h);
+}
+
+void
+holder_set_role(struct holder *h, const struct gs_digest *terms)
+{
+    h->member.limited = terms != NULL;
+    h->member.terms_hash = terms ? *terms : (struct gs_digest){ { 0 } };
+    update_terms(h);
+}
+
+void
+holders_unlist_limited(struct keychain *k)
+{
+    for (size_t i = 0; i < k->holders.count; i++) {
+        struct trust_member *m = &k->holders.items[i].member;
+
+        if (m->limited && m->listing == TRUST_LISTED)
+            m->listing = TRUST_UNLISTED;
+    }
+}
+
+/* A new member replaces one of its invite that gossip has forgotten. This moves the others. */
+static void
+trim_invite(struct keychain *k, const struct holder *added)
+{
+    const struct holder *oldest = NULL;
+    size_t count = 0;
+
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        if (!h->member.limited || h->member.listing != TRUST_LISTED ||
+            (!gs_slice_eq(h->member.terms.name, added->member.terms.name) &&
+             !gs_digest_eq(&h->member.terms_hash, &added->member.terms_hash)))
+            continue;
+        count++;
+        if (!h->in_gossip && (!oldest || h->absent_hours > oldest->absent_hours))
+            oldest = h;
+    }
+    if (oldest && count > added->member.terms.nodes)
+        remove_holder(k, (size_t)(oldest - k->holders.items));
+}
+
 /* ---- what members announce ---- */
 
 bool
@@ -87,13 +163,20 @@ holder_has(const struct holder *h, enum key_role role)
     return h->roles & 1u << role;
 }
 
+static bool
+are_both_full(const struct keychain *k, const struct holder *h)
+{
+    return !k->limited && !terms_are_limited(&h->announced);
+}
+
 static void
 check_proofs(const struct keychain *k, struct holder *h)
 {
     h->roles = 0;
     h->differs = h->proofs[0] != 0;
     for (size_t i = 0; i < k->key_count && h->proofs[0] != 0; i++) {
-        uint64_t proof = keychain_proof(k->keys[i].bytes, &h->member.id);
+        uint64_t proof = keychain_proof(
+            are_both_full(k, h) ? k->keys[i].bytes : k->keys[i].share.gossip, &h->member.id);
 
         if (proof == h->proofs[0] || proof == h->proofs[1])
             h->roles |= 1u << k->keys[i].role;
@@ -101,20 +184,42 @@ check_proofs(const struct keychain *k, struct holder *h)
     }
 }
 
-/* A banned node that proves the newest key got it from an operator, unless the record lists it. */
+static bool
+shows_newest_key(const struct keychain *k, struct holder *h)
+{
+    struct grant grant;
+
+    if (are_both_full(k, h))
+        return holder_has(h, KEY_NEWEST);
+    if (!h->in_gossip || k->key_count == 0 || !grant_read(h->grant, &grant) ||
+        grant.key != keychain_key_id(&k->keys[0]))
+        return false;
+    if (h->verdict == HOLDER_UNCHECKED)
+        h->verdict = grant_verify(&grant, k->keys[0].share.ca, h->public_key) ? HOLDER_GRANTED
+                                                                              : HOLDER_FORGED;
+    return h->verdict == HOLDER_GRANTED;
+}
+
+/* A banned node that shows the newest key got it from an operator, unless the record lists it. */
 static void
 update_listing(struct keychain *k, struct holder *h)
 {
-    enum trust_listing was = h->member.listing;
+    struct gs_digest terms = crypto_digest(h->announced.text);
+    struct trust_member was = h->member;
+    bool limited = terms_are_limited(&h->announced);
+    bool is_current = was.listing == TRUST_LISTED && was.limited == limited && !was.misstated;
 
-    if (holder_has(h, KEY_NEWEST) && !k->unconfirmed &&
-        (was != TRUST_BANNED ||
-         (!k->merging && !key_record_lists(k->record.members, &h->member.id))))
+    if (!is_current && !k->unconfirmed &&
+        (was.listing != TRUST_BANNED || (!k->merging && !key_record_admits(&k->record, &was.id))) &&
+        shows_newest_key(k, h)) {
         h->member.listing = TRUST_LISTED;
+        holder_set_role(h, limited ? &terms : NULL);
+        k->changed |= KEYCHAIN_STATE;
+    }
     /* After a restart, members from the disk count as live until gossip reports otherwise. */
     h->member.live =
         h->in_gossip && h->state <= GOSSIP_SUSPECT && h->member.listing != TRUST_BANNED;
-    k->changed |= KEYCHAIN_MEMBERS | (h->member.listing != was ? KEYCHAIN_STATE : 0);
+    k->changed |= KEYCHAIN_MEMBERS;
 }
 
 void
@@ -130,6 +235,7 @@ static void
 read_meta(struct keychain *k, struct holder *h, const struct codec_meta *meta)
 {
     const uint64_t *announced = meta->identity;
+    const uint64_t *proofs = &announced[are_both_full(k, h) ? META_KEY_PROOF : META_GOSSIP_PROOF];
     struct gs_addr inbound;
 
     if (meta->inbound.len == 0 || gs_addr_parse(&inbound, meta->inbound, NULL) != GS_E_OK)
@@ -141,10 +247,11 @@ read_meta(struct keychain *k, struct holder *h, const struct codec_meta *meta)
                                                            : TRUST_ISSUED;
     h->member.principal = announced[META_PRINCIPAL];
     h->number = announced[META_KEY_NUMBER];
-    if (h->proofs[0] == announced[META_KEY_PROOF] && h->proofs[1] == announced[META_NEXT_PROOF])
+    if (terms_are_limited(&h->announced) && h->member.level < TRUST_MESH)
+        h->member.level = TRUST_MESH; /* it must not keep plaintext open */
+    if (memcmp(h->proofs, proofs, sizeof(h->proofs)) == 0)
         return;
-    h->proofs[0] = announced[META_KEY_PROOF];
-    h->proofs[1] = announced[META_NEXT_PROOF];
+    memcpy(h->proofs, proofs, sizeof(h->proofs));
     check_proofs(k, h);
 }
 
@@ -176,6 +283,12 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     h->in_gossip = true;
     h->state = (uint8_t)n->state;
     h->member.gossip = n->address;
+    if (terms_are_limited(&n->terms) !=
+        terms_are_limited(&h->announced)) /* they have other proofs */
+        h->proofs[0] = h->proofs[1] = h->roles = 0;
+    holder_set_grant(h, n->public_key ? n->grant : GS_SLICE_NONE);
+    if (n->public_key)
+        memcpy(h->public_key, n->public_key, sizeof(h->public_key));
     gs_arena_init(&arena, NULL, 0, 512);
     if (codec_read_meta(n->meta, &arena, &meta) == GS_E_OK)
         read_meta(k, h, &meta);
@@ -184,6 +297,8 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     update_listing(k, h);
     if (holder_is_up(h))
         h->absent_hours = 0;
+    if (terms_are_limited(&h->member.terms) && h->member.listing == TRUST_LISTED)
+        trim_invite(k, h);
 }
 
 void
@@ -277,7 +392,7 @@ count(const struct keychain *k, bool (*counts)(const struct holder *h))
     size_t n = 0;
 
     for (size_t i = 0; i < k->holders.count; i++)
-        n += counts(&k->holders.items[i]);
+        n += !k->holders.items[i].member.limited && counts(&k->holders.items[i]);
     return n;
 }
 
@@ -303,4 +418,14 @@ size_t
 holders_waiting(const struct keychain *k)
 {
     return count(k, is_waiting);
+}
+
+size_t
+holders_waiting_limited(const struct keychain *k)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < k->holders.count; i++)
+        n += k->holders.items[i].member.limited && is_waiting(&k->holders.items[i]);
+    return n;
 }

@@ -1,6 +1,8 @@
 /* identity.c - passes changes of the keychain on. Start reading at identity_update(). */
 #include "mesh/identity/identity.h"
 
+#include <stdlib.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/gossip_loop.h>
@@ -36,20 +38,68 @@ derive_credentials(const struct identity *i)
     const struct keychain *k = &i->keychain;
     const char *domain = i->o.config->identity.trust_domain;
     struct credentials_ca cas[GOSSIP_KEYS_MAX];
-    struct credentials_mesh m = { i->o.key->seed,    domain ? domain : DEFAULT_DOMAIN,
-                                  i->o.config->node, cas,
-                                  k->key_count,      0 };
+    struct grant grant = keychain_grant(k);
+    struct credentials_mesh m = { i->o.key->seed,
+                                  domain ? domain : DEFAULT_DOMAIN,
+                                  i->o.config->node,
+                                  cas,
+                                  k->key_count,
+                                  0,
+                                  k->limited ? &grant : NULL };
+    struct crypto_node_key ca = *i->o.key; /* a limited node has none */
     struct credentials *c;
 
     for (size_t n = 0; n < k->key_count; n++) {
-        crypto_hkdf(k->keys[n].bytes, GS_SLICE("gossamer ca 1"), cas[n].seed);
-        cas[n].key = keychain_public_hash(&k->keys[n]);
+        if (!k->limited)
+            crypto_ca_key(k->keys[n].bytes, &ca);
+        memcpy(cas[n].seed, ca.seed, sizeof(ca.seed));
+        cas[n].key = k->keys[n].share.fingerprint;
+        cas[n].share = k->limited ? &k->keys[n].share : NULL;
         if (gs_digest_eq(&k->keys[n].hash, &k->sending))
             m.issuer = n;
     }
     c = credentials_derive(&m);
     explicit_bzero(cas, sizeof(cas));
+    explicit_bzero(&ca, sizeof(ca));
     return c;
+}
+
+/* The members of a group have the same terms, so a copy is used again. */
+static void
+copy_members(const struct keychain *k, struct trust *t)
+{
+    struct terms last = { 0 };
+
+    for (size_t n = 0; n < t->count; n++) {
+        struct trust_member *m = &t->items[n];
+
+        *m = k->holders.items[n].member;
+        if (!terms_are_limited(&m->terms))
+            continue;
+        if (!gs_slice_eq(m->terms.text, last.text))
+            last = terms_moved(&m->terms, gs_arena_copy(&t->terms, m->terms.text).ptr);
+        m->terms = last;
+    }
+}
+
+static void
+set_handouts(const struct identity *i, struct trust *t, unsigned changed)
+{
+    const struct keychain *k = &i->keychain;
+    bool has_limited = false;
+
+    rotation_handout(k, &t->handout);
+    for (size_t n = 0; n < t->count; n++)
+        has_limited = has_limited || t->items[n].limited;
+    if (k->limited || !has_limited)
+        return;
+    if (!(changed & KEYCHAIN_KEYS) && i->trust->limited_handout.len > 0) {
+        gs_buf_put_slice(&t->limited_handout, gs_buf_slice(&i->trust->limited_handout));
+        t->ca = i->trust->ca;
+        return;
+    }
+    rotation_handout_limited(k, &t->limited_handout);
+    crypto_ca_key(k->keys[0].bytes, &t->ca);
 }
 
 static void
@@ -57,8 +107,8 @@ replace_trust(struct identity *i, unsigned changed)
 {
     const struct keychain *k = &i->keychain;
     struct trust *t = trust_new(k->holders.count);
-    uint8_t derived[CRYPTO_KEY_BYTES];
 
+    t->limited = k->limited;
     t->level = i->level;
     t->raise = i->raise;
     t->floor = k->floor;
@@ -72,11 +122,9 @@ replace_trust(struct identity *i, unsigned changed)
                                          ? derive_credentials(i)
                                          : credentials_ref(i->trust->credentials[TRUST_MESH]);
     t->door = i->trust ? credentials_ref(i->trust->door) : credentials_self_signed(i->o.key->seed);
-    rotation_handout(k, 0, &t->handout);
-    crypto_hkdf(k->keys[0].bytes, GS_SLICE("gossamer credentials 1"), derived);
-    t->credential_key = gs_hash(derived, sizeof(derived), 0);
-    for (size_t n = 0; n < t->count; n++)
-        t->items[n] = k->holders.items[n].member;
+    t->credential_key = gs_hash(k->keys[0].share.gossip, CRYPTO_KEY_BYTES, 0);
+    copy_members(k, t);
+    set_handouts(i, t, changed);
     trust_unref(i->trust);
     i->trust = t;
 }
@@ -89,6 +137,7 @@ struct keys_call {
     struct crypto_keyring ring;
     uint32_t newest;     /* id of that key */
     struct trust *trust; /* NULL: only read used_ms */
+    struct gs_buf grant; /* under the first key of the ring */
     bool holds_policy;
     uint64_t used_ms[GOSSIP_KEYS_MAX];
 };
@@ -98,9 +147,12 @@ set_keys(const struct keys_call *c, struct gossip *g, uint64_t now_ms)
 {
     const struct trust *t = c->trust;
     struct gs_id *listed = gs_calloc(t->count + 1, sizeof(*listed));
+    struct grant grant;
     size_t count = 0;
 
     gossip_set_keys(g, now_ms, &c->ring);
+    GS_ASSERT(grant_read(gs_buf_slice(&c->grant), &grant));
+    gossip_set_grant(g, now_ms, &grant);
     for (size_t n = 0; n < t->count; n++) {
         if (t->items[n].listing == TRUST_LISTED)
             listed[count++] = t->items[n].id;
@@ -122,7 +174,7 @@ run_keys_call(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint6
     if (c->trust)
         set_keys(c, g, now_ms);
     for (size_t n = 0; n < c->ring.count; n++)
-        c->used_ms[n] = gossip_key_used_ms(g, c->ring.keys[n].bytes);
+        c->used_ms[n] = gossip_key_used_ms(g, c->ring.keys[n].id);
 }
 
 static void
@@ -133,12 +185,12 @@ on_keys_call(struct gossip_call *call)
 
     for (struct mesh_key *key = k->keys; key < k->keys + k->key_count; key++) {
         for (size_t n = 0; n < c->ring.count; n++) {
-            if (memcmp(key->bytes, c->ring.keys[n].bytes, CRYPTO_KEY_BYTES) == 0 &&
-                c->used_ms[n] > key->used_ms)
+            if (keychain_key_id(key) == c->ring.keys[n].id && c->used_ms[n] > key->used_ms)
                 key->used_ms = c->used_ms[n];
         }
     }
     crypto_keyring_wipe(&c->ring);
+    gs_buf_fini(&c->grant);
     trust_unref(c->trust);
     gs_free(c);
 }
@@ -147,11 +199,14 @@ static void
 call_gossip(struct identity *i, struct trust *trust)
 {
     struct keys_call *c = gs_zalloc(sizeof(*c));
+    struct grant grant = keychain_grant(&i->keychain);
 
+    gs_buf_init(&c->grant, GRANT_BYTES_MAX);
+    grant_write(&grant, &c->grant);
     c->call = (struct gossip_call){ .run = run_keys_call, .done = on_keys_call };
     c->identity = i;
     c->holds_policy = i->holds_policy;
-    c->newest = crypto_keyring_id(i->keychain.keys[0].bytes);
+    c->newest = keychain_key_id(&i->keychain.keys[0]);
     c->trust = trust_ref(trust);
     keychain_ring(&i->keychain, &c->ring);
     gossip_loop_call(i->o.peers->gossip, &c->call);
@@ -238,6 +293,8 @@ identity_terms(const struct identity *i, const struct gs_id *node)
 
     if (gs_id_eq(node, &i->o.key->id))
         return terms_are_limited(&i->o.config->invite) ? &i->o.config->invite : NULL;
+    if (h && terms_are_limited(&h->announced))
+        return &h->announced;
     return h && h->member.limited ? &h->member.terms : NULL;
 }
 
@@ -263,7 +320,8 @@ ask_if_behind(struct identity *i)
     for (size_t n = 0; n < k->holders.count; n++) {
         const struct holder *h = &k->holders.items[n];
 
-        if (holder_is_up(h) && (h->differs || (h->number > 0 && keychain_number(k) == 0)))
+        if (holder_is_up(h) && !h->member.limited &&
+            (h->differs || (h->number > 0 && keychain_number(k) == 0)))
             doors_ask(i->doors, &h->member.id);
     }
 }
@@ -342,20 +400,37 @@ identity_on_event(struct identity *i, const struct gossip_event *e)
         doors_ask(i->doors, &e->node.id);
     else if (e->type == GOSSIP_EVENT_READY)
         i->floor_ms = loop_of(i)->now_ms + FLOOR_DELAY_MS;
+    else
+        invites_on_event(i, e);
     if (i->keychain.changed && i->phase == IDENTITY_RUNNING)
         gs_loop_defer(loop_of(i), &i->update);
 }
 
 /* ---- rotating ---- */
 
+/* Is the member, or another one of its invite, among those to ban? */
 static bool
-bans(const struct identity_rotation *r, const struct holder *h)
+shares_invite(const struct identity *i, const struct identity_rotation *r, const struct holder *h)
+{
+    for (size_t n = 0; n < r->without_count && h->member.limited; n++) {
+        const struct holder *named = holders_find(&i->keychain, &r->without[n]);
+
+        if (named->member.limited &&
+            (gs_digest_eq(&named->member.terms_hash, &h->member.terms_hash) ||
+             (h->announced.name.len > 0 && gs_slice_eq(named->announced.name, h->announced.name))))
+            return true;
+    }
+    return false;
+}
+
+static bool
+bans(const struct identity *i, const struct identity_rotation *r, const struct holder *h)
 {
     for (size_t n = 0; n < r->without_count; n++) {
         if (gs_id_eq(&r->without[n], &h->member.id))
             return true;
     }
-    return false;
+    return !r->only && shares_invite(i, r, h);
 }
 
 /* While two bans are merged, a banned node may have reported the others as removed. */
@@ -363,7 +438,7 @@ enum trust_listing
 identity_rotation_listing(const struct identity *i, const struct identity_rotation *r,
                           const struct holder *h)
 {
-    if (bans(r, h))
+    if (bans(i, r, h))
         return TRUST_BANNED;
     if (h->member.listing == TRUST_LISTED &&
         ((h->removed && !i->keychain.merging) || (r->without_count > 0 && holder_is_unseen(h))))
@@ -371,25 +446,41 @@ identity_rotation_listing(const struct identity *i, const struct identity_rotati
     return h->member.listing;
 }
 
+struct plan_row {
+    struct gs_digest who; /* an id, or the hash of terms */
+    uint8_t listing;
+};
+
+static int
+compare_rows(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct plan_row));
+}
+
 struct gs_digest
 identity_rotation_plan(const struct identity *i, const struct identity_rotation *r)
 {
+    struct plan_row *rows = gs_calloc(i->keychain.holders.count + 1, sizeof(*rows));
+    size_t count = 1, kept = 1;
     struct gs_digest plan;
-    struct gs_buf rows;
 
-    gs_buf_init(&rows, (MEMBERS_MAX + 1) * (GS_ID_BYTES + 1));
-    gs_buf_put(&rows, &i->keychain.self->id, GS_ID_BYTES);
+    memcpy(&rows[0].who, &i->keychain.self->id, GS_ID_BYTES);
     for (size_t n = 0; n < i->keychain.holders.count; n++) {
         const struct holder *h = &i->keychain.holders.items[n];
-        uint8_t listing = (uint8_t)identity_rotation_listing(i, r, h);
+        bool by_terms = h->member.limited && !(r->only && shares_invite(i, r, h));
 
-        if (listing == TRUST_UNLISTED)
-            continue;
-        gs_buf_put(&rows, &h->member.id, GS_ID_BYTES);
-        gs_buf_put(&rows, &listing, 1);
+        rows[count].listing = (uint8_t)identity_rotation_listing(i, r, h);
+        memcpy(&rows[count].who, by_terms ? h->member.terms_hash.bytes : h->member.id.bytes,
+               GS_ID_BYTES);
+        count += rows[count].listing != TRUST_UNLISTED;
     }
-    plan = crypto_digest(gs_buf_slice(&rows));
-    gs_buf_fini(&rows);
+    qsort(rows, count, sizeof(*rows), compare_rows);
+    for (size_t n = 1; n < count; n++) {
+        if (compare_rows(&rows[n], &rows[kept - 1]) != 0)
+            rows[kept++] = rows[n];
+    }
+    plan = crypto_digest(gs_slice(rows, kept * sizeof(*rows)));
+    gs_free(rows);
     return plan;
 }
 
@@ -421,7 +512,7 @@ identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
     for (size_t n = 0; n < k->holders.count; n++) {
         const struct holder *h = &k->holders.items[n];
 
-        if (!holder_is_up(h) || bans(r, h))
+        if (!holder_is_up(h) || h->member.limited || bans(i, r, h))
             continue;
         if (h->proofs[0] == 0)
             return gs_refuse(
@@ -447,6 +538,7 @@ identity_rotate(struct identity *i, const struct identity_rotation *r)
     uint8_t random[CRYPTO_KEY_BYTES];
 
     GS_ASSERT(i->phase == IDENTITY_RUNNING);
+    GS_ASSERT(!i->keychain.limited);
     for (size_t n = 0; n < i->keychain.holders.count; n++) {
         struct holder *h = &i->keychain.holders.items[n];
 
@@ -471,7 +563,8 @@ is_rotation_due(const struct identity *i)
         gs_clock_wall_ms() < k->since_wall_ms + every_ms)
         return false;
     for (size_t n = 0; n < k->holders.count; n++)
-        members += k->holders.items[n].in_gossip && k->holders.items[n].state != GOSSIP_LEFT;
+        members += k->holders.items[n].in_gossip && !k->holders.items[n].member.limited &&
+                   k->holders.items[n].state != GOSSIP_LEFT;
     return 2 * (holders_alive(k) + 1) > members && holders_waiting(k) == 0 &&
            identity_may_rotate(i, &(struct identity_rotation){ 0 }, NULL) == GS_E_OK;
 }
@@ -481,7 +574,7 @@ rotate_in_turn(struct identity *i, uint64_t now_ms)
 {
     const struct keychain *k = &i->keychain;
 
-    if (i->paused || (!rotation_is_needed(k) && !is_rotation_due(i))) {
+    if (i->paused || k->limited || (!rotation_is_needed(k) && !is_rotation_due(i))) {
         i->rotate_ms = 0;
         return;
     }
@@ -490,7 +583,8 @@ rotate_in_turn(struct identity *i, uint64_t now_ms)
         for (size_t n = 0; n < k->holders.count; n++) {
             const struct holder *h = &k->holders.items[n];
 
-            if (holder_is_up(h) && memcmp(&h->member.id, &k->self->id, sizeof(struct gs_id)) < 0)
+            if (holder_is_up(h) && !h->member.limited &&
+                memcmp(&h->member.id, &k->self->id, sizeof(struct gs_id)) < 0)
                 i->rotate_ms += TURN_MS;
         }
     }
@@ -555,18 +649,21 @@ identity_follow(struct identity *i, struct gs_slice exported)
 {
     struct state_file f = { .frames = &(struct state_frame){ STATE_FRAME_KEYS, exported },
                             .count = 1 };
-    struct keychain fresh = { .self = i->o.key };
+    struct keychain fresh = { .self = i->o.key, .limited = i->keychain.limited };
 
     if (keychain_restore(&fresh, loop_of(i)->now_ms, &f) != GS_E_OK)
         return false;
     for (size_t n = 0; n < fresh.holders.count; n++) { /* keep what gossip has reported */
         struct trust_member *m = &fresh.holders.items[n].member;
         const struct trust_member *known = trust_find(i->trust, &m->id);
-        enum trust_listing listing = m->listing;
 
-        if (known)
-            *m = *known;
-        m->listing = listing;
+        if (!known)
+            continue;
+        m->inbound = known->inbound;
+        m->gossip = known->gossip;
+        m->level = known->level;
+        m->principal = known->principal;
+        m->live = known->live;
     }
     keychain_fini(&i->keychain);
     i->keychain = fresh;
@@ -580,12 +677,12 @@ identity_follow(struct identity *i, struct gs_slice exported)
 static gs_err
 check_key_file(const struct config *c, struct gs_why *why)
 {
-    struct crypto_keyring ring;
+    struct config_keys keys = { 0 };
     char path[KEYS_PATH_MAX];
     bool created;
-    gs_err e = keys_find(c, path) == KEYS_MADE ? GS_E_OK : keys_load(c, &ring, &created, why);
+    gs_err e = keys_find(c, path) == KEYS_MADE ? GS_E_OK : keys_load(c, &keys, &created, why);
 
-    crypto_keyring_wipe(&ring);
+    config_keys_fini(&keys);
     return e;
 }
 
@@ -603,6 +700,7 @@ identity_new(const struct identity_options *o, struct identity **out, struct gs_
     i->o = *o;
     i->level = levels[o->config->identity.mode];
     k->self = o->key;
+    k->limited = terms_are_limited(&o->config->invite);
     i->doors = doors_new(&(struct doors_options){ loop_of(i), k, &i->trust, on_doors, i });
     gs_list_init(&i->watches);
     gs_timer_init(&i->tick, on_tick);
@@ -621,6 +719,8 @@ identity_load(struct identity *i, const struct former_identity *former, struct g
         return e;
     if (k->floor > i->level) /* the operator has chosen a lower mode */
         k->floor = i->level;
+    if (k->limited && k->floor < TRUST_MESH)
+        k->floor = TRUST_MESH;
     for (size_t n = 0; former && n < k->key_count; n++) {
         if (gs_digest_eq(&k->keys[n].hash, &former->sending))
             k->sending = former->sending;

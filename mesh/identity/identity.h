@@ -45,6 +45,8 @@ struct identity { /* read-only outside this folder, except `watches` */
     struct keychain keychain;
     struct trust *trust;
     struct doors *doors;
+    uint64_t too_old_ms, no_room_ms; /* until then, the last such event of gossip is a finding */
+    struct gs_addr too_old;
     bool holds_policy; /* gossip accepts none yet, because the key may have been revoked */
     struct gs_list watches;
     struct gs_timer tick;
@@ -101,13 +103,15 @@ struct identity_rotation {
     const uint8_t *key;          /* CRYPTO_KEY_BYTES; NULL: a random one */
     const struct gs_id *without; /* members to ban */
     size_t without_count;
+    bool only; /* false: also ban all other nodes of their invites */
 };
 
 /* What the rotation makes of this member. Only TRUST_LISTED gets the new key. */
 enum trust_listing identity_rotation_listing(const struct identity *i,
                                              const struct identity_rotation *r,
                                              const struct holder *h);
-/* A hash of who gets the key and who is banned. It differs if either has changed. */
+/* A hash of who gets the key and who is banned. It differs if either has changed. Limited nodes
+ * count by their terms, so a group may scale meanwhile, unless a part of it is banned. */
 struct gs_digest identity_rotation_plan(const struct identity *i,
                                         const struct identity_rotation *r);
 /* GS_E_INVALID: it would cut off other members, or the key cannot be used. why has the reason
@@ -115,6 +119,22 @@ struct gs_digest identity_rotation_plan(const struct identity *i,
 gs_err identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
                            struct gs_why *why) GS_MUST_CHECK;
 void identity_rotate(struct identity *i, const struct identity_rotation *r);
+
+/* ---- invites.c ---- */
+
+/* From what an operator has typed. *out is in the arena. Errors as terms_read(). */
+gs_err invites_read_terms(struct gs_arena *arena, struct gs_slice name, struct gs_slice nodes,
+                          struct gs_slice runs, struct terms *out, struct gs_why *why)
+    GS_MUST_CHECK;
+void invites_log(const struct identity *i, const struct terms *t); /* one was made */
+/* GS_E_INVALID: the mesh is not fit for such a node. why has the reason and a hint. */
+gs_err invites_check(const struct identity *i, const struct terms *t, struct gs_why *why)
+    GS_MUST_CHECK;
+/* Appends the content of an invite's file, which is secret. */
+void invites_write(const uint8_t key[CRYPTO_KEY_BYTES], const struct terms *t, struct gs_buf *out);
+/* May this node go on with a new id? A limited one needs a valid invite that has room. */
+bool invites_allow_new_id(const struct identity *i);
+void invites_on_event(struct identity *i, const struct gossip_event *e); /* logs refusals */
 
 /* ---- issued.c ---- */
 

@@ -17,19 +17,37 @@
 bool
 key_files_is_outdated(const struct identity *i)
 {
-    return i->o.config->gossip.key_file && keychain_is_retired(&i->keychain, &i->keychain.file_key);
+    return i->o.config->gossip.key_file && !i->keychain.limited &&
+           keychain_is_retired(&i->keychain, &i->keychain.file_key);
 }
 
-static void
-use_file(struct identity *i, struct crypto_keyring *file)
+/* The terms of a process never change. A limited node outlives its invite, so that is no warning. */
+static gs_err
+use_file(struct identity *i, const struct config_keys *file, struct gs_why *why)
 {
-    keychain_set_file(&i->keychain, i->o.peers->loop->now_ms, gs_clock_wall_ms(), file);
-    crypto_keyring_wipe(file);
-    if (key_files_is_outdated(i))
+    struct terms terms = file->invite ? invite_terms(file->invite) : (struct terms){ 0 };
+    uint64_t now_ms = i->o.peers->loop->now_ms;
+    struct crypto_keyring ring = { .count = 0 };
+    gs_err e;
+
+    if (!gs_slice_eq(terms.text, i->o.config->invite.text))
+        return gs_refuse(
+            why, GS_E_INVALID,
+            "the key file has another invite now; use systemctl reload or run --take-over");
+    if (file->invite) {
+        keychain_set_invite(&i->keychain, now_ms, gs_clock_wall_ms(), file->invite);
+        return GS_E_OK;
+    }
+    e = keys_to_ring(file, &ring, why);
+    if (e == GS_E_OK)
+        keychain_set_file(&i->keychain, now_ms, gs_clock_wall_ms(), &ring);
+    crypto_keyring_wipe(&ring);
+    if (e == GS_E_OK && key_files_is_outdated(i))
         LOG_WARN("keys.file_retired",
                  "file=%s why=\"its key is retired, so the key in state_dir is used\" "
                  "hint=\"gossamer keys export\"",
                  i->o.config->gossip.key_file);
+    return e;
 }
 
 /* Without this file the node would return to a key that a banned node has, and accept plaintext
@@ -47,8 +65,16 @@ restore(struct identity *i, struct gs_why *why)
     for (size_t k = 0; k < f.count; k++)
         explicit_bzero((void *)(uintptr_t)f.frames[k].bytes.ptr, f.frames[k].bytes.len);
     state_file_fini(&f);
-    if (e == GS_E_OK || e == GS_E_NOT_FOUND)
+    if (e == GS_E_STALE)
+        LOG_WARN("keys.role_changed",
+                 "role=%s why=\"the key file has changed, so " STATE_FILE " starts again\"",
+                 i->keychain.limited ? "limited" : "full");
+    if (e == GS_E_OK || e == GS_E_NOT_FOUND || e == GS_E_STALE)
         return GS_E_OK;
+    if (i->keychain.limited)
+        return gs_refuse(why, GS_E_INVALID,
+                         "%s/" STATE_FILE ": %.60s. Install a new invite, then delete it", dir,
+                         reason.text);
     return gs_refuse(why, GS_E_INVALID,
                      "%s/" STATE_FILE
                      ": %.60s. It has the bans and the current key. Put the output "
@@ -60,7 +86,7 @@ gs_err
 key_files_load(struct identity *i, struct gs_why *why)
 {
     const struct config *c = i->o.config;
-    struct crypto_keyring file;
+    struct config_keys file;
     bool created;
     gs_err e = keys_load(c, &file, &created, why);
 
@@ -70,8 +96,13 @@ key_files_load(struct identity *i, struct gs_why *why)
         LOG_INFO("mesh.created", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
     e = restore(i, why);
     if (e == GS_E_OK)
-        use_file(i, &file);
-    crypto_keyring_wipe(&file);
+        e = use_file(i, &file, why);
+    config_keys_fini(&file);
+    if (e == GS_E_OK && keychain_is_retired(&i->keychain, &i->keychain.file_key) &&
+        !gs_slice_eq(keychain_grant(&i->keychain).terms.text, c->invite.text))
+        return gs_refuse(why, GS_E_INVALID,
+                         "the invite was made with a mesh key that is retired; make a new one with "
+                         "gossamer invite");
     return e;
 }
 
@@ -93,7 +124,7 @@ identity_offer_keys(struct identity *i, const struct crypto_keyring *keys)
 struct key_read {
     struct gs_work work;
     struct identity *identity;
-    struct crypto_keyring file;
+    struct config_keys file;
     struct gs_why why;
     gs_err e;
 };
@@ -113,8 +144,9 @@ on_read(struct gs_work *w)
     struct key_read *r = GS_CONTAINER(w, struct key_read, work);
 
     if (r->e == GS_E_OK)
-        use_file(r->identity, &r->file);
-    else
+        r->e = use_file(r->identity, &r->file, &r->why);
+    config_keys_fini(&r->file);
+    if (r->e != GS_E_OK)
         LOG_WARN("keys.not_reloaded", "why=\"%s\"", r->why.text);
     identity_update(r->identity);
     gs_free(r);
@@ -189,7 +221,8 @@ key_files_save(struct identity *i)
     i->saving = s = gs_zalloc(sizeof(*s));
     s->work = (struct gs_work){ .run = run_save, .done = on_saved };
     s->identity = i;
-    s->replaces_file = !i->o.config->gossip.key_file && keychain_is_retired(k, &k->file_key);
+    s->replaces_file =
+        !i->o.config->gossip.key_file && !k->limited && keychain_is_retired(k, &k->file_key);
     s->newest = k->keys[0];
     state_writer_init(&s->writer, STATE_KEYS);
     keychain_save(k, &s->writer);

@@ -4,6 +4,7 @@
 #include <endian.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 
 #include "mesh/model/records/codec.h"
 
@@ -18,30 +19,74 @@ void
 keychain_fini(struct keychain *k)
 {
     const struct crypto_node_key *self = k->self;
+    bool limited = k->limited;
 
-    for (size_t i = 0; i < k->holders.count; i++)
+    for (size_t i = 0; i < k->holders.count; i++) {
         gs_free(k->holders.items[i].name);
+        holder_set_grant(&k->holders.items[i], GS_SLICE_NONE);
+    }
+    for (size_t i = 0; i < k->key_count; i++)
+        gs_free((void *)(uintptr_t)k->keys[i].grant.ptr);
     gs_free(k->holders.items);
     gs_free(k->retired.items);
     gs_free((void *)(uintptr_t)k->record.bytes.ptr);
     explicit_bzero(k, sizeof(*k));
     k->self = self;
+    k->limited = limited;
+}
+
+/* ---- one key ---- */
+
+static struct gs_slice
+copy_grant(const struct grant *grant)
+{
+    struct gs_slice copy;
+    struct gs_buf bytes;
+
+    gs_buf_init(&bytes, GRANT_BYTES_MAX);
+    grant_write(grant, &bytes);
+    copy = gs_slice(gs_slice_dup(gs_buf_slice(&bytes)), bytes.len);
+    gs_buf_fini(&bytes);
+    return copy;
+}
+
+uint32_t
+keychain_key_id(const struct mesh_key *key)
+{
+    return (uint32_t)gs_get_be(key->share.fingerprint.bytes, 4);
+}
+
+/* A full node signs its own grant. */
+static void
+make_key(const struct keychain *k, const uint8_t *bytes, struct mesh_key *out)
+{
+    struct gs_digest no_terms = crypto_digest(GS_SLICE(""));
+    struct grant grant = { GRANT_FULL };
+    struct crypto_node_key ca;
+
+    GS_ASSERT(!k->limited);
+    *out = (struct mesh_key){ .hash = key_record_hash(bytes) };
+    memcpy(out->bytes, bytes, sizeof(out->bytes));
+    key_share_derive(bytes, &out->share);
+    crypto_ca_key(bytes, &ca);
+    grant.key = keychain_key_id(out);
+    grant_sign(&ca, GRANT_FULL, k->self->public_key, &no_terms, grant.signature);
+    out->grant = copy_grant(&grant);
+    explicit_bzero(&ca, sizeof(ca));
+}
+
+static void
+make_share(const struct key_share *share, const struct grant *grant, struct mesh_key *out)
+{
+    *out = (struct mesh_key){ .hash = share->name, .share = *share, .grant = copy_grant(grant) };
 }
 
 /* ---- the list of keys ---- */
 
-struct gs_digest
-keychain_public_hash(const struct mesh_key *key)
-{
-    return crypto_digest(gs_slice(key->bytes, sizeof(key->bytes)));
-}
-
 const char *
 keychain_text(const struct keychain *k, char out[GS_DIGEST_TEXT])
 {
-    struct gs_digest hash = keychain_public_hash(&k->keys[0]);
-
-    return gs_digest_text(&hash, out);
+    return gs_digest_text(&k->keys[0].share.fingerprint, out);
 }
 
 static const struct mesh_key *
@@ -75,6 +120,7 @@ static void
 remove_key(struct keychain *k, size_t at)
 {
     GS_ASSERT(at < k->key_count);
+    gs_free((void *)(uintptr_t)k->keys[at].grant.ptr);
     k->key_count--;
     memmove(&k->keys[at], &k->keys[at + 1], (k->key_count - at) * sizeof(k->keys[0]));
     explicit_bzero(&k->keys[k->key_count], sizeof(k->keys[0]));
@@ -121,13 +167,15 @@ keychain_retire(struct keychain *k, const struct gs_digest *key)
     *GS_VEC_PUSH(&k->retired) = *key;
 }
 
-void
-keychain_install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key)
+/* Takes ownership of the key's grant, and wipes *key. */
+static void
+install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, struct mesh_key *key)
 {
-    struct mesh_key newest = { .hash = key_record_hash(key), .role = KEY_NEWEST };
+    struct mesh_key newest = *key;
     const struct mesh_key *known = find_key(k, &newest.hash);
 
-    memcpy(newest.bytes, key, sizeof(newest.bytes));
+    explicit_bzero(key, sizeof(*key));
+    newest.role = KEY_NEWEST;
     if (known)
         remove_key(k, (size_t)(known - k->keys));
     if (keychain_is_retired(k, &newest.hash)) /* it was in the key file during a rotation */
@@ -156,6 +204,37 @@ keychain_install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const ui
 }
 
 void
+keychain_install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key)
+{
+    struct mesh_key newest;
+
+    make_key(k, key, &newest);
+    install(k, now_ms, wall_ms, &newest);
+}
+
+void
+keychain_install_share(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
+                       const struct key_share *share, const struct grant *grant)
+{
+    struct mesh_key newest;
+
+    GS_ASSERT(k->limited);
+    make_share(share, grant, &newest);
+    install(k, now_ms, wall_ms, &newest);
+}
+
+/* No record lists the limited nodes for a key from a file, so they need new invites. */
+static void
+install_from_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct mesh_key *key)
+{
+    struct mesh_key copy = *key;
+
+    copy.grant = gs_slice(gs_slice_dup(key->grant), key->grant.len);
+    holders_unlist_limited(k);
+    install(k, now_ms, wall_ms, &copy);
+}
+
+void
 keychain_revoke_former(struct keychain *k, uint64_t now_ms)
 {
     k->revoking = true;
@@ -166,12 +245,11 @@ keychain_revoke_former(struct keychain *k, uint64_t now_ms)
     }
 }
 
-void
-keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
-                  const struct crypto_keyring *file)
+/* Takes ownership of the keys. */
+static void
+set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, struct mesh_key *file, size_t count)
 {
-    GS_ASSERT(file->count > 0);
-    k->file_key = key_record_hash(file->keys[0].bytes);
+    k->file_key = file[0].hash;
     for (size_t i = k->key_count; i-- > 0;) {
         if (k->keys[i].role == KEY_NEXT || k->keys[i].role == KEY_SPARE)
             remove_key(k, i);
@@ -181,20 +259,49 @@ keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
                               !keychain_is_retired(k, &k->file_key))) {
         while (k->key_count > 0)
             remove_key(k, 0);
-        keychain_install(k, now_ms, wall_ms, file->keys[0].bytes);
+        install_from_file(k, now_ms, wall_ms, &file[0]);
     }
-    for (size_t i = 0; i < file->count && k->key_count < GOSSIP_KEYS_MAX; i++) {
-        struct gs_digest hash = key_record_hash(file->keys[i].bytes);
-
-        if (find_key(k, &hash) || keychain_is_retired(k, &hash))
-            continue;
-        k->keys[k->key_count] =
-            (struct mesh_key){ .hash = hash, .role = i == 0 ? KEY_NEXT : KEY_SPARE };
-        memcpy(k->keys[k->key_count++].bytes, file->keys[i].bytes, CRYPTO_KEY_BYTES);
+    for (size_t i = 0; i < count; i++) {
+        file[i].role = i == 0 ? KEY_NEXT : KEY_SPARE;
+        if (k->key_count < GOSSIP_KEYS_MAX && !find_key(k, &file[i].hash) &&
+            !keychain_is_retired(k, &file[i].hash))
+            k->keys[k->key_count++] = file[i];
+        else
+            gs_free((void *)(uintptr_t)file[i].grant.ptr);
     }
+    explicit_bzero(file, count * sizeof(*file));
     if (find_next(k))
         k->switch_ms = now_ms + ALTERNATE_MS;
     keys_changed(k);
+}
+
+void
+keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
+                  const struct crypto_keyring *file)
+{
+    struct mesh_key keys[GOSSIP_KEYS_MAX];
+
+    GS_ASSERT(file->count > 0);
+    for (size_t i = 0; i < file->count; i++)
+        make_key(k, file->keys[i].bytes, &keys[i]);
+    set_file(k, now_ms, wall_ms, keys, file->count);
+}
+
+/* A new invite under the newest key replaces the grant. */
+void
+keychain_set_invite(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
+                    const struct invite *file)
+{
+    struct grant grant = invite_grant(file, k->self->public_key);
+    struct mesh_key key;
+
+    GS_ASSERT(k->limited);
+    if (k->key_count > 0 && gs_digest_eq(&k->keys[0].hash, &file->share.name)) {
+        gs_free((void *)(uintptr_t)k->keys[0].grant.ptr);
+        k->keys[0].grant = copy_grant(&grant);
+    }
+    make_share(&file->share, &grant, &key);
+    set_file(k, now_ms, wall_ms, &key, 1);
 }
 
 /* ---- time ---- */
@@ -207,7 +314,7 @@ tick_next(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct me
     if (now_ms < k->switch_ms) /* right after the start, not all members are known to be up */
         return;
     if (!alone && holders_without_next(k) == 0) {
-        keychain_install(k, now_ms, wall_ms, next->bytes);
+        install_from_file(k, now_ms, wall_ms, next);
         send_with(k, &k->keys[0]);
     } else if (!alone && !keychain_uses_newest(k)) {
         send_with(k, &k->keys[0]);
@@ -244,7 +351,8 @@ keychain_tick(struct keychain *k, uint64_t now_ms, uint64_t wall_ms)
 
     if (next)
         tick_next(k, now_ms, wall_ms, next);
-    else if (!keychain_uses_newest(k) && (now_ms >= k->switch_ms || holders_waiting(k) == 0))
+    else if (!keychain_uses_newest(k) &&
+             (now_ms >= k->switch_ms || holders_waiting(k) + holders_waiting_limited(k) == 0))
         send_with(k, &k->keys[0]);
     forget_former(k, now_ms);
     if (k->since_wall_ms > wall_ms) /* the clock was set back */
@@ -265,6 +373,21 @@ keychain_number(const struct keychain *k)
     return gs_digest_eq(&k->record.key, &k->keys[0].hash) ? k->record.number : 0;
 }
 
+/* Of two keys with one id, the first stays. */
+static void
+add_to_ring(struct crypto_keyring *ring, const struct mesh_key *key)
+{
+    struct crypto_mesh_key *out = &ring->keys[ring->count];
+
+    if (crypto_keyring_find(ring, keychain_key_id(key)))
+        return;
+    out->id = keychain_key_id(key);
+    memcpy(out->bytes, key->bytes, sizeof(out->bytes));
+    memcpy(out->gossip, key->share.gossip, sizeof(out->gossip));
+    memcpy(out->ca, key->share.ca, sizeof(out->ca));
+    ring->count++;
+}
+
 void
 keychain_ring(const struct keychain *k, struct crypto_keyring *out)
 {
@@ -272,9 +395,18 @@ keychain_ring(const struct keychain *k, struct crypto_keyring *out)
 
     GS_ASSERT(sending);
     out->count = 0;
-    GS_ASSERT(crypto_keyring_add(out, sending->bytes, NULL) == GS_E_OK);
-    for (size_t i = 0; i < k->key_count; i++) /* of two keys with one id, the first stays */
-        (void)!crypto_keyring_add(out, k->keys[i].bytes, NULL);
+    add_to_ring(out, sending);
+    for (size_t i = 0; i < k->key_count; i++)
+        add_to_ring(out, &k->keys[i]);
+}
+
+struct grant
+keychain_grant(const struct keychain *k)
+{
+    struct grant grant;
+
+    GS_ASSERT(grant_read(find_key(k, &k->sending)->grant, &grant));
+    return grant;
 }
 
 uint64_t
@@ -298,6 +430,11 @@ keychain_meta(const struct keychain *k, struct codec_meta *out)
     const struct mesh_key *next = find_next(k);
 
     out->identity[META_KEY_NUMBER] = keychain_number(k);
+    out->identity[META_GOSSIP_PROOF] = keychain_proof(k->keys[0].share.gossip, &k->self->id);
+    out->identity[META_NEXT_GOSSIP_PROOF] =
+        next ? keychain_proof(next->share.gossip, &k->self->id) : 0;
+    if (k->limited)
+        return;
     out->identity[META_KEY_PROOF] = keychain_proof(k->keys[0].bytes, &k->self->id);
     out->identity[META_NEXT_PROOF] = next ? keychain_proof(next->bytes, &k->self->id) : 0;
 }

@@ -1,5 +1,5 @@
-/* keychain_state.c - the content of keys.state. It is one frame; later versions may append to
- * it. */
+/* keychain_state.c - the content of keys.state. It is one frame. All that concerns limited nodes
+ * follows the id zero, where version 0.2.0 cannot take such a member for a full one. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/cursor.h>
 
@@ -31,6 +31,38 @@ count_saved_keys(const struct keychain *k)
     return count;
 }
 
+static size_t
+count_holders(const struct keychain *k, bool limited)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < k->holders.count; i++)
+        count += k->holders.items[i].member.limited == limited;
+    return count;
+}
+
+static void
+put_limited(const struct keychain *k, struct gs_buf *out)
+{
+    gs_buf_put(out, &(struct gs_id){ { 0 } }, sizeof(struct gs_id));
+    cursor_put_be(out, count_holders(k, true), 8);
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        if (!h->member.limited)
+            continue;
+        put_holder(h, out);
+        gs_buf_put(out, &h->member.terms_hash, sizeof(h->member.terms_hash));
+        cursor_put_be(out, h->removed, 1);
+        cursor_put_bytes(out, h->grant);
+    }
+    cursor_put_be(out, k->limited ? count_saved_keys(k) : 0, 8);
+    for (size_t i = k->limited ? count_saved_keys(k) : 0; i-- > 0;) {
+        gs_buf_put(out, &k->keys[i].share, sizeof(struct key_share));
+        cursor_put_bytes(out, k->keys[i].grant);
+    }
+}
+
 void
 keychain_write(const struct keychain *k, struct gs_buf *out)
 {
@@ -40,16 +72,20 @@ keychain_write(const struct keychain *k, struct gs_buf *out)
     cursor_put_be(out, k->retired.count, 8);
     for (size_t i = 0; i < k->retired.count; i++)
         gs_buf_put(out, &k->retired.items[i], sizeof(struct gs_digest));
-    cursor_put_be(out, k->holders.count, 8);
-    for (size_t i = 0; i < k->holders.count; i++)
-        put_holder(&k->holders.items[i], out);
-    cursor_put_be(out, count_saved_keys(k), 8);
-    for (size_t i = count_saved_keys(k); i-- > 0;)
+    cursor_put_be(out, count_holders(k, false), 8);
+    for (size_t i = 0; i < k->holders.count; i++) {
+        if (!k->holders.items[i].member.limited)
+            put_holder(&k->holders.items[i], out);
+    }
+    cursor_put_be(out, k->limited ? 0 : count_saved_keys(k), 8);
+    for (size_t i = k->limited ? 0 : count_saved_keys(k); i-- > 0;)
         gs_buf_put(out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
-    for (size_t i = 0; i < k->holders.count; i++) { /* up to the end */
-        if (k->holders.items[i].removed)
+    for (size_t i = 0; i < k->holders.count; i++) { /* up to the end, or to the id zero */
+        if (k->holders.items[i].removed && !k->holders.items[i].member.limited)
             gs_buf_put(out, &k->holders.items[i].member.id, sizeof(struct gs_id));
     }
+    if (k->limited || count_holders(k, true) > 0)
+        put_limited(k, out);
 }
 
 void
@@ -63,7 +99,8 @@ keychain_save(const struct keychain *k, struct state_writer *w)
     gs_buf_wipe(&out);
 }
 
-static void
+/* NULL: it cannot be kept. */
+static struct holder *
 read_holder(struct keychain *k, struct cursor *c)
 {
     struct trust_member m = { .level = TRUST_ISSUED };
@@ -80,11 +117,47 @@ read_holder(struct keychain *k, struct cursor *c)
         c->failed = true;
     h = holders_put(k, &m.id);
     if (!h)
-        return;
+        return NULL;
     gs_free(h->name);
+    holder_set_grant(h, GS_SLICE_NONE);
     *h = (struct holder){ .member = m,
                           .name = gs_slice_dup(name),
                           .absent_hours = (uint32_t)absent_hours };
+    return h;
+}
+
+static void
+read_limited_holder(struct keychain *k, struct cursor *c)
+{
+    struct holder *h = read_holder(k, c);
+    struct gs_digest terms;
+    struct gs_slice grant;
+    bool removed;
+
+    cursor_copy(c, &terms, sizeof(terms));
+    removed = cursor_be(c, 1) != 0;
+    grant = cursor_bytes(c, GRANT_BYTES_MAX);
+    if (!h)
+        return;
+    h->removed = removed;
+    holder_set_grant(h, grant);
+    holder_set_role(h, &terms);
+}
+
+static void
+read_limited(struct keychain *k, uint64_t now_ms, uint64_t since_wall_ms, struct cursor *c)
+{
+    for (uint64_t n = cursor_number(c, MEMBERS_MAX); n > 0 && !c->failed; n--)
+        read_limited_holder(k, c);
+    for (uint64_t n = cursor_number(c, k->limited ? GOSSIP_KEYS_MAX : 0); n > 0; n--) {
+        const void *share = cursor_take(c, sizeof(struct key_share)).ptr;
+        struct grant grant;
+
+        if (!grant_read(cursor_bytes(c, GRANT_BYTES_MAX), &grant) || grant.kind == GRANT_FULL)
+            c->failed = true;
+        if (!c->failed)
+            keychain_install_share(k, now_ms, since_wall_ms, share, &grant);
+    }
 }
 
 static bool
@@ -92,7 +165,7 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
 {
     struct gs_slice record;
     struct key_record valid;
-    uint64_t since_wall_ms;
+    uint64_t since_wall_ms, keys;
 
     k->floor = (enum trust_level)cursor_number(c, TRUST_ISSUED);
     since_wall_ms = cursor_number(c, UINT64_MAX);
@@ -108,8 +181,10 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
         keychain_retire(k, &hash);
     }
     for (uint64_t n = cursor_number(c, MEMBERS_MAX); n > 0 && !c->failed; n--)
-        read_holder(k, c);
-    for (uint64_t n = cursor_number(c, GOSSIP_KEYS_MAX); n > 0; n--) {
+        (void)read_holder(k, c);
+    keys = cursor_number(c, GOSSIP_KEYS_MAX);
+    k->limited = keys == 0;
+    for (; keys > 0; keys--) {
         struct gs_slice key = cursor_take(c, CRYPTO_KEY_BYTES);
 
         if (!c->failed)
@@ -120,19 +195,27 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
         struct gs_id id;
 
         cursor_copy(c, &id, sizeof(id));
-        if (!c->failed && (h = holders_find(k, &id)))
+        if (gs_id_eq(&id, &(struct gs_id){ { 0 } })) {
+            read_limited(k, now_ms, since_wall_ms, c);
+            break; /* later versions may append more */
+        }
+        if ((h = holders_find(k, &id)))
             h->removed = true;
     }
     k->sending = k->keys[0].hash;
-    return !c->failed && k->key_count > 0;
+    return !c->failed && k->key_count > 0 && (record.len == 0 || valid.is_masked == k->limited);
 }
 
 gs_err
 keychain_restore(struct keychain *k, uint64_t now_ms, const struct state_file *f)
 {
-    if (f->count > 0 && f->frames[0].kind == STATE_FRAME_KEYS &&
-        read_frame(k, now_ms, &(struct cursor){ .rest = f->frames[0].bytes }))
+    bool limited = k->limited;
+    bool valid = f->count > 0 && f->frames[0].kind == STATE_FRAME_KEYS &&
+                 read_frame(k, now_ms, &(struct cursor){ .rest = f->frames[0].bytes });
+
+    if (valid && k->limited == limited)
         return GS_E_OK;
+    k->limited = limited;
     keychain_fini(k);
-    return GS_E_CORRUPT;
+    return valid ? GS_E_STALE : GS_E_CORRUPT;
 }

@@ -1,6 +1,7 @@
 /* rotation.c - writes key records, and decides between them. Start reading at
  * rotation_relation(). */
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 
 #include "mesh/identity/keychain.h"
 
@@ -12,16 +13,41 @@ rotation_set_record(struct keychain *k, struct gs_slice bytes)
     k->changed |= KEYCHAIN_KEYS | KEYCHAIN_STATE;
 }
 
-void
-rotation_handout(const struct keychain *k, uint64_t flags, struct gs_buf *out)
+static uint64_t
+flags_of(const struct keychain *k)
 {
-    struct key_handout o = { .flags = flags | (keychain_uses_newest(k) ? KEY_HANDOUT_IN_USE : 0) };
+    return keychain_uses_newest(k) ? KEY_HANDOUT_IN_USE : 0;
+}
 
-    if (keychain_number(k) > 0) {
+void
+rotation_handout(const struct keychain *k, struct gs_buf *out)
+{
+    struct key_handout o = { .flags = flags_of(k) };
+
+    if (keychain_number(k) > 0 && !k->limited) {
         o.record = k->record;
         o.key = k->keys[0].bytes;
     }
     key_handout_write(&o, out);
+}
+
+void
+rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
+{
+    struct key_handout o = { .flags = flags_of(k) };
+    struct key_share share;
+    struct gs_buf masked;
+
+    gs_buf_init(&masked, DOOR_HANDOUT_MAX);
+    if (keychain_number(k) > 0) {
+        key_record_write_masked(&k->record, &masked);
+        key_share_complete(k->keys[0].bytes, &share);
+        o.record.bytes = gs_buf_slice(&masked);
+        o.share = &share;
+    }
+    key_handout_write(&o, out);
+    explicit_bzero(&share, sizeof(share));
+    gs_buf_fini(&masked);
 }
 
 /* ---- writing ---- */
@@ -32,7 +58,7 @@ rotation_is_needed(const struct keychain *k)
     for (size_t i = 0; i < k->holders.count && keychain_number(k) > 0; i++) {
         const struct trust_member *m = &k->holders.items[i].member;
 
-        if (m->listing == TRUST_BANNED && key_record_lists(k->record.members, &m->id))
+        if (m->listing == TRUST_BANNED && key_record_admits(&k->record, &m->id))
             return true;
     }
     return k->merging;
@@ -77,11 +103,25 @@ put_ids(const struct keychain *k, enum trust_listing listing, struct gs_buf *out
             gs_buf_put(out, self, sizeof(*self));
             self = NULL;
         }
-        if (m->listing == listing)
+        if (m->listing == listing && (listing == TRUST_BANNED || !m->limited))
             gs_buf_put(out, &m->id, sizeof(m->id));
     }
     if (self)
         gs_buf_put(out, self, sizeof(*self));
+    return gs_buf_slice(out);
+}
+
+static struct gs_slice
+put_limited(const struct keychain *k, struct gs_buf *out)
+{
+    gs_buf_init(out, DOOR_HANDOUT_MAX);
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct trust_member *m = &k->holders.items[i].member;
+        struct key_limited item = { m->id, m->terms_hash };
+
+        if (m->listing == TRUST_LISTED && m->limited)
+            gs_buf_put(out, &item, sizeof(item));
+    }
     return gs_buf_slice(out);
 }
 
@@ -91,7 +131,7 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
     bool bans = has_new_ban(k);
     struct key_record r = { .number = k->record.number + (k->record.number < UINT64_MAX),
                             .time_ms = wall_ms };
-    struct gs_buf members, banned, bytes;
+    struct gs_buf members, banned, limited, bytes;
 
     keychain_install(k, now_ms, wall_ms, key);
     if (bans) {
@@ -103,11 +143,13 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
     r.ancestors = gs_slice(k->retired.items, k->retired.count * sizeof(r.key));
     r.members = put_ids(k, TRUST_LISTED, &members);
     r.banned = put_ids(k, TRUST_BANNED, &banned);
+    r.limited = put_limited(k, &limited);
     gs_buf_init(&bytes, DOOR_HANDOUT_MAX);
     key_record_write(&r, k->self, &bytes);
     rotation_set_record(k, gs_buf_slice(&bytes));
     gs_buf_fini(&members);
     gs_buf_fini(&banned);
+    gs_buf_fini(&limited);
     gs_buf_fini(&bytes);
 }
 
@@ -147,9 +189,9 @@ rotation_relation(const struct keychain *k, const struct key_record *theirs)
 }
 
 static void
-add_holders(struct keychain *k, struct gs_slice ids)
+add_holders(struct keychain *k, struct gs_slice ids, size_t each)
 {
-    for (size_t at = 0; at < ids.len; at += sizeof(struct gs_id))
+    for (size_t at = 0; at < ids.len; at += each)
         (void)holders_put(k, (const struct gs_id *)(ids.ptr + at));
 }
 
@@ -166,7 +208,7 @@ intersect(struct keychain *k, const struct key_record *theirs)
     for (size_t i = 0; bans_more && i < k->holders.count; i++) {
         struct trust_member *m = &k->holders.items[i].member;
 
-        if (m->listing == TRUST_LISTED && !key_record_lists(theirs->members, &m->id))
+        if (m->listing == TRUST_LISTED && !key_record_admits(theirs, &m->id))
             m->listing = TRUST_BANNED;
     }
     keychain_retire(k, &theirs->ban_key);
@@ -180,7 +222,7 @@ listing_by(const struct keychain *k, const struct trust_member *m, const struct 
 {
     bool ban_is_pending = m->listing == TRUST_BANNED && !key_record_lists(k->record.banned, &m->id);
 
-    if (key_record_lists(r->members, &m->id))
+    if (key_record_admits(r, &m->id))
         return ban_is_pending ? TRUST_BANNED : TRUST_LISTED;
     if (m->listing == TRUST_BANNED || key_record_lists(r->banned, &m->id))
         return TRUST_BANNED;
@@ -188,20 +230,61 @@ listing_by(const struct keychain *k, const struct trust_member *m, const struct 
 }
 
 static void
+list_by(const struct keychain *k, struct holder *h, const struct key_record *r)
+{
+    const struct key_limited *limited = key_record_find_limited(r, &h->member.id);
+
+    h->member.listing = listing_by(k, &h->member, r);
+    if (h->member.listing != TRUST_BANNED)
+        holder_set_role(h, limited ? &limited->terms : NULL);
+}
+
+/* The grant of a handout, with the terms of a key that this node has. False: none of them fit. */
+static bool
+find_grant(const struct keychain *k, const struct key_handout *o, struct grant *out)
+{
+    for (size_t i = 0; i < k->key_count; i++) {
+        GS_ASSERT(grant_read(k->keys[i].grant, out));
+        *out = (struct grant){ GRANT_RENEWED, (uint32_t)gs_get_be(o->share->fingerprint.bytes, 4),
+                               .terms = out->terms };
+        memcpy(out->signature, o->signature, sizeof(out->signature));
+        if (grant_verify(out, o->share->ca, k->self->public_key))
+            return true;
+    }
+    return false;
+}
+
+bool
+rotation_can_use(const struct keychain *k, const struct key_handout *o)
+{
+    struct grant grant;
+
+    if (o->record.number == 0)
+        return true;
+    return o->record.is_masked ? k->limited && find_grant(k, o, &grant) : !k->limited;
+}
+
+static void
 adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_handout *o)
 {
     const struct key_record *r = &o->record;
     bool bans = !key_record_knows_ban(&k->record, r);
+    struct grant grant;
 
-    add_holders(k, r->members);
-    add_holders(k, r->banned);
+    if (k->limited && !find_grant(k, o, &grant)) /* its keys have changed since the vote began */
+        return;
+    add_holders(k, r->members, sizeof(struct gs_id));
+    add_holders(k, r->banned, sizeof(struct gs_id));
+    add_holders(k, r->limited, sizeof(struct key_limited));
     for (size_t i = 0; i < k->holders.count; i++)
-        k->holders.items[i].member.listing = listing_by(k, &k->holders.items[i].member, r);
+        list_by(k, &k->holders.items[i], r);
     for (size_t at = 0; at < r->ancestors.len; at += sizeof(struct gs_digest))
         keychain_retire(k, (const struct gs_digest *)(r->ancestors.ptr + at));
     rotation_set_record(k, r->bytes);
     if (gs_digest_eq(&r->key, &k->keys[0].hash))
         holders_on_keys(k);
+    else if (k->limited)
+        keychain_install_share(k, now_ms, wall_ms, o->share, &grant);
     else
         keychain_install(k, now_ms, wall_ms, o->key);
     if (bans && k->key_count > 1 && k->keys[1].role == KEY_FORMER)

@@ -25,8 +25,9 @@
 
 struct install {
     struct gs_buf program;
-    struct config_keys keys; /* of --key; count 0: none */
-    uid_t uid;               /* of the service */
+    struct config_keys keys; /* of --key; zeroed: none */
+    bool replaces_invite;
+    uid_t uid; /* of the service */
     gid_t gid;
     unsigned changes;
 };
@@ -132,7 +133,7 @@ read_keys(const char *path, struct config_keys *out)
 
 /* The key of a mesh cannot be recovered, so another one never replaces it here. */
 static bool
-agrees_with(const struct install *in, const char *path, const char *hint)
+agrees_with(struct install *in, const char *path, const char *hint)
 {
     struct config_keys old = { 0 };
     bool same;
@@ -141,7 +142,11 @@ agrees_with(const struct install *in, const char *path, const char *hint)
         return true;
     if (!read_keys(path, &old))
         return false;
-    same = memcmp(old.items[0], in->keys.items[0], CONFIG_KEY_BYTES) == 0;
+    if (old.invite) /* a new one is easy to make */
+        same = strcmp(path, CONFIG_SYSTEM_KEY) == 0;
+    else
+        same = !in->keys.invite && memcmp(old.items[0], in->keys.items[0], CONFIG_KEY_BYTES) == 0;
+    in->replaces_invite = same && old.invite;
     config_keys_fini(&old);
     if (!same)
         (void)cli_fail(CLI_REFUSED, hint, "this machine already has another key, in %s", path);
@@ -166,17 +171,23 @@ take_key(struct install *in, const char *path)
 static bool
 put_key(struct install *in)
 {
-    char text[GOSSIP_KEYS_MAX][CONFIG_KEY_TEXT];
+    char key[CONFIG_KEY_TEXT];
+    struct gs_buf text;
     bool good;
 
-    if (in->keys.count == 0 || gs_file_exists(CONFIG_SYSTEM_KEY))
+    if (!in->keys.items || (gs_file_exists(CONFIG_SYSTEM_KEY) && !in->replaces_invite))
         return true;
+    gs_buf_init(&text, CONFIG_KEY_FILE_BYTES_MAX);
+    GS_ASSERT(gs_buf_reserve(&text, CONFIG_KEY_FILE_BYTES_MAX)); /* growing would leave copies */
+    if (in->keys.invite)
+        invite_write(in->keys.invite, &text);
     for (size_t i = 0; i < in->keys.count; i++) {
-        config_key_text(in->keys.items[i], text[i]);
-        text[i][CONFIG_KEY_TEXT - 1] = '\n';
+        config_key_text(in->keys.items[i], key);
+        gs_buf_printf(&text, "%s\n", key);
     }
-    good = put(in, CONFIG_SYSTEM_KEY, gs_slice(text, in->keys.count * CONFIG_KEY_TEXT), 0600);
-    explicit_bzero(text, sizeof(text));
+    good = put(in, CONFIG_SYSTEM_KEY, gs_buf_slice(&text), 0600);
+    explicit_bzero(key, sizeof(key));
+    gs_buf_wipe(&text);
     return good;
 }
 
@@ -250,7 +261,8 @@ install(struct install *in, const char *key)
 static const char *key_file;
 
 static const struct cli_option options[] = {
-    { 0, "key", CLI_TEXT, &key_file, "FILE", "also install this mesh key; - is standard input" },
+    { 0, "key", CLI_TEXT, &key_file, "FILE",
+      "also install this mesh key or invite; - is standard input" },
 };
 
 static int

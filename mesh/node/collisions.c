@@ -10,6 +10,7 @@
 #include "mesh/host/dir.h"
 #include "mesh/node/node.h"
 #include "mesh/history/journal.h"
+#include "mesh/identity/identity.h"
 
 #define CLONE_FINDING_MS 3600000
 #define OTHER_FINDING_MS 30000 /* gossip repeats its event while the contact lasts */
@@ -62,6 +63,11 @@ renew(struct gs_timer *t)
 
     if (n->duty != NODE_ACTIVE) {
         gs_loop_arm(n->loop, t, RENEW_RETRY_MS);
+        return;
+    }
+    if (!invites_allow_new_id(n->identity)) {
+        node_give_up(n, "this node is a clone, and its invite is used up or has ended. Delete "
+                        "node.key in state_dir, and install a new invite");
         return;
     }
     if (node_dir_drop_id(n->config->state_dir, gs_clock_wall_ms(), &why) == GS_E_OK) {

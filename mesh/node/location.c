@@ -132,6 +132,22 @@ find_address(struct location *l, struct update *u)
     return true;
 }
 
+/* A route to an address of this machine starts at that address. */
+static void
+mark_remote_seeds(struct gossip *g, const struct update *u)
+{
+    for (const struct gs_addr *seed = u->seeds; seed < u->seeds + u->count; seed++) {
+        struct gs_addr source = { 0 };
+
+        if (seed->family == 0 || gs_addr_is_loopback(seed))
+            continue;
+        (void)gs_interfaces_route(seed, &source);
+        source.port = seed->port;
+        if (!gs_addr_eq(&source, seed))
+            gossip_set_seed_remote(g, seed);
+    }
+}
+
 static void
 run_update(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
@@ -141,6 +157,7 @@ run_update(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wa
     gossip_set_address(g, now_ms, &u->address);
     gossip_set_seeds(g, now_ms, u->seeds, u->count);
     gossip_set_seed_nodes(g, u->nodes);
+    mark_remote_seeds(g, u);
 }
 
 static void
@@ -340,6 +357,7 @@ location_join(struct location *l, struct gossip *core)
     if (u.count == 0 && holders_listed(&l->node->identity->keychain) > 0)
         add_seed(&u, l->node->gossip_addr, l->port);
     gossip_join(core, l->node->loop->now_ms, u.seeds, u.count);
+    mark_remote_seeds(core, &u);
 }
 
 void

@@ -45,6 +45,7 @@
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/crashes.h"
 #include "mesh/host/dir.h"
+#include "mesh/host/keys.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/instances/instances.h"
 #include "mesh/instances/registry.h"
@@ -304,6 +305,22 @@ start_model(struct running *r, uint32_t workers)
     external_configure(n);
 }
 
+/* The name of a limited node may depend on its id. */
+static gs_err
+apply_invite(struct running *r, struct gs_why *why)
+{
+    struct gs_problems problems;
+    gs_err e;
+
+    gs_problems_init(&problems);
+    e = keys_apply_invite(r->config, &r->key.id, &problems);
+    if (e != GS_E_OK)
+        (void)gs_refuse(why, e, "%s: %s; %s", problems.items[0].field, problems.items[0].message,
+                        problems.items[0].hint);
+    gs_problems_fini(&problems);
+    return e;
+}
+
 gs_err
 running_prepare(struct running *r, struct gs_why *why)
 {
@@ -314,6 +331,7 @@ running_prepare(struct running *r, struct gs_why *why)
 
     if ((e = node_dir_check(c->state_dir, why)) != GS_E_OK ||
         (e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
+        (e = apply_invite(r, why)) != GS_E_OK ||
         (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
@@ -326,6 +344,7 @@ make_core(struct running *r, const struct state_node *former)
 {
     const struct config *c = r->node.config;
     uint32_t mesh_id = features_mesh_id(&r->node);
+    struct grant grant = keychain_grant(&r->node.identity->keychain);
     struct crypto_keyring keys;
     struct gs_buf meta;
 
@@ -334,6 +353,7 @@ make_core(struct running *r, const struct state_node *former)
     node_meta(&r->node, &meta);
     r->core = gossip_new(&(struct gossip_options){ .self = r->node.id,
                                                    .key = &r->key,
+                                                   .grant = &grant,
                                                    .hlc = former->hlc,
                                                    .boot = former->boot,
                                                    .name = gs_slice_str(c->node),

@@ -113,6 +113,8 @@ struct node {
 void node_leave(struct node *n, void (*left)(void *arg), void *arg);
 /* Stop without announcing it, and start again in this process. Not allowed in NODE_DRAINING. */
 void node_start_again(struct node *n);
+void node_give_up(struct node *n,
+                  const char *why);         /* the same, but the process exits with an error */
 void node_on_feature_ready(struct node *n); /* its lacks() now returns NULL */
 
 /* ---- records.c ---- */

@@ -408,6 +408,16 @@ node_start_again(struct node *n)
     begin(r);
 }
 
+void
+node_give_up(struct node *n, const char *why)
+{
+    struct running *r = running_of(n);
+
+    (void)gs_refuse(&r->failure, GS_E_INVALID, "%s", why);
+    gs_loop_arm(n->loop, &r->stop.cut, AGAIN_DRAIN_MS);
+    begin(r);
+}
+
 /* Abort the remaining requests. The state is still saved. */
 static void
 force_stop(struct running *r, int signum)

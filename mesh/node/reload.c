@@ -15,6 +15,7 @@
 #include "mesh/instances/instances.h"
 #include "mesh/instances/registry.h"
 #include "mesh/history/journal.h"
+#include "mesh/host/keys.h"
 #include "mesh/host/log_level.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/external.h"
@@ -239,8 +240,18 @@ static void
 run(struct gs_work *w)
 {
     struct node_reload *l = GS_CONTAINER(w, struct node_reload, work);
+    const struct node *n = &l->running->node;
 
     l->read = config_load(&l->opts, &l->fresh, &l->problems);
+    if (l->read == GS_E_OK)
+        l->read = keys_apply_invite(l->fresh, &n->id, &l->problems);
+    if (l->read == GS_E_OK && !gs_slice_eq(l->fresh->invite.text, n->config->invite.text)) {
+        gs_problem_hint(&l->problems,
+                        GS_PROBLEM(&l->problems, GS_SEV_ERROR, CODE_CONFIG_RESTART,
+                                   "SIGHUP cannot change the invite of a node"),
+                        "use systemctl reload or run --take-over");
+        l->read = GS_E_INVALID;
+    }
 }
 
 static void

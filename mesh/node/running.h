@@ -65,7 +65,7 @@ struct running {
     struct listeners listeners;
     struct takeover *takeover;
     struct supervisor supervisor;
-    struct gs_why failure;             /* why it did not start; empty: it did */
+    struct gs_why failure;             /* why it did not start, or gave up; may be empty */
     struct gossip_loop *stopped;       /* node.peers.gossip after its stop */
     bool has_policy;                   /* the core is ready */
     struct node_commit becoming_ready; /* done is set once it has policy and certificates */

@@ -25,13 +25,29 @@ take_signed(struct keychain *k, struct gs_slice body)
     memcpy(bytes.ptr + HASH_AT + sizeof(hash), writer.public_key, CRYPTO_PUBLIC_BYTES);
     crypto_sign(&writer, gs_buf_slice(&bytes), signature);
     gs_buf_put(&bytes, signature, sizeof(signature));
-    if (key_record_read(gs_buf_slice(&bytes), &o.record) == GS_E_OK) {
+    if (key_record_read(gs_buf_slice(&bytes), &o.record) == GS_E_OK && !o.record.is_masked) {
         rotation_take(k, 1, 1, &writer.id, &o);
         GS_ASSERT(keychain_number(k) == 0 || rotation_relation(k, &o.record) == ROTATION_STALE);
         rotation_write(k, 1, 1, (uint8_t[CRYPTO_KEY_BYTES]){ 4 }); /* it can still be replaced */
         rotation_take(k, 1, 1, &writer.id, &o);
     }
     gs_buf_fini(&bytes);
+}
+
+static void
+try_on_limited_node(const struct state_file *f)
+{
+    static const struct invite invite = { .terms = "a4 1 shop/web" };
+    struct keychain k = { .self = &self, .limited = true };
+    struct key_handout o;
+
+    (void)!keychain_restore(&k, 1, f);
+    keychain_set_invite(&k, 1, 1, &invite);
+    if (key_handout_read(f->frames[0].bytes, &o) == GS_E_OK && rotation_can_use(&k, &o))
+        rotation_take(&k, 1, 1, &writer.id, &o);
+    keychain_tick(&k, 100000, 1);
+    GS_ASSERT(keychain_grant(&k).kind != GRANT_FULL);
+    keychain_fini(&k);
 }
 
 int
@@ -50,12 +66,13 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     restored =
         keychain_restore(&k, 1, &(struct state_file){ .frames = &frame, .count = 1 }) == GS_E_OK;
     keychain_set_file(&k, 1, 1, &ring);
-    if (key_handout_read(frame.bytes, &o) == GS_E_OK)
+    if (key_handout_read(frame.bytes, &o) == GS_E_OK && rotation_can_use(&k, &o))
         rotation_take(&k, 1, 1, &writer.id, &o);
     else if (!restored)
         take_signed(&k, frame.bytes);
     keychain_tick(&k, 100000, 1);
     keychain_ring(&k, &ring);
     keychain_fini(&k);
+    try_on_limited_node(&(struct state_file){ .frames = &frame, .count = 1 });
     return 0;
 }

@@ -49,7 +49,7 @@ check_node(struct gs_slice bytes)
         return;
     gs_buf_init(&out, bytes.len);
     GS_ASSERT(wire_put_node(&out, &n) == GS_E_OK);
-    check_again(bytes, gs_buf_slice(&out));
+    GS_ASSERT(out.len <= bytes.len); /* the number of its format may differ */
     GS_ASSERT(wire_read_node(gs_buf_slice(&out), &n) == GS_E_OK);
     gs_buf_fini(&out);
 }

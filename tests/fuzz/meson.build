@@ -27,6 +27,7 @@ fuzz_targets = {
     'model_names': proxy_dep,
     'netlink': mesh_dep,
     'packet': gossip_dep,
+    'grant': gossip_dep,
     'path': base_dep,
     'plan': mesh_dep,
     'pod_plan': mesh_dep,

@@ -6,6 +6,8 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "tests/sim/keys.h"
+#include "tests/sim/limited.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/world.h"
 
@@ -167,7 +169,7 @@ host_say(struct world *w, struct host *h, unsigned key, bool removed)
     gs_err e;
 
     GS_ASSERT(key < HOST_OWN_KEYS);
-    op.key = gs_slice(name, (size_t)snprintf(name, sizeof(name), "ep%u", key));
+    op.key = gs_slice(name, (size_t)snprintf(name, sizeof(name), "s/ep%u", key));
     op.value = gs_slice(value, (size_t)snprintf(value, sizeof(value), "%s:%u healthy %u", h->name,
                                                 8000 + key, gs_rng_below(&w->operators, 1000000)));
     e = gossip_put_own(h->core, host_now_ms(w, h), &op, &result, &why);
@@ -202,7 +204,8 @@ carry_out(struct world *w, struct host *h, const struct gossip_action *a)
         tcp_open(w, h, a);
         break;
     case GOSSIP_STREAM_SEND:
-        tcp_send(w, h, a);
+        if (!relays_is_hostile(w, h))
+            tcp_send(w, h, a);
         break;
     case GOSSIP_STREAM_CLOSE:
         tcp_close(w, h, a->stream);
@@ -363,6 +366,7 @@ host_step(struct world *w, struct host *h)
     uint32_t actions;
 
     GS_ASSERT(h->state == HOST_RUNNING);
+    relays_sabotage(w, h);
     tick(w, h);
     actions = drain_actions(w, h);
     if (drain_events(w, h)) {
@@ -460,18 +464,25 @@ next_boot(const struct world *w, const struct host *h)
 void
 host_make(struct world *w, struct host *h)
 {
+    struct crypto_node_key key = keys_of(&h->id);
+    char terms[KEYS_TERMS_TEXT];
+    struct crypto_keyring ring;
+    struct grant grant;
     struct gossip_options o = {
         .self = h->id,
         .hlc = h->disk.hlc,
         .boot = next_boot(w, h),
         .name = gs_slice_str(h->name),
         .address = h->address,
-        .keys = &w->keys,
+        .keys = &ring,
+        .key = &key,
+        .grant = &grant,
         .session = gs_rng_next(&w->seeds),
         .seed = gs_rng_next(&w->seeds),
     };
 
     GS_ASSERT(!host_is_up(h));
+    keys_get(w, h, &ring, &grant, terms);
     h->core = gossip_new(&o);
     h->state = HOST_RUNNING;
     h->left = h->farewell = false;

@@ -9,7 +9,9 @@ simulator_lib = static_library('simulator',
         'disk.c',
         'fault.c',
         'host.c',
+        'keys.c',
         'ledger.c',
+        'limited.c',
         'net.c',
         'operator.c',
         'oracle.c',
@@ -24,6 +26,7 @@ simulator_lib = static_library('simulator',
     dependencies: gossip_portable_dep)
 simulator_dep = declare_dependency(
     link_with: [simulator_lib, machines_lib],
+    link_args: '-Wl,--wrap=crypto_key_id,--wrap=crypto_sign,--wrap=crypto_verify,--wrap=crypto_pair_secret', # keys.c
     dependencies: gossip_portable_dep)
 
 executable('sim', 'sim.c', dependencies: [simulator_dep, path_dep, node_dep])

@@ -29,7 +29,8 @@ struct draft {
 static bool
 takes_writes(const struct host *h)
 {
-    return h->state == HOST_RUNNING && !h->leaving && gossip_is_ready(h->core);
+    return h->state == HOST_RUNNING && !h->leaving && gossip_is_ready(h->core) &&
+           gossip_self(h->core).terms.nodes == 0;
 }
 
 static void

@@ -222,7 +222,7 @@ owners_agree(const struct world *w, char why[256])
         for (unsigned k = 0; host_is_up(h) && k < HOST_OWN_KEYS; k++) {
             struct gossip_record r = { 0 };
             char key[8];
-            int len = snprintf(key, sizeof(key), "ep%u", k);
+            int len = snprintf(key, sizeof(key), "s/ep%u", k);
 
             if (!h->own[k].said ||
                 (gossip_find(h->core, GOSSIP_OWNER, &h->id, gs_slice(key, (size_t)len), &r) &&

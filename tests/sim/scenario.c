@@ -7,6 +7,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "tests/sim/limited.h"
 #include "tests/sim/rest.h"
 #include "tests/sim/start.h"
 #include "tests/sim/world.h"
@@ -576,6 +577,11 @@ const struct scenario scenarios[] = {
       .faults = FAULT_BIT(CRASH) | FAULT_BIT(LEAVE) | FAULT_BIT(POWER) | FAULT_BIT(RESTART_KEPT) |
                 FAULT_BIT(RESTART_LOST),
       .run = forget_run, .figures = forget_figures },
+    { "limited", "all but three nodes are limited; 256 objects, and two kills", 32, 30,
+      START_CONVERGED, 3, .full = 3, .disks = true, .run = limited_run,
+      .figures = limited_figures },
+    { "relays", "the same, and half of the nodes drop and delay what they relay", 100, 30,
+      START_CONVERGED, 3, .full = 3, .disks = true, .run = relays_run, .figures = limited_figures },
     { "chaos", "all faults at once", 32, 30, START_CONVERGED, 3, .rests = true, .disks = true,
       .run = chaos_run },
 };

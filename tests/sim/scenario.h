@@ -18,6 +18,7 @@ struct scenario {
     uint32_t hosts, seconds; /* defaults */
     enum scenario_start start;
     uint32_t seed_hosts;
+    uint32_t full;     /* the hosts after so many are limited; 0: none is */
     bool disks;        /* hosts are restarted, so their disks matter */
     bool false_deaths; /* freezes, blocked links or heavy loss: live nodes may be declared dead */
     bool rests;        /* all hosts must agree at the end */

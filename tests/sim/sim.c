@@ -16,7 +16,7 @@
 #include "tests/sim/world.h"
 
 static const char usage_text[] =
-    "usage: ./run sim [--scenario NAME] [--seed S] [--nodes N] [--seconds T]\n"
+    "usage: ./run sim [--scenario NAME] [--seed S] [--nodes N] [--full N] [--seconds T]\n"
     "                 [--seeds COUNT] [--without FAULT,FAULT] [--trace] [--packets]\n"
     "                 [--keep-going] [--list]\n"
     "\n"
@@ -123,6 +123,9 @@ take_option(struct request *r, int option)
         if (o->hosts < 2)
             usage_error("--nodes", optarg);
         break;
+    case 'f':
+        o->full = (uint32_t)number("--full", optarg, SIM_HOSTS_MAX);
+        break;
     case 't':
         o->seconds = (uint32_t)number("--seconds", optarg, UINT32_MAX);
         break;
@@ -152,12 +155,19 @@ static struct request
 read_options(int argc, char **argv)
 {
     static const struct option options[] = {
-        { "scenario", required_argument, NULL, 'c' }, { "seed", required_argument, NULL, 's' },
-        { "seeds", required_argument, NULL, 'S' },    { "nodes", required_argument, NULL, 'n' },
-        { "seconds", required_argument, NULL, 't' },  { "without", required_argument, NULL, 'w' },
-        { "trace", no_argument, NULL, 'T' },          { "packets", no_argument, NULL, 'P' },
-        { "keep-going", no_argument, NULL, 'k' },     { "list", no_argument, NULL, 'l' },
-        { "help", no_argument, NULL, 'h' },           { 0 },
+        { "scenario", required_argument, NULL, 'c' },
+        { "seed", required_argument, NULL, 's' },
+        { "seeds", required_argument, NULL, 'S' },
+        { "nodes", required_argument, NULL, 'n' },
+        { "seconds", required_argument, NULL, 't' },
+        { "without", required_argument, NULL, 'w' },
+        { "trace", no_argument, NULL, 'T' },
+        { "packets", no_argument, NULL, 'P' },
+        { "keep-going", no_argument, NULL, 'k' },
+        { "list", no_argument, NULL, 'l' },
+        { "full", required_argument, NULL, 'f' },
+        { "help", no_argument, NULL, 'h' },
+        { 0 },
     };
     struct request r = {
         .options = { .scenario = scenario_find("chaos"), .seed = 1, .out = stdout }, .seeds = 1

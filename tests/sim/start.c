@@ -114,7 +114,7 @@ tell(struct world *w, struct host *h, const struct hearsay *all, uint32_t from, 
     };
 
     gossip_process(h->core, host_now_ms(w, h), host_wall_ms(w, h),
-                   &(struct source){ .kind = SOURCE_OPENED }, &p);
+                   &(struct source){ .kind = SOURCE_OPENED, .role = ROLE_FULL }, &p);
 }
 
 static void

@@ -5,6 +5,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "tests/sim/keys.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/start.h"
 
@@ -55,17 +56,6 @@ world_host_at(const struct world *w, const struct gs_addr *address)
 
 /* ---- a run ---- */
 
-static void
-make_keys(struct world *w)
-{
-    struct gs_rng r = world_rng(w, "keys");
-    uint8_t key[CRYPTO_KEY_BYTES];
-
-    for (size_t i = 0; i < sizeof(key); i++)
-        key[i] = (uint8_t)gs_rng_below(&r, 256);
-    GS_ASSERT(crypto_keyring_add(&w->keys, key, NULL) == GS_E_OK);
-}
-
 struct world *
 world_new(const struct world_options *o)
 {
@@ -76,6 +66,8 @@ world_new(const struct world_options *o)
     w->count = o->hosts ? o->hosts : o->scenario->hosts;
     if (o->seconds == 0)
         w->options.seconds = o->scenario->seconds;
+    if (o->full == 0)
+        w->options.full = o->scenario->full;
     GS_ASSERT(w->count >= 2);
     GS_ASSERT(w->count <= SIM_HOSTS_MAX);
     w->seed_hosts = o->scenario->seed_hosts < w->count ? o->scenario->seed_hosts : w->count;
@@ -93,7 +85,7 @@ world_new(const struct world_options *o)
     net_init(w);
     ledger_init(&w->ledger, 16);
     oracle_init(w);
-    make_keys(w);
+    keys_init(w);
     w->hosts = gs_calloc(w->count, sizeof(*w->hosts));
     for (uint32_t i = 0; i < w->count; i++)
         host_init(w, &w->hosts[i], i);

@@ -40,6 +40,7 @@ struct world_options {
     uint64_t seed;
     uint32_t hosts;   /* 0: the scenario's default */
     uint32_t seconds; /* without the time for recovery at the end; 0: the scenario's default */
+    uint32_t full;    /* the hosts after so many are limited; 0: the scenario's default */
     uint32_t masked;  /* 1 << enum fault: do not happen; everything else stays the same */
     enum trace_level trace;
     FILE *out;       /* for results and the trace; NULL: no output */
@@ -68,12 +69,13 @@ struct world {
     struct oracle oracle;
     struct watches watches;
     struct operator_pace pace;
-    bool restless;          /* the operators are editing */
-    bool over;              /* stop after this event */
-    struct samples views;   /* time until all hosts knew all others again */
-    uint64_t begun_ns;      /* start of the scenario, after the setup */
-    uint64_t calm_since_ns; /* when the faults were turned off; UINT64_MAX: not yet */
-    uint64_t rested_ns;     /* how long recovery took; UINT64_MAX: not finished */
+    bool restless;           /* the operators are editing */
+    bool has_hostile_relays; /* see limited.h */
+    bool over;               /* stop after this event */
+    struct samples views;    /* time until all hosts knew all others again */
+    uint64_t begun_ns;       /* start of the scenario, after the setup */
+    uint64_t calm_since_ns;  /* when the faults were turned off; UINT64_MAX: not yet */
+    uint64_t rested_ns;      /* how long recovery took; UINT64_MAX: not finished */
 };
 
 struct world *world_new(const struct world_options *o);

@@ -21,8 +21,8 @@
 #define CORES_WALL UINT64_C(1732000000000) /* wall clock at time 0 */
 #define CORES_KIND GOSSIP_KIND_USER
 
-#define BY_DATAGRAM (&(struct source){ .kind = SOURCE_DATAGRAM })
-#define BY_STREAM (&(struct source){ .kind = SOURCE_OPENED })
+#define BY_DATAGRAM (&(struct source){ .kind = SOURCE_DATAGRAM, .role = ROLE_FULL })
+#define BY_STREAM (&(struct source){ .kind = SOURCE_OPENED, .role = ROLE_FULL })
 
 enum { CUT_UDP = 1, CUT_TCP = 2, CUT_ALL = 3 };
 
@@ -45,6 +45,7 @@ struct core {
     struct gossip *g; /* NULL: not running, or an attacker */
     struct gs_id id;
     const struct crypto_node_key *key; /* of that id; NULL: none */
+    const struct grant *grant;         /* of that key; NULL: it speaks only format 2 */
     struct gs_addr address;
     unsigned life;
     bool silent; /* the host is down: no response, not even "port unreachable" */
@@ -274,9 +275,14 @@ static inline void
 core_new(struct cores *c, unsigned i, uint64_t boot)
 {
     struct core *n = &c->at[i];
-    char name[8];
-    int len = snprintf(name, sizeof(name), "n%u", i);
+    struct crypto_keyring keys = c->keys;
+    char name[TERMS_NODE_TEXT];
 
+    (void)snprintf(name, sizeof(name), "n%u", i);
+    if (n->grant && terms_are_limited(&n->grant->terms)) {
+        (void)terms_node_name(&n->grant->terms, &n->id, name);
+        memset(keys.keys[0].bytes, 0, CRYPTO_KEY_BYTES);
+    }
     assert_null(n->g);
     n->life++;
     n->silent = false;
@@ -284,9 +290,10 @@ core_new(struct cores *c, unsigned i, uint64_t boot)
     n->g = gossip_new(&(struct gossip_options){ .self = n->id,
                                                 .key = n->key,
                                                 .boot = boot,
-                                                .name = gs_slice(name, (size_t)len),
+                                                .grant = n->grant,
+                                                .name = gs_slice_str(name),
                                                 .address = n->address,
-                                                .keys = &c->keys,
+                                                .keys = &keys,
                                                 .tuning = c->tuning,
                                                 .session = 1000 * (i + 1) + n->life,
                                                 .seed = 50 * i + n->life });
@@ -732,7 +739,8 @@ intruder_send(struct cores *c, unsigned i, unsigned to, const struct wire_packet
     p.echo = t.echo;
     gs_buf_init(&body, PACKET_BYTES_MAX - PACKET_OVERHEAD);
     assert_int_equal(wire_put_packet(&body, &p), GS_E_OK);
-    session_encrypt(n->sessions, gs_buf_slice(&body), sealed);
+    session_encrypt(n->sessions, &(struct session_to){ PACKET_FORMAT_2 }, gs_buf_slice(&body),
+                    sealed);
     cores_post(c, (struct letter){ .type = DATAGRAM, .from = i, .to = to },
                gs_slice(sealed, gs_buf_slice(&body).len + PACKET_OVERHEAD));
     gs_buf_fini(&body);

@@ -144,6 +144,8 @@ unit_tests = {
     'retry': [proxy_dep, threads_dep],
     'ring': base_dep,
     'roster': [mesh_dep, live_memory_dep],
+    'roles': gossip_dep,
+    'grant': mesh_dep,
     'rotation': mesh_dep,
     'route': proxy_dep,
     'rules': [config_dep, model_dep, proxy_dep],

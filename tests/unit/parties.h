@@ -74,7 +74,8 @@ seal(struct party *from, const struct session_tokens *t)
 
     gs_put_be(body, t->challenge, 8);
     gs_put_be(body + 8, t->echo, 8);
-    session_encrypt(from->sessions, gs_slice(body, sizeof(body)), out.bytes);
+    session_encrypt(from->sessions, &(struct session_to){ PACKET_FORMAT_2 },
+                    gs_slice(body, sizeof(body)), out.bytes);
     return out;
 }
 

@@ -40,7 +40,7 @@ dir_teardown(void **state)
 static void
 the_first_start_creates_a_gossip_key(void **state)
 {
-    struct crypto_keyring first = { .count = 0 }, second = { .count = 0 };
+    struct config_keys first, second;
     struct gs_why why = { "" };
     char path[KEYS_PATH_MAX];
     bool founded = false;
@@ -59,13 +59,15 @@ the_first_start_creates_a_gossip_key(void **state)
     assert_int_equal(keys_load(config, &second, &founded, &why), GS_E_OK);
     assert_false(founded);
     assert_int_equal(second.count, 1);
-    assert_memory_equal(&first.keys[0], &second.keys[0], sizeof(first.keys[0]));
+    assert_memory_equal(first.items[0], second.items[0], CONFIG_KEY_BYTES);
+    config_keys_fini(&first);
+    config_keys_fini(&second);
 }
 
 static void
 joining_requires_the_gossip_keys(void **state)
 {
-    struct crypto_keyring ring = { .count = 0 };
+    struct config_keys ring = { 0 };
     struct gs_why why = { "" };
     bool founded = false;
 
@@ -80,7 +82,7 @@ joining_requires_the_gossip_keys(void **state)
 static void
 an_invalid_key_file_is_reported(void **state)
 {
-    struct crypto_keyring ring = { .count = 0 };
+    struct config_keys ring = { 0 };
     struct gs_why why = { "" };
     bool founded = false;
     char gossip[128], keys[64];
@@ -92,6 +94,7 @@ an_invalid_key_file_is_reported(void **state)
     load_in_dir(gossip); /* reuses `file` */
     assert_int_equal(keys_load(config, &ring, &founded, &why), GS_E_OK);
     assert_int_equal(ring.count, 1);
+    config_keys_fini(&ring);
     assert_int_equal(chmod(keys, 0644), 0);
     assert_int_equal(keys_load(config, &ring, &founded, &why), GS_E_INVALID);
     assert_non_null(strstr(why.text, "chmod 600"));

@@ -5,7 +5,7 @@ static void
 deliver(struct cores *c, unsigned to, const struct wire_packet *p)
 {
     gossip_process(c->at[to].g, c->now_ms, cores_wall(c),
-                   &(struct source){ SOURCE_DATAGRAM, c->at[2].address, 666, 0 }, p);
+                   &(struct source){ SOURCE_DATAGRAM, c->at[2].address, 666, 0, ROLE_FULL }, p);
 }
 
 static void
@@ -138,7 +138,8 @@ full_store(void **state)
 static void
 flood(struct cores *c, bool deletions)
 {
-    struct source from = { SOURCE_ACCEPTED, c->at[2].address, short_id(&c->at[1].id), 0 };
+    struct source from = { SOURCE_ACCEPTED, c->at[2].address, short_id(&c->at[1].id), 0,
+                           ROLE_FULL };
     uint64_t tomorrow = (cores_wall(c) + TOMBSTONE_KEPT_MS) << 16;
     char key[16];
 
@@ -206,7 +207,8 @@ static void
 relayed_lies(void **state)
 {
     struct cores *c = cores_with_intruder(2);
-    struct source from = { SOURCE_DATAGRAM, c->at[1].address, short_id(&c->at[1].id), 0 };
+    struct source from = { SOURCE_DATAGRAM, c->at[1].address, short_id(&c->at[1].id), 0,
+                           ROLE_FULL };
     struct gossip_record r = { .class = GOSSIP_OPERATOR,
                                .key = GS_SLICE("k"),
                                .tombstone = true,
@@ -284,7 +286,7 @@ forged_sequence(void **state)
     uint64_t replayed;
 
     (void)state;
-    envelope_derive(&e, c->keys.keys[0].bytes, key);
+    envelope_derive(&e, &c->keys.keys[0], key);
     (void)envelope_encrypt(aead, &e, key, key, GS_SLICE("\x80"), packet);
     gossip_recv(c->at[0].g, c->now_ms, cores_wall(c), &c->at[1].address,
                 gs_slice(packet, sizeof(packet)));
@@ -389,7 +391,7 @@ a_new_key(void **state)
     assert_int_equal(crypto_keyring_add(&both, key, NULL), GS_E_OK);
     swapped = (struct crypto_keyring){ { both.keys[1], both.keys[0] }, 2 };
     for (unsigned step = 0; step < 4; step++) {
-        assert_int_equal(gossip_key_used_ms(c->at[1].g, key) > 0, step == 3);
+        assert_int_equal(gossip_key_used_ms(c->at[1].g, crypto_keyring_id(key)) > 0, step == 3);
         gossip_set_keys(c->at[step % 2].g, c->now_ms, step < 2 ? &both : &swapped);
         cores_run(c, 3000);
         assert_true(state_at(c, 0, 1) == GOSSIP_ALIVE && state_at(c, 1, 0) == GOSSIP_ALIVE);

@@ -102,7 +102,7 @@ nothing_that_a_banned_node_knows_undoes_its_ban(void **state)
 
     (void)state;
     ban_foe();
-    known[1] = keychain_public_hash(&chain.keys[0]);
+    known[1] = chain.keys[0].share.fingerprint;
     for (unsigned writer = FRIEND; writer < NODES; writer++) {
         for (size_t i = 0; i < 3 * GS_COUNT(known); i++)
             assert_false(handout(writer, known[i / GS_COUNT(known)], known[i % GS_COUNT(known)]));

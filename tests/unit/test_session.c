@@ -105,8 +105,8 @@ react(struct party *at, uint64_t now_ms, const struct packet *p, struct party *f
     struct session_packet o = give(at, now_ms, p);
     bool pays = o.verdict == PACKET_ACCEPTED && !was_proven;
 
-    if (pays || (o.verdict == PACKET_UNVERIFIED &&
-                 session_may_challenge(at->sessions, now_ms, from->name))) {
+    if (pays ||
+        (o.verdict == PACKET_UNVERIFIED && session_may_challenge(at->sessions, now_ms, &o))) {
         *answer = say(at, now_ms, from);
         return true;
     }
@@ -156,11 +156,16 @@ an_unverified_session_gets_one_response_per_second(void **state)
     struct party *a = party_new(0), *b = party_new(1);
 
     (void)state;
-    assert_true(session_may_challenge(a->sessions, 5000, b->name));
-    assert_false(session_may_challenge(a->sessions, 5000, b->name));
-    assert_true(session_may_challenge(a->sessions, 5000, 77)); /* another node */
-    assert_false(session_may_challenge(a->sessions, 5999, b->name));
-    assert_true(session_may_challenge(a->sessions, 6000, b->name));
+    assert_true(
+        session_may_challenge(a->sessions, 5000, &(struct session_packet){ .sender = b->name }));
+    assert_false(
+        session_may_challenge(a->sessions, 5000, &(struct session_packet){ .sender = b->name }));
+    assert_true(session_may_challenge(a->sessions, 5000,
+                                      &(struct session_packet){ .sender = 77 })); /* another node */
+    assert_false(
+        session_may_challenge(a->sessions, 5999, &(struct session_packet){ .sender = b->name }));
+    assert_true(
+        session_may_challenge(a->sessions, 6000, &(struct session_packet){ .sender = b->name }));
     party_free(a);
     party_free(b);
 }

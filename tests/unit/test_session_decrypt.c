@@ -169,16 +169,19 @@ the_longest_and_an_empty_body_fit(void **state)
 
     (void)state;
     memset(body, 'b', sizeof(body));
-    session_encrypt(a->sessions, gs_slice(body, 0), packet);
+    session_encrypt(a->sessions, &(struct session_to){ PACKET_FORMAT_2 }, gs_slice(body, 0),
+                    packet);
     o = open_exact(b, gs_slice(packet, PACKET_OVERHEAD), NULL, &plain);
     gs_free(plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
     assert_int_equal(o.body.len, 0);
-    session_encrypt(a->sessions, gs_slice(body, PACKET_BYTES_MAX - PACKET_OVERHEAD), packet);
+    session_encrypt(a->sessions, &(struct session_to){ PACKET_FORMAT_2 },
+                    gs_slice(body, PACKET_BYTES_MAX - PACKET_OVERHEAD), packet);
     o = open_exact(b, gs_slice(packet, PACKET_BYTES_MAX), NULL, &plain);
     gs_free(plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
-    session_encrypt(a->sessions, gs_slice(body, sizeof(body)), packet);
+    session_encrypt(a->sessions, &(struct session_to){ PACKET_FORMAT_2 },
+                    gs_slice(body, sizeof(body)), packet);
     session_stream_init(b->sessions, &s);
     o = open_exact(b, gs_slice(packet, FRAME_BYTES_MAX), &s, &plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);

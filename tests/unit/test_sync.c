@@ -87,7 +87,8 @@ say(struct caller *k, const struct wire_packet *said)
     assert_int_equal(wire_put_packet(&body, &p), GS_E_OK);
     len = gs_buf_slice(&body).len + PACKET_OVERHEAD;
     sealed = gs_alloc(len);
-    session_encrypt(k->c->at[k->node].sessions, gs_buf_slice(&body), sealed);
+    session_encrypt(k->c->at[k->node].sessions, &(struct session_to){ PACKET_FORMAT_2 },
+                    gs_buf_slice(&body), sealed);
     gs_buf_fini(&body);
     say_bytes(k, gs_slice(sealed, len));
     gs_free(sealed);
@@ -223,7 +224,7 @@ test_entries_span_frames(void **state)
         struct wire_record w = { .r = { .class = GOSSIP_OWNER,
                                         .kind = CORES_KIND,
                                         .version = { 1, i + 1, core_id(2 + i / OWNED_EACH) } } };
-        struct source from = { SOURCE_OPENED, c->at[1].address };
+        struct source from = { SOURCE_OPENED, c->at[1].address, .role = ROLE_FULL };
         struct version *made;
         char key[16];
 

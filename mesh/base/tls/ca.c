@@ -3,7 +3,7 @@
 #include "mesh/base/tls/parts.h"
 
 /* The extension with a grant. The arc is a UUID (ITU-T X.667), which needs no registration. */
-#define GRANT_OID "2.25.118407529143826170598201733461785927314"
+#define GRANT_OID "2.25.62381574371711140930325006142202074000"
 
 EVP_PKEY *
 ca_key(const uint8_t seed[CREDENTIALS_SEED_BYTES])

@@ -202,7 +202,7 @@ trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
                                                                               : TRUST_CLOSE;
     if (p->level < t->floor)
         return judge_below_floor(t, wall_ms);
-    if (m && m->listing == TRUST_BANNED)
+    if (m && (m->listing == TRUST_BANNED || m->misstated))
         return TRUST_CLOSE;
     if (p->level == TRUST_PLAINTEXT)
         return judge_plaintext(t, p, m, highest_level(t, p, wall_ms));

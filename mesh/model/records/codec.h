@@ -29,6 +29,9 @@ enum meta_identity {                 /* mesh/identity; all are 0 for a node that
                      META_KEY_NUMBER,
                      META_KEY_PROOF,  /* keychain_proof() of its newest key */
                      META_NEXT_PROOF, /* of the unused key in its key file */
+                     /* The same two of the gossip keys, which limited nodes have too. */
+                     META_GOSSIP_PROOF,
+                     META_NEXT_GOSSIP_PROOF,
                      META_IDENTITY_FIELDS,
 };
 

@@ -1,6 +1,8 @@
 /* converge.c - checks that all nodes have the same, correct view of the mesh. */
 #include <stdio.h>
 
+#include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
 
@@ -20,12 +22,12 @@ knows_members(const struct node *n, struct gs_why *why)
 
     for (uint32_t i = 0; i < m->node_count; i++) {
         const struct node *other = &m->nodes[i];
-        char name[16];
+        const char *name;
 
         if (other == n || !runs(other))
             continue;
         others++;
-        (void)snprintf(name, sizeof(name), "n%u", i);
+        name = process_identity(other->process)->o.config->node;
         if (process_boot_of(n->process, name) == process_boot(other->process))
             continue;
         (void)gs_refuse(why, GS_E_STALE, "n%u does not list %s as alive", n->machine->index, name);

@@ -30,7 +30,7 @@ static void
 deliver(struct lie *l, const struct wire_packet *p)
 {
     gossip_process(l->g, l->now_ms, l->wall_ms,
-                   &(struct source){ SOURCE_DATAGRAM, nowhere, 666, 0 }, p);
+                   &(struct source){ SOURCE_DATAGRAM, nowhere, 666, 0, ROLE_FULL }, p);
 }
 
 static void
@@ -150,8 +150,8 @@ static void
 claim_mesh(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
     (void)wall_ms;
-    GS_ASSERT(mesh_id_accepts(g, now_ms, &nowhere, GS_CONTAINER(call, struct lie, call)->mesh,
-                              WIRE_POLICY));
+    GS_ASSERT(mesh_id_accepts(g, now_ms, &(struct source){ .address = nowhere, .role = ROLE_FULL },
+                              GS_CONTAINER(call, struct lie, call)->mesh, WIRE_POLICY));
 }
 
 static void

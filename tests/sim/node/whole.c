@@ -7,6 +7,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 
+#include "mesh/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 
@@ -63,10 +64,46 @@ identity_of(const struct node *n)
 
     if (n->identity || s->identity)
         return n->identity ? n->identity : s->identity;
+    if (s->limited > 0)
+        return "mode: mesh";
     /* --seed 1 has TLS either way */
     return (s->mostly_tls ? s->seed % 4 != 1 : s->seed % 4 == 2) ? "mode: mesh" : "mode: off";
 }
 
+static uint32_t
+full_nodes(const struct mesh *m)
+{
+    return m->node_count - m->setup.limited;
+}
+
+void
+whole_invite(const struct node *n, const uint8_t *key, const char *terms)
+{
+    struct gs_buf text;
+    struct terms t;
+
+    GS_ASSERT(terms_read(gs_slice_str(terms), &t, NULL) == GS_E_OK);
+    gs_buf_init(&text, 65536);
+    invites_write(key, &t, &text);
+    disk_put(n->machine, WHOLE_KEY_FILE, gs_buf_slice(&text));
+    gs_buf_fini(&text);
+}
+
+static void
+write_key_file(const struct node *n)
+{
+    const struct mesh *m = n->mesh;
+    char terms[64];
+
+    (void)snprintf(terms, sizeof(terms), "n%u 1 default/tools", n->machine->index);
+    if (n->terms || n->machine->index >= full_nodes(m))
+        whole_invite(n, (const uint8_t *)WHOLE_KEY, n->terms ? n->terms : terms);
+    else
+        disk_put(n->machine, WHOLE_KEY_FILE,
+                 GS_SLICE("MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"));
+}
+
+/* An invite sets the name of a group's node. */
 static void
 write_config(const struct node *n)
 {
@@ -78,21 +115,22 @@ write_config(const struct node *n)
         (void)snprintf(forward, sizeof(forward), "{ listen: '%s', to: 'tools:80', remote: true }",
                        at_port(n, 4141, text[0]));
     gs_buf_init(&out, 65536);
+    if (!n->terms)
+        gs_buf_printf(&out, "node: n%u\n", n->machine->index);
     gs_buf_printf(&out,
-                  "node: n%u\n"
                   "state_dir: /var/lib/gossamer\n"
                   "proxy: { outbound: '%s', inbound: '%s', forward: [%s] }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
                   "timeouts: { response: %llums, takeover: %llums }\n"
                   "gossip:\n%s  bind: '%s'\n  join:\n",
-                  n->machine->index, at_port(n, 4140, text[0]),
-                  at_port(n, 4143 + n->inbound_shift, text[1]), forward, at_port(n, 4191, text[2]),
-                  (unsigned long long)t->response_ms, (unsigned long long)n->takeover_ms,
+                  at_port(n, 4140, text[0]), at_port(n, 4143 + n->inbound_shift, text[1]), forward,
+                  at_port(n, 4191, text[2]), (unsigned long long)t->response_ms,
+                  (unsigned long long)n->takeover_ms,
                   n->mesh->keeps_key ? "" : "  key_file: " WHOLE_KEY_FILE "\n",
                   at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
         gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
-    for (uint32_t i = 0; !n->mesh->setup.join && i < n->mesh->node_count && i < SEEDS_MAX; i++)
+    for (uint32_t i = 0; !n->mesh->setup.join && i < full_nodes(n->mesh) && i < SEEDS_MAX; i++)
         gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
     gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)
@@ -107,8 +145,7 @@ write_config(const struct node *n)
     }
     disk_put(n->machine, PROCESS_CONFIG, gs_buf_slice(&out));
     if (disk_get(n->machine, WHOLE_KEY_FILE).len == 0)
-        disk_put(n->machine, WHOLE_KEY_FILE,
-                 GS_SLICE("MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"));
+        write_key_file(n);
     gs_buf_fini(&out);
 }
 

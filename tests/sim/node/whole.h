@@ -7,6 +7,10 @@
 extern const struct program whole_program;
 #define WHOLE .program = &whole_program
 #define WHOLE_KEY_FILE "/etc/gossip.key"
+#define WHOLE_KEY "0123456789abcdef0123456789abcdef" /* the first mesh key */
+
+/* Replaces the key file of the node by an invite. */
+void whole_invite(const struct node *n, const uint8_t *key, const char *terms);
 
 /* ---- converge.c ---- */
 
@@ -30,10 +34,10 @@ struct process *whole_take_over(struct node *n);
 
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
     broken_scenarios[], fault_scenarios[], partition_scenarios[], trust_scenarios[],
-    authorization_scenarios[], regression_scenarios[], evidence_scenarios[], diagnosis_scenarios[],
-    membership_scenarios[], takeover_scenarios[], whole_tunnel_scenarios[], instance_scenarios[],
-    rollout_scenarios[], provider_scenarios[], kubernetes_scenarios[], trace_scenarios[],
-    budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[], token_scenarios[],
-    whole_chaos_scenarios[];
+    limited_scenarios[], authorization_scenarios[], regression_scenarios[], evidence_scenarios[],
+    diagnosis_scenarios[], membership_scenarios[], takeover_scenarios[], whole_tunnel_scenarios[],
+    instance_scenarios[], rollout_scenarios[], provider_scenarios[], kubernetes_scenarios[],
+    trace_scenarios[], budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[],
+    token_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

@@ -82,6 +82,7 @@ struct node {
     struct gs_addr outbounds[2]; /* the second one: see setup.two_callers and .forwards */
     bool drains, drained;
     const char *identity;   /* replaces setup.identity; may be NULL */
+    const char *terms;      /* of the invite that a whole node first starts with; may be NULL */
     uint16_t inbound_shift; /* is added to port 4143 */
     uint64_t takeover_ms;   /* timeouts.takeover */
     uint64_t counted;       /* requests, by all its processes that have ended */
@@ -176,6 +177,7 @@ struct setup {
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
+    uint32_t limited; /* the last whole nodes have invites for their name and default/tools */
     const char *join; /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
     uint64_t seed;
     FILE *trace; /* NULL: none */

@@ -1,0 +1,324 @@
+/* hints.c - checks what a limited node reports. Start reading at hints_process().
+ *
+ *     about itself            believed, within its terms
+ *     policy                  pulled from its writer, or from another full node
+ *     a record of a member    pulled from that member, or from a full node
+ *     an unknown member       asked for its own record
+ *     "alive"                 the member is asked for its own claim
+ *     "suspect", "dead"       the member is probed
+ *
+ * A liar can withhold news, so each node also compares its digests with those of a full node. */
+#include "gossip/roles/hints.h"
+
+#include "gossip/core.h"
+#include "gossip/sync/pull.h"
+
+#define HINT_EVERY_MS 5 /* between the packets that the hints of one sender cause */
+#define HINT_BURST 256
+#define ASK_EVERY_MS 100    /* for one member */
+#define ACCUSE_EVERY_MS 1000 /* the same */
+#define COMPARE_EVERY_MS 9000
+#define COMPARE_AGAIN_MS 500 /* if the full node does not respond, or is busy */
+#define POLICY_EVERY_MS 1000
+#define OTHERS_EVERY_MS 30000
+
+struct check { /* of one packet */
+    struct gossip *g;
+    uint64_t now_ms, wall_ms;
+    const struct source *from;
+    struct member *sender;
+    struct member *full; /* picked when it is needed; may be NULL */
+    /* Records to pull from one member. */
+    const struct member *holder;
+    char notes[PACKET_NOTES_MAX * WIRE_NOTE_BYTES];
+    size_t len;
+    bool large;
+};
+
+/* ---- asking and answering ---- */
+
+void
+hints_ask(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to, uint32_t flag)
+{
+    const struct member *m = members_find_short_id(&g->members, peer);
+    struct packet_builder room;
+    struct wire_claim c;
+
+    packet_init(&room);
+    room.p.flags = flag;
+    room.p.probe = (struct wire_probe){ .type = WIRE_PING, .sequence = ++g->probes.sequence };
+    gs_put_be(room.p.probe.target.bytes, peer, 8);
+    if (m && (c = member_claim(g, m)).state != GOSSIP_ALIVE)
+        (void)packet_claim(&room, &c); /* so that it can refute that */
+    transmit_packet(g, now_ms, peer, to, &room);
+}
+
+void
+hints_answer(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+             uint32_t asked)
+{
+    struct store_key key = { GOSSIP_OWNER, &g->self, GS_SLICE("node") };
+    const struct record *r = store_find(&g->records.store, &key);
+    struct wire_claim c = member_own_claim(g);
+    struct packet_builder room;
+
+    packet_init(&room);
+    (void)packet_claim(&room, &c);
+    room.p.has_roots = asked != 0;
+    gossip_roots(g, room.p.roots);
+    if ((asked & WIRE_ASK_RECORD) && !packet_record(&room, r->current->r.bytes)) {
+        room.p.flags = WIRE_LARGE;
+        (void)packet_announce(&room, r->key_hash, record_digest(r));
+    }
+    transmit_packet(g, now_ms, peer, to, &room);
+}
+
+void
+hints_announce(struct gossip *g, uint64_t now_ms)
+{
+    for (size_t i = 0; gossip_has_limited(g) && i < g->members.count; i++) {
+        const struct member *m = g->members.items[i].cold;
+
+        if (member_is_live(&g->members, m))
+            hints_answer(g, now_ms, short_id(&m->id), &m->address, 0);
+    }
+}
+
+/* ---- records ---- */
+
+static bool
+may_send(struct check *k)
+{
+    bool allowed = rate_allows(&k->sender->hints_ms, k->now_ms, HINT_EVERY_MS, HINT_BURST);
+
+    (*(allowed ? &k->g->n.hints : &k->g->n.hints_dropped))++;
+    return allowed;
+}
+
+static void
+flush(struct check *k)
+{
+    if (k->len > 0 && may_send(k))
+        pull_from(k->g, k->now_ms, short_id(&k->holder->id), &k->holder->address,
+                  gs_slice(k->notes, k->len), k->large);
+    k->len = 0;
+    k->large = false;
+}
+
+static const struct member *
+find_holder(struct check *k, const struct gossip_record *r)
+{
+    const struct member *writer = members_find(&k->g->members, &r->version.writer);
+
+    if (writer && member_is_live(&k->g->members, writer) &&
+        (r->class == GOSSIP_OWNER || !terms_are_limited(&writer->terms)))
+        return writer;
+    if (!k->full)
+        k->full = members_pick_full(k->g);
+    return k->full;
+}
+
+/* The note differs from that of an announcement, which may have caused a pull from the sender. */
+static void
+pull(struct check *k, const struct gossip_record *r, struct gs_slice bytes)
+{
+    const struct member *holder = find_holder(k, r);
+    struct gs_digest version = crypto_digest(bytes);
+    char note[WIRE_NOTE_BYTES];
+
+    gs_put_be(note, record_key_hash(r), 8);
+    memcpy(note + 8, version.bytes + 8, WIRE_NOTE_BYTES - 8);
+    if (!holder || pull_is_recent(k->g, k->now_ms, note))
+        return;
+    if (holder != k->holder || k->len == sizeof(k->notes))
+        flush(k);
+    k->holder = holder;
+    k->large = k->large || !packet_fits(bytes.len);
+    memcpy(k->notes + k->len, note, sizeof(note));
+    k->len += sizeof(note);
+}
+
+/* A node that is not ready gets everything from a full node, so it only looks for one. */
+static void
+check_node(struct check *k, const struct gossip_record *r, struct gs_slice bytes)
+{
+    struct gs_digest version = crypto_digest(bytes);
+    struct wire_node n;
+    struct grant grant;
+
+    if (wire_read_node(r->value, &n) != GS_E_OK || !grant_read(n.grant, &grant) ||
+        short_id(&r->version.writer) == short_id(&k->g->self) ||
+        (!k->g->readiness.ready && grant.kind != GRANT_FULL))
+        return;
+    if (!pull_is_recent(k->g, k->now_ms, (const char *)version.bytes) && may_send(k))
+        hints_ask(k->g, k->now_ms, short_id(&r->version.writer), &n.address, WIRE_ASK_RECORD);
+}
+
+static bool
+is_news(struct gossip *g, const struct gossip_record *r)
+{
+    struct store_key key = store_key_of(r);
+    struct record *known = store_find(&g->records.store, &key);
+
+    if (known && gs_version_cmp(&r->version, &known->current->r.version) <= 0) {
+        rumor_heard(&known->rumor);
+        return false;
+    }
+    return true;
+}
+
+static void
+check_record(struct check *k, struct gs_slice bytes)
+{
+    struct gossip *g = k->g;
+    struct wire_record w;
+    bool is_own;
+
+    if (wire_read_record(bytes, &w) != GS_E_OK) {
+        g->records.malformed++;
+        return;
+    }
+    is_own = gs_id_eq(&w.r.version.writer, &k->sender->id);
+    if (w.r.class == GOSSIP_OWNER ? is_own : k->from->is_donor) {
+        if (w.r.class == GOSSIP_OPERATOR || !gs_slice_eq(w.r.key, GS_SLICE("node")))
+            (void)gossip_merge_record(g, k->now_ms, k->wall_ms, k->from, bytes);
+    } else if (records_is_own(&g->records, &w.r) || !is_news(g, &w.r)) {
+        return;
+    } else if (is_own) {
+        invites_deny(g, k->now_ms, GOSSIP_DENIAL_POLICY, k->sender->id, w.r.key);
+    } else if (w.r.class == GOSSIP_OWNER && w.r.kind == GOSSIP_KIND_NODE) {
+        check_node(k, &w.r, bytes);
+    } else if (g->readiness.ready) {
+        pull(k, &w.r, bytes);
+    }
+}
+
+/* ---- claims ---- */
+
+static int
+compare_age(const struct wire_claim *c, const struct wire_claim *known)
+{
+    if (c->boot != known->boot)
+        return c->boot < known->boot ? -1 : 1;
+    return (c->incarnation > known->incarnation) - (c->incarnation < known->incarnation);
+}
+
+static void
+check_claim(struct check *k, struct member *m, const struct wire_claim *c)
+{
+    const struct member_hot *h = member_hot(&k->g->members, m);
+    struct wire_claim known = member_claim(k->g, m);
+    int age = compare_age(c, &known);
+    bool accuses = c->state != GOSSIP_ALIVE;
+
+    if (age < 0 || (accuses ? !member_is_presumed_alive(h) || known.restarting
+                            : age == 0 && (h->state == GOSSIP_ALIVE || h->state == GOSSIP_LEFT)))
+        return;
+    if (k->now_ms < m->quiet_ms[accuses] || !may_send(k))
+        return;
+    m->quiet_ms[accuses] = k->now_ms + (accuses ? ACCUSE_EVERY_MS : ASK_EVERY_MS);
+    hints_ask(k->g, k->now_ms, short_id(&m->id), &m->address, WIRE_ASK_CLAIM);
+    if (accuses)
+        probe_accused(k->g, k->now_ms, m);
+}
+
+/* Only an operator's `forget` has the highest incarnation. */
+static bool
+is_valid_own_claim(const struct check *k, const struct wire_claim *c)
+{
+    return (c->state == GOSSIP_ALIVE || c->state == GOSSIP_LEFT) &&
+           c->incarnation < INCARNATION_MAX && c->boot <= records_ceiling(k->wall_ms);
+}
+
+/* Returns true if the sender must get this node's claim. */
+static bool
+check_claims(struct check *k, const struct wire_packet *p)
+{
+    struct wire_claim_at at = { 0 };
+    bool is_accused = false;
+    struct wire_claim c;
+
+    while (wire_next_claim(p, &at, &c)) {
+        struct member *m = members_find(&k->g->members, &c.id);
+
+        if (gs_id_eq(&c.id, &k->g->self))
+            is_accused = is_accused || c.state != GOSSIP_ALIVE;
+        else if (m == k->sender && is_valid_own_claim(k, &c))
+            (void)member_merge(k->g, k->now_ms, &c, k->from);
+        else if (m == k->sender)
+            k->g->n.refused++;
+        else if (m && m->record)
+            check_claim(k, m, &c);
+    }
+    return is_accused;
+}
+
+void
+hints_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+              const struct wire_packet *p)
+{
+    struct check k = { g, now_ms, wall_ms, from, members_find_short_id(&g->members, from->sender) };
+
+    if (from->role == ROLE_STRANGER || k.sender->removing)
+        return;
+    for (size_t i = 0; i < p->record_count; i++)
+        check_record(&k, p->records[i]);
+    flush(&k);
+    if (check_claims(&k, p) && !(p->flags & (WIRE_ASK_CLAIM | WIRE_ASK_RECORD)) && may_send(&k))
+        hints_answer(g, now_ms, from->sender,
+                     from->kind == SOURCE_DATAGRAM ? &from->address : &k.sender->address, 0);
+}
+
+/* ---- comparing with full nodes ---- */
+
+/* Other peers can keep the usual exchanges busy, or make them rare. */
+void
+hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+                    const uint64_t *roots)
+{
+    struct hints *h = &g->hints;
+    uint64_t ours[WIRE_CLASSES];
+    bool policy_differs;
+
+    gossip_roots(g, ours);
+    policy_differs = ours[GOSSIP_OPERATOR] != roots[GOSSIP_OPERATOR];
+    h->compare_ms = now_ms + COMPARE_EVERY_MS;
+    if (!gossip_has_limited(g) || memcmp(ours, roots, sizeof(ours)) == 0 ||
+        (!policy_differs && now_ms < h->others_ms))
+        return;
+    if (now_ms < h->policy_ms || sync_start(g, now_ms, from, true) != GS_E_OK) {
+        h->compare_ms = now_ms + POLICY_EVERY_MS;
+        return;
+    }
+    h->policy_ms = now_ms + POLICY_EVERY_MS;
+    h->others_ms = now_ms + OTHERS_EVERY_MS;
+}
+
+void
+hints_compare_soon(struct gossip *g, uint64_t now_ms)
+{
+    uint64_t soon_ms = now_ms + 1 + gs_rng_below(&g->rng, COMPARE_AGAIN_MS);
+
+    g->hints.policy_ms = 0;
+    if (soon_ms < g->hints.compare_ms)
+        g->hints.compare_ms = soon_ms;
+}
+
+void
+hints_tick(struct gossip *g, uint64_t now_ms)
+{
+    const struct member *full;
+
+    if (now_ms < hints_deadline_ms(g))
+        return;
+    full = members_pick_full(g);
+    g->hints.compare_ms = now_ms + COMPARE_AGAIN_MS;
+    if (full)
+        hints_ask(g, now_ms, short_id(&full->id), &full->address, WIRE_ASK_CLAIM);
+}
+
+uint64_t
+hints_deadline_ms(const struct gossip *g)
+{
+    return gossip_has_limited(g) ? g->hints.compare_ms : UINT64_MAX;
+}

@@ -1,0 +1,32 @@
+/* hints.h - checks what a limited node reports about others, by asking nodes that are believed. */
+#pragma once
+
+#include "gossip/wire/packet.h"
+
+struct member;
+struct source;
+
+struct hints {
+    uint64_t compare_ms; /* when to ask a full node for its digest roots */
+    uint64_t policy_ms;  /* no exchange with a full node for another policy before this time */
+    uint64_t others_ms;  /* the same for other differences */
+};
+
+/* Processes the records and claims of a sender that is not full. */
+void hints_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+                   const struct wire_packet *p);
+/* Pings a node at the address. flag: WIRE_ASK_CLAIM or WIRE_ASK_RECORD. */
+void hints_ask(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+               uint32_t flag);
+/* Sends this node's claim to a peer, and with WIRE_ASK_RECORD in `asked` also its record. */
+void hints_answer(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+                  uint32_t asked);
+/* This node leaves or restarts: sends its claim to all members, if some of them are limited. */
+void hints_announce(struct gossip *g, uint64_t now_ms);
+
+/* A full node has sent its digest roots in a datagram. */
+void hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+                         const uint64_t *roots);
+void hints_compare_soon(struct gossip *g, uint64_t now_ms); /* a stream to a full node has failed */
+void hints_tick(struct gossip *g, uint64_t now_ms);
+uint64_t hints_deadline_ms(const struct gossip *g);

@@ -1,0 +1,143 @@
+/* invites.c - admits limited nodes. Start reading at invites_admit_node(). Each node counts the
+ * members of an invite by itself, so nodes may admit different ones if there are too many. */
+#include "gossip/roles/invites.h"
+
+#include "gossip/core.h"
+
+#define REPLACE_EVERY_MS 100 /* between members of one invite that take the place of dead ones */
+#define REPLACE_BURST 64
+#define DENIED_EVERY_MS 1000
+
+const char *
+gossip_denial_name(enum gossip_denial d)
+{
+    static const char *const names[GOSSIP_DENIALS] = { "policy", "record", "grant", "nodes" };
+
+    GS_ASSERT(d < GOSSIP_DENIALS);
+    return names[d];
+}
+
+void
+invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struct gs_id sender,
+             struct gs_slice key)
+{
+    g->n.denied[denial]++;
+    if (rate_allows(&g->invites.quiet_ms[denial], now_ms, DENIED_EVERY_MS, 1))
+        notices_deny(&g->records.notices, denial, key, &sender);
+}
+
+uint64_t
+invites_hash(const struct gossip *g, const struct terms *t)
+{
+    return terms_are_limited(t) ? gs_hash(t->name.ptr, t->name.len, g->admission.seed) | 1 : 0;
+}
+
+size_t
+invites_owner_bytes(const struct terms *t)
+{
+    size_t part = terms_are_limited(t) ? INVITE_RECORD_BYTES / t->nodes : OWNER_BYTES_MAX;
+
+    if (part < LIMITED_RECORD_BYTES_MIN)
+        return LIMITED_RECORD_BYTES_MIN;
+    return part < OWNER_BYTES_MAX ? part : OWNER_BYTES_MAX;
+}
+
+/* ---- places ---- */
+
+/* The number of places that are taken, also by this node. *oldest: the member that has been gone
+ * for the longest time, or NULL. */
+static size_t
+count_places(const struct gossip *g, const struct terms *t, struct member **oldest)
+{
+    size_t count = gs_slice_eq(g->senders.terms.name, t->name);
+    const struct member_hot *gone = NULL;
+
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member_hot *h = &g->members.items[i];
+
+        if (!h->limited || h->cold->removing || !gs_slice_eq(h->cold->terms.name, t->name))
+            continue;
+        count++;
+        if ((h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT) &&
+            (!gone || h->since_ms < gone->since_ms))
+            gone = h;
+    }
+    *oldest = gone ? gone->cold : NULL;
+    return count;
+}
+
+bool
+invites_are_full(const struct gossip *g, const struct terms *t)
+{
+    struct member *gone;
+
+    return count_places(g, t, &gone) >= t->nodes && !gone;
+}
+
+static bool
+take_place(struct gossip *g, uint64_t now_ms, const struct gs_id *id, const struct terms *t)
+{
+    uint64_t *full_ms = &g->invites.full_ms[(invites_hash(g, t) >> 1) % INVITE_ACCOUNTS];
+    struct member *gone;
+
+    if (count_places(g, t, &gone) < t->nodes)
+        return true;
+    if (!gone) {
+        invites_deny(g, now_ms, GOSSIP_DENIAL_NODES, *id, t->name);
+        return false;
+    }
+    if (!rate_allows(full_ms, now_ms, REPLACE_EVERY_MS, REPLACE_BURST))
+        return false;
+    member_evict(g, now_ms, gone);
+    return true;
+}
+
+/* ---- records ---- */
+
+static bool
+has_other_records(const struct store *s, const struct gs_id *owner, const struct terms *t)
+{
+    for (size_t at = store_end_of(s, owner); at-- > 0;) {
+        const struct gossip_record *r = &s->items[at]->current->r;
+
+        if (r->class != GOSSIP_OWNER || !gs_id_eq(&r->version.writer, owner))
+            break;
+        if (!r->tombstone && !terms_allow_record(t, r->key))
+            return true;
+    }
+    return false;
+}
+
+/* If the terms of a member shrink, it is removed with all its records, and then joins again. */
+bool
+invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_record *r,
+                   const struct wire_node *n, const struct terms *t)
+{
+    const struct gs_id *id = &r->version.writer;
+    struct member *m = members_find(&g->members, id);
+    char name[TERMS_NODE_TEXT];
+
+    if (!member_key_matches(n, id) || !gs_slice_eq(n->name, gs_slice_str(terms_node_name(t, id, name)))) {
+        invites_deny(g, now_ms, GOSSIP_DENIAL_GRANT, *id, t->name);
+        return false;
+    }
+    if (m && m->record && gs_version_cmp(&r->version, &m->record->r.version) < 0)
+        return true; /* it changes nothing */
+    if (m && has_other_records(&g->records.store, id, t)) {
+        member_evict(g, now_ms, m);
+        return false;
+    }
+    return (m && !m->removing && gs_slice_eq(m->terms.name, t->name)) || take_place(g, now_ms, id, t);
+}
+
+bool
+invites_admit_record(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
+{
+    const struct member *m = members_find(&g->members, &r->version.writer);
+
+    if (!m || !terms_are_limited(&m->terms) || terms_allow_record(&m->terms, r->key))
+        return true;
+    if (!r->tombstone)
+        invites_deny(g, now_ms, GOSSIP_DENIAL_RECORD, m->id, r->key);
+    return false;
+}

@@ -1,0 +1,263 @@
+/* senders.c - finds out who sent a packet. Start reading at senders_identify().
+ *
+ *     the gossip key ─▶ some member sent it
+ *     its proof ─────▶ the owner of this public key sent it
+ *     its grant ─────▶ that node is full, or limited */
+#include "gossip/roles/senders.h"
+
+#include "gossip/core.h"
+
+#define COMPUTE_EVERY_MS 40 /* for each account, so all together take a third of the thread */
+#define COMPUTE_BURST 256
+#define UPGRADED_MS 2000 /* until the records of all members have arrived */
+#define REPORT_EVERY_MS 10000
+
+/* ---- this node ---- */
+
+static void
+keep_grant(struct senders *s, const struct grant *grant)
+{
+    struct grant copy;
+
+    gs_buf_fini(&s->grant);
+    gs_buf_init(&s->grant, GRANT_BYTES_MAX);
+    grant_write(grant, &s->grant);
+    GS_ASSERT(grant_read(gs_buf_slice(&s->grant), &copy));
+    s->terms = copy.terms;
+}
+
+void
+senders_init(struct gossip *g, const struct gossip_options *o)
+{
+    if (!o->grant)
+        return;
+    keep_grant(&g->senders, o->grant);
+    sessions_set_node_key(g->sessions, o->key);
+    if (gossip_is_limited(g))
+        sessions_authenticate(g->sessions);
+}
+
+void
+gossip_set_grant(struct gossip *g, uint64_t now_ms, const struct grant *grant)
+{
+    GS_ASSERT(g->senders.grant.len > 0);
+    GS_ASSERT(terms_are_limited(&grant->terms) == gossip_is_limited(g));
+    keep_grant(&g->senders, grant);
+    self_publish(g, now_ms);
+}
+
+/* ---- formats ---- */
+
+bool
+gossip_authenticates(const struct gossip *g)
+{
+    return sessions_authenticates(g->sessions);
+}
+
+void
+senders_authenticate(struct gossip *g)
+{
+    if (g->senders.grant.len == 0 || gossip_authenticates(g))
+        return;
+    sessions_authenticate(g->sessions);
+    notices_report(&g->records.notices, GOSSIP_EVENT_AUTHENTICATES, &(struct report){ 0 });
+}
+
+/* Dead members count, because they may be rebooting. */
+static bool
+are_all_upgraded(const struct members *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].state != GOSSIP_LEFT && t->items[i].cold->grant.len == 0)
+            return false;
+    }
+    return true;
+}
+
+void
+senders_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct senders *s = &g->senders;
+
+    if (gossip_authenticates(g) || s->grant.len == 0 || !g->readiness.ready)
+        return;
+    if (!are_all_upgraded(&g->members))
+        s->upgraded_ms = 0;
+    else if (s->upgraded_ms == 0)
+        s->upgraded_ms = now_ms;
+    else if (now_ms >= s->upgraded_ms + UPGRADED_MS)
+        senders_authenticate(g);
+}
+
+/* All full nodes read format 2, and limited nodes only format 3. So a node that finds nobody at its
+ * seeds tries both. */
+static enum packet_format
+guess_format(struct gossip *g, const struct member *m)
+{
+    if (m && m->record)
+        return m->grant.len > 0 ? PACKET_FORMAT_3 : PACKET_FORMAT_2_OR_3;
+    return seeds_are_silent(g) && gs_rng_below(&g->rng, 2) ? PACKET_FORMAT_3 : PACKET_FORMAT_2_OR_3;
+}
+
+/* ---- proofs ---- */
+
+static void
+meet_member(struct gossip *g, const struct member *m)
+{
+    const struct session_pair *pair = session_pair(g->sessions, short_id(&m->id));
+
+    if (!pair || memcmp(pair->public_key, m->public_key, CRYPTO_PUBLIC_BYTES) != 0)
+        session_meet(g->sessions, short_id(&m->id), m->public_key);
+}
+
+struct session_to
+senders_address(struct gossip *g, uint64_t peer, const struct gs_addr *to)
+{
+    const struct member *m = members_find_short_id(&g->members, peer);
+    struct session_to out = { .peer = peer };
+
+    if (!session_format(g->sessions, peer, &out.format))
+        out.format = guess_format(g, peer != 0 ? m : members_at_address(&g->members, to));
+    if (out.format == PACKET_FORMAT_3 && m && m->public_key)
+        meet_member(g, m);
+    return out;
+}
+
+void
+senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+               const struct session_packet *o)
+{
+    g->n.refused_packets[o->refusal]++;
+    if (o->refusal == GOSSIP_REFUSAL_KEY)
+        members_unknown_key(g, now_ms, from, o->sender);
+    if (o->refusal != GOSSIP_REFUSAL_FORMAT || now_ms < g->senders.report_ms)
+        return;
+    g->senders.report_ms = now_ms + REPORT_EVERY_MS;
+    notices_report(&g->records.notices, GOSSIP_EVENT_OLD_FORMAT,
+                   &(struct report){ .address = *from });
+}
+
+/* Any member can invent keys and grants. Each costs up to 0.3 ms, and must not delay probes. */
+static bool
+may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from)
+{
+    size_t account = gs_hash(from->ip, sizeof(from->ip), g->admission.seed) % SENDER_HOSTS;
+
+    return rate_allows(&g->senders.full_ms[account], now_ms, COMPUTE_EVERY_MS, COMPUTE_BURST);
+}
+
+void
+senders_prove(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+              struct session_packet *o, const struct wire_packet *p, struct session_stream *stream)
+{
+    const struct member *m = members_find_short_id(&g->members, o->sender);
+
+    if (m && m->public_key)
+        meet_member(g, m);
+    else if (p->public_key && !session_pair(g->sessions, o->sender) && may_compute(g, now_ms, from))
+        session_meet(g->sessions, o->sender, p->public_key);
+    session_prove(g->sessions, o, stream);
+}
+
+/* ---- roles ---- */
+
+bool
+senders_accept_key(const struct gossip *g, uint32_t key)
+{
+    return sessions_find_ca(g->sessions, key) &&
+           (!g->revocation.senders || key == g->revocation.newest);
+}
+
+static bool
+is_signed(const struct gossip *g, const struct grant *grant, const uint8_t *public_key)
+{
+    return grant_verify(grant, sessions_find_ca(g->sessions, grant->key), public_key);
+}
+
+static enum role
+role_of(const struct gossip *g, struct member *m, const struct session_pair *pair)
+{
+    struct grant grant;
+
+    if (!m || !m->public_key || m->grant.len == 0 || !senders_accept_key(g, m->grant_key) ||
+        memcmp(pair->public_key, m->public_key, CRYPTO_PUBLIC_BYTES) != 0)
+        return ROLE_STRANGER;
+    if (m->verdict == GRANT_UNCHECKED)
+        m->verdict = grant_read(m->grant, &grant) && is_signed(g, &grant, m->public_key)
+                         ? GRANT_VALID
+                         : GRANT_FORGED;
+    if (m->verdict != GRANT_VALID)
+        return ROLE_STRANGER;
+    return terms_are_limited(&m->terms) ? ROLE_LIMITED : ROLE_FULL;
+}
+
+/* The sender's own node record. False: the packet has none. */
+static bool
+find_own_record(const struct wire_packet *p, const struct session_pair *pair,
+                struct gs_slice *bytes, struct wire_node *n)
+{
+    struct gs_id id = crypto_key_id(pair->public_key);
+    struct wire_record w;
+
+    for (size_t i = 0; i < p->record_count; i++) {
+        *bytes = p->records[i];
+        if (wire_read_record(*bytes, &w) == GS_E_OK && w.r.class == GOSSIP_OWNER &&
+            w.r.kind == GOSSIP_KIND_NODE && gs_id_eq(&w.r.version.writer, &id))
+            return wire_read_node(w.r.value, n) == GS_E_OK && member_key_matches(n, &id);
+    }
+    return false;
+}
+
+/* A full node keeps its role even if its record is not stored. It may have been forgotten, or
+ * another full node has forged a later record, and then it must be able to learn that. */
+static void
+introduce(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *from,
+          const struct wire_packet *p, const struct session_pair *pair)
+{
+    struct member *m = members_find_short_id(&g->members, from->sender);
+    struct gs_slice bytes;
+    struct wire_node n;
+    struct grant grant;
+
+    if (!find_own_record(p, pair, &bytes, &n) || !grant_read(n.grant, &grant) ||
+        !senders_accept_key(g, grant.key))
+        return;
+    /* An invite that was made offline must not lock out members that speak only format 2. */
+    if (grant.kind != GRANT_FULL && !gossip_authenticates(g) && !are_all_upgraded(&g->members))
+        return;
+    if (from->role == ROLE_STRANGER || !gs_slice_eq(n.grant, m->grant)) {
+        if (!may_compute(g, now_ms, &from->address))
+            return;
+        if (!is_signed(g, &grant, pair->public_key)) {
+            invites_deny(g, now_ms, GOSSIP_DENIAL_GRANT, crypto_key_id(pair->public_key),
+                         grant.terms.name);
+            return;
+        }
+    }
+    from->is_surplus = !gossip_merge_record(g, now_ms, wall_ms, from, bytes) &&
+                       terms_are_limited(&grant.terms) && invites_are_full(g, &grant.terms);
+    m = members_find_short_id(&g->members, from->sender);
+    if (m && gs_slice_eq(n.grant, m->grant) && m->public_key &&
+        memcmp(pair->public_key, m->public_key, CRYPTO_PUBLIC_BYTES) == 0)
+        m->verdict = GRANT_VALID;
+    from->role = grant.kind == GRANT_FULL ? ROLE_FULL : role_of(g, m, pair);
+    from->grant_key = grant.key;
+}
+
+void
+senders_identify(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *from,
+                 const struct session_packet *o, const struct wire_packet *p,
+                 const struct session_pair *pair)
+{
+    struct member *m = members_find_short_id(&g->members, from->sender);
+
+    if (o->format == PACKET_FORMAT_2) {
+        from->role = ROLE_FULL;
+        return;
+    }
+    from->role = role_of(g, m, pair);
+    if (from->role != ROLE_STRANGER)
+        from->grant_key = m->grant_key;
+    if (from->role != ROLE_FULL && p->record_count > 0 && mesh_id_fits(g, o->mesh, p->flags))
+        introduce(g, now_ms, wall_ms, from, p, pair);
+}

@@ -1,0 +1,165 @@
+/* invites.c - makes invites, and logs what gossip refuses for them. */
+#include <inttypes.h>
+
+#include <gossamer/base/clock.h>
+#include <gossamer/gossip.h>
+
+#include "mesh/config/config.h"
+#include "mesh/history/journal.h"
+#include "mesh/identity/identity.h"
+#include "mesh/peers/peers.h"
+
+#define FINDING_MS 30000 /* gossip repeats its events while the cause lasts */
+
+/* ---- making ---- */
+
+gs_err
+invites_read_terms(struct gs_arena *arena, struct gs_slice name, struct gs_slice nodes,
+                   struct gs_slice runs, struct terms *out, struct gs_why *why)
+{
+    uint64_t count = 0;
+
+    if (gs_slice_find(name, ' ') >= 0) /* it would shift the other parts */
+        name = GS_SLICE("");
+    (void)gs_slice_to_u64(nodes, &count);
+    return terms_read(gs_slice_str(gs_arena_printf(arena, "%.*s %" PRIu64 " %.*s",
+                                                   GS_SLICE_FMT(name), count, GS_SLICE_FMT(runs))),
+                      out, why);
+}
+
+gs_err
+invites_check(const struct identity *i, const struct terms *t, struct gs_why *why)
+{
+    const char *taken =
+        gs_slice_eq(t->name, gs_slice_str(i->o.config->node)) ? i->o.config->node : NULL;
+    const char *plaintext = i->level == TRUST_PLAINTEXT ? i->o.config->node : NULL;
+
+    for (size_t n = 0; n < i->keychain.holders.count; n++) {
+        const struct holder *h = &i->keychain.holders.items[n];
+
+        if (!h->in_gossip || h->state == GOSSIP_LEFT || h->member.listing == TRUST_BANNED)
+            continue;
+        if (h->grant.len == 0)
+            return gs_refuse(why, GS_E_INVALID,
+                             "%.64s runs a version without limited nodes; upgrade it, or forget it "
+                             "if it is gone",
+                             h->name);
+        if (holder_has_proxy(h) && h->member.level == TRUST_PLAINTEXT)
+            plaintext = h->name;
+        if (!h->member.limited && gs_slice_eq(t->name, gs_slice_str(h->name)))
+            taken = h->name;
+    }
+    if (plaintext)
+        return gs_refuse(why, GS_E_INVALID,
+                         "%.64s accepts plaintext, so nothing could limit a node; remove "
+                         "identity.mode: off there",
+                         plaintext);
+    if (taken)
+        return gs_refuse(
+            why, GS_E_INVALID,
+            "%.64s is a full node. To limit it, first ban it; else choose another name", taken);
+    return GS_E_OK;
+}
+
+void
+invites_write(const uint8_t key[CRYPTO_KEY_BYTES], const struct terms *t, struct gs_buf *out)
+{
+    struct crypto_node_key ca;
+    struct key_share share;
+    struct invite invite;
+
+    key_share_complete(key, &share);
+    crypto_ca_key(key, &ca);
+    invite_make(&share, &ca, t, &invite);
+    gs_buf_printf(out, "# An invite for %.*s. Keep it secret.\n", GS_SLICE_FMT(t->name));
+    invite_write(&invite, out);
+    explicit_bzero(&ca, sizeof(ca));
+    explicit_bzero(&share, sizeof(share));
+    explicit_bzero(&invite, sizeof(invite));
+}
+
+void
+invites_log(const struct identity *i, const struct terms *t)
+{
+    const struct journal_field fields[] = { journal_text("name", t->name),
+                                            journal_number("nodes", t->nodes),
+                                            journal_text("runs", t->services) };
+
+    journal_add(i->o.journal, gs_clock_wall_ms(), GS_LOG_INFO, "invite.made", fields,
+                GS_COUNT(fields));
+}
+
+/* The original keeps the place that this node had. */
+bool
+invites_allow_new_id(const struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    const struct terms *own = &i->o.config->invite;
+    size_t taken = 1;
+
+    for (size_t n = 0; n < k->holders.count; n++) {
+        const struct holder *h = &k->holders.items[n];
+
+        taken += holder_is_up(h) && gs_slice_eq(h->announced.name, own->name);
+    }
+    return !k->limited || (taken < own->nodes && gs_digest_eq(&k->file_key, &k->keys[0].hash));
+}
+
+/* ---- refusals ---- */
+
+static void
+log_denied(const struct identity *i, const struct gossip_event *e)
+{
+    static const char *const reasons[GOSSIP_DENIALS] = {
+        [GOSSIP_DENIAL_POLICY] = "it tried to change policy",
+        [GOSSIP_DENIAL_RECORD] = "it offered what its invite does not name",
+        [GOSSIP_DENIAL_GRANT] = "its grant is forged, or is for another name",
+        [GOSSIP_DENIAL_NODES] = "its invite has all the nodes that it allows",
+    };
+    const struct holder *h = holders_find(&i->keychain, &e->sender);
+    char id[GS_ID_TEXT];
+    const struct journal_field fields[] = {
+        journal_text("name", gs_slice_str(h ? h->name : gs_id_text(&e->sender, id))),
+        journal_text("why", gs_slice_str(reasons[e->denial])),
+        journal_text("what", e->key),
+    };
+
+    journal_add(i->o.journal, gs_clock_wall_ms(), GS_LOG_WARN, "invite.denied", fields,
+                GS_COUNT(fields));
+}
+
+/* Logs it if it is no finding yet. */
+static void
+report(const struct identity *i, uint64_t *until_ms, const char *event, const struct gs_addr *by,
+       const char *why)
+{
+    uint64_t now_ms = i->o.peers->loop->now_ms;
+    char address[GS_ADDR_TEXT];
+    const struct journal_field fields[] = {
+        journal_text("address", gs_slice_str(gs_addr_text(by, address))),
+        journal_text("why", gs_slice_str(why)),
+    };
+
+    if (now_ms >= *until_ms)
+        journal_add(i->o.journal, gs_clock_wall_ms(), GS_LOG_ERROR, event, fields,
+                    GS_COUNT(fields));
+    *until_ms = now_ms + FINDING_MS;
+}
+
+void
+invites_on_event(struct identity *i, const struct gossip_event *e)
+{
+    if (e->type == GOSSIP_EVENT_DENIED)
+        log_denied(i, e);
+    if (e->type == GOSSIP_EVENT_AUTHENTICATES && i->phase == IDENTITY_RUNNING)
+        journal_add(i->o.journal, gs_clock_wall_ms(), GS_LOG_DEBUG, "gossip.authenticated", NULL,
+                    0);
+    if (e->type == GOSSIP_EVENT_INVITE_FULL)
+        report(i, &i->no_room_ms, "invite.full", &e->address,
+               "its invite has all the nodes that it allows");
+    if (e->type == GOSSIP_EVENT_OLD_FORMAT) {
+        i->too_old = e->address;
+        report(i, &i->too_old_ms, "gossip.too_old", &e->address,
+               "its version cannot authenticate its packets; upgrade it");
+    }
+}

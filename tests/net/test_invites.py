@@ -1,0 +1,60 @@
+"""Limited nodes. tests/unit/test_roles.c and tests/sim/node/limited.c have the logic."""
+from lib.gossamer import cli, service
+from lib.wait import wait_for
+
+
+def invited(mesh, text, services=(), name="a4", **kw):
+    """A node that is not started. Its invite sets its name."""
+    path = mesh.folder / f"{name}.key"
+    path.touch(0o600)
+    path.write_text(text)
+    n = mesh.node(services, start=False, name=name, gossip={"key_file": str(path)}, **kw)
+    del n.config["node"]
+    n.write()
+    return n, path
+
+
+def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
+    a = mesh.node([service("db", v1=mesh.app("db"))])
+    assert "not the exact name" in a.cli("invite", "a4", "--runs", "shop/*", code=1)[1]
+    assert "is a full node" in a.cli("invite", "n1", code=1)[1]
+    text = a.cli("invite", "a4", "--runs", "default/tools")[0]
+    b, path = invited(mesh, text, [service("tools", v1=mesh.app("v1"))])
+    b.start()
+    wait_for("its service", lambda: a.ask().status == 200)
+    assert b.ask(host="db").status == 200
+    assert "invite        a4\nruns          default/tools" in b.cli("node", "identity")[0]
+    for command in ("keys", "export"), ("keys", "rotate"), ("ban", "n1"), ("invite", "a5"):
+        assert "is a limited node" in b.cli(*command, code=1)[1]
+
+    twin, _ = invited(mesh, text, name="twin")
+    twin.spawn()
+    wait_for("the refusal", lambda: a.logged("invite.denied", what="a4") and twin.logged("invite.full"))
+    assert "has all the nodes that it allows" in twin.cli("check", code=1)[0]
+    twin.kill()
+
+    b.config["services"].append(service("cache", v1=mesh.app("cache")))
+    b.write()
+    assert "invite a4 --runs default/tools,default/cache" in "".join(cli("check", "--pre", "-c", str(b.file), code=1))
+    path.write_text(cli("invite", "a4", "--runs", "default/tools,default/cache", "--key", mesh.key)[0])
+    b.take_over()
+    wait_for("the further service", lambda: a.ask(host="cache").status == 200)
+
+    assert "The invite a4 runs default/tools,default/cache." in a.cli("keys", "rotate")[0]
+    assert b.json("node", "identity")["key_number"] == 1 and b.ask(host="db").status == 200
+    a.cli("ban", "a4")
+    wait_for("the ban", lambda: b.ask(host="db").status == 503)
+
+
+def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
+    a = mesh.node()
+    text = a.cli("invite", "agents", "--runs", "ai/coder", "--nodes", "9")[0]
+    group = [invited(mesh, text, name=name)[0] for name in "xy"]
+    for n in group:
+        n.start()
+    first, second = (n.json("node", "identity")["node"] for n in group)
+    assert first == "agents-" + group[0].json("node", "identity")["id"][:8]
+    assert "add --group" in a.cli("ban", first, code=1)[1]
+    assert "gossamer invite agents --nodes 9 --runs ai/coder" in a.cli("ban", first, "--only")[0]
+    assert {k["node"]: k["new_key"] for k in a.json("ban", second, "--group")["keys"]} == {
+        "n1": "yes", first: "banned", second: "banned"}
