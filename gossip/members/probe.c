@@ -202,13 +202,13 @@ round_next(struct gossip *g)
 /* ---- one probe ---- */
 
 static void
-end_own(struct gossip *g)
+end_own(struct gossip *g, uint64_t now_ms)
 {
     struct probe_own *o = &g->probes.own;
 
     if (o->stream)
         sync_abandon(g, o->stream);
-    *o = (struct probe_own){ .phase = PROBE_IDLE };
+    *o = (struct probe_own){ .phase = PROBE_IDLE, .deadline_ms = now_ms };
 }
 
 static void
@@ -253,7 +253,7 @@ fail_own(struct gossip *g, uint64_t now_ms, struct member *m)
 {
     struct probe_own o = g->probes.own;
 
-    end_own(g);
+    end_own(g, now_ms);
     if (member_defer_failure(m))
         return;
     g->n.probes_failed++;
@@ -269,17 +269,17 @@ fail_own(struct gossip *g, uint64_t now_ms, struct member *m)
 }
 
 static void
-succeed_own(struct gossip *g)
+succeed_own(struct gossip *g, uint64_t now_ms)
 {
     if (!g->probes.own.is_extra)
         probe_health(g, -1);
-    end_own(g);
+    end_own(g, now_ms);
 }
 
 /* The target of the current probe. Ends the probe and returns NULL if the target is no longer
  * live. */
 static struct member *
-own_target(struct gossip *g)
+own_target(struct gossip *g, uint64_t now_ms)
 {
     struct probe_own *o = &g->probes.own;
     struct member *m;
@@ -289,7 +289,7 @@ own_target(struct gossip *g)
     m = members_find(&g->members, &o->target);
     if (m && member_is_live(&g->members, m))
         return m;
-    end_own(g);
+    end_own(g, now_ms);
     return NULL;
 }
 
@@ -299,7 +299,7 @@ static void
 settle_own(struct gossip *g, uint64_t now_ms)
 {
     struct probe_own *o = &g->probes.own;
-    struct member *m = own_target(g);
+    struct member *m = own_target(g, now_ms);
 
     if (m && o->phase == PROBE_INDIRECT && o->asked > 0 && o->nacks == o->asked && o->tcp_failed)
         fail_own(g, now_ms, m);
@@ -309,7 +309,7 @@ static void
 step_own(struct gossip *g, uint64_t now_ms)
 {
     struct probe_own *o = &g->probes.own;
-    struct member *m = own_target(g);
+    struct member *m = own_target(g, now_ms);
 
     if (!m || now_ms < o->deadline_ms)
         return;
@@ -558,7 +558,7 @@ on_own_ack(struct gossip *g, uint64_t now_ms, uint64_t sender)
         return; /* not one of the helpers */
     if (m && direct && o->phase == PROBE_DIRECT)
         member_rtt(m, (uint32_t)(clock_us(g, now_ms) - o->sent_us));
-    succeed_own(g);
+    succeed_own(g, now_ms);
 }
 
 static void
@@ -693,7 +693,7 @@ probe_stream_done(struct gossip *g, uint64_t now_ms, uint32_t stream, bool good,
         return;
     o->stream = 0;
     if (good) { /* only UDP fails; the member is alive */
-        succeed_own(g);
+        succeed_own(g, now_ms);
         return;
     }
     o->tcp_failed = true;
@@ -759,6 +759,8 @@ probes_deadline_ms(const struct gossip *g)
 
     if (accused_deadline_ms(p) < due)
         due = accused_deadline_ms(p);
+    if (due < p->own.deadline_ms) /* it had to wait for the last probe, which is not a stall */
+        due = p->own.deadline_ms;
     for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && p->relays[i].deadline_ms < due)
             due = p->relays[i].deadline_ms;
@@ -775,7 +777,7 @@ probes_stalled(struct gossip *g, uint64_t now_ms)
 {
     struct probes *p = &g->probes;
 
-    end_own(g);
+    end_own(g, now_ms);
     p->next_ms = now_ms;
     for (size_t i = 0; i < PROBE_RELAYS_MAX; i++)
         p->relays[i].used = false; /* the nodes that asked have given up */

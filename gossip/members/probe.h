@@ -24,7 +24,7 @@ struct probe_own {
     struct gs_id target;
     uint32_t sequence;
     uint64_t sent_us, begun_ms;
-    uint64_t deadline_ms;
+    uint64_t deadline_ms; /* if idle: when the last probe ended */
     struct gs_id helpers[PROBE_HELPERS];
     unsigned asked, nacks;
     uint8_t nacked;  /* bit per helper */

@@ -141,6 +141,10 @@ relays_run(struct world *w)
     kill_host(w, TAG_KILL, 30);
     kill_host(w, TAG_POWER, 60);
     w->has_hostile_relays = false;
+    for (uint32_t i = 0; i < w->count; i++) {
+        if (w->hosts[i].core->n.stalls > 0)
+            oracle_fail(w, ORACLE_VIEWS, "%s believes that it was stalled", w->hosts[i].name);
+    }
 }
 
 void

@@ -293,7 +293,7 @@ traffic_goes_on_without_full_nodes(struct mesh *m)
     struct load l;
 
     converge_within(m, 10 * SECOND);
-    expect(m, apply(&m->nodes[0], whole_split(50, 50)) == 200);
+    expect(m, apply(&m->nodes[0], whole_split(0, 100)) == 200); /* to nodes 2 and 3 */
     policy = process_policy(m->nodes[0].process);
     start_load(m, &l, get_at_the_last);
     node_kill(&m->nodes[0]);
