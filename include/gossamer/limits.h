@@ -348,17 +348,16 @@
 #define HLC_AHEAD_MS 60000 /* how far another node's clock can move ours */
 
 /* ---- membership and packets ---- */
-#define GOSSIP_NAME_MAX 253    /* bytes of a node's name, as in DNS */
-#define GOSSIP_META_MAX 512    /* bytes of a node's metadata */
-#define GOSSIP_SEEDS_MAX 64    /* addresses to join */
-#define GOSSIP_KEYS_MAX 16     /* keys in a key ring; a key rotation needs two */
-#define MEMBERS_MAX 14336      /* nodes in a mesh; further ones are rejected and counted */
-#define INVITE_NODES_MAX 4096  /* members that one invite can allow */
-#define INVITE_SERVICES_MAX 64 /* services that one invite can name */
-#define INVITE_BYTES_MAX 4096  /* all names in an invite */
-#define INVITE_PORTS_MAX 1024  /* service ports that all nodes of an invite offer together */
-#define INVITE_RECORD_BYTES                                                                        \
-    (8u << 20) /* records of an invite; each of its nodes gets an equal part */
+#define GOSSIP_NAME_MAX 253         /* bytes of a node's name, as in DNS */
+#define GOSSIP_META_MAX 512         /* bytes of a node's metadata */
+#define GOSSIP_SEEDS_MAX 64         /* addresses to join */
+#define GOSSIP_KEYS_MAX 16          /* keys in a key ring; a key rotation needs two */
+#define MEMBERS_MAX 14336           /* nodes in a mesh; further ones are rejected and counted */
+#define INVITE_NODES_MAX 4096       /* members that one invite can allow */
+#define INVITE_SERVICES_MAX 64      /* services that one invite can name */
+#define INVITE_BYTES_MAX 4096       /* all names in an invite */
+#define INVITE_PORTS_MAX 1024       /* service ports that all nodes of an invite offer together */
+#define INVITE_RECORD_BYTES 8388608 /* records of an invite, in equal parts for its nodes */
 #define LIMITED_RECORD_BYTES_MIN 16384 /* the smallest such part */
 #define ADMIT_BURST 64             /* new members per source address that have not responded yet */
 #define ADMIT_EVERY_MS 1000        /* between further new members from that address */
