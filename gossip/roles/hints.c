@@ -190,6 +190,9 @@ check_record(struct check *k, struct gs_slice bytes)
         check_node(k, &w.r, bytes);
     } else if (g->readiness.ready) {
         pull(k, &w.r, bytes);
+        /* Rumors miss a few records of a large change. */
+        if (w.r.class == GOSSIP_OPERATOR && g->hints.compare_ms > k->now_ms + COMPARE_AGAIN_MS)
+            g->hints.compare_ms = k->now_ms + COMPARE_AGAIN_MS;
     }
 }
 

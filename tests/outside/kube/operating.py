@@ -85,7 +85,7 @@ def mesh_key():
 
 
 def vm():
-    """a VM calls a pod's Service, and a pod calls the VM's service, by name"""
+    """a VM with an invite calls a pod's Service, and a pod calls the VM's service, by name"""
     ns = namespace("vm")
     apply(ns, STRICT, client("client", 1), pod("web", 2), service("web"), service("legacy", selector=None))
     caller = ready(ns, 2)["client"]
@@ -93,9 +93,9 @@ def vm():
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     (folder / "key").touch(0o600)
-    (folder / "key").write_text(mesh_key())
+    (folder / "key").write_text(kubectl("-n", SYSTEM, "exec", "ds/gossamer", "--", "gossamer", "invite", "vm", "--runs", f"{ns}/legacy"))
     (folder / "gossamer.yaml").write_text(json.dumps({
-        "node": "vm", "state_dir": f"{folder}/state", "admin": {"socket": "/run/vm.sock"},
+        "state_dir": f"{folder}/state", "admin": {"socket": "/run/vm.sock"},
         "gossip": {"join": ["10.89.255.11:4190"], "advertise": "10.89.255.10:4190", "key_file": f"{folder}/key"},
         "services": [{"name": "legacy", "namespace": ns, "instances": [{"address": "127.0.0.1:8080"}]}]}))
     command = ["env", "GOSSAMER_SOCKET=/run/vm.sock", pathlib.Path(counterparts.BIN).resolve()]
