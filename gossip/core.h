@@ -15,6 +15,7 @@
 #include "gossip/members/probe.h"
 #include "gossip/records/records.h"
 #include "gossip/members/revocation.h"
+#include "gossip/roles/formats.h"
 #include "gossip/roles/hints.h"
 #include "gossip/roles/invites.h"
 #include "gossip/roles/senders.h"
@@ -82,6 +83,13 @@ gossip_has_limited(const struct gossip *g)
     return gossip_is_limited(g) || g->members.limited > 0;
 }
 
+/* Stands for the name of an invite; 0: a full node. */
+static inline uint64_t
+invites_hash(const struct gossip *g, const struct terms *t)
+{
+    return terms_are_limited(t) ? gs_hash(t->name.ptr, t->name.len, g->admission.seed) | 1 : 0;
+}
+
 /* A token bucket. *full_ms: when it is full again. */
 static inline bool
 rate_allows(uint64_t *full_ms, uint64_t now_ms, uint64_t every_ms, uint64_t burst)
@@ -129,11 +137,9 @@ gossip_flags(const struct gossip *g)
            (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
 }
 
-/* ---- gossip.c ---- */
-
-/* Merge a record of a sender that is believed. False: it was refused. */
+/* merge.c: merge a record of a sender that is believed. False: it was refused. */
 bool gossip_merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms,
                          const struct source *from, struct gs_slice bytes);
-/* Process the claims and records of a packet from a verified session. */
+/* gossip.c: process the claims and records of a packet from a verified session. */
 void gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
                     const struct wire_packet *p);

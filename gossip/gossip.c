@@ -239,89 +239,6 @@ gossip_is_ready(const struct gossip *g)
 
 /* ---- processing packets ---- */
 
-/* A node has exactly one record of kind NODE, and never deletes it. *n: its value. */
-static bool
-is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, struct wire_node *n,
-               struct grant *grant)
-{
-    bool is_node = gs_slice_eq(r->key, GS_SLICE("node"));
-
-    if (r->version.generation > records_ceiling(wall_ms))
-        return false;
-    if (!is_node)
-        return r->kind >= GOSSIP_KIND_USER;
-    return r->kind == GOSSIP_KIND_NODE && !r->tombstone && wire_read_node(r->value, n) == GS_E_OK &&
-           (n->grant.len == 0 || grant_read(n->grant, grant)) &&
-           bytes <= NODE_RECORD_BYTES_MAX + grant->terms.text.len;
-}
-
-/* Every record about a node belongs to a member, so that it is removed with the member. */
-static bool
-admit_owner(struct gossip *g, uint64_t now_ms, const struct source *from,
-            const struct gossip_record *r, const struct wire_node *n, const struct terms *terms)
-{
-    const struct gs_version *v = &r->version;
-    const struct member *m = members_find(&g->members, &v->writer);
-
-    if (from->role != ROLE_FULL && r->kind == GOSSIP_KIND_NODE) /* it has just sent that itself */
-        forgotten_remove(&g->members.forgotten, &v->writer);
-    if (forgotten_has(&g->members.forgotten, now_ms, &v->writer, v->generation) ||
-        (m && member_is_dismissed(member_hot(&g->members, m)) &&
-         v->generation <= member_hot(&g->members, m)->boot))
-        return false;
-    if (terms_are_limited(terms) ? !invites_admit_node(g, now_ms, r, n, terms)
-                                 : !invites_admit_record(g, now_ms, r))
-        return false;
-    if (m)
-        return true;
-    if (member_key_matches(n, &v->writer))
-        admission_evict_impostor(g, now_ms, &v->writer);
-    return admission_add(g, now_ms, terms_are_limited(terms) ? NULL : from, &v->writer) != NULL;
-}
-
-bool
-gossip_merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
-                    struct gs_slice bytes)
-{
-    const struct member *m = members_find_short_id(&g->members, from->sender);
-    struct gs_id sender = m ? m->id : (struct gs_id){ { 0 } };
-    struct wire_node n = { .public_key = NULL };
-    struct grant grant = { 0 };
-    enum gossip_merged outcome;
-    struct wire_record w;
-    struct record *r;
-    gs_err e;
-    struct gs_why why;
-
-    if (wire_read_record(bytes, &w) != GS_E_OK ||
-        (w.r.class == GOSSIP_OWNER && !is_valid_owned(&w.r, bytes.len, wall_ms, &n, &grant))) {
-        g->records.malformed++;
-        return false;
-    }
-    if (records_is_own(&g->records, &w.r)) {
-        self_merge(g, now_ms, from, &w, bytes);
-        return true;
-    }
-    if (w.r.class == GOSSIP_OWNER && !admit_owner(g, now_ms, from, &w.r, &n, &grant.terms))
-        return false;
-    if (!quota_admits(g, now_ms, from, &w.r, bytes)) {
-        g->n.refused++;
-        if (!w.r.tombstone)
-            g->n.no_room_ms = now_ms;
-        return false;
-    }
-    e = records_merge(&g->records, now_ms, wall_ms, &sender, bytes, &outcome, &r, &why);
-    if (e == GS_E_LIMIT)
-        g->n.no_room_ms = now_ms;
-    if (e != GS_E_OK)
-        return false; /* already counted */
-    if (outcome == GOSSIP_STALE && r)
-        rumor_heard(&r->rumor);
-    if (outcome == GOSSIP_NEWS && w.r.class == GOSSIP_OWNER && w.r.kind == GOSSIP_KIND_NODE)
-        member_on_record(g, now_ms, r);
-    return true;
-}
-
 static void
 merge_all(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
           const struct wire_packet *p)
@@ -611,7 +528,7 @@ gossip_tick(struct gossip *g, uint64_t now_ms)
     readiness_tick(g, now_ms);
     mesh_id_tick(g, now_ms);
     clone_tick(g, now_ms);
-    senders_tick(g, now_ms);
+    formats_tick(g, now_ms);
     hints_tick(g, now_ms);
     rumor_tick(g, now_ms);
 }

@@ -1,6 +1,7 @@
 # Membership and versioned records. Depends on base only.
 gossip_sources = files(
     'gossip.c',
+    'merge.c',
     'notice.c',
     'transmit.c',
     'loop/event_copy.c',
@@ -21,6 +22,7 @@ gossip_sources = files(
     'records/records_write.c',
     'records/store.c',
     'records/transaction.c',
+    'roles/formats.c',
     'roles/hints.c',
     'roles/invites.c',
     'roles/senders.c',
@@ -35,6 +37,7 @@ gossip_sources = files(
     'wire/envelope.c',
     'wire/outbox.c',
     'wire/packet.c',
+    'wire/peers.c',
     'wire/session.c',
     'wire/wire.c',
     'wire/wire_claim.c',

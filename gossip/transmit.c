@@ -50,7 +50,7 @@ void
 transmit_packet(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
                 struct packet_builder *r)
 {
-    struct session_to receiver = senders_address(g, peer, to);
+    struct session_to receiver = formats_address(g, peer, to);
     struct session_tokens t = session_tokens(g->sessions, now_ms, peer);
 
     if (peer != 0 && (t.challenge != 0 || t.echo != 0) &&
@@ -74,7 +74,7 @@ void
 transmit_again(struct gossip *g, uint64_t now_ms, const struct outbox_kept *k,
                struct wire_packet *p)
 {
-    struct session_to receiver = senders_address(g, k->peer, &k->to);
+    struct session_to receiver = formats_address(g, k->peer, &k->to);
     struct session_tokens t = session_tokens(g->sessions, now_ms, k->peer);
 
     queue_packet(g, &receiver, &k->to, &t, p);

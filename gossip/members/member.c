@@ -17,6 +17,12 @@
 
 #include "gossip/core.h"
 
+#define DEAD_PER_PERIOD 3     /* dead members contacted per period */
+#define DEAD_STREAM_FACTOR 15 /* one in 15 contacts also uses TCP: every 30 s, as in serf */
+#define DEAD_LONG_MS 3600000
+/* Then only one contact in 15 is made: every 30 s instead of every 2 s. */
+#define DEAD_LONG_FACTOR 15
+
 const char *
 gossip_state_name(enum gossip_state s)
 {
@@ -247,6 +253,42 @@ member_missing(struct gossip *g, uint64_t now_ms, struct member *m)
     GS_ASSERT(h->state == GOSSIP_UNKNOWN);
     set_state(g, now_ms, m, h->boot, h->incarnation, m->had_left ? GOSSIP_LEFT : GOSSIP_DEAD);
     h->since_ms = since_ms; /* so that a restart does not delay its removal */
+}
+
+/* ---- dead members ---- */
+
+static bool
+is_dead_or_unknown(const struct member_hot *h)
+{
+    return h->has_record && (h->state == GOSSIP_DEAD || h->state == GOSSIP_UNKNOWN);
+}
+
+/* All nodes together try to contact each dead member once per DEAD_CONTACT_MS. So a healed
+ * partition is noticed within seconds, whatever its size. Some contacts also use TCP, in case UDP
+ * is still blocked. */
+void
+members_contact_dead(struct gossip *g, uint64_t now_ms, uint64_t period_ms)
+{
+    struct members *t = &g->members;
+    size_t gone = t->by_state[GOSSIP_DEAD] + t->by_state[GOSSIP_UNKNOWN];
+    uint64_t share = gone * period_ms * 1000 / (DEAD_CONTACT_MS * (members_live(t) + 1));
+    size_t tries = share / 1000 + (gs_rng_below(&g->rng, 1000) < share % 1000);
+
+    for (size_t i = 0; i < tries && i < DEAD_PER_PERIOD; i++) {
+        size_t at = gs_rng_below(&g->rng, (uint32_t)t->count);
+        size_t looked = 0;
+        const struct member_hot *h;
+
+        while (looked++ < t->count && !is_dead_or_unknown(&t->items[at]))
+            at = (at + 1) % t->count;
+        h = &t->items[at];
+        if (!is_dead_or_unknown(h) ||
+            (now_ms - h->since_ms > DEAD_LONG_MS && gs_rng_below(&g->rng, DEAD_LONG_FACTOR) != 0))
+            continue;
+        probe_now(g, now_ms, h->cold);
+        if (gs_rng_below(&g->rng, DEAD_STREAM_FACTOR) == 0)
+            sync_contact(g, now_ms, &h->cold->address);
+    }
 }
 
 /* ---- restarting ---- */
@@ -575,7 +617,7 @@ member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
     session_set_format(g->sessions, short_id(id),
                        m->grant.len > 0 ? PACKET_FORMAT_3 : PACKET_FORMAT_2_OR_3);
     if (terms_are_limited(&m->terms))
-        senders_authenticate(g);
+        formats_authenticate(g);
     version_ref(v);
     version_free(m->record);
     m->record = v;

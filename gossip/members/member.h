@@ -162,6 +162,8 @@ enum member_merged member_merge(struct gossip *g, uint64_t now_ms, const struct 
 void member_suspect(struct gossip *g, uint64_t now_ms, struct member *m);
 void member_missing(struct gossip *g, uint64_t now_ms, struct member *m); /* to DEAD or LEFT */
 void member_dead(struct gossip *g, uint64_t now_ms, struct member *m);
+/* Call once in each probe period. */
+void members_contact_dead(struct gossip *g, uint64_t now_ms, uint64_t period_ms);
 /* Remove it here, without a rumor. */
 void member_evict(struct gossip *g, uint64_t now_ms, struct member *m);
 /* Another node failed to reach this suspect too, and reported it only to us. */

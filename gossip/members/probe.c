@@ -20,12 +20,7 @@
 #define TCP_ONLY_MS 5000
 /* Of the timeout, so that the response arrives before the other node gives up. */
 #define RELAY_PERCENT 80
-#define DEAD_PER_PERIOD 3     /* dead members contacted per period */
-#define DEAD_STREAM_FACTOR 15 /* one in 15 contacts also uses TCP: every 30 s, as in serf */
-#define ACCUSED_MAX 64        /* further ones are probed in their turn */
-#define DEAD_LONG_MS 3600000
-/* Then only one contact in 15 is made: every 30 s instead of every 2 s. */
-#define DEAD_LONG_FACTOR 15
+#define ACCUSED_MAX 64 /* further ones are probed in their turn */
 
 void
 probes_fini(struct probes *p)
@@ -361,41 +356,7 @@ probe_next_accused(struct gossip *g, uint64_t now_ms)
     }
 }
 
-/* ---- dead members ---- */
-
-static bool
-is_dead_or_unknown(const struct member_hot *h)
-{
-    return h->has_record && (h->state == GOSSIP_DEAD || h->state == GOSSIP_UNKNOWN);
-}
-
-/* All nodes together try to contact each dead member once per DEAD_CONTACT_MS. So a healed
- * partition is noticed within seconds, whatever its size. Some contacts also use TCP, in case UDP
- * is still blocked. */
-static void
-contact_dead(struct gossip *g, uint64_t now_ms)
-{
-    struct members *t = &g->members;
-    size_t gone = t->by_state[GOSSIP_DEAD] + t->by_state[GOSSIP_UNKNOWN];
-    uint64_t share = gone * period_ms(g) * 1000 / (DEAD_CONTACT_MS * (members_live(t) + 1));
-    size_t tries = share / 1000 + (gs_rng_below(&g->rng, 1000) < share % 1000);
-
-    for (size_t i = 0; i < tries && i < DEAD_PER_PERIOD; i++) {
-        size_t at = gs_rng_below(&g->rng, (uint32_t)t->count);
-        size_t looked = 0;
-        const struct member_hot *h;
-
-        while (looked++ < t->count && !is_dead_or_unknown(&t->items[at]))
-            at = (at + 1) % t->count;
-        h = &t->items[at];
-        if (!is_dead_or_unknown(h) ||
-            (now_ms - h->since_ms > DEAD_LONG_MS && gs_rng_below(&g->rng, DEAD_LONG_FACTOR) != 0))
-            continue;
-        send_ping(g, now_ms, &h->cold->id, &h->cold->address, ++g->probes.sequence);
-        if (gs_rng_below(&g->rng, DEAD_STREAM_FACTOR) == 0)
-            sync_contact(g, now_ms, &h->cold->address);
-    }
-}
+/* ---- "port unreachable" ---- */
 
 static struct death_check *
 death_check_of(struct probes *p, const struct gs_id *target)
@@ -735,7 +696,7 @@ probe_next_in_round(struct gossip *g, uint64_t now_ms)
     g->probes.next_ms = now_ms + period_ms(g);
     if (g->members.count == 0)
         return;
-    contact_dead(g, now_ms);
+    members_contact_dead(g, now_ms, period_ms(g));
     m = round_next(g);
     if (m)
         begin_own(g, now_ms, m);

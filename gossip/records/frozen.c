@@ -217,7 +217,7 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
         g->readiness.is_new = true;
         return GS_E_OK;
     case GOSSIP_FRAME_AUTHENTICATES:
-        senders_authenticate(g);
+        formats_authenticate(g);
         return GS_E_OK;
     case GOSSIP_FRAME_MESH:
         if (bytes.len != MESH_BYTES)

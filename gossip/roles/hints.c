@@ -15,10 +15,9 @@
 
 #define HINT_EVERY_MS 5 /* between the packets that the hints of one sender cause */
 #define HINT_BURST 256
-#define ASK_EVERY_MS 100    /* for one member */
+#define ASK_EVERY_MS 100     /* for one member */
 #define ACCUSE_EVERY_MS 1000 /* the same */
 #define COMPARE_EVERY_MS 9000
-#define COMPARE_AGAIN_MS 500 /* if the full node does not respond, or is busy */
 #define POLICY_EVERY_MS 1000
 #define OTHERS_EVERY_MS 30000
 
@@ -295,16 +294,6 @@ hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *fro
     }
     h->policy_ms = now_ms + POLICY_EVERY_MS;
     h->others_ms = now_ms + OTHERS_EVERY_MS;
-}
-
-void
-hints_compare_soon(struct gossip *g, uint64_t now_ms)
-{
-    uint64_t soon_ms = now_ms + 1 + gs_rng_below(&g->rng, COMPARE_AGAIN_MS);
-
-    g->hints.policy_ms = 0;
-    if (soon_ms < g->hints.compare_ms)
-        g->hints.compare_ms = soon_ms;
 }
 
 void

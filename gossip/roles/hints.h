@@ -6,6 +6,8 @@
 struct member;
 struct source;
 
+#define COMPARE_AGAIN_MS 500 /* if the full node does not respond, or is busy */
+
 struct hints {
     uint64_t compare_ms; /* when to ask a full node for its digest roots */
     uint64_t policy_ms;  /* no exchange with a full node for another policy before this time */
@@ -27,6 +29,5 @@ void hints_announce(struct gossip *g, uint64_t now_ms);
 /* A full node has sent its digest roots in a datagram. */
 void hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                          const uint64_t *roots);
-void hints_compare_soon(struct gossip *g, uint64_t now_ms); /* a stream to a full node has failed */
 void hints_tick(struct gossip *g, uint64_t now_ms);
 uint64_t hints_deadline_ms(const struct gossip *g);

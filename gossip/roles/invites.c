@@ -26,22 +26,6 @@ invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struc
         notices_deny(&g->records.notices, denial, key, &sender);
 }
 
-uint64_t
-invites_hash(const struct gossip *g, const struct terms *t)
-{
-    return terms_are_limited(t) ? gs_hash(t->name.ptr, t->name.len, g->admission.seed) | 1 : 0;
-}
-
-size_t
-invites_owner_bytes(const struct terms *t)
-{
-    size_t part = terms_are_limited(t) ? INVITE_RECORD_BYTES / t->nodes : OWNER_BYTES_MAX;
-
-    if (part < LIMITED_RECORD_BYTES_MIN)
-        return LIMITED_RECORD_BYTES_MIN;
-    return part < OWNER_BYTES_MAX ? part : OWNER_BYTES_MAX;
-}
-
 /* ---- places ---- */
 
 /* The number of places that are taken, also by this node. *oldest: the member that has been gone
@@ -117,7 +101,8 @@ invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_record
     struct member *m = members_find(&g->members, id);
     char name[TERMS_NODE_TEXT];
 
-    if (!member_key_matches(n, id) || !gs_slice_eq(n->name, gs_slice_str(terms_node_name(t, id, name)))) {
+    if (!member_key_matches(n, id) ||
+        !gs_slice_eq(n->name, gs_slice_str(terms_node_name(t, id, name)))) {
         invites_deny(g, now_ms, GOSSIP_DENIAL_GRANT, *id, t->name);
         return false;
     }
@@ -127,7 +112,8 @@ invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_record
         member_evict(g, now_ms, m);
         return false;
     }
-    return (m && !m->removing && gs_slice_eq(m->terms.name, t->name)) || take_place(g, now_ms, id, t);
+    return (m && !m->removing && gs_slice_eq(m->terms.name, t->name)) ||
+           take_place(g, now_ms, id, t);
 }
 
 bool

@@ -13,8 +13,6 @@ struct invites {
 /* Counts it, and queues a GOSSIP_EVENT_DENIED. */
 void invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struct gs_id sender,
                   struct gs_slice key);
-/* Stands for the name of the invite; 0: a full node. */
-uint64_t invites_hash(const struct gossip *g, const struct terms *t);
 /* Are all places of the invite taken by members that may be alive? */
 bool invites_are_full(const struct gossip *g, const struct terms *t);
 /* May the node record of a limited node be merged? May evict members for it. */
@@ -23,5 +21,3 @@ bool invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_r
 /* The same for its other records, whoever sends them. */
 bool invites_admit_record(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
     GS_MUST_CHECK;
-/* The bytes that all records of one node may take. t: zeroed for a full node. */
-size_t invites_owner_bytes(const struct terms *t);

@@ -9,7 +9,6 @@
 
 #define COMPUTE_EVERY_MS 40 /* for each account, so all together take a third of the thread */
 #define COMPUTE_BURST 256
-#define UPGRADED_MS 2000 /* until the records of all members have arrived */
 #define REPORT_EVERY_MS 10000
 
 /* ---- this node ---- */
@@ -46,82 +45,7 @@ gossip_set_grant(struct gossip *g, uint64_t now_ms, const struct grant *grant)
     self_publish(g, now_ms);
 }
 
-/* ---- formats ---- */
-
-bool
-gossip_authenticates(const struct gossip *g)
-{
-    return sessions_authenticates(g->sessions);
-}
-
-void
-senders_authenticate(struct gossip *g)
-{
-    if (g->senders.grant.len == 0 || gossip_authenticates(g))
-        return;
-    sessions_authenticate(g->sessions);
-    notices_report(&g->records.notices, GOSSIP_EVENT_AUTHENTICATES, &(struct report){ 0 });
-}
-
-/* Dead members count, because they may be rebooting. */
-static bool
-are_all_upgraded(const struct members *t)
-{
-    for (size_t i = 0; i < t->count; i++) {
-        if (t->items[i].state != GOSSIP_LEFT && t->items[i].cold->grant.len == 0)
-            return false;
-    }
-    return true;
-}
-
-void
-senders_tick(struct gossip *g, uint64_t now_ms)
-{
-    struct senders *s = &g->senders;
-
-    if (gossip_authenticates(g) || s->grant.len == 0 || !g->readiness.ready)
-        return;
-    if (!are_all_upgraded(&g->members))
-        s->upgraded_ms = 0;
-    else if (s->upgraded_ms == 0)
-        s->upgraded_ms = now_ms;
-    else if (now_ms >= s->upgraded_ms + UPGRADED_MS)
-        senders_authenticate(g);
-}
-
-/* All full nodes read format 2, and limited nodes only format 3. So a node that finds nobody at its
- * seeds tries both. */
-static enum packet_format
-guess_format(struct gossip *g, const struct member *m)
-{
-    if (m && m->record)
-        return m->grant.len > 0 ? PACKET_FORMAT_3 : PACKET_FORMAT_2_OR_3;
-    return seeds_are_silent(g) && gs_rng_below(&g->rng, 2) ? PACKET_FORMAT_3 : PACKET_FORMAT_2_OR_3;
-}
-
 /* ---- proofs ---- */
-
-static void
-meet_member(struct gossip *g, const struct member *m)
-{
-    const struct session_pair *pair = session_pair(g->sessions, short_id(&m->id));
-
-    if (!pair || memcmp(pair->public_key, m->public_key, CRYPTO_PUBLIC_BYTES) != 0)
-        session_meet(g->sessions, short_id(&m->id), m->public_key);
-}
-
-struct session_to
-senders_address(struct gossip *g, uint64_t peer, const struct gs_addr *to)
-{
-    const struct member *m = members_find_short_id(&g->members, peer);
-    struct session_to out = { .peer = peer };
-
-    if (!session_format(g->sessions, peer, &out.format))
-        out.format = guess_format(g, peer != 0 ? m : members_at_address(&g->members, to));
-    if (out.format == PACKET_FORMAT_3 && m && m->public_key)
-        meet_member(g, m);
-    return out;
-}
 
 void
 senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
@@ -153,7 +77,7 @@ senders_prove(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
     const struct member *m = members_find_short_id(&g->members, o->sender);
 
     if (m && m->public_key)
-        meet_member(g, m);
+        formats_meet(g, m);
     else if (p->public_key && !session_pair(g->sessions, o->sender) && may_compute(g, now_ms, from))
         session_meet(g->sessions, o->sender, p->public_key);
     session_prove(g->sessions, o, stream);
@@ -223,7 +147,7 @@ introduce(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *fr
         !senders_accept_key(g, grant.key))
         return;
     /* An invite that was made offline must not lock out members that speak only format 2. */
-    if (grant.kind != GRANT_FULL && !gossip_authenticates(g) && !are_all_upgraded(&g->members))
+    if (grant.kind != GRANT_FULL && !gossip_authenticates(g) && !formats_all_upgraded(&g->members))
         return;
     if (from->role == ROLE_STRANGER || !gs_slice_eq(n.grant, m->grant)) {
         if (!may_compute(g, now_ms, &from->address))

@@ -16,19 +16,15 @@ enum role {
 #define SENDER_HOSTS 64 /* source addresses share accounts by a keyed hash */
 
 struct senders {
-    struct gs_buf grant; /* of this node; empty: it speaks only format 2 */
-    struct terms terms;  /* point into it */
+    struct gs_buf grant;            /* of this node; empty: it speaks only format 2 */
+    struct terms terms;             /* point into it */
     uint64_t full_ms[SENDER_HOSTS]; /* when each account of computations is full again */
-    uint64_t upgraded_ms; /* since when all members speak format 3; 0: some do not */
-    uint64_t report_ms;   /* no GOSSIP_EVENT_OLD_FORMAT before this time */
+    uint64_t upgraded_ms;           /* since when all members speak format 3; 0: some do not */
+    uint64_t report_ms;             /* no GOSSIP_EVENT_OLD_FORMAT before this time */
 };
 
 void senders_init(struct gossip *g, const struct gossip_options *o);
-void senders_authenticate(struct gossip *g); /* see gossip_authenticates() */
-void senders_tick(struct gossip *g, uint64_t now_ms); /* probes cause a tick every period */
 
-/* How to encrypt a packet. peer 0: for any node at the address. */
-struct session_to senders_address(struct gossip *g, uint64_t peer, const struct gs_addr *to);
 /* Counts a rejected packet, and reports what an operator can mend. */
 void senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                     const struct session_packet *o);

@@ -9,7 +9,6 @@
 
 #include "gossip/core.h"
 
-#define RETRY_FIRST_MS 50
 #define RETRY_MAX_MS 1000
 #define CONTACTS_MAX 4
 #define FOLLOW_EVERY_MS 200
@@ -49,7 +48,7 @@ void
 seeds_retry(struct gossip *g, uint64_t now_ms)
 {
     g->seeds.retry_ms = now_ms;
-    g->seeds.backoff_ms = RETRY_FIRST_MS;
+    g->seeds.backoff_ms = SEEDS_RETRY_MS;
 }
 
 void
@@ -148,12 +147,6 @@ has_joined(const struct gossip *g)
            (r->ready || r->timeouts == 0);
 }
 
-bool
-seeds_are_silent(const struct gossip *g)
-{
-    return g->seeds.backoff_ms > 2 * RETRY_FIRST_MS;
-}
-
 void
 seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from)
 {
@@ -245,12 +238,12 @@ seeds_tick(struct gossip *g, uint64_t now_ms)
         if (gs_rng_below(&g->rng, (uint32_t)members_live(&g->members)) < KNOCKERS)
             knock_at_vacant(g, now_ms, CONTACTS_MAX);
         s->retry_ms = now_ms + RETRY_MAX_MS;
-        s->backoff_ms = RETRY_FIRST_MS;
+        s->backoff_ms = SEEDS_RETRY_MS;
         return;
     }
     contact_seeds(g, now_ms, CONTACTS_MAX / 2);
     contact_members(g, now_ms, CONTACTS_MAX);
-    if (s->backoff_ms > RETRY_FIRST_MS) /* the first streams were not enough */
+    if (s->backoff_ms > SEEDS_RETRY_MS) /* the first streams were not enough */
         knock_at_vacant(g, now_ms, GOSSIP_SEEDS_MAX);
     s->retry_ms = now_ms + s->backoff_ms + gs_rng_below(&g->rng, (uint32_t)s->backoff_ms);
     s->backoff_ms = s->backoff_ms * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : s->backoff_ms * 2;

@@ -6,6 +6,8 @@
 
 struct source;
 
+#define SEEDS_RETRY_MS 50 /* the first pause between attempts to join */
+
 struct seed {
     struct gs_addr address; /* family 0: a name that is not resolved */
     uint64_t node;          /* short id of the node that last responded there; 0: none has */
@@ -27,6 +29,12 @@ struct seeds {
 void seeds_retry(struct gossip *g, uint64_t now_ms);
 /* A packet of a verified session arrived, or one that this process sent. */
 void seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from);
-bool seeds_are_silent(const struct gossip *g); /* the first contacts have found nobody */
 bool seeds_all_responded(const struct gossip *g);
 void seeds_tick(struct gossip *g, uint64_t now_ms); /* due at retry_ms */
+
+/* Have the first contacts found nobody? */
+static inline bool
+seeds_are_silent(const struct seeds *s)
+{
+    return s->backoff_ms > 2 * SEEDS_RETRY_MS;
+}

@@ -16,6 +16,16 @@
 /* ---- the table ---- */
 
 void
+sync_compare_soon(struct gossip *g, uint64_t now_ms)
+{
+    uint64_t soon_ms = now_ms + 1 + gs_rng_below(&g->rng, COMPARE_AGAIN_MS);
+
+    g->hints.policy_ms = 0;
+    if (soon_ms < g->hints.compare_ms)
+        g->hints.compare_ms = soon_ms;
+}
+
+void
 syncs_init(struct syncs *s)
 {
     *s = (struct syncs){ .next_stream = 1, .pause_ms = ROOT_PAUSE_MS };
@@ -114,7 +124,7 @@ streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s)
 
     g->n.syncs_failed += s->purpose != SYNC_SERVE && !probe;
     if (s->to_full)
-        hints_compare_soon(g, now_ms);
+        sync_compare_soon(g, now_ms);
     streams_finish(g, s);
     if (probe)
         probe_stream_done(g, now_ms, stream, false, false);
@@ -134,7 +144,7 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
     address = s->address;
     g->n.syncs_failed += !probe && s->purpose != SYNC_SERVE;
     if (s->to_full)
-        hints_compare_soon(g, now_ms);
+        sync_compare_soon(g, now_ms);
     end(s);
     if (probe)
         probe_stream_done(g, now_ms, stream, false, refused);
@@ -299,7 +309,7 @@ open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_p
         return NULL;
     s->address = *to;
     s->state = SYNC_CONNECTING;
-    s->session.format = senders_address(g, 0, to).format;
+    s->session.format = formats_address(g, 0, to).format;
     s->to_full = purpose != SYNC_PROBE && gossip_has_limited(g) && members_full_at(&g->members, to);
     outbox_open(&g->outbox, s->stream, to);
     return s;

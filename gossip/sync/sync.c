@@ -400,7 +400,7 @@ on_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source 
             notices_report(&g->records.notices, GOSSIP_EVENT_INVITE_FULL,
                            &(struct report){ .address = s->address });
         else if (s->to_full)
-            hints_compare_soon(g, now_ms);
+            sync_compare_soon(g, now_ms);
         streams_finish(g, s);
         return;
     }

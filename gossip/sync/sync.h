@@ -95,6 +95,7 @@ gs_err sync_start(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, b
 /* The same for a node that has just sent a packet. It replaces an attempt that is not connected
  * yet. */
 void sync_now(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);
+void sync_compare_soon(struct gossip *g, uint64_t now_ms); /* a stream to a full node has failed */
 /* The same for a member that is probably dead, if no other exchange is in progress. If its host is
  * down, the stream is in use until SYNC_TIMEOUT_MS. */
 void sync_contact(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);

@@ -7,7 +7,7 @@
  * data. The key for that is HKDF(gossip key, "gossamer packet 3" || sender || session).
  *
  * Every member can do that in any name. So `proof` is a keyed hash of the packet, under a secret of
- * only its sender and its receiver (session.c). It is zero if the sender does not know the receiver.
+ * only its sender and its receiver (session.c). It is zero if the receiver is not known.
  *
  * Format 2 starts with c2, has no proof, and uses the mesh key itself. So only a full node can send
  * it. The highest bit of `sequence` shows that the sender speaks format 3 too.

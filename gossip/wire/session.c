@@ -14,81 +14,13 @@
 #include "gossip/wire/session.h"
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/list.h>
-#include <gossamer/base/map.h>
 
+#include "gossip/wire/peers.h"
 #include "gossip/wire/wire.h"
 
 #define CHALLENGE_LIFE_MS 10000 /* an echo that arrives later is ignored */
 /* Then a new challenge is drawn, so that an echo of the old one can still arrive in time. */
 #define CHALLENGE_REUSE_MS 5000
-#define DERIVED_MAX 64 /* power of two */
-
-#define WINDOW_WORDS (REPLAY_WINDOW_BITS / 64)
-
-_Static_assert(REPLAY_WINDOW_BITS % 64 == 0, "the window is an array of 64-bit words");
-_Static_assert((DERIVED_MAX & (DERIVED_MAX - 1)) == 0, "must be a power of two");
-
-struct derived {              /* the key derived for one session */
-    uint64_t sender, session; /* session 0: none */
-    bool valid;               /* false: not derived yet */
-    bool is_3;                /* for format 3 */
-    uint32_t from;            /* id of the mesh key */
-    uint8_t key[CRYPTO_KEY_BYTES];
-};
-
-struct window {
-    uint64_t top; /* highest sequence number seen */
-    /* Bit sequence % REPLAY_WINDOW_BITS; covers the last REPLAY_WINDOW_BITS numbers. */
-    uint64_t seen[WINDOW_WORDS];
-};
-
-struct challenge {
-    uint64_t value; /* 0: none */
-    uint64_t drawn_ms;
-};
-
-enum quiet { QUIET_CHALLENGE, QUIET_ANONYMOUS, QUIET_ASK, QUIETS };
-
-struct peer {
-    uint64_t short_id;
-    struct gs_list link; /* in `verified` or `unverified`, least recently used first */
-    uint64_t heard_ms;   /* last packet received or sent */
-    /* Of the verified session, whose number is key.session; 0: none is verified. */
-    struct derived key;
-    struct window window;
-    uint64_t verified_at; /* value of sessions.events when the session was verified */
-    uint64_t received_at; /* the same when the window last changed */
-    uint64_t pending;     /* a newer session that is not verified; 0: none */
-    struct challenge ours;
-    uint64_t echo; /* challenge to echo to the peer; 0: none */
-    uint64_t echo_ms;
-    uint64_t quiet_ms[QUIETS]; /* no such packet before this time */
-    struct session_pair pair;
-    bool has_format;
-    enum packet_format format; /* for packets to it */
-};
-
-struct sessions {
-    uint64_t short_id, session;
-    uint64_t sequence; /* of the last packet encrypted */
-    uint32_t mesh;
-    struct crypto_keyring ring;
-    uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
-    struct derived own;
-    struct crypto_node_key node_key;
-    enum { SPEAKS_2, SPEAKS_BOTH, SPEAKS_3 } speaks;
-    uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
-    struct gs_rng *rng;
-    struct crypto_aead *aead;
-    struct gs_map peers;
-    struct gs_list verified, unverified;
-    uint64_t now_ms; /* latest time passed in; session_decrypt() takes none */
-    uint64_t events;
-    struct challenge any_challenge; /* for peers that are known only by address */
-    /* Cache of keys of unverified sessions. Only packets that authenticated add entries. */
-    struct derived derived[DERIVED_MAX];
-};
 
 /* ---- keys ---- */
 
@@ -223,108 +155,7 @@ keep_key(struct sessions *ss, struct peer *p, const struct derived *d)
         *cache_slot(ss, d->sender, d->session) = *d;
 }
 
-/* ---- replay window of a verified session ---- */
-
-static bool
-window_has(const struct window *w, uint64_t sequence)
-{
-    uint64_t bit = sequence % REPLAY_WINDOW_BITS;
-
-    if (sequence > w->top)
-        return false;
-    if (w->top - sequence >= REPLAY_WINDOW_BITS)
-        return true; /* too old to know */
-    return w->seen[bit / 64] >> bit % 64 & 1;
-}
-
-static void
-window_add(struct window *w, uint64_t sequence)
-{
-    uint64_t bit = sequence % REPLAY_WINDOW_BITS;
-
-    GS_ASSERT(!window_has(w, sequence));
-    if (sequence > w->top && sequence - w->top >= REPLAY_WINDOW_BITS)
-        memset(w->seen, 0, sizeof(w->seen));
-    for (uint64_t s = w->top + 1; s < sequence && s - w->top < REPLAY_WINDOW_BITS; s++)
-        w->seen[s % REPLAY_WINDOW_BITS / 64] &= ~(UINT64_C(1) << s % 64);
-    w->seen[bit / 64] |= UINT64_C(1) << bit % 64;
-    if (sequence > w->top)
-        w->top = sequence;
-}
-
-/* A new session starts with this packet. All earlier sequence numbers count as seen. */
-static void
-window_start(struct window *w, uint64_t sequence)
-{
-    memset(w->seen, 0xff, sizeof(w->seen));
-    w->top = sequence;
-}
-
-/* ---- peers ---- */
-
-static struct gs_slice
-map_key(const uint64_t *short_id)
-{
-    return gs_slice(short_id, sizeof(*short_id));
-}
-
-static struct peer *
-peer_find(const struct sessions *ss, uint64_t short_id)
-{
-    return gs_map_find(&ss->peers, map_key(&short_id));
-}
-
-static bool
-peer_is_verified(const struct peer *p)
-{
-    return p->key.session != 0;
-}
-
-static void
-peer_touch(struct sessions *ss, struct peer *p)
-{
-    p->heard_ms = ss->now_ms;
-    gs_list_remove(&p->link);
-    gs_list_push_back(peer_is_verified(p) ? &ss->verified : &ss->unverified, &p->link);
-}
-
-static void
-peer_free(struct sessions *ss, struct peer *p)
-{
-    GS_ASSERT(gs_map_remove(&ss->peers, map_key(&p->short_id)) == p);
-    gs_list_remove(&p->link);
-    explicit_bzero(p, sizeof(*p));
-    gs_free(p);
-}
-
-/* Evict the least recently used peer if the table is full. Unverified peers go first, so
- * recordings of many senders evict only each other. An evicted peer must be verified again. */
-static void
-make_room(struct sessions *ss)
-{
-    struct gs_list *list = gs_list_empty(&ss->unverified) ? &ss->verified : &ss->unverified;
-
-    if (ss->peers.count == SESSIONS_MAX)
-        peer_free(ss, GS_LIST_ENTRY(list->next, struct peer, link));
-}
-
-static struct peer *
-peer_get(struct sessions *ss, uint64_t short_id)
-{
-    struct peer *p = peer_find(ss, short_id);
-
-    GS_ASSERT(short_id != 0);
-    GS_ASSERT(short_id != ss->short_id);
-    if (!p) {
-        make_room(ss);
-        p = gs_zalloc(sizeof(*p));
-        p->short_id = short_id;
-        gs_list_init(&p->link);
-        GS_ASSERT(!gs_map_put(&ss->peers, map_key(&p->short_id), p));
-    }
-    peer_touch(ss, p);
-    return p;
-}
+/* ---- the sessions ---- */
 
 static void
 update_time(struct sessions *ss, uint64_t now_ms)
@@ -332,8 +163,6 @@ update_time(struct sessions *ss, uint64_t now_ms)
     if (now_ms > ss->now_ms)
         ss->now_ms = now_ms;
 }
-
-/* ---- the sessions ---- */
 
 uint64_t
 short_id(const struct gs_id *id)
@@ -367,9 +196,9 @@ sessions_free(struct sessions *ss)
     if (!ss)
         return;
     while (!gs_list_empty(&ss->unverified))
-        peer_free(ss, GS_LIST_ENTRY(ss->unverified.next, struct peer, link));
+        sessions_remove(ss, GS_LIST_ENTRY(ss->unverified.next, struct peer, link));
     while (!gs_list_empty(&ss->verified))
-        peer_free(ss, GS_LIST_ENTRY(ss->verified.next, struct peer, link));
+        sessions_remove(ss, GS_LIST_ENTRY(ss->verified.next, struct peer, link));
     GS_ASSERT(ss->peers.count == 0);
     gs_map_fini(&ss->peers);
     crypto_aead_free(ss->aead);
@@ -382,7 +211,7 @@ sessions_free(struct sessions *ss)
 const struct session_pair *
 session_pair(const struct sessions *ss, uint64_t peer)
 {
-    const struct peer *p = peer_find(ss, peer);
+    const struct peer *p = sessions_find(ss, peer);
 
     return p && p->pair.is_known ? &p->pair : NULL;
 }
@@ -391,13 +220,13 @@ void
 session_meet(struct sessions *ss, uint64_t peer, const uint8_t *public_key)
 {
     struct gs_id id = crypto_key_id(public_key);
-    struct peer *p = peer_find(ss, peer);
+    struct peer *p = sessions_find(ss, peer);
 
     if (short_id(&id) != peer || peer == ss->short_id)
         return;
     if (p && p->pair.is_known)
-        peer_free(ss, p);
-    p = peer_get(ss, peer);
+        sessions_remove(ss, p);
+    p = sessions_get(ss, peer);
     memcpy(p->pair.public_key, public_key, CRYPTO_PUBLIC_BYTES);
     p->pair.is_known = crypto_pair_secret(&ss->node_key, public_key, p->pair.secret);
 }
@@ -405,7 +234,7 @@ session_meet(struct sessions *ss, uint64_t peer, const uint8_t *public_key)
 bool
 session_format(const struct sessions *ss, uint64_t peer, enum packet_format *out)
 {
-    const struct peer *p = peer_find(ss, peer);
+    const struct peer *p = sessions_find(ss, peer);
 
     if (ss->speaks != SPEAKS_BOTH)
         *out = ss->speaks == SPEAKS_3 ? PACKET_FORMAT_3 : PACKET_FORMAT_2;
@@ -419,7 +248,7 @@ session_format(const struct sessions *ss, uint64_t peer, enum packet_format *out
 void
 session_set_format(struct sessions *ss, uint64_t peer, enum packet_format format)
 {
-    struct peer *p = peer_find(ss, peer);
+    struct peer *p = sessions_find(ss, peer);
 
     if (p) {
         p->has_format = true;
@@ -427,7 +256,7 @@ session_set_format(struct sessions *ss, uint64_t peer, enum packet_format format
     }
 }
 
-/* The header names the sender, and only one other node has the secret. chain: NULL for a datagram. */
+/* The header names the sender, and only one other node has the secret. chain: NULL in datagrams. */
 static void
 prove(struct sessions *ss, const struct session_pair *pair, const uint8_t *chain,
       struct gs_slice packet, uint8_t out[PACKET_PROOF_BYTES])
@@ -546,7 +375,7 @@ mark_received(struct sessions *ss, struct peer *p, const struct envelope *h,
         window_add(&p->window, h->sequence);
         p->received_at = ss->events;
     }
-    peer_touch(ss, p);
+    sessions_touch(ss, p);
 }
 
 /* The sender is proven, or need not be. */
@@ -554,7 +383,7 @@ static void
 judge(struct sessions *ss, struct session_packet *o, struct session_stream *stream)
 {
     struct envelope h = { .session = o->session, .sequence = o->sequence };
-    struct peer *p = peer_find(ss, o->sender);
+    struct peer *p = sessions_find(ss, o->sender);
 
     o->verdict = PACKET_UNVERIFIED;
     o->refusal = GOSSIP_REFUSAL_UNKNOWN;
@@ -598,7 +427,7 @@ session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_strea
     o.sender = h.sender;
     o.session = h.session;
     o.sequence = h.sequence;
-    o.refusal = decrypt_body(ss, peer_find(ss, h.sender), &h, stream, encrypted, plain);
+    o.refusal = decrypt_body(ss, sessions_find(ss, h.sender), &h, stream, encrypted, plain);
     if (o.refusal != GOSSIP_REFUSALS)
         return o;
     o.body = gs_slice(plain, encrypted.len - PACKET_OVERHEAD);
@@ -671,7 +500,7 @@ session_tokens(struct sessions *ss, uint64_t now_ms, uint64_t peer)
     update_time(ss, now_ms);
     if (peer == 0)
         return (struct session_tokens){ .challenge = challenge_of(ss, &ss->any_challenge) };
-    p = peer_get(ss, peer);
+    p = sessions_get(ss, peer);
     if (p->echo != 0 && ss->now_ms - p->echo_ms <= CHALLENGE_LIFE_MS)
         t.echo = p->echo;
     if (!peer_is_verified(p) || p->pending != 0)
@@ -701,7 +530,7 @@ start_session(struct sessions *ss, struct peer *p, const struct session_packet *
     p->received_at = p->verified_at = ++ss->events;
     p->pending = 0;
     p->ours = (struct challenge){ 0 };
-    peer_touch(ss, p);
+    sessions_touch(ss, p);
 }
 
 /* A packet from the verified session. Without a challenge, the peer has already verified us. If it
@@ -749,7 +578,7 @@ session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet
 
     GS_ASSERT(o->verdict == PACKET_ACCEPTED || o->verdict == PACKET_UNVERIFIED);
     update_time(ss, now_ms);
-    p = peer_get(ss, o->sender);
+    p = sessions_get(ss, o->sender);
     session_set_format(ss, o->sender, response_format(o));
     if (p->key.session != o->session)
         return o->verdict == PACKET_UNVERIFIED && handle_unverified(ss, p, o, t);
@@ -762,7 +591,7 @@ struct session_tokens
 session_tokens_for_anonymous(struct sessions *ss, const struct session_packet *o,
                              uint64_t challenge)
 {
-    struct peer *p = peer_get(ss, o->sender);
+    struct peer *p = sessions_get(ss, o->sender);
 
     return (struct session_tokens){ p->key.session == o->session ? 0 : challenge_of(ss, &p->ours),
                                     challenge };
@@ -774,7 +603,7 @@ may_send(struct sessions *ss, uint64_t now_ms, uint64_t peer, enum quiet what)
     uint64_t *quiet_ms;
 
     update_time(ss, now_ms);
-    quiet_ms = &peer_get(ss, peer)->quiet_ms[what];
+    quiet_ms = &sessions_get(ss, peer)->quiet_ms[what];
     if (ss->now_ms < *quiet_ms)
         return false;
     *quiet_ms = ss->now_ms + CHALLENGE_EVERY_MS;
@@ -797,10 +626,10 @@ session_may_ask(struct sessions *ss, uint64_t now_ms, uint64_t peer)
 void
 session_forget(struct sessions *ss, uint64_t peer)
 {
-    struct peer *p = peer_find(ss, peer);
+    struct peer *p = sessions_find(ss, peer);
 
     if (p && !peer_is_verified(p))
-        peer_free(ss, p);
+        sessions_remove(ss, p);
 }
 
 bool
@@ -812,7 +641,7 @@ session_is_own(const struct sessions *ss, uint64_t session)
 bool
 session_is_verified(const struct sessions *ss, uint64_t peer)
 {
-    const struct peer *p = peer_find(ss, peer);
+    const struct peer *p = sessions_find(ss, peer);
 
     return p && peer_is_verified(p);
 }
@@ -849,7 +678,7 @@ verify_by_stream(struct sessions *ss, const struct session_stream *s,
                  const struct session_packet *o)
 {
     struct envelope h = { .sender = o->sender, .session = o->session, .sequence = o->sequence };
-    struct peer *p = peer_get(ss, o->sender);
+    struct peer *p = sessions_get(ss, o->sender);
 
     session_set_format(ss, o->sender, response_format(o));
     if (p->key.session == o->session && !is_contradicted(p, s, o))
@@ -881,47 +710,4 @@ session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_strea
         verify_by_stream(ss, s, o);
     }
     return news;
-}
-
-/* ---- invariants ---- */
-
-size_t
-sessions_count(const struct sessions *ss)
-{
-    return ss->peers.count;
-}
-
-static size_t
-check_list(const struct sessions *ss, const struct gs_list *list, bool verified)
-{
-    size_t count = 0;
-    uint64_t heard_ms = 0;
-
-    GS_LIST_EACH(at, list) {
-        const struct peer *p = GS_LIST_ENTRY(at, struct peer, link);
-
-        GS_ASSERT(peer_find(ss, p->short_id) == p);
-        GS_ASSERT(peer_is_verified(p) == verified);
-        GS_ASSERT(p->short_id != ss->short_id);
-        GS_ASSERT((p->window.top > 0) == verified);
-        GS_ASSERT(p->window.top <= PACKET_SEQUENCE_MAX);
-        GS_ASSERT(!verified || window_has(&p->window, p->window.top));
-        GS_ASSERT(!verified || p->pending != p->key.session);
-        GS_ASSERT(p->verified_at <= ss->events);
-        GS_ASSERT(p->heard_ms >= heard_ms);
-        GS_ASSERT(p->heard_ms <= ss->now_ms);
-        heard_ms = p->heard_ms;
-        count++;
-    }
-    return count;
-}
-
-void
-sessions_check(const struct sessions *ss)
-{
-    size_t count = check_list(ss, &ss->verified, true) + check_list(ss, &ss->unverified, false);
-
-    GS_ASSERT(count == ss->peers.count);
-    GS_ASSERT(count <= SESSIONS_MAX);
-    GS_ASSERT(ss->sequence <= PACKET_SEQUENCE_MAX);
 }

@@ -53,7 +53,7 @@ struct session_pair { /* zeroed: the peer's key is not known */
     uint8_t public_key[CRYPTO_PUBLIC_BYTES], secret[CRYPTO_KEY_BYTES];
 };
 
-/* The pair with this peer; NULL: session_meet() was not called for it. Valid until the next call. */
+/* The pair with this peer; NULL: session_meet() was not called. Valid until the next call. */
 const struct session_pair *session_pair(const struct sessions *ss, uint64_t peer);
 /* Derive the secret with a peer, which takes 0.1 ms. A session under another key ends. Does nothing
  * if the key does not belong to that short id. */

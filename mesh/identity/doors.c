@@ -1,7 +1,7 @@
 /* doors.c - sends new keys to members, and fetches missed ones. Start reading at on_handout().
  *
  * A node that was away does not know who was banned meanwhile. So it takes a key only if more than
- * half of the members that have a newer one name the same. Only full members are asked, and vote. */
+ * half of the members that have a newer one name the same. Only full members are asked. */
 #include "mesh/identity/doors.h"
 
 #include <pthread.h>

@@ -1,4 +1,4 @@
-/* fuzz_grant.c - grants, invites, and the proofs of senders. Any member can encrypt any body, so the
+/* fuzz_grant.c - grants, invites and proofs of senders. Any member can encrypt any body, so the
  * input is also tried as a packet from a node that is not the one it names. */
 #include <gossamer/grant.h>
 

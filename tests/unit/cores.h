@@ -751,10 +751,8 @@ static inline void
 intruder_prove(struct cores *c, unsigned i, unsigned to)
 {
     static const char pad[64]; /* a response is never longer than the request */
-    struct wire_packet hello = {
-        .probe = { .type = WIRE_PING, .sequence = 1, .target = c->at[to].id },
-        .pad = gs_slice(pad, sizeof(pad))
-    };
+    struct wire_probe ping = { .type = WIRE_PING, .sequence = 1, .target = c->at[to].id };
+    struct wire_packet hello = { .probe = ping, .pad = gs_slice(pad, sizeof(pad)) };
 
     for (int k = 0; k < 3; k++) {
         intruder_send(c, i, to, &hello);
@@ -778,12 +776,10 @@ intruder_claim(struct cores *c, unsigned i, unsigned to, const struct wire_claim
 static inline void
 intruder_record(struct cores *c, unsigned i, unsigned to, const struct wire_record *w)
 {
-    struct gs_slice list[1];
     struct version *v;
 
     assert_int_equal(version_make(w, &v), GS_E_OK);
-    list[0] = v->r.bytes;
-    intruder_send(c, i, to, &(struct wire_packet){ .records = list, .record_count = 1 });
+    intruder_send(c, i, to, &(struct wire_packet){ .records = &v->r.bytes, .record_count = 1 });
     version_free(v);
 }
 
@@ -793,10 +789,9 @@ cores_with_intruder(unsigned count)
 {
     struct cores *c = cores_settled(count);
 
-    assert_true(c->count < CORES_MAX);
+    assert_true(c->count++ < CORES_MAX);
     c->at[count].id = core_id(count);
     c->at[count].address = core_address(count);
-    c->count++;
     intruder_start(c, count);
     for (unsigned i = 0; i < count; i++)
         intruder_prove(c, count, i);

@@ -1,4 +1,4 @@
-/* crypto.c - the cryptography that is not TLS, using OpenSSL: hashes, the node's Ed25519 key and its
+/* crypto.c - the cryptography beside TLS, using OpenSSL: hashes, the node's Ed25519 key and its
  * file, and packet encryption. */
 #include <gossamer/crypto.h>
 

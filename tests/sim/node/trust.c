@@ -1,4 +1,6 @@
 /* trust.c - key rotation, bans, certificates that expire, and changes of identity.mode. */
+#include "tests/sim/node/trust.h"
+
 #include <signal.h>
 
 #include <gossamer/base/clock.h>
@@ -7,7 +9,6 @@
 #include "mesh/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
-#include "tests/sim/node/trust.h"
 #include "tests/sim/path/trouble.h"
 #include "tests/unit/certs.h"
 

@@ -1,0 +1,150 @@
+/* peers.c - the bounded table of peers, and their replay windows. */
+#include "gossip/wire/peers.h"
+
+#include <gossamer/base/alloc.h>
+
+/* ---- replay window of a verified session ---- */
+
+bool
+window_has(const struct window *w, uint64_t sequence)
+{
+    uint64_t bit = sequence % REPLAY_WINDOW_BITS;
+
+    if (sequence > w->top)
+        return false;
+    if (w->top - sequence >= REPLAY_WINDOW_BITS)
+        return true; /* too old to know */
+    return w->seen[bit / 64] >> bit % 64 & 1;
+}
+
+void
+window_add(struct window *w, uint64_t sequence)
+{
+    uint64_t bit = sequence % REPLAY_WINDOW_BITS;
+
+    GS_ASSERT(!window_has(w, sequence));
+    if (sequence > w->top && sequence - w->top >= REPLAY_WINDOW_BITS)
+        memset(w->seen, 0, sizeof(w->seen));
+    for (uint64_t s = w->top + 1; s < sequence && s - w->top < REPLAY_WINDOW_BITS; s++)
+        w->seen[s % REPLAY_WINDOW_BITS / 64] &= ~(UINT64_C(1) << s % 64);
+    w->seen[bit / 64] |= UINT64_C(1) << bit % 64;
+    if (sequence > w->top)
+        w->top = sequence;
+}
+
+/* A new session starts with this packet. All earlier sequence numbers count as seen. */
+void
+window_start(struct window *w, uint64_t sequence)
+{
+    memset(w->seen, 0xff, sizeof(w->seen));
+    w->top = sequence;
+}
+
+/* ---- peers ---- */
+
+static struct gs_slice
+map_key(const uint64_t *short_id)
+{
+    return gs_slice(short_id, sizeof(*short_id));
+}
+
+struct peer *
+sessions_find(const struct sessions *ss, uint64_t short_id)
+{
+    return gs_map_find(&ss->peers, map_key(&short_id));
+}
+
+bool
+peer_is_verified(const struct peer *p)
+{
+    return p->key.session != 0;
+}
+
+void
+sessions_touch(struct sessions *ss, struct peer *p)
+{
+    p->heard_ms = ss->now_ms;
+    gs_list_remove(&p->link);
+    gs_list_push_back(peer_is_verified(p) ? &ss->verified : &ss->unverified, &p->link);
+}
+
+void
+sessions_remove(struct sessions *ss, struct peer *p)
+{
+    GS_ASSERT(gs_map_remove(&ss->peers, map_key(&p->short_id)) == p);
+    gs_list_remove(&p->link);
+    explicit_bzero(p, sizeof(*p));
+    gs_free(p);
+}
+
+/* Evict the least recently used peer if the table is full. Unverified peers go first, so
+ * recordings of many senders evict only each other. An evicted peer must be verified again. */
+static void
+make_room(struct sessions *ss)
+{
+    struct gs_list *list = gs_list_empty(&ss->unverified) ? &ss->verified : &ss->unverified;
+
+    if (ss->peers.count == SESSIONS_MAX)
+        sessions_remove(ss, GS_LIST_ENTRY(list->next, struct peer, link));
+}
+
+struct peer *
+sessions_get(struct sessions *ss, uint64_t short_id)
+{
+    struct peer *p = sessions_find(ss, short_id);
+
+    GS_ASSERT(short_id != 0);
+    GS_ASSERT(short_id != ss->short_id);
+    if (!p) {
+        make_room(ss);
+        p = gs_zalloc(sizeof(*p));
+        p->short_id = short_id;
+        gs_list_init(&p->link);
+        GS_ASSERT(!gs_map_put(&ss->peers, map_key(&p->short_id), p));
+    }
+    sessions_touch(ss, p);
+    return p;
+}
+
+/* ---- invariants ---- */
+
+size_t
+sessions_count(const struct sessions *ss)
+{
+    return ss->peers.count;
+}
+
+static size_t
+check_list(const struct sessions *ss, const struct gs_list *list, bool verified)
+{
+    size_t count = 0;
+    uint64_t heard_ms = 0;
+
+    GS_LIST_EACH(at, list) {
+        const struct peer *p = GS_LIST_ENTRY(at, struct peer, link);
+
+        GS_ASSERT(sessions_find(ss, p->short_id) == p);
+        GS_ASSERT(peer_is_verified(p) == verified);
+        GS_ASSERT(p->short_id != ss->short_id);
+        GS_ASSERT((p->window.top > 0) == verified);
+        GS_ASSERT(p->window.top <= PACKET_SEQUENCE_MAX);
+        GS_ASSERT(!verified || window_has(&p->window, p->window.top));
+        GS_ASSERT(!verified || p->pending != p->key.session);
+        GS_ASSERT(p->verified_at <= ss->events);
+        GS_ASSERT(p->heard_ms >= heard_ms);
+        GS_ASSERT(p->heard_ms <= ss->now_ms);
+        heard_ms = p->heard_ms;
+        count++;
+    }
+    return count;
+}
+
+void
+sessions_check(const struct sessions *ss)
+{
+    size_t count = check_list(ss, &ss->verified, true) + check_list(ss, &ss->unverified, false);
+
+    GS_ASSERT(count == ss->peers.count);
+    GS_ASSERT(count <= SESSIONS_MAX);
+    GS_ASSERT(ss->sequence <= PACKET_SEQUENCE_MAX);
+}

@@ -1,0 +1,84 @@
+/* peers.h - struct sessions and its table of peers. Only for session.c. */
+#pragma once
+
+#include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
+
+#include "gossip/wire/session.h"
+
+#define DERIVED_MAX 64 /* power of two */
+
+#define WINDOW_WORDS (REPLAY_WINDOW_BITS / 64)
+
+_Static_assert(REPLAY_WINDOW_BITS % 64 == 0, "the window is an array of 64-bit words");
+_Static_assert((DERIVED_MAX & (DERIVED_MAX - 1)) == 0, "must be a power of two");
+
+struct derived {              /* the key derived for one session */
+    uint64_t sender, session; /* session 0: none */
+    bool valid;               /* false: not derived yet */
+    bool is_3;                /* for format 3 */
+    uint32_t from;            /* id of the mesh key */
+    uint8_t key[CRYPTO_KEY_BYTES];
+};
+
+struct window {
+    uint64_t top; /* highest sequence number seen */
+    /* Bit sequence % REPLAY_WINDOW_BITS; covers the last REPLAY_WINDOW_BITS numbers. */
+    uint64_t seen[WINDOW_WORDS];
+};
+
+struct challenge {
+    uint64_t value; /* 0: none */
+    uint64_t drawn_ms;
+};
+
+enum quiet { QUIET_CHALLENGE, QUIET_ANONYMOUS, QUIET_ASK, QUIETS };
+
+struct peer {
+    uint64_t short_id;
+    struct gs_list link; /* in `verified` or `unverified`, least recently used first */
+    uint64_t heard_ms;   /* last packet received or sent */
+    /* Of the verified session, whose number is key.session; 0: none is verified. */
+    struct derived key;
+    struct window window;
+    uint64_t verified_at; /* value of sessions.events when the session was verified */
+    uint64_t received_at; /* the same when the window last changed */
+    uint64_t pending;     /* a newer session that is not verified; 0: none */
+    struct challenge ours;
+    uint64_t echo; /* challenge to echo to the peer; 0: none */
+    uint64_t echo_ms;
+    uint64_t quiet_ms[QUIETS]; /* no such packet before this time */
+    struct session_pair pair;
+    bool has_format;
+    enum packet_format format; /* for packets to it */
+};
+
+struct sessions {
+    uint64_t short_id, session;
+    uint64_t sequence; /* of the last packet encrypted */
+    uint32_t mesh;
+    struct crypto_keyring ring;
+    uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
+    struct derived own;
+    struct crypto_node_key node_key;
+    enum { SPEAKS_2, SPEAKS_BOTH, SPEAKS_3 } speaks;
+    uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
+    struct gs_rng *rng;
+    struct crypto_aead *aead;
+    struct gs_map peers;
+    struct gs_list verified, unverified;
+    uint64_t now_ms; /* latest time passed in; session_decrypt() takes none */
+    uint64_t events;
+    struct challenge any_challenge; /* for peers that are known only by address */
+    /* Cache of keys of unverified sessions. Only packets that authenticated add entries. */
+    struct derived derived[DERIVED_MAX];
+};
+
+bool window_has(const struct window *w, uint64_t sequence);
+void window_add(struct window *w, uint64_t sequence);
+void window_start(struct window *w, uint64_t sequence);
+struct peer *sessions_find(const struct sessions *ss, uint64_t short_id);
+bool peer_is_verified(const struct peer *p);
+void sessions_touch(struct sessions *ss, struct peer *p);
+void sessions_remove(struct sessions *ss, struct peer *p);
+struct peer *sessions_get(struct sessions *ss, uint64_t short_id);
