@@ -66,6 +66,7 @@ struct source { /* where a packet of a verified session came from */
     uint32_t key;    /* id of the mesh key that encrypted it */
     enum role role;
     uint32_t grant_key; /* id of the mesh key that its role depends on */
+    bool is_new;        /* this packet has made the sender a member */
     bool is_surplus;    /* a stranger whose invite has no room */
     bool is_donor;      /* see gossip_open_from() */
 };

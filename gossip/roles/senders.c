@@ -158,6 +158,7 @@ introduce(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *fr
             return;
         }
     }
+    from->is_new = !m;
     from->is_surplus = !gossip_merge_record(g, now_ms, wall_ms, from, bytes) &&
                        terms_are_limited(&grant.terms) && invites_are_full(g, &grant.terms);
     m = members_find_short_id(&g->members, from->sender);

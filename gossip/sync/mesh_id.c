@@ -46,13 +46,17 @@ mesh_id_create(struct gossip *g)
 }
 
 static void
-adopt(struct gossip *g, uint64_t now_ms, uint32_t id)
+adopt(struct gossip *g, uint64_t now_ms, const struct source *from, uint32_t id)
 {
+    struct member *sender = members_find_short_id(&g->members, from->sender);
+
     if (g->mesh.id != 0 && now_ms >= g->mesh.provisional_ms) {
         g->mesh.former = g->mesh.id;
         g->mesh.provisional_ms = now_ms + PROVISIONAL_MS;
         for (size_t i = 0; i < g->members.count; i++)
             g->members.items[i].cold->predates_mesh = true;
+        if (sender && from->is_new)
+            sender->predates_mesh = false;
     }
     g->mesh.adopted_ms = now_ms;
     mesh_id_set(g, id);
@@ -88,7 +92,7 @@ mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct source *from, ui
     if (from->role != ROLE_FULL && !from->is_donor)
         return true;
     if (our_policy != their_policy ? their_policy : ours == 0 || (theirs != 0 && theirs < ours))
-        adopt(g, now_ms, theirs);
+        adopt(g, now_ms, from, theirs);
     return true;
 }
 
