@@ -292,7 +292,9 @@ hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *fro
         h->compare_ms = now_ms + POLICY_EVERY_MS;
         return;
     }
-    h->policy_ms = now_ms + POLICY_EVERY_MS;
+    /* The pause grows while exchanges leave a difference. */
+    h->policy_ms =
+        now_ms + (g->syncs.pause_ms > COMPARE_EVERY_MS ? COMPARE_EVERY_MS : POLICY_EVERY_MS);
     h->others_ms = now_ms + OTHERS_EVERY_MS;
 }
 
