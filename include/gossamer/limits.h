@@ -124,6 +124,7 @@
 #define SPENDING_KEPT_RECORDS 8     /* per node, for ended processes: about 800 shares in each */
 #define SPENDING_ACCOUNTS_MAX 16384 /* budgets by caller and window, from other nodes */
 #define SPENDING_SHARES_MAX 65536   /* their shares, one for each process; 56 bytes each */
+#define SPENDING_INVITE_SHARES_MAX 4096 /* of those shares, for all nodes of an invite */
 #define RATE_BUCKETS 65536 /* token buckets per node, and as many for headers; 24 bytes each */
 
 /* ---- authorization ---- */
@@ -357,6 +358,8 @@
 #define INVITE_SERVICES_MAX 64      /* services that one invite can name */
 #define INVITE_BYTES_MAX 4096       /* all names in an invite */
 #define INVITE_PORTS_MAX 1024       /* service ports that all nodes of an invite offer together */
+#define INVITE_INSTANCES_MAX 16384  /* their instances; each counts once for each port */
+#define INVITE_NEW_PORTS_MAX 2048   /* ports that they add in an hour; counters outlive a port */
 #define INVITE_RECORD_BYTES 8388608 /* records of an invite, in equal parts for its nodes */
 #define LIMITED_RECORD_BYTES_MIN 16384 /* the smallest such part */
 #define ADMIT_BURST 64             /* new members per source address that have not responded yet */

@@ -9,6 +9,7 @@
  * together. Times are monotonic milliseconds of the clock that workers use in struct slot. */
 #pragma once
 
+#include <gossamer/grant.h>
 #include <gossamer/policy.h>
 #include <gossamer/base/resolve.h>
 #include <gossamer/snapshot.h>
@@ -179,7 +180,8 @@ struct model_node {
     struct gs_slice name, zone;
     struct gs_addr mesh; /* where it accepts mesh connections; family 0: unknown, or it does not */
     enum model_node_state state;
-    uint64_t boot; /* number of its current run; a new run clears ejections of its endpoints */
+    uint64_t boot;      /* number of its current run; a new run clears ejections of its endpoints */
+    struct terms terms; /* zeroed: a full node */
 };
 
 /* Adds or updates another node (copied). Endpoints of a node that is
@@ -188,6 +190,8 @@ struct model_node {
  *   UNKNOWN  are lost without a time limit
  * and pending while its `mesh` address is unknown. */
 void model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n);
+/* Those of another node; borrowed until the next change. NULL: it is not known yet. */
+const struct terms *model_node_terms(const struct model *m, const struct gs_id *id);
 /* Removes the node and its endpoints. */
 void model_remove_node(struct model *m, const struct gs_id *id);
 
@@ -225,6 +229,8 @@ void model_on_transaction(struct model *m, uint64_t id, const struct model_membe
  * owns it, which may be unknown. If the record cannot be used, that node's instances of that
  * service are removed. Pass this node's own records, too: what it published in a former run stays
  * until all instances have been checked, or is withdrawn if the service is no longer configured.
+ * Unknown nodes may be limited. Beyond the room of one invite, their records wait for
+ * model_set_node().
  * returns   GS_E_OK, or GS_E_MALFORMED or GS_E_LIMIT with a reason that names record and owner */
 gs_err model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why *why);
 

@@ -253,7 +253,8 @@ apply_reports(struct evidence *e, const struct service *s, const struct endpoint
 }
 
 void
-evidence_put(struct evidence *e, const struct gs_id *observer, struct gs_slice value)
+evidence_put(struct evidence *e, const struct gs_id *observer, const struct terms *terms,
+             struct gs_slice value)
 {
     struct observation items[EVIDENCE_ITEMS_MAX];
     size_t count;
@@ -265,7 +266,8 @@ evidence_put(struct evidence *e, const struct gs_id *observer, struct gs_slice v
         return;
     }
     remove_reports(e, observer);
-    if (e->reports.count + count > EVIDENCE_REPORTS_MAX) {
+    if (count > 0 &&
+        e->reports.count + count > EVIDENCE_REPORTS_MAX / (terms_are_limited(terms) ? 2 : 1)) {
         e->counters.refused++;
         return;
     }

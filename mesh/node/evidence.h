@@ -8,6 +8,7 @@
 #pragma once
 
 #include <gossamer/base/loop.h>
+#include <gossamer/grant.h>
 #include <gossamer/snapshot.h>
 
 #define EVIDENCE_KEY "evidence"
@@ -31,8 +32,9 @@ struct evidence_counters {
 struct evidence *evidence_new(const struct evidence_options *o);
 struct gs_wake *evidence_wake(struct evidence *e); /* for proxy_options.observations */
 /* Replace the reports of another node. value: borrowed; empty: it has none. A malformed one changes
- * nothing. Accepts NULL. */
-void evidence_put(struct evidence *e, const struct gs_id *observer, struct gs_slice value);
+ * nothing. Limited nodes can fill only half of the room. Accepts NULL. */
+void evidence_put(struct evidence *e, const struct gs_id *observer, const struct terms *terms,
+                  struct gs_slice value);
 struct evidence_counters evidence_counters(const struct evidence *e);
 void evidence_close(struct evidence *e); /* after the workers have stopped; accepts NULL */
 void evidence_free(struct evidence *e);  /* after the loop has ended; accepts NULL */

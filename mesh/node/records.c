@@ -23,6 +23,7 @@
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/roster.h"
 #include "mesh/node/evidence.h"
+#include "mesh/config/config.h"
 
 #define FLUSHES_PER_S 20
 #define FLUSH_MS (1000 / FLUSHES_PER_S)
@@ -325,9 +326,11 @@ static void
 on_node(struct node *n, const struct gossip_node *g)
 {
     char id[GS_ID_TEXT];
-    struct model_node m = {
-        .id = g->id, .name = roster_name(g, id), .state = model_state_of(g->state), .boot = g->boot
-    };
+    struct model_node m = { .id = g->id,
+                            .name = roster_name(g, id),
+                            .state = model_state_of(g->state),
+                            .boot = g->boot,
+                            .terms = g->terms };
     struct codec_meta meta = { 0 };
     struct gs_arena arena;
 
@@ -338,7 +341,7 @@ on_node(struct node *n, const struct gossip_node *g)
             m.mesh = (struct gs_addr){ 0 };
     }
     if (m.state != MODEL_NODE_UP)
-        evidence_put(n->evidence, &g->id, GS_SLICE_NONE);
+        evidence_put(n->evidence, &g->id, &g->terms, GS_SLICE_NONE);
     model_set_node(n->model, n->loop->now_ms, &m);
     gs_arena_fini(&arena);
 }
@@ -418,8 +421,11 @@ on_evidence(struct node *n, const struct gossip_record *r)
 {
     const struct roster_node *from = roster_find(n->peers.members, &r->version.writer);
 
+    if (from && terms_are_limited(&from->terms) &&
+        !gs_slice_eq(from->terms.name, n->config->invite.name))
+        return; /* it counts only on the nodes of its own invite */
     if (from && model_state_of(from->state) == MODEL_NODE_UP && r->version.generation >= from->boot)
-        evidence_put(n->evidence, &from->id, r->value);
+        evidence_put(n->evidence, &from->id, &from->terms, r->value);
 }
 
 void

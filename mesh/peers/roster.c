@@ -155,7 +155,7 @@ is_unchanged(const struct entry *e, const struct gossip_node *g)
     char id[GS_ID_TEXT];
 
     return gs_slice_eq(e->n.name, roster_name(g, id)) && gs_slice_eq(e->meta, g->meta) &&
-           gs_addr_eq(&e->n.address, &g->address);
+           gs_addr_eq(&e->n.address, &g->address) && gs_slice_eq(e->n.terms.text, g->terms.text);
 }
 
 static void
@@ -169,6 +169,7 @@ read_meta(struct entry *e, const struct gossip_node *g)
     e->n.name = gs_arena_copy(&e->arena, roster_name(g, id));
     e->meta = gs_arena_copy(&e->arena, g->meta);
     e->n.address = g->address;
+    e->n.terms = terms_moved(&g->terms, gs_arena_copy(&e->arena, g->terms.text).ptr);
     e->n.has_meta = codec_read_meta(e->meta, &e->arena, &a) == GS_E_OK;
     e->n.version = a.version;
     e->n.commit = a.commit;

@@ -30,6 +30,7 @@ struct roster_node {
     struct gs_slice zone;
     struct gs_slice inbound; /* "10.0.0.1:4143"; empty: the node has no proxy */
     uint32_t services;
+    struct terms terms; /* zeroed: a full node */
 };
 
 struct roster_options {

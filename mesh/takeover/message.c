@@ -126,6 +126,20 @@ code_transaction(struct coder *c, struct gossip_transaction *t)
     }
 }
 
+/* Earlier versions end before them. */
+static void
+code_terms(struct coder *c, struct terms *t)
+{
+    struct gs_slice text = t->text;
+
+    if (c->in.failed)
+        return;
+    code_slice(c, &text, INVITE_BYTES_MAX);
+    if (!c->out && !c->in.failed)
+        (void)!terms_read(text, t, NULL); /* a full node has none */
+    c->in.failed = false;
+}
+
 _Static_assert(GOSSIP_EVENT_TRANSACTION == 1 && GOSSIP_EVENT_NODE == 6 &&
                    GOSSIP_EVENT_FORGOTTEN == 7,
                "other versions read these numbers");
@@ -140,6 +154,8 @@ code_event(struct coder *c, struct gossip_event *e)
         code_transaction(c, &e->transaction);
     else if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN)
         code_node(c, &e->node);
+    if (e->type == GOSSIP_EVENT_NODE)
+        code_terms(c, &e->node.terms);
 }
 
 /* ---- GO ---- */

@@ -187,7 +187,7 @@ entry_at(const struct snapshot *root, const struct caller *from, const struct gs
         for (uint32_t k = 0; k < s->subnet_count; k++)
             matches |= gs_addr_in_range(to, &s->subnets[k].addr, s->subnets[k].bits);
         for (uint32_t k = 0; s->protocol == WORKLOAD_TCP && k < s->endpoint_count; k++)
-            matches |= gs_addr_eq(to, &s->endpoints[k].addr);
+            matches |= !s->endpoints[k].is_limited && gs_addr_eq(to, &s->endpoints[k].addr);
         if (matches && snapshot_find(root, s->name, s->port, from->ns).service == s)
             return s->name;
     }

@@ -119,6 +119,7 @@ unit_tests = {
     'peer_query': mesh_dep,
     'turns': mesh_dep,
     'note': [config_dep, model_dep],
+    'invited_offers': [config_dep, model_dep],
     'offers': [config_dep, model_dep, live_memory_dep],
     'outlier': [proxy_dep, threads_dep],
     'own': [config_dep, model_dep],

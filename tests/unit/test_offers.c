@@ -276,6 +276,7 @@ the_number_of_services_is_limited(void **state)
     struct gs_why why;
     char key[64];
 
+    set_node(w, 1, MODEL_NODE_UP, 1000);
     for (unsigned i = 0; i < SERVICES_MAX; i++) {
         (void)snprintf(key, sizeof(key), "default/s%u:80", i);
         assert_int_equal(put_value(w, 1, key, GS_SLICE("\x80"), NULL), GS_E_OK);

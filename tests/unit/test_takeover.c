@@ -63,10 +63,29 @@ version_1_is_read(void **state)
     gs_arena_fini(&arena);
 }
 
+/* A replaced process must contain limited nodes, too. */
+static void
+a_member_keeps_its_terms(void **state)
+{
+    struct message m = { MESSAGE_EVENT, .event.type = GOSSIP_EVENT_NODE };
+    struct gs_buf bytes;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    gs_buf_init(&bytes, 4096);
+    assert_int_equal(terms_read(GS_SLICE("a4 1 shop/web"), &m.event.node.terms, NULL), GS_E_OK);
+    message_write(&m, &bytes);
+    assert_int_equal(message_read(MESSAGE_EVENT, gs_buf_slice(&bytes), &arena, &m), GS_E_OK);
+    assert_true(terms_list(&m.event.node.terms, GS_SLICE("shop"), GS_SLICE("web")));
+    gs_buf_fini(&bytes);
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(version_1_is_read) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(version_1_is_read),
+                                        cmocka_unit_test(a_member_keeps_its_terms) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -55,6 +55,9 @@ catalog_fini(struct catalog *c)
         fini_owner(c->outside);
         fini_owner(c->cluster);
     }
+    for (size_t i = 0; i < c->invites.count; i++)
+        gs_free(c->invites.items[i]);
+    gs_free(c->invites.items);
     gs_free(c->crowded_out.items);
     local_fini(&c->local);
     gs_free(c->items);
@@ -227,22 +230,25 @@ catalog_selector(const struct catalog_service *s)
     return o && o->entry.selector.place.given ? o : NULL;
 }
 
-/* The instance must have the labels, and listen on the target port or serve it. */
+/* The instance must have the labels, and listen on the target port or serve it. A limited node can
+ * choose any labels, so its invite must name the service of the entry. */
 static bool
-is_selected(const struct service_entry *se, uint16_t port, const struct catalog_offer *offer,
-            const struct catalog_instance *i)
+is_selected(const struct service_entry *se, const struct catalog_service *s,
+            const struct catalog_offer *offer, const struct catalog_instance *i)
 {
+    const struct terms *terms = &offer->owner->terms;
     struct dr_subset labels = { .labels = { .items = se->selector.labels.items,
                                             .count = se->selector.labels.count } };
-    uint16_t target = port;
+    uint16_t target = s->port;
 
     for (size_t k = 0; k < se->ports.count; k++) {
-        if (se->ports.items[k].number.n == port && se->ports.items[k].target.n > 0)
+        if (se->ports.items[k].number.n == s->port && se->ports.items[k].target.n > 0)
             target = se->ports.items[k].target.n;
     }
     return i->shown && !i->external && !i->host &&
            (i->addr.port == target || offer->service->port == target) &&
-           catalog_selects(&labels, i->labels, i->label_count);
+           catalog_selects(&labels, i->labels, i->label_count) &&
+           (!terms_are_limited(terms) || terms_list(terms, s->ns, s->name));
 }
 
 /* One process may be an instance of several services. Did one of the earlier ones have it? */
@@ -255,7 +261,7 @@ was_selected(const struct catalog_service *s, struct service_range earlier,
 
         for (size_t n = 0; o && n < o->count; n++) {
             if (gs_addr_eq(&o->instances[n].addr, &i->addr) &&
-                is_selected(&catalog_selector(s)->entry, s->port, o, &o->instances[n]))
+                is_selected(&catalog_selector(s)->entry, s, o, &o->instances[n]))
                 return true;
         }
     }
@@ -277,7 +283,7 @@ next_selected(const struct catalog_service *s, const struct policy_object *o,
         if (!gs_slice_eq(from->ns, o->ns) || at->count == SERVICE_ENDPOINTS_MAX)
             break;
         while ((i = next_own(from, at, offer))) {
-            if (is_selected(&o->entry, s->port, *offer, i) &&
+            if (is_selected(&o->entry, s, *offer, i) &&
                 !was_selected(s, (struct service_range){ &c->items[first], at->service }, *offer,
                               i)) {
                 at->count++;
@@ -469,7 +475,8 @@ catalog_check(const struct catalog *c)
         const struct catalog_owner *o = c->owners.items[i];
 
         GS_ASSERT(i == 0 || memcmp(&c->owners.items[i - 1]->id, &o->id, sizeof(o->id)) < 0);
-        GS_ASSERT(o->known || !gs_list_empty(&o->offers));
+        GS_ASSERT(o->known || !gs_list_empty(&o->offers) || o->waiting.count > 0);
+        GS_ASSERT(!o->known || !invites_overflow(o->invite));
         GS_ASSERT(o->withdrawn || o->withdraw_ms >= c->withdraw_ms);
     }
 }

@@ -20,6 +20,13 @@
 
 struct catalog_service;
 
+struct catalog_invite { /* what all nodes with invites of one name offer together */
+    char name[TERMS_NAME_MAX + 1];
+    size_t owners, ports, instances;
+    size_t new_ports; /* that they have added to the mesh before until_ms */
+    uint64_t until_ms;
+};
+
 struct catalog_owner { /* a node */
     struct gs_id id;
     struct gs_slice name, zone; /* parts of texts; the name is the id until model_set_node() */
@@ -35,6 +42,9 @@ struct catalog_owner { /* a node */
     struct gs_list offers;
     size_t instances; /* in its offers */
     char *texts;
+    struct terms terms;            /* it owns their text; zeroed: a full node, or not known */
+    struct catalog_invite *invite; /* NULL: a full node; catalog.unknown until it is known */
+    GS_VEC(struct model_record *) waiting; /* copies for which catalog.unknown has no room */
 };
 
 #define CATALOG_NO_SLOT UINT32_MAX
@@ -133,6 +143,8 @@ struct catalog {
     GS_VEC(struct catalog_service *) dotted; /* names with a dot; sorted by name, namespace, port */
     struct catalog_owner *self, *outside, *cluster;
     GS_VEC(struct catalog_owner *) owners; /* the other nodes, sorted by id */
+    GS_VEC(struct catalog_invite *) invites;
+    struct catalog_invite unknown; /* of all owners that are not known; each offer is a port */
     struct local local;
     uint64_t revision;             /* the last one used */
     uint64_t retry_ms;             /* the earliest one of all services */
@@ -208,6 +220,17 @@ void owners_drop_idle(struct catalog *c, struct catalog_owner *o);
 /* Withdraws the endpoints whose time has come. */
 void owners_tick(struct catalog *c, uint64_t now_ms);
 
+/* invites.c: the room of limited nodes */
+/* Moves the owner and its offers to the invite of these terms (copied), which may then be too full.
+ * terms NULL: it is not known yet. */
+void invites_assign(struct catalog *c, struct catalog_owner *o, const struct terms *terms,
+                    uint64_t now_ms);
+void invites_count(const struct catalog_offer *offer, int by); /* 1, or -1 before it goes */
+bool invites_overflow(const struct catalog_invite *t);
+/* May a limited node offer so many instances? s: NULL for a new port, which is then counted. */
+gs_err invites_admit(const struct catalog_owner *o, const struct catalog_service *s, size_t count,
+                     uint64_t now_ms, struct gs_why *why) GS_MUST_CHECK;
+
 /* offers.c: the instances of each service on each node, and their tiers */
 
 struct catalog_offer *offers_find(const struct catalog_service *s, const struct catalog_owner *o);
@@ -219,6 +242,8 @@ struct catalog_offer *offers_put(struct catalog *c, struct catalog_owner *o,
 /* Removes the offers of a node for those ports of a service that are not in `kept`, or NULL. */
 void offers_remove_ports(struct catalog *c, const struct gs_id *owner,
                          const struct endpoints_key *k, const struct endpoints *kept);
+/* The owner is known now, or has other terms: apply its limits, and the records that wait. */
+void offers_on_terms(struct model *m, struct catalog_owner *o);
 void offers_forget_refused(struct catalog *c, const struct gs_id *owner); /* it has left */
 /* Removes the offer, and its service with the last one. */
 void offers_remove(struct catalog *c, struct catalog_offer *offer);

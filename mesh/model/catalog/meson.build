@@ -8,6 +8,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'external.c',
     'maint.c',
     'index.c',
+    'invites.c',
     'objects.c',
     'offers.c',
     'local.c',

@@ -174,7 +174,9 @@ offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s
     made->service = s;
     made->hash[0] = gs_hash(value.ptr, value.len, 1);
     made->hash[1] = gs_hash(value.ptr, value.len, 2);
+    invites_count(made, 1);
     if (former) {
+        invites_count(former, -1);
         slices_drop_labels(s);
         inherit(made, former);
         s->offers.items[at] = made;
@@ -201,6 +203,7 @@ offers_remove(struct catalog *c, struct catalog_offer *offer)
     slices_drop_labels(s);
     note_outside(c, s);
     count_instances(c, o, 0, offer->count);
+    invites_count(offer, -1);
     GS_VEC_REMOVE(&s->offers, at);
     gs_list_remove(&offer->link);
     gs_free(offer);
@@ -225,13 +228,18 @@ has_room(const struct catalog *c, const struct gs_id *owner, const struct endpoi
 }
 
 static gs_err
-use_port(struct catalog *c, const struct model_record *r, struct endpoints_key k,
+use_port(struct model *m, const struct model_record *r, struct endpoints_key k,
          const struct endpoints *e, struct gs_why *why)
 {
+    struct catalog *c = &m->catalog;
+    const struct catalog_owner *o = owners_find(c, &r->version.writer);
     struct catalog_service *s;
     struct catalog_offer *made;
 
     k.port = e->port;
+    if (o && terms_are_limited(&o->terms) &&
+        invites_admit(o, catalog_find(c, &k), e->count, m->now_ms, why) != GS_E_OK)
+        return GS_E_LIMIT;
     if (!has_room(c, &r->version.writer, &k, e->count))
         return gs_refuse(why, GS_E_LIMIT, "in a mesh with over %d instances, a node may have %d",
                          SHARED_INSTANCES, OWNER_INSTANCES);
@@ -263,7 +271,7 @@ offers_remove_ports(struct catalog *c, const struct gs_id *owner, const struct e
 }
 
 static gs_err
-use_record(struct catalog *c, const struct model_record *r, const struct endpoints_key *k,
+use_record(struct model *m, const struct model_record *r, const struct endpoints_key *k,
            struct gs_why *why)
 {
     struct endpoints content;
@@ -277,9 +285,9 @@ use_record(struct catalog *c, const struct model_record *r, const struct endpoin
     else if (endpoints_check(&content, why) != GS_E_OK)
         e = GS_E_MALFORMED;
     for (const struct endpoints *port = &content; e == GS_E_OK && port; port = port->next)
-        e = use_port(c, r, *k, port, why);
+        e = use_port(m, r, *k, port, why);
     if (e == GS_E_OK)
-        offers_remove_ports(c, &r->version.writer, k, &content);
+        offers_remove_ports(&m->catalog, &r->version.writer, k, &content);
     gs_arena_fini(&arena);
     return e;
 }
@@ -329,6 +337,35 @@ refuse_record(struct catalog *c, const struct model_record *r, gs_err e,
                      o ? o->name.ptr : gs_id_text(&r->version.writer, id), reason->text);
 }
 
+/* A limited node must not crowd out other services before its terms arrive. True: it waits. */
+static bool
+wait_for_owner(struct catalog *c, const struct model_record *r)
+{
+    struct catalog_owner *o = owners_find(c, &r->version.writer);
+    struct model_record *copy;
+    char *bytes;
+
+    for (size_t i = o ? o->waiting.count : 0; i-- > 0;) {
+        if (!gs_slice_eq(o->waiting.items[i]->key, r->key))
+            continue;
+        gs_free(o->waiting.items[i]);
+        GS_VEC_REMOVE(&o->waiting, i);
+        owners_drop_idle(c, o);
+        break;
+    }
+    o = owners_find(c, &r->version.writer);
+    if (r->deleted || r->value.len == 0 || (o && o->known) || !invites_overflow(&c->unknown))
+        return false;
+    copy = gs_alloc(sizeof(*copy) + r->key.len + r->value.len);
+    bytes = (char *)(copy + 1);
+    *copy = *r;
+    copy->key.ptr = memcpy(bytes, r->key.ptr, r->key.len);
+    copy->value.ptr = memcpy(bytes + r->key.len, r->value.ptr, r->value.len);
+    o = owners_get(c, &r->version.writer);
+    *GS_VEC_PUSH(&o->waiting) = copy;
+    return true;
+}
+
 gs_err
 model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why *why)
 {
@@ -347,14 +384,53 @@ model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why 
     e = endpoints_record_parse(r->key, &k, &reason);
     if (e != GS_E_OK)
         return r->deleted ? GS_E_OK : refuse_record(c, r, e, &reason, why);
+    if (wait_for_owner(c, r))
+        return GS_E_OK;
     if (!r->deleted)
-        e = use_record(c, r, &k, &reason);
+        e = use_record(m, r, &k, &reason);
     if (e != GS_E_OK)
         (void)refuse_record(c, r, e, &reason, why);
     if (r->deleted || e != GS_E_OK)
         offers_remove_ports(c, &r->version.writer, &k, NULL);
     note_room(c, r, e);
     return e;
+}
+
+static void
+reject_last_offer(struct catalog *c, struct catalog_owner *o)
+{
+    const struct catalog_service *s =
+        GS_LIST_ENTRY(o->offers.prev, struct catalog_offer, link)->service;
+    char text[ENDPOINTS_KEY_TEXT];
+    struct endpoints_key k = { s->ns, s->name };
+    struct model_record r = { .key = gs_slice_str(endpoints_record_key(&k, text)),
+                              .version.writer = o->id };
+
+    GS_ASSERT(endpoints_record_parse(r.key, &k, NULL) == GS_E_OK); /* s may be freed */
+    LOG_WARN("endpoints.rejected",
+             "key=%s why=\"the nodes of invite %s may have %d service ports and %d instances\"",
+             text, o->invite->name, INVITE_PORTS_MAX, INVITE_INSTANCES_MAX);
+    c->unusable++;
+    note_room(c, &r, GS_E_LIMIT);
+    offers_remove_ports(c, &o->id, &k, NULL);
+}
+
+void
+offers_on_terms(struct model *m, struct catalog_owner *o)
+{
+    size_t count = o->waiting.count;
+    struct gs_why why;
+
+    while (invites_overflow(o->invite))
+        reject_last_offer(&m->catalog, o);
+    o->waiting.count = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct model_record *r = o->waiting.items[i];
+
+        if (model_on_endpoints(m, r, &why) != GS_E_OK)
+            LOG_WARN("endpoints.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);
+        gs_free(r);
+    }
 }
 
 bool
@@ -386,6 +462,13 @@ has_vote(const struct catalog_offer *o)
     return !o->owner->withdrawn && o->count > 0;
 }
 
+/* One full node outweighs all limited ones. */
+static size_t
+votes_of(const struct catalog_offer *o)
+{
+    return !has_vote(o) ? 0 : terms_are_limited(&o->owner->terms) ? 1 : MEMBERS_MAX;
+}
+
 struct gs_slice
 offers_protocol(const struct catalog_service *s, const struct catalog_offer **other)
 {
@@ -399,7 +482,7 @@ offers_protocol(const struct catalog_service *s, const struct catalog_offer **ot
         if (max > 0 && gs_slice_eq(p, best))
             continue;
         for (size_t k = 0; k < s->offers.count; k++)
-            n += has_vote(s->offers.items[k]) && gs_slice_eq(s->offers.items[k]->protocol, p);
+            n += gs_slice_eq(s->offers.items[k]->protocol, p) ? votes_of(s->offers.items[k]) : 0;
         if (n > max || (n == max && gs_slice_cmp(p, best) < 0)) {
             max = n;
             best = p;

@@ -26,6 +26,12 @@ void
 owners_free(struct catalog_owner *o)
 {
     GS_ASSERT(gs_list_empty(&o->offers));
+    if (o->invite)
+        o->invite->owners--;
+    for (size_t i = 0; i < o->waiting.count; i++)
+        gs_free(o->waiting.items[i]);
+    gs_free(o->waiting.items);
+    gs_free((void *)(uintptr_t)o->terms.text.ptr);
     gs_free(o->texts);
     gs_free(o);
 }
@@ -69,6 +75,7 @@ owners_get(struct catalog *c, const struct gs_id *id)
     GS_ASSERT(!gs_id_eq(id, &c->self->id));
     if (!o) {
         o = owners_new(c, id);
+        invites_assign(c, o, NULL, 0);
         *GS_VEC_INSERT(&c->owners, at) = o;
     }
     return o;
@@ -129,7 +136,7 @@ drop(struct catalog *c, struct catalog_owner *o)
 void
 owners_drop_idle(struct catalog *c, struct catalog_owner *o)
 {
-    if (!o->known && gs_list_empty(&o->offers))
+    if (!o->known && gs_list_empty(&o->offers) && o->waiting.count == 0)
         drop(c, o);
 }
 
@@ -175,13 +182,15 @@ model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n)
 {
     struct catalog *c = &m->catalog;
     struct catalog_owner *o;
+    bool has_terms;
 
     if (gs_id_eq(&n->id, &c->self->id))
         return;
     o = owners_get(c, &n->id);
     if (n->state == MODEL_NODE_UP)
         set_boot(c, o, n->boot);
-    if (o->known && o->state == n->state && gs_addr_eq(&o->mesh, &n->mesh) &&
+    has_terms = o->known && gs_slice_eq(o->terms.text, n->terms.text);
+    if (has_terms && o->state == n->state && gs_addr_eq(&o->mesh, &n->mesh) &&
         gs_slice_eq(o->name, n->name) && gs_slice_eq(o->zone, n->zone))
         return;
     set_state(c, now_ms, o, n->state);
@@ -190,6 +199,18 @@ model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n)
     o->mesh = n->mesh;
     owners_set_name(o, n->name, n->zone);
     mark_services(c, o);
+    if (has_terms)
+        return;
+    invites_assign(c, o, &n->terms, m->now_ms);
+    offers_on_terms(m, o);
+}
+
+const struct terms *
+model_node_terms(const struct model *m, const struct gs_id *id)
+{
+    const struct catalog_owner *o = owners_find(&m->catalog, id);
+
+    return o && o->known ? &o->terms : NULL;
 }
 
 struct gs_slice

@@ -43,10 +43,17 @@ slices_drop_labels(const struct catalog_service *s)
         listed->instances[i].label_count = 0;
 }
 
+/* A limited node is no Node. It must not hide the endpoints of a slice, or change their labels. */
+static bool
+has_pods(const struct catalog_owner *o)
+{
+    return o->state != MODEL_NODE_GONE && !terms_are_limited(&o->terms);
+}
+
 static bool
 runs_on(const struct catalog_instance *i, const struct catalog_owner *o)
 {
-    return o->state != MODEL_NODE_GONE && gs_slice_eq(o->name, gs_slice_str(i->host));
+    return has_pods(o) && gs_slice_eq(o->name, gs_slice_str(i->host));
 }
 
 static struct catalog_instance *
@@ -122,7 +129,7 @@ slices_match(struct catalog_service *s, uint64_t now_ms)
     for (size_t k = 0; k < s->offers.count; k++) {
         const struct catalog_offer *o = s->offers.items[k];
 
-        if (o != listed && !o->owner->outside && o->owner->state != MODEL_NODE_GONE)
+        if (o != listed && !o->owner->outside && has_pods(o->owner))
             match_offer(listed, o);
     }
     for (size_t i = 0; i < listed->count; i++) {

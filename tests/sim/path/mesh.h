@@ -50,6 +50,7 @@ struct instance {
     bool listed;
     bool unready;              /* it fails HTTP health checks */
     bool nowhere;              /* the address of its node is not known */
+    bool is_limited;           /* its node is */
     bool keeps_windows_closed; /* its next HTTP/2 connections send no WINDOW_UPDATE */
     bool refuses_streams;      /* its resets have the code REFUSED_STREAM */
     uint32_t reset_code;       /* of its other resets; 0: CANCEL, or INTERNAL_ERROR in a body */

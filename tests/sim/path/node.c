@@ -44,6 +44,7 @@ build_endpoint(struct node *n, struct gs_arena *a, const char *service, const st
     e->protocol = n->mesh->setup.protocol;
     e->local = from->machine == n->machine;
     e->owner = id_of(from->machine);
+    e->is_limited = from->is_limited;
     if (!from->nowhere)
         e->mesh = at_port(from->machine, INBOUND_PORT);
     e->node = gs_slice_str(gs_arena_printf(a, "n%u", from->machine->index));

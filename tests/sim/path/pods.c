@@ -102,6 +102,19 @@ an_address_reaches_only_its_pod(struct mesh *m)
     expect(m, call(m, m->instances[0].address).at == NULL);
 }
 
+/* Its invite names a service with the name of POD_SERVICE. The call leaves the pod unchanged. */
+static void
+a_limited_node_captures_no_address(struct mesh *m)
+{
+    begin(m);
+    m->instances[1].is_limited = true;
+    mesh_publish(m);
+    for (uint32_t i = 0; i < 2; i++) {
+        (void)call(m, m->instances[i].address);
+        expect(m, netns_sim.last.use == (i == 0 ? GS_NETNS_INBOUND : GS_NETNS_OUTBOUND));
+    }
+}
+
 static void
 avoids_a_forbidden_endpoint(struct mesh *m, enum denial how)
 {
@@ -410,6 +423,7 @@ const struct scenario_of_path pod_scenarios[] = {
       a_connection_to_an_address_ends_with_its_server, IN_PODS },
     { "pods.a_connection_to_an_address_ends_with_its_node",
       a_connection_to_an_address_ends_with_its_node, IN_PODS },
+    { "pods.a_limited_node_captures_no_address", a_limited_node_captures_no_address, IN_PODS },
     { "pods.refused_tls_ejects_nothing", refused_tls_ejects_nothing, IN_PODS },
     { "pods.an_update_of_the_callers_node", an_update_of_the_callers_node, TCP_IN_PODS },
     { "pods.an_update_of_the_servers_node", an_update_of_the_servers_node, TCP_IN_PODS },

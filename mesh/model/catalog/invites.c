@@ -1,0 +1,117 @@
+/* invites.c - counts what the nodes of each invite offer, so that they cannot fill the tables that
+ * all services share. Start reading at invites_admit(). */
+#include "mesh/model/catalog/catalog.h"
+
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/limits.h>
+
+/* An offer without instances needs memory, too. */
+static size_t
+weight_of(size_t instances)
+{
+    return instances > 0 ? instances : 1;
+}
+
+/* Does another node of the owner's invite offer this port? */
+static bool
+is_shared(const struct catalog_service *s, const struct catalog_owner *o)
+{
+    for (size_t i = 0; terms_are_limited(&o->terms) && i < s->offers.count; i++) {
+        if (s->offers.items[i]->owner != o && s->offers.items[i]->owner->invite == o->invite)
+            return true;
+    }
+    return false;
+}
+
+void
+invites_count(const struct catalog_offer *offer, int by)
+{
+    struct catalog_invite *t = offer->owner->invite;
+    size_t ports, instances = weight_of(offer->count);
+
+    if (!t)
+        return;
+    ports = !is_shared(offer->service, offer->owner);
+    GS_ASSERT(by > 0 || t->ports >= ports);
+    GS_ASSERT(by > 0 || t->instances >= instances);
+    t->ports = by > 0 ? t->ports + ports : t->ports - ports;
+    t->instances = by > 0 ? t->instances + instances : t->instances - instances;
+}
+
+bool
+invites_overflow(const struct catalog_invite *t)
+{
+    return t && (t->ports > INVITE_PORTS_MAX || t->instances > INVITE_INSTANCES_MAX);
+}
+
+gs_err
+invites_admit(const struct catalog_owner *o, const struct catalog_service *s, size_t count,
+              uint64_t now_ms, struct gs_why *why)
+{
+    const struct catalog_offer *former = s ? offers_find(s, o) : NULL;
+    struct catalog_invite *t = o->invite;
+
+    if (!former && t->ports >= INVITE_PORTS_MAX && !(s && is_shared(s, o)))
+        return gs_refuse(why, GS_E_LIMIT, "the nodes of invite %s may offer %d service ports",
+                         t->name, INVITE_PORTS_MAX);
+    if (t->instances - (former ? weight_of(former->count) : 0) + weight_of(count) >
+        INVITE_INSTANCES_MAX)
+        return gs_refuse(why, GS_E_LIMIT, "the nodes of invite %s may have %d instances", t->name,
+                         INVITE_INSTANCES_MAX);
+    if (now_ms >= t->until_ms) {
+        t->until_ms = now_ms + STAT_KEPT_MS;
+        t->new_ports = 0;
+    }
+    if (!s && t->new_ports++ >= INVITE_NEW_PORTS_MAX)
+        return gs_refuse(why, GS_E_LIMIT,
+                         "the nodes of invite %s may add %d service ports in an hour", t->name,
+                         INVITE_NEW_PORTS_MAX);
+    return GS_E_OK;
+}
+
+/* Finds or adds one. An invite outlives its nodes, so that new ids get no new allowance. */
+static struct catalog_invite *
+get_invite(struct catalog *c, struct gs_slice name, uint64_t now_ms)
+{
+    struct catalog_invite *t;
+
+    for (size_t i = c->invites.count; i-- > 0;) {
+        t = c->invites.items[i];
+        if (gs_slice_eq(gs_slice_str(t->name), name))
+            return t;
+        if (t->owners == 0 && (now_ms >= t->until_ms || c->invites.count > MEMBERS_MAX)) {
+            GS_VEC_REMOVE(&c->invites, i);
+            gs_free(t);
+        }
+    }
+    t = gs_zalloc(sizeof(*t));
+    (void)snprintf(t->name, sizeof(t->name), "%.*s", GS_SLICE_FMT(name));
+    return *GS_VEC_PUSH(&c->invites) = t;
+}
+
+static void
+count_owner(struct catalog_owner *o, int by)
+{
+    if (!o->invite)
+        return;
+    o->invite->owners = by > 0 ? o->invite->owners + 1 : o->invite->owners - 1;
+    GS_LIST_EACH(l, &o->offers)
+        invites_count(GS_LIST_ENTRY(l, struct catalog_offer, link), by);
+}
+
+void
+invites_assign(struct catalog *c, struct catalog_owner *o, const struct terms *terms,
+               uint64_t now_ms)
+{
+    count_owner(o, -1);
+    gs_free((void *)(uintptr_t)o->terms.text.ptr);
+    o->terms = (struct terms){ 0 };
+    o->invite = terms ? NULL : &c->unknown;
+    if (terms && terms_are_limited(terms)) {
+        o->terms = terms_moved(terms, gs_slice_dup(terms->text));
+        o->invite = get_invite(c, terms->name, now_ms);
+    }
+    count_owner(o, 1);
+}
