@@ -32,6 +32,8 @@ bool terms_list(const struct terms *t, struct gs_slice ns, struct gs_slice name)
 bool terms_allow_record(const struct terms *t, struct gs_slice key);
 /* May this node use the SPIFFE ID? Its trust domain is not checked. */
 bool terms_allow_principal(const struct terms *t, const struct gs_id *node, struct gs_slice id);
+/* May a caller on this node have the name, which is NS/NAME or node/NAME? */
+bool terms_allow_caller(const struct terms *t, const struct gs_id *node, struct gs_slice caller);
 /* The name of the invite, and in a group also the first 8 digits of the id. Returns out. */
 const char *terms_node_name(const struct terms *t, const struct gs_id *node,
                             char out[TERMS_NODE_TEXT]);

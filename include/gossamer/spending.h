@@ -16,8 +16,12 @@
 #define SPENDING_OTHERS "(others)" /* the caller of an account, beyond SPENDING_OWN_BYTES */
 
 struct spending;
+struct terms;
 
-/* source: random, and not 0. It names the shares of this process. */
+/* The source of a process. On a limited node it names the invite, so every node can limit the
+ * shares of an invite, also in the records of full nodes. */
+uint64_t spending_source(const struct terms *own, uint64_t random);
+/* source: not 0. It names the shares of this process. */
 struct spending *spending_new(uint64_t source);
 void spending_free(struct spending *s); /* accepts NULL */
 /* The wake is sent when spending_news() rises. NULL: nothing is sent from now on. */
@@ -91,6 +95,12 @@ enum spending_news spending_news(struct spending *s); /* since spending_write_ow
 void spending_write_own(struct spending *s, struct gs_buf *out);
 /* Merges what either write function has written. False: it is malformed, and nothing changed. */
 bool spending_merge(struct spending *s, struct gs_slice record);
+/* May this limited node write the record? It must have only shares of its invite, for its own
+ * callers or for shared accounts. */
+bool spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node);
+/* A limited node has only one record. From now on, spending_write_own() adds the shares of this
+ * one, which is merged and of a former process. */
+void spending_inherit(struct spending *s, struct gs_slice record);
 
 /* The shares of other processes need a record of this node, unless another record covers them.
  * Call spending_uncover(), then spending_cover() for each record, then spending_write_kept(). */

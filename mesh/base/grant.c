@@ -122,6 +122,19 @@ terms_allow_principal(const struct terms *t, const struct gs_id *node, struct gs
            gs_slice_eq(part[5], GS_SLICE("sa")) && terms_list(t, part[4], part[6]);
 }
 
+bool
+terms_allow_caller(const struct terms *t, const struct gs_id *node, struct gs_slice caller)
+{
+    char name[TERMS_NODE_TEXT];
+    struct gs_slice ns;
+
+    if (!terms_are_limited(t) || !gs_slice_cut(&caller, '/', &ns) || !caller.ptr)
+        return false;
+    return terms_list(t, ns, caller) ||
+           (gs_slice_eq(ns, GS_SLICE("node")) &&
+            gs_slice_eq(caller, gs_slice_str(terms_node_name(t, node, name))));
+}
+
 /* ---- grants ---- */
 
 struct statement { /* of the CA */

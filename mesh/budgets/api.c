@@ -408,7 +408,7 @@ put_metrics(const struct node *n, struct gs_buf *o)
                   "Requests that were charged to (others), because this node has too many callers.",
                   (double)c.pooled);
     metrics_value(o, "gossamer_budget_records_malformed_total", "counter",
-                  "Records of usage from other nodes that could not be read.",
+                  "Records of usage from other nodes that are malformed, or exceed their invite.",
                   (double)b->malformed);
 }
 

@@ -6,15 +6,19 @@
  *                  └── the records of all nodes, which mesh.state has, too
  *
  * The store drops the records of a process that has ended, and of a node that has left. All nodes
- * still have those shares in memory. The first one that notices the gap publishes them again. */
+ * still have those shares in memory. The first one that notices the gap publishes them again.
+ *
+ * A limited node has only the first record. It adds the shares of its own former processes. */
 #include "mesh/budgets/budgets.h"
 
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
+#include "mesh/config/config.h"
 
 #define RECORDS (1 + SPENDING_KEPT_RECORDS) /* of a node */
 #define KEY_BYTES 16
@@ -30,6 +34,7 @@
 struct writer {
     struct gs_id id;
     struct gossip_record records[RECORDS]; /* holds references; source NULL: it has none */
+    bool has_unfit; /* a record was not merged, because it did not fit the terms known then */
 };
 
 static struct gs_slice
@@ -44,6 +49,20 @@ arm_once(struct budgets *b, struct gs_timer *t, uint64_t after_ms)
 {
     if (b->wake && !gs_timer_armed(t))
         gs_loop_arm(b->node->loop, t, after_ms);
+}
+
+static bool
+is_limited(const struct budgets *b)
+{
+    return terms_are_limited(&b->node->config->invite);
+}
+
+/* terms: of the record's writer; NULL: they are not known yet. */
+static bool
+fits(const struct terms *terms, unsigned index, const struct gossip_record *r)
+{
+    return terms && (!terms_are_limited(terms) ||
+                     (index == 0 && spending_fits(r->value, terms, &r->version.writer)));
 }
 
 /* ---- this node's records ---- */
@@ -113,12 +132,16 @@ write_kept(struct budgets *b)
     struct spending *s = b->node->spending;
     struct gs_buf values[SPENDING_KEPT_RECORDS];
 
+    if (is_limited(b)) {
+        publish(b);
+        return;
+    }
     spending_uncover(s);
     for (size_t i = 0; i < b->writers.count; i++) {
         const struct writer *w = b->writers.items[i];
         bool is_lower = memcmp(&w->id, &b->node->id, sizeof(w->id)) < 0;
 
-        for (unsigned k = 0; k < RECORDS && may_be_live(b, &w->id); k++)
+        for (unsigned k = 0; k < RECORDS && !w->has_unfit && may_be_live(b, &w->id); k++)
             spending_cover(s, w->records[k].value,
                            k == 0 || is_lower ? SPENDING_COVERED : SPENDING_COVERED_FOR_NOW);
     }
@@ -234,18 +257,60 @@ remember(struct budgets *b, unsigned index, const struct gossip_record *r)
     return !is_update || !may_be_live(b, &w->id);
 }
 
+/* The node record with the terms that allow it may still arrive. */
+static void
+set_aside(struct budgets *b, unsigned index, const struct gossip_record *r,
+          const struct terms *terms)
+{
+    char id[GS_ID_TEXT];
+
+    if (terms) {
+        b->malformed++;
+        LOG_WARN("usage.rejected", "node=%.*s why=\"it has usage that its invite does not allow\"",
+                 GS_SLICE_FMT(roster_label(b->node->peers.members, &r->version.writer, id)));
+    }
+    if (!r->source || gs_id_eq(&r->version.writer, &b->node->id))
+        return;
+    (void)remember(b, index, r);
+    find_writer(b, &r->version.writer)->has_unfit = true;
+    keep_later(b);
+}
+
+static void
+merge_writer(struct budgets *b, struct writer *w, const struct terms *terms)
+{
+    w->has_unfit = false;
+    for (unsigned k = 0; k < RECORDS; k++) {
+        if (w->records[k].source && !(fits(terms, k, &w->records[k]) &&
+                                      spending_merge(b->node->spending, w->records[k].value)))
+            w->has_unfit = true;
+    }
+    arm_once(b, &b->sweep, SWEEP_MS);
+}
+
 static void
 on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
 {
     bool is_own = gs_id_eq(&r->version.writer, &b->node->id);
+    const struct terms *terms =
+        is_own ? &b->node->config->invite : model_node_terms(b->node->model, &r->version.writer);
+    struct writer *w;
 
+    if (!fits(terms, index, r)) {
+        set_aside(b, index, r, terms);
+        return;
+    }
     if (!spending_merge(b->node->spending, r->value)) {
         b->malformed++;
         return;
     }
+    if (is_own && is_limited(b))
+        spending_inherit(b->node->spending, r->value);
     /* A record without a source is from another process of this node. */
     if (!r->source || (!is_own && remember(b, index, r)))
         keep_later(b);
+    if ((w = find_writer(b, &r->version.writer)) && w->has_unfit)
+        merge_writer(b, w, terms);
     if (b->node->duty != NODE_RETIRED)
         arm_once(b, &b->save, SAVE_MS);
     if (b->wake && r->value.len > 0)
@@ -261,12 +326,15 @@ budgets_on_event(void *self, const struct gossip_event *e)
     char key[KEY_BYTES];
 
     if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN) {
+        struct writer *w = find_writer(b, &e->node.id);
+
+        if (w && w->has_unfit && e->type == GOSSIP_EVENT_NODE)
+            merge_writer(b, w, &e->node.terms);
         if (gs_timer_armed(&b->sweep)) /* there are accounts */
             mesh_clock_check(&b->clock);
-        if (find_writer(b, &e->node.id))
+        if (w)
             keep_later(b);
-        if (find_writer(b, &e->node.id) &&
-            (e->type == GOSSIP_EVENT_FORGOTTEN || e->node.state == GOSSIP_LEFT))
+        if (w && (e->type == GOSSIP_EVENT_FORGOTTEN || e->node.state == GOSSIP_LEFT))
             remove_writer(b, writer_index(b, &e->node.id));
     }
     if (e->type != GOSSIP_EVENT_RECORD || r->class != GOSSIP_OWNER ||
@@ -288,8 +356,9 @@ on_clock(struct mesh_clock *c)
     struct budgets *b = GS_CONTAINER(c, struct budgets, clock);
 
     for (size_t i = 0; i < b->writers.count; i++) {
-        for (unsigned k = 0; k < RECORDS; k++)
-            (void)spending_merge(b->node->spending, b->writers.items[i]->records[k].value);
+        struct writer *w = b->writers.items[i];
+
+        merge_writer(b, w, model_node_terms(b->node->model, &w->id));
     }
     keep_later(b);
     arm_once(b, &b->sweep, SWEEP_MS);
@@ -303,7 +372,7 @@ budgets_new(struct node *n)
     struct budgets *b = gs_zalloc(sizeof(*b));
 
     b->node = n;
-    n->spending = spending_new(gs_rng_seed_from_system() | 1);
+    n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
     mesh_clock_init(&b->clock, n, on_clock);
     gs_timer_init(&b->publish, on_publish);
     gs_timer_init(&b->keep, on_keep);

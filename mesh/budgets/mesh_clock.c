@@ -1,4 +1,4 @@
-/* mesh_clock.c - asks other nodes for their time, but only while a budget is in use. */
+/* mesh_clock.c - asks full nodes for their time, but only while a budget is in use. */
 #include "mesh/budgets/mesh_clock.h"
 
 #include <stdlib.h>
@@ -65,7 +65,7 @@ clocks_needed(const struct mesh_clock *c)
     size_t others = 0;
 
     for (size_t at = 0; others < 2 && roster_next(c->node->peers.members, &at, &r);)
-        others += r->state != GOSSIP_LEFT;
+        others += r->state != GOSSIP_LEFT && !terms_are_limited(&r->terms);
     return others < 2 ? 2 : 3;
 }
 
@@ -108,8 +108,9 @@ ask(struct mesh_clock *c)
     struct node *n = c->node;
 
     c->asked_ms = roster_any_alive(n->peers.members) ? n->loop->now_ms : 0;
-    c->survey = survey_start(&n->peers, &(struct survey_options){ MESH_CLOCK_PATH, WAIT_MS,
-                                                                  ASKED_MAX, on_responses, c });
+    c->survey =
+        survey_start(&n->peers, &(struct survey_options){ MESH_CLOCK_PATH, WAIT_MS, ASKED_MAX,
+                                                          on_responses, c, SURVEY_FULL });
 }
 
 void

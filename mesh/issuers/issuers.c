@@ -192,7 +192,7 @@ save(struct issuers *all)
 
 /* ---- peers ---- */
 
-/* The only place where keys come from another node. Any member may supply them, as it may write
+/* The only place where keys come from another node. Any full node may supply them, as it may write
  * the policy that names them. They never replace keys of this node. True: it took some. */
 static bool
 accept_from_peers(struct issuer *i, const struct survey *survey)
@@ -246,8 +246,9 @@ ask_peers(struct issuer *i)
     if (i->keys || i->survey || (i->failures & (i->failures - 1)) != 0)
         return;
     (void)snprintf(path, sizeof(path), ISSUERS_PATH "%" PRIu64, issuers_hash(i->name));
-    i->survey = survey_start(&i->all->node->peers,
-                             &(struct survey_options){ path, PEERS_MS, 0, on_peers, i });
+    i->survey =
+        survey_start(&i->all->node->peers,
+                     &(struct survey_options){ path, PEERS_MS, 0, on_peers, i, SURVEY_FULL });
 }
 
 /* ---- downloads ---- */

@@ -33,6 +33,7 @@ struct member {
     char why[256]; /* reason for LAGGING */
     enum member_state state;
     bool superseded; /* it gets the second question */
+    bool is_limited; /* it is not believed that a write has lost */
 };
 
 struct confirm {
@@ -101,11 +102,12 @@ read_response(struct member *m)
     gs_arena_init(&arena, NULL, 0, 1024);
     root = tree_from_json(gs_buf_slice(&m->call.body), &arena);
     lost = tree_text(root, "key");
-    if (lost)
+    if (lost && !m->is_limited)
         c->lost = confirm_key(gs_slice_str(lost));
     if (!tree_is(root, "state", "active") && !tree_is(root, "state", "pending")) {
         settle(m, MEMBER_LAGGING, tree_text_or(root, "why", "sent an invalid response"));
-    } else if (!m->superseded && c->lost_path.len > 0 && tree_find(root, "superseded")) {
+    } else if (!m->superseded && !m->is_limited && c->lost_path.len > 0 &&
+               tree_find(root, "superseded")) {
         m->superseded = true;
         gs_loop_arm(c->peers->loop, &m->retry, 1);
     } else {
@@ -215,6 +217,7 @@ list_members(struct confirm *c, const struct confirm_options *o)
         m->call.done = on_response;
         m->confirm = c;
         m->id = r->id;
+        m->is_limited = terms_are_limited(&r->terms);
         m->mesh = mesh;
         (void)snprintf(m->why, sizeof(m->why), "did not respond on port %u/tcp", mesh.port);
         m->name = gs_slice_dup(r->name);

@@ -12,6 +12,7 @@ struct asked {
     struct survey *survey;
     char *name;
     struct gs_id id;
+    bool is_limited;
 };
 
 struct survey {
@@ -53,28 +54,51 @@ ask(struct survey *s, const struct roster_node *r, const struct gs_addr *mesh)
 
     a->survey = s;
     a->id = r->id;
+    a->is_limited = terms_are_limited(&r->terms);
     a->name = gs_slice_dup(r->name);
     a->call.done = on_response;
     s->open++;
     peer_query_ask(s->peers->calls, &a->call, &r->id, mesh, gs_slice_str(s->o.path), s->o.wait_ms);
 }
 
+static bool
+is_full(const struct roster_node *r)
+{
+    return !terms_are_limited(&r->terms);
+}
+
+static bool
+is_limited(const struct roster_node *r)
+{
+    return terms_are_limited(&r->terms);
+}
+
+static void
+ask_all(struct survey *s, bool (*is_meant)(const struct roster_node *r))
+{
+    const struct roster_node *r;
+    struct gs_addr mesh;
+
+    for (size_t at = 0; roster_next(s->peers->members, &at, &r) && s->count < s->o.nodes_max;) {
+        if (is_meant(r) && gossip_is_live(r->state) && can_be_asked(s->peers, r, &mesh))
+            ask(s, r, &mesh);
+    }
+}
+
 struct survey *
 survey_start(struct peers *peers, const struct survey_options *o)
 {
     struct survey *s = gs_zalloc(sizeof(*s));
-    size_t most = o->nodes_max > 0 ? o->nodes_max : SURVEY_NODES_MAX;
-    const struct roster_node *r;
-    struct gs_addr mesh;
 
     s->peers = peers;
     s->o = *o;
+    s->o.nodes_max = o->nodes_max > 0 ? o->nodes_max : SURVEY_NODES_MAX;
     gs_defer_init(&s->report, on_report);
-    s->nodes = gs_calloc(most, sizeof(*s->nodes));
-    for (size_t at = 0; roster_next(peers->members, &at, &r) && s->count < most;) {
-        if (gossip_is_live(r->state) && can_be_asked(peers, r, &mesh))
-            ask(s, r, &mesh);
-    }
+    s->nodes = gs_calloc(s->o.nodes_max, sizeof(*s->nodes));
+    if (o->asks != SURVEY_NOBODY)
+        ask_all(s, is_full);
+    if (o->asks == SURVEY_ALL)
+        ask_all(s, is_limited);
     if (s->count == 0)
         gs_loop_defer(peers->loop, &s->report);
     return s;
@@ -104,6 +128,7 @@ survey_next(const struct survey *s, size_t *at, struct survey_answer *out)
     a = &s->nodes[(*at)++];
     *out = (struct survey_answer){ .node = gs_slice_str(a->name),
                                    .id = a->id,
+                                   .is_limited = a->is_limited,
                                    .status = a->call.status,
                                    .body = a->call.status == 200 ? gs_buf_slice(&a->call.body)
                                                                  : GS_SLICE_NONE,

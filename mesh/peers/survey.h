@@ -12,16 +12,18 @@ struct peers;
 struct survey;
 
 struct survey_options {
-    const char *path;        /* a route for PEERs in api/routes.def; copied */
+    const char *path;        /* a route for other nodes in api/routes.def; copied */
     uint64_t wait_ms;        /* timeout for each node */
     size_t nodes_max;        /* 0: SURVEY_NODES_MAX */
     void (*done)(void *arg); /* called once from the loop; may free the survey */
     void *arg;
+    enum { SURVEY_ALL, SURVEY_FULL, SURVEY_NOBODY } asks; /* full nodes always come first */
 };
 
 struct survey_answer {
     struct gs_slice node;
     struct gs_id id;
+    bool is_limited;
     unsigned status;      /* 0: no response */
     struct gs_slice body; /* if the status is 200 */
     const char *why;      /* otherwise: a sentence about that node, without its subject */

@@ -6,7 +6,10 @@
  *     key:  budget:u64 | start of the window:u32 | its length:u16 | caller       (times in hours)
  *
  * A reset is the share of source 0. Its numbers are subtracted from the sums of the others. As
- * RESERVED, it has the reservations that were open, because a killed process never ends its own. */
+ * RESERVED, it has the reservations that were open, because a killed process never ends its own.
+ *
+ * The source of a full node is odd. That of a limited node is even, and its upper half is the tag
+ * of its invite. */
 #include <gossamer/spending.h>
 
 #include <pthread.h>
@@ -17,6 +20,7 @@
 #include <gossamer/base/check.h>
 #include <gossamer/base/cursor.h>
 #include <gossamer/base/vec.h>
+#include <gossamer/grant.h>
 
 #define HOUR_MS UINT64_C(3600000)
 #define PREFIX_BYTES 14 /* of a key */
@@ -26,14 +30,16 @@
 #define RESET 0                              /* as a source */
 #define MARGIN_MS 300000                     /* clocks differ, and streams end late */
 #define WINDOW_HOURS_MAX (31 * 24)
+#define TAG_BIT (UINT32_C(1) << 31) /* is set in each tag */
 
 enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 
 struct share {
     uint64_t source;
     uint64_t n[NUMBERS];
-    uint8_t cover; /* enum spending_cover */
-    bool is_kept;  /* the last spending_write_kept() has written it */
+    uint8_t cover;     /* enum spending_cover */
+    bool is_kept;      /* the last spending_write_kept() has written it */
+    bool is_inherited; /* see spending_inherit() */
 };
 
 struct account {
@@ -45,6 +51,10 @@ struct account {
     char bytes[];
 };
 
+struct invite_shares {
+    uint32_t tag, count;
+};
+
 struct spending {
     pthread_mutex_t lock;
     uint64_t source;
@@ -52,6 +62,7 @@ struct spending {
     _Atomic bool is_confirmed;
     GS_VEC(struct account *) accounts; /* by key */
     size_t shares, own_bytes;
+    GS_VEC(struct invite_shares) invites; /* by tag; only those that have shares */
     uint64_t cleared_hour; /* in which account_for() has last dropped ended windows */
     enum spending_news news;
     struct gs_wake *wake;
@@ -110,6 +121,40 @@ uint64_t
 spending_wall_ms(const struct spending *s, uint64_t now_ms)
 {
     return now_ms + (uint64_t)s->offset_ms;
+}
+
+/* ---- the shares of invites ---- */
+
+uint64_t
+spending_source(const struct terms *own, uint64_t random)
+{
+    if (!terms_are_limited(own))
+        return random | 1;
+    return (gs_hash(own->name.ptr, own->name.len, 0) | TAG_BIT) << 32 | (uint32_t)(random << 1);
+}
+
+/* 0: the source is not of a limited node. */
+static uint32_t
+tag_of(uint64_t source)
+{
+    return source % 2 == 0 && (source >> 32 & TAG_BIT) ? (uint32_t)(source >> 32) : 0;
+}
+
+/* Returns the new number of shares of the source's invite; 0: it has none. Needs the lock. */
+static uint32_t
+count_shares(struct spending *s, uint64_t source, int by)
+{
+    uint32_t tag = tag_of(source), count;
+    size_t at = GS_VEC_LOWER_BOUND(&s->invites, i, i->tag < tag);
+
+    if (tag == 0)
+        return 0;
+    if (at == s->invites.count || s->invites.items[at].tag != tag)
+        *GS_VEC_INSERT(&s->invites, at) = (struct invite_shares){ tag };
+    count = s->invites.items[at].count += (uint32_t)by;
+    if (count == 0)
+        GS_VEC_REMOVE(&s->invites, at);
+    return count;
 }
 
 /* ---- accounts and shares; the caller has the lock ---- */
@@ -174,6 +219,7 @@ get_share(struct spending *s, struct account *a, uint64_t source)
     if (at == a->shares.count || a->shares.items[at].source != source) {
         *GS_VEC_INSERT(&a->shares, at) = (struct share){ source };
         s->shares++;
+        (void)count_shares(s, source, 1);
         s->own_bytes += source == s->source ? entry_bytes(a->key) : 0;
     }
     return &a->shares.items[at];
@@ -224,6 +270,8 @@ static void
 free_account(struct spending *s, struct account *a)
 {
     s->shares -= a->shares.count;
+    for (size_t i = 0; i < a->shares.count; i++)
+        (void)count_shares(s, a->shares.items[i].source, -1);
     s->own_bytes -= find_share(a, s->source) ? entry_bytes(a->key) : 0;
     gs_free(a->shares.items);
     gs_free(a);
@@ -490,6 +538,13 @@ spending_write_own(struct spending *s, struct gs_buf *out)
         s->dropped += own && !put_entry(out, a, own);
         a->unpublished = 0;
     }
+    for (size_t i = 0; tag_of(s->source) != 0 && i < s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i];
+
+        for (size_t k = 0; k < a->shares.count; k++)
+            s->dropped +=
+                a->shares.items[k].is_inherited && !put_entry(out, a, &a->shares.items[k]);
+    }
     s->news = SPENDING_NO_NEWS;
     pthread_mutex_unlock(&s->lock);
 }
@@ -503,7 +558,8 @@ merge_entry(struct spending *s, const struct entry *e)
     if (e->share.source == s->source) /* another node has kept a copy */
         return;
     if (!share && !(a && e->share.source == RESET) &&
-        (s->shares >= SPENDING_SHARES_MAX || (!a && s->accounts.count >= SPENDING_ACCOUNTS_MAX))) {
+        (s->shares >= SPENDING_SHARES_MAX || (!a && s->accounts.count >= SPENDING_ACCOUNTS_MAX) ||
+         count_shares(s, e->share.source, 0) >= SPENDING_INVITE_SHARES_MAX)) {
         s->dropped++;
         return;
     }
@@ -529,6 +585,41 @@ spending_merge(struct spending *s, struct gs_slice record)
         pthread_mutex_unlock(&s->lock);
     }
     return true;
+}
+
+/* More released than reserved would cancel the reservations of other processes. */
+bool
+spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node)
+{
+    uint32_t tag = tag_of(spending_source(t, 0));
+    struct cursor c = { record };
+    struct entry e;
+
+    while (next_entry(&c, &e)) {
+        struct gs_slice caller = gs_slice_from(e.key, PREFIX_BYTES);
+
+        if (tag_of(e.share.source) != tag || e.share.n[RELEASED] > e.share.n[RESERVED] ||
+            (caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(SPENDING_OTHERS)) &&
+             !terms_allow_caller(t, node, caller)))
+            return false;
+    }
+    return !c.failed;
+}
+
+void
+spending_inherit(struct spending *s, struct gs_slice record)
+{
+    struct entry e;
+
+    for (struct cursor c = { record }; next_entry(&c, &e);) {
+        struct share *share;
+
+        pthread_mutex_lock(&s->lock);
+        share = find_share(find_account(s, e.key), e.share.source);
+        if (share && share->source != s->source)
+            share->is_inherited = true;
+        pthread_mutex_unlock(&s->lock);
+    }
 }
 
 void
@@ -685,5 +776,6 @@ spending_free(struct spending *s)
     GS_ASSERT(s->shares == 0);
     pthread_mutex_destroy(&s->lock);
     gs_free(s->accounts.items);
+    gs_free(s->invites.items);
     gs_free(s);
 }

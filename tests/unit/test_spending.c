@@ -6,6 +6,7 @@
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/cursor.h>
+#include <gossamer/grant.h>
 #include <gossamer/spending.h>
 
 #include <cmocka.h>
@@ -222,6 +223,68 @@ a_full_table_can_be_cleared(void **state)
     spending_free(s);
 }
 
+static struct terms
+terms_of(const char *text)
+{
+    struct terms t;
+
+    assert_int_equal(terms_read(gs_slice_str(text), &t, NULL), GS_E_OK);
+    return t;
+}
+
+static void
+a_limited_node_writes_only_its_own_usage(void **state)
+{
+    const struct terms own = terms_of("a4 1 shop/web"), other = terms_of("a5 1 shop/web");
+    const uint64_t source = spending_source(&own, 7);
+    const struct {
+        const char *caller;
+        uint64_t source, released;
+        bool fits;
+    } rows[] = {
+        { "shop/web", source, 1, true },
+        { "node/a4", source, 0, true },
+        { "", source, 0, true },
+        { SPENDING_OTHERS, source, 0, true },
+        { "shop/db", source, 0, false },
+        { "node/a5", source, 0, false },
+        { "shop/web", source, 2, false },
+        { "shop/web", 0, 0, false }, /* a reset */
+        { "shop/web", source | 1, 0, false },
+        { "shop/web", spending_source(&other, 7), 0, false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        char record[128] = { 0 }, *at = stpcpy(record + 2 + 14, rows[i].caller);
+
+        (void)gs_put_be(record, 14 + strlen(rows[i].caller), 2);
+        at = gs_put_be(gs_put_be(at, rows[i].source, 8) + 6, 1, 6); /* 1 is reserved */
+        at = gs_put_be(at, rows[i].released, 6) + 2 * 6;
+        if (spending_fits(gs_slice(record, (size_t)(at - record)), &own,
+                          &(struct gs_id){ { 1 } }) != rows[i].fits)
+            fail_msg("row %zu", i);
+    }
+}
+
+static void
+an_invite_cannot_fill_the_table(void **state)
+{
+    const struct terms own = terms_of("a4 1 shop/web"), other = terms_of("a5 1 shop/web");
+    struct spending *s = spending_new(1);
+
+    (void)state;
+    for (int window = 0; window < 2; window++) {
+        for (uint64_t i = 0; i < SPENDING_INVITE_SHARES_MAX + 10; i++)
+            assert_true(merge_share(s, 24, spending_source(&own, i)));
+        assert_true(merge_share(s, 24, spending_source(&other, 1)));
+        assert_int_equal(row_of(s, "a").used, 9 * (SPENDING_INVITE_SHARES_MAX + 1));
+        assert_true(spending_sweep(s, 48 * UINT64_C(3600000)));
+    }
+    assert_int_equal(spending_counters(s).dropped, 20);
+    spending_free(s);
+}
+
 int
 main(void)
 {
@@ -233,6 +296,8 @@ main(void)
         cmocka_unit_test(further_callers_share_an_account),
         cmocka_unit_test(other_nodes_cannot_fill_the_memory),
         cmocka_unit_test(a_full_table_can_be_cleared),
+        cmocka_unit_test(a_limited_node_writes_only_its_own_usage),
+        cmocka_unit_test(an_invite_cannot_fill_the_table),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
