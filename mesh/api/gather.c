@@ -27,7 +27,8 @@ struct gathering {
 
 /* False: it is not valid. */
 static bool
-add_items(struct gathering *g, struct gs_slice body)
+add_items(struct gathering *g, struct gs_slice body,
+          void (*merge)(void *arg, const struct tree *item))
 {
     const struct tree *root = tree_parse_response(body, &g->arena);
     const struct tree *list = root ? tree_find(root, g->o.list) : NULL;
@@ -35,12 +36,12 @@ add_items(struct gathering *g, struct gs_slice body)
     if (!list || list->kind != TREE_SEQ)
         return false;
     for (size_t i = 0; i < list->count; i++) {
-        if (g->o.merge)
-            g->o.merge(g->o.arg, list->items[i]);
+        if (merge)
+            merge(g->o.arg, list->items[i]);
         else
             *GS_VEC_PUSH(&g->items) = list->items[i];
     }
-    if (g->o.merge) { /* the tree is not needed any more */
+    if (merge) { /* the tree is not needed any more */
         gs_arena_fini(&g->arena);
         gs_arena_init(&g->arena, NULL, 0, 4096);
     }
@@ -62,7 +63,7 @@ write_missing(struct gathering *g, struct json_out *j)
     struct survey_answer a;
 
     json_karr(j, "missing");
-    if (g->o.local && !add_items(g, gs_buf_slice(&g->local))) {
+    if (g->o.local && !add_items(g, gs_buf_slice(&g->local), g->o.merge)) {
         json_obj(j);
         json_kstr(j, "node", g->node->config->node);
         json_kstr(j, "why", "has too many items");
@@ -71,7 +72,9 @@ write_missing(struct gathering *g, struct json_out *j)
     for (size_t at = 0; survey_next(g->survey, &at, &a);) {
         const char *why = a.status != 200 ? a.why : "has sent an invalid response";
 
-        if (a.status == 200 && add_items(g, a.body))
+        if (a.status == 200 &&
+            add_items(g, a.body,
+                      a.is_limited && g->o.merge_limited ? g->o.merge_limited : g->o.merge))
             continue;
         json_obj(j);
         json_kslice(j, "node", a.node);
@@ -123,6 +126,8 @@ on_answers(void *arg)
     struct json_out *j = admin_json(g->admin);
 
     write_missing(g, j);
+    if (terms_are_limited(&g->node->config->invite))
+        json_kbool(j, "only_this_node", true);
     if (g->o.finish)
         g->o.finish(g->o.arg, j);
     else
@@ -169,9 +174,14 @@ gather_start(struct node *n, struct admin_call *c, const struct gather *o)
     gs_arena_init(&g->arena, NULL, 0, 4096);
     if (o->local)
         write_local(n, o, &g->local);
-    g->survey = survey_start(
-        &n->peers, &(struct survey_options){
-                       .path = o->path, .wait_ms = WAIT_MS, .done = on_answers, .arg = g });
+    g->survey = survey_start(&n->peers,
+                             &(struct survey_options){ .path = o->path,
+                                                       .wait_ms = WAIT_MS,
+                                                       .done = on_answers,
+                                                       .arg = g,
+                                                       .asks = terms_are_limited(&n->config->invite)
+                                                                   ? SURVEY_NOBODY
+                                                                   : SURVEY_ALL });
 }
 
 const char *

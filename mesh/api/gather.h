@@ -7,7 +7,7 @@ struct tree;
 
 struct gather {
     const char *list; /* name of the list in the response, and in those of the nodes */
-    const char *path; /* of the request to the other nodes; a route for PEERs; copied */
+    const char *path; /* of the request to the other nodes; a FULL route; copied */
     /* Writes the items of this node. */
     void (*local)(struct node *n, void *arg, struct json_out *j);
     /* Instead of `local`, for items that are added up: merge() gets each item of the other nodes.
@@ -15,10 +15,12 @@ struct gather {
     void (*merge)(void *arg, const struct tree *item);
     void (*finish)(void *arg, struct json_out *j);
     void *arg;
+    void (*merge_limited)(void *arg, const struct tree *item); /* NULL: merge() gets those, too */
 };
 
 /* Responds with {LIST: [...], "missing": [{"node", "why"}]}. Items are sorted by "time", if they
- * have it. "left_out" counts the oldest ones that do not fit.
+ * have it. "left_out" counts the oldest ones that do not fit. A limited node asks no other, and
+ * adds "only_this_node": true.
  * `local` is called before this returns. */
 void gather_start(struct node *n, struct admin_call *c, const struct gather *g);
 /* Responds with {LIST: [...]} of this node alone, for another node that gathers. */

@@ -195,6 +195,9 @@ list_print_missing(const struct tree *root)
 {
     const struct tree *missing = tree_list(root, "missing");
 
+    if (tree_is(root, "only_this_node", "true"))
+        (void)fprintf(stderr, "this node is limited, so it shows only itself; for the whole mesh, "
+                              "use a full node\n");
     if (tree_text(root, "left_out"))
         (void)fprintf(stderr, "%s requests were left out\n", tree_text(root, "left_out"));
     for (size_t i = 0; i < missing->count; i++)

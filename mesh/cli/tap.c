@@ -71,7 +71,8 @@ print(struct tap *t, const struct tree *root)
 
     if (!t->started)
         (void)fprintf(stderr, "waiting for requests; Ctrl-C quits\n");
-    if (tree_list(root, "missing")->count != t->missing || tree_text(root, "left_out"))
+    if (!t->started || tree_list(root, "missing")->count != t->missing ||
+        tree_text(root, "left_out"))
         list_print_missing(root);
     t->started = true;
     t->missing = tree_list(root, "missing")->count;

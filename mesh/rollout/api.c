@@ -135,6 +135,22 @@ write_judged(const struct status *s, const struct rollout *r, struct json_out *j
     json_kdouble(j, "unnoticed_percent", 100 * judge_unnoticed(&in));
 }
 
+/* NULL: enough full nodes respond, or this node cannot ask them. */
+static const char *
+lacking_majority(struct status *s, const struct run_counts *of)
+{
+    uint32_t full = decider_full_members(s->node);
+
+    if (!of || 2 * (of->answers - of->limited) > full ||
+        terms_are_limited(&s->node->config->invite))
+        return NULL;
+    return gs_arena_printf(&s->arena,
+                           "only %u of %u %snodes respond and support rollouts; "
+                           "gossamer node forget --dead removes those that are gone",
+                           of->answers - of->limited, full,
+                           full < decider_members(s->node) ? "full " : "");
+}
+
 static void
 write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
 {
@@ -163,13 +179,7 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     json_kslice(j, "reason", r->last->reason.text);
     if (r->state == ROLLOUT_PENDING) {
         obstacle = rollout_obstacle(s->node->model, r, &s->arena);
-        if (!obstacle && runs_find(&s->counts, r->run) &&
-            2 * runs_find(&s->counts, r->run)->answers <= decider_members(s->node))
-            obstacle =
-                gs_arena_printf(&s->arena,
-                                "only %u of %u nodes respond and support rollouts; "
-                                "gossamer node forget --dead removes those that are gone",
-                                runs_find(&s->counts, r->run)->answers, decider_members(s->node));
+        obstacle = obstacle ? obstacle : lacking_majority(s, runs_find(&s->counts, r->run));
         json_kstr(j, "waiting", obstacle ? obstacle : "it is about to start");
     } else if (r->state == ROLLOUT_RUNNING) {
         write_judged(s, r, j);
@@ -181,7 +191,13 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
 static void
 merge_counts(void *arg, const struct tree *item)
 {
-    runs_merge(&((struct status *)arg)->counts, item);
+    runs_merge(&((struct status *)arg)->counts, item, RUNS_FROM_FULL);
+}
+
+static void
+merge_limited_counts(void *arg, const struct tree *item)
+{
+    runs_merge(&((struct status *)arg)->counts, item, RUNS_FROM_LIMITED);
 }
 
 static void
@@ -235,8 +251,9 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
     s->ns = gs_arena_copy(&s->arena, ns);
     decider_count(decider_of(n), &s->counts);
     if (is_any_open(&s->counts)) {
-        gather_start(
-            n, c, &(struct gather){ "counts", COUNTS_PATH, NULL, merge_counts, finish_status, s });
+        gather_start(n, c,
+                     &(struct gather){ "counts", COUNTS_PATH, NULL, merge_counts, finish_status, s,
+                                       merge_limited_counts });
         return;
     }
     j = admin_json(c);

@@ -182,6 +182,17 @@ decider_members(const struct node *n)
     return count;
 }
 
+uint32_t
+decider_full_members(const struct node *n)
+{
+    const struct roster_node *r;
+    uint32_t count = 1;
+
+    for (size_t at = 0; roster_next(n->peers.members, &at, &r);)
+        count += r->state != GOSSIP_LEFT && r->inbound.len > 0 && !terms_are_limited(&r->terms);
+    return count;
+}
+
 /* Members that have left or were forgotten since the start cannot respond any more. */
 static uint32_t
 members_for(const struct decider *d, const struct rollout *r)
@@ -363,14 +374,16 @@ decide_running(struct decider *d, const struct rollout *r, const struct runs *c,
 }
 
 /* Only a rollback needs no majority. A node that was away may have an old view of the rollout, and
- * must not change a route because of that. */
+ * must not change a route because of that. Only full nodes can show that its view is current. */
 static void
 decide(struct decider *d, const struct rollout *r, const struct runs *c)
 {
     const struct run_counts *of = runs_find(c, r->run);
     const struct watched *w = find(&d->watched, r->run);
     struct rollout_facts f = rollout_facts(d->node->model, r);
-    bool is_informed = 2 * of->answers > members_for(d, r) && of->decisions == r->decisions;
+    uint32_t members = members_for(d, r), full = decider_full_members(d->node);
+    bool is_informed = 2 * (of->answers - of->limited) > (full < members ? full : members) &&
+                       of->decisions == r->decisions;
     struct rollout_move move = { ROLLOUT_PENDING };
 
     if (f.is_second)
@@ -400,7 +413,7 @@ static bool
 may_decide(const struct node *n)
 {
     return n->proxy && n->peers.gossip && n->duty == NODE_ACTIVE &&
-           gs_fsm_is(&n->phase, NODE_READY);
+           gs_fsm_is(&n->phase, NODE_READY) && !terms_are_limited(&n->config->invite);
 }
 
 static void
@@ -414,7 +427,7 @@ on_answers(void *arg)
     decider_count(d, &counts);
     for (size_t at = 0; survey_next(d->survey, &at, &a);) {
         if (a.status == 200)
-            runs_merge_response(&counts, a.body);
+            runs_merge_response(&counts, a.body, a.is_limited ? RUNS_FROM_LIMITED : RUNS_FROM_FULL);
     }
     survey_free(d->survey);
     d->survey = NULL;
@@ -425,7 +438,7 @@ on_answers(void *arg)
     runs_fini(&counts);
 }
 
-/* How many live members have a lower id. */
+/* How many live full members have a lower id. */
 static unsigned
 rank_of(const struct node *n)
 {
@@ -434,7 +447,7 @@ rank_of(const struct node *n)
 
     for (size_t at = 0; rank < RANKS_MAX && roster_next(n->peers.members, &at, &r) &&
                         memcmp(&r->id, &n->id, sizeof(r->id)) < 0;)
-        rank += gossip_is_live(r->state) && r->inbound.len > 0;
+        rank += gossip_is_live(r->state) && r->inbound.len > 0 && !terms_are_limited(&r->terms);
     return rank;
 }
 

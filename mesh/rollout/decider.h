@@ -30,6 +30,7 @@ void decider_on_asked(struct decider *d, const struct gs_id *by);
 struct gs_slice decider_name(const struct decider *d, char out[GS_ID_TEXT]);
 /* The nodes that can be asked. Dead ones count, because they may be beyond a partition. */
 uint32_t decider_members(const struct node *n);
+uint32_t decider_full_members(const struct node *n);     /* of those; this node counts as one */
 void decider_count(struct decider *d, struct runs *out); /* adds the counts of this node */
 /* What the judge needs for a running rollout. False: the counts are for another step. */
 bool decider_input(const struct decider *d, const struct rollout *r, const struct runs *c,

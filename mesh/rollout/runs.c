@@ -136,7 +136,7 @@ number_at(const struct run_counts *r, size_t i)
 }
 
 void
-runs_merge(struct runs *c, const struct tree *item)
+runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
 {
     const struct tree *steps = tree_list(item, "steps"), *braked = tree_list(item, "braked");
     struct run_counts *to = find(c, gs_slice_str(tree_text(item, "run")));
@@ -147,7 +147,10 @@ runs_merge(struct runs *c, const struct tree *item)
     if (!to)
         return;
     to->answers++;
-    to->decisions = decisions > to->decisions ? decisions : to->decisions;
+    if (from == RUNS_FROM_LIMITED)
+        to->limited++;
+    else if (decisions > to->decisions)
+        to->decisions = decisions;
     if (is_same_step && age_ms > to->age_ms)
         to->age_ms = age_ms;
     for (size_t i = is_same_step ? 0 : ROLLOUT_ROLES * JUDGE_COUNTS;
@@ -160,7 +163,7 @@ runs_merge(struct runs *c, const struct tree *item)
 }
 
 void
-runs_merge_response(struct runs *c, struct gs_slice body)
+runs_merge_response(struct runs *c, struct gs_slice body, enum runs_from from)
 {
     const struct tree *list;
     struct gs_arena arena;
@@ -175,7 +178,7 @@ runs_merge_response(struct runs *c, struct gs_slice body)
         if (!of || seen[of - c->items])
             continue;
         seen[of - c->items] = true;
-        runs_merge(c, list->items[i]);
+        runs_merge(c, list->items[i], from);
     }
     gs_arena_fini(&arena);
 }

@@ -18,7 +18,8 @@
 struct run_counts {
     char run[ROLLOUT_RUN_TEXT];
     uint32_t answers;   /* from nodes that know this run, including this node */
-    uint32_t decisions; /* the highest number of decisions on any of those nodes */
+    uint32_t limited;   /* how many of those other nodes are limited */
+    uint32_t decisions; /* the highest number of decisions on any of the full ones */
     uint32_t step;      /* on this node */
     uint64_t age_ms;    /* of that step: the longest time for which a node has known it */
     /* The recent counts, then those of each step. NULL: it is not running on this node. */
@@ -35,9 +36,10 @@ void runs_fini(struct runs *c);
 void runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms);
 void runs_add_traffic(struct runs *c, const struct history *h, uint64_t now_s,
                       const struct sampler_source *open);
+enum runs_from { RUNS_FROM_FULL, RUNS_FROM_LIMITED };
 /* Adds an item from another node. What is malformed or unknown is ignored. */
-void runs_merge(struct runs *c, const struct tree *item);
+void runs_merge(struct runs *c, const struct tree *item, enum runs_from from);
 /* The same for all items of one node's response. A run that it repeats counts once. */
-void runs_merge_response(struct runs *c, struct gs_slice body);
+void runs_merge_response(struct runs *c, struct gs_slice body, enum runs_from from);
 void runs_write(const struct runs *c, struct json_out *j); /* the items, into an open list */
 const struct run_counts *runs_find(const struct runs *c, const char *run); /* NULL: none */

@@ -35,7 +35,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     runs_add_run(&runs, &(struct rollout){ .run = RUN, .state = ROLLOUT_RUNNING, .step = STEP }, 0);
     runs_add_run(&runs, &(struct rollout){ .run = "pending", .state = ROLLOUT_PENDING }, 0);
-    runs_merge_response(&runs, gs_slice(data, size));
+    runs_merge_response(&runs, gs_slice(data, size), RUNS_FROM_FULL);
     GS_ASSERT(runs_find(&runs, RUN)->answers <= 2); /* a node has one vote */
     decide(runs_find(&runs, RUN));
     runs_fini(&runs);

@@ -103,6 +103,10 @@ function notices(stale) {
     return oldest === Infinity ? notice('failing', 'No data', `The request failed: ${reason}.`)
       : notice('failing', 'Stale data', `The last update was at ${clock(oldest)}: ${reason}.`);
   }
+  if ([...feeds].some((f) => f.current && [f.data ?? []].flat().some((r) => r.only_this_node))) {
+    return notice('degraded', 'Only this node', 'This node is limited, so it shows only its own requests. ',
+      'For the whole mesh, open the dashboard on a full node.');
+  }
   const missing = [...missingNodes()];
   return missing.length > 0 && notice('degraded', 'Incomplete figures',
     `${list(missing.map(([name, why]) => `Node ${name} ${why}`), 3)}. `,

@@ -39,7 +39,8 @@ rank_of(const struct kube *k)
 
     for (size_t at = 0; rank < WRITERS && roster_next(k->node->peers.members, &at, &n) &&
                         memcmp(&n->id, &k->node->id, sizeof(n->id)) < 0;)
-        rank += gossip_is_live(n->state) && view_find(&k->view, KUBE_NODE, "", n->name);
+        rank += gossip_is_live(n->state) && !terms_are_limited(&n->terms) &&
+                view_find(&k->view, KUBE_NODE, "", n->name);
     return rank;
 }
 
