@@ -437,7 +437,10 @@ api_register(struct node *n, struct admin_call *c, const struct admin_request *r
         features_check_name(n, q->key.service, &q->problems);
     t = node_workloads_of(n->workloads, q->body);
     other = other_protocol(q, t->services.items);
-    if (other)
+    if (node_services_allowed(n, t, &why) != GS_E_OK)
+        fail(q, 403, "make a new invite with that name in --runs, install it here, and reload",
+             why.text);
+    else if (other)
         fail(
             q, 409,
             gs_arena_printf(r->arena, "add --protocol %s", workload_protocol_text(other->protocol)),

@@ -313,11 +313,30 @@ check_joined(struct node *n, const struct local_service *s, const char *source, 
 }
 
 gs_err
+node_services_allowed(const struct node *n, const struct workload_table *t, struct gs_why *why)
+{
+    const struct terms *terms = &n->config->invite;
+
+    for (size_t i = 0; terms_are_limited(terms) && i < t->count; i++) {
+        const struct workload *w = &t->items[i];
+        bool has_name = terms_list(terms, gs_slice_str(w->ns), gs_slice_str(w->name));
+
+        if (!has_name || !terms_list(terms, gs_slice_str(w->ns), gs_slice_str(w->account)))
+            return gs_refuse(why, GS_E_DENIED, "the invite of this node does not name the %s %s/%s",
+                             has_name ? "service account" : "service", w->ns,
+                             has_name ? w->account : w->name);
+    }
+    return GS_E_OK;
+}
+
+gs_err
 node_services_fit(struct node *n, const struct workload_table *t, const char *source,
                   struct gs_why *why)
 {
-    gs_err e = check_room(n, &t->services, why);
+    gs_err e = node_services_allowed(n, t, why);
 
+    if (e == GS_E_OK)
+        e = check_room(n, &t->services, why);
     for (size_t i = 0; i < t->services.count && e == GS_E_OK; i++)
         e = check_joined(n, &t->services.items[i], source, why);
     return e;

@@ -36,6 +36,9 @@ gs_err node_services_check(struct node *n, const struct config *fresh, struct gs
 /* The same for the new content of the source with this name. GS_E_LIMIT or GS_E_INVALID. */
 gs_err node_services_fit(struct node *n, const struct workload_table *t, const char *source,
                          struct gs_why *why) GS_MUST_CHECK;
+/* A part of that check: on a limited node, the invite must name all services and their accounts. */
+gs_err node_services_allowed(const struct node *n, const struct workload_table *t,
+                             struct gs_why *why) GS_MUST_CHECK;
 /* The same for one service with exactly these instances. */
 gs_err node_services_check_one(const struct node *n, const struct local_service *s,
                                struct gs_why *why) GS_MUST_CHECK;
