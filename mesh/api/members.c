@@ -96,6 +96,23 @@ identity_json(struct json_out *j, struct gs_slice name, const struct gs_id *id,
     json_kdouble(j, "since", (double)since_ms / 1000);
 }
 
+static void
+invite_json(struct json_out *j, const struct terms *t)
+{
+    struct gs_slice rest = t->services, service;
+
+    if (!terms_are_limited(t))
+        return;
+    json_kobj(j, "invite");
+    json_kslice(j, "name", t->name);
+    json_ku64(j, "nodes", t->nodes);
+    json_karr(j, "runs");
+    while (t->services.len > 0 && gs_slice_cut(&rest, ',', &service))
+        json_slice(j, service);
+    json_arr_end(j);
+    json_obj_end(j);
+}
+
 /* Since when the node is drained, and by which Maintenance. */
 static void
 drain_json(struct json_out *j, const struct node *n, struct gs_slice name, const struct gs_id *id)
@@ -152,6 +169,7 @@ self_json(struct json_out *j, const struct asking *a)
     json_kstr(j, "inbound", n->proxy ? gs_addr_text(&n->config->proxy.inbound, inbound) : NULL);
     json_kbool(j, "restarting", a->view.restarting);
     drain_json(j, n, gs_slice_str(n->config->node), &n->id);
+    invite_json(j, &n->config->invite);
     json_kbool(j, "twin", has_twin(n));
     json_kbool(j, "self", true);
     json_obj_end(j);
@@ -180,6 +198,7 @@ member_json(struct json_out *j, const struct node *node, const struct row *r)
     }
     json_kbool(j, "restarting", r->v ? r->v->restarting : n->restarting);
     drain_json(j, node, n->name, &n->id);
+    invite_json(j, &n->terms);
     json_kbool(j, "twin", n->shares_name);
     json_kbool(j, "self", false);
     json_obj_end(j);

@@ -24,6 +24,44 @@ print_without_effect(struct ask *a)
                                                 GS_SLICE_FMT(p->value->text)));
 }
 
+/* "agents-* (up to 200 nodes) may run ai/coder"; NULL: the member is a full node. */
+static const char *
+invite_text(struct ask *a, const struct tree *member)
+{
+    const struct tree *invite = tree_find(member, "invite"), *runs = tree_list(invite, "runs");
+    const char *name = tree_text(invite, "name"), *text = name;
+
+    if (!name)
+        return NULL;
+    if (tree_number(invite, "nodes") > 1)
+        text = gs_arena_printf(&a->arena, "%s-* (up to %.0f nodes)", name,
+                               tree_number(invite, "nodes"));
+    for (size_t i = 0; i < runs->count; i++)
+        text = gs_arena_printf(&a->arena, "%s%s %.*s", text, i > 0 ? "," : " may run",
+                               GS_SLICE_FMT(runs->items[i]->text));
+    return runs->count > 0 ? text : gs_arena_printf(&a->arena, "%s may run no service", text);
+}
+
+/* An invite can name too many services for a column, and the nodes of a group share them. */
+static void
+print_invites(struct ask *a)
+{
+    const struct tree *rows = tree_list(a->root, "members");
+    struct gs_map printed;
+
+    gs_map_init(&printed, gs_clock_ns());
+    for (size_t i = 0; i < rows->count; i++) {
+        const char *text = invite_text(a, rows->items[i]);
+
+        if (!text || gs_map_put(&printed, gs_slice_str(text), a))
+            continue;
+        if (printed.count == 1)
+            (void)printf("\nThese nodes are limited by an invite:\n");
+        cli_print_wrapped("  ", text);
+    }
+    gs_map_fini(&printed);
+}
+
 static struct gs_slice
 instance_key(struct ask *a, const struct tree *row)
 {
@@ -80,6 +118,7 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
     else
         (void)fprintf(stderr, "%s\n", if_empty);
     print_without_effect(a);
+    print_invites(a);
     return code;
 }
 
@@ -198,6 +237,8 @@ const struct command cmd_members = {
     .summary = "list the nodes of the mesh",
     .help =
         "List the nodes of the mesh, as this node sees them. A node that disappeared is dead. One\n"
-        "that was stopped with gossamer node leave has left.",
+        "that was stopped with gossamer node leave has left. The invites of limited nodes follow "
+        "the\n"
+        "table.",
     .run = list_members,
 };
