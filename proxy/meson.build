@@ -54,6 +54,7 @@ proxy_sources = files(
     'accept/api_relay.c',
     'accept/inbound.c',
     'accept/outbound.c',
+    'accept/peer.c',
     'accept/shed.c',
     'authz/authn.c',
     'authz/authn_edit.c',

@@ -183,7 +183,9 @@ def routes():
         f"\n## {title}\n\n" + table(["request", "what it does"], (
             (code(f"{method} {path}{'...' * path.endswith('/')}"), about) for method, path, who, about in rows if who == access))
         for access, title in (("OPEN", "On the admin port and the socket"), ("LOCAL", "On the admin socket"),
-                              ("PEER", "Between nodes; these may change in any version")))
+                              ("WRITE", "On the admin socket of a full node"),
+                              ("FULL", "Only for full nodes; these may change in any version"),
+                              ("PEER", "For all nodes; these may change in any version")))
 
 
 API_CODES = {400: "the request is not valid", 403: "not allowed on this port, or for this client", 404: "no such route, object or node",

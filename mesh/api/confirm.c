@@ -27,6 +27,7 @@
 #include "mesh/peers/confirm.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
+#include "mesh/api/limited.h"
 
 #define WAIT_MS_MAX 600000
 
@@ -320,6 +321,10 @@ api_confirm(struct node *n, struct admin_call *c, const struct admin_request *r)
         gs_free(w);
         admin_error(c, 400, "GS0400", NULL,
                     "the parameters are wait=MS, list=, owner= and until=answered");
+        return;
+    }
+    if (!limited_may_name(n, c, r, w->owned ? &w->owner : NULL)) {
+        gs_free(w);
         return;
     }
     w->node = n;

@@ -9,6 +9,7 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/listener.h>
 
+#include "mesh/api/limited.h"
 #include "mesh/api/server_peers.h"
 #include "mesh/node/node.h"
 
@@ -60,6 +61,8 @@ struct admin_call {
     void *left_arg;
     struct admin_turn turn; /* of another node's request; `run` is set once it has asked for one */
     bool request_over, replied, early, scrapes;
+    bool is_limited;
+    struct admin_limited sender; /* if it is */
 };
 
 /* ---- requests ---- */
@@ -407,6 +410,27 @@ can_afford(struct admin_call *c, admin_fn fn)
     return shed_readers(a) < ADMIN_HELD_BYTES;
 }
 
+/* False: it has sent an error. */
+static bool
+admit(struct admin_call *c, const struct admin_route *route, const struct admin_request *r)
+{
+    enum door_kind door = c->door->kind;
+
+    if (door == DOOR_PEERS && route->access != ACCESS_FULL && route->access != ACCESS_PEER)
+        admin_error(c, 403, "GS0403", "use the unix socket of that node",
+                    "other nodes may not use %.*s", GS_SLICE_FMT(r->path));
+    else if (door == DOOR_TCP && route->access != ACCESS_OPEN)
+        admin_error(c, 403, "GS0403", "use the unix socket: curl --unix-socket PATH ...",
+                    "this port answers only /live, /ready and /metrics");
+    else if (route->access != ACCESS_OPEN && head_find(&c->head, GS_SLICE("origin")))
+        admin_error(c, 403, "GS0403", NULL, "requests from web pages are refused");
+    else if (route->access == ACCESS_FULL && r->limited)
+        limited_refuse_peer(c->door->admin->node, c, r, route->path);
+    else
+        return route->access != ACCESS_WRITE || limited_may_write(c->door->admin->node, c);
+    return false;
+}
+
 static void dispatch(struct admin_call *c);
 
 static void
@@ -426,6 +450,7 @@ dispatch(struct admin_call *c)
     r.path = q < 0 ? c->head.path : gs_slice_head(c->head.path, (size_t)q);
     r.query = q < 0 ? GS_SLICE_NONE : gs_slice_from(c->head.path, (size_t)q + 1);
     r.body = gs_buf_slice(&c->body);
+    r.limited = c->is_limited ? &c->sender : NULL;
     if (is_for_another_node(c)) {
         admin_error(c, 421, "GS0421", NULL, "another node has this address now");
         return;
@@ -442,21 +467,8 @@ dispatch(struct admin_call *c)
         path_known = true;
         if (!method_fits(routes[i].method, &c->head))
             continue;
-        if (c->door->kind == DOOR_PEERS && routes[i].access != ACCESS_PEER) {
-            admin_error(c, 403, "GS0403", "use the unix socket of that node",
-                        "other nodes may not use %.*s", GS_SLICE_FMT(r.path));
+        if (!admit(c, &routes[i], &r))
             return;
-        }
-        if (c->door->kind == DOOR_TCP && routes[i].access != ACCESS_OPEN) {
-            admin_error(c, 403, "GS0403", "use the unix socket: curl --unix-socket PATH ...",
-                        "this port answers only /live, /ready and /metrics");
-            return;
-        }
-        /* Web pages must not reach the API through a browser. */
-        if (routes[i].access != ACCESS_OPEN && head_find(&c->head, GS_SLICE("origin"))) {
-            admin_error(c, 403, "GS0403", NULL, "requests from web pages are refused");
-            return;
-        }
         if (c->door->kind == DOOR_PEERS && !c->turn.run &&
             !c->door->admin->routes->is_urgent(routes[i].fn)) {
             c->turn.run = on_turn;
@@ -577,8 +589,10 @@ begin(struct http_handler *handler, struct side *answer, struct head *h)
     c->head = *h;
     head_keep(&c->head, &c->arena);
     gs_list_init(&c->turn.link);
-    if (c->door->kind == DOOR_PEERS)
+    if (c->door->kind == DOOR_PEERS) {
         c->turn.origin = admin_peers_cut_origin(&c->head.authority);
+        c->is_limited = admin_peers_cut_role(&c->head.authority, &c->sender);
+    }
     if (c->door->kind == DOOR_TCP && (h->framing == FRAMING_CHUNKED || h->length > 0)) {
         c->early = c->request_over = true; /* no route of this port reads a body */
         side_reset(answer, REASON_NONE);

@@ -8,10 +8,17 @@
 #include <gossamer/h1.h>
 #include <gossamer/base/loop.h>
 #include <gossamer/base/problem.h>
+#include <gossamer/base/version.h>
 
 struct node;
 struct admin;
 struct admin_call;
+
+struct admin_limited { /* a limited node that sends a request, as TLS has proven it */
+    struct gs_id id;
+    uint64_t principal;     /* trust_principal_hash() of an issued SPIFFE ID; else 0 */
+    struct gs_addr address; /* of its connection */
+};
 
 struct admin_request {
     struct gs_slice method;
@@ -19,7 +26,8 @@ struct admin_request {
     struct gs_slice rest; /* the rest of a path that ends in '/' in routes.def */
     struct gs_slice query;
     struct gs_slice body;
-    struct gs_arena *arena; /* lives as long as the call */
+    struct gs_arena *arena;              /* lives as long as the call */
+    const struct admin_limited *limited; /* NULL: it is from an operator or a full node */
 };
 
 typedef void (*admin_fn)(struct node *n, struct admin_call *c, const struct admin_request *r);
@@ -27,7 +35,7 @@ typedef void (*admin_fn)(struct node *n, struct admin_call *c, const struct admi
 struct admin_route { /* a row of routes.def */
     struct gs_slice method, path;
     admin_fn fn;
-    enum { ACCESS_OPEN, ACCESS_LOCAL, ACCESS_PEER } access;
+    enum { ACCESS_OPEN, ACCESS_LOCAL, ACCESS_WRITE, ACCESS_FULL, ACCESS_PEER } access;
 };
 
 struct admin_routes {
@@ -52,7 +60,7 @@ void admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg);
 void admin_resume(struct admin *a);
 void admin_release(struct admin *a); /* like admin_close(), but other nodes are still served */
 /* Serves other nodes on a socket whose other end a worker has. Takes the descriptor. HTTP/2, and
- * only routes for PEERs. */
+ * only FULL and PEER routes. */
 void admin_serve_peers(struct admin *a, int fd);
 /* Stops listening and ends streamed responses. Connections end with their last response, or
  * after a second. Calls closed when the object is freed. */

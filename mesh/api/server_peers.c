@@ -1,5 +1,6 @@
 /* server_peers.c - serves the admin API to other nodes. routes.def has the allowed requests. */
 #include "mesh/api/server_peers.h"
+#include "mesh/api/server.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
@@ -88,6 +89,20 @@ admin_peers_cut_origin(struct gs_slice *authority)
         return 0;
     *authority = gs_slice_from(*authority, (size_t)at + 1);
     return origin % ADMIN_ORIGINS;
+}
+
+bool
+admin_peers_cut_role(struct gs_slice *authority, struct admin_limited *out)
+{
+    struct gs_slice role = GS_SLICE_NONE, id, principal;
+
+    *out = (struct admin_limited){ .principal = 0 };
+    if (gs_slice_cut(authority, '+', &role) && gs_slice_eq(role, GS_SLICE("full")))
+        return false;
+    if (gs_slice_cut(&role, '.', &id) && gs_id_parse(&out->id, id) == GS_E_OK &&
+        gs_slice_cut(&role, '.', &principal) && gs_slice_to_u64(principal, &out->principal))
+        (void)!gs_addr_parse_ip(&out->address, role);
+    return true;
 }
 
 /* ---- connections ---- */

@@ -37,3 +37,6 @@ bool admin_peers_may_respond(struct admin_peers *p, uint32_t origin);
 void admin_peers_take_turn(struct admin_peers *p, struct admin_turn *t);
 /* Removes the origin from the authority that a worker has written, and returns it. */
 uint32_t admin_peers_cut_origin(struct gs_slice *authority);
+struct admin_limited;
+/* The same for the role, which follows it. False: the sender is a full node. */
+bool admin_peers_cut_role(struct gs_slice *authority, struct admin_limited *out);

@@ -1,5 +1,5 @@
 /* peer_query.h - a request to another node: a GET over the mesh transport, handled by the
- * read-only part of its admin API (api/routes.def, PEER). Control thread.
+ * read-only part of its admin API (api/routes.def, FULL and PEER). Control thread.
  *
  *     peer_query_ask ─▶ mux over a socket pair ─▶ a worker ─▶ mesh_out ─▶ the other node
  *       done(c) ◀──── head, data, end; or a reset, a timeout, too many bytes

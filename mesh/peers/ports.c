@@ -33,6 +33,7 @@ struct ports {
     struct peers *peers;
     struct ports_options o;
     struct gs_id only;
+    struct gs_addr host;
     GS_VEC(struct target) targets;
     struct gossip_call call;
     struct gs_timer again, deadline;
@@ -118,6 +119,15 @@ static const struct stream_sink_ops sink_ops = { .room = stream_sink_one_byte,
                                                  .connected = on_connected,
                                                  .closed = on_closed };
 
+/* All connections between loopback addresses come from 127.0.0.1. */
+static bool
+may_connect(const struct ports *p, const struct gs_addr *a)
+{
+    return a->family != 0 &&
+           (!p->o.host || gs_addr_in_range(a, &p->host, a->family == 4 ? 32 : 128) ||
+            (gs_addr_is_loopback(a) && gs_addr_is_loopback(&p->host)));
+}
+
 static void
 connect_to(struct ports *p, struct target *t)
 {
@@ -131,7 +141,7 @@ connect_to(struct ports *p, struct target *t)
         *c = (struct connection){ .of = p, .result = &t->node.results[k] };
         if (k == PORT_GOSSIP_TCP && t->node.name[0])
             c->full_size = &t->node.full_size;
-        if (t->node.addresses[k].family != 0)
+        if (may_connect(p, &t->node.addresses[k]))
             c->stream = stream_tcp_connect(p->peers->loop, &t->node.addresses[k], &sink_ops, c);
         p->open += c->stream != NULL;
     }
@@ -288,6 +298,10 @@ ports_start(struct peers *peers, const struct ports_options *o)
     if (o->only) {
         p->only = *o->only;
         p->o.only = &p->only;
+    }
+    if (o->host) {
+        p->host = *o->host;
+        p->o.host = &p->host;
     }
     gs_timer_init(&p->again, call_core);
     gs_timer_init(&p->deadline, on_deadline);

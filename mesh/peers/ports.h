@@ -29,6 +29,9 @@ struct ports_node {
 struct ports_options {
     /* This member; copied. NULL: all members and seeds, up to SURVEY_NODES_MAX. */
     const struct gs_id *only;
+    /* Connect only to this host; NULL: to any. A limited node could announce any address, and so
+     * scan it from here. Copied. */
+    const struct gs_addr *host;
     /* Is assumed for a seed with this node's gossip port. 0: unknown, so it is not tested. */
     uint16_t inbound_port;
     void (*done)(void *arg); /* called once from the loop, after at most PORTS_WAIT_MS */

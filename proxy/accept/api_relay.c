@@ -5,7 +5,8 @@
  *   control thread ─▶ from_control ─▶ begin_outgoing ─▶ mesh_out ─▶ another node
  *
  * The authority of an outgoing request is ID+ADDRESS of the other node. An incoming one gets
- * "ORIGIN+" before its authority. Each request has a relay,
+ * "ORIGIN+ROLE+" before its authority. ROLE is "full", or else the sender's ID.PRINCIPAL.IP as in
+ * struct admin_limited. Each request has a relay,
  * which is freed when the request and the response have ended. */
 #include "proxy/mesh.h"
 
@@ -242,11 +243,11 @@ api_relay_refuse(struct api_relay *c, struct side *downstream, enum reason why)
 static uint32_t
 rank_of(const struct call_places *p)
 {
-    return p->open + (p->member ? 0 : CALLS_MAX);
+    return p->open + (!p->member ? 2 * CALLS_MAX : p->limited ? CALLS_MAX : 0);
 }
 
-/* If all places are taken, a member gets one from a stranger, or else from the connection that has
- * the most. Nodes repeat a request that was cancelled. */
+/* If all places are taken, a member gets one from a stranger or a limited node, or else from the
+ * connection that has the most. Nodes repeat a request that was cancelled. */
 static bool
 find_place(struct api_relay *c, const struct call_places *places)
 {
@@ -264,6 +265,8 @@ find_place(struct api_relay *c, const struct call_places *places)
         if (count++ == 0 || rank_of(r->places) > rank_of(victim->places))
             victim = r;
     }
+    if (count >= CALLS_MAX && places->limited && rank_of(victim->places) <= CALLS_PER_LINK_MAX)
+        return false; /* full nodes have all places */
     if (count >= CALLS_MAX) {
         counter_add(&c->worker->counters.calls_refused, 1);
         cancel(victim);
@@ -276,11 +279,11 @@ api_relay_begin(struct api_relay *c, struct call_places *places, struct side *do
                 struct head *h)
 {
     struct relay *r = relay_new(c->worker->loop, downstream);
-    char authority[128];
+    char authority[256];
 
     if (h->authority.len == 0)
         return relay_fail(r, REASON_BAD_HEAD);
-    (void)snprintf(authority, sizeof(authority), "%u+%.*s", places->origin,
+    (void)snprintf(authority, sizeof(authority), "%u+%s+%.*s", places->origin, places->role,
                    GS_SLICE_FMT(h->authority));
     if (c->to_control && find_place(c, places))
         r->upstream = mux_get(c->to_control, gs_slice_str(authority), h->path, &r->response);

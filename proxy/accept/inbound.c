@@ -13,6 +13,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
+#include "proxy/accept/peer.h"
 #include "proxy/mesh.h"
 #include "proxy/state/secure.h"
 #include "proxy/tcp/tcp_server.h"
@@ -48,6 +49,7 @@ struct in_link { /* one connection from another node */
     struct http_handler calls;
     struct authz_source source;
     bool member;            /* a node by its certificate, or without one by its address */
+    bool limited;           /* a node that is believed only about itself */
     uint64_t distrusted_ms; /* since when trust_judge() lets it only drain; 0: it is trusted */
     struct call_places places;
     uint32_t charged; /* to the budget */
@@ -196,11 +198,17 @@ is_expired(const struct in_link *l)
            l->in->worker->loop->now_ms - l->distrusted_ms >= DISTRUST_GRACE_MS;
 }
 
+static bool
+is_full(const struct in_link *l)
+{
+    return l->member && !l->limited;
+}
+
 static void
 read_client(const struct in_link *l, struct gs_slice value, struct exchange_source *source)
 {
     callers_read_client(value, source);
-    if (!l->member) { /* it must not choose what policies see */
+    if (!is_full(l)) { /* it must not choose what policies see */
         source->client = (struct gs_addr){ 0 };
         source->unidentified = true;
     }
@@ -355,19 +363,6 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
     return server_conn_base(server_serve(s, &is->opts, conns));
 }
 
-/* The caller's node tests NetworkPolicy, so only nodes may reach pods. With SPIRE, a VM shows the
- * certificate of a service. Its address counts instead; that of a Node is shared with pods. */
-static bool
-is_side_door(const struct in_link *l, const struct gs_addr *to)
-{
-    const struct worker *w = l->in->worker;
-
-    return !l->member && l->peer.level == TRUST_ISSUED &&
-           workload_table_pod_at(w->root->workloads, to) &&
-           (cluster_contains(w->root->cluster, &l->peer.address) ||
-            !trust_has_address(w->secure.trust, &l->peer.address, TRUST_ISSUED));
-}
-
 static void
 on_opened(void *arg, struct stream *s, const struct mux_request *r)
 {
@@ -395,7 +390,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
         return;
     }
-    if (is_side_door(l, &is->addr)) {
+    if (!is_full(l) && peer_uses_side_door(w, &l->peer, &is->addr)) {
         gs_free(is);
         secure_refused(w, &l->peer.address, REASON_TLS_NOT_MEMBER,
                        "only nodes may reach pods, and no member has the ID of this certificate");
@@ -404,10 +399,11 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     }
     is->link = l;
     is->source.node = &l->source;
-    if (!l->member || !gs_addr_parse_ip(&is->source.client, r->source))
+    if (!is_full(l) || !gs_addr_parse_ip(&is->source.client, r->source))
         is->source.client = (struct gs_addr){ 0 };
-    gs_block_pool_charge(&w->loop->blocks, &is->charged, l->member ? 0 : BUDGET_STRANGER_BYTES);
-    is->caller = callers_label(w, r->caller);
+    gs_block_pool_charge(&w->loop->blocks, &is->charged, is_full(l) ? 0 : BUDGET_STRANGER_BYTES);
+    is->caller = callers_label(w, l->limited ? peer_caller(w->secure.trust, &l->peer, r->caller)
+                                             : r->caller);
     streams_changed(in, 1);
     if (r->is_tcp) {
         serve_tcp(is, s, r)->to_netns = is->netns;
@@ -450,14 +446,22 @@ shed_link(struct gs_list *link)
     h2_abort(GS_LIST_ENTRY(link, struct in_link, link)->mux, REASON_MEMORY);
 }
 
+/* A limited node is one caller, whatever names and addresses it uses. */
+static uint64_t
+holder_of(const struct in_link *l, uint64_t if_full)
+{
+    if (!l->member)
+        return HOLDER_STRANGER;
+    return l->limited ? peer_key(&l->peer) : if_full;
+}
+
 static uint64_t
 caller_of(struct conn *c)
 {
     const struct in_stream *is = GS_CONTAINER(c->handler, struct in_stream, handler);
     const struct gs_addr *node = &is->link->peer.address;
 
-    return is->link->member ? gs_hash(node->ip, sizeof(node->ip), (uintptr_t)is->caller)
-                            : HOLDER_STRANGER;
+    return holder_of(is->link, gs_hash(node->ip, sizeof(node->ip), (uintptr_t)is->caller));
 }
 
 void
@@ -474,7 +478,7 @@ inbound_list_holders(struct inbound *in, struct holders *to)
     GS_LIST_EACH(n, &in->links) {
         const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
-        holders_add(to, l->member ? HOLDER_NODE : HOLDER_STRANGER, h2_usage(l->mux), n, shed_link);
+        holders_add(to, holder_of(l, HOLDER_NODE), h2_usage(l->mux), n, shed_link);
     }
 }
 
@@ -491,8 +495,7 @@ limit_links(struct inbound *in, struct in_link *added)
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
         if (l->member != added->member || h2_failure(l->mux) != REASON_NONE ||
-            (l->member &&
-             memcmp(l->peer.address.ip, added->peer.address.ip, sizeof(l->peer.address.ip)) != 0))
+            (l->member && !peer_shares_places(&l->peer, &added->peer)))
             continue;
         count++;
         if (!victim || h2_streams(l->mux) < h2_streams(victim->mux))
@@ -506,17 +509,16 @@ limit_links(struct inbound *in, struct in_link *added)
 
 /* ---- connections ---- */
 
-/* Nodes on one host connect from 127.0.0.1, whatever loopback address they listen on. */
-static bool
-is_member(const struct trust *t, const struct trust_peer *p)
+static void
+update_role(struct in_link *l)
 {
-    static const uint8_t usual[] = { 127, 0, 0, 1 };
+    const struct trust *t = l->in->worker->secure.trust;
 
-    if (p->level == TRUST_PLAINTEXT && p->address.family == 4 && gs_addr_is_loopback(&p->address) &&
-        memcmp(p->address.ip, usual, sizeof(usual)) != 0)
-        return false;
-    return p->level == TRUST_PLAINTEXT ? trust_has_address(t, &p->address, TRUST_ISSUED)
-                                       : trust_is_node(t, p);
+    if (is_full(l) && l->peer.level != TRUST_MESH)
+        return;
+    l->member = l->member || peer_is_member(t, &l->peer); /* it may have joined */
+    if (trust_is_node(t, &l->peer))
+        l->limited = !trust_is_full(t, &l->peer);
 }
 
 void
@@ -528,8 +530,7 @@ inbound_on_trust(struct inbound *in)
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
         enum trust_verdict verdict = trust_judge(in->worker->secure.trust, &l->peer, wall_ms);
 
-        l->member =
-            l->member || is_member(in->worker->secure.trust, &l->peer); /* it may have joined */
+        update_role(l);
         if (verdict == TRUST_DRAIN && l->distrusted_ms == 0)
             l->distrusted_ms = in->worker->loop->now_ms;
         if (verdict == TRUST_CLOSE)
@@ -591,6 +592,7 @@ call_begin(struct http_handler *handler, struct side *downstream, struct head *h
         trust_judge(w->secure.trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
         return api_relay_refuse(w->peers.api_relay, downstream, REASON_PEER_REFUSED);
     l->places.member = l->member;
+    peer_describe(w->secure.trust, &l->peer, &l->places);
     l->places.origin =
         (uint32_t)gs_hash(l->source.addr.ip, sizeof(l->source.addr.ip), w->opts->seed);
     return api_relay_begin(w->peers.api_relay, &l->places, downstream, h);
@@ -608,7 +610,8 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     if (peer->principal.len > 0)
         l->peer.principal.ptr = memcpy(l->principal, peer->principal.ptr, peer->principal.len);
     l->source = (struct authz_source){ l->peer.principal, peer->address };
-    l->member = !w->opts->trust || is_member(w->secure.trust, peer);
+    l->member = !w->opts->trust;
+    update_role(l);
     l->calls.begin = call_begin;
     l->mux = mux_new(&(struct mux_options){
         .loop = w->loop, .role = H2_SERVER, .events = &link_events, .arg = l, .calls = &l->calls });
@@ -617,7 +620,7 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     gs_list_push_back(&in->links, &l->link);
     counter_add(&w->counters.mesh_accepted, 1);
     counter_add(&w->counters.mesh_open, 1);
-    gs_block_pool_charge(&w->loop->blocks, &l->charged, l->member ? 0 : BUDGET_LINK_BYTES);
+    gs_block_pool_charge(&w->loop->blocks, &l->charged, is_full(l) ? 0 : BUDGET_LINK_BYTES);
     limit_links(in, l);
     if (in->state == IN_RETIRING)
         h2_retire(l->mux);

@@ -2,7 +2,7 @@
  *
  *     GET /api/v1/check    {"check": [lines], "node", "ready", "version", "commit"}
  *     GET /api/v1/digest   for other nodes: {"digest"}, a hash of what this node routes by, and
- *                          {"failing"}, the requests of its callers that fail
+ *                          {"failing"}, the requests of its callers that fail; only for full nodes
  *
  * If the digests differ, a change may be on its way to some node, so they are asked again. */
 #include <gossamer/base/alloc.h>
@@ -51,6 +51,7 @@ respond(struct checking *k)
         check_alone_put(&lines, n, &k->view, k->found.ports);
     check_membership_put(&lines, n, &k->view);
     check_mesh_put(&lines, n, &k->view);
+    check_invites_put(&lines, n);
     check_caps_put(&lines, n, &k->view);
     check_policy_put(&lines, n, &k->found);
     json_arr_end(j);
@@ -144,9 +145,9 @@ api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
     char digest[CHECK_DIGEST_TEXT];
     struct json_out *j;
 
-    (void)r;
     check_digest(n, digest);
-    check_find_failures(n, failures);
+    if (!r->limited)
+        check_find_failures(n, failures);
     j = admin_json(c);
     json_kstr(j, "digest", digest);
     json_kstr(j, "failing", check_names_text(&failures[CHECK_ERROR]));

@@ -14,6 +14,7 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
+#include "mesh/api/limited.h"
 
 #define GROUP "network"
 #define TESTS_MAX 64 /* for other nodes, at the same time */
@@ -57,6 +58,8 @@ api_ports(struct node *n, struct admin_call *c, const struct admin_request *r)
         admin_error(c, 400, "GS0400", "?node=ID", "the id of the node is missing or invalid");
         return;
     }
+    if (!limited_may_name(n, c, r, &id))
+        return;
     if (n->port_tests == TESTS_MAX) {
         admin_error(c, 503, "GS0503", NULL, "too many tests are in progress");
         return;
@@ -64,8 +67,11 @@ api_ports(struct node *n, struct admin_call *c, const struct admin_request *r)
     n->port_tests++;
     t = gs_alloc(sizeof(*t));
     *t = (struct test){ .node = n, .call = c };
-    t->ports =
-        ports_start(&n->peers, &(struct ports_options){ .only = &id, .done = on_tested, .arg = t });
+    t->ports = ports_start(
+        &n->peers, &(struct ports_options){ .only = &id,
+                                            .host = r->limited ? &r->limited->address : NULL,
+                                            .done = on_tested,
+                                            .arg = t });
 }
 
 /* ---- findings ---- */

@@ -32,6 +32,7 @@ void check_alone_put(struct check_lines *l, const struct node *n, const struct c
                      const struct ports *ports);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
+void check_invites_put(struct check_lines *l, const struct node *n);
 void check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_policy_put(struct check_lines *l, const struct node *n,

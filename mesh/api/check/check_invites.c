@@ -1,0 +1,98 @@
+/* check_invites.c - whether the mesh has limited nodes, and what weakens their containment. */
+#include "mesh/api/check/check_parts.h"
+
+#include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
+
+#define GROUP "security"
+#define FULL_NODES_MIN 3
+
+struct census { /* of this node, and the members that have not left */
+    size_t full, limited;
+    size_t deciders; /* live full nodes with a proxy */
+    bool has_group;
+    struct check_names plaintext; /* full nodes with identity.mode: off */
+};
+
+static void
+count_node(struct census *c, const struct terms *terms)
+{
+    c->limited += terms_are_limited(terms);
+    c->full += !terms_are_limited(terms);
+    c->has_group = c->has_group || terms->nodes > 1;
+}
+
+static struct census
+count_all(const struct node *n)
+{
+    struct census c = { .deciders = n->proxy && !terms_are_limited(&n->config->invite) };
+    const struct roster_node *r;
+
+    count_node(&c, &n->config->invite);
+    if (n->identity->level == TRUST_PLAINTEXT)
+        check_names_add(&c.plaintext, "%s", n->config->node);
+    for (size_t at = 0; roster_next(n->peers.members, &at, &r);) {
+        const struct trust_member *m = trust_find(n->identity->trust, &r->id);
+
+        if (r->state != GOSSIP_LEFT)
+            count_node(&c, &r->terms);
+        if (terms_are_limited(&r->terms) || !gossip_is_live(r->state))
+            continue;
+        c.deciders += r->inbound.len > 0;
+        if (m && m->level == TRUST_PLAINTEXT)
+            check_names_add(&c.plaintext, "%.*s", GS_SLICE_FMT(r->name));
+    }
+    return c;
+}
+
+static bool
+has_authorization(const struct model *m)
+{
+    struct model_object o;
+
+    for (size_t at = 0; model_next_object(m, &at, &o);) {
+        if (o.kind == POLICY_AUTHORIZATION && o.active)
+            return true;
+    }
+    return false;
+}
+
+void
+check_invites_put(struct check_lines *l, const struct node *n)
+{
+    struct census c = count_all(n);
+
+    if (c.limited == 0) {
+        check_put(l, GROUP, "roles", CHECK_OK, NULL,
+                  "the mesh has only full nodes: each has the mesh key");
+        return;
+    }
+    check_put(l, GROUP, "roles", CHECK_OK, NULL,
+              "%zu of %zu nodes are limited to the services of their invites", c.limited,
+              c.limited + c.full);
+    if (terms_are_limited(&n->config->invite))
+        check_put(l, GROUP, "limited", CHECK_OK, NULL,
+                  "this node is limited, so it checks only its own requests");
+    if (c.deciders < FULL_NODES_MIN)
+        check_put(l, GROUP, "full-nodes", CHECK_WARNING,
+                  "keep three full nodes with proxy.mode: on; they need no services",
+                  "live full nodes with a proxy: %zu. While none is up, policy changes, rollouts, "
+                  "bans and new machines wait",
+                  c.deciders);
+    if (c.has_group && n->config->identity.rotate_every_ms > 0)
+        check_put(l, GROUP, "group-rotation", CHECK_WARNING,
+                  "remove identity.rotate_every, or give each group a new invite after a rotation",
+                  "each rotation ends the invites of groups, so their new machines cannot join");
+    if (!has_authorization(n->model))
+        check_put(l, GROUP, "no-authorization", CHECK_WARNING,
+                  "apply an AuthorizationPolicy that allows only the intended callers",
+                  "the mesh has no AuthorizationPolicy, so a limited node can call every service");
+    if (c.plaintext.count > 0)
+        check_put(l, GROUP, "full-plaintext", CHECK_WARNING,
+                  "remove identity.mode: off from their configuration",
+                  "these full nodes have identity.mode: off, so they cannot detect a limited "
+                  "caller: %s",
+                  check_names_text(&c.plaintext));
+}

@@ -1,0 +1,93 @@
+/* peer.c - decides what a connection to port 4143 has proven about its node. */
+#include "proxy/accept/peer.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/cluster.h>
+
+#include "proxy/mesh.h"
+
+/* Nodes on one host connect from 127.0.0.1, whatever loopback address they listen on. */
+bool
+peer_is_member(const struct trust *t, const struct trust_peer *p)
+{
+    static const uint8_t usual[] = { 127, 0, 0, 1 };
+
+    if (p->level == TRUST_PLAINTEXT && p->address.family == 4 && gs_addr_is_loopback(&p->address) &&
+        memcmp(p->address.ip, usual, sizeof(usual)) != 0)
+        return false;
+    if (p->limited) /* an invite can sign any number of ids, but only so many become members */
+        return trust_member_of(t, p) != NULL;
+    return p->level == TRUST_PLAINTEXT ? trust_has_address(t, &p->address, TRUST_ISSUED)
+                                       : trust_is_node(t, p);
+}
+
+/* The caller's node tests NetworkPolicy, so only nodes may reach pods. With SPIRE, a VM shows the
+ * certificate of a service, and a limited node can announce a pod's. So the address counts instead;
+ * that of a Node is shared with pods. */
+bool
+peer_uses_side_door(const struct worker *w, const struct trust_peer *p, const struct gs_addr *to)
+{
+    return p->level == TRUST_ISSUED && workload_table_pod_at(w->root->workloads, to) &&
+           (cluster_contains(w->root->cluster, &p->address) ||
+            !trust_has_address(w->secure.trust, &p->address, TRUST_ISSUED));
+}
+
+uint64_t
+peer_key(const struct trust_peer *p)
+{
+    return p->level == TRUST_MESH ? gs_hash(&p->node, sizeof(p->node), 0)
+                                  : gs_hash(p->address.ip, sizeof(p->address.ip), 0);
+}
+
+/* A limited node must not get more places with more addresses, or take those of a full node. */
+bool
+peer_shares_places(const struct trust_peer *a, const struct trust_peer *b)
+{
+    if (a->limited || b->limited)
+        return gs_id_eq(&a->node, &b->node);
+    return memcmp(a->address.ip, b->address.ip, sizeof(a->address.ip)) == 0;
+}
+
+/* The certificate of a service may arrive before the terms of its node. */
+static bool
+is_in_certificate(const struct trust_peer *p, struct gs_slice name)
+{
+    char path[CALLER_NAME_MAX + sizeof("/ns//sa/")];
+    struct gs_slice ns;
+
+    if (name.len > CALLER_NAME_MAX || !gs_slice_cut(&name, '/', &ns) || !name.ptr)
+        return false;
+    (void)snprintf(path, sizeof(path), "/ns/%.*s/sa/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(name));
+    return gs_slice_ends(p->principal, gs_slice_str(path));
+}
+
+/* The nodes of a group share one name, because new ids would fill the table of callers. */
+struct gs_slice
+peer_caller(const struct trust *t, const struct trust_peer *p, struct gs_slice name)
+{
+    const struct trust_member *m = trust_member_of(t, p);
+
+    if (m && terms_allow_record(&m->terms, name) && gs_slice_find(name, '/') > 0)
+        return name;
+    if (m && terms_allow_caller(&m->terms, &m->id, name))
+        return gs_slice_head(name, strlen("node/") + m->terms.name.len);
+    return is_in_certificate(p, name) ? name : GS_SLICE("");
+}
+
+void
+peer_describe(const struct trust *t, const struct trust_peer *p, struct call_places *out)
+{
+    const struct trust_member *m = trust_member_of(t, p);
+    char id[GS_ID_TEXT], ip[GS_ADDR_TEXT];
+
+    out->limited = !trust_is_full(t, p);
+    if (out->limited)
+        (void)snprintf(out->role, sizeof(out->role), "%s.%" PRIu64 ".%s",
+                       gs_id_text(m ? &m->id : &p->node, id),
+                       m && p->level == TRUST_ISSUED ? m->principal : 0,
+                       gs_addr_ip_text(&p->address, ip));
+    else
+        (void)snprintf(out->role, sizeof(out->role), "full");
+}
