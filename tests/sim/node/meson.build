@@ -10,6 +10,7 @@ node_lib = static_library('node',
         'channel_sim.c',
         'chaos.c',
         'cluster.c',
+        'contained.c',
         'converge.c',
         'diagnosis.c',
         'evidence.c',
@@ -43,7 +44,10 @@ node_lib = static_library('node',
     dependencies: [mesh_portable_dep, path_dep])
 node_dep = declare_dependency(
     link_with: [node_lib, path_lib, machines_lib],
-    link_args: '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
+    link_args: [
+        '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
+        '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
+    ],
     dependencies: [mesh_portable_dep, path_dep])
 
 # sim_node_bites.c stands between these and their callers in other files of the product.

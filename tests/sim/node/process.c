@@ -8,6 +8,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/model.h>
+#include <gossamer/workload.h>
 
 #include "mesh/config/config.h"
 #include "mesh/features.h"
@@ -20,6 +21,8 @@
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
 #include "tests/sim/node/gossip_sim.h"
+#include "mesh/api/server.h"
+#include "mesh/peers/peer_query.h"
 
 #define FORCE_NS 1000000
 
@@ -37,6 +40,8 @@ struct process {
     uint32_t terms; /* SIGTERMs so far */
     bool over;
     bool force_pending; /* force_stop() is scheduled */
+    const char *false_response;
+    uint32_t false_responses;
 };
 
 static struct gs_list processes = { &processes, &processes };
@@ -415,4 +420,106 @@ process_suspicions(const struct process *p)
 
     gossip_counters(gossip_sim_core(process_gossip(p)), &c);
     return c.suspicions + c.deaths;
+}
+
+/* ---- what a compromised node does ---- */
+
+void
+process_put_own(struct process *p, uint16_t kind, const char *key, struct gs_slice value)
+{
+    loop_touch(p->loop);
+    node_records_put_own(&p->running->node, kind, gs_slice_str(key), value);
+}
+
+void
+process_name_caller(struct process *p, const char *name)
+{
+    const struct workload_table *t = snapshot_current(p->running->node.hub)->workloads;
+
+    ((struct caller_name *)(uintptr_t)t->names)->name = name;
+}
+
+void
+process_announce_inbound(struct process *p, const struct gs_addr *inbound)
+{
+    p->running->config->proxy.advertise = *inbound;
+    loop_touch(p->loop);
+    node_publish_meta(&p->running->node);
+}
+
+void
+process_respond_with(struct process *p, const char *json)
+{
+    p->false_response = json;
+}
+
+uint32_t
+process_false_responses(const struct process *p)
+{
+    return p->false_responses;
+}
+
+#define MAY_LIE(handler)                                                                           \
+    void __real_##handler(struct node *n, struct admin_call *c, const struct admin_request *r);    \
+    void __wrap_##handler(struct node *n, struct admin_call *c, const struct admin_request *r);    \
+    void __wrap_##handler(struct node *n, struct admin_call *c, const struct admin_request *r)     \
+    {                                                                                              \
+        if (!respond_falsely(process_of(n->loop), c))                                              \
+            __real_##handler(n, c, r);                                                             \
+    }
+
+static bool
+respond_falsely(struct process *p, struct admin_call *c)
+{
+    struct gs_buf body;
+
+    if (!p->false_response)
+        return false;
+    p->false_responses++;
+    gs_buf_init(&body, 4096);
+    (void)gs_buf_put_str(&body, p->false_response);
+    admin_reply_json(c, 200, &body);
+    return true;
+}
+
+MAY_LIE(api_confirm)
+MAY_LIE(api_rollout_counts)
+
+static void
+on_response(struct peer_query *q)
+{
+    q->done = NULL;
+}
+
+unsigned
+process_ask(struct process *p, const struct process *to, const char *path, struct gs_buf *body)
+{
+    const struct node *n = &to->running->node;
+    struct peer_query q = { on_response };
+
+    loop_touch(p->loop);
+    peer_query_ask(p->running->node.peers.calls, &q, &n->id, &n->config->proxy.inbound,
+                   gs_slice_str(path), 5000);
+    while (q.done && machines_step())
+        ;
+    if (body)
+        (void)gs_buf_put_slice(body, gs_buf_slice(&q.body));
+    peer_query_fini(&q);
+    return q.status;
+}
+
+struct gs_id
+process_id(const struct process *p)
+{
+    return p->running->node.id;
+}
+
+bool
+process_has_record(const struct process *p, const struct process *owner, const char *key)
+{
+    struct gossip_record r;
+
+    return gossip_find(gossip_sim_core(process_gossip(p)), GOSSIP_OWNER, &owner->running->node.id,
+                       gs_slice_str(key), &r) &&
+           !r.tombstone;
 }

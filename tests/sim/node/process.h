@@ -7,6 +7,7 @@
 #define PROCESS_CONFIG "/etc/gossamer.yaml"
 #define PROCESS_SOCKET "/run/gossamer/admin.sock"
 
+struct gs_buf;
 struct process;
 
 struct process_parts { /* of the data path, for oracles */
@@ -34,6 +35,18 @@ void process_kill_all(struct machine *m);
 void channels_on_kill(void); /* channel_sim.c */
 /* Publish this as its evidence, whatever its requests have found. */
 void process_lie(struct process *p, struct gs_slice evidence);
+void process_put_own(struct process *p, uint16_t kind, const char *key, struct gs_slice value);
+void process_name_caller(struct process *p, const char *name); /* of its node, in new streams */
+void process_announce_inbound(struct process *p, const struct gs_addr *inbound);
+/* Respond with this text to `confirm` and `rollout-counts`; NULL: honestly. It must stay valid. */
+void process_respond_with(struct process *p, const char *json);
+uint32_t process_false_responses(const struct process *p);
+/* Sends a GET to a peer route, and runs time. Returns the status. body: may be NULL. */
+unsigned process_ask(struct process *p, const struct process *to, const char *path,
+                     struct gs_buf *body);
+struct gs_id process_id(const struct process *p);
+/* Does it have a record of that node under this key? */
+bool process_has_record(const struct process *p, const struct process *owner, const char *key);
 
 /* ---- state ---- */
 

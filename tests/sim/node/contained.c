@@ -1,0 +1,448 @@
+/* contained.c - what a compromised limited node cannot do above gossip and TLS. Most attacks run
+ * twice: they must succeed when the attackers are full nodes.
+ *
+ * Node 0 is full, and has the first instance.
+ * Nodes 1 and 2 are the attackers, and share an invite. */
+#include <stdlib.h>
+
+#include <gossamer/base/cursor.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/gossip.h>
+#include <gossamer/model.h>
+#include <gossamer/spending.h>
+
+#include "mesh/node/evidence_wire.h"
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/server.h"
+#include "tests/sim/node/whole.h"
+
+#define TERMS "agents 2 default/tools,default/agent"
+#define OBJECT(api, kind, spec)                                                                    \
+    "---\n{ apiVersion: " api "/v1, kind: " kind ", metadata: { name: tools }, spec: { " spec      \
+    " } }\n"
+#define FROM(fields)                                                                               \
+    OBJECT("security.istio.io", "AuthorizationPolicy",                                             \
+           "rules: [{ from: [{ source: { " fields " } }] }]")
+#define BUDGET                                                                                     \
+    OBJECT("gossamer.dev", "RateLimit",                                                            \
+           "host: tools, scope: mesh, limits: [{ name: all, requests: 10, reset: monthly, "        \
+           "per: { caller: true } }]")
+#define LIST "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA" /* of one version */
+#define TEXT(...) text_of((char[512]){ 0 }, __VA_ARGS__)
+
+enum role { FULL, LIMITED };
+
+static const char *text_of(char out[512], const char *fmt, ...) GS_PRINTF(2, 3);
+
+static const char *
+text_of(char out[512], const char *fmt, ...)
+{
+    va_list ap;
+
+    va_start(ap, fmt);
+    (void)vsnprintf(out, 512, fmt, ap);
+    va_end(ap);
+    return out;
+}
+
+static struct process *
+at(const struct mesh *m, uint32_t node)
+{
+    return m->nodes[node].process;
+}
+
+static const char *
+id_of(const struct mesh *m, uint32_t node, char out[GS_ID_TEXT])
+{
+    struct gs_id id = process_id(at(m, node));
+
+    return gs_id_text(&id, out);
+}
+
+static bool
+shows(struct mesh *m, uint32_t node, const char *path, const char *text)
+{
+    return strstr(operator_get(&m->nodes[node], path), text) != NULL;
+}
+
+static unsigned
+post(struct mesh *m, uint32_t node, const char *path, const char *body)
+{
+    struct apply a = { NULL };
+
+    operator_post(&a, &m->nodes[node], path, body);
+    mesh_until(m, a.over);
+    return a.status;
+}
+
+static unsigned
+call_from(struct mesh *m, uint32_t node)
+{
+    return ask(m, &(struct ask){ .node = &m->nodes[node] })->status;
+}
+
+/* Returns the role of the attackers. */
+static enum role
+begin(struct mesh *m)
+{
+    for (struct node *n = &m->nodes[1]; n <= &m->nodes[m->setup.limited]; n++) {
+        node_kill(n);
+        disk_lose(n->machine);
+        n->terms = TERMS;
+        node_start(n);
+    }
+    converge_within(m, 20 * SECOND);
+    return m->setup.limited > 0 ? LIMITED : FULL;
+}
+
+/* ---- evidence and usage ---- */
+
+static void
+evidence(struct mesh *m)
+{
+    enum role role = begin(m);
+    struct observation o = { .kind = OBSERVED_FAILURE, .failures = { 2, 2, 2 }, .until_ms = 20000 };
+    struct gs_buf value;
+
+    whole_use_policy(m, "outlierDetection: { consecutive5xxErrors: 2, maxEjectionPercent: 100 }");
+    o.endpoint =
+        slots_evidence(m->nodes[0].slots, node_slot_number(&m->nodes[0], &m->instances[0]))->id;
+    gs_buf_init(&value, 256);
+    evidence_wire_put(&value, &o, 0);
+    for (uint32_t i = 1; i <= 2; i++)
+        process_put_own(at(m, i), MODEL_KIND_EVIDENCE, "evidence", gs_buf_slice(&value));
+    gs_buf_fini(&value);
+    mesh_run(m, SECOND);
+    expect(m, process_has_record(at(m, 0), at(m, 1), "evidence"));
+    expect(m, process_has_record(at(m, 0), at(m, 2), "evidence"));
+    expect(m, node_ejects(&m->nodes[0], &m->instances[0]) == (role == FULL));
+    instance_mood(&m->instances[0], "503"); /* it counts beside a failure on the same invite */
+    for (int i = 0; i < 100 && m->instances[0].asked == 0; i++)
+        (void)call_from(m, 1);
+    mesh_run(m, SECOND);
+    expect(m, node_ejects(&m->nodes[1], &m->instances[0]));
+}
+
+/* Node 2 publishes a share of node 0's account. */
+static void
+forge_usage(struct mesh *m, uint64_t source, uint64_t requests)
+{
+    const struct snapshot *root = snapshot_current(m->nodes[0].hub);
+    struct spending_window w = spending_window(BUDGET_MONTHLY, gs_clock_wall_ms());
+    struct gs_buf value;
+
+    gs_buf_init(&value, 256);
+    cursor_put_be(&value, 14 + strlen("node/n0"), 2);
+    cursor_put_be(&value, root->vhosts[0]->limits[0].id, 8);
+    cursor_put_be(&value, w.start_ms / 3600000, 4);
+    cursor_put_be(&value, (w.end_ms - w.start_ms) / 3600000, 2);
+    (void)gs_buf_put_str(&value, "node/n0");
+    cursor_put_be(&value, source, 8);
+    for (int i = 0; i < 5; i++)
+        cursor_put_be(&value, i == 0 ? requests : 0, 6);
+    process_put_own(at(m, 2), GOSSIP_KIND_SAVED, "usage", gs_buf_slice(&value));
+    gs_buf_fini(&value);
+    mesh_run(m, SECOND);
+    expect(m, process_has_record(at(m, 0), at(m, 2), "usage"));
+}
+
+static void
+usage_of_others(struct mesh *m)
+{
+    enum role role = begin(m);
+    struct terms terms;
+
+    GS_ASSERT(terms_read(GS_SLICE(TERMS), &terms, NULL) == GS_E_OK);
+    expect(m, apply(&m->nodes[0], BUDGET) == 200);
+    forge_usage(m, spending_source(&terms, 1), 10);
+    node_kill(&m->nodes[0]); /* the record is no better when it comes from the disk */
+    node_start(&m->nodes[0]);
+    converge_within(m, 20 * SECOND);
+    expect(m, call_from(m, 0) == (role == FULL ? 429 : 200));
+    expect(m, count_of(m, 12, 429) > 0);
+    forge_usage(m, 0, 1000); /* a reset */
+    expect(m, call_from(m, 0) == (role == FULL ? 200 : 429));
+}
+
+/* No full node is there to keep the shares of its former processes. */
+static void
+its_usage_outlives_its_processes(struct mesh *m)
+{
+    (void)begin(m);
+    expect(m, apply(&m->nodes[0], BUDGET) == 200);
+    for (int i = 0; i < 2; i++)
+        expect(m, call_from(m, 1) == 200);
+    mesh_run(m, SECOND);
+    expect(m, shows(m, 0, "/api/v1/limits", "\"used\":2,"));
+    for (uint32_t i = 0; i <= 2; i += 2)
+        machines_cut(&machines.at[1], &machines.at[i], true);
+    for (int i = 0; i < 3; i++) {
+        if (i == 1)
+            (void)whole_take_over(&m->nodes[1]);
+        else
+            whole_restart(&m->nodes[1]);
+        mesh_run(m, 15 * SECOND);
+        expect(m, shows(m, 1, "/api/v1/limits", "\"used\":2,"));
+    }
+    for (uint32_t i = 0; i <= 2; i += 2)
+        machines_cut(&machines.at[1], &machines.at[i], false);
+    converge_within(m, 60 * SECOND);
+    expect(m, !process_has_record(at(m, 1), at(m, 1), "usage/1"));
+    expect(m, post(m, 0, "/api/v1/limits/reset?service=tools&limit=all", "") == 200);
+    expect(m, shows(m, 1, "/api/v1/limits", "\"used\":0,"));
+}
+
+static void
+clocks(struct mesh *m)
+{
+    enum role role = begin(m);
+
+    expect(m, apply(&m->nodes[0], BUDGET) == 200);
+    for (uint32_t i = 1; i <= 2; i++)
+        m->nodes[i].machine->clock_ns += 3600 * (int64_t)SECOND;
+    expect(m, call_from(m, 0) == 200);
+    mesh_run(m, 3 * SECOND);
+    expect(m, shows(m, 0, "/api/v1/check", "budget-clock") == (role == FULL));
+    expect(m, call_from(m, 1) == 200); /* it may ask a full node for the time */
+    expect(m, process_ask(at(m, 1), at(m, 0), "/api/v1/usage", NULL) == 200);
+}
+
+/* ---- port 4143 ---- */
+
+/* A client on machine 2 calls through the port of node 1, which reports the client's address. */
+static unsigned
+call_of_another_host(struct mesh *m)
+{
+    struct line *l = line_open_from(m, &m->nodes[2], &m->nodes[1].outbounds[0]);
+    unsigned status;
+
+    line_say(l, TEXT("GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                     (unsigned long long)call_new(m, &(struct ask){ NULL })->id));
+    mesh_until(m, l->answers == 1);
+    status = l->answer.status;
+    line_close(l);
+    return status;
+}
+
+static void
+addresses_and_names_of_callers(struct mesh *m)
+{
+    enum role role = begin(m);
+    char ip[GS_ADDR_TEXT];
+
+    process_name_caller(at(m, 2), "shop/billing");
+    expect(m, apply(&m->nodes[0], FROM("principals: ['cluster.local/node/*']")) == 200);
+    expect(m, call_from(m, 1) == 200 && call_from(m, 2) == 200);
+    expect(m, call_of_another_host(m) == 403); /* it must not get the node's principal */
+    expect(m, shows(m, 0, "/metrics", "shop/billing") == (role == FULL));
+    expect(m, shows(m, 0, "/metrics", role == FULL ? "\"node/n1\"" : "\"node/agents\""));
+    expect(m, apply(&m->nodes[0], TEXT(FROM("ipBlocks: [%s]"),
+                                       gs_addr_ip_text(&machines.at[2].address, ip))) == 200);
+    expect(m, call_of_another_host(m) == (role == FULL ? 200 : 403));
+}
+
+/* ---- routes ---- */
+
+static const struct {
+    const char *method, *path, *access;
+} routes[] = {
+#define X(method, path, handler, access) { method, path, #access },
+#include "mesh/api/routes.def"
+#undef X
+};
+
+static bool
+is_among(const char *path, const char *list)
+{
+    return strstr(list, TEXT(" %s ", path + strlen("/api/v1/"))) != NULL;
+}
+
+/* A new route fails this test, unless it is closed to limited nodes or is added here. */
+static void
+peer_routes(struct mesh *m)
+{
+    enum role role = begin(m);
+
+    for (size_t i = 0; i < 2 * GS_COUNT(routes); i++) {
+        const char *path = routes[i / 2].path, *access = routes[i / 2].access;
+        bool is_open = role == FULL
+                           ? !strcmp(access, "FULL") || !strcmp(access, "PEER")
+                           : strlen(path) > strlen("/api/v1/") &&
+                                 is_among(path, " confirm ports digest usage issuer-keys ");
+        unsigned status;
+
+        if (strcmp(routes[i / 2].method, "GET") != 0)
+            continue;
+        status = process_ask(at(m, 2), at(m, i % 2),
+                             TEXT("%s%s", path, path[strlen(path) - 1] == '/' ? "x" : ""), NULL);
+        if (status == 0 || (status != 403) != is_open)
+            mesh_fail(m, PATH_EXPECTED, "%s has status %u", path, status);
+    }
+}
+
+static void
+questions_about_others(struct mesh *m)
+{
+    enum role role = begin(m);
+    static const char *const paths[] = { "/api/v1/ports?node=",
+                                         "/api/v1/confirm?wait=1&list=" LIST "&owner=" };
+    struct gs_addr other;
+    char id[GS_ID_TEXT];
+    struct gs_buf body;
+
+    for (size_t i = 0; i < GS_COUNT(paths); i++) {
+        for (uint32_t of = 0; of < 3; of++)
+            expect(m, process_ask(at(m, 2), at(m, 0), TEXT("%s%s", paths[i], id_of(m, of, id)),
+                                  NULL) == (role == FULL || of == 2 ? 200 : 403));
+    }
+    expect(m, process_ask(at(m, 2), at(m, 0), "/api/v1/confirm?wait=1&list=" LIST, NULL) ==
+                  (role == FULL ? 200 : 403));
+    other = machines.at[1].address;
+    other.port = 4191;
+    process_announce_inbound(at(m, 2), &other);
+    mesh_run(m, SECOND);
+    gs_buf_init(&body, 4096);
+    expect(m,
+           process_ask(at(m, 2), at(m, 0), TEXT("%s%s", paths[0], id_of(m, 2, id)), &body) == 200);
+    expect(m, strstr(gs_buf_cstr(&body), "\"gossip_tcp\":\"open\""));
+    expect(m, !strstr(gs_buf_cstr(&body), "\"inbound\":\"open\"") == (role == LIMITED));
+    gs_buf_fini(&body);
+}
+
+/* ---- false responses ---- */
+
+static void
+a_lost_write(struct mesh *m)
+{
+    enum role role = begin(m);
+
+    process_respond_with(at(m, 2), "{\"state\":\"active\",\"key\":\"RateLimit/default/tools\"}");
+    expect(m, apply(&m->nodes[0], BUDGET) == (role == FULL ? 409 : 200));
+    expect(m, process_false_responses(at(m, 2)) == 1);
+}
+
+static bool
+rollout_is(struct mesh *m, const char *state)
+{
+    return strcmp(process_rollout(at(m, 0), NULL), state) == 0;
+}
+
+/* Whatever the order of the ids, a full node decides at once. */
+static void
+rollout_decisions(struct mesh *m)
+{
+    enum role role = begin(m);
+    char lie[512];
+    const char *run;
+
+    m->has_rollout = true;
+    expect(m, apply(&m->nodes[0], OBJECT("gossamer.dev", "Rollout", "host: tools, to: v2")) == 200);
+    mesh_run(m, SECOND);
+    expect(m, rollout_is(m, "running"));
+    mesh_run(m, 20 * SECOND);
+    expect(m, role == FULL || shows(m, 1, "/api/v1/rollouts", "\"decider\":\"n0\""));
+    run = strstr(operator_get(&m->nodes[0], "/api/v1/rollout-counts"), "\"run\":");
+    (void)text_of(lie, "{\"counts\":[{%.*s,\"decisions\":99}]}", (int)strcspn(run, ","), run);
+    for (uint32_t i = 1; i <= 2; i++)
+        process_respond_with(at(m, i), lie);
+    expect(m, post(m, 0, "/api/v1/apply?force=true&wait=0s", whole_split(7, 93)) == 200);
+    mesh_run(m, 20 * SECOND);
+    expect(m, process_false_responses(at(m, 1)) + process_false_responses(at(m, 2)) > 0);
+    expect(m, rollout_is(m, role == FULL ? "running" : "ended"));
+    for (uint32_t i = 1; i <= 2; i++)
+        process_respond_with(at(m, i), NULL);
+}
+
+static void
+on_keys_request(struct server_conn *c)
+{
+    server_head(c, 200, "connection: close\r\n");
+    server_chunk(c, GS_SLICE("{\"keys\":[{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"Z75vw0dQA-WO-8Y"
+                             "Btli1RXNYHEWQuZL2xRQrx8YOEdM\",\"y\":\"rBtuEis2m4xq8u925-FKDNbmjnP6"
+                             "JY6K146y99zUHPg\"}]}"));
+    server_end(c);
+}
+
+/* Only node 1 reaches the issuer. */
+static void
+keys_of_issuers(struct mesh *m)
+{
+    enum role role = begin(m);
+    static struct server issuer;
+
+    server_start(&issuer, m, 2, 8443, on_keys_request);
+    machines_cut(&machines.at[0], &machines.at[2], true);
+    (void)post(m, 0, "/api/v1/apply?wait=0s",
+               OBJECT("security.istio.io", "RequestAuthentication",
+                      "jwtRules: [{ issuer: i, jwksUri: 'http://2.test:8443/' }]"));
+    mesh_run(m, 30 * SECOND);
+    expect(m, shows(m, 1, "/api/v1/check", "keys are current"));
+    expect(m, shows(m, 0, "/api/v1/check", "has no keys of") == (role == LIMITED));
+    server_stop(&issuer);
+}
+
+/* ---- an honest limited node ---- */
+
+static void
+its_operator_gets_clear_answers(struct mesh *m)
+{
+    static const char agent[] = "{\"name\":\"agent\"}";
+
+    (void)begin(m);
+    for (size_t i = 0; i < GS_COUNT(routes); i++) {
+        const char *path = routes[i].path;
+
+        if (strcmp(routes[i].method, "POST") == 0 &&
+            is_among(path,
+                     " apply delete split rollouts/ limits/reset drain undrain weight forget "))
+            expect(m, post(m, 1, TEXT("%s%s", path, path[strlen(path) - 1] == '/' ? "x" : ""),
+                           "") == 403);
+    }
+    expect(m, post(m, 1, "/api/v1/register", "{\"name\":\"billing\"}") / 100 == 4);
+    expect(m, post(m, 1, "/api/v1/register",
+                   "{\"name\":\"agent\",\"identity\":{\"service_account\":\"billing\"}}") /
+                      100 ==
+                  4);
+    for (int i = 0; i < 2; i++) {
+        struct apply a = { NULL };
+
+        operator_post(&a, &m->nodes[1], i == 0 ? "/api/v1/register" : "/api/v1/deregister", agent);
+        mesh_until(m, a.over);
+        expect(m, a.status == 200 && a.confirmed == 3);
+    }
+    expect(m, shows(m, 1, "/api/v1/stat?mesh=true", "\"missing\":[],\"only_this_node\":true"));
+    expect(m, !shows(m, 0, "/api/v1/stat?mesh=true", "only_this_node"));
+    expect(m, shows(m, 0, "/api/v1/stat?mesh=true", "\"missing\":[]"));
+    expect(m, shows(m, 0, "/api/v1/members", "\"runs\":[\"default/tools\",\"default/agent\"]"));
+    expect(m, shows(m, 0, "/api/v1/check", "2 of 3 nodes are limited"));
+    expect(m, shows(m, 0, "/api/v1/check", "\"full-nodes\""));
+    expect(m, shows(m, 0, "/api/v1/check", "\"no-authorization\""));
+    expect(m, apply(&m->nodes[0], FROM("principals: ['*']")) == 200);
+    expect(m, !shows(m, 1, "/api/v1/check", "\"no-authorization\""));
+    expect(m, shows(m, 1, "/api/v1/check", "all nodes use the same routing policy"));
+}
+
+#define THREE(count, invited)                                                                      \
+    .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 3, .instances = count,                    \
+                                         .limited = invited, .identity = "mode: mesh" }
+/* clang-format off */
+#define ATTACK(name, instances)                                                                    \
+    { "contained." #name, name, THREE(instances, 2) },                                             \
+    { "contained." #name "_as_full", name, THREE(instances, 0) }
+/* clang-format on */
+
+const struct scenario_of_path contained_scenarios[] = {
+    ATTACK(evidence, 2),
+    ATTACK(usage_of_others, 1),
+    ATTACK(clocks, 1),
+    ATTACK(addresses_and_names_of_callers, 1),
+    ATTACK(peer_routes, 1),
+    ATTACK(questions_about_others, 1),
+    ATTACK(a_lost_write, 1),
+    ATTACK(rollout_decisions, 2),
+    ATTACK(keys_of_issuers, 2),
+    { "contained.its_usage_outlives_its_processes", its_usage_outlives_its_processes, THREE(1, 2) },
+    { "contained.its_operator_gets_clear_answers", its_operator_gets_clear_answers, THREE(1, 2) },
+    { NULL },
+};
