@@ -3,6 +3,8 @@
     n1 has tools v1, n2 has tools v2, n3 has none         clients call any of them
 """
 import json
+import pathlib
+import re
 import socket
 import struct
 import threading
@@ -244,19 +246,21 @@ def frame(kind, flags, stream, payload=b""):
                                                                                   stream) + payload
 
 
-def as_member(n):
-    """A connection to the inbound port, with a certificate of the mesh."""
+def as_member(n, terms=None):
+    """A connection to the inbound port, with a certificate of the mesh. terms: of a limited node."""
     issuer = Issuer.of_mesh(n.config["gossip"]["key_file"], n.cli("identity", "bundle")[0])
+    svid = n.folder / "svid", "spiffe://cluster.local/node/stranger"
+    files = issuer.write_limited(*svid, n.config["gossip"]["key_file"], terms) if terms else issuer.write(*svid)
     c = Client(n.inbound)
-    c.sock = secure(c.sock, issuer.write(n.folder / "svid", "spiffe://cluster.local/node/stranger"))
+    c.sock = secure(c.sock, files)
     return c
 
 
-def answer(node, **fields):
+def answer(node, terms=None, **fields):
     """One HTTP/2 request, as nodes send them. Returns the header block of the response."""
     block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode())
                      for k, v in fields.items())
-    with as_member(node) as c:
+    with as_member(node, terms) as c:
         c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(1, 5, 1, block))
         while True:
             header = c.take(9)
@@ -292,6 +296,24 @@ def test_other_nodes_may_not_use_the_admin_api(nodes):
     assert get("/api/v1/digest") == OK
     assert get("/api/v1/debug/blocks") != OK
     assert get("/api/v1/objects") != OK
+
+
+def test_a_limited_node_may_not_read_other_nodes(nodes):
+    """It cannot choose its role with the authority, where workers pass that on."""
+    table = (pathlib.Path(__file__).parents[2] / "mesh/api/routes.def").read_text()
+    closed = re.findall(r'"GET", "(\S+)", \w+, FULL\)', table)
+    forbidden = b"403"
+
+    def get(path, terms, authority="node.gossamer.internal"):
+        return answer(nodes[0], terms, **{":method": "GET", ":scheme": "http", ":path": path, ":authority": authority})
+
+    assert "/api/v1/journal" in closed and get("/api/v1/journal", None)[:1] == OK
+    assert get("/api/v1/digest", "stranger 1 ")[:1] == OK
+    for path in closed:
+        assert forbidden in get(path + "x" * path.endswith("/"), "stranger 1 "), path
+    for authority in "full+node", "1+full+node":
+        assert forbidden in get("/api/v1/journal", "stranger 1 ", authority)
+    wait_for("a line in the log", lambda: nodes[0].logged("peer.denied"))
 
 
 def test_it_speaks_nothing_but_http_2(nodes):

@@ -1,6 +1,7 @@
 """Certificates made without gossamer's code, and a Workload API that hands them out."""
 import base64
 import datetime
+import hashlib
 import pathlib
 import socket
 import ssl
@@ -15,6 +16,7 @@ from .wait import DEADLINE_S
 
 PEM, DER = serialization.Encoding.PEM, serialization.Encoding.DER
 BOTH = [x509.OID_SERVER_AUTH, x509.OID_CLIENT_AUTH]
+GRANT_ARC = 118407529143826170598201733461785927314  # below 2.25
 
 
 def name(text):
@@ -45,11 +47,11 @@ class Issuer:
             b = b.add_extension(e, isinstance(e, (x509.BasicConstraints, x509.KeyUsage)))
         return b.sign(self.key, None if isinstance(self.key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
 
-    def svid(self, *uris, life_s=3600, usages=BOTH, encoding=PEM, key=None):
+    def svid(self, *uris, life_s=3600, usages=BOTH, encoding=PEM, key=None, more=()):
         """(certificate, key, bundle)"""
         key = key or ec.generate_private_key(ec.SECP256R1())
         leaf = self.sign(name("leaf"), key, life_s, x509.KeyUsage(True, *[False] * 8), x509.ExtendedKeyUsage(usages),
-                         x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris)))
+                         x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris)), *more)
         secret = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
         return leaf.public_bytes(encoding), secret, self.root.public_bytes(encoding)
 
@@ -60,6 +62,21 @@ class Issuer:
         for path, data in zip(paths.values(), self.svid(*uris, **kw)):
             path.write_bytes(data)
         return {"mode": "files", **{k: str(v) for k, v in paths.items()}}
+
+    def write_limited(self, folder, uri, key_file, terms):
+        """The same for a limited node. This must be the CA of the mesh."""
+        key = ed25519.Ed25519PrivateKey.generate()
+        public = key.public_key().public_bytes(serialization.Encoding.Raw, serialization.PublicFormat.Raw)
+        signature = self.key.sign(b"gossamer grant 1\0\3" + public + hashlib.sha256(terms.encode()).digest()[:16])
+        key_id = hashlib.sha256(base64.b64decode(pathlib.Path(key_file).read_text())).digest()[:4]
+        grant = b"\3" + key_id + signature + terms.encode()
+        # The library cannot encode so large an arc. Nobody checks the signature of this certificate.
+        files = self.write(folder, uri, key=key,
+                           more=[x509.UnrecognizedExtension(x509.ObjectIdentifier("2.25" + ".1" * 19), grant)])
+        arc = bytes(GRANT_ARC >> 7 * i & 127 | 128 * (i > 0) for i in reversed(range(19)))
+        leaf = pathlib.Path(files["certificate"])
+        leaf.write_text(ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(leaf.read_text()).replace(b"\1" * 19, arc)))
+        return files
 
     def response(self, *uris):
         """An X509SVIDResponse."""
