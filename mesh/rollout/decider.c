@@ -506,7 +506,7 @@ on_tick(struct gs_timer *t)
 void
 decider_on_asked(struct decider *d, const struct gs_id *by)
 {
-    if (memcmp(by, &d->node->id, sizeof(*by)) >= 0)
+    if (memcmp(by, &d->node->id, sizeof(*by)) >= 0 && !terms_are_limited(&d->node->config->invite))
         return;
     d->asker = *by;
     d->asked_ms = d->node->loop->now_ms;
