@@ -58,3 +58,19 @@ def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
     assert "gossamer invite agents --nodes 9 --runs ai/coder" in a.cli("ban", first, "--only")[0]
     assert {k["node"]: k["new_key"] for k in a.json("ban", second, "--group")["keys"]} == {
         "n1": "yes", first: "banned", second: "banned"}
+
+
+def test_the_commands_of_a_limited_node_explain_its_limits(mesh):
+    a = mesh.node()
+    runs = ",".join(f"default/service-with-a-long-name-{i}" for i in range(8))
+    assert "only full nodes" in a.cli("check", "-o", "json")[0] and "invite" not in a.cli("members")[0]
+    b, _ = invited(mesh, a.cli("invite", "a4", "--runs", runs)[0])
+    b.start()
+    wait_for("the member", lambda: "a4 may run default/service-with" in a.cli("members")[0])
+    table = b.cli("members")[0]
+    assert "name-7" in table and max(map(len, table.split("\n\n")[0].splitlines())) <= 100  # a terminal wraps the rest
+    for command in ("split", "tools", "v1=100"), ("drain", "n1"), ("node", "forget", "n1"):
+        assert "run the command on a full node" in b.cli(*command, code=1)[1]
+    assert "make a new invite" in b.cli("register", "billing", "127.0.0.1:1", code=1)[1]
+    for command in ["stat"], ["why"], ["events", "--since", "1h"]:
+        assert "shows only itself" in b.cli(*command)[1]

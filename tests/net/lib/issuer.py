@@ -16,7 +16,7 @@ from .wait import DEADLINE_S
 
 PEM, DER = serialization.Encoding.PEM, serialization.Encoding.DER
 BOTH = [x509.OID_SERVER_AUTH, x509.OID_CLIENT_AUTH]
-GRANT_ARC = 118407529143826170598201733461785927314  # below 2.25
+GRANT_ARC = 62381574371711140930325006142202074000  # below 2.25
 
 
 def name(text):
@@ -72,10 +72,10 @@ class Issuer:
         grant = b"\3" + key_id + signature + terms.encode()
         # The library cannot encode so large an arc. Nobody checks the signature of this certificate.
         files = self.write(folder, uri, key=key,
-                           more=[x509.UnrecognizedExtension(x509.ObjectIdentifier("2.25" + ".1" * 19), grant)])
-        arc = bytes(GRANT_ARC >> 7 * i & 127 | 128 * (i > 0) for i in reversed(range(19)))
+                           more=[x509.UnrecognizedExtension(x509.ObjectIdentifier("2.25" + ".1" * 18), grant)])
+        arc = bytes(GRANT_ARC >> 7 * i & 127 | 128 * (i > 0) for i in reversed(range(18)))
         leaf = pathlib.Path(files["certificate"])
-        leaf.write_text(ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(leaf.read_text()).replace(b"\1" * 19, arc)))
+        leaf.write_text(ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(leaf.read_text()).replace(b"\1" * 18, arc)))
         return files
 
     def response(self, *uris):

@@ -86,12 +86,6 @@ call_from(struct mesh *m, uint32_t node)
 static enum role
 begin(struct mesh *m)
 {
-    for (struct node *n = &m->nodes[1]; n <= &m->nodes[m->setup.limited]; n++) {
-        node_kill(n);
-        disk_lose(n->machine);
-        n->terms = TERMS;
-        node_start(n);
-    }
     converge_within(m, 20 * SECOND);
     return m->setup.limited > 0 ? LIMITED : FULL;
 }
@@ -387,7 +381,7 @@ keys_of_issuers(struct mesh *m)
 static void
 its_operator_gets_clear_answers(struct mesh *m)
 {
-    static const char agent[] = "{\"name\":\"agent\"}";
+    char agent[512], address[GS_ADDR_TEXT];
 
     (void)begin(m);
     for (size_t i = 0; i < GS_COUNT(routes); i++) {
@@ -404,6 +398,8 @@ its_operator_gets_clear_answers(struct mesh *m)
                    "{\"name\":\"agent\",\"identity\":{\"service_account\":\"billing\"}}") /
                       100 ==
                   4);
+    (void)text_of(agent, "{\"name\":\"agent\",\"instances\":[{\"address\":\"%s\"}]}",
+                  gs_addr_text(&m->instances[0].address, address));
     for (int i = 0; i < 2; i++) {
         struct apply a = { NULL };
 
@@ -424,8 +420,12 @@ its_operator_gets_clear_answers(struct mesh *m)
 }
 
 #define THREE(count, invited)                                                                      \
-    .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 3, .instances = count,                    \
-                                         .limited = invited, .identity = "mode: mesh" }
+    .where = ONLY_EVERYWHERE, .setup = { WHOLE,                                                    \
+                                         .nodes = 3,                                               \
+                                         .instances = count,                                       \
+                                         .limited = invited,                                       \
+                                         .terms = TERMS,                                           \
+                                         .identity = "mode: mesh" }
 /* clang-format off */
 #define ATTACK(name, instances)                                                                    \
     { "contained." #name, name, THREE(instances, 2) },                                             \

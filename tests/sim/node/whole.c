@@ -181,6 +181,8 @@ start(struct node *n)
     struct gs_why why = { "" };
     struct process *p;
 
+    if (!n->terms && n->machine->index >= full_nodes(n->mesh))
+        n->terms = n->mesh->setup.terms;
     write_config(n);
     p = process_start(n->machine, &why);
     if (!p) { /* start again, like systemd */

@@ -178,8 +178,9 @@ struct setup {
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
-    uint32_t limited; /* the last whole nodes have invites for their name and default/tools */
-    const char *join; /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
+    uint32_t limited;  /* the last whole nodes have invites for their name and default/tools */
+    const char *terms; /* replace those; may be NULL */
+    const char *join;  /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };
