@@ -72,5 +72,5 @@ def test_the_commands_of_a_limited_node_explain_its_limits(mesh):
     for command in ("split", "tools", "v1=100"), ("drain", "n1"), ("node", "forget", "n1"):
         assert "run the command on a full node" in b.cli(*command, code=1)[1]
     assert "make a new invite" in b.cli("register", "billing", "127.0.0.1:1", code=1)[1]
-    for command in ["stat"], ["why"], ["events", "--since", "1h"]:
+    for command in ["stat"], ["why"], ["events", "--all-nodes"]:
         assert "shows only itself" in b.cli(*command)[1]
