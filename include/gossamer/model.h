@@ -26,6 +26,8 @@ struct model_options {
     struct slots *slots;     /* these three outlive the model */
     struct snapshot_hub *hub;
     struct stat_names *stat_names;
+    /* Routes come only from Kubernetes. A WeightOverride adds and removes no destination. */
+    bool api_policy_only;
 };
 
 struct model *model_new(const struct model_options *o); /* copies all strings */

@@ -634,7 +634,8 @@ const char *policy_kind_list(struct gs_arena *a, size_t width);
 const char *policy_kind_older(enum policy_kind k, size_t i); /* "v1beta1", ...; then NULL */
 bool policy_kind_routes(enum policy_kind k); /* objects of this kind can affect requests */
 bool policy_kind_guards(enum policy_kind k); /* they control access, so no part may be skipped */
-bool policy_kind_has_parents(enum policy_kind k); /* HTTPRoute or GRPCRoute */
+bool policy_kind_sets_weights(enum policy_kind k); /* they change only the weights of routes */
+bool policy_kind_has_parents(enum policy_kind k);  /* HTTPRoute or GRPCRoute */
 /* By name, plural, lower case or short name: "VirtualService", "virtualservices", "vs". */
 enum policy_kind policy_kind_find(struct gs_slice text); /* POLICY_NONE: unknown */
 

@@ -250,6 +250,15 @@ check_ownership(struct edit *e)
         bool owned =
             model_find_object(e->node->model, k->kind, k->ns, k->name, &is) && is.from_cluster;
 
+        if (e->node->config->kubernetes.api_policy_only && !policy_kind_sets_weights(k->kind)) {
+            admin_error(take_call(e), 409, "GS0409",
+                        "use kubectl; gossamer can only split traffic and run rollouts here",
+                        "cannot change %s %.*s/%.*s: with kubernetes.api_policy_only, policy comes "
+                        "only from the API server",
+                        policy_kind_name(k->kind), GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));
+            edit_free(e);
+            return false;
+        }
         if (i >= e->object_count ? !owned || (e->force && !e->node->config->kubernetes.enabled)
                                  : !owned && policy_source(e->objects[i]).len == 0)
             continue;

@@ -235,7 +235,7 @@ struct config {
         const char *account_dir;
         const char *key_secret; /* NULL: the key is a file, as on a VM */
         const char *domain;
-        bool network_policy;
+        bool network_policy, api_policy_only;
         struct config_names trusted_namespaces; /* "*": all */
     } kubernetes;
     enum config_egress egress;

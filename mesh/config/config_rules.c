@@ -569,6 +569,9 @@ check_kubernetes(const struct rules *r)
     struct config_target server;
     struct gs_arena arena;
 
+    if (!c->kubernetes.enabled && c->kubernetes.api_policy_only)
+        refuse_key(r, CODE_CONFIG_MISSING, "kubernetes.api_policy_only",
+                   "needs kubernetes.enabled");
     if (!c->kubernetes.enabled)
         return;
     gs_arena_init(&arena, NULL, 0, 512);

@@ -7,6 +7,7 @@
 #include "mesh/node/node.h"
 #include "mesh/kubernetes/pods.h"
 #include "mesh/kubernetes/parent/wire.h"
+#include "mesh/kubernetes/watch/kube.h"
 
 #define RESTORED_RECENTLY_MS 3600000
 
@@ -104,12 +105,13 @@ put_findings(struct check_lines *l, const struct node *n)
 static void
 uninstall(struct node *n, void *arg, struct json_out *j)
 {
+    struct gs_why refusal;
     const char *why;
 
     (void)arg;
     if (!node_pods_of(n))
         return;
-    why = node_pods_uninstall(node_pods_of(n));
+    why = kube_allows_uninstall(n, &refusal) ? node_pods_uninstall(node_pods_of(n)) : refusal.text;
     json_obj(j);
     json_kstr(j, "node", n->config->node);
     json_kbool(j, "done", !why);

@@ -313,6 +313,27 @@ put_confined(struct check_lines *l, const struct model *m)
                   check_names_text(&names));
 }
 
+static void
+put_policy_source(struct check_lines *l, const struct kube *k)
+{
+    if (k->node->config->kubernetes.api_policy_only && kube_allows_uninstall(k->node, NULL))
+        check_put(l, GROUP, "uninstall", CHECK_WARNING,
+                  "remove that label, unless you are uninstalling",
+                  "any member can take all pods out of the mesh, because the namespace %s has the "
+                  "label " KUBE_UNINSTALL_LABEL,
+                  k->client.ns);
+    if (k->ignored_records > 0)
+        check_put(l, GROUP, "policy-source", CHECK_WARNING,
+                  "the log names them as policy.ignored; use kubectl instead, and delete them on a "
+                  "VM",
+                  "this node has ignored %" PRIu64 " objects from gossip, because policy comes "
+                  "only from the API server. VMs still apply them",
+                  k->ignored_records);
+    else if (k->node->config->kubernetes.api_policy_only)
+        check_put(l, GROUP, "policy-source", CHECK_OK, NULL,
+                  "policy comes only from the API server; gossip changes only weights");
+}
+
 void
 kube_put_findings(struct check_lines *l, const struct node *n)
 {
@@ -328,6 +349,7 @@ kube_put_findings(struct check_lines *l, const struct node *n)
     if (!k || k->is_stopped)
         return;
     put_watches(l, k);
+    put_policy_source(l, k);
     put_own_objects(l, k);
     put_side_doors(l, n->config);
     put_limits(l, k);

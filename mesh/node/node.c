@@ -286,7 +286,8 @@ start_model(struct running *r, uint32_t workers)
                                .node = gs_slice_str(c->node),
                                .zone = gs_slice_str(features_zone(n)),
                                .ns = gs_slice_str(c->ns),
-                               .root_ns = gs_slice_str(c->root_namespace) };
+                               .root_ns = gs_slice_str(c->root_namespace),
+                               .api_policy_only = c->kubernetes.api_policy_only };
 
     host_set_domain(c->kubernetes.domain);
     n->slots = slots_new();

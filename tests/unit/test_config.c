@@ -148,6 +148,8 @@ static const struct refusal refusals[] = {
     { "identity.mode",
       "identity: { mode: spiffe }\nkubernetes: { api: https://a, enabled: true }\n",
       1, 19, "identity.mode", "GS0020" },
+    { "kubernetes.api_policy_only", "kubernetes: { api_policy_only: true }\n", 1, 32,
+      "kubernetes.api_policy_only", "GS0015" },
     { "egress", "egress: maybe\n", 1, 9, "egress", "GS0013" },
     { "services", "services: { a: {} }\n", 1, 11, "services", "GS0012" },
     { "services", "proxy: { mode: off }\nservices: [{ name: a }]\n", 2, 11, "services", "GS0020" },

@@ -98,6 +98,8 @@ static const struct {
     { "identity.key", FILES("/a", "/a", "/a"), FILES("/a", "/b", "/a") },
     { "identity.bundle", FILES("/a", "/a", "/a"), FILES("/a", "/a", "/b") },
     { "identity.socket", "identity: { mode: spiffe }", "identity: { mode: spiffe, socket: /a }" },
+    { "kubernetes.api_policy_only", "kubernetes: { api: https://a, enabled: true }",
+      "kubernetes: { api: https://a, enabled: true, api_policy_only: true }" },
     { "kubernetes.enabled", "kubernetes: { api: https://a }",
       "kubernetes: { api: https://a, enabled: true }" },
 };

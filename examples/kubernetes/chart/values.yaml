@@ -31,6 +31,10 @@ egress: allow
 # namespace. Objects in istio-system, and in these namespaces, may affect all callers. ["*"] trusts every namespace, as Istio does.
 trustedNamespaces: []
 
+# With true, policy comes only from the API server. Gossip then changes only weights: `gossamer split` and rollouts.
+# So a stolen Node cannot change the policy of the others, and `gossamer apply` is refused.
+apiPolicyOnly: false
+
 clusterDomain: cluster.local
 # Set this if the first address of each node is an IPv6 address.
 ipv6: false

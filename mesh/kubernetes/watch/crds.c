@@ -4,7 +4,9 @@
  *      └──refused──▶ the value stays; without one, the copy; without that, a policy that closes
  *
  * So the copy in mesh.state also carries the last good version over a restart, and to new nodes.
- * While the watch of a kind is not current, the copies are newer than the view, and take effect. */
+ * While the watch of a kind is not current, the copies are newer than the view, and take effect.
+ *
+ * With kubernetes.api_policy_only, no copy takes effect. Only weights pass: see is_ignored(). */
 #include <stdio.h>
 #include <time.h>
 
@@ -15,6 +17,12 @@
 #include "mesh/kubernetes/watch/parts.h"
 
 #define REFUSAL_BYTES_MAX 1000 /* the message of an Event may have 1 KiB */
+
+static bool
+is_only_source(const struct kube *k)
+{
+    return k->node->config->kubernetes.api_policy_only;
+}
 
 static size_t
 lower_bound(const struct kube *k, struct gs_slice key)
@@ -105,16 +113,16 @@ put_into_model(struct kube *k, struct kube_policy *p)
     p->changed_ms = kube_now_ms(k);
     k->subsets_changed |= r.kind == POLICY_DESTINATION_RULE;
     node_records_flush_later(k->node->records);
-    if (k->node->persist) /* it keeps the former version of a pending object */
+    if (k->node->persist && !k->is_stopped) /* it keeps the former version of a pending object */
         persist_soon(k->node->persist);
 }
 
 /* ---- objects of the API ---- */
 
 static bool
-adopt_copy(struct kube_policy *p)
+adopt_copy(const struct kube *k, struct kube_policy *p)
 {
-    if (p->copy.len == 0 || p->copy_closes || p->was_deleted)
+    if (is_only_source(k) || p->copy.len == 0 || p->copy_closes || p->was_deleted)
         return false;
     set_bytes(&p->value, gs_buf_slice(&p->copy));
     p->value_closes = false;
@@ -131,7 +139,7 @@ update(struct kube *k, struct kube_policy *p, const struct tree *t, struct gs_sl
         p->was_deleted = true;
         has_good = false;
     }
-    if (refusal.len == 0 || (!has_good && !adopt_copy(p))) {
+    if (refusal.len == 0 || (!has_good && !adopt_copy(k, p))) {
         set_bytes(&p->value, value);
         p->value_closes = refusal.len > 0;
     }
@@ -223,7 +231,7 @@ void
 kube_sync_policies(struct kube *k, enum kube_kind kind)
 {
     const struct view_range *all = &k->view.kinds[kind];
-    bool is_current = k->sources[kind].watch.failing_ms == 0;
+    bool is_current = k->sources[kind].watch.failing_ms == 0 || is_only_source(k);
     char key[POLICY_KEY_TEXT];
 
     k->sources[kind].follows_copies = !is_current;
@@ -240,6 +248,23 @@ kube_sync_policies(struct kube *k, enum kube_kind kind)
             continue;
         put_into_model(k, p);
         drop_if_gone(k, p);
+    }
+}
+
+void
+kube_drop_restored_policies(struct kube *k)
+{
+    struct model_object o;
+    char key[POLICY_KEY_TEXT];
+
+    for (size_t at = 0; is_only_source(k) && model_next_object(k->node->model, &at, &o);) {
+        struct model_record r = { (uint16_t)o.kind,
+                                  gs_slice_str(policy_key(o.kind, o.ns, o.name, key)),
+                                  .deleted = true };
+        const struct kube_policy *p = find(k, r.key);
+
+        if (!(p && p->exists) && (o.from_cluster || !policy_kind_sets_weights(o.kind)))
+            (void)model_on_record(k->node->model, &r, NULL);
     }
 }
 
@@ -273,10 +298,10 @@ is_restored_deletion(const struct kube *k, const struct model_record *r)
            kind == r->kind;
 }
 
-bool
-kube_hides_record(struct node *n, const struct model_record *r)
+/* True: the model must not get the record. */
+static bool
+track_copy(struct kube *k, const struct model_record *r)
 {
-    struct kube *k = kube_of(n);
     struct kube_policy *p = find(k, r->key);
     enum kube_kind kind = KUBE_POLICY;
     bool closes = false, copied, hidden;
@@ -293,17 +318,50 @@ kube_hides_record(struct node *n, const struct model_record *r)
     p->deleted_ms = r->deleted ? r->version.hlc >> 16 : 0;
     p->was_deleted = false;
     p->copy_ms = k->is_applied ? kube_now_ms(k) : 0;
-    if ((copied || r->deleted) && (!k->is_applied || k->sources[kind].watch.failing_ms != 0)) {
+    if ((copied || r->deleted) && !is_only_source(k) &&
+        (!k->is_applied || k->sources[kind].watch.failing_ms != 0)) {
         k->sources[kind].follows_copies = true;
         if (p->refusal)
-            (void)adopt_copy(p);
+            (void)adopt_copy(k, p);
         return false;
     }
-    if (p->refusal && adopt_copy(p))
+    if (p->refusal && adopt_copy(k, p))
         put_into_model(k, p);
     hidden = p->exists || copied;
     drop_if_gone(k, p);
     return hidden;
+}
+
+/* An override that claims to be from Kubernetes could not be replaced by an operator. */
+static bool
+is_ignored(struct kube *k, const struct model_record *r)
+{
+    bool closes, copied = is_copy(r, r->kind, &closes);
+
+    if (policy_kind_sets_weights(r->kind) && !copied)
+        return false;
+    if (!r->deleted && (!copied || r->kind == POLICY_WEIGHT_OVERRIDE)) {
+        k->ignored_records++;
+        LOG_WARN("policy.ignored", "key=%.*s why=\"kubernetes.api_policy_only is on\"",
+                 GS_SLICE_FMT(r->key));
+    }
+    return true;
+}
+
+bool
+kube_hides_record(struct node *n, const struct model_record *r)
+{
+    struct kube *k = kube_of(n);
+    struct gs_slice ns, name;
+    enum policy_kind kind;
+    bool hidden;
+
+    if (!is_only_source(k))
+        return track_copy(k, r);
+    if (policy_key_parse(r->key, &kind, &ns, &name) != GS_E_OK || kind != r->kind)
+        return true;
+    hidden = track_copy(k, r); /* the writer repairs the copies for VMs */
+    return is_ignored(k, r) || hidden;
 }
 
 void

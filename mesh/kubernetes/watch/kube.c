@@ -22,7 +22,7 @@
 static void
 run_soon(struct kube *k)
 {
-    if (!gs_timer_armed(&k->batch))
+    if (!k->is_stopped && !gs_timer_armed(&k->batch))
         gs_loop_arm(k->node->loop, &k->batch, BATCH_MS);
 }
 
@@ -274,6 +274,7 @@ apply_view(struct kube *k)
         apply(k, NULL, k->view.kinds[KUBE_SERVICE].items[i]);
     for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
         kube_sync_policies(k, kind);
+    kube_drop_restored_policies(k);
     k->view.is_uninstalled = node_pods_is_uninstalled(node_pods_of(k->node));
     k->is_applied = k->pods_changed = k->addresses_changed = true;
     if (node_pods_of(k->node))
@@ -499,6 +500,22 @@ lacks(const void *self)
     return k->has_view ? NULL : "the objects of the cluster";
 }
 
+bool
+kube_allows_uninstall(const struct node *n, struct gs_why *why)
+{
+    const struct kube *k = kube_of(n);
+    const struct kube_object *own;
+
+    if (!n->config->kubernetes.api_policy_only)
+        return true;
+    own = view_find(&k->view, KUBE_NAMESPACE, "", gs_slice_str(k->client.ns));
+    (void)gs_refuse(why, GS_E_DENIED,
+                    "kubernetes.api_policy_only is on, so first run: kubectl label namespace "
+                    "%s " KUBE_UNINSTALL_LABEL "=true",
+                    k->client.ns);
+    return own && own->namespace.allows_uninstall;
+}
+
 /* From now on the node gets the view, at once if there is one. */
 static void
 attach(void *self)
@@ -509,20 +526,36 @@ attach(void *self)
     apply_view(k);
 }
 
-/* After this, policy comes from the copies in gossip, as on a VM. */
+static uint64_t
+stop_policy_watches(void *self)
+{
+    struct kube *k = self;
+
+    for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
+        kube_watch_stop(&k->sources[kind].watch);
+    return 0;
+}
+
+/* After this, policy comes from the copies in gossip, as on a VM. If the API is its only source,
+ * those watches run until the last request has ended. */
 static void
 stop(void *self)
 {
     struct kube *k = self;
+    struct node *n = k->node;
+    bool drains = n->duty == NODE_RETIRED || gs_fsm_is(&n->phase, NODE_DRAINING);
 
     if (k->is_stopped)
         return;
     k->is_stopped = true;
-    k->node->hides_record = NULL;
+    if (!n->config->kubernetes.api_policy_only)
+        n->hides_record = NULL;
+    if (!n->hides_record || !drains)
+        (void)stop_policy_watches(k);
     save(k);
     gs_loop_disarm(k->node->loop, &k->batch);
     gs_loop_disarm(k->node->loop, &k->tick);
-    for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
+    for (enum kube_kind kind = 0; kind < KUBE_POLICY; kind++)
         kube_watch_stop(&k->sources[kind].watch);
     kube_secret_stop(&k->secret);
     kube_ignored_stop(k);
@@ -552,6 +585,7 @@ const struct feature kube_feature = {
     .create = create,
     .on_restored = attach,
     .stop = stop,
+    .on_drained = stop_policy_watches,
     .free = free_kube,
     .lacks = lacks,
     .zone = zone,

@@ -25,7 +25,8 @@
 
 const struct kube_resource kube_resources[KUBE_KINDS] = {
     { "namespaces", "api/v1",
-      "metadata{name,labels{" KUBE_MESH_LABEL ",istio*},annotations{linkerd.io/inject}}" },
+      "metadata{name,labels{" KUBE_MESH_LABEL "," KUBE_UNINSTALL_LABEL
+      ",istio*},annotations{linkerd.io/inject}}" },
     { "nodes", "api/v1",
       "metadata{name,creationTimestamp,labels{topology.*}},"
       "spec{podCIDRs,taints{key}},status{addresses{address}}" },
@@ -237,6 +238,8 @@ static void
 read_namespace(struct kube_object *o, const struct tree *t)
 {
     o->namespace.choice = choice_of(t);
+    o->namespace.allows_uninstall =
+        strcmp(metadata(t, "labels", KUBE_UNINSTALL_LABEL), "true") == 0;
     if (strcmp(metadata(t, "labels", "istio-injection"), "enabled") == 0 ||
         strcmp(metadata(t, "labels", "istio.io/dataplane-mode"), "ambient") == 0 ||
         metadata(t, "labels", "istio.io/rev")[0])

@@ -7,6 +7,7 @@
 #include "mesh/kubernetes/pods.h"
 
 #define KUBE_MESH_LABEL "gossamer.dev/mesh"
+#define KUBE_UNINSTALL_LABEL "gossamer.dev/uninstall"
 #define KUBE_GATEWAY_LABEL "gateway.networking.k8s.io/gateway-name"
 #define KUBE_PORTS_MAX 256                      /* of a Service */
 #define KUBE_LABELS_MAX (POLICY_LABELS_MAX - 1) /* of a pod that are published */
@@ -36,6 +37,7 @@ enum kube_choice { KUBE_UNLABELLED, KUBE_ENABLED, KUBE_DISABLED }; /* by KUBE_ME
 struct kube_namespace {
     enum kube_choice choice;
     const char *other_mesh; /* another mesh that it is labelled for; NULL: none */
+    bool allows_uninstall;  /* see kube_allows_uninstall() */
 };
 
 #define KUBE_STARTUP_TAINT "gossamer.dev/not-ready"

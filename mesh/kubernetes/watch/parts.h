@@ -112,6 +112,7 @@ struct kube {
     struct state_saver saver; /* for the current save */
     struct gs_why save_error;
     GS_VEC(struct kube_policy *) policies; /* sorted by key */
+    uint64_t ignored_records;              /* of operators, because of kubernetes.api_policy_only */
     GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
     struct kube_request event;
     struct kube_report *reported; /* the report that `event` sends; NULL: changed or deleted */
@@ -162,6 +163,8 @@ void kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_obje
 void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
 /* Puts all objects of a kind into the model. */
 void kube_sync_policies(struct kube *k, enum kube_kind kind);
+/* With kubernetes.api_policy_only, deletes what mesh.state has brought back and the view lacks. */
+void kube_drop_restored_policies(struct kube *k);
 bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
 void kube_policies_fini(struct kube *k);
 void kube_policies_check(const struct kube *k); /* for tests, between events */

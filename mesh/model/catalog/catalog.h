@@ -373,8 +373,8 @@ struct object *objects_override_target(const struct objects *s, struct gs_slice 
 
 /* overrides.c. Changes the record of the route o to what the override makes of it. by may
  * be NULL. */
-void overrides_apply(struct object *by, struct object *o, struct model_record *r,
-                     struct gs_arena *a);
+void overrides_apply(const struct model *m, struct object *by, struct object *o,
+                     struct model_record *r, struct gs_arena *a);
 /* The record of o as written, to apply another override. False: o is NULL or deleted. */
 bool overrides_original(struct object *o, struct model_record *r, struct gs_arena *a);
 /* Empty: the route has no such rule. */
@@ -388,6 +388,9 @@ struct gs_slice overrides_backend_key(size_t i, struct gs_arena *a);
 /* Destinations keep their order. A subset that is not named stays with weight 0, so that a later
  * split can use it again. A destination without a subset is removed, because it includes all of
  * them. like: host and port of new destinations. */
+/* Would overrides_set_weights() neither add nor remove a destination? */
+bool overrides_keeps_destinations(const struct vs_rule *r, const struct split_weight *weights,
+                                  size_t count);
 void overrides_set_weights(struct vs_rule *r, struct vs_target like,
                            const struct split_weight *weights, size_t weight_count,
                            struct gs_arena *a);

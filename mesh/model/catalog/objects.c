@@ -212,13 +212,13 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
                          GS_SLICE_FMT(r.key));
     gs_arena_init(&arena, NULL, 0, 4096);
     if (o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind))
-        overrides_apply(find_override(s, o), o, &r, &arena);
+        overrides_apply(m, find_override(s, o), o, &r, &arena);
     e = put_version(s, o, &r, why);
     o->has_ended = false;
     if (o->kind == POLICY_WEIGHT_OVERRIDE)
         route = objects_override_target(s, o->ns, o->name);
     if (overrides_original(route, &r, &arena)) {
-        overrides_apply(o, route, &r, &arena);
+        overrides_apply(m, o, route, &r, &arena);
         (void)put_version(s, route, &r, NULL);
     }
     gs_arena_fini(&arena);
@@ -601,6 +601,8 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
 
     if (e != GS_E_OK)
         return gs_refuse(why, e, "a stored active object (%zu bytes) cannot be read", bytes.len);
+    if (m->o.api_policy_only && !gs_id_eq(&a.version.writer, &(struct gs_id){ { 0 } }))
+        return GS_E_OK; /* a version from gossip, which was saved without that setting */
     r = (struct model_record){
         .key = a.key, .value = a.value, .version = a.version, .born_hlc = a.born_hlc, .hash = a.hash
     };

@@ -89,6 +89,26 @@ overrides_backend_key(size_t i, struct gs_arena *a)
     return gs_slice_str(gs_arena_printf(a, "backend-%zu", i));
 }
 
+bool
+overrides_keeps_destinations(const struct vs_rule *r, const struct split_weight *weights,
+                             size_t count)
+{
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        if (r->destinations.items[i].to.subset.text.len == 0)
+            return false;
+    }
+    for (const struct split_weight *w = weights; w < weights + count; w++) {
+        size_t at = 0;
+
+        while (at < r->destinations.count &&
+               !gs_slice_eq(r->destinations.items[at].to.subset.text, w->subset))
+            at++;
+        if (at == r->destinations.count)
+            return false;
+    }
+    return true;
+}
+
 void
 overrides_set_weights(struct vs_rule *r, struct vs_target like, const struct split_weight *weights,
                       size_t weight_count, struct gs_arena *a)
@@ -122,7 +142,8 @@ overrides_set_weights(struct vs_rule *r, struct vs_target like, const struct spl
 }
 
 static bool
-set_destinations(const struct override_rule *from, struct vs_rule *r, struct gs_arena *a)
+set_destinations(const struct model *m, const struct override_rule *from, struct vs_rule *r,
+                 struct gs_arena *a)
 {
     struct split_weight *weights = gs_arena_alloc(a, from->weights.count * sizeof(*weights));
 
@@ -131,6 +152,8 @@ set_destinations(const struct override_rule *from, struct vs_rule *r, struct gs_
     for (size_t i = 0; i < from->weights.count; i++)
         weights[i] =
             (struct split_weight){ from->weights.items[i].name, from->weights.items[i].value.n };
+    if (m->o.api_policy_only && !overrides_keeps_destinations(r, weights, from->weights.count))
+        return false;
     overrides_set_weights(r, r->destinations.items[0].to, weights, from->weights.count, a);
     return true;
 }
@@ -162,22 +185,23 @@ set_backends(const struct override_rule *from, struct hr_rule *r, struct gs_aren
 }
 
 static bool
-apply_rule(const struct override_rule *from, struct policy_object *o, struct gs_arena *a,
-           uint32_t *at)
+apply_rule(const struct model *m, const struct override_rule *from, struct policy_object *o,
+           struct gs_arena *a, uint32_t *at)
 {
     struct gs_slice basis;
 
     for (*at = 0; (basis = overrides_basis(o, *at, a)).len > 0; ++*at) {
         if (gs_slice_eq(basis, from->basis.text) &&
             (policy_kind_has_parents(o->kind) ? set_backends(from, &o->route.rules.items[*at], a)
-                                              : set_destinations(from, rule_at(o, *at), a)))
+                                              : set_destinations(m, from, rule_at(o, *at), a)))
             return true;
     }
     return false;
 }
 
 void
-overrides_apply(struct object *by, struct object *o, struct model_record *r, struct gs_arena *a)
+overrides_apply(const struct model *m, struct object *by, struct object *o, struct model_record *r,
+                struct gs_arena *a)
 {
     const struct policy_object *with =
         by && by->latest && !by->has_ended ? by->latest->object : NULL;
@@ -190,7 +214,7 @@ overrides_apply(struct object *by, struct object *o, struct model_record *r, str
         is = gs_zalloc(sizeof(*is) + r->value.len);
         for (size_t i = 0; i < with->override.rules.count; i++)
             is->count +=
-                apply_rule(&with->override.rules.items[i], route, a, &is->rules[is->count]);
+                apply_rule(m, &with->override.rules.items[i], route, a, &is->rules[is->count]);
         if (is->count == 0 || policy_encode(route, &value) != GS_E_OK) {
             gs_free(is);
             is = NULL;

@@ -388,6 +388,12 @@ change_rules(struct splitting s, const struct policy_object *stored, struct poli
 
         if (i != at && !split_rules_follows(&all, r, s.weights, s.count, s.plan->stable))
             continue;
+        if (s.m->o.api_policy_only && !overrides_keeps_destinations(r, s.weights, s.count)) {
+            refuse_rules(&s, o,
+                         "lacks a destination for one of these subsets, and with "
+                         "kubernetes.api_policy_only a split cannot add it. Add it with weight 0");
+            return false;
+        }
         overrides_set_weights(r, r->destinations.items[0].to, s.weights, s.count, s.arena);
         s.plan->adds_destinations |= r->destinations.count > before;
         if (s.versions)
@@ -569,6 +575,17 @@ change_http_route(struct splitting *s, const struct policy_object *first)
     return copy;
 }
 
+static void
+refuse_new_object(struct splitting *s)
+{
+    gs_problem_hint(s->problems,
+                    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT,
+                               "%.*s has no route with subsets, and with "
+                               "kubernetes.api_policy_only a split cannot create one",
+                               GS_SLICE_FMT(s->typed)),
+                    "apply a VirtualService and a DestinationRule, or an HTTPRoute, with kubectl");
+}
+
 /* NULL: an error was added. */
 static struct policy_object *
 split_route(struct splitting *s, struct gs_slice ns)
@@ -600,7 +617,10 @@ split_route(struct splitting *s, struct gs_slice ns)
         owner = find_owner(s, FOR_REQUESTS);
         if (!owner)
             owner = find_owner(s, FOR_CONNECTIONS);
-        o = owner ? change(s, owner) : make(s);
+        if (s->m->o.api_policy_only && (!owner || s->versions))
+            refuse_new_object(s);
+        else
+            o = owner ? change(s, owner) : make(s);
     }
     if (o)
         s->plan->left_alone = split_rules_left_alone(&s->stored, o, s->arena);

@@ -139,6 +139,12 @@ policy_kind_guards(enum policy_kind k)
 }
 
 bool
+policy_kind_sets_weights(enum policy_kind k)
+{
+    return k == POLICY_WEIGHT_OVERRIDE || k == POLICY_ROLLOUT || k == POLICY_ROLLOUT_DECISION;
+}
+
+bool
 policy_kind_has_parents(enum policy_kind k)
 {
     return k == POLICY_HTTP_ROUTE || k == POLICY_GRPC_ROUTE;

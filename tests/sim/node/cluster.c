@@ -13,17 +13,24 @@
 static uint64_t bookmark_ns; /* of the next ones */
 
 void
-cluster_start(struct mesh *m, const char *config)
+cluster_configure(struct mesh *m, const char *config)
 {
     static char text[256];
-    char name[16];
 
     (void)snprintf(text, sizeof(text),
                    "kubernetes: { enabled: true, api: 'http://0.test:%d', account_dir: " ACCOUNT
                    "%s }\n",
                    API_PORT, config);
-    converge_within(m, 10 * SECOND);
     m->more_config = text;
+}
+
+void
+cluster_start(struct mesh *m, const char *config)
+{
+    char name[16];
+
+    converge_within(m, 10 * SECOND);
+    cluster_configure(m, config);
     bookmark_ns = machines.now_ns + BOOKMARK_NS;
     apiserver_put(KUBE_NAMESPACE, "shop", "", "\"spec\":{}");
     apiserver_start();

@@ -7,6 +7,7 @@
 /* Starts the server, and restarts the nodes with Kubernetes. Call apiserver_init() first.
  * config: further keys of `kubernetes`, each after a comma. */
 void cluster_start(struct mesh *m, const char *config);
+void cluster_configure(struct mesh *m, const char *config); /* for the next start of each node */
 /* One event, and then the invariants of all nodes. */
 void cluster_step(struct mesh *m);
 void cluster_run(struct mesh *m, uint64_t ns);

@@ -1,5 +1,6 @@
 /* kubernetes.c - the watch of the Kubernetes API, against the server of apiserver.c. */
 #include <gossamer/base/alloc.h>
+#include <gossamer/gossip_loop.h>
 
 #include "mesh/kubernetes/watch/view.h"
 #include "mesh/kubernetes/watch/watch.h"
@@ -458,6 +459,241 @@ a_403_ends_with_the_need_to_write(struct mesh *m)
     apiserver_fini();
 }
 
+/* ---- kubernetes.api_policy_only ---- */
+
+#define POLICIES (KUBE_POLICY + 3) /* AuthorizationPolicies */
+#define ONLY_API ", api_policy_only: true"
+#define AS_COPY ", annotations: { " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " }"
+#define OBJECT(api, kind, metadata, spec)                                                          \
+    "{ apiVersion: " api "/v1, kind: " kind ", metadata: { namespace: shop, name: " metadata       \
+    " }, spec: { " spec " } }"
+#define ALLOW_ALL(metadata)                                                                        \
+    OBJECT("security.istio.io", "AuthorizationPolicy", metadata, "rules: [{}]")
+#define ROUTE_TO(name, subset)                                                                     \
+    OBJECT("networking.istio.io", "VirtualService", name,                                          \
+           "hosts: [" name "], http: [{ route: [{ destination: { host: web" subset " } }] }]")
+#define SPEC_TO(subset)                                                                            \
+    "\"spec\":{\"hosts\":[\"gone\"],\"http\":[{\"route\":[{\"destination\":{\"host\":"             \
+    "\"web\"" subset "}}]}]}"
+
+struct forgery {
+    struct gossip_call call;
+    struct gossip_op op;
+    bool is_written;
+};
+
+static void
+run_forgery(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct gossip_put_result result;
+
+    GS_ASSERT(gossip_put(g, now_ms, wall_ms, &GS_CONTAINER(c, struct forgery, call)->op, 1, &result,
+                         NULL) == GS_E_OK);
+}
+
+static void
+on_forged(struct gossip_call *c)
+{
+    GS_CONTAINER(c, struct forgery, call)->is_written = true;
+}
+
+/* Node 1 writes or deletes the record of an object, without any of its own checks. */
+static void
+forge(struct mesh *m, const char *yaml, bool deletes)
+{
+    struct forgery f = { { .run = run_forgery, .done = on_forged } };
+    struct gs_problems problems;
+    char key[POLICY_KEY_TEXT];
+    const struct policy_object *o;
+    struct tree_docs docs;
+    struct manifest read;
+    struct gs_buf value;
+
+    manifest_init(&read);
+    gs_problems_init(&problems);
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    GS_ASSERT(tree_parse_yaml(gs_slice_str(yaml), NULL, &read.arena, &docs, &problems) == GS_E_OK);
+    GS_ASSERT(manifest_read(&read, &docs, &(struct manifest_options){ .ns = GS_SLICE("shop") },
+                            &problems) == GS_E_OK);
+    o = read.objects[0];
+    GS_ASSERT(policy_encode(o, &value) == GS_E_OK);
+    f.op = (struct gossip_op){ (uint16_t)o->kind,
+                               gs_slice_str(policy_key(o->kind, o->ns, o->name, key)),
+                               gs_buf_slice(&value), deletes };
+    gossip_loop_call(process_gossip(m->nodes[1].process), &f.call);
+    cluster_until(m, f.is_written);
+    cluster_run(m, SECOND);
+    gs_buf_fini(&value);
+    gs_problems_fini(&problems);
+    manifest_fini(&read);
+}
+
+/* On node 0; NULL: none. */
+static const struct policy_object *
+active(struct mesh *m, enum policy_kind kind, const char *name)
+{
+    struct model_object o;
+
+    return model_find_object(process_model(m->nodes[0].process), kind, GS_SLICE("shop"),
+                             gs_slice_str(name), &o)
+               ? o.active
+               : NULL;
+}
+
+static bool
+is_closed(struct mesh *m, const char *name)
+{
+    const struct policy_object *o = active(m, POLICY_AUTHORIZATION, name);
+
+    return o && o->authz.rules.count == 0;
+}
+
+static void
+restart_first(struct mesh *m)
+{
+    whole_restart(&m->nodes[0]);
+    cluster_until(m, !process_is_stopping(m->nodes[0].process) &&
+                         process_is_ready(m->nodes[0].process));
+}
+
+static void
+gossip_loosens_no_policy(struct mesh *m)
+{
+    apiserver_init(m);
+    apiserver_put(POLICIES, "closed", "", "\"spec\":{}");
+    cluster_start(m, "");
+    cluster_converge_within(m, 20 * SECOND);
+    forge(m, ALLOW_ALL("early"), false);
+    forge(m, ROUTE_TO("saved", ""), false);
+    forge(m, ROUTE_TO("saved", ", subset: none"), false); /* mesh.state keeps the former version */
+    expect(m,
+           active(m, POLICY_AUTHORIZATION, "early") && active(m, POLICY_VIRTUAL_SERVICE, "saved"));
+    apiserver_put(ROUTES, "saved", "", "\"spec\":{\"unknown\":1}");
+    cluster_run(m, SECOND);
+    server_stop(&api.server);
+    cluster_run(m, 2 * SECOND);
+    forge(m, ALLOW_ALL("closed" AS_COPY), false);
+    expect(m, !is_closed(m, "closed")); /* all of these attacks work without the setting */
+
+    cluster_configure(m, ONLY_API);
+    restart_first(m);
+    expect(m, !active(m, POLICY_AUTHORIZATION, "early") && is_closed(m, "closed"));
+    expect(m, !active(m, POLICY_VIRTUAL_SERVICE, "saved"));
+    for (int is_up = 0; is_up < 2; is_up++) {
+        forge(m, ALLOW_ALL("closed"), true);
+        expect(m, is_closed(m, "closed"));
+        forge(m, ALLOW_ALL("closed" AS_COPY), false);
+        forge(m, ALLOW_ALL("refused" AS_COPY), false);
+        forge(m, is_up ? ALLOW_ALL("late") : ALLOW_ALL("late" AS_COPY), false);
+        expect(m, is_closed(m, "closed") && !active(m, POLICY_AUTHORIZATION, "late"));
+        if (is_up)
+            break;
+        apiserver_put(POLICIES, "refused", "", "\"spec\":{\"rules\":[{\"unknown\":1}]}");
+        apiserver_start();
+        cluster_until(m, active(m, POLICY_AUTHORIZATION, "refused") &&
+                             watch_of(m, POLICIES)->failing_ms == 0);
+    }
+    expect(m, is_closed(m, "refused") && check_has(m, "has ignored"));
+    expect(m, apply(&m->nodes[0], ALLOW_ALL("typed")) == 409);
+
+    /* Without its copy, only the view can end a former version that mesh.state has kept. */
+    apiserver_put(ROUTES, "gone", "", SPEC_TO(""));
+    cluster_until(m, active(m, POLICY_VIRTUAL_SERVICE, "gone"));
+    cluster_run(m, SECOND);
+    apiserver_put(ROUTES, "gone", "", SPEC_TO(",\"subset\":\"none\""));
+    cluster_run(m, SECOND);
+    server_stop(&api.server);
+    forge(m, ROUTE_TO("gone", ""), true);
+    cluster_run(m, 3 * SECOND);
+    node_kill(&m->nodes[0]);
+    apiserver_delete(ROUTES, "gone");
+    apiserver_start();
+    node_start(&m->nodes[0]);
+    cluster_converge_within(m, 20 * SECOND);
+    apiserver_fini();
+}
+
+static unsigned
+split(struct mesh *m, const char *other)
+{
+    struct apply a = { NULL };
+    char body[128];
+
+    (void)snprintf(body, sizeof(body),
+                   "{\"service\":\"web.shop\",\"weights\":[{\"subset\":\"v1\",\"weight\":70},{"
+                   "\"subset\":\"%s\",\"weight\":30}]}",
+                   other);
+    operator_post(&a, &m->nodes[1], "/api/v1/split", body);
+    cluster_until(m, a.over);
+    return a.status;
+}
+
+static void
+a_split_carries_only_weights(struct mesh *m)
+{
+    static const char *const forged[] = { "v1: 1, admin: 99", "v1: 1, none: 0" };
+    const struct vs_rule *rule;
+    char basis[32], yaml[512];
+
+    apiserver_init(m);
+    put_service("web", 80, 1);
+    apiserver_put(
+        RULES, "web", "",
+        "\"spec\":{\"host\":\"web\",\"subsets\":[{\"name\":\"v1\",\"labels\":{\"v\":\"1\"}},"
+        "{\"name\":\"v2\",\"labels\":{\"v\":\"2\"}},{\"name\":\"admin\",\"labels\":{\"v\":\"3\"}}]"
+        "}");
+    cluster_start(m, ONLY_API);
+    cluster_converge_within(m, 20 * SECOND);
+    expect(m, split(m, "v2") == 422); /* it would create a route */
+    apiserver_put(ROUTES, "web", "",
+                  "\"spec\":{\"hosts\":[\"web\"],\"http\":[{\"route\":["
+                  "{\"destination\":{\"host\":\"web\",\"subset\":\"v1\"},\"weight\":100},"
+                  "{\"destination\":{\"host\":\"web\",\"subset\":\"v2\"},\"weight\":0}]}]}");
+    cluster_converge_within(m, SECOND);
+    cluster_run(m, SECOND);
+    expect(m, split(m, "admin") == 422 && split(m, "v2") == 200);
+    expect(m, active(m, POLICY_VIRTUAL_SERVICE, "web")
+                      ->vs.rules.items[0]
+                      .destinations.items[0]
+                      .weight.n == 70);
+    (void)snprintf(
+        basis, sizeof(basis), "%.*s",
+        GS_SLICE_FMT(active(m, POLICY_WEIGHT_OVERRIDE, "web")->override.rules.items[0].basis.text));
+    for (size_t i = 0; i < GS_COUNT(forged); i++) {
+        (void)snprintf(yaml, sizeof(yaml),
+                       OBJECT("gossamer.dev", "WeightOverride", "web",
+                              "rules: [{ basis: %s, weights: { %s } }]"),
+                       basis, forged[i]);
+        forge(m, yaml, false);
+        rule = active(m, POLICY_VIRTUAL_SERVICE, "web")->vs.rules.items;
+        expect(m, rule->destinations.count == 2 && rule->destinations.items[0].weight.n == 100);
+    }
+    apiserver_fini();
+}
+
+/* Its last requests still follow the API, and not gossip. */
+static void
+a_draining_node_keeps_its_source(struct mesh *m)
+{
+    struct line *l;
+
+    apiserver_init(m);
+    cluster_start(m, ONLY_API);
+    cluster_converge_within(m, 20 * SECOND);
+    l = line_open(m, &m->nodes[0]);
+    line_say(l, "GET / HTTP/1.1\r\n");
+    cluster_run(m, SECOND);
+    whole_restart(&m->nodes[0]);
+    cluster_until(m, process_is_stopping(m->nodes[0].process));
+    apiserver_put(POLICIES, "closed", "", "\"spec\":{}");
+    forge(m, ALLOW_ALL("open"), false);
+    expect(m, process_is_stopping(m->nodes[0].process));
+    expect(m, is_closed(m, "closed") && !active(m, POLICY_AUTHORIZATION, "open"));
+    line_close(l);
+    cluster_converge_within(m, 60 * SECOND);
+    apiserver_fini();
+}
+
 /* ---- all at once ---- */
 
 static void
@@ -538,6 +774,9 @@ const struct scenario_of_path kubernetes_scenarios[] = {
     SCENARIO(a_stalled_secret_is_repeated, 1, 1),
     SCENARIO(a_stalled_untaint_ends, 1, 1),
     SCENARIO(a_403_ends_with_the_need_to_write, 1, 1),
+    SCENARIO(gossip_loosens_no_policy, 1, 2),
+    SCENARIO(a_split_carries_only_weights, 1, 2),
+    SCENARIO(a_draining_node_keeps_its_source, 1, 2),
     SCENARIO(chaos, 2, 2),
     { NULL },
 };

@@ -36,6 +36,9 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- with .Values.trustedNamespaces }}
   {{- $_ := set $config.kubernetes "trusted_namespaces" . }}
 {{- end }}
+{{- if .Values.apiPolicyOnly }}
+  {{- $_ := set $config.kubernetes "api_policy_only" true }}
+{{- end }}
 {{- with .Values.tracing }}
   {{- if .endpoint }}
     {{- $_ := set $config "tracing" . }}
