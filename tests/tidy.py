@@ -108,7 +108,8 @@ LIBRARIES = (
     ('cjose', r'cjose/.*', ('mesh/base/tls/jwt.c',)),
     ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
     ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h',
-     ('mesh/identity/spiffe.c', 'mesh/instances/health_grpc.c', 'mesh/history/otlp.c')),
+     ('mesh/identity/spiffe.c', 'mesh/identity/delegated.c', 'mesh/instances/health_grpc.c',
+      'mesh/history/otlp.c')),
 )
 # Everything else in angle brackets must come with the C library or the kernel, so that a new
 # dependency cannot arrive unnoticed.

@@ -46,12 +46,17 @@ gs_err credentials_parse(const struct credentials_svid *svids, size_t count, con
                          const char *node, struct credentials **out, struct gs_why *why)
     GS_MUST_CHECK;
 
+/* The node's SVID and the roots of `node`, and the first SVID of each pod. A service account
+ * without an SVID gets none, instead of the node's. */
+struct credentials *credentials_for_pods(const struct credentials *node,
+                                         const struct credentials *const *pods, size_t count);
+
 struct credentials *credentials_ref(struct credentials *c); /* both accept NULL */
 void credentials_unref(struct credentials *c);
 
 const char *credentials_domain(const struct credentials *c);
 /* The SPIFFE ID of a caller. caller: NS/NAME, or NULL for the node.
- * Returns out. */
+ * Returns out, which is empty if credentials_for_pods() has no SVID for the caller. */
 const char *credentials_principal(const struct credentials *c, const char *caller,
                                   char out[SPIFFE_ID_MAX + 1]);
 /* The index of the root with this fingerprint; -1: it is not trusted. */

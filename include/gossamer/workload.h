@@ -55,6 +55,11 @@ struct workload_pod {            /* a pod whose traffic is captured */
     struct gs_addr ips[2];       /* with port 0; family 0: none, or not known yet */
     const uint16_t *probe_ports; /* to which kubelet connects: probes and lifecycle hooks */
     uint32_t probe_port_count;
+    enum pod_identity {
+        POD_IDENTIFIED,       /* always, unless SPIRE issues the certificates of pods */
+        POD_IDENTITY_AWAITED, /* it has no certificate yet, so the node does not serve it yet */
+        POD_UNIDENTIFIED,
+    } identity;
 };
 
 struct workload {

@@ -38,6 +38,8 @@ put_workload(struct json_out *j, const struct credentials *c, const struct workl
     struct credentials_info used = { .not_after_ms = CREDENTIALS_NEVER_MS }, one;
 
     (void)credentials_principal(c, gs_arena_printf(a, "%s/%s", w->ns, w->account), used.name);
+    if (!used.name[0] || w->pod.identity != POD_IDENTIFIED)
+        memcpy(used.name, "none", sizeof("none"));
     for (size_t k = 0; credentials_leaf(c, k, &one); k++) {
         if (strcmp(one.name, used.name) == 0)
             used = one;
@@ -49,7 +51,7 @@ static bool
 same_identity(const struct workload *a, const struct workload *b)
 {
     return strcmp(a->name, b->name) == 0 && strcmp(a->ns, b->ns) == 0 &&
-           strcmp(a->account, b->account) == 0;
+           strcmp(a->account, b->account) == 0 && a->pod.identity == b->pod.identity;
 }
 
 static void
@@ -198,8 +200,9 @@ check_issued(struct check_lines *l, const struct identity *i)
     else
         check_put(l, GROUP, "identity", CHECK_OK, NULL,
                   "mutual TLS is on, with certificates of %s. Whoever has the mesh key can still "
-                  "change policy",
-                  credentials_domain(i->issued));
+                  "change %s",
+                  credentials_domain(i->issued),
+                  i->o.config->kubernetes.api_policy_only ? "weights" : "policy");
 }
 
 static void

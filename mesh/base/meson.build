@@ -46,6 +46,7 @@ base_sources = files(
     'tls/external.c',
     'tls/jwt.c',
     'tls/mutual.c',
+    'tls/node_proof.c',
     'tls/svid.c',
     'tls/tls.c',
     'tls/trust.c',

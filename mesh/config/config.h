@@ -223,6 +223,7 @@ struct config {
         uint64_t rotate_every_ms;               /* 0: never */
         const char *certificate, *key, *bundle; /* mode files */
         const char *socket;                     /* mode spiffe; may be NULL */
+        const char *admin_socket;               /* mode spiffe on Kubernetes; else NULL */
         const char *trust_domain;               /* NULL: none */
     } identity;
     struct {

@@ -518,6 +518,8 @@ check_identity(const struct rules *r)
     check_identity_key(r, "identity.key", r->c->identity.key, CONFIG_IDENTITY_FILES);
     check_identity_key(r, "identity.bundle", r->c->identity.bundle, CONFIG_IDENTITY_FILES);
     check_identity_key(r, "identity.socket", r->c->identity.socket, CONFIG_IDENTITY_SPIFFE);
+    check_identity_key(r, "identity.admin_socket", r->c->identity.admin_socket,
+                       CONFIG_IDENTITY_SPIFFE);
     if (r->c->identity.mode != CONFIG_IDENTITY_OFF)
         return;
     if (r->c->proxy.mode == CONFIG_PROXY_OFF)
@@ -572,6 +574,8 @@ check_kubernetes(const struct rules *r)
     if (!c->kubernetes.enabled && c->kubernetes.api_policy_only)
         refuse_key(r, CODE_CONFIG_MISSING, "kubernetes.api_policy_only",
                    "needs kubernetes.enabled");
+    if (!c->kubernetes.enabled && c->identity.admin_socket)
+        refuse_key(r, CODE_CONFIG_MISSING, "identity.admin_socket", "needs kubernetes.enabled");
     if (!c->kubernetes.enabled)
         return;
     gs_arena_init(&arena, NULL, 0, 512);
@@ -584,10 +588,10 @@ check_kubernetes(const struct rules *r)
     if (c->kubernetes.key_secret && c->gossip.key_file)
         refuse_key(r, CODE_CONFIG_EITHER, "kubernetes.key_secret",
                    "cannot be used together with gossip.key_file");
-    if (c->identity.mode == CONFIG_IDENTITY_SPIFFE)
-        refuse_key(r, CODE_CONFIG_EITHER, "identity.mode",
-                   "spiffe does not support pods: the Workload API would issue certificates for "
-                   "the DaemonSet, not for their service accounts. Use mode mesh");
+    if (c->identity.mode == CONFIG_IDENTITY_SPIFFE && !c->identity.admin_socket)
+        refuse_key(r, CODE_CONFIG_MISSING, "identity.mode",
+                   "spiffe needs identity.admin_socket on Kubernetes, because the Workload API "
+                   "issues no certificates for pods. The chart's value spire.enabled sets both");
     if (c->proxy.mode == CONFIG_PROXY_OFF)
         refuse_key(r, CODE_CONFIG_EITHER, "proxy.mode", "must be on with kubernetes.enabled");
 }

@@ -721,6 +721,9 @@ identity_load(struct identity *i, const struct former_identity *former, struct g
         k->floor = i->level;
     if (k->limited && k->floor < TRUST_MESH)
         k->floor = TRUST_MESH;
+    /* A stolen Node would hold the floor down, so only a change of the mode waits for members. */
+    if (i->o.config->identity.admin_socket && !(former && former->level < i->level))
+        k->floor = i->level;
     for (size_t n = 0; former && n < k->key_count; n++) {
         if (gs_digest_eq(&k->keys[n].hash, &former->sending))
             k->sending = former->sending;

@@ -90,6 +90,16 @@ on_received(void *arg, struct credentials *c, struct gs_why *why)
 }
 
 static void
+on_pods_changed(void *arg, struct credentials *c)
+{
+    struct identity *i = arg;
+
+    credentials_unref(i->issued);
+    i->issued = credentials_ref(c);
+    identity_update(i);
+}
+
+static void
 on_failed(void *arg, const char *why)
 {
     struct identity *i = arg;
@@ -105,7 +115,8 @@ on_failed(void *arg, const char *why)
 gs_err
 issued_start(struct identity *i, struct gs_why *why)
 {
-    const struct source_options o = { i->o.peers->loop, i->o.config, on_received, on_failed, i };
+    const struct source_options o = { i->o.peers->loop, i->o.config, on_received,
+                                      on_failed,        i,           on_pods_changed };
 
     if (i->o.config->identity.mode == CONFIG_IDENTITY_FILES)
         return files_start(&o, &i->source, why);

@@ -13,12 +13,15 @@ struct source_options {
     bool (*received)(void *arg, struct credentials *c, struct gs_why *why);
     void (*failed)(void *arg, const char *why); /* the source tries again by itself */
     void *arg;
+    /* Borrows c, which differs from the last one only in the SVIDs of pods. */
+    void (*pods_changed)(void *arg, struct credentials *c);
 };
 
 struct source {
     struct source_options o;
     void (*close)(
-        struct source *s); /* no callbacks follow; gs_free() it after the loop has ended */
+        struct source *s);  /* no callbacks follow; gs_free() it after the loop has ended */
+    struct delegated *pods; /* NULL: identity.admin_socket is not set, or the source is closed */
 };
 
 /* Reads the files before it returns, and then watches them. GS_E_INVALID: they cannot be used. */

@@ -350,6 +350,7 @@ kube_put_findings(struct check_lines *l, const struct node *n)
         return;
     put_watches(l, k);
     put_policy_source(l, k);
+    kube_spire_put_findings(l, k);
     put_own_objects(l, k);
     put_side_doors(l, n->config);
     put_limits(l, k);

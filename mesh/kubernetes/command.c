@@ -70,6 +70,7 @@ run(struct invocation *in)
     o.node_arguments = node_arguments(&given.config, c, &in->ask.arena);
     o.state_dir = c->state_dir;
     o.admin_socket = c->admin.socket;
+    o.spire_socket = c->identity.admin_socket;
     o.pod_uid = getenv("POD_UID");
     watchdog_start(WATCHDOG_LIMIT_MS);
     code = parent_run(&o, &why) == GS_E_OK ? CLI_GOOD : cli_fail(CLI_REFUSED, NULL, "%s", why.text);

@@ -378,6 +378,18 @@ on_adopted(struct node_commit *c)
     node_pods_update(p);
 }
 
+/* The containers of a new pod start only with its certificate, so that their first calls work. */
+static bool
+may_be_served(const struct node_pods *p, const struct pod *pod)
+{
+    uint64_t netns = pod->capture.netns;
+
+    return is_workload(p, netns) &&
+           (pod->plan.served == netns ||
+            workload_table_pod(snapshot_current(p->node->hub)->workloads, netns)->pod->identity !=
+                POD_IDENTITY_AWAITED);
+}
+
 static void
 await_workers(struct node_pods *p)
 {
@@ -386,7 +398,7 @@ await_workers(struct node_pods *p)
     for (size_t i = 0; i < p->pods.count && !p->adoption.done; i++) {
         struct pod *pod = p->pods.items[i];
 
-        pod->published = is_workload(p, pod->capture.netns) ? pod->capture.netns : 0;
+        pod->published = may_be_served(p, pod) ? pod->capture.netns : 0;
         is_needed = is_needed || pod->published != pod->plan.served;
     }
     if (!is_needed)

@@ -325,6 +325,8 @@ admit_and_connect(struct exchange *x)
 {
     const struct endpoint *e = x->attempt.endpoint;
 
+    if (x->route.source.netns != 0 && !pod_path_admit(x))
+        return;
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
     if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head)) {

@@ -21,7 +21,7 @@ import private
 from lib import kube, wait
 from lib.gossamer import manifest
 from lib.http1 import Client
-from lib.issuer import Issuer, secure
+from lib.issuer import Issuer, Spire, secure
 from lib.wait import BIN, DEADLINE_S, environment
 
 PLUGIN = pathlib.Path(BIN).with_name("gossamer-cni")
@@ -705,6 +705,74 @@ def test_only_nodes_reach_pods_with_issued_certificates(machine, mesh):
     other = issuer.write(machine.folder / "other", "spiffe://cluster.local/ns/default/sa/other")
     assert not is_accepted(other)
     assert is_accepted(other, vm.host)  # with SPIRE, a VM shows the certificate of a service
+
+
+def test_spire_issues_the_certificates_of_pods(machine, mesh):
+    def ask(pod, host):
+        with pod.inside(socket.create_connection, (host, 8000), DEADLINE_S) as s:
+            s.sendall(b"GET / HTTP/1.1\r\nhost: web\r\n\r\n")
+            return s.recv(4096).decode()
+
+    def calls_web():
+        with Client((node.host, 5150)) as c:
+            return c.ask(host="web").status == 200
+
+    issuer, node = Issuer(), machine.node
+    client, twin, web = running = [Pod(machine, name) for name in ("client", "twin", "web")]
+    for pod in running:
+        pod.manifest["status"]["containerStatuses"] = [{"containerID": "a"}]
+        pod.run()
+    serve(web, 8000, lambda data, _: b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%b" % (len(data), data))
+    job = kube.pod("job", "n2", "10.8.1.2", {}, serviceAccountName="job")
+    machine.api.put(kube.kube_node("n1", "127.0.0.1", "10.8.0.0/24"), kube.kube_service("web", target=8000), job)
+    key = shutil.copy(mesh.key, machine.folder / "other.key")
+    with Spire(machine.folder / "n1.sock", issuer, "n1", {"client": "default"}) as agent, \
+            Spire(machine.folder / "n2.sock", issuer, "n2", {"job": "job"}) as other_agent:
+        node.config["identity"] = agent.config
+        node.write()
+        machine.run()
+        assert "URI=spiffe://td/ns/default/sa/default" in ask(client, web.ip)
+        assert "SPIRE has issued no certificate" in ask(twin, web.ip)  # although its service account has one
+        assert "default/twin" in machine.findings()["identity"]
+
+        new = Pod(machine, "new")
+        machine.api.put(new.manifest)
+        plugin = new.add()
+        wait_for("the capture", lambda: new.is_captured() and "new" in agent.calls)
+        assert plugin.poll() is None
+        agent.entries = {"new": "default"}
+        agent.push("new")
+        assert (json.load(plugin.stdout), plugin.wait()) == (RESULT, 0) and "200 OK" in ask(new, web.ip)
+        agent.push("client")
+        wait_for("the deleted entry", lambda: "403" in ask(client, web.ip))
+
+        # Another Node shows the SVID of its pod, from an address that pods have too.
+        mesh.node([{"name": "job", "outbound": f"{node.host}:5150"}], start=False, gossip={"key_file": str(key)},
+                  identity=other_agent.config, kubernetes=machine.api.config()).start()
+        wait_for("a call of another Node", calls_web)
+
+
+def test_with_spire_a_new_node_never_accepts_the_mode_mesh(machine, mesh):
+    with Spire(machine.folder / "n1.sock", Issuer(), "n1", {}) as agent:
+        machine.node.config["identity"] = agent.config
+        machine.node.write()
+        key = shutil.copy(mesh.key, machine.folder / "other.key")
+        mesh.node(start=False, gossip={"key_file": str(key)}).spawn()
+        machine.run()
+        wait_for("the finding", lambda: any("no longer accepts their identity.mode" in c["message"]
+                                            for c in machine.node.api("GET", "check")["check"]))
+
+
+def test_with_api_policy_only_uninstalling_needs_a_label(machine):
+    def uninstall():
+        return machine.node.api("GET", "pods/uninstall")["uninstall"][0]
+
+    machine.node.config["kubernetes"]["api_policy_only"] = True
+    machine.node.write()
+    machine.run()
+    assert "kubectl label namespace" in uninstall()["why"] and machine.has_entry()
+    machine.api.put(kube.core("Namespace", kube.OWN_NAMESPACE, labels={"gossamer.dev/uninstall": "true"}))
+    wait_for("the end", lambda: uninstall()["done"])
 
 
 def test_egress_deny_ends_an_open_connection_of_a_pod(machine):

@@ -98,6 +98,10 @@ static const struct {
     { "identity.key", FILES("/a", "/a", "/a"), FILES("/a", "/b", "/a") },
     { "identity.bundle", FILES("/a", "/a", "/a"), FILES("/a", "/a", "/b") },
     { "identity.socket", "identity: { mode: spiffe }", "identity: { mode: spiffe, socket: /a }" },
+    { "identity.admin_socket",
+      "identity: { mode: spiffe, admin_socket: /a }\nkubernetes: { api: https://a, enabled: true }",
+      "identity: { mode: spiffe, admin_socket: /b }\nkubernetes: { api: https://a, enabled: true "
+      "}" },
     { "kubernetes.api_policy_only", "kubernetes: { api: https://a, enabled: true }",
       "kubernetes: { api: https://a, enabled: true, api_policy_only: true }" },
     { "kubernetes.enabled", "kubernetes: { api: https://a }",

@@ -231,6 +231,54 @@ plaintext_ends_soon_after_tls_is_turned_on(void **state)
     trust_unref(t);
 }
 
+static struct credentials *
+issue(const char *names, uint64_t not_after_ms)
+{
+    struct cert leaf = { 2, 1, names, .not_after_ms = not_after_ms };
+
+    return parse(cert_pem(&leaf).text, 2, cert_pem(&root).text);
+}
+
+static void
+a_pod_without_an_svid_gets_no_other(void **state)
+{
+    static const char web[] = "URI:spiffe://example.org/ns/a/sa/web";
+    struct credentials *node = issue("URI:spiffe://example.org/ns/system/sa/mesh", 0);
+    struct credentials *pods[] = { issue(web, 2000), issue(web, 9000), issue(web, 5000) };
+    struct credentials *c = credentials_for_pods(node, (const void *)pods, GS_COUNT(pods));
+    struct credentials_info info;
+
+    (void)state;
+    credentials_unref(node);
+    for (size_t i = 0; i < GS_COUNT(pods); i++)
+        credentials_unref(pods[i]);
+    assert_string_equal(credentials_principal(c, "a/web", info.name), web + strlen("URI:"));
+    assert_string_equal(credentials_principal(c, "a/other", info.name), "");
+    assert_string_equal(credentials_principal(c, NULL, info.name),
+                        "spiffe://example.org/ns/system/sa/mesh");
+    assert_true(credentials_leaf(c, 1, &info) && info.not_after_ms == 9000);
+    assert_false(credentials_leaf(c, 2, &info));
+    credentials_unref(c);
+}
+
+static void
+a_proven_id_makes_a_node_unless_it_is_banned(void **state)
+{
+    struct trust_peer p = { TRUST_ISSUED, .principal = GS_SLICE("spiffe://example.org/web") };
+    struct trust *t = trust_new(1);
+
+    (void)state;
+    t->items[0] = (struct trust_member){ { { 1 } }, .listing = TRUST_LISTED };
+    assert_false(trust_is_node(t, &p));
+    p.node.bytes[0] = 2;
+    assert_false(trust_is_node(t, &p));
+    p.node.bytes[0] = 1;
+    assert_true(trust_is_node(t, &p));
+    t->items[0].listing = TRUST_BANNED;
+    assert_false(trust_is_node(t, &p));
+    trust_unref(t);
+}
+
 int
 main(void)
 {
@@ -239,6 +287,8 @@ main(void)
         cmocka_unit_test(files_must_match_each_other),
         cmocka_unit_test(two_roots_may_have_the_same_name),
         cmocka_unit_test(a_service_without_an_svid_acts_as_the_node),
+        cmocka_unit_test(a_pod_without_an_svid_gets_no_other),
+        cmocka_unit_test(a_proven_id_makes_a_node_unless_it_is_banned),
         cmocka_unit_test(a_former_root_counts_only_for_listed_members_after_a_ban),
         cmocka_unit_test(an_issued_connection_ends_with_its_root_or_an_hour_after_expiry),
         cmocka_unit_test(plaintext_ends_soon_after_tls_is_turned_on),

@@ -35,6 +35,14 @@ trustedNamespaces: []
 # So a stolen Node cannot change the policy of the others, and `gossamer apply` is refused.
 apiPolicyOnly: false
 
+# With true, each pod's certificate comes from the SPIRE agent of its Node. So a stolen Node can call only as its own pods.
+# The agent needs `admin_socket_path` and `authorized_delegates`; see examples/spire.
+spire:
+  enabled: false
+  # The agent's sockets on the nodes. Their folders are mounted.
+  socket: /run/spire/sockets/agent.sock
+  adminSocket: /run/spire/admin/admin.sock
+
 clusterDomain: cluster.local
 # Set this if the first address of each node is an IPv6 address.
 ipv6: false

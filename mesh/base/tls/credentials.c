@@ -121,13 +121,20 @@ find_svid(const struct credentials *c, const char *id)
     return c->issuer.key ? NULL : &c->svids[0];
 }
 
+static bool
+is_withheld(const struct credentials *c, const struct svid *s, const char *wanted)
+{
+    return c->is_for_pods && strcmp(s->id, wanted) != 0 &&
+           gs_slice_starts(gs_slice_str(svid_path(wanted)), GS_SLICE("/ns/"));
+}
+
 const char *
 credentials_principal(const struct credentials *c, const char *caller, char out[SPIFFE_ID_MAX + 1])
 {
     const struct svid *s = find_svid(c, wanted_id(c, caller, out));
 
     if (s)
-        (void)snprintf(out, SPIFFE_ID_MAX + 1, "%s", s->id);
+        (void)snprintf(out, SPIFFE_ID_MAX + 1, "%s", is_withheld(c, s, out) ? "" : s->id);
     return out;
 }
 
@@ -147,7 +154,8 @@ credentials_present(const struct credentials *c, const char *caller, SSL *ssl)
     bool used;
 
     if (s)
-        return SSL_use_cert_and_key(ssl, s->leaf, s->key, s->chain, 1) == 1;
+        return !is_withheld(c, s, id) &&
+               SSL_use_cert_and_key(ssl, s->leaf, s->key, s->chain, 1) == 1;
     leaf = issue(c, id);
     used = SSL_use_cert_and_key(ssl, leaf, c->svids[0].key, NULL, 1) == 1;
     X509_free(leaf);
@@ -361,6 +369,45 @@ credentials_parse(const struct credentials_svid *svids, size_t count, const char
     *own = first;
     *out = c;
     return GS_E_OK;
+}
+
+/* ---- pods ---- */
+
+static struct svid
+share_svid(const struct svid *s)
+{
+    GS_ASSERT(X509_up_ref(s->leaf) && EVP_PKEY_up_ref(s->key));
+    return (struct svid){ s->leaf, X509_chain_up_ref(s->chain), s->key, gs_strdup(s->id),
+                          s->root_not_after_ms };
+}
+
+/* Of the pods of one service account, the SVID that lasts longest is used. */
+struct credentials *
+credentials_for_pods(const struct credentials *node, const struct credentials *const *pods,
+                     size_t count)
+{
+    struct credentials *c = credentials_new(count + 1, node->domain, node->node);
+
+    for (int i = 0; i < sk_X509_num(node->roots); i++)
+        add_root(c, sk_X509_value(node->roots, i));
+    c->is_for_pods = true;
+    c->svids[0] = share_svid(&node->svids[0]);
+    c->count = 1;
+    for (size_t i = 0; i < count; i++) {
+        const struct svid *s = &pods[i]->svids[0];
+        struct svid *to = c->svids;
+
+        while (to < c->svids + c->count && strcmp(to->id, s->id) != 0)
+            to++;
+        if (to == c->svids + c->count)
+            c->count++;
+        else if (ASN1_TIME_compare(X509_get0_notAfter(s->leaf), X509_get0_notAfter(to->leaf)) > 0)
+            svid_fini(to);
+        else
+            continue;
+        *to = share_svid(s);
+    }
+    return c;
 }
 
 /* ---- for operators ---- */

@@ -193,6 +193,7 @@ make_context(void)
     SSL_CTX_set_client_hello_cb(context, on_client_hello, NULL);
     SSL_CTX_set_cert_cb(context, on_certificate, NULL);
     SSL_CTX_set_alpn_select_cb(context, on_alpn, NULL);
+    node_proof_install(context);
 }
 
 static struct tls *

@@ -79,6 +79,7 @@ struct credentials {
         uint8_t ca[CRYPTO_PUBLIC_BYTES];
     } * issuers;         /* one for each root; only if derived */
     struct gs_buf grant; /* of a limited node; else empty */
+    bool is_for_pods;    /* see credentials_for_pods() */
     size_t count;
     struct svid svids[]; /* the node's comes first */
 };
@@ -89,6 +90,10 @@ bool credentials_present(const struct credentials *c, const char *caller, SSL *s
  * fingerprint of the CA that signed the grant. */
 enum reason credentials_check_grant(const struct credentials *c, const struct svid *s,
                                     struct gs_slice grant, struct gs_digest *root);
+
+/* ---- node_proof.c ---- */
+
+void node_proof_install(SSL_CTX *context); /* a valid proof sets peer.node of the server */
 
 /* ---- ca.c: the caller frees the results ---- */
 

@@ -45,6 +45,20 @@ child_prepare_dirs(const char *state_dir, const char *run_dir, const char *own_d
     return own(state_dir, CHILD_UID, CHILD_UID, 0700, why);
 }
 
+/* If this fails, the node reports that it may not connect. */
+void
+child_share_socket(const char *path)
+{
+    int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    struct stat st;
+
+    if (fd < 0)
+        return;
+    if (fstat(fd, &st) == 0 && S_ISSOCK(st.st_mode) && st.st_gid == 0)
+        (void)!fchownat(fd, "", (uid_t)-1, CHILD_UID, AT_EMPTY_PATH);
+    close(fd);
+}
+
 static bool
 move_descriptors(int channel, int sockets)
 {

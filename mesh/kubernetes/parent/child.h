@@ -12,6 +12,8 @@
  * is for root alone. The node cannot rename own_dir. */
 gs_err child_prepare_dirs(const char *state_dir, const char *run_dir, const char *own_dir,
                           struct gs_why *why) GS_MUST_CHECK;
+/* Gives a unix socket of the group root to the node's group. Does nothing to any other file. */
+void child_share_socket(const char *path);
 /* Runs this program. The descriptors become PARENT_CHANNEL_FD and PARENT_SOCKETS_FD. The child is
  * killed when the calling thread ends. Returns its pid; -1: see errno. */
 int child_start(const char *const *arguments, int channel, int sockets);

@@ -9,6 +9,7 @@
 struct parent_options {
     const char *const *node_arguments; /* ends with NULL */
     const char *state_dir, *admin_socket;
+    const char *spire_socket; /* identity.admin_socket; may be NULL */
     const char *cni_conf_dir, *cni_bin_dir;
     bool fails_open;
     const char *pod_uid; /* of the DaemonSet's pod; NULL: not known */

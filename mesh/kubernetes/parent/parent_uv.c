@@ -37,6 +37,7 @@
 #define ASK_MS 5000
 #define ENTRY_SOON_MS 10 /* after a change of the folder; its writer may not have finished */
 #define ENTRY_AGAIN_MS 2000
+#define SPIRE_SOCKET_MS 500
 #define CRASHES_MAX 5 /* within CRASHES_MS; after one more, the parent exits and capture ends */
 #define CRASHES_MS 60000
 
@@ -84,7 +85,7 @@ struct parent {
     bool has_entry;                 /* the CNI entry was installed at least once */
     unsigned crashes;
     uint64_t crashes_since_ms;
-    struct gs_timer deadline, entry;
+    struct gs_timer deadline, entry, spire;
     struct gs_signal *signals[GS_COUNT(signal_numbers)];
     uv_fs_event_t conf_dir;
     struct gs_why failure;
@@ -165,6 +166,7 @@ end(struct parent *p, const char *failure)
     gs_listener_close(p->listener);
     gs_loop_disarm(p->loop, &p->deadline);
     gs_loop_disarm(p->loop, &p->entry);
+    gs_loop_disarm(p->loop, &p->spire);
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         gs_signal_close(p->signals[i]);
     uv_close((uv_handle_t *)&p->conf_dir, NULL);
@@ -546,6 +548,17 @@ is_noted_as_retired(const struct parent *p)
     return is;
 }
 
+/* At each start, the SPIRE agent creates its admin socket for root and root's group. The node must
+ * not be in that group, which may have write access to the host's CNI folders. */
+static void
+on_spire(struct gs_timer *t)
+{
+    struct parent *p = GS_CONTAINER(t, struct parent, spire);
+
+    child_share_socket(p->o->spire_socket);
+    gs_loop_arm(p->loop, t, SPIRE_SOCKET_MS);
+}
+
 static void
 start(struct parent *p, int listener)
 {
@@ -553,6 +566,9 @@ start(struct parent *p, int listener)
     gs_list_init(&p->clients);
     gs_timer_init(&p->deadline, on_deadline);
     gs_timer_init(&p->entry, on_entry);
+    gs_timer_init(&p->spire, on_spire);
+    if (p->o->spire_socket)
+        on_spire(&p->spire);
     GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->conf_dir) == 0);
     p->conf_dir.data = p;
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)

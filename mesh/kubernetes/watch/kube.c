@@ -6,6 +6,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/work.h>
 
+#include "mesh/identity/delegated.h"
 #include "mesh/kubernetes/watch/parts.h"
 #include "mesh/instances/instances.h"
 #include "mesh/instances/workloads.h"
@@ -195,6 +196,7 @@ publish_workloads(void *arg)
 
     if (k->is_stopped)
         return;
+    kube_spire_set_pods(k);
     node_workloads_put(n->workloads, SOURCE_PODS, "(pods)", kube_workloads(&k->view, n));
     if (n->health)
         (void)node_instances_update(n);
@@ -266,6 +268,18 @@ on_capture(void *arg)
 }
 
 static void
+on_certificates(void *arg)
+{
+    struct kube *k = arg;
+
+    if (k->is_stopped)
+        return;
+    if (k->is_applied)
+        publish_workloads(k);
+    node_on_feature_ready(k->node);
+}
+
+static void
 apply_view(struct kube *k)
 {
     if (!k->has_view || !k->is_attached || k->is_applied)
@@ -299,6 +313,7 @@ check_view(struct kube *k)
     k->has_view = true;
     LOG_INFO("kubernetes.view", "source=%s services=%zu pods=%zu", is_listed ? "api" : "state_dir",
              k->view.kinds[KUBE_SERVICE].count, k->view.kinds[KUBE_POD].count);
+    kube_spire_set_pods(k);
     apply_view(k);
     node_on_feature_ready(k->node);
 }
@@ -478,6 +493,8 @@ create(struct node *n)
     kube_writer_init(k);
     kube_taint_init(k);
     kube_ignored_init(k);
+    if (kube_spire_of(n))
+        delegated_on_change(kube_spire_of(n), on_certificates, k);
     gs_timer_init(&k->batch, on_batch);
     gs_timer_init(&k->tick, on_tick);
     load(k);
@@ -496,8 +513,11 @@ static const char *
 lacks(const void *self)
 {
     const struct kube *k = self;
+    const struct delegated *spire = kube_spire_of(k->node);
 
-    return k->has_view ? NULL : "the objects of the cluster";
+    if (!k->has_view)
+        return "the objects of the cluster";
+    return spire && !delegated_is_ready(spire) ? "the certificates of its pods" : NULL;
 }
 
 bool

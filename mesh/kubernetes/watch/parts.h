@@ -141,12 +141,19 @@ bool kube_is_labelled(const struct view *v, const char *ns);
 /* Reports all pods for capture. Returns when to call it again; 0: after the next change. */
 uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine,
                           uint64_t now_ms);
+bool kube_must_be_captured(const struct view *v, const struct kube_object *pod);
 /* True: the pod's Namespace has not arrived, so it is unknown whether the pod must be captured. */
 bool kube_awaits_namespace(const struct view *v, const struct kube_object *pod);
 /* The caller owns the reference. */
 struct workload_table *kube_workloads(const struct view *v, const struct node *n);
 /* Call for both versions of a Service that has changed. True: it may have a pod here. */
 bool kube_reselect(const struct view *v, const struct kube_object *service);
+
+/* ---- spire.c: identity.admin_socket ---- */
+
+struct delegated *kube_spire_of(const struct node *n); /* NULL: that key is not set */
+void kube_spire_set_pods(const struct kube *k);        /* call it before kube_workloads() */
+void kube_spire_put_findings(struct check_lines *l, const struct kube *k);
 
 /* ---- translate.c ---- */
 

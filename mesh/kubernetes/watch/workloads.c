@@ -7,6 +7,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
+#include "mesh/identity/delegated.h"
 #include "mesh/kubernetes/watch/parts.h"
 #include "mesh/instances/workloads.h"
 
@@ -21,8 +22,8 @@ asks_for_mesh(const struct view *v, const struct kube_object *o)
             (o->pod->choice == KUBE_UNLABELLED && kube_is_labelled(v, o->ns)));
 }
 
-static bool
-must_be_captured(const struct view *v, const struct kube_object *o)
+bool
+kube_must_be_captured(const struct view *v, const struct kube_object *o)
 {
     return asks_for_mesh(v, o) && !o->pod->spec.why_not;
 }
@@ -61,14 +62,14 @@ kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machi
 
         if (p->has_ended || kube_awaits_namespace(v, o))
             continue;
-        if (must_be_captured(v, o) || !capture_of(pods, o))
+        if (kube_must_be_captured(v, o) || !capture_of(pods, o))
             p->leave_ms = 0;
         else if (p->leave_ms == 0)
             p->leave_ms = now_ms + UNMESH_MS;
         if (p->leave_ms > now_ms && (due_ms == 0 || p->leave_ms < due_ms))
             due_ms = p->leave_ms;
         specs[list.count] = p->spec;
-        specs[list.count].is_meshed = must_be_captured(v, o) || p->leave_ms > now_ms;
+        specs[list.count].is_meshed = kube_must_be_captured(v, o) || p->leave_ms > now_ms;
         specs[list.count].is_leaving = p->leave_ms > now_ms;
         specs[list.count++].why_not = asks_for_mesh(v, o) ? p->spec.why_not : NULL;
     }
@@ -229,7 +230,7 @@ add_pod(struct building *b, const struct kube_object *o)
                           p->labels.items,
                           p->labels.count < KUBE_LABELS_MAX ? p->labels.count : KUBE_LABELS_MAX,
                           GS_UID_NONE };
-    bool wanted = must_be_captured(b->view, o);
+    bool wanted = kube_must_be_captured(b->view, o);
 
     gs_pulse_beat();
     p->is_settled |= capture || !wanted;
@@ -258,6 +259,8 @@ add_pod(struct building *b, const struct kube_object *o)
                                        { ips[0], ips[1] },
                                        p->spec.probes.items,
                                        (uint32_t)p->spec.probes.count };
+    if (capture && kube_spire_of(b->node))
+        w.pod.identity = delegated_identity(kube_spire_of(b->node), p->spec.uid);
     if (capture)
         name_workload(&w, &b->arena);
     if (capture ? !wanted : p->is_settled)

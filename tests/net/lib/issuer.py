@@ -1,11 +1,14 @@
 """Certificates made without gossamer's code, and a Workload API that hands them out."""
 import base64
+import contextlib
 import datetime
 import hashlib
 import pathlib
+import re
 import socket
 import ssl
 import struct
+import threading
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -21,6 +24,10 @@ GRANT_ARC = 62381574371711140930325006142202074000  # below 2.25
 
 def name(text):
     return x509.Name([x509.NameAttribute(x509.OID_COMMON_NAME, text)])
+
+
+def field(number, data):
+    return bytes([number << 3 | 2, len(data) & 127 | 128, len(data) >> 7]) + data
 
 
 class Issuer:
@@ -80,11 +87,14 @@ class Issuer:
 
     def response(self, *uris):
         """An X509SVIDResponse."""
-        def field(number, data):
-            return bytes([number << 3 | 2, len(data) & 127 | 128, len(data) >> 7]) + data
-
         return b"".join(field(1, b"".join(map(field, (1, 2, 3, 4), (u.encode(), *self.svid(u, encoding=DER)))))
                         for u in uris)
+
+    def pod_response(self, domain, *paths):
+        """A SubscribeToX509SVIDsResponse."""
+        svids = [(path, *self.svid(f"spiffe://{domain}{path}", encoding=DER)) for path in paths]
+        return b"".join(field(1, field(1, field(1, leaf) + field(2, field(2, path.encode()))) + field(2, key))
+                        for path, leaf, key, _ in svids)
 
 
 def secure(sock, files=None, bundle=None, alpn="h2"):
@@ -123,3 +133,41 @@ class Agent(socket.socket):
         data = struct.pack(">BI", 0, len(message)) + message
         for part in data[:3], data[3:]:
             self.frame(0, 0, 1, part)
+
+
+class Spire(socket.socket):
+    """Both APIs of a SPIRE agent on one socket. entries: {the name of a pod: its service account}"""
+
+    def __init__(self, path, issuer, node, entries):
+        super().__init__(socket.AF_UNIX)
+        self.issuer, self.node, self.entries, self.calls = issuer, node, entries, {}
+        self.bind(str(path))
+        path.chmod(0o770)
+        self.listen()
+        self.config = {"mode": "spiffe", "socket": f"unix://{path}", "admin_socket": str(path)}
+        threading.Thread(target=self._serve, daemon=True).start()
+
+    def close(self):
+        for call in self.calls.values():
+            call.close()
+        super().close()
+
+    def _serve(self):
+        with contextlib.suppress(OSError):
+            while True:
+                call = self.accept()[0]
+                with contextlib.suppress(OSError, IndexError), call.makefile("rb") as frames:
+                    call.sendall(b"\0\0\0\4\0\0\0\0\0")  # SETTINGS
+                    frames.read(24)
+                    while (head := frames.read(9), body := frames.read(int.from_bytes(head[:3], "big")))[0][3] != 0:
+                        pass
+                    pod = re.search(rb"pod-name:([a-z]+)", body)
+                    call.sendall(b"\0\0\1\1\4\0\0\0\1\x88")  # HEADERS with status 200
+                    self.calls[pod and pod[1].decode()] = call
+                    self.push(pod and pod[1].decode())
+
+    def push(self, pod):
+        """pod: None for the node. Each pod also gets an SVID that is not that of its service account."""
+        paths = [f"/ns/default/sa/{self.entries[pod]}"] if pod in self.entries else []
+        message = self.issuer.pod_response("td", "/other", *paths) if pod else self.issuer.response(f"spiffe://td/node/{self.node}")
+        self.calls[pod].sendall(struct.pack(">IBIBI", len(message) + 5 << 8, 0, 1, 0, len(message)) + message)

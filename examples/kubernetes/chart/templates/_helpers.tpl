@@ -39,6 +39,11 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- if .Values.apiPolicyOnly }}
   {{- $_ := set $config.kubernetes "api_policy_only" true }}
 {{- end }}
+{{- if .Values.spire.enabled }}
+  {{- $_ := set $config "identity" (dict "mode" "spiffe"
+        "socket" (printf "unix:///run/spire/workload/%s" (base .Values.spire.socket))
+        "admin_socket" (printf "/run/spire/admin/%s" (base .Values.spire.adminSocket))) }}
+{{- end }}
 {{- with .Values.tracing }}
   {{- if .endpoint }}
     {{- $_ := set $config "tracing" . }}

@@ -94,6 +94,10 @@ spec:
             - { name: state, mountPath: /var/lib/gossamer }
             - { name: cni-conf, mountPath: /host/etc/cni/net.d }
             - { name: cni-bin, mountPath: /host/opt/cni/bin }
+            {{- if .Values.spire.enabled }}
+            - { name: spire-workload, mountPath: /run/spire/workload, readOnly: true }
+            - { name: spire-admin, mountPath: /run/spire/admin } # gossamer changes the socket's group
+            {{- end }}
             {{- range $i, $name := $secrets }}
             - { name: secret-{{ $i }}, mountPath: /etc/gossamer-secrets/{{ $name }}, readOnly: true }
             {{- end }}
@@ -108,6 +112,12 @@ spec:
           hostPath: { path: {{ .Values.cni.confDir }}, type: Directory }
         - name: cni-bin
           hostPath: { path: {{ .Values.cni.binDir }}, type: Directory }
+        {{- if .Values.spire.enabled }}
+        - name: spire-workload
+          hostPath: { path: {{ dir .Values.spire.socket }}, type: DirectoryOrCreate }
+        - name: spire-admin
+          hostPath: { path: {{ dir .Values.spire.adminSocket }}, type: DirectoryOrCreate }
+        {{- end }}
         {{- range $i, $name := $secrets }}
         - name: secret-{{ $i }}
           secret: { secretName: {{ $name }}, defaultMode: 288 } # 0440

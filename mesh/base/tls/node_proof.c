@@ -1,0 +1,116 @@
+/* node_proof.c - a node that presents the SVID of a pod also proves its own id.
+ *
+ * Only nodes may reach pods through port 4143, but a pod can get the same SVID from SPIRE, and it
+ * may have its Node's address. So the server asks for this extension of the client's Certificate
+ * message (RFC 8446 4.4.2): the node's public key, and its signature of this handshake and leaf. */
+#include "mesh/base/tls/parts.h"
+
+#define EXTENSION_TYPE 0xff67 /* for private use */
+#define KEY_BYTES 32
+#define SIGNATURE_BYTES 64
+
+struct signed_part {
+    char label[32];
+    unsigned char client_random[SSL3_RANDOM_SIZE], server_random[SSL3_RANDOM_SIZE];
+    struct gs_digest leaf;
+};
+
+static struct signed_part
+signed_part_of(const SSL *ssl, const X509 *leaf)
+{
+    struct signed_part p = { "gossamer node proof 1", .leaf = svid_fingerprint(leaf) };
+
+    (void)SSL_get_client_random(ssl, p.client_random, sizeof(p.client_random));
+    (void)SSL_get_server_random(ssl, p.server_random, sizeof(p.server_random));
+    return p;
+}
+
+static unsigned char *
+sign(EVP_PKEY *key, struct signed_part p)
+{
+    unsigned char *proof = gs_alloc(KEY_BYTES + SIGNATURE_BYTES);
+    size_t key_len = KEY_BYTES, len = SIGNATURE_BYTES;
+    EVP_MD_CTX *m = EVP_MD_CTX_new();
+
+    GS_ASSERT(m && EVP_PKEY_get_raw_public_key(key, proof, &key_len) == 1);
+    GS_ASSERT(EVP_DigestSignInit(m, NULL, NULL, NULL, key) == 1);
+    GS_ASSERT(EVP_DigestSign(m, proof + KEY_BYTES, &len, (unsigned char *)&p, sizeof(p)) == 1);
+    EVP_MD_CTX_free(m);
+    return proof;
+}
+
+/* The id is the hash of the key, as in svid_node(). */
+static bool
+verify(const unsigned char *proof, struct signed_part p, struct gs_id *node)
+{
+    EVP_PKEY *key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, proof, KEY_BYTES);
+    EVP_MD_CTX *m = EVP_MD_CTX_new();
+    unsigned char hash[EVP_MAX_MD_SIZE];
+    bool is_valid = key && m && EVP_DigestVerifyInit(m, NULL, NULL, NULL, key) == 1 &&
+                    EVP_DigestVerify(m, proof + KEY_BYTES, SIGNATURE_BYTES, (unsigned char *)&p,
+                                     sizeof(p)) == 1 &&
+                    EVP_Digest(proof, KEY_BYTES, hash, NULL, EVP_sha256(), NULL) == 1;
+
+    if (is_valid)
+        memcpy(node->bytes, hash, sizeof(node->bytes));
+    EVP_MD_CTX_free(m);
+    EVP_PKEY_free(key);
+    return is_valid;
+}
+
+/* The server's request is empty. Returns 0 to leave the extension out. */
+static int
+on_add(SSL *ssl, unsigned type, unsigned message, const unsigned char **out, size_t *len,
+       X509 *leaf, size_t index, int *alert, void *unused)
+{
+    const struct tls *t = tls_of_ssl(ssl);
+
+    (void)type;
+    (void)alert;
+    (void)unused;
+    if (t->peer.door || t->peer.level != TRUST_ISSUED)
+        return 0;
+    if (SSL_is_server(ssl))
+        return message == SSL_EXT_TLS1_3_CERTIFICATE_REQUEST;
+    if (index > 0 || !t->trust->credentials[TRUST_ISSUED]->is_for_pods)
+        return 0;
+    *out = sign(t->trust->door->svids[0].key, signed_part_of(ssl, leaf));
+    *len = KEY_BYTES + SIGNATURE_BYTES;
+    return 1;
+}
+
+static void
+on_added(SSL *ssl, unsigned type, unsigned message, const unsigned char *out, void *unused)
+{
+    (void)ssl;
+    (void)type;
+    (void)message;
+    (void)unused;
+    gs_free((void *)(uintptr_t)out);
+}
+
+/* Returns 0 to end the handshake. */
+static int
+on_parse(SSL *ssl, unsigned type, unsigned message, const unsigned char *in, size_t len, X509 *leaf,
+         size_t index, int *alert, void *unused)
+{
+    struct tls *t = tls_of_ssl(ssl);
+
+    (void)type;
+    (void)unused;
+    if (!SSL_is_server(ssl) || message != SSL_EXT_TLS1_3_CERTIFICATE || index > 0 || t->peer.door ||
+        t->peer.level != TRUST_ISSUED)
+        return 1;
+    *alert = SSL_AD_BAD_CERTIFICATE;
+    return len == KEY_BYTES + SIGNATURE_BYTES &&
+           verify(in, signed_part_of(ssl, leaf), &t->peer.node);
+}
+
+void
+node_proof_install(SSL_CTX *context)
+{
+    GS_ASSERT(
+        SSL_CTX_add_custom_ext(context, EXTENSION_TYPE,
+                               SSL_EXT_TLS1_3_CERTIFICATE_REQUEST | SSL_EXT_TLS1_3_CERTIFICATE,
+                               on_add, on_added, NULL, on_parse, NULL) == 1);
+}

@@ -1,0 +1,45 @@
+/* delegated.h - the certificates of this node's pods, from the SPIRE agent's Delegated Identity
+ * API. Control thread.
+ *
+ *     the Workload API ─▶ the node's SVID, the roots ─┬─▶ credentials_for_pods() ─▶ the source's
+ *     one subscription for each pod ─▶ its SVID ──────┘                              callbacks */
+#pragma once
+
+#include <gossamer/workload.h>
+
+#include "mesh/identity/source.h"
+
+struct delegated_pod { /* borrowed */
+    const char *uid, *ns, *name, *account;
+    const struct label *labels;
+    size_t label_count;
+    bool has_started;
+};
+
+struct delegated *delegated_new(const struct source_options *o); /* o outlives it */
+void delegated_free(struct delegated *d);                        /* accepts NULL */
+/* Takes the place of source_options.received. */
+bool delegated_on_node(struct delegated *d, struct credentials *node, struct gs_why *why);
+/* changed(arg) is called from the loop when the functions below may have other results. */
+void delegated_on_change(struct delegated *d, void (*changed)(void *arg), void *arg);
+/* Replaces all pods. Cheap if nothing has changed. */
+void delegated_set_pods(struct delegated *d, const struct delegated_pod *pods, size_t count);
+
+enum pod_identity delegated_identity(const struct delegated *d, const char *uid);
+/* Has the agent responded about the first pods? It stays true. */
+bool delegated_is_ready(const struct delegated *d);
+
+struct delegated_state { /* borrowed */
+    const char *name;    /* NAMESPACE/NAME */
+    enum pod_identity identity;
+    const char *error; /* why the agent cannot be asked, or its response be used; NULL: it can */
+    const char *path;  /* of the SPIFFE ID that the pod needs */
+};
+
+bool delegated_next(const struct delegated *d, size_t *at,
+                    struct delegated_state *out); /* *at: 0 */
+
+/* Decodes a SubscribeToX509SVIDsResponse, and takes the SVID with this path. `node` has the roots.
+ * returns  GS_E_NOT_FOUND: there is no such SVID. GS_E_INVALID: see why */
+gs_err delegated_decode(struct gs_slice message, const char *path, const struct credentials *node,
+                        struct credentials **out, struct gs_why *why) GS_MUST_CHECK;

@@ -1,0 +1,188 @@
+/* subscription.c - reads the messages of a gRPC call, and repeats the call whenever it ends. */
+#include "mesh/identity/subscription.h"
+
+#include <endian.h>
+#include <errno.h>
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+
+#include "mesh/fetch/fetch.h"
+
+#define PREFIX_BYTES 5               /* of a gRPC message: a flag for compression, and the length */
+#define MESSAGE_BYTES_MAX (4u << 20) /* the default of gRPC */
+#define RETRY_MIN_MS 100
+#define RETRY_MAX_MS 3000 /* short, because SVIDs may live for only seconds */
+#define RESPONSE_MS 10000
+
+struct subscription {
+    struct subscription_options o;
+    struct gs_timer timer; /* with a call: the first message is due; without: connect again */
+    uint64_t retry_ms;
+    bool closed;
+    struct fetch *call; /* NULL: there is none */
+    struct gs_buf input;
+    struct gs_why why; /* why the call ends; empty: it goes on */
+    char body[];
+};
+
+static void
+end_call(struct subscription *s, const char *why)
+{
+    if (!s->why.text[0])
+        (void)gs_refuse(&s->why, GS_E_IO, "%s", why);
+    fetch_cancel(s->call);
+}
+
+static void
+on_message(struct subscription *s, struct gs_slice message)
+{
+    struct gs_why why;
+
+    if (s->o.received(s->o.arg, message, &why)) {
+        s->retry_ms = RETRY_MIN_MS;
+        gs_loop_disarm(s->o.loop, &s->timer);
+    } else {
+        end_call(s, why.text);
+    }
+}
+
+static void
+on_data(void *arg, struct gs_slice bytes)
+{
+    struct subscription *s = arg;
+
+    if (gs_buf_put_slice(&s->input, bytes) != GS_E_OK)
+        end_call(s, "the response is too large");
+    while (!s->why.text[0] && s->input.len >= PREFIX_BYTES) {
+        uint32_t length;
+
+        memcpy(&length, s->input.ptr + 1, sizeof(length));
+        length = be32toh(length);
+        if (s->input.len - PREFIX_BYTES < length)
+            break;
+        on_message(s, gs_slice(s->input.ptr + PREFIX_BYTES, length));
+        gs_buf_consume(&s->input, PREFIX_BYTES + length);
+    }
+}
+
+/* An error is in the trailers, or in the head of a response without messages. */
+static void
+on_fields(void *arg, const struct head *h)
+{
+    const struct field *message = head_find(h, GS_SLICE("grpc-message"));
+    struct gs_why why;
+
+    if (message && message->value.len > 0)
+        (void)gs_refuse(&why, GS_E_IO, "%.*s", GS_SLICE_FMT(message->value));
+    else if (h->status > 200)
+        (void)gs_refuse(&why, GS_E_IO, "the response has status %u, and is not gRPC", h->status);
+    else
+        return;
+    end_call(arg, why.text);
+}
+
+static void
+retry_later(struct subscription *s, const char *why)
+{
+    const struct subscription_options *o = &s->o;
+    struct gs_why hint;
+    char text[320];
+
+    if (s->o.socket && gs_file_permitted(s->o.socket, GS_FILE_CONNECT, &hint) != GS_E_OK)
+        (void)snprintf(text, sizeof(text), "%.110s: Permission denied; %.180s", s->o.name,
+                       hint.text);
+    else
+        (void)snprintf(text, sizeof(text), "%.110s: %.200s", s->o.name, why);
+    o->failed(o->arg, text);
+    gs_loop_arm(o->loop, &s->timer, s->retry_ms);
+    s->retry_ms = 2 * s->retry_ms < RETRY_MAX_MS ? 2 * s->retry_ms : RETRY_MAX_MS;
+}
+
+static void
+on_closed(void *arg, const struct fetch_result *r)
+{
+    struct subscription *s = arg;
+
+    s->call = NULL;
+    gs_buf_wipe(&s->input);
+    if (s->closed)
+        gs_free(s);
+    else
+        retry_later(s, s->why.text[0] ? s->why.text
+                       : r->error     ? r->error
+                                      : "the agent ended the call");
+}
+
+static void
+start_call(struct subscription *s)
+{
+    static const struct fetch_events events = { on_fields, on_data, on_fields, on_closed };
+    struct field fields[] = {
+        { .name = GS_SLICE("content-type"), .value = GS_SLICE("application/grpc") },
+        { .name = GS_SLICE("workload.spiffe.io"), .value = GS_SLICE("true") },
+    };
+
+    gs_buf_init(&s->input, MESSAGE_BYTES_MAX);
+    s->why.text[0] = '\0';
+    s->call = fetch_start(
+        &(struct fetch_options){ .loop = s->o.loop,
+                                 .protocol = FETCH_HTTP2,
+                                 .address = s->o.tcp,
+                                 .socket = s->o.socket,
+                                 .request = { .method = GS_SLICE("POST"),
+                                              .authority = GS_SLICE("localhost"),
+                                              .path = gs_slice_str(s->o.method),
+                                              .te_trailers = true,
+                                              .fields = fields,
+                                              .count = GS_COUNT(fields) },
+                                 .body = gs_slice(s->body, PREFIX_BYTES + s->o.request.len),
+                                 .timeout_ms = RESPONSE_MS,
+                                 .events = &events,
+                                 .arg = s });
+    if (s->call)
+        gs_loop_arm(s->o.loop, &s->timer, RESPONSE_MS);
+    else
+        retry_later(s, strerror(errno));
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct subscription *s = GS_CONTAINER(t, struct subscription, timer);
+
+    if (s->call)
+        end_call(s, "the agent does not respond");
+    else
+        start_call(s);
+}
+
+struct subscription *
+subscription_new(const struct subscription_options *o)
+{
+    struct subscription *s = gs_zalloc(sizeof(*s) + PREFIX_BYTES + o->request.len);
+    uint32_t length = htobe32((uint32_t)o->request.len);
+
+    s->o = *o;
+    memcpy(s->body + 1, &length, sizeof(length));
+    if (o->request.len > 0)
+        memcpy(s->body + PREFIX_BYTES, o->request.ptr, o->request.len);
+    s->retry_ms = RETRY_MIN_MS;
+    gs_timer_init(&s->timer, on_timer);
+    gs_loop_arm(o->loop, &s->timer, 1);
+    return s;
+}
+
+void
+subscription_close(struct subscription *s)
+{
+    if (!s)
+        return;
+    s->closed = true;
+    gs_loop_disarm(s->o.loop, &s->timer);
+    if (s->call)
+        end_call(s, "closed");
+    else
+        gs_free(s);
+}
