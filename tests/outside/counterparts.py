@@ -15,6 +15,7 @@ from lib.wait import BIN  # noqa: E402
 FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).parent / "outside")
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
 GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
+SPIRE_VERSION = "v1.13.3"
 AGENT_PACKAGES = ["openai==3.76.1", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.8.0"]
 
 
@@ -50,6 +51,19 @@ def go_source(module, dependency):
     _run("go", "mod", "download", dependency, cwd=HERE / "go" / module)
     return pathlib.Path(subprocess.check_output(["go", "list", "-m", "-f", "{{.Dir}}", dependency],
                                                 cwd=HERE / "go" / module, text=True).strip())
+
+
+def spire():
+    """The folder with spire-server and spire-agent."""
+    folder = _cached("spire", SPIRE_VERSION)
+    if not (folder / "spire-server").exists():
+        folder.mkdir(exist_ok=True)
+        (folder / "go.mod").write_text("module spire\n")
+        for program in "spire-agent", "spire-server":
+            package = f"github.com/spiffe/spire/cmd/{program}"
+            _run("go", "get", "-tool", f"{package}@{SPIRE_VERSION}", cwd=folder)
+            _run("go", "build", "-buildvcs=false", "-o", program, package, cwd=folder)
+    return folder
 
 
 def conda(package):

@@ -12,7 +12,7 @@ import time
 import traceback
 
 import counterparts
-from kube import changes, conformance, lab, meanings, operating, releases, size, tokens, traffic
+from kube import changes, conformance, lab, meanings, operating, releases, size, stolen, tokens, traffic
 
 SKIPPED = 77
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
@@ -21,7 +21,8 @@ PARTS = {part.__name__.replace("_", "-"): part for part in [
     meanings.tenants, meanings.egress, tokens.tokens,
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
-    conformance.backends, changes.power, operating.uninstall, operating.helm, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
+    conformance.backends, changes.power, operating.uninstall, operating.helm, stolen.stolen,
+    size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
 
 
 def parse_arguments():
