@@ -2,6 +2,7 @@
 #include "mesh/host/listeners.h"
 
 #include <stdio.h>
+#include <sys/resource.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
@@ -348,4 +349,22 @@ listeners_fini(struct listeners *all)
     }
     gs_free(all->items);
     *all = (struct listeners){ NULL };
+}
+
+gs_err
+listeners_raise_limit(uint32_t needed, struct gs_why *why)
+{
+    struct rlimit l;
+
+    if (getrlimit(RLIMIT_NOFILE, &l) != 0)
+        return GS_E_OK;
+    if (l.rlim_cur < l.rlim_max &&
+        setrlimit(RLIMIT_NOFILE, &(struct rlimit){ l.rlim_max, l.rlim_max }) == 0)
+        l.rlim_cur = l.rlim_max;
+    if (l.rlim_cur >= needed)
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_IO,
+                     "the limit of open files is %llu, but at least %u are needed; raise it "
+                     "(ulimit -n, or LimitNOFILE= of the unit)",
+                     (unsigned long long)l.rlim_cur, needed);
 }

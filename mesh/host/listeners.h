@@ -55,3 +55,6 @@ bool listeners_are_stored(const struct listeners *all);
  * NULL. */
 void listeners_close(struct listeners *all, struct listeners *kept);
 void listeners_fini(struct listeners *all);
+
+/* Raises the limit of open files as far as allowed. GS_E_IO: that is less than needed. */
+gs_err listeners_raise_limit(uint32_t needed, struct gs_why *why) GS_MUST_CHECK;

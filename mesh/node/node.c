@@ -16,7 +16,6 @@
 
 #include <inttypes.h>
 #include <signal.h>
-#include <sys/resource.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
@@ -660,24 +659,6 @@ running_new(struct config *c, const struct node_run_options *o)
 /* For loops, listeners and state files, and some for connections. */
 #define DESCRIPTORS_MIN(workers) (52 + 11 * (workers))
 
-static gs_err
-raise_descriptor_limit(uint32_t needed, struct gs_why *why)
-{
-    struct rlimit l;
-
-    if (getrlimit(RLIMIT_NOFILE, &l) != 0)
-        return GS_E_OK;
-    if (l.rlim_cur < l.rlim_max &&
-        setrlimit(RLIMIT_NOFILE, &(struct rlimit){ l.rlim_max, l.rlim_max }) == 0)
-        l.rlim_cur = l.rlim_max;
-    if (l.rlim_cur >= needed)
-        return GS_E_OK;
-    return gs_refuse(why, GS_E_IO,
-                     "the limit of open files is %llu, but at least %u are needed; raise it "
-                     "(ulimit -n, or LimitNOFILE= of the unit)",
-                     (unsigned long long)l.rlim_cur, needed);
-}
-
 /* Close the parts that were started, because their handles must leave the loop before it is
  * freed. */
 void
@@ -793,7 +774,7 @@ gs_err
 node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
 {
     struct running *r;
-    gs_err e = raise_descriptor_limit(DESCRIPTORS_MIN(o->workers), why);
+    gs_err e = listeners_raise_limit(DESCRIPTORS_MIN(o->workers), why);
     bool again = e == GS_E_OK && (e = features_before_start(o->features, c, why)) == GS_E_OK;
 
     while (again && (e = running_start(c, o, &r, why)) == GS_E_OK) {
