@@ -541,6 +541,8 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
     if (gs_id_eq(&c.id, &g->self))
         return refute(g, now_ms, &c);
     m = members_find(t, &c.id);
+    if (m && m->removing && terms_are_limited(&m->terms))
+        return MEMBER_STALE; /* another node of its invite may have its place */
     if (!m) {
         if (!may_add(g, now_ms, &c))
             return MEMBER_STALE;

@@ -64,15 +64,15 @@ take_place(struct gossip *g, uint64_t now_ms, const struct gs_id *id, const stru
     uint64_t *full_ms = &g->invites.full_ms[(invites_hash(g, t) >> 1) % INVITE_ACCOUNTS];
     struct member *gone;
 
-    if (count_places(g, t, &gone) < t->nodes)
-        return true;
-    if (!gone) {
-        invites_deny(g, now_ms, GOSSIP_DENIAL_NODES, *id, t->name);
-        return false;
+    while (count_places(g, t, &gone) >= t->nodes) {
+        if (!gone) {
+            invites_deny(g, now_ms, GOSSIP_DENIAL_NODES, *id, t->name);
+            return false;
+        }
+        if (!rate_allows(full_ms, now_ms, REPLACE_EVERY_MS, REPLACE_BURST))
+            return false;
+        member_evict(g, now_ms, gone);
     }
-    if (!rate_allows(full_ms, now_ms, REPLACE_EVERY_MS, REPLACE_BURST))
-        return false;
-    member_evict(g, now_ms, gone);
     return true;
 }
 

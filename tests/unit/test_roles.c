@@ -724,6 +724,35 @@ a_mesh_moves_to_format_3_node_by_node(void **state)
     cores_free(c);
 }
 
+/* ---- abusing what is allowed ---- */
+
+/* A full node relays both in one packet: a new node of the invite, and that the former is alive. */
+static void
+a_claim_does_not_return_a_lost_place(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+    struct wire_claim alive = member_own_claim(c->at[EVIL].g);
+    char claim[WIRE_CLAIM_BYTES];
+    struct gs_slice record;
+    unsigned second;
+
+    (void)state;
+    core_kill(c, EVIL, false);
+    assert_until(c, all_say_dead, EVIL, 10000);
+    second = add_node(c, evil_terms[0], F0);
+    isolate(c, second, CUT_ALL);
+    record = self_record(c->at[second].g);
+    alive.incarnation++;
+    wire_put_claim(claim, &alive);
+    send_as(c, F1, F0,
+            (struct wire_packet){
+                .records = &record, .record_count = 1, .claims = gs_slice(claim, sizeof(claim)) });
+    cores_run(c, 2);
+    assert_non_null(members_find(&c->at[F0].g->members, &c->at[second].id));
+    assert_int_equal(c->at[F0].g->members.limited, 3);
+    cores_free(c);
+}
+
 int
 main(void)
 {
@@ -743,6 +772,7 @@ main(void)
         cmocka_unit_test(new_terms_apply_to_former_offers),
         cmocka_unit_test(during_a_ban_only_the_newest_key_gives_a_role),
         cmocka_unit_test(a_mesh_moves_to_format_3_node_by_node),
+        cmocka_unit_test(a_claim_does_not_return_a_lost_place),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
