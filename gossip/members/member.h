@@ -47,7 +47,7 @@ struct member {
     struct terms terms;         /* of that grant */
     uint32_t grant_key;         /* the same */
     enum { GRANT_UNCHECKED, GRANT_VALID, GRANT_FORGED } verdict;
-    uint64_t hints_ms;    /* when the account of its hints is full again */
+    uint64_t hints_ms, pulls_ms, grants_ms; /* when its accounts for these are full again */
     uint64_t quiet_ms[2]; /* until then, hints that it is alive [0] or not [1] are ignored */
     struct quota_use quota, direct_quota; /* direct: for what came from its own address */
     uint64_t renew_ms;                    /* when direct_quota starts again */

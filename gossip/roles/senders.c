@@ -9,6 +9,8 @@
 
 #define COMPUTE_EVERY_MS 40 /* for each account, so all together take a third of the thread */
 #define COMPUTE_BURST 256
+#define GRANT_EVERY_MS 10000 /* for each member */
+#define GRANT_BURST 4
 #define REPORT_EVERY_MS 10000
 
 /* ---- this node ---- */
@@ -61,13 +63,15 @@ senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                    &(struct report){ .address = *from });
 }
 
-/* Any member can invent keys and grants. Each costs up to 0.3 ms, and must not delay probes. */
+/* Any member can invent keys and grants. Each costs up to 0.3 ms, and must not delay probes.
+ * Datagrams have accounts of their own, because their source can be forged. */
 static bool
-may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from)
+may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, bool by_stream)
 {
     size_t account = gs_hash(from->ip, sizeof(from->ip), g->admission.seed) % SENDER_HOSTS;
 
-    return rate_allows(&g->senders.full_ms[account], now_ms, COMPUTE_EVERY_MS, COMPUTE_BURST);
+    return rate_allows(&g->senders.full_ms[by_stream][account], now_ms, COMPUTE_EVERY_MS,
+                       COMPUTE_BURST);
 }
 
 void
@@ -78,7 +82,8 @@ senders_prove(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
 
     if (m && m->public_key)
         formats_meet(g, m);
-    else if (p->public_key && !session_pair(g->sessions, o->sender) && may_compute(g, now_ms, from))
+    else if (p->public_key && !session_pair(g->sessions, o->sender) &&
+             may_compute(g, now_ms, from, stream != NULL))
         session_meet(g->sessions, o->sender, p->public_key);
     session_prove(g->sessions, o, stream);
 }
@@ -150,7 +155,9 @@ introduce(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *fr
     if (grant.kind != GRANT_FULL && !gossip_authenticates(g) && !formats_all_upgraded(&g->members))
         return;
     if (from->role == ROLE_STRANGER || !gs_slice_eq(n.grant, m->grant)) {
-        if (!may_compute(g, now_ms, &from->address))
+        /* After a ban, all members must show a new grant. Others cannot use up that account. */
+        if (!(m && rate_allows(&m->grants_ms, now_ms, GRANT_EVERY_MS, GRANT_BURST)) &&
+            !may_compute(g, now_ms, &from->address, from->kind != SOURCE_DATAGRAM))
             return;
         if (!is_signed(g, &grant, pair->public_key)) {
             invites_deny(g, now_ms, GOSSIP_DENIAL_GRANT, crypto_key_id(pair->public_key),

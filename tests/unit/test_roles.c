@@ -753,6 +753,18 @@ a_claim_does_not_return_a_lost_place(void **state)
     cores_free(c);
 }
 
+static void
+forged_datagrams_keep_no_node_out(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+
+    (void)state;
+    for (unsigned i = 0; i < SENDER_HOSTS; i++) /* as after a flood from all addresses */
+        c->at[F0].g->senders.full_ms[false][i] = c->now_ms + 60000;
+    assert_until(c, is_ready, add_node(c, "n5 1 ", F0), 1000);
+    cores_free(c);
+}
+
 int
 main(void)
 {
@@ -773,6 +785,7 @@ main(void)
         cmocka_unit_test(during_a_ban_only_the_newest_key_gives_a_role),
         cmocka_unit_test(a_mesh_moves_to_format_3_node_by_node),
         cmocka_unit_test(a_claim_does_not_return_a_lost_place),
+        cmocka_unit_test(forged_datagrams_keep_no_node_out),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
