@@ -312,7 +312,7 @@ static void
 on_roots(struct gossip *g, uint64_t now_ms, const struct source *from, const struct wire_packet *p)
 {
     if (from->role == ROLE_FULL)
-        hints_on_full_roots(g, now_ms, &from->address, p->roots);
+        hints_on_full_roots(g, now_ms, from->sender, p->roots);
     sync_roots(g, now_ms, &from->address, p->roots);
     if (from->role != ROLE_FULL)
         return;
@@ -355,7 +355,8 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
     if (asked != 0 || (p->challenge != 0 && gossip_has_limited(g) &&
                        (g->members.leaving || g->members.restarting)))
         hints_answer(g, now_ms, sender, from, asked);
-    if (p->probe.type)
+    if (p->probe.type == WIRE_PING_REQ ? hints_may_relay(g, now_ms, &source, &p->probe)
+                                       : p->probe.type != 0)
         probe_recv(g, now_ms, sender, from, &p->probe);
     if (source.role == ROLE_STRANGER) {
         meet_stranger(g, now_ms, &source, o, p);
@@ -363,7 +364,7 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
     }
     if (p->announce.len > 0)
         pull_announced(g, now_ms, sender, from, p->announce, p->flags & WIRE_LARGE);
-    if (p->pull.len > 0)
+    if (p->pull.len > 0 && hints_may_pull(g, now_ms, &source))
         pull_requested(g, now_ms, sender, from, p->pull);
     if (p->has_roots)
         on_roots(g, now_ms, &source, p);

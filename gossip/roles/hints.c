@@ -15,6 +15,9 @@
 
 #define HINT_EVERY_MS 5 /* between the packets that the hints of one sender cause */
 #define HINT_BURST 256
+#define RELAY_COST 8 /* in hints, so that one sender takes few of the PROBE_RELAYS_MAX */
+#define PULL_EVERY_MS 100
+#define PULL_BURST 128
 #define ASK_EVERY_MS 100     /* for one member */
 #define ACCUSE_EVERY_MS 1000 /* the same */
 #define COMPARE_EVERY_MS 9000
@@ -271,25 +274,63 @@ hints_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct 
                      from->kind == SOURCE_DATAGRAM ? &from->address : &k.sender->address, 0);
 }
 
+/* ---- requests ---- */
+
+/* At another address, the sender could collect pings that are valid for the target. */
+bool
+hints_may_relay(struct gossip *g, uint64_t now_ms, const struct source *from,
+                const struct wire_probe *p)
+{
+    struct member *sender = members_find_short_id(&g->members, from->sender);
+    const struct member *target = members_find(&g->members, &p->target);
+
+    if (from->role == ROLE_FULL || short_id(&p->target) == short_id(&g->self))
+        return true;
+    if (from->role == ROLE_LIMITED && target && target->record &&
+        gs_addr_eq(&target->address, &p->address) &&
+        rate_allows(&sender->hints_ms, now_ms, RELAY_COST * HINT_EVERY_MS, HINT_BURST / RELAY_COST))
+        return true;
+    g->n.hints_dropped++;
+    return false;
+}
+
+/* The response is much longer, and the sender's address may be forged. */
+bool
+hints_may_pull(struct gossip *g, uint64_t now_ms, const struct source *from)
+{
+    struct member *sender = members_find_short_id(&g->members, from->sender);
+
+    if (from->role == ROLE_FULL ||
+        (sender && rate_allows(&sender->pulls_ms, now_ms, PULL_EVERY_MS, PULL_BURST)))
+        return true;
+    g->n.hints_dropped++;
+    return false;
+}
+
 /* ---- comparing with full nodes ---- */
 
-/* Other peers can keep the usual exchanges busy, or make them rare. */
+/* Other peers can keep the usual exchanges busy, or make them rare. They may also have forwarded
+ * this packet, late and from their own address. */
 void
-hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
-                    const uint64_t *roots)
+hints_on_full_roots(struct gossip *g, uint64_t now_ms, uint64_t sender, const uint64_t *roots)
 {
+    const struct member *m = members_find_short_id(&g->members, sender);
     struct hints *h = &g->hints;
     uint64_t ours[WIRE_CLASSES];
     bool policy_differs;
 
     gossip_roots(g, ours);
     policy_differs = ours[GOSSIP_OPERATOR] != roots[GOSSIP_OPERATOR];
-    h->compare_ms = now_ms + COMPARE_EVERY_MS;
-    if (!gossip_has_limited(g) || memcmp(ours, roots, sizeof(ours)) == 0 ||
+    if (sender == h->asked) {
+        h->asked = 0;
+        h->compare_ms = now_ms + COMPARE_EVERY_MS;
+    }
+    if (!gossip_has_limited(g) || !m || !m->record || memcmp(ours, roots, sizeof(ours)) == 0 ||
         (!policy_differs && now_ms < h->others_ms))
         return;
-    if (now_ms < h->policy_ms || sync_start(g, now_ms, from, true) != GS_E_OK) {
-        h->compare_ms = now_ms + POLICY_EVERY_MS;
+    if (now_ms < h->policy_ms || sync_start(g, now_ms, &m->address, true) != GS_E_OK) {
+        if (h->compare_ms > now_ms + POLICY_EVERY_MS)
+            h->compare_ms = now_ms + POLICY_EVERY_MS;
         return;
     }
     /* The pause grows while exchanges leave a difference. */
@@ -307,8 +348,9 @@ hints_tick(struct gossip *g, uint64_t now_ms)
         return;
     full = members_pick_full(g);
     g->hints.compare_ms = now_ms + COMPARE_AGAIN_MS;
+    g->hints.asked = full ? short_id(&full->id) : 0;
     if (full)
-        hints_ask(g, now_ms, short_id(&full->id), &full->address, WIRE_ASK_CLAIM);
+        hints_ask(g, now_ms, g->hints.asked, &full->address, WIRE_ASK_CLAIM);
 }
 
 uint64_t

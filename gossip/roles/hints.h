@@ -10,6 +10,7 @@ struct source;
 
 struct hints {
     uint64_t compare_ms; /* when to ask a full node for its digest roots */
+    uint64_t asked;      /* the short id of that node, until it has responded */
     uint64_t policy_ms;  /* no exchange with a full node for another policy before this time */
     uint64_t others_ms;  /* the same for other differences */
 };
@@ -26,8 +27,12 @@ void hints_answer(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct
 /* This node leaves or restarts: sends its claim to all members, if some of them are limited. */
 void hints_announce(struct gossip *g, uint64_t now_ms);
 
+/* May this node send a ping, or records, because the sender asks for that? */
+bool hints_may_relay(struct gossip *g, uint64_t now_ms, const struct source *from,
+                     const struct wire_probe *p) GS_MUST_CHECK;
+bool hints_may_pull(struct gossip *g, uint64_t now_ms, const struct source *from) GS_MUST_CHECK;
+
 /* A full node has sent its digest roots in a datagram. */
-void hints_on_full_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
-                         const uint64_t *roots);
+void hints_on_full_roots(struct gossip *g, uint64_t now_ms, uint64_t sender, const uint64_t *roots);
 void hints_tick(struct gossip *g, uint64_t now_ms);
 uint64_t hints_deadline_ms(const struct gossip *g);
