@@ -433,15 +433,19 @@ bans(const struct identity *i, const struct identity_rotation *r, const struct h
     return !r->only && shares_invite(i, r, h);
 }
 
-/* While two bans are merged, a banned node may have reported the others as removed. */
+/* While two bans are merged, a banned node may have reported the others as removed. A limited node
+ * could leave and return during each ban, so that its list never stays the same. */
 enum trust_listing
 identity_rotation_listing(const struct identity *i, const struct identity_rotation *r,
                           const struct holder *h)
 {
+    bool is_removed =
+        h->removed && !i->keychain.merging && !(h->member.limited && r->without_count > 0);
+
     if (bans(i, r, h))
         return TRUST_BANNED;
     if (h->member.listing == TRUST_LISTED &&
-        ((h->removed && !i->keychain.merging) || (r->without_count > 0 && holder_is_unseen(h))))
+        (is_removed || (r->without_count > 0 && holder_is_unseen(h))))
         return TRUST_UNLISTED;
     return h->member.listing;
 }
@@ -469,7 +473,9 @@ identity_rotation_plan(const struct identity *i, const struct identity_rotation 
         const struct holder *h = &i->keychain.holders.items[n];
         bool by_terms = h->member.limited && !(r->only && shares_invite(i, r, h));
 
-        rows[count].listing = (uint8_t)identity_rotation_listing(i, r, h);
+        rows[count].listing =
+            (uint8_t)(by_terms && r->without_count == 0 ? h->member.listing
+                                                        : identity_rotation_listing(i, r, h));
         memcpy(&rows[count].who, by_terms ? h->member.terms_hash.bytes : h->member.id.bytes,
                GS_ID_BYTES);
         count += rows[count].listing != TRUST_UNLISTED;
@@ -488,7 +494,9 @@ static gs_err
 check_key(const struct keychain *k, const struct identity_rotation *r, struct gs_why *why)
 {
     struct gs_digest hash = key_record_hash(r->key);
+    struct key_share share;
 
+    key_share_derive(r->key, &share);
     if (gs_digest_eq(&hash, &k->keys[0].hash) || keychain_is_retired(k, &hash))
         return gs_refuse(
             why, GS_E_INVALID,
@@ -496,7 +504,8 @@ check_key(const struct keychain *k, const struct identity_rotation *r, struct gs
     for (size_t n = 0; n < r->without_count; n++) {
         const struct holder *h = holders_find(k, &r->without[n]);
 
-        if (h->proofs[1] == keychain_proof(r->key, &h->member.id))
+        if (h->proofs[1] ==
+            keychain_proof(h->member.limited ? share.gossip : r->key, &h->member.id))
             return gs_refuse(why, GS_E_INVALID, "%.64s already has this key; leave out --to",
                              h->name);
     }

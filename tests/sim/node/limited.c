@@ -278,6 +278,32 @@ a_full_node_becomes_limited(struct mesh *m)
     expect_no_leak(m);
 }
 
+/* The operator confirms a list, and node 2 leaves meanwhile. */
+static void
+leaving_fails_no_rotation(struct mesh *m)
+{
+    const struct identity *i;
+    struct identity_rotation rotations[2] = { { .without_count = 0 }, { .without_count = 1 } };
+    struct gs_digest plans[2];
+    struct gs_id banned;
+
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, 3 * SECOND);
+    i = process_identity(m->nodes[0].process);
+    banned = keys_of(m, 1)->self->id;
+    rotations[1].without = &banned;
+    for (size_t k = 0; k < 2; k++)
+        plans[k] = identity_rotation_plan(i, &rotations[k]);
+    post(m, 2, "/api/v1/leave");
+    mesh_until(m, !is_member(m, 0, 2));
+    mesh_run(m, SECOND);
+    for (size_t k = 0; k < 2; k++) {
+        struct gs_digest plan = identity_rotation_plan(i, &rotations[k]);
+
+        expect(m, gs_digest_eq(&plan, &plans[k]));
+    }
+}
+
 /* ---- machines ---- */
 
 static void
@@ -485,6 +511,7 @@ const struct scenario_of_path limited_scenarios[] = {
     SCENARIO(rotations_leak_nothing, 5, 3, 1), /* every tenth seed rotates a hundred times */
     SCENARIO(a_new_key_file_needs_new_invites, 4, 2, 1),
     SCENARIO(a_stolen_invite_ends_with_the_ban, 5, 3, 1),
+    SCENARIO(leaving_fails_no_rotation, 3, 2, 1),
     SCENARIO(two_bans_cross, 5, 0, 2),
     SCENARIO(a_full_node_becomes_limited, 4, 1, 1),
     SCENARIO(traffic_goes_on_without_full_nodes, 4, 3, 1),
