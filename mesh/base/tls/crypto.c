@@ -121,6 +121,11 @@ crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_
                    uint8_t out[32])
 {
     uint8_t scalar[EVP_MAX_MD_SIZE], point[CRYPTO_PUBLIC_BYTES], shared[CRYPTO_KEY_BYTES];
+    bool is_first = memcmp(k->public_key, theirs, CRYPTO_PUBLIC_BYTES) < 0;
+    struct { /* a key and its negative have the same point */
+        char label[16];
+        uint8_t keys[2][CRYPTO_PUBLIC_BYTES];
+    } info = { .label = "gossamer pair 1" };
     size_t len = sizeof(shared);
     EVP_PKEY *own, *peer;
     EVP_PKEY_CTX *ctx;
@@ -134,8 +139,10 @@ crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_
     ctx = EVP_PKEY_CTX_new(own, NULL);
     GS_ASSERT(peer && ctx && EVP_PKEY_derive_init(ctx) == 1);
     valid = EVP_PKEY_derive_set_peer(ctx, peer) == 1 && EVP_PKEY_derive(ctx, shared, &len) == 1;
+    memcpy(info.keys[!is_first], k->public_key, CRYPTO_PUBLIC_BYTES);
+    memcpy(info.keys[is_first], theirs, CRYPTO_PUBLIC_BYTES);
     if (valid) /* OpenSSL refuses points of low order */
-        crypto_hkdf(shared, GS_SLICE("gossamer pair 1"), out);
+        crypto_hkdf(shared, gs_slice(&info, sizeof(info)), out);
     else
         ERR_clear_error();
     OPENSSL_cleanse(scalar, sizeof(scalar));

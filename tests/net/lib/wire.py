@@ -193,7 +193,8 @@ class Peer:
         shared = crypto_scalarmult(bytes(self.key.to_curve25519_private_key()),
                                    bytes(VerifyKey(public).to_curve25519_public_key()))
         head = b"\0" + NO_PROOF if chain is None else b"\1" + chain
-        return nacl.hash.siphashx24(head + packet, derive(shared, b"gossamer pair 1")[:16], RawEncoder)
+        info = b"gossamer pair 1\0" + b"".join(sorted([bytes(self.key.verify_key), public]))
+        return nacl.hash.siphashx24(head + packet, derive(shared, info)[:16], RawEncoder)
 
     def send(self, to, body):
         packet = self.encrypt(body)
