@@ -51,7 +51,7 @@ def test_only_an_error_is_free(mesh):
     text, packed = {"model": "m", "choices": [{"delta": {"content": "a"}}]}, gzip.compress(json.dumps(USAGE).encode())
     used = 0
     for app.raw, tokens in [
-        (b"HTTP/1.1 400 S\r\nContent-Length: 0\r\n\r\n", 0),
+        (b"HTTP/1.1 400 S\r\nContent-Length: 0\r\nConnection: close\r\n\r\n", 0),
         (response(text, text, text), 100 + 3),
         (http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Encoding", "gzip"), ("Content-Length", len(packed))]) + packed,
          100 + len(packed) // 4),
