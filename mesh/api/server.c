@@ -8,10 +8,12 @@
 #include <gossamer/http.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
 
-#include "mesh/api/limited.h"
 #include "mesh/api/server_peers.h"
+#include "mesh/config/config.h"
 #include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
 
 enum door_kind { DOOR_UNIX, DOOR_TCP, DOOR_PEERS };
 
@@ -410,10 +412,26 @@ can_afford(struct admin_call *c, admin_fn fn)
     return shed_readers(a) < ADMIN_HELD_BYTES;
 }
 
+#define LIMITED_HINT                                                                               \
+    "run the command on a full node; gossamer members shows which nodes are limited"
+
+void
+admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin_request *r,
+                  struct gs_slice route)
+{
+    char id[GS_ID_TEXT];
+
+    LOG_WARN("peer.denied", "node=%.*s route=%.*s why=\"a limited node may not ask for that\"",
+             GS_SLICE_FMT(roster_label(n->peers.members, &r->limited->id, id)),
+             GS_SLICE_FMT(route));
+    admin_error(c, 403, "GS0403", LIMITED_HINT, "a limited node may not ask for that");
+}
+
 /* False: it has sent an error. */
 static bool
 admit(struct admin_call *c, const struct admin_route *route, const struct admin_request *r)
 {
+    const struct node *n = c->door->admin->node;
     enum door_kind door = c->door->kind;
 
     if (door == DOOR_PEERS && route->access != ACCESS_FULL && route->access != ACCESS_PEER)
@@ -425,9 +443,13 @@ admit(struct admin_call *c, const struct admin_route *route, const struct admin_
     else if (route->access != ACCESS_OPEN && head_find(&c->head, GS_SLICE("origin")))
         admin_error(c, 403, "GS0403", NULL, "requests from web pages are refused");
     else if (route->access == ACCESS_FULL && r->limited)
-        limited_refuse_peer(c->door->admin->node, c, r, route->path);
+        admin_refuse_peer(n, c, r, route->path);
+    else if (route->access == ACCESS_WRITE && terms_are_limited(&n->config->invite))
+        admin_error(c, 403, "GS0403", LIMITED_HINT,
+                    "node %s has an invite instead of the mesh key, so it cannot change the mesh",
+                    n->config->node);
     else
-        return route->access != ACCESS_WRITE || limited_may_write(c->door->admin->node, c);
+        return true;
     return false;
 }
 

@@ -117,3 +117,7 @@ void admin_problems_json(struct json_out *j, const struct gs_problems *p);
     void fn(struct node *, struct admin_call *, const struct admin_request *);
 #include "mesh/api/routes.def"
 #undef X
+
+/* Logs the request of a limited node, and sends 403. route: without any bytes of the sender. */
+void admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin_request *r,
+                       struct gs_slice route);

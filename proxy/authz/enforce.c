@@ -395,6 +395,28 @@ enforce_admit(struct exchange *x)
     return true;
 }
 
+/* The certificate of its service account is not enough, because that may be another pod's. */
+bool
+enforce_admit_pod(struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    struct worker *w = x->worker;
+    const struct pod_caller *p;
+    char why[256];
+
+    if (w->secure.trust->level != TRUST_ISSUED || (e->origin && !e->origin->is_target && !e->guard))
+        return true;
+    p = workload_table_pod(w->root->workloads, x->route.source.netns);
+    if ((!p || p->pod->identity == POD_IDENTIFIED) && secure_principal(w, x->route.caller).len > 0)
+        return true;
+    (void)snprintf(why, sizeof(why),
+                   "SPIRE has issued no certificate for this pod; register its service account "
+                   "%.120s for this Node, and see gossamer check",
+                   worker_caller(w, x->route.caller)->account);
+    exchange_cut(x, REASON_DENIED, why);
+    return false;
+}
+
 void
 enforce_on_trailers(struct exchange *x, struct head *t)
 {

@@ -9,6 +9,9 @@
 /* For each attempt at a local instance or an origin. False: the exchange was refused, or is held
  * (hold.h). */
 bool enforce_admit(struct exchange *x);
+/* For an attempt of a local pod. False: the exchange has failed, because the pod has no
+ * certificate and the endpoint would see its identity. */
+bool enforce_admit_pod(struct exchange *x);
 /* Only with x->user. Drops the trailers that an instance could take for a token or a claim. */
 void enforce_on_trailers(struct exchange *x, struct head *t);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */

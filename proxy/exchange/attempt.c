@@ -325,7 +325,7 @@ admit_and_connect(struct exchange *x)
 {
     const struct endpoint *e = x->attempt.endpoint;
 
-    if (x->route.source.netns != 0 && !pod_path_admit(x))
+    if (x->route.source.netns != 0 && !enforce_admit_pod(x))
         return;
     if ((e->local || e->origin) && !enforce_admit(x))
         return;

@@ -1,12 +1,9 @@
 /* pod_path.c - adds the caller's address to an attempt, and tests NetworkPolicy first. */
 #include "proxy/pods/pod_path.h"
 
-#include <stdio.h>
-
 #include <gossamer/cluster.h>
 
 #include "proxy/state/directory.h"
-#include "proxy/state/secure.h"
 
 #define FAILED_KNOCKS_MAX 4 /* of one request; each may take KNOCK_TIMEOUT_MS */
 
@@ -39,30 +36,6 @@ pod_path_of(const struct exchange *x)
                                        GS_NETNS_OUTBOUND };
     pod = workload_table_pod_at(x->root->workloads, &e->addr);
     return (struct gs_netns_path){ pod ? pod->netns : 0, GS_NETNS_INBOUND, *source_of(x) };
-}
-
-/* ---- identity ---- */
-
-/* The certificate of its service account is not enough, because that may be another pod's. */
-bool
-pod_path_admit(struct exchange *x)
-{
-    const struct endpoint *e = x->attempt.endpoint;
-    struct worker *w = x->worker;
-    const struct pod_caller *p;
-    char why[256];
-
-    if (w->secure.trust->level != TRUST_ISSUED || (e->origin && !e->origin->is_target && !e->guard))
-        return true;
-    p = workload_table_pod(w->root->workloads, x->route.source.netns);
-    if ((!p || p->pod->identity == POD_IDENTIFIED) && secure_principal(w, x->route.caller).len > 0)
-        return true;
-    (void)snprintf(why, sizeof(why),
-                   "SPIRE has issued no certificate for this pod; register its service account "
-                   "%.120s for this Node, and see gossamer check",
-                   worker_caller(w, x->route.caller)->account);
-    exchange_cut(x, REASON_DENIED, why);
-    return false;
 }
 
 /* ---- NetworkPolicy ---- */

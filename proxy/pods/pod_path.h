@@ -4,9 +4,6 @@
 
 #include "proxy/exchange/exchange.h"
 
-/* For an attempt of a local pod. False: the exchange has failed, because the pod has no
- * certificate and the endpoint would see its identity. */
-bool pod_path_admit(struct exchange *x);
 /* Completes the attempt's upstream_options. False: the attempt waits for attempt.knock. */
 bool pod_path_prepare(struct exchange *x);
 /* Returns e, or another endpoint if a knock at e has failed recently. */

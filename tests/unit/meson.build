@@ -146,6 +146,7 @@ unit_tests = {
     'ring': base_dep,
     'roster': [mesh_dep, live_memory_dep],
     'roles': gossip_dep,
+    'roles_abuse': gossip_dep,
     'grant': mesh_dep,
     'rotation': mesh_dep,
     'route': proxy_dep,

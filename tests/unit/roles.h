@@ -63,6 +63,16 @@ mesh_of(const char *const *terms)
 
 #define MESH_OF(...) mesh_of((const char *const[]){ __VA_ARGS__, NULL })
 
+enum { F0, F1, L2, L3, EVIL };
+
+static const char *const evil_terms[] = { "evil 1 shop/evil", FULL };
+
+static inline struct cores *
+five_nodes(const char *evil)
+{
+    return MESH_OF(FULL, FULL, "n2 1 shop/web", "n3 1 shop/db", evil);
+}
+
 /* ---- what a compromised node can send ---- */
 
 static inline void

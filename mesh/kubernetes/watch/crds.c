@@ -377,3 +377,19 @@ kube_policies_check(const struct kube *k)
         GS_ASSERT(!p->copy_closes || p->copy.len > 0);
     }
 }
+
+bool
+kube_allows_uninstall(const struct node *n, struct gs_why *why)
+{
+    const struct kube *k = kube_of(n);
+    const struct kube_object *own;
+
+    if (!n->config->kubernetes.api_policy_only)
+        return true;
+    own = view_find(&k->view, KUBE_NAMESPACE, "", gs_slice_str(k->client.ns));
+    (void)gs_refuse(why, GS_E_DENIED,
+                    "kubernetes.api_policy_only is on, so first run: kubectl label namespace "
+                    "%s " KUBE_UNINSTALL_LABEL "=true",
+                    k->client.ns);
+    return own && own->namespace.allows_uninstall;
+}

@@ -520,22 +520,6 @@ lacks(const void *self)
     return spire && !delegated_is_ready(spire) ? "the certificates of its pods" : NULL;
 }
 
-bool
-kube_allows_uninstall(const struct node *n, struct gs_why *why)
-{
-    const struct kube *k = kube_of(n);
-    const struct kube_object *own;
-
-    if (!n->config->kubernetes.api_policy_only)
-        return true;
-    own = view_find(&k->view, KUBE_NAMESPACE, "", gs_slice_str(k->client.ns));
-    (void)gs_refuse(why, GS_E_DENIED,
-                    "kubernetes.api_policy_only is on, so first run: kubectl label namespace "
-                    "%s " KUBE_UNINSTALL_LABEL "=true",
-                    k->client.ns);
-    return own && own->namespace.allows_uninstall;
-}
-
 /* From now on the node gets the view, at once if there is one. */
 static void
 attach(void *self)

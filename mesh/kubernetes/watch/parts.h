@@ -142,6 +142,7 @@ bool kube_is_labelled(const struct view *v, const char *ns);
 uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine,
                           uint64_t now_ms);
 bool kube_must_be_captured(const struct view *v, const struct kube_object *pod);
+struct delegated *kube_spire_of(const struct node *n); /* NULL: no identity.admin_socket */
 /* True: the pod's Namespace has not arrived, so it is unknown whether the pod must be captured. */
 bool kube_awaits_namespace(const struct view *v, const struct kube_object *pod);
 /* The caller owns the reference. */
@@ -151,8 +152,7 @@ bool kube_reselect(const struct view *v, const struct kube_object *service);
 
 /* ---- spire.c: identity.admin_socket ---- */
 
-struct delegated *kube_spire_of(const struct node *n); /* NULL: that key is not set */
-void kube_spire_set_pods(const struct kube *k);        /* call it before kube_workloads() */
+void kube_spire_set_pods(const struct kube *k); /* call it before kube_workloads() */
 void kube_spire_put_findings(struct check_lines *l, const struct kube *k);
 
 /* ---- translate.c ---- */

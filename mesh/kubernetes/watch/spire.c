@@ -3,14 +3,7 @@
 
 #include "mesh/api/check/check_lines.h"
 #include "mesh/identity/delegated.h"
-#include "mesh/identity/identity.h"
 #include "mesh/kubernetes/watch/parts.h"
-
-struct delegated *
-kube_spire_of(const struct node *n)
-{
-    return n->identity->source ? n->identity->source->pods : NULL;
-}
 
 /* A pod that leaves the mesh keeps its certificate while it is captured. */
 void

@@ -8,6 +8,7 @@
 #include <gossamer/base/pulse.h>
 
 #include "mesh/identity/delegated.h"
+#include "mesh/identity/identity.h"
 #include "mesh/kubernetes/watch/parts.h"
 #include "mesh/instances/workloads.h"
 
@@ -20,6 +21,12 @@ asks_for_mesh(const struct view *v, const struct kube_object *o)
     return !v->is_uninstalled &&
            (o->pod->choice == KUBE_ENABLED ||
             (o->pod->choice == KUBE_UNLABELLED && kube_is_labelled(v, o->ns)));
+}
+
+struct delegated *
+kube_spire_of(const struct node *n)
+{
+    return n->identity->source ? n->identity->source->pods : NULL;
 }
 
 bool
