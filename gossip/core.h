@@ -91,6 +91,13 @@ invites_hash(const struct gossip *g, const struct terms *t)
     return terms_are_limited(t) ? gs_hash(t->name.ptr, t->name.len, g->admission.seed) | 1 : 0;
 }
 
+/* Has the short id while the records and claims of that node are ignored: see admit_limited(). */
+static inline uint64_t *
+invites_refusal_of(struct gossip *g, const struct gs_id *id)
+{
+    return &g->invites.refused[gs_hash(id, sizeof(*id), g->admission.seed) % INVITE_REFUSED];
+}
+
 /* A token bucket. *full_ms: when it is full again. */
 static inline bool
 rate_allows(uint64_t *full_ms, uint64_t now_ms, uint64_t every_ms, uint64_t burst)

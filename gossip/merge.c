@@ -17,6 +17,31 @@ is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, st
            bytes <= NODE_RECORD_BYTES_MAX + grant->terms.text.len;
 }
 
+/* Another node may have given the last place of an invite to another member than this one did.
+ * Without that member's node record, nothing here would hold its other records to its terms. */
+static bool
+admit_limited(struct gossip *g, uint64_t now_ms, const struct source *from,
+              const struct gossip_record *r, const struct wire_node *n, const struct terms *terms)
+{
+    const struct gs_id *id = &r->version.writer;
+    uint64_t *refusal = invites_refusal_of(g, id);
+    struct member *m = members_find(&g->members, id);
+
+    if (!terms_are_limited(terms) && r->kind == GOSSIP_KIND_NODE && *refusal == short_id(id))
+        *refusal = 0; /* it has got the mesh key */
+    if (!terms_are_limited(terms))
+        return *refusal != short_id(id) && invites_admit_record(g, now_ms, r);
+    if (invites_admit_node(g, now_ms, r, n, terms)) {
+        *refusal = *refusal == short_id(id) ? 0 : *refusal;
+        return true;
+    }
+    if (m && !m->record && !m->removing)
+        member_evict(g, now_ms, m);
+    if (from->role == ROLE_FULL && !(m && m->record))
+        *refusal = short_id(id);
+    return false;
+}
+
 /* Every record about a node belongs to a member, so that it is removed with the member. */
 static bool
 admit_owner(struct gossip *g, uint64_t now_ms, const struct source *from,
@@ -31,8 +56,7 @@ admit_owner(struct gossip *g, uint64_t now_ms, const struct source *from,
         (m && member_is_dismissed(member_hot(&g->members, m)) &&
          v->generation <= member_hot(&g->members, m)->boot))
         return false;
-    if (terms_are_limited(terms) ? !invites_admit_node(g, now_ms, r, n, terms)
-                                 : !invites_admit_record(g, now_ms, r))
+    if (!admit_limited(g, now_ms, from, r, n, terms))
         return false;
     if (m)
         return true;

@@ -4,9 +4,11 @@
 #include "gossip/wire/wire.h"
 
 #define INVITE_ACCOUNTS 16 /* invites share them by a keyed hash of their names */
+#define INVITE_REFUSED 256
 
 struct invites {
     uint64_t full_ms[INVITE_ACCOUNTS]; /* when each account of replacements is full again */
+    uint64_t refused[INVITE_REFUSED];  /* short ids that only other nodes have admitted */
     uint64_t quiet_ms[GOSSIP_DENIALS]; /* no event before this time */
 };
 

@@ -181,6 +181,20 @@ full_nodes_decide_the_protocol(void **state)
     }
 }
 
+static void
+an_unknown_node_may_be_limited(void **state)
+{
+    struct world *w = *state;
+
+    join(w, 1, NULL);
+    join(w, 2, GROUP);
+    put_one(w, 1, "default/web:80", TIER_HEALTHY);
+    for (unsigned n = 3; n <= 4; n++)
+        put_said(w, n, "default/web:80", "tcp", &(struct said){ "10.8.0.1:80" }, 1);
+    (void)flush(w, 1000);
+    assert_int_equal(find_service(w, "web", 80)->protocol, WORKLOAD_HTTP);
+}
+
 int
 main(void)
 {
@@ -193,6 +207,7 @@ main(void)
         TEST(labels_select_it_only_into_its_own_services),
         TEST(it_cannot_hide_the_endpoints_of_a_slice),
         TEST(full_nodes_decide_the_protocol),
+        TEST(an_unknown_node_may_be_limited),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -86,6 +86,37 @@ pulls_of_a_limited_node_have_a_rate(void **state)
     cores_free(c);
 }
 
+/* F1 has admitted a second node of the invite, and relays its records in either order. */
+static void
+a_node_without_a_place_leaves_no_records(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+    unsigned second = add_node(c, evil_terms[0], F0);
+    struct gs_slice record = self_record(c->at[second].g);
+    uint64_t hlc = cores_wall(c) << 16;
+    struct gossip_record offer = { GOSSIP_OWNER,
+                                   CORES_KIND,
+                                   false,
+                                   GS_SLICE("shop/evil"),
+                                   GS_SLICE("x"),
+                                   { c->at[second].g->records.boot, hlc, c->at[second].id },
+                                   hlc };
+
+    (void)state;
+    isolate(c, second, CUT_ALL);
+    send_record(c, F1, F0, offer);
+    cores_run(c, 1);
+    assert_true(has_offer(c, F0, second, "shop/evil"));
+    send_as(c, F1, F0, (struct wire_packet){ .records = &record, .record_count = 1 });
+    cores_run(c, 2);
+    assert_false(has_offer(c, F0, second, "shop/evil"));
+    send_claim(c, F1, F0, member_own_claim(c->at[second].g));
+    send_record(c, F1, F0, offer);
+    cores_run(c, 1);
+    assert_null(members_find(&c->at[F0].g->members, &c->at[second].id));
+    cores_free(c);
+}
+
 int
 main(void)
 {
@@ -95,6 +126,7 @@ main(void)
         cmocka_unit_test(pings_go_only_to_the_address_of_their_target),
         cmocka_unit_test(old_roots_do_not_delay_the_comparison),
         cmocka_unit_test(pulls_of_a_limited_node_have_a_rate),
+        cmocka_unit_test(a_node_without_a_place_leaves_no_records),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -248,7 +248,7 @@ is_selected(const struct service_entry *se, const struct catalog_service *s,
     return i->shown && !i->external && !i->host &&
            (i->addr.port == target || offer->service->port == target) &&
            catalog_selects(&labels, i->labels, i->label_count) &&
-           (!terms_are_limited(terms) || terms_list(terms, s->ns, s->name));
+           (!owner_may_be_limited(offer->owner) || terms_list(terms, s->ns, s->name));
 }
 
 /* One process may be an instance of several services. Did one of the earlier ones have it? */

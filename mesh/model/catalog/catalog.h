@@ -25,6 +25,7 @@ struct catalog_invite { /* what all nodes with invites of one name offer togethe
     size_t owners, ports, instances;
     size_t new_ports; /* that they have added to the mesh before until_ms */
     uint64_t until_ms;
+    bool is_limited; /* for catalog.unknown: the mesh has had a limited node */
 };
 
 struct catalog_owner { /* a node */
@@ -46,6 +47,12 @@ struct catalog_owner { /* a node */
     struct catalog_invite *invite; /* NULL: a full node; catalog.unknown until it is known */
     GS_VEC(struct model_record *) waiting; /* copies for which catalog.unknown has no room */
 };
+
+static inline bool
+owner_may_be_limited(const struct catalog_owner *o)
+{
+    return o->invite && o->invite->is_limited;
+}
 
 #define CATALOG_NO_SLOT UINT32_MAX
 

@@ -87,6 +87,7 @@ get_invite(struct catalog *c, struct gs_slice name, uint64_t now_ms)
         }
     }
     t = gs_zalloc(sizeof(*t));
+    t->is_limited = c->unknown.is_limited = true;
     (void)snprintf(t->name, sizeof(t->name), "%.*s", GS_SLICE_FMT(name));
     return *GS_VEC_PUSH(&c->invites) = t;
 }

@@ -466,7 +466,7 @@ has_vote(const struct catalog_offer *o)
 static size_t
 votes_of(const struct catalog_offer *o)
 {
-    return !has_vote(o) ? 0 : terms_are_limited(&o->owner->terms) ? 1 : MEMBERS_MAX;
+    return !has_vote(o) ? 0 : owner_may_be_limited(o->owner) ? 1 : MEMBERS_MAX;
 }
 
 struct gs_slice

@@ -47,7 +47,7 @@ slices_drop_labels(const struct catalog_service *s)
 static bool
 has_pods(const struct catalog_owner *o)
 {
-    return o->state != MODEL_NODE_GONE && !terms_are_limited(&o->terms);
+    return o->state != MODEL_NODE_GONE && !owner_may_be_limited(o);
 }
 
 static bool

@@ -291,7 +291,7 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
             atomic_load_explicit(&slots_at(m->o.slots, i->slot)->generation, memory_order_relaxed),
         .tier = maint_tier(&w, i->tier),
         .local = offer->owner->self,
-        .is_limited = terms_are_limited(&offer->owner->terms),
+        .is_limited = owner_may_be_limited(offer->owner),
         .excluded = (uint8_t)catalog_exclusion(i),
         .hash = slots_evidence(m->o.slots, i->slot)->id,
         .healthy_since_ms = i->healthy_since_ms,
