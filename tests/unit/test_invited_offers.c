@@ -195,6 +195,31 @@ an_unknown_node_may_be_limited(void **state)
     assert_int_equal(find_service(w, "web", 80)->protocol, WORKLOAD_HTTP);
 }
 
+/* The route of a tenant counts once for each port of its host. */
+static void
+its_ports_displace_no_route(void **state)
+{
+#define COSTLY "{ uri: { regex: '.{900}' } },"
+    struct world *w = *state;
+    struct model_object route;
+
+    put_text(w,
+             "{ apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: { name: a, "
+             "namespace: ai, annotations: { " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " } }, "
+             "spec: { hosts: [a], http: [{ match: [" COSTLY COSTLY COSTLY COSTLY "], "
+             "directResponse: { status: 403 } }] } }",
+             (struct deed){ 0 });
+    for (size_t role = GS_COUNT(roles); role-- > 0;) {
+        for (unsigned n = 1; n <= 4; n++) {
+            join(w, n, roles[role]);
+            assert_int_equal(offer(w, n, 'a', 1000 * n, 1, NULL), GS_E_OK);
+        }
+        (void)flush(w, 1000);
+        assert_true(model_next_object(w->model, &(size_t){ 0 }, &route));
+        assert_int_equal(route.active != NULL, roles[role] != NULL);
+    }
+}
+
 int
 main(void)
 {
@@ -208,6 +233,7 @@ main(void)
         TEST(it_cannot_hide_the_endpoints_of_a_slice),
         TEST(full_nodes_decide_the_protocol),
         TEST(an_unknown_node_may_be_limited),
+        TEST(its_ports_displace_no_route),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

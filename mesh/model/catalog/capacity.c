@@ -267,12 +267,39 @@ charge(struct usage *u, const struct policy_cost *cost)
     return NULL;
 }
 
+/* A node that may not change policy must not displace it by offering ports. */
+static bool
+is_counted(const struct catalog_service *s)
+{
+    const struct catalog *c = s->catalog;
+
+    for (size_t i = 0; i < s->offers.count; i++) {
+        const struct catalog_owner *o = s->offers.items[i]->owner;
+
+        if (o == c->cluster || o == c->outside || (!c->api_policy_only && !owner_may_be_limited(o)))
+            return true;
+    }
+    return s->offers.count == 0;
+}
+
+static size_t
+count_services(const struct catalog *c, struct service_range range)
+{
+    size_t count = 0;
+
+    if (!c->api_policy_only && !c->unknown.is_limited)
+        return range.count;
+    for (size_t i = 0; i < range.count; i++)
+        count += is_counted(range.items[i]);
+    return count;
+}
+
 static size_t
 round_services(const struct catalog *c)
 {
-    size_t rounded = 64;
+    size_t rounded = 64, count = count_services(c, (struct service_range){ c->items, c->count });
 
-    while (rounded < c->count)
+    while (rounded < count)
         rounded *= 2;
     return rounded;
 }
@@ -286,7 +313,8 @@ capacity_catalog_hash(const struct catalog *c)
         const struct catalog_service *s = c->items[i], *before = c->items[i - FEW_PORTS];
 
         if (gs_slice_eq(s->name, before->name) && gs_slice_eq(s->ns, before->ns))
-            hash = gs_hash(s->name.ptr, s->name.len, gs_hash(s->ns.ptr, s->ns.len, hash));
+            hash = gs_hash(s->name.ptr, s->name.len, gs_hash(s->ns.ptr, s->ns.len, hash)) +
+                   count_services(c, (struct service_range){ &c->items[i], 1 });
     }
     return hash;
 }
@@ -295,13 +323,13 @@ capacity_catalog_hash(const struct catalog *c)
 static size_t
 count_ports(const struct catalog *c, struct gs_slice host, struct gs_slice ns)
 {
-    size_t own = catalog_named(c, ns, host).count;
+    size_t own = count_services(c, catalog_named(c, ns, host));
     ptrdiff_t dot = gs_slice_rfind(host, '.');
 
-    return own > 0 || dot <= 0 ? own
-                               : catalog_named(c, gs_slice_from(host, (size_t)dot + 1),
-                                               gs_slice_head(host, (size_t)dot))
-                                     .count;
+    if (own > 0 || dot <= 0)
+        return own;
+    return count_services(c, catalog_named(c, gs_slice_from(host, (size_t)dot + 1),
+                                           gs_slice_head(host, (size_t)dot)));
 }
 
 /* For rules that may need a copy for each service of a wildcard, and each port of a host. A tenant

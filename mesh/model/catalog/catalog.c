@@ -11,6 +11,7 @@ catalog_init(struct catalog *c, const struct model_options *o)
     struct gs_id last; /* so that the endpoints of nodes come first */
 
     *c = (struct catalog){ .changed = true, .retry_ms = UINT64_MAX, .withdraw_ms = UINT64_MAX };
+    c->api_policy_only = o->api_policy_only;
     c->self = owners_new(c, &o->id);
     owners_set_name(c->self, o->node, o->zone);
     c->self->state = MODEL_NODE_UP;

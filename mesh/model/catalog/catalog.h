@@ -162,6 +162,7 @@ struct catalog {
     bool changed;                  /* services were added or removed since the last flush */
     struct names_shards touched;   /* of those services; in a flush, also of changed objects */
     bool dirty;                    /* some service is */
+    bool api_policy_only;          /* as in struct model_options */
 };
 
 /* catalog.c: services by name */
