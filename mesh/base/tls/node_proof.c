@@ -2,7 +2,8 @@
  *
  * Only nodes may reach pods through port 4143, but a pod can get the same SVID from SPIRE, and it
  * may have its Node's address. So the server asks for this extension of the client's Certificate
- * message (RFC 8446 4.4.2): the node's public key, and its signature of this handshake and leaf. */
+ * message (RFC 8446 4.4.2): the node's public key, and its signature of this handshake and both
+ * leaves. Without the server's, a server could pass the proof on to another one. */
 #include "mesh/base/tls/parts.h"
 
 #define EXTENSION_TYPE 0xff67 /* for private use */
@@ -12,14 +13,18 @@
 struct signed_part {
     char label[32];
     unsigned char client_random[SSL3_RANDOM_SIZE], server_random[SSL3_RANDOM_SIZE];
-    struct gs_digest leaf;
+    struct gs_digest client_leaf, server_leaf;
 };
 
 static struct signed_part
 signed_part_of(const SSL *ssl, const X509 *leaf)
 {
-    struct signed_part p = { "gossamer node proof 1", .leaf = svid_fingerprint(leaf) };
+    const X509 *server =
+        SSL_is_server(ssl) ? SSL_get_certificate(ssl) : SSL_get0_peer_certificate(ssl);
+    struct signed_part p = { "gossamer node proof 1", .client_leaf = svid_fingerprint(leaf) };
 
+    if (server)
+        p.server_leaf = svid_fingerprint(server);
     (void)SSL_get_client_random(ssl, p.client_random, sizeof(p.client_random));
     (void)SSL_get_server_random(ssl, p.server_random, sizeof(p.server_random));
     return p;
