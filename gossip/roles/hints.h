@@ -7,12 +7,14 @@ struct member;
 struct source;
 
 #define COMPARE_AGAIN_MS 500 /* if the full node does not respond, or is busy */
+#define HINT_HOSTS 32
 
 struct hints {
-    uint64_t compare_ms; /* when to ask a full node for its digest roots */
-    uint64_t asked;      /* the short id of that node, until it has responded */
-    uint64_t policy_ms;  /* no exchange with a full node for another policy before this time */
-    uint64_t others_ms;  /* the same for other differences */
+    uint64_t pulls_ms[HINT_HOSTS]; /* accounts of senders that are no members, by their address */
+    uint64_t compare_ms;           /* when to ask a full node for its digest roots */
+    uint64_t asked;                /* the short id of that node, until it has responded */
+    uint64_t policy_ms; /* no exchange with a full node for another policy before this time */
+    uint64_t others_ms; /* the same for other differences */
 };
 
 /* Processes the records and claims of a sender that is not full. */

@@ -83,6 +83,10 @@ pulls_of_a_limited_node_have_a_rate(void **state)
         send_as(c, EVIL, F0, (struct wire_packet){ .pull = gs_slice(note, sizeof(note)) });
     cores_run(c, 1);
     assert_in_range(counters(c, F0).hints_dropped, 50, 100);
+    for (unsigned i = 0; i < 200; i++)
+        send_as(c, EVIL, F1, (struct wire_packet){ .flags = WIRE_ASK_RECORD });
+    cores_run(c, 1);
+    assert_in_range(counters(c, F1).hints_dropped, 50, 100);
     cores_free(c);
 }
 
