@@ -28,12 +28,14 @@ invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struc
 
 /* ---- places ---- */
 
-/* The number of places that are taken, also by this node. *oldest: the member that has been gone
- * for the longest time, or NULL. */
-static size_t
-count_places(const struct gossip *g, const struct terms *t, struct member **oldest)
+/* Are all places taken, also by this node? If a group was enlarged, its largest invite counts.
+ * *oldest: the member that has been gone for the longest time, or NULL. */
+static bool
+are_places_taken(const struct gossip *g, const struct terms *t, struct member **oldest)
 {
     size_t count = gs_slice_eq(g->senders.terms.name, t->name);
+    size_t most =
+        count > 0 && g->senders.terms.nodes > t->nodes ? g->senders.terms.nodes : t->nodes;
     const struct member_hot *gone = NULL;
 
     for (size_t i = 0; i < g->members.count; i++) {
@@ -42,12 +44,13 @@ count_places(const struct gossip *g, const struct terms *t, struct member **olde
         if (!h->limited || h->cold->removing || !gs_slice_eq(h->cold->terms.name, t->name))
             continue;
         count++;
-        if ((h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT) &&
-            (!gone || h->since_ms < gone->since_ms))
-            gone = h;
+        if (h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT)
+            gone = !gone || h->since_ms < gone->since_ms ? h : gone;
+        else if (h->cold->terms.nodes > most)
+            most = h->cold->terms.nodes;
     }
     *oldest = gone ? gone->cold : NULL;
-    return count;
+    return count >= most;
 }
 
 bool
@@ -55,7 +58,7 @@ invites_are_full(const struct gossip *g, const struct terms *t)
 {
     struct member *gone;
 
-    return count_places(g, t, &gone) >= t->nodes && !gone;
+    return are_places_taken(g, t, &gone) && !gone;
 }
 
 static bool
@@ -64,7 +67,7 @@ take_place(struct gossip *g, uint64_t now_ms, const struct gs_id *id, const stru
     uint64_t *full_ms = &g->invites.full_ms[(invites_hash(g, t) >> 1) % INVITE_ACCOUNTS];
     struct member *gone;
 
-    while (count_places(g, t, &gone) >= t->nodes) {
+    while (are_places_taken(g, t, &gone)) {
         if (!gone) {
             invites_deny(g, now_ms, GOSSIP_DENIAL_NODES, *id, t->name);
             return false;

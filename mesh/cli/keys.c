@@ -216,6 +216,21 @@ show_plan(struct ask *a, const char *path)
                : cli_fail(CLI_REFUSED, NULL, "nothing was changed");
 }
 
+/* The nodes of a group that was enlarged have different invites. */
+static double
+largest_size(const struct tree *list, const char *invite)
+{
+    double most = 0;
+
+    for (size_t i = 0; invite && i < list->count; i++) {
+        const struct tree *row = list->items[i];
+
+        if (tree_is(row, "invite", invite) && tree_number(row, "nodes") > most)
+            most = tree_number(row, "nodes");
+    }
+    return most;
+}
+
 static void
 print_groups(const struct tree *list)
 {
@@ -227,8 +242,8 @@ print_groups(const struct tree *list)
             is_first_of_invite(list, i))
             (void)printf(
                 "New nodes of a group need a new invite: gossamer invite %s --nodes %.0f%s%s\n",
-                tree_text(row, "invite"), tree_number(row, "nodes"), runs[0] ? " --runs " : "",
-                runs);
+                tree_text(row, "invite"), largest_size(list, tree_text(row, "invite")),
+                runs[0] ? " --runs " : "", runs);
     }
 }
 

@@ -589,6 +589,16 @@ an_invite_has_only_so_many_nodes(void **state)
 }
 
 static void
+a_group_can_be_enlarged(void **state)
+{
+    struct cores *c = MESH_OF(FULL, "agents 2 ai/coder", "agents 2 ai/coder", "agents 4 ai/coder");
+
+    (void)state;
+    assert_int_equal(counters(c, 3).denied[GOSSIP_DENIAL_NODES], 0);
+    cores_free(c);
+}
+
+static void
 a_group_cannot_fill_the_store(void **state)
 {
     static char value[900];
@@ -729,6 +739,7 @@ main(void)
         cmocka_unit_test(a_suspect_answers_a_limited_node_directly),
         cmocka_unit_test(an_operator_takes_the_policy_of_a_limited_node_once),
         cmocka_unit_test(an_invite_has_only_so_many_nodes),
+        cmocka_unit_test(a_group_can_be_enlarged),
         cmocka_unit_test(a_group_cannot_fill_the_store),
         cmocka_unit_test(new_terms_apply_to_former_offers),
         cmocka_unit_test(during_a_ban_only_the_newest_key_gives_a_role),
