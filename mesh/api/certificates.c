@@ -269,10 +269,12 @@ check_keys(struct check_lines *l, const struct identity *i)
                   "the node at %s is refused, because its version cannot authenticate its packets",
                   gs_addr_text(&i->too_old, address));
     if (i->o.peers->loop->now_ms < i->no_room_ms)
-        check_put(l, GROUP, "invite", CHECK_ERROR, "gossamer invite --help",
+        check_put(l, GROUP, "invite", CHECK_ERROR,
+                  "stop another node of that invite, or make one with a higher --nodes",
                   "this node is refused, because the invite %.*s has all the nodes that it allows",
                   GS_SLICE_FMT(i->o.config->invite.name));
-    if (!doors_locked_out(i->doors) || holders_alive(&i->keychain) > 0)
+    if (!doors_locked_out(i->doors) || holders_alive(&i->keychain) > 0 ||
+        i->o.peers->loop->now_ms < i->no_room_ms)
         return;
     if (i->keychain.limited)
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer invite --help",

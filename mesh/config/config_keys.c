@@ -51,8 +51,8 @@ refuse(struct gs_problems *problems, const char *path, unsigned line, const char
                                               line ? 1 : 0, NULL, "%s", what);
 
     gs_problem_hint(problems, item,
-                    "gossamer keys export prints the key of a running mesh; for a new mesh, use "
-                    "gossamer keys generate");
+                    "gossamer keys export prints the key of a running mesh, and gossamer invite an "
+                    "invite; for a new mesh, use gossamer keys generate");
 }
 
 static void

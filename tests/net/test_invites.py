@@ -30,7 +30,8 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     twin, _ = invited(mesh, text, name="twin")
     twin.spawn()
     wait_for("the refusal", lambda: a.logged("invite.denied", what="a4") and twin.logged("invite.full"))
-    assert "has all the nodes that it allows" in twin.cli("check", code=1)[0]
+    findings = twin.cli("check", code=1)[0]
+    assert "has all the nodes that it allows" in findings and "node open" not in findings
     twin.kill()
 
     b.config["services"].append(service("cache", v1=mesh.app("cache")))

@@ -85,7 +85,7 @@ check_invites_put(struct check_lines *l, const struct node *n)
         check_put(l, GROUP, "group-rotation", CHECK_WARNING,
                   "remove identity.rotate_every, or give each group a new invite after a rotation",
                   "each rotation ends the invites of groups, so their new machines cannot join");
-    if (!has_authorization(n->model))
+    if (gs_fsm_is(&n->phase, NODE_READY) && !has_authorization(n->model))
         check_put(l, GROUP, "no-authorization", CHECK_WARNING,
                   "apply an AuthorizationPolicy that allows only the intended callers",
                   "the mesh has no AuthorizationPolicy, so a limited node can call every service");

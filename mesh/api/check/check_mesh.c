@@ -9,6 +9,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/crypto.h>
 
+#include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
 #include "mesh/node/location.h"
 #include "mesh/node/node.h"
@@ -16,6 +17,7 @@
 #include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
 #include "mesh/history/journal.h"
+#include "mesh/identity/identity.h"
 
 #define CLOCK_NEWS_S 3600 /* a clock that was wrong this recently probably still is */
 #define DIGEST_BYTES_MAX (8u << 20)
@@ -77,6 +79,8 @@ check_key_put(struct check_lines *l, const struct node *n, const struct core_vie
         "run `gossamer keys export` on a member, and `sudo gossamer install --key FILE` here";
     bool is_new = v->count == 0;
 
+    if (terms_are_limited(&n->config->invite))
+        copy_key = "an invite ends when the key is rotated; make a new one with `gossamer invite`";
     if (!is_alone(v) || n->loop->now_ms < n->collisions.other_until_ms) /* see put_collisions() */
         return false;
     if (sees_another_key(n, v))
@@ -97,10 +101,12 @@ void
 check_alone_put(struct check_lines *l, const struct node *n, const struct core_view *v,
                 const struct ports *ports)
 {
+    if (n->loop->now_ms < n->identity->no_room_ms) /* its invite is full; reported elsewhere */
+        return;
     if (is_alone(v) && n->loop->now_ms >= n->collisions.other_until_ms)
         check_put(
             l, "mesh", "alone", CHECK_WARNING,
-            v->ready || is_ignored(ports)
+            v->ready || is_ignored(ports) || terms_are_limited(&n->config->invite)
                 ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
                 : "start another node; only if the mesh has no other node: gossamer node open",
             "this node is alone: no node of gossip.join%s responds",
