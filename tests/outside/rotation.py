@@ -4,7 +4,8 @@
     mesh     `keys rotate` every 10 s
     files    certificates that live 20 s, and a new root halfway
     spiffe   a real SPIRE with SVIDs of 20 s and a CA of 90 s; its server stops for a sixth of the time
-    upgrade  nodes are taken over one after the other, from --previous to this version and back
+    upgrade  two nodes are taken over in turn, from --previous to this version and back. Then the
+             mixed mesh runs for --pause seconds, the third node follows, and the key is rotated
 
 Every 15 s one node restarts and one is taken over if they can, because open connections would hide a bad certificate.
 """
@@ -151,10 +152,19 @@ class Upgrade(MeshKey):
         return self.count
 
     def step(self, second):
-        if second % 3 != 2:
+        left = self.options.seconds - second
+        self.may_restart = left > 30 + self.options.pause or left < 20
+        if left == 10:
+            self.mesh.nodes[0].cli("invite", "a4")  # fails unless all are upgraded
+            self.mesh.nodes[0].cli("keys", "rotate")
+        if left in (30 + self.options.pause, 29 + self.options.pause, 28):
+            gossamer.BIN = self.versions[0]
+            self.mesh.nodes[2 if left == 28 else left % 2].take_over()
+        elif left > 30 + self.options.pause and second % 3 == 2:
+            gossamer.BIN = self.versions[self.count // 2 % 2]
+            self.mesh.nodes[self.count % 2].take_over()
+        else:
             return
-        gossamer.BIN = self.versions[self.count // 3 % 2]
-        self.mesh.nodes[self.count % 3].take_over()
         self.count += 1
         self.mesh.wait_endpoints("tools", {a.address: "healthy" for a in self.mesh.apps})
         for n in self.mesh.nodes:
@@ -211,6 +221,7 @@ def main():
     p.add_argument("scenario", choices=SCENARIOS)
     p.add_argument("--seconds", type=int, default=180)
     p.add_argument("--previous", help="the binary to upgrade from")
+    p.add_argument("--pause", type=int, default=0, help="for upgrade; a part of --seconds")
     p.add_argument("--tools", type=pathlib.Path, default=pathlib.Path(gossamer.BIN).parent,
                    help="the folder in which SPIRE is built")
     options = p.parse_args()
