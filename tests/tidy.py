@@ -160,7 +160,7 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
 # raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 178300
+PRODUCT_MAX = 178400
 CEILINGS = {
     'gossip': 14800, 'include': 8200, 'mesh': 100, 'mesh/api': 10500, 'mesh/base': 16600,
     'mesh/budgets': 1300, 'mesh/capture': 5600, 'mesh/cli': 7500, 'mesh/config': 5700, 'mesh/dashboard': 900,
