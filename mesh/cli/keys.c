@@ -183,14 +183,17 @@ is_first_of_invite(const struct tree *list, size_t at)
 static void
 print_terms(const struct tree *list)
 {
-    (void)printf("\n");
+    const char *gap = "\n";
+
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *row = list->items[i];
         const char *runs = tree_text_or(row, "runs", "");
 
-        if (tree_is(row, "new_key", "yes") && is_first_of_invite(list, i))
-            (void)printf("The invite %s runs %s.\n", tree_text(row, "invite"),
-                         runs[0] ? runs : "no service");
+        if (!tree_is(row, "new_key", "yes") || !is_first_of_invite(list, i))
+            continue;
+        (void)printf("%sThe invite %s runs %s.\n", gap, tree_text(row, "invite"),
+                     runs[0] ? runs : "no service");
+        gap = "";
     }
 }
 
