@@ -68,8 +68,7 @@ senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
 static bool
 may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, bool by_stream)
 {
-    size_t account =
-        gs_hash(from->ip, sizeof(from->ip) / 2, g->admission.seed) % SENDER_HOSTS; /* a /64 */
+    size_t account = gs_hash(from->ip, sizeof(from->ip), g->admission.seed) % SENDER_HOSTS;
 
     return rate_allows(&g->senders.full_ms[by_stream][account], now_ms, COMPUTE_EVERY_MS,
                        COMPUTE_BURST);
