@@ -28,7 +28,8 @@ invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struc
 
 /* ---- places ---- */
 
-/* Are all places taken, also by this node? If a group was enlarged, its largest invite counts.
+/* Are all places taken, also by this node? If a group was enlarged, its largest invite counts
+ * for the total, and a former invite keeps its size.
  * *oldest: the member that has been gone for the longest time, or NULL. */
 static bool
 are_places_taken(const struct gossip *g, const struct terms *t, struct member **oldest)
@@ -36,6 +37,7 @@ are_places_taken(const struct gossip *g, const struct terms *t, struct member **
     size_t count = gs_slice_eq(g->senders.terms.name, t->name);
     size_t most =
         count > 0 && g->senders.terms.nodes > t->nodes ? g->senders.terms.nodes : t->nodes;
+    size_t as_small = count > 0 && g->senders.terms.nodes <= t->nodes;
     const struct member_hot *gone = NULL;
 
     for (size_t i = 0; i < g->members.count; i++) {
@@ -44,13 +46,14 @@ are_places_taken(const struct gossip *g, const struct terms *t, struct member **
         if (!h->limited || h->cold->removing || !gs_slice_eq(h->cold->terms.name, t->name))
             continue;
         count++;
+        as_small += h->cold->terms.nodes <= t->nodes;
         if (h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT)
             gone = !gone || h->since_ms < gone->since_ms ? h : gone;
         else if (h->cold->terms.nodes > most)
             most = h->cold->terms.nodes;
     }
     *oldest = gone ? gone->cold : NULL;
-    return count >= most;
+    return count >= most || as_small >= t->nodes;
 }
 
 bool

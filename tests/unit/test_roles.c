@@ -592,9 +592,13 @@ static void
 a_group_can_be_enlarged(void **state)
 {
     struct cores *c = MESH_OF(FULL, "agents 2 ai/coder", "agents 2 ai/coder", "agents 4 ai/coder");
+    unsigned third;
 
     (void)state;
     assert_int_equal(counters(c, 3).denied[GOSSIP_DENIAL_NODES], 0);
+    third = add_node(c, "agents 2 ai/coder", F0);
+    cores_run(c, 3000);
+    assert_false(is_ready(c, third));
     cores_free(c);
 }
 
