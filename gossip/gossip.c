@@ -352,7 +352,8 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
     if (!mesh_id_accepts(g, now_ms, &source, o->mesh, p->flags) || (p->flags & WIRE_KNOCK))
         return;
     gossip_process(g, now_ms, wall_ms, &source, p);
-    if ((asked & WIRE_ASK_RECORD) && !hints_may_pull(g, now_ms, &source))
+    if ((source.role == ROLE_STRANGER ? asked : asked & WIRE_ASK_RECORD) &&
+        !hints_may_pull(g, now_ms, &source))
         asked = 0;
     if (asked != 0 || (p->challenge != 0 && gossip_has_limited(g) &&
                        (g->members.leaving || g->members.restarting)))

@@ -543,8 +543,10 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
     m = members_find(t, &c.id);
     if (m && m->removing && terms_are_limited(&m->terms))
         return MEMBER_STALE; /* another node of its invite may have its place */
+    if (!(m && m->record) && *invites_refusal_of(g, &c.id) == short_id(&c.id))
+        return MEMBER_STALE;
     if (!m) {
-        if (!may_add(g, now_ms, &c) || *invites_refusal_of(g, &c.id) == short_id(&c.id))
+        if (!may_add(g, now_ms, &c))
             return MEMBER_STALE;
         m = admission_add(g, now_ms, from, &c.id);
         if (!m)

@@ -97,6 +97,8 @@ a_node_without_a_place_leaves_no_records(void **state)
     struct cores *c = five_nodes(evil_terms[0]);
     unsigned second = add_node(c, evil_terms[0], F0);
     struct gs_slice record = self_record(c->at[second].g);
+    struct wire_claim alive = member_own_claim(c->at[second].g);
+    char claim[WIRE_CLAIM_BYTES];
     uint64_t hlc = cores_wall(c) << 16;
     struct gossip_record offer = { GOSSIP_OWNER,
                                    CORES_KIND,
@@ -111,10 +113,13 @@ a_node_without_a_place_leaves_no_records(void **state)
     send_record(c, F1, F0, offer);
     cores_run(c, 1);
     assert_true(has_offer(c, F0, second, "shop/evil"));
-    send_as(c, F1, F0, (struct wire_packet){ .records = &record, .record_count = 1 });
+    wire_put_claim(claim, &alive);
+    send_as(c, F1, F0,
+            (struct wire_packet){
+                .records = &record, .record_count = 1, .claims = gs_slice(claim, sizeof(claim)) });
     cores_run(c, 2);
     assert_false(has_offer(c, F0, second, "shop/evil"));
-    send_claim(c, F1, F0, member_own_claim(c->at[second].g));
+    send_claim(c, F1, F0, alive);
     send_record(c, F1, F0, offer);
     cores_run(c, 1);
     assert_null(members_find(&c->at[F0].g->members, &c->at[second].id));
