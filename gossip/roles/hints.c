@@ -21,6 +21,7 @@
 #define ASK_EVERY_MS 100     /* for one member */
 #define ACCUSE_EVERY_MS 1000 /* the same */
 #define COMPARE_EVERY_MS 9000
+#define PROBE_DELAY_MS 1000 /* at most, for one comparison */
 #define POLICY_EVERY_MS 1000
 #define OTHERS_EVERY_MS 30000
 
@@ -311,6 +312,17 @@ hints_may_pull(struct gossip *g, uint64_t now_ms, const struct source *from)
 
 /* ---- comparing with full nodes ---- */
 
+/* The regular comparison pings a node too, so it replaces one probe. A limited node can cause more
+ * comparisons, and those must not slow down the probes. */
+static void
+replace_probe(struct gossip *g, uint64_t now_ms)
+{
+    if (now_ms < g->hints.saved_ms)
+        return;
+    g->hints.saved_ms = now_ms + COMPARE_EVERY_MS;
+    g->probes.next_ms += g->tuning.probe_ms < PROBE_DELAY_MS ? g->tuning.probe_ms : PROBE_DELAY_MS;
+}
+
 /* Other peers can keep the usual exchanges busy, or make them rare. They may also have forwarded
  * this packet, late and from their own address. */
 void
@@ -326,6 +338,7 @@ hints_on_full_roots(struct gossip *g, uint64_t now_ms, uint64_t sender, const ui
     if (sender == h->asked) {
         h->asked = 0;
         h->compare_ms = now_ms + COMPARE_EVERY_MS;
+        replace_probe(g, now_ms);
     }
     if (!gossip_has_limited(g) || !m || !m->record || memcmp(ours, roots, sizeof(ours)) == 0 ||
         (!policy_differs && now_ms < h->others_ms))

@@ -13,6 +13,7 @@ struct hints {
     uint64_t pulls_ms[HINT_HOSTS]; /* accounts of senders that are no members, by their address */
     uint64_t compare_ms;           /* when to ask a full node for its digest roots */
     uint64_t asked;                /* the short id of that node, until it has responded */
+    uint64_t saved_ms;             /* no comparison replaces a probe before this time */
     uint64_t policy_ms; /* no exchange with a full node for another policy before this time */
     uint64_t others_ms; /* the same for other differences */
 };
