@@ -7,6 +7,7 @@
  * then the addresses with the fewest connections here. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 #include <gossamer/tls.h>
 
 #include "proxy/mesh.h"
@@ -237,9 +238,15 @@ on_door_closed(struct door *d, struct gs_slice received)
 {
     struct arrival *a = GS_CONTAINER(d, struct arrival, door);
     const struct proxy_options *o = a->gate->worker->opts;
+    const struct trust_member *m = trust_find(on_door_trust(d), &d->peer);
+    char id[GS_ID_TEXT];
 
     if (received.len > 0 && !d->limited)
         o->on_handout(o->handout_arg, &d->peer, received);
+    else if (received.len > CRYPTO_KEY_BYTES) /* a limited node normally sends only flags */
+        LOG_WARN("peer.denied",
+                 "id=%s invite=%.*s why=\"a limited node may not ban nodes or change the key\"",
+                 gs_id_text(&d->peer, id), GS_SLICE_FMT(m ? m->terms.name : GS_SLICE_NONE));
     on_closed(a);
 }
 
