@@ -7,7 +7,7 @@
 
 #include "gossip/core.h"
 
-#define COMPUTE_EVERY_MS 40 /* for each account, so all together take a third of the thread */
+#define COMPUTE_EVERY_MS 60 /* for each account, so all together take under half of the thread */
 #define COMPUTE_BURST 256
 #define GRANT_EVERY_MS 10000 /* for each member */
 #define GRANT_BURST 4
@@ -63,15 +63,25 @@ senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                    &(struct report){ .address = *from });
 }
 
+static bool
+charge(struct gossip *g, uint64_t now_ms, enum sender_accounts kind, const void *key, size_t len)
+{
+    size_t account = gs_hash(key, len, g->admission.seed) % SENDER_HOSTS;
+
+    return rate_allows(&g->senders.full_ms[kind][account], now_ms, COMPUTE_EVERY_MS, COMPUTE_BURST);
+}
+
 /* Any member can invent keys and grants. Each costs up to 0.3 ms, and must not delay probes.
- * Datagrams have accounts of their own, because their source can be forged. */
+ * Datagrams have accounts of their own, because their source can be forged. One IPv6 host can have
+ * addresses for all accounts, so each /64 has a second account. */
 static bool
 may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, bool by_stream)
 {
-    size_t account = gs_hash(from->ip, sizeof(from->ip), g->admission.seed) % SENDER_HOSTS;
-
-    return rate_allows(&g->senders.full_ms[by_stream][account], now_ms, COMPUTE_EVERY_MS,
-                       COMPUTE_BURST);
+    if (!by_stream)
+        return charge(g, now_ms, SENDER_DATAGRAMS, from->ip, sizeof(from->ip));
+    return charge(g, now_ms, SENDER_STREAMS, from->ip, sizeof(from->ip)) ||
+           (from->family == 6 &&
+            charge(g, now_ms, SENDER_PREFIXES, from->ip, sizeof(from->ip) / 2));
 }
 
 void

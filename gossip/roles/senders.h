@@ -15,12 +15,15 @@ enum role {
 
 #define SENDER_HOSTS 32 /* source addresses share accounts by a keyed hash */
 
+enum sender_accounts { SENDER_DATAGRAMS, SENDER_STREAMS, SENDER_PREFIXES, SENDER_ACCOUNTS };
+
 struct senders {
-    struct gs_buf grant;               /* of this node; empty: it speaks only format 2 */
-    struct terms terms;                /* point into it */
-    uint64_t full_ms[2][SENDER_HOSTS]; /* when each account of computations is full again */
-    uint64_t upgraded_ms;              /* since when all members speak format 3; 0: some do not */
-    uint64_t report_ms;                /* no GOSSIP_EVENT_OLD_FORMAT before this time */
+    struct gs_buf grant; /* of this node; empty: it speaks only format 2 */
+    struct terms terms;  /* point into it */
+    uint64_t full_ms[SENDER_ACCOUNTS]
+                    [SENDER_HOSTS]; /* when each account of computations is full again */
+    uint64_t upgraded_ms;           /* since when all members speak format 3; 0: some do not */
+    uint64_t report_ms;             /* no GOSSIP_EVENT_OLD_FORMAT before this time */
 };
 
 void senders_init(struct gossip *g, const struct gossip_options *o);
