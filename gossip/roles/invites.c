@@ -28,9 +28,15 @@ invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struc
 
 /* ---- places ---- */
 
+static const struct member_hot *
+older(const struct member_hot *a, const struct member_hot *b)
+{
+    return !a || b->since_ms < a->since_ms ? b : a;
+}
+
 /* Are all places taken, also by this node? If a group was enlarged, its largest invite counts
  * for the total, and a former invite keeps its size.
- * *oldest: the member that has been gone for the longest time, or NULL. */
+ * *oldest: of the members whose place would help, the one that is gone longest, or NULL. */
 static bool
 are_places_taken(const struct gossip *g, const struct terms *t, struct member **oldest)
 {
@@ -38,7 +44,7 @@ are_places_taken(const struct gossip *g, const struct terms *t, struct member **
     size_t most =
         count > 0 && g->senders.terms.nodes > t->nodes ? g->senders.terms.nodes : t->nodes;
     size_t as_small = count > 0 && g->senders.terms.nodes <= t->nodes;
-    const struct member_hot *gone = NULL;
+    const struct member_hot *gone = NULL, *small_gone = NULL;
 
     for (size_t i = 0; i < g->members.count; i++) {
         const struct member_hot *h = &g->members.items[i];
@@ -47,11 +53,16 @@ are_places_taken(const struct gossip *g, const struct terms *t, struct member **
             continue;
         count++;
         as_small += h->cold->terms.nodes <= t->nodes;
-        if (h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT)
-            gone = !gone || h->since_ms < gone->since_ms ? h : gone;
-        else if (h->cold->terms.nodes > most)
-            most = h->cold->terms.nodes;
+        if (h->state != GOSSIP_DEAD && h->state != GOSSIP_LEFT) {
+            most = h->cold->terms.nodes > most ? h->cold->terms.nodes : most;
+            continue;
+        }
+        gone = older(gone, h);
+        if (h->cold->terms.nodes <= t->nodes)
+            small_gone = older(small_gone, h);
     }
+    if (as_small >= t->nodes)
+        gone = small_gone;
     *oldest = gone ? gone->cold : NULL;
     return count >= most || as_small >= t->nodes;
 }
