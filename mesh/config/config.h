@@ -355,6 +355,9 @@ struct config_keys {
 
 gs_err config_load_keys(const char *path, struct config_keys *out, struct gs_problems *problems)
     GS_MUST_CHECK;
+bool config_is_secret(struct gs_slice text); /* a key or an invite, which no error may repeat */
+/* For errors: the path, or a placeholder if a user gave a key or an invite instead of its file. */
+const char *config_shown_path(const char *path);
 void config_keys_fini(struct config_keys *k); /* wipes the keys */
 /* The same for the content of such a file. path: for findings. */
 gs_err config_parse_keys(struct gs_slice text, const char *path, struct config_keys *out,

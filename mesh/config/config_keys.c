@@ -34,6 +34,23 @@ decode_key(struct gs_slice text, uint8_t out[CONFIG_KEY_BYTES])
     return is_exact;
 }
 
+bool
+config_is_secret(struct gs_slice text)
+{
+    uint8_t key[CONFIG_KEY_BYTES];
+    bool is_key = decode_key(gs_slice_trim(text), key);
+
+    explicit_bzero(key, sizeof(key));
+    return is_key ||
+           (text.len > 0 && memmem(text.ptr, text.len, INVITE_PREFIX, strlen(INVITE_PREFIX)));
+}
+
+const char *
+config_shown_path(const char *path)
+{
+    return config_is_secret(gs_slice_str(path)) ? "(a key or an invite, not its file)" : path;
+}
+
 static bool
 known(const struct config_keys *k, const uint8_t key[CONFIG_KEY_BYTES])
 {
@@ -61,6 +78,12 @@ refuse_unreadable(struct gs_problems *problems, const char *path, const char *wh
     struct gs_problem *item;
     struct gs_why hint;
 
+    if (config_is_secret(gs_slice_str(path))) {
+        item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, config_shown_path(path), 0,
+                               0, NULL, "cannot be read");
+        gs_problem_hint(problems, item, "write it to a file, and give the path of that file");
+        return;
+    }
     if (gs_file_permitted(path, GS_FILE_READ, &hint) == GS_E_OK) {
         refuse(problems, path, 0, what);
         return;

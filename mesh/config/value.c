@@ -271,6 +271,9 @@ parse_text(const struct value_type *type, struct gs_slice text, struct gs_arena 
     if (text.len < type->min || text.len > type->max)
         return fail(error, CODE_CONFIG_RANGE, "%zu bytes, expected %" PRIu64 " to %" PRIu64,
                     text.len, type->min, type->max);
+    if (type->kind == VALUE_PATH && config_is_secret(text))
+        return fail(error, CODE_CONFIG_VALUE,
+                    "this is a key or an invite; expected the path of a file that contains it");
     if (!text_valid(type->kind, text, &expected))
         return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" is not allowed, expected %s",
                     GS_SLICE_FMT(text), expected);

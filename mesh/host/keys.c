@@ -40,7 +40,7 @@ read_file(const char *path, struct config_keys *out, struct gs_why *why)
     gs_problems_init(&problems);
     e = config_load_keys(path, out, &problems);
     if (e != GS_E_OK || problems.count > 0) {
-        gs_err told = tell(&problems, path, why);
+        gs_err told = tell(&problems, config_shown_path(path), why);
 
         e = e != GS_E_OK ? told : e;
     }
