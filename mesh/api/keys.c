@@ -161,6 +161,11 @@ read_rotation(const struct node *n, struct admin_call *c, const struct admin_req
         return false;
     }
     (void)admin_query(r, "without", &rest);
+    if ((group || only) && rest.len == 0) {
+        admin_error(c, 400, "GS0400", "gossamer keys ban --help",
+                    "--group and --only need a node to ban");
+        return false;
+    }
     ids = gs_arena_alloc(r->arena, (rest.len + 1) * sizeof(*ids));
     *out = (struct identity_rotation){ r->body.len > 0 ? (const uint8_t *)r->body.ptr : NULL, ids,
                                        0, only };

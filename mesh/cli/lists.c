@@ -53,7 +53,8 @@ print_invites(struct ask *a)
     for (size_t i = 0; i < rows->count; i++) {
         const char *text = invite_text(a, rows->items[i]);
 
-        if (!text || gs_map_put(&printed, gs_slice_str(text), a))
+        if (!text || tree_is(rows->items[i], "state", "left") ||
+            gs_map_put(&printed, gs_slice_str(text), a))
             continue;
         if (printed.count == 1)
             (void)printf("\nThese nodes are limited by an invite:\n");

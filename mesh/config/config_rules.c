@@ -668,17 +668,19 @@ check_invited(const struct rules *r, size_t index, const char *name, const char 
 {
     const struct config_service *s = &r->c->services.items[index];
     const struct terms *t = &r->c->invite;
-    char path[SCHEMA_PATH_MAX], field[SCHEMA_PATH_MAX];
+    char path[SCHEMA_PATH_MAX], field[SCHEMA_PATH_MAX], nodes[32] = "";
 
     if (!name || terms_list(t, gs_slice_str(s->ns), gs_slice_str(name)))
         return;
+    if (t->nodes > 1)
+        (void)snprintf(nodes, sizeof(nodes), "--nodes %u ", (unsigned)t->nodes);
     (void)snprintf(path, sizeof(path), "services[].%s", key);
     (void)snprintf(field, sizeof(field), "services[%zu].%s", index, key);
     gs_problem_hint(r->problems,
                     report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, s, schema_get(path), field,
                            "the invite of this node does not name %s/%s", s->ns, name),
-                    "on a full node, run: gossamer invite %.*s --runs %.*s%s%s/%s",
-                    GS_SLICE_FMT(t->name), GS_SLICE_FMT(t->services),
+                    "on a full node, run: gossamer invite %.*s %s--runs %.*s%s%s/%s",
+                    GS_SLICE_FMT(t->name), nodes, GS_SLICE_FMT(t->services),
                     t->services.len > 0 ? "," : "", s->ns, name);
 }
 
