@@ -76,6 +76,10 @@ mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct source *from, ui
     bool our_policy = gossip_flags(g) & WIRE_POLICY, their_policy = flags & WIRE_POLICY;
     uint32_t ours = g->mesh.id;
 
+    if (from->role == ROLE_LIMITED && their_policy && theirs != ours)
+        g->readiness.policy_holder = from->sender;
+    else if (from->role == ROLE_LIMITED && from->sender == g->readiness.policy_holder)
+        g->readiness.policy_holder = 0;
     if (theirs == ours)
         return true;
     if (!mesh_id_fits(g, theirs, flags)) {

@@ -61,6 +61,8 @@ gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
 {
     const struct member *m = members_find(&g->members, id);
 
+    if (g->readiness.ready && has_policy(g))
+        return GS_E_CONFLICT;
     if (!m || !member_is_live(&g->members, m))
         return GS_E_NOT_FOUND;
     g->readiness.donated = GS_E_IO;
@@ -72,6 +74,17 @@ gs_err
 gossip_opened_from(const struct gossip *g)
 {
     return syncs_have_donor(g) ? GS_E_AGAIN : g->readiness.donated;
+}
+
+bool
+gossip_find_policy_holder(const struct gossip *g, struct gs_id *out)
+{
+    const struct member *m = members_find_short_id(&g->members, g->readiness.policy_holder);
+
+    if (!m || !member_is_live(&g->members, m) || has_policy(g) || gossip_is_limited(g))
+        return false;
+    *out = m->id;
+    return true;
 }
 
 void

@@ -20,6 +20,7 @@ struct readiness {
     bool policy_seen;       /* a peer has policy */
     bool limited_seen;      /* a limited peer responded */
     bool mesh_seen;         /* a limited peer belongs to a mesh */
+    uint64_t policy_holder; /* short id; see gossip_find_policy_holder() */
     gs_err donated;         /* see gossip_opened_from() */
     bool peer_seen;         /* a peer responded */
     uint64_t wait_until_ms; /* when to stop waiting for a ready peer */

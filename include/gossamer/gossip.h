@@ -201,10 +201,13 @@ bool gossip_is_ready(const struct gossip *g);
 bool gossip_lacks_majority(const struct gossip *g);  /* it is new, and waits for more seeds */
 void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
 /* The same after one exchange with this member, whose policy is accepted although it is limited.
- * GS_E_NOT_FOUND: it is not alive. */
+ * GS_E_NOT_FOUND: it is not alive. GS_E_CONFLICT: this node is ready, and has policy. */
 gs_err gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
 /* The result of that exchange. GS_E_AGAIN: it has not ended. GS_E_IO: it has failed. */
 gs_err gossip_opened_from(const struct gossip *g) GS_MUST_CHECK;
+/* True if this full node has no policy, but a live limited member reports policy of another mesh
+ * id. That happens after all full nodes have lost their disks. *out: one such member. */
+bool gossip_find_policy_holder(const struct gossip *g, struct gs_id *out);
 /* The disk has lost policy, or may have. Only a ready peer or gossip_open() then makes this node
  * ready, also after further restarts. Call before gossip_join(). */
 void gossip_set_policy_lost(struct gossip *g);

@@ -94,8 +94,9 @@ run_open_from(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint6
             c->meant = n.id;
         }
     }
-    c->opened = c->live == 1 && gossip_open_from(g, now_ms, &c->meant) == GS_E_OK ? GS_E_AGAIN
-                                                                                  : GS_E_NOT_FOUND;
+    c->opened = c->live == 1 ? gossip_open_from(g, now_ms, &c->meant) : GS_E_NOT_FOUND;
+    if (c->opened == GS_E_OK)
+        c->opened = GS_E_AGAIN;
 }
 
 static void
@@ -108,6 +109,10 @@ on_opened_from(struct gossip_call *call)
         on_changed(call);
     } else if (c->opened == GS_E_AGAIN && !gs_fsm_is(&c->node->phase, NODE_DRAINING)) {
         gs_loop_arm(c->node->loop, &c->poll, OPEN_POLL_MS);
+    } else if (c->opened == GS_E_CONFLICT) {
+        admin_error(c->admin, 409, "GS0409", "gossamer get -A",
+                    "this node has policy, so it takes none from %.*s", GS_SLICE_FMT(c->name));
+        gs_free(c);
     } else {
         admin_error(c->admin, c->live == 1 ? 503 : 404, c->live == 1 ? "GS0503" : "GS0404",
                     "gossamer members",

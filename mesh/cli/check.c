@@ -42,6 +42,7 @@ struct check {
     /* of one look */
     uint64_t deadline_ms;
     const char *name;   /* of the node; NULL: it has not responded */
+    bool has_limited;   /* the mesh has limited nodes */
     bool shares_key;    /* identity.mode is mesh */
     struct gs_buf list; /* the lines, as JSON */
     struct json_out j;
@@ -100,6 +101,8 @@ check_config(struct check *c)
             continue;
         if (p->file && p->line > 0)
             (void)snprintf(place, sizeof(place), "%.200s:%u:%u: ", p->file, p->line, p->column);
+        else if (p->file && strcmp(p->code, CODE_CONFIG_KEYS) == 0)
+            (void)snprintf(place, sizeof(place), "%.200s: ", p->file);
         check_put(&c->lines, "configuration", p->field ? p->field : p->code,
                   p->severity == GS_SEV_ERROR ? CHECK_ERROR : CHECK_WARNING,
                   p->hint ? p->hint : "gossamer config --help", "%s%s%s%s", place,
@@ -185,6 +188,7 @@ check_node(struct check *c)
     if (e != GS_E_OK)
         return e;
     c->name = tree_text_or(c->ask.root, "node", "?");
+    c->has_limited = tree_number(c->ask.root, "limited_nodes") > 0;
     c->shares_key = tree_is(c->ask.root, "identity", "mesh");
     c->node = tree_is(c->ask.root, "ready", "true") ? "ready" : "not ready";
     if (!tree_is(c->ask.root, "commit", build_commit()))
@@ -394,6 +398,15 @@ counts_text(struct check *c)
 
 /* One line: the first of the worst problems, or else the state of the node. */
 static const char *
+roles_text(const struct check *c)
+{
+    if (c->has_limited)
+        return c->shares_key ? " (some are limited; a compromised full node can act as any service)"
+                             : " (some are limited)";
+    return c->shares_key ? " (only full nodes: a compromised one can act as any service)" : "";
+}
+
+static const char *
 summary(struct check *c, const struct tree *list)
 {
     const char *note = "";
@@ -411,11 +424,9 @@ summary(struct check *c, const struct tree *list)
     if (c->pre)
         return c->name ? "ok: the node is running, and this configuration is valid for it"
                        : "ok: a node can start here";
-    return gs_arena_printf(
-        &c->ask.arena, "ok: node %s is ready, %u node%s alive%s%s", c->name, c->members[ALIVE],
-        c->members[ALIVE] == 1 ? " is" : "s are",
-        c->shares_key ? " (shared key: a compromised node can act as any service; see --all)" : "",
-        note);
+    return gs_arena_printf(&c->ask.arena, "ok: node %s is ready, %u node%s alive%s%s", c->name,
+                           c->members[ALIVE], c->members[ALIVE] == 1 ? " is" : "s are",
+                           roles_text(c), note);
 }
 
 static void

@@ -24,6 +24,8 @@ struct core_view {
     uint32_t mesh; /* its id; 0: none */
     size_t other_seeds;
     bool lacks_majority;
+    bool has_policy_holder; /* see gossip_find_policy_holder() */
+    struct gs_id policy_holder;
     struct gossip_quorum quorum;
     uint32_t incarnation;         /* of this node */
     bool restarting;              /* it has announced a restart */

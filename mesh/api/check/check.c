@@ -39,6 +39,7 @@ respond(struct checking *k)
     const struct node *n = k->node;
     struct check_lines lines;
     struct json_out *j = admin_json(k->admin);
+    size_t limited;
     bool wrong_key;
 
     json_karr(j, "check");
@@ -51,13 +52,14 @@ respond(struct checking *k)
         check_alone_put(&lines, n, &k->view, k->found.ports);
     check_membership_put(&lines, n, &k->view);
     check_mesh_put(&lines, n, &k->view);
-    check_invites_put(&lines, n);
+    limited = check_invites_put(&lines, n, &k->view);
     check_caps_put(&lines, n, &k->view);
     check_policy_put(&lines, n, &k->found);
     json_arr_end(j);
     json_kstr(j, "node", n->config->node);
     json_kstr(j, "file", n->config->file);
     json_kbool(j, "ready", gs_fsm_is(&n->phase, NODE_READY));
+    json_ku64(j, "limited_nodes", limited);
     json_kstr(j, "identity", config_identity_name(n->config->identity.mode));
     json_kstr(j, "version", build_version());
     json_kstr(j, "commit", build_commit());

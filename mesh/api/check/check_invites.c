@@ -4,6 +4,7 @@
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
+#include "mesh/peers/core_view.h"
 #include "mesh/peers/roster.h"
 
 #define GROUP "security"
@@ -59,16 +60,36 @@ has_authorization(const struct model *m)
     return false;
 }
 
-void
-check_invites_put(struct check_lines *l, const struct node *n)
+/* The hint does not name that node, because it could be a compromised one. */
+static void
+put_lost_policy(struct check_lines *l, const struct node *n, const struct core_view *v)
+{
+    char id[GS_ID_TEXT];
+
+    if (v->has_policy_holder)
+        check_put(l, GROUP, "lost-policy", CHECK_ERROR,
+                  "restore a backup, or trust a limited node: gossamer node open --from NODE",
+                  "this node has no policy, but the limited node %.*s reports some. All full nodes "
+                  "may have lost their disks%s",
+                  GS_SLICE_FMT(roster_label(n->peers.members, &v->policy_holder, id)),
+                  v->ready ? ". This node now denies no caller" : "");
+}
+
+size_t
+check_invites_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
     struct census c = count_all(n);
 
     if (c.limited == 0) {
         check_put(l, GROUP, "roles", CHECK_OK, NULL,
                   "the mesh has only full nodes: each has the mesh key");
-        return;
+        return 0;
     }
+    put_lost_policy(l, n, v);
+    if (terms_are_limited(&n->config->invite) && n->config->gossip.join.count == 0 && !v->ready &&
+        v->count == 0)
+        check_put(l, GROUP, "no-join", CHECK_ERROR, "add a full node to gossip.join",
+                  "this node has an invite, so it cannot create a mesh, and gossip.join is empty");
     check_put(l, GROUP, "roles", CHECK_OK, NULL,
               "%zu of %zu nodes are limited to the services of their invites", c.limited,
               c.limited + c.full);
@@ -95,4 +116,5 @@ check_invites_put(struct check_lines *l, const struct node *n)
                   "these full nodes have identity.mode: off, so they cannot detect a limited "
                   "caller: %s",
                   check_names_text(&c.plaintext));
+    return c.limited;
 }

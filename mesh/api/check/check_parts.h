@@ -32,7 +32,8 @@ void check_alone_put(struct check_lines *l, const struct node *n, const struct c
                      const struct ports *ports);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
-void check_invites_put(struct check_lines *l, const struct node *n);
+/* Returns the number of limited nodes. */
+size_t check_invites_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_policy_put(struct check_lines *l, const struct node *n,
