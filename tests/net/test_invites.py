@@ -1,5 +1,12 @@
 """Limited nodes. tests/unit/test_roles.c and tests/sim/node/limited.c have the logic."""
-from lib.gossamer import cli, service
+import json
+import os
+import shutil
+import socket
+
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from lib.gossamer import cli, note, service
+from lib.issuer import Issuer, secure
 from lib.wait import wait_for
 
 
@@ -12,6 +19,17 @@ def invited(mesh, text, services=(), name="a4", **kw):
     del n.config["node"]
     n.write()
     return n, path
+
+
+def send_a_new_key(sender, receiver):
+    """What a ban sends to the key door, with random content."""
+    key = ed25519.Ed25519PrivateKey.from_private_bytes((sender.state / "node.key").read_bytes())
+    files = Issuer(key).write(sender.folder / "door", "spiffe://cluster.local/node/x", key=key)
+    with secure(socket.create_connection(receiver.inbound, 10), files, alpn="gossamer-key/1") as door:
+        door.sendall(os.urandom(200))
+        while door.recv(4096):
+            pass
+        door.unwrap()
 
 
 def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
@@ -30,8 +48,8 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     twin, _ = invited(mesh, text, name="twin")
     twin.spawn()
     wait_for("the refusal", lambda: a.logged("invite.denied", what="a4") and twin.logged("invite.full"))
-    findings = twin.cli("check", code=1)[0]
-    assert "has all the nodes that it allows" in findings and "node open" not in findings
+    output = twin.cli("check", code=1)[0]
+    assert "has all the nodes that it allows" in output and "node open" not in output
     twin.kill()
 
     b.config["services"].append(service("cache", v1=mesh.app("cache")))
@@ -43,8 +61,14 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
 
     assert "The invite a4 runs default/tools,default/cache." in a.cli("keys", "rotate")[0]
     assert b.json("node", "identity")["key_number"] == 1 and b.ask(host="db").status == 200
+
+    assert not a.logged("peer.denied")
+    send_a_new_key(b, a)
+    wait_for("a line in the log", lambda: a.logged("peer.denied", invite="a4"))
+
     a.cli("ban", "a4")
     wait_for("the ban", lambda: b.ask(host="db").status == 503)
+    assert "may run" not in a.cli("members")[0]
 
 
 def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
@@ -55,6 +79,10 @@ def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
         n.start()
     first, second = (n.json("node", "identity")["node"] for n in group)
     assert first == "agents-" + group[0].json("node", "identity")["id"][:8]
+    group[0].config["services"] = [service("other")]
+    group[0].write()
+    assert "invite agents --nodes 9 --runs" in cli("check", "--pre", "-c", str(group[0].file), code=1)[0]
+    assert "need a node to ban" in a.request("POST", "/api/v1/keys/rotate?group=true")[1].decode()
     assert "add --group" in a.cli("ban", first, code=1)[1]
     assert "gossamer invite agents --nodes 9 --runs ai/coder" in a.cli("ban", first, "--only")[0]
     assert {k["node"]: k["new_key"] for k in a.json("ban", second, "--group")["keys"]} == {
@@ -75,3 +103,30 @@ def test_the_commands_of_a_limited_node_explain_its_limits(mesh):
     assert "make a new invite" in b.cli("register", "billing", "127.0.0.1:1", code=1)[1]
     for command in ["stat"], ["why"], ["events", "--all-nodes"]:
         assert "shows only itself" in b.cli(*command)[1]
+
+
+def findings(node):
+    return json.dumps(node.api("GET", "check"))
+
+
+def test_check_reports_that_all_full_nodes_have_lost_their_policy(mesh):
+    a = mesh.node()
+    a.cli("apply", "-f", "-", stdin=json.dumps(note("kept", "1")))
+    b, _ = invited(mesh, a.cli("invite", "a4")[0])
+    b.start()
+    a.kill()
+    shutil.rmtree(a.state)
+    a.start()
+    wait_for("the finding", lambda: "node open --from NODE" in findings(a))
+    a.cli("node", "open", "--from", "a4")
+    assert "kept" in a.cli("get", "-A")[0] and "--from" not in findings(a)
+    assert "this node has policy" in a.cli("node", "open", "--from", "a4", code=5)[1]
+
+
+def test_no_error_repeats_a_secret_that_was_given_as_a_path(mesh):
+    file = mesh.folder / "gossamer.yaml"
+    for secret in cli("invite", "a4", "--key", mesh.key)[0].split()[-1], cli("keys", "generate")[0].split()[-1]:
+        file.write_text(json.dumps({"gossip": {"key_file": secret}}))
+        for command in ("check", "--pre", "-c", str(file)), ("invite", "a4", "--key", secret):
+            output = "".join(cli(*command, code=1))
+            assert "a key or an invite" in output and secret[20:40] not in output

@@ -35,8 +35,43 @@ forged_datagrams_keep_no_node_out(void **state)
 
     (void)state;
     for (unsigned i = 0; i < SENDER_HOSTS; i++) /* as after a flood from all addresses */
-        c->at[F0].g->senders.full_ms[false][i] = c->now_ms + 60000;
+        c->at[F0].g->senders.full_ms[SENDER_DATAGRAMS][i] = c->now_ms + 60000;
     assert_until(c, is_ready, add_node(c, "n5 1 ", F0), 1000);
+    cores_free(c);
+}
+
+static void
+one_ipv6_host_keeps_no_other_subnet_out(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+    unsigned added = c->count++;
+
+    (void)state;
+    for (unsigned i = 0; i < SENDER_HOSTS; i++) {
+        c->at[F0].g->senders.full_ms[SENDER_DATAGRAMS][i] = c->now_ms + 60000;
+        c->at[F0].g->senders.full_ms[SENDER_STREAMS][i] = c->now_ms + 60000;
+    }
+    c->at[added].address = (struct gs_addr){ .family = 6, .port = 4190, .ip = { 0xfd, [15] = 1 } };
+    give_terms(c, added, "n5 1 ");
+    core_new(c, added, 100);
+    core_join(c, added, F0);
+    assert_until(c, is_ready, added, 1000);
+    cores_free(c);
+}
+
+static void
+a_former_invite_evicts_nobody_in_vain(void **state)
+{
+    struct cores *c = MESH_OF(FULL, "agents 1 ai/coder", "agents 4 ai/coder");
+    unsigned surplus;
+
+    (void)state;
+    core_kill(c, 2, false);
+    assert_until(c, all_say_dead, 2, 10000);
+    surplus = add_node(c, "agents 1 ai/coder", F0);
+    cores_run(c, 3000);
+    assert_false(is_ready(c, surplus));
+    assert_int_equal(state_at(c, F0, 2), GOSSIP_DEAD);
     cores_free(c);
 }
 
@@ -126,16 +161,93 @@ a_node_without_a_place_leaves_no_records(void **state)
     cores_free(c);
 }
 
+static uint64_t
+idle_bytes(struct cores *c)
+{
+    uint64_t bytes = 0;
+
+    cores_run(c, 20000);
+    for (unsigned i = 0; i < c->count; i++)
+        bytes -= counters(c, i).sent_bytes[GOSSIP_DATAGRAM];
+    cores_run(c, 90000);
+    for (unsigned i = 0; i < c->count; i++)
+        bytes += counters(c, i).sent_bytes[GOSSIP_DATAGRAM];
+    cores_free(c);
+    return bytes;
+}
+
+static void
+comparisons_add_little_to_idle_gossip(void **state)
+{
+    uint64_t full = idle_bytes(MESH_OF(FULL, FULL, FULL, FULL, FULL));
+
+    (void)state;
+    assert_in_range(idle_bytes(five_nodes(evil_terms[0])), full, full * 108 / 100);
+}
+
+static void
+false_news_of_policy_does_not_slow_down_the_probes(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+    uint64_t probes = counters(c, L2).probes, hlc = cores_wall(c) << 16;
+    struct gossip_record r = {
+        GOSSIP_OPERATOR,          CORES_KIND, false, GS_SLICE("news"), GS_SLICE("x"),
+        { 1, hlc, c->at[F0].id }, hlc
+    };
+
+    (void)state;
+    for (int i = 0; i < 300; i++) {
+        send_record(c, EVIL, L2, r);
+        cores_run(c, 100);
+    }
+    assert_in_range(counters(c, L2).probes - probes, 25, 31);
+    cores_free(c);
+}
+
+static void
+a_full_node_without_policy_finds_a_limited_one_with_policy(void **state)
+{
+    struct cores *c = MESH_OF(FULL, "n1 1 ");
+    struct gossip *g;
+    struct gs_id id;
+
+    (void)state;
+    assert_false(gossip_find_policy_holder(c->at[F0].g, &id));
+    (void)core_put(c, F0, "deny", GS_SLICE("all"), false);
+    cores_run(c, 500);
+    core_kill(c, F0, false);
+    c->at[F0].heard++; /* a new disk, with a new key */
+    give_terms(c, F0, FULL);
+    core_new(c, F0, 100);
+    g = c->at[F0].g;
+    gossip_join(g, c->now_ms, NULL, 0); /* it creates a mesh at once */
+    cores_run(c, 30000);
+    assert_true(is_ready(c, F0) && !has_object(c, F0, "deny"));
+    assert_true(gossip_find_policy_holder(g, &id) && gs_id_eq(&id, &c->at[1].id));
+    assert_int_equal(gossip_open_from(g, c->now_ms, &id), GS_E_OK);
+    core_drain(c, F0);
+    cores_run(c, 100);
+    assert_true(has_object(c, F0, "deny"));
+    assert_int_equal(gossip_mesh(g), gossip_mesh(c->at[1].g));
+    assert_false(gossip_find_policy_holder(g, &id));
+    cores_free(c);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_claim_does_not_return_a_lost_place),
         cmocka_unit_test(forged_datagrams_keep_no_node_out),
+        cmocka_unit_test(one_ipv6_host_keeps_no_other_subnet_out),
+        cmocka_unit_test(a_former_invite_evicts_nobody_in_vain),
         cmocka_unit_test(pings_go_only_to_the_address_of_their_target),
         cmocka_unit_test(old_roots_do_not_delay_the_comparison),
         cmocka_unit_test(pulls_of_a_limited_node_have_a_rate),
         cmocka_unit_test(a_node_without_a_place_leaves_no_records),
+        cmocka_unit_test(comparisons_add_little_to_idle_gossip),
+        cmocka_unit_test(false_news_of_policy_does_not_slow_down_the_probes),
+        cmocka_unit_test(a_full_node_without_policy_finds_a_limited_one_with_policy),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
