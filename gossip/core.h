@@ -66,7 +66,7 @@ struct source { /* where a packet of a verified session came from */
     uint32_t key;    /* id of the mesh key that encrypted it */
     enum role role;
     uint32_t grant_key; /* id of the mesh key that its role depends on */
-    bool is_new;        /* this packet has made the sender a member */
+    bool is_new;        /* this packet made the sender a member */
     bool is_surplus;    /* a stranger whose invite has no room */
     bool is_donor;      /* see gossip_open_from() */
 };
@@ -77,21 +77,21 @@ gossip_is_limited(const struct gossip *g)
     return terms_are_limited(&g->senders.terms);
 }
 
-/* Is this node limited, or a member? */
+/* Is this node or any member limited? */
 static inline bool
 gossip_has_limited(const struct gossip *g)
 {
     return gossip_is_limited(g) || g->members.limited > 0;
 }
 
-/* Stands for the name of an invite; 0: a full node. */
+/* A hash of the invite's name; 0: a full node. */
 static inline uint64_t
 invites_hash(const struct gossip *g, const struct terms *t)
 {
     return terms_are_limited(t) ? gs_hash(t->name.ptr, t->name.len, g->admission.seed) | 1 : 0;
 }
 
-/* Has the short id while the records and claims of that node are ignored: see admit_limited(). */
+/* The slot holds the node's short id while its records and claims are ignored (merge.c). */
 static inline uint64_t *
 invites_refusal_of(struct gossip *g, const struct gs_id *id)
 {
@@ -145,7 +145,7 @@ gossip_flags(const struct gossip *g)
            (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
 }
 
-/* merge.c: merge a record of a sender that is believed. False: it was refused. */
+/* merge.c: merge a record from a trusted sender. False: the record was refused. */
 bool gossip_merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms,
                          const struct source *from, struct gs_slice bytes);
 /* gossip.c: process the claims and records of a packet from a verified session. */

@@ -15,7 +15,7 @@
 #include "gossip/core.h"
 #include "gossip/sync/pull.h"
 
-#define KEY_FIELD_BYTES (CRYPTO_PUBLIC_BYTES + 24) /* with a proof, and a token more */
+#define KEY_FIELD_BYTES (CRYPTO_PUBLIC_BYTES + 24) /* with a proof and one more token */
 
 const char *
 gossip_refusal_name(enum gossip_refusal r)

@@ -1,4 +1,4 @@
-/* merge.c - admits a record that a believed sender has sent. */
+/* merge.c - admits a record from a sender that is trusted for it. */
 #include "gossip/core.h"
 
 /* A node has exactly one record of kind NODE, and never deletes it. *n: its value. */
@@ -17,8 +17,8 @@ is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, st
            bytes <= NODE_RECORD_BYTES_MAX + grant->terms.text.len;
 }
 
-/* Another node may have given the last place of an invite to another member than this one did.
- * Without that member's node record, nothing here would hold its other records to its terms. */
+/* Another node may have admitted a member for which this node finds no room in the invite.
+ * Without that member's node record, its other records could not be checked against its terms. */
 static bool
 admit_limited(struct gossip *g, uint64_t now_ms, const struct source *from,
               const struct gossip_record *r, const struct wire_node *n, const struct terms *terms)
@@ -28,7 +28,7 @@ admit_limited(struct gossip *g, uint64_t now_ms, const struct source *from,
     struct member *m = members_find(&g->members, id);
 
     if (!terms_are_limited(terms) && r->kind == GOSSIP_KIND_NODE && *refusal == short_id(id))
-        *refusal = 0; /* it has got the mesh key */
+        *refusal = 0; /* the node has become a full one */
     if (!terms_are_limited(terms))
         return *refusal != short_id(id) && invites_admit_record(g, now_ms, r);
     if (invites_admit_node(g, now_ms, r, n, terms)) {
@@ -50,7 +50,7 @@ admit_owner(struct gossip *g, uint64_t now_ms, const struct source *from,
     const struct gs_version *v = &r->version;
     const struct member *m = members_find(&g->members, &v->writer);
 
-    if (from->role != ROLE_FULL && r->kind == GOSSIP_KIND_NODE) /* it has just sent that itself */
+    if (from->role != ROLE_FULL && r->kind == GOSSIP_KIND_NODE) /* the owner has just sent it */
         forgotten_remove(&g->members.forgotten, &v->writer);
     if (forgotten_has(&g->members.forgotten, now_ms, &v->writer, v->generation) ||
         (m && member_is_dismissed(member_hot(&g->members, m)) &&

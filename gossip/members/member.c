@@ -504,8 +504,8 @@ is_in_grace(const struct gossip *g, const struct member *m, const struct wire_cl
            (c->state == GOSSIP_SUSPECT || c->state == GOSSIP_DEAD);
 }
 
-/* No other node believes what a limited node has found. So the member does not raise its
- * incarnation for that, and only repeats its claim. */
+/* No other node accepts the suspicions of a limited node. So the suspected member does not raise
+ * its incarnation, and only repeats its claim. */
 static bool
 is_own_denial(const struct gossip *g, const struct member *m, const struct wire_claim *c,
               const struct source *from)

@@ -43,11 +43,11 @@ struct member {
     struct gs_addr address;
     struct gs_slice name, meta; /* point into *record */
     const uint8_t *public_key;  /* the same; NULL unless it matches the id */
-    struct gs_slice grant;      /* the same; empty: it speaks only format 2 */
+    struct gs_slice grant;      /* the same; empty: it supports only format 2 */
     struct terms terms;         /* of that grant */
     uint32_t grant_key;         /* the same */
     enum { GRANT_UNCHECKED, GRANT_VALID, GRANT_FORGED } verdict;
-    uint64_t hints_ms, pulls_ms, grants_ms; /* when its accounts for these are full again */
+    uint64_t hints_ms, pulls_ms, grants_ms; /* when these token buckets are full again */
     uint64_t quiet_ms[2]; /* until then, hints that it is alive [0] or not [1] are ignored */
     struct quota_use quota, direct_quota; /* direct: for what came from its own address */
     uint64_t renew_ms;                    /* when direct_quota starts again */
@@ -111,7 +111,7 @@ size_t members_live(const struct members *t);
 size_t members_pick(struct gossip *g, const struct member *other, struct member **out, size_t max);
 struct member *members_pick_full(struct gossip *g); /* a live one; NULL: there is none */
 bool members_full_at(const struct members *t, const struct gs_addr *address); /* in any state */
-/* Sets what the member takes from the grant in its record. */
+/* Sets the member's fields that come from the grant in its record. */
 void members_set_grant(struct members *t, struct member *m, struct gs_slice bytes);
 
 static inline bool

@@ -720,7 +720,7 @@ probes_deadline_ms(const struct gossip *g)
 
     if (accused_deadline_ms(p) < due)
         due = accused_deadline_ms(p);
-    if (due < p->own.deadline_ms) /* it had to wait for the last probe, which is not a stall */
+    if (due < p->own.deadline_ms) /* waiting for the last probe is not a stall */
         due = p->own.deadline_ms;
     for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && p->relays[i].deadline_ms < due)

@@ -45,8 +45,8 @@ formats_tick(struct gossip *g, uint64_t now_ms)
         formats_authenticate(g);
 }
 
-/* All full nodes read format 2, and limited nodes only format 3. So a node that finds nobody at its
- * seeds tries both. */
+/* All full nodes read format 2, and limited nodes only format 3. So a node whose seeds do not
+ * respond tries both. */
 static enum packet_format
 guess_format(struct gossip *g, const struct member *m)
 {

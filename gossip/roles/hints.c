@@ -1,13 +1,13 @@
 /* hints.c - checks what a limited node reports. Start reading at hints_process().
  *
- *     about itself            believed, within its terms
+ *     about itself            accepted, within its terms
  *     policy                  pulled from its writer, or from another full node
  *     a record of a member    pulled from that member, or from a full node
  *     an unknown member       asked for its own record
  *     "alive"                 the member is asked for its own claim
  *     "suspect", "dead"       the member is probed
  *
- * A liar can withhold news, so each node also compares its digests with those of a full node. */
+ * A hostile node can withhold updates, so each node also compares digests with a full node. */
 #include "gossip/roles/hints.h"
 
 #include "gossip/core.h"
@@ -38,7 +38,7 @@ struct check { /* of one packet */
     bool large;
 };
 
-/* ---- asking and answering ---- */
+/* ---- asking and responding ---- */
 
 void
 hints_ask(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to, uint32_t flag)
@@ -277,7 +277,7 @@ hints_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct 
 
 /* ---- requests ---- */
 
-/* At another address, the sender could collect pings that are valid for the target. */
+/* The address must be the target's, or the sender could collect pings that are valid for it. */
 bool
 hints_may_relay(struct gossip *g, uint64_t now_ms, const struct source *from,
                 const struct wire_probe *p)
@@ -295,7 +295,7 @@ hints_may_relay(struct gossip *g, uint64_t now_ms, const struct source *from,
     return false;
 }
 
-/* The response is much longer, and the sender's address may be forged. */
+/* The response is much longer than the request, and the sender's address may be forged. */
 bool
 hints_may_pull(struct gossip *g, uint64_t now_ms, const struct source *from)
 {
@@ -323,8 +323,8 @@ replace_probe(struct gossip *g, uint64_t now_ms)
     g->probes.next_ms += g->tuning.probe_ms < PROBE_DELAY_MS ? g->tuning.probe_ms : PROBE_DELAY_MS;
 }
 
-/* Other peers can keep the usual exchanges busy, or make them rare. They may also have forwarded
- * this packet, late and from their own address. */
+/* Limited peers can keep the regular exchanges busy, or make them rare. Such a peer may also have
+ * forwarded this packet, late and from its own address. */
 void
 hints_on_full_roots(struct gossip *g, uint64_t now_ms, uint64_t sender, const uint64_t *roots)
 {

@@ -1,4 +1,4 @@
-/* hints.h - checks what a limited node reports about others, by asking nodes that are believed. */
+/* hints.h - checks what a limited node reports about others, by asking trusted nodes. */
 #pragma once
 
 #include "gossip/wire/packet.h"
@@ -10,12 +10,12 @@ struct source;
 #define HINT_HOSTS 32
 
 struct hints {
-    uint64_t pulls_ms[HINT_HOSTS]; /* accounts of senders that are no members, by their address */
+    uint64_t pulls_ms[HINT_HOSTS]; /* token buckets of non-members, by their address */
     uint64_t compare_ms;           /* when to ask a full node for its digest roots */
     uint64_t asked;                /* the short id of that node, until it has responded */
     uint64_t saved_ms;             /* no comparison replaces a probe before this time */
-    uint64_t policy_ms; /* no exchange with a full node for another policy before this time */
-    uint64_t others_ms; /* the same for other differences */
+    uint64_t policy_ms;            /* a difference in policy starts no exchange before this time */
+    uint64_t others_ms;            /* the same for other differences */
 };
 
 /* Processes the records and claims of a sender that is not full. */
@@ -30,7 +30,7 @@ void hints_answer(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct
 /* This node leaves or restarts: sends its claim to all members, if some of them are limited. */
 void hints_announce(struct gossip *g, uint64_t now_ms);
 
-/* May this node send a ping, or records, because the sender asks for that? */
+/* May this node send a ping, or records, at the sender's request? */
 bool hints_may_relay(struct gossip *g, uint64_t now_ms, const struct source *from,
                      const struct wire_probe *p) GS_MUST_CHECK;
 bool hints_may_pull(struct gossip *g, uint64_t now_ms, const struct source *from) GS_MUST_CHECK;

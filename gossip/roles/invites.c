@@ -34,9 +34,9 @@ older(const struct member_hot *a, const struct member_hot *b)
     return !a || b->since_ms < a->since_ms ? b : a;
 }
 
-/* Are all places taken, also by this node? If a group was enlarged, its largest invite counts
- * for the total, and a former invite keeps its size.
- * *oldest: of the members whose place would help, the one that is gone longest, or NULL. */
+/* Are all places taken? This node counts too. If a group was enlarged, its largest invite limits
+ * the total, and a former invite keeps its own limit.
+ * *oldest: the longest-gone member whose eviction frees a place, or NULL. */
 static bool
 are_places_taken(const struct gossip *g, const struct terms *t, struct member **oldest)
 {
@@ -124,7 +124,7 @@ invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_record
         return false;
     }
     if (m && m->record && gs_version_cmp(&r->version, &m->record->r.version) < 0)
-        return true; /* it changes nothing */
+        return true; /* an older record changes nothing */
     if (m && has_other_records(&g->records.store, id, t)) {
         member_evict(g, now_ms, m);
         return false;

@@ -1,18 +1,18 @@
-/* invites.h - admits limited nodes, and holds their records to their terms. */
+/* invites.h - admits limited nodes, and checks their records against their terms. */
 #pragma once
 
 #include "gossip/wire/wire.h"
 
-#define INVITE_ACCOUNTS 16 /* invites share them by a keyed hash of their names */
+#define INVITE_ACCOUNTS 16 /* token buckets; a keyed hash of the invite's name picks one */
 #define INVITE_REFUSED 256
 
 struct invites {
-    uint64_t full_ms[INVITE_ACCOUNTS]; /* when each account of replacements is full again */
+    uint64_t full_ms[INVITE_ACCOUNTS]; /* when each bucket for replacements is full again */
     uint64_t refused[INVITE_REFUSED];  /* short ids that only other nodes have admitted */
     uint64_t quiet_ms[GOSSIP_DENIALS]; /* no event before this time */
 };
 
-/* Counts it, and queues a GOSSIP_EVENT_DENIED. */
+/* Counts the denial, and queues a GOSSIP_EVENT_DENIED. */
 void invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struct gs_id sender,
                   struct gs_slice key);
 /* Are all places of the invite taken by members that may be alive? */

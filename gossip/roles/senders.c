@@ -7,7 +7,7 @@
 
 #include "gossip/core.h"
 
-#define COMPUTE_EVERY_MS 60 /* for each account, so all together take under half of the thread */
+#define COMPUTE_EVERY_MS 60 /* for each bucket; all together take under half of the thread */
 #define COMPUTE_BURST 256
 #define GRANT_EVERY_MS 10000 /* for each member */
 #define GRANT_BURST 4
@@ -64,16 +64,16 @@ senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
 }
 
 static bool
-charge(struct gossip *g, uint64_t now_ms, enum sender_accounts kind, const void *key, size_t len)
+charge(struct gossip *g, uint64_t now_ms, enum sender_kind kind, const void *key, size_t len)
 {
-    size_t account = gs_hash(key, len, g->admission.seed) % SENDER_HOSTS;
+    size_t bucket = gs_hash(key, len, g->admission.seed) % SENDER_HOSTS;
 
-    return rate_allows(&g->senders.full_ms[kind][account], now_ms, COMPUTE_EVERY_MS, COMPUTE_BURST);
+    return rate_allows(&g->senders.full_ms[kind][bucket], now_ms, COMPUTE_EVERY_MS, COMPUTE_BURST);
 }
 
-/* Any member can invent keys and grants. Each costs up to 0.3 ms, and must not delay probes.
- * Datagrams have accounts of their own, because their source can be forged. One IPv6 host can have
- * addresses for all accounts, so each /64 has a second account. */
+/* Any member can invent keys and grants. A check costs up to 0.3 ms, and must not delay probes.
+ * Datagrams have their own token buckets, because their source can be forged.
+ * One IPv6 host can have addresses for all buckets, so each /64 has a second bucket. */
 static bool
 may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, bool by_stream)
 {
@@ -148,7 +148,7 @@ find_own_record(const struct wire_packet *p, const struct session_pair *pair,
 }
 
 /* A full node keeps its role even if its record is not stored. It may have been forgotten, or
- * another full node has forged a later record, and then it must be able to learn that. */
+ * another full node may have forged a later record. The sender must be able to detect both. */
 static void
 introduce(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *from,
           const struct wire_packet *p, const struct session_pair *pair)
@@ -161,11 +161,11 @@ introduce(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct source *fr
     if (!find_own_record(p, pair, &bytes, &n) || !grant_read(n.grant, &grant) ||
         !senders_accept_key(g, grant.key))
         return;
-    /* An invite that was made offline must not lock out members that speak only format 2. */
+    /* An invite that was made offline must not lock out members that support only format 2. */
     if (grant.kind != GRANT_FULL && !gossip_authenticates(g) && !formats_all_upgraded(&g->members))
         return;
     if (from->role == ROLE_STRANGER || !gs_slice_eq(n.grant, m->grant)) {
-        /* After a ban, all members must show a new grant. Others cannot use up that account. */
+        /* After a ban, all members must present a new grant. So each has its own bucket. */
         if (!(m && rate_allows(&m->grants_ms, now_ms, GRANT_EVERY_MS, GRANT_BURST)) &&
             !may_compute(g, now_ms, &from->address, from->kind != SOURCE_DATAGRAM))
             return;

@@ -1,4 +1,4 @@
-/* senders.h - proves who sent a packet, and finds the role of that node. */
+/* senders.h - authenticates the sender of a packet, and finds the role of that node. */
 #pragma once
 
 #include "gossip/wire/session.h"
@@ -8,30 +8,30 @@ struct member;
 struct source;
 
 enum role {
-    ROLE_STRANGER, /* it has the gossip key, but is no member with a valid grant */
+    ROLE_STRANGER, /* it has the gossip key, but is not a member with a valid grant */
     ROLE_LIMITED,
     ROLE_FULL,
 };
 
-#define SENDER_HOSTS 32 /* source addresses share accounts by a keyed hash */
+#define SENDER_HOSTS 32 /* token buckets; a keyed hash of the source address picks one */
 
-enum sender_accounts { SENDER_DATAGRAMS, SENDER_STREAMS, SENDER_PREFIXES, SENDER_ACCOUNTS };
+enum sender_kind { SENDER_DATAGRAMS, SENDER_STREAMS, SENDER_PREFIXES, SENDER_KINDS };
 
 struct senders {
-    struct gs_buf grant; /* of this node; empty: it speaks only format 2 */
-    struct terms terms;  /* point into it */
-    uint64_t full_ms[SENDER_ACCOUNTS]
-                    [SENDER_HOSTS]; /* when each account of computations is full again */
-    uint64_t upgraded_ms;           /* since when all members speak format 3; 0: some do not */
-    uint64_t report_ms;             /* no GOSSIP_EVENT_OLD_FORMAT before this time */
+    struct gs_buf grant;  /* of this node; empty: it supports only format 2 */
+    struct terms terms;   /* point into the grant */
+    uint64_t upgraded_ms; /* since when all members support format 3; 0: not yet */
+    uint64_t report_ms;   /* no GOSSIP_EVENT_OLD_FORMAT before this time */
+    /* When each bucket for checks is full again. */
+    uint64_t full_ms[SENDER_KINDS][SENDER_HOSTS];
 };
 
 void senders_init(struct gossip *g, const struct gossip_options *o);
 
-/* Counts a rejected packet, and reports what an operator can mend. */
+/* Counts a rejected packet, and reports the causes that an operator can fix. */
 void senders_refuse(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                     const struct session_packet *o);
-/* Tries to prove the sender of an anonymous packet. stream: NULL for a datagram. */
+/* Tries to authenticate the sender of an anonymous packet. stream: NULL for a datagram. */
 void senders_prove(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                    struct session_packet *o, const struct wire_packet *p,
                    struct session_stream *stream);

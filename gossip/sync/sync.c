@@ -281,7 +281,7 @@ send_busy(struct gossip *g, struct sync *s)
     send_frame(g, s, &out);
 }
 
-/* With this node's record, so that the stranger can believe it. A claim makes a forgotten node
+/* With this node's record, so that the stranger can verify it. A claim makes a forgotten node
  * return with a higher boot. */
 static void
 refuse_stranger(struct gossip *g, struct sync *s, const struct source *from)

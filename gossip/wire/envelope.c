@@ -9,7 +9,7 @@
 
 #define MAGIC_2 0xc2
 #define MAGIC_3 0xc3
-#define SPEAKS_3 (PACKET_SEQUENCE_MAX + 1)
+#define SUPPORTS_3 (PACKET_SEQUENCE_MAX + 1)
 #define SEQUENCE_BYTES 6
 #define HASH_BYTES 6
 #define PURPOSE_2 "gossamer packet 2"
@@ -31,9 +31,9 @@ envelope_read(struct gs_slice bytes, struct envelope *out)
     e.sender = cursor_be(&c, 8);
     e.session = cursor_be(&c, 8);
     e.sequence = cursor_be(&c, SEQUENCE_BYTES);
-    e.format = magic == MAGIC_3        ? PACKET_FORMAT_3
-               : e.sequence & SPEAKS_3 ? PACKET_FORMAT_2_OR_3
-                                       : PACKET_FORMAT_2;
+    e.format = magic == MAGIC_3          ? PACKET_FORMAT_3
+               : e.sequence & SUPPORTS_3 ? PACKET_FORMAT_2_OR_3
+                                         : PACKET_FORMAT_2;
     e.sequence &= PACKET_SEQUENCE_MAX;
     if (e.sender == 0 || e.session == 0 || e.sequence == 0)
         return false;
@@ -78,7 +78,7 @@ envelope_encrypt(struct crypto_aead *a, const struct envelope *e,
     at = gs_put_be(at, e->mesh, 4);
     at = gs_put_be(at, e->sender, 8);
     at = gs_put_be(at, e->session, 8);
-    at = gs_put_be(at, e->sequence | (e->format == PACKET_FORMAT_2_OR_3 ? SPEAKS_3 : 0),
+    at = gs_put_be(at, e->sequence | (e->format == PACKET_FORMAT_2_OR_3 ? SUPPORTS_3 : 0),
                    SEQUENCE_BYTES);
     crypto_keyed_hash(a, hash_key, gs_slice(out, (size_t)(at - out)), body, hash);
     memcpy(at, hash, HASH_BYTES);

@@ -6,11 +6,11 @@
  * the node id (its short id). The body is encrypted with AES-256-GCM, and the header is associated
  * data. The key for that is HKDF(gossip key, "gossamer packet 3" || sender || session).
  *
- * Every member can do that in any name. So `proof` is a keyed hash of the packet, under a secret of
- * only its sender and its receiver (session.c). It is zero if the receiver is not known.
+ * Every member can derive that key for any sender. So `proof` is a keyed hash of the packet, under
+ * a secret that only sender and receiver share (session.c). It is zero for an unknown receiver.
  *
  * Format 2 starts with c2, has no proof, and uses the mesh key itself. So only a full node can send
- * it. The highest bit of `sequence` shows that the sender speaks format 3 too.
+ * it. The highest bit of `sequence` shows that the sender supports format 3 too.
  *
  * The nonce is hash || sequence. `hash` is a keyed hash of the rest of the packet. So a VM snapshot
  * that is started twice repeats sequence numbers, but no nonce for different packets. */
@@ -25,7 +25,7 @@
 
 enum packet_format {
     PACKET_FORMAT_2,
-    PACKET_FORMAT_2_OR_3, /* format 2, for a receiver that may not speak 3 */
+    PACKET_FORMAT_2_OR_3, /* format 2, for a receiver that may not support 3 */
     PACKET_FORMAT_3,
 };
 

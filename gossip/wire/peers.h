@@ -61,8 +61,8 @@ struct sessions {
     uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
     struct derived own;
     struct crypto_node_key node_key;
-    enum { SPEAKS_2, SPEAKS_BOTH, SPEAKS_3 } speaks;
-    uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
+    enum { FORMATS_2, FORMATS_BOTH, FORMATS_3 } formats; /* that this node uses */
+    uint8_t hash_key[CRYPTO_KEY_BYTES];                  /* for nonces */
     struct gs_rng *rng;
     struct crypto_aead *aead;
     struct gs_map peers;

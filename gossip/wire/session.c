@@ -91,20 +91,20 @@ sessions_set_node_key(struct sessions *ss, const struct crypto_node_key *key)
 {
     GS_ASSERT(short_id(&key->id) == ss->short_id);
     ss->node_key = *key;
-    ss->speaks = SPEAKS_BOTH;
+    ss->formats = FORMATS_BOTH;
 }
 
 void
 sessions_authenticate(struct sessions *ss)
 {
-    GS_ASSERT(ss->speaks != SPEAKS_2);
-    ss->speaks = SPEAKS_3;
+    GS_ASSERT(ss->formats != FORMATS_2);
+    ss->formats = FORMATS_3;
 }
 
 bool
 sessions_authenticates(const struct sessions *ss)
 {
-    return ss->speaks == SPEAKS_3;
+    return ss->formats == FORMATS_3;
 }
 
 void
@@ -236,8 +236,8 @@ session_format(const struct sessions *ss, uint64_t peer, enum packet_format *out
 {
     const struct peer *p = sessions_find(ss, peer);
 
-    if (ss->speaks != SPEAKS_BOTH)
-        *out = ss->speaks == SPEAKS_3 ? PACKET_FORMAT_3 : PACKET_FORMAT_2;
+    if (ss->formats != FORMATS_BOTH)
+        *out = ss->formats == FORMATS_3 ? PACKET_FORMAT_3 : PACKET_FORMAT_2;
     else if (p && p->has_format)
         *out = p->format;
     else
@@ -378,7 +378,7 @@ mark_received(struct sessions *ss, struct peer *p, const struct envelope *h,
     sessions_touch(ss, p);
 }
 
-/* The sender is proven, or need not be. */
+/* The sender is authenticated, or its format does not require that. */
 static void
 judge(struct sessions *ss, struct session_packet *o, struct session_stream *stream)
 {
@@ -396,9 +396,9 @@ judge(struct sessions *ss, struct session_packet *o, struct session_stream *stre
 static bool
 read_envelope(const struct sessions *ss, struct gs_slice bytes, struct envelope *h)
 {
-    if (!envelope_read(bytes, h) || (ss->speaks == SPEAKS_2 && h->format == PACKET_FORMAT_3))
+    if (!envelope_read(bytes, h) || (ss->formats == FORMATS_2 && h->format == PACKET_FORMAT_3))
         return false;
-    if (ss->speaks == SPEAKS_2)
+    if (ss->formats == FORMATS_2)
         h->format = PACKET_FORMAT_2;
     return true;
 }
@@ -437,7 +437,7 @@ session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_strea
     o.format = h.format;
     if (h.sender == ss->short_id) {
         o.refusal = GOSSIP_REFUSAL_OWN;
-    } else if (h.format == PACKET_FORMAT_2 && ss->speaks == SPEAKS_3) {
+    } else if (h.format == PACKET_FORMAT_2 && ss->formats == FORMATS_3) {
         o.refusal = GOSSIP_REFUSAL_FORMAT;
     } else if (h.format == PACKET_FORMAT_2 || has_proof(ss, &o, stream)) {
         judge(ss, &o, stream);
@@ -701,7 +701,7 @@ session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_strea
     s->sender = o->sender;
     s->session = o->session;
     s->last = o->sequence;
-    if (ss->speaks != SPEAKS_2)
+    if (ss->formats != FORMATS_2)
         s->format = response_format(o);
     if (t->challenge != 0)
         s->echo = t->challenge;

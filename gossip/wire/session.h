@@ -36,9 +36,9 @@ uint64_t sessions_key_used_ms(const struct sessions *ss, uint32_t key);
 void sessions_note_key(struct sessions *ss, uint64_t now_ms, uint32_t key);
 void sessions_set_mesh(struct sessions *ss, uint32_t mesh); /* for the headers of our packets */
 
-/* Speak format 3 too. Copies the key. */
+/* Enable format 3 too. Copies the key. */
 void sessions_set_node_key(struct sessions *ss, const struct crypto_node_key *key);
-/* Speak only format 3 from now on. */
+/* Use only format 3 from now on. */
 void sessions_authenticate(struct sessions *ss);
 bool sessions_authenticates(const struct sessions *ss);
 const uint8_t *sessions_find_ca(const struct sessions *ss,

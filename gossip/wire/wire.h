@@ -38,7 +38,7 @@ struct wire_node {
     bool has_format_2;         /* without it, version 0.2.0 sends packets in an older format */
     const uint8_t *public_key; /* NULL: absent */
     struct gs_slice proof;     /* empty: absent */
-    struct gs_slice grant;     /* the same; a node with a grant speaks format 3 */
+    struct gs_slice grant;     /* the same; a node with a grant supports format 3 */
 };
 
 gs_err wire_put_node(struct gs_buf *out, const struct wire_node *n) GS_MUST_CHECK;

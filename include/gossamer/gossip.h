@@ -75,7 +75,7 @@ struct gossip_options {
     const struct crypto_keyring *keys; /* copied; see gossip_set_keys() */
     /* The key whose id is `self`; copied. NULL: clones of this node are not detected. */
     const struct crypto_node_key *key;
-    /* Of that key; see gossip_set_grant(). NULL: the core speaks only format 2, as 0.2.0 does. */
+    /* For that key; see gossip_set_grant(). NULL: the core uses only format 2, as 0.2.0 does. */
     const struct grant *grant;
     uint64_t session; /* random, new for each process */
     uint64_t seed;    /* for the core's random numbers */
@@ -92,9 +92,9 @@ void gossip_free(struct gossip *g);
  * streams continue. */
 void gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyring *keys);
 /* Replace the grant of this node, which must be under the key that encrypts. Copies it. A limited
- * node stays one, and keeps its name. */
+ * node stays limited, and keeps its name. */
 void gossip_set_grant(struct gossip *g, uint64_t now_ms, const struct grant *grant);
-/* Does this node accept only packets of format 3? It does from the time when all members speak that
+/* Does this node accept only packets of format 3? It does once all members support that
  * format. Limited nodes cannot join before that. */
 bool gossip_authenticates(const struct gossip *g);
 /* When the last authentic, fresh packet arrived under the key with this id. 0: never, or
@@ -136,7 +136,7 @@ struct gossip_node { /* one member; borrowed until the next call that takes a no
     struct gs_slice name;
     struct gs_slice meta;
     const uint8_t *public_key; /* CRYPTO_PUBLIC_BYTES, matches the id; NULL: not published */
-    struct gs_slice grant;     /* empty: it speaks only format 2. May be of a former key */
+    struct gs_slice grant;     /* empty: it supports only format 2. May be of a former key */
     struct terms terms;        /* of that grant; zeroed: a full node */
 };
 
@@ -157,8 +157,8 @@ struct gossip_quorum {
     size_t responded, nodes; /* of the nodes at the seeds; both include this one if it is a seed */
 };
 struct gossip_quorum gossip_quorum(const struct gossip *g);
-/* This seed is no address of this machine. So if this node's own packets come from there, another
- * one has sent them back. Call after gossip_set_seeds(). */
+/* This seed is not an address of this machine. So if this node's own packets come from there,
+ * another host has reflected them. Call after gossip_set_seeds(). */
 void gossip_set_seed_remote(struct gossip *g, const struct gs_addr *seed);
 /* How many seeds are not this node itself. */
 size_t gossip_other_seeds(const struct gossip *g);
@@ -200,7 +200,7 @@ void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node 
 bool gossip_is_ready(const struct gossip *g);
 bool gossip_lacks_majority(const struct gossip *g);  /* it is new, and waits for more seeds */
 void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
-/* The same after one exchange with this member, whose policy is accepted although it is limited.
+/* The same after one exchange with this member, whose policy is accepted even if it is limited.
  * GS_E_NOT_FOUND: it is not alive. GS_E_CONFLICT: this node is ready, and has policy. */
 gs_err gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
 /* The result of that exchange. GS_E_AGAIN: it has not ended. GS_E_IO: it has failed. */

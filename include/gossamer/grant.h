@@ -69,7 +69,7 @@ bool grant_read(struct gs_slice bytes, struct grant *out) GS_MUST_CHECK;
 void grant_sign(const struct crypto_node_key *ca, enum grant_kind kind,
                 const uint8_t subject[CRYPTO_PUBLIC_BYTES], const struct gs_digest *terms,
                 uint8_t out[CRYPTO_SIGNATURE_BYTES]);
-/* Has this CA granted it to this node? Takes up to 0.3 ms. */
+/* Has this CA issued the grant to this node? Takes up to 0.3 ms. */
 bool grant_verify(const struct grant *g, const uint8_t ca[CRYPTO_PUBLIC_BYTES],
                   const uint8_t node[CRYPTO_PUBLIC_BYTES]) GS_MUST_CHECK;
 
@@ -92,7 +92,7 @@ struct invite { /* secret; wipe it after use */
 
 #define INVITE_PREFIX "gossamer-invite-1:"
 
-/* Draws a key for the invite. */
+/* Generates a random key for the invite. */
 void invite_make(const struct key_share *share, const struct crypto_node_key *ca,
                  const struct terms *t, struct invite *out);
 void invite_write(const struct invite *i, struct gs_buf *out); /* appends one line */

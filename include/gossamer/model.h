@@ -192,7 +192,7 @@ struct model_node {
  *   UNKNOWN  are lost without a time limit
  * and pending while its `mesh` address is unknown. */
 void model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n);
-/* Those of another node; borrowed until the next change. NULL: it is not known yet. */
+/* The terms of another node; borrowed until the next change. NULL: the node is not known yet. */
 const struct terms *model_node_terms(const struct model *m, const struct gs_id *id);
 /* Removes the node and its endpoints. */
 void model_remove_node(struct model *m, const struct gs_id *id);
@@ -231,8 +231,8 @@ void model_on_transaction(struct model *m, uint64_t id, const struct model_membe
  * owns it, which may be unknown. If the record cannot be used, that node's instances of that
  * service are removed. Pass this node's own records, too: what it published in a former run stays
  * until all instances have been checked, or is withdrawn if the service is no longer configured.
- * Unknown nodes may be limited. Beyond the room of one invite, their records wait for
- * model_set_node().
+ * Unknown nodes may be limited. Once they have used the quota of one invite, their records wait
+ * for model_set_node().
  * returns   GS_E_OK, or GS_E_MALFORMED or GS_E_LIMIT with a reason that names record and owner */
 gs_err model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why *why);
 

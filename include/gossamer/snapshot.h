@@ -90,7 +90,7 @@ struct endpoint {
     uint16_t weight;                 /* percent of the normal weight; 0: no new requests */
     uint8_t priority;                /* those with a lower one are preferred */
     bool may_be_tls;                 /* as in its service */
-    bool is_limited; /* its node is, so `addr` must not decide where other calls go */
+    bool is_limited; /* on a limited node, so `addr` must not decide where other calls go */
     uint64_t hash;   /* slot_evidence.id */
     uint64_t healthy_since_ms;
     const struct authz_guard *guard; /* of a local instance or an origin; NULL: none */

@@ -99,7 +99,7 @@ bool spending_merge(struct spending *s, struct gs_slice record);
  * callers or for shared accounts. */
 bool spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node);
 /* A limited node has only one record. From now on, spending_write_own() adds the shares of this
- * one, which is merged and of a former process. */
+ * record, which a former process wrote. Merge the record first. */
 void spending_inherit(struct spending *s, struct gs_slice record);
 
 /* The shares of other processes need a record of this node, unless another record covers them.

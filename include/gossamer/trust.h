@@ -24,8 +24,8 @@ struct trust_member {
     uint64_t principal; /* TRUST_ISSUED: trust_principal_hash() of its SPIFFE ID */
     bool live;
     bool limited;                /* it has an invite, and never gets the mesh key */
-    bool misstated;              /* it announces other terms than it is listed with */
-    struct gs_digest terms_hash; /* of those that it is listed with */
+    bool misstated;              /* its announced terms differ from the listed ones */
+    struct gs_digest terms_hash; /* of the listed terms */
     struct terms terms;          /* zeroed if only their hash is known */
     enum trust_listing {
         TRUST_UNLISTED,
@@ -48,7 +48,7 @@ struct trust {
     struct credentials *credentials[TRUST_LEVELS];
     bool revoking; /* a banned node has the older keys, so they count only for listed members */
     struct credentials *door;      /* one reference */
-    bool limited;                  /* this node is */
+    bool limited;                  /* this node is limited */
     struct gs_buf handout;         /* secret: what full members get at the key door */
     struct gs_buf limited_handout; /* the same for limited members, without their grant */
     struct crypto_node_key ca;     /* secret: of the newest key; signs those grants */
@@ -122,7 +122,7 @@ struct door { /* embedded; must stay valid until `closed` */
     void (*closed)(struct door *d, struct gs_slice received);
     struct stream *stream; /* abort it to end the exchange */
     struct gs_id peer;
-    bool limited;        /* the peer is */
+    bool limited;        /* the peer is limited */
     enum reason refusal; /* mutual_refusal() */
     struct gs_buf received;
     bool complete;

@@ -278,7 +278,7 @@ check_keys(struct check_lines *l, const struct identity *i)
         return;
     if (i->keychain.limited)
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer invite --help",
-                  "the full nodes have banned this node or do not know it. If you trust it, "
+                  "the full nodes have banned this node or do not list it. If you trust it, "
                   "install a new invite");
     else
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer keys export --help",

@@ -19,8 +19,8 @@ struct gather {
 };
 
 /* Responds with {LIST: [...], "missing": [{"node", "why"}]}. Items are sorted by "time", if they
- * have it. "left_out" counts the oldest ones that do not fit. A limited node asks no other, and
- * adds "only_this_node": true.
+ * have it. "left_out" counts the oldest ones that do not fit. A limited node asks no other node,
+ * and adds "only_this_node": true.
  * `local` is called before this returns. */
 void gather_start(struct node *n, struct admin_call *c, const struct gather *g);
 /* Responds with {LIST: [...]} of this node alone, for another node that gathers. */

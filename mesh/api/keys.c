@@ -105,7 +105,7 @@ is_same_invite(const struct holder *a, const struct holder *b)
     return a && a->announced.name.len > 0 && gs_slice_eq(a->announced.name, b->announced.name);
 }
 
-/* The name of an invite means any of its nodes. False: an error was sent. */
+/* The name of an invite matches any of its nodes. False: an error was sent. */
 static bool
 find_member(const struct node *n, struct admin_call *c, struct gs_slice word, bool only,
             const struct holder **out)

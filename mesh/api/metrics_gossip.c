@@ -61,11 +61,11 @@ put_packets(struct gs_buf *o, const struct gossip_counters *c)
         metrics_series(o, refused, "reason", gossip_refusal_name((enum gossip_refusal)i),
                        c->refused_packets[i]);
     metrics_family(o, denied, "counter",
-                   "What limited nodes tried against their invites, by kind.");
+                   "Attempts of limited nodes to exceed their invites, by kind.");
     for (unsigned i = 0; i < GOSSIP_DENIALS; i++)
         metrics_series(o, denied, "kind", gossip_denial_name((enum gossip_denial)i), c->denied[i]);
     metrics_family(o, hints, "counter",
-                   "News that limited nodes relayed: checked, or dropped in a flood.");
+                   "Updates that limited nodes relayed: checked, or dropped in a flood.");
     metrics_series(o, hints, "result", "checked", c->hints);
     metrics_series(o, hints, "result", "dropped", c->hints_dropped);
 }

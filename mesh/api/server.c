@@ -64,7 +64,7 @@ struct admin_call {
     struct admin_turn turn; /* of another node's request; `run` is set once it has asked for one */
     bool request_over, replied, early, scrapes;
     bool is_limited;
-    struct admin_limited sender; /* if it is */
+    struct admin_limited sender; /* set if is_limited */
 };
 
 /* ---- requests ---- */
@@ -427,7 +427,7 @@ admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin
     admin_error(c, 403, "GS0403", LIMITED_HINT, "a limited node may not ask for that");
 }
 
-/* False: it has sent an error. */
+/* False: an error was sent. */
 static bool
 admit(struct admin_call *c, const struct admin_route *route, const struct admin_request *r)
 {

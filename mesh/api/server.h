@@ -14,7 +14,7 @@ struct node;
 struct admin;
 struct admin_call;
 
-struct admin_limited { /* a limited node that sends a request, as TLS has proven it */
+struct admin_limited { /* a limited node that sends a request, as authenticated by TLS */
     struct gs_id id;
     uint64_t principal;     /* trust_principal_hash() of an issued SPIFFE ID; else 0 */
     struct gs_addr address; /* of its connection */
@@ -118,6 +118,6 @@ void admin_problems_json(struct json_out *j, const struct gs_problems *p);
 #include "mesh/api/routes.def"
 #undef X
 
-/* Logs the request of a limited node, and sends 403. route: without any bytes of the sender. */
+/* Logs the request of a limited node, and sends 403. route: must not come from the sender. */
 void admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin_request *r,
                        struct gs_slice route);

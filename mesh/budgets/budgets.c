@@ -257,10 +257,10 @@ remember(struct budgets *b, unsigned index, const struct gossip_record *r)
     return !is_update || !may_be_live(b, &w->id);
 }
 
-/* The node record with the terms that allow it may still arrive. */
+/* Keeps the record, because a node record with terms that allow it may still arrive. */
 static void
-set_aside(struct budgets *b, unsigned index, const struct gossip_record *r,
-          const struct terms *terms)
+defer_record(struct budgets *b, unsigned index, const struct gossip_record *r,
+             const struct terms *terms)
 {
     char id[GS_ID_TEXT];
 
@@ -297,7 +297,7 @@ on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
     struct writer *w;
 
     if (!fits(terms, index, r)) {
-        set_aside(b, index, r, terms);
+        defer_record(b, index, r, terms);
         return;
     }
     if (!spending_merge(b->node->spending, r->value)) {

@@ -363,7 +363,7 @@ void config_keys_fini(struct config_keys *k); /* wipes the keys */
 gs_err config_parse_keys(struct gs_slice text, const char *path, struct config_keys *out,
                          struct gs_problems *problems) GS_MUST_CHECK;
 /* Makes c the configuration of a limited node: sets `invite` and `node`. Copies the terms.
- * GS_E_INVALID: it has what the terms do not allow. id: NULL if only the problems matter. */
+ * GS_E_INVALID: a setting violates the terms. id: NULL if only the problems matter. */
 gs_err config_set_invite(struct config *c, const struct terms *t, const struct gs_id *id,
                          struct gs_problems *problems) GS_MUST_CHECK;
 #define CONFIG_KEY_TEXT 45 /* a key as text, with NUL */

@@ -27,7 +27,7 @@ struct pod {
     struct gs_why error;       /* empty: the last response was valid */
     struct gs_timer wait;      /* armed for the first WAIT_MS, or until it has an SVID */
     bool has_started, has_response, is_listed;
-    bool is_passed_on; /* the workers have an SVID of it */
+    bool is_passed_on; /* the workers have an SVID for this pod */
 };
 
 struct delegated {
@@ -154,7 +154,7 @@ join(const struct delegated *d, const struct credentials *node)
     return c;
 }
 
-/* One pod must not keep the node from starting, but an agent that serves no pod must. */
+/* A single pod must not block the node's start. An agent that responds for no pod does block it. */
 static bool
 has_responses(const struct delegated *d)
 {

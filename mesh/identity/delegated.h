@@ -26,13 +26,13 @@ void delegated_on_change(struct delegated *d, void (*changed)(void *arg), void *
 void delegated_set_pods(struct delegated *d, const struct delegated_pod *pods, size_t count);
 
 enum pod_identity delegated_identity(const struct delegated *d, const char *uid);
-/* Has the agent responded about the first pods? It stays true. */
+/* Has the agent responded for the initial pods? Once true, it stays true. */
 bool delegated_is_ready(const struct delegated *d);
 
 struct delegated_state { /* borrowed */
     const char *name;    /* NAMESPACE/NAME */
     enum pod_identity identity;
-    const char *error; /* why the agent cannot be asked, or its response be used; NULL: it can */
+    const char *error; /* why the call to the agent or its response failed; NULL: no error */
     const char *path;  /* of the SPIFFE ID that the pod needs */
 };
 

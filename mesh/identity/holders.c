@@ -1,6 +1,6 @@
 /* holders.c - which members have which keys.
  *
- * A member is listed by a key record, or by what it shows of the newest key. Between full nodes,
+ * A member is listed by a key record, or by evidence of the newest key. Between full nodes,
  * that is a proof of the mesh key. In all other cases it is a grant, and proofs of the gossip key
  * show only who has which key. Gossip alone lists nobody, because it still has the records of
  * banned nodes. */
@@ -119,7 +119,7 @@ holders_unlist_limited(struct keychain *k)
     }
 }
 
-/* A new member replaces one of its invite that gossip has forgotten. This moves the others. */
+/* A new member replaces one of its invite that gossip has forgotten. Pointers to holders change. */
 static void
 trim_invite(struct keychain *k, const struct holder *added)
 {
@@ -284,7 +284,7 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     h->state = (uint8_t)n->state;
     h->member.gossip = n->address;
     if (terms_are_limited(&n->terms) !=
-        terms_are_limited(&h->announced)) /* they have other proofs */
+        terms_are_limited(&h->announced)) /* the roles use different proofs */
         h->proofs[0] = h->proofs[1] = h->roles = 0;
     holder_set_grant(h, n->public_key ? n->grant : GS_SLICE_NONE);
     if (n->public_key)

@@ -434,7 +434,7 @@ bans(const struct identity *i, const struct identity_rotation *r, const struct h
 }
 
 /* While two bans are merged, a banned node may have reported the others as removed. A limited node
- * could leave and return during each ban, so that its list never stays the same. */
+ * could leave and return during each ban, so that the confirmed list is never current. */
 enum trust_listing
 identity_rotation_listing(const struct identity *i, const struct identity_rotation *r,
                           const struct holder *h)
@@ -730,7 +730,7 @@ identity_load(struct identity *i, const struct former_identity *former, struct g
         k->floor = i->level;
     if (k->limited && k->floor < TRUST_MESH)
         k->floor = TRUST_MESH;
-    /* A stolen Node would hold the floor down, so only a change of the mode waits for members. */
+    /* A stolen Node could keep the floor low. So only a change of the mode waits for members. */
     if (i->o.config->identity.admin_socket && !(former && former->level < i->level))
         k->floor = i->level;
     for (size_t n = 0; former && n < k->key_count; n++) {

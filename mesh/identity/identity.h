@@ -45,7 +45,7 @@ struct identity { /* read-only outside this folder, except `watches` */
     struct keychain keychain;
     struct trust *trust;
     struct doors *doors;
-    uint64_t too_old_ms, no_room_ms; /* until then, the last such event of gossip is a finding */
+    uint64_t too_old_ms, no_room_ms; /* until then, check reports the last such event */
     struct gs_addr too_old;
     bool holds_policy; /* gossip accepts none yet, because the key may have been revoked */
     struct gs_list watches;
@@ -126,8 +126,8 @@ void identity_rotate(struct identity *i, const struct identity_rotation *r);
 gs_err invites_read_terms(struct gs_arena *arena, struct gs_slice name, struct gs_slice nodes,
                           struct gs_slice runs, struct terms *out, struct gs_why *why)
     GS_MUST_CHECK;
-void invites_log(const struct identity *i, const struct terms *t); /* one was made */
-/* GS_E_INVALID: the mesh is not fit for such a node. why has the reason and a hint. */
+void invites_log(const struct identity *i, const struct terms *t); /* logs a new invite */
+/* GS_E_INVALID: the mesh cannot admit such a node. why has the reason and a hint. */
 gs_err invites_check(const struct identity *i, const struct terms *t, struct gs_why *why)
     GS_MUST_CHECK;
 /* Appends the content of an invite's file, which is secret. */

@@ -1,4 +1,4 @@
-/* invites.c - makes invites, and logs what gossip refuses for them. */
+/* invites.c - makes invites, and logs the refusals that gossip reports. */
 #include <inttypes.h>
 
 #include <gossamer/base/clock.h>
@@ -89,7 +89,7 @@ invites_log(const struct identity *i, const struct terms *t)
                 GS_COUNT(fields));
 }
 
-/* The original keeps the place that this node had. */
+/* This node is a clone. The original keeps its place in the invite. */
 bool
 invites_allow_new_id(const struct identity *i)
 {
@@ -128,7 +128,7 @@ log_denied(const struct identity *i, const struct gossip_event *e)
                 GS_COUNT(fields));
 }
 
-/* Logs it if it is no finding yet. */
+/* Logs the event, unless it is already a finding. */
 static void
 report(const struct identity *i, uint64_t *until_ms, const char *event, const struct gs_addr *by,
        const char *why)

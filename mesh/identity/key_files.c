@@ -21,7 +21,7 @@ key_files_is_outdated(const struct identity *i)
            keychain_is_retired(&i->keychain, &i->keychain.file_key);
 }
 
-/* The terms of a process never change. A node outlives its invite, so that is no warning. */
+/* The terms of a process never change. An ended invite is normal, and causes no warning. */
 static gs_err
 use_file(struct identity *i, const struct config_keys *file, struct gs_why *why)
 {

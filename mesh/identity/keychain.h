@@ -57,7 +57,7 @@ enum keychain_change {                       /* bits of keychain.changed */
 
 struct keychain {
     const struct crypto_node_key *self;
-    bool limited;                          /* this node is */
+    bool limited;                          /* this node is limited */
     struct mesh_key keys[GOSSIP_KEYS_MAX]; /* the newest comes first */
     size_t key_count;
     struct gs_digest sending; /* the key that encrypts */
@@ -125,14 +125,14 @@ size_t holders_alive(const struct keychain *k);        /* not even suspected */
 size_t holders_without_next(const struct keychain *k); /* alive, but without the NEXT key */
 size_t holders_listed(const struct keychain *k);
 size_t holders_waiting(const struct keychain *k); /* up and listed, but without the newest key */
-size_t holders_waiting_limited(const struct keychain *k); /* the same of limited nodes */
+size_t holders_waiting_limited(const struct keychain *k); /* the same for limited nodes */
 
 /* ---- rotation.c ---- */
 
 /* Writes a record for a key that was never used, for all listed members. Mark members as banned
  * first. */
 void rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key);
-/* For full members. That of a limited node is empty. */
+/* The handout for full members. On a limited node, it has no key and no record. */
 void rotation_handout(const struct keychain *k, struct gs_buf *out);
 void rotation_handout_limited(const struct keychain *k, struct gs_buf *out); /* of a full node */
 

@@ -1,5 +1,5 @@
-/* keychain_state.c - the content of keys.state. It is one frame. All that concerns limited nodes
- * follows the id zero, where version 0.2.0 cannot take such a member for a full one. */
+/* keychain_state.c - the content of keys.state. It is one frame. The data of limited nodes
+ * follows the id zero, so that version 0.2.0 cannot mistake such a member for a full one. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/cursor.h>
 

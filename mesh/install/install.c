@@ -142,7 +142,7 @@ agrees_with(struct install *in, const char *path, const char *hint)
         return true;
     if (!read_keys(path, &old))
         return false;
-    if (old.invite) /* a new one is easy to make */
+    if (old.invite) /* an invite may be replaced, because a new one is easy to make */
         same = strcmp(path, CONFIG_SYSTEM_KEY) == 0;
     else
         same = !in->keys.invite && memcmp(old.items[0], in->keys.items[0], CONFIG_KEY_BYTES) == 0;

@@ -245,7 +245,7 @@ ask_peers(struct issuer *i)
 
     if (i->keys || i->survey || (i->failures & (i->failures - 1)) != 0)
         return;
-    if (i->all->node->config->kubernetes.api_policy_only) /* a member's keys would loosen it */
+    if (i->all->node->config->kubernetes.api_policy_only) /* members could supply false keys */
         return;
     (void)snprintf(path, sizeof(path), ISSUERS_PATH "%" PRIu64, issuers_hash(i->name));
     i->survey =

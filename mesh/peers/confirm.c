@@ -33,7 +33,7 @@ struct member {
     char why[256]; /* reason for LAGGING */
     enum member_state state;
     bool superseded; /* it gets the second question */
-    bool is_limited; /* it is not believed that a write has lost */
+    bool is_limited; /* its reports of lost writes are ignored */
 };
 
 struct confirm {

@@ -374,7 +374,7 @@ decide_running(struct decider *d, const struct rollout *r, const struct runs *c,
 }
 
 /* Only a rollback needs no majority. A node that was away may have an old view of the rollout, and
- * must not change a route because of that. Only full nodes can show that its view is current. */
+ * must not change a route because of that. Only full nodes can confirm that its view is current. */
 static void
 decide(struct decider *d, const struct rollout *r, const struct runs *c)
 {

@@ -49,7 +49,7 @@ struct in_link { /* one connection from another node */
     struct http_handler calls;
     struct authz_source source;
     bool member;            /* a node by its certificate, or without one by its address */
-    bool limited;           /* a node that is believed only about itself */
+    bool limited;           /* a node that is trusted only about itself */
     uint64_t distrusted_ms; /* since when trust_judge() lets it only drain; 0: it is trusted */
     struct call_places places;
     uint32_t charged; /* to the budget */

@@ -24,8 +24,8 @@ peer_is_member(const struct trust *t, const struct trust_peer *p)
 }
 
 /* The caller's node tests NetworkPolicy, so only nodes may reach pods. With SPIRE, a VM shows the
- * certificate of a service, and a limited node can announce a pod's. So the address counts instead;
- * that of a Node is shared with pods. */
+ * certificate of a service, and a limited node can announce a pod's ID. So the address decides. A
+ * Node's address does not count, because pods share it. */
 bool
 peer_uses_side_door(const struct worker *w, const struct trust_peer *p, const struct gs_addr *to)
 {

@@ -8,7 +8,7 @@ struct worker;
 
 /* Is it a node by its certificate, or without one by its address? */
 bool peer_is_member(const struct trust *t, const struct trust_peer *p);
-/* For a peer that is no full node: would it reach a pod without NetworkPolicy? */
+/* For a peer that is not a full node: would it reach a pod without NetworkPolicy? */
 bool peer_uses_side_door(const struct worker *w, const struct trust_peer *p,
                          const struct gs_addr *to);
 uint64_t peer_key(const struct trust_peer *p); /* a hash of its node id, or else of its address */

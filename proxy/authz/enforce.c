@@ -395,7 +395,7 @@ enforce_admit(struct exchange *x)
     return true;
 }
 
-/* The certificate of its service account is not enough, because that may be another pod's. */
+/* A certificate for the pod's service account is not enough, because it may be another pod's. */
 bool
 enforce_admit_pod(struct exchange *x)
 {

@@ -587,7 +587,7 @@ spending_merge(struct spending *s, struct gs_slice record)
     return true;
 }
 
-/* More released than reserved would cancel the reservations of other processes. */
+/* A share that releases more than it reserved would cancel the reservations of other processes. */
 bool
 spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node)
 {

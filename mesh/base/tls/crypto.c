@@ -1,4 +1,4 @@
-/* crypto.c - the cryptography beside TLS, using OpenSSL: hashes, the node's Ed25519 key and its
+/* crypto.c - all cryptography except TLS, using OpenSSL: hashes, the node's Ed25519 key and its
  * file, and packet encryption. */
 #include <gossamer/crypto.h>
 
@@ -115,7 +115,7 @@ montgomery_of(const uint8_t edwards[CRYPTO_PUBLIC_BYTES], uint8_t out[CRYPTO_PUB
 }
 
 /* One key may sign and agree on secrets: Thormarker, "On using the same key pair for Ed25519 and an
- * X25519 based KEM", 2021. So a node's id is all that it takes to authenticate its packets. */
+ * X25519 based KEM", 2021. So a node's id is enough to authenticate its packets. */
 bool
 crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_PUBLIC_BYTES],
                    uint8_t out[32])

@@ -45,7 +45,7 @@ on_ended(void *sink, enum stream_end how)
     on_drained(d);
 }
 
-/* A handout starts with 8 bytes of flags. That of a limited member ends with its new grant. */
+/* A handout starts with 8 bytes of flags. For a limited member, it ends with a new grant. */
 static void
 send_handout(struct door *d, const struct trust *t)
 {

@@ -3,7 +3,7 @@
  * Only nodes may reach pods through port 4143, but a pod can get the same SVID from SPIRE, and it
  * may have its Node's address. So the server asks for this extension of the client's Certificate
  * message (RFC 8446 4.4.2): the node's public key, and its signature of this handshake and both
- * leaves. Without the server's, a server could pass the proof on to another one. */
+ * leaves. Without the server's leaf, a server could relay the proof to another server. */
 #include "mesh/base/tls/parts.h"
 
 #define EXTENSION_TYPE 0xff67 /* for private use */

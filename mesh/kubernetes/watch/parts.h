@@ -170,7 +170,7 @@ void kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_obje
 void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
 /* Puts all objects of a kind into the model. */
 void kube_sync_policies(struct kube *k, enum kube_kind kind);
-/* With kubernetes.api_policy_only, deletes what mesh.state has brought back and the view lacks. */
+/* With kubernetes.api_policy_only, deletes restored objects that are not in the view. */
 void kube_drop_restored_policies(struct kube *k);
 bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
 void kube_policies_fini(struct kube *k);

@@ -337,7 +337,7 @@ refuse_record(struct catalog *c, const struct model_record *r, gs_err e,
                      o ? o->name.ptr : gs_id_text(&r->version.writer, id), reason->text);
 }
 
-/* A limited node must not crowd out other services before its terms arrive. True: it waits. */
+/* A limited node must not crowd out other services before its terms arrive. True: r is deferred. */
 static bool
 wait_for_owner(struct catalog *c, const struct model_record *r)
 {

@@ -43,7 +43,7 @@ slices_drop_labels(const struct catalog_service *s)
         listed->instances[i].label_count = 0;
 }
 
-/* A limited node is no Node. It must not hide the endpoints of a slice, or change their labels. */
+/* A limited node runs no pods. It must not hide a slice's endpoints, or change their labels. */
 static bool
 has_pods(const struct catalog_owner *o)
 {
