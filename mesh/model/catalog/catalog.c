@@ -319,17 +319,24 @@ catalog_count(const struct catalog_service *s)
 
 /* ---- hosts ---- */
 
-/* The services at the start of `items` that differ only in their port. */
+static bool
+is_same_host(const struct catalog_service *a, const struct catalog_service *b)
+{
+    return gs_slice_eq(a->ns, b->ns) && gs_slice_eq(a->name, b->name);
+}
+
+/* The services at the start of `items` that differ only in their port. Each port of a host looks
+ * this up, so a linear search would take quadratic time. */
 static struct service_range
 range_at(struct catalog_service *const *items, size_t count)
 {
-    size_t n = 0;
+    struct service_range rest = { items, count };
 
-    while (n < count && gs_slice_eq(items[n]->ns, items[0]->ns) &&
-           gs_slice_eq(items[n]->name, items[0]->name))
-        n++;
-    GS_ASSERT(n > 0);
-    return (struct service_range){ items, n };
+    GS_ASSERT(count > 0);
+    if (count == 1 || !is_same_host(items[1], items[0]))
+        return (struct service_range){ items, 1 };
+    return (struct service_range){ items,
+                                   GS_VEC_LOWER_BOUND(&rest, s, is_same_host(*s, items[0])) };
 }
 
 /* Services whose name is the whole host. */
@@ -379,11 +386,10 @@ struct catalog_service *
 catalog_port(struct service_range range, uint16_t port, uint16_t request_port)
 {
     uint16_t wanted = port != 0 ? port : request_port;
+    size_t at = GS_VEC_LOWER_BOUND(&range, s, (*s)->port < wanted);
 
-    for (size_t i = 0; i < range.count; i++) {
-        if (range.items[i]->port == wanted)
-            return range.items[i];
-    }
+    if (at < range.count && range.items[at]->port == wanted)
+        return range.items[at];
     return port == 0 && range.count == 1 ? range.items[0] : NULL;
 }
 
