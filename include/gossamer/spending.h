@@ -24,6 +24,9 @@ uint64_t spending_source(const struct terms *own, uint64_t random);
 /* source: not 0. It names the shares of this process. */
 struct spending *spending_new(uint64_t source);
 void spending_free(struct spending *s); /* accepts NULL */
+/* Call it before the first merge. Merges then ignore resets, and no share can release more than it
+ * has reserved. */
+void spending_distrust(struct spending *s);
 /* The wake is sent when spending_news() rises. NULL: nothing is sent from now on. */
 void spending_set_wake(struct spending *s, struct gs_wake *w);
 

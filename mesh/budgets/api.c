@@ -314,6 +314,13 @@ api_limits_reset(struct node *n, struct admin_call *c, const struct admin_reques
     struct resetting *t;
     struct listing all;
 
+    if (n->config->kubernetes.api_policy_only) {
+        admin_error(c, 409, "GS0409",
+                    "with kubectl, raise the budget in its RateLimit, or rename it to start at 0",
+                    "cannot reset a budget: with kubernetes.api_policy_only, only the API server "
+                    "can loosen a limit");
+        return;
+    }
     if (why)
         admin_error(c, 503, "GS0503", hint, "node %s %s", n->config->node, why);
     if (why || !params_known(c, r, names, GS_COUNT(names)))

@@ -254,7 +254,8 @@ remember(struct budgets *b, unsigned index, const struct gossip_record *r)
     drop_record(former);
     *former = *r;
     gossip_record_keep(r);
-    return !is_update || !may_be_live(b, &w->id);
+    /* A stolen Node may lower its numbers, and then a restart would forget the higher ones. */
+    return !is_update || !may_be_live(b, &w->id) || b->node->config->kubernetes.api_policy_only;
 }
 
 /* Keeps the record, because a node record with terms that allow it may still arrive. */
@@ -373,6 +374,8 @@ budgets_new(struct node *n)
 
     b->node = n;
     n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
+    if (n->config->kubernetes.api_policy_only)
+        spending_distrust(n->spending);
     mesh_clock_init(&b->clock, n, on_clock);
     gs_timer_init(&b->publish, on_publish);
     gs_timer_init(&b->keep, on_keep);

@@ -6,6 +6,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/spending.h>
 
+#include "mesh/config/config.h"
 #include "mesh/config/json.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
@@ -113,6 +114,23 @@ ask(struct mesh_clock *c)
                                                           on_responses, c, SURVEY_FULL });
 }
 
+/* With api_policy_only, members must not move this node into a window with a new allowance. */
+static bool
+uses_own_clock(const struct mesh_clock *c)
+{
+    return c->node->config->kubernetes.api_policy_only;
+}
+
+static void
+follow_own_clock(struct mesh_clock *c)
+{
+    if (!has_jumped(c))
+        return;
+    c->own_offset_ms = own_offset_ms();
+    spending_set_clock(c->node->spending, (struct spending_clock){ c->own_offset_ms });
+    c->on_change(c);
+}
+
 void
 mesh_clock_check(struct mesh_clock *c)
 {
@@ -120,7 +138,9 @@ mesh_clock_check(struct mesh_clock *c)
 
     if (c->is_stopped || gs_timer_armed(&c->pause) || (c->is_compared && !has_jumped(c)))
         return;
-    if (c->survey || (c->asked_ms > 0 && loop->now_ms < c->asked_ms + RETRY_MS))
+    if (uses_own_clock(c))
+        follow_own_clock(c);
+    else if (c->survey || (c->asked_ms > 0 && loop->now_ms < c->asked_ms + RETRY_MS))
         gs_loop_arm(loop, &c->pause, RETRY_MS);
     else
         ask(c);
@@ -136,7 +156,8 @@ void
 mesh_clock_on_use(struct mesh_clock *c)
 {
     mesh_clock_check(c);
-    if (!c->survey && !c->is_stopped && c->node->loop->now_ms >= c->asked_ms + REFRESH_MS)
+    if (!c->survey && !c->is_stopped && !uses_own_clock(c) &&
+        c->node->loop->now_ms >= c->asked_ms + REFRESH_MS)
         ask(c);
 }
 

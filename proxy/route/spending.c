@@ -60,6 +60,7 @@ struct spending {
     uint64_t source;
     _Atomic int64_t offset_ms;
     _Atomic bool is_confirmed;
+    bool distrusts;
     GS_VEC(struct account *) accounts; /* by key */
     size_t shares, own_bytes;
     GS_VEC(struct invite_shares) invites; /* by tag; only those that have shares */
@@ -550,13 +551,17 @@ spending_write_own(struct spending *s, struct gs_buf *out)
 }
 
 static void
-merge_entry(struct spending *s, const struct entry *e)
+merge_entry(struct spending *s, struct entry *e)
 {
     struct account *a = find_account(s, e->key);
     struct share *share = find_share(a, e->share.source);
 
     if (e->share.source == s->source) /* another node has kept a copy */
         return;
+    if (s->distrusts && e->share.source == RESET)
+        return;
+    if (s->distrusts && e->share.n[RELEASED] > e->share.n[RESERVED])
+        e->share.n[RELEASED] = e->share.n[RESERVED];
     if (!share && !(a && e->share.source == RESET) &&
         (s->shares >= SPENDING_SHARES_MAX || (!a && s->accounts.count >= SPENDING_ACCOUNTS_MAX) ||
          count_shares(s, e->share.source, 0) >= SPENDING_INVITE_SHARES_MAX)) {
@@ -756,6 +761,12 @@ spending_new(uint64_t source)
     GS_ASSERT(pthread_mutex_init(&s->lock, NULL) == 0);
     s->source = source;
     return s;
+}
+
+void
+spending_distrust(struct spending *s)
+{
+    s->distrusts = true;
 }
 
 void

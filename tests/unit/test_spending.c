@@ -285,6 +285,29 @@ an_invite_cannot_fill_the_table(void **state)
     spending_free(s);
 }
 
+/* The last record releases tokens that its source has never reserved. */
+static void
+a_distrusted_record_lowers_no_usage(void **state)
+{
+    (void)state;
+    for (int distrusts = 0; distrusts < 2; distrusts++) {
+        char release[2 + 15 + 8 + 5 * 6] = { 0, 15, [9] = 1, [15] = 24, 'a', [24] = 7, [38] = 1 };
+        struct spending *s = spending_new(1);
+        struct spending_charge *open;
+
+        if (distrusts)
+            spending_distrust(s);
+        assert_true(merge_share(s, 24, 3));
+        open = take(s, "a", 0);
+        assert_true(merge_share(s, 24, 0)); /* a reset */
+        assert_int_equal(row_of(s, "a").used, SPENDING_OUTPUT_TOKENS + (distrusts ? 9 : 0));
+        assert_true(spending_merge(s, gs_slice(release, sizeof(release))));
+        assert_int_equal(row_of(s, "a").used, distrusts ? SPENDING_OUTPUT_TOKENS + 9 : 0);
+        settle(open, 0);
+        spending_free(s);
+    }
+}
+
 int
 main(void)
 {
@@ -298,6 +321,7 @@ main(void)
         cmocka_unit_test(a_full_table_can_be_cleared),
         cmocka_unit_test(a_limited_node_writes_only_its_own_usage),
         cmocka_unit_test(an_invite_cannot_fill_the_table),
+        cmocka_unit_test(a_distrusted_record_lowers_no_usage),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

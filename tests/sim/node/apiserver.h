@@ -7,7 +7,7 @@
 #include "tests/sim/node/server.h"
 
 #define API_PORT 6443
-#define API_NODES_MAX 2
+#define API_NODES_MAX 3
 #define API_SECRETS KUBE_KINDS     /* a further kind */
 #define API_OTHER (KUBE_KINDS + 1) /* discovery, and all writes */
 #define API_KINDS (KUBE_KINDS + 2)

@@ -2,6 +2,7 @@
 node_lib = static_library('node',
     files(
         'apiserver.c',
+        'api_only.c',
         'authorization.c',
         'balancing.c',
         'basic.c',

@@ -1,5 +1,6 @@
 /* tokens.c - when nodes fetch the keys of an issuer, and what requests with tokens get meanwhile.
  * Node 0 has the instance v1, node 1 has v2. The issuer runs on the machine of node 1. */
+#include "tests/sim/node/cluster.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/server.h"
 #include "tests/sim/node/whole.h"
@@ -229,6 +230,44 @@ a_waiting_request_loses_a_forged_claim(struct mesh *m)
     server_stop(&issuer.server);
 }
 
+/* Node 0 starts while the issuer is down. Without the setting, it gets the keys from node 1. */
+static void
+api_policy_only_takes_no_keys_from_peers(struct mesh *m)
+{
+    const unsigned authentications = KUBE_POLICY + 9;
+
+    issuer.key = key_a;
+    issuer.requests = 0;
+    server_start(&issuer.server, m, 1, PORT, on_request);
+    apiserver_init(m);
+    m->more_services = "root_namespace: shop\n";
+    cluster_start(m, "");
+    cluster_converge_within(m, 20 * SECOND);
+    node_kill(&m->nodes[0]);
+    apiserver_put(
+        authentications, "a", "",
+        "\"spec\":{\"jwtRules\":[{\"issuer\":\"i\",\"jwksUri\":\"http://1.test:8443/\"}]}");
+    cluster_until(m, issuer.requests == 1);
+    cluster_run(m, SECOND);
+    server_stop(&issuer.server);
+    cluster_configure(m, ", api_policy_only: true");
+    node_start(&m->nodes[0]);
+    cluster_run(m, 20 * SECOND);
+    node_kill(&m->nodes[1]); /* so that node 0 verifies the token */
+    cluster_run(m, 20 * SECOND);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/check"), "only from the API server"));
+    expect(m, ask(m, &(struct ask){ .node = &m->nodes[0], .fields = token_a })->status == 401);
+    cluster_configure(m, "");
+    node_start(&m->nodes[1]);
+    cluster_run(m, 5 * SECOND);
+    whole_restart(&m->nodes[0]);
+    cluster_run(m, 20 * SECOND);
+    node_kill(&m->nodes[1]);
+    cluster_run(m, 20 * SECOND);
+    expect(m, ask(m, &(struct ask){ .node = &m->nodes[0], .fields = token_a })->status == 200);
+    apiserver_fini();
+}
+
 #define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
 
 const struct scenario_of_path token_scenarios[] = {
@@ -240,5 +279,7 @@ const struct scenario_of_path token_scenarios[] = {
     { "tokens.forged_tokens_use_no_budget", forged_tokens_use_no_budget, TWO },
     { "tokens.a_waiting_request_loses_a_forged_claim", a_waiting_request_loses_a_forged_claim,
       TWO },
+    { "tokens.api_policy_only_takes_no_keys_from_peers", api_policy_only_takes_no_keys_from_peers,
+      .seeds = 1, TWO },
     { NULL },
 };
