@@ -360,6 +360,8 @@
 #define INVITE_PORTS_MAX 1024       /* service ports that all nodes of an invite offer together */
 #define INVITE_INSTANCES_MAX 16384  /* their instances; each counts once for each port */
 #define INVITE_NEW_PORTS_MAX 2048   /* ports that they add in an hour; counters outlive a port */
+#define INVITE_POLICY_MB 16         /* copies of policy for the ports that an invite adds */
+#define INVITES_POLICY_MB 64        /* the same for all invites together */
 #define INVITE_RECORD_BYTES 8388608 /* records of an invite, in equal parts for its nodes */
 #define LIMITED_RECORD_BYTES_MIN 16384 /* the smallest such part */
 #define ADMIT_BURST 64             /* new members per source address that have not responded yet */

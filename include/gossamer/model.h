@@ -341,6 +341,7 @@ struct model_counters {
     uint64_t instances, hosts; /* in all offers; with rules */
     uint64_t largest;          /* the most endpoints of one service */
     uint64_t crowded_out;      /* records of other nodes that are ignored for lack of room */
+    uint64_t ports_left_out;   /* ports whose policy does not fit into INVITE_POLICY_MB */
     uint64_t left_out;         /* endpoints beyond SERVICE_ENDPOINTS_MAX or SLOTS_MAX */
 };
 void model_counters(const struct model *m, struct model_counters *out);

@@ -479,6 +479,7 @@ struct service { /* one namespace, name and port */
     enum service_kind kind;
     enum workload_protocol protocol; /* as most nodes declare it */
     bool guarded;                    /* an endpoint has a guard */
+    bool is_over_budget;             /* it has no endpoints, because of INVITE_POLICY_MB */
     bool closes;                     /* a local endpoint has EXCLUDE_ALL */
     bool has_entry;                  /* a ServiceEntry describes it */
     bool may_be_tls;                 /* only the name of a Kubernetes port suggests HTTP */

@@ -47,6 +47,10 @@ details_of_subset(struct exchange *x)
         s->name.len > 0 ? s->name.ptr : "", s->other_count, s->other_count == 1 ? "" : "s");
     uint32_t counts[GS_COUNT(states)] = { 0 };
 
+    if (x->route.service->is_over_budget)
+        return gs_arena_printf(&x->arena, "%s: %.*s has too many ports for the size of its policy",
+                               reason_info(REASON_NO_ENDPOINT)->text,
+                               GS_SLICE_FMT(x->route.service->name));
     for (uint32_t i = 0; i < s->other_count; i++)
         counts[s->others[i]->tier]++;
     for (size_t i = 0; i < GS_COUNT(states); i++) {

@@ -2,6 +2,8 @@
  * roles, the same records succeed for a full node. */
 #include "tests/unit/owners.h"
 
+#include "mesh/model/catalog/catalog.h"
+
 #define GROUP "agents 200 ai/a,ai/b,ai/c,ai/d,ai/e,default/web"
 
 static const char *const roles[] = { NULL, GROUP };
@@ -220,6 +222,196 @@ its_ports_displace_no_route(void **state)
     }
 }
 
+/* The first port of a host counts like any other. */
+static void
+a_full_node_makes_a_port_count(void **state)
+{
+    struct world *w = *state;
+    size_t bytes[3];
+
+    put_text(w,
+             "{ apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: { name: a, "
+             "namespace: ai, annotations: { " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " } }, "
+             "spec: { hosts: [a], http: [{ directResponse: { status: 403 } }] } }",
+             (struct deed){ 0 });
+    join(w, 1, GROUP);
+    join(w, 2, NULL);
+    join(w, 3, NULL);
+    put_one(w, 1, "ai/a:80", TIER_HEALTHY);
+    assert_int_equal(offer(w, 2, 'a', 1000, 1, NULL), GS_E_OK);
+    for (size_t i = 0; i < GS_COUNT(bytes); i++) {
+        if (i == 1)
+            put_one(w, 3, "ai/a:80", TIER_HEALTHY);
+        if (i == 2)
+            withdraw(w, 3, "ai/a");
+        (void)flush(w, 1000);
+        bytes[i] = w->model->objects.decoded_bytes;
+    }
+    assert_true(bytes[1] > bytes[0]);
+    assert_int_equal(bytes[2], bytes[0]);
+}
+
+/* ---- the copies of policy for its ports ---- */
+
+#define OBJECT(api, kind, spec)                                                                    \
+    "{ apiVersion: " api "/v1, kind: " kind                                                        \
+    ", metadata: { name: a, namespace: ai }, spec: { " spec " } }\n---\n"
+#define LARGE COSTLY COSTLY COSTLY COSTLY
+#define LARGE_PATH "{ path: { type: RegularExpression, value: '.{900}' } },"
+#define MAGLEV                                                                                     \
+    "trafficPolicy: { loadBalancer: { consistentHash: { useSourceIp: true, maglev: { tableSize: "  \
+    "65537 } } } }"
+#define LARGE_ROUTE                                                                                \
+    OBJECT("networking.istio.io", "VirtualService",                                                \
+           "hosts: [a], http: [{ match: [" LARGE "], route: [{ destination: { host: a } }] }]")
+
+/* Of ai/a. A port has either its policy, or no endpoint. */
+static unsigned
+count_served(const struct world *w, unsigned first)
+{
+    unsigned count = 0;
+
+    for (unsigned port = first; port < first + SERVICE_PORTS_MAX; port++) {
+        const struct service *s = find_service(w, "a.ai", (uint16_t)port);
+        bool has_policy = find_target(w, "a.ai", (uint16_t)port).vhost || s->subset_count > 1;
+
+        assert_int_equal(has_policy, s->endpoint_count > 0);
+        assert_int_equal(has_policy, !s->is_over_budget);
+        count += has_policy;
+    }
+    return count;
+}
+
+static void
+each_kind_of_copy_has_a_budget(void **state)
+{
+    static const char *const rows[] = {
+        LARGE_ROUTE,
+        OBJECT(
+            "gateway.networking.k8s.io", "HTTPRoute",
+            "parentRefs: [{ group: '', kind: Service, name: a }], rules: [{ matches: [" LARGE_PATH
+                LARGE_PATH LARGE_PATH LARGE_PATH "], backendRefs: [{ name: a, port: 1000 }] }]"),
+        OBJECT("gossamer.dev", "RateLimit",
+               "host: a, limits: [{ requests: 1, match: [" LARGE "] }]"),
+        OBJECT("networking.istio.io", "DestinationRule",
+               "host: a, subsets: [{ name: v9, labels: { version: v9 }, " MAGLEV " }]"),
+    };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        unsigned served = 0;
+
+        world_fini(w);
+        world_init(w);
+        for (unsigned n = 1; n <= 2; n++) {
+            join(w, n, GROUP);
+            assert_int_equal(offer(w, n, 'a', 1000 * n, 1, NULL), GS_E_OK);
+        }
+        (void)flush(w, 1000);
+        assert_int_equal(counters_of(w).ports_left_out, 0);
+        put_text(w, rows[i], (struct deed){ 0 });
+        (void)flush(w, 1000);
+        served = count_served(w, 1000) + count_served(w, 2000);
+        assert_in_range(served, 32, 2 * SERVICE_PORTS_MAX - 1);
+        assert_int_equal(counters_of(w).ports_left_out, 2 * SERVICE_PORTS_MAX - served);
+    }
+}
+
+/* Each subset is charged for a table. None is built, because v9 has no endpoint. */
+#define HASHED_SUBSETS                                                                             \
+    OBJECT("networking.istio.io", "DestinationRule",                                               \
+           "host: a, subsets: [{ name: v8, labels: { version: v8 } }, { name: v9, labels: { "      \
+           "version: v9 }, " MAGLEV " }]")
+
+static void
+an_invite_cannot_take_the_budget_of_another(void **state)
+{
+    const size_t port_bytes = 3 * 2 * HASH_TABLE_MAX + 2 * SUBSET_BYTES;
+    const size_t own = ((size_t)INVITE_POLICY_MB << 20) / port_bytes;
+    struct world *w = *state;
+    char terms[32];
+
+    put_text(w, HASHED_SUBSETS, (struct deed){ 0 });
+    for (unsigned n = 1; n <= 8; n++) {
+        (void)snprintf(terms, sizeof(terms), "invite%u 1 ai/a", n);
+        join(w, n, terms);
+        assert_int_equal(offer(w, n, 'a', 1000 * n, 1, NULL), GS_E_OK);
+        if (n != 2 && n != 8)
+            continue;
+        (void)flush(w, 1000);
+        assert_int_equal(count_served(w, 1000 * n), n == 2 ? own : own / 2);
+        assert_int_equal(count_served(w, 1000), count_served(w, 1000 * n) + FEW_PORTS);
+    }
+    join(w, 9, NULL);
+    assert_int_equal(offer(w, 9, 'a', 8000, 1, NULL), GS_E_OK);
+    (void)flush(w, 1000);
+    assert_int_equal(count_served(w, 8000), SERVICE_PORTS_MAX);
+    withdraw(w, 9, "ai/a");
+    (void)flush(w, 1000);
+    assert_int_equal(count_served(w, 8000), own / 2);
+}
+
+static void
+a_route_to_a_left_out_port_finds_no_endpoint(void **state)
+{
+    struct world *w = *state;
+    const struct route_backend *to;
+
+    put_text(w,
+             HASHED_SUBSETS OBJECT("networking.istio.io", "VirtualService",
+                                   "hosts: [b], http: [{ route: [{ destination: { host: a, subset: "
+                                   "v9, port: { number: 1255 } } }] }]"),
+             (struct deed){ 0 });
+    join(w, 1, GROUP);
+    assert_int_equal(offer(w, 1, 'a', 1000, 1, NULL), GS_E_OK);
+    (void)flush(w, 1000);
+    to = find_routes(w, "b.ai", 80)->rules[0].backends;
+    assert_int_equal(to->service, find_service(w, "a.ai", 1255)->id);
+    assert_int_equal(to->subset, SUBSET_ALL);
+    assert_int_equal(find_service(w, "a.ai", 1255)->endpoint_count, 0);
+}
+
+/* ---- kubernetes.api_policy_only ---- */
+
+static void
+then_all_members_share_one_budget(void **state)
+{
+    struct world *w = *state;
+
+    w->model->catalog.api_policy_only = true;
+    put_text(w, HASHED_SUBSETS, (struct deed){ 0 });
+    for (unsigned n = 1; n <= 2; n++) {
+        join(w, n, NULL);
+        assert_int_equal(offer(w, n, 'a', 1000 * n, 1, NULL), GS_E_OK);
+    }
+    set_service(w, "ai", "a", 3000, (const char *[]){ "v1" }, 1);
+    (void)flush(w, 1000);
+    assert_in_range(count_served(w, 1000), 32, 64);
+    assert_int_equal(count_served(w, 2000), 0);
+    assert_int_equal(find_service(w, "a.ai", 3000)->endpoint_count, 1);
+}
+
+/* As tcp, its calls would pass no route and no limit. */
+static void
+then_the_api_decides_the_protocol(void **state)
+{
+    struct model_cluster_port port = { 80, WORKLOAD_HTTP };
+    struct model_cluster_service s = { GS_SLICE("default"), GS_SLICE("web"), &port, 1 };
+    struct world *w = *state;
+
+    for (int is_on = 0; is_on < 2; is_on++) {
+        world_fini(w);
+        world_init(w);
+        w->model->catalog.api_policy_only = is_on;
+        assert_int_equal(model_set_cluster_service(w->model, &s), GS_E_OK);
+        join(w, 1, NULL);
+        put_said(w, 1, "default/web:80", "tcp", &(struct said){ "10.8.0.1:80" }, 1);
+        (void)flush(w, 1000);
+        assert_int_equal(find_service(w, "web", 80)->protocol,
+                         is_on ? WORKLOAD_HTTP : WORKLOAD_TCP);
+    }
+}
+
 int
 main(void)
 {
@@ -234,6 +426,12 @@ main(void)
         TEST(full_nodes_decide_the_protocol),
         TEST(an_unknown_node_may_be_limited),
         TEST(its_ports_displace_no_route),
+        TEST(a_full_node_makes_a_port_count),
+        TEST(each_kind_of_copy_has_a_budget),
+        TEST(an_invite_cannot_take_the_budget_of_another),
+        TEST(a_route_to_a_left_out_port_finds_no_endpoint),
+        TEST(then_all_members_share_one_budget),
+        TEST(then_the_api_decides_the_protocol),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

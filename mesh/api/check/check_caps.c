@@ -123,6 +123,12 @@ check_caps_put(struct check_lines *l, const struct node *n, const struct core_vi
                   "this node ignores %" PRIu64 " records of services for lack of room; the log "
                   "names them as endpoints.rejected",
                   c.crowded_out);
+    if (c.ports_left_out > 0)
+        check_put(l, "mesh", "ports-left-out", CHECK_ERROR,
+                  "offer fewer ports, or give their services smaller routes",
+                  "requests to %" PRIu64 " service ports fail, because their copies of policy need "
+                  "too much memory; the log names them as port.left_out",
+                  c.ports_left_out);
     if (c.left_out > 0)
         check_put(l, "mesh", "endpoints", CHECK_ERROR, HINT,
                   "%" PRIu64 " endpoints get no requests: a service may have %d, and a node %d",

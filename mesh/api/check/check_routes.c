@@ -112,6 +112,8 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
 
     if (!to)
         problem = "does not exist, or does not have that port";
+    else if (to->is_over_budget)
+        problem = "has too many ports for the size of its policy";
     else if (b->subset >= to->subset_count)
         problem = "is not defined";
     else if (is_drained(to, b->subset))

@@ -18,11 +18,9 @@
 
 #define BUILT_DIV 4       /* rules in a snapshot take about this part of their decoded size */
 #define ORIGIN_BYTES 2560 /* the regex for a CORS origin with a star */
-#define SUBSET_BYTES 1024 /* in a snapshot, about */
 #define ENTRY_SERVICES_MAX 8192
 #define ENTRY_ENDPOINTS_MAX 65536
 #define TENANT_SHARES 64 /* a tenant gets this part of the room before others get more */
-#define FEW_PORTS 4      /* a host with no more counts once */
 #define QUOTED(text) #text
 #define NUMBER(limit) QUOTED(limit)
 
@@ -267,9 +265,8 @@ charge(struct usage *u, const struct policy_cost *cost)
     return NULL;
 }
 
-/* A node that may not change policy must not displace it by offering ports. */
-static bool
-is_counted(const struct catalog_service *s)
+bool
+capacity_counts(const struct catalog_service *s)
 {
     const struct catalog *c = s->catalog;
 
@@ -290,7 +287,7 @@ count_services(const struct catalog *c, struct service_range range)
     if (!c->api_policy_only && !c->unknown.is_limited)
         return range.count;
     for (size_t i = 0; i < range.count; i++)
-        count += is_counted(range.items[i]);
+        count += capacity_counts(range.items[i]);
     return count;
 }
 
@@ -311,10 +308,15 @@ capacity_catalog_hash(const struct catalog *c)
 
     for (size_t i = FEW_PORTS; i < c->count; i++) {
         const struct catalog_service *s = c->items[i], *before = c->items[i - FEW_PORTS];
+        struct service_range ports;
+        size_t count;
 
-        if (gs_slice_eq(s->name, before->name) && gs_slice_eq(s->ns, before->ns))
-            hash = gs_hash(s->name.ptr, s->name.len, gs_hash(s->ns.ptr, s->ns.len, hash)) +
-                   count_services(c, (struct service_range){ &c->items[i], 1 });
+        if (!gs_slice_eq(s->name, before->name) || !gs_slice_eq(s->ns, before->ns))
+            continue;
+        ports = catalog_named(c, s->ns, s->name);
+        if ((count = count_services(c, ports)) > FEW_PORTS)
+            hash = gs_hash(s->name.ptr, s->name.len, gs_hash(s->ns.ptr, s->ns.len, hash)) + count;
+        i += ports.count - 1; /* the next host begins FEW_PORTS before the next i */
     }
     return hash;
 }

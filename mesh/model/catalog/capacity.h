@@ -5,10 +5,13 @@
 #include <gossamer/policy.h>
 
 struct catalog;
+struct catalog_service;
 struct object;
 struct object_version;
 
 #define SELECTIVE_RULES_MAX 16 /* DestinationRules of one service for only some callers */
+#define FEW_PORTS 4            /* a host with no more counts once */
+#define SUBSET_BYTES 1024      /* in a snapshot, about */
 
 struct policy_cost {               /* all zero: these limits do not apply to the object */
     size_t rules, states;          /* for each of its hosts; states: of regexes */
@@ -51,5 +54,7 @@ void capacity_add(struct capacity_claims *c, struct object *o, const struct obje
                   bool last);
 /* Sorts the claims and sets `refused`. Returns the bytes of those that fit. */
 size_t capacity_decide(struct capacity_claims *c);
+/* False: only nodes that may not change policy offer the port, so it must not displace any. */
+bool capacity_counts(const struct catalog_service *s);
 /* A hash of what capacity_decide() reads of the catalog. It seldom changes. */
 uint64_t capacity_catalog_hash(const struct catalog *c);

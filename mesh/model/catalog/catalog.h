@@ -25,7 +25,8 @@ struct catalog_invite { /* what all nodes with invites of one name offer togethe
     size_t owners, ports, instances;
     size_t new_ports; /* that they have added to the mesh before until_ms */
     uint64_t until_ms;
-    bool is_limited; /* for catalog.unknown: the mesh has had a limited node */
+    size_t policy_bytes; /* see ../compile/port_budget.c */
+    bool is_limited;     /* for catalog.unknown: the mesh has had a limited node */
 };
 
 struct catalog_owner { /* a node */
@@ -118,6 +119,7 @@ struct catalog_service { /* one namespace, name and port */
     uint64_t input_hash[2];    /* of everything that the blob was built from */
     uint64_t rules_hash[2];    /* of its DestinationRules */
     bool dirty;                /* an offer changed */
+    bool is_over_budget;       /* no policy and no endpoints: see ../compile/port_budget.c */
     uint8_t shard;             /* names_shard() of its name */
     uint32_t vhost;            /* id of its virtual host; NO_ID: none, it has no rules */
     char texts[];

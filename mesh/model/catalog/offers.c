@@ -152,6 +152,13 @@ note_outside(struct catalog *c, const struct catalog_service *s)
         catalog_touch(c, s);
 }
 
+/* Call it while s lacks the offer that comes or goes. That offer may decide who pays for the port. */
+static void
+note_uncounted(struct catalog *c, const struct catalog_service *s)
+{
+    c->changed |= (c->api_policy_only || c->unknown.is_limited) && !capacity_counts(s);
+}
+
 static void
 count_instances(struct catalog *c, struct catalog_owner *o, size_t added, size_t removed)
 {
@@ -183,6 +190,7 @@ offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s
         gs_list_remove(&former->link);
         gs_free(former);
     } else {
+        note_uncounted(c, s);
         *GS_VEC_INSERT(&s->offers, at) = made;
         note_outside(c, s);
     }
@@ -205,6 +213,7 @@ offers_remove(struct catalog *c, struct catalog_offer *offer)
     count_instances(c, o, 0, offer->count);
     invites_count(offer, -1);
     GS_VEC_REMOVE(&s->offers, at);
+    note_uncounted(c, s);
     gs_list_remove(&offer->link);
     gs_free(offer);
     catalog_mark(c, s);
@@ -469,13 +478,24 @@ votes_of(const struct catalog_offer *o)
     return !has_vote(o) ? 0 : owner_may_be_limited(o->owner) ? 1 : MEMBERS_MAX;
 }
 
+/* With api_policy_only, members must not turn off routes and limits by voting for tcp.
+ * NULL: they vote. */
+static const struct catalog_offer *
+fixed_protocol(const struct catalog_service *s)
+{
+    if (!s->catalog->api_policy_only)
+        return NULL;
+    return external_offer(s) ? external_offer(s) : slices_offer(s);
+}
+
 struct gs_slice
 offers_protocol(const struct catalog_service *s, const struct catalog_offer **other)
 {
-    struct gs_slice best = s->offers.items[0]->protocol;
+    const struct catalog_offer *fixed = fixed_protocol(s);
+    struct gs_slice best = (fixed ? fixed : s->offers.items[0])->protocol;
     size_t max = 0;
 
-    for (size_t i = 0; i < s->offers.count; i++) {
+    for (size_t i = 0; !fixed && i < s->offers.count; i++) {
         struct gs_slice p = s->offers.items[i]->protocol;
         size_t n = 0;
 
@@ -519,7 +539,8 @@ target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
 {
     const struct catalog_owner *o = offer->owner;
 
-    if (o->outside != (external_offer(offer->service) != NULL) || is_too_far(offer, i))
+    if (o->outside != (external_offer(offer->service) != NULL) || is_too_far(offer, i) ||
+        offer->service->is_over_budget)
         return (struct target){ TIER_PENDING, false, false };
     if (i->host && i->use == LISTED_LOST && i->reported != TIER_PENDING)
         return (struct target){ TIER_LOST, true, true };

@@ -265,16 +265,42 @@ build_hash(const struct dr_hash *h, struct gs_arena *a)
 }
 
 /* A service with many tables gets smaller ones, because each change rebuilds them all. */
-static void
-build_table(const struct dr_hash *h, struct endpoint_group *g, uint32_t tables, struct gs_arena *a)
+static uint32_t
+entries_max(size_t tables)
 {
-    uint32_t max = tables <= 4 ? HASH_TABLE_MAX : tables <= 32 ? 8191 : tables <= 256 ? 1021 : 127;
+    return tables <= 4 ? HASH_TABLE_MAX : tables <= 32 ? 8191 : tables <= 256 ? 1021 : 127;
+}
+
+static uint32_t
+size_of(const struct dr_hash *h)
+{
     uint32_t ring_size = h->ring.place.given ? h->ring.size.n : h->old_ring_size.n;
 
     if (h->maglev.place.given)
-        hash_table_maglev(g, h->maglev.size.n > 0 ? h->maglev.size.n : MAGLEV_SIZE, max, a);
+        return h->maglev.size.n > 0 ? h->maglev.size.n : MAGLEV_SIZE;
+    return ring_size > 0 ? ring_size : RING_SIZE;
+}
+
+static void
+build_table(const struct dr_hash *h, struct endpoint_group *g, uint32_t tables, struct gs_arena *a)
+{
+    if (h->maglev.place.given)
+        hash_table_maglev(g, size_of(h), entries_max(tables), a);
     else if (h->place.given)
-        hash_table_ring(g, ring_size > 0 ? ring_size : RING_SIZE, max, a);
+        hash_table_ring(g, size_of(h), entries_max(tables), a);
+}
+
+/* A ring grows to 16 times its size, and has a point for each entry. */
+size_t
+balance_table_bytes(const struct dr_balancer *b, size_t subsets)
+{
+    bool is_ring = !b->hash.maglev.place.given;
+    size_t entries = (size_t)size_of(&b->hash) * (is_ring ? 16 : 1), max = entries_max(subsets);
+
+    if (!b->hash.place.given)
+        return 0;
+    return subsets * (entries < max ? entries : max) *
+           (sizeof(uint16_t) + (is_ring ? sizeof(uint32_t) : 0));
 }
 
 static struct warmup_policy

@@ -100,7 +100,7 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
     struct gs_buf b;
 
     gs_buf_init(&b, INPUT_BYTES_MAX);
-    put_u64(&b, s->id);
+    put_u64(&b, (uint64_t)s->id << 1 | s->is_over_budget);
     put_text(&b, m->o.zone);
     if (external_offer(s)) /* it may have no endpoint of its own */
         (void)gs_buf_put(&b, external_offer(s)->hash, sizeof(external_offer(s)->hash));
@@ -581,12 +581,12 @@ static void
 build_subsets(struct model *m, const struct catalog_service *s, struct service_blob *b)
 {
     const struct dr_subset *from[1 + SUBSETS_MAX] = { [SUBSET_ALL] = NULL };
-    size_t general = 1 + resolve_general_subsets(m, s, from + 1);
-    size_t count = 1 + resolve_subsets(m, s, from + 1);
+    size_t general = s->is_over_budget ? 1 : 1 + resolve_general_subsets(m, s, from + 1);
+    size_t count = s->is_over_budget ? 1 : 1 + resolve_subsets(m, s, from + 1);
     struct subset *out = gs_arena_alloc(&b->arena, count * sizeof(*out));
     struct subsetting z = { m, s, b };
 
-    z.selective_count = resolve_selective_rules(m, s, z.selective);
+    z.selective_count = s->is_over_budget ? 0 : resolve_selective_rules(m, s, z.selective);
     b->service.subset_count = (uint32_t)count;
     for (size_t i = 0; i < count; i++) {
         struct subset *last = &out[i], *next;
@@ -615,6 +615,7 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.ns = gs_arena_copy(&b->arena, s->ns);
     b->service.name = gs_arena_copy(&b->arena, s->name);
     b->service.port = s->port;
+    b->service.is_over_budget = s->is_over_budget;
     b->service.kind = outside_kind(s);
     if (s->offers.count > 0)
         b->service.protocol = protocol_on_port(offers_protocol(s, NULL), s->port);

@@ -113,6 +113,8 @@ void outside_subset(const struct catalog_service *s, const struct traffic *t, st
 const struct balance_policy *build_balance(const struct model *m, const struct traffic *t,
                                            const struct subset *s, uint32_t subsets,
                                            struct gs_arena *a);
+/* About what the hash tables of so many subsets take, if all have this balancer. */
+size_t balance_table_bytes(const struct dr_balancer *b, size_t subsets);
 /* Both set the table of a group that is not empty. max: entries, a prime. */
 void hash_table_ring(struct endpoint_group *g, uint32_t min_size, uint32_t max, struct gs_arena *a);
 void hash_table_maglev(struct endpoint_group *g, uint32_t prime, uint32_t max, struct gs_arena *a);
@@ -135,6 +137,11 @@ void left_out_find_routes(struct model *m, const struct object_index *index,
 void left_out_find_rules(struct model *m, const struct catalog_service *s); /* DestinationRules */
 /* A host of the active object for which that is left out; empty: none. */
 struct gs_slice left_out_host(const struct object *o, enum left_out what);
+
+/* ---- port_budget.c ---- */
+
+/* Sets is_over_budget of all services, after objects or offers have changed. */
+void port_budget_update(struct model *m);
 
 /* ---- parts of a blob (rules.c, actions.c) ---- */
 

@@ -528,7 +528,7 @@ subset_index(const struct model *m, const struct catalog_service *s, struct gs_s
     const struct dr_subset *subsets[SUBSETS_MAX];
     size_t count, at;
 
-    if (name.len == 0)
+    if (name.len == 0 || s->is_over_budget) /* then it has only this one, without endpoints */
         return SUBSET_ALL;
     count = resolve_subsets(m, s, subsets);
     at = find_subset(subsets, count, name);
