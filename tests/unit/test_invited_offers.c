@@ -238,6 +238,7 @@ a_full_node_makes_a_port_count(void **state)
     join(w, 2, NULL);
     join(w, 3, NULL);
     put_one(w, 1, "ai/a:80", TIER_HEALTHY);
+    put_one(w, 2, "ai/b:80", TIER_HEALTHY); /* so that the rounded number of services stays */
     assert_int_equal(offer(w, 2, 'a', 1000, 1, NULL), GS_E_OK);
     for (size_t i = 0; i < GS_COUNT(bytes); i++) {
         if (i == 1)

@@ -152,7 +152,7 @@ note_outside(struct catalog *c, const struct catalog_service *s)
         catalog_touch(c, s);
 }
 
-/* Call it while s lacks the offer that comes or goes. That offer may decide who pays for the port. */
+/* Call it while s lacks the offer that comes or goes, which may decide who pays for the port. */
 static void
 note_uncounted(struct catalog *c, const struct catalog_service *s)
 {
