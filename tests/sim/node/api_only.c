@@ -57,6 +57,7 @@ use_up_a_budget(struct mesh *m)
     cluster_run(m, 5 * SECOND);
     cluster_converge_within(m, 20 * SECOND);
     expect(m, call(m, 1) == 200 && call(m, 0) == 429 && call(m, 2) == 429);
+    cluster_run(m, 15 * SECOND); /* until all nodes have the charge, and not only the reservation */
 }
 
 static void
@@ -83,7 +84,6 @@ a_lower_record_clears_nothing(struct mesh *m)
     static const char nothing[2 + 14 + 8 + 5 * 6] = { 0, 14, [23] = 1 };
 
     use_up_a_budget(m);
-    cluster_run(m, 15 * SECOND);
     process_put_own(m->nodes[1].process, BUDGETS_RECORD_KIND, "usage",
                     gs_slice(nothing, sizeof(nothing)));
     cluster_run(m, 30 * SECOND);
