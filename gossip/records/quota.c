@@ -19,17 +19,6 @@
 #define UNPROVEN_DIV 64     /* of a quota, for a member that has not responded to this node yet */
 #define RECENT_MS (UINT64_C(2) * HLC_AHEAD_MS)
 
-/* The bytes that all records of one node may take. t: zeroed for a full node. */
-static size_t
-owner_bytes(const struct terms *t)
-{
-    size_t part = terms_are_limited(t) ? INVITE_RECORD_BYTES / t->nodes : OWNER_BYTES_MAX;
-
-    if (part < LIMITED_RECORD_BYTES_MIN)
-        return LIMITED_RECORD_BYTES_MIN;
-    return part < OWNER_BYTES_MAX ? part : OWNER_BYTES_MAX;
-}
-
 static size_t
 shared_bytes(enum gossip_class of)
 {
@@ -139,7 +128,8 @@ quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
     if (needs_no_room(former, r, bytes))
         return true;
     if (r->class == GOSSIP_OWNER && r->kind != GOSSIP_KIND_NODE &&
-        !fits_owner(s, k.owner, former, bytes.len, m ? owner_bytes(&m->terms) : OWNER_BYTES_MAX))
+        !fits_owner(s, k.owner, former, bytes.len,
+                    m ? terms_record_bytes(&m->terms) : OWNER_BYTES_MAX))
         return false;
     if (m && has_recovered(s, GOSSIP_OPERATOR) && has_recovered(s, GOSSIP_OWNER))
         m->quota = m->direct_quota = (struct quota_use){ 0 };
@@ -192,7 +182,7 @@ gs_err
 quota_check_own(const struct gossip *g, const struct gossip_op *op, struct gs_why *why)
 {
     size_t bytes = store_use_of(&g->records.store, &g->self).bytes;
-    size_t most = owner_bytes(&g->senders.terms);
+    size_t most = terms_record_bytes(&g->senders.terms);
     struct gossip_record former;
 
     if (records_find(&g->records, GOSSIP_OWNER, &g->self, op->key, &former))
@@ -219,5 +209,5 @@ gossip_fill(const struct gossip *g, struct gossip_fill *out)
     for (size_t i = 0; i < s->count; i++)
         out->bytes[s->items[i]->current->r.class].used += s->items[i]->current->r.bytes.len;
     out->own_records = (struct gossip_level){ own.records - own.tombstones, OWNER_RECORDS_MAX };
-    out->own_bytes = (struct gossip_level){ own.bytes, owner_bytes(&g->senders.terms) };
+    out->own_bytes = (struct gossip_level){ own.bytes, terms_record_bytes(&g->senders.terms) };
 }

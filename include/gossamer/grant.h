@@ -27,6 +27,8 @@ struct terms {                /* borrows its text; zeroed: a full node */
 gs_err terms_read(struct gs_slice text, struct terms *out, struct gs_why *why) GS_MUST_CHECK;
 /* The same terms in other memory, which has the same text. */
 struct terms terms_moved(const struct terms *t, const char *text);
+/* The bytes that all records of one node may take. t: zeroed for a full node. */
+size_t terms_record_bytes(const struct terms *t);
 bool terms_list(const struct terms *t, struct gs_slice ns, struct gs_slice name);
 /* May a limited node write a record about itself under this key? */
 bool terms_allow_record(const struct terms *t, struct gs_slice key);

@@ -94,8 +94,9 @@ enum spending_news {
 };
 
 enum spending_news spending_news(struct spending *s); /* since spending_write_own() */
-/* Writes the shares of this process, at most RECORD_VALUE_MAX bytes. */
-void spending_write_own(struct spending *s, struct gs_buf *out);
+/* Writes the shares of this process, at most RECORD_VALUE_MAX bytes. It leaves half of
+ * terms_record_bytes() for offers. terms: of this node. */
+void spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out);
 /* Merges what either write function has written. False: it is malformed, and nothing changed. */
 bool spending_merge(struct spending *s, struct gs_slice record);
 /* May this limited node write the record? It must have only shares of its invite, for its own

@@ -73,6 +73,16 @@ terms_moved(const struct terms *t, const char *text)
                            gs_slice(text, t->text.len) };
 }
 
+size_t
+terms_record_bytes(const struct terms *t)
+{
+    size_t part = terms_are_limited(t) ? INVITE_RECORD_BYTES / t->nodes : OWNER_BYTES_MAX;
+
+    if (part < LIMITED_RECORD_BYTES_MIN)
+        return LIMITED_RECORD_BYTES_MIN;
+    return part < OWNER_BYTES_MAX ? part : OWNER_BYTES_MAX;
+}
+
 bool
 terms_list(const struct terms *t, struct gs_slice ns, struct gs_slice name)
 {

@@ -87,7 +87,7 @@ publish(struct budgets *b)
     gs_loop_disarm(b->node->loop, &b->publish);
     b->published_ms = b->node->loop->now_ms;
     gs_buf_init(&value, 2 * RECORD_VALUE_MAX);
-    spending_write_own(b->node->spending, &value);
+    spending_write_own(b->node->spending, &b->node->config->invite, &value);
     write_record(b, 0, &value);
 }
 

@@ -486,9 +486,9 @@ spending_settle(struct spending_charge *c, struct spending_cost cost)
 
 /* False: it does not fit. */
 static bool
-put_entry(struct gs_buf *out, const struct account *a, const struct share *share)
+put_entry(struct gs_buf *out, size_t max, const struct account *a, const struct share *share)
 {
-    if (out->len + entry_bytes(a->key) > RECORD_VALUE_MAX)
+    if (out->len + entry_bytes(a->key) > max)
         return false;
     cursor_put_be(out, a->key.len, 2);
     (void)gs_buf_put_slice(out, a->key);
@@ -529,14 +529,17 @@ spending_news(struct spending *s)
 }
 
 void
-spending_write_own(struct spending *s, struct gs_buf *out)
+spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out)
 {
+    size_t half = terms_record_bytes(terms) / 2;
+    size_t max = half < RECORD_VALUE_MAX ? half : RECORD_VALUE_MAX;
+
     pthread_mutex_lock(&s->lock);
     for (size_t i = 0; i < s->accounts.count; i++) {
         struct account *a = s->accounts.items[i];
         const struct share *own = find_share(a, s->source);
 
-        s->dropped += own && !put_entry(out, a, own);
+        s->dropped += own && !put_entry(out, max, a, own);
         a->unpublished = 0;
     }
     for (size_t i = 0; tag_of(s->source) != 0 && i < s->accounts.count; i++) {
@@ -544,7 +547,7 @@ spending_write_own(struct spending *s, struct gs_buf *out)
 
         for (size_t k = 0; k < a->shares.count; k++)
             s->dropped +=
-                a->shares.items[k].is_inherited && !put_entry(out, a, &a->shares.items[k]);
+                a->shares.items[k].is_inherited && !put_entry(out, max, a, &a->shares.items[k]);
     }
     s->news = SPENDING_NO_NEWS;
     pthread_mutex_unlock(&s->lock);
@@ -670,7 +673,8 @@ spending_write_kept(struct spending *s, uint64_t now_ms,
                              (p->cover == SPENDING_UNCOVERED ||
                               (p->cover == SPENDING_COVERED_FOR_NOW && p->is_kept));
 
-            while (is_needed && at < SPENDING_KEPT_RECORDS && !put_entry(&out[at], a, p))
+            while (is_needed && at < SPENDING_KEPT_RECORDS &&
+                   !put_entry(&out[at], RECORD_VALUE_MAX, a, p))
                 at++;
             p->is_kept = is_needed && at < SPENDING_KEPT_RECORDS;
             s->dropped += is_needed && !p->is_kept;

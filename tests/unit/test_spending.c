@@ -50,7 +50,7 @@ pass_on(struct spending *from, struct spending *to)
     struct gs_buf record;
 
     gs_buf_init(&record, 2 * RECORD_VALUE_MAX);
-    spending_write_own(from, &record);
+    spending_write_own(from, &(struct terms){ 0 }, &record);
     assert_true(record.len <= RECORD_VALUE_MAX);
     assert_true(spending_merge(to, gs_buf_slice(&record)));
     assert_false(spending_merge(to, gs_slice(record.ptr, record.len - 1)));
@@ -285,6 +285,27 @@ an_invite_cannot_fill_the_table(void **state)
     spending_free(s);
 }
 
+static void
+usage_leaves_room_for_the_offers_of_a_group(void **state)
+{
+    const struct terms group = terms_of("agents 4096 shop/web");
+    struct spending *s = spending_new(spending_source(&group, 1));
+    struct gs_buf record;
+    char caller[16];
+
+    (void)state;
+    for (int i = 0; i < 300; i++) {
+        (void)snprintf(caller, sizeof(caller), "caller%d", i);
+        settle(take(s, caller, 0), 1);
+    }
+    gs_buf_init(&record, 2 * RECORD_VALUE_MAX);
+    spending_write_own(s, &group, &record);
+    assert_in_range(record.len, 1, LIMITED_RECORD_BYTES_MIN / 2);
+    assert_true(spending_counters(s).dropped > 0);
+    gs_buf_fini(&record);
+    spending_free(s);
+}
+
 /* The last record releases tokens that its source has never reserved. */
 static void
 a_distrusted_record_lowers_no_usage(void **state)
@@ -321,6 +342,7 @@ main(void)
         cmocka_unit_test(a_full_table_can_be_cleared),
         cmocka_unit_test(a_limited_node_writes_only_its_own_usage),
         cmocka_unit_test(an_invite_cannot_fill_the_table),
+        cmocka_unit_test(usage_leaves_room_for_the_offers_of_a_group),
         cmocka_unit_test(a_distrusted_record_lowers_no_usage),
     };
 
