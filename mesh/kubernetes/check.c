@@ -322,13 +322,13 @@ put_policy_source(struct check_lines *l, const struct kube *k)
                   "any member can take all pods out of the mesh, because the namespace %s has the "
                   "label " KUBE_UNINSTALL_LABEL,
                   k->client.ns);
-    if (k->ignored_records > 0)
+    if (k->ignored.count > 0)
         check_put(l, GROUP, "policy-source", CHECK_WARNING,
                   "the log names them as policy.ignored; use kubectl instead, and delete them on a "
                   "VM",
-                  "this node has ignored %" PRIu64 " objects from gossip, because policy comes "
+                  "this node ignores %zu objects from gossip, because policy comes "
                   "only from the API server. VMs still apply them",
-                  k->ignored_records);
+                  k->ignored.count);
     else if (k->node->config->kubernetes.api_policy_only)
         check_put(l, GROUP, "policy-source", CHECK_OK, NULL,
                   "policy comes only from the API server; gossip changes only weights");

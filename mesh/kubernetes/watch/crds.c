@@ -83,6 +83,7 @@ kube_policies_fini(struct kube *k)
     for (size_t i = 0; i < k->policies.count; i++)
         policy_free(k->policies.items[i]);
     gs_free(k->policies.items);
+    gs_free(k->ignored.items);
 }
 
 static void
@@ -332,20 +333,32 @@ track_copy(struct kube *k, const struct model_record *r)
     return hidden;
 }
 
+static void
+list_ignored(struct kube *k, struct gs_slice key, bool is_ignored)
+{
+    uint64_t hash = gs_hash(key.ptr, key.len, 0);
+    size_t at = GS_VEC_LOWER_BOUND(&k->ignored, h, *h < hash);
+    bool is_listed = at < k->ignored.count && k->ignored.items[at] == hash;
+
+    if (is_ignored && !is_listed)
+        *GS_VEC_INSERT(&k->ignored, at) = hash;
+    else if (!is_ignored && is_listed)
+        GS_VEC_REMOVE(&k->ignored, at);
+    if (is_ignored)
+        LOG_WARN("policy.ignored", "key=%.*s why=\"kubernetes.api_policy_only is on\"",
+                 GS_SLICE_FMT(key));
+}
+
 /* An override that claims to be from Kubernetes could not be replaced by an operator. */
 static bool
 is_ignored(struct kube *k, const struct model_record *r)
 {
     bool closes, copied = is_copy(r, r->kind, &closes);
+    bool passes = policy_kind_sets_weights(r->kind) && !copied;
 
-    if (policy_kind_sets_weights(r->kind) && !copied)
-        return false;
-    if (!r->deleted && (!copied || r->kind == POLICY_WEIGHT_OVERRIDE)) {
-        k->ignored_records++;
-        LOG_WARN("policy.ignored", "key=%.*s why=\"kubernetes.api_policy_only is on\"",
-                 GS_SLICE_FMT(r->key));
-    }
-    return true;
+    list_ignored(k, r->key,
+                 !passes && !r->deleted && (!copied || r->kind == POLICY_WEIGHT_OVERRIDE));
+    return !passes;
 }
 
 bool

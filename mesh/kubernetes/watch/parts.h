@@ -112,8 +112,8 @@ struct kube {
     struct state_saver saver; /* for the current save */
     struct gs_why save_error;
     GS_VEC(struct kube_policy *) policies; /* sorted by key */
-    uint64_t ignored_records;              /* of operators, because of kubernetes.api_policy_only */
-    GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
+    GS_VEC(uint64_t) ignored;     /* sorted hashes of the keys that api_policy_only hides */
+    GS_VEC(char *) deleted_nodes; /* their members are still in the mesh */
     struct kube_request event;
     struct kube_report *reported; /* the report that `event` sends; NULL: changed or deleted */
     struct kube_request untaint;

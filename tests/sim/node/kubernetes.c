@@ -593,7 +593,9 @@ gossip_loosens_no_policy(struct mesh *m)
         cluster_until(m, active(m, POLICY_AUTHORIZATION, "refused") &&
                              watch_of(m, POLICIES)->failing_ms == 0);
     }
-    expect(m, is_closed(m, "refused") && check_has(m, "has ignored"));
+    expect(m, is_closed(m, "refused") && check_has(m, "ignores 3 objects"));
+    forge(m, ALLOW_ALL("late"), true);
+    expect(m, check_has(m, "ignores 2 objects"));
     expect(m, apply(&m->nodes[0], ALLOW_ALL("typed")) == 409);
 
     /* Without its copy, only the view can end a former version that mesh.state has kept. */
