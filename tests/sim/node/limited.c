@@ -69,6 +69,7 @@ reinstall(struct mesh *m, uint32_t node, const void *key, const char *terms)
     n->terms = terms;
     whole_invite(n, key, terms);
     node_start(n);
+    mesh_until(m, n->process); /* the former process may still hold its ports */
 }
 
 static bool
