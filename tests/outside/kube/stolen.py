@@ -4,7 +4,6 @@ import json
 import pathlib
 import shutil
 import subprocess
-import time
 
 import counterparts
 from kube import lab, operating
@@ -139,7 +138,7 @@ def attack(spire, release):
         ready(SYSTEM, len(lab.nodes()))
         lab.wait_for_mesh()
         judge("turning both values on")
-        began, seen = time.monotonic(), set()
+        seen = expiry(1, f"{ns}/client-1")
 
         expect("the policy that gossip has brought earlier has no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0)
         expect("billing calls from the Node for which it is registered", lambda: p["billing-2"].count(VAULT), {200: 1}, 0)
@@ -167,10 +166,11 @@ def attack(spire, release):
         kubectl("-n", ns, "delete", "pod", "job")
         judge("a restart of the agent, and a pod that comes and goes")
 
-        while time.monotonic() < began + 2.5 * SVID_S:
-            seen |= expiry(1, f"{ns}/client-1")
-            time.sleep(5)
-        report("certificates were renewed", len(seen) >= 3, f"{len(seen)} of one pod")
+        def has_third():
+            seen.update(expiry(1, f"{ns}/client-1"))
+            return len(seen) >= 3
+
+        report("certificates were renewed", lab.poll(has_third, bool, 2.5 * SVID_S), f"{len(seen)} of one pod")
         expect("new connections use them", lambda: p["billing-2"].count(WEB, count=10), {200: 10}, 0)
         kubectl("-n", SYSTEM, "rollout", "restart", "ds/gossamer")
         lab.wait_for_mesh()
