@@ -514,7 +514,7 @@ is_own_denial(const struct gossip *g, const struct member *m, const struct wire_
 
     return gossip_is_limited(g) && from->sender == short_id(&m->id) && c->state == GOSSIP_ALIVE &&
            c->boot == h->boot && c->incarnation == h->incarnation &&
-           (h->state == GOSSIP_SUSPECT || h->state == GOSSIP_DEAD);
+           (h->state == GOSSIP_SUSPECT || h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT);
 }
 
 /* May a claim add a new member? */
