@@ -48,6 +48,9 @@ foreach name : [
     pod_table_wraps += '-Wl,--wrap=' + name
 endforeach
 
+# This test repeats the random numbers and signatures of a handshake, as a relay could.
+handshake_wraps = '-Wl,--wrap=SSL_get_client_random,--wrap=SSL_get_server_random,--wrap=EVP_DigestSign'
+
 # A test is one line: test_NAME.c, and what it links.
 unit_tests = {
     'actions': [config_dep, model_dep, proxy_dep],
@@ -148,6 +151,7 @@ unit_tests = {
     'roles': gossip_dep,
     'roles_abuse': gossip_dep,
     'grant': mesh_dep,
+    'handshake': [mesh_dep, declare_dependency(link_args: handshake_wraps)],
     'rotation': mesh_dep,
     'route': proxy_dep,
     'rules': [config_dep, model_dep, proxy_dep],

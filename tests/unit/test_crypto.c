@@ -248,6 +248,27 @@ a_keyring_stores_each_key_once(void **state)
     assert_int_equal(r.count, 0);
 }
 
+/* The negative of a key has another id, but the same X25519 point. */
+static void
+the_secret_of_a_pair_depends_on_both_keys(void **state)
+{
+    struct crypto_node_key a = { .seed = { 1 } }, b = { .seed = { 2 } };
+    uint8_t secret[32], other[32];
+
+    (void)state;
+    crypto_node_key_derive(&a);
+    crypto_node_key_derive(&b);
+    assert_true(crypto_pair_secret(&a, b.public_key, secret));
+    assert_true(crypto_pair_secret(&b, a.public_key, other));
+    assert_memory_equal(secret, other, sizeof(secret));
+    b.public_key[CRYPTO_PUBLIC_BYTES - 1] ^= 0x80;
+    assert_true(crypto_pair_secret(&a, b.public_key, other));
+    assert_memory_not_equal(secret, other, sizeof(secret));
+    assert_true(crypto_pair_secret(&b, a.public_key, other));
+    assert_memory_not_equal(secret, other, sizeof(secret));
+    assert_false(crypto_pair_secret(&a, (uint8_t[CRYPTO_PUBLIC_BYTES]){ 0 }, other)); /* order 4 */
+}
+
 int
 main(void)
 {
@@ -261,6 +282,7 @@ main(void)
         cmocka_unit_test(packets_use_aes_256_gcm),
         cmocka_unit_test(failed_decryption_clears_the_output),
         cmocka_unit_test(a_keyring_stores_each_key_once),
+        cmocka_unit_test(the_secret_of_a_pair_depends_on_both_keys),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -221,6 +221,17 @@ changes_the_mesh_id(const struct attack *a)
 }
 
 static bool
+sets_the_flags_of_policy(const struct attack *a)
+{
+    const struct readiness *s = &a->c->at[a->to].g->readiness;
+
+    send_as(a->c, EVIL, a->to,
+            (struct wire_packet){ .flags = WIRE_POLICY | WIRE_LOST, .has_roots = true });
+    cores_run(a->c, 1);
+    return s->policy_seen || s->lost_seen;
+}
+
+static bool
 reports_another_address(const struct attack *a)
 {
     struct gossip *g = a->c->at[a->to].g;
@@ -264,6 +275,7 @@ each_attack_needs_the_mesh_key(void **state)
         ROW(accuses_the_receiver),
         ROW(invents_a_member),
         ROW(changes_the_mesh_id),
+        ROW(sets_the_flags_of_policy),
         ROW(reports_another_address),
     };
 
@@ -387,8 +399,11 @@ static void
 replayed_records_bring_nothing_back(void **state)
 {
     (void)state;
-    for (unsigned has_key = 0; has_key < 2; has_key++) {
+    for (unsigned i = 0; i < 4; i++) {
+        bool has_key = i % 2;
         struct cores *c = five_nodes(evil_terms[has_key]);
+        struct wire_claim alive = member_own_claim(c->at[L3].g);
+        struct attack a = { c };
         struct gossip_frozen *recorded;
         struct gossip_frame f;
         unsigned fresh;
@@ -407,18 +422,21 @@ replayed_records_bring_nothing_back(void **state)
             c->now_ms += 3600000;
             cores_run(c, 1500);
         }
-        fresh = add_node(c, FULL, F0);
+        a.to = fresh = add_node(c, i / 2 ? "new 1 " : FULL, F0);
         cores_run(c, 8000);
         for (size_t at = 0; gossip_frozen_next(recorded, &at, &f);) {
             if (f.kind == GOSSIP_FRAME_RECORD)
                 send_as(c, EVIL, fresh,
                         (struct wire_packet){ .records = &f.bytes, .record_count = 1 });
         }
+        send_claim(c, EVIL, fresh, alive);
         cores_run(c, 3000);
         assert_int_equal(has_object(c, fresh, "allow"), has_key);
         assert_int_equal(members_find(&c->at[fresh].g->members, &c->at[L3].id) != NULL, has_key);
         assert_true(has_key ||
                     (counters(c, fresh).hints >= 2 && !has_offer(c, fresh, L2, "shop/web")));
+        /* An offer's tombstone stays, so even a full node must raise the version. */
+        assert_int_equal(delivers(&a, forged(&a, GOSSIP_OWNER, L2, "shop/web", "x")), has_key);
         gossip_frozen_free(recorded);
         cores_free(c);
     }
@@ -605,21 +623,30 @@ a_group_can_be_enlarged(void **state)
 static void
 a_group_cannot_fill_the_store(void **state)
 {
+    static const char group[] = "agents 4096 ai/a,ai/b,ai/c,ai/d,ai/e,ai/f,ai/g,ai/h,ai/i,ai/j,"
+                                "ai/k,ai/l,ai/m,ai/n,ai/o,ai/p,ai/q,ai/r,ai/s,ai/t";
     static char value[900];
-    struct cores *c = five_nodes("agents 4096 "
-                                 "ai/a,ai/b,ai/c,ai/d,ai/e,ai/f,ai/g,ai/h,ai/i,ai/j,ai/k,ai/l,ai/"
-                                 "m,ai/n,ai/o,ai/p,ai/q,ai/r,ai/s,ai/t");
-    struct attack a = { c, F0 };
-    unsigned stored = 0;
 
     (void)state;
     memset(value, 'x', sizeof(value) - 1);
-    for (unsigned i = 0; i < EVIL; i++)
-        c->cut[i][EVIL] = CUT_ALL; /* its core would withdraw them */
-    for (char key[] = "ai/a"; key[3] <= 't'; key[3]++)
-        stored += delivers(&a, forged(&a, GOSSIP_OWNER, EVIL, key, value));
-    assert_in_range(stored, 10, LIMITED_RECORD_BYTES_MIN / sizeof(value));
-    cores_free(c);
+    for (unsigned has_key = 0; has_key < 2; has_key++) {
+        struct cores *c = five_nodes(has_key ? FULL : group);
+        struct attack a = { c, F0 };
+        unsigned stored = 0;
+
+        for (unsigned i = 0; i < EVIL; i++)
+            c->cut[i][EVIL] = CUT_ALL; /* its core would withdraw them */
+        for (char key[] = "ai/a"; key[3] <= 't'; key[3]++)
+            stored += delivers(&a, forged(&a, GOSSIP_OWNER, EVIL, key, value));
+        assert_true(stored >= 10 && (stored == 20) == has_key);
+        assert_true(has_key || stored <= LIMITED_RECORD_BYTES_MIN / sizeof(value));
+        core_put_own(c, L2, "shop/web", value);
+        (void)core_put(c, F1, "deny", gs_slice_str(value), false);
+        assert_until(c, is_ready, add_node(c, "other 1 ", F0), 1000);
+        cores_run(c, 500);
+        assert_true(has_offer(c, F0, L2, "shop/web") && has_object(c, F0, "deny"));
+        cores_free(c);
+    }
 }
 
 static void

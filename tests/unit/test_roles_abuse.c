@@ -233,6 +233,99 @@ a_full_node_without_policy_finds_a_limited_one_with_policy(void **state)
     cores_free(c);
 }
 
+/* The second node of the invite has no place, so it is a stranger. */
+static void
+responses_to_a_stranger_have_a_rate(void **state)
+{
+    (void)state;
+    for (unsigned has_key = 0; has_key < 2; has_key++) {
+        struct cores *c = five_nodes(evil_terms[0]);
+        unsigned second = add_node(c, evil_terms[has_key], F0);
+        size_t responses = 0;
+
+        cores_run(c, 1000);
+        for (unsigned i = 0; i < 200; i++)
+            send_as(c, second, F0, (struct wire_packet){ .flags = WIRE_ASK_CLAIM });
+        cores_run(c, 1);
+        for (const struct letter *l = c->mail + c->first; l < c->mail + c->last; l++)
+            responses += l->from == F0 && l->to == second;
+        assert_in_range(responses, has_key ? 200 : 100, has_key ? 210 : 140);
+        assert_int_equal(counters(c, F0).hints_dropped > 50, !has_key);
+        cores_free(c);
+    }
+}
+
+/* A full node that is being banned reports that to a limited node, which cannot pass it on. */
+static void
+a_member_corrects_a_false_leave_on_a_limited_node(void **state)
+{
+    (void)state;
+    for (unsigned victim = F1; victim <= L3; victim += L3 - F1) {
+        struct cores *c = five_nodes(FULL);
+        struct wire_claim lie = member_own_claim(c->at[victim].g);
+
+        lie.state = GOSSIP_LEFT;
+        cut(c, L2, victim, CUT_ALL);
+        send_claim(c, EVIL, L2, lie);
+        cores_run(c, 100);
+        assert_int_equal(state_at(c, L2, victim), GOSSIP_LEFT);
+        cut(c, L2, victim, 0);
+        assert_until(c, all_say_alive, victim, 30000);
+        cores_free(c);
+    }
+}
+
+/* ---- the secret of a pair ---- */
+
+/* EVIL has the gossip key, and passes on what F1 has sent to it. */
+static void
+a_packet_counts_only_for_its_receiver(void **state)
+{
+    (void)state;
+    for (unsigned is_meant = 0; is_meant < 2; is_meant++) {
+        struct cores *c = five_nodes(evil_terms[0]);
+        uint64_t hlc = cores_wall(c) << 16;
+
+        send_record(c, F1, is_meant ? F0 : EVIL,
+                    (struct gossip_record){ GOSSIP_OPERATOR,
+                                            CORES_KIND,
+                                            false,
+                                            GS_SLICE("allow"),
+                                            GS_SLICE("all"),
+                                            { 1, hlc, c->at[F1].id },
+                                            hlc });
+        c->mail[c->last - 1].from = EVIL;
+        c->mail[c->last - 1].to = F0;
+        cores_run(c, 1);
+        assert_int_equal(has_object(c, F0, "allow"), is_meant);
+        assert_int_equal(counters(c, F0).refused_packets[GOSSIP_REFUSAL_SENDER] > 0, !is_meant);
+        cores_free(c);
+    }
+}
+
+/* A packet names its sender by only 8 bytes of the id. */
+static void
+a_role_belongs_to_the_whole_key(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+    struct gossip *g = c->at[F0].g;
+    uint64_t unknown = short_id(&c->at[F1].id) + 1;
+
+    (void)state;
+    session_meet(g->sessions, unknown, node_keys[EVIL].public_key);
+    assert_null(session_pair(g->sessions, unknown));
+    for (unsigned has_key = 0; has_key < 2; has_key++) {
+        struct source from = { SOURCE_DATAGRAM, c->at[EVIL].address, short_id(&c->at[F1].id) };
+
+        senders_identify(g, c->now_ms, cores_wall(c), &from,
+                         &(struct session_packet){ .format = PACKET_FORMAT_3 },
+                         &(struct wire_packet){ 0 },
+                         session_pair(g->sessions, short_id(&c->at[has_key ? F1 : EVIL].id)));
+        assert_int_equal(from.role, has_key ? ROLE_FULL : ROLE_STRANGER);
+    }
+    cores_free(c);
+}
+
 int
 main(void)
 {
@@ -248,6 +341,10 @@ main(void)
         cmocka_unit_test(comparisons_add_little_to_idle_gossip),
         cmocka_unit_test(false_news_of_policy_does_not_slow_down_the_probes),
         cmocka_unit_test(a_full_node_without_policy_finds_a_limited_one_with_policy),
+        cmocka_unit_test(responses_to_a_stranger_have_a_rate),
+        cmocka_unit_test(a_member_corrects_a_false_leave_on_a_limited_node),
+        cmocka_unit_test(a_packet_counts_only_for_its_receiver),
+        cmocka_unit_test(a_role_belongs_to_the_whole_key),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
