@@ -2,7 +2,8 @@
  * twice: they must succeed when the attackers are full nodes.
  *
  * Node 0 is full, and has the first instance.
- * Nodes 1 and 2 are the attackers, and share an invite. */
+ * Nodes 1 and 2 are the attackers, and share an invite.
+ * With four nodes, node 0 has another invite, and node 3 is full. */
 #include <stdlib.h>
 
 #include <gossamer/base/cursor.h>
@@ -11,11 +12,13 @@
 #include <gossamer/model.h>
 #include <gossamer/spending.h>
 
+#include "mesh/identity/identity.h"
 #include "mesh/node/evidence_wire.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/server.h"
 #include "tests/sim/node/whole.h"
+#include "tests/sim/node/wiretap.h"
 
 #define TERMS "agents 2 default/tools,default/agent"
 #define OBJECT(api, kind, spec)                                                                    \
@@ -28,6 +31,10 @@
     OBJECT("gossamer.dev", "RateLimit",                                                            \
            "host: tools, scope: mesh, limits: [{ name: all, requests: 10, reset: monthly, "        \
            "per: { caller: true } }]")
+#define OUTLIERS                                                                                   \
+    OBJECT("networking.istio.io", "DestinationRule",                                               \
+           "host: tools, trafficPolicy: { outlierDetection: { consecutive5xxErrors: 2, "           \
+           "maxEjectionPercent: 100 } }")
 #define LIST "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA" /* of one version */
 #define TEXT(...) text_of((char[512]){ 0 }, __VA_ARGS__)
 
@@ -82,34 +89,88 @@ call_from(struct mesh *m, uint32_t node)
     return ask(m, &(struct ask){ .node = &m->nodes[node] })->status;
 }
 
+static uint32_t
+full_node(const struct mesh *m)
+{
+    return m->node_count == 4 ? 3 : 0;
+}
+
+static unsigned
+change(struct mesh *m, const char *yaml)
+{
+    return apply(&m->nodes[full_node(m)], yaml);
+}
+
 /* Returns the role of the attackers. */
 static enum role
 begin(struct mesh *m)
 {
+    if (strcmp(m->setup.identity, WHOLE_FILES) == 0) {
+        for (uint32_t i = 0; i < m->node_count; i++)
+            whole_issue(i, (uint8_t)(2 + i), 0);
+        mesh_run(m, 2 * SECOND); /* they had refused to start without certificates */
+    }
     converge_within(m, 20 * SECOND);
-    return m->setup.limited > 0 ? LIMITED : FULL;
+    return m->nodes[1].terms ? LIMITED : FULL;
 }
 
 /* ---- evidence and usage ---- */
+
+/* Both attackers publish it about the first instance. */
+static void
+report(struct mesh *m, struct observation o)
+{
+    struct gs_buf value;
+
+    o.endpoint =
+        slots_evidence(m->nodes[0].slots, node_slot_number(&m->nodes[0], &m->instances[0]))->id;
+    gs_buf_init(&value, 256);
+    evidence_wire_put(&value, &o, 0);
+    wiretap_start();
+    for (uint32_t i = 1; i <= 2; i++)
+        process_put_own(at(m, i), MODEL_KIND_EVIDENCE, "evidence", gs_buf_slice(&value));
+    mesh_run(m, SECOND);
+    expect(m, wiretap_has(0, value.ptr, value.len));
+    expect(m, process_has_record(at(m, 0), at(m, 1), "evidence"));
+    expect(m, process_has_record(at(m, 0), at(m, 2), "evidence"));
+    wiretap_stop();
+    gs_buf_fini(&value);
+}
+
+static bool
+uses_first_instance(struct mesh *m, uint32_t node)
+{
+    uint32_t before = m->instances[0].asked;
+
+    for (int i = 0; i < 40 && m->instances[0].asked == before; i++)
+        (void)call_from(m, node);
+    return m->instances[0].asked > before;
+}
+
+static void
+cool_downs_and_recoveries(struct mesh *m)
+{
+    enum role role = begin(m);
+
+    expect(m, change(m, OUTLIERS) == 200);
+    report(m, (struct observation){ OBSERVED_COOLING, .until_ms = 5000 });
+    expect(m, uses_first_instance(m, 0) == (role == LIMITED) && !uses_first_instance(m, 2));
+    mesh_run(m, 5 * SECOND);
+    instance_mood(&m->instances[0], "503");
+    for (int i = 0; i < 100 && !node_ejects(&m->nodes[0], &m->instances[0]); i++)
+        (void)call_from(m, 0);
+    expect(m, !uses_first_instance(m, 0));
+    report(m, (struct observation){ OBSERVED_RECOVERY, .until_ms = 5000 });
+    expect(m, uses_first_instance(m, 0) == (role == FULL));
+}
 
 static void
 evidence(struct mesh *m)
 {
     enum role role = begin(m);
-    struct observation o = { .kind = OBSERVED_FAILURE, .failures = { 2, 2, 2 }, .until_ms = 20000 };
-    struct gs_buf value;
 
-    whole_use_policy(m, "outlierDetection: { consecutive5xxErrors: 2, maxEjectionPercent: 100 }");
-    o.endpoint =
-        slots_evidence(m->nodes[0].slots, node_slot_number(&m->nodes[0], &m->instances[0]))->id;
-    gs_buf_init(&value, 256);
-    evidence_wire_put(&value, &o, 0);
-    for (uint32_t i = 1; i <= 2; i++)
-        process_put_own(at(m, i), MODEL_KIND_EVIDENCE, "evidence", gs_buf_slice(&value));
-    gs_buf_fini(&value);
-    mesh_run(m, SECOND);
-    expect(m, process_has_record(at(m, 0), at(m, 1), "evidence"));
-    expect(m, process_has_record(at(m, 0), at(m, 2), "evidence"));
+    expect(m, change(m, OUTLIERS) == 200);
+    report(m, (struct observation){ OBSERVED_FAILURE, { 2, 2, 2 }, .until_ms = 20000 });
     expect(m, node_ejects(&m->nodes[0], &m->instances[0]) == (role == FULL));
     instance_mood(&m->instances[0], "503"); /* it counts beside a failure on the same invite */
     for (int i = 0; i < 100 && m->instances[0].asked == 0; i++)
@@ -148,7 +209,7 @@ usage_of_others(struct mesh *m)
     struct terms terms;
 
     GS_ASSERT(terms_read(GS_SLICE(TERMS), &terms, NULL) == GS_E_OK);
-    expect(m, apply(&m->nodes[0], BUDGET) == 200);
+    expect(m, change(m, BUDGET) == 200);
     forge_usage(m, spending_source(&terms, 1), 10);
     node_kill(&m->nodes[0]); /* the record is no better when it comes from the disk */
     node_start(&m->nodes[0]);
@@ -226,14 +287,33 @@ addresses_and_names_of_callers(struct mesh *m)
     char ip[GS_ADDR_TEXT];
 
     process_name_caller(at(m, 2), "shop/billing");
-    expect(m, apply(&m->nodes[0], FROM("principals: ['cluster.local/node/*']")) == 200);
+    expect(m, change(m, FROM("principals: ['cluster.local/node/*']")) == 200);
     expect(m, call_from(m, 1) == 200 && call_from(m, 2) == 200);
     expect(m, call_of_another_host(m) == 403); /* it must not get the node's principal */
     expect(m, shows(m, 0, "/metrics", "shop/billing") == (role == FULL));
     expect(m, shows(m, 0, "/metrics", role == FULL ? "\"node/n1\"" : "\"node/agents\""));
-    expect(m, apply(&m->nodes[0], TEXT(FROM("ipBlocks: [%s]"),
-                                       gs_addr_ip_text(&machines.at[2].address, ip))) == 200);
+    expect(m, change(m, TEXT(FROM("ipBlocks: [%s]"),
+                             gs_addr_ip_text(&machines.at[2].address, ip))) == 200);
     expect(m, call_of_another_host(m) == (role == FULL ? 200 : 403));
+}
+
+/* Otherwise one node could keep plaintext open. The port shows that the record has arrived. */
+static void
+announcing_plaintext(struct mesh *m)
+{
+    enum role role = begin(m);
+    struct identity *i = (struct identity *)(uintptr_t)process_identity(at(m, 2));
+    struct gs_addr port = machines.at[2].address;
+    const struct trust_member *seen;
+
+    port.port = 1;
+    i->level = TRUST_PLAINTEXT;
+    process_announce_inbound(at(m, 2), &port);
+    i->level = TRUST_MESH;
+    mesh_run(m, SECOND);
+    seen = trust_find(process_identity(at(m, 0))->trust, &i->keychain.self->id);
+    expect(m, seen && gs_addr_eq(&seen->inbound, &port) &&
+                  seen->level == (role == FULL ? TRUST_PLAINTEXT : TRUST_MESH));
 }
 
 /* ---- routes ---- */
@@ -367,7 +447,8 @@ keys_of_issuers(struct mesh *m)
 
     server_start(&issuer, m, 2, 8443, on_keys_request);
     machines_cut(&machines.at[0], &machines.at[2], true);
-    (void)post(m, 0, "/api/v1/apply?wait=0s",
+    machines_cut(&machines.at[full_node(m)], &machines.at[2], true);
+    (void)post(m, full_node(m), "/api/v1/apply?wait=0s",
                OBJECT("security.istio.io", "RequestAuthentication",
                       "jwtRules: [{ issuer: i, jwksUri: 'http://2.test:8443/' }]"));
     mesh_run(m, 30 * SECOND);
@@ -419,30 +500,41 @@ its_operator_gets_clear_answers(struct mesh *m)
     expect(m, shows(m, 1, "/api/v1/check", "all nodes use the same routing policy"));
 }
 
-#define THREE(count, invited)                                                                      \
-    .where = ONLY_EVERYWHERE, .setup = { WHOLE,                                                    \
-                                         .nodes = 3,                                               \
-                                         .instances = count,                                       \
-                                         .limited = invited,                                       \
-                                         .terms = TERMS,                                           \
-                                         .identity = "mode: mesh" }
 /* clang-format off */
-#define ATTACK(name, instances)                                                                    \
-    { "contained." #name, name, THREE(instances, 2) },                                             \
-    { "contained." #name "_as_full", name, THREE(instances, 0) }
+#define SCENARIO(run, suffix, count, mode, ...)                                                    \
+    { "contained." #run suffix, run, .where = ONLY_EVERYWHERE,                                     \
+      .setup = { WHOLE, .instances = count, .identity = mode, __VA_ARGS__ } }
+#define THREE(attackers) .nodes = 3, .limited = attackers, .terms = TERMS
+#define FOUR(terms)                                                                                \
+    .nodes = 4, .invites = (const char *const[]){ "n0 1 default/tools", terms, terms, NULL }
+#define HONEST(run) SCENARIO(run, "", 1, "mode: mesh", THREE(2))
+#define ATTACK(run, count)                                                                         \
+    SCENARIO(run, "", count, "mode: mesh", THREE(2)),                                              \
+    SCENARIO(run, "_as_full", count, "mode: mesh", THREE(0))
+#define ATTACK_ON_BOTH(run, count)                                                                 \
+    ATTACK(run, count),                                                                            \
+    SCENARIO(run, "_on_limited", count, "mode: mesh", FOUR(TERMS)),                                \
+    SCENARIO(run, "_on_limited_as_full", count, "mode: mesh", FOUR(NULL))
+#define ATTACK_WITH_FILES(run)                                                                     \
+    SCENARIO(run, "_with_files", 1, WHOLE_FILES, THREE(2)),                                        \
+    SCENARIO(run, "_with_files_as_full", 1, WHOLE_FILES, THREE(0))
 /* clang-format on */
 
 const struct scenario_of_path contained_scenarios[] = {
-    ATTACK(evidence, 2),
-    ATTACK(usage_of_others, 1),
+    ATTACK_ON_BOTH(evidence, 2),
+    ATTACK_ON_BOTH(cool_downs_and_recoveries, 2),
+    ATTACK_ON_BOTH(usage_of_others, 1),
     ATTACK(clocks, 1),
-    ATTACK(addresses_and_names_of_callers, 1),
-    ATTACK(peer_routes, 1),
-    ATTACK(questions_about_others, 1),
+    ATTACK_ON_BOTH(addresses_and_names_of_callers, 1),
+    ATTACK_ON_BOTH(announcing_plaintext, 1),
+    ATTACK(peer_routes, 1), /* node 1 is asked too */
+    ATTACK_WITH_FILES(peer_routes),
+    ATTACK_ON_BOTH(questions_about_others, 1),
+    ATTACK_WITH_FILES(questions_about_others),
     ATTACK(a_lost_write, 1),
     ATTACK(rollout_decisions, 2),
-    ATTACK(keys_of_issuers, 2),
-    { "contained.its_usage_outlives_its_processes", its_usage_outlives_its_processes, THREE(1, 2) },
-    { "contained.its_operator_gets_clear_answers", its_operator_gets_clear_answers, THREE(1, 2) },
+    ATTACK_ON_BOTH(keys_of_issuers, 2),
+    HONEST(its_usage_outlives_its_processes),
+    HONEST(its_operator_gets_clear_answers),
     { NULL },
 };

@@ -6,11 +6,14 @@
 #include "gossip/core.h"
 #include "mesh/config/config.h"
 #include "tests/sim/node/gossip_sim.h"
+#include "tests/sim/node/intruder.h"
 #include "tests/sim/node/trust.h"
+#include "tests/sim/node/wiretap.h"
 #include "tests/sim/path/trouble.h"
 
 #define STATE "/var/lib/gossamer/"
 #define GROUP "agents 4 default/tools"
+#define NEW_KEY "AAAA456789abcdef0123456789abcdef"
 #define LIE "forged by the attacker"
 
 static struct gossip *
@@ -128,6 +131,30 @@ expect_no_leak(struct mesh *m)
     }
 }
 
+/* Node 1 is full, so it shows that a search would find the key. */
+static void
+expect_none_received(struct mesh *m, uint8_t (*keys)[CRYPTO_KEY_BYTES], uint32_t count)
+{
+    uint32_t at_full = 0, shares = 0;
+
+    for (uint32_t k = 0; k < count; k++) {
+        char text[CONFIG_KEY_TEXT];
+        struct crypto_node_key ca;
+        struct key_share share;
+
+        crypto_ca_key(keys[k], &ca);
+        key_share_derive(keys[k], &share);
+        config_key_text(keys[k], text);
+        at_full += wiretap_has(1, keys[k], CRYPTO_KEY_BYTES);
+        shares += wiretap_has(2, share.gossip, sizeof(share.gossip));
+        for (uint32_t i = 2; i < m->node_count; i++)
+            expect(m, !wiretap_has(i, keys[k], CRYPTO_KEY_BYTES) && !wiretap_has(i, text, 40) &&
+                          !wiretap_has(i, ca.seed, sizeof(ca.seed)));
+    }
+    expect(m, at_full > 0 && shares > 0);
+    expect(m, wiretap_has(2, &keys_of(m, 3)->self->id, GS_ID_BYTES)); /* gossip is recorded too */
+}
+
 static void
 get_at_the_first_three(struct mesh *m, struct ask *a)
 {
@@ -141,8 +168,11 @@ static void
 rotate_often(struct mesh *m, uint32_t rotations)
 {
     static const uint32_t absent[] = { 4, 3, 1 };
+    uint8_t(*keys)[CRYPTO_KEY_BYTES] = gs_calloc(rotations + 1, sizeof(*keys));
     struct load l;
 
+    wiretap_start();
+    memcpy(keys[rotations], WHOLE_KEY, sizeof(*keys));
     start_load(m, &l, get_at_the_first_three);
     for (uint32_t i = 0; i < rotations; i++) {
         uint32_t away = absent[i / 3 % GS_COUNT(absent)];
@@ -152,6 +182,7 @@ rotate_often(struct mesh *m, uint32_t rotations)
         post(m, away == 1 ? 0 : gs_rng_below(&m->rng, 2), ROTATE);
         mesh_run(m, 200 * MS);
         expect_no_leak(m);
+        memcpy(keys[i], keys_of(m, 0)->keys[0].bytes, sizeof(*keys));
         run_a_while(m, i % 3 == 1 ? 70000 : 1000);
         if (i % 3 != 1)
             continue;
@@ -163,6 +194,9 @@ rotate_often(struct mesh *m, uint32_t rotations)
     }
     expect(m, keychain_number(keys_of(m, 4)) == rotations && reaches(m, 4, 2) && reaches(m, 0, 3));
     expect_no_failure(m, &l);
+    expect_none_received(m, keys, rotations + 1);
+    wiretap_stop();
+    gs_free(keys);
 }
 
 static void
@@ -174,10 +208,8 @@ rotations_leak_nothing(struct mesh *m)
 static void
 a_new_key_file_needs_new_invites(struct mesh *m)
 {
-    static const char key[] = "AAAA456789abcdef0123456789abcdef";
-
     converge_within(m, 10 * SECOND);
-    whole_invite(&m->nodes[2], (const uint8_t *)key, "n2 1 default/tools");
+    whole_invite(&m->nodes[2], (const uint8_t *)NEW_KEY, "n2 1 default/tools");
     whole_signal(&m->nodes[2], SIGHUP);
     for (uint32_t i = 0; i < 2; i++) {
         disk_put(&machines.at[i], WHOLE_KEY_FILE,
@@ -193,10 +225,21 @@ a_new_key_file_needs_new_invites(struct mesh *m)
 
 /* ---- bans ---- */
 
+/* Of two: TLS with the grant that the node has, and the key door. */
+static unsigned
+open_ways(struct mesh *m, uint32_t node)
+{
+    struct grant grant = keychain_grant(keys_of(m, node));
+    unsigned ways = intruder_opens_tls(m, node, keys_of(m, node)->limited ? &grant : NULL);
+
+    return ways + intruder_opens_door(m, node, 0, NULL, false);
+}
+
 static void
 expect_locked_out(struct mesh *m, uint32_t node)
 {
     mesh_run(m, 15 * SECOND);
+    expect(m, open_ways(m, node) == 0);
     expect(m, !has_same_key(m, 0, node) && !is_member(m, 0, node) && !is_member(m, 1, node));
     expect(m, !process_is_ready(m->nodes[node].process) || !reaches(m, node, 0));
     expect(m, !reaches(m, 0, node));
@@ -206,13 +249,13 @@ expect_locked_out(struct mesh *m, uint32_t node)
 static void
 a_stolen_invite_ends_with_the_ban(struct mesh *m)
 {
-    char only[128];
+    char only[128], key[CONFIG_KEY_TEXT];
 
     for (uint32_t i = 2; i < 5; i++)
         reinstall(m, i, WHOLE_KEY, GROUP);
     converge_within(m, 30 * SECOND);
     expect(m, reaches(m, 4, 0) && status_of(m, 0, BAN, name_of(m, 4)) == 400);
-    expect(m, status_of(m, 4, BAN, "n0") == 403);
+    expect(m, status_of(m, 4, BAN, "n0") == 403 && open_ways(m, 4) == 2);
     (void)snprintf(only, sizeof(only), "%s&only=true", name_of(m, 4));
     expect(m, status_of(m, 0, BAN, only) == 200);
     expect_locked_out(m, 4);
@@ -226,6 +269,7 @@ a_stolen_invite_ends_with_the_ban(struct mesh *m)
     expect(m, has_same_key(m, 0, 4) && !is_member(m, 0, 4) && !is_member(m, 2, 4));
     expect(m, !process_is_ready(m->nodes[4].process) &&
                   counters_of(m, 0).denied[GOSSIP_DENIAL_GRANT] > 0);
+    expect(m, open_ways(m, 4) == 0);
     trouble_hang(m, 3, true); /* it cannot hold the ban back */
     expect(m, status_of(m, 1, BAN, "agents&group=true") == 200);
     trouble_hang(m, 3, false);
@@ -237,6 +281,33 @@ a_stolen_invite_ends_with_the_ban(struct mesh *m)
     mesh_until(m, is_member(m, 0, 2) && has_same_key(m, 0, 2));
     mesh_run(m, 5 * SECOND);
     expect(m, reaches(m, 0, 2) && reaches(m, 2, 0));
+    node_kill(&m->nodes[4]); /* the attacker gets the mesh key instead */
+    disk_lose(&machines.at[4]);
+    config_key_text(keys_of(m, 0)->keys[0].bytes, key);
+    disk_put(&machines.at[4], WHOLE_KEY_FILE, gs_slice_str(key));
+    m->nodes[4].terms = NULL;
+    node_start(&m->nodes[4]);
+    mesh_run(m, 5 * SECOND);
+    expect(m, is_member(m, 0, 4) && open_ways(m, 4) == 2);
+}
+
+/* `ban --to` must not rotate to a key for which the node already has an invite. */
+static void
+a_ban_needs_a_key_that_the_node_lacks(struct mesh *m)
+{
+    static const char *const keys[] = { NEW_KEY, "BBBB456789abcdef0123456789abcdef" };
+
+    converge_within(m, 10 * SECOND);
+    whole_invite(&m->nodes[1], (const uint8_t *)NEW_KEY, "n1 1 default/tools");
+    whole_signal(&m->nodes[1], SIGHUP);
+    mesh_run(m, 2 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        struct apply a = { NULL };
+
+        operator_post(&a, &m->nodes[0], BAN "n1", keys[i]);
+        mesh_until(m, a.over);
+        expect(m, a.status == (i == 0 ? 400 : 200));
+    }
 }
 
 /* Node 2 only follows. The seed decides whether the banned nodes are limited. */
@@ -313,6 +384,24 @@ get_at_the_last(struct mesh *m, struct ask *a)
     a->node = &m->nodes[m->node_count - 1];
 }
 
+/* Node 1 has an invite for a further service. */
+static void
+expect_to_register(struct mesh *m)
+{
+    char body[128], address[GS_ADDR_TEXT];
+
+    (void)snprintf(body, sizeof(body), "{\"name\":\"agent\",\"instances\":[{\"address\":\"%s\"}]}",
+                   gs_addr_text(&m->instances[1].address, address));
+    for (int i = 0; i < 2; i++) {
+        struct apply a = { NULL };
+
+        operator_post(&a, &m->nodes[1], i == 0 ? "/api/v1/register" : "/api/v1/deregister", body);
+        mesh_until(m, a.over);
+        expect(m, a.status == 200 && process_has_record(m->nodes[3].process, m->nodes[1].process,
+                                                        "default/agent") == (i == 0));
+    }
+}
+
 static void
 traffic_goes_on_without_full_nodes(struct mesh *m)
 {
@@ -331,6 +420,7 @@ traffic_goes_on_without_full_nodes(struct mesh *m)
     converge_within(m, 20 * SECOND);
     node_start(&m->nodes[2]);
     converge_within(m, 10 * SECOND);
+    expect_to_register(m);
     disk_lose(&machines.at[0]);
     node_start(&m->nodes[0]);
     mesh_run(m, 20 * SECOND);
@@ -411,11 +501,22 @@ forge_record(struct mesh *m, const struct gossip *g)
 
 /* Its core sends a packet like any other, so the lie has a valid proof. */
 static void
+send_lie(struct mesh *m, uint32_t attacker, const struct member *to, struct packet_builder *room)
+{
+    struct gossip_call *wake = gs_zalloc(sizeof(*wake));
+
+    transmit_packet(core_of(m, attacker), m->nodes[attacker].loop->now_ms, short_id(&to->id),
+                    &to->address, room);
+    wake->done = on_woken;
+    gossip_loop_call(process_gossip(m->nodes[attacker].process), wake);
+    loop_touch(m->nodes[attacker].loop);
+}
+
+static void
 lie(struct mesh *m, uint32_t attacker)
 {
     struct gossip *g = core_of(m, attacker);
     struct version *v = forge_record(m, g);
-    struct gossip_call *wake = gs_zalloc(sizeof(*wake));
     struct wire_claim c = { v->r.version.writer, GOSSIP_ALIVE + gs_rng_below(&m->rng, 4),
                             v->r.version.generation,
                             gs_rng_below(&m->rng, 2) ? 7 : INCARNATION_MAX };
@@ -427,11 +528,8 @@ lie(struct mesh *m, uint32_t attacker)
     if (!gs_id_eq(&c.id, &g->self))
         (void)packet_claim(&room, &c);
     if (members_pick(g, NULL, &to, 1) == 1)
-        transmit_packet(g, m->nodes[attacker].loop->now_ms, short_id(&to->id), &to->address, &room);
+        send_lie(m, attacker, to, &room);
     version_free(v);
-    wake->done = on_woken;
-    gossip_loop_call(process_gossip(m->nodes[attacker].process), wake);
-    loop_touch(m->nodes[attacker].loop);
 }
 
 /* The oracle: each policy version comes from a full node, and each record is its owner's. */
@@ -501,23 +599,90 @@ the_same_lies_succeed_with_the_mesh_key(struct mesh *m)
     expect(m, attack(m, 3));
 }
 
+/* Returns true if node 2 has the mesh key. */
+static bool
+start_attacker(struct mesh *m)
+{
+    converge_within(m, 20 * SECOND);
+    mesh_run(m, SECOND);
+    wiretap_start();
+    return !keys_of(m, 2)->limited;
+}
+
+/* Node 2 sends what `forget` sends. */
+static void
+a_member_that_was_down_gets_the_next_key(struct mesh *m)
+{
+    bool has_key = start_attacker(m);
+    struct wire_claim c = { keys_of(m, 1)->self->id, GOSSIP_LEFT, process_boot(m->nodes[1].process),
+                            INCARNATION_MAX };
+    char bytes[WIRE_CLAIM_BYTES];
+    struct packet_builder room;
+
+    node_kill(&m->nodes[1]);
+    converge_within(m, 20 * SECOND);
+    packet_init(&room);
+    (void)packet_claim(&room, &c);
+    send_lie(m, 2, members_find(&core_of(m, 2)->members, &keys_of(m, 0)->self->id), &room);
+    mesh_run(m, 2 * SECOND);
+    wire_put_claim(bytes, &c);
+    expect(m, wiretap_has(0, bytes, sizeof(bytes)));
+    wiretap_stop();
+    post(m, 0, ROTATE);
+    node_start(&m->nodes[1]);
+    mesh_run(m, 15 * SECOND);
+    expect(m, has_same_key(m, 0, 1) == !has_key);
+}
+
+/* Node 2 brings a key of its choice to a limited node, and then to a full one. */
+static void
+only_a_full_node_hands_out_keys(struct mesh *m)
+{
+    const uint8_t *key = (const uint8_t *)NEW_KEY;
+    bool has_key = start_attacker(m);
+    struct key_share share;
+
+    key_share_derive(key, &share);
+    for (uint32_t to = 2; to-- > 0;) {
+        for (int is_news = 0; is_news < 2; is_news++) {
+            expect(m, intruder_opens_door(m, 2, to, key, is_news) == (has_key || to == 0));
+            mesh_run(m, SECOND);
+        }
+        expect(m, gs_digest_eq(&keys_of(m, to)->keys[0].share.fingerprint, &share.fingerprint) ==
+                      has_key);
+    }
+    expect(m, wiretap_has(0, key, CRYPTO_KEY_BYTES));
+    wiretap_stop();
+}
+
 /* clang-format off */
 #define SCENARIO(run, count, limited_ones, in_tests)                                               \
     { "limited." #run, run, .where = ONLY_EVERYWHERE, .seeds = in_tests,                           \
       .setup = { WHOLE, .nodes = count, .instances = count, .limited = limited_ones,               \
                  .identity = "mode: mesh" } }
+#define INVITED(run, suffix, count, ...)                                                           \
+    { "limited." #run suffix, run, .where = ONLY_EVERYWHERE,                                       \
+      .setup = { WHOLE, .nodes = count, .instances = count, .identity = "mode: mesh",              \
+                 .invites = (const char *const[]){ __VA_ARGS__ } } }
+#define ATTACK(run, second)                                                                        \
+    INVITED(run, "", 3, NULL, second, "n2 1 default/tools"),                                       \
+    INVITED(run, "_as_full", 3, NULL, second, NULL)
 /* clang-format on */
 
 const struct scenario_of_path limited_scenarios[] = {
-    SCENARIO(rotations_leak_nothing, 5, 3, 1), /* every tenth seed rotates a hundred times */
+    SCENARIO(rotations_leak_nothing, 5, 3, 1), /* --seed 9, 19, ... rotate a hundred times */
     SCENARIO(a_new_key_file_needs_new_invites, 4, 2, 1),
     SCENARIO(a_stolen_invite_ends_with_the_ban, 5, 3, 1),
+    SCENARIO(a_ban_needs_a_key_that_the_node_lacks, 2, 1, 1),
     SCENARIO(leaving_fails_no_rotation, 3, 2, 1),
     SCENARIO(two_bans_cross, 5, 0, 2),
     SCENARIO(a_full_node_becomes_limited, 4, 1, 1),
-    SCENARIO(traffic_goes_on_without_full_nodes, 4, 3, 1),
+    INVITED(traffic_goes_on_without_full_nodes, "", 4, NULL, "n1 1 default/tools,default/agent",
+            "n2 1 default/tools", "n3 1 default/tools"),
     SCENARIO(a_clone_needs_room_in_its_invite, 3, 2, 2),
     SCENARIO(hostile_nodes, 5, 3, 2),
     SCENARIO(the_same_lies_succeed_with_the_mesh_key, 5, 0, 1),
+    ATTACK(a_member_that_was_down_gets_the_next_key, NULL),
+    ATTACK(only_a_full_node_hands_out_keys, "n1 1 default/tools"),
     { NULL },
 };

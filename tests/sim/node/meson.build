@@ -22,6 +22,7 @@ node_lib = static_library('node',
         'instances.c',
         'size.c',
         'interfaces_sim.c',
+        'intruder.c',
         'kubernetes.c',
         'ledger.c',
         'liar.c',
@@ -41,6 +42,7 @@ node_lib = static_library('node',
         'limited.c',
         'tunnels.c',
         'whole.c',
+        'wiretap.c',
     ),
     dependencies: [mesh_portable_dep, path_dep])
 node_dep = declare_dependency(
@@ -48,6 +50,7 @@ node_dep = declare_dependency(
     link_args: [
         '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
+        '-Wl,--wrap=SSL_read_ex,--wrap=envelope_decrypt', # wiretap.c
     ],
     dependencies: [mesh_portable_dep, path_dep])
 

@@ -14,7 +14,7 @@
 
 #define OFF "mode: off"
 #define MESH "mode: mesh"
-#define FILES "mode: files, certificate: /etc/svid, key: /etc/key, bundle: /etc/bundle"
+#define FILES WHOLE_FILES
 #define DAY (24 * 3600 * (int64_t)SECOND)
 
 /* ---- rotation ---- */
@@ -274,15 +274,17 @@ two_nodes_ban_each_other(struct mesh *m)
             post(m, 3, BAN "n0");
         }
     }
-    mesh_until(m, identity_rival(process_identity(m->nodes[1].process)) &&
-                      identity_rival(process_identity(m->nodes[2].process)));
+    /* A limited node sends no handout, so it shows the conflict to nobody. */
+    mesh_until(m,
+               (keys_of(m, 2)->limited || identity_rival(process_identity(m->nodes[1].process))) &&
+                   identity_rival(process_identity(m->nodes[2].process)));
     expect(m, share_key(m, 2));
 }
 
 /* ---- modes ---- */
 
-static void
-issue(uint32_t node, uint8_t key, uint64_t life_ms)
+void
+whole_issue(uint32_t node, uint8_t key, uint64_t life_ms)
 {
     char name[64];
     struct cert leaf = { .key = key,
@@ -319,7 +321,7 @@ modes_are_mixed(struct mesh *m)
     struct load l;
 
     for (uint32_t i = 0; i < m->node_count; i++)
-        issue(i, 2, 0);
+        whole_issue(i, 2, 0);
     start_load(m, &l, post_anywhere);
     move_all(m, MESH, TRUST_MESH);
     if (m->setup.seed % 2)
@@ -338,7 +340,7 @@ a_certificate_expires_during_a_pause(struct mesh *m)
     struct load l;
 
     for (uint32_t i = 0; i < 2; i++)
-        issue(i, 2, 20000);
+        whole_issue(i, 2, 20000);
     mesh_run(m, 2 * SECOND); /* they had refused to start without certificates */
     start_load(m, &l, get_at_first);
     mesh_run(m, 25 * SECOND);
@@ -346,13 +348,13 @@ a_certificate_expires_during_a_pause(struct mesh *m)
     trouble_hang(m, 1, true);
     mesh_run(m, 40 * SECOND);
     run_a_while(m, 10000);
-    issue(0, 3, 60000);
+    whole_issue(0, 3, 60000);
     trouble_hang(m, 1, false);
     converge_within(m, 20 * SECOND);
     mesh_run(m, 2 * SECOND);
     expect(m, !reaches(m, 1, 0) && node_counters(&m->nodes[0]).refused[REASON_TLS_EXPIRED] > 0);
     expect(m, process_identity(m->nodes[1].process)->logged_expiry == EXPIRY_PAST);
-    issue(1, 3, 60000);
+    whole_issue(1, 3, 60000);
     mesh_run(m, 10 * SECOND);
     expect(m, reaches(m, 1, 0));
     expect_no_failure(m, &l);
@@ -475,6 +477,10 @@ large_bodies_arrive_in_pieces(struct mesh *m)
 #define SCENARIO(run, count, mode, in_tests)                                                       \
     { "trust." #run, run, .where = ONLY_EVERYWHERE, .seeds = in_tests,                             \
       .setup = { WHOLE, .nodes = count, .instances = count, .identity = mode } }
+#define WITH_LIMITED(run, count)                                                                   \
+    { "trust." #run "_with_limited", run, .where = ONLY_EVERYWHERE,                                \
+      .setup = { WHOLE, .nodes = count, .instances = count, .identity = MESH,                      \
+                 .invites = (const char *const[count]){ [2] = "n2 1 default/tools" } } }
 /* clang-format on */
 
 const struct scenario_of_path trust_scenarios[] = {
@@ -489,6 +495,11 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(a_paused_node_misses_a_ban, 4, MESH, 1),
     SCENARIO(two_bans_cross, 5, MESH, 1),
     SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
+    WITH_LIMITED(a_banned_node_fights_back, 4),
+    WITH_LIMITED(a_node_misses_a_ban, 4),
+    WITH_LIMITED(a_paused_node_misses_a_ban, 4),
+    WITH_LIMITED(two_bans_cross, 5),
+    WITH_LIMITED(two_nodes_ban_each_other, 4),
     SCENARIO(modes_are_mixed, 3, OFF, 2),
     SCENARIO(a_certificate_expires_during_a_pause, 2, FILES, 1),
     SCENARIO(a_peer_ignores_goaway, 3, OFF, 1),

@@ -130,8 +130,10 @@ write_config(const struct node *n)
                   at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
         gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
-    for (uint32_t i = 0; !n->mesh->setup.join && i < full_nodes(n->mesh) && i < SEEDS_MAX; i++)
-        gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
+    for (uint32_t i = 0; !n->mesh->setup.join && i < full_nodes(n->mesh) && i < SEEDS_MAX; i++) {
+        if (!n->mesh->setup.invites || !n->mesh->setup.invites[i])
+            gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
+    }
     gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)
         gs_buf_printf(&out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
@@ -181,6 +183,8 @@ start(struct node *n)
     struct gs_why why = { "" };
     struct process *p;
 
+    if (!n->terms && n->mesh->setup.invites)
+        n->terms = n->mesh->setup.invites[n->machine->index];
     if (!n->terms && n->machine->index >= full_nodes(n->mesh))
         n->terms = n->mesh->setup.terms;
     write_config(n);

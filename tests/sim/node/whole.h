@@ -12,6 +12,12 @@ extern const struct program whole_program;
 /* Replaces the key file of the node by an invite. */
 void whole_invite(const struct node *n, const uint8_t *key, const char *terms);
 
+/* ---- trust.c ---- */
+
+#define WHOLE_FILES "mode: files, certificate: /etc/svid, key: /etc/key, bundle: /etc/bundle"
+/* Writes those files. key: see certs.h. life_ms: 0 for no end. */
+void whole_issue(uint32_t node, uint8_t key, uint64_t life_ms);
+
 /* ---- converge.c ---- */
 
 /* Run time until all nodes are ready and have the same, correct view of members, policy and

@@ -180,7 +180,8 @@ struct setup {
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
     uint32_t limited;  /* the last whole nodes have invites for their name and default/tools */
     const char *terms; /* replace those; may be NULL */
-    const char *join;  /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
+    const char *const *invites; /* instead, the terms of each node, or NULL; may be NULL */
+    const char *join; /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };

@@ -1,0 +1,157 @@
+/* intruder.c - builds the struct trust that an attacker would use. */
+#include "tests/sim/node/intruder.h"
+
+#include "tests/sim/node/trust.h"
+
+static uint64_t
+refusals(struct mesh *m, uint32_t node)
+{
+    struct proxy_counters c = node_counters(&m->nodes[node]);
+
+    return c.refused[REASON_TLS_UNKNOWN_CA] + c.refused[REASON_TLS_NOT_MEMBER];
+}
+
+static struct trust *
+trust_in(const struct mesh *m, uint32_t to)
+{
+    struct trust *t = trust_new(1);
+
+    t->level = t->floor = TRUST_MESH;
+    t->items[0] =
+        (struct trust_member){ keys_of(m, to)->self->id, .level = TRUST_MESH,
+                               .limited = keys_of(m, to)->limited, .listing = TRUST_LISTED };
+    return t;
+}
+
+static struct stream *
+connect_to(struct mesh *m, uint32_t from, uint32_t to)
+{
+    struct gs_addr port = proxy_inbound_addr(m->nodes[to].proxy);
+
+    loop_touch(m->nodes[from].loop);
+    return stream_tcp_connect(m->nodes[from].loop, &port, NULL, NULL);
+}
+
+/* ---- TLS ---- */
+
+static size_t
+on_room(void *sink)
+{
+    (void)sink;
+    return STREAM_HIGH_BYTES;
+}
+
+static void
+on_data(void *sink, struct gs_slice bytes)
+{
+    (void)sink;
+    (void)bytes;
+}
+
+static void
+on_ended(void *has_ended, enum stream_end how)
+{
+    (void)how;
+    *(bool *)has_ended = true;
+}
+
+static void
+on_nothing(void *sink)
+{
+    (void)sink;
+}
+
+bool
+intruder_opens_tls(struct mesh *m, uint32_t from, const struct grant *grant)
+{
+    static const struct stream_sink_ops ops = { on_room,    on_data,    on_ended,
+                                                on_nothing, on_nothing, on_nothing };
+    const uint8_t *key = keys_of(m, 0)->keys[0].bytes;
+    uint64_t before = refusals(m, 0);
+    struct trust *t = trust_in(m, 0);
+    struct key_share share;
+    struct credentials_ca ca = { .share = grant ? &share : NULL };
+    struct crypto_node_key ca_key;
+    bool has_ended = false;
+    struct stream *s;
+
+    key_share_complete(key, &share);
+    crypto_ca_key(key, &ca_key);
+    ca.key = share.fingerprint;
+    memcpy(ca.seed, ca_key.seed, sizeof(ca.seed));
+    t->credentials[TRUST_MESH] = credentials_derive(&(struct credentials_mesh){
+        keys_of(m, from)->self->seed, "cluster.local", "intruder", &ca, 1, 0, grant });
+    s = mutual_connect(connect_to(m, from, 0), t, &t->items[0].id, "default/tools");
+    stream_attach(s, &ops, &has_ended);
+    mesh_run(m, 200 * MS);
+    expect(m, mutual_peer(s) && (!has_ended || refusals(m, 0) > before));
+    loop_touch(m->nodes[from].loop);
+    stream_abort(s);
+    trust_unref(t);
+    return !has_ended;
+}
+
+/* ---- the key door ---- */
+
+struct visit {
+    struct door door;
+    struct trust *trust;
+    size_t received;
+};
+
+static const struct trust *
+on_trust(struct door *d)
+{
+    return GS_CONTAINER(d, struct visit, door)->trust;
+}
+
+static void
+on_closed(struct door *d, struct gs_slice received)
+{
+    GS_CONTAINER(d, struct visit, door)->received = received.len;
+}
+
+/* The record is perfect: it follows the newest key by its secret name, and lists all members. */
+static void
+write_handouts(const struct mesh *m, uint32_t from, const uint8_t *key, struct trust *t)
+{
+    struct keychain k = { .self = keys_of(m, from)->self };
+    struct crypto_keyring ring = { .count = 0 };
+
+    GS_ASSERT(crypto_keyring_add(&ring, keys_of(m, 0)->keys[0].bytes, NULL) == GS_E_OK);
+    keychain_set_file(&k, 1, 1, &ring);
+    for (uint32_t i = 0; key && i < m->node_count; i++) {
+        struct gs_digest terms = crypto_digest(keychain_grant(keys_of(m, i)).terms.text);
+        struct holder *h = holders_put(&k, &keys_of(m, i)->self->id);
+
+        if (!h)
+            continue;
+        h->member.listing = TRUST_LISTED;
+        holder_set_role(h, keys_of(m, i)->limited ? &terms : NULL);
+        if (gs_id_eq(&h->member.id, &t->items[0].id))
+            t->items[0].terms_hash = terms;
+    }
+    if (key) {
+        rotation_write(&k, 1, 1, key);
+        crypto_ca_key(key, &t->ca);
+    }
+    rotation_handout(&k, &t->handout);
+    rotation_handout_limited(&k, &t->limited_handout);
+    keychain_fini(&k);
+}
+
+bool
+intruder_opens_door(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key, bool is_news)
+{
+    struct visit v = { { on_trust, is_news ? KEY_HANDOUT_NEW : 0, on_closed }, trust_in(m, to) };
+    uint64_t before = refusals(m, to);
+
+    v.trust->door = credentials_self_signed(keys_of(m, from)->self->seed);
+    write_handouts(m, from, key, v.trust);
+    door_start(&v.door, mutual_connect_door(connect_to(m, from, to), v.trust));
+    mesh_until(m, !v.door.stream);
+    GS_ASSERT(!v.door.stream);
+    expect(m, v.received > 0 || refusals(m, to) > before);
+    trust_unref(v.trust);
+    return v.received > 0;
+}

@@ -1,0 +1,15 @@
+/* intruder.h - connects to port 4143 with the node key of a compromised node. It accepts the
+ * server, so that the server must make the decision. These functions run time. */
+#pragma once
+
+#include <gossamer/grant.h>
+
+#include "tests/sim/path/mesh.h"
+
+/* Does node 0 accept a certificate for default/tools with this grant? NULL: the intruder has the
+ * newest mesh key instead. A refusal must be counted. */
+bool intruder_opens_tls(struct mesh *m, uint32_t from, const struct grant *grant);
+/* Does it get a handout at the key door? A refusal must be counted.
+ * key: its own handout rotates to this key, as a vote or as news; NULL: that is empty. */
+bool intruder_opens_door(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key,
+                         bool is_news);
