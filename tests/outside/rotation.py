@@ -142,7 +142,8 @@ class Spire(MeshKey):
 
 
 class Upgrade(MeshKey):
-    """After each take-over, every node changes the policy and reports the traffic of all."""
+    """After each take-over, every node changes the policy and reports the traffic of all.
+    The ids of the nodes, a ban and an object must outlive the upgrade."""
 
     def prepare(self):
         self.versions, self.count = [gossamer.BIN, self.options.previous], 0
@@ -151,8 +152,26 @@ class Upgrade(MeshKey):
     def changes(self, node):
         return self.count
 
+    def kept(self):
+        return [({m["name"]: m["id"] for m in n.api("GET", "members")["members"] if m["state"] == "alive"},
+                 [k["id"] for k in n.api("POST", "keys/rotate?dry_run=true")["keys"] if k["new_key"] == "banned"],
+                 n.request("GET", "/api/v1/objects/Note/default/kept")) for n in self.mesh.nodes]
+
+    def ban_a_node(self):
+        banned = self.mesh.node()
+        self.mesh.nodes[0].cli("ban", banned.name)
+        banned.stop()
+        self.mesh.nodes.remove(banned)
+        self.mesh.apply(self.mesh.nodes[0], gossamer.note("kept", "from the previous version"))
+        wait_for("the ban", lambda: all(len(ids) == 3 and bans and note[0] == 200 for ids, bans, note in self.kept()))
+        self.before = self.kept()
+
     def step(self, second):
         left = self.options.seconds - second
+        if second == 0:
+            self.ban_a_node()
+        if left == 1:
+            wait_for("the same ids, bans and policy", lambda: self.kept() == self.before)
         self.may_restart = left > 30 + self.options.pause or left < 20
         if left == 10:
             self.mesh.nodes[0].cli("invite", "a4")  # fails unless all are upgraded

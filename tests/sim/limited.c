@@ -27,12 +27,14 @@ relays_sabotage(struct world *w, struct host *h)
     if (!relays_is_hostile(w, h))
         return;
     if (h->index % 4 == 0) {
+        w->dropped_relays += !gs_list_empty(&r->records) || !gs_list_empty(&r->claims);
         while (records_next_unsent(&h->core->records))
-            ;
+            w->dropped_relays++;
         rumors_fini(r);
         r->flush_ms = UINT64_MAX;
     } else if (r->flush_ms <= host_now_ms(w, h) && gs_rng_below(&w->operators, 4) != 0) {
         r->flush_ms = host_now_ms(w, h) + 1 + gs_rng_below(&w->operators, RELAY_DELAY_MS);
+        w->delayed_relays++;
     }
 }
 
@@ -141,6 +143,8 @@ relays_run(struct world *w)
     kill_host(w, TAG_KILL, 30);
     kill_host(w, TAG_POWER, 60);
     w->has_hostile_relays = false;
+    if (w->dropped_relays == 0 || w->delayed_relays == 0)
+        oracle_fail(w, ORACLE_VIEWS, "the hostile hosts had nothing to drop or delay");
     for (uint32_t i = 0; i < w->count; i++) {
         if (w->hosts[i].core->n.stalls > 0)
             oracle_fail(w, ORACLE_VIEWS, "%s believes that it was stalled", w->hosts[i].name);

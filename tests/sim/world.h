@@ -71,11 +71,12 @@ struct world {
     struct operator_pace pace;
     bool restless;           /* the operators are editing */
     bool has_hostile_relays; /* see limited.h */
-    bool over;               /* stop after this event */
-    struct samples views;    /* time until all hosts knew all others again */
-    uint64_t begun_ns;       /* start of the scenario, after the setup */
-    uint64_t calm_since_ns;  /* when the faults were turned off; UINT64_MAX: not yet */
-    uint64_t rested_ns;      /* how long recovery took; UINT64_MAX: not finished */
+    uint32_t dropped_relays, delayed_relays;
+    bool over;              /* stop after this event */
+    struct samples views;   /* time until all hosts knew all others again */
+    uint64_t begun_ns;      /* start of the scenario, after the setup */
+    uint64_t calm_since_ns; /* when the faults were turned off; UINT64_MAX: not yet */
+    uint64_t rested_ns;     /* how long recovery took; UINT64_MAX: not finished */
 };
 
 struct world *world_new(const struct world_options *o);
