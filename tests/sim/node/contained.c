@@ -209,7 +209,7 @@ usage_of_others(struct mesh *m)
     struct terms terms;
 
     GS_ASSERT(terms_read(GS_SLICE(TERMS), &terms, NULL) == GS_E_OK);
-    expect(m, change(m, BUDGET) == 200);
+    expect(m, apply(&m->nodes[0], BUDGET) == 200);
     forge_usage(m, spending_source(&terms, 1), 10);
     node_kill(&m->nodes[0]); /* the record is no better when it comes from the disk */
     node_start(&m->nodes[0]);
@@ -523,7 +523,7 @@ its_operator_gets_clear_answers(struct mesh *m)
 const struct scenario_of_path contained_scenarios[] = {
     ATTACK_ON_BOTH(evidence, 2),
     ATTACK_ON_BOTH(cool_downs_and_recoveries, 2),
-    ATTACK_ON_BOTH(usage_of_others, 1),
+    ATTACK(usage_of_others, 1),
     ATTACK(clocks, 1),
     ATTACK_ON_BOTH(addresses_and_names_of_callers, 1),
     ATTACK_ON_BOTH(announcing_plaintext, 1),

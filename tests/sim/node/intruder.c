@@ -1,6 +1,9 @@
 /* intruder.c - builds the struct trust that an attacker would use. */
 #include "tests/sim/node/intruder.h"
 
+#include <gossamer/base/cursor.h>
+
+#include "mesh/identity/doors.h"
 #include "tests/sim/node/trust.h"
 
 static uint64_t
@@ -154,4 +157,20 @@ intruder_opens_door(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *k
     expect(m, v.received > 0 || refusals(m, to) > before);
     trust_unref(v.trust);
     return v.received > 0;
+}
+
+void
+intruder_is_visited(struct mesh *m, uint32_t node, const uint8_t *key)
+{
+    struct gs_buf *handout = &process_identity(m->nodes[node].process)->trust->handout;
+    struct trust *forged = trust_in(m, 0);
+
+    write_handouts(m, node, key, forged);
+    handout->len = 0;
+    gs_buf_put_slice(handout, gs_buf_slice(&forged->handout));
+    gs_put_be(handout->ptr, KEY_HANDOUT_NEW, 8);
+    trust_unref(forged);
+    loop_touch(m->nodes[0].loop);
+    doors_announce(process_identity(m->nodes[0].process)->doors);
+    mesh_run(m, SECOND);
 }

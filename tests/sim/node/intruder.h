@@ -13,3 +13,5 @@ bool intruder_opens_tls(struct mesh *m, uint32_t from, const struct grant *grant
  * key: its own handout rotates to this key, as a vote or as news; NULL: that is empty. */
 bool intruder_opens_door(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key,
                          bool is_news);
+/* Node 0 visits its key door, and gets a handout that rotates to this key. */
+void intruder_is_visited(struct mesh *m, uint32_t node, const uint8_t *key);

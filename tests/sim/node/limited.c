@@ -655,6 +655,17 @@ only_a_full_node_hands_out_keys(struct mesh *m)
     wiretap_stop();
 }
 
+static void
+only_a_full_node_responds_with_keys(struct mesh *m)
+{
+    bool has_key = start_attacker(m);
+
+    intruder_is_visited(m, 2, (const uint8_t *)NEW_KEY);
+    expect(m, wiretap_has(0, NEW_KEY, CRYPTO_KEY_BYTES));
+    expect(m, !memcmp(keys_of(m, 0)->keys[0].bytes, NEW_KEY, CRYPTO_KEY_BYTES) == has_key);
+    wiretap_stop();
+}
+
 /* clang-format off */
 #define SCENARIO(run, count, limited_ones, in_tests)                                               \
     { "limited." #run, run, .where = ONLY_EVERYWHERE, .seeds = in_tests,                           \
@@ -684,5 +695,6 @@ const struct scenario_of_path limited_scenarios[] = {
     SCENARIO(the_same_lies_succeed_with_the_mesh_key, 5, 0, 1),
     ATTACK(a_member_that_was_down_gets_the_next_key, NULL),
     ATTACK(only_a_full_node_hands_out_keys, "n1 1 default/tools"),
+    ATTACK(only_a_full_node_responds_with_keys, NULL),
     { NULL },
 };
