@@ -326,7 +326,7 @@ probe_now(struct gossip *g, uint64_t now_ms, const struct member *m)
 void
 probe_accused(struct gossip *g, uint64_t now_ms, const struct member *m)
 {
-    if (g->probes.accused.count < ACCUSED_MAX && member_hot(&g->members, m)->state == GOSSIP_ALIVE)
+    if (g->probes.accused.count < ACCUSED_MAX)
         *GS_VEC_PUSH(&g->probes.accused) = (struct accusation){ m->id, now_ms };
 }
 
@@ -348,7 +348,7 @@ probe_next_accused(struct gossip *g, uint64_t now_ms)
         struct member *m = members_find(&g->members, &a.member);
 
         GS_VEC_REMOVE(&p->accused, 0);
-        if (!m || !m->record || member_hot(&g->members, m)->state != GOSSIP_ALIVE ||
+        if (!m || !m->record || !member_is_presumed_alive(member_hot(&g->members, m)) ||
             m->acked_ms >= a.at_ms)
             continue;
         begin_own(g, now_ms, m);

@@ -224,7 +224,8 @@ check_claim(struct check *k, struct member *m, const struct wire_claim *c)
         return;
     m->quiet_ms[accuses] = k->now_ms + (accuses ? ACCUSE_EVERY_MS : ASK_EVERY_MS);
     hints_ask(k->g, k->now_ms, short_id(&m->id), &m->address, WIRE_ASK_CLAIM);
-    if (accuses)
+    /* Without a failed probe of its own, this node would keep a suspect for the longest time. */
+    if (accuses && (h->state == GOSSIP_ALIVE || c->state != GOSSIP_SUSPECT))
         probe_accused(k->g, k->now_ms, m);
 }
 

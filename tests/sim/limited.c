@@ -129,7 +129,7 @@ limited_run(struct world *w)
     apply_objects(w, OBJECTS, 300, 5);
     apply_objects(w, 4, 4000, 5);
     kill_host(w, TAG_KILL, 10);
-    kill_host(w, TAG_POWER, 30);
+    kill_host(w, TAG_POWER, 20);
 }
 
 void

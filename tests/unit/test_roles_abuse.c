@@ -161,6 +161,30 @@ a_node_without_a_place_leaves_no_records(void **state)
     cores_free(c);
 }
 
+/* The failed probe shortens the suspicion. In a large mesh, the next regular one comes too late. */
+static void
+a_suspect_is_probed_when_a_limited_node_reports_its_death(void **state)
+{
+    struct cores *c = five_nodes(evil_terms[0]);
+    struct wire_claim claim = member_own_claim(c->at[L3].g);
+    struct gossip *g = c->at[L2].g;
+
+    (void)state;
+    isolate(c, L3, CUT_ALL);
+    g->probes.next_ms = c->now_ms + 60000;
+    claim.state = GOSSIP_SUSPECT;
+    claim.accuser = c->at[F0].id;
+    send_claim(c, F0, L2, claim);
+    cores_run(c, 1);
+    assert_int_equal(state_at(c, L2, L3), GOSSIP_SUSPECT);
+    claim.state = GOSSIP_DEAD;
+    send_claim(c, EVIL, L2, claim);
+    cores_run(c, PROBE_TIMEOUT_MIN_MS + 10);
+    assert_true(g->probes.own.is_extra && gs_id_eq(&g->probes.own.target, &c->at[L3].id));
+    assert_int_equal(state_at(c, L2, L3), GOSSIP_SUSPECT);
+    cores_free(c);
+}
+
 static uint64_t
 idle_bytes(struct cores *c)
 {
@@ -338,6 +362,7 @@ main(void)
         cmocka_unit_test(old_roots_do_not_delay_the_comparison),
         cmocka_unit_test(pulls_of_a_limited_node_have_a_rate),
         cmocka_unit_test(a_node_without_a_place_leaves_no_records),
+        cmocka_unit_test(a_suspect_is_probed_when_a_limited_node_reports_its_death),
         cmocka_unit_test(comparisons_add_little_to_idle_gossip),
         cmocka_unit_test(false_news_of_policy_does_not_slow_down_the_probes),
         cmocka_unit_test(a_full_node_without_policy_finds_a_limited_one_with_policy),
