@@ -265,20 +265,6 @@ charge(struct usage *u, const struct policy_cost *cost)
     return NULL;
 }
 
-bool
-capacity_counts(const struct catalog_service *s)
-{
-    const struct catalog *c = s->catalog;
-
-    for (size_t i = 0; i < s->offers.count; i++) {
-        const struct catalog_owner *o = s->offers.items[i]->owner;
-
-        if (o == c->cluster || o == c->outside || (!c->api_policy_only && !owner_may_be_limited(o)))
-            return true;
-    }
-    return s->offers.count == 0;
-}
-
 static size_t
 count_services(const struct catalog *c, struct service_range range)
 {
@@ -287,7 +273,7 @@ count_services(const struct catalog *c, struct service_range range)
     if (!c->api_policy_only && !c->unknown.is_limited)
         return range.count;
     for (size_t i = 0; i < range.count; i++)
-        count += capacity_counts(range.items[i]);
+        count += catalog_is_counted(range.items[i]);
     return count;
 }
 

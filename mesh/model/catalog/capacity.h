@@ -5,7 +5,6 @@
 #include <gossamer/policy.h>
 
 struct catalog;
-struct catalog_service;
 struct object;
 struct object_version;
 
@@ -54,7 +53,5 @@ void capacity_add(struct capacity_claims *c, struct object *o, const struct obje
                   bool last);
 /* Sorts the claims and sets `refused`. Returns the bytes of those that fit. */
 size_t capacity_decide(struct capacity_claims *c);
-/* False: only nodes that may not change policy offer the port, so it must not displace any. */
-bool capacity_counts(const struct catalog_service *s);
 /* A hash of what capacity_decide() reads of the catalog. It seldom changes. */
 uint64_t capacity_catalog_hash(const struct catalog *c);

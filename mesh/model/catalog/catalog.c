@@ -487,3 +487,17 @@ catalog_check(const struct catalog *c)
         GS_ASSERT(o->withdrawn || o->withdraw_ms >= c->withdraw_ms);
     }
 }
+
+bool
+catalog_is_counted(const struct catalog_service *s)
+{
+    const struct catalog *c = s->catalog;
+
+    for (size_t i = 0; i < s->offers.count; i++) {
+        const struct catalog_owner *o = s->offers.items[i]->owner;
+
+        if (o == c->cluster || o == c->outside || (!c->api_policy_only && !owner_may_be_limited(o)))
+            return true;
+    }
+    return s->offers.count == 0;
+}

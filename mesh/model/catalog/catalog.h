@@ -192,6 +192,8 @@ struct catalog_cursor { /* zeroed to start */
 struct catalog_instance *catalog_next(const struct catalog_service *s, struct catalog_cursor *at,
                                       const struct catalog_offer **offer);
 size_t catalog_count(const struct catalog_service *s); /* of these endpoints */
+/* False: only nodes that may not change policy offer the port, so it must not displace any. */
+bool catalog_is_counted(const struct catalog_service *s);
 /* The ServiceEntry whose workloadSelector chooses the endpoints of the service; NULL: none. */
 const struct policy_object *catalog_selector(const struct catalog_service *s);
 

@@ -156,7 +156,7 @@ note_outside(struct catalog *c, const struct catalog_service *s)
 static void
 note_uncounted(struct catalog *c, const struct catalog_service *s)
 {
-    c->changed |= (c->api_policy_only || c->unknown.is_limited) && !capacity_counts(s);
+    c->changed |= (c->api_policy_only || c->unknown.is_limited) && !catalog_is_counted(s);
 }
 
 static void

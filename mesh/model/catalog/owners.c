@@ -202,7 +202,8 @@ model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n)
     if (has_terms)
         return;
     invites_assign(c, o, &n->terms, m->now_ms);
-    c->changed |= c->unknown.is_limited && !gs_list_empty(&o->offers); /* see capacity_counts() */
+    c->changed |=
+        c->unknown.is_limited && !gs_list_empty(&o->offers); /* see catalog_is_counted() */
     offers_on_terms(m, o);
 }
 

@@ -110,7 +110,7 @@ charge_host(struct charging *z, struct service_range ports)
         bool is_over = false;
 
         gs_pulse_beat();
-        if (!capacity_counts(s) && ++uncounted > FEW_PORTS) {
+        if (!catalog_is_counted(s) && ++uncounted > FEW_PORTS) {
             if (uncounted == FEW_PORTS + 1)
                 bytes = route_bytes(z->m, s) + subset_bytes(z->m, s);
             is_over = !charge_port(z, s, bytes);
