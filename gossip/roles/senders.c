@@ -73,15 +73,15 @@ charge(struct gossip *g, uint64_t now_ms, enum sender_kind kind, const void *key
 
 /* Any member can invent keys and grants. A check costs up to 0.3 ms, and must not delay probes.
  * Datagrams have their own token buckets, because their source can be forged.
- * One IPv6 host can have addresses for all buckets, so each /64 has a second bucket. */
+ * One IPv6 host can have addresses for all buckets. So each /64, and each IPv4 address, has a
+ * second one. */
 static bool
 may_compute(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, bool by_stream)
 {
     if (!by_stream)
         return charge(g, now_ms, SENDER_DATAGRAMS, from->ip, sizeof(from->ip));
     return charge(g, now_ms, SENDER_STREAMS, from->ip, sizeof(from->ip)) ||
-           (from->family == 6 &&
-            charge(g, now_ms, SENDER_PREFIXES, from->ip, sizeof(from->ip) / 2));
+           charge(g, now_ms, SENDER_PREFIXES, from->ip, sizeof(from->ip) / 2);
 }
 
 void

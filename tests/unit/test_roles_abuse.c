@@ -56,6 +56,7 @@ one_ipv6_host_keeps_no_other_subnet_out(void **state)
     core_new(c, added, 100);
     core_join(c, added, F0);
     assert_until(c, is_ready, added, 1000);
+    assert_until(c, is_ready, add_node(c, "n6 1 ", F0), 1000);
     cores_free(c);
 }
 
