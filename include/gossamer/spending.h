@@ -38,7 +38,7 @@ struct spending_window {
 
 struct spending_window spending_window(enum budget_reset reset, uint64_t wall_ms);
 /* Windows follow this clock, which is the monotonic one plus an offset. The accounts of later
- * windows are dropped only with a clock that other nodes have confirmed. */
+ * windows are dropped only with a clock that is confirmed, usually by other nodes. */
 struct spending_clock {
     int64_t offset_ms;
     bool is_confirmed;

@@ -127,7 +127,7 @@ follow_own_clock(struct mesh_clock *c)
     if (!has_jumped(c))
         return;
     c->own_offset_ms = own_offset_ms();
-    spending_set_clock(c->node->spending, (struct spending_clock){ c->own_offset_ms });
+    spending_set_clock(c->node->spending, (struct spending_clock){ c->own_offset_ms, true });
     c->on_change(c);
 }
 
@@ -181,7 +181,7 @@ mesh_clock_init(struct mesh_clock *c, struct node *n, void (*on_change)(struct m
 {
     *c = (struct mesh_clock){ n, on_change, .own_offset_ms = own_offset_ms() };
     gs_timer_init(&c->pause, on_pause);
-    spending_set_clock(n->spending, (struct spending_clock){ c->own_offset_ms });
+    spending_set_clock(n->spending, (struct spending_clock){ c->own_offset_ms, uses_own_clock(c) });
 }
 
 void

@@ -1,5 +1,7 @@
 /* api_only.c - budgets and rollouts with kubernetes.api_policy_only. kubernetes.c has the other
  * kinds of policy, and tokens.c the keys of issuers. */
+#include <gossamer/spending.h>
+
 #include "mesh/budgets/budgets.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/operator.h"
@@ -30,6 +32,12 @@ call(struct mesh *m, uint32_t node)
 
     cluster_run(m, 2 * SECOND);
     return status;
+}
+
+static uint64_t
+accounts(struct mesh *m, uint32_t node)
+{
+    return spending_counters(process_spending(m->nodes[node].process)).accounts;
 }
 
 static void
@@ -104,7 +112,10 @@ other_clocks_start_no_window(struct mesh *m)
     machines.at[1].clock_ns = machines.at[2].clock_ns = DAY;
     cluster_run(m, 61 * SECOND);
     expect(m, call(m, 0) == 429 && call(m, 0) == 429); /* the first one would compare the clocks */
-    machines.at[0].clock_ns = DAY;
+    expect(m, call(m, 1) == 200 && accounts(m, 0) == 2);
+    cluster_run(m, 61 * SECOND);
+    expect(m, accounts(m, 0) == 1); /* otherwise invented windows would stay for years */
+    machines.at[0].clock_ns = 2 * DAY;
     cluster_run(m, 61 * SECOND);
     expect(m, call(m, 0) == 200);
     apiserver_fini();

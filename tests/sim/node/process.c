@@ -266,6 +266,12 @@ process_untaint(const struct process *p)
     return &kube_of(&p->running->node)->untaint;
 }
 
+struct spending *
+process_spending(const struct process *p)
+{
+    return p->running->node.spending;
+}
+
 const struct identity *
 process_identity(const struct process *p)
 {
