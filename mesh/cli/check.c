@@ -403,7 +403,7 @@ roles_text(const struct check *c)
     if (c->has_limited)
         return c->shares_key ? " (some are limited; a compromised full node can act as any service)"
                              : " (some are limited)";
-    return c->shares_key ? " (only full nodes: a compromised one can act as any service)" : "";
+    return c->shares_key ? " (only full nodes: a compromised node can act as any service)" : "";
 }
 
 static const char *

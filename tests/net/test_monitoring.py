@@ -17,7 +17,7 @@ def test_check_is_a_probe(mesh):
     a, b = mesh.node([service("tools", v1=mesh.app("v1"))]), mesh.node([service("only-calls")])
     mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
     out = wait_for("no problem", lambda: re.fullmatch(r"ok: .*\n", b.cli("check")[0]))[0]
-    assert "2 nodes" in out and "compromised node" in out and not a.logged("tls.refused")
+    assert "2 nodes" in out and "only full nodes: a compromised node" in out and not a.logged("tls.refused")
     mesh.apps[0].raw = b"HTTP/1.1 500 S\r\nContent-Length: 0\r\n\r\n"
     assert [b.ask("GET", "/raw").status for _ in range(3)] == [500] * 3
     b.wait_counter(3, "gossamer_requests_failed_total")
