@@ -25,7 +25,7 @@ uint64_t spending_source(const struct terms *own, uint64_t random);
 struct spending *spending_new(uint64_t source);
 void spending_free(struct spending *s); /* accepts NULL */
 /* Call it before the first merge. Merges then ignore resets, and no share can release more than it
- * has reserved. */
+ * has reserved. The clock may be wrong, so windows up to a month ahead are kept. */
 void spending_distrust(struct spending *s);
 /* The wake is sent when spending_news() rises. NULL: nothing is sent from now on. */
 void spending_set_wake(struct spending *s, struct gs_wake *w);

@@ -263,8 +263,9 @@ is_current(const struct spending *s, const struct account *a, uint64_t now_ms, u
     uint64_t wall_ms = spending_wall_ms(s, now_ms);
     uint64_t start_ms = gs_get_be(a->key.ptr + 8, 4) * HOUR_MS;
     uint64_t end_ms = start_ms + gs_get_be(a->key.ptr + 12, 2) * HOUR_MS;
+    uint64_t ahead_ms = s->distrusts ? WINDOW_HOURS_MAX * HOUR_MS : MARGIN_MS; /* a slow clock */
 
-    return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + MARGIN_MS || !s->is_confirmed);
+    return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + ahead_ms || !s->is_confirmed);
 }
 
 static void

@@ -112,9 +112,13 @@ other_clocks_start_no_window(struct mesh *m)
     machines.at[1].clock_ns = machines.at[2].clock_ns = DAY;
     cluster_run(m, 61 * SECOND);
     expect(m, call(m, 0) == 429 && call(m, 0) == 429); /* the first one would compare the clocks */
-    expect(m, call(m, 1) == 200 && accounts(m, 0) == 2);
+    expect(m, call(m, 1) == 200);
+    machines.at[1].clock_ns = machines.at[2].clock_ns = 40 * DAY;
     cluster_run(m, 61 * SECOND);
-    expect(m, accounts(m, 0) == 1); /* otherwise invented windows would stay for years */
+    expect(m, accounts(m, 0) == 2); /* its own clock may be the wrong one */
+    expect(m, call(m, 1) == 200 && accounts(m, 0) == 3);
+    cluster_run(m, 61 * SECOND);
+    expect(m, accounts(m, 0) == 2); /* otherwise invented windows would stay for years */
     machines.at[0].clock_ns = 2 * DAY;
     cluster_run(m, 61 * SECOND);
     expect(m, call(m, 0) == 200);
