@@ -65,6 +65,8 @@ gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
         return GS_E_CONFLICT;
     if (!m || !member_is_live(&g->members, m))
         return GS_E_NOT_FOUND;
+    if (!terms_are_limited(&m->terms))
+        return GS_E_INVALID;
     g->readiness.donated = GS_E_IO;
     sync_with_donor(g, now_ms, m);
     return GS_E_OK;

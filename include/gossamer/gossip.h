@@ -200,8 +200,9 @@ void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node 
 bool gossip_is_ready(const struct gossip *g);
 bool gossip_lacks_majority(const struct gossip *g);  /* it is new, and waits for more seeds */
 void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
-/* The same after one exchange with this member, whose policy is accepted even if it is limited.
- * GS_E_NOT_FOUND: it is not alive. GS_E_CONFLICT: this node is ready, and has policy. */
+/* The same after one exchange with this member, which is limited. Its policy is accepted.
+ * GS_E_NOT_FOUND: it is not alive. GS_E_INVALID: it is full. GS_E_CONFLICT: this node is ready, and
+ * has policy. */
 gs_err gossip_open_from(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
 /* The result of that exchange. GS_E_AGAIN: it has not ended. GS_E_IO: it has failed. */
 gs_err gossip_opened_from(const struct gossip *g) GS_MUST_CHECK;

@@ -109,6 +109,11 @@ on_opened_from(struct gossip_call *call)
         on_changed(call);
     } else if (c->opened == GS_E_AGAIN && !gs_fsm_is(&c->node->phase, NODE_DRAINING)) {
         gs_loop_arm(c->node->loop, &c->poll, OPEN_POLL_MS);
+    } else if (c->opened == GS_E_INVALID) {
+        admin_error(c->admin, 400, "GS0400", "gossamer members lists the limited nodes",
+                    "%.*s is a full node, so its policy arrives without --from",
+                    GS_SLICE_FMT(c->name));
+        gs_free(c);
     } else if (c->opened == GS_E_CONFLICT) {
         admin_error(c->admin, 409, "GS0409", "gossamer get -A",
                     "this node has policy, so it takes none from %.*s", GS_SLICE_FMT(c->name));
