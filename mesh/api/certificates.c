@@ -273,9 +273,16 @@ check_keys(struct check_lines *l, const struct identity *i)
                   "stop another node of that invite, or make one with a higher --nodes",
                   "this node is refused, because the invite %.*s has all the nodes that it allows",
                   GS_SLICE_FMT(i->o.config->invite.name));
+}
+
+bool
+check_ban_put(struct check_lines *l, const struct node *n)
+{
+    const struct identity *i = n->identity;
+
     if (!doors_locked_out(i->doors) || holders_alive(&i->keychain) > 0 ||
         i->o.peers->loop->now_ms < i->no_room_ms)
-        return;
+        return false;
     if (i->keychain.limited)
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer invite --help",
                   "the full nodes have banned this node or do not list it. If you trust it, "
@@ -284,6 +291,7 @@ check_keys(struct check_lines *l, const struct identity *i)
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer keys export --help",
                   "the other nodes have banned this node or do not know it. If you trust it, "
                   "export the key on one of them into this node's key file, and restart");
+    return true;
 }
 
 void

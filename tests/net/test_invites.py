@@ -69,6 +69,11 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     a.cli("ban", "a4")
     wait_for("the ban", lambda: b.ask(host="db").status == 503)
     assert "may run" not in a.cli("members")[0]
+    b.kill()
+    b.spawn()
+    wait_for("the refusal", lambda: b.logged("keys.refused"))
+    wait_for("the finding", lambda: b.api("GET", "check")["check"][0]["name"] == "banned")
+    assert "firewall" not in findings(b)
 
 
 def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
@@ -118,6 +123,9 @@ def test_check_reports_that_all_full_nodes_have_lost_their_policy(mesh):
     shutil.rmtree(a.state)
     a.start()
     wait_for("the finding", lambda: "node open --from NODE" in findings(a))
+    mesh.node(start=False).start()
+    wait_for("another full node", lambda: a.logged("member.up", name="n3"))
+    assert "is a full node" in a.cli("node", "open", "--from", "n3", code=1)[1]
     a.cli("node", "open", "--from", "a4")
     assert "kept" in a.cli("get", "-A")[0] and "--from" not in findings(a)
     assert "this node has policy" in a.cli("node", "open", "--from", "a4", code=5)[1]

@@ -40,12 +40,14 @@ respond(struct checking *k)
     struct check_lines lines;
     struct json_out *j = admin_json(k->admin);
     size_t limited;
-    bool wrong_key;
+    bool is_banned, wrong_key;
 
     json_karr(j, "check");
     lines = (struct check_lines){ .j = j };
-    wrong_key = check_key_put(&lines, n, &k->view, k->found.ports);
-    check_network_put(&lines, n, &k->found);
+    is_banned = check_ban_put(&lines, n);
+    wrong_key = is_banned || check_key_put(&lines, n, &k->view, k->found.ports);
+    if (!is_banned)
+        check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
     check_traffic_put(&lines, n, k->found.digests);
     if (!wrong_key)

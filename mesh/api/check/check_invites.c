@@ -96,7 +96,7 @@ check_invites_put(struct check_lines *l, const struct node *n, const struct core
     if (terms_are_limited(&n->config->invite))
         check_put(l, GROUP, "limited", CHECK_OK, NULL,
                   "this node is limited, so it checks only its own requests");
-    if (c.deciders < FULL_NODES_MIN)
+    if (v->ready && c.deciders < FULL_NODES_MIN)
         check_put(l, GROUP, "full-nodes", CHECK_WARNING,
                   "keep three full nodes with proxy.mode: on; they need no services",
                   "live full nodes with a proxy: %zu. While none is up, policy changes, rollouts, "

@@ -58,7 +58,10 @@ put_ready(struct check_lines *l, const struct node *n)
         }
         check_put(
             l, "node", "ready", CHECK_ERROR,
-            "make sure that a node of gossip.join is ready, can be reached, and has the same key",
+            terms_are_limited(&n->config->invite) ? "make sure that a full node of gossip.join is "
+                                                    "ready, and that the invite is current"
+                                                  : "make sure that a node of gossip.join is "
+                                                    "ready, can be reached, and has the same key",
             "node %s is not ready: it has not received the routing policy from another node", name);
         break;
     case NODE_DRAINING:

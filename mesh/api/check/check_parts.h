@@ -31,6 +31,8 @@ bool check_key_put(struct check_lines *l, const struct node *n, const struct cor
 void check_alone_put(struct check_lines *l, const struct node *n, const struct core_view *v,
                      const struct ports *ports);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
+/* True if it reports a ban. Other nodes then ignore this one, which looks like a firewall. */
+bool check_ban_put(struct check_lines *l, const struct node *n);
 void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
 /* Returns the number of limited nodes. */
 size_t check_invites_put(struct check_lines *l, const struct node *n, const struct core_view *v);
