@@ -138,7 +138,8 @@ def rollouts():
 
     # The member with the lowest id decides. The pods run on another node, so that they survive.
     daemons = lab.daemons()
-    home = int(max(lab.rows(daemons[1], "members"), key=lambda m: m["id"])["name"][1:])
+    members = [m for m in lab.rows(daemons[1], "members") if m["name"] != "vm"]  # of an earlier part
+    home = int(max(members, key=lambda m: m["id"])["name"][1:])
     apply(ns, client("client", home, folders=folders), *(o for name in APPLIED for o in routing(name)),
           *(service(name, ports=[{"name": case.scheme, "port": 80, "targetPort": 8080}]) for name, case in CASES.items()),
           *(workload(f"{name}-{v}", name, v, home, app_arguments(name, v, "0.0.0.0", 8080), python) for name in CASES for v in ("v1", "v2")),
