@@ -16,7 +16,8 @@
 #include "mesh/history/journal.h"
 
 #define STEP_MS (HISTORY_FINE_S * UINT64_C(1000))
-#define LATE_MS 250 /* between reads and writes of late files, just after a take-over */
+#define LATE_MS 250   /* between reads and writes of late files, just after a take-over */
+#define AGAIN_MS 1000 /* late files are read again this long after a step begins */
 #define PATH_BYTES_MAX 4096
 #define FILE_BYTES_MAX (1u << 30)
 #define LOG_SLACK_BYTES (4u << 20) /* the log is rewritten after it doubles and grows by this */
@@ -320,10 +321,14 @@ static void
 arm(struct recorder *r)
 {
     struct recorder_state state = r->o.state(r->o.arg);
-    uint64_t now_ms = r->o.loop->now_ms, wait_ms = STEP_MS - gs_clock_wall_ms() % STEP_MS;
+    uint64_t now_ms = r->o.loop->now_ms, age_ms = gs_clock_wall_ms() % STEP_MS;
+    uint64_t wait_ms = STEP_MS - age_ms;
 
     if (state.has_predecessors)
         r->late_until_ms = now_ms + 2 * STEP_MS;
+    /* Replaced processes write their files at the moment when this process reads. */
+    if (state.has_predecessors && state.role == RECORDER_OWNER && age_ms < AGAIN_MS)
+        wait_ms = AGAIN_MS - age_ms;
     if (now_ms < r->quick_until_ms && wait_ms > LATE_MS)
         wait_ms = LATE_MS;
     gs_loop_arm(r->o.loop, &r->timer, wait_ms);

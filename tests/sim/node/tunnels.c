@@ -165,9 +165,12 @@ it_is_counted_after_take_overs(struct mesh *m)
         expect_connections(n, i + 1, 0);
     }
     got = all[0]->client.got;
-    expect(m, flow_works(m, all[0]));
-    mesh_run(m, 30 * SECOND);
-    expect(m, metric(n, "gossamer_tcp_sent_bytes_total{") == all[0]->client.got - got);
+    machines.work_ns = 10 * MS; /* all processes end a step of 10 s at the same moment */
+    for (int i = 0; i < 10; i++) {
+        expect(m, flow_works(m, all[0]));
+        mesh_run(m, 12 * SECOND);
+        expect(m, metric(n, "gossamer_tcp_sent_bytes_total{") == all[0]->client.got - got);
+    }
     for (unsigned i = 0; i < GS_COUNT(all); i++) {
         flow_finish(m, all[i]);
         expect_connections(n, GS_COUNT(all), i + 1);

@@ -396,11 +396,14 @@ void
 gs_work_start(struct gs_loop *l, struct gs_work *w)
 {
     struct work *request = gs_zalloc(sizeof(*request));
+    uint64_t took_ns = WORK_NS;
 
     GS_ASSERT(!w->request);
     *request = (struct work){ .news.look = on_work_done, .loop = l, .work = w };
     gs_list_init(&request->news.link);
     w->request = request;
     loop_hold(l, 1);
-    machines_at(machines.now_ns + WORK_NS, on_worked, request, 0);
+    if (machines.work_ns > 0)
+        took_ns += gs_rng_below(&machines.links, machines.work_ns);
+    machines_at(machines.now_ns + took_ns, on_worked, request, 0);
 }

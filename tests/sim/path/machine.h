@@ -47,6 +47,7 @@ struct machines {
     struct gs_rng system; /* for gs_random_bytes() */
     uint64_t delay_ns;    /* minimum delay of a packet between two machines */
     uint64_t jitter_ns;   /* maximum additional delay */
+    uint64_t work_ns;     /* maximum additional time for a job of the thread pool */
     uint64_t lookup_ns;   /* additional time for the lookup of a name */
     uint32_t lookups;     /* that have started */
     uint32_t split_ppm;   /* of writes that arrive in pieces */
