@@ -394,19 +394,29 @@ then_all_members_share_one_budget(void **state)
 
 /* As tcp, its calls would pass no route and no limit. */
 static void
-then_the_api_decides_the_protocol(void **state)
+then_members_do_not_decide_the_protocol(void **state)
 {
     struct model_cluster_port port = { 80, WORKLOAD_HTTP };
     struct model_cluster_service s = { GS_SLICE("default"), GS_SLICE("web"), &port, 1 };
+    struct model_target_origin target = {
+        s.ns, s.name, 80, WORKLOAD_HTTP, { .host = GS_SLICE("a.com"), .is_target = true }, 443
+    };
     struct world *w = *state;
 
-    for (int is_on = 0; is_on < 2; is_on++) {
+    for (int i = 0; i < 4; i++) {
+        bool is_on = i % 2, is_external = i / 2;
+
         world_fini(w);
         world_init(w);
         w->model->catalog.api_policy_only = is_on;
-        assert_int_equal(model_set_cluster_service(w->model, &s), GS_E_OK);
-        join(w, 1, NULL);
-        put_said(w, 1, "default/web:80", "tcp", &(struct said){ "10.8.0.1:80" }, 1);
+        if (is_external)
+            model_set_targets(w->model, &target, 1);
+        else
+            assert_int_equal(model_set_cluster_service(w->model, &s), GS_E_OK);
+        for (unsigned n = 1; n <= 2; n++) {
+            join(w, n, NULL);
+            put_said(w, n, "default/web:80", "tcp", &(struct said){ "10.8.0.1:80" }, 1);
+        }
         (void)flush(w, 1000);
         assert_int_equal(find_service(w, "web", 80)->protocol,
                          is_on ? WORKLOAD_HTTP : WORKLOAD_TCP);
@@ -432,7 +442,7 @@ main(void)
         TEST(an_invite_cannot_take_the_budget_of_another),
         TEST(a_route_to_a_left_out_port_finds_no_endpoint),
         TEST(then_all_members_share_one_budget),
-        TEST(then_the_api_decides_the_protocol),
+        TEST(then_members_do_not_decide_the_protocol),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
