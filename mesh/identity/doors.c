@@ -238,11 +238,12 @@ static void
 on_response(struct doors *d, const struct door *door, struct gs_slice received)
 {
     struct round *r = &d->round;
+    bool is_verified = !gs_id_eq(&door->peer, &(struct gs_id){ 0 }); /* anyone can send an alert */
     struct key_handout o;
 
     r->open--;
     r->responses += received.len > 0 && !door->limited;
-    r->refusals += door->refusal == REASON_TLS_ALERT;
+    r->refusals += door->refusal == REASON_TLS_ALERT && is_verified;
     if (received.len > 0 && on_handout(d, &door->peer, received, &o))
         add_vote(r, &door->peer, received);
     if (r->open == 0) {

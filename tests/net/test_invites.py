@@ -1,4 +1,5 @@
 """Limited nodes. tests/unit/test_roles.c and tests/sim/node/limited.c have the logic."""
+import contextlib
 import json
 import os
 import shutil
@@ -7,7 +8,7 @@ import socket
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from lib.gossamer import cli, note, service
 from lib.issuer import Issuer, secure
-from lib.wait import wait_for
+from lib.wait import DEADLINE_S, wait_for
 
 
 def invited(mesh, text, services=(), name="a4", **kw):
@@ -74,6 +75,22 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     wait_for("the refusal", lambda: b.logged("keys.refused"))
     wait_for("the finding", lambda: b.api("GET", "check")["check"][0]["name"] == "banned")
     assert "firewall" not in findings(b)
+
+
+def test_an_alert_of_another_tls_server_is_no_ban(mesh):
+    a, b = mesh.node(), mesh.node()
+    a.stop()
+    b.kill()
+    with socket.create_server(b.inbound) as stranger:
+        stranger.settimeout(DEADLINE_S)
+        a.spawn()
+        with stranger.accept()[0] as c, contextlib.suppress(ConnectionResetError):
+            assert b"gossamer-key/1" in c.recv(4096)
+            c.sendall(bytes([21, 3, 3, 0, 2, 2, 40]))  # handshake_failure
+            while c.recv(4096):
+                pass
+    wait_for("its start", a.is_ready)
+    assert "cannot reach n2" in findings(a) and not a.logged("keys.refused")
 
 
 def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
