@@ -111,8 +111,7 @@ on_opened_from(struct gossip_call *call)
         gs_loop_arm(c->node->loop, &c->poll, OPEN_POLL_MS);
     } else if (c->opened == GS_E_INVALID) {
         admin_error(c->admin, 400, "GS0400", "gossamer members lists the limited nodes",
-                    "%.*s is a full node, so its policy arrives without --from",
-                    GS_SLICE_FMT(c->name));
+                    "%.*s is a full node, and --from needs a limited one", GS_SLICE_FMT(c->name));
         gs_free(c);
     } else if (c->opened == GS_E_CONFLICT) {
         admin_error(c->admin, 409, "GS0409", "gossamer get -A",

@@ -142,7 +142,7 @@ def test_check_reports_that_all_full_nodes_have_lost_their_policy(mesh):
     wait_for("the finding", lambda: "node open --from NODE" in findings(a))
     mesh.node(start=False).start()
     wait_for("another full node", lambda: a.logged("member.up", name="n3"))
-    assert "is a full node" in a.cli("node", "open", "--from", "n3", code=1)[1]
+    assert "is a full node, and --from needs a limited one" in a.cli("node", "open", "--from", "n3", code=1)[1]
     a.cli("node", "open", "--from", "a4")
     assert "kept" in a.cli("get", "-A")[0] and "--from" not in findings(a)
     assert "this node has policy" in a.cli("node", "open", "--from", "a4", code=5)[1]
