@@ -6,7 +6,7 @@ import shutil
 import socket
 
 from cryptography.hazmat.primitives.asymmetric import ed25519
-from lib.gossamer import cli, note, service
+from lib.gossamer import cli, note, service, subsets
 from lib.issuer import Issuer, secure
 from lib.wait import DEADLINE_S, wait_for
 
@@ -146,6 +146,38 @@ def test_check_reports_that_all_full_nodes_have_lost_their_policy(mesh):
     a.cli("node", "open", "--from", "a4")
     assert "kept" in a.cli("get", "-A")[0] and "--from" not in findings(a)
     assert "this node has policy" in a.cli("node", "open", "--from", "a4", code=5)[1]
+
+
+def test_check_reports_why_an_invited_node_is_not_ready(mesh):
+    b, _ = invited(mesh, cli("invite", "a4", "--key", mesh.key)[0])
+    b.spawn()
+    wait_for("its start", lambda: b.logged("node.started"))
+    found = {f["name"]: f for f in b.api("GET", "check")["check"]}
+    assert "gossip.join is empty" in found["no-join"]["message"] and "a full node" in found["ready"]["hint"]
+    assert "full-nodes" not in found  # it has no list of members to count
+
+    a = mesh.node(start=False, gossip={"join": None}).start()
+    b.kill()
+    b.config["gossip"]["join"] = ["%s:%d" % a.gossip]
+    b.write()
+    b.start()
+    assert "full-nodes" in findings(b) and "no-join" not in findings(b)
+
+
+def test_a_port_beyond_the_budget_of_an_invite_is_reported(mesh):
+    a, app = mesh.node(), mesh.app("v1")
+    rule = subsets("tools", "v1", "v2")
+    rule["spec"]["subsets"][1]["trafficPolicy"] = {
+        "loadBalancer": {"consistentHash": {"useSourceIp": True, "maglev": {"tableSize": 65537}}}}
+    ports = [service("tools", {"enabled": False}, port, v1=app) for port in range(1000, 1060)]
+    invited(mesh, a.cli("invite", "a4", "--runs", "default/tools")[0], ports)[0].start()
+    wait_for("the last port", lambda: a.ask(host="tools:1059").status == 200)
+    assert "ports-left-out" not in findings(a)
+    mesh.apply(a, rule)
+    refused = a.ask(host="tools:1059")
+    assert refused.status == 503 and b"too many ports for the size of its policy" in refused.body
+    assert a.ask(host="tools:1000").status == 200
+    assert a.logged("port.left_out") and "ports-left-out" in findings(a)
 
 
 def test_no_error_repeats_a_secret_that_was_given_as_a_path(mesh):
