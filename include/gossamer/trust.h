@@ -121,7 +121,7 @@ struct door { /* embedded; must stay valid until `closed` */
     /* The last call. received: borrowed; empty if the exchange failed. */
     void (*closed)(struct door *d, struct gs_slice received);
     struct stream *stream; /* abort it to end the exchange */
-    struct gs_id peer;     /* set once the peer has proved it */
+    struct gs_id peer;     /* zero until the handshake has verified the peer */
     bool limited;          /* the peer is limited */
     enum reason refusal;   /* mutual_refusal() */
     struct gs_buf received;

@@ -77,6 +77,18 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     assert "firewall" not in findings(b)
 
 
+def send_an_alert(listener):
+    """Returns after the client has closed. False: it was no request for the key door."""
+    with listener.accept()[0] as c:
+        if b"gossamer-key/1" not in c.recv(4096):
+            return False
+        with contextlib.suppress(ConnectionError):
+            c.sendall(bytes([21, 3, 3, 0, 2, 2, 40]))  # handshake_failure
+            while c.recv(4096):
+                pass
+    return True
+
+
 def test_an_alert_of_another_tls_server_is_no_ban(mesh):
     a, b = mesh.node(), mesh.node()
     a.stop()
@@ -84,11 +96,7 @@ def test_an_alert_of_another_tls_server_is_no_ban(mesh):
     with socket.create_server(b.inbound) as stranger:
         stranger.settimeout(DEADLINE_S)
         a.spawn()
-        with stranger.accept()[0] as c, contextlib.suppress(ConnectionResetError):
-            assert b"gossamer-key/1" in c.recv(4096)
-            c.sendall(bytes([21, 3, 3, 0, 2, 2, 40]))  # handshake_failure
-            while c.recv(4096):
-                pass
+        wait_for("a visit of the key door", lambda: send_an_alert(stranger))
     wait_for("its start", a.is_ready)
     assert "cannot reach n2" in findings(a) and not a.logged("keys.refused")
 
@@ -154,7 +162,7 @@ def test_check_reports_why_an_invited_node_is_not_ready(mesh):
     wait_for("its start", lambda: b.logged("node.started"))
     found = {f["name"]: f for f in b.api("GET", "check")["check"]}
     assert "gossip.join is empty" in found["no-join"]["message"] and "a full node" in found["ready"]["hint"]
-    assert "full-nodes" not in found  # it has no list of members to count
+    assert "full-nodes" not in found  # the node has no list of members to count
 
     a = mesh.node(start=False, gossip={"join": None}).start()
     b.kill()
