@@ -125,6 +125,26 @@ other_clocks_start_no_window(struct mesh *m)
     apiserver_fini();
 }
 
+/* Node 0 cannot ask whose clock is right. So a stolen Node can use up later windows, too. */
+static void
+a_wrong_clock_loses_no_usage(struct mesh *m)
+{
+    use_up_a_budget(m);
+    machines.at[0].clock_ns = -DAY;
+    cluster_run(m, 121 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        node_kill(&m->nodes[i]);
+    node_start(&m->nodes[0]);
+    cluster_run(m, 121 * SECOND);
+    machines.at[0].clock_ns = 0;
+    cluster_run(m, 61 * SECOND);
+    expect(m, call(m, 0) == 429); /* no other node had a copy to offer */
+    for (uint32_t i = 1; i < m->node_count; i++)
+        node_start(&m->nodes[i]);
+    cluster_converge_within(m, 20 * SECOND);
+    apiserver_fini();
+}
+
 static uint32_t
 calls_of_v2(struct mesh *m, uint32_t calls)
 {
@@ -181,6 +201,7 @@ const struct scenario_of_path api_only_scenarios[] = {
     { "api_only.no_reset_clears_a_budget", no_reset_clears_a_budget, ON(3) },
     { "api_only.a_lower_record_clears_nothing", a_lower_record_clears_nothing, ON(3) },
     { "api_only.other_clocks_start_no_window", other_clocks_start_no_window, ON(3) },
+    { "api_only.a_wrong_clock_loses_no_usage", a_wrong_clock_loses_no_usage, ON(3) },
     { "api_only.a_rollout_changes_weights", a_rollout_changes_weights, ON(2) },
     { NULL },
 };
