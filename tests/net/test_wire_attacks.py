@@ -203,14 +203,14 @@ def test_only_the_key_of_a_node_sends_under_its_id(t, shared):
 def test_format_2_is_refused(t):
     """It has no proof of its sender, so it is refused even with the mesh key. An invite cannot encrypt it."""
     to, reason = t.node.gossip, "junk" if t.node.name == "a4" else "format" if t.has_key else "forged"
-    boot = wire.unpack(t.x.record)[4]
-    body = {RECORDS: [wire.record(wire.OWNER, 999, b"usage", boot, wire.now_ms(), t.x.id, os.urandom(8))]}
-    before, refused = record_at(t, t.node, b"usage", t.x.id), t.node.counter(REFUSED, reason=reason)
+    boot, value = wire.unpack(t.x.record)[4], os.urandom(8)  # the record of an earlier case may still arrive
+    body = {RECORDS: [wire.record(wire.OWNER, 999, b"usage", boot, wire.now_ms(), t.x.id, value)]}
+    refused = t.node.counter(REFUSED, reason=reason)
     t.x.udp.sendto(t.x.encrypt(body, version=2), to)
     t.node.wait_counter(refused + 1, REFUSED, reason=reason)
-    assert record_at(t, t.node, b"usage", t.x.id) == before
+    assert value not in {r.value for r in t.x.fetch(to)[1]}
     t.x.deliver(to, body)
-    assert record_at(t, t.node, b"usage", t.x.id) != before
+    assert record_at(t, t.node, b"usage", t.x.id).value == value
 
 
 def test_format_2_is_accepted_before_the_move_to_format_3(mesh):
