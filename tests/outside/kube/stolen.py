@@ -108,6 +108,12 @@ def expiry(node, use):
             if row["use"] == use}
 
 
+def restart():
+    kubectl("-n", SYSTEM, "rollout", "restart", "ds/gossamer")
+    lab.wait_for_mesh()
+    ready(SYSTEM, len(lab.nodes()))
+
+
 def attack(spire, release):
     def as_account(name):
         return {"spec": {"serviceAccountName": name}}
@@ -134,9 +140,14 @@ def attack(spire, release):
         expect("and to allow everyone", lambda: p["client-1"].count(VAULT), {200: 1})
 
     with lab.load([p["client-1"], p["client-2"]], WEB) as judge:
-        lab.cluster("helm", "upgrade", *release, "--set", "spire.enabled=true,apiPolicyOnly=true")
-        ready(SYSTEM, len(lab.nodes()))
-        lab.wait_for_mesh()
+        with thief(ns) as (call, _):
+            lab.cluster("helm", "upgrade", *release, "--set", "spire.enabled=true,apiPolicyOnly=true")
+            ready(SYSTEM, len(lab.nodes()))
+            lab.wait_for_mesh()
+            expect("the Nodes wait for a member without an SVID", call, " 200$", 30)
+            expect("and check names it", lambda: lab.gossamer("check"), "still accepted from thief")
+            restart()
+            expect("a restart ends the wait", call, " 503$", 30)
         judge("turning both values on")
         seen = expiry(1, f"{ns}/client-1")
 
@@ -172,9 +183,7 @@ def attack(spire, release):
 
         report("certificates were renewed", lab.poll(has_third, bool, 2.5 * SVID_S), f"{len(seen)} of one pod")
         expect("new connections use them", lambda: p["billing-2"].count(WEB, count=10), {200: 10}, 0)
-        kubectl("-n", SYSTEM, "rollout", "restart", "ds/gossamer")
-        lab.wait_for_mesh()
-        ready(SYSTEM, len(lab.nodes()))
+        restart()
         judge("the renewals, and an update of the DaemonSet")
     expect("the policies from gossip still have no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0)
     spire.ask("entry", "delete", "-entryID", billing)
