@@ -327,7 +327,7 @@ arm(struct recorder *r)
     if (state.has_predecessors)
         r->late_until_ms = now_ms + 2 * STEP_MS;
     /* Replaced processes write their files at the moment when this process reads. */
-    if (state.has_predecessors && state.role == RECORDER_OWNER && age_ms < AGAIN_MS)
+    if (state.has_predecessors && age_ms < AGAIN_MS)
         wait_ms = AGAIN_MS - age_ms;
     if (now_ms < r->quick_until_ms && wait_ms > LATE_MS)
         wait_ms = LATE_MS;
