@@ -101,11 +101,14 @@ def web(*ports):
     Handler.stopping = True
     for server in servers:
         server.shutdown()
+        while select.select([server], [], [], 0)[0]:  # closing would reset the connections in the backlog
+            server.handle_request()
         server.server_close()
-    Handler.exiting.acquire()
-    while Handler.busy:
+    while True:
         time.sleep(0.05)
-    os._exit(0)
+        with Handler.exiting:
+            if not Handler.busy:
+                os._exit(0)
 
 
 def grpc():

@@ -61,8 +61,10 @@ def services():
     ns = namespace("services")
     ports = [{"name": "http-named", "port": 80, "targetPort": "main"}, {"name": "second", "port": 81, "targetPort": 9090, "appProtocol": "http"},
              {"name": "tcp-third", "port": 82, "targetPort": 8080}]
-    lingering = pod("leaving", 2, lifecycle={"preStop": {"sleep": {"seconds": 25}}}, spec={"terminationGracePeriodSeconds": 26})
+    lingering = pod("leaving", 2, labels={"pair": "yes"}, lifecycle={"preStop": {"sleep": {"seconds": 25}}},
+                    spec={"terminationGracePeriodSeconds": 26})
     apply(ns, STRICT, client("client", 1), lingering, service("leaving"),  # STRICT makes a call fail if it skips the mesh
+          pod("staying", 2, labels={"pair": "yes"}), service("pair", selector={"pair": "yes"}),
           *(pod(f"web-{n}", n, "web", {"mixed": "yes"}, ports=[{"name": "main", "containerPort": port}],
                 readinessProbe=probe(httpGet={"port": 8080}, failureThreshold=1)) for n, port in ((1, 8080), (2, 9090))),
           pod("plain", 2, labels={lab.LABEL: "disabled", "mixed": "yes"}),
@@ -72,9 +74,9 @@ def services():
           service("elsewhere", "leaving", internalTrafficPolicy="Local"), service("mixed", selector={"mixed": "yes"}),
           service("manual", selector=None), service("manual-meshed", selector=None),
           service("alias", selector=None, type="ExternalName", externalName=f"sticky.{ns}.svc.cluster.local"))
-    p = ready(ns, 7)
+    p = ready(ns, 8)
     apply(ns, lab.endpoint_slice("manual", [p["plain"].ip]), lab.endpoint_slice("manual-meshed", [p["web-2"].ip]))
-    settle(ns, web=6, sticky=2, mixed=2, leaving=1)
+    settle(ns, web=6, sticky=2, mixed=2, leaving=1, pair=2)
 
     def seen(url, field="pod", **kw):
         return set(p["client"].count(url, field, 40, **kw))
@@ -103,9 +105,11 @@ def services():
            [{418}, {418}, {200}])
     p["web-2"].set_status(404)  # fails its probe, but is no reason for an ejection
     expect("a pod that is not ready gets no calls", lambda: seen("http://mixed/"), {"web-1", "plain"})
+    expect("both pods of a pair get requests", lambda: seen("http://pair/"), {"leaving", "staying"})
     lab.kubectl("-n", ns, "delete", "pod", "leaving", "--wait=false")
     lab.wait("the EndpointSlice", lambda: lab.items("endpointslices", "-n", ns, "-l", "kubernetes.io/service-name=leaving")
              [0]["endpoints"][0]["conditions"]["terminating"])
+    expect("a terminating pod gets nothing while another is ready", lambda: seen("http://pair/"), {"staying"}, 5)
     expect("a terminating pod serves while it is the last", lambda: seen("http://leaving/"), {"leaving"}, 0)
 
 
