@@ -108,6 +108,12 @@ def expiry(node, use):
             if row["use"] == use}
 
 
+def upgrade(release, values):
+    lab.cluster("helm", "upgrade", *release, "--set", values)
+    ready(SYSTEM, len(lab.nodes()))
+    lab.wait_for_mesh()
+
+
 def restart():
     kubectl("-n", SYSTEM, "rollout", "restart", "ds/gossamer")
     lab.wait_for_mesh()
@@ -141,9 +147,7 @@ def attack(spire, release):
 
     with lab.load([p["client-1"], p["client-2"]], WEB) as judge:
         with thief(ns) as (call, _):
-            lab.cluster("helm", "upgrade", *release, "--set", "spire.enabled=true,apiPolicyOnly=true")
-            ready(SYSTEM, len(lab.nodes()))
-            lab.wait_for_mesh()
+            upgrade(release, "spire.enabled=true,apiPolicyOnly=true")
             expect("the Nodes wait for a member without an SVID", call, " 200$", 30)
             expect("and check names it", lambda: lab.gossamer("check"), "still accepted from thief")
             restart()
@@ -188,6 +192,16 @@ def attack(spire, release):
     expect("the policies from gossip still have no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0)
     spire.ask("entry", "delete", "-entryID", billing)
     expect("deleting an entry ends the pod's calls", lambda: p["billing-2"].count(VAULT), {403: 1}, 30)
+
+    upgrade(release, "spire.enabled=false,apiPolicyOnly=true")
+    with thief(ns) as (call, _):
+        expect("without SPIRE, the mesh key is enough again", call, " 200$", 30)
+    upgrade(release, "spire.enabled=true,apiPolicyOnly=true")
+    expect("if all members have an SVID, no restart is needed", lambda: [logged(n, "refused=plaintext,mesh") for n in lab.nodes()],
+           [True] * len(lab.nodes()), 30)
+    with thief(ns) as (call, _):
+        expect("and the mesh key is refused", call, " 503$", 0)
+        expect("by vault's node", lambda: logged(2, "tls.refused"), True)
 
 
 def stolen():
