@@ -130,15 +130,17 @@ static void
 a_wrong_clock_loses_no_usage(struct mesh *m)
 {
     use_up_a_budget(m);
+    put_budget("own"); /* the charge of another node would return from that node's record */
+    cluster_converge_within(m, SECOND);
+    cluster_run(m, SECOND);
+    expect(m, call(m, 0) == 200);
+    for (uint32_t i = 1; i < m->node_count; i++)
+        node_kill(&m->nodes[i]); /* otherwise they would keep a copy */
     machines.at[0].clock_ns = -DAY;
-    cluster_run(m, 121 * SECOND);
-    for (uint32_t i = 0; i < m->node_count; i++)
-        node_kill(&m->nodes[i]);
-    node_start(&m->nodes[0]);
     cluster_run(m, 121 * SECOND);
     machines.at[0].clock_ns = 0;
     cluster_run(m, 61 * SECOND);
-    expect(m, call(m, 0) == 429); /* no other node had a copy to offer */
+    expect(m, call(m, 0) == 429 && call(m, 0) == 429); /* the first one would compare the clocks */
     for (uint32_t i = 1; i < m->node_count; i++)
         node_start(&m->nodes[i]);
     cluster_converge_within(m, 20 * SECOND);
