@@ -101,7 +101,7 @@ def web(*ports):
     Handler.stopping = True
     for server in servers:
         server.shutdown()
-        while select.select([server], [], [], 0)[0]:  # closing would reset the connections in the backlog
+        while select.select([server], [], [], 0)[0]:  # closing would reset the connections in the backlog; one can still arrive in between
             server.handle_request()
         server.server_close()
     while True:

@@ -152,6 +152,7 @@ def attack(spire, release):
             expect("and check names it", lambda: lab.gossamer("check"), "still accepted from thief")
             restart()
             expect("a restart ends the wait", call, " 503$", 30)
+            expect("and vault's node logs the refusal", lambda: logged(2, "tls.refused"), True)
         judge("turning both values on")
         seen = expiry(1, f"{ns}/client-1")
 
@@ -162,7 +163,6 @@ def attack(spire, release):
         expect("check names that pod", lambda: lab.gossamer("check"), "no entry.*billing-1")
         with thief(ns) as (call, allow_all):
             expect("the mesh key is not enough to call as billing", call, " 503$", 0)
-            expect("vault's node logs that attempt", lambda: logged(2, "tls.refused"), True)
             allow_all("after")
             expect("an ALLOW policy arrives by gossip", lambda: logged(2, f"AuthorizationPolicy/{ns}/after"), True)
             expect("and has no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0)
@@ -196,9 +196,11 @@ def attack(spire, release):
     upgrade(release, "spire.enabled=false,apiPolicyOnly=true")
     with thief(ns) as (call, _):
         expect("without SPIRE, the mesh key is enough again", call, " 200$", 30)
-    upgrade(release, "spire.enabled=true,apiPolicyOnly=true")
-    expect("if all members have an SVID, no restart is needed", lambda: [logged(n, "refused=plaintext,mesh") for n in lab.nodes()],
-           [True] * len(lab.nodes()), 30)
+    with lab.load([p["client-1"], p["client-2"]], WEB) as judge:
+        upgrade(release, "spire.enabled=true,apiPolicyOnly=true")
+        expect("if all members have an SVID, no restart is needed", lambda: [logged(n, "refused=plaintext,mesh") for n in lab.nodes()],
+               [True] * len(lab.nodes()), 30)
+        judge("that update")
     with thief(ns) as (call, _):
         expect("and the mesh key is refused", call, " 503$", 0)
         expect("by vault's node", lambda: logged(2, "tls.refused"), True)
