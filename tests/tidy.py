@@ -160,14 +160,14 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # Lines of .c and .h files, with those of subfolders; 'mesh' has only its own files. A commit that
 # raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 178900
+PRODUCT_MAX = 179000
 CEILINGS = {
     'gossip': 14900, 'include': 8200, 'mesh': 100, 'mesh/api': 10500, 'mesh/base': 16600,
     'mesh/budgets': 1300, 'mesh/capture': 5600, 'mesh/cli': 7600, 'mesh/config': 5700, 'mesh/dashboard': 900,
     'mesh/demo': 3000, 'mesh/fetch': 500, 'mesh/history': 4100, 'mesh/host': 3300,
     'mesh/identity': 5000, 'mesh/install': 400, 'mesh/instances': 4100, 'mesh/kubernetes': 10400,
     'mesh/model': 26400, 'mesh/node': 5400, 'mesh/peers': 2200, 'mesh/rollout': 3000,
-    'mesh/issuers': 1200, 'mesh/takeover': 1700, 'proxy': 38100,
+    'mesh/issuers': 1200, 'mesh/takeover': 1700, 'proxy': 38200,
 }
 
 FILE_MAX = 800

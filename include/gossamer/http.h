@@ -87,7 +87,10 @@ side_held(struct side *to)
     return to && to->ops->held ? to->ops->held(to) : 0;
 }
 
-/* A number that is the same for all requests to one endpoint; 0: the request has none. */
+/* A number that is the same for all requests to one endpoint. Requests that wait without an
+ * endpoint share a number for their service, until that service changes. 0: the request has no
+ * endpoint and no service. A client's connection or stream keeps the number, because the client may
+ * read the response after the exchange has ended. */
 static inline uintptr_t
 side_endpoint(struct side *to)
 {

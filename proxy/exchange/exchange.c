@@ -436,7 +436,9 @@ request_held(struct side *to)
 static uintptr_t
 request_endpoint(struct side *to)
 {
-    return (uintptr_t)of_request(to)->attempt.slot;
+    const struct exchange *x = of_request(to);
+
+    return x->attempt.slot ? (uintptr_t)x->attempt.slot : (uintptr_t)x->route.service;
 }
 
 static void

@@ -348,6 +348,7 @@ response_head(struct side *to, struct head *h)
     if (!STREAM_HOLDS(c->conn.stream, !out->failed))
         return;
     stream_write_slice(c->conn.stream, gs_buf_slice(out));
+    c->endpoint = side_endpoint(c->request);
     c->connecting = h->tunnel == TUNNEL_HTTP;
     if (c->connecting) {
         c->conn.destination = c->requested;
@@ -599,7 +600,6 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
     struct gs_why why = { "" };
     enum reason r;
     size_t used = 0;
-
     bool first = gs_fsm_is(&c->fsm, CONN_IDLE), fresh = c->preface_bytes == 0 && c->opts->http2;
 
     if (c->preface_bytes != PREFACE_DECIDED && c->opts->http2 && becomes_http2(c, bytes))

@@ -30,6 +30,7 @@ struct server_conn {
     struct gs_buf pipelined; /* start of the next request, received with this one */
     uint64_t input_ms;       /* when the client last sent input */
     uint64_t sent_before;    /* stream->sent when the timer was armed */
+    uintptr_t endpoint;      /* side_endpoint() when the last response began */
     uint32_t charged;        /* for `pipelined` */
     uint32_t linger_bytes;
     struct gs_fsm fsm;

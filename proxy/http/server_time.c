@@ -269,11 +269,12 @@ usage(struct conn *base)
     struct server_conn *c = of_conn(base);
     struct stream *s = base->stream;
     struct conn_usage u = { .idle = !gs_fsm_is(&c->fsm, CONN_BUSY) };
+    size_t input = c->charged + h1_held(&c->codec); /* may be for another endpoint */
 
     if (gs_fsm_is(&c->fsm, CONN_CLOSING))
         return (struct conn_usage){ 0 };
-    u.bytes = c->charged + h1_held(&c->codec) + stream_held(s) + side_held(c->request);
-    u.endpoint = side_endpoint(c->request);
+    u.bytes = input + stream_held(s) + side_held(c->request);
+    u.endpoint = side_endpoint(c->request) ?: (input > 0 ? 0 : c->endpoint);
     u.stalled_ms = stream_stalled_ms(s);
     u.quiet_ms = stream_quiet_ms(s, c->input_ms);
     if (u.idle && u.bytes > 0 && u.stalled_ms < u.quiet_ms) /* no server is involved */

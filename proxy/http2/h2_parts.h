@@ -60,6 +60,7 @@ struct h2_stream {
     uint64_t consumed; /* bytes since a whole window was last consumed */
     uint64_t round_ms; /* when `consumed` was last 0 */
     uint64_t opened_ns;
+    uintptr_t endpoint;   /* servers: side_endpoint() when the response began */
     uint64_t moved_ms;    /* when a head or data was last received or sent, or the sink closed it */
     uint64_t idle_ms;     /* the idle timeout in h2_server.c, from moved_ms; 0: none */
     enum reason failure;  /* why we have reset it: the response is invalid, or we cannot send */

@@ -311,6 +311,7 @@ response_head(struct side *to, struct head *h)
         return;
     c->head_done = !head_is_interim(h);
     c->hs->moved_ms = stream_of(c)->loop->now_ms;
+    c->hs->endpoint = side_endpoint(c->peer);
     c->hs->output_ended = c->head_done && h->framing == FRAMING_NONE;
     h2_wire_respond(c->hs, h);
 }

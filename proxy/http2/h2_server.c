@@ -293,7 +293,7 @@ list_streams(struct conn *base, conn_stream_cb on_stream, void *arg)
         struct h2_stream *hs = stream_of_link(n);
         struct conn_usage u = { .bytes = held_by(hs),
                                 .quiet_ms = m->loop->now_ms - hs->moved_ms,
-                                .endpoint = side_endpoint(h2_request_peer(hs)) };
+                                .endpoint = side_endpoint(h2_request_peer(hs)) ?: hs->endpoint };
 
         if (!m->shared || !h2_wire_has_window(hs))
             u.stalled_ms = stream_stalled_ms(&hs->base);

@@ -8,6 +8,12 @@
  * one endpoint does not end its caller's requests to others. Last, it applies to single holders, up
  * to a sixteenth, because closing the smallest ones would free little.
  *
+ * Requests that wait without an endpoint are grouped by service instead. A complete response that
+ * the client has not read still counts for its endpoint. An HTTP/1 connection counts as a whole,
+ * for the endpoint of its latest request. Between requests, it counts for no endpoint if it holds
+ * input that the node has read, such as an incomplete head. The rule for endpoints does not spare
+ * such a connection, a closed socket, or what an HTTP/2 connection holds apart from its streams.
+ *
  * Within each group, the rank is the bytes times the time that they have waited. So a flood is
  * recognized after a few milliseconds, and a large transfer that moves ranks low. Tor also closes
  * by the age of queued data (Jansen et al., "The Sniper Attack", NDSS 2014).

@@ -41,6 +41,7 @@ struct tcp_conn {
     uint64_t received;   /* bytes */
     uint64_t first_byte_ms, last_byte_ms;
     uint64_t unused_since_ms; /* the server's last byte, or the start */
+    uintptr_t endpoint;       /* side_endpoint() when the response began */
     uint32_t charged;         /* for `input` */
     struct gs_fsm fsm;
     enum content content;
@@ -359,6 +360,7 @@ response_head(struct side *to, struct head *h)
         respond(c->conn.stream, h);
     if (h->tunnel == TUNNEL_BYTES) {
         gs_fsm_move(&c->fsm, TCP_OPEN);
+        c->endpoint = side_endpoint(c->request);
         stream_keep_alive(c->conn.stream, NULL);
         gs_loop_defer(c->loop, &c->step);
         return;
@@ -594,7 +596,7 @@ usage(struct conn *base)
         .stalled_ms = stream_stalled_ms(base->stream),
         .quiet_ms = stream_quiet_ms(base->stream, c->last_byte_ms),
         .idle = !c->request,
-        .endpoint = side_endpoint(c->request),
+        .endpoint = side_endpoint(c->request) ?: c->endpoint,
     };
 }
 

@@ -366,6 +366,21 @@ complete_responses_stay_within_the_budget(struct mesh *m)
     line_close(l);
 }
 
+static void
+a_complete_response_outlasts_a_flood_elsewhere(struct mesh *m)
+{
+    struct line *l = http2_line(m);
+
+    frame(l, SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
+    begin_call(l, call_new(m, &(struct ask){ .how = "bytes:50000" }), "\x82", END_STREAM, 1);
+    mesh_run(m, 2 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).exchanges_open == 0);
+    lines_flood(m, ON_NEW_LINES);
+    frame(l, WINDOW_UPDATE, 0, 1, GS_SLICE("\0\1\0\0"));
+    mesh_until(m, l->heard > 50000);
+    line_close(l);
+}
+
 /* Only END_STREAM waits for the window. One open request on each line keeps its session in use. */
 static void
 ended_streams_stay_within_the_budget(struct mesh *m)
@@ -480,6 +495,9 @@ const struct scenario_of_path frame_scenarios[] = {
       .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.complete_responses_stay_within_the_budget", complete_responses_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
+    { "http2.a_complete_response_outlasts_a_flood_elsewhere",
+      a_complete_response_outlasts_a_flood_elsewhere, .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 8 } },
     { "http2.the_limits_of_http1_apply", the_limits_of_http1_apply,
       .setup = { .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS, .instances = 1 } },
     { NULL },

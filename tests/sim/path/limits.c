@@ -224,6 +224,7 @@ a_head_that_came_while_the_node_hung(struct mesh *m)
 }
 
 #define HOARDERS 100
+#define LARGE "bytes:900000"
 #define SMALL_BUDGET .timeouts = { .buffer_mb = 2 }
 
 /* Clients that never finish a large head, or never read a large response. Other requests succeed
@@ -285,14 +286,14 @@ a_small_request_may_wait(struct mesh *m)
 }
 
 static struct line *
-download_without_reading(struct mesh *m, uint32_t caller)
+download_without_reading(struct mesh *m, uint32_t caller, const char *how)
 {
     struct line *l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[caller]);
     char text[100];
 
     line_stops_reading(l);
     (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
-                   (unsigned long long)call_new(m, &(struct ask){ .how = "bytes:900000" })->id);
+                   (unsigned long long)call_new(m, &(struct ask){ .how = how })->id);
     line_say(l, text);
     return l;
 }
@@ -311,10 +312,10 @@ expect_whole_download(struct mesh *m, struct line *paused)
 static void
 another_caller_may_pause(struct mesh *m)
 {
-    struct line *paused = download_without_reading(m, 1), *lines[3 * HOARDERS];
+    struct line *paused = download_without_reading(m, 1, LARGE), *lines[3 * HOARDERS];
 
     for (size_t i = 0; i < GS_COUNT(lines); i++) {
-        lines[i] = download_without_reading(m, 0);
+        lines[i] = download_without_reading(m, 0, LARGE);
         mesh_run(m, 20 * MS);
     }
     expect(m, node_counters(&m->nodes[0]).shed > 0);
@@ -329,28 +330,56 @@ an_upload_outlasts_a_flood_elsewhere(struct mesh *m)
 {
     struct call *upload =
         ask_start(m, &(struct ask){ .method = "POST", .body = 900000, .how = "slow_read:3000" });
-    struct line *lines[3 * HOARDERS];
-    static char text[40000];
 
-    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nx: %030000d", 0);
     mesh_run(m, 2 * SECOND);
-    for (size_t i = 0; i < GS_COUNT(lines); i++) {
-        lines[i] = line_open(m, &m->nodes[0]);
-        line_say(lines[i], text);
-    }
-    mesh_run(m, 100 * MS);
-    expect(m, node_counters(&m->nodes[0]).shed > 0 && !upload->over);
-    for (size_t i = 0; i < GS_COUNT(lines); i++)
-        line_close(lines[i]);
+    lines_flood(m, ON_NEW_LINES);
+    expect(m, !upload->over);
+    lines_flood(m, AFTER_A_RESPONSE);
+    expect(m, !upload->over);
     mesh_until(m, upload->over);
     expect(m, upload->status == 200);
+}
+
+static const struct rate_limit by_tool = {
+    .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 9, .reads_mcp = true
+};
+
+/* The limit needs the whole body, so the call has no endpoint yet. */
+static void
+a_held_call_outlasts_a_flood_elsewhere(struct mesh *m)
+{
+    static char text[400000];
+    struct call *held;
+
+    (void)snprintf(text, sizeof(text), "%s%390000s", MCP_CALL("a"), "");
+    held = ask_start(
+        m, &(struct ask){ "POST", .fields = MCP_FIELDS, .text = text, .pauses_ms = 10000 });
+    mesh_run(m, 2 * SECOND);
+    lines_flood(m, ON_NEW_LINES);
+    expect(m, !held->over && held->arrived == 0);
+    mesh_until(m, held->over);
+    expect(m, held->status == 200);
+}
+
+/* The instance has sent all of it, so only the client's connection holds it. */
+static void
+a_complete_response_outlasts_a_flood_elsewhere(struct mesh *m)
+{
+    struct line *paused = download_without_reading(m, 0, "bytes:50000");
+
+    mesh_run(m, 2 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).exchanges_open == 0 && paused->answers == 0);
+    lines_flood(m, ON_NEW_LINES); /* the node measures the wait from here on */
+    mesh_run(m, SECOND);
+    lines_flood(m, ON_NEW_LINES);
+    expect_whole_download(m, paused);
 }
 
 /* Each holds little more than its state. Together they use up the budget. */
 static void
 small_streams_cost_no_other_caller(struct mesh *m)
 {
-    struct line *paused = download_without_reading(m, 1), *heads[30];
+    struct line *paused = download_without_reading(m, 1, LARGE), *heads[30];
 
     for (int i = 0; i < 1500; i++) {
         (void)ask_start(m, &(struct ask){ .method = "PUT", .body = 400, .how = "late:5000" });
@@ -392,7 +421,7 @@ hoarders_make_room_for_requests(struct mesh *m)
     struct call *calls[400];
 
     for (size_t i = 0; i < HOARDERS; i++) {
-        lines[i] = download_without_reading(m, 0);
+        lines[i] = download_without_reading(m, 0, LARGE);
         mesh_run(m, 20 * MS);
     }
     for (size_t i = 0; i < GS_COUNT(calls); i++) {
@@ -555,9 +584,15 @@ const struct scenario_of_path limit_scenarios[] = {
     { "budget.another_caller_may_pause", another_caller_may_pause,
       .setup = { .timeouts.buffer_mb = 4, .two_callers = true, NO_EJECTION } },
     { "budget.an_upload_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
-      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8 } },
+      .where = ONLY_HERE, .setup = { .instances = 1, .timeouts.buffer_mb = 8 } },
     { "budget.a_stream_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
-      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .clients = HTTP2_CLIENTS } },
+      .where = ONLY_HERE,
+      .setup = { .instances = 1, .timeouts.buffer_mb = 8, .clients = HTTP2_CLIENTS } },
+    { "budget.a_held_call_outlasts_a_flood_elsewhere", a_held_call_outlasts_a_flood_elsewhere,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .rate = &by_tool } },
+    { "budget.a_complete_response_outlasts_a_flood_elsewhere",
+      a_complete_response_outlasts_a_flood_elsewhere, .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 8 } },
     { "budget.hoarders_make_room_for_requests", hoarders_make_room_for_requests, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 4 } },
     { "budget.small_streams_cost_no_other_caller", small_streams_cost_no_other_caller,

@@ -111,3 +111,42 @@ line_close(struct line *l)
     }
     gs_free(l);
 }
+
+/* is_last: the request has `Connection: close`, and useless bytes follow it. The client does not
+ * read, so it does not close the connection. */
+static struct line *
+line_after_a_response(struct mesh *m, bool is_last)
+{
+    struct line *l = line_open(m, &m->nodes[0]);
+    static char text[40000];
+
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s\r\n%*s",
+                   (unsigned long long)call_new(m, &(struct ask){ 0 })->id,
+                   is_last ? "connection: close\r\n" : "", is_last ? 30000 : 0, "");
+    l->deaf = is_last;
+    line_say(l, text);
+    mesh_until(m, l->answers == 1 || stream_sim_unread(l->stream) > 0);
+    return l;
+}
+
+void
+lines_flood(struct mesh *m, enum flood when)
+{
+    uint64_t shed = node_counters(&m->nodes[0]).shed;
+    struct line *lines[300];
+    static char text[40000];
+
+    for (size_t i = 0; when == AFTER_A_RESPONSE && i < GS_COUNT(lines); i++)
+        lines[i] = line_after_a_response(m, i >= GS_COUNT(lines) - 40);
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nx: %030000d", 0);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        if (when == ON_NEW_LINES)
+            lines[i] = line_open(m, &m->nodes[0]);
+        if (!lines[i]->deaf)
+            line_say(lines[i], text);
+    }
+    mesh_run(m, 100 * MS);
+    expect(m, node_counters(&m->nodes[0]).shed > shed);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+}

@@ -286,6 +286,11 @@ void line_say(struct line *l, const char *text);
 void line_stops_reading(struct line *l);
 void line_close(struct line *l);
 
+enum flood { ON_NEW_LINES, AFTER_A_RESPONSE };
+/* Exceeds a budget of 8 MiB on the first node with incomplete heads, then closes their connections.
+ * Each head is small and new, so it ranks below a transfer that has waited. */
+void lines_flood(struct mesh *m, enum flood when);
+
 /* ---- instances (instance.c) ---- */
 
 void instance_init(struct mesh *m, uint32_t index, struct machine *at);

@@ -125,6 +125,7 @@ build_rule(const struct mesh *m)
     b->vhost.tables = table;
     b->vhost.table_count = 1;
     b->vhost.limits = m->setup.rate;
+    b->vhost.reads_mcp = m->setup.rate && m->setup.rate->reads_mcp;
     b->vhost.limit_count = m->setup.rate != NULL;
     vhost_blob_seal(b);
     return b;

@@ -107,6 +107,20 @@ bytes_before_a_reset_yield_to_the_budget(struct mesh *m)
     expect(m, flows_wait(m) == 0);
 }
 
+/* Both have finished, but the client has not read the server's last bytes. */
+static void
+last_bytes_outlast_a_flood_elsewhere(struct mesh *m)
+{
+    struct flow *f =
+        flow_start(m, &(struct flow_plan){ .client = { .deaf_ms = 10000 }, .server = { 50000 } });
+
+    stream_sim_window(f->client.stream, 4096);
+    mesh_run(m, 2 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).exchanges_open == 0);
+    lines_flood(m, ON_NEW_LINES);
+    expect(m, !f->over && flows_wait(m) == 1);
+}
+
 /* Both write, and neither reads. */
 static void
 a_reset_reaches_a_blocked_writer(struct mesh *m)
@@ -551,6 +565,8 @@ const struct scenario_of_path tunnel_scenarios[] = {
     SCENARIO(bytes_arrive_before_the_reset, TCP),
     { "tcp.bytes_before_a_reset_yield_to_the_budget", bytes_before_a_reset_yield_to_the_budget,
       .setup = { TCP, .instances = 1, .timeouts.buffer_mb = 4 }, .where = ONLY_THERE },
+    { "tcp.last_bytes_outlast_a_flood_elsewhere", last_bytes_outlast_a_flood_elsewhere,
+      .setup = { TCP, .timeouts.buffer_mb = 8 }, .where = ONLY_HERE },
     SCENARIO(a_reset_reaches_a_blocked_writer, TCP),
     SCENARIO(a_killed_node_resets_both_sides, TCP),
     SCENARIO(no_timeout_and_no_change_ends_it, TCP, SHORT),
