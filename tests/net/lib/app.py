@@ -167,9 +167,13 @@ class App:
         self._send(stream, stream.body(m), 200, self.name.encode())
 
     def _do_raw(self, stream, m, argument):
+        """Keeps the connection after a response with a matching Content-Length, unless that response
+        announces the close. If it closed unannounced, the next POST could arrive first, and fail."""
         stream.body(m)
-        stream.sock.sendall(self.raw)
-        return False
+        stream.sock.sendall(raw := self.raw)
+        head, _, body = raw.partition(b"\r\n\r\n")
+        lines = head.split(b"\r\n")
+        return b"Content-Length: %d" % len(body) in lines and b"Connection: close" not in lines
 
     def _do_switch(self, stream, m, argument):
         """Another protocol: sends back what it gets."""
