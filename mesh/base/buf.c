@@ -7,6 +7,7 @@
 #include <gossamer/base/alloc.h>
 
 #define BUF_FIRST_BYTES 64
+#define BUF_LARGE_BYTES (256 * 1024)
 
 static void
 check(const struct gs_buf *b)
@@ -46,6 +47,16 @@ gs_buf_clear(struct gs_buf *b)
     b->failed = false;
 }
 
+/* A large buffer grows by only a quarter. Many bodies can grow in one read, and the proxy's budget
+ * has no reserve for all of them to double. */
+static size_t
+next_cap(size_t cap, size_t max)
+{
+    size_t step = cap < BUF_LARGE_BYTES ? cap : cap / 4;
+
+    return cap < max && step < max - cap ? cap + step : max;
+}
+
 char *
 gs_buf_reserve(struct gs_buf *b, size_t len)
 {
@@ -59,7 +70,7 @@ gs_buf_reserve(struct gs_buf *b, size_t len)
     if (!b->ptr || len > b->cap - b->len) {
         cap = b->cap < BUF_FIRST_BYTES / 2 ? BUF_FIRST_BYTES / 2 : b->cap;
         while (cap < b->len + len || cap == b->cap)
-            cap = cap > b->max / 2 ? b->max : cap * 2;
+            cap = next_cap(cap, b->max);
         if (cap > b->max)
             cap = b->max;
         b->ptr = gs_realloc(b->ptr, cap + 1);

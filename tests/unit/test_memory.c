@@ -120,6 +120,24 @@ test_buf_reserve(void **state)
 }
 
 static void
+test_a_large_buf_grows_by_a_quarter(void **state)
+{
+    struct gs_buf b;
+
+    (void)state;
+    gs_buf_init(&b, 4500000);
+    assert_non_null(gs_buf_reserve(&b, 256 * 1024));
+    while (b.cap < b.max) {
+        size_t before = b.cap;
+
+        gs_buf_commit(&b, b.cap - b.len);
+        assert_non_null(gs_buf_reserve(&b, 1));
+        assert_int_equal(b.cap, before + before / 4 < b.max ? before + before / 4 : b.max);
+    }
+    gs_buf_fini(&b);
+}
+
+static void
 test_buf_grows_by_single_bytes(void **state)
 {
     struct gs_buf b;
@@ -310,6 +328,7 @@ main(void)
         cmocka_unit_test(test_buf_grows_to_its_maximum),
         cmocka_unit_test(test_buf_printf_at_the_edge),
         cmocka_unit_test(test_buf_reserve),
+        cmocka_unit_test(test_a_large_buf_grows_by_a_quarter),
         cmocka_unit_test(test_buf_grows_by_single_bytes),
         cmocka_unit_test(test_large_buffers_leave_no_unused_memory),
         cmocka_unit_test(test_arena),
