@@ -123,8 +123,8 @@ refuse_head(struct h2_stream *hs, enum reason why)
         h->refused = why;
     if (m->forwards && m->role == H2_SERVER && h->bytes <= 2 * m->header_bytes_max)
         return true;
-    hs->failure = REASON_UPSTREAM_HEAD_LARGE;
-    h2_refused(m, REASON_MUX_HEADERS);
+    hs->failure = why == REASON_MEMORY ? why : REASON_UPSTREAM_HEAD_LARGE;
+    h2_refused(m, why == REASON_MEMORY ? REASON_MUX_OVERLOAD : REASON_MUX_HEADERS);
     return false;
 }
 
@@ -132,6 +132,17 @@ static bool
 ends_request(const struct h2_stream *hs)
 {
     return hs->h2->forwards && hs->h2->role == H2_SERVER && !gs_fsm_is(&hs->fsm, HS_HEADERS);
+}
+
+/* A full budget refuses the large head of a new request. It refuses large response heads and
+ * trailers only while this worker has to free memory. They need that limit, because HPACK fits
+ * megabytes into one read. */
+static bool
+lacks_memory(const struct h2_stream *hs)
+{
+    const struct gs_block_pool *pool = &hs->h2->loop->blocks;
+
+    return pool->pressure == GS_PRESSURE_FULL && (pool->overrun || gs_fsm_is(&hs->fsm, HS_HEADERS));
 }
 
 bool
@@ -145,7 +156,7 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
     if (name.len == 0 || h->refused != REASON_NONE || h->bytes > m->header_bytes_max ||
         h->head.count == m->header_fields_max || (h->bytes > TRAILER_BYTES_MAX && ends_request(hs)))
         return refuse_head(hs, REASON_HEAD_TOO_LARGE);
-    if (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)
+    if (h->bytes > BUDGET_STREAM_BYTES && lacks_memory(hs))
         return refuse_head(hs, REASON_MEMORY);
     keep_field(h, name, value);
     if (h->bytes > TEXT_BYTES ||

@@ -141,16 +141,11 @@ is_paused(const struct h2 *m)
     return gs_timer_armed(&m->resume);
 }
 
-/* Only a pause stops reading, because a stalled stream must not block the others. Another node's
- * tunnel is read a little longer, because a full budget would reset it with all its requests. */
+/* Only a pause stops reading, because a stalled stream must not block the others. */
 static size_t
 below_room(void *sink)
 {
-    const struct h2 *m = sink;
-
-    return is_paused(m) && (!m->shared || m->unread.bytes >= LOOP_SCRATCH_BYTES)
-               ? 0
-               : LOOP_SCRATCH_BYTES;
+    return is_paused(sink) ? 0 : LOOP_SCRATCH_BYTES;
 }
 
 /* Returns the bytes that have to wait. */

@@ -63,7 +63,7 @@ struct h2_stream {
     uintptr_t endpoint;   /* servers: side_endpoint() when the response began */
     uint64_t moved_ms;    /* when a head or data was last received or sent, or the sink closed it */
     uint64_t idle_ms;     /* the idle timeout in h2_server.c, from moved_ms; 0: none */
-    enum reason failure;  /* why we have reset it: the response is invalid, or we cannot send */
+    enum reason failure;  /* why we have reset it: a bad response, no memory, or we cannot send */
     enum stream_end lost; /* HS_LOST: how */
     uint32_t interim;     /* interim responses received so far */
     uint8_t reset_code;   /* 1 + the code of the peer's RST_STREAM; 0: it has sent none */

@@ -92,6 +92,8 @@ loss_reason(const struct h2_request *c)
         return REASON_CLIENT_LEFT;
     if (hs->base.failed)
         return REASON_OWN_FAULT;
+    if (hs->failure == REASON_MEMORY)
+        return REASON_MEMORY;
     if (m->tls_failure)
         return m->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS;
     if (c->head_done && hs->failure != REASON_HEAD_TOO_LARGE)

@@ -132,9 +132,6 @@ on_refused(void *arg, enum reason why)
     case REASON_MUX_HEADERS:
         why = REASON_HEAD_TOO_LARGE;
         break;
-    case REASON_MUX_OVERLOAD:
-        why = REASON_MEMORY;
-        break;
     case REASON_MUX_STALLED:
         why = REASON_CLIENT_STALLED;
         break;

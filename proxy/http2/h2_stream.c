@@ -177,21 +177,8 @@ deliver(struct h2_stream *hs)
     }
 }
 
-/* Buffered input counts against the loop's budget. When that is used up, only streams with slow
- * readers are reset. */
-static void
-buffer(struct h2_stream *hs, struct gs_slice bytes)
-{
-    struct h2 *m = hs->h2;
-
-    if (m->loop->blocks.pressure == GS_PRESSURE_FULL) {
-        h2_refused(m, REASON_MUX_OVERLOAD);
-        h2_stream_lose(hs, H2_CODE_ENHANCE_YOUR_CALM);
-        return;
-    }
-    gs_blocks_put(&hs->in, pool_of(hs), bytes.ptr, bytes.len);
-}
-
+/* Input waits even with a full budget. The window limits it, and the worker chooses what to close:
+ * another caller may have filled the budget. */
 void
 h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
 {
@@ -210,7 +197,7 @@ h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
     if (hs->in.bytes == 0)
         n = pass_on(hs, bytes);
     if (n < bytes.len && gs_fsm_is(&hs->fsm, HS_OPEN))
-        buffer(hs, gs_slice_from(bytes, n));
+        gs_blocks_put(&hs->in, pool_of(hs), bytes.ptr + n, bytes.len - n);
 }
 
 void

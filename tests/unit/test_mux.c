@@ -217,8 +217,8 @@ test_window_follows_the_round_trip(void **state)
 }
 
 /* Given  a loop without free buffers
- * When   data is sent to a reader that consumes nothing
- * Then   that stream is reset and counted, and other streams continue */
+ * When   data is sent to a reader that has no room
+ * Then   the data waits for it, and other streams continue */
 static void
 test_overload(void **state)
 {
@@ -236,12 +236,15 @@ test_overload(void **state)
     mem_loop_turn(&p->loop);
     p->loop.blocks.pressure = GS_PRESSURE_FULL;
     pair_run(p);
-    assert_int_equal(p->server.refused[REASON_MUX_OVERLOAD], 1);
-    assert_int_equal(p->taps[0].reset, 1);
-    assert_int_equal(a.reset, 1);
+    assert_int_equal(p->taps[0].got.len, 0);
+    assert_int_equal(a.reset, 0);
     tap_write(&b, "still here");
     pair_run(p);
     assert_string_equal(gs_buf_cstr(&p->taps[1].got), "still here");
+    p->taps[0].room = SIZE_MAX;
+    stream_resume(p->taps[0].s);
+    pair_run(p);
+    assert_string_equal(gs_buf_cstr(&p->taps[0].got), "hello");
     tap_end(p, &a);
     tap_end(p, &b);
     pair_free(p);

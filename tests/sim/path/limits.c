@@ -340,6 +340,20 @@ an_upload_outlasts_a_flood_elsewhere(struct mesh *m)
     expect(m, upload->status == 200);
 }
 
+/* The client reads nothing at first, so the response has to wait in the nodes. */
+static void
+a_download_outlasts_a_full_budget(struct mesh *m)
+{
+    struct line *paused = download_without_reading(m, 0, LARGE);
+
+    mesh_until(m, m->instances[0].asked == 1);
+    nodes_set_full(m, true);
+    mesh_run(m, SECOND);
+    expect(m, node_counters(&m->nodes[0]).exchanges_open == 1);
+    expect_whole_download(m, paused);
+    nodes_set_full(m, false);
+}
+
 static const struct rate_limit by_tool = {
     .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 9, .reads_mcp = true
 };
@@ -588,6 +602,8 @@ const struct scenario_of_path limit_scenarios[] = {
     { "budget.a_stream_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
       .where = ONLY_HERE,
       .setup = { .instances = 1, .timeouts.buffer_mb = 8, .clients = HTTP2_CLIENTS } },
+    { "budget.a_download_outlasts_a_full_budget", a_download_outlasts_a_full_budget,
+      .setup = { .protocol = WORKLOAD_HTTP2, .instances = 1 } },
     { "budget.a_held_call_outlasts_a_flood_elsewhere", a_held_call_outlasts_a_flood_elsewhere,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .rate = &by_tool } },
     { "budget.a_complete_response_outlasts_a_flood_elsewhere",

@@ -312,6 +312,10 @@ void node_kill(struct node *n); /* SIGKILL; node_start() starts it again */
 void node_drain(struct node *n);
 void node_stop(struct node *n); /* drains it, checks that nothing is left, and frees it */
 struct proxy_counters node_counters(const struct node *n);
+/* Simulates another worker on each node. That worker fills the budget, or frees it again. */
+void nodes_set_full(struct mesh *m, bool is_full);
+/* Sets `overrun` on the last node. Unlike real sockets, simulated ones are still read. */
+void node_set_overrun(struct mesh *m, bool is_overrun);
 struct stat_sum node_stat(const struct node *n); /* outbound, of the service */
 void cell_add(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* of all workers */
 uint64_t retries_in(const struct stat_sum *s);

@@ -5,6 +5,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/cluster.h>
 
+#include "proxy/state/local.h"
 #include "tests/sim/path/mesh.h"
 
 #define OUTBOUND_PORT 4140
@@ -494,4 +495,23 @@ bool
 node_ejects(const struct node *n, const struct instance *i)
 {
     return atomic_load(&node_slot(n, i)->ejection) != 0;
+}
+
+void
+nodes_set_full(struct mesh *m, bool is_full)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        struct worker *w = m->nodes[i].proxy->workers[0];
+
+        atomic_fetch_add(&w->proxy->held_bytes, is_full ? budget_limit(w) : -budget_limit(w));
+        loop_touch(w->loop);
+        budget_update(w);
+        expect(m, (w->loop->blocks.pressure == GS_PRESSURE_FULL) == is_full);
+    }
+}
+
+void
+node_set_overrun(struct mesh *m, bool is_overrun)
+{
+    m->nodes[m->node_count - 1].loop->blocks.overrun = is_overrun;
 }

@@ -139,6 +139,45 @@ no_request_waits_behind_a_lower_limit(struct mesh *m)
     }
 }
 
+/* The budget fills while the instance works on the request. */
+static struct call *
+ask_with_a_full_budget(struct mesh *m, struct ask a, bool is_overrun)
+{
+    struct call *held = hold(m, a);
+
+    nodes_set_full(m, true);
+    node_set_overrun(m, is_overrun);
+    instance_release(&m->instances[0]);
+    mesh_until(m, held->over);
+    node_set_overrun(m, false);
+    nodes_set_full(m, false);
+    return held;
+}
+
+static void
+large_heads_with_a_full_budget(struct mesh *m)
+{
+    const struct ask plain = { 0 }, grpc = { .method = "POST", .fields = GRPC_FIELDS };
+    const struct ask large = { .fields = "x-pad: 5000\r\n" };
+
+    m->response_headers = "x-pad: 5000\r\n";
+    node_set_overrun(m, true);
+    expect(m, get(m)->status == 200); /* the budget is not full */
+    node_set_overrun(m, false);
+    expect(m, ask_with_a_full_budget(m, plain, false)->status == 200);
+    expect(m, ask_with_a_full_budget(m, plain, true)->status == 503);
+    m->response_headers = "x-pad-trailers: 5000\r\n";
+    expect(m, ask_with_a_full_budget(m, grpc, false)->grpc_status == 0);
+    expect(m, ask_with_a_full_budget(m, grpc, true)->grpc_status == 14);
+    m->response_headers = NULL;
+    /* For trailers, another node reports only the status of gRPC. */
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_MEMORY] == (m->node_count > 1 ? 1 : 2));
+    expect(m, ask(m, &large)->status == 200);
+    nodes_set_full(m, true);
+    expect(m, ask(m, &large)->status == 503);
+    nodes_set_full(m, false);
+}
+
 static void
 a_huge_response_head_fails_alone(struct mesh *m)
 {
@@ -198,6 +237,8 @@ const struct scenario_of_path shared_scenarios[] = {
       .where = ONLY_HERE, .setup = { ONE_INSTANCE } },
     { "shared.a_huge_response_head_fails_alone", a_huge_response_head_fails_alone,
       .where = ONLY_HERE, .setup = { ONE_INSTANCE } },
+    { "shared.large_heads_with_a_full_budget", large_heads_with_a_full_budget,
+      .setup = { ONE_INSTANCE } },
     { "shared.each_request_shows_progress", each_request_shows_progress, .where = ONLY_HERE,
       .setup = { ONE_INSTANCE } },
     { "shared.a_closed_window_stalls_no_later_request", a_closed_window_stalls_no_later_request,
