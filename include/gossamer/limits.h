@@ -231,11 +231,13 @@
 #define H2_CONTINUATIONS_MAX 8    /* CONTINUATION frames after a HEADERS frame (CVE-2024-28182) */
 #define H2_ACKS_MAX 256           /* unsent acks of PING and SETTINGS (CVE-2019-9512, -9515) */
 #define H2_HEADS_AT_ONCE_BYTES 65536 /* decoded from one read; then other clients get a turn */
-#define H2_FRAMES_QUEUED_MAX 4096    /* unsent frames without data */
-#define H2_IDLE_FRAMES_BURST 2000    /* frames without data at once, such as PING or SETTINGS */
-#define H2_IDLE_FRAMES_PER_S 200     /* such frames after the burst (CVE-2019-9512, -9515, -9518) */
-#define H2_RESETS_BURST 20000        /* RST_STREAM frames of a peer at once (CVE-2023-44487) */
-#define H2_RESETS_PER_S 5000 /* after the burst; high, as each client that leaves causes one */
+/* DATA frames of one read while the worker has to free memory; then the connection pauses. */
+#define H2_OVERRUN_FRAMES 32
+#define H2_FRAMES_QUEUED_MAX 4096 /* unsent frames without data */
+#define H2_IDLE_FRAMES_BURST 2000 /* frames without data at once, such as PING or SETTINGS */
+#define H2_IDLE_FRAMES_PER_S 200  /* such frames after the burst (CVE-2019-9512, -9515, -9518) */
+#define H2_RESETS_BURST 20000     /* RST_STREAM frames of a peer at once (CVE-2023-44487) */
+#define H2_RESETS_PER_S 5000      /* after the burst; high, as each client that leaves causes one */
 /* Larger heads get other connections. Servers such as nginx announce no limit, and close the
  * connection when a head exceeds theirs. */
 #define H2_SHARED_HEAD_BYTES 8192

@@ -77,6 +77,18 @@ on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg
     return 0;
 }
 
+/* Counts work. Returns NGHTTP2_ERR_PAUSE if the rest of the read has to wait, or else 0. */
+static int
+add_work(struct h2 *m, size_t bytes)
+{
+    m->work_bytes += bytes;
+    if (m->work_bytes <= H2_HEADS_AT_ONCE_BYTES || !m->forwards || m->role != H2_SERVER ||
+        !h2_running(m))
+        return 0;
+    gs_loop_arm(m->loop, &m->resume, 1);
+    return NGHTTP2_ERR_PAUSE;
+}
+
 static int
 on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name, size_t namelen,
           const uint8_t *value, size_t valuelen, uint8_t flags, void *arg)
@@ -89,12 +101,7 @@ on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *n
     if (hs && hs->head && !h2_head_put(hs, gs_slice(name, namelen), gs_slice(value, valuelen)))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     /* HPACK fits megabytes of heads into one read, and rules and policy examine them all. */
-    m->head_bytes += namelen + valuelen;
-    if (m->head_bytes <= H2_HEADS_AT_ONCE_BYTES || !m->forwards || m->role != H2_SERVER ||
-        !h2_running(m))
-        return 0;
-    gs_loop_arm(m->loop, &m->resume, 1);
-    return NGHTTP2_ERR_PAUSE;
+    return add_work(m, namelen + valuelen);
 }
 
 static void
@@ -108,7 +115,7 @@ request_complete(struct h2 *m, struct h2_stream *hs)
         size_t before = path_work_bytes;
 
         m->events->request(m->arg, &hs->base, &hs->head->head);
-        m->head_bytes += path_work_bytes - before; /* policy examines each reading of the path */
+        m->work_bytes += path_work_bytes - before; /* policy examines each reading of the path */
     } else {
         h2_refuse(&hs->base, &(struct head){ .status = 501 });
     }
@@ -298,7 +305,8 @@ on_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *dat
     (void)nghttp2_session_consume_connection(session, len);
     if (hs)
         h2_stream_data(hs, gs_slice(data, len));
-    return 0;
+    /* One byte can take a new block or double a buffer, and a read can have thousands of frames. */
+    return m->loop->blocks.overrun ? add_work(m, H2_HEADS_AT_ONCE_BYTES / H2_OVERRUN_FRAMES) : 0;
 }
 
 /* A stream that ends in the turn of its HEADERS, without a response, has only caused work. It does

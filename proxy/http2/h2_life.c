@@ -195,7 +195,7 @@ below_data(void *sink, struct gs_slice bytes)
         return;
     }
     if (!is_paused(m)) {
-        m->head_bytes = 0;
+        m->work_bytes = 0;
         bytes = feed(m, bytes);
     }
     if (bytes.len > 0)
@@ -225,9 +225,9 @@ static void
 on_resume(struct gs_timer *t)
 {
     struct h2 *m = GS_CONTAINER(t, struct h2, resume);
-    bool has_decoded = m->head_bytes > 0;
+    bool has_worked = m->work_bytes > 0;
 
-    m->head_bytes = 0;
+    m->work_bytes = 0;
     do {
         struct iovec iov = { (char[1]){ 0 }, 0 };
         struct gs_slice rest;
@@ -240,7 +240,7 @@ on_resume(struct gs_timer *t)
         return;
     if (!m->eof_due)
         stream_resume(m->below);
-    else if (has_decoded) /* flush the last responses before handling the EOF */
+    else if (has_worked) /* flush the last responses before handling the EOF */
         gs_loop_arm(m->loop, t, 1);
     else
         below_ended(m, STREAM_EOF);

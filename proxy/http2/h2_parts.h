@@ -95,8 +95,8 @@ struct h2 {
     struct gs_list streams;
     struct h2_block block;         /* for the input from an instance or a provider */
     struct gs_blocks unread;       /* input that waits for `resume` */
-    struct gs_timer resume;        /* armed while reading pauses: see H2_HEADS_AT_ONCE_BYTES */
-    size_t head_bytes;             /* decoded since the last read or pause */
+    struct gs_timer resume;        /* armed while reading pauses */
+    size_t work_bytes;             /* counts towards the next pause: see add_work() */
     struct gs_timer probe;         /* for the response to a keep-alive probe */
     uint64_t pinged_ms, probed_ms; /* the last ping that was passed on, and our last probe */
     struct gs_defer flush;

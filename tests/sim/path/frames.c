@@ -19,6 +19,7 @@ enum {
     CONTINUATION
 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4, PADDED = 8, HAS_PRIORITY = 32 };
+#define FRAME_BYTES 16384
 #define GET "\x82\x86\x84\x01\x05tools"
 #define UNKNOWN "\x82\x86\x84\x01\x0ax.y.z.mesh"
 
@@ -381,6 +382,76 @@ a_complete_response_outlasts_a_flood_elsewhere(struct mesh *m)
     line_close(l);
 }
 
+static const struct rate_limit by_tool = {
+    .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 1000, .reads_mcp = true
+};
+
+/* The rate limit holds the bodies. Each fills its buffer, so one more byte doubles the buffer. */
+static void
+one_read_does_not_fill_the_budget(struct mesh *m)
+{
+    const struct worker *w = m->nodes[0].proxy->workers[0];
+    struct line *l = http2_line(m);
+    struct call *calls[140];
+    static char text[2 * FRAME_BYTES + 2];
+    uint64_t complete = 0;
+
+    (void)snprintf(text, sizeof(text), "%-*s", 2 * FRAME_BYTES + 1, MCP_CALL("a"));
+    for (uint32_t i = 0; i < GS_COUNT(calls); i++) {
+        calls[i] = call_new(m, &(struct ask){ "POST", .text = text });
+        begin_call(l, calls[i], "\x83", 0, 2 * i + 1);
+        frame(l, DATA, 0, 2 * i + 1, gs_slice(text, FRAME_BYTES));
+        frame(l, DATA, 0, 2 * i + 1, gs_slice(text + FRAME_BYTES, FRAME_BYTES));
+        mesh_run(m, 5 * MS);
+    }
+    mesh_run(m, SECOND);
+    expect(m, node_counters(&m->nodes[0]).shed == 0 && w->loop->blocks.held_bytes > 4u << 20);
+    loop_freeze(w->loop, true); /* so that one read has all of them */
+    for (uint32_t i = 0; i < GS_COUNT(calls); i++)
+        frame(l, DATA, 0, 2 * i + 1, GS_SLICE(" "));
+    mesh_run(m, 100 * MS);
+    loop_freeze(w->loop, false);
+    mesh_run(m, 100 * MS);
+    expect(m, node_counters(&m->nodes[0]).shed > 0 && w->budget.peak_bytes < budget_limit(w));
+    for (uint32_t i = 0; i < GS_COUNT(calls); i++) {
+        frame(l, DATA, END_STREAM, 2 * i + 1, GS_SLICE(""));
+        mesh_run(m, 100 * MS);
+        complete += calls[i]->arrived == 1 && calls[i]->arrivals[0].complete;
+    }
+    expect(m, complete > 0 && complete + node_counters(&m->nodes[0]).shed == GS_COUNT(calls));
+    line_close(l);
+}
+
+/* The last frames of many uploads arrive together. The connection pauses at the last frame, or at
+ * the one before it. */
+static void
+uploads_complete_during_an_overrun(struct mesh *m)
+{
+    struct call *calls[H2_OVERRUN_FRAMES + 2];
+
+    for (uint32_t count = GS_COUNT(calls) - 1; count <= GS_COUNT(calls); count++) {
+        struct line *l = http2_line(m);
+
+        for (uint32_t i = 0; i < count; i++) {
+            calls[i] = call_new(m, &(struct ask){ .method = "POST", .body = 1 });
+            begin_call(l, calls[i], "\x83", 0, 2 * i + 1);
+        }
+        mesh_run(m, SECOND);
+        node_set_overrun(m, true);
+        for (uint32_t i = 0; i < count; i++) {
+            char padded[] = { 1, 0, 0 };
+
+            body_fill(padded + 1, 1, calls[i]->id * 8, 0);
+            frame(l, DATA, PADDED | END_STREAM, 2 * i + 1, gs_slice(padded, sizeof(padded)));
+        }
+        mesh_run(m, SECOND);
+        node_set_overrun(m, false);
+        for (uint32_t i = 0; i < count; i++)
+            expect(m, calls[i]->arrived == 1 && calls[i]->arrivals[0].complete);
+        line_close(l);
+    }
+}
+
 /* Only END_STREAM waits for the window. One open request on each line keeps its session in use. */
 static void
 ended_streams_stay_within_the_budget(struct mesh *m)
@@ -498,6 +569,10 @@ const struct scenario_of_path frame_scenarios[] = {
     { "http2.a_complete_response_outlasts_a_flood_elsewhere",
       a_complete_response_outlasts_a_flood_elsewhere, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 8 } },
+    { "http2.one_read_does_not_fill_the_budget", one_read_does_not_fill_the_budget,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .rate = &by_tool } },
+    { "http2.uploads_complete_during_an_overrun", uploads_complete_during_an_overrun,
+      .setup = { .protocol = WORKLOAD_HTTP2, .instances = 1 } },
     { "http2.the_limits_of_http1_apply", the_limits_of_http1_apply,
       .setup = { .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS, .instances = 1 } },
     { NULL },
