@@ -5,8 +5,8 @@
  *     above 1/8   frugal: smaller buffers, so that the start of a burst leaves room for the rest
  *     above 1/2   tight: small reads and windows; no mirrors, no new streams of strangers
  *     above 3/4   connections and streams are closed until 11/16 is left (holders.h)
- *     at 1        full: new streams, requests and their large heads are refused. A worker that has
- *                 to free memory also refuses large response heads and trailers of HTTP/2
+ *     at 1        full: new mesh streams and large new requests are refused. A worker that has to
+ *                 free memory also refuses large response heads and trailers of HTTP/2
  *
  * The last quarter is a reserve for gaps in the heap, and for what arrives between measurements.
  * Connections and requests also have a fixed size, which shedding buffers does not free. It counts

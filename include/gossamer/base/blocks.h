@@ -20,7 +20,7 @@ struct gs_block {
 enum gs_pressure {
     GS_PRESSURE_NONE,
     GS_PRESSURE_TIGHT, /* buffer as little as possible */
-    GS_PRESSURE_FULL,  /* refuse new streams and requests */
+    GS_PRESSURE_FULL,  /* refuse new mesh streams and large new requests */
 };
 
 /* Also the account of all memory that a loop holds for traffic: see proxy/state/budget.h. */

@@ -406,7 +406,7 @@ one_read_does_not_fill_the_budget(struct mesh *m)
     }
     mesh_run(m, SECOND);
     expect(m, node_counters(&m->nodes[0]).shed == 0 && w->loop->blocks.held_bytes > 4u << 20);
-    loop_freeze(w->loop, true); /* so that one read has all of them */
+    loop_freeze(w->loop, true); /* so that one read has all the next frames */
     for (uint32_t i = 0; i < GS_COUNT(calls); i++)
         frame(l, DATA, 0, 2 * i + 1, GS_SLICE(" "));
     mesh_run(m, 100 * MS);
