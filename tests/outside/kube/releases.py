@@ -12,7 +12,7 @@ from kube.lab import apply, client, deployment, expect, kubectl, namespace, poli
 
 Case = collections.namedtuple("Case", "scheme behavior state reason")
 CASES = {  # by the name of the service; `behavior` is that of v2
-    "bad": Case("http", "bad", "rolled-back", "requests to v2 failed"),
+    "bad": Case("http", "bad", "rolled-back", r"\d+ of \d+ requests to v2 failed"),
     "bad-grpc": Case("grpc", "bad", "rolled-back", "requests to v2 failed"),
     "hangs": Case("http", "hangs", "rolled-back", "requests to v2 were still open"),
     "retried": Case("http", "bad", "rolled-back", "requests to v2 failed"),
@@ -153,7 +153,8 @@ def rollouts():
     expect("the command starts one", lambda: lab.gossamer(*START, "-n", ns), "^The rollout of labelled to v2 continues", 0)
     try:
         check_cases(status, kill, lambda: pressure(*caller.enter(), python, "/app.py"))
-        expect("an Event reports the rollback", lambda: events("bad"), r"^RolledBack: \d+ of \d+ requests", 30)
+        reason = next(r["reason"] for r in status()[0] if r["service"] == "bad")
+        expect("an Event reports the rollback and its reason", lambda: events("bad"), rf"^RolledBack: {re.escape(reason)}\. ", 30)
         expect("an Event reports the promotion", lambda: events("good"), "^Promoted: ", 30)
         for name in ("good", "labelled"):
             expect(f"only v2 of {name} gets requests", lambda: {pod.split("-")[1] for pod in caller.count(f"http://{name}/", "pod", 30)}, {"v2"}, 0)
