@@ -363,6 +363,23 @@ put_block(struct attack *a, uint32_t stream, unsigned fields, size_t value)
     gs_buf_fini(&b);
 }
 
+/* The header is within its limits, so the reason is the budget. */
+static void
+test_large_header_with_a_full_budget(void **state)
+{
+    struct attack *a = attack_new(true);
+
+    (void)state;
+    a->loop.blocks.pressure = GS_PRESSURE_FULL;
+    put_block(a, 1, 20, 99); /* 2 KB */
+    strike(a);
+    assert_alive(a);
+    assert_int_equal(a->server.refused[REASON_MUX_OVERLOAD], 1);
+    assert_int_equal(a->server.refused[REASON_MUX_HEADERS], 0);
+    assert_int_equal(h2_streams(a->server.mux), 0);
+    attack_free(a);
+}
+
 /* A header with too many fields or bytes, or without a required field. */
 static void
 test_headers(void **state)
@@ -594,6 +611,7 @@ main(void)
         cmocka_unit_test(test_slow_pings),
         cmocka_unit_test(test_rapid_reset),
         cmocka_unit_test(test_too_many_streams),
+        cmocka_unit_test(test_large_header_with_a_full_budget),
         cmocka_unit_test(test_headers),
         cmocka_unit_test(test_endless_header),
         cmocka_unit_test(test_continuations),
