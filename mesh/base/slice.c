@@ -85,6 +85,26 @@ gs_slice_lower(struct gs_slice s, char *out)
 }
 
 bool
+gs_slice_matches(struct gs_slice s, struct gs_slice pattern)
+{
+    struct gs_slice part;
+
+    if (!gs_slice_cut(&pattern, '*', &part) || !gs_slice_starts(s, part))
+        return false;
+    if (!pattern.ptr)
+        return s.len == part.len;
+    s = gs_slice_from(s, part.len);
+    while (gs_slice_cut(&pattern, '*', &part) && pattern.ptr) {
+        const char *at = memmem(s.ptr, s.len, part.ptr, part.len);
+
+        if (!at)
+            return false;
+        s = gs_slice_from(s, (size_t)(at - s.ptr) + part.len);
+    }
+    return gs_slice_ends(s, part);
+}
+
+bool
 gs_slice_contains(struct gs_slice s, const char *part)
 {
     return s.len > 0 && memmem(s.ptr, s.len, part, strlen(part));

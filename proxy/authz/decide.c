@@ -50,25 +50,6 @@ template_matches(struct gs_slice pattern, struct gs_slice path)
     return path.len == 0;
 }
 
-/* Each '*' stands for any text. */
-static bool
-glob_matches(struct gs_slice pattern, struct gs_slice text)
-{
-    struct gs_slice part;
-
-    if (!gs_slice_cut(&pattern, '*', &part) || !gs_slice_starts(text, part))
-        return false;
-    text = gs_slice_from(text, part.len);
-    while (gs_slice_cut(&pattern, '*', &part) && pattern.ptr) {
-        const char *at = memmem(text.ptr, text.len, part.ptr, part.len);
-
-        if (!at)
-            return false;
-        text = gs_slice_from(text, (size_t)(at - text.ptr) + part.len);
-    }
-    return gs_slice_ends(text, part);
-}
-
 typedef bool (*equal_fn)(struct gs_slice a, struct gs_slice b);
 
 static bool
@@ -77,7 +58,7 @@ text_matches(const struct authz_value *v, struct gs_slice text, equal_fn equal)
     if (v->form == AUTHZ_TEMPLATE)
         return template_matches(v->text, text);
     if (v->form == AUTHZ_GLOB)
-        return glob_matches(v->text, text);
+        return gs_slice_matches(text, v->text);
     if (text.len > v->text.len && v->form == AUTHZ_PREFIX)
         text.len = v->text.len;
     else if (text.len > v->text.len && v->form == AUTHZ_SUFFIX)

@@ -194,14 +194,36 @@ case_is_ignored_at_each_position(void **state)
     }
 }
 
+static void
+a_star_stands_for_any_bytes(void **state)
+{
+    static const char *const rows[][3] = {
+        { "ab", "ab", "a abb xab" }, { "a*", "a ab", "b ba" },    { "*b", "b ab", "a ba" },
+        { "*b*", "b abc", "a" },     { "a*a", "aa aba", "a ab" }, { "a*b*b", "abb axbxb", "ab" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        for (size_t k = 1; k <= 2; k++) {
+            for (struct gs_slice rest = gs_slice_str(rows[i][k]), s; gs_slice_cut(&rest, ' ', &s);)
+                assert_int_equal(gs_slice_matches(s, gs_slice_str(rows[i][0])), k == 1);
+        }
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_compare),  cmocka_unit_test(test_find_and_trim),
-        cmocka_unit_test(test_cut),      cmocka_unit_test(test_to_u64),
-        cmocka_unit_test(test_distance), cmocka_unit_test(test_siphash_vectors),
-        cmocka_unit_test(test_crc32c),   cmocka_unit_test(case_is_ignored_at_each_position),
+        cmocka_unit_test(test_compare),
+        cmocka_unit_test(test_find_and_trim),
+        cmocka_unit_test(test_cut),
+        cmocka_unit_test(test_to_u64),
+        cmocka_unit_test(test_distance),
+        cmocka_unit_test(test_siphash_vectors),
+        cmocka_unit_test(test_crc32c),
+        cmocka_unit_test(case_is_ignored_at_each_position),
+        cmocka_unit_test(a_star_stands_for_any_bytes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

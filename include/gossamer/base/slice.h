@@ -101,6 +101,8 @@ bool gs_slice_starts(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_starts_nocase(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_ends(struct gs_slice s, struct gs_slice suffix);
 bool gs_slice_contains(struct gs_slice s, const char *part);
+/* Each "*" of the pattern stands for any bytes, or none. */
+bool gs_slice_matches(struct gs_slice s, struct gs_slice pattern);
 /* Is s one of these words? Single blanks separate them. */
 bool gs_slice_among(struct gs_slice s, const char *words);
 bool gs_slice_among_nocase(struct gs_slice s, const char *words);
