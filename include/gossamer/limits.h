@@ -119,6 +119,12 @@
 #define PROMPT_REJECTIONS_MAX 256   /* models that a node remembers for that; others are asked */
 #define USAGE_EVENT_BYTES_MAX 4096  /* longest event with a usage that a node hides from a caller */
 
+/* ---- prices, and what was spent ---- */
+#define PRICE_MODELS_MAX 1024 /* items of `models` in one Pricing object */
+#define PRICE_NAMES_MAX 64    /* names in one of those items */
+#define PRICE_ROWS_MAX 8192   /* names in all Pricing objects; a call may be compared with each */
+#define PRICE_MAX 1000000     /* the price of a million tokens */
+
 /* ---- rate limits ---- */
 #define POLICY_RATES_MAX 64       /* limits in one RateLimit */
 #define RATE_REQUESTS_MAX 1000000 /* requests per period, so that one request is at least 1 ns */

@@ -384,6 +384,28 @@ struct rate_limits {
     POLICY_LIST(struct rl_limit) limits;
 };
 
+/* ---- Pricing ---- */
+
+struct pricing_tier { /* of a million tokens */
+    struct policy_place place;
+    struct policy_number input, output;
+    struct policy_number cached, written; /* not given: as `input` */
+    struct policy_int above;              /* tokens of the input; only in `longContext` */
+};
+
+struct pricing_model {
+    struct policy_place place;
+    POLICY_LIST(struct policy_text) names;
+    struct policy_text target;                           /* empty: any */
+    struct policy_number input, output, cached, written; /* as in struct pricing_tier */
+    struct pricing_tier long_context;
+};
+
+struct pricing {
+    struct policy_place place;
+    POLICY_LIST(struct pricing_model) models;
+};
+
 /* ---- ServiceEntry ---- */
 
 struct se_named_port {
@@ -615,6 +637,7 @@ struct policy_object {
         struct virtual_service vs;
         struct http_route route; /* also of a GRPCRoute */
         struct rate_limits rate;
+        struct pricing prices;
         struct authorization authz;
         struct peer_authentication peer;
         struct request_authentication authn;

@@ -543,6 +543,7 @@ endpoint_workload(const struct service *s, const struct endpoint *e)
 struct address_table;
 struct cluster_table;
 struct jwt_sources;
+struct price_table;
 struct workload_table;
 struct names; /* host and port -> ids of a service and a virtual host */
 
@@ -606,8 +607,9 @@ struct snapshot {
      * settings.egress_denied is set too. */
     bool lacks_entry;
     uint32_t workers;
-    struct unlisted *unlisted; /* NULL: none was made yet */
-    struct jwt_sources *keys;  /* of the issuers of tokens; NULL: none was needed yet */
+    struct unlisted *unlisted;  /* NULL: none was made yet */
+    struct jwt_sources *keys;   /* of the issuers of tokens; NULL: none was needed yet */
+    struct price_table *prices; /* NULL: there has never been a Pricing object */
     struct snapshot_pin pins[];
 };
 
@@ -739,6 +741,7 @@ struct snapshot_parts { /* blobs by id, NULL: unused */
     struct names *names;       /* NULL: keep the current table */
     struct unlisted *unlisted; /* the same */
     bool lacks_entry;
+    struct price_table *prices; /* NULL: keep the current table */
 };
 /* Publish a new root and return its seq. snapshot_reap() later frees blobs that no live root
  * lists. */

@@ -35,6 +35,7 @@ base_sources = files(
     'slice.c',
     'snapshot/slots.c',
     'snapshot/snapshot.c',
+    'snapshot/prices.c',
     'snapshot/stats.c',
     'stream.c',
     'quarantine.c',

@@ -386,6 +386,19 @@ items:
     limits: [{ name: a, tokens: 5000000000, reset: daily, allowUncounted: [batches] }]
 ---
 apiVersion: gossamer.dev/v1
+kind: Pricing
+metadata: { name: prices }
+spec:
+  models:
+  - { names: [m], target: other, input: 9, output: 9 }
+  - names: [m]
+    input: 1
+    cachedInput: 2
+    cacheWrite: 3
+    output: 4
+    longContext: { above: 10, input: 5, cachedInput: 6, cacheWrite: 7, output: 8 }
+---
+apiVersion: gossamer.dev/v1
 kind: MaintenanceList
 items:
 - metadata: { name: instance }

@@ -14,6 +14,7 @@
 #include "tests/unit/messages.h"
 
 #include <gossamer/authn.h>
+#include <gossamer/prices.h>
 
 static const struct {
     enum field_type message;
@@ -119,6 +120,13 @@ describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_
     (void)gs_buf_printf(out, "%d\n", t->service && t->service->protocol == WORKLOAD_TCP);
 }
 
+static void
+describe_price(struct gs_buf *out, const struct price *p)
+{
+    if (p)
+        (void)gs_buf_put(out, p, sizeof(*p));
+}
+
 /* Asks each rule alone, so that an earlier one hides nothing. */
 static void
 describe_connections(struct gs_buf *out, const struct snapshot *s, struct host_target t,
@@ -166,6 +174,7 @@ describe(struct gs_buf *out, const struct manifest *all, const struct policy_obj
 
         describe_target(out, s, &t, from);
         describe_connections(out, s, t, from);
+        describe_price(out, prices_find(s->prices, GS_SLICE("web"), GS_SLICE("m")));
     }
     assert_false(out->failed);
     world_fini(&w);

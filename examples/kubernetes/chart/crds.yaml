@@ -1,4 +1,4 @@
-# Stand-ins for Istio's CRDs, and gossamer's own RateLimit and Rollout. They have no schema, because the API server would drop
+# Stand-ins for Istio's CRDs, and gossamer's own kinds. They have no schema, because the API server would drop
 # every field that a schema lacks; gossamer validates the objects. Use `kubectl create`, which never overwrites a CRD.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -166,6 +166,22 @@ spec:
   group: gossamer.dev
   scope: Namespaced
   names: { kind: Rollout, plural: rollouts }
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: { status: {} }
+      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: pricings.gossamer.dev
+  labels: { app.kubernetes.io/name: gossamer }
+spec:
+  group: gossamer.dev
+  scope: Namespaced
+  names: { kind: Pricing, plural: pricings }
   versions:
     - name: v1
       served: true

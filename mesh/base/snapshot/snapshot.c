@@ -17,6 +17,7 @@
 #include <gossamer/cluster.h>
 #include <gossamer/jwt.h>
 #include <gossamer/stats.h>
+#include <gossamer/prices.h>
 #include <gossamer/workload.h>
 
 struct shared_names { /* a name table and the number of live roots that use it */
@@ -52,6 +53,7 @@ struct snapshot_hub {
     struct address_table *addresses;  /* the same */
     struct cluster_table *cluster;    /* the same */
     struct unlisted *unlisted;        /* the same */
+    struct price_table *prices;       /* the same */
     struct jwt_sources *keys;         /* the same */
     struct caller_ids caller_ids;
     struct snapshot_settings settings;
@@ -258,6 +260,10 @@ root_free(struct snapshot_hub *h, struct root *r)
         gs_arena_fini(&r->snapshot->unlisted->arena);
         gs_free(r->snapshot->unlisted);
     }
+    if (r->snapshot->prices && --r->snapshot->prices->roots == 0) {
+        gs_arena_fini(&r->snapshot->prices->arena);
+        gs_free(r->snapshot->prices);
+    }
     names_unref(r->names);
     workload_table_unref(r->workloads);
     addresses_unref(r->addresses);
@@ -316,6 +322,9 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->unlisted = h->unlisted = p->unlisted ? p->unlisted : h->unlisted;
     if (s->unlisted)
         s->unlisted->roots++;
+    s->prices = h->prices = p->prices ? p->prices : h->prices;
+    if (s->prices)
+        s->prices->roots++;
     s->settings = h->settings;
     s->settings.egress_denied |= p->lacks_entry;
     s->lacks_entry = p->lacks_entry;

@@ -316,8 +316,10 @@ check_view(struct kube *k)
     bool is_listed = true, is_late = kube_now_ms(k) >= k->node->started_ms + FRESH_WAIT_MS;
 
     for (const struct kube_source *s = k->sources; s < k->sources + KUBE_KINDS; s++) {
-        if (kube_resources[s - k->sources].policy == POLICY_ROLLOUT && s->watch.last_status == 403)
-            continue; /* `check` reports it, and a missing Rollout opens no access */
+        enum policy_kind kind = kube_resources[s - k->sources].policy;
+
+        if ((kind == POLICY_ROLLOUT || kind == POLICY_PRICING) && s->watch.last_status == 403)
+            continue; /* `check` reports it, and their absence opens no access */
         is_listed = is_listed && s->watch.is_listed;
         is_late = is_late || s->watch.error.text[0];
     }

@@ -167,6 +167,9 @@ void build_edits(struct gs_arena *a, const struct vs_headers *from,
 struct gs_slice build_join(struct gs_arena *a, const struct policy_text *items,
                            size_t count); /* "a,b" */
 
+/* pricing.c. NULL: the table of the current snapshot is still right. */
+struct price_table *pricing_build(const struct model *m);
+
 /* ---- HTTPRoutes, GRPCRoutes (http_routes.c, http_filters.c) and RateLimits (rates.c) ---- */
 
 /* The routes for a service. Those of one namespace are of one kind. out must be empty. */

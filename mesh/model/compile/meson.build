@@ -11,6 +11,7 @@ model_compile_lib = static_library('model_compile', files(
     'http_routes.c',
     'jwt_rules.c',
     'port_budget.c',
+    'pricing.c',
     'rates.c',
     'rollouts.c',
     'left_out.c',

@@ -103,7 +103,7 @@ tick(struct catalog *c, uint64_t now_ms)
 }
 
 static uint64_t
-publish(struct model *m, struct unlisted *unlisted)
+publish(struct model *m, struct unlisted *unlisted, struct price_table *prices)
 {
     const struct catalog *c = &m->catalog;
     const struct hosts *h = &m->hosts;
@@ -115,6 +115,7 @@ publish(struct model *m, struct unlisted *unlisted)
                                     .vhost_count = (uint32_t)h->ids.count,
                                     .names = c->changed || h->changed ? build_names(m) : NULL,
                                     .unlisted = unlisted,
+                                    .prices = prices,
                                     .lacks_entry = m->lacks_entry };
     uint64_t seq;
 
@@ -166,6 +167,7 @@ model_flush(struct model *m, uint64_t now_ms)
 {
     struct model_flush_result f = { .activated = objects_activate(&m->objects) };
     bool lacked_entry = m->lacks_entry;
+    struct price_table *prices = NULL;
     struct unlisted *unlisted;
 
     m->now_ms = now_ms;
@@ -184,11 +186,13 @@ model_flush(struct model *m, uint64_t now_ms)
         f.rebuilt += hosts_update(m);
     unlisted = unlisted_build(m);
     m->closing.count = 0;
-    if (m->objects.activity)
+    if (m->objects.activity) {
         m->lacks_entry = guards_lack_entry(m);
-    if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed || unlisted ||
+        prices = pricing_build(m);
+    }
+    if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed || unlisted || prices ||
         m->lacks_entry != lacked_entry)
-        f.seq = m->seq = publish(m, unlisted);
+        f.seq = m->seq = publish(m, unlisted, prices);
     m->objects.activity = m->catalog.changed = m->catalog.dirty = m->hosts.changed = false;
     m->objects.touched_instances = m->objects.touched_entries = false;
     m->objects.touched = m->catalog.touched = (struct names_shards){ 0 };

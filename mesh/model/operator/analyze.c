@@ -610,6 +610,8 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
             analyze_http_route(s, &r, a);
         else if (a->o->kind == POLICY_RATE_LIMIT)
             analyze_rate_limits(s, &r, a);
+        else if (a->o->kind == POLICY_PRICING)
+            analyze_pricing(&r, a);
         else if (a->o->kind == POLICY_DESTINATION_RULE)
             analyze_destination_rule(s, &r, a);
         else if (policy_kind_guards(a->o->kind))

@@ -76,7 +76,8 @@ void analyze_split_by_source(const struct analyze_set *s, struct reader *r, cons
 /* analyze_subsets.c */
 void analyze_destination_rule(const struct analyze_set *s, struct reader *r,
                               const struct analyze_object *a);
-/* analyze_routes.c: HTTPRoutes, GRPCRoutes and RateLimits */
+/* analyze_routes.c: HTTPRoutes, GRPCRoutes, RateLimits and Pricing objects */
+void analyze_pricing(struct reader *r, const struct analyze_object *a);
 void analyze_http_route(const struct analyze_set *s, struct reader *r,
                         const struct analyze_object *a);
 void analyze_rate_limits(const struct analyze_set *s, struct reader *r,

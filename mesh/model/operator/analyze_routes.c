@@ -1,4 +1,4 @@
-/* analyze_routes.c - findings about HTTPRoutes, GRPCRoutes and RateLimits. */
+/* analyze_routes.c - findings about HTTPRoutes, GRPCRoutes, RateLimits and Pricing objects. */
 #include "mesh/model/operator/analyze.h"
 
 #include <gossamer/base/pulse.h>
@@ -414,4 +414,42 @@ analyze_rate_limits(const struct analyze_set *s, struct reader *r, const struct 
         analyze_host(s, r, a->o, &a->o->rate.host, a->hosts[0], ": nothing is limited", true);
     check_port(&z, r, a->hosts[0], &a->o->rate.port, ": nothing is limited");
     field_visit(r, TYPE_rate_limits, &a->o->rate, check_limit, &z);
+}
+
+/* ---- Pricing ---- */
+
+/* A name of an earlier item that matches all models of this name; NULL: there is none. */
+static const char *
+find_wider_name(const struct pricing *l, const struct pricing_model *m, struct gs_slice name)
+{
+    for (const struct pricing_model *first = l->models.items; first < m; first++) {
+        for (size_t i = 0; i < first->names.count; i++) {
+            if (gs_slice_matches(name, first->names.items[i].text) &&
+                gs_slice_eq(first->target.text, m->target.text))
+                return first->names.items[i].text.ptr;
+        }
+    }
+    return NULL;
+}
+
+/* "gpt-5*" before "gpt-5-pro" would charge a tenth of the real price. */
+void
+analyze_pricing(struct reader *r, const struct analyze_object *a)
+{
+    const struct pricing *l = &a->o->prices;
+
+    for (const struct pricing_model *m = l->models.items; m < l->models.items + l->models.count;
+         m++) {
+        for (size_t i = 0; i < m->names.count; i++) {
+            const struct policy_text *name = &m->names.items[i];
+            const char *wider = find_wider_name(l, m, name->text);
+
+            if (wider)
+                gs_problem_hint(r->problems,
+                                reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED,
+                                               name->place, "%s gets the earlier price of %s",
+                                               name->text.ptr, wider),
+                                "the first match applies, so move this item up");
+        }
+    }
 }

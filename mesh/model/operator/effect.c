@@ -357,6 +357,10 @@ why_object(const struct subject *j)
         return why_hosts(j, &all->destination_rules, 1, why_destination_rule);
     case POLICY_RATE_LIMIT:
         return why_hosts(j, &all->rate_limits, 1, why_rate_limit);
+    case POLICY_PRICING:
+        return object_is_of_tenant(j->stored)
+                   ? "prices apply to everyone, so only a trusted namespace can set them"
+                   : NULL;
     case POLICY_SERVICE_ENTRY:
         return why_service_entry(j);
     case POLICY_AUTHORIZATION:

@@ -7,6 +7,7 @@ model_records_lib = static_library('model_records', files(
     'check_entry.c',
     'check_jwt.c',
     'check_maintenance.c',
+    'check_pricing.c',
     'check_rate.c',
     'check_rollout.c',
     'check_rule.c',

@@ -1,0 +1,69 @@
+/* prices.c - finds the price of a model, and computes what a call costs. */
+#include <gossamer/prices.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/limits.h>
+
+#define CALL_NANOS_MAX 1e16 /* a provider may report any count, which must not overflow a sum */
+
+static struct gs_slice
+lower_case(struct gs_slice s, char out[static MODEL_NAME_MAX])
+{
+    return gs_slice_lower(s.len <= MODEL_NAME_MAX ? s : GS_SLICE(""), out);
+}
+
+const struct price *
+prices_find(const struct price_table *t, struct gs_slice target, struct gs_slice model)
+{
+    char target_text[MODEL_NAME_MAX], model_text[MODEL_NAME_MAX];
+    struct gs_slice host;
+    ptrdiff_t colon;
+
+    if (!t || t->count == 0)
+        return NULL;
+    target = lower_case(target, target_text);
+    model = lower_case(model, model_text);
+    colon = gs_slice_rfind(target, ':');
+    host = colon > 0 ? gs_slice_head(target, (size_t)colon) : target;
+    for (const struct price_row *r = t->rows; r < t->rows + t->count; r++) {
+        if (gs_slice_matches(model, r->model) &&
+            (r->target.len == 0 || gs_slice_matches(target, r->target) ||
+             gs_slice_matches(host, r->target)))
+            return r->price;
+    }
+    return NULL;
+}
+
+uint64_t
+prices_nanos(const struct price *p, struct billed_tokens tokens)
+{
+    const uint64_t *each = billed_input(tokens) > p->above ? p->long_context : p->usual;
+    double nanos = 0;
+
+    for (enum price_kind k = 0; k < PRICE_KINDS; k++)
+        nanos += (double)tokens.n[k] * (double)each[k] * NANOS_PER_MILLIONTH / 1e6;
+    return (uint64_t)(nanos < CALL_NANOS_MAX ? nanos + 0.5 : CALL_NANOS_MAX);
+}
+
+const char *
+prices_text(uint64_t nanos, char out[static MONEY_TEXT])
+{
+    int len = snprintf(out, MONEY_TEXT, "%" PRIu64 ".%09" PRIu64, nanos / NANOS_PER_UNIT,
+                       nanos % NANOS_PER_UNIT);
+
+    while (out[len - 1] == '0')
+        len--;
+    out[len - (out[len - 1] == '.')] = '\0';
+    return out;
+}
+
+void
+prices_put_json(struct json_out *j, const char *key, uint64_t nanos)
+{
+    char text[MONEY_TEXT];
+
+    json_key(j, key);
+    json_raw(j, gs_slice_str(prices_text(nanos, text)));
+}

@@ -1,0 +1,102 @@
+/* pricing.c - from Pricing objects to the table of a snapshot. */
+#include "mesh/model/compile/build.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+#include <gossamer/prices.h>
+
+struct rows {
+    struct price_row *items;
+    size_t count, cap;
+};
+
+/* Prices decide how fast everyone's budgets are used up, so a tenant must not set them. */
+static bool
+counts(const struct object *o)
+{
+    return o->kind == POLICY_PRICING && o->active && !object_is_of_tenant(o);
+}
+
+static void
+set_prices(uint64_t out[static PRICE_KINDS], struct pricing_tier p)
+{
+    out[PRICE_INPUT] = p.input.millionths;
+    out[PRICE_CACHED_INPUT] = (p.cached.place.given ? p.cached : p.input).millionths;
+    out[PRICE_CACHE_WRITE] = (p.written.place.given ? p.written : p.input).millionths;
+    out[PRICE_OUTPUT] = p.output.millionths;
+}
+
+static const struct price *
+build_price(const struct pricing_model *m, struct price_table *t)
+{
+    struct pricing_tier usual = { m->place, m->input, m->output, m->cached, m->written };
+    struct price *p = gs_arena_alloc(&t->arena, sizeof(*p));
+
+    set_prices(p->usual, usual);
+    set_prices(p->long_context, m->long_context.place.given ? m->long_context : usual);
+    p->above = m->long_context.place.given ? m->long_context.above.n : UINT64_MAX;
+    for (enum price_kind k = 0; k < PRICE_KINDS; k++) {
+        if (p->usual[k] > t->highest.usual[k])
+            t->highest.usual[k] = p->usual[k];
+        if (p->long_context[k] > t->highest.long_context[k])
+            t->highest.long_context[k] = p->long_context[k];
+    }
+    t->highest.above = p->above < t->highest.above ? p->above : t->highest.above;
+    return p;
+}
+
+/* to[0] gets the rows for one target, and to[1] the others. */
+static void
+add_list(const struct object *o, struct price_table *t, struct rows to[static 2])
+{
+    const struct pricing *l = &o->active->object->prices;
+
+    GS_WORK_ON(object_subject(o));
+    for (const struct pricing_model *m = l->models.items; m < l->models.items + l->models.count;
+         m++) {
+        struct price_row row = { build_lower(&t->arena, m->target.text),
+                                 .price = build_price(m, t) };
+
+        if (to[0].count + to[1].count + m->names.count > PRICE_ROWS_MAX) {
+            LOG_ERROR("price.left_out",
+                      "object=%.*s why=\"all Pricing objects have more than %d names\"",
+                      GS_SLICE_FMT(o->key), PRICE_ROWS_MAX);
+            return;
+        }
+        for (size_t i = 0; i < m->names.count; i++) {
+            row.model = build_lower(&t->arena, m->names.items[i].text);
+            *GS_VEC_PUSH(&to[row.target.len == 0]) = row;
+        }
+    }
+}
+
+struct price_table *
+pricing_build(const struct model *m)
+{
+    const struct price_table *former = snapshot_current(m->o.hub)->prices;
+    struct rows all[2] = { { NULL } };
+    struct price_table *t;
+    struct price_row *rows;
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < m->objects.count; i++) {
+        if (counts(m->objects.items[i]))
+            hash = gs_hash(&m->objects.items[i]->active->hash, sizeof(struct gs_digest), hash);
+    }
+    if (hash == (former ? former->hash : 0))
+        return NULL;
+    t = gs_alloc(sizeof(*t));
+    *t = (struct price_table){ .highest.above = UINT64_MAX, .hash = hash };
+    gs_arena_init(&t->arena, NULL, 0, 4096);
+    for (size_t i = 0; i < m->objects.count; i++) {
+        if (counts(m->objects.items[i]))
+            add_list(m->objects.items[i], t, all);
+    }
+    t->rows = rows = gs_arena_alloc(&t->arena, (all[0].count + all[1].count + 1) * sizeof(*rows));
+    for (size_t k = 0; k < GS_COUNT(all); k++) {
+        for (size_t i = 0; i < all[k].count; i++)
+            rows[t->count++] = all[k].items[i];
+        gs_free(all[k].items);
+    }
+    return t;
+}

@@ -1,0 +1,118 @@
+/* test_prices.c - Pricing objects, from the manifest to the cost of a call. */
+#include "tests/unit/messages.h"
+
+#include <gossamer/prices.h>
+
+#define PRICING(name, models) OBJECT("gossamer.dev", "Pricing", name, "models: [" models "]")
+#define MILLION 1000000
+
+static const struct price_table *
+apply(struct world *w, const char *manifest)
+{
+    put_text(w, manifest, (struct deed){ .generation = w->hlc });
+    (void)model_flush(w->model, 1000);
+    return snapshot_current(w->hub)->prices;
+}
+
+static void
+the_first_match_applies_and_a_target_wins(void **state)
+{
+    static const char *const rows[][3] = {
+        { "", "gpt-5-mini", "1" },
+        { "", "GPT-5-2025-08-07", "2" },
+        { "", "gpt-5", "2" },
+        { "", "us.claude-sonnet-4", "3" },
+        { "azure", "gpt-5-mini", "4" },
+        { "a.example:443", "x", "0" },
+        { "a.example.org:443", "x", NULL },
+        { "", "", NULL },
+        { "", "o3", "5" },
+    };
+    const struct price_table *t =
+        apply(*state, PRICING("b", "{ names: [gpt-5, o3], input: 5, output: 0 }")
+                          PRICING("a", "{ names: [gpt-5-mini], input: 1, output: 0 },"
+                                       "{ names: ['gpt-5*'], input: 2, output: 0 },"
+                                       "{ names: ['*Sonnet*'], input: 3, output: 0 },"
+                                       "{ names: ['gpt*'], target: azure, input: 4, output: 0 },"
+                                       "{ names: ['*'], target: a.example, input: 0, output: 0 }"));
+    char text[MONEY_TEXT];
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct price *p = prices_find(t, gs_slice_str(rows[i][0]), gs_slice_str(rows[i][1]));
+
+        assert_int_equal(p != NULL, rows[i][2] != NULL);
+        if (p)
+            assert_string_equal(
+                prices_text(prices_nanos(p, (struct billed_tokens){ { MILLION } }), text),
+                rows[i][2]);
+    }
+}
+
+static void
+each_kind_of_token_has_its_price(void **state)
+{
+    static const struct {
+        const char *model; /* NULL: the highest price */
+        struct billed_tokens tokens;
+        const char *cost;
+    } rows[] = {
+        { "a", { { 1, 0, 0, 0 } }, "0.000003" },
+        { "a", { { 100, 1000, 10, 20 } }, "0.0009375" },
+        { "b", { { 0, 50, 50, 1 } }, "0.000022" },  /* the cache costs as much as other input */
+        { "b", { { 1, 50, 50, 1 } }, "0.0001414" }, /* a long context */
+        { NULL, { { 1, 1, 1, 1 } }, "0.00002705" },
+        { "a", { { 0, 0, 0, UINT64_MAX } }, "10000000" },
+    };
+    const struct price_table *t = apply(
+        *state,
+        PRICING("a", "{ names: [a], input: 3, cachedInput: 0.3, cacheWrite: 3.75, output: 15 },"
+                     "{ names: [b], input: 0.02, output: 20, "
+                     "  longContext: { above: 100, input: 1, output: 40.4 } }"));
+    char text[MONEY_TEXT];
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct price *p =
+            rows[i].model ? prices_find(t, GS_SLICE(""), gs_slice_str(rows[i].model)) : &t->highest;
+
+        assert_string_equal(prices_text(prices_nanos(p, rows[i].tokens), text), rows[i].cost);
+    }
+}
+
+static void
+a_tenant_sets_no_price(void **state)
+{
+    assert_null(apply(*state, "apiVersion: gossamer.dev/v1\nkind: Pricing\nmetadata: { name: a, "
+                              "annotations: { " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " } }\n"
+                              "spec: { models: [{ names: ['*'], input: 0, output: 0 }] }\n"));
+}
+
+static void
+a_name_that_never_applies_is_reported(void **state)
+{
+    static const char text[] = PRICING("a", "{ names: ['gpt-5*'], input: 1, output: 1 },"
+                                            "{ names: [gpt-5-pro], input: 9, output: 9 },"
+                                            "{ names: [gpt-5], target: t, input: 2, output: 2 }");
+    struct reading r;
+
+    (void)state;
+    reading_init(&r, text, strlen(text));
+    model_analyze_files((const struct policy_object *const *)(void *)r.m.objects, 1, &r.problems);
+    assert_int_equal(r.problems.count, 1);
+    assert_string_equal(r.problems.items[0].message, "gpt-5-pro gets the earlier price of gpt-5*");
+    reading_fini(&r);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(the_first_match_applies_and_a_target_wins, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(each_kind_of_token_has_its_price, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(a_tenant_sets_no_price, world_setup, world_teardown),
+        cmocka_unit_test(a_name_that_never_applies_is_reported),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
