@@ -71,6 +71,7 @@ proxy_sources = files(
     'agents/mcp_list.c',
     'agents/mcp_read.c',
     'agents/model_names.c',
+    'agents/model_read.c',
     'agents/preview.c',
     'agents/prompt.c',
     'agents/protocols.c',

@@ -7,6 +7,11 @@
 
 enum mcp_key { MCP_METHOD, MCP_NAME, MCP_KEYS };
 
+struct named_model {        /* the model that a request asks for; proxy/agents/model_read.h */
+    struct gs_slice name;   /* a NULL ptr: it has none, as when it lists files, or is unreadable */
+    const char *unreadable; /* why servers might read another name, or NULL */
+};
+
 struct mcp_call {
     struct gs_slice values[MCP_KEYS]; /* a NULL ptr: the request has none, or is unreadable */
     struct gs_slice id;     /* as JSON; empty: a JSON-RPC error would not reach the client */

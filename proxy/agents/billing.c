@@ -46,8 +46,8 @@ static const struct {
 
 /* A server may end "/v1/batches;/files" at the semicolon. The only escapes that SDKs write are
  * those in the ids of Bedrock's models. */
-static bool
-is_plain(struct gs_slice path)
+bool
+billing_path_is_plain(struct gs_slice path)
 {
     for (size_t i = 0; i < path.len; i++) {
         struct gs_slice rest = gs_slice_from(path, i);
@@ -83,7 +83,7 @@ billing_of(const struct head *h)
                    : UNCOUNTED_OTHER;
     if (only_reads)
         return BILLING_FREE;
-    if (!gs_slice_eq(h->method, GS_SLICE("POST")) || !is_plain(path))
+    if (!gs_slice_eq(h->method, GS_SLICE("POST")) || !billing_path_is_plain(path))
         return UNCOUNTED_OTHER;
     for (size_t i = 0; i < GS_COUNT(paths); i++) {
         if (gs_slice_ends(path, gs_slice_str(paths[i].end)))

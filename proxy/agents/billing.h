@@ -20,6 +20,7 @@ unsigned billing_of(const struct head *request); /* enum billing or enum uncount
 /* Does a request to this service pass its budgets of tokens without any charge, even if they are
  * used up? */
 bool billing_is_exempt(const struct head *request, const struct service *to);
+bool billing_path_is_plain(struct gs_slice path); /* without its query; all servers read it alike */
 bool billing_is_upload(const struct head *request); /* so its size says little about its cost */
 
 /* The next two need x->route.charge. */

@@ -413,9 +413,9 @@ headers_agree(const struct head *h, const struct mcp_call *c)
     return true;
 }
 
-/* NULL: the body may be readable. A JSON object can also be a valid form with other values. */
-static const char *
-flaw_of_head(const struct head *h)
+/* A JSON object can also be a valid form with other values. */
+const char *
+mcp_read_flaw(const struct head *h)
 {
     if (h->is_connect || h->upgrade.len > 0)
         return "it switches to another protocol";
@@ -443,7 +443,7 @@ is_declared_large(const struct head *h)
 size_t
 mcp_read_bytes(const struct head *h)
 {
-    if (!head_has_body(h) || flaw_of_head(h))
+    if (!head_has_body(h) || mcp_read_flaw(h))
         return 0;
     return is_declared_large(h) ? BUDGET_SMALL_BYTES : MCP_BODY_BYTES_MAX; /* the former: the id */
 }
@@ -451,7 +451,7 @@ mcp_read_bytes(const struct head *h)
 struct mcp_call
 mcp_read(const struct head *h, struct gs_slice body, struct gs_arena *arena)
 {
-    struct reader r = { .flaw = flaw_of_head(h) };
+    struct reader r = { .flaw = mcp_read_flaw(h) };
     struct mcp_call c = { .unreadable = NULL };
 
     if (!r.flaw && body.len > 0) {

@@ -5,6 +5,8 @@
 #include <gossamer/head.h>
 #include <gossamer/mcp_call.h>
 
+/* Why the head makes any body unreadable as JSON; NULL: it does not. */
+const char *mcp_read_flaw(const struct head *h);
 /* mcp_read() needs the whole body, or more than so many bytes of it. 0: the head is enough. */
 size_t mcp_read_bytes(const struct head *h);
 /* The result refers to the arena, which may be NULL if the head is enough. */

@@ -5,6 +5,7 @@
 #include "proxy/agents/llm.h"
 #include "proxy/agents/mcp_read.h"
 #include "proxy/agents/model_names.h"
+#include "proxy/agents/model_read.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 
@@ -73,8 +74,9 @@ is_true(struct gs_slice value)
 struct prompt_facts
 prompt_read(struct gs_slice body)
 {
-    enum { MODEL, STREAM, OPTIONS, BACKGROUND, MEMBERS };
-    static const char *const names[] = { "model", "stream", "stream_options", "background" };
+    enum { MODEL, STREAM, OPTIONS, BACKGROUND, MODELS, FALLBACKS, MEMBERS };
+    static const char *const names[] = { "model",      "stream", "stream_options",
+                                         "background", "models", "fallbacks" };
     struct gs_slice v[MEMBERS] = { 0 }, usage = GS_SLICE_NONE;
     struct prompt_facts f = { .is_readable = false, .unasked = GS_SLICE("") };
     const char *at;
@@ -87,6 +89,8 @@ prompt_read(struct gs_slice body)
         return f;
     f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
     f.is_background = is_true(v[BACKGROUND]);
+    f.has_fallbacks = v[MODELS].len + v[FALLBACKS].len > 0;
+    f.model_json = v[MODEL];
     f.model = v[MODEL].len > 0 ? gs_hash(v[MODEL].ptr, v[MODEL].len, 0) : 0;
     if (!f.is_readable || !is_true(v[STREAM]) || is_true(usage))
         return f;
@@ -144,14 +148,20 @@ bytes_to_hold(const struct exchange *x)
 
 /* Only two APIs have fields that decide whether the response has a count. */
 static struct prompt_facts
-facts_of(const struct exchange *x)
+read_request(struct exchange *x)
 {
     bool is_whole = x->request_ended && bytes_to_hold(x) > 0 && model_names_can_read(&x->head);
     struct prompt_facts f = { .is_readable = is_whole || !head_has_body(&x->head) ||
                                              billing_is_upload(&x->head) };
 
-    if (is_whole && (path_ends(x, "/completions") || path_ends(x, "/responses")))
-        f = prompt_read(gs_buf_slice(&x->body.kept));
+    if (is_whole) {
+        struct prompt_facts body = prompt_read(gs_buf_slice(&x->body.kept));
+
+        x->model = gs_arena_alloc(&x->arena, sizeof(*x->model));
+        *x->model = model_read(&x->head, &body, &x->arena);
+        if (path_ends(x, "/completions") || path_ends(x, "/responses"))
+            f = body;
+    }
     if (!path_ends(x, "/completions"))
         f.asked.len = 0;
     return f;
@@ -161,7 +171,7 @@ facts_of(const struct exchange *x)
 static bool
 read_and_admit(struct exchange *x, const struct follow_up_actions *actions)
 {
-    struct prompt_facts f = facts_of(x);
+    struct prompt_facts f = read_request(x);
     const char *details;
     enum reason r;
 

@@ -11,7 +11,9 @@
 struct prompt_facts {
     bool is_readable; /* else servers may differ about it, and the other members mean nothing */
     bool is_background;
-    uint64_t model; /* a hash of its name */
+    bool has_fallbacks;         /* OpenRouter and LiteLLM may then choose another model */
+    struct gs_slice model_json; /* its value in the body; may be empty */
+    uint64_t model;             /* a hash of that */
     /* To ask for the usage, replace `unasked` at this offset with `asked`. Both are constants.
      * `asked` is empty if the call is no stream, or asks already. */
     size_t at;
@@ -20,7 +22,7 @@ struct prompt_facts {
 struct prompt_facts prompt_read(struct gs_slice body); /* pure */
 
 /* As follow_up_start(), for any request with x->llm or with a budget of tokens. It sets x->prompt
- * if the node has to ask. */
+ * if the node has to ask, and x->model if it has waited for the body. */
 void prompt_start(struct exchange *x, const struct follow_up_actions *actions);
 /* With x->hold, for the first bytes of a body that does not begin with "{". It may be a stream that
  * waits for the response, so the node does not wait for its end. */

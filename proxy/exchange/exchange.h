@@ -145,6 +145,7 @@ struct exchange {
     struct mirror *mirrors;        /* that wait for the rest of the request */
     struct llm_watch *llm;         /* reads the response; NULL: nothing does */
     struct prompt *prompt;         /* NULL: the node does not ask for the usage of a stream */
+    struct named_model *model;     /* that the request asks for; NULL: it was not read */
     struct model_socket *socket;   /* NULL: it is no WebSocket of a model */
     const struct llm_usage *usage; /* once it has ended, for the log and its span; NULL: none */
     struct agent_call *call;       /* NULL: it is no call of MCP or A2A */

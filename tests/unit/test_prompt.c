@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "proxy/agents/model_read.h"
 #include "proxy/agents/prompt.h"
 
 #define ASKED "'include_usage':true"
@@ -83,11 +84,69 @@ what_servers_read_differently_is_unreadable(void **state)
     }
 }
 
+/* A body of "-" stands for a WebSocket, and NULL for a GET. */
+static const char *
+model_of(const char *path, const char *json, struct gs_arena *arena)
+{
+    bool has_body = json && json[0] != '-';
+    char text[200];
+    struct gs_slice body = json_of(has_body ? json : "", text);
+    struct head h = { .method = gs_slice_str(has_body ? "POST" : "GET"),
+                      .path = gs_slice_str(path),
+                      .upgrade = gs_slice_str(json && !has_body ? "websocket" : NULL),
+                      .length = body.len };
+    struct prompt_facts f = prompt_read(body);
+    struct named_model m = model_read(&h, &f, arena);
+
+    return m.unreadable ? "unreadable" : m.name.ptr ?: "none";
+}
+
+static void
+a_model_is_read_only_if_all_servers_agree(void **state)
+{
+    static const char *const rows[][3] = {
+        { "/v1/chat/completions", "{'messages':[{'model':'b'}],'model':'a/b'}", "a/b" },
+        { "/v1beta/models/a-1.5:streamGenerateContent?alt=sse", "{}", "a-1.5" },
+        { "/v1beta/models/a:embedContent", "{'model':'models/a'}", "a" },
+        { "/model/us.a%3A0/converse", "{}", "us.a:0" },
+        { "/openai/deployments/a/chat/completions?api-version=1", "{'model':'a'}", "a" },
+        { "/v1/realtime?model=a", "-", "a" },
+        { "/v1/messages/count_tokens", "{'model':'a'}", "a" },
+        { "/v1/models/a", NULL, "none" },
+        { "/v1/responses/resp_1/cancel", "{}", "none" },
+        { "/v1/chat/completions", "{}", "unreadable" },
+        { "/v1/chat/completions?model=a", "{}", "unreadable" },
+        { "/v1/chat/completions?%6dodel=b", "{'model':'a'}", "unreadable" },
+        { "/v1/chat/completions", "{'model':'a','model':'b'}", "unreadable" },
+        { "/v1/chat/completions", "{'model':'a','Model':'b'}", "unreadable" },
+        { "/v1/chat/completions", "{'model':'a','models':['b']}", "unreadable" },
+        { "/v1/chat/completions", "{'model':'\\u0061'}", "unreadable" },
+        { "/v1/chat/completions", "{'model':['a']}", "unreadable" },
+        { "/openai/deployments/a/chat/completions", "{'model':'b'}", "unreadable" },
+        { "/v1beta/models/a:x/../b:generateContent", "{}", "unreadable" },
+        { "/v1/batches", "{'model':'a'}", "unreadable" },
+        { "/v1/responses?model=a", "-", "unreadable" },
+        { "/v1/realtime?model=a&model=b", "-", "unreadable" },
+    };
+    struct gs_arena arena;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const char *got = model_of(rows[i][0], rows[i][1], &arena);
+
+        if (strcmp(got, rows[i][2]) != 0)
+            fail_msg("%s %s: %s", rows[i][0], rows[i][1] ?: "", got);
+    }
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_stream_gets_the_field_once),
+        cmocka_unit_test(a_model_is_read_only_if_all_servers_agree),
         cmocka_unit_test(what_servers_read_differently_is_unreadable),
     };
 

@@ -1,0 +1,126 @@
+/* model_read.c - finds the name of the model in a request. Start reading at model_read(). */
+#include "proxy/agents/model_read.h"
+
+#include <gossamer/base/path.h>
+
+#include "proxy/agents/billing.h"
+#include "proxy/agents/mcp_read.h"
+#include "proxy/agents/prompt.h"
+
+#define ENCODED_MAX (3 * MODEL_NAME_MAX)
+
+static struct gs_slice
+decode(struct gs_slice text, struct gs_arena *arena)
+{
+    char plain[ENCODED_MAX];
+
+    if (text.len > ENCODED_MAX) /* it stays too long */
+        return gs_arena_copy(arena, gs_slice_head(text, ENCODED_MAX));
+    return gs_arena_copy(arena, path_decode(text, PATH_DECODE_SEPARATORS, plain));
+}
+
+/* What follows the first occurrence of the word. A NULL ptr: the path does not have it. */
+static struct gs_slice
+after(struct gs_slice path, const char *word)
+{
+    const char *at = path.len > 0 ? memmem(path.ptr, path.len, word, strlen(word)) : NULL;
+
+    return at ? gs_slice_from(path, (size_t)(at - path.ptr) + strlen(word)) : GS_SLICE_NONE;
+}
+
+struct gs_slice
+model_read_path(struct gs_slice path, struct gs_arena *arena)
+{
+    struct gs_slice rest;
+
+    path = gs_slice_before(path, '?');
+    if ((rest = after(path, "/models/")).len > 0 && gs_slice_rfind(rest, ':') > 0)
+        return decode(gs_slice_head(rest, (size_t)gs_slice_rfind(rest, ':')), arena);
+    if ((rest = after(path, "/model/")).len > 0 && gs_slice_rfind(rest, '/') > 0)
+        return decode(gs_slice_head(rest, (size_t)gs_slice_rfind(rest, '/')), arena);
+    if ((rest = after(path, "/deployments/")).len > 0 || (rest = after(path, "/engines/")).len > 0)
+        return decode(gs_slice_before(rest, '/'), arena);
+    return GS_SLICE_NONE;
+}
+
+size_t
+model_read_bytes(const struct head *h)
+{
+    if (!head_has_body(h) || mcp_read_flaw(h) ||
+        (h->has_length && h->length > REPLAY_LARGE_BYTES_MAX))
+        return 0;
+    return REPLAY_LARGE_BYTES_MAX;
+}
+
+/* Each place that has a name must have the same one. Gemini accepts it with or without "models/". */
+static void
+add_name(struct named_model *m, struct gs_slice name)
+{
+    if (gs_slice_starts(name, GS_SLICE("models/")))
+        name = gs_slice_from(name, strlen("models/"));
+    if (name.len == 0 || name.len > MODEL_NAME_MAX || !stat_is_label(name) ||
+        gs_slice_trim(name).len < name.len)
+        m->unreadable = "the name of its model is empty, too long, or not plain ASCII";
+    else if (m->name.ptr && !gs_slice_eq(m->name, name))
+        m->unreadable = "it names several models";
+    m->name = name;
+}
+
+static void
+read_query(struct named_model *m, struct gs_slice path, struct gs_arena *arena)
+{
+    struct gs_slice rest = after(path, "?"), value, key;
+    char plain[sizeof("deployment") * 9]; /* a server may decode twice */
+
+    while (!m->unreadable && gs_slice_cut(&rest, '&', &value)) {
+        if (gs_slice_cut(&value, '=', &key) && key.len <= sizeof(plain) &&
+            gs_slice_among_nocase(path_decode(key, PATH_OF_NAME, plain), "model deployment"))
+            add_name(m, value.len > 0 ? decode(value, arena) : GS_SLICE(""));
+    }
+}
+
+static void
+read_body(struct named_model *m, const struct prompt_facts *body, struct gs_arena *arena)
+{
+    char plain[MCP_NAME_BYTES_MAX];
+    struct gs_slice name;
+
+    if (!body)
+        m->unreadable = "its body is too large, or has not arrived in time";
+    else if (!body->is_readable)
+        m->unreadable = "its body is not plain JSON";
+    else if (body->has_fallbacks)
+        m->unreadable = "it names several models";
+    else if (body->model_json.len > 0 && mcp_read_name(body->model_json, plain, &name))
+        m->unreadable = "its model is no plain string";
+    else if (body->model_json.len > 0)
+        add_name(m, gs_arena_copy(arena, name));
+}
+
+/* Most servers ignore a query, so a name there can only contradict another one. The exception is
+ * the Realtime API. On a socket of the Responses API, each message has its own model, and so has
+ * each line of a batch. */
+struct named_model
+model_read(const struct head *h, const struct prompt_facts *body, struct gs_arena *arena)
+{
+    struct gs_slice path = gs_slice_before(h->path, '?'), in_path = model_read_path(path, arena);
+    unsigned billing = billing_of(h);
+    bool is_realtime = billing == BILLING_SOCKET && gs_slice_ends(path, GS_SLICE("/realtime"));
+    struct named_model m = { .unreadable = is_realtime ? NULL : mcp_read_flaw(h) };
+
+    if (billing == BILLING_FREE && (!head_has_body(h) || m.unreadable)) /* such as an upload */
+        return (struct named_model){ .unreadable = NULL };
+    if (!m.unreadable && !billing_path_is_plain(path))
+        m.unreadable = "its path is ambiguous";
+    if (!m.unreadable && billing == UNCOUNTED_BATCHES && in_path.len == 0)
+        m.unreadable = "it is a batch";
+    if (!m.unreadable && head_has_body(h))
+        read_body(&m, body, arena);
+    if (!m.unreadable && in_path.len > 0)
+        add_name(&m, in_path);
+    if (m.name.ptr || is_realtime)
+        read_query(&m, h->path, arena);
+    if (!m.unreadable && !m.name.ptr && billing != BILLING_FREE)
+        m.unreadable = "it names no model";
+    return m.unreadable ? (struct named_model){ .unreadable = m.unreadable } : m;
+}

@@ -1,0 +1,17 @@
+/* model_read.h - reads which model a request asks for. Most APIs have the name in the body, but
+ * Gemini, Bedrock and Azure have it in the path, and the Realtime API in the query. A name is
+ * unreadable if some server might find another one. Pure functions. */
+#pragma once
+
+#include <gossamer/head.h>
+#include <gossamer/mcp_call.h>
+
+struct prompt_facts;
+
+/* model_read() needs the whole body, if that has at most so many bytes. 0: the head is enough. */
+size_t model_read_bytes(const struct head *h);
+/* body: from prompt_read(); NULL if it is incomplete. The name is in the arena, with a NUL. */
+struct named_model model_read(const struct head *h, const struct prompt_facts *body,
+                              struct gs_arena *arena);
+/* The name in the path alone, in the arena. Empty: it has none. */
+struct gs_slice model_read_path(struct gs_slice path, struct gs_arena *arena);
