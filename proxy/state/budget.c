@@ -6,6 +6,7 @@
 #include "proxy/state/local.h"
 
 #define TRIM_DELAY_MS 20      /* more is often freed soon */
+#define TRIM_BUSY_MS 50       /* between trims while more than half of the limit is used */
 #define CONNECTION_BYTES 1280 /* about */
 #define REQUEST_BYTES 5120    /* with its connection to an endpoint */
 
@@ -106,7 +107,7 @@ budget_excess(struct worker *w)
 static bool
 is_crowded(const struct worker *w)
 {
-    return overdraft(w, atomic_load(&w->proxy->replay_bytes)) > budget_limit(w) / 16;
+    return overdraft(w, atomic_load(&w->proxy->replay_bytes)) > 0;
 }
 
 static void
@@ -132,7 +133,7 @@ budget_keep(struct worker *w, struct replay *r, size_t bytes)
 
     GS_ASSERT(bytes > r->bytes);
     if (total > limit / 2 - (bytes > REPLAY_BYTES_MAX ? limit / 64 : 0) ||
-        (bytes > limit / 64 && overdraft(w, total) > 0)) {
+        (bytes > limit / 64 && overdraft(w, total + limit / 16) > 0)) {
         atomic_fetch_sub(&w->proxy->replay_bytes, more);
         return false;
     }
@@ -164,7 +165,11 @@ budget_next_evicted(struct worker *w)
 /* ---- the heap ----
  *
  * malloc() keeps what a worker frees, while sockets and other workers may use that part of the
- * budget again. So all workers together keep at most 1/32 of the limit in this way. */
+ * budget again. So the heap is trimmed when its use has fallen by 1/32 of the limit.
+ *
+ * But the process also grows while that use stays the same. New buffers touch the pages that a trim
+ * has returned, while old ones leave theirs behind. And a large body gets a mapping of its own,
+ * so it reuses nothing. That matters only near the limit, so there the heap is trimmed regularly. */
 
 static size_t
 heap_bytes_of(const struct worker *w)
@@ -186,13 +191,16 @@ static void
 watch_heap(struct worker *w)
 {
     struct budget *b = &w->budget;
-    size_t bytes = heap_bytes_of(w);
+    size_t bytes = heap_bytes_of(w), limit = budget_limit(w);
 
     if (bytes > b->heap_peak_bytes)
         b->heap_peak_bytes = bytes;
-    else if (b->heap_peak_bytes - bytes > budget_limit(w) / 32 / w->opts->workers &&
-             !gs_timer_armed(&b->trim))
+    if (gs_timer_armed(&b->trim))
+        return;
+    if (b->heap_peak_bytes - bytes > limit / 32 / w->opts->workers)
         gs_loop_arm(w->loop, &b->trim, TRIM_DELAY_MS);
+    else if (used_bytes(w, 0) + atomic_load(&w->proxy->replay_bytes) > limit / 2)
+        gs_loop_arm(w->loop, &b->trim, TRIM_BUSY_MS);
 }
 
 /* ---- levels ---- */

@@ -479,6 +479,21 @@ hanging_requests_are_limited(struct mesh *m)
     expect(m, get(m)->status == 200);
 }
 
+/* The use never falls here, but short requests come and go beside the long ones. */
+static void
+a_full_heap_is_trimmed_regularly(struct mesh *m)
+{
+    struct worker *w = m->nodes[0].proxy->workers[0];
+
+    while (w->budget.fixed_bytes < budget_limit(w) / 8 * 5 && m->calls_open < 1000) {
+        (void)ask_start(m, &(struct ask){ .how = "late:5000" });
+        mesh_run(m, MS);
+    }
+    budget_update(w);
+    expect(m, gs_timer_armed(&w->budget.trim));
+    mesh_until(m, m->calls_open == 0);
+}
+
 /* The burst is too small for budget.timer. Its exchanges are kept until the heap is trimmed. */
 static void
 freed_memory_is_returned(struct mesh *m)
@@ -586,6 +601,8 @@ const struct scenario_of_path limit_scenarios[] = {
     { "limit.a_client_that_needs_no_response", a_client_that_needs_no_response },
     { "budget.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
       .setup = { SMALL_BUDGET } },
+    { "budget.a_full_heap_is_trimmed_regularly", a_full_heap_is_trimmed_regularly,
+      .where = ONLY_HERE, .setup = { SMALL_BUDGET } },
     { "budget.idle_connections_to_instances_are_charged", idle_connections_to_instances_are_charged,
       .where = ONLY_HERE },
     { "budget.queued_bytes_are_sampled_without_clients", queued_bytes_are_sampled_without_clients,
