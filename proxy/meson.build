@@ -60,6 +60,7 @@ proxy_sources = files(
     'agents/blame.c',
     'agents/call.c',
     'agents/cards.c',
+    'agents/cost.c',
     'agents/estimate.c',
     'agents/failover.c',
     'agents/follow_up.c',

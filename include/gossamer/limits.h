@@ -130,6 +130,7 @@
 #define RATE_REQUESTS_MAX 1000000 /* requests per period, so that one request is at least 1 ns */
 #define RATE_REFILL_DAYS_MAX 366 /* longest refill of a burst; keeps times in ns from overflowing */
 #define POLICY_COUNT_MAX 10000000000000 /* tokens of a budget; a record has 46 bits */
+#define POLICY_COST_MAX 10000000        /* money of a budget; it is counted in millionths */
 #define SPENDING_OUTPUT_TOKENS 1000     /* reserved for the response of a model, until it ends */
 #define SPENDING_UNREAD_TOKENS 4000     /* the most for a response without a count or events */
 #define SPENDING_OWN_BYTES (48 * 1024)  /* usage by caller of one process: about 650 accounts */

@@ -372,6 +372,7 @@ struct rl_limit {
     POLICY_LIST(struct vs_match) matches;
     struct rl_per per;
     struct policy_count tokens; /* of a budget, instead of requests */
+    struct policy_number cost;  /* the same, in the currency of the prices */
     struct policy_text reset;   /* given: it is a budget */
     POLICY_LIST(struct policy_text)
     uncounted; /* the kinds of calls that it admits without a count */

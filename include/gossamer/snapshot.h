@@ -471,6 +471,7 @@ struct rate_limit { /* a rate for all workers of a node together, or a budget fo
     struct gs_slice object, name; /* "ai/llm", and the name of the limit */
     enum budget_reset reset;
     bool counts_tokens;
+    bool is_money;   /* it counts the price of those tokens, in millionths */
     uint8_t allowed; /* a bit for each enum uncounted */
 };
 

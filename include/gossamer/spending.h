@@ -58,16 +58,21 @@ struct spending_request {
      * It gets its charge even if it is refused, because it must pay for them. 0: it is no
      * socket. */
     uint32_t in_flight;
+    uint64_t output_nanos; /* for a socket: the price of SPENDING_OUTPUT_TOKENS */
 };
 
 struct spending_charge; /* what is reserved for one request */
 
+struct spending_amount {
+    uint64_t tokens, nanos; /* nanos: what they cost, as in prices.h */
+};
+
 struct spending_cost {
-    uint64_t requests;  /* 1, or 0 if policy has refused it */
-    uint64_t counted;   /* tokens, by the provider */
-    uint64_t estimated; /* further ones, of a call that is known to be for a model */
-    uint64_t guessed;   /* the same for any other call; it costs at most a tenth of an allowance */
-    bool is_undecided;  /* policy might have refused it, so only a budget for each caller pays */
+    uint64_t requests;                /* 1, or 0 if policy has refused it */
+    struct spending_amount counted;   /* by the provider */
+    struct spending_amount estimated; /* more, of a call that is known to be for a model */
+    struct spending_amount guessed; /* the same for another call; at most a tenth of an allowance */
+    bool is_undecided; /* policy might have refused it, so only a budget for each caller pays */
 };
 
 /* Charges all budgets, and returns NULL. *charge is then due to spending_settle(). If a budget has
@@ -83,12 +88,14 @@ enum spending_state spending_state(struct spending *s, const struct rate_limit *
                                    const char *caller, uint64_t now_ms);
 
 bool spending_counts_tokens(const struct spending_charge *c); /* takes no lock */
-/* The next two return the text of a budget, which lasts as long as the charge, or NULL. */
+/* The next three return the text of a budget, which lasts as long as the charge, or NULL. */
+const char *spending_find_money(const struct spending_charge *c); /* takes no lock */
 /* The budget that does not allow this kind of call. Takes no lock. */
 const char *spending_forbids(const struct spending_charge *c, enum uncounted kind);
 /* Raises the reservation to a prompt of so many tokens, but at most to a tenth of each allowance.
- * Returns the budget in which other requests have left no room since spending_take(). */
-const char *spending_reserve(struct spending_charge *c, uint64_t tokens);
+ * The price must include SPENDING_OUTPUT_TOKENS. Money is reserved only now, because it depends on
+ * the model. Returns the budget in which other requests have left no room since spending_take(). */
+const char *spending_reserve(struct spending_charge *c, struct spending_amount prompt);
 /* Charges a part of the cost, such as one attempt, and keeps the reservation. */
 void spending_add(struct spending_charge *c, struct spending_cost cost);
 /* Charges the rest, ends the reservation, and frees it. */

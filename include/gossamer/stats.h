@@ -48,8 +48,13 @@ enum stat_tokens {
     /* What those two kinds of responses have not reported. No exact count includes these. */
     TOKENS_ESTIMATED_INPUT,
     TOKENS_ESTIMATED_OUTPUT,
+    TOKENS_UNPRICED,       /* exact and estimated ones, of models that have no price */
+    TOKENS_COST,           /* of the exact ones, in nanos: prices.h */
+    TOKENS_ESTIMATED_COST, /* the same for the estimated ones */
     TOKENS
 };
+/* Of the exact tokens of each response, and of their cost in millionths. */
+enum stat_square { SQUARE_INPUT, SQUARE_OUTPUT, SQUARE_COST, SQUARES };
 enum stat_timing { TIME_FIRST_TOKEN, TIME_GAP, TIME_TOTAL, TIMINGS };
 
 enum stat_tcp { /* TCP connections. Those that have ended or failed also count as requests. */
@@ -66,7 +71,7 @@ struct stat_model { /* responses of one language model */
     void *sampled;               /* as in struct stat_cell */
     char name[STAT_MODEL_BYTES]; /* empty: the response has not named it */
     _Atomic uint64_t tokens[TOKENS];
-    _Atomic uint64_t squares[2]; /* of the input and output tokens of each response */
+    _Atomic uint64_t squares[SQUARES];
     struct gs_hist times[TIMINGS];
 };
 

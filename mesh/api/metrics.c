@@ -10,6 +10,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/dropped.h>
+#include <gossamer/prices.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/server.h"
@@ -128,13 +129,18 @@ static void
 write_models(struct metrics_row *r, unsigned which)
 {
     static const struct metrics_buckets buckets = { many, GS_COUNT(many), 1e6 };
-    static const char *const types[TOKENS] = { "input",   "output",  "cached", "relayed",
-                                               "unknown", "partial", "input",  "output" };
+    static const char *const types[TOKENS] = { "input",    "output",  "cached",   "relayed",
+                                               "unknown",  "partial", "input",    "output",
+                                               "unpriced", "counted", "estimated" };
     static const unsigned families[TOKENS] = { [TOKENS_RELAYED] = TOKENS_RELAYED,
                                                [TOKENS_UNKNOWN] = TOKENS_UNKNOWN,
                                                [TOKENS_PARTIAL] = TOKENS_UNKNOWN,
                                                [TOKENS_ESTIMATED_INPUT] = TOKENS_ESTIMATED_INPUT,
-                                               [TOKENS_ESTIMATED_OUTPUT] = TOKENS_ESTIMATED_INPUT };
+                                               [TOKENS_ESTIMATED_OUTPUT] = TOKENS_ESTIMATED_INPUT,
+                                               [TOKENS_UNPRICED] = TOKENS_UNPRICED,
+                                               [TOKENS_COST] = TOKENS_COST,
+                                               [TOKENS_ESTIMATED_COST] = TOKENS_COST };
+    char money[MONEY_TEXT];
     size_t common = r->labels.len;
 
     for (size_t i = 0; i < r->key->models.count; i++) {
@@ -148,7 +154,11 @@ write_models(struct metrics_row *r, unsigned which)
             if (which != TIMINGS + families[k] || (k > TOKENS_CACHED && m->tokens[k] == 0))
                 continue;
             metrics_begin(r, "");
-            gs_buf_printf(r->out, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
+            if (families[k] == TOKENS_COST)
+                gs_buf_printf(r->out, ",type=\"%s\"} %s\n", types[k],
+                              prices_text(m->tokens[k], money));
+            else
+                gs_buf_printf(r->out, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
         }
     }
 }
@@ -202,6 +212,12 @@ static const struct metrics_streamed families[] = {
     { "gossamer_llm_estimated_tokens_total", "counter",
       "An estimate of the tokens that language models have not reported.", write_models,
       TIMINGS + TOKENS_ESTIMATED_INPUT },
+    { "gossamer_llm_cost_total", "counter",
+      "What the counted and the estimated tokens have cost, in the currency of the prices.",
+      write_models, TIMINGS + TOKENS_COST },
+    { "gossamer_llm_unpriced_tokens_total", "counter",
+      "Tokens of models without a price. The cost does not include them.", write_models,
+      TIMINGS + TOKENS_UNPRICED },
     { "gossamer_llm_time_to_first_token_seconds", "histogram",
       "Time from the request to the first event with generated text.", write_models,
       TIME_FIRST_TOKEN },

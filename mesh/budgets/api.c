@@ -8,6 +8,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/prices.h>
 
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/metrics.h"
@@ -108,7 +109,28 @@ list_asked(const struct node *n, const struct admin_request *r)
 static const char *
 unit_of(const struct listed *l)
 {
-    return l->budget->counts_tokens ? "tokens" : "requests";
+    return l->budget->is_money ? "cost" : l->budget->counts_tokens ? "tokens" : "requests";
+}
+
+/* Returns a number in that unit. */
+static const char *
+amount_text(const struct listed *l, uint64_t n, char out[static MONEY_TEXT])
+{
+    const uint64_t most = UINT64_MAX / NANOS_PER_MILLIONTH;
+
+    if (l->budget->is_money)
+        return prices_text((n < most ? n : most) * NANOS_PER_MILLIONTH, out);
+    (void)snprintf(out, MONEY_TEXT, "%" PRIu64, n);
+    return out;
+}
+
+static void
+put_amount(struct json_out *j, const char *key, const struct listed *l, uint64_t n)
+{
+    char text[MONEY_TEXT];
+
+    json_key(j, key);
+    json_raw(j, gs_slice_str(amount_text(l, n, text)));
 }
 
 static struct gs_slice
@@ -131,9 +153,9 @@ put_row(const struct listed *l, struct json_out *j)
     json_kslice(j, "limit", l->budget->name);
     json_kslice(j, "caller", caller_of(l));
     json_kstr(j, "unit", unit_of(l));
-    json_ku64(j, "used", l->row.used);
-    json_ku64(j, "allowed", l->budget->allowance);
-    json_ku64(j, "estimated", l->row.estimated);
+    put_amount(j, "used", l, l->row.used);
+    put_amount(j, "allowed", l, l->budget->allowance);
+    put_amount(j, "estimated", l, l->row.estimated);
     json_ku64(j, "refused", l->row.refused);
     json_ku64(j, "since", l->window.start_ms / 1000);
     json_ku64(j, "reset", l->window.end_ms / 1000);
@@ -382,13 +404,15 @@ put_findings(struct check_lines *lines, const struct node *n)
 static void
 put_series(struct gs_buf *o, const char *name, const struct listed *l, uint64_t value)
 {
+    char text[MONEY_TEXT];
+
     (void)gs_buf_put_str(o, name);
     metrics_label(o, "{namespace", l->ns);
     metrics_label(o, ",service", l->service);
     metrics_label(o, ",policy", l->budget->object);
     metrics_label(o, ",limit", l->budget->name);
     metrics_label(o, ",caller", caller_of(l));
-    (void)gs_buf_printf(o, ",unit=\"%s\"} %" PRIu64 "\n", unit_of(l), value);
+    (void)gs_buf_printf(o, ",unit=\"%s\"} %s\n", unit_of(l), amount_text(l, value, text));
 }
 
 static void
@@ -399,11 +423,11 @@ put_metrics(const struct node *n, struct gs_buf *o)
     struct spending_counters c = spending_counters(n->spending);
 
     metrics_family(o, "gossamer_budget_used", "gauge",
-                   "Tokens or requests that the whole mesh has used in the present window.");
+                   "Money, tokens or requests that the whole mesh has used in the present window.");
     for (size_t i = 0; i < all.rows.count; i++)
         put_series(o, "gossamer_budget_used", &all.rows.items[i], all.rows.items[i].row.used);
     metrics_family(o, "gossamer_budget_allowed", "gauge",
-                   "Tokens or requests that a budget allows in each window.");
+                   "Money, tokens or requests that a budget allows in each window.");
     for (size_t i = 0; i < all.rows.count; i++)
         put_series(o, "gossamer_budget_allowed", &all.rows.items[i],
                    all.rows.items[i].budget->allowance);

@@ -39,6 +39,16 @@ show(struct invocation *in)
     return code;
 }
 
+static void
+print_cleared(const struct tree *row, const char *service)
+{
+    bool is_money = tree_is(row, "unit", "cost");
+
+    cli_printf("%s of %s for %s: cleared %s %s\n", tree_text(row, "limit"), service,
+               tree_text(row, "caller"), is_money ? "a cost of" : tree_text(row, "used"),
+               tree_text(row, is_money ? "used" : "unit"));
+}
+
 static int
 reset(struct invocation *in)
 {
@@ -58,9 +68,7 @@ reset(struct invocation *in)
         const struct tree *rows = tree_list(a->root, "reset");
 
         for (size_t i = 0; i < rows->count; i++)
-            cli_printf("%s of %s for %s: cleared %s %s\n", tree_text(rows->items[i], "limit"),
-                       service, tree_text(rows->items[i], "caller"),
-                       tree_text(rows->items[i], "used"), tree_text(rows->items[i], "unit"));
+            print_cleared(rows->items[i], service);
         (void)printf("confirmed by %.0f of %.0f nodes\n",
                      tree_number(a->root, "asked") - (double)list->count,
                      tree_number(a->root, "asked"));
@@ -87,7 +95,7 @@ const struct command cmd_limits = {
     .summary = "show how much of each budget is used, or reset it",
     .help = "Show how much of each budget the whole mesh has used, by caller. A budget is a\n"
             "RateLimit with scope: mesh. USED includes what is reserved for requests in flight,\n"
-            "and the ESTIMATED tokens of responses without a count.\n\n"
+            "and what is ESTIMATED for responses without a count.\n\n"
             "gossamer limits reset SERVICE LIMIT [CALLER] clears the usage.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),

@@ -60,6 +60,29 @@ tokens_text(struct gs_arena *arena, const struct tree *row, const char *key)
                       : gs_arena_printf(arena, "%.0f + ~%.0f", exact, estimated);
 }
 
+/* Cents would show most single calls as 0.00. */
+static const char *
+money_text(struct gs_arena *arena, double amount)
+{
+    int decimals = amount > 0 && amount < 1 ? (int)fmin(2 - floor(log10(amount)), 9) : 2;
+
+    return gs_arena_printf(arena, "%.*f", decimals, amount);
+}
+
+static const char *
+cost_text(struct gs_arena *arena, const struct tree *row)
+{
+    double exact = tree_number(row, "cost"), estimated = tree_number(row, "estimated_cost");
+    const char *text = money_text(arena, exact);
+
+    if (estimated > 0)
+        text = gs_arena_printf(arena, "%s%s~%s", exact > 0 ? text : "", exact > 0 ? " + " : "",
+                               money_text(arena, estimated));
+    if (tree_number(row, "unpriced_tokens") > 0)
+        return exact + estimated > 0 ? gs_arena_printf(arena, "%s + ?", text) : "?";
+    return exact + estimated + tree_number(row, "input_tokens") > 0 ? text : NULL;
+}
+
 static double
 wall_seconds(void)
 {
@@ -127,6 +150,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         return bytes_text(arena, number);
     case LIST_TOKENS:
         return tokens_text(arena, row, c->key);
+    case LIST_COST:
+        return cost_text(arena, row);
     case LIST_SPAN_MS:
         return number < 1000 ? gs_arena_printf(arena, "%.1f ms", number)
                              : list_age_text(arena, number / 1000);

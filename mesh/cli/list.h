@@ -26,6 +26,7 @@ enum list_form {
     LIST_RATE,    /* one decimal */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */
     LIST_TOKENS,  /* with the field estimated_KEY, if that is not 0: "1200 + ~340" */
+    LIST_COST,    /* the same for money, and with unpriced_tokens: "1.20 + ~0.0034 + ?" */
     LIST_SPAN_MS, /* 200000 is "3m20s"; less than a second: as LIST_MS */
     LIST_AGE,     /* seconds since 1970: how long ago, "3m20s" */
     LIST_AGE_MS,  /* the same in milliseconds */

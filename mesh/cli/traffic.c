@@ -57,6 +57,7 @@ static const struct list_column token_columns[] = {
     { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
     { "INPUT TOKENS", "input_tokens", LIST_TOKENS },
     { "OUTPUT TOKENS", "output_tokens", LIST_TOKENS },
+    { "COST", "cost", LIST_COST, LIST_IF_ANY },
     { "UNKNOWN", "usage_unknown", LIST_TEXT, LIST_WIDE },
     { "PARTIAL", "usage_partial" },
     { "FIRST TOKEN P50", "first_token_p50_ms", LIST_MS },
@@ -108,6 +109,7 @@ static const struct list_column edge_columns[] = {
     { "P50", "p50_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
     { "SECURED", "secured" },
+    { "COST", "cost", LIST_COST, LIST_IF_ANY },
     { "OPEN", "open_connections", LIST_TEXT, LIST_IF_ANY },
     { "ACTIVE", "active", LIST_TEXT, LIST_WIDE },
     { "CONNECTIONS", "connections", LIST_TEXT, LIST_WIDE },
@@ -489,6 +491,7 @@ const struct command cmd_stat = {
             "               its answer; for TCP, the time to connect\n"
             "  TOTAL P99    the time to the last byte\n"
             "  ~            an estimate of tokens, for responses without a final count\n"
+            "  COST         by the Pricing objects; ? stands for models without a price\n"
             "  PARTIAL      streams of a model that broke\n"
             "  RECEIVED     bytes from TCP clients\n"
             "  DURATION     the mean of the closed TCP connections\n"
@@ -529,6 +532,7 @@ const struct command cmd_edges = {
         "Show who calls which service in the whole mesh. The period is as for gossamer stat.\n\n"
         "  SECURED         no request crossed the network without TLS\n"
         "  OPEN            TCP connections that are open now\n"
+        "  COST            of calls to models; ? stands for those without a price\n"
         "  UNKNOWN         responses of models without a token count\n"
         "  PARTIAL         responses of models with an incomplete count\n"
         "  ~               an estimate of the tokens that these responses have not reported\n"

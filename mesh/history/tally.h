@@ -20,7 +20,7 @@ enum tally_id {
     TALLY_TCP_SENT = 16,
     TALLY_TOOL_ERRORS = 17, /* the part of TALLY_FAILED that MCP reports in a 200 response */
     TALLY_SCORES = 20,      /* + enum stat_score */
-    TALLY_SQUARES = 28,     /* + TOKENS_INPUT or TOKENS_OUTPUT */
+    TALLY_SQUARES = 28,     /* + enum stat_square */
     TALLY_TOKENS = 32,      /* + enum stat_tokens */
     TALLY_RETRIES = 48,     /* + enum retry_cause */
     TALLY_LATENCY = 64,     /* + gs_hist_index(); also the next two */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/prices.h>
 
 #define PART_BYTES (512 * 1024) /* about 800 usual rows, or 15 ms */
 #define NAMES_MAX 256           /* of one list in a row; further ones are counted as STAT_OTHER */
@@ -57,6 +58,9 @@ enum count {
     USAGE_PARTIAL,
     ESTIMATED_INPUT,
     ESTIMATED_OUTPUT,
+    UNPRICED,
+    COST, /* nodes send these two as nanos */
+    ESTIMATED_COST,
     CONNECTIONS,
     OPEN,
     RECEIVED,
@@ -68,6 +72,7 @@ enum count {
     SCORES_INVALID,
     INPUT_SQUARES,
     OUTPUT_SQUARES,
+    COST_SQUARES,
     RECENT,
     RECENT_FAILED, /* or cancelled */
     CLOSED,        /* sent even if it is 0, because builds up to e20200cb would estimate it */
@@ -100,6 +105,9 @@ static const struct {
     { "usage_partial", TALLY_TOKENS + TOKENS_PARTIAL, ALWAYS },
     { "estimated_input_tokens", TALLY_TOKENS + TOKENS_ESTIMATED_INPUT, ALWAYS },
     { "estimated_output_tokens", TALLY_TOKENS + TOKENS_ESTIMATED_OUTPUT, ALWAYS },
+    { "unpriced_tokens", TALLY_TOKENS + TOKENS_UNPRICED, ALWAYS },
+    { "cost", TALLY_TOKENS + TOKENS_COST, ALWAYS },
+    { "estimated_cost", TALLY_TOKENS + TOKENS_ESTIMATED_COST, ALWAYS },
     { "connections", TALLY_OPENED, FOR_TCP },
     { "open_connections", DERIVED, FOR_TCP },
     { "received_bytes", TALLY_RECEIVED, FOR_TCP | IN_DETAIL },
@@ -109,8 +117,9 @@ static const struct {
     { "score_sum", TALLY_SCORES + SCORE_SUM, AS_SAMPLES },
     { "score_squares", TALLY_SCORES + SCORE_SQUARES, AS_SAMPLES },
     { "scores_invalid", TALLY_SCORES + SCORE_INVALID, AS_SAMPLES },
-    { "input_squares", TALLY_SQUARES + TOKENS_INPUT, AS_SAMPLES },
-    { "output_squares", TALLY_SQUARES + TOKENS_OUTPUT, AS_SAMPLES },
+    { "input_squares", TALLY_SQUARES + SQUARE_INPUT, AS_SAMPLES },
+    { "output_squares", TALLY_SQUARES + SQUARE_OUTPUT, AS_SAMPLES },
+    { "cost_squares", TALLY_SQUARES + SQUARE_COST, AS_SAMPLES },
     { "recent", DERIVED, 0 },
     { "recent_failed", DERIVED, 0 },
     { "closed", TALLY_CLOSED, 0 },
@@ -119,6 +128,12 @@ static const struct {
     { "secured_requests", DERIVED, 0 },
     { "plaintext", DERIVED, 0 },
 };
+
+static bool
+is_money(enum count k)
+{
+    return k == COST || k == ESTIMATED_COST;
+}
 
 enum list { RETRIES_BY, CODES, FLAGS, GRPC, CALLERS, MODELS, REASONS, LISTS };
 static const char *const list_names[] = { "retries_by", "codes",           "flags",  "grpc_errors",
@@ -412,9 +427,9 @@ traffic_merge(struct traffic *t, const struct tree *row)
     for (unsigned k = 0; k < KEYS; k++)
         key.texts[k] = text_of(tree_find(row, keys[k].name));
     r = row_of(t, key, false);
-    for (unsigned k = 0; k < COUNTS; k++) /* sums of squares are larger */
+    for (unsigned k = 0; k < COUNTS; k++) /* sums of squares and of nanos are larger */
         r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)),
-                                  counts[k].shown == AS_SAMPLES ? INT64_MAX : limit);
+                                  counts[k].shown == AS_SAMPLES || is_money(k) ? INT64_MAX : limit);
     for (enum list k = 0; k < LISTS; k++) {
         const struct tree *map = tree_find(row, list_names[k]);
 
@@ -518,7 +533,11 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
     for (unsigned k = 0; k < COUNTS; k++) {
         bool is_sent = r->counts[k] > 0 || (k == CLOSED && r->counts[CONNECTIONS] > 0);
 
-        if (for_node ? is_sent : (counts[k].shown & shown) != 0)
+        if (for_node ? !is_sent : (counts[k].shown & shown) == 0)
+            continue;
+        if (is_money(k) && !for_node)
+            prices_put_json(j, counts[k].name, r->counts[k]);
+        else
             json_ku64(j, counts[k].name, r->counts[k]);
     }
     if (for_node || (shown & AS_SAMPLES))

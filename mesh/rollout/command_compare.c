@@ -10,7 +10,7 @@
 #include "mesh/rollout/compare.h"
 
 #define SERVICES_COMPARED_MAX 8
-#define NOTES_MAX 10
+#define NOTES_MAX 11
 #define OUTPUT_BYTES_MAX (16u << 20)
 
 static const struct {
@@ -24,6 +24,7 @@ static const struct {
     { "first_token_p50_ms", "first token p50", " ms", 1, 1 },
     { "input_tokens", "input tokens per request", "", 1, 1 },
     { "output_tokens", "output tokens per request", "", 1, 1 },
+    { "cost", "cost per 1,000 requests", "", 1000, 3 },
     { "score", "score", "", 1, 3 },
 };
 
@@ -184,7 +185,7 @@ find_notes(struct asking *s)
     struct gs_arena *a = &s->ask->arena;
     double invalid = 0, uncounted = 0, relayed = 0, unknown = c->unattributed;
     double steady_s = tree_number(s->first, "until") - s->changed_s - 20; /* two steps */
-    bool is_random = true, has_lost = false;
+    bool is_random = true, has_lost = false, has_cost = false, lacks_price = false;
 
     for (size_t i = 0; i < c->versions.count; i++) {
         const struct version_figures *v = &c->versions.items[i];
@@ -193,6 +194,8 @@ find_notes(struct asking *s)
         has_lost = has_lost || (v->has_lost_calls && compare_usage(c, i) == &v->calls);
         invalid += v->scores_invalid;
         uncounted += compare_usage(c, i)->uncounted;
+        has_cost = has_cost || compare_usage(c, i)->amounts[SQUARE_COST] > 0;
+        lacks_price = lacks_price || compare_usage(c, i)->unpriced > 0;
         relayed += compare_usage(c, i)->relayed;
     }
     unknown += s->anonymous;
@@ -223,6 +226,8 @@ find_notes(struct asking *s)
                          "%.0f responses of models had no complete token count, usually because "
                          "their callers left. Their tokens are estimated, which ~ marks.",
                          uncounted));
+    note(s, has_cost && lacks_price,
+         "A version has no cost if one of its models has no price; gossamer check names them.");
     note(s, relayed > 0,
          gs_arena_printf(
              a, "%.0f tokens are left out. They count for a service that relays the calls.",

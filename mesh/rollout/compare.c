@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/stats.h>
 
 #include "mesh/model/operator/versions.h"
 
@@ -46,12 +45,16 @@ static void
 add_usage(struct usage *u, const struct tree *row)
 {
     u->responses += number_of(row, "model_responses");
-    u->tokens[TOKENS_INPUT] += number_of(row, "input_tokens");
-    u->tokens[TOKENS_OUTPUT] += number_of(row, "output_tokens");
-    u->squares[TOKENS_INPUT] += number_of(row, "input_squares");
-    u->squares[TOKENS_OUTPUT] += number_of(row, "output_squares");
-    u->estimated[TOKENS_INPUT] += number_of(row, "estimated_input_tokens");
-    u->estimated[TOKENS_OUTPUT] += number_of(row, "estimated_output_tokens");
+    u->amounts[SQUARE_INPUT] += number_of(row, "input_tokens");
+    u->amounts[SQUARE_OUTPUT] += number_of(row, "output_tokens");
+    u->squares[SQUARE_INPUT] += number_of(row, "input_squares");
+    u->squares[SQUARE_OUTPUT] += number_of(row, "output_squares");
+    u->estimated[SQUARE_INPUT] += number_of(row, "estimated_input_tokens");
+    u->estimated[SQUARE_OUTPUT] += number_of(row, "estimated_output_tokens");
+    u->amounts[SQUARE_COST] += tree_number(row, "cost");
+    u->squares[SQUARE_COST] += number_of(row, "cost_squares") / 1e12;
+    u->estimated[SQUARE_COST] += tree_number(row, "estimated_cost");
+    u->unpriced += number_of(row, "unpriced_tokens");
     u->uncounted += number_of(row, "usage_unknown") + number_of(row, "usage_partial");
     u->relayed += number_of(row, "relayed_tokens");
     add_histogram(&u->first_token, gs_slice_str(tree_text_or(row, "first_token", "")));
@@ -221,7 +224,7 @@ compare_last_change(const struct tree *rows)
 static bool
 has_usage(const struct usage *u)
 {
-    return u->tokens[TOKENS_INPUT] + u->tokens[TOKENS_OUTPUT] + u->uncounted + u->relayed > 0;
+    return u->amounts[SQUARE_INPUT] + u->amounts[SQUARE_OUTPUT] + u->uncounted + u->relayed > 0;
 }
 
 const struct usage *
@@ -237,11 +240,11 @@ compare_usage(const struct comparison *c, size_t version)
 /* The node does not know which calls belong to the same request. Unless their number is a multiple
  * of the requests, the variance allows for CLUSTERED_CALLS in some, and none in others. */
 static struct mean
-tokens_per_request(const struct comparison *c, size_t version, enum stat_tokens kind)
+amount_per_request(const struct comparison *c, size_t version, enum stat_square kind)
 {
     const struct usage *u = compare_usage(c, version);
     double requests = c->versions.items[version].requests;
-    double calls = u->responses / requests, mean = u->tokens[kind] / requests;
+    double calls = u->responses / requests, mean = u->amounts[kind] / requests;
     double square = u->squares[kind] / requests, each = fmax(round(calls), 1);
     bool is_regular = fabs(u->responses / each - requests) <=
                       c->versions.items[version].unsuccessful + fmin(IN_FLIGHT, requests / 100);
@@ -275,17 +278,23 @@ histogram_of(const struct comparison *c, size_t version, enum metric m)
 }
 
 static bool
-has_tokens(const struct comparison *c)
+is_of_usage(enum metric m)
 {
+    return m >= METRIC_INPUT && m <= METRIC_COST;
+}
+
+static bool
+has_amounts(const struct comparison *c, enum metric m)
+{
+    double sum = 0;
+
     for (size_t i = 0; i < c->versions.count; i++) {
         const struct usage *u = compare_usage(c, i);
 
-        if (u->tokens[TOKENS_INPUT] + u->tokens[TOKENS_OUTPUT] + u->estimated[TOKENS_INPUT] +
-                u->estimated[TOKENS_OUTPUT] >
-            0)
-            return true;
+        for (enum stat_square k = m == METRIC_COST ? SQUARE_COST : 0; k < SQUARES; k++)
+            sum += u->amounts[k] + u->estimated[k];
     }
-    return false;
+    return sum > 0;
 }
 
 double
@@ -301,19 +310,20 @@ compare_value(const struct comparison *c, size_t version, enum metric m)
         return v->scores > 0 ? score_of(v).value : NAN;
     if (m != METRIC_SUCCESS && v->has_lost_calls && compare_usage(c, version) == &v->calls)
         return NAN;
-    if (v->requests == 0 || (m != METRIC_SUCCESS && !has_tokens(c)))
+    if (v->requests == 0 || (m != METRIC_SUCCESS && !has_amounts(c, m)))
+        return NAN;
+    if (m == METRIC_COST && compare_usage(c, version)->unpriced > 0) /* it would look cheaper */
         return NAN;
     if (m == METRIC_SUCCESS)
         return 1 - v->unsuccessful / v->requests;
-    return tokens_per_request(c, version, m - METRIC_INPUT).value +
+    return amount_per_request(c, version, m - METRIC_INPUT).value +
            compare_usage(c, version)->estimated[m - METRIC_INPUT] / v->requests;
 }
 
 bool
 compare_is_estimate(const struct comparison *c, size_t version, enum metric m)
 {
-    return (m == METRIC_INPUT || m == METRIC_OUTPUT) &&
-           compare_usage(c, version)->estimated[m - METRIC_INPUT] > 0;
+    return is_of_usage(m) && compare_usage(c, version)->estimated[m - METRIC_INPUT] > 0;
 }
 
 /* Calls that are missing from one version would make it look cheaper. */
@@ -352,10 +362,10 @@ compare_interval(const struct comparison *c, size_t version, enum metric m)
                                   (struct share){ b->requests - b->unsuccessful, b->requests });
     if (m == METRIC_SCORE)
         return interval_of_means(padded_score(a), padded_score(b));
-    if (m == METRIC_INPUT || m == METRIC_OUTPUT)
+    if (is_of_usage(m))
         return has_complete_tokens(c, 0) && has_complete_tokens(c, version)
-                   ? interval_of_means(tokens_per_request(c, 0, m - METRIC_INPUT),
-                                       tokens_per_request(c, version, m - METRIC_INPUT))
+                   ? interval_of_means(amount_per_request(c, 0, m - METRIC_INPUT),
+                                       amount_per_request(c, version, m - METRIC_INPUT))
                    : (struct interval){ false };
     us = interval_of_quantiles(histogram_of(c, 0, m), histogram_of(c, version, m),
                                m == METRIC_P95 ? 0.95 : 0.5);
@@ -366,12 +376,12 @@ compare_interval(const struct comparison *c, size_t version, enum metric m)
 const char *
 compare_verdict(struct interval i, double base, enum metric m)
 {
-    double matters = 0.01 * base, same = 0.05 * base; /* tokens */
+    double matters = 0.01 * base, same = 0.05 * base; /* tokens and cost */
 
     if (m == METRIC_SUCCESS || m == METRIC_SCORE) {
         matters = m == METRIC_SUCCESS ? 0.001 : 0.01;
         same = 5 * matters;
-    } else if (m != METRIC_INPUT && m != METRIC_OUTPUT) { /* a histogram is coarse */
+    } else if (!is_of_usage(m)) { /* a histogram is coarse */
         matters = 0.05 * base;
         same = 0.25 * base + 2 * HOP_MS;
     }

@@ -5,6 +5,7 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/tree.h>
 #include <gossamer/base/vec.h>
+#include <gossamer/stats.h>
 
 #include "mesh/rollout/interval.h"
 
@@ -15,14 +16,16 @@ enum metric {
     METRIC_FIRST_TOKEN,
     METRIC_INPUT, /* tokens per request */
     METRIC_OUTPUT,
+    METRIC_COST,  /* money per request */
     METRIC_SCORE, /* from 0 to 1 */
     METRICS
 };
 
 struct usage { /* of some responses of models */
-    double responses, tokens[2], squares[2];
-    double estimated[2]; /* further tokens, of the responses that are `uncounted` */
-    double uncounted, relayed;
+    double responses;
+    double amounts[SQUARES], squares[SQUARES]; /* input tokens, output tokens and their cost */
+    double estimated[SQUARES];                 /* more, of the responses that are `uncounted` */
+    double uncounted, relayed, unpriced;
     struct gs_hist_sum first_token;
 };
 

@@ -5,6 +5,7 @@
 
 #include "proxy/agents/billing.h"
 #include "proxy/agents/call.h"
+#include "proxy/agents/cost.h"
 #include "proxy/agents/follow_up.h"
 #include "proxy/agents/llm.h"
 #include "proxy/agents/prompt.h"
@@ -38,6 +39,8 @@ agents_start(struct exchange *x, const struct follow_up_actions *actions)
 static inline void
 agents_on_attempt(struct exchange *x)
 {
+    if (x->model)
+        cost_on_attempt(x);
     if (x->call)
         call_on_attempt(x);
 }

@@ -121,9 +121,22 @@ const char *
 billing_reserve(struct exchange *x)
 {
     bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
+    uint64_t tokens = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
 
-    return spending_reserve(x->route.charge,
-                            is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received));
+    return spending_reserve(x->route.charge, cost_of_prompt(x, NULL, tokens));
+}
+
+enum reason
+billing_check_prices(struct exchange *x, const char **details)
+{
+    const struct price_table *t = x->worker->root->prices;
+    const char *budget = t && t->count > 0 ? NULL : spending_find_money(x->route.charge);
+
+    if (!budget)
+        return REASON_NONE;
+    *details = gs_arena_printf(
+        &x->arena, "denied: the cost cannot be counted for %s; apply a Pricing object", budget);
+    return REASON_DENIED;
 }
 
 /* Google's APIs leave the usage out of a response if the caller selects other fields, and can
@@ -196,6 +209,8 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
                             what, budget, uncounted_name(kind));
         return REASON_DENIED;
     }
+    if (billing_check_prices(x, details) != REASON_NONE)
+        return REASON_DENIED;
     budget = x->request_ended && head_has_body(&x->head) ? billing_reserve(x) : NULL;
     if (!budget)
         return REASON_NONE;
@@ -250,6 +265,7 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
                               .destination = rate_destination(w->root, p.to),
                               .has_prompt = true,
                               .in_flight = p.in_flight,
+                              .output_nanos = p.output_nanos,
                               .is_exempt = p.is_exempt };
     uint32_t wait_s;
     const struct rate_limit *l = rate_take_budgets(called.vhost, &q, &wait_s);

@@ -23,10 +23,13 @@ bool billing_is_exempt(const struct head *request, const struct service *to);
 bool billing_path_is_plain(struct gs_slice path); /* without its query; all servers read it alike */
 bool billing_is_upload(const struct head *request); /* so its size says little about its cost */
 
-/* The next two need x->route.charge. */
+/* The next three need x->route.charge. */
 /* The body has ended, so this raises the reservation by its size. Returns the text of a budget that
  * other requests have used up meanwhile, or NULL. */
 const char *billing_reserve(struct exchange *x);
+/* Without any prices, a budget of money would never be used up. Returns REASON_NONE, or refuses the
+ * call for that reason, and then sets *details. */
+enum reason billing_check_prices(struct exchange *x, const char **details);
 /* Before the first attempt. Returns REASON_NONE, or why the call is refused, and then sets
  * *details. */
 enum reason billing_admit(struct exchange *x, const struct prompt_facts *facts,
@@ -36,8 +39,9 @@ struct billing_parties { /* only the names and ports matter, so they may be of a
     const struct caller *from;
     const struct virtual_host *called; /* NULL: only the budgets of `to` count */
     const struct service *to;
-    bool is_exempt;     /* see billing_is_exempt() */
-    uint32_t in_flight; /* see struct spending_request */
+    bool is_exempt;        /* see billing_is_exempt() */
+    uint32_t in_flight;    /* see struct spending_request */
+    uint64_t output_nanos; /* the same */
 };
 struct billing_parties billing_keep_parties(struct exchange *x); /* copies them into its arena */
 /* Charges the budgets of the newest snapshot for something that the exchange starts later: a

@@ -1,8 +1,6 @@
 /* llm.c - measures the tokens and the timing of the responses of models. */
 #include "proxy/agents/llm.h"
 
-#include <gossamer/spending.h>
-
 #include "proxy/agents/blame.h"
 #include "proxy/agents/unframe.h"
 #include "proxy/exchange/hold.h"
@@ -25,10 +23,9 @@ struct llm_watch { /* in the arena of the exchange */
     struct relayed_usage announced; /* the last usage that relayed_put() got */
     uint64_t token_ns;              /* the last one */
     uint64_t text_events;
-    uint64_t given_up; /* the estimated tokens of the attempts that the node has given up */
-    char *error;       /* see keep_incomplete(); ERROR_BYTES, or NULL */
-    size_t error_len;  /* also of the pieces that do not fit */
-    struct llm_usage usage;
+    char *error;            /* see keep_incomplete(); ERROR_BYTES, or NULL */
+    size_t error_len;       /* also of the pieces that do not fit */
+    struct llm_usage usage; /* also of the attempts that the node has given up */
     /* See llm_hide_usage(). */
     bool hides_usage;
     bool is_passing; /* the beginning of the current event has gone to the caller */
@@ -645,29 +642,34 @@ estimate_of(const struct exchange *x, enum stat_tokens kind)
     return l->text_events > counted ? l->text_events - counted : 0;
 }
 
-static void
-count_exact(struct stat_model *m, const struct tokens *t)
+static bool
+needs_estimate(const struct exchange *x)
 {
-    for (enum stat_tokens kind = 0; kind <= TOKENS_CACHED; kind++)
-        stat_add(&m->tokens[kind], tokens_count(t, kind));
-    for (enum stat_tokens kind = 0; kind < GS_COUNT(m->squares); kind++)
-        stat_add(&m->squares[kind], tokens_count(t, kind) * tokens_count(t, kind));
+    return x->llm->tokens.has_usage ? is_partial(x) : expects_usage(x);
+}
+
+static struct model_use
+use_of(const struct exchange *x)
+{
+    struct model_use u = { x->llm->tokens.model, tokens_billed(&x->llm->tokens) };
+
+    if (needs_estimate(x)) {
+        u.estimated.n[PRICE_INPUT] = estimate_of(x, TOKENS_INPUT);
+        u.estimated.n[PRICE_OUTPUT] = estimate_of(x, TOKENS_OUTPUT);
+    }
+    return u;
 }
 
 /* mark: TOKENS_UNKNOWN or TOKENS_PARTIAL. */
 static void
-count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens mark,
-               uint64_t input, uint64_t output)
+count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens mark)
 {
     stat_add(&m->tokens[mark], 1);
     counter_add(&x->worker->counters.llm_no_usage, 1);
-    stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT], input);
-    stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], output);
 }
 
 void
-llm_count_response(struct exchange *x, const struct tokens *t, const struct llm_usage *u,
-                   uint64_t started_ns)
+llm_count_response(struct exchange *x, const struct model_use *u, uint64_t started_ns)
 {
     struct stat_model *m;
 
@@ -675,10 +677,9 @@ llm_count_response(struct exchange *x, const struct tokens *t, const struct llm_
         return;
     m = stat_table_model(x->worker->stats, x->cell, u->model);
     gs_hist_add(&m->times[TIME_TOTAL], (x->worker->loop->now_ns - started_ns) / 1000);
-    if (t)
-        count_exact(m, t);
-    else
-        count_estimate(x, m, TOKENS_UNKNOWN, u->input, u->output);
+    cost_count(x, u, m);
+    if (billed_sum(u->exact) == 0)
+        count_estimate(x, m, TOKENS_UNKNOWN);
 }
 
 static bool
@@ -722,7 +723,8 @@ void
 llm_on_failed_attempt(struct exchange *x, enum reason r)
 {
     struct llm_watch *l = is_watching(x) ? x->llm : NULL;
-    uint64_t tokens = estimate_tokens(&x->body.prompt, x->result.received);
+    struct model_use u = { "", .estimated.n[PRICE_INPUT] =
+                                   estimate_tokens(&x->body.prompt, x->result.received) };
     bool is_prompt = (l && l->is_model) || x->body.has_prompt;
 
     if ((r != REASON_RESPONSE_TIMEOUT && r != REASON_UPSTREAM_BROKE && r != REASON_MEMORY &&
@@ -732,38 +734,56 @@ llm_on_failed_attempt(struct exchange *x, enum reason r)
         return;
     x->attempt.is_charged = true;
     if (x->route.charge)
-        spending_add(x->route.charge, (struct spending_cost){ .estimated = tokens });
-    llm_count_response(x, NULL, &(struct llm_usage){ "", tokens }, x->attempt.started_ns);
+        spending_add(x->route.charge, cost_for_budgets(x, &u));
+    llm_count_response(x, &u, x->attempt.started_ns);
     if (l)
-        l->given_up += tokens;
+        cost_add(x, &u, &l->usage);
+}
+
+/* For a response that has neither a count nor events. */
+static uint64_t
+output_by_size(const struct exchange *x)
+{
+    uint64_t tokens = x->result.sent / SPENDING_BYTES_PER_TOKEN;
+
+    if (gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE("/embeddings")))
+        return 0; /* a vector is long, but no tokens */
+    return tokens < SPENDING_UNREAD_TOKENS ? tokens : SPENDING_UNREAD_TOKENS;
 }
 
 /* A caller can keep the node from recognizing a call, and some providers have no count that it can
  * read. So any other request that may have succeeded costs tokens for its bytes. */
+static struct spending_cost
+cost_of_exchange(struct exchange *x, bool is_free)
+{
+    const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
+    struct model_use u = l ? use_of(x) : (struct model_use){ "" };
+
+    if (l && l->tokens.has_usage)
+        return cost_for_budgets(x, &u);
+    if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
+        u.estimated.n[PRICE_OUTPUT] = l->text_events ?: output_by_size(x);
+        return cost_for_budgets(x, &u);
+    }
+    if (!may_be_billed(x, l) || is_free)
+        return (struct spending_cost){ 0 };
+    u.estimated.n[PRICE_INPUT] = estimate_tokens(&x->body.prompt, x->result.received);
+    u.estimated.n[PRICE_OUTPUT] = output_by_size(x);
+    return (struct spending_cost){ .guessed = cost_for_budgets(x, &u).estimated };
+}
+
 void
 llm_settle(struct exchange *x, bool is_free)
 {
-    const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
-    struct spending_cost cost = { .requests = 1, .is_undecided = is_undecided(x) };
-    uint64_t output = x->result.sent / SPENDING_BYTES_PER_TOKEN;
+    struct spending_cost cost = { 0 };
 
     is_free = (is_free || llm_path_of(x->head.path) == LLM_PATH_NO_PROMPT) && !x->call &&
               !x->head.is_grpc;
-    output = output < SPENDING_UNREAD_TOKENS ? output : SPENDING_UNREAD_TOKENS;
-    if (gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE("/embeddings")))
-        output = 0; /* a vector is long, but no tokens */
-    if (is_refused(x)) {
-        cost.requests = 0;
-    } else if (l && l->tokens.has_usage) {
-        cost.counted =
-            tokens_count(&l->tokens, TOKENS_INPUT) + tokens_count(&l->tokens, TOKENS_OUTPUT);
-        if (is_partial(x))
-            cost.estimated = estimate_of(x, TOKENS_INPUT) + estimate_of(x, TOKENS_OUTPUT);
-    } else if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
-        cost.estimated = estimate_of(x, TOKENS_INPUT) + (l->text_events ?: output);
-    } else if (may_be_billed(x, l) && !is_free) {
-        cost.guessed = estimate_tokens(&x->body.prompt, x->result.received) + output;
+    if (!is_refused(x)) {
+        cost = cost_of_exchange(x, is_free);
+        cost.requests = 1;
     }
+    cost.is_undecided = is_undecided(x);
     spending_settle(x->route.charge, cost);
 }
 
@@ -773,26 +793,16 @@ llm_is_answered(const struct exchange *x)
     return x->llm->tokens.is_answered;
 }
 
-static bool
-needs_estimate(const struct exchange *x)
-{
-    return x->llm->tokens.has_usage ? is_partial(x) : expects_usage(x);
-}
-
 static void
-set_usage(struct exchange *x)
+set_usage(struct exchange *x, const struct model_use *use)
 {
-    struct llm_watch *l = x->llm;
-    struct llm_usage *u = &l->usage;
+    struct llm_usage *u = &x->llm->usage;
 
-    *u = (struct llm_usage){ l->tokens.model, tokens_count(&l->tokens, TOKENS_INPUT) + l->given_up,
-                             tokens_count(&l->tokens, TOKENS_OUTPUT), l->given_up > 0 };
-    if (needs_estimate(x)) {
-        u->input += estimate_of(x, TOKENS_INPUT);
-        u->output += estimate_of(x, TOKENS_OUTPUT);
-        u->is_estimated = true;
-    }
-    x->usage = l->tokens.has_usage || u->input + u->output > 0 ? u : NULL;
+    u->model = use->model;
+    u->is_estimated |= needs_estimate(x);
+    if (x->llm->tokens.has_usage || billed_sum(use->estimated) > 0)
+        cost_add(x, use, u);
+    x->usage = x->llm->tokens.has_usage || u->input + u->output > 0 ? u : NULL;
 }
 
 void
@@ -801,24 +811,23 @@ llm_end(struct exchange *x)
     const struct tokens *t = &x->llm->tokens;
     struct worker *w = x->worker;
     struct stat_model *m;
+    struct model_use u;
 
     if (!is_watching(x))
         return;
-    set_usage(x);
+    u = use_of(x);
+    set_usage(x, &u);
     if (!x->cell || !(is_stream(x->llm) ? is_of_model(x->llm) : expects_usage(x)) ||
         (x->route.counts_tokens && !is_measured(x)))
         return;
     m = stat_table_model(w->stats, x->cell, t->model);
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);
     if (is_relayed(x)) {
-        stat_add(&m->tokens[TOKENS_RELAYED],
-                 tokens_count(t, TOKENS_INPUT) + tokens_count(t, TOKENS_OUTPUT));
+        stat_add(&m->tokens[TOKENS_RELAYED], billed_sum(u.exact));
     } else {
-        if (t->has_usage)
-            count_exact(m, t);
+        cost_count(x, &u, m);
         if (needs_estimate(x))
-            count_estimate(x, m, is_partial(x) ? TOKENS_PARTIAL : TOKENS_UNKNOWN,
-                           estimate_of(x, TOKENS_INPUT), estimate_of(x, TOKENS_OUTPUT));
+            count_estimate(x, m, is_partial(x) ? TOKENS_PARTIAL : TOKENS_UNKNOWN);
     }
     if (t->has_usage)
         announce(x);

@@ -3,9 +3,7 @@
  * by llm_hide_usage(). */
 #pragma once
 
-#include "proxy/exchange/exchange.h"
-
-struct tokens;
+#include "proxy/agents/cost.h"
 
 enum llm_path {
     LLM_PATH_OTHER,
@@ -42,11 +40,5 @@ void llm_settle(struct exchange *x, bool is_free);
  * has read, also if the node then gives the attempt up. */
 void llm_on_failed_attempt(struct exchange *x, enum reason r);
 
-struct llm_usage {     /* see exchange.usage */
-    const char *model; /* may be empty */
-    uint64_t input, output;
-    bool is_estimated; /* wholly or in part */
-};
-/* Adds one of several responses of the exchange to the metrics. t: NULL if u is an estimate. */
-void llm_count_response(struct exchange *x, const struct tokens *t, const struct llm_usage *u,
-                        uint64_t started_ns);
+/* Adds one of several responses of the exchange to the metrics. */
+void llm_count_response(struct exchange *x, const struct model_use *u, uint64_t started_ns);

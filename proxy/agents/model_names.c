@@ -46,20 +46,28 @@ is_model_key(const struct model_names *r)
            gs_slice_eq_nocase(key, GS_SLICE("models"));
 }
 
-static struct gs_slice
-name_for(const struct model_names *r)
+struct gs_slice
+model_names_map(struct gs_slice models, struct gs_slice name)
 {
-    char plain[ESCAPED_MAX + 1];
-    struct gs_slice name = json_scan_unescape(gs_slice(r->text, r->len), plain), rest = r->models;
-    struct gs_slice from, to, otherwise = gs_slice(r->text, r->len);
+    struct gs_slice from, to, otherwise = GS_SLICE_NONE;
 
-    while (gs_slice_cut(&rest, '\0', &from) && gs_slice_cut(&rest, '\0', &to)) {
+    while (gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to)) {
         if (gs_slice_eq(from, name))
             return to;
         if (gs_slice_eq(from, GS_SLICE("*")))
             otherwise = to;
     }
     return otherwise;
+}
+
+static struct gs_slice
+name_for(const struct model_names *r)
+{
+    char plain[ESCAPED_MAX + 1];
+    struct gs_slice written = gs_slice(r->text, r->len);
+    struct gs_slice to = model_names_map(r->models, json_scan_unescape(written, plain));
+
+    return to.ptr ? to : written;
 }
 
 static void

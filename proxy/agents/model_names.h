@@ -10,6 +10,8 @@
 struct origin;
 struct model_names;
 
+/* models: as in struct origin. Returns a part of it, or a NULL ptr if the name stays. */
+struct gs_slice model_names_map(struct gs_slice models, struct gs_slice name);
 /* False: the body is compressed, or has another character set than UTF-8. */
 bool model_names_can_read(const struct head *h);
 /* Changes *h to a head with the new length. NULL: the request has no body that can be changed.

@@ -52,7 +52,8 @@ model_read_bytes(const struct head *h)
     return REPLAY_LARGE_BYTES_MAX;
 }
 
-/* Each place that has a name must have the same one. Gemini accepts it with or without "models/". */
+/* Each place that has a name must have the same one. Gemini accepts it with or without
+ * "models/". */
 static void
 add_name(struct named_model *m, struct gs_slice name)
 {

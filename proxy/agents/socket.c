@@ -94,14 +94,20 @@ static void
 renew(struct exchange *x)
 {
     struct model_socket *s = x->socket;
+    const char *model = s->model_name[0] ? s->model_name : s->caller.message.model;
 
     if (s->refusal != REASON_NONE)
         return;
     release(x);
     s->parties.in_flight = s->asked + s->open ?: 1;
+    s->parties.output_nanos = cost_of_prompt(x, model, 0).nanos;
     s->refusal = billing_take(x, s->parties, &x->route.charge, &x->result.details);
-    if (x->route.charge)
-        (void)spending_reserve(x->route.charge, s->prompt + (s->open > 0 ? s->context : 0));
+    if (!x->route.charge)
+        return;
+    (void)spending_reserve(x->route.charge,
+                           cost_of_prompt(x, model, s->prompt + (s->open > 0 ? s->context : 0)));
+    if (s->refusal == REASON_NONE)
+        s->refusal = billing_check_prices(x, &x->result.details);
 }
 
 /* Codex prints the message of a 400, but for a 429 only a text of its own, which would not name the
@@ -118,7 +124,7 @@ refuse(struct exchange *x)
     json_init(&j, &text);
     json_obj(&j);
     json_kstr(&j, "type", "error");
-    json_ku64(&j, "status", r == REASON_BUDGET ? 400 : 503);
+    json_ku64(&j, "status", r == REASON_RATE_LIMITED ? 503 : 400);
     json_kobj(&j, "error");
     json_kstr(&j, "type", reason_info(r)->name);
     json_kstr(&j, "code", reason_info(r)->name);
@@ -214,21 +220,21 @@ count(struct exchange *x, const struct tokens *t)
 {
     struct model_socket *s = x->socket;
     uint64_t input = s->prompt + (s->open > 0 || s->texts > 0 ? s->context : 0);
-    struct llm_usage u = { s->model_name, t ? tokens_count(t, TOKENS_INPUT) : input,
-                           t ? tokens_count(t, TOKENS_OUTPUT) : s->texts, !t };
-    uint64_t sum = u.input + u.output;
+    struct model_use u = { s->model_name };
 
-    llm_count_response(x, t, &u, s->created_ns);
+    if (t)
+        u.exact = tokens_billed(t);
+    else
+        u.estimated =
+            (struct billed_tokens){ .n = { [PRICE_INPUT] = input, [PRICE_OUTPUT] = s->texts } };
+    llm_count_response(x, &u, s->created_ns);
     if (!x->route.charge)
         renew(x);
     if (x->route.charge)
-        spending_add(x->route.charge,
-                     (struct spending_cost){ .counted = t ? sum : 0, .estimated = t ? 0 : sum });
-    s->total.input += u.input;
-    s->total.output += u.output;
-    s->total.is_estimated |= u.is_estimated;
+        spending_add(x->route.charge, cost_for_budgets(x, &u));
+    cost_add(x, &u, &s->total);
     if (!t || t->stage == STAGE_ENDED) {
-        s->context = sum;
+        s->context = billed_sum(u.exact) + billed_sum(u.estimated);
         s->prompt = s->texts = 0;
     }
 }

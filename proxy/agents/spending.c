@@ -21,6 +21,7 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/base/vec.h>
 #include <gossamer/grant.h>
+#include <gossamer/prices.h>
 
 #define HOUR_MS UINT64_C(3600000)
 #define PREFIX_BYTES 14 /* of a key */
@@ -46,7 +47,8 @@ struct account {
     GS_VEC(struct share) shares; /* by source */
     uint64_t sums[NUMBERS];      /* without the reset */
     uint64_t unpublished;
-    uint32_t charges; /* that point to it */
+    uint32_t charges;    /* that point to it */
+    uint32_t rest_nanos; /* of money, less than the millionth in which the numbers count */
     struct gs_slice key;
     char bytes[];
 };
@@ -76,7 +78,7 @@ struct spending_charge {
     struct reservation {
         struct account *account;
         uint64_t amount, allowance;
-        bool counts_tokens, per_caller;
+        bool counts_tokens, is_money, per_caller;
         uint8_t allowed;
         const char *text; /* a copy, which follows the items: a charge outlasts its snapshot */
     } items[];
@@ -363,9 +365,25 @@ account_for(struct spending *s, const struct rate_limit *l, const struct spendin
 }
 
 static uint64_t
-at_most_a_tenth(uint64_t tokens, uint64_t allowance)
+at_most_a_tenth(uint64_t amount, uint64_t allowance)
 {
-    return tokens < allowance / 10 ? tokens : allowance / 10;
+    return amount < allowance / 10 ? amount : allowance / 10;
+}
+
+/* In the unit of a budget of tokens or money. */
+static uint64_t
+amount_for(const struct reservation *r, struct spending_amount a)
+{
+    return r->is_money ? (a.nanos + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH : a.tokens;
+}
+
+/* What one response is assumed to cost, until its prompt is known. */
+static uint64_t
+one_response(const struct reservation *item, const struct spending_request *r)
+{
+    if (!item->is_money)
+        return item->counts_tokens ? SPENDING_OUTPUT_TOKENS : 1;
+    return at_most_a_tenth(r->output_nanos / NANOS_PER_MILLIONTH, item->allowance);
 }
 
 /* Raises a reservation. */
@@ -394,9 +412,12 @@ new_charge(struct spending *s, const struct spending_request *r)
     for (uint32_t i = 0; i < r->count; i++) {
         const struct rate_limit *l = r->budgets[i];
 
-        c->items[i] =
-            (struct reservation){ NULL,          0,          l->allowance, l->counts_tokens,
-                                  l->per_caller, l->allowed, text };
+        c->items[i] = (struct reservation){ .allowance = l->allowance,
+                                            .counts_tokens = l->counts_tokens,
+                                            .is_money = l->is_money,
+                                            .per_caller = l->per_caller,
+                                            .allowed = l->allowed,
+                                            .text = text };
         if (l->text.len > 0)
             text = mempcpy(text, l->text.ptr, l->text.len);
         *text++ = '\0';
@@ -417,8 +438,7 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
         const struct rate_limit *l = r->budgets[i];
         struct account *a = c->items[i].account = account_for(s, l, r);
 
-        if (!empty &&
-            used_of(a) + others * (l->counts_tokens ? SPENDING_OUTPUT_TOKENS : 1) >= l->allowance) {
+        if (!empty && used_of(a) + others * one_response(&c->items[i], r) >= l->allowance) {
             empty = l;
             add(s, a, REFUSED, 1);
             note_news(s, a, 0, l->allowance);
@@ -427,10 +447,8 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
     *charge = !empty || r->in_flight > 0 ? c : NULL;
     for (struct reservation *item = c->items; item < c->items + c->count && *charge; item++) {
         item->account->charges++;
-        if (!item->counts_tokens)
-            reserve(s, item, others + 1);
-        else if (r->has_prompt)
-            reserve(s, item, (others + 1) * SPENDING_OUTPUT_TOKENS);
+        if (!item->counts_tokens || r->has_prompt)
+            reserve(s, item, (others + 1) * one_response(item, r));
     }
     pthread_mutex_unlock(&s->lock);
     if (!*charge)
@@ -468,6 +486,16 @@ spending_counts_tokens(const struct spending_charge *c)
 }
 
 const char *
+spending_find_money(const struct spending_charge *c)
+{
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
+        if (r->is_money)
+            return r->text;
+    }
+    return NULL;
+}
+
+const char *
 spending_forbids(const struct spending_charge *c, enum uncounted kind)
 {
     for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
@@ -478,7 +506,7 @@ spending_forbids(const struct spending_charge *c, enum uncounted kind)
 }
 
 const char *
-spending_reserve(struct spending_charge *c, uint64_t tokens)
+spending_reserve(struct spending_charge *c, struct spending_amount prompt)
 {
     const char *empty = NULL;
 
@@ -488,10 +516,24 @@ spending_reserve(struct spending_charge *c, uint64_t tokens)
             continue;
         if (minus(used_of(r->account), r->amount) >= r->allowance)
             empty = r->text;
-        reserve(c->of, r, at_most_a_tenth(tokens, r->allowance) + SPENDING_OUTPUT_TOKENS);
+        reserve(c->of, r,
+                at_most_a_tenth(amount_for(r, prompt), r->allowance) +
+                    (r->is_money ? 0 : SPENDING_OUTPUT_TOKENS));
     }
     pthread_mutex_unlock(&c->of->lock);
     return empty;
+}
+
+/* The rest of a millionth is carried over, so that many small calls add up to the bill. */
+static uint64_t
+take_counted(const struct reservation *r, struct spending_amount counted)
+{
+    uint64_t nanos = counted.nanos + r->account->rest_nanos;
+
+    if (!r->is_money)
+        return counted.tokens;
+    r->account->rest_nanos = nanos % NANOS_PER_MILLIONTH;
+    return nanos / NANOS_PER_MILLIONTH;
 }
 
 /* released: of the reservation. */
@@ -499,12 +541,15 @@ static void
 charge_cost(struct spending *s, const struct reservation *r, struct spending_cost cost,
             uint64_t released)
 {
-    uint64_t estimated =
-        r->counts_tokens ? cost.estimated + at_most_a_tenth(cost.guessed, r->allowance) : 0;
-    uint64_t amount = r->counts_tokens ? cost.counted + estimated : cost.requests;
+    uint64_t amount = 0, estimated = 0;
 
-    if (cost.is_undecided && !r->per_caller)
-        amount = estimated = 0;
+    if (!cost.is_undecided || r->per_caller) {
+        estimated = !r->counts_tokens
+                        ? 0
+                        : amount_for(r, cost.estimated) +
+                              at_most_a_tenth(amount_for(r, cost.guessed), r->allowance);
+        amount = r->counts_tokens ? take_counted(r, cost.counted) + estimated : cost.requests;
+    }
     add(s, r->account, CHARGED, amount);
     add(s, r->account, RELEASED, released);
     add(s, r->account, ESTIMATED, estimated);

@@ -84,6 +84,7 @@ static const struct {
     { NAME("completion_tokens"), KEY_COUNT + USAGE_OUTPUT },
     { NAME("output_tokens"), KEY_COUNT + USAGE_OUTPUT },
     { NAME("cached_tokens"), KEY_COUNT + USAGE_CACHED },
+    { NAME("cache_write_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
     { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
     { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
     { NAME("modelVersion"), KEY_MODEL }, /* Gemini's own API */
@@ -307,6 +308,17 @@ end_string(struct tokens *t, struct gs_slice text)
     memcpy(t->model, text.ptr, text.len);
 }
 
+/* Anthropic has the tokens that it writes to the cache in the usage, and OpenAI in its details. */
+static bool
+is_place_of(enum scope s, int field, bool is_at_root)
+{
+    if (is_at_root)
+        return s == SCOPE_ROOT;
+    if (s == SCOPE_DETAILS)
+        return field == USAGE_CACHED || field == USAGE_CACHE_WRITE;
+    return s == SCOPE_USAGE && field != USAGE_CACHED;
+}
+
 static void
 end_number(struct tokens *t)
 {
@@ -320,10 +332,7 @@ end_number(struct tokens *t)
         d->blames_request = true;
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
         d->step[field == USAGE_OUTPUT ? TOKENS_OUTPUT : TOKENS_INPUT] += (uint32_t)d->number;
-    if (field < 0 || d->number > UINT32_MAX ||
-        scope_of(d) != (is_at_root              ? SCOPE_ROOT
-                        : field == USAGE_CACHED ? SCOPE_DETAILS
-                                                : SCOPE_USAGE))
+    if (field < 0 || d->number > UINT32_MAX || !is_place_of(scope_of(d), field, is_at_root))
         return;
     d->has_root_count = d->has_root_count || is_at_root;
     d->usage[field] = (uint32_t)d->number;
@@ -658,4 +667,16 @@ uint64_t
 tokens_count(const struct tokens *t, enum stat_tokens kind)
 {
     return count_of_usage(t, kind) + (kind == TOKENS_CACHED ? 0 : t->extra[kind]);
+}
+
+struct billed_tokens
+tokens_billed(const struct tokens *t)
+{
+    uint64_t input = tokens_count(t, TOKENS_INPUT), cached = tokens_count(t, TOKENS_CACHED);
+    uint64_t written = t->usage[USAGE_CACHE_WRITE];
+
+    cached = cached < input ? cached : input;
+    written = written < input - cached ? written : input - cached;
+    return (struct billed_tokens){ { input - cached - written, cached, written,
+                                     tokens_count(t, TOKENS_OUTPUT) } };
 }

@@ -6,6 +6,7 @@
  * or a list. */
 #pragma once
 
+#include <gossamer/prices.h>
 #include <gossamer/stats.h>
 
 enum tokens_field {
@@ -97,3 +98,4 @@ bool tokens_has_text(const struct tokens *t);    /* generated text has begun in 
 /* So far; kind: up to TOKENS_CACHED. The input includes cached tokens, which Anthropic reports
  * separately. The output includes reasoning, which some providers report only in the total. */
 uint64_t tokens_count(const struct tokens *t, enum stat_tokens kind);
+struct billed_tokens tokens_billed(const struct tokens *t); /* the same, by their prices */

@@ -290,6 +290,8 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
                                              : GS_SLICE_NONE);
     x->to.service = copy_text(x, ACCESS_NAME_MAX, e->service);
     x->to.version = copy_text(x, ACCESS_VERSION_MAX, endpoint_version(x->route.subset, e));
+    x->to.target =
+        e->origin && e->origin->is_target ? copy_text(x, HOST_BYTES_MAX, e->origin->name) : NULL;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
     await_response(x);

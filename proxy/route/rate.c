@@ -215,6 +215,7 @@ rate_take_budgets(const struct virtual_host *host, const struct rate_request *q,
     struct spending_request r = { .caller = q->from->name,
                                   .has_prompt = q->has_prompt,
                                   .in_flight = q->in_flight,
+                                  .output_nanos = q->output_nanos,
                                   .now_ms = q->now_ns / 1000000 };
     size_t most = (host ? host->limit_count : 0) + (second ? second->limit_count : 0);
     const struct rate_limit **budgets = gs_alloc((most + 1) * sizeof(*budgets)), *empty = NULL;

@@ -169,7 +169,8 @@ budget_next_evicted(struct worker *w)
  *
  * But the process also grows while that use stays the same. New buffers touch the pages that a trim
  * has returned, while old ones leave theirs behind. And a large body gets a mapping of its own,
- * so it reuses nothing. That matters only near the limit, so there the heap is trimmed regularly. */
+ * so it reuses nothing. That matters only near the limit, so there the heap is trimmed
+ * regularly. */
 
 static size_t
 heap_bytes_of(const struct worker *w)

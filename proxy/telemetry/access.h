@@ -20,6 +20,8 @@ struct access_target { /* an endpoint; the texts are in the arena of the exchang
         *origin; /* "HOST:PORT" of a server outside the mesh, which has no node; else empty */
     const char
         *version; /* the subset that a rule chose, or else the label `version`; may be empty */
+    const char *target; /* the name of a target of `external`; else NULL */
+    const char *model;  /* the name by which it knows exchange.model; NULL: unknown */
 };
 
 #define ACCESS_TRIES_MAX 16 /* of a request with more retries, these and the last are reported */

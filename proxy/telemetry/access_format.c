@@ -147,6 +147,15 @@ put_number(struct gs_buf *out, const char *before, uint64_t n, unsigned decimals
     put_both(out, before, number_text(text, n, decimals));
 }
 
+static void
+put_cost(struct gs_buf *out, const char *before, const struct llm_usage *u)
+{
+    char text[MONEY_TEXT];
+
+    if (!u->is_unpriced)
+        put_both(out, before, gs_slice_str(prices_text(u->nanos, text)));
+}
+
 /* Printable ASCII without quotes and backslashes needs no escapes in any format. */
 static bool
 is_plain(struct gs_slice s)
@@ -236,6 +245,7 @@ write_text(struct gs_buf *out, const struct access_entry *e)
         put_text(out, " model=", gs_slice_str(e->usage->model));
         put_number(out, " input_tokens=", e->usage->input, 0);
         put_number(out, " output_tokens=", e->usage->output, 0);
+        put_cost(out, " cost=", e->usage);
         if (e->usage->is_estimated)
             put_text(out, " usage=", GS_SLICE("estimated"));
     }
@@ -386,6 +396,7 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         put_member(out, KEY("model"), gs_slice_str(e->usage->model));
         put_number(out, KEY("input_tokens"), e->usage->input, 0);
         put_number(out, KEY("output_tokens"), e->usage->output, 0);
+        put_cost(out, KEY("cost"), e->usage);
         if (e->usage->is_estimated)
             put_member(out, KEY("usage"), GS_SLICE("estimated"));
     }

@@ -214,6 +214,9 @@ put_model(const struct draft *d, const struct exchange *x, bool is_last)
     put_text(d, "gen_ai.response.model", usage->model);
     put_number(d, "gen_ai.usage.input_tokens", usage->input);
     put_number(d, "gen_ai.usage.output_tokens", usage->output);
+    if (!usage->is_unpriced)
+        put_text(d, "gossamer.cost",
+                 prices_text(usage->nanos, gs_arena_bytes(d->arena, MONEY_TEXT)));
     if (usage->is_estimated)
         put_text(d, "gossamer.usage", "estimated");
 }

@@ -1,9 +1,25 @@
 /* fuzz_prompt.c - requests to models. After the node's change, a body is still readable, and asks
  * for the usage. */
 #include <gossamer/base/check.h>
+#include <gossamer/stats.h>
 
+#include "proxy/agents/model_read.h"
 #include "proxy/agents/prompt.h"
 #include "tests/fuzz/fuzz.h"
+
+/* The name of the model is safe to log, wherever it comes from. */
+static void
+check_model(struct gs_slice path, const struct prompt_facts *body)
+{
+    struct head h = { .method = GS_SLICE("POST"), .path = path, .length = 1 };
+    struct gs_arena arena;
+    struct named_model m;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    m = model_read(&h, body, &arena);
+    GS_ASSERT(!m.name.ptr || (m.name.len <= MODEL_NAME_MAX && stat_is_label(m.name)));
+    gs_arena_fini(&arena);
+}
 
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -12,6 +28,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct prompt_facts f = prompt_read(body), after;
     struct gs_buf changed;
 
+    check_model(GS_SLICE("/v1/responses"), &f);
+    check_model(body, &(struct prompt_facts){ .is_readable = true });
     if (f.asked.len == 0)
         return 0;
     GS_ASSERT(gs_slice_starts(gs_slice_from(body, f.at), f.unasked));

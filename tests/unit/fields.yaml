@@ -383,7 +383,7 @@ items:
   spec:
     host: web
     scope: mesh
-    limits: [{ name: a, tokens: 5000000000, reset: daily, allowUncounted: [batches] }]
+    limits: [{ name: a, tokens: 5000000000, reset: daily, allowUncounted: [batches] }, { name: b, cost: 0.5, reset: daily }]
 ---
 apiVersion: gossamer.dev/v1
 kind: Pricing

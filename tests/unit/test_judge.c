@@ -261,8 +261,10 @@ sample(struct version_figures *to, const struct version *v)
             continue;
         do {
             to->calls.responses++;
-            to->calls.tokens[TOKENS_INPUT] += tokens;
+            to->calls.amounts[TOKENS_INPUT] += tokens;
             to->calls.squares[TOKENS_INPUT] += tokens * tokens;
+            to->calls.amounts[SQUARE_COST] += tokens; /* at a price of 1 */
+            to->calls.squares[SQUARE_COST] += tokens * tokens;
         } while (uniform() < v->more_calls);
     }
 }
@@ -288,6 +290,7 @@ intervals_cover_the_true_difference(void **state)
             [METRIC_P50] = b->latency_ms - a->latency_ms,
             [METRIC_P95] = (b->latency_ms - a->latency_ms) * exp(1.644854),
             [METRIC_INPUT] = b->tokens - a->tokens,
+            [METRIC_COST] = b->tokens - a->tokens,
             [METRIC_SCORE] = b->score - a->score,
         };
         unsigned known[METRICS] = { 0 }, missed[METRICS] = { 0 };

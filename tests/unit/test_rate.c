@@ -299,6 +299,10 @@ mistakes_are_reported(void **state)
                     "3:61 GS0106 spec.limits[0].tokens\n3:84 GS0106 spec.limits[0].reset\n", NULL);
     assert_findings("large", BUDGETS("{ name: a, tokens: 9000000000000, reset: monthly }"), "",
                     NULL);
+    assert_findings("two units", BUDGETS("{ name: a, cost: 1, requests: 1, reset: daily }"),
+                    "3:59 GS0106 spec.limits[0].cost\n", NULL);
+    assert_findings("no money", BUDGETS("{ name: a, cost: 1e-7, reset: daily }"),
+                    "3:59 GS0106 spec.limits[0].cost\n", NULL);
     assert_findings("large rate", LIMITS("{ requests: 1000001 }"),
                     "3:41 GS0106 spec.limits[0].requests\n", NULL);
     assert_findings("zero", LIMITS("{ requests: 0 }"), "3:41 GS0106 spec.limits[0].requests\n",

@@ -7,6 +7,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/cursor.h>
 #include <gossamer/grant.h>
+#include <gossamer/prices.h>
 #include <gossamer/spending.h>
 
 #include <cmocka.h>
@@ -24,14 +25,15 @@ take(struct spending *s, const char *caller, uint64_t body_bytes)
 
     (void)spending_take(s, &(struct spending_request){ budgets, 1, caller, true }, &c);
     if (c)
-        (void)spending_reserve(c, body_bytes / SPENDING_BYTES_PER_TOKEN);
+        (void)spending_reserve(c,
+                               (struct spending_amount){ body_bytes / SPENDING_BYTES_PER_TOKEN });
     return c;
 }
 
 static void
 settle(struct spending_charge *c, uint64_t counted)
 {
-    spending_settle(c, (struct spending_cost){ 1, counted });
+    spending_settle(c, (struct spending_cost){ 1, { counted } });
 }
 
 static struct spending_row
@@ -95,7 +97,7 @@ a_reservation_is_replaced(void **state)
     assert_int_equal(row_of(s, "a").used, 100 + 1000 + 10000 + 1000);
     settle(small, 0);
     assert_false(spending_sweep(s, UINT64_C(3) * 86400000)); /* a call is in flight */
-    spending_settle(large, (struct spending_cost){ .counted = 99992, .estimated = 7 });
+    spending_settle(large, (struct spending_cost){ .counted = { 99992 }, .estimated = { 7 } });
     assert_int_equal(row_of(s, "a").used, 99999);
     settle(take(s, "a", 400), 50000); /* one token was left */
     assert_null(take(s, "a", 400));
@@ -115,14 +117,36 @@ a_reset_gives_no_credit(void **state)
     struct spending_charge *open = take(s, "a", 0);
 
     (void)state;
-    assert_null(spending_reserve(open, 5000));
+    assert_null(spending_reserve(open, (struct spending_amount){ 5000 }));
     assert_int_equal(row_of(s, "a").used, 5000 + 1000);
     spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
     assert_int_equal(row_of(s, "a").used, 0); /* its process may have been killed */
     settle(open, 0);
-    spending_settle(take(s, "a", 0),
-                    (struct spending_cost){ .counted = 5, .guessed = 50000, .is_undecided = true });
+    spending_settle(
+        take(s, "a", 0),
+        (struct spending_cost){ .counted = { 5 }, .guessed = { 50000 }, .is_undecided = true });
     assert_int_equal(row_of(s, "a").used, 5 + 10000);
+    spending_free(s);
+}
+
+static void
+money_is_counted_to_the_millionth(void **state)
+{
+    static const struct rate_limit money = {
+        .id = 1, .allowance = 1000, .reset = BUDGET_DAILY, .counts_tokens = true, .is_money = true
+    };
+    struct spending_request r = { (const struct rate_limit *[]){ &money }, 1, "a", true };
+    struct spending *s = spending_new(1);
+    struct spending_charge *c;
+
+    (void)state;
+    for (unsigned i = 0; i < 5000; i++) { /* each costs a fifth of a millionth */
+        assert_null(spending_take(s, &r, &c));
+        assert_null(spending_reserve(c, (struct spending_amount){ 10, NANOS_PER_UNIT }));
+        assert_int_equal(row_of(s, "").used, i / 5 + 100);
+        spending_settle(c, (struct spending_cost){ 1, { 10, 200 } });
+    }
+    assert_non_null(spending_take(s, &r, &c));
     spending_free(s);
 }
 
@@ -339,6 +363,7 @@ main(void)
         cmocka_unit_test(a_reservation_is_replaced),
         cmocka_unit_test(a_reset_gives_no_credit),
         cmocka_unit_test(small_changes_can_wait),
+        cmocka_unit_test(money_is_counted_to_the_millionth),
         cmocka_unit_test(further_callers_share_an_account),
         cmocka_unit_test(other_nodes_cannot_fill_the_memory),
         cmocka_unit_test(a_full_table_can_be_cleared),

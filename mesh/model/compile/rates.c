@@ -3,6 +3,7 @@
 
 #include <gossamer/base/scalar.h>
 #include <gossamer/mcp_call.h>
+#include <gossamer/prices.h>
 
 #define PERIOD_MS 1000
 
@@ -35,16 +36,32 @@ build_rate(struct gs_arena *a, const struct object *o, size_t index, struct rate
     out->id = gs_hash(out->text.ptr, out->text.len, 0);
 }
 
+static const char *
+allowance_text(struct gs_arena *a, const struct rate_limit *l, const char *unit)
+{
+    char money[MONEY_TEXT];
+
+    if (l->is_money)
+        return gs_arena_printf(a, "a cost of %s",
+                               prices_text(l->allowance * NANOS_PER_MILLIONTH, money));
+    return gs_arena_printf(a, "%llu %s%s", (unsigned long long)l->allowance, unit,
+                           l->allowance == 1 ? "" : "s");
+}
+
 /* A budget keeps its usage when its numbers change. Other nodes and later versions use its id. */
 static void
 build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *from,
              struct rate_limit *out)
 {
     static const char *const windows[] = { "an hour", "a day", "a month" };
-    const char *unit = from->tokens.place.given ? "token" : "request", *id;
+    const char *unit = from->cost.place.given     ? "cost"
+                       : from->tokens.place.given ? "token"
+                                                  : "request";
+    const char *id;
 
-    out->counts_tokens = from->tokens.place.given;
-    out->allowance = out->counts_tokens ? from->tokens.n : from->requests.n;
+    out->is_money = from->cost.place.given;
+    out->counts_tokens = from->tokens.place.given || out->is_money;
+    out->allowance = from->cost.millionths + from->tokens.n + from->requests.n; /* one is given */
     out->reset = gs_slice_among(from->reset.text, "hourly")  ? BUDGET_HOURLY
                  : gs_slice_among(from->reset.text, "daily") ? BUDGET_DAILY
                                                              : BUDGET_MONTHLY;
@@ -53,10 +70,9 @@ build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *
     out->object =
         gs_slice_str(gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name)));
     out->name = gs_arena_copy(a, from->name.text);
-    out->text = gs_slice_str(
-        gs_arena_printf(a, "RateLimit %s %s: %llu %s%s %s%s", out->object.ptr, out->name.ptr,
-                        (unsigned long long)out->allowance, unit, out->allowance == 1 ? "" : "s",
-                        windows[out->reset], out->per_caller ? ", per caller" : ""));
+    out->text = gs_slice_str(gs_arena_printf(
+        a, "RateLimit %s %s: %s %s%s", out->object.ptr, out->name.ptr, allowance_text(a, out, unit),
+        windows[out->reset], out->per_caller ? ", per caller" : ""));
     id = gs_arena_printf(a, "%s %s %s %d", out->object.ptr, out->name.ptr, unit, out->per_caller);
     out->id = gs_hash(id, strlen(id), 0);
 }

@@ -381,20 +381,39 @@ has_port_without_http(const struct analyzing *z)
     return false;
 }
 
+static bool
+has_prices(const struct analyze_set *s)
+{
+    for (const struct analyze_object *a = s->items; a < s->items + s->count; a++) {
+        if (a->o->kind == POLICY_PRICING && !policy_is_of_tenant(a->o, s->m->o.root_ns))
+            return true;
+    }
+    return false;
+}
+
 static void
 check_limit(struct reader *r, enum field_type type, const void *message, void *arg)
 {
     const struct rl_limit *l = message;
     const struct analyzing *z = arg;
 
-    if (type == TYPE_rl_limit && l->tokens.place.given && has_port_without_http(z))
+    if (type != TYPE_rl_limit)
+        return;
+    if (l->cost.place.given && z->s->m && !has_prices(z->s))
         gs_problem_hint(r->problems,
-                        reader_warning(r, "tokens", CODE_POLICY_NO_EFFECT, l->tokens.place,
+                        reader_warning(r, "cost", CODE_POLICY_PARTLY, l->cost.place,
+                                       "there are no prices, so all calls under this budget are "
+                                       "refused"),
+                        "apply a Pricing object; examples/cost shows how");
+    if ((l->tokens.place.given || l->cost.place.given) && has_port_without_http(z))
+        gs_problem_hint(r->problems,
+                        reader_warning(r, l->cost.place.given ? "cost" : "tokens",
+                                       CODE_POLICY_NO_EFFECT,
+                                       l->cost.place.given ? l->cost.place : l->tokens.place,
                                        "no tokens are counted on a port that carries TCP or TLS"),
                         "let callers use http://, and the node TLS: see `external` in gossamer "
                         "config --help");
-    if (type == TYPE_rl_limit && l->route.place.given &&
-        !has_rule(z->s, z->a->hosts[0], l->route.text))
+    if (l->route.place.given && !has_rule(z->s, z->a->hosts[0], l->route.text))
         gs_problem_hint(r->problems,
                         reader_warning(r, "route", CODE_POLICY_UNREACHED, l->route.place,
                                        "no rule for this host has this name: nothing is limited"),

@@ -25,19 +25,26 @@ is_caller(struct gs_slice name)
 }
 
 static void
+refuse_in_rate(struct reader *r, const char *field, struct policy_place at)
+{
+    gs_problem_hint(r->problems,
+                    reader_error(r, field, CODE_POLICY_VALUE, at, "only a budget has this field"),
+                    "write scope: mesh beside host, and put limits with a period into another "
+                    "RateLimit");
+}
+
+static void
 check_bucket(struct reader *r, const struct rl_limit *l)
 {
     double period_s = l->period.ms > 0 ? (double)l->period.ms / 1000 : 1;
     uint32_t burst = l->burst.n > 0 ? l->burst.n : l->requests.n;
 
-    if (l->tokens.place.given || l->reset.place.given)
-        gs_problem_hint(r->problems,
-                        reader_error(r, l->tokens.place.given ? "tokens" : "reset",
-                                     CODE_POLICY_VALUE,
-                                     l->tokens.place.given ? l->tokens.place : l->reset.place,
-                                     "only a budget has this field"),
-                        "write scope: mesh beside host, and put limits with a period into another "
-                        "RateLimit");
+    if (l->tokens.place.given)
+        refuse_in_rate(r, "tokens", l->tokens.place);
+    else if (l->cost.place.given)
+        refuse_in_rate(r, "cost", l->cost.place);
+    else if (l->reset.place.given)
+        refuse_in_rate(r, "reset", l->reset.place);
     else if (!l->requests.place.given)
         (void)reader_missing(r, "requests", l->requests.place,
                              "the number of requests in each period is required");
@@ -64,24 +71,35 @@ refuse_in_budget(struct reader *r, const char *field, struct policy_place at)
 }
 
 static void
+check_allowance(struct reader *r, const struct rl_limit *l)
+{
+    const struct policy_place tokens = l->tokens.place, cost = l->cost.place,
+                              requests = l->requests.place;
+
+    if (tokens.given + cost.given + requests.given > 1)
+        (void)reader_error(r, tokens.given ? "tokens" : "cost", CODE_POLICY_VALUE,
+                           tokens.given ? tokens : cost,
+                           "a budget has only one of cost, tokens and requests; write two limits");
+    else if (cost.given)
+        reader_require(r, l->cost.millionths > 0, "cost", cost, "must be at least 0.000001");
+    else if (tokens.given)
+        reader_require(r, l->tokens.n > 0, "tokens", tokens, "must be at least 1");
+    else if (requests.given)
+        reader_require(r, l->requests.n > 0, "requests", requests, "must be at least 1");
+    else if (!cost.reported && !requests.reported)
+        (void)reader_missing(r, "tokens", tokens, "cost, tokens or requests is required");
+}
+
+static void
 check_budget(struct reader *r, const struct rl_limit *l)
 {
-    bool has_tokens = l->tokens.place.given;
-
     refuse_in_budget(r, "period", l->period.place);
     refuse_in_budget(r, "burst", l->burst.place);
     refuse_in_budget(r, "per.header", l->per.header.place);
     if (!l->name.place.given)
         (void)reader_missing(r, "name", l->name.place,
                              "a budget needs a name, under which its usage is kept");
-    if (has_tokens && l->requests.place.given)
-        (void)reader_error(r, "tokens", CODE_POLICY_VALUE, l->tokens.place,
-                           "a budget counts either tokens or requests; write two limits");
-    else if (!has_tokens && !l->requests.place.given && !l->requests.place.reported)
-        (void)reader_missing(r, "tokens", l->tokens.place, "tokens or requests is required");
-    else if (has_tokens ? l->tokens.n == 0 : l->requests.place.given && l->requests.n == 0)
-        (void)reader_error(r, has_tokens ? "tokens" : "requests", CODE_POLICY_VALUE,
-                           has_tokens ? l->tokens.place : l->requests.place, "must be at least 1");
+    check_allowance(r, l);
     if (!l->reset.place.given && !l->period.place.given)
         (void)reader_missing(r, "reset", l->reset.place, "hourly, daily or monthly is required");
     else if (l->reset.place.given && !gs_slice_among(l->reset.text, "hourly daily monthly"))
@@ -92,9 +110,9 @@ check_budget(struct reader *r, const struct rl_limit *l)
 static void
 check_uncounted(struct reader *r, const struct rl_limit *l)
 {
-    if (l->uncounted.count > 0 && !l->tokens.place.given && !l->tokens.place.reported)
+    if (l->uncounted.count > 0 && l->requests.place.given)
         (void)reader_error(r, "allowUncounted", CODE_POLICY_VALUE, l->uncounted.place,
-                           "only a budget of tokens has this field");
+                           "only a budget of tokens or cost has this field");
     for (size_t i = 0; i < l->uncounted.count; i++) {
         const struct policy_text *kind = &l->uncounted.items[i];
 

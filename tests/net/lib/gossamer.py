@@ -350,7 +350,7 @@ def documents(*objects):
 
 
 def manifest(kind, name, spec, namespace="default"):
-    group = "gossamer.dev" if kind in ("Note", "Maintenance", "RateLimit", "Rollout") else "networking.istio.io"
+    group = "gossamer.dev" if kind in ("Note", "Maintenance", "Pricing", "RateLimit", "Rollout") else "networking.istio.io"
     if kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication"):
         group = "security.istio.io"
     return {"apiVersion": f"{group}/v1", "kind": kind,
