@@ -170,7 +170,7 @@ CEILINGS = {
     'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,
     'mesh/identity': 5000, 'mesh/install': 300, 'mesh/instances': 4000, 'mesh/kubernetes': 8900,
     'mesh/model': 22700, 'mesh/node': 4600, 'mesh/peers': 2100, 'mesh/rollout': 2500,
-    'mesh/issuers': 1000, 'mesh/takeover': 1500, 'proxy': 36800,
+    'mesh/issuers': 1000, 'mesh/takeover': 1500, 'proxy': 36900,
 }
 
 FILE_MAX = 800

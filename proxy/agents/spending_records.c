@@ -1,0 +1,231 @@
+/* spending_records.c - writes the shares of accounts for other nodes, and merges theirs.
+ *
+ * A record is a list of shares. All numbers are big endian:
+ *
+ *     key length:u16 | key | source:u64 | the NUMBERS, each u48
+ *     key:  budget:u64 | start of the window:u32 | its length:u16 | caller       (times in hours)
+ *
+ * A reset is the share of source 0. Its numbers are subtracted from the sums of the others. As
+ * RESERVED, it has the reservations that were open, because a killed process never ends its own.
+ *
+ * The source of a full node is odd. That of a limited node is even, and its upper half is the tag
+ * of its invite. */
+#include <gossamer/base/cursor.h>
+#include <gossamer/grant.h>
+
+#include "proxy/agents/accounts.h"
+
+struct entry { /* of a record */
+    struct gs_slice key;
+    struct share share;
+};
+
+/* False: it does not fit. */
+static bool
+put_entry(struct gs_buf *out, size_t max, const struct account *a, const struct share *share)
+{
+    if (out->len + accounts_entry_bytes(a->key) > max)
+        return false;
+    cursor_put_be(out, a->key.len, 2);
+    (void)gs_buf_put_slice(out, a->key);
+    cursor_put_be(out, share->source, 8);
+    for (unsigned i = 0; i < NUMBERS; i++)
+        cursor_put_be(out, share->n[i], NUMBER_BYTES);
+    return true;
+}
+
+/* False: the record has ended, or c->failed is set. */
+static bool
+next_entry(struct cursor *c, struct entry *out)
+{
+    if (c->rest.len == 0)
+        return false;
+    out->key = cursor_take(c, cursor_be(c, 2));
+    out->share = (struct share){ cursor_be(c, 8) };
+    for (unsigned i = 0; i < NUMBERS; i++) {
+        out->share.n[i] = cursor_be(c, NUMBER_BYTES);
+        c->failed = c->failed || out->share.n[i] > NUMBER_MAX;
+    }
+    c->failed = c->failed || out->key.len < PREFIX_BYTES || out->key.len > KEY_BYTES_MAX ||
+                gs_get_be(out->key.ptr + 12, 2) > WINDOW_HOURS_MAX;
+    for (size_t i = PREFIX_BYTES; i < out->key.len; i++) /* the caller is shown to operators */
+        c->failed = c->failed || (uint8_t)out->key.ptr[i] < ' ' || (uint8_t)out->key.ptr[i] > '~';
+    return !c->failed;
+}
+
+enum spending_news
+spending_news(struct spending *s)
+{
+    enum spending_news news;
+
+    pthread_mutex_lock(&s->lock);
+    news = s->news;
+    pthread_mutex_unlock(&s->lock);
+    return news;
+}
+
+void
+spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out)
+{
+    size_t half = terms_record_bytes(terms) / 2;
+    size_t max = half < RECORD_VALUE_MAX ? half : RECORD_VALUE_MAX;
+
+    pthread_mutex_lock(&s->lock);
+    for (size_t i = 0; i < s->accounts.count; i++) {
+        struct account *a = s->accounts.items[i];
+        const struct share *own = accounts_find_share(a, s->source);
+
+        s->dropped += own && !put_entry(out, max, a, own);
+        a->unpublished = 0;
+    }
+    for (size_t i = 0; accounts_tag_of(s->source) != 0 && i < s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i];
+
+        for (size_t k = 0; k < a->shares.count; k++)
+            s->dropped +=
+                a->shares.items[k].is_inherited && !put_entry(out, max, a, &a->shares.items[k]);
+    }
+    s->news = SPENDING_NO_NEWS;
+    pthread_mutex_unlock(&s->lock);
+}
+
+static void
+merge_entry(struct spending *s, struct entry *e)
+{
+    struct account *a = accounts_find(s, e->key);
+    struct share *share = accounts_find_share(a, e->share.source);
+
+    if (e->share.source == s->source) /* another node has kept a copy */
+        return;
+    if (s->distrusts && e->share.source == RESET)
+        return;
+    if (s->distrusts && e->share.n[RELEASED] > e->share.n[RESERVED])
+        e->share.n[RELEASED] = e->share.n[RESERVED];
+    if (!share && !(a && e->share.source == RESET) &&
+        (s->shares >= SPENDING_SHARES_MAX || (!a && s->accounts.count >= SPENDING_ACCOUNTS_MAX) ||
+         accounts_count_shares(s, e->share.source, 0) >= SPENDING_INVITE_SHARES_MAX)) {
+        s->dropped++;
+        return;
+    }
+    a = a ? a : accounts_add(s, e->key);
+    share = accounts_get_share(s, a, e->share.source);
+    for (unsigned i = 0; i < NUMBERS; i++)
+        accounts_raise(a, share, i, e->share.n[i]);
+}
+
+bool
+spending_merge(struct spending *s, struct gs_slice record)
+{
+    struct cursor c = { record };
+    struct entry e;
+
+    while (next_entry(&c, &e))
+        continue;
+    if (c.failed)
+        return false;
+    for (c.rest = record; next_entry(&c, &e);) { /* workers wait for one share at most */
+        pthread_mutex_lock(&s->lock);
+        merge_entry(s, &e);
+        pthread_mutex_unlock(&s->lock);
+    }
+    return true;
+}
+
+/* A share that releases more than it reserved would cancel the reservations of other processes. */
+bool
+spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node)
+{
+    uint32_t tag = accounts_tag_of(spending_source(t, 0));
+    struct cursor c = { record };
+    struct entry e;
+
+    while (next_entry(&c, &e)) {
+        struct gs_slice caller = gs_slice_from(e.key, PREFIX_BYTES);
+
+        if (accounts_tag_of(e.share.source) != tag || e.share.n[RELEASED] > e.share.n[RESERVED] ||
+            (caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(SPENDING_OTHERS)) &&
+             !terms_allow_caller(t, node, caller)))
+            return false;
+    }
+    return !c.failed;
+}
+
+void
+spending_inherit(struct spending *s, struct gs_slice record)
+{
+    struct entry e;
+
+    for (struct cursor c = { record }; next_entry(&c, &e);) {
+        struct share *share;
+
+        pthread_mutex_lock(&s->lock);
+        share = accounts_find_share(accounts_find(s, e.key), e.share.source);
+        if (share && share->source != s->source)
+            share->is_inherited = true;
+        pthread_mutex_unlock(&s->lock);
+    }
+}
+
+void
+spending_uncover(struct spending *s)
+{
+    pthread_mutex_lock(&s->lock);
+    for (size_t i = 0; i < s->accounts.count; i++) {
+        for (size_t k = 0; k < s->accounts.items[i]->shares.count; k++)
+            s->accounts.items[i]->shares.items[k].cover = SPENDING_UNCOVERED;
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+void
+spending_cover(struct spending *s, struct gs_slice record, enum spending_cover how)
+{
+    struct entry e;
+
+    for (struct cursor c = { record }; next_entry(&c, &e);) {
+        struct share *share;
+
+        pthread_mutex_lock(&s->lock);
+        share = accounts_find_share(accounts_find(s, e.key), e.share.source);
+        /* The record was merged, so the share has at least its numbers. */
+        if (share && how > share->cover && memcmp(share->n, e.share.n, sizeof(share->n)) == 0)
+            share->cover = (uint8_t)how;
+        pthread_mutex_unlock(&s->lock);
+    }
+}
+
+void
+spending_write_kept(struct spending *s, uint64_t now_ms,
+                    struct gs_buf out[static SPENDING_KEPT_RECORDS])
+{
+    size_t at = 0;
+
+    pthread_mutex_lock(&s->lock);
+    for (size_t i = 0; i < s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i];
+
+        for (struct share *p = a->shares.items; p && p < a->shares.items + a->shares.count; p++) {
+            bool is_needed = p->source != s->source && accounts_is_current(s, a, now_ms, 0) &&
+                             (p->cover == SPENDING_UNCOVERED ||
+                              (p->cover == SPENDING_COVERED_FOR_NOW && p->is_kept));
+
+            while (is_needed && at < SPENDING_KEPT_RECORDS &&
+                   !put_entry(&out[at], RECORD_VALUE_MAX, a, p))
+                at++;
+            p->is_kept = is_needed && at < SPENDING_KEPT_RECORDS;
+            s->dropped += is_needed && !p->is_kept;
+        }
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+bool
+spending_sweep(struct spending *s, uint64_t now_ms)
+{
+    bool has_dropped;
+
+    pthread_mutex_lock(&s->lock);
+    has_dropped = accounts_drop(s, now_ms, MARGIN_MS);
+    pthread_mutex_unlock(&s->lock);
+    return has_dropped;
+}
