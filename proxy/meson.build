@@ -132,6 +132,7 @@ proxy_sources = files(
     'pods/pod_ports.c',
     'pods/pod_route.c',
     'route/affinity.c',
+    'route/per_value.c',
     'route/rate.c',
     'route/route.c',
     'route/route_decide.c',

@@ -138,6 +138,11 @@
 #define SPENDING_ACCOUNTS_MAX 16384 /* budgets by caller and window, from other nodes */
 #define SPENDING_SHARES_MAX 65536   /* their shares, one for each process; 56 bytes each */
 #define SPENDING_INVITE_SHARES_MAX 4096 /* of those shares, for all nodes of an invite */
+#define SPENDING_VALUE_MAX 64     /* bytes of a user's id in a budget; a longer one gets a hash */
+#define SPENDING_VALUES_MAX 65536 /* of a budget per header on one node; others share one account */
+#define SPENDING_ALL_VALUES_MAX 262144 /* the same for all budgets; about 250 bytes each */
+#define SPENDING_VALUES_SENT 128       /* the largest ones of those, which a node gossips */
+#define SPENDING_VALUES_LISTED 20      /* the largest ones of a budget, in `gossamer limits` */
 #define RATE_BUCKETS 65536 /* token buckets per node, and as many for headers; 24 bytes each */
 
 /* ---- authorization ---- */

@@ -360,7 +360,7 @@ struct http_route {
 struct rl_per { /* who gets an allowance of their own */
     struct policy_place place;
     struct policy_bool caller;
-    struct policy_text header;
+    struct policy_text header, baggage; /* each value of that header, or of that member */
 };
 
 struct rl_limit {

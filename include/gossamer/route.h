@@ -99,3 +99,6 @@ bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct 
 /* Does the limit count this request, in any reading of its path? routes: may be NULL. */
 bool rate_applies(const struct rate_limit *l, const struct caller *from,
                   const struct route_table *routes, const struct head *h);
+/* Whose allowance the request uses, with `per.header`. Returns out; NULL: the common one. */
+const char *rate_value(const struct rate_limit *l, const struct head *h,
+                       char out[static SPENDING_VALUE_MAX + 1]);

@@ -466,6 +466,7 @@ struct rate_limit { /* a rate for all workers of a node together, or a budget fo
     bool per_caller;
     bool reads_mcp;             /* it names mcp-method or mcp-name */
     struct gs_slice per_header; /* each value has its own allowance; may be empty */
+    struct gs_slice per_member; /* that header is `baggage`, and only this member of it counts */
     /* Of a budget, which has no interval and no burst: see spending.h. */
     uint64_t allowance;           /* in each window; 0: it is a rate */
     struct gs_slice object, name; /* "ai/llm", and the name of the limit */

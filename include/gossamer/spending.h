@@ -4,6 +4,10 @@
  * An account counts one budget, for one caller or for all, in one calendar window. It has one share
  * for each process that has charged it. The numbers of a share only grow, so two copies merge by
  * their maxima, in any order and any number of times.
+ *
+ * A budget may also have an account for each value of a header, such as the id of a user. There are
+ * too many of those to gossip. So a node saves its own counts, and sends only the largest accounts:
+ * a user matters to other nodes only after using much of the allowance.
  * Source: Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data
  * Types" (2011), 3.1.3. */
 #pragma once
@@ -23,6 +27,8 @@ struct terms;
 uint64_t spending_source(const struct terms *own, uint64_t random);
 /* source: not 0. It names the shares of this process. */
 struct spending *spending_new(uint64_t source);
+/* The source for accounts of values, which is the same for all processes of a node. */
+void spending_set_node(struct spending *s, uint64_t source);
 void spending_free(struct spending *s); /* accepts NULL */
 /* Call it before the first merge. Merges then ignore resets, and no share can release more than it
  * has reserved. The clock may be wrong, so windows up to a month ahead are kept. */
@@ -48,6 +54,10 @@ uint64_t spending_wall_ms(const struct spending *s, uint64_t now_ms);
 
 /* ---- requests ---- */
 
+struct spending_value {
+    char text[SPENDING_VALUE_MAX + 1]; /* printable ASCII; empty: none */
+};
+
 struct spending_request {
     const struct rate_limit *const *budgets; /* that apply */
     uint32_t count;
@@ -58,7 +68,8 @@ struct spending_request {
      * It gets its charge even if it is refused, because it must pay for them. 0: it is no
      * socket. */
     uint32_t in_flight;
-    uint64_t output_nanos; /* for a socket: the price of SPENDING_OUTPUT_TOKENS */
+    uint64_t output_nanos;         /* for a socket: the price of SPENDING_OUTPUT_TOKENS */
+    struct spending_value *values; /* for each budget; NULL: none has one */
 };
 
 struct spending_charge; /* what is reserved for one request */
@@ -85,7 +96,8 @@ enum spending_state {
     SPENDING_USED_UP,
 };
 enum spending_state spending_state(struct spending *s, const struct rate_limit *l,
-                                   const char *caller, uint64_t now_ms);
+                                   const char *caller, const char *value /* or NULL */,
+                                   uint64_t now_ms);
 
 bool spending_counts_tokens(const struct spending_charge *c); /* takes no lock */
 /* The next three return the text of a budget, which lasts as long as the charge, or NULL. */
@@ -136,26 +148,34 @@ void spending_cover(struct spending *s, struct gs_slice record, enum spending_co
 void spending_write_kept(struct spending *s, uint64_t now_ms,
                          struct gs_buf out[static SPENDING_KEPT_RECORDS]);
 
+/* Writes what this node has charged to values since the last call, or all of it. */
+void spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out);
+/* Adds that to the counts of this node. is_saved: the next save need not repeat it. */
+void spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved,
+                          uint64_t now_ms);
+
 /* Drops the accounts of other windows than the present ones. False: there were none. */
 bool spending_sweep(struct spending *s, uint64_t now_ms);
 
 /* ---- for operators ---- */
 
 struct spending_row {
-    char caller[CALLER_NAME_MAX + 1];  /* "": all callers */
+    char caller[CALLER_NAME_MAX + 1];  /* "": all callers. For a value: "CALLER=VALUE" */
     uint64_t used, estimated, refused; /* since the window began, or since its last reset */
     uint64_t cleared;                  /* by resets; it grows with each one that has an effect */
 };
 
-/* The accounts of a budget in the present window, by caller. Zero the row to start. */
-bool spending_next(struct spending *s, uint64_t id, struct spending_window w,
+/* The accounts of a budget in the present window, by caller: either those of values, or the
+ * others. Zero the row and *at to start. */
+bool spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of_values,
                    struct spending_row *row, size_t *at);
 /* Clears that account. The reset is a share, so it spreads with spending_write_kept(). */
 void spending_reset(struct spending *s, uint64_t id, struct spending_window w, const char *caller);
 
 struct spending_counters {
     uint64_t accounts;
-    uint64_t dropped; /* shares that did not fit into memory or into the records */
-    uint64_t pooled;  /* requests that were charged to SPENDING_OTHERS */
+    uint64_t dropped;       /* shares that did not fit into memory or into the records */
+    uint64_t pooled;        /* requests that were charged to SPENDING_OTHERS */
+    uint64_t pooled_values; /* requests whose value got no account of its own */
 };
 struct spending_counters spending_counters(struct spending *s);

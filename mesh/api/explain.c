@@ -488,6 +488,7 @@ explain_limits(struct report *t)
         explain_mcp(t);
     for (uint32_t i = 0; t->decision.to.vhost && i < t->decision.to.vhost->limit_count; i++) {
         const struct rate_limit *l = &t->decision.to.vhost->limits[i];
+        char value[SPENDING_VALUE_MAX + 1];
 
         if (!rate_applies(l, t->from, t->decision.to.routes, &t->a->head))
             continue;
@@ -495,8 +496,9 @@ explain_limits(struct report *t)
              gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
                              l->allowance > 0 ? "in the whole mesh (gossamer limits)"
                                               : "on each node"));
-        if (l->allowance > 0 && spending_state(t->node->spending, l, t->from->name,
-                                               t->node->loop->now_ms) == SPENDING_USED_UP)
+        if (l->allowance > 0 &&
+            spending_state(t->node->spending, l, t->from->name, rate_value(l, &t->a->head, value),
+                           t->node->loop->now_ms) == SPENDING_USED_UP)
             admits = false;
     }
     return admits || t->decision.action == ROUTE_REFUSE;

@@ -1,6 +1,6 @@
 /* api.c - budgets for operators: their list, the reset, the findings of `check`, and the metrics.
  *
- *     GET  /api/v1/limits[?service=&namespace=]                {"limits": [...]}
+ *     GET  /api/v1/limits[?service=&namespace=&value=]         {"limits": [...]}
  *     POST /api/v1/limits/reset?service=&limit=[&caller=...]   {"reset": [...], "asked", "missing"}
  *     GET  /api/v1/usage[?budget=&reset=]                      clocks and "cleared", for peers */
 #include <inttypes.h>
@@ -38,7 +38,17 @@ struct listed {
 struct listing {
     GS_VEC(struct listed) rows;
     uint64_t wall_ms;
+    struct gs_slice value; /* see list_all() */
 };
+
+/* Empty: the account is not that of a value. */
+static struct gs_slice
+value_of(const struct spending_row *row)
+{
+    const char *mark = strchr(row->caller, '=');
+
+    return gs_slice_str(mark ? mark + 1 : "");
+}
 
 static int
 compare_listed(const void *left, const void *right)
@@ -48,7 +58,30 @@ compare_listed(const void *left, const void *right)
 
     order = order != 0 ? order : gs_slice_cmp(a->service, b->service);
     order = order != 0 ? order : gs_slice_cmp(a->budget->text, b->budget->text);
+    order = order != 0 ? order : (value_of(&a->row).len > 0) - (value_of(&b->row).len > 0);
+    if (order == 0 && value_of(&a->row).len > 0)
+        order = (a->row.used < b->row.used) - (a->row.used > b->row.used);
     return order != 0 ? order : strcmp(a->row.caller, b->row.caller);
+}
+
+/* Adds the largest accounts of values, and those of the value that is asked for. */
+static void
+list_values(const struct node *n, struct listed l, struct listing *out)
+{
+    struct listed largest[SPENDING_VALUES_LISTED], *least = largest;
+    size_t count = 0;
+
+    for (size_t at = 0; spending_next(n->spending, l.budget->id, l.window, true, &l.row, &at);) {
+        if (gs_slice_eq(value_of(&l.row), out->value)) {
+            *GS_VEC_PUSH(&out->rows) = l;
+        } else if (count < GS_COUNT(largest) || l.row.used > least->row.used) {
+            *(count < GS_COUNT(largest) ? &largest[count++] : least) = l;
+            for (size_t i = 0; i < count; i++)
+                least = largest[i].row.used < least->row.used ? &largest[i] : least;
+        }
+    }
+    for (size_t i = 0; i < count && out->value.len == 0; i++)
+        *GS_VEC_PUSH(&out->rows) = largest[i];
 }
 
 /* A budget without an account gets one empty row. */
@@ -58,18 +91,22 @@ list_budget(const struct node *n, struct listed l, struct listing *out)
     size_t at = 0;
 
     l.window = spending_window(l.budget->reset, out->wall_ms);
-    while (spending_next(n->spending, l.budget->id, l.window, &l.row, &at))
+    if (out->value.ptr && l.budget->per_header.len > 0)
+        list_values(n, l, out);
+    while (spending_next(n->spending, l.budget->id, l.window, false, &l.row, &at))
         *GS_VEC_PUSH(&out->rows) = l;
     if (at == 0)
         *GS_VEC_PUSH(&out->rows) = l;
 }
 
-/* An empty filter matches all. Free rows.items before the next snapshot is published. */
+/* An empty filter matches all. Free rows.items before the next snapshot is published.
+ * value: whose accounts are added; empty: the largest ones; a NULL ptr: none, as for metrics. */
 static struct listing
-list_all(const struct node *n, struct gs_slice service, struct gs_slice ns)
+list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, struct gs_slice value)
 {
     const struct snapshot *root = snapshot_current(n->hub);
-    struct listing out = { .wall_ms = spending_wall_ms(n->spending, n->loop->now_ms) };
+    struct listing out = { .wall_ms = spending_wall_ms(n->spending, n->loop->now_ms),
+                           .value = value };
     size_t kept = 0;
 
     for (uint32_t i = 0; i < root->vhost_count; i++) {
@@ -97,13 +134,13 @@ list_all(const struct node *n, struct gs_slice service, struct gs_slice ns)
 }
 
 static struct listing
-list_asked(const struct node *n, const struct admin_request *r)
+list_asked(const struct node *n, const struct admin_request *r, struct gs_slice value)
 {
     struct gs_slice service = GS_SLICE(""), ns = GS_SLICE("");
 
     (void)admin_query(r, "service", &service);
     (void)admin_query(r, "namespace", &ns);
-    return list_all(n, service, ns);
+    return list_all(n, service, ns, value);
 }
 
 static const char *
@@ -136,8 +173,8 @@ put_amount(struct json_out *j, const char *key, const struct listed *l, uint64_t
 static struct gs_slice
 caller_of(const struct listed *l)
 {
-    if (l->row.caller[0])
-        return gs_slice_str(l->row.caller);
+    if (l->row.caller[0] && l->row.caller[0] != '=')
+        return gs_slice_before(gs_slice_str(l->row.caller), '=');
     if (l->budget->caller.len > 0)
         return l->budget->caller;
     return l->budget->per_caller ? GS_SLICE("(each)") : GS_SLICE("(all)");
@@ -152,6 +189,8 @@ put_row(const struct listed *l, struct json_out *j)
     json_kslice(j, "policy", l->budget->object);
     json_kslice(j, "limit", l->budget->name);
     json_kslice(j, "caller", caller_of(l));
+    if (l->budget->per_header.len > 0)
+        json_kslice(j, "value", value_of(&l->row).len > 0 ? value_of(&l->row) : GS_SLICE("(none)"));
     json_kstr(j, "unit", unit_of(l));
     put_amount(j, "used", l, l->row.used);
     put_amount(j, "allowed", l, l->budget->allowance);
@@ -165,9 +204,12 @@ put_row(const struct listed *l, struct json_out *j)
 void
 api_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct listing all = list_asked(n, r);
+    struct gs_slice value = GS_SLICE("");
     struct json_out *j = admin_json(c);
+    struct listing all;
 
+    (void)admin_query(r, "value", &value);
+    all = list_asked(n, r, value);
     json_karr(j, "limits");
     for (size_t i = 0; i < all.rows.count; i++)
         put_row(&all.rows.items[i], j);
@@ -184,11 +226,14 @@ cleared_of(const struct node *n, uint64_t id, enum budget_reset reset)
 {
     struct spending_window w =
         spending_window(reset, spending_wall_ms(n->spending, n->loop->now_ms));
-    struct spending_row row = { "" };
     uint64_t sum = 0;
 
-    for (size_t at = 0; spending_next(n->spending, id, w, &row, &at);)
-        sum += row.cleared;
+    for (int of_values = 0; of_values <= 1; of_values++) {
+        struct spending_row row = { "" };
+
+        for (size_t at = 0; spending_next(n->spending, id, w, of_values, &row, &at);)
+            sum += row.cleared;
+    }
     return sum;
 }
 
@@ -272,7 +317,7 @@ on_pause(struct gs_timer *timer)
         &t->node->peers, &(struct survey_options){ t->path, CONFIRM_WAIT_MS, 0, on_responses, t });
 }
 
-/* "triage" means "default/triage" too. */
+/* "triage" means "default/triage" too. A value may take the place of the caller. */
 static bool
 is_meant(const struct listed *l, struct gs_slice limit, struct gs_slice caller)
 {
@@ -280,6 +325,7 @@ is_meant(const struct listed *l, struct gs_slice limit, struct gs_slice caller)
 
     return gs_slice_eq(l->budget->name, limit) &&
            (caller.len == 0 || gs_slice_eq(name, caller) ||
+            gs_slice_eq(value_of(&l->row), caller) ||
             (gs_slice_cut(&name, '/', &ns) && gs_slice_eq(name, caller)));
 }
 
@@ -296,7 +342,8 @@ find_meant(struct admin_call *c, const struct listing *all, struct gs_slice limi
         has_limit = has_limit || gs_slice_eq(l->budget->name, limit);
         if (!is_meant(l, limit, caller))
             continue;
-        if (found && (found->budget->id != l->budget->id || caller.len > 0)) {
+        if (found && (found->budget->id != l->budget->id ||
+                      (caller.len > 0 && value_of(&l->row).len == 0))) {
             admin_error(c, 400, "GS0400",
                         "write SERVICE.NAMESPACE and NAMESPACE/CALLER, and give the budgets of a "
                         "service different names",
@@ -349,7 +396,7 @@ api_limits_reset(struct node *n, struct admin_call *c, const struct admin_reques
         return;
     (void)admin_query(r, "limit", &limit);
     (void)admin_query(r, "caller", &caller);
-    all = list_asked(n, r);
+    all = list_asked(n, r, caller);
     if ((first = find_meant(c, &all, limit, caller))) {
         t = gs_arena_alloc(r->arena, sizeof(*t));
         *t = (struct resetting){ n, c, r->arena, admin_json(c) };
@@ -374,7 +421,7 @@ static void
 put_findings(struct check_lines *lines, const struct node *n)
 {
     const struct budgets *b = feature_state(n, GROUP);
-    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""));
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE);
     struct spending_counters now = spending_counters(n->spending);
     struct check_names names = { .count = 0 };
     int64_t error_ms = mesh_clock_error_ms(&b->clock);
@@ -395,6 +442,10 @@ put_findings(struct check_lines *lines, const struct node *n)
             lines, GROUP, "budget-room", CHECK_WARNING,
             "use fewer budgets with per: caller, or a shorter window",
             "budgets have too many callers and restarts, so some usage is pooled or not counted");
+    if (now.pooled_values > b->swept.pooled_values)
+        check_put(lines, GROUP, "budget-values", CHECK_WARNING, "use a shorter window",
+                  "a budget has more than %d values on this node, so new ones share one account",
+                  SPENDING_VALUES_MAX);
     if (now.accounts > 0 && b->clock.is_compared && llabs(error_ms) > CLOCK_ERROR_MAX_MS)
         check_put(lines, GROUP, "budget-clock", CHECK_WARNING, "timedatectl",
                   "this node's clock is %" PRId64 " s %s; its budgets use the time of other nodes",
@@ -419,7 +470,7 @@ static void
 put_metrics(const struct node *n, struct gs_buf *o)
 {
     const struct budgets *b = feature_state(n, GROUP);
-    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""));
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE);
     struct spending_counters c = spending_counters(n->spending);
 
     metrics_family(o, "gossamer_budget_used", "gauge",
@@ -436,8 +487,8 @@ put_metrics(const struct node *n, struct gs_buf *o)
                   "Times that the usage of a process did not fit into memory or into a record.",
                   (double)c.dropped);
     metrics_value(o, "gossamer_budget_requests_pooled_total", "counter",
-                  "Requests that were charged to (others), because this node has too many callers.",
-                  (double)c.pooled);
+                  "Requests that were charged to a common account, for too many callers or values.",
+                  (double)(c.pooled + c.pooled_values));
     metrics_value(o, "gossamer_budget_records_malformed_total", "counter",
                   "Records of usage from other nodes that are malformed, or exceed their invite.",
                   (double)b->malformed);
@@ -449,6 +500,8 @@ const struct feature budgets_feature = {
     .create = budgets_new,
     .start = budgets_start,
     .on_event = budgets_on_event,
+    .save = budgets_save,
+    .load = budgets_load,
     .stop = budgets_stop,
     .on_drained = budgets_on_drained,
     .free = budgets_free,

@@ -374,6 +374,8 @@ budgets_new(struct node *n)
 
     b->node = n;
     n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
+    spending_set_node(n->spending,
+                      spending_source(&n->config->invite, gs_hash(&n->id, sizeof(n->id), 0)));
     if (n->config->kubernetes.api_policy_only)
         spending_distrust(n->spending);
     mesh_clock_init(&b->clock, n, on_clock);
@@ -382,6 +384,21 @@ budgets_new(struct node *n)
     gs_timer_init(&b->save, on_save);
     gs_timer_init(&b->sweep, on_sweep);
     return b;
+}
+
+void
+budgets_save(void *self, bool is_whole, struct gs_buf *out)
+{
+    spending_save_values(((struct budgets *)self)->node->spending, is_whole, out);
+}
+
+void
+budgets_load(void *self, struct gs_slice bytes, bool is_saved)
+{
+    struct budgets *b = self;
+
+    spending_load_values(b->node->spending, bytes, is_saved, b->node->loop->now_ms);
+    arm_once(b, &b->sweep, SWEEP_MS);
 }
 
 /* The store restores no records of this node, so their shares are only in memory now. */

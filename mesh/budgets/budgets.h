@@ -28,6 +28,8 @@ extern const struct feature budgets_feature; /* api.c */
 void *budgets_new(struct node *n);
 void budgets_start(void *self);
 bool budgets_on_event(void *self, const struct gossip_event *e);
+void budgets_save(void *self, bool is_whole, struct gs_buf *out);
+void budgets_load(void *self, struct gs_slice bytes, bool is_saved);
 void budgets_stop(void *self);
 uint64_t budgets_on_drained(void *self);
 void budgets_free(void *self);

@@ -2,10 +2,11 @@
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
-static const char *only_ns;
+static const char *only_ns, *only_value;
 
 static const struct cli_option options[] = {
     { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "namespace of the service" },
+    { 0, "value", CLI_TEXT, &only_value, "VALUE", "show this user instead of the largest ones" },
 };
 
 static int
@@ -17,6 +18,7 @@ show(struct invocation *in)
         { "POLICY", "policy", LIST_TEXT, LIST_WIDE },
         { "LIMIT", "limit" },
         { "CALLER", "caller" },
+        { "VALUE", "value", LIST_TEXT, LIST_IF_PRESENT },
         { "USED", "used" },
         { "ALLOWED", "allowed" },
         { "UNIT", "unit" },
@@ -25,7 +27,8 @@ show(struct invocation *in)
         { "RESET IN", "reset", LIST_UNTIL },
     };
     struct ask *a = &in->ask;
-    int code = list_fetch(a, "/api/v1/limits", "limits", in->operands[0], only_ns);
+    int code = list_fetch(a, ask_param(a, "/api/v1/limits", "value", only_value), "limits",
+                          in->operands[0], only_ns);
     const struct tree *rows = tree_list(a->root, "limits");
 
     if (code != CLI_GO_ON || ask_print_json(a))
@@ -45,7 +48,8 @@ print_cleared(const struct tree *row, const char *service)
     bool is_money = tree_is(row, "unit", "cost");
 
     cli_printf("%s of %s for %s: cleared %s %s\n", tree_text(row, "limit"), service,
-               tree_text(row, "caller"), is_money ? "a cost of" : tree_text(row, "used"),
+               tree_text_or(row, "value", tree_text(row, "caller")),
+               is_money ? "a cost of" : tree_text(row, "used"),
                tree_text(row, is_money ? "used" : "unit"));
 }
 
@@ -84,9 +88,12 @@ static const struct command reset_command = {
     .name = "limits reset",
     .summary = "clear the usage of a budget on all nodes",
     .help = "Clear the usage of a budget on all nodes, for one caller or for all. LIMIT is the\n"
-            "name of the budget. Its window still ends at the same time.",
+            "name of the budget. Its window still ends at the same time.\n\n"
+            "For a budget per user, CALLER may be that user. Without it, only the users that\n"
+            "gossamer limits lists are cleared.",
     .operands = { "SERVICE[.NS] LIMIT [CALLER]", 2, 3 },
-    CLI_OPTIONS(options),
+    .options = options,
+    .option_count = 1,
     .run = reset,
 };
 
@@ -95,7 +102,8 @@ const struct command cmd_limits = {
     .summary = "show how much of each budget is used, or reset it",
     .help = "Show how much of each budget the whole mesh has used, by caller. A budget is a\n"
             "RateLimit with scope: mesh. USED includes what is reserved for requests in flight,\n"
-            "and what is ESTIMATED for responses without a count.\n\n"
+            "and what is ESTIMATED for responses without a count. A budget per user lists\n"
+            "its largest ones, as far as this node knows them.\n\n"
             "gossamer limits reset SERVICE LIMIT [CALLER] clears the usage.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),

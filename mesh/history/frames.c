@@ -12,7 +12,8 @@ enum frame_type {
     FRAME_REQUEST,  /* then kind, is_failure, and the bytes of id, ns, service and json */
     FRAME_EVENT,    /* then its JSON */
     FRAME_BEGAN,
-    FRAME_SLOW, /* like FRAME_REQUEST, with latency_us instead of is_failure */
+    FRAME_SLOW,    /* like FRAME_REQUEST, with latency_us instead of is_failure */
+    FRAME_FEATURE, /* then the bytes of its name, and its own bytes */
 };
 
 static uint32_t
@@ -102,6 +103,16 @@ frames_put_began(struct gs_buf *out, uint64_t time_ms)
     end_frame(out, FRAME_BEGAN, &payload);
 }
 
+void
+frames_put_feature(struct gs_buf *out, const char *name, struct gs_slice bytes)
+{
+    struct gs_buf payload = begin_payload(0);
+
+    tally_put_bytes(&payload, gs_slice_str(name));
+    (void)gs_buf_put_slice(&payload, bytes);
+    end_frame(out, FRAME_FEATURE, &payload);
+}
+
 /* ---- reading ---- */
 
 static bool
@@ -149,7 +160,7 @@ read_request(bool is_slow, uint64_t time_ms, struct gs_slice rest, const struct 
 static bool
 read_payload(uint64_t type, struct gs_slice rest, const struct frames_sink *sink, void *arg)
 {
-    struct gs_slice json;
+    struct gs_slice json, name;
     uint64_t time;
 
     if (!tally_take_number(&rest, &time) || time >= TIME_MAX)
@@ -167,6 +178,12 @@ read_payload(uint64_t type, struct gs_slice rest, const struct frames_sink *sink
         return true;
     case FRAME_BEGAN:
         sink->began(arg, time);
+        return true;
+    case FRAME_FEATURE:
+        if (!tally_take_bytes(&rest, &name))
+            return false;
+        if (sink->feature)
+            sink->feature(arg, name, rest);
         return true;
     default:
         return true;

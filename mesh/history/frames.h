@@ -13,12 +13,14 @@ void frames_put_history(struct gs_buf *out, const struct history *h);
 void frames_put_request(void *out, const struct proxy_request *r); /* out: a struct gs_buf */
 void frames_put_event(struct gs_buf *out, uint64_t time_ms, struct gs_slice json);
 void frames_put_began(struct gs_buf *out, uint64_t time_ms); /* when recording began */
+void frames_put_feature(struct gs_buf *out, const char *name, struct gs_slice bytes);
 
 struct frames_sink { /* arguments are borrowed */
     void (*entry)(void *arg, uint64_t time_s, const struct history_key *key, const struct tally *t);
     proxy_request_cb request;
     void (*event)(void *arg, uint64_t time_ms, struct gs_slice json);
     void (*began)(void *arg, uint64_t time_ms);
+    void (*feature)(void *arg, struct gs_slice name, struct gs_slice bytes); /* may be NULL */
 };
 
 /* False: a frame is damaged or incomplete. Those before it were passed to the sink. */

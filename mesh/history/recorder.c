@@ -101,10 +101,19 @@ set_began(void *arg, uint64_t time_ms)
     r->began_ms = time_ms < r->began_ms ? time_ms : r->began_ms;
 }
 
+static void
+add_feature(void *arg, struct gs_slice name, struct gs_slice bytes)
+{
+    struct recorder *r = arg;
+
+    r->o.load(r->o.arg, name, bytes, r->is_loading);
+}
+
 static bool
 read_frames(struct recorder *r, struct gs_slice bytes)
 {
-    static const struct frames_sink sink = { add_entry, add_request, add_event, set_began };
+    static const struct frames_sink sink = { add_entry, add_request, add_event, set_began,
+                                             add_feature };
 
     if (frames_read(bytes, &sink, r))
         return true;
@@ -261,6 +270,7 @@ put_frames(struct recorder *r, struct job *job, enum examples_choice examples)
         if (journal_mark_saved(j, line.number) || is_whole)
             frames_put_event(&job->out, line.time_ms, line.json);
     }
+    r->o.save(r->o.arg, is_whole, &job->out);
     r->log_bytes = job->out.len + (is_whole ? 0 : r->log_bytes);
     r->rewritten_bytes = is_whole ? r->log_bytes : r->rewritten_bytes;
     r->must_rewrite = r->must_rewrite && !is_whole;

@@ -34,6 +34,9 @@ struct recorder_options {
     const char *state_dir; /* copied */
     struct recorder_state (*state)(void *arg);
     void *arg;
+    /* Features save their counts in the same files: see features_save() and features_load(). */
+    void (*save)(void *arg, bool is_whole, struct gs_buf *frames);
+    void (*load)(void *arg, struct gs_slice name, struct gs_slice bytes, bool is_saved);
 };
 
 struct recorder;

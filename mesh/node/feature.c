@@ -4,7 +4,10 @@
 #include <string.h>
 
 #include "mesh/config/config.h"
+#include "mesh/history/frames.h"
 #include "mesh/node/node.h"
+
+#define SAVED_BYTES_MAX (256u << 20)
 
 /* The indexes of the features that are on, and have this member. */
 #define EACH_WITH(n, member, i)                                                                    \
@@ -167,6 +170,34 @@ features_when_named(struct node *n, struct node_commit *c)
         return;
     }
     c->done(c);
+}
+
+/* ---- saving ---- */
+
+void
+features_save(void *node, bool is_whole, struct gs_buf *frames)
+{
+    struct node *n = node;
+    struct gs_buf bytes;
+
+    EACH_WITH(n, save, i) {
+        gs_buf_init(&bytes, SAVED_BYTES_MAX);
+        n->features.list[i]->save(n->features.states[i], is_whole, &bytes);
+        if (bytes.len > 0)
+            frames_put_feature(frames, n->features.list[i]->name, gs_buf_slice(&bytes));
+        gs_buf_fini(&bytes);
+    }
+}
+
+void
+features_load(void *node, struct gs_slice name, struct gs_slice bytes, bool is_saved)
+{
+    struct node *n = node;
+
+    EACH_WITH(n, load, i) {
+        if (gs_slice_eq(name, gs_slice_str(n->features.list[i]->name)))
+            n->features.list[i]->load(n->features.states[i], bytes, is_saved);
+    }
 }
 
 /* ---- for operators ---- */

@@ -4,7 +4,7 @@
 
 #include <gossamer/base/buf.h>
 
-#define FEATURES_MAX 8
+#define FEATURES_MAX 10
 
 struct check_lines;
 struct config;
@@ -36,6 +36,13 @@ struct feature {
     /* The last request has ended. Returns how long its last records need to spread, in ms. */
     uint64_t (*on_drained)(void *self);
     void (*free)(void *self); /* after the loop has ended */
+
+    /* For counts that must outlast the process; the history's files have them. Every 10 s, save()
+     * writes what was counted since its last call, or with is_whole, everything. load() adds such
+     * bytes: those of the disk at the start, and later those of a replaced process. The latter are
+     * not saved yet. The feature's stage must be before FEATURE_RUNNING. */
+    void (*save)(void *self, bool is_whole, struct gs_buf *out);
+    void (*load)(void *self, struct gs_slice bytes, bool is_saved);
 
     /* What it must list before the node is ready; NULL: nothing. See node_on_feature_ready(). */
     const char *(*lacks)(const void *self);
@@ -74,6 +81,8 @@ bool features_on_event(struct node *n, const struct gossip_event *e);
 void features_stop(struct node *n);
 uint64_t features_on_drained(struct node *n); /* the longest time */
 void features_free(struct node *n);
+void features_save(void *node, bool is_whole, struct gs_buf *frames);
+void features_load(void *node, struct gs_slice name, struct gs_slice bytes, bool is_saved);
 void features_check_name(const struct node *n, const char *name, struct gs_problems *problems);
 void features_put_findings(struct check_lines *l, const struct node *n);
 void features_put_metrics(const struct node *n, struct gs_buf *out);

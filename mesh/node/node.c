@@ -612,7 +612,9 @@ start_watching(struct running *r)
                                                            n->journal,
                                                            n->config->state_dir,
                                                            recorder_state,
-                                                           n });
+                                                           n,
+                                                           features_save,
+                                                           features_load });
     features_create(n, FEATURE_RUNNING);
 }
 

@@ -45,7 +45,8 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
                                     .now_ns = w->loop->now_ns,
                                     .spending = w->proxy->opts.spending,
                                     .charge = forwards ? &route->charge : NULL,
-                                    .has_prompt = forwards && head_has_body(q->head) };
+                                    .has_prompt = forwards && head_has_body(q->head),
+                                    .value = &w->last_value };
     const struct rate_limit *l;
 
     if (leads_elsewhere(d, route))
@@ -53,7 +54,9 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
     request.is_exempt =
         forwards && !(d->rule && d->rule->actions && d->rule->actions->path_change != PATH_KEPT) &&
         billing_is_exempt(q->head, route->service);
+    w->last_value.text[0] = '\0';
     l = rate_take(w->proxy->rates, d->to.vhost, &request, &route->retry_after_s);
+    route->account = w->last_value.text[0] ? w->last_value.text : NULL;
     if (!l) {
         route->counts_tokens = route->charge && spending_counts_tokens(route->charge);
         return;
@@ -138,6 +141,8 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
     x->route.counts_tokens = false; /* it was only assumed, and the host may be gone by now */
     if (d.to.vhost)
         limit_call(x->worker, &held->query, &held->head, call, &d, &x->route);
+    if (x->route.account)
+        x->route.account = gs_arena_strdup(&x->arena, gs_slice_str(x->route.account));
     if (d.action == ROUTE_FORWARD) {
         retries_use_newest(x);
         exchange_proceed(x);

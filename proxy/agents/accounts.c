@@ -5,7 +5,7 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/grant.h>
 
-/* ---- the shares of invites ---- */
+/* ---- sources ---- */
 
 uint64_t
 spending_source(const struct terms *own, uint64_t random)
@@ -21,20 +21,67 @@ accounts_tag_of(uint64_t source)
     return source % 2 == 0 && (source >> 32 & TAG_BIT) ? (uint32_t)(source >> 32) : 0;
 }
 
-uint32_t
-accounts_count_shares(struct spending *s, uint64_t source, int by)
-{
-    uint32_t tag = accounts_tag_of(source), count;
-    size_t at = GS_VEC_LOWER_BOUND(&s->invites, i, i->tag < tag);
+/* ---- limits ---- */
 
-    if (tag == 0)
+bool
+accounts_key_has_value(struct gs_slice key)
+{
+    return gs_slice_find(gs_slice_from(key, PREFIX_BYTES), '=') >= 0;
+}
+
+uint64_t
+accounts_own_source(const struct spending *s, struct gs_slice key)
+{
+    return accounts_key_has_value(key) ? s->node_source : s->source;
+}
+
+/* Returns the new number of shares in the group of such a share; 0: it has no group. The values of
+ * an invite are a group of their own, so that they cannot displace its callers. */
+static uint32_t
+count_in_group(struct spending *s, struct gs_slice key, uint64_t source, int by)
+{
+    uint64_t id = accounts_tag_of(source);
+    uint32_t count;
+    size_t at;
+
+    if (accounts_key_has_value(key))
+        id = source == s->node_source ? gs_hash(key.ptr, PREFIX_BYTES, 0) : id << 32;
+    if (id == 0)
         return 0;
-    if (at == s->invites.count || s->invites.items[at].tag != tag)
-        *GS_VEC_INSERT(&s->invites, at) = (struct invite_shares){ tag };
-    count = s->invites.items[at].count += (uint32_t)by;
+    at = GS_VEC_LOWER_BOUND(&s->groups, g, g->id < id);
+    if (at == s->groups.count || s->groups.items[at].id != id)
+        *GS_VEC_INSERT(&s->groups, at) = (struct group_count){ id };
+    count = s->groups.items[at].count += (uint32_t)by;
     if (count == 0)
-        GS_VEC_REMOVE(&s->invites, at);
+        GS_VEC_REMOVE(&s->groups, at);
     return count;
+}
+
+/* by: 1 or -1. */
+static void
+count_share(struct spending *s, const struct account *a, uint64_t source, int by)
+{
+    (void)count_in_group(s, a->key, source, by);
+    if (a->has_value) {
+        *(source == s->node_source ? &s->own_values : &s->foreign_values) += (size_t)by;
+        s->has_reset_values |= source == RESET;
+        return;
+    }
+    s->shares += (size_t)by;
+    s->own_bytes += source == s->source ? (size_t)by * accounts_entry_bytes(a->key) : 0;
+}
+
+bool
+accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source)
+{
+    uint32_t in_group = count_in_group(s, key, source, 0);
+
+    if (!accounts_key_has_value(key))
+        return in_group < SPENDING_INVITE_SHARES_MAX && s->shares < SPENDING_SHARES_MAX &&
+               (s->accounts.count < SPENDING_ACCOUNTS_MAX || accounts_find(s, key));
+    if (source == s->node_source)
+        return in_group < SPENDING_VALUES_MAX && s->own_values < SPENDING_ALL_VALUES_MAX;
+    return in_group < SPENDING_INVITE_SHARES_MAX && s->foreign_values < SPENDING_SHARES_MAX;
 }
 
 /* ---- accounts and shares ---- */
@@ -57,29 +104,33 @@ accounts_entry_bytes(struct gs_slice key)
 }
 
 size_t
-accounts_index(const struct spending *s, struct gs_slice key)
+accounts_index(const struct account_list *list, struct gs_slice key)
 {
-    return GS_VEC_LOWER_BOUND(&s->accounts, a, gs_slice_cmp((*a)->key, key) < 0);
+    return GS_VEC_LOWER_BOUND(list, a, gs_slice_cmp((*a)->key, key) < 0);
 }
 
 struct account *
 accounts_find(const struct spending *s, struct gs_slice key)
 {
-    size_t at = accounts_index(s, key);
+    const struct account_list *list = accounts_key_has_value(key) ? &s->values : &s->accounts;
+    size_t at = accounts_index(list, key);
 
-    return at < s->accounts.count && gs_slice_eq(s->accounts.items[at]->key, key)
-               ? s->accounts.items[at]
-               : NULL;
+    return at < list->count && gs_slice_eq(list->items[at]->key, key) ? list->items[at] : NULL;
 }
 
+/* Most accounts of values only ever get one share. */
 struct account *
 accounts_add(struct spending *s, struct gs_slice key)
 {
+    struct account_list *list = accounts_key_has_value(key) ? &s->values : &s->accounts;
     struct account *a = gs_zalloc(sizeof(*a) + key.len);
-    size_t at = accounts_index(s, key);
+    size_t at = accounts_index(list, key);
 
     a->key = gs_slice(memcpy(a->bytes, key.ptr, key.len), key.len);
-    return *GS_VEC_INSERT(&s->accounts, at) = a;
+    a->has_value = list == &s->values;
+    a->shares.items = gs_alloc(sizeof(struct share));
+    a->shares.cap = 1;
+    return *GS_VEC_INSERT(list, at) = a;
 }
 
 struct share *
@@ -98,9 +149,7 @@ accounts_get_share(struct spending *s, struct account *a, uint64_t source)
 
     if (at == a->shares.count || a->shares.items[at].source != source) {
         *GS_VEC_INSERT(&a->shares, at) = (struct share){ source };
-        s->shares++;
-        (void)accounts_count_shares(s, source, 1);
-        s->own_bytes += source == s->source ? accounts_entry_bytes(a->key) : 0;
+        count_share(s, a, source, 1);
     }
     return &a->shares.items[at];
 }
@@ -131,12 +180,12 @@ accounts_used(const struct account *a)
 }
 
 bool
-accounts_is_current(const struct spending *s, const struct account *a, uint64_t now_ms,
+accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_ms,
                     uint64_t margin_ms)
 {
     uint64_t wall_ms = spending_wall_ms(s, now_ms);
-    uint64_t start_ms = gs_get_be(a->key.ptr + 8, 4) * HOUR_MS;
-    uint64_t end_ms = start_ms + gs_get_be(a->key.ptr + 12, 2) * HOUR_MS;
+    uint64_t start_ms = gs_get_be(key.ptr + 8, 4) * HOUR_MS;
+    uint64_t end_ms = start_ms + gs_get_be(key.ptr + 12, 2) * HOUR_MS;
     uint64_t ahead_ms = s->distrusts ? WINDOW_HOURS_MAX * HOUR_MS : MARGIN_MS; /* a slow clock */
 
     return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + ahead_ms || !s->is_confirmed);
@@ -145,29 +194,103 @@ accounts_is_current(const struct spending *s, const struct account *a, uint64_t 
 static void
 free_account(struct spending *s, struct account *a)
 {
-    s->shares -= a->shares.count;
     for (size_t i = 0; i < a->shares.count; i++)
-        (void)accounts_count_shares(s, a->shares.items[i].source, -1);
-    s->own_bytes -= accounts_find_share(a, s->source) ? accounts_entry_bytes(a->key) : 0;
+        count_share(s, a, a->shares.items[i].source, -1);
     gs_free(a->shares.items);
     gs_free(a);
 }
 
-bool
-accounts_drop(struct spending *s, uint64_t now_ms, uint64_t margin_ms)
+/* A caller that policy refuses pays nothing, so it must not use up the places for values. */
+static bool
+is_unused(const struct account *a)
 {
-    size_t kept = 0, before = s->accounts.count;
+    return a->has_value && a->sums[CHARGED] + a->sums[REFUSED] == 0 &&
+           !accounts_find_share(a, RESET);
+}
+
+bool
+accounts_drop(struct spending *s, struct account_list *list, uint64_t now_ms, uint64_t margin_ms)
+{
+    size_t kept = 0, before = list->count;
 
     for (size_t i = 0; i < before; i++) {
-        struct account *a = s->accounts.items[i];
+        struct account *a = list->items[i];
 
-        if (a->charges > 0 || accounts_is_current(s, a, now_ms, margin_ms))
-            s->accounts.items[kept++] = a;
+        if (a->charges > 0 || a->is_sent ||
+            (accounts_is_current(s, a->key, now_ms, margin_ms) && !is_unused(a)))
+            list->items[kept++] = a;
         else
             free_account(s, a);
     }
-    s->accounts.count = kept;
+    list->count = kept;
     return kept < before;
+}
+
+/* ---- the values that a node sends ----
+ *
+ * A user who loops on all nodes may be no larger on any of them than an ordinary user. But once one
+ * node has sent its share, the account is larger on all others, so they send theirs too. Nodes keep
+ * the shares that they have got, so an account that is idle may give way to others. */
+
+bool
+accounts_rank(struct spending *s, struct account *a, uint64_t allowance)
+{
+    uint64_t used = accounts_since_reset(a, CHARGED);
+    uint32_t score = used < allowance ? (uint32_t)(1e4 * (double)used / (double)allowance) : 10000;
+    struct sent_account *place = NULL;
+
+    for (size_t i = 0; i < s->sent.count; i++) {
+        struct sent_account *other = &s->sent.items[i];
+
+        if (a->is_sent ? other->account == a : !place || other->score < place->score)
+            place = other;
+    }
+    if (!a->is_sent && s->sent.count < SPENDING_VALUES_SENT && score > 0)
+        place = GS_VEC_PUSH(&s->sent);
+    else if (place && (a->is_sent || score > place->score))
+        place->account->is_sent = false;
+    else
+        return false;
+    *place = (struct sent_account){ a, score };
+    return a->is_sent = true;
+}
+
+/* Over a month, other nodes may send more shares than there is room for. Those of users whom nobody
+ * has refused matter least, and come again with their next use. */
+static void
+forget_shares(struct spending *s, struct account *a)
+{
+    if (a->sums[REFUSED] > 0 || accounts_find_share(a, RESET))
+        return;
+    for (size_t i = a->shares.count; i-- > 0;) {
+        const struct share *share = &a->shares.items[i];
+
+        if (share->source == s->node_source ||
+            (s->foreign_values <= SPENDING_SHARES_MAX / 4 * 3 &&
+             count_in_group(s, a->key, share->source, 0) <= SPENDING_INVITE_SHARES_MAX / 4 * 3))
+            continue;
+        for (unsigned k = 0; k < NUMBERS; k++)
+            a->sums[k] -= share->n[k];
+        count_share(s, a, share->source, -1);
+        GS_VEC_REMOVE(&a->shares, i);
+    }
+}
+
+void
+accounts_age_values(struct spending *s, uint64_t now_ms)
+{
+    for (size_t i = s->sent.count; i-- > 0;) {
+        struct sent_account *item = &s->sent.items[i];
+
+        item->score /= 2;
+        item->account->is_sent =
+            item->score > 0 && accounts_is_current(s, item->account->key, now_ms, 0);
+        if (!item->account->is_sent)
+            GS_VEC_REMOVE(&s->sent, i);
+    }
+    for (size_t i = 0; s->foreign_values > SPENDING_INVITE_SHARES_MAX / 2 && i < s->values.count;
+         i++)
+        forget_shares(s, s->values.items[i]);
 }
 
 /* ---- start and end ---- */
@@ -179,8 +302,15 @@ spending_new(uint64_t source)
 
     GS_ASSERT(source != RESET);
     GS_ASSERT(pthread_mutex_init(&s->lock, NULL) == 0);
-    s->source = source;
+    s->source = s->node_source = source;
     return s;
+}
+
+void
+spending_set_node(struct spending *s, uint64_t source)
+{
+    GS_ASSERT(source != RESET && s->values.count == 0);
+    s->node_source = source;
 }
 
 void
@@ -204,9 +334,13 @@ spending_free(struct spending *s)
         return;
     for (size_t i = 0; i < s->accounts.count; i++)
         free_account(s, s->accounts.items[i]);
-    GS_ASSERT(s->shares == 0);
+    for (size_t i = 0; i < s->values.count; i++)
+        free_account(s, s->values.items[i]);
+    GS_ASSERT(s->shares + s->own_values + s->foreign_values + s->groups.count == 0);
     pthread_mutex_destroy(&s->lock);
     gs_free(s->accounts.items);
-    gs_free(s->invites.items);
+    gs_free(s->values.items);
+    gs_free(s->groups.items);
+    gs_free(s->sent.items);
     gs_free(s);
 }

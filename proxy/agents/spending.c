@@ -64,8 +64,9 @@ spending_wall_ms(const struct spending *s, uint64_t now_ms)
 static void
 add(struct spending *s, struct account *a, unsigned which, uint64_t amount)
 {
-    struct share *own = accounts_get_share(s, a, s->source);
+    struct share *own = accounts_get_share(s, a, a->has_value ? s->node_source : s->source);
 
+    s->has_unsaved_values |= a->has_value;
     accounts_raise(a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
 }
 
@@ -76,8 +77,10 @@ note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allow
     enum spending_news news = SPENDING_SMALL_NEWS;
 
     a->unpublished += change;
-    if (change > 0 &&
-        (a->unpublished >= allowance / 1000 || accounts_used(a) >= allowance - allowance / 5))
+    if (a->has_value && !accounts_rank(s, a, allowance))
+        return;
+    if (change > 0 && (a->unpublished >= allowance / (a->has_value ? 50 : 1000) ||
+                       accounts_used(a) >= allowance - allowance / 5))
         news = SPENDING_LARGE_NEWS;
     if (news > s->news && s->wake)
         gs_wake_send(s->wake);
@@ -100,18 +103,57 @@ make_room(struct spending *s, const struct spending_request *r)
     if (hour == s->cleared_hour || !is_nearly_full(s, r->count))
         return;
     s->cleared_hour = hour;
-    (void)accounts_drop(s, r->now_ms, 0);
+    (void)accounts_drop(s, &s->accounts, r->now_ms, 0);
+}
+
+/* The name of the account is "CALLER=VALUE". Empty: there is no value, or no room for it. */
+static struct gs_slice
+key_of_value(const struct rate_limit *l, struct spending_window w, const char *caller,
+             const char *value, char out[static KEY_BYTES_MAX])
+{
+    struct gs_slice key =
+        accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", out);
+    size_t len = value ? strlen(value) : 0;
+
+    if (len == 0 || key.len + 1 + len > KEY_BYTES_MAX)
+        return GS_SLICE_NONE;
+    out[key.len] = '=';
+    memcpy(out + key.len + 1, value, len);
+    return gs_slice(out, key.len + 1 + len);
+}
+
+/* NULL: the request uses the account for those without a value. */
+static struct account *
+account_of_value(struct spending *s, struct gs_slice key)
+{
+    struct account *a = key.len > 0 ? accounts_find(s, key) : NULL;
+
+    if (accounts_find_share(a, s->node_source))
+        return a;
+    if (key.len > 0 && accounts_have_room(s, key, s->node_source)) {
+        a = a ?: accounts_add(s, key);
+        (void)accounts_get_share(s, a, s->node_source);
+        return a;
+    }
+    s->pooled_values++;
+    return NULL;
 }
 
 static struct account *
-account_for(struct spending *s, const struct rate_limit *l, const struct spending_request *r)
+account_for(struct spending *s, const struct spending_request *r, uint32_t index)
 {
+    const struct rate_limit *l = r->budgets[index];
+    const char *value = r->values ? r->values[index].text : "";
     struct spending_window w = spending_window(l->reset, spending_wall_ms(s, r->now_ms));
     char bytes[KEY_BYTES_MAX];
-    struct gs_slice key =
-        accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, r->caller) : "", bytes);
-    struct account *a = accounts_find(s, key);
+    struct account *a =
+        value[0] ? account_of_value(s, key_of_value(l, w, r->caller, value, bytes)) : NULL;
+    struct gs_slice key;
 
+    if (a)
+        return a;
+    key = accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, r->caller) : "", bytes);
+    a = accounts_find(s, key);
     if (l->per_caller && !accounts_find_share(a, s->source) &&
         s->own_bytes + accounts_entry_bytes(key) > SPENDING_OWN_BYTES &&
         !(a && accounts_used(a) >= l->allowance)) {
@@ -151,7 +193,8 @@ reserve(struct spending *s, struct reservation *r, uint64_t amount)
     if (amount <= r->amount)
         return;
     add(s, r->account, RESERVED, amount - r->amount);
-    note_news(s, r->account, amount - r->amount, r->allowance);
+    if (!r->account->has_value) /* its reservations stay on this node */
+        note_news(s, r->account, amount - r->amount, r->allowance);
     r->amount = amount;
 }
 
@@ -194,7 +237,7 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
     make_room(s, r);
     for (uint32_t i = 0; i < r->count && (!empty || r->in_flight > 0); i++) {
         const struct rate_limit *l = r->budgets[i];
-        struct account *a = c->items[i].account = account_for(s, l, r);
+        struct account *a = c->items[i].account = account_for(s, r, i);
 
         if (!empty && accounts_used(a) + others * one_response(&c->items[i], r) >= l->allowance) {
             empty = l;
@@ -215,16 +258,20 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
 }
 
 enum spending_state
-spending_state(struct spending *s, const struct rate_limit *l, const char *caller, uint64_t now_ms)
+spending_state(struct spending *s, const struct rate_limit *l, const char *caller,
+               const char *value, uint64_t now_ms)
 {
     struct spending_window w = spending_window(l->reset, spending_wall_ms(s, now_ms));
     enum spending_state state = SPENDING_LEFT;
     char bytes[KEY_BYTES_MAX];
+    struct gs_slice key = key_of_value(l, w, caller, value, bytes);
     const struct account *a;
 
     pthread_mutex_lock(&s->lock);
-    a = accounts_find(
-        s, accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", bytes));
+    if (key.len == 0 || !(accounts_find_share(accounts_find(s, key), s->node_source) ||
+                          accounts_have_room(s, key, s->node_source)))
+        key = accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", bytes);
+    a = accounts_find(s, key);
     if (a && accounts_used(a) >= l->allowance)
         state =
             l->counts_tokens && accounts_since_reset(a, CHARGED) < l->allowance - l->allowance / 5
@@ -312,7 +359,9 @@ charge_cost(struct spending *s, const struct reservation *r, struct spending_cos
     add(s, r->account, CHARGED, amount);
     add(s, r->account, RELEASED, released);
     add(s, r->account, ESTIMATED, estimated);
-    if (amount + released > 0)
+    if (r->account->has_value)
+        note_news(s, r->account, amount, r->allowance);
+    else if (amount + released > 0)
         note_news(s, r->account, minus(amount, released) + minus(released, amount), r->allowance);
 }
 
@@ -342,19 +391,22 @@ spending_settle(struct spending_charge *c, struct spending_cost cost)
 
 /* ---- for operators ---- */
 
+/* Other threads may add or drop accounts between two calls, so *at is only a hint. */
 bool
-spending_next(struct spending *s, uint64_t id, struct spending_window w, struct spending_row *row,
-              size_t *at)
+spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of_values,
+              struct spending_row *row, size_t *at)
 {
+    const struct account_list *list = of_values ? &s->values : &s->accounts;
     char bytes[KEY_BYTES_MAX];
     struct gs_slice last = accounts_key(id, w, row->caller, bytes);
     const struct account *a;
     const struct share *reset;
-    size_t next;
+    size_t next = *at;
 
     pthread_mutex_lock(&s->lock);
-    next = accounts_index(s, last) + (*at > 0 && accounts_find(s, last));
-    a = next < s->accounts.count ? s->accounts.items[next] : NULL;
+    if (next == 0 || next > list->count || !gs_slice_eq(list->items[next - 1]->key, last))
+        next = accounts_index(list, last) + (*at > 0 && accounts_find(s, last));
+    a = next < list->count ? list->items[next] : NULL;
     if (a && gs_slice_starts(a->key, gs_slice_head(last, PREFIX_BYTES))) {
         reset = accounts_find_share(a, RESET);
         *row = (struct spending_row){ "", accounts_used(a), accounts_since_reset(a, ESTIMATED),
@@ -362,7 +414,7 @@ spending_next(struct spending *s, uint64_t id, struct spending_window w, struct 
         for (unsigned i = 0; reset && i < NUMBERS; i++)
             row->cleared += reset->n[i];
         memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
-        ++*at;
+        *at = next + 1;
     } else {
         a = NULL;
     }
@@ -382,7 +434,8 @@ spending_reset(struct spending *s, uint64_t id, struct spending_window w, const 
         struct share *reset = accounts_get_share(s, a, RESET);
 
         accounts_raise(a, reset, CHARGED, a->sums[CHARGED]);
-        accounts_raise(a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
+        if (!a->has_value)
+            accounts_raise(a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
         accounts_raise(a, reset, ESTIMATED, a->sums[ESTIMATED]);
         accounts_raise(a, reset, REFUSED, a->sums[REFUSED]);
     }
@@ -395,7 +448,8 @@ spending_counters(struct spending *s)
     struct spending_counters c;
 
     pthread_mutex_lock(&s->lock);
-    c = (struct spending_counters){ s->accounts.count, s->dropped, s->pooled };
+    c = (struct spending_counters){ s->accounts.count + s->values.count, s->dropped, s->pooled,
+                                    s->pooled_values };
     pthread_mutex_unlock(&s->lock);
     return c;
 }

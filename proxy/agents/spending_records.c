@@ -5,6 +5,9 @@
  *     key length:u16 | key | source:u64 | the NUMBERS, each u48
  *     key:  budget:u64 | start of the window:u32 | its length:u16 | caller       (times in hours)
  *
+ * In the account of a value, the caller is "CALLER=VALUE". A node saves what it has charged to
+ * those in the same format, but there the numbers are added.
+ *
  * A reset is the share of source 0. Its numbers are subtracted from the sums of the others. As
  * RESERVED, it has the reservations that were open, because a killed process never ends its own.
  *
@@ -64,6 +67,17 @@ spending_news(struct spending *s)
     return news;
 }
 
+/* This node's share of the account of a value, without its reservations. */
+static struct share
+own_value(const struct spending *s, const struct account *a)
+{
+    const struct share *own = accounts_find_share(a, s->node_source);
+    struct share copy = own ? *own : (struct share){ s->node_source };
+
+    copy.n[RESERVED] = copy.n[RELEASED] = 0;
+    return copy;
+}
+
 void
 spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out)
 {
@@ -85,6 +99,13 @@ spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf 
             s->dropped +=
                 a->shares.items[k].is_inherited && !put_entry(out, max, a, &a->shares.items[k]);
     }
+    for (size_t i = 0; i < s->sent.count; i++) {
+        struct account *a = s->sent.items[i].account;
+        struct share own = own_value(s, a);
+
+        s->dropped += !put_entry(out, max, a, &own);
+        a->unpublished = 0;
+    }
     s->news = SPENDING_NO_NEWS;
     pthread_mutex_unlock(&s->lock);
 }
@@ -95,15 +116,14 @@ merge_entry(struct spending *s, struct entry *e)
     struct account *a = accounts_find(s, e->key);
     struct share *share = accounts_find_share(a, e->share.source);
 
-    if (e->share.source == s->source) /* another node has kept a copy */
+    if (e->share.source == accounts_own_source(s, e->key)) /* another node has kept a copy */
         return;
     if (s->distrusts && e->share.source == RESET)
         return;
     if (s->distrusts && e->share.n[RELEASED] > e->share.n[RESERVED])
         e->share.n[RELEASED] = e->share.n[RESERVED];
     if (!share && !(a && e->share.source == RESET) &&
-        (s->shares >= SPENDING_SHARES_MAX || (!a && s->accounts.count >= SPENDING_ACCOUNTS_MAX) ||
-         accounts_count_shares(s, e->share.source, 0) >= SPENDING_INVITE_SHARES_MAX)) {
+        !accounts_have_room(s, e->key, e->share.source)) {
         s->dropped++;
         return;
     }
@@ -140,7 +160,7 @@ spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id 
     struct entry e;
 
     while (next_entry(&c, &e)) {
-        struct gs_slice caller = gs_slice_from(e.key, PREFIX_BYTES);
+        struct gs_slice caller = gs_slice_before(gs_slice_from(e.key, PREFIX_BYTES), '=');
 
         if (accounts_tag_of(e.share.source) != tag || e.share.n[RELEASED] > e.share.n[RESERVED] ||
             (caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(SPENDING_OTHERS)) &&
@@ -166,13 +186,26 @@ spending_inherit(struct spending *s, struct gs_slice record)
     }
 }
 
+/* The accounts that may have shares to keep. Of a value, only the reset is kept, because its node
+ * has saved the other share. NULL: there are no more. */
+static struct account *
+keepable(const struct spending *s, size_t i)
+{
+    if (i < s->accounts.count)
+        return s->accounts.items[i];
+    i -= s->accounts.count;
+    return s->has_reset_values && i < s->values.count ? s->values.items[i] : NULL;
+}
+
 void
 spending_uncover(struct spending *s)
 {
+    struct account *a;
+
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; i < s->accounts.count; i++) {
-        for (size_t k = 0; k < s->accounts.items[i]->shares.count; k++)
-            s->accounts.items[i]->shares.items[k].cover = SPENDING_UNCOVERED;
+    for (size_t i = 0; (a = keepable(s, i)); i++) {
+        for (size_t k = 0; k < a->shares.count; k++)
+            a->shares.items[k].cover = SPENDING_UNCOVERED;
     }
     pthread_mutex_unlock(&s->lock);
 }
@@ -198,14 +231,14 @@ void
 spending_write_kept(struct spending *s, uint64_t now_ms,
                     struct gs_buf out[static SPENDING_KEPT_RECORDS])
 {
+    const struct account *a;
     size_t at = 0;
 
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; i < s->accounts.count; i++) {
-        const struct account *a = s->accounts.items[i];
-
+    for (size_t i = 0; (a = keepable(s, i)); i++) {
         for (struct share *p = a->shares.items; p && p < a->shares.items + a->shares.count; p++) {
-            bool is_needed = p->source != s->source && accounts_is_current(s, a, now_ms, 0) &&
+            bool is_needed = (a->has_value ? p->source == RESET : p->source != s->source) &&
+                             accounts_is_current(s, a->key, now_ms, 0) &&
                              (p->cover == SPENDING_UNCOVERED ||
                               (p->cover == SPENDING_COVERED_FOR_NOW && p->is_kept));
 
@@ -225,7 +258,78 @@ spending_sweep(struct spending *s, uint64_t now_ms)
     bool has_dropped;
 
     pthread_mutex_lock(&s->lock);
-    has_dropped = accounts_drop(s, now_ms, MARGIN_MS);
+    accounts_age_values(s, now_ms);
+    has_dropped = accounts_drop(s, &s->accounts, now_ms, MARGIN_MS);
+    has_dropped |= accounts_drop(s, &s->values, now_ms, MARGIN_MS);
     pthread_mutex_unlock(&s->lock);
     return has_dropped;
+}
+/* ---- the counts of values, on disk ---- */
+
+static void
+save_value(const struct spending *s, struct account *a, bool is_whole, struct gs_buf *out)
+{
+    struct share own = own_value(s, a), more = own;
+
+    for (unsigned i = 0; i < NUMBERS; i++) {
+        more.n[i] = minus(own.n[i], is_whole ? 0 : a->saved[i]);
+        a->saved[i] = own.n[i];
+    }
+    if (more.n[CHARGED] + more.n[REFUSED] > 0)
+        (void)put_entry(out, SIZE_MAX, a, &more);
+}
+
+/* Workers get the lock after every few accounts. They may add some, but only this thread drops
+ * them. So the last one is found again by its key. */
+void
+spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out)
+{
+    bool is_needed;
+
+    pthread_mutex_lock(&s->lock);
+    is_needed = is_whole || s->has_unsaved_values;
+    s->has_unsaved_values = false;
+    for (size_t i = 0; is_needed && i < s->values.count; i++) {
+        struct account *a = s->values.items[i];
+
+        save_value(s, a, is_whole, out);
+        if (i % 256 != 255)
+            continue;
+        pthread_mutex_unlock(&s->lock);
+        pthread_mutex_lock(&s->lock);
+        i = accounts_index(&s->values, a->key);
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* A copy of the state directory has another source, and must not count the same calls again. */
+static void
+load_value(struct spending *s, const struct entry *e, bool is_saved)
+{
+    struct account *a = accounts_find(s, e->key);
+    struct share *own;
+
+    if (!accounts_key_has_value(e->key) || e->share.source != s->node_source ||
+        !(accounts_find_share(a, s->node_source) || accounts_have_room(s, e->key, s->node_source)))
+        return;
+    a = a ?: accounts_add(s, e->key);
+    own = accounts_get_share(s, a, s->node_source);
+    for (unsigned i = 0; i < NUMBERS; i++) {
+        accounts_raise(a, own, i, own->n[i] + e->share.n[i]);
+        a->saved[i] += is_saved ? e->share.n[i] : 0;
+    }
+    s->has_unsaved_values |= !is_saved;
+}
+
+void
+spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved, uint64_t now_ms)
+{
+    struct entry e;
+
+    for (struct cursor c = { bytes }; next_entry(&c, &e);) {
+        pthread_mutex_lock(&s->lock);
+        if (accounts_is_current(s, e.key, now_ms, 0))
+            load_value(s, &e, is_saved);
+        pthread_mutex_unlock(&s->lock);
+    }
 }

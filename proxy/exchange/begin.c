@@ -37,6 +37,8 @@ count_request(struct exchange *x, const struct exchange_route *route, uint32_t s
         x->caller_version = worker_caller(x->worker, route->caller)->version;
         x->counts_for_node = route->source.may_be_tool && seems_to_call_itself(x->caller, route);
     }
+    if (route->account)
+        x->route.account = gs_arena_strdup(&x->arena, gs_slice_str(route->account));
     x->stat = stat;
     stat_table_use(x->worker->stats, stat, 1);
 }

@@ -43,6 +43,7 @@ struct exchange_route { /* destination of a request */
     uint64_t session;        /* see struct affinity */
     uint64_t steered_by;     /* the session or the key that chose the backend; 0: the weights did */
     struct spending_charge *charge; /* of budgets; the exchange settles it; NULL: none */
+    const char *account;            /* see rate_request.value; the exchange copies it; NULL: none */
     uint32_t retry_after_s;         /* for exchange_refuse(); 0: none */
     bool counts_tokens;             /* for a budget; its charge may follow after a hold */
     bool inbound;                   /* from another node, which applies the rules */

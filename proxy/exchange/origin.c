@@ -313,6 +313,19 @@ address_corporate_proxy(struct exchange *x, struct head *h)
         rule_edit_headers(h, h, &(struct header_edits){ .set = &login, .set_count = 1 }, &x->arena);
 }
 
+/* OpenTelemetry adds `baggage` to every request, and it names the application's users. A provider
+ * of models has no use for them. A signature may cover the header, so then it has to stay. */
+static void
+remove_baggage(struct exchange *x, struct head *h)
+{
+    const struct gs_slice name = GS_SLICE("baggage");
+
+    if (!x->route.egress && (x->route.account || x->route.counts_tokens || x->llm || x->failover) &&
+        head_find(h, name) && !llm_is_signed(h))
+        rule_edit_headers(h, &x->head, &(struct header_edits){ &name, .removed_count = 1 },
+                          &x->arena);
+}
+
 const struct head *
 origin_head(struct exchange *x)
 {
@@ -322,6 +335,7 @@ origin_head(struct exchange *x)
     *h = o->is_foreign ? origin_without_secrets(x, &x->arena) : x->head;
     if (o->authority.len > 0)
         h->authority = o->authority;
+    remove_baggage(x, h);
     x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h) &&
                          (o->base_path.len == 0 || !may_leave_base_path(h->path));
     if (x->attempt.has_key)

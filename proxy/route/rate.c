@@ -11,9 +11,9 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
-#include <gossamer/mcp_call.h>
 
 #include "proxy/route/match.h"
+#include "proxy/route/per_value.h"
 #include "proxy/state/local.h"
 
 #define WAYS 16 /* buckets that one key may use */
@@ -114,33 +114,12 @@ bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint6
     return b;
 }
 
-/* NULL: it is missing, or its lines differ, so that a server might use any of them. */
-static const struct gs_slice *
-find_header(const struct head *h, struct gs_slice name)
-{
-    enum mcp_key key = mcp_key_of(name);
-    const struct gs_slice *found = NULL;
-
-    if (key != MCP_KEYS)
-        return h->mcp && h->mcp->values[key].ptr ? &h->mcp->values[key] : NULL;
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
-
-        if (!field_names_alike(f->name, name) || field_is_void(f))
-            continue;
-        if (found && !gs_slice_eq(*found, f->value))
-            return NULL;
-        found = &f->value;
-    }
-    return found;
-}
-
 /* NULL: the limit does not apply. */
 static struct bucket *
 bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
 {
     const char *caller = rate_limit_caller(l, q->from->name);
-    const struct gs_slice *header;
+    struct gs_slice value = GS_SLICE_NONE;
     struct bucket *b = NULL;
     uint64_t key = l->id;
 
@@ -148,9 +127,10 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         return NULL;
     if (l->per_caller)
         key = gs_hash(caller, strlen(caller), key);
-    header = l->per_header.len > 0 ? find_header(q->head, l->per_header) : NULL;
-    if (header)
-        b = bucket_of_value(r, l, gs_hash(header->ptr, header->len, key ^ r->secret), q->now_ns);
+    if (l->per_header.len > 0)
+        value = per_value_find(q->head, l->per_header, l->per_member);
+    if (value.ptr)
+        b = bucket_of_value(r, l, gs_hash(value.ptr, value.len, key ^ r->secret), q->now_ns);
     if (!b)
         b = find_bucket(r->configured, key, q->now_ns);
     return b ? b : &r->configured[key % RATE_BUCKETS];
@@ -208,6 +188,30 @@ find_budgets(const struct virtual_host *host, const struct route_table *routes,
     }
 }
 
+const char *
+rate_value(const struct rate_limit *l, const struct head *h,
+           char out[static SPENDING_VALUE_MAX + 1])
+{
+    return l->per_header.len > 0 ? per_value_name(h, l->per_header, l->per_member, out) : NULL;
+}
+
+/* Returns NULL if no budget has a value, else one for each budget. Free it. */
+static struct spending_value *
+find_values(const struct spending_request *r, const struct rate_request *q)
+{
+    struct spending_value *values = NULL, v;
+
+    for (uint32_t i = r->count; i-- > 0;) {
+        if (!rate_value(r->budgets[i], q->head, v.text))
+            continue;
+        values = values ?: gs_calloc(r->count, sizeof(*values));
+        values[i] = v;
+        if (q->value)
+            *q->value = v;
+    }
+    return values;
+}
+
 const struct rate_limit *
 rate_take_budgets(const struct virtual_host *host, const struct rate_request *q, uint32_t *wait_s)
 {
@@ -224,8 +228,10 @@ rate_take_budgets(const struct virtual_host *host, const struct rate_request *q,
     find_budgets(host, q->routes, q, budgets, &r.count);
     find_budgets(second, q->destination.routes, q, budgets, &r.count);
     r.budgets = budgets;
+    r.values = find_values(&r, q);
     if (r.count > 0)
         empty = spending_take(q->spending, &r, &charge);
+    gs_free(r.values);
     gs_free(budgets);
     if (q->charge)
         *q->charge = charge;
@@ -273,20 +279,25 @@ rate_explain(const struct rate_limit *l, const struct rate_request *q,
              char details[static ROUTE_DETAILS_BYTES], uint32_t *wait_s)
 {
     uint64_t now_ms = q->now_ns / 1000000;
-    char time[GS_TIME_TEXT];
+    char time[GS_TIME_TEXT], text[SPENDING_VALUE_MAX + 1];
+    const char *value = rate_value(l, q->head, text);
 
     if (l->allowance == 0) {
         (void)snprintf(details, ROUTE_DETAILS_BYTES, "%.*s", GS_SLICE_FMT(l->text));
         return REASON_RATE_LIMITED;
     }
-    if (spending_state(q->spending, l, q->from->name, now_ms) == SPENDING_RESERVED) {
+    if (spending_state(q->spending, l, q->from->name, value, now_ms) == SPENDING_RESERVED) {
         (void)snprintf(details, ROUTE_DETAILS_BYTES, RATE_RESERVED_FORMAT, l->text.ptr);
         *wait_s = RATE_RESERVED_WAIT_S;
         return REASON_RATE_LIMITED;
     }
     (void)snprintf(
-        details, ROUTE_DETAILS_BYTES, "%s: %s; it is reset at %s", reason_info(REASON_BUDGET)->text,
-        l->text.ptr,
+        details, ROUTE_DETAILS_BYTES, "%s: %s%s%s; it is reset at %s",
+        reason_info(REASON_BUDGET)->text, l->text.ptr,
+        value                   ? " "
+        : l->per_header.len > 0 ? ", for all calls without one"
+                                : "",
+        value ?: "",
         gs_time_text(spending_window(l->reset, spending_wall_ms(q->spending, now_ms)).end_ms,
                      time));
     return REASON_BUDGET;

@@ -20,10 +20,11 @@ struct rate_request {
     /* If a rule leads to another service, the budgets of that service count too, because it adds
      * the key. Otherwise a second host name would be a way around them. May be zeroed. */
     struct host_target destination;
-    bool has_prompt;       /* see struct spending_request */
-    uint32_t in_flight;    /* the same */
-    uint64_t output_nanos; /* the same */
-    bool is_exempt;        /* from budgets of tokens; see billing_is_exempt() */
+    bool has_prompt;              /* see struct spending_request */
+    uint32_t in_flight;           /* the same */
+    uint64_t output_nanos;        /* the same */
+    bool is_exempt;               /* from budgets of tokens; see billing_is_exempt() */
+    struct spending_value *value; /* gets that of the first budget that has one; may be NULL */
 };
 /* s: may be NULL, or of an older snapshot. */
 struct host_target rate_destination(const struct snapshot *root, const struct service *s);

@@ -187,6 +187,12 @@ secrets_is_credential(struct gs_slice name)
     return false;
 }
 
+bool
+secrets_is_in_header(struct gs_slice name, struct gs_slice value)
+{
+    return secrets_is_credential(name) || has_secret_value(value);
+}
+
 void
 secrets_remove(struct head *h, struct gs_arena *arena)
 {
@@ -198,8 +204,7 @@ secrets_remove(struct head *h, struct gs_arena *arena)
         bool in_protocol = gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) &&
                            memmem(f->value.ptr, f->value.len, "api-key", 7); /* as for OpenAI */
 
-        if (secrets_is_credential(f->name) || has_secret_name(f->name) ||
-            has_secret_value(f->value) || in_protocol)
+        if (secrets_is_in_header(f->name, f->value) || has_secret_name(f->name) || in_protocol)
             continue;
         kept[count] = *f;
         if (gs_slice_starts_nocase(f->value, GS_SLICE("http")) ||

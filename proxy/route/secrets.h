@@ -14,6 +14,8 @@ bool secrets_may_copy(const struct service *from, struct gs_slice authority,
                       const struct service *to);
 /* Is it one that servers commonly authenticate by? secrets_remove() removes more. */
 bool secrets_is_credential(struct gs_slice header_name);
+/* Does the name or the value look like that of a credential? A session id alone does not. */
+bool secrets_is_in_header(struct gs_slice name, struct gs_slice value);
 /* Does this node add a key of its own to requests for the service? */
 bool secrets_are_added(const struct service *s);
 /* Remove the headers and query parameters that look like credentials. h then refers to the arena,

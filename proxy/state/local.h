@@ -9,6 +9,7 @@
 #include <gossamer/base/map.h>
 #include <gossamer/proxy.h>
 #include <gossamer/route.h>
+#include <gossamer/spending.h>
 #include <gossamer/trust.h>
 #include <gossamer/base/vec.h>
 
@@ -207,6 +208,8 @@ struct worker {
     struct gs_ring *observations; /* for the control thread: observe.h */
     _Atomic bool observed;        /* the control thread was woken for them */
     struct worker_counters counters;
+
+    struct spending_value last_value; /* outbound.c: until the exchange has copied it */
 
     /* Start, drain and stop: worker.c. */
     struct gs_wake *wake;

@@ -483,6 +483,7 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
                                            .tries = x->retries.tries,
                                            .last_try = details_last_try(x, &last) ? &last : NULL,
                                            .usage = x->usage,
+                                           .account = x->route.account,
                                            .tool = tools_name(x) });
 }
 

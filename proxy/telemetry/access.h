@@ -77,6 +77,7 @@ struct access_entry {                  /* all borrowed */
     const struct access_target *to;            /* of the last attempt; NULL: none */
     const struct access_try *tries, *last_try; /* those that were retried; the other one, or NULL */
     const struct llm_usage *usage;             /* NULL: it is no call to a model */
+    const char *account;                       /* see exchange_route.account */
     const char *tool;                          /* of MCP; NULL: none */
     uint32_t stat;                             /* the number of its counters; NO_ID: none */
     bool is_expected;                          /* as in struct exchange_result */

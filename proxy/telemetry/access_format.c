@@ -249,6 +249,8 @@ write_text(struct gs_buf *out, const struct access_entry *e)
         if (e->usage->is_estimated)
             put_text(out, " usage=", GS_SLICE("estimated"));
     }
+    if (e->account)
+        put_text(out, " account=", gs_slice_str(e->account));
     if (e->tool)
         put_text(out, " tool=", gs_slice_str(e->tool));
     if (e->details) {
@@ -390,6 +392,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
     put_number(out, KEY("sent"), e->sent, 0);
     if (e->state != ACCESS_ENDED)
         PUT(out, KEY("open") "true");
+    if (e->account)
+        put_member(out, KEY("account"), gs_slice_str(e->account));
     if (e->tool)
         put_member(out, KEY("tool"), gs_slice_str(e->tool));
     if (e->usage) {

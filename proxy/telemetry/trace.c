@@ -317,6 +317,8 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
     else if (kind == SPAN_CLIENT &&
              (x->usage || (!x->head.idempotent && llm_path_of(x->head.path) == LLM_PATH_MODEL)))
         put_model(&d, x, gs_fsm_is(&x->fsm, X_DONE));
+    if (x->route.account)
+        put_text(&d, "gossamer.account", x->route.account);
     put_peer(&d, x, t);
     put_error(&d, t);
     put_slice(&d, "gossamer.request_id", exchange_id(x));

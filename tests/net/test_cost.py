@@ -56,3 +56,17 @@ def test_a_target_has_its_own_price_for_its_own_name(mesh):
     mesh.apply(n, pricing({**LARGE, "names": ["*"]}, {**SMALL, "target": "second"}))
     assert ask(n, "large").status == 200
     wait_for("the line", lambda: '"output_tokens":100,"cost":0.005' in n.log_file.read_text())
+
+
+def test_each_user_has_an_allowance(mesh):
+    app = billing(mesh)
+    n = external(mesh, app, access_log={"format": "json"})
+    mesh.apply(n, budgets({"name": "user", "tokens": 2000, "per": {"baggage": "user.id"}}))
+    statuses = [ask(n, "small", ("baggage", f"user.id={user}")).status for user in ("ann", "ann", "ann", "bob")]
+    assert statuses == [200, 200, 429, 200]
+    assert not any(head.get("baggage") for head in app.heads)
+    wait_for("the lines", lambda: n.log_file.read_text().count('"account":"ann"') == 3)
+    assert "ann" in n.cli("limits")[0] and "ann" not in n.cli("limits", "--value", "bob")[0]
+    assert b'"ann' not in n.request("GET", "/metrics")[1] and b"=ann" not in n.request("GET", "/metrics")[1]
+    assert "for ann: cleared 2200 tokens" in n.cli("limits", "reset", "llm", "user", "ann")[0]
+    assert ask(n, "small", ("baggage", "user.id=ann")).status == 200

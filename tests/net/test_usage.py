@@ -19,12 +19,13 @@ STREAM = [("Content-Type", "text/event-stream"), ("Connection", "close")]
 def provider(mesh, serve):
     """serve(call) returns the whole response. app.calls has the bodies of the requests."""
     def do(stream, m, _):
+        app.heads.append(m)
         app.calls.append(json.loads(stream.body(m).body))
         stream.sock.sendall(serve(app.calls[-1]))
         return False
 
     app = mesh.app("provider")
-    app.calls, app._do_v1 = [], do
+    app.calls, app.heads, app._do_v1 = [], [], do
     return app
 
 

@@ -288,9 +288,9 @@ mistakes_are_reported(void **state)
     (void)state;
     assert_findings("rate in the mesh", BUDGETS("{ name: a, requests: 1, period: 1s }"),
                     "3:74 GS0103 spec.limits[0].period\n", "not supported with scope: mesh");
-    assert_findings("by header",
-                    BUDGETS("{ name: a, tokens: 1, reset: daily, per: { header: k } }"),
-                    "3:93 GS0103 spec.limits[0].per.header\n", NULL);
+    assert_findings("by two values",
+                    BUDGETS("{ name: a, tokens: 1, reset: daily, per: { baggage: b, header: k } }"),
+                    "3:94 GS0106 spec.limits[0].per.baggage\n", "only one of");
     assert_findings("no scope", LIMITS("{ name: a, tokens: 1, reset: daily }"),
                     "3:48 GS0106 spec.limits[0].tokens\n", "only a budget");
     assert_findings("no name", BUDGETS("{ tokens: 1, reset: daily }"),

@@ -12,6 +12,8 @@
 
 #include <cmocka.h>
 
+#include "proxy/route/per_value.h"
+
 static const struct rate_limit tokens = {
     .id = 1, .allowance = 100000, .reset = BUDGET_DAILY, .counts_tokens = true, .per_caller = true
 };
@@ -41,7 +43,8 @@ row_of(struct spending *s, const char *caller)
 {
     struct spending_row row = { "" };
 
-    for (size_t at = 0; spending_next(s, 1, spending_window(BUDGET_DAILY, 0), &row, &at);) {
+    for (size_t at = 0;
+         spending_next(s, 1, spending_window(BUDGET_DAILY, 0), strchr(caller, '='), &row, &at);) {
         if (strcmp(row.caller, caller) == 0)
             return row;
     }
@@ -355,11 +358,111 @@ a_distrusted_record_lowers_no_usage(void **state)
     }
 }
 
+/* The tokens are charged even if they exceed the allowance. False: the call is refused. */
+static bool
+spend_for(struct spending *s, unsigned user, uint64_t counted)
+{
+    struct spending_value value;
+    struct spending_charge *c;
+
+    (void)snprintf(value.text, sizeof(value.text), "%06u", user);
+    (void)spending_take(s, &(struct spending_request){ budgets, 1, "a", .values = &value }, &c);
+    if (c)
+        settle(c, counted);
+    return c != NULL;
+}
+
+static void
+values_are_limited_and_only_the_largest_are_sent(void **state)
+{
+    struct spending *s = spending_new(1), *other = spending_new(3), *restarted = spending_new(1);
+    struct gs_buf saved;
+
+    (void)state;
+    assert_true(spend_for(s, 999999, 0)); /* as if a policy had refused it */
+    (void)spending_sweep(s, 0);
+    for (unsigned user = 0; user < SPENDING_VALUES_MAX + 2; user++)
+        assert_true(spend_for(s, user, user == 40000 ? 100000 : 10));
+    assert_int_equal(spending_counters(s).pooled_values, 2);
+    assert_int_equal(row_of(s, "a").used, 20);
+    pass_on(s, other);
+    assert_int_equal(spending_counters(other).accounts, SPENDING_VALUES_SENT + 1);
+    assert_false(spend_for(other, 40000, 1));
+
+    gs_buf_init(&saved, 16u << 20);
+    spending_save_values(s, false, &saved);
+    assert_true(spend_for(s, 7, 5));
+    spending_save_values(s, false, &saved);
+    spending_load_values(restarted, gs_buf_slice(&saved), true, 0);
+    assert_int_equal(spending_counters(restarted).accounts, SPENDING_VALUES_MAX);
+    assert_int_equal(row_of(restarted, "a=000007").used, 15);
+    gs_buf_fini(&saved);
+    spending_free(s);
+    spending_free(other);
+    spending_free(restarted);
+}
+
+static void
+old_values_of_other_nodes_give_way(void **state)
+{
+    struct spending *s = spending_new(1), *other;
+
+    (void)state;
+    for (unsigned node = 0; node <= SPENDING_SHARES_MAX / SPENDING_VALUES_SENT; node++) {
+        other = spending_new(3 + 2 * node);
+        for (unsigned i = 0; i < SPENDING_VALUES_SENT; i++)
+            assert_true(spend_for(other, node * SPENDING_VALUES_SENT + i, 100000));
+        pass_on(other, s);
+        if (node == 0)
+            assert_false(spend_for(s, 1, 1));
+        if (node < SPENDING_SHARES_MAX / SPENDING_VALUES_SENT)
+            spending_free(other);
+    }
+    assert_int_equal(spending_counters(s).dropped, SPENDING_VALUES_SENT);
+    (void)spending_sweep(s, 0);
+    pass_on(other, s);
+    assert_false(spend_for(s, SPENDING_SHARES_MAX, 1));
+    assert_false(spend_for(s, 1, 1)); /* this node has refused that user before */
+    spending_free(other);
+    spending_free(s);
+}
+
+static void
+a_value_is_safe_to_show(void **state)
+{
+    static const char *const rows[][3] = {
+        { "baggage", "a=b, user.id = ann%40x.org ;p=q", "ann@x.org" },
+        { "baggage", "user.id=a,user.id=a", "a" },
+        { "baggage", "user.id=a,user.id=b", "none" },
+        { "baggage", "a=user.id=b,xuser.id=c,user.id=", "none" },
+        { "baggage", "user.id=j%C3%B6rg", "j~" },
+        { "x-user", "ann \"b\"", "ann~" },
+        { "x-user", "Bearer abc", "~" },
+        { "x-api-key", "abc", "~" },
+    };
+    char out[SPENDING_VALUE_MAX + 1];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct field f = { gs_slice_str(rows[i][0]), gs_slice_str(rows[i][1]) };
+        struct gs_slice member = gs_slice_str(rows[i][0][0] == 'b' ? "user.id" : "");
+        const char *name =
+            per_value_name(&(struct head){ .fields = &f, .count = 1 }, f.name, member, out)
+                ?: "none";
+
+        assert_memory_equal(name, rows[i][2], strlen(rows[i][2]));
+        assert_int_equal(strlen(name), strlen(rows[i][2]) + (strchr(name, '~') ? 16 : 0));
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(windows_follow_the_calendar),
+        cmocka_unit_test(values_are_limited_and_only_the_largest_are_sent),
+        cmocka_unit_test(old_values_of_other_nodes_give_way),
+        cmocka_unit_test(a_value_is_safe_to_show),
         cmocka_unit_test(a_reservation_is_replaced),
         cmocka_unit_test(a_reset_gives_no_credit),
         cmocka_unit_test(small_changes_can_wait),

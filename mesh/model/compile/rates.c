@@ -7,6 +7,16 @@
 
 #define PERIOD_MS 1000
 
+/* ", per caller, per user.id"; empty for one allowance. */
+static const char *
+per_text(struct gs_arena *a, const struct rl_per *per)
+{
+    struct gs_slice value = per->baggage.place.given ? per->baggage.text : per->header.text;
+
+    return gs_arena_printf(a, "%s%s%.*s", per->caller.yes ? ", per caller" : "",
+                           value.len > 0 ? ", per " : "", GS_SLICE_FMT(value));
+}
+
 static struct gs_slice
 describe(struct gs_arena *a, const struct object *o, size_t index, uint64_t period_ms)
 {
@@ -14,13 +24,12 @@ describe(struct gs_arena *a, const struct object *o, size_t index, uint64_t peri
     char period[32];
 
     return gs_slice_str(gs_arena_printf(
-        a, "RateLimit %.*s/%.*s %s: %u request%s in %s%s%s%s%s", GS_SLICE_FMT(o->ns),
+        a, "RateLimit %.*s/%.*s %s: %u request%s in %s%s%s", GS_SLICE_FMT(o->ns),
         GS_SLICE_FMT(o->name),
         l->name.place.given ? l->name.text.ptr : gs_arena_printf(a, "limits[%zu]", index),
         l->requests.n, l->requests.n == 1 ? "" : "s", scalar_duration_text(period_ms, period),
         l->burst.place.given ? gs_arena_printf(a, ", burst %u", l->burst.n) : "",
-        l->per.caller.yes ? ", per caller" : "", l->per.header.place.given ? ", per " : "",
-        l->per.header.text.ptr));
+        per_text(a, &l->per)));
 }
 
 /* A rate keeps its state until its name or its numbers change. */
@@ -70,10 +79,13 @@ build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *
     out->object =
         gs_slice_str(gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name)));
     out->name = gs_arena_copy(a, from->name.text);
-    out->text = gs_slice_str(gs_arena_printf(
-        a, "RateLimit %s %s: %s %s%s", out->object.ptr, out->name.ptr, allowance_text(a, out, unit),
-        windows[out->reset], out->per_caller ? ", per caller" : ""));
+    out->text = gs_slice_str(gs_arena_printf(a, "RateLimit %s %s: %s %s%s", out->object.ptr,
+                                             out->name.ptr, allowance_text(a, out, unit),
+                                             windows[out->reset], per_text(a, &from->per)));
     id = gs_arena_printf(a, "%s %s %s %d", out->object.ptr, out->name.ptr, unit, out->per_caller);
+    if (out->per_header.len > 0)
+        id = gs_arena_printf(a, "%s %s %.*s", id, out->per_header.ptr,
+                             GS_SLICE_FMT(out->per_member));
     out->id = gs_hash(id, strlen(id), 0);
 }
 
@@ -87,8 +99,11 @@ build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t p
                               .matches = matches,
                               .match_count = (uint32_t)from->matches.count,
                               .per_caller = from->per.caller.yes,
-                              .per_header = build_lower(a, from->per.header.text) };
+                              .per_header = build_lower(a, from->per.header.text),
+                              .per_member = gs_arena_copy(a, from->per.baggage.text) };
 
+    if (out.per_member.len > 0)
+        out.per_header = GS_SLICE("baggage");
     if (from->reset.place.given)
         build_budget(a, o, from, &out);
     else

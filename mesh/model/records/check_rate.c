@@ -95,7 +95,6 @@ check_budget(struct reader *r, const struct rl_limit *l)
 {
     refuse_in_budget(r, "period", l->period.place);
     refuse_in_budget(r, "burst", l->burst.place);
-    refuse_in_budget(r, "per.header", l->per.header.place);
     if (!l->name.place.given)
         (void)reader_missing(r, "name", l->name.place,
                              "a budget needs a name, under which its usage is kept");
@@ -139,6 +138,12 @@ check_limit(struct reader *r, const struct rl_limit *l, bool is_budget)
     if (l->per.header.place.given && !is_header_name(l->per.header.text))
         (void)reader_error(r, "per.header", CODE_POLICY_VALUE, l->per.header.place,
                            "not a valid header name");
+    if (l->per.baggage.place.given && !is_header_name(l->per.baggage.text))
+        (void)reader_error(r, "per.baggage", CODE_POLICY_VALUE, l->per.baggage.place,
+                           "must be the key of one member of the header baggage, such as user.id");
+    else if (l->per.baggage.place.given && l->per.header.place.given)
+        (void)reader_error(r, "per.baggage", CODE_POLICY_VALUE, l->per.baggage.place,
+                           "a limit has only one of per.header and per.baggage; write two limits");
 }
 
 static void

@@ -22,6 +22,8 @@
 #define DEMAND_PER_S (3.0 * ALLOWANCE / 240)
 #define DAY (24 * 3600 * (int64_t)SECOND)
 #define TEXT_EVENT "data: {\"model\":\"m\",\"choices\":[{\"delta\":{\"content\":\"a\"}}]}\n\n"
+#define USERS 10021
+#define LOOPING 20 /* users 1 to 20 */
 #define HANG_UP ": hang up\n\n"
 
 enum spread { ON_THREE, ON_ALL, MOVING, SKEWED };
@@ -47,6 +49,7 @@ struct agent_call { /* what the provider does is in the headers */
     struct gs_buf request;
     struct message response;
     struct gs_defer deferred_free;
+    uint32_t user;
 };
 
 static struct {
@@ -55,6 +58,9 @@ static struct {
     uint32_t open, admitted, refused;
     uint64_t least_refused; /* what was used at the first refusal */
     char refusal[320];
+    uint32_t user;             /* of the next calls; 0: none */
+    uint32_t used_by[USERS];   /* by the provider's count */
+    uint32_t refused_users[2]; /* calls of those who loop, and of the others */
 } world;
 
 /* ---- the provider ---- */
@@ -65,6 +71,8 @@ on_request(struct server_conn *c)
     uint64_t output = message_number(&c->request, "x-output");
 
     world.used += message_number(&c->request, "x-prompt") + output;
+    world.used_by[message_number(&c->request, "x-user")] +=
+        (uint32_t)(message_number(&c->request, "x-prompt") + output);
     server_head(c, 200, "content-type: text/event-stream\r\n");
     server_chunk(c, GS_SLICE(TEXT_EVENT));
     c->ends_ns = machines.now_ns + SECOND + output * SECOND / 30;
@@ -145,6 +153,7 @@ free_call(struct gs_defer *d)
 
     world.open--;
     world.admitted += a->response.status == 200;
+    world.refused_users[a->user > LOOPING] += a->response.status != 200;
     if (a->response.status == 429 && world.refused++ == 0)
         world.least_refused = world.used;
     if (a->response.status == 429)
@@ -172,8 +181,12 @@ start_call(struct node *n, uint64_t prompt, uint64_t bytes, uint64_t output, boo
 
     message_init(&a->response, true, false);
     gs_buf_init(&a->request, 64u << 20);
+    (void)gs_buf_put_str(&a->request, "POST /v1/chat/completions HTTP/1.1\r\n");
+    if ((a->user = world.user) != 0)
+        (void)gs_buf_printf(&a->request, "x-user: %u\r\nbaggage: a=b, user.id=u%u;c\r\n", a->user,
+                            a->user);
     (void)gs_buf_printf(&a->request,
-                        "POST /v1/chat/completions HTTP/1.1\r\nhost: llm\r\nx-prompt: %llu\r\n"
+                        "host: llm\r\nx-prompt: %llu\r\n"
                         "x-output: %llu\r\nx-hangs-up: %d\r\ncontent-length: %llu\r\n\r\n{%*s",
                         (unsigned long long)prompt, (unsigned long long)output, hangs_up,
                         (unsigned long long)bytes, (int)bytes - 1, "}");
@@ -516,6 +529,68 @@ a_wrong_clock_gives_no_allowance(struct mesh *m)
     end(m);
 }
 
+/* ---- a budget for each user ---- */
+
+/* Every other user stays on one node, so there it is as large as one who loops on all nodes. */
+static void
+only_those_who_loop_are_stopped(struct mesh *m)
+{
+    const uint32_t allowance = 100000;
+    uint32_t least = UINT32_MAX, most = 0;
+
+    begin(m, PROVIDER, BUDGET("tokens: 100000, reset: monthly, per: { baggage: user.id }"));
+    for (uint32_t user = LOOPING + 1; user < USERS; user++) {
+        world.user = user;
+        for (uint32_t i = 0, calls = user % 2 + 1; i < calls; i++)
+            start_call(&m->nodes[gs_rng_below(&m->rng, m->node_count)],
+                       1 + gs_rng_below(&m->rng, allowance / 10 / calls - 10), 100, 10, false);
+        world.user = 1 + user % LOOPING; /* 2 % of the allowance, every 0.4 s */
+        if (user >= USERS - 100 * LOOPING)
+            start_call(&m->nodes[gs_rng_below(&m->rng, m->node_count)], 1990, 8000, 10, false);
+        run_for(m, 20 * MS);
+    }
+    run_for(m, 3 * SECOND);
+    for (uint32_t user = 1; user <= LOOPING; user++) {
+        least = world.used_by[user] < least ? world.used_by[user] : least;
+        most = world.used_by[user] > most ? world.used_by[user] : most;
+    }
+    if (m->setup.trace)
+        (void)fprintf(m->setup.trace, "looping users: %u to %u tokens\n", least, most);
+    if (least < allowance / 10 * 9 || most > allowance / 10 * 13 || world.refused_users[1] > 0)
+        mesh_fail(m, PATH_EXPECTED, "%u to %u tokens; %u calls of others were refused", least, most,
+                  world.refused_users[1]);
+    end(m);
+}
+
+static void
+a_user_outlives_processes(struct mesh *m)
+{
+    struct apply a;
+
+    begin(m, PROVIDER, BUDGET("tokens: 3000, reset: daily, per: { header: x-user }"));
+    world.user = 1;
+    expect(m, is_admitted(m, 0));
+    start_call(&m->nodes[0], 400, 4000, 600, false); /* it ends in the old process */
+    run_for(m, SECOND);
+    (void)whole_take_over(&m->nodes[0]);
+    run_for(m, 45 * SECOND);
+    restart_all(m, true);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/limits?value=1"),
+                     "\"value\":\"1\",\"unit\":\"tokens\",\"used\":2000,"));
+    expect(m, is_admitted(m, 0) && !is_admitted(m, 1));
+    expect(m, strstr(world.refusal, "3000 tokens a day, per x-user 1; it is reset"));
+    restart_all(m, false);
+    expect(m, !is_admitted(m, 0));
+    world.user = 2;
+    expect(m, is_admitted(m, 0));
+    operator_post(&a, &m->nodes[1], "/api/v1/limits/reset?service=llm&limit=all&caller=1", "");
+    mesh_until(m, a.over);
+    world.user = 1;
+    expect(m, a.status == 200 && is_admitted(m, 0) && is_admitted(m, 1));
+    expect(m, !strstr(operator_get(&m->nodes[0], "/metrics"), "caller=\"=1"));
+    end(m);
+}
+
 #define ON(count)                                                                                  \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = count, .instances = 1, .identity = "mode: off" }
@@ -529,11 +604,13 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.usage_outlives_nodes", usage_outlives_nodes, ON(3) },
     { "spending.a_reset_or_a_new_window_clears_it", a_reset_or_a_new_window_clears_it, ON(3) },
     { "spending.a_wrong_clock_gives_no_allowance", a_wrong_clock_gives_no_allowance, ON(3) },
+    { "spending.a_user_outlives_processes", a_user_outlives_processes, ON(2) },
     { NULL },
 };
 
 const struct scenario_of_path long_budget_scenarios[] = {
     { "spending.bounds_of_10", the_overshoot_is_bounded, ON(10) },
     { "spending.bounds_of_100", the_overshoot_is_bounded, ON(100) },
+    { "spending.only_those_who_loop_are_stopped", only_those_who_loop_are_stopped, ON(10) },
     { NULL },
 };

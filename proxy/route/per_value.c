@@ -1,0 +1,80 @@
+/* per_value.c - finds the value of a header, or of a member of `baggage`. */
+#include "proxy/route/per_value.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/path.h>
+#include <gossamer/mcp_call.h>
+#include <gossamer/stats.h>
+
+#include "proxy/route/secrets.h"
+
+#define HASH_BYTES 17 /* "~" and 16 digits */
+
+/* False: it differs from the value that was found before. */
+static bool
+agrees(struct gs_slice *found, struct gs_slice value)
+{
+    if (found->ptr && !gs_slice_eq(*found, value))
+        return false;
+    *found = value.ptr ? value : GS_SLICE("");
+    return true;
+}
+
+static bool
+members_agree(struct gs_slice *found, struct gs_slice list, struct gs_slice wanted)
+{
+    struct gs_slice member, key;
+
+    while (gs_slice_cut(&list, ',', &member)) {
+        if (gs_slice_cut(&member, '=', &key) && gs_slice_eq(gs_slice_trim(key), wanted) &&
+            !agrees(found, gs_slice_trim(gs_slice_before(member, ';'))))
+            return false;
+    }
+    return true;
+}
+
+struct gs_slice
+per_value_find(const struct head *h, struct gs_slice header, struct gs_slice member)
+{
+    enum mcp_key key = mcp_key_of(header);
+    struct gs_slice found = GS_SLICE_NONE;
+
+    if (key != MCP_KEYS)
+        return h->mcp ? h->mcp->values[key] : GS_SLICE_NONE;
+    for (size_t i = 0; i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
+        if (field_names_alike(f->name, header) && !field_is_void(f) &&
+            !(member.len > 0 ? members_agree(&found, f->value, member) : agrees(&found, f->value)))
+            return GS_SLICE_NONE;
+    }
+    return found;
+}
+
+/* SDKs differ in what they escape, so "a%40b" in `baggage` is the same user as "a@b". */
+const char *
+per_value_name(const struct head *h, struct gs_slice header, struct gs_slice member,
+               char out[static SPENDING_VALUE_MAX + 1])
+{
+    struct gs_slice value = per_value_find(h, header, member);
+    bool is_secret = secrets_is_in_header(header, value);
+    char plain[3 * SPENDING_VALUE_MAX];
+    size_t shown = 0;
+
+    if (value.len == 0)
+        return NULL;
+    if (member.len > 0 && value.len <= sizeof(plain))
+        value = path_decode(value, PATH_DECODE_SEPARATORS, plain);
+    while (!is_secret && shown < value.len && shown < SPENDING_VALUE_MAX &&
+           value.ptr[shown] != ' ' && stat_is_label(gs_slice(value.ptr + shown, 1)))
+        shown++;
+    if (shown < value.len && shown > SPENDING_VALUE_MAX - HASH_BYTES)
+        shown = SPENDING_VALUE_MAX - HASH_BYTES;
+    *(char *)mempcpy(out, value.ptr, shown) = '\0';
+    if (shown < value.len)
+        (void)snprintf(out + shown, SPENDING_VALUE_MAX + 1 - shown, "~%016" PRIx64,
+                       gs_hash(value.ptr, value.len, 0));
+    return out;
+}
