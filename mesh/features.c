@@ -2,6 +2,7 @@
 #include "mesh/features.h"
 
 #include "mesh/budgets/budgets.h"
+#include "mesh/cost/ledger.h"
 #include "mesh/kubernetes/watch/kube.h"
 #include "mesh/capture/capture.h"
 #include "mesh/rollout/decider.h"
@@ -10,6 +11,6 @@
 #include "mesh/issuers/issuers.h"
 
 const struct feature *const all_features[] = {
-    &refusals_feature, &capture_feature, &rollout_feature, &pods_feature,
-    &kube_feature,     &budgets_feature, &issuers_feature, NULL,
+    &refusals_feature, &capture_feature, &rollout_feature, &pods_feature, &kube_feature,
+    &budgets_feature,  &issuers_feature, &cost_feature,    NULL,
 };

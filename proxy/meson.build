@@ -85,6 +85,7 @@ proxy_sources = files(
     'agents/spending_records.c',
     'agents/tokens.c',
     'agents/tools.c',
+    'agents/totals.c',
     'agents/unframe.c',
     'authz/authn.c',
     'authz/authn_edit.c',

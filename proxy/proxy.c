@@ -46,6 +46,8 @@ free_parts(struct proxy *p)
     (void)pthread_mutex_destroy(&p->hints_lock);
     (void)pthread_mutex_destroy(&p->names_lock);
     (void)pthread_mutex_destroy(&p->cards_lock);
+    (void)pthread_mutex_destroy(&p->spent_lock);
+    totals_clear(&p->spent);
     gs_free(p->names);
     gs_free(p);
 }
@@ -104,6 +106,8 @@ proxy_new(const struct proxy_options *o)
     (void)pthread_mutex_init(&p->hints_lock, NULL);
     (void)pthread_mutex_init(&p->names_lock, NULL);
     (void)pthread_mutex_init(&p->cards_lock, NULL);
+    (void)pthread_mutex_init(&p->spent_lock, NULL);
+    totals_init(&p->spent, COST_ROWS_MAX, p->opts.seed);
     p->names_seed = o->seed;
     p->outbound = gs_calloc(o->outbound_count, sizeof(*p->outbound));
     inbox_init(&p->leaving);
@@ -313,6 +317,18 @@ proxy_free(struct proxy *p)
 }
 
 /* ---- statistics ---- */
+
+struct totals
+proxy_take_spent(struct proxy *p)
+{
+    struct totals spent;
+
+    (void)pthread_mutex_lock(&p->spent_lock);
+    spent = p->spent;
+    totals_init(&p->spent, COST_ROWS_MAX, p->opts.seed);
+    (void)pthread_mutex_unlock(&p->spent_lock);
+    return spent;
+}
 
 void
 proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg)

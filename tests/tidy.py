@@ -32,7 +32,7 @@ LAYERS = {
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
 MESH_LAYERS = ('fetch', 'host', 'history', 'peers', 'identity', 'node', 'api', 'capture', 'rollout',
-               'budgets', 'issuers', 'kubernetes')
+               'budgets', 'cost', 'issuers', 'kubernetes')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 LAYERS['core'] = LAYERS['api'] + ('core',)
 LAYERS['privileged'] = LAYERS['host'] + ('privileged',)  # these processes know nothing of a node
@@ -62,7 +62,7 @@ FOLDERS = (  # first match wins
     ('mesh/node/node.c', 'core'),  # these start and stop everything but the features
     ('mesh/node/node_', 'core'),
     ('mesh/takeover/', 'core'),
-    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'issuers', 'kubernetes')),
+    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'cost', 'issuers', 'kubernetes')),
     ('mesh/capture/check', 'mesh'),  # a part of the command `check`
     ('mesh/capture/process/', 'privileged'),
     ('mesh/kubernetes/parent/', 'privileged'),
@@ -163,14 +163,15 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 #
 # A ceiling covers the .c and .h files of a folder and its subfolders; 'mesh' has only its own files.
 # A commit that raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 158200
+PRODUCT_MAX = 159800
 CEILINGS = {
     'gossip': 12400, 'include': 6000, 'mesh': 100, 'mesh/api': 9400, 'mesh/base': 14300,
-    'mesh/budgets': 1200, 'mesh/capture': 4500, 'mesh/cli': 6700, 'mesh/config': 4800, 'mesh/dashboard': 700,
+    'mesh/budgets': 1200, 'mesh/capture': 4500, 'mesh/cli': 6700, 'mesh/config': 4800, 'mesh/cost': 1400,
+    'mesh/dashboard': 700,
     'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,
     'mesh/identity': 5000, 'mesh/install': 300, 'mesh/instances': 4000, 'mesh/kubernetes': 8900,
     'mesh/model': 22700, 'mesh/node': 4600, 'mesh/peers': 2100, 'mesh/rollout': 2500,
-    'mesh/issuers': 1000, 'mesh/takeover': 1500, 'proxy': 37200,
+    'mesh/issuers': 1000, 'mesh/takeover': 1500, 'proxy': 37400,
 }
 
 FILE_MAX = 800

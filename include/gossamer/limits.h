@@ -143,6 +143,16 @@
 #define SPENDING_ALL_VALUES_MAX 262144 /* the same for all budgets; about 250 bytes each */
 #define SPENDING_VALUES_SENT 128       /* the largest ones of those, which a node gossips */
 #define SPENDING_VALUES_LISTED 20      /* the largest ones of a budget, in `gossamer limits` */
+
+/* ---- what was spent ---- */
+
+#define COST_DAYS_MAX 400  /* days of totals in state_dir/costs; 13 months fit */
+#define COST_USERS_MAX 100 /* the largest users of a node on one day; the others share a row */
+#define COST_ROWS_MAX 8192 /* of a node on the present day; beyond that, the smallest are joined */
+#define COST_RESULT_ROWS_MAX 32768      /* the same for one question */
+#define COST_FULL_BYTES (1024 * 1024)   /* the totals of all full nodes on one day */
+#define COST_LIMITED_BYTES (512 * 1024) /* the same for all limited nodes */
+#define COST_INVITE_BYTES (128 * 1024)  /* of those, for the nodes of one invite */
 #define RATE_BUCKETS 65536 /* token buckets per node, and as many for headers; 24 bytes each */
 
 /* ---- authorization ---- */

@@ -159,6 +159,8 @@ struct json_out;
 /* Passes on the requests since the last call. Of a flood, only the first of each kind and the
  * newest ones remain. */
 void proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg);
+/* The calls to models since the last call (totals.h). Clear the result. */
+struct totals proxy_take_spent(struct proxy *p);
 
 struct tap_filter { /* empty: any */
     char service[256], ns[64], caller[CALLER_NAME_MAX + 1], method[32];

@@ -75,7 +75,7 @@ is_readable(struct gs_slice path)
            (gs_slice_starts(path, api) &&
             gs_slice_among(gs_slice_from(path, api.len),
                            "version members events services endpoints stat edges history tap why "
-                           "check analyze objects rollouts limits"));
+                           "check analyze objects rollouts limits cost"));
 }
 
 /* The node chooses its handler by the same bytes, without decoding them or resolving "..". */

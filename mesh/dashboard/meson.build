@@ -3,6 +3,7 @@ page = files(
     'page/api.js',
     'page/attempts.js',
     'page/charts.js',
+    'page/cost.js',
     'page/dom.js',
     'page/events.js',
     'page/format.js',

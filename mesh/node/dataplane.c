@@ -4,6 +4,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/proxy.h>
+#include <gossamer/totals.h>
 
 #include "mesh/config/config.h"
 #include "mesh/config/config_apply.h"
@@ -222,4 +223,10 @@ node_proxy_free(struct node_proxy *p)
     proxy_free(p->node->proxy);
     peer_queries_free(p->node->peers.calls);
     gs_free(p);
+}
+
+struct totals
+node_take_spent(struct node *n)
+{
+    return proxy_take_spent(n->proxy);
 }

@@ -117,6 +117,7 @@ void node_start_again(struct node *n);
 void node_give_up(struct node *n,
                   const char *why);         /* the same, but the process exits with an error */
 void node_on_feature_ready(struct node *n); /* its lacks() now returns NULL */
+struct totals node_take_spent(struct node *n); /* proxy_take_spent(); it must have a proxy */
 
 /* ---- records.c ---- */
 

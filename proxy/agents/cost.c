@@ -3,6 +3,7 @@
 
 #include "proxy/agents/model_names.h"
 #include "proxy/agents/model_read.h"
+#include "proxy/route/per_value.h"
 
 struct priced {
     uint64_t exact, estimated; /* nanos */
@@ -35,11 +36,18 @@ model_of(struct exchange *x, const struct model_use *u)
     return model_read_path(x->head.path, &x->arena);
 }
 
+/* "NAMESPACE/NAME" */
+static struct gs_slice
+service_of(const struct exchange *x)
+{
+    return gs_slice_before(gs_slice_str(x->route.egress ? x->to.origin : x->to.service), ':');
+}
+
 /* A service without targets stands for its own name. */
 static struct gs_slice
 target_of(const struct exchange *x)
 {
-    struct gs_slice service = gs_slice_str(x->to.service);
+    struct gs_slice service = service_of(x);
 
     return x->to.target ? gs_slice_str(x->to.target)
                         : gs_slice_from(service, (size_t)(gs_slice_find(service, '/') + 1));
@@ -99,12 +107,48 @@ add_square(struct stat_model *m, enum stat_square which, uint64_t n)
     stat_add(&m->squares[which], n * n);
 }
 
+/* OpenTelemetry's conventions name the user in `baggage`. A budget may name another header. */
+static const char *
+user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
+{
+    return per_value_name(x->unedited ?: &x->head, GS_SLICE("baggage"), GS_SLICE("user.id"), out)
+               ?: x->route.account;
+}
+
+static void
+add_to_totals(struct exchange *x, const struct model_use *u, const struct price *p,
+              struct priced cost)
+{
+    struct proxy *proxy = x->worker->proxy;
+    char user[SPENDING_VALUE_MAX + 1];
+    const struct totals_row row = {
+        { [BY_CALLER] = gs_slice_str(x->caller),
+          [BY_SERVICE] = service_of(x),
+          [BY_MODEL] = model_of(x, u),
+          [BY_USER] = gs_slice_str(user_of(x, user)) },
+        { [TOTAL_CALLS] = 1,
+          [TOTAL_INPUT] = billed_input(u->exact),
+          [TOTAL_CACHED] = u->exact.n[PRICE_CACHED_INPUT],
+          [TOTAL_OUTPUT] = u->exact.n[PRICE_OUTPUT],
+          [TOTAL_COST] = cost.exact,
+          [TOTAL_ESTIMATED_INPUT] = billed_input(u->estimated),
+          [TOTAL_ESTIMATED_OUTPUT] = u->estimated.n[PRICE_OUTPUT],
+          [TOTAL_ESTIMATED_COST] = cost.estimated,
+          [TOTAL_UNPRICED] = p ? 0 : billed_sum(u->exact) + billed_sum(u->estimated) }
+    };
+
+    (void)pthread_mutex_lock(&proxy->spent_lock);
+    totals_add(&proxy->spent, &row);
+    (void)pthread_mutex_unlock(&proxy->spent_lock);
+}
+
 void
 cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 {
     const struct price *p = find_price(x, u);
     struct priced cost = price_of(p, u);
 
+    add_to_totals(x, u, p, cost);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
     stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
     stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);

@@ -25,7 +25,7 @@ struct llm_usage {     /* all uses of an exchange, for its log and its span: exc
 
 void cost_on_attempt(struct exchange *x); /* only with x->model; its endpoint is chosen */
 void cost_add(struct exchange *x, const struct model_use *u, struct llm_usage *to);
-/* Adds the tokens and their cost to the metrics. */
+/* Adds the tokens and their cost to the metrics, and to the totals of the day. */
 void cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m);
 
 /* For budgets. There, a model without a price gets the highest one. */

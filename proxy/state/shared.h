@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include <gossamer/proxy.h>
+#include <gossamer/totals.h>
 
 #include "proxy/agents/relayed.h"
 #include "proxy/agents/silence.h"
@@ -74,6 +75,8 @@ struct proxy {
     _Atomic uint32_t *traits;            /* SERVICES_MAX: see agents/call.c */
     struct mcp_names *_Atomic mcp_names; /* see agents/tools.c; NULL until the first tool call */
     struct relayed relayed;
+    pthread_mutex_t spent_lock;
+    struct totals spent; /* on models, since proxy_take_spent() */
     /* The endpoints and models that reject a request for the usage (agents/prompt.c). An item has
      * the upper half of their hash, and the second at which it expires. */
     _Atomic uint64_t rejections[PROMPT_REJECTIONS_MAX];

@@ -14,6 +14,7 @@ fuzz_targets = {
     'codec': model_dep,
     'confirm': mesh_dep,
     'corporate': proxy_dep,
+    'cost': mesh_dep,
     'delegated': [mesh_dep, crypto_dep],
     'detect': proxy_dep,
     'endpoints': model_dep,

@@ -1,4 +1,5 @@
 """Prices, budgets of money, and what was spent. `./run outside agents bill` compares the amounts with genai-prices."""
+import csv
 import json
 
 from lib.gossamer import manifest
@@ -46,6 +47,7 @@ def test_a_budget_of_money_stops_a_caller(mesh):
 
     assert round(n.counter("gossamer_llm_cost_total"), 9) == 0.131 and n.counter("gossamer_llm_unpriced_tokens_total") == 1100
     assert "0.131 + ?" in n.cli("stat")[0] and "0.131 + ?" in n.cli("edges")[0]
+    assert "so budgets charge the highest one: new" in str(n.api("GET", "check"))
 
 
 def test_a_target_has_its_own_price_for_its_own_name(mesh):
@@ -70,3 +72,18 @@ def test_each_user_has_an_allowance(mesh):
     assert b'"ann' not in n.request("GET", "/metrics")[1] and b"=ann" not in n.request("GET", "/metrics")[1]
     assert "for ann: cleared 2200 tokens" in n.cli("limits", "reset", "llm", "user", "ann")[0]
     assert ask(n, "small", ("baggage", "user.id=ann")).status == 200
+
+
+def test_what_was_spent_on_all_nodes(mesh):
+    app = billing(mesh)
+    first, second = external(mesh, app), external(mesh, app)
+    wait_for("both nodes", lambda: [m["state"] for m in first.api("GET", "members")["members"]] == ["alive"] * 2)
+    mesh.apply(first, pricing(SMALL, LARGE))
+    for node, model, user in ((first, "small", "ann"), (second, "small", "ann"), (second, "large", "=1%2C2")):
+        assert ask(node, model, ("baggage", f"user.id={user}")).status == 200
+    wait_for("the calls", lambda: first.json("cost", "--since", "2d")["total"]["cost"] == 0.13)
+    rows = list(csv.DictReader(first.cli("cost", "--since", "2d", "--by", "user,model", "-o", "csv")[0].splitlines()))
+    assert [(r["model"], r["user"], r["cached_tokens"], r["cost"]) for r in rows] == [
+        ("large", "'=1,2", "800", "0.12"), ("small-2026", "ann", "1600", "0.01")]
+    assert first.cli("cost", "--since", "2d")[0].splitlines()[-1].split() == ["total", "3", "3000", "2400", "300", "0.130"]
+    assert "a month such as 2026-01" in first.cli("cost", "--since", "2026-02-30", code=1)[1]

@@ -16,6 +16,7 @@ from lib import http1
 from lib.dashboard import Dashboard
 from lib.gossamer import Mesh, cli, routes, service, subsets
 from lib.wait import CLOCK_SHIFT, wait_for
+from test_cost import LARGE, SMALL, ask, billing, budgets, pricing
 
 MARKUP = "<img/src=x/onerror=alert(1)>"
 UNITS = {"": 1, "k": 1000, "ms": 1, "s": 1000, "%": 0.01}
@@ -80,6 +81,38 @@ def overlapping_texts(page):
 
 
 # ---- nodes of their own ----
+
+
+def test_a_month_of_cost(page, mesh):
+    """The node runs on each of the last 30 days. With SCREENSHOT=FILE, the page is saved."""
+    provider = billing(mesh)
+    node = mesh.node([service("triage", v1=mesh.app("v1"))], start=False,
+                     external=[{"name": "llm", "targets": [f"http://{provider.address}"]}])
+    for age in range(29, -1, -1):
+        node.env = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-age * 86400 * 1000)}
+        node.start()
+        if age == 29:
+            mesh.apply(node, pricing(SMALL, LARGE), budgets({"name": "user", "cost": 9, "per": {"baggage": "user.id"}}))
+        for call in range(3 + age * 5 % 7):
+            user = MARKUP if call == 0 else f"user-{(age + call) % 12}"
+            assert ask(node, "large" if call % 3 == 0 else "small", ("baggage", f"user.id={user}")).status == 200
+        spent = node.json("cost", "--since", "30d")["total"]
+        if age > 0:
+            node.stop()
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/cost?days=30d")
+        page.wait("[data-key=Users] tbody tr", MARKUP)
+        assert float(*page.texts("[data-key=Cost] dd")) == pytest.approx(spent["cost"], abs=0.006)
+        assert page.texts("[data-key='Of that, cached'] dd") == ["80%"]
+        assert page.evaluate("Object.values(Chart.instances)[0].data.datasets[0].data.filter(Boolean).length") == 30
+        page.wait(".budgets tbody tr", "of 9.00")
+        if "SCREENSHOT" in os.environ:
+            page.resize(1280, 1400)
+            page.screenshot(os.environ["SCREENSHOT"])
+        page.click("[data-key=Models] a", "small-2026")
+        page.wait(".command code", "gossamer cost --since 30d --model small-2026")
+        wait_for("only that model", lambda: page.texts("[data-key=Models] tbody a") == ["small-2026"])
 
 
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):

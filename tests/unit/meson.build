@@ -188,6 +188,7 @@ unit_tests = {
     'protocols': proxy_dep,
     'corporate': proxy_dep,
     'spending': proxy_dep,
+    'cost': mesh_dep,
     'traffic': [config_dep, model_dep],
     'wire': gossip_dep,
     'workload': base_dep,

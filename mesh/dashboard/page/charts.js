@@ -1,4 +1,4 @@
-// Line charts with Chart.js. They mark events and the selected period, and a click selects a period.
+// Charts with Chart.js. Line charts mark events and the selected period, and a click selects a period.
 
 import { cssValue, h } from './dom.js';
 import { clock, minute } from './format.js';
@@ -58,8 +58,17 @@ function timeTicks({ min, max }) {
   return ticks;
 }
 
+const tickStyle = () => ({ color: cssValue('--muted'), font: { size: 11, family: cssValue('--sans') }, maxRotation: 0 });
+
+function valueAxis({ format, atLeast, atMost }) {
+  return {
+    min: 0, suggestedMax: atLeast, max: atMost,
+    grid: { color: cssValue('--line'), drawBorder: false, drawTicks: false },
+    ticks: { ...tickStyle(), maxTicksLimit: 4, padding: 6, callback: (value) => format(value) },
+  };
+}
+
 function options({ since, until, step, format, atLeast, atMost }) {
-  const ticks = { color: cssValue('--muted'), font: { size: 11, family: cssValue('--sans') }, maxRotation: 0 };
   const onClick = (event, _, chart) => {
     const time = Math.floor(chart.scales.x.getValueForPixel(event.x) / step) * step;
     setParams({ since: time, until: time + step });
@@ -75,13 +84,9 @@ function options({ since, until, step, format, atLeast, atMost }) {
       x: {
         type: 'linear', min: since, max: until, grid: { display: false, borderColor: cssValue('--line') },
         afterBuildTicks: (axis) => { axis.ticks = timeTicks(axis); },
-        ticks: { ...ticks, callback: minute },
+        ticks: { ...tickStyle(), callback: minute },
       },
-      y: {
-        min: 0, suggestedMax: atLeast, max: atMost,
-        grid: { color: cssValue('--line'), drawBorder: false, drawTicks: false },
-        ticks: { ...ticks, maxTicksLimit: 4, padding: 6, callback: (value) => format(value) },
-      },
+      y: valueAxis({ format, atLeast, atMost }),
     },
     plugins: {
       legend: { display: false },
@@ -111,6 +116,23 @@ export function drawChart(canvas, spec) {
       borderDash: DASHES[i % DASHES.length], pointRadius: points.map((_, k) => (isAlone(k) ? 2 : 0)),
     };
   });
+  chart.update();
+}
+
+// One bar for each label.
+export function drawBars(canvas, { labels, values, format }) {
+  const chart = Chart.getChart(canvas) ?? new Chart(canvas, { type: 'bar' });
+  chart.options = {
+    animation: false,
+    maintainAspectRatio: false,
+    interaction: { mode: 'index', intersect: false },
+    scales: {
+      x: { grid: { display: false, borderColor: cssValue('--line') }, ticks: { ...tickStyle(), maxTicksLimit: 8 } },
+      y: valueAxis({ format }),
+    },
+    plugins: { legend: { display: false }, tooltip: { callbacks: { label: (item) => ` ${format(item.raw)}` } } },
+  };
+  chart.data = { labels, datasets: [{ data: values, backgroundColor: cssValue('--series-0'), maxBarThickness: 48 }] };
   chart.update();
 }
 

@@ -6,10 +6,17 @@ const whole = (n) => Math.round(n).toLocaleString('en-US');
 
 // Three digits: 0.25, 12.3, 456, 7.89k.
 export function short(n) {
+  if (n >= 999.5e6) return `${short(n / 1e9)}B`;
   if (n >= 999500) return `${short(n / 1e6)}M`;
   if (n >= 999.5) return `${short(n / 1e3)}k`;
   if (n > 0 && n < 0.01) return '<0.01';
   return String(Number(n.toFixed(n >= 100 ? 0 : n >= 1 ? 1 : 2)));
+}
+
+// The prices have no currency. Cents would show most single calls as 0.00.
+export function money(amount) {
+  const digits = amount > 0 && amount < 0.1 ? { maximumSignificantDigits: 2 } : { minimumFractionDigits: 2, maximumFractionDigits: 2 };
+  return amount.toLocaleString('en-US', digits);
 }
 
 export function count(n, noun, plural = `${noun}s`) {

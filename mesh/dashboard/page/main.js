@@ -1,6 +1,7 @@
 // The frame of the page. It picks the view for the URL, runs the feeds, and redraws after each change.
 
 import { catalog, feeds, members, now, takeToken } from './api.js';
+import { costView } from './cost.js';
 import { h, patch } from './dom.js';
 import { ago, clock, count, list } from './format.js';
 import { graphView } from './graph.js';
@@ -14,11 +15,13 @@ import { empty, icon, loading, status } from './widgets.js';
 
 // A view is a function that creates its feeds and returns { draw(element), command() }.
 // It may also have close(), and covers() if it shows another time than the last minute.
+// With hasOwnPeriod, it gets no timeline.
 const VIEWS = new Map([
   ['graph', { title: 'Graph', open: graphView }],
   ['services', { title: 'Services', open: servicesView }],
   ['service', { tab: 'services', open: serviceView }],
   ['requests', { title: 'Requests', open: requestsView }],
+  ['cost', { title: 'Cost', open: costView }],
   ['nodes', { title: 'Nodes', open: nodesView }],
 ]);
 const TICK_MS = 200;
@@ -143,7 +146,8 @@ function draw() {
   patch(element('notices'), notices(stale));
   document.body.classList.toggle('stale', stale.some((f) => f.data));
   element('view').ariaBusy = [...feeds].some((f) => f.source() && !f.current);
-  drawTimeline(element('timeline'), view.covers?.());
+  if (view.hasOwnPeriod) patch(element('timeline'));
+  else drawTimeline(element('timeline'), view.covers?.());
   if (catalog.data) view.draw(element('view'));
   else patch(element('view'), !catalog.error && loading());
   patch(element('footer'), footer());

@@ -3,6 +3,7 @@
 import { Feed, api, now } from './api.js';
 import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
 import { chartLegend, destroyCharts, drawChart } from './charts.js';
+import { budgetPanel, spendingOf } from './cost.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
 import { NONE, bytes, clock, command, count, duration, percent, rate, short } from './format.js';
@@ -143,23 +144,6 @@ function tokenPanel(rows) {
   ], models));
 }
 
-function budgetPanel(budgets) {
-  const share = (b) => b.used / b.allowed;
-  const level = (b) => (share(b) >= 1 ? 'failing' : share(b) >= 0.8 ? 'degraded' : 'ok');
-  const used = (b) => `${short(b.used)} of ${short(b.allowed)} ${b.unit}`;
-  return panel('Budgets', { class: 'budgets', note: 'For the whole mesh, in the present window' },
-    table([
-      { title: 'Budget', cell: (b) => h('strong', b.limit) },
-      { title: 'Caller', cell: (b) => b.caller },
-      { title: 'Share', cell: (b) => status(level(b), percent(share(b))) },
-      { title: 'Used', number: true, cell: used },
-      { title: 'Estimated', number: true, optional: true, cell: (b) => (b.estimated ? `${short(b.estimated)} tokens` : null) },
-      { title: 'Refused', number: true, cell: (b) => count(b.refused, 'request') },
-      { title: 'Reset in', number: true, cell: (b) => duration(Math.max(b.reset - now(), 1) * 1000) },
-    ], [...budgets].sort((a, b) => share(b) - share(a)).slice(0, ROWS_MAX), (b) => ({ class: level(b) })),
-    limitNote(ROWS_MAX, budgets.length, 'budget'));
-}
-
 // rows: a map from the name to the row of the history. The first column shows the name.
 function trafficPanel(title, rows, columns) {
   const items = [...rows].map(([name, row]) => ({ name, row })).sort(byText((i) => i.name));
@@ -234,6 +218,7 @@ export function serviceView(namespace = '', name = '') {
   const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? { since: '70s' } }));
   const endpoints = new Feed(2000, () => api('endpoints', filter));
   const budgets = new Feed(2000, () => api('limits', filter));
+  const spendingPanel = spendingOf(`${namespace}/${name}`);
   const events = new Feed(5000, () => api('events', { mesh: true, since: rangeStart() }));
   const policy = new Feed(5000, () => api('objects', { manifests: true }));
   let rolloutState;
@@ -323,7 +308,8 @@ export function serviceView(namespace = '', name = '') {
         policy.data && split.draw(service, objects, instances),
         tools.length > 0 && toolPanel(service, tools),
         callerPanel(service, callers),
-        tokenPanel(models)),
+        tokenPanel(models),
+        spendingPanel()),
       known && endpoints.data && endpointPanel(instances),
       h('div.columns', { 'data-key': 'policy' },
         panel('Policy in effect', {}, !policy.data ? loading() : objects.length > 0 ? policyList(objects)

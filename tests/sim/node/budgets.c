@@ -591,6 +591,87 @@ a_user_outlives_processes(struct mesh *m)
     end(m);
 }
 
+/* ---- what was spent ---- */
+
+static uint64_t
+spent(struct mesh *m, uint32_t node, const char *query)
+{
+    char path[100];
+    const char *at;
+
+    (void)snprintf(path, sizeof(path), "/api/v1/cost?since=2000-01&%s", query);
+    at = strstr(operator_get(&m->nodes[node], path), "\"total\":{\"calls\":");
+    return at ? strtoull(at + strlen("\"total\":{\"calls\":"), NULL, 10) : UINT64_MAX;
+}
+
+/* Each node then has a round, because its hour has changed. */
+static void
+skip_hours(struct mesh *m, int64_t hours)
+{
+    for (uint32_t i = 0; i < m->node_count; i++)
+        m->nodes[i].machine->clock_ns += hours * 3600 * (int64_t)SECOND;
+    run_for(m, 12 * SECOND);
+}
+
+static void
+call_everywhere(struct mesh *m)
+{
+    for (uint32_t i = 0; i < m->node_count; i++)
+        start_call(&m->nodes[i], 990, 100, 10, false);
+    run_for(m, 2 * SECOND);
+}
+
+/* A node that is replaced loses its disk, and the call of its last hour. Nobody asks in between,
+ * because a question would fetch that call. */
+static void
+totals_outlive_nodes(struct mesh *m)
+{
+    const uint32_t days = m->node_count > 3 ? 405 : 9, period = days / m->node_count;
+    uint64_t kept = 0;
+
+    begin(m, PROVIDER, BUDGET("tokens: 100000, reset: daily"));
+    for (uint32_t day = 0; day < days; day++) {
+        bool replaces = day % period == period - 1, is_kept = day + COST_DAYS_MAX >= days;
+
+        skip_hours(m, replaces ? 23 : 24);
+        call_everywhere(m);
+        kept += is_kept * (replaces ? 2 * m->node_count - 1 : m->node_count);
+        if (!replaces)
+            continue;
+        skip_hours(m, 1);
+        call_everywhere(m);
+        node_kill(&m->nodes[day / period]);
+        restart_killed(&m->nodes[day / period], true);
+        run_for(m, 90 * SECOND);
+    }
+    expect(m, world.refused == 0);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        if (spent(m, i, "") != kept)
+            mesh_fail(m, PATH_EXPECTED, "node %u has %llu calls instead of %llu", i,
+                      (unsigned long long)spent(m, i, ""), (unsigned long long)kept);
+    }
+    end(m);
+}
+
+static void
+totals_outlive_processes(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 100000, reset: daily"));
+    world.user = 7;
+    expect(m, is_admitted(m, 0) && spent(m, 1, "user=u7") == 1);
+    start_call(&m->nodes[0], 400, 4000, 600, false); /* it ends in the old process */
+    run_for(m, SECOND);
+    (void)whole_take_over(&m->nodes[0]);
+    expect(m, is_admitted(m, 0));
+    run_for(m, 45 * SECOND);
+    restart_all(m, true);
+    expect(m, is_admitted(m, 0));
+    restart_all(m, false);
+    expect(m, spent(m, 1, "user=u7&service=llm&model=m") == 4 && spent(m, 0, "") == 4);
+    expect(m, spent(m, 1, "user=u8") == 0);
+    end(m);
+}
+
 #define ON(count)                                                                                  \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = count, .instances = 1, .identity = "mode: off" }
@@ -605,6 +686,8 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.a_reset_or_a_new_window_clears_it", a_reset_or_a_new_window_clears_it, ON(3) },
     { "spending.a_wrong_clock_gives_no_allowance", a_wrong_clock_gives_no_allowance, ON(3) },
     { "spending.a_user_outlives_processes", a_user_outlives_processes, ON(2) },
+    { "spending.totals_outlive_processes", totals_outlive_processes, ON(2) },
+    { "spending.totals_outlive_nodes", totals_outlive_nodes, ON(3) },
     { NULL },
 };
 
@@ -612,5 +695,6 @@ const struct scenario_of_path long_budget_scenarios[] = {
     { "spending.bounds_of_10", the_overshoot_is_bounded, ON(10) },
     { "spending.bounds_of_100", the_overshoot_is_bounded, ON(100) },
     { "spending.only_those_who_loop_are_stopped", only_those_who_loop_are_stopped, ON(10) },
+    { "spending.totals_of_400_days", totals_outlive_nodes, ON(10) },
     { NULL },
 };

@@ -12,6 +12,7 @@
 #include <gossamer/model.h>
 #include <gossamer/spending.h>
 
+#include "mesh/cost/ledger.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/evidence_wire.h"
@@ -219,6 +220,24 @@ usage_of_others(struct mesh *m)
     expect(m, count_of(m, 12, 429) > 0);
     forge_usage(m, 0, 1000); /* a reset */
     expect(m, call_from(m, 0) == (role == FULL ? 200 : 429));
+}
+
+/* Node 2 reports a call for each of these callers, in a block that names no invite and no node. */
+static void
+totals_of_others(struct mesh *m)
+{
+    static const char *const callers[] = { "default/agent", "default/billing", "node/n0" };
+    enum role role = begin(m);
+    struct ledger *l = process_feature(at(m, 2), "cost");
+    struct own_day *day = GS_VEC_PUSH(&l->own);
+
+    *day = (struct own_day){ { gs_clock_wall_ms() / DAY_MS } };
+    totals_init(&day->all, COST_ROWS_MAX, 0);
+    for (size_t i = 0; i < GS_COUNT(callers); i++)
+        totals_add(&day->all, &(struct totals_row){ { gs_slice_str(callers[i]) }, { 1 } });
+    expect(m, shows(m, 0, "/api/v1/cost", "\"caller\":\"default/agent\",\"calls\":1,"));
+    expect(m, shows(m, 0, "/api/v1/cost", TEXT("\"total\":{\"calls\":%d,", role == FULL ? 3 : 1)));
+    expect(m, shows(m, 1, "/api/v1/cost", "only_this_node") == (role == LIMITED));
 }
 
 /* No full node is there to keep the shares of its former processes. */
@@ -584,6 +603,7 @@ const struct scenario_of_path contained_scenarios[] = {
     ATTACK_ON_BOTH(evidence, 2),
     ATTACK_ON_BOTH(cool_downs_and_recoveries, 2),
     ATTACK(usage_of_others, 1),
+    ATTACK(totals_of_others, 1),
     ATTACK(clocks, 1),
     ATTACK_ON_BOTH(addresses_and_names_of_callers, 1),
     ATTACK_ON_BOTH(announcing_plaintext, 1),

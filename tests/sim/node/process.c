@@ -266,6 +266,12 @@ process_untaint(const struct process *p)
     return &kube_of(&p->running->node)->untaint;
 }
 
+void *
+process_feature(const struct process *p, const char *name)
+{
+    return feature_state(&p->running->node, name);
+}
+
 struct spending *
 process_spending(const struct process *p)
 {

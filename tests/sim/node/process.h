@@ -65,6 +65,7 @@ struct kube_watch *process_watch(const struct process *p, unsigned kind);
 struct kube_request *process_untaint(const struct process *p);
 struct gossip_loop *process_gossip(const struct process *p);
 struct spending *process_spending(const struct process *p);
+void *process_feature(const struct process *p, const char *name); /* its state */
 bool process_saw_clone(const struct process *p);
 bool process_is_clone(const struct process *p); /* and has no new id yet */
 bool process_saw_other_mesh(const struct process *p);

@@ -1,0 +1,297 @@
+/* api.c - what was spent, for operators and for other nodes, and the findings of `check`.
+ *
+ *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost": [...], "total": {...}, "missing"}
+ *     GET /api/v1/cost-totals                           the blocks of this node
+ *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day */
+#include <gossamer/prices.h>
+#include <gossamer/spending.h>
+
+#include "mesh/api/check/check_lines.h"
+#include "mesh/api/params.h"
+#include "mesh/config/config.h"
+#include "mesh/cost/ledger.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/survey.h"
+
+#define GROUP "cost"
+#define OCTETS "application/octet-stream"
+
+/* By enum totals_name; the last two are both BY_DATE. */
+static const char *const names[] = { "caller", "service", "model", "user", "day", "month" };
+
+/* ---- the question ---- */
+
+/* "7d" is the last seven days, of which today is the last. *out may keep its value. */
+static bool
+read_bound(struct admin_call *c, const struct admin_request *r, const char *name, uint64_t *out)
+{
+    uint64_t today = gs_clock_wall_ms() / DAY_MS, first, last, count;
+    struct gs_slice text;
+
+    if (!admin_query(r, name, &text))
+        return true;
+    if (gs_slice_ends(text, GS_SLICE("d")) &&
+        gs_slice_to_u64(gs_slice_head(text, text.len - 1), &count) && count - 1 < today) {
+        first = last = today + 1 - count;
+    } else if (!block_read_days(text, &first, &last)) {
+        admin_error(c, 400, "GS0400",
+                    "write a day such as 2026-01-31, a month such as 2026-01, or 7d for a week",
+                    "%s: \"%.*s\" is no day or month", name, GS_SLICE_FMT(text));
+        return false;
+    }
+    *out = strcmp(name, "since") == 0 ? first : last;
+    return true;
+}
+
+static bool
+read_period(struct admin_call *c, const struct admin_request *r, struct days_question *q)
+{
+    q->last = gs_clock_wall_ms() / DAY_MS;
+    if (!read_bound(c, r, "until", &q->last))
+        return false;
+    q->first = spending_window(BUDGET_MONTHLY, q->last * DAY_MS).start_ms / DAY_MS;
+    if (!read_bound(c, r, "since", &q->first))
+        return false;
+    if (q->first > q->last)
+        admin_error(c, 400, "GS0400", "days are in UTC", "the period begins after its end");
+    return q->first <= q->last;
+}
+
+static bool
+read_grouping(struct admin_call *c, const struct admin_request *r, struct days_question *q)
+{
+    struct gs_slice rest = GS_SLICE("caller"), word;
+
+    (void)admin_query(r, "by", &rest);
+    while (gs_slice_cut(&rest, ',', &word)) {
+        unsigned i = 0;
+
+        while (i < GS_COUNT(names) && !gs_slice_eq(word, gs_slice_str(names[i])))
+            i++;
+        if (i == GS_COUNT(names) || (i >= BY_DATE && q->by >> BY_DATE)) {
+            admin_error(c, 400, "GS0400",
+                        "write some of caller, service, model and user, and day or month",
+                        "by: cannot group by \"%.*s\"", GS_SLICE_FMT(word));
+            return false;
+        }
+        q->by |= 1U << (i < BY_DATE ? i : BY_DATE);
+        q->by_month |= i > BY_DATE;
+    }
+    return true;
+}
+
+/* ---- the response ---- */
+
+static void
+put_numbers(struct json_out *j, const uint64_t n[static TOTALS])
+{
+    static const char *const keys[TOTALS] = {
+        "calls",          "input_tokens",           "cached_tokens",           "output_tokens",
+        "cost",           "estimated_input_tokens", "estimated_output_tokens", "estimated_cost",
+        "unpriced_tokens"
+    };
+
+    for (enum total i = 0; i < TOTALS; i++)
+        (i == TOTAL_COST || i == TOTAL_ESTIMATED_COST ? prices_put_json : json_ku64)(j, keys[i],
+                                                                                     n[i]);
+}
+
+/* On a thread of the pool, because the list may be long. */
+static void
+write_rows(struct ledger_job *job)
+{
+    const struct days_question *q = &job->questions[1];
+    struct json_out j;
+
+    ledger_job_update(job);
+    totals_sort(q->result);
+    json_init(&j, &job->out);
+    json_arr(&j);
+    for (size_t i = 0; i < q->result->rows.count; i++) {
+        json_obj(&j);
+        for (enum totals_name k = 0; k < TOTALS_NAMES; k++) {
+            if (q->by >> k & 1)
+                json_kslice(&j, names[k + (k == BY_DATE && q->by_month)],
+                            q->result->rows.items[i]->names[k]);
+        }
+        put_numbers(&j, q->result->rows.items[i]->n);
+        json_obj_end(&j);
+    }
+    json_arr_end(&j);
+}
+
+static void
+put_missing(const struct ledger_job *job, struct json_out *j)
+{
+    const struct config *config = job->ledger->node->config;
+    struct survey_answer a;
+
+    json_karr(j, "missing");
+    for (size_t at = 0; job->survey && survey_next(job->survey, &at, &a);) {
+        if (a.status == 200)
+            continue;
+        json_obj(j);
+        json_kslice(j, "node", a.node);
+        json_kstr(j, "why", a.why);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+    if (job->survey && survey_unasked(job->survey) > 0)
+        json_ku64(j, "unasked", survey_unasked(job->survey));
+    if (terms_are_limited(&config->invite))
+        json_kbool(j, "only_this_node", true);
+    if (job->update.error.text[0])
+        json_kstr(j, "disk_error", job->update.error.text);
+}
+
+static void
+send_rows(struct ledger_job *job)
+{
+    const struct days_question *q = &job->questions[1];
+    struct json_out *j = admin_json(job->admin);
+    uint64_t sums[TOTALS] = { 0 };
+    char text[GS_TIME_TEXT];
+
+    for (size_t i = 0; i < q->result->rows.count; i++)
+        totals_add_numbers(sums, q->result->rows.items[i]->n);
+    json_kslice(j, "since", block_day_text(q->first, text));
+    json_kslice(j, "until", block_day_text(q->last, text));
+    json_key(j, "cost");
+    json_raw(j, gs_buf_slice(&job->out));
+    json_kobj(j, "total");
+    put_numbers(j, sums);
+    json_obj_end(j);
+    put_missing(job, j);
+    admin_json_send(job->admin);
+}
+
+void
+api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const known[] = { "since",   "until", "by",   "caller",
+                                         "service", "model", "user", "stored" };
+    struct days_question q = { 0 };
+    struct ledger_job *job;
+    bool is_stored = false;
+
+    if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "stored", &is_stored) ||
+        !read_period(c, r, &q) || !read_grouping(c, r, &q))
+        return;
+    for (enum totals_name i = 0; i < BY_DATE; i++)
+        (void)admin_query(r, names[i], &q.only[i]);
+    job = ledger_job_new(feature_state(n, GROUP), write_rows, send_rows);
+    job->admin = c;
+    q.result = &job->results[1];
+    job->questions[1] = q;
+    ledger_job_refresh(job, !is_stored);
+}
+
+/* ---- for other nodes ---- */
+
+void
+api_cost_totals(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct gs_buf out;
+
+    (void)r;
+    gs_buf_init(&out, BLOCKS_BYTES_MAX);
+    ledger_serve_own(feature_state(n, GROUP), &out);
+    admin_reply(c, 200, OCTETS, &out);
+}
+
+static void
+write_days(struct ledger_job *job)
+{
+    if (job->questions[1].first > 0)
+        days_put_blocks(job->ledger->days, job->questions[1].first, &job->out);
+    else
+        days_put_digests(job->ledger->days, &job->out);
+}
+
+static void
+send_days(struct ledger_job *job)
+{
+    admin_reply(job->admin, 200, OCTETS, &job->out);
+}
+
+void
+api_cost_days(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct ledger_job *job = ledger_job_new(feature_state(n, GROUP), write_days, send_days);
+    struct gs_slice day;
+
+    job->admin = c;
+    if (admin_query(r, "day", &day))
+        (void)gs_slice_to_u64(day, &job->questions[1].first);
+    ledger_job_start(job);
+}
+
+/* ---- findings ---- */
+
+/* A model that has got a price since is fine. */
+static void
+find_unpriced(const struct totals *in, const struct price_table *prices, struct totals *out)
+{
+    for (size_t i = 0; i < in->rows.count; i++) {
+        const struct totals_row *row = in->rows.items[i];
+
+        if (row->n[TOTAL_UNPRICED] > 0 && !prices_find(prices, GS_SLICE(""), row->names[BY_MODEL]))
+            totals_add(out, &(struct totals_row){ .names[BY_MODEL] = row->names[BY_MODEL] });
+    }
+}
+
+static void
+put_unpriced(struct check_lines *lines, struct ledger *l, const struct price_table *prices)
+{
+    struct check_names list = { .count = 0 };
+    struct totals models;
+
+    totals_init(&models, COST_ROWS_MAX, l->seed);
+    ledger_collect(l);
+    find_unpriced(&l->models, prices, &models);
+    for (size_t i = 0; i < l->own.count; i++) {
+        if (l->own.items[i].id.day == l->collected_ms / DAY_MS)
+            find_unpriced(&l->own.items[i].all, prices, &models);
+    }
+    for (size_t i = 0; i < models.rows.count; i++) {
+        struct gs_slice name = models.rows.items[i]->names[BY_MODEL];
+
+        check_names_add(&list, "%s", name.len > 0 ? name.ptr : "a model without a name");
+    }
+    if (list.count > 0)
+        check_put(lines, GROUP, "cost-unpriced", CHECK_WARNING, "gossamer get pricing -o yaml",
+                  "these models were used today, but have no price, so budgets charge the highest "
+                  "one: %s",
+                  check_names_text(&list));
+    totals_clear(&models);
+}
+
+static void
+put_findings(struct check_lines *lines, const struct node *n)
+{
+    const struct price_table *prices = snapshot_current(n->hub)->prices;
+    struct ledger *l = feature_state(n, GROUP);
+    char day[GS_TIME_TEXT];
+
+    if (prices && prices->count > 0)
+        put_unpriced(lines, l, prices);
+    if (l->error.text[0])
+        check_put(lines, GROUP, "cost-disk", CHECK_WARNING, "df -h",
+                  "the totals of gossamer cost are not being saved: %s", l->error.text);
+    if (l->cut_day + 1 >= gs_clock_wall_ms() / DAY_MS)
+        check_put(lines, GROUP, "cost-room", CHECK_WARNING, "gossamer cost --by caller,model",
+                  "the totals of %s have too many callers and models, so some nodes are left out",
+                  block_day_text(l->cut_day, day).ptr);
+}
+
+const struct feature cost_feature = {
+    .name = GROUP,
+    .stage = FEATURE_HAS_MODEL,
+    .create = ledger_new,
+    .start = ledger_start_rounds,
+    .save = ledger_save,
+    .load = ledger_load,
+    .stop = ledger_stop,
+    .free = ledger_free,
+    .put_findings = put_findings,
+};

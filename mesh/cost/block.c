@@ -1,0 +1,157 @@
+/* block.c - writes and reads the totals of a node on one day. */
+#include "mesh/cost/block.h"
+
+#include <stdio.h>
+
+#include <gossamer/spending.h>
+
+#include "mesh/history/tally.h"
+
+#define DAY_MAX 65535 /* in 2149 */
+
+static int
+compare(uint64_t a, uint64_t b)
+{
+    return (a > b) - (a < b);
+}
+
+int
+block_compare_ids(const struct block_id *a, const struct block_id *b)
+{
+    int order = compare(a->day, b->day);
+
+    order = order ?: compare(a->invite, b->invite);
+    order = order ?: compare(a->node, b->node);
+    return order ?: compare(a->nonce, b->nonce);
+}
+
+static uint32_t
+checksum(struct gs_slice bytes)
+{
+    return (uint32_t)gs_hash(bytes.ptr, bytes.len, 0);
+}
+
+/* ---- writing ---- */
+
+static void
+put_row(const struct totals_row *row, struct gs_buf *out)
+{
+    struct gs_buf numbers;
+
+    for (enum totals_name i = 0; i < BY_DATE; i++)
+        tally_put_bytes(out, row->names[i]);
+    gs_buf_init(&numbers, 16 * TOTALS);
+    for (enum total i = 0; i < TOTALS; i++)
+        tally_put_number(&numbers, row->n[i]);
+    tally_put_bytes(out, gs_buf_slice(&numbers));
+    gs_buf_fini(&numbers);
+}
+
+struct block
+block_of(struct block_id id, const struct totals *t, size_t users, struct gs_buf *rows)
+{
+    uint64_t sums[TOTALS] = { 0 };
+    struct totals copy;
+
+    totals_init(&copy, SIZE_MAX, t->index.seed);
+    for (size_t i = 0; i < t->rows.count; i++)
+        totals_add(&copy, t->rows.items[i]);
+    totals_fold(&copy, BY_USER, users);
+    for (size_t i = 0; i < copy.rows.count; i++) {
+        put_row(copy.rows.items[i], rows);
+        totals_add_numbers(sums, copy.rows.items[i]->n);
+    }
+    totals_clear(&copy);
+    return (struct block){ id, sums[TOTAL_CALLS], gs_buf_slice(rows) };
+}
+
+void
+block_put(const struct block *b, struct gs_buf *out)
+{
+    const uint64_t numbers[] = { b->id.day, b->id.invite, b->id.node, b->id.nonce, b->calls };
+    struct gs_buf bytes;
+
+    gs_buf_init(&bytes, BLOCKS_BYTES_MAX);
+    for (size_t i = 0; i < GS_COUNT(numbers); i++)
+        tally_put_number(&bytes, numbers[i]);
+    (void)gs_buf_put_slice(&bytes, b->rows);
+    tally_put_bytes(out, gs_buf_slice(&bytes));
+    tally_put_number(out, checksum(gs_buf_slice(&bytes)));
+    gs_buf_fini(&bytes);
+}
+
+/* ---- reading ---- */
+
+bool
+block_next(struct gs_slice *rest, struct block *out)
+{
+    uint64_t *const numbers[] = { &out->id.day, &out->id.invite, &out->id.node, &out->id.nonce,
+                                  &out->calls };
+    uint64_t sum;
+
+    if (!tally_take_bytes(rest, &out->rows) || !tally_take_number(rest, &sum) ||
+        sum != checksum(out->rows))
+        return false;
+    for (size_t i = 0; i < GS_COUNT(numbers); i++) {
+        if (!tally_take_number(&out->rows, numbers[i]))
+            return false;
+    }
+    return out->id.day <= DAY_MAX;
+}
+
+/* A later version may add numbers. */
+bool
+block_next_row(struct gs_slice *rest, struct totals_row *out)
+{
+    struct gs_slice numbers;
+
+    *out = (struct totals_row){ 0 };
+    for (enum totals_name i = 0; i < BY_DATE; i++) {
+        if (!tally_take_bytes(rest, &out->names[i]))
+            return false;
+    }
+    if (!tally_take_bytes(rest, &numbers))
+        return false;
+    for (enum total i = 0; i < TOTALS && numbers.len > 0; i++) {
+        if (!tally_take_number(&numbers, &out->n[i]))
+            return false;
+    }
+    return true;
+}
+
+void
+block_add_rows(const struct block *b, struct totals *to)
+{
+    struct totals_row row;
+
+    for (struct gs_slice rest = b->rows; block_next_row(&rest, &row);)
+        totals_add(to, &row);
+}
+
+/* ---- days ---- */
+
+struct gs_slice
+block_day_text(uint64_t day, char out[static GS_TIME_TEXT])
+{
+    size_t len = gs_slice_before(gs_slice_str(gs_time_text(day * DAY_MS, out)), 'T').len;
+
+    out[len] = '\0';
+    return gs_slice(out, len);
+}
+
+/* timegm() takes 30 February for a day in March, so the result is compared with the text. */
+bool
+block_read_days(struct gs_slice text, uint64_t *first, uint64_t *last)
+{
+    bool is_month = text.len == strlen("2026-01");
+    char day[GS_TIME_TEXT], again[GS_TIME_TEXT];
+    struct tm tm = { 0 };
+
+    (void)snprintf(day, sizeof(day), "%.*s%s", GS_SLICE_FMT(text), is_month ? "-01" : "");
+    if (!strptime(day, "%Y-%m-%d", &tm) || tm.tm_year < 70)
+        return false;
+    *first = *last = (uint64_t)timegm(&tm) * 1000 / DAY_MS;
+    if (is_month)
+        *last = spending_window(BUDGET_MONTHLY, *first * DAY_MS).end_ms / DAY_MS - 1;
+    return *last <= DAY_MAX && gs_slice_eq(block_day_text(*first, again), gs_slice_str(day));
+}

@@ -1,0 +1,44 @@
+/* block.h - the totals of one node on one day, as bytes. Responses between nodes and the files in
+ * state_dir/costs are both a sequence of such blocks. Pure functions.
+ *
+ *     block:  length | day | invite | node | nonce | calls | rows | checksum
+ *     row:    caller | service | model | user | the numbers of enum total
+ *
+ * Numbers are LEB128. Names, and the list of a row's numbers, come after their length. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/totals.h>
+
+#define DAY_MS UINT64_C(86400000)
+#define BLOCKS_BYTES_MAX (256u << 20) /* for a buffer whose content has its own limits */
+
+struct block_id {
+    uint64_t day;    /* since 1970, in UTC */
+    uint64_t invite; /* terms_share(); 0: a full node */
+    uint64_t node;   /* a hash of its id */
+    uint64_t nonce;  /* a node that has lost its counts begins another block */
+};
+
+struct block {
+    struct block_id id;
+    uint64_t calls;       /* only grows, so of two copies, the one with more calls is newer */
+    struct gs_slice rows; /* borrowed */
+};
+
+int block_compare_ids(const struct block_id *a, const struct block_id *b); /* by day first */
+
+/* The block of a table, with only so many users. It lives in `rows`, which must be initialised. */
+struct block block_of(struct block_id id, const struct totals *t, size_t users,
+                      struct gs_buf *rows);
+void block_put(const struct block *b, struct gs_buf *out);
+/* These consume the beginning of *rest. False: it is empty or malformed. */
+bool block_next(struct gs_slice *rest, struct block *out) GS_MUST_CHECK;
+bool block_next_row(struct gs_slice *rest, struct totals_row *out) GS_MUST_CHECK;
+void block_add_rows(const struct block *b, struct totals *to);
+
+/* "2026-01-31", in out. */
+struct gs_slice block_day_text(uint64_t day, char out[static GS_TIME_TEXT]);
+/* Reads a day, or a month such as "2026-01". Sets its first and last day. */
+bool block_read_days(struct gs_slice text, uint64_t *first, uint64_t *last) GS_MUST_CHECK;

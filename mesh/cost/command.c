@@ -1,0 +1,133 @@
+/* command.c - `gossamer cost`: what the mesh has spent on models. */
+#include "mesh/cli/command.h"
+#include "mesh/cli/list.h"
+
+#define NAMES 6 /* the first columns, by which rows may be grouped */
+
+static struct {
+    const char *since, *until, *by, *caller, *service, *model, *user;
+    enum { TABLE, CSV = CLI_YAML + 1 } format; /* otherwise an enum cli_format */
+} given;
+
+static const struct cli_option options[] = {
+    { 0, "by", CLI_TEXT, &given.by, "NAMES",
+      "some of caller (the default), service, model, user, day, month" },
+    { 0, "since", CLI_TEXT, &given.since, "DAY",
+      "the first day: 2026-01-31, 2026-01, or 7d for a week" },
+    { 0, "until", CLI_TEXT, &given.until, "DAY", "the last day or month" },
+    { 0, "caller", CLI_TEXT, &given.caller, "NAME", "only this caller" },
+    { 0, "service", CLI_TEXT, &given.service, "NAME", "only calls to this service" },
+    { 0, "model", CLI_TEXT, &given.model, "NAME", "only this model" },
+    { 0, "user", CLI_TEXT, &given.user, "ID", "only this user" },
+    { 'o', "output", CLI_VALUE, &given.format, "FORMAT", "table, wide, json, yaml or csv",
+      CLI_WORDS("table|wide|json|yaml|csv") },
+};
+
+static const struct list_column columns[] = {
+    { "DAY", "day", LIST_TEXT, LIST_IF_PRESENT },
+    { "MONTH", "month", LIST_TEXT, LIST_IF_PRESENT },
+    { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },
+    { "SERVICE", "service", LIST_TEXT, LIST_IF_PRESENT },
+    { "MODEL", "model", LIST_TEXT, LIST_IF_PRESENT },
+    { "USER", "user", LIST_TEXT, LIST_IF_PRESENT },
+    { "CALLS", "calls" },
+    { "INPUT", "input_tokens", LIST_TOKENS },
+    { "CACHED", "cached_tokens" },
+    { "OUTPUT", "output_tokens", LIST_TOKENS },
+    { "COST", "cost", LIST_COST },
+    { "UNPRICED", "unpriced_tokens", LIST_TEXT, LIST_WIDE },
+};
+
+/* RFC 4180. A caller chooses the name of its user, and a spreadsheet would run "=..." as a
+ * formula. */
+static void
+print_field(const char *text, bool is_first)
+{
+    bool is_formula = text[0] && strchr("=+-@", text[0]);
+    bool is_quoted = is_formula || strpbrk(text, ",\"");
+
+    (void)printf("%s%s%s", is_first ? "" : ",", is_quoted ? "\"" : "", is_formula ? "'" : "");
+    for (; *text; text++)
+        (void)printf(*text == '"' ? "\"%c" : "%c", *text);
+    (void)printf("%s", is_quoted ? "\"" : "");
+}
+
+static void
+print_csv(const struct tree *rows)
+{
+    for (size_t line = 0; rows->count > 0 && line <= rows->count; line++) {
+        const struct tree *row = rows->items[line > 0 ? line - 1 : 0];
+
+        for (size_t i = 0; i < row->count; i++)
+            print_field(line > 0 ? row->pairs[i].value->text.ptr ?: "" : row->pairs[i].key.ptr,
+                        i == 0);
+        (void)printf("\n");
+    }
+}
+
+/* The last line has the sums, under the first of the names. */
+static void
+print_table(struct ask *a, const struct tree *rows)
+{
+    struct tree **all = gs_arena_alloc(&a->arena, (rows->count + 1) * sizeof(*all));
+    struct tree total = *tree_find(a->root, "total");
+    struct tree label = { .kind = TREE_SCALAR, .text = GS_SLICE("total") };
+    struct tree_pair *pairs = gs_arena_alloc(&a->arena, (total.count + 1) * sizeof(*pairs));
+    size_t first = 0;
+
+    while (first + 1 < NAMES && !tree_find(rows->items[0], columns[first].key))
+        first++;
+    total.pairs = memcpy(pairs, total.pairs, total.count * sizeof(*pairs));
+    pairs[total.count++] =
+        (struct tree_pair){ .key = gs_slice_str(columns[first].key), .value = &label };
+    memcpy(all, rows->items, rows->count * sizeof(*all));
+    all[rows->count] = &total;
+    (void)printf("from %s to %s (UTC)\n", tree_text(a->root, "since"), tree_text(a->root, "until"));
+    list_print(columns, GS_COUNT(columns), all, rows->count + 1, a->format);
+}
+
+static int
+show(struct invocation *in)
+{
+    struct ask *a = &in->ask;
+    const char *path = "/api/v1/cost";
+    const struct tree *rows;
+    int code;
+
+    a->format = given.format == CSV ? CLI_TABLE : (enum cli_format)given.format;
+    for (const struct cli_option *o = options; o < options + GS_COUNT(options); o++) {
+        if (o->kind == CLI_TEXT)
+            path = ask_param(a, path, o->name, *(const char **)o->out);
+    }
+    if ((code = ask_node(a, "GET", path, GS_SLICE_NONE, 6 * ASK_MS)) != CLI_GO_ON ||
+        ask_print_json(a))
+        return code;
+    rows = tree_list(a->root, "cost");
+    if (rows->count == 0)
+        (void)fprintf(stderr,
+                      "there are no calls to models from %s to %s; --since takes an earlier day\n",
+                      tree_text(a->root, "since"), tree_text(a->root, "until"));
+    else if (given.format == CSV)
+        print_csv(rows);
+    else
+        print_table(a, rows);
+    (void)fflush(stdout);
+    list_print_missing(a->root);
+    if (tree_text(a->root, "disk_error"))
+        (void)fprintf(stderr, "days may be missing: %s\n", tree_text(a->root, "disk_error"));
+    return code;
+}
+
+const struct command cmd_cost = {
+    .name = "cost",
+    .summary = "show what agents, models and users have cost",
+    .help =
+        "Show the tokens and the money that the whole mesh has spent on models. The default is\n"
+        "this month, and the last 13 months are kept. Days are in UTC.\n\n"
+        "The prices are those of the Pricing objects at the time of each call. ~ marks an\n"
+        "estimate, and ? tokens that had no price. INPUT includes CACHED. A node keeps its 100\n"
+        "largest users of each day; the rest are (others).",
+    CLI_OPTIONS(options),
+    .shared = CLI_ONLY_SOCKET,
+    .run = show,
+};

@@ -1,0 +1,403 @@
+/* days.c - merges blocks into the files of their days, and adds up those files. Start reading at
+ * days_update(). */
+#include "mesh/cost/days.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/limits.h>
+
+#include "mesh/history/tally.h"
+
+#define PATH_BYTES_MAX 4096
+#define FILE_BYTES_MAX (2 * (COST_FULL_BYTES + COST_LIMITED_BYTES))
+#define HEADER_BYTES 48 /* of a block, at most */
+
+struct day {
+    uint64_t number, digest;
+};
+
+struct days {
+    char *dir;
+    uint64_t seed;
+    bool is_listed;
+    GS_VEC(struct day) stored; /* by number */
+};
+
+struct blocks { /* vec.h */
+    struct block *items;
+    size_t count, cap;
+};
+
+/* ---- lists of blocks ---- */
+
+/* Damage loses the rest of a file. Its digest then differs, so another node's copy mends it. */
+static void
+read_blocks(struct gs_slice bytes, uint64_t first_day, uint64_t last_day, struct blocks *out)
+{
+    struct block b;
+
+    while (block_next(&bytes, &b)) {
+        if (b.id.day >= first_day && b.id.day <= last_day)
+            *GS_VEC_PUSH(out) = b;
+    }
+}
+
+static int
+compare_blocks(const void *left, const void *right)
+{
+    const struct block *a = left, *b = right;
+    int order = block_compare_ids(&a->id, &b->id);
+
+    order = order ?: (a->calls < b->calls) - (a->calls > b->calls);
+    return order ?: (a->rows.len < b->rows.len) - (a->rows.len > b->rows.len); /* with users */
+}
+
+/* Sorts them, and keeps only the newest copy of each. */
+static void
+keep_newest(struct blocks *all)
+{
+    size_t kept = 0;
+
+    if (all->count > 0)
+        qsort(all->items, all->count, sizeof(*all->items), compare_blocks);
+    for (size_t i = 0; i < all->count; i++) {
+        if (kept == 0 || block_compare_ids(&all->items[kept - 1].id, &all->items[i].id) != 0)
+            all->items[kept++] = all->items[i];
+    }
+    all->count = kept;
+}
+
+static uint64_t
+digest_of(const struct blocks *all)
+{
+    uint64_t digest = 0;
+
+    for (size_t i = 0; i < all->count; i++)
+        digest = gs_hash(&all->items[i].id, sizeof(struct block_id), digest + all->items[i].calls);
+    return digest;
+}
+
+/* ---- the limits of a day ---- */
+
+static void
+remove_users(const struct days *d, struct block *b, struct gs_arena *arena)
+{
+    struct totals t;
+    struct gs_buf rows;
+
+    totals_init(&t, COST_ROWS_MAX, d->seed);
+    gs_buf_init(&rows, BLOCKS_BYTES_MAX);
+    block_add_rows(b, &t);
+    b->rows = gs_arena_copy(arena, block_of(b->id, &t, 0, &rows).rows);
+    gs_buf_fini(&rows);
+    totals_clear(&t);
+}
+
+/* Makes the blocks from `first` up to `end` fit. Their users go first, which keeps all sums. A
+ * block that still does not fit loses its calls. False: one has. */
+static bool
+limit(const struct days *d, struct block *first, struct block *end, size_t bytes_max,
+      struct gs_arena *arena)
+{
+    size_t bytes = 0;
+    bool fits = true;
+
+    for (const struct block *b = first; b < end; b++)
+        bytes += b->calls > 0 ? HEADER_BYTES + b->rows.len : 0;
+    for (struct block *b = first; b < end && bytes > bytes_max; b++) {
+        if (b->calls == 0)
+            continue;
+        bytes -= b->rows.len;
+        remove_users(d, b, arena);
+        bytes += b->rows.len;
+    }
+    for (struct block *b = end; bytes > bytes_max; fits = false) {
+        b--;
+        bytes -= b->calls > 0 ? HEADER_BYTES + b->rows.len : 0;
+        b->calls = 0;
+    }
+    return fits;
+}
+
+/* all: sorted and not empty, so the blocks of full nodes come first. False: some were left out. */
+static bool
+limit_day(const struct days *d, struct blocks *all, struct gs_arena *arena)
+{
+    struct block *end = all->items + all->count, *limited = all->items, *next;
+    size_t kept = 0;
+    bool fits = true;
+
+    for (struct block *first = all->items; first < end; first = next) {
+        for (next = first; next < end && next->id.invite == first->id.invite;)
+            next++;
+        limited = first->id.invite == 0 ? next : limited;
+        fits &=
+            limit(d, first, next, first->id.invite ? COST_INVITE_BYTES : COST_FULL_BYTES, arena);
+    }
+    fits &= limit(d, limited, end, COST_LIMITED_BYTES, arena);
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->items[i].calls > 0)
+            all->items[kept++] = all->items[i];
+    }
+    all->count = kept;
+    return fits;
+}
+
+/* ---- files ---- */
+
+static const char *
+path_of(const struct days *d, uint64_t day, char out[static PATH_BYTES_MAX])
+{
+    char name[GS_TIME_TEXT];
+
+    (void)snprintf(out, PATH_BYTES_MAX, "%s/%s", d->dir, block_day_text(day, name).ptr);
+    return out;
+}
+
+/* False: the file exists, but cannot be read now. So it must not be replaced. */
+static bool
+read_day(const struct days *d, uint64_t day, struct gs_buf *out, struct gs_why *error)
+{
+    char path[PATH_BYTES_MAX];
+    struct gs_why why;
+    gs_err e;
+
+    gs_buf_init(out, FILE_BYTES_MAX);
+    e = gs_file_read(path_of(d, day, path), GS_FILE_REGULAR, out, &why);
+    if (e == GS_E_OK || e == GS_E_NOT_FOUND)
+        return true;
+    (void)gs_refuse(error, e, "%s: %s", path, why.text);
+    return false;
+}
+
+static size_t
+index_of(const struct days *d, uint64_t day)
+{
+    return GS_VEC_LOWER_BOUND(&d->stored, item, item->number < day);
+}
+
+static struct day *
+find_day(const struct days *d, uint64_t day)
+{
+    size_t at = index_of(d, day);
+
+    return at < d->stored.count && d->stored.items[at].number == day ? &d->stored.items[at] : NULL;
+}
+
+static void
+set_digest(struct days *d, uint64_t day, uint64_t digest)
+{
+    size_t at = index_of(d, day);
+
+    *(find_day(d, day) ?: GS_VEC_INSERT(&d->stored, at)) = (struct day){ day, digest };
+}
+
+static void
+list_file(void *arg, const char *name)
+{
+    struct blocks all = { NULL };
+    struct gs_buf bytes;
+    struct gs_why why;
+    uint64_t day, last;
+
+    if (!block_read_days(gs_slice_str(name), &day, &last) || day != last)
+        return;
+    (void)read_day(arg, day, &bytes, &why);
+    read_blocks(gs_buf_slice(&bytes), day, day, &all);
+    set_digest(arg, day, digest_of(&all));
+    gs_free(all.items);
+    gs_buf_fini(&bytes);
+}
+
+static void
+list_once(struct days *d)
+{
+    if (!d->is_listed)
+        gs_dir_list(d->dir, list_file, d);
+    d->is_listed = true;
+}
+
+/* Days go by their number and not by their age, so a wrong clock cannot delete them all. */
+static bool
+is_too_old(const struct days *d, uint64_t day)
+{
+    return d->stored.count >= COST_DAYS_MAX && day < d->stored.items[0].number;
+}
+
+static void
+write_day(struct days *d, uint64_t day, const struct blocks *all, struct gs_why *error)
+{
+    char path[PATH_BYTES_MAX];
+    struct gs_buf bytes;
+    struct gs_why why;
+
+    gs_buf_init(&bytes, FILE_BYTES_MAX);
+    for (size_t i = 0; i < all->count; i++)
+        block_put(&all->items[i], &bytes);
+    if (gs_dir_make(d->dir, 0700, &why) == GS_E_OK &&
+        gs_file_write(path_of(d, day, path), gs_buf_slice(&bytes), &why) == GS_E_OK)
+        set_digest(d, day, digest_of(all));
+    else
+        *error = why;
+    gs_buf_fini(&bytes);
+    while (d->stored.count > COST_DAYS_MAX) {
+        gs_file_remove(path_of(d, d->stored.items[0].number, path));
+        GS_VEC_REMOVE(&d->stored, 0);
+    }
+}
+
+/* ---- questions ---- */
+
+static bool
+is_asked(const struct days_question *q, const struct totals_row *row)
+{
+    for (enum totals_name i = 0; i < BY_DATE; i++) {
+        struct gs_slice name = row->names[i];
+
+        if (i <= BY_SERVICE && gs_slice_find(q->only[i], '/') < 0)
+            name = gs_slice_from(name, (size_t)(gs_slice_find(name, '/') + 1));
+        if (q->only[i].len > 0 && !gs_slice_eq(name, q->only[i]))
+            return false;
+    }
+    return true;
+}
+
+static void
+answer(const struct days_question *q, const struct block *b)
+{
+    char text[GS_TIME_TEXT];
+    struct gs_slice date = block_day_text(b->id.day, text), rest = b->rows;
+    struct totals_row row;
+
+    while (b->id.day >= q->first && b->id.day <= q->last && block_next_row(&rest, &row)) {
+        if (!is_asked(q, &row))
+            continue;
+        row.names[BY_DATE] = q->by_month ? gs_slice_head(date, strlen("2026-01")) : date;
+        for (enum totals_name i = 0; i < TOTALS_NAMES; i++)
+            row.names[i].len = q->by >> i & 1 ? row.names[i].len : 0;
+        totals_add(q->result, &row);
+    }
+}
+
+static bool
+is_in_question(const struct days_update *u, uint64_t day)
+{
+    for (size_t i = 0; i < u->question_count; i++) {
+        if (day >= u->questions[i].first && day <= u->questions[i].last)
+            return true;
+    }
+    return false;
+}
+
+/* all: has the new blocks of the day, and gets the stored ones. */
+static void
+update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *all)
+{
+    bool has_news = all->count > 0, is_readable;
+    struct gs_arena arena;
+    struct gs_buf bytes;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    is_readable = read_day(d, day, &bytes, &u->error);
+    read_blocks(gs_buf_slice(&bytes), day, day, all);
+    keep_newest(all);
+    if (has_news && !limit_day(d, all, &arena))
+        u->cut_day = day;
+    if (has_news && is_readable && u->may_write && all->count > 0 &&
+        !(find_day(d, day) && find_day(d, day)->digest == digest_of(all)))
+        write_day(d, day, all, &u->error);
+    for (size_t i = 0; i < all->count; i++) {
+        for (size_t k = 0; k < u->question_count; k++)
+            answer(&u->questions[k], &all->items[i]);
+    }
+    gs_buf_fini(&bytes);
+    gs_arena_fini(&arena);
+}
+
+void
+days_update(struct days *d, struct days_update *u)
+{
+    struct blocks fresh = { NULL }, all = { NULL };
+
+    list_once(d);
+    read_blocks(u->blocks, 0, u->today + 1, &fresh);
+    keep_newest(&fresh);
+    for (size_t at = 0, day = 0;; day++) { /* each day that is stored or has new blocks */
+        size_t next = index_of(d, day);
+
+        day = next < d->stored.count ? d->stored.items[next].number : SIZE_MAX;
+        if (at < fresh.count && fresh.items[at].id.day < day)
+            day = fresh.items[at].id.day;
+        if (day == SIZE_MAX)
+            break;
+        for (all.count = 0; at < fresh.count && fresh.items[at].id.day == day; at++)
+            *GS_VEC_PUSH(&all) = fresh.items[at];
+        if ((all.count > 0 || is_in_question(u, day)) && !is_too_old(d, day))
+            update_day(d, u, day, &all);
+    }
+    u->has_days = d->stored.count > 0;
+    gs_free(fresh.items);
+    gs_free(all.items);
+}
+
+/* ---- for other nodes ---- */
+
+void
+days_put_digests(struct days *d, struct gs_buf *out)
+{
+    list_once(d);
+    for (size_t i = d->stored.count; i-- > 0;) { /* a new node gets the newest days first */
+        tally_put_number(out, d->stored.items[i].number);
+        tally_put_number(out, d->stored.items[i].digest);
+    }
+}
+
+void
+days_put_differing(struct days *d, struct gs_slice digests, struct gs_buf *out)
+{
+    uint64_t day, digest;
+
+    list_once(d);
+    for (size_t i = 0; i < COST_DAYS_MAX && tally_take_number(&digests, &day) &&
+                       tally_take_number(&digests, &digest);
+         i++) {
+        if (!is_too_old(d, day) && !(find_day(d, day) && find_day(d, day)->digest == digest))
+            tally_put_number(out, day);
+    }
+}
+
+void
+days_put_blocks(struct days *d, uint64_t day, struct gs_buf *out)
+{
+    struct gs_buf bytes;
+    struct gs_why why;
+
+    if (read_day(d, day, &bytes, &why))
+        (void)gs_buf_put_slice(out, gs_buf_slice(&bytes));
+    gs_buf_fini(&bytes);
+}
+
+/* ---- start and end ---- */
+
+struct days *
+days_new(const char *state_dir, uint64_t seed)
+{
+    struct days *d = gs_zalloc(sizeof(*d));
+    char path[PATH_BYTES_MAX];
+
+    (void)snprintf(path, sizeof(path), "%s/costs", state_dir);
+    d->dir = gs_strdup(path);
+    d->seed = seed;
+    return d;
+}
+
+void
+days_free(struct days *d)
+{
+    gs_free(d->stored.items);
+    gs_free(d->dir);
+    gs_free(d);
+}

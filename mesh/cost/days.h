@@ -1,0 +1,42 @@
+/* days.h - the directory state_dir/costs. It has a file for each day, such as 2026-01-31, with the
+ * blocks of all nodes. The functions block on the disk, and only one thread may be in them. */
+#pragma once
+
+#include <gossamer/base/err.h>
+
+#include "mesh/cost/block.h"
+
+struct days;
+
+struct days *days_new(const char *state_dir, uint64_t seed); /* does not block */
+void days_free(struct days *d);
+
+struct days_question {
+    uint64_t first, last; /* days */
+    unsigned by;          /* a bit for each enum totals_name that tells rows apart */
+    bool by_month;        /* the date is a month */
+    /* Empty: any. A caller or a service may be given without its namespace. */
+    struct gs_slice only[BY_DATE];
+    struct totals *result; /* gets the rows */
+};
+
+struct days_update {
+    struct gs_slice blocks; /* in any order; those that are newer replace the stored ones */
+    uint64_t today;         /* blocks beyond tomorrow are ignored */
+    bool may_write;
+    const struct days_question *questions; /* their results include the blocks in any case */
+    size_t question_count;
+    /* Set by days_update(). */
+    struct gs_why error; /* of the disk; empty: none */
+    uint64_t cut_day;    /* a day whose blocks were too large, so that some are left out; 0: none */
+    bool has_days;       /* the directory has some */
+};
+
+/* Keeps the newest COST_DAYS_MAX days. */
+void days_update(struct days *d, struct days_update *u);
+
+/* For each day, its number and a hash of which copies of which blocks it has; both in LEB128. */
+void days_put_digests(struct days *d, struct gs_buf *out);
+/* Writes the numbers of the days for which another node's digests differ. */
+void days_put_differing(struct days *d, struct gs_slice digests, struct gs_buf *out);
+void days_put_blocks(struct days *d, uint64_t day, struct gs_buf *out);

@@ -1,0 +1,73 @@
+/* ledger.h - what the mesh has spent on models, as a feature of a node. Control thread. */
+#pragma once
+
+#include <gossamer/base/version.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/cost/days.h"
+#include "mesh/node/feature.h"
+
+#define LEDGER_OWN_PATH "/api/v1/cost-totals"
+#define LEDGER_DAYS_PATH "/api/v1/cost-days"
+
+struct own_day { /* what this node has counted on one day */
+    struct block_id id;
+    struct totals all, unsaved;
+    uint64_t served_ms; /* monotonic: when another node first got it like this; 0: none has */
+};
+
+struct ledger {
+    struct node *node;
+    uint64_t seed;
+    GS_VEC(struct own_day) own; /* in the order in which they began */
+    uint64_t collected_ms;      /* since 1970 */
+    struct gs_timer timer;
+    uint64_t ticks, hour, offset_ms; /* of the timer; of the last round, which begins so late */
+    struct days *days;               /* only for jobs */
+    struct gs_list jobs;             /* the first one runs */
+    struct gs_list asking;           /* jobs that wait for other nodes */
+    bool is_stopped, is_in_round, has_days;
+    /* The days that differ from those of one other node are fetched one by one. */
+    struct gs_id partner;
+    struct gs_buf differing;
+    /* For `check`, from the last update. */
+    struct totals models; /* of the present day */
+    struct gs_why error;
+    uint64_t cut_day;
+};
+
+struct ledger_job { /* all work on the disk is such a job */
+    struct gs_work work;
+    struct gs_list link;
+    struct ledger *ledger;
+    void (*run)(struct ledger_job *j);  /* on a thread of the pool; may use only ledger->days */
+    void (*done)(struct ledger_job *j); /* afterwards, and then the job is freed */
+    struct gs_buf in, out;
+    struct survey *survey; /* that has filled `in`; NULL: none */
+    struct days_update update;
+    struct days_question questions[2]; /* for `models`, and of an operator */
+    struct totals results[2];
+    struct admin_call *admin;
+};
+
+extern const struct feature cost_feature; /* api.c */
+
+/* The functions of the feature. */
+void *ledger_new(struct node *n);
+void ledger_start_rounds(void *self);
+void ledger_save(void *self, bool is_whole, struct gs_buf *out);
+void ledger_load(void *self, struct gs_slice bytes, bool is_saved);
+void ledger_stop(void *self);
+void ledger_free(void *self);
+
+void ledger_collect(struct ledger *l); /* brings `own` up to date */
+/* Writes the blocks of this node that other nodes may still lack. */
+void ledger_serve_own(struct ledger *l, struct gs_buf *out);
+
+struct ledger_job *ledger_job_new(struct ledger *l, void (*run)(struct ledger_job *j),
+                                  void (*done)(struct ledger_job *j));
+void ledger_job_start(struct ledger_job *j);
+/* Starts the job once `in` has the newest blocks: of this node, and with asks_others, of all. Its
+ * run() must call ledger_job_update(). */
+void ledger_job_refresh(struct ledger_job *j, bool asks_others);
+void ledger_job_update(struct ledger_job *j); /* merges `in`, and answers the questions */

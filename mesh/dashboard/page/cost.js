@@ -1,0 +1,162 @@
+// What the mesh has spent on models: by day, caller, model and user, and the budgets.
+
+import { Feed, api, now } from './api.js';
+import { destroyCharts, drawBars } from './charts.js';
+import { h, patch } from './dom.js';
+import { NONE, command, count, duration, money, percent, short } from './format.js';
+import { link, route, serviceLink } from './route.js';
+import { callerService } from './traffic.js';
+import { choice, empty, limitNote, loading, panel, status, table } from './widgets.js';
+
+const POLL_MS = 15000; // each poll asks all nodes
+const ROWS_MAX = 10;
+const BUDGETS_MAX = 50;
+const DAY_MS = 86400e3;
+
+const tokensOf = (r) => r.input_tokens + r.output_tokens + r.estimated_input_tokens + r.estimated_output_tokens;
+const costOf = (r) => r.cost + r.estimated_cost;
+const cachedShare = (r) => (r.input_tokens > 0 ? percent(r.cached_tokens / r.input_tokens) : null);
+
+function costText(row) {
+  if (costOf(row) === 0 && row.unpriced_tokens > 0) return 'no price';
+  const isEstimated = row.estimated_cost > costOf(row) / 100;
+  return `${isEstimated ? 'about ' : ''}${money(costOf(row))}`;
+}
+
+export function budgetPanel(budgets, { withService = false } = {}) {
+  const share = (b) => b.used / b.allowed;
+  const level = (b) => (share(b) >= 1 ? 'failing' : share(b) >= 0.8 ? 'degraded' : 'ok');
+  const amount = (b, n) => (b.unit === 'cost' ? money(n) : short(n));
+  const unit = (b) => (b.unit === 'cost' ? '' : ` ${b.unit}`);
+  return panel('Budgets', { class: 'budgets', note: 'For the whole mesh, in the present window' },
+    table([
+      withService && { title: 'Service', cell: (b) => h('a.strong', { href: serviceLink(b) }, b.service) },
+      { title: 'Budget', cell: (b) => h('strong', b.limit) },
+      { title: 'Caller', cell: (b) => b.caller },
+      { title: 'User', optional: true, cell: (b) => b.value },
+      { title: 'Share', cell: (b) => status(level(b), percent(share(b))) },
+      { title: 'Used', number: true, cell: (b) => `${amount(b, b.used)} of ${amount(b, b.allowed)}${unit(b)}` },
+      { title: 'Estimated', number: true, optional: true, cell: (b) => (b.estimated ? amount(b, b.estimated) + unit(b) : null) },
+      { title: 'Refused', number: true, cell: (b) => count(b.refused, 'request') },
+      { title: 'Reset in', number: true, cell: (b) => duration(Math.max(b.reset - now(), 1) * 1000) },
+    ], [...budgets].sort((a, b) => share(b) - share(a)).slice(0, BUDGETS_MAX), (b) => ({ class: level(b) })),
+    limitNote(BUDGETS_MAX, budgets.length, 'budget'));
+}
+
+// A mesh without prices still has tokens, so those take the place of money.
+const sizeIn = (total) => (costOf(total) > 0 ? costOf : tokensOf);
+
+function largestPanel(title, { cost: rows, total }, first, note) {
+  const size = sizeIn(total);
+  const meter = (row) => h('span.meter',
+    h('span', h('i', { style: `width: ${(100 * size(row)) / size(total)}%` })), percent(size(row) / size(total)));
+  return panel(title, { note }, table([
+    first,
+    size(total) > 0 && { title: 'Share', number: true, cell: meter },
+    { title: 'Tokens', number: true, cell: (row) => short(tokensOf(row)) },
+    { title: 'Cached', number: true, cell: cachedShare },
+    { title: 'Cost', number: true, cell: costText },
+  ], rows.slice(0, ROWS_MAX)),
+  rows.length > ROWS_MAX && h('p.more', `The ${ROWS_MAX} largest of ${short(rows.length)}`));
+}
+
+// A click on a name narrows the page to it.
+function nameColumn(title, key, none) {
+  const cell = (row) => (row[key] && row[key] !== '(others)'
+    ? h('a.strong', { href: link(['cost'], { ...route.params, [key]: row[key] }) }, row[key])
+    : h('span.muted', row[key] || none));
+  return { title, cell, class: 'name' };
+}
+
+// For the page of a service: what it has spent this month as a caller.
+export function spendingOf(caller) {
+  const spent = new Feed(POLL_MS, () => api('cost', { caller, by: 'model' }));
+  return () => spent.data?.cost.length > 0 && largestPanel('Spent this month', spent.data,
+    { title: 'Model', cell: (row) => h('strong', row.model || 'unknown') },
+    h('a', { href: link(['cost'], { caller }) }, `${costText(spent.data.total)} in all`));
+}
+
+function periods() {
+  const date = new Date(now() * 1000);
+  const month = (back) => new Date(Date.UTC(date.getUTCFullYear(), date.getUTCMonth() - back)).toISOString().slice(0, 7);
+  return [['', 'This month'], ['30d', 'The last 30 days'], ['90d', 'The last 90 days'],
+    ...Array.from({ length: 12 }, (_, i) => [month(i + 1), month(i + 1)])];
+}
+
+function question() {
+  const { days, caller, model, user } = route.params;
+  return { since: days, until: days?.includes('-') ? days : undefined, caller, model, user };
+}
+
+function figureRow({ total, cost: days }) {
+  const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
+  return h('dl.figures',
+    figure('Cost', costText(total)),
+    figure('On a day with calls', costOf(total) > 0 && money(costOf(total) / days.length)),
+    figure('Calls', short(total.calls)),
+    figure('Input', `${short(total.input_tokens + total.estimated_input_tokens)} tokens`),
+    figure('Of that, cached', cachedShare(total)),
+    figure('Output', `${short(total.output_tokens + total.estimated_output_tokens)} tokens`),
+    total.unpriced_tokens > 0 && figure('Without a price', status('degraded', `${short(total.unpriced_tokens)} tokens`)));
+}
+
+function drawDays(canvas, { since, until, cost: rows, total }) {
+  const byDay = new Map(rows.map((row) => [row.day, sizeIn(total)(row)]));
+  const labels = [];
+  for (let ms = Date.parse(since); ms <= Date.parse(until); ms += DAY_MS) labels.push(new Date(ms).toISOString().slice(0, 10));
+  drawBars(canvas, { labels, values: labels.map((day) => byDay.get(day) ?? 0), format: costOf(total) > 0 ? money : short });
+}
+
+export function costView() {
+  const days = new Feed(POLL_MS, () => api('cost', { ...question(), by: 'day' }), () => largest.refresh());
+  // The first feed has made the node fetch the newest totals.
+  const largest = new Feed(Infinity, () => days.current
+    && ['caller', 'model', 'user'].map((by) => api('cost', { ...question(), by, stored: true })));
+  const budgets = new Feed(5000, () => api('limits'));
+  let charted = [];
+
+  const filters = () => ['caller', 'model', 'user'].filter((key) => route.params[key]).map((key) => h('a.button',
+    { href: link(['cost'], { ...route.params, [key]: '' }), title: 'Remove this filter' }, `${key} ${route.params[key]} ✕`));
+
+  function spentPanels() {
+    if (!days.data) return loading();
+    if (days.data.cost.length === 0) {
+      return h('section.panel', empty('No calls to models in this period', 'Only calls that pass through a node are counted.'));
+    }
+    const [callers, models, users] = largest.data ?? [];
+    const title = costOf(days.data.total) > 0 ? 'Cost by day' : 'Tokens by day';
+    return [
+      h('section.panel', { 'data-key': 'figures' }, figureRow(days.data)),
+      panel(title, { note: 'Days are in UTC' },
+        h('div.charts.days', h('figure', h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))),
+      largest.data && h('div.columns', { 'data-key': 'largest' },
+        largestPanel('Callers', callers, nameColumn('Caller', 'caller', 'unknown')),
+        largestPanel('Models', models, nameColumn('Model', 'model', 'unknown')),
+        users.cost.some((row) => row.user) && largestPanel('Users', users, nameColumn('User', 'user', 'no user'))),
+    ];
+  }
+
+  function draw(root) {
+    const agent = route.params.caller && callerService(route.params.caller);
+    patch(root,
+      h('div.toolbar', h('h1', 'Cost'),
+        h('span.note', days.data && `Calls to models from ${days.data.since} to ${days.data.until}`),
+        agent && h('a.button', { href: serviceLink(agent) }, 'Show the service'),
+        filters(), choice('days', 'Period', periods())),
+      spentPanels(),
+      budgets.data?.limits.length > 0 && budgetPanel(budgets.data.limits, { withService: true }));
+    const canvas = root.querySelector('canvas');
+    const from = [canvas, days.data, document.documentElement.dataset.theme];
+    if (!canvas || from.every((value, i) => value === charted[i])) return;
+    charted = from;
+    destroyCharts();
+    drawDays(canvas, days.data);
+  }
+
+  return {
+    draw,
+    command: () => command('cost', Object.entries(question()).map(([name, value]) => value && [`--${name}`, value])),
+    close: () => destroyCharts({ all: true }),
+    hasOwnPeriod: true,
+  };
+}

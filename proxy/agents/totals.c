@@ -1,0 +1,179 @@
+/* totals.c - a table of what calls to models have cost. */
+#include <gossamer/totals.h>
+
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/limits.h>
+
+#define KEY_BYTES (TOTALS_NAMES * (CALLER_NAME_MAX + 1))
+
+void
+totals_init(struct totals *t, size_t rows_max, uint64_t seed)
+{
+    *t = (struct totals){ .rows_max = rows_max };
+    gs_map_init(&t->index, seed);
+}
+
+void
+totals_clear(struct totals *t)
+{
+    uint64_t seed = t->index.seed;
+
+    for (size_t i = 0; i < t->rows.count; i++)
+        gs_free(t->rows.items[i]);
+    gs_free(t->rows.items);
+    gs_map_fini(&t->index);
+    totals_init(t, t->rows_max, seed);
+}
+
+/* ---- rows ---- */
+
+static uint64_t
+plus(uint64_t a, uint64_t b)
+{
+    return a + b < a ? UINT64_MAX : a + b;
+}
+
+void
+totals_add_numbers(uint64_t to[static TOTALS], const uint64_t n[static TOTALS])
+{
+    for (enum total i = 0; i < TOTALS; i++)
+        to[i] = plus(to[i], n[i]);
+}
+
+/* The names, each with a NUL. */
+static struct gs_slice
+key_of(const struct totals_row *row, char out[static KEY_BYTES])
+{
+    size_t len = 0;
+
+    for (const struct gs_slice *name = row->names; name < row->names + TOTALS_NAMES; name++) {
+        for (size_t i = 0; i < name->len && i < CALLER_NAME_MAX; i++)
+            out[len++] = name->ptr[i] >= ' ' && name->ptr[i] <= '~' ? name->ptr[i] : '?';
+        out[len++] = '\0';
+    }
+    return gs_slice(out, len);
+}
+
+static struct totals_row *
+find_row(const struct totals *t, const struct totals_row *like)
+{
+    char bytes[KEY_BYTES];
+
+    return gs_map_find(&t->index, key_of(like, bytes));
+}
+
+/* Ignores rows_max. The key of a row follows it in memory. */
+static void
+put_row(struct totals *t, const struct totals_row *from)
+{
+    char bytes[KEY_BYTES], *text;
+    struct gs_slice key = key_of(from, bytes);
+    struct totals_row *row = gs_map_find(&t->index, key);
+
+    if (!row) {
+        row = *GS_VEC_PUSH(&t->rows) = gs_zalloc(sizeof(*row) + key.len);
+        key.ptr = text = memcpy(row + 1, key.ptr, key.len);
+        (void)gs_map_put(&t->index, key, row);
+        for (enum totals_name i = 0; i < TOTALS_NAMES; i++) {
+            row->names[i] = gs_slice_str(text);
+            text += row->names[i].len + 1;
+        }
+    }
+    totals_add_numbers(row->n, from->n);
+}
+
+static uint64_t
+tokens_of(const struct totals_row *r)
+{
+    return plus(plus(r->n[TOTAL_INPUT], r->n[TOTAL_OUTPUT]),
+                plus(r->n[TOTAL_ESTIMATED_INPUT], r->n[TOTAL_ESTIMATED_OUTPUT]));
+}
+
+static int
+compare_rows(const void *left, const void *right)
+{
+    const struct totals_row *a = *(struct totals_row *const *)left;
+    const struct totals_row *b = *(struct totals_row *const *)right;
+    uint64_t cost_a = plus(a->n[TOTAL_COST], a->n[TOTAL_ESTIMATED_COST]);
+    uint64_t cost_b = plus(b->n[TOTAL_COST], b->n[TOTAL_ESTIMATED_COST]);
+    int order = gs_slice_cmp(a->names[BY_DATE], b->names[BY_DATE]);
+
+    order = order ?: (cost_a < cost_b) - (cost_a > cost_b);
+    order = order ?: (tokens_of(a) < tokens_of(b)) - (tokens_of(a) > tokens_of(b));
+    for (enum totals_name i = 0; i < TOTALS_NAMES; i++)
+        order = order ?: gs_slice_cmp(a->names[i], b->names[i]);
+    return order;
+}
+
+void
+totals_sort(struct totals *t)
+{
+    if (t->rows.count > 0)
+        qsort(t->rows.items, t->rows.count, sizeof(*t->rows.items), compare_rows);
+}
+
+/* ---- joining rows ---- */
+
+static struct totals_row
+with_only(const struct totals_row *row, enum totals_name name)
+{
+    struct totals_row only = *row;
+
+    memset(only.names, 0, sizeof(only.names));
+    only.names[name] = row->names[name];
+    return only;
+}
+
+/* large: has a row for each value of the name. Those that are to be joined have no calls. */
+static void
+rename_small(struct totals *t, enum totals_name name, const struct totals *large)
+{
+    struct totals former = *t;
+
+    totals_init(t, former.rows_max, former.index.seed);
+    for (size_t i = 0; i < former.rows.count; i++) {
+        struct totals_row row = *former.rows.items[i], only = with_only(&row, name);
+        const struct totals_row *found = find_row(large, &only);
+
+        if (found && found->n[TOTAL_CALLS] == 0)
+            row.names[name] = GS_SLICE(TOTALS_OTHERS);
+        put_row(t, &row);
+    }
+    totals_clear(&former);
+}
+
+void
+totals_fold(struct totals *t, enum totals_name name, size_t kept)
+{
+    struct totals large;
+
+    totals_init(&large, SIZE_MAX, t->index.seed);
+    for (size_t i = 0; i < t->rows.count; i++) {
+        struct totals_row only = with_only(t->rows.items[i], name);
+
+        if (only.names[name].len > 0 && !gs_slice_eq(only.names[name], GS_SLICE(TOTALS_OTHERS)))
+            put_row(&large, &only);
+    }
+    totals_sort(&large);
+    for (size_t i = 0; i < large.rows.count; i++)
+        large.rows.items[i]->n[TOTAL_CALLS] = i < kept;
+    if (large.rows.count > kept)
+        rename_small(t, name, &large);
+    totals_clear(&large);
+}
+
+/* It frees half of the table at once, so a flood of new names causes little work for each. */
+void
+totals_add(struct totals *t, const struct totals_row *row)
+{
+    put_row(t, row);
+    if (t->rows.count <= t->rows_max)
+        return;
+    for (size_t kept = t->rows_max / 2; kept > 0 && t->rows.count > t->rows_max / 2;) {
+        kept /= 2;
+        for (int name = BY_USER; name >= 0 && t->rows.count > t->rows_max / 2; name--)
+            totals_fold(t, (enum totals_name)name, kept);
+    }
+}

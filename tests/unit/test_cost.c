@@ -1,0 +1,163 @@
+/* test_cost.c - the limits of the totals, in memory and on disk. Their exchange between nodes is in
+ * tests/sim/node/budgets.c. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <gossamer/base/file.h>
+#include <gossamer/limits.h>
+
+#include <cmocka.h>
+
+#include "mesh/cost/days.h"
+
+#define TODAY 20000 /* 2024-10-04 */
+#define TODAY_FILE "/costs/2024-10-04"
+
+static char dir[64];
+static struct days *days;
+static struct totals result;
+
+static int
+set_up(void **state)
+{
+    (void)state;
+    (void)snprintf(dir, sizeof(dir), "/tmp/gossamer-cost-XXXXXX");
+    days = days_new(mkdtemp(dir), 1);
+    totals_init(&result, COST_RESULT_ROWS_MAX, 1);
+    return 0;
+}
+
+static const char *
+path_of(const char *name)
+{
+    static char path[128];
+
+    (void)snprintf(path, sizeof(path), "%s%s", dir, name);
+    return path;
+}
+
+static int
+tear_down(void **state)
+{
+    (void)state;
+    gs_file_remove(path_of(TODAY_FILE));
+    gs_file_remove(path_of("/costs"));
+    gs_file_remove(dir);
+    totals_clear(&result);
+    days_free(days);
+    return gs_file_exists(dir);
+}
+
+/* One call for each of so many names. The last one costs most. */
+static void
+put_node(struct block_id id, enum totals_name varied, unsigned count, struct gs_buf *out)
+{
+    struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
+    struct totals t;
+    struct block b;
+    char name[100];
+
+    totals_init(&t, COST_ROWS_MAX, 1);
+    for (unsigned i = 1; i <= count; i++) {
+        struct totals_row row = { { gs_slice_str(id.invite ? "a/limited" : "a/full") },
+                                  { [TOTAL_CALLS] = 1, [TOTAL_COST] = i } };
+
+        (void)snprintf(name, sizeof(name), "%060u", i);
+        row.names[varied] = gs_slice_str(name);
+        totals_add(&t, &row);
+    }
+    b = block_of(id, &t, COST_USERS_MAX, &rows);
+    block_put(&b, out);
+    gs_buf_fini(&rows);
+    totals_clear(&t);
+}
+
+/* Takes the blocks. `result` then has the rows of that caller, by user. Returns their calls. */
+static uint64_t
+calls_after(struct gs_buf *blocks, const char *caller, uint64_t cut_day)
+{
+    struct days_question q = { 0, TODAY + 9, 1U << BY_USER, .only = { gs_slice_str(caller) },
+                               .result = &result };
+    struct days_update u = { gs_buf_slice(blocks), TODAY, true, &q, 1 };
+    uint64_t calls = 0;
+
+    totals_clear(&result);
+    days_update(days, &u);
+    gs_buf_fini(blocks);
+    assert_string_equal(u.error.text, "");
+    assert_int_equal(u.cut_day, cut_day);
+    assert_true(gs_file_bytes(path_of(TODAY_FILE)) <= COST_FULL_BYTES + COST_LIMITED_BYTES);
+    totals_sort(&result);
+    for (size_t i = 0; i < result.rows.count; i++)
+        calls += result.rows.items[i]->n[TOTAL_CALLS];
+    return calls;
+}
+
+static void
+a_node_keeps_its_largest_users(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+
+    (void)state;
+    put_node((struct block_id){ TODAY }, BY_USER, 3 * COST_ROWS_MAX, &blocks);
+    put_node((struct block_id){ TODAY }, BY_USER, 5, &blocks);     /* an older copy */
+    put_node((struct block_id){ TODAY + 2 }, BY_USER, 5, &blocks); /* a wrong clock */
+    assert_int_equal(calls_after(&blocks, "full", 0), 3 * COST_ROWS_MAX);
+    assert_int_equal(result.rows.count, COST_USERS_MAX + 1);
+    assert_string_equal(result.rows.items[0]->names[BY_USER].ptr, TOTALS_OTHERS);
+    assert_int_equal(result.rows.items[1]->n[TOTAL_COST], 3 * COST_ROWS_MAX);
+}
+
+static void
+a_full_day_loses_users_before_calls(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+
+    (void)state;
+    for (uint64_t node = 0; node < 200; node++)
+        put_node((struct block_id){ TODAY, 0, node }, BY_USER, 100, &blocks);
+    assert_int_equal(calls_after(&blocks, "a/full", 0), 20000);
+    assert_string_equal(result.rows.items[0]->names[BY_USER].ptr, TOTALS_OTHERS);
+    for (uint64_t node = 0; node < 200; node++)
+        put_node((struct block_id){ TODAY, 1 + node % 8, node }, BY_MODEL, 100, &blocks);
+    assert_in_range(calls_after(&blocks, "limited", TODAY), 5000, 7000);
+    assert_int_equal(calls_after(&blocks, "full", 0), 20000);
+}
+
+static void
+a_damaged_day_is_fetched_again(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX }, digests = blocks, differing = blocks;
+    struct gs_why why;
+
+    (void)state;
+    put_node((struct block_id){ TODAY }, BY_USER, 5, &blocks);
+    assert_int_equal(calls_after(&blocks, "", 0), 5);
+    days_put_digests(days, &digests);
+    days_put_differing(days, gs_buf_slice(&digests), &differing);
+    assert_int_equal(differing.len, 0);
+    days_put_blocks(days, TODAY, &blocks);
+    blocks.ptr[blocks.len / 2] ^= 1;
+    assert_int_equal(gs_file_write(path_of(TODAY_FILE), gs_buf_slice(&blocks), &why), GS_E_OK);
+    days_free(days);
+    days = days_new(dir, 1);
+    assert_int_equal(calls_after(&blocks, "", 0), 0);
+    days_put_differing(days, gs_buf_slice(&digests), &differing);
+    assert_int_not_equal(differing.len, 0);
+    gs_buf_fini(&digests);
+    gs_buf_fini(&differing);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_node_keeps_its_largest_users, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_full_day_loses_users_before_calls, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_damaged_day_is_fetched_again, set_up, tear_down),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
