@@ -216,6 +216,7 @@ mesh_sources = files(
     'node/external.c',
     'node/faults.c',
     'node/feature.c',
+    'node/header_files.c',
     'node/location.c',
     'node/node.c',
     'node/node_stop.c',

@@ -277,6 +277,10 @@ bool config_file_changed(const struct config *c);
 bool config_has_proxy_port(const struct config *c);
 /* Parses kubernetes.api into the arena. False: it is not an HTTP or HTTPS URL. */
 bool config_api_server(const struct config *c, struct gs_arena *arena, struct config_target *out);
+/* Reads t->headers_file again, into the arena. Blocks; any thread. False: the file is missing,
+ * empty or invalid, and `why` says which without repeating its text. */
+bool config_reread_headers(struct config_target *t, struct gs_arena *arena, struct gs_why *why);
+bool config_same_headers(const struct config_target *a, const struct config_target *b);
 
 struct config_collector {
     struct config_target server;

@@ -56,10 +56,10 @@ same_object(enum schema_object kind, const void *a, const void *b)
     return true;
 }
 
-static bool
-same_headers(const struct config_target *a, const struct config_target *b)
+bool
+config_same_headers(const struct config_target *a, const struct config_target *b)
 {
-    bool same = a->header_count == b->header_count && gs_slice_eq(a->models, b->models);
+    bool same = a->header_count == b->header_count;
 
     for (uint32_t i = 0; same && i < a->header_count; i++)
         same = gs_slice_eq(a->headers[i].name, b->headers[i].name) &&
@@ -75,7 +75,8 @@ same_externals(const struct config_externals *a, const struct config_externals *
     for (size_t i = 0; same && i < a->count; i++) {
         same = same_object(SCHEMA_EXTERNAL, &a->items[i], &b->items[i]);
         for (size_t k = 0; same && k < a->items[i].targets.count; k++)
-            same = same_headers(&a->items[i].targets.items[k], &b->items[i].targets.items[k]);
+            same =
+                config_same_headers(&a->items[i].targets.items[k], &b->items[i].targets.items[k]);
     }
     return same;
 }

@@ -356,6 +356,19 @@ target_problem(const struct config *c, const struct config_external *e,
     return is_forwarded(c, &addr) ? "this is proxy.forward of the node itself, not a server" : NULL;
 }
 
+/* The service would take the provider's name, so that a CONNECT to its port 443 is refused. */
+static bool
+breaks_tls(const struct config_external *e)
+{
+    for (size_t i = 0; e->protocol != CONFIG_TCP && i < e->targets.count; i++) {
+        const struct config_target *t = &e->targets.items[i];
+
+        if (t->tls && (strcmp(t->host, e->name) == 0 || (e->port == 443 && strchr(e->name, '.'))))
+            return true;
+    }
+    return false;
+}
+
 static void
 check_external(const struct rules *r, size_t n)
 {
@@ -372,6 +385,13 @@ check_external(const struct rules *r, size_t n)
     if (taken)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, e, schema_get("external[].name"),
                      field, "service %s.%s:%u is already defined", e->name, e->ns, e->port);
+    if (breaks_tls(e))
+        (void)report(
+            r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, schema_get("external[].name"), field,
+            "programs that call https://%s through this node would fail, because it cannot "
+            "read their TLS; use a name such as llm on port 80, and make http://llm their "
+            "base URL",
+            e->name);
     if (e->ca_file && !gs_file_exists(e->ca_file))
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, schema_get("external[].ca_file"), field,
                      "%s does not exist", e->ca_file);

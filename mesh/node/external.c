@@ -5,6 +5,7 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
+#include "mesh/node/header_files.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/workloads.h"
 
@@ -21,7 +22,8 @@ authority_of(const struct config_target *t, struct gs_arena *a)
 }
 
 static struct origin
-origin_of(const struct config_external *e, const struct config_target *t, struct gs_arena *a)
+origin_of(const struct node *n, const struct config_external *e, const struct config_target *t,
+          struct gs_arena *a)
 {
     const struct config_target *first = &e->targets.items[0];
     struct tls_policy *tls = t->tls ? gs_arena_zalloc(a, sizeof(*tls)) : NULL;
@@ -37,8 +39,8 @@ origin_of(const struct config_external *e, const struct config_target *t, struct
         .name = gs_slice_str(t->name),
         .first_token_ms = e->first_token_ms,
         .models = t->models,
-        .headers = t->headers,
-        .header_count = t->header_count,
+        .headers = header_files_newest(n, t)->headers,
+        .header_count = header_files_newest(n, t)->header_count,
         .is_target = true,
         .is_foreign =
             t->tls != first->tls || t->port != first->port || strcmp(t->host, first->host) != 0 ||
@@ -63,7 +65,7 @@ external_configure(struct node *n)
                 .name = gs_slice_str(e->name),
                 .port = (uint16_t)e->port,
                 .protocol = node_workloads_protocol(e->protocol),
-                .origin = origin_of(e, &e->targets.items[k], &a),
+                .origin = origin_of(n, e, &e->targets.items[k], &a),
                 .origin_port = e->targets.items[k].port,
                 .priority = (uint8_t)k,
             };

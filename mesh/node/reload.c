@@ -21,6 +21,7 @@
 #include "mesh/host/log_level.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/external.h"
+#include "mesh/node/header_files.h"
 #include "mesh/node/running.h"
 #include "mesh/instances/services.h"
 #include "mesh/instances/workloads.h"
@@ -217,6 +218,7 @@ apply(struct node_reload *l)
     if (keys.len > 0) {
         apply_log(&r->node);
         node_proxy_configure(&r->node);
+        header_files_forget(&r->node);
         external_configure(&r->node);
     }
     key_files_reload(r->node.identity);

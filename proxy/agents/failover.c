@@ -45,12 +45,20 @@ names_stored_object(const struct head *h)
            gs_slice_contains(path, "/completions/chatcmpl");
 }
 
-/* Other APIs use these statuses differently: a 402 of a payment service must not be sent again. */
+/* Other APIs use these statuses differently: a 402 of a payment service must not be sent again.
+ * A header alone must not change what an error means, because any caller can add it. */
+static bool
+is_for_model(const struct head *h)
+{
+    return llm_path_of(h->path) >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
+           (head_find(h, GS_SLICE("anthropic-version")) &&
+            gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
+}
+
 bool
 failover_is_model_call(const struct head *h)
 {
-    return llm_path_of(h->path) >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
-           head_find(h, GS_SLICE("anthropic-version"));
+    return is_for_model(h) || head_find(h, GS_SLICE("anthropic-version"));
 }
 
 /* Applications without an identity share one name. Their SDK and the magnitude of its timeout,
@@ -78,7 +86,7 @@ failover_begin(struct exchange *x, const struct failover_actions *actions)
     struct head *h = &x->head;
 
     if (!exchange_is_balanced(x) || x->affinity.session || h->is_grpc || h->is_connect ||
-        h->upgrade.len > 0 || !failover_is_model_call(h))
+        h->upgrade.len > 0 || !is_for_model(h))
         return;
     x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
     x->failover->actions = actions;

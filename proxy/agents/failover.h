@@ -13,7 +13,7 @@ struct failover_actions { /* how the exchange carries out the decisions; see exc
     void (*end_response)(struct exchange *x);
 };
 
-bool failover_is_model_call(const struct head *request);
+bool failover_is_model_call(const struct head *request); /* so its SDK expects errors as JSON */
 /* Sets x->failover for a model call. `actions` must outlive the exchange. */
 void failover_begin(struct exchange *x, const struct failover_actions *actions);
 /* A target has refused the key or the account. */

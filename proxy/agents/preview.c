@@ -119,9 +119,9 @@ on_head(struct side *to, struct head *h)
     p->keys = origin_keys(x); /* the target may be gone once the response passes */
     p->is_compressed = coding && !gs_slice_starts_nocase(coding->value, GS_SLICE("identity"));
     p->tokens.events = type && gs_slice_starts_nocase(type->value, GS_SLICE("text/event-stream"));
-    p->is_opaque =
-        x->head.idempotent || (type && !p->tokens.events &&
-                               !gs_slice_starts_nocase(type->value, GS_SLICE("application/json")));
+    p->is_opaque = p->reads_only_errors || x->head.idempotent ||
+                   (type && !p->tokens.events &&
+                    !gs_slice_starts_nocase(type->value, GS_SLICE("application/json")));
     if (!gs_timer_armed(&p->timer))
         p->limit_ms = 0;
     if (h->status < 400 && (h->status != 200 || (p->limit_ms == 0 && !p->has_alternative))) {
@@ -330,6 +330,23 @@ preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
     if (limit_ms > 0)
         gs_loop_arm(loop_of(p), &p->timer, limit_ms);
     return p;
+}
+
+struct preview *
+preview_new_for_errors(struct exchange *x)
+{
+    struct preview *p = preview_new(x, 0, NULL);
+
+    p->reads_only_errors = true;
+    return p;
+}
+
+/* A caller can make a refusal unreadable, by asking for compression or with HEAD. */
+bool
+preview_blames_caller(const struct preview *p)
+{
+    return p->blame == BLAME_REQUEST || p->blame == BLAME_MODEL || p->blame == BLAME_STORED ||
+           (p->head.status == 401 && (p->is_compressed || p->exchange->head.is_head));
 }
 
 /* An error is judged at its last brace, so the blank line after its event may be missing. */

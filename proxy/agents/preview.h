@@ -23,7 +23,7 @@ struct preview { /* of one attempt; in the arena of the exchange */
     size_t lexed;         /* bytes of a document */
     enum blame blame;
     bool has_content, has_ended;
-    bool is_compressed;
+    bool is_compressed, reads_only_errors;
     bool is_object; /* the document; nobody can use a part of it */
     bool is_opaque; /* the body of a 200 is a file or a text, which a caller may have written */
     bool has_alternative; /* to an error: another target, or an earlier error */
@@ -36,6 +36,10 @@ struct preview { /* of one attempt; in the arena of the exchange */
 };
 
 struct preview *preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late);
+/* For any other request to a target. It holds only errors, so that those which the request itself
+ * has caused eject nothing, whatever path the caller has chosen. */
+struct preview *preview_new_for_errors(struct exchange *x);
+bool preview_blames_caller(const struct preview *p);
 /* True: `body` is a whole response, which can be sent later. */
 bool preview_complete_error(struct preview *p);
 void preview_stop(struct preview *p);

@@ -19,6 +19,7 @@
 #include "proxy/agents/agents.h"
 #include "proxy/agents/failover.h"
 #include "proxy/agents/model_names.h"
+#include "proxy/agents/preview.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
@@ -34,6 +35,16 @@
 
 /* ---- the end of an attempt ---- */
 
+static void
+stop_previews(struct exchange *x, enum reason r)
+{
+    if (x->failover)
+        failover_on_attempt_end(x, r);
+    if (x->attempt.errors)
+        preview_stop(x->attempt.errors);
+    x->attempt.errors = NULL;
+}
+
 void
 attempt_cancel(struct exchange *x, enum reason r)
 {
@@ -42,8 +53,7 @@ attempt_cancel(struct exchange *x, enum reason r)
 
     if (x->hold)
         hold_cancel(x);
-    if (x->failover)
-        failover_on_attempt_end(x, r);
+    stop_previews(x, r);
     agents_on_attempt_end(x, r);
     result_end(x, r);
     a->upstream = NULL;
@@ -107,6 +117,19 @@ admit_origin(struct exchange *x, struct upstream *conn)
     return false;
 }
 
+static struct side *
+open_response(struct exchange *x)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+
+    if (x->failover)
+        return failover_open(x);
+    if (!o || !o->is_target || x->head.is_connect)
+        return &x->response;
+    x->attempt.errors = preview_new_for_errors(x);
+    return &x->attempt.errors->side;
+}
+
 static void
 attempt_send(struct exchange *x, struct upstream *conn)
 {
@@ -136,7 +159,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     request.identity = enforce_identity(x, identity);
     if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
         names = model_names_new(a->endpoint->origin, &request.head, &x->arena);
-    a->upstream = upstream_open(conn, &request, x->failover ? failover_open(x) : &x->response);
+    a->upstream = upstream_open(conn, &request, open_response(x));
     if (names)
         a->upstream = model_names_wrap(names, a->upstream);
     if (x->head.is_connect) {
@@ -196,8 +219,7 @@ get_connection(struct exchange *x, enum pool_want want)
     struct upstream *conn = NULL;
     enum reason r;
 
-    if (x->failover) /* the request is sent again on a new connection */
-        failover_on_attempt_end(x, REASON_NONE);
+    stop_previews(x, REASON_NONE); /* the request may be sent again on a new connection */
     a->upstream = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->held_for = HOLD_NONE;
@@ -700,7 +722,9 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         x->head.is_grpc && h->status == 200 ? grpc_call_read_status(x, h) : REASON_NONE;
     unsigned status = grpc != REASON_NONE ? reason_grpc_equivalent(grpc) : h->status;
 
-    if (status == 401 && x->attempt.has_key) {
+    if (x->attempt.errors && status >= 400)
+        x->attempt.caller_erred = preview_blames_caller(x->attempt.errors);
+    if (status == 401 && x->attempt.has_key && !x->attempt.caller_erred) {
         failover_record_refusal(x, status, REASON_KEY_REFUSED);
         if (attempt_fail_over(x, REASON_KEY_REFUSED))
             return true;
@@ -712,7 +736,8 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         x->attempt.caller_erred = grpc_call_is_overdue(x);
     result_response(x, status, REASON_NONE);
     x->retries.tried.limited = h->status == 429;
-    if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x))
+    if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x) &&
+        !x->attempt.caller_erred)
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
     if (retry_lists_response(policy, h) ||
         (h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&

@@ -35,6 +35,7 @@ struct attempt {
     struct endpoint_state *undecided;
     enum reason grpc;       /* of a response that has only trailers; else REASON_NONE */
     uint32_t subset_stat;   /* finds the subset again, once the snapshot is released */
+    struct preview *errors; /* reads those of a target, if x->failover does not; else NULL */
     struct dial_peer peer;  /* of a connection to an origin */
     const char *proxied_to; /* "HOST:PORT", if a corporate proxy reads the request; else NULL */
     bool is_corporate;      /* `peer` is a corporate proxy */

@@ -211,14 +211,27 @@ chooses_account(struct gs_slice header)
            gs_slice_eq_nocase(header, GS_SLICE("x-goog-user-project"));
 }
 
+/* SDKs do not start without a key, so callers send a placeholder. If a provider got both keys, it
+ * might take the wrong one. */
+static bool
+replaces_key(const struct origin *o)
+{
+    for (uint32_t i = 0; i < o->header_count; i++) {
+        if (secrets_is_provider_key(o->headers[i].name))
+            return true;
+    }
+    return false;
+}
+
 /* A server may decode the name of a parameter, so any escape counts. */
 static bool
-query_chooses_account(struct gs_slice path)
+query_chooses_account(struct gs_slice path, bool has_lost_key)
 {
     struct gs_slice query = gs_slice_from(path, gs_slice_before(path, '?').len);
 
-    return gs_slice_contains(query, "key=") || gs_slice_contains(query, "token=") ||
-           gs_slice_contains(query, "roject=") || gs_slice_contains(query, "%");
+    return (!has_lost_key && gs_slice_contains(query, "key=")) ||
+           gs_slice_contains(query, "token=") || gs_slice_contains(query, "roject=") ||
+           gs_slice_contains(query, "%");
 }
 
 bool
@@ -226,12 +239,14 @@ origin_has_callers_key(const struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
 
-    if (!o || (o->header_count > 0 && !x->attempt.has_key) || query_chooses_account(x->head.path))
+    if (!o || (o->header_count > 0 && !x->attempt.has_key) ||
+        query_chooses_account(x->head.path, replaces_key(o)))
         return true;
     for (size_t i = 0; i < x->head.count; i++) {
         struct gs_slice name = x->head.fields[i].name;
         bool kept = secrets_is_credential(name) ? !o->is_foreign : chooses_account(name);
 
+        kept = kept && !(secrets_is_provider_key(name) && replaces_key(o));
         for (uint32_t k = 0; kept && k < o->header_count; k++)
             kept = !gs_slice_eq_nocase(o->headers[k].name, x->head.fields[i].name);
         if (kept)
@@ -338,6 +353,8 @@ origin_head(struct exchange *x)
     remove_baggage(x, h);
     x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h) &&
                          (o->base_path.len == 0 || !may_leave_base_path(h->path));
+    if (x->attempt.has_key && replaces_key(o))
+        secrets_remove_provider_key(h, &x->arena);
     if (x->attempt.has_key)
         rule_edit_headers(h, &x->head,
                           &(struct header_edits){ .set = o->headers, .set_count = o->header_count },

@@ -151,7 +151,8 @@ is_secret_parameter(struct gs_slice rest, char *plain)
 
 /* Some providers take their key as a query parameter. */
 static struct gs_slice
-without_keys(struct gs_slice rest, struct gs_arena *a)
+without_keys(struct gs_slice rest, bool (*is_key)(struct gs_slice parameter, char *plain),
+             struct gs_arena *a)
 {
     char *out = gs_arena_bytes(a, rest.len), *end;
     struct gs_slice part = rest;
@@ -160,7 +161,7 @@ without_keys(struct gs_slice rest, struct gs_arena *a)
     (void)gs_slice_cut(&rest, '?', &part);
     end = mempcpy(out, part.ptr, part.len);
     while (gs_slice_cut(&rest, '&', &part)) {
-        if (is_secret_parameter(part, end))
+        if (is_key(part, end))
             continue;
         *end++ = separator;
         end = mempcpy(end, part.ptr, part.len);
@@ -209,12 +210,63 @@ secrets_remove(struct head *h, struct gs_arena *arena)
         kept[count] = *f;
         if (gs_slice_starts_nocase(f->value, GS_SLICE("http")) ||
             gs_slice_starts_nocase(f->value, GS_SLICE("/")))
-            kept[count].value = without_keys(f->value, arena); /* as in Referer */
+            kept[count].value =
+                without_keys(f->value, is_secret_parameter, arena); /* as in Referer */
         count++;
     }
     h->fields = kept;
     h->count = count;
-    h->path = without_keys(h->path, arena);
+    h->path = without_keys(h->path, is_secret_parameter, arena);
+}
+
+bool
+secrets_is_provider_key(struct gs_slice name)
+{
+    return gs_slice_among_nocase(name, "authorization x-api-key api-key x-goog-api-key");
+}
+
+static bool
+is_key_parameter(struct gs_slice parameter, char *plain)
+{
+    return gs_slice_among(path_decode(gs_slice_before(parameter, '='), PATH_OF_NAME, plain),
+                          "key api-key");
+}
+
+/* A browser cannot set headers on a socket, so OpenAI takes the key as one of its protocols. */
+static struct gs_slice
+without_key_protocol(struct gs_slice rest, struct gs_arena *arena)
+{
+    char *out = gs_arena_bytes(arena, rest.len + 1), *end = out;
+    struct gs_slice item;
+
+    while (gs_slice_cut(&rest, ',', &item)) {
+        if (gs_slice_contains(item, "api-key"))
+            continue;
+        end = mempcpy(end, item.ptr, item.len);
+        *end++ = ',';
+    }
+    return gs_slice_trim(gs_slice(out, (size_t)(end - out) - (end > out)));
+}
+
+void
+secrets_remove_provider_key(struct head *h, struct gs_arena *arena)
+{
+    struct field *kept = gs_arena_alloc(arena, (h->count + 1) * sizeof(*kept));
+    size_t count = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        struct field f = h->fields[i];
+        bool is_protocols = gs_slice_eq_nocase(f.name, GS_SLICE("sec-websocket-protocol"));
+
+        if (is_protocols)
+            f.value = without_key_protocol(f.value, arena);
+        if (is_protocols ? f.value.len > 0 : !secrets_is_provider_key(f.name))
+            kept[count++] = f;
+    }
+    h->fields = kept;
+    h->count = count;
+    if (gs_slice_find(h->path, '?') >= 0)
+        h->path = without_keys(h->path, is_key_parameter, arena);
 }
 
 static bool

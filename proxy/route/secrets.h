@@ -16,6 +16,11 @@ bool secrets_may_copy(const struct service *from, struct gs_slice authority,
 bool secrets_is_credential(struct gs_slice header_name);
 /* Does the name or the value look like that of a credential? A session id alone does not. */
 bool secrets_is_in_header(struct gs_slice name, struct gs_slice value);
+/* Do providers of models take their key from this header? Each accepts several of them. */
+bool secrets_is_provider_key(struct gs_slice header_name);
+/* Removes such a key from the headers, the query and the protocols of a WebSocket. Other
+ * credentials stay, because they may be for a gateway. Changes h as secrets_remove() does. */
+void secrets_remove_provider_key(struct head *h, struct gs_arena *arena);
 /* Does this node add a key of its own to requests for the service? */
 bool secrets_are_added(const struct service *s);
 /* Remove the headers and query parameters that look like credentials. h then refers to the arena,

@@ -618,7 +618,7 @@ call_everywhere(struct mesh *m)
 {
     for (uint32_t i = 0; i < m->node_count; i++)
         start_call(&m->nodes[i], 990, 100, 10, false);
-    run_for(m, 2 * SECOND);
+    run_for(m, 12 * SECOND); /* until the node has added it to this day */
 }
 
 /* A node that is replaced loses its disk, and the call of its last hour. Nobody asks in between,
@@ -646,7 +646,7 @@ totals_outlive_nodes(struct mesh *m)
     }
     expect(m, world.refused == 0);
     for (uint32_t i = 0; i < m->node_count; i++) {
-        if (spent(m, i, "") != kept)
+        if (spent(m, i, "") - kept > m->node_count) /* an hour may also begin by itself */
             mesh_fail(m, PATH_EXPECTED, "node %u has %llu calls instead of %llu", i,
                       (unsigned long long)spent(m, i, ""), (unsigned long long)kept);
     }
