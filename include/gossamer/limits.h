@@ -113,6 +113,11 @@
 #define MODEL_NAME_MAX 200         /* bytes of a model name; Bedrock's ARNs are the longest */
 #define COOLINGS_MAX 4096 /* cool-downs of endpoints and keys; the first to end is replaced */
 
+/* ---- lists of models ---- */
+
+#define MODEL_LIST_WAIT_MS 5000         /* for the lists of all targets; later ones are left out */
+#define MODEL_LIST_BYTES_MAX (4u << 20) /* of one target; a longer one is left out */
+
 /* ---- asking a model for its usage ---- */
 #define PROMPT_BYTES_MAX (4u << 20) /* longest body in which a node asks; 32 MiB under a budget */
 #define PROMPT_REJECTED_MS 600000   /* how long a node stops asking a model that has rejected it */

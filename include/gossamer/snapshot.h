@@ -71,6 +71,10 @@ struct origin {           /* a server outside the mesh, to which each node conne
     struct gs_slice query;     /* is added to each request; without the "?"; may be empty */
     struct gs_slice name;      /* replaces `text` in statistics; may be empty */
     struct gs_slice models; /* pairs of the caller's name and the target's; each ends with a NUL */
+    struct gs_slice serves; /* patterns for the only models that it gets, likewise; empty: any */
+    /* "NAME.NAMESPACE.mesh", if `host` names a service of the mesh (proxy/exchange/inner.h). A bare
+     * name is still looked up in the DNS, if the mesh has never had such a service. */
+    struct gs_slice service;
     const struct tls_policy *tls;       /* NULL: none */
     const struct header_value *headers; /* set in each request; secret */
     uint32_t header_count;

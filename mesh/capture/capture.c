@@ -127,7 +127,8 @@ find_server_names(const struct snapshot *root, struct gs_map *reasons)
             struct gs_slice host = s->endpoints[k].origin->host;
 
             host.len -= gs_slice_ends(host, GS_SLICE("."));
-            put_reason(reasons, host, "a server outside the mesh has this name");
+            if (s->endpoints[k].origin->service.len == 0)
+                put_reason(reasons, host, "a server outside the mesh has this name");
         }
     }
 }

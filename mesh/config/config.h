@@ -75,7 +75,7 @@ struct config_target {
     const char *path;                   /* without a slash at the end; NULL: none */
     const char *query;                  /* without the "?"; NULL: none */
     const char *name;                   /* NULL: none */
-    struct gs_slice models;             /* as in struct origin */
+    struct gs_slice models, serves;     /* as in struct origin */
     const struct header_value *headers; /* its content; secret */
     uint32_t header_count;
 };
@@ -280,6 +280,9 @@ bool config_api_server(const struct config *c, struct gs_arena *arena, struct co
 /* Reads t->headers_file again, into the arena. Blocks; any thread. False: the file is missing,
  * empty or invalid, and `why` says which without repeating its text. */
 bool config_reread_headers(struct config_target *t, struct gs_arena *arena, struct gs_why *why);
+/* The service of the mesh that the target names, and its namespace. Empty: it names none. */
+struct gs_slice config_target_service(const struct config_external *e,
+                                      const struct config_target *t, struct gs_slice *ns);
 bool config_same_headers(const struct config_target *a, const struct config_target *b);
 
 struct config_collector {

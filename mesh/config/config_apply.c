@@ -229,11 +229,12 @@ url_of(const struct config_apply *a, const struct place *at, struct tree *target
         return target;
     if (url && target->count == 1u + (tree_find(target, "name") != NULL) +
                                     (tree_find(target, "headers_file") != NULL) +
-                                    (tree_find(target, "models") != NULL))
+                                    (tree_find(target, "models") != NULL) +
+                                    (tree_find(target, "serves") != NULL))
         return url;
-    (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line,
-                          target->column, at->field,
-                          "a target must have url, and may have name, headers_file and models");
+    (void)gs_problems_add(
+        a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line, target->column,
+        at->field, "a target must have url, and may have name, headers_file, serves and models");
     return NULL;
 }
 
@@ -269,6 +270,25 @@ read_models(const struct config_apply *a, const char *field, const struct tree *
     return gs_slice(all, (size_t)(at - all));
 }
 
+static struct gs_slice
+read_served(const struct config_apply *a, const char *field, const struct tree *t)
+{
+    bool valid = t->kind == TREE_SEQ && t->count > 0 && t->count <= MODEL_NAMES_MAX;
+    char *all = gs_arena_bytes(a->arena, valid ? t->count * (MODEL_NAME_MAX + 1) : 1), *at = all;
+
+    for (size_t i = 0; valid && i < t->count; i++) {
+        valid = t->items[i]->kind == TREE_SCALAR && is_model_name(t->items[i]->text);
+        if (valid)
+            at += snprintf(at, MODEL_NAME_MAX + 1, "%.*s", GS_SLICE_FMT(t->items[i]->text)) + 1;
+    }
+    if (!valid)
+        (void)gs_problems_add(
+            a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, a->file, t->line, t->column, field,
+            "serves must list 1 to %d names of models, such as [llama-3, \"gpt-*\"]",
+            MODEL_NAMES_MAX);
+    return gs_slice(all, (size_t)(at - all));
+}
+
 static void
 apply_targets(const struct config_apply *a, const struct place *at, const struct schema_row *row,
               const struct tree *t)
@@ -288,6 +308,7 @@ apply_targets(const struct config_apply *a, const struct place *at, const struct
     for (size_t i = 0; i < out->count; i++) {
         const struct tree *path = tree_find(t->items[i], "headers_file");
         const struct tree *models = tree_find(t->items[i], "models");
+        const struct tree *serves = tree_find(t->items[i], "serves");
         const struct tree *name = tree_find(t->items[i], "name");
 
         if (name && name->kind != TREE_SCALAR)
@@ -297,6 +318,8 @@ apply_targets(const struct config_apply *a, const struct place *at, const struct
             report(a, at->field, name, &error);
         if (models)
             out->items[i].models = read_models(a, at->field, models);
+        if (serves)
+            out->items[i].serves = read_served(a, at->field, serves);
         if (path && value_parse(&path_type, path->text, a->arena, &out->items[i].headers_file,
                                 &error) == GS_E_OK)
             config_read_headers(a, at->field, path, &out->items[i]);

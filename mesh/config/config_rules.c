@@ -327,22 +327,50 @@ name_of(const struct config_external *e)
     return (struct config_service){ .name = e->name, .ns = e->ns, .port = e->port };
 }
 
+/* Any other name must not be looked up in the mesh. A tenant could add a service "api" to a
+ * namespace "example", and get the key that is meant for http://api.example. */
+struct gs_slice
+config_target_service(const struct config_external *e, const struct config_target *t,
+                      struct gs_slice *ns)
+{
+    struct gs_slice host = gs_slice_str(t->host), name = gs_slice_before(host, '.');
+
+    *ns = gs_slice_str(e->ns);
+    if (t->tls || t->bytes || gs_slice_find(host, ':') >= 0)
+        return GS_SLICE_NONE;
+    if (name.len == host.len) /* a service may also pass its calls on to a host of its own name */
+        return gs_slice_among(name, "localhost") || strcmp(t->host, e->name) == 0 ? GS_SLICE_NONE
+                                                                                  : name;
+    *ns = gs_slice_before(gs_slice_from(host, name.len + 1), '.');
+    return gs_slice_eq(gs_slice_from(host, name.len + 1 + ns->len), GS_SLICE(".mesh"))
+               ? name
+               : GS_SLICE_NONE;
+}
+
 /* NULL: the target suits its service. */
 static const char *
 target_problem(const struct config *c, const struct config_external *e,
                const struct config_target *t)
 {
     const char *ip = strcmp(t->host, "localhost") == 0 ? "127.0.0.1" : t->host;
+    struct gs_slice ns, name = config_target_service(e, t, &ns);
     struct gs_addr addr = { 0 };
 
+    if (name.len == 0 && gs_slice_ends(gs_slice_str(t->host), GS_SLICE(".mesh")))
+        return "a service of the mesh is written as http://NAME or http://NAME.NAMESPACE.mesh";
     if (e->protocol == CONFIG_TCP && !t->bytes)
         return "a target of a TCP service is written as tcp://HOST:PORT or tls://HOST:PORT";
     if (e->protocol != CONFIG_TCP && t->bytes)
         return "tcp:// and tls:// need protocol: tcp";
     if (t->bytes && t->headers_file)
         return "a TCP connection has no headers: remove headers_file";
-    if (t->bytes && t->models.len > 0)
-        return "a TCP connection has no model names: remove models";
+    if (t->bytes && t->models.len + t->serves.len > 0)
+        return "a TCP connection has no model names: remove models and serves";
+    for (size_t i = 0; name.len > 0 && i < c->external.count; i++) {
+        if (gs_slice_eq(name, gs_slice_str(c->external.items[i].name)) &&
+            gs_slice_eq(ns, gs_slice_str(c->external.items[i].ns)))
+            return "this is an external service, not a server: list its targets here instead";
+    }
     if (e->first_token_ms > 0 && (t->bytes || e->protocol == CONFIG_GRPC))
         return "first_token applies only to model calls over HTTP: remove it";
     if (e->first_token_ms > 0 && e->targets.count == 1)

@@ -98,6 +98,16 @@ print_models(struct gs_slice rest, struct gs_buf *out)
 }
 
 static void
+print_served(struct gs_slice rest, struct gs_buf *out)
+{
+    const char *before = ", \"serves\": [";
+
+    for (struct gs_slice name; rest.len > 0 && gs_slice_cut(&rest, '\0', &name); before = ", ")
+        (void)gs_buf_printf(out, "%s\"%s\"", before, name.ptr);
+    (void)gs_buf_put_str(out, "]");
+}
+
+static void
 print_names(const struct config_names *names, struct gs_buf *out)
 {
     (void)gs_buf_put_str(out, "[");
@@ -116,7 +126,7 @@ print_targets(const struct config_targets *list, struct gs_buf *out)
         const struct config_target *t = &list->items[i];
         const char *scheme = t->bytes ? (t->tls ? "tls" : "tcp") : (t->tls ? "https" : "http");
         bool v6 = strchr(t->host, ':') != NULL;
-        bool is_map = t->name || t->headers_file || t->models.len > 0;
+        bool is_map = t->name || t->headers_file || t->models.len + t->serves.len > 0;
 
         (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u%s%s%s\"", i ? ", " : "",
                             is_map ? "{\"url\": " : "", scheme, v6 ? "[" : "", t->host,
@@ -128,6 +138,8 @@ print_targets(const struct config_targets *list, struct gs_buf *out)
             (void)gs_buf_put_str(out, ", \"headers_file\": ");
             print_quoted(t->headers_file, out);
         }
+        if (t->serves.len > 0)
+            print_served(t->serves, out);
         if (t->models.len > 0)
             print_models(t->models, out);
         (void)gs_buf_put_str(out, is_map ? "}" : "");

@@ -27,6 +27,7 @@ origin_of(const struct node *n, const struct config_external *e, const struct co
 {
     const struct config_target *first = &e->targets.items[0];
     struct tls_policy *tls = t->tls ? gs_arena_zalloc(a, sizeof(*tls)) : NULL;
+    struct gs_slice ns, service = config_target_service(e, t, &ns);
 
     if (tls)
         tls->files[TLS_ROOTS] = gs_slice_str(e->ca_file);
@@ -39,6 +40,11 @@ origin_of(const struct node *n, const struct config_external *e, const struct co
         .name = gs_slice_str(t->name),
         .first_token_ms = e->first_token_ms,
         .models = t->models,
+        .serves = t->serves,
+        .service =
+            gs_slice_str(service.len > 0 ? gs_arena_printf(a, "%.*s.%.*s.mesh",
+                                                           GS_SLICE_FMT(service), GS_SLICE_FMT(ns))
+                                         : ""),
         .headers = header_files_newest(n, t)->headers,
         .header_count = header_files_newest(n, t)->header_count,
         .is_target = true,

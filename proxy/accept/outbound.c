@@ -391,6 +391,14 @@ begin(struct outbound_port *port, struct side *downstream, struct head *h,
     return outbound_route(port, downstream, h, &q, &route);
 }
 
+struct side *
+outbound_begin_inner(struct worker *w, struct side *downstream, struct head *h,
+                     struct route_query *q, struct exchange_route *route)
+{
+    return q ? outbound_route(&(struct outbound_port){ .worker = w }, downstream, h, q, route)
+             : exchange_begin(w, downstream, h, route);
+}
+
 /* The host in a request chooses rules, policies and servers outside the mesh. On a forwarded port,
  * the client must not. */
 struct side *

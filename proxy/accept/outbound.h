@@ -8,6 +8,9 @@ struct side *outbound_begin(struct http_handler *handler, struct side *downstrea
 /* Its second half. The caller and the source of the route are set already. */
 struct side *outbound_route(struct outbound_port *port, struct side *downstream, struct head *h,
                             struct route_query *q, struct exchange_route *route);
+/* The same for a request of an exchange of this worker. q NULL: the route is complete. */
+struct side *outbound_begin_inner(struct worker *w, struct side *downstream, struct head *h,
+                                  struct route_query *q, struct exchange_route *route);
 struct conn *outbound_take_tunnel(struct conn *from); /* http_server_options.take_tunnel */
 /* Serve a new connection to a port of proxy.forward. False: the descriptor was closed. */
 bool outbound_forward(struct outbound_port *port, int fd);

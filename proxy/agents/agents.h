@@ -10,6 +10,7 @@
 #include "proxy/agents/llm.h"
 #include "proxy/agents/prompt.h"
 #include "proxy/agents/socket.h"
+#include "proxy/agents/targets.h"
 
 /* The head is routed, and no endpoint is chosen yet. Not for gRPC. */
 static inline void
@@ -27,7 +28,7 @@ agents_on_request(struct exchange *x)
 static inline void
 agents_start(struct exchange *x, const struct follow_up_actions *actions)
 {
-    if (x->llm || x->route.counts_tokens)
+    if (x->llm || x->route.counts_tokens || x->route.service->kind == SERVICE_TARGETS)
         prompt_start(x, actions);
     else if (x->call)
         follow_up_start(x, actions);
@@ -171,6 +172,8 @@ agents_on_done(struct exchange *x)
 {
     if (x->socket)
         socket_end(x);
+    if (x->listing)
+        targets_end_list(x);
     if (x->route.charge)
         llm_settle(x, billing_of(&x->head) == BILLING_FREE);
     x->result.reason = agents_reason(x, x->result.reason);

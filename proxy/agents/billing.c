@@ -221,15 +221,12 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
 
 /* ---- later charges ---- */
 
-struct billing_parties
-billing_keep_parties(struct exchange *x)
+const struct caller *
+billing_keep_caller(struct exchange *x)
 {
-    const struct virtual_host *called = x->route.called_host;
     struct gs_arena *a = &x->arena;
     struct caller *from = memcpy(gs_arena_alloc(a, sizeof(*from)), x->route.from, sizeof(*from));
     struct label *labels = gs_arena_alloc(a, (from->label_count + 1) * sizeof(*labels));
-    struct virtual_host *host = called ? gs_arena_alloc(a, sizeof(*host)) : NULL;
-    struct service *to = gs_arena_alloc(a, sizeof(*to));
 
     for (uint32_t i = 0; i < from->label_count; i++)
         labels[i] = (struct label){ gs_arena_copy(a, from->labels[i].name),
@@ -238,13 +235,24 @@ billing_keep_parties(struct exchange *x)
     from->name = x->caller;
     from->ns = gs_arena_copy(a, from->ns);
     from->account = worker_caller(x->worker, x->route.caller)->account;
+    return from;
+}
+
+struct billing_parties
+billing_keep_parties(struct exchange *x)
+{
+    const struct virtual_host *called = x->route.called_host;
+    struct gs_arena *a = &x->arena;
+    struct virtual_host *host = called ? gs_arena_alloc(a, sizeof(*host)) : NULL;
+    struct service *to = gs_arena_alloc(a, sizeof(*to));
+
     if (host)
         *host =
             (struct virtual_host){ .name = gs_arena_copy(a, called->name), .port = called->port };
     *to = (struct service){ .ns = gs_arena_copy(a, x->route.service->ns),
                             .name = gs_arena_copy(a, x->route.service->name),
                             .port = x->route.service->port };
-    return (struct billing_parties){ from, host, to };
+    return (struct billing_parties){ billing_keep_caller(x), host, to };
 }
 
 enum reason

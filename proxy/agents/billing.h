@@ -44,6 +44,7 @@ struct billing_parties { /* only the names and ports matter, so they may be of a
     uint64_t output_nanos; /* the same */
 };
 struct billing_parties billing_keep_parties(struct exchange *x); /* copies them into its arena */
+const struct caller *billing_keep_caller(struct exchange *x);    /* the same for route.from alone */
 /* Charges the budgets of the newest snapshot for something that the exchange starts later: a
  * response on its socket, or a copy for a mirror. Returns REASON_NONE and sets *charge, which may
  * be NULL; or why it is refused, and then sets *details. */

@@ -306,7 +306,8 @@ is_at_fallback(const struct exchange *x)
     const struct subset *s = x->route.subset;
 
     for (uint32_t i = 0; i < s->count; i++) {
-        if (s->endpoints[i]->priority < x->attempt.endpoint->priority)
+        if (s->endpoints[i]->priority < x->attempt.endpoint->priority &&
+            endpoint_serves(s->endpoints[i], x->model))
             return true;
     }
     return false;
@@ -317,6 +318,9 @@ is_at_fallback(const struct exchange *x)
 static bool
 wants_next(const struct exchange *x, const struct preview *p)
 {
+    if (x->attempt.is_inner &&
+        p->head.status == 403) /* a policy must not move the prompt outside */
+        return false;
     if (p->blame == BLAME_STORED) /* even a silent target may be the only one that has it */
         return true;
     if (!find_next(x)) /* a silent target is better than a broken fallback */
@@ -342,7 +346,8 @@ record_error(struct exchange *x, const struct preview *p)
     x->result.status = p->head.status;
     x->attempt.caller_erred = p->blame != BLAME_SERVER;
     result_response(x, x->result.status, REASON_NONE);
-    if (p->blame == BLAME_SERVER && (x->result.status == 429 || x->result.status == 503))
+    if (p->blame == BLAME_SERVER && !x->attempt.is_inner &&
+        (x->result.status == 429 || x->result.status == 503))
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, &p->head);
     return r;
 }

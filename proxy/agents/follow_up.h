@@ -15,6 +15,7 @@ struct follow_up_actions { /* how the exchange carries out the decisions; must o
     void (*start)(struct exchange *x);
     void (*cancel)(struct exchange *x, enum reason r);
     void (*fail)(struct exchange *x, enum reason r, const char *details);
+    bool (*respond)(struct exchange *x, struct gs_slice json); /* with 200; false: it is empty */
 };
 
 /* Instead of attempt_start(), for the first attempt. It may hold the request first. */

@@ -673,7 +673,7 @@ llm_count_response(struct exchange *x, const struct model_use *u, uint64_t start
 {
     struct stat_model *m;
 
-    if (!x->cell || !is_measured(x))
+    if (!x->cell || !is_measured(x) || x->attempt.is_inner)
         return;
     m = stat_table_model(x->worker->stats, x->cell, u->model);
     gs_hist_add(&m->times[TIME_TOTAL], (x->worker->loop->now_ns - started_ns) / 1000);
@@ -822,7 +822,7 @@ llm_end(struct exchange *x)
         return;
     m = stat_table_model(w->stats, x->cell, t->model);
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);
-    if (is_relayed(x)) {
+    if (x->attempt.is_inner || is_relayed(x)) {
         stat_add(&m->tokens[TOKENS_RELAYED], billed_sum(u.exact));
     } else {
         cost_count(x, &u, m);

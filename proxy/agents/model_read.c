@@ -43,6 +43,25 @@ model_read_path(struct gs_slice path, struct gs_arena *arena)
     return GS_SLICE_NONE;
 }
 
+bool
+model_read_is_list(const struct head *h)
+{
+    struct gs_slice path = gs_slice_before(h->path, '?');
+
+    return gs_slice_eq(h->method, GS_SLICE("GET")) && billing_of(h) == BILLING_FREE &&
+           billing_path_is_plain(path) &&
+           (gs_slice_ends(path, GS_SLICE("/v1/models")) ||
+            gs_slice_ends(path, GS_SLICE("/v1beta/models")) ||
+            gs_slice_among(path, "/models /openai/models /api/tags"));
+}
+
+bool
+model_read_is_hidden(const struct head *h)
+{
+    return billing_of(h) == BILLING_SOCKET &&
+           gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/responses"));
+}
+
 size_t
 model_read_bytes(const struct head *h)
 {

@@ -6,6 +6,7 @@
 #include "proxy/agents/mcp_read.h"
 #include "proxy/agents/model_names.h"
 #include "proxy/agents/model_read.h"
+#include "proxy/agents/targets.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 
@@ -139,6 +140,8 @@ bytes_to_hold(const struct exchange *x)
     struct gs_slice type = head_value(h, GS_SLICE("content-type"));
     size_t bytes = x->route.counts_tokens ? REPLAY_LARGE_BYTES_MAX : PROMPT_BYTES_MAX;
 
+    if (targets_choose_by_model(x) && model_read_bytes(h) > 0)
+        return model_read_bytes(h);
     if (!x->llm || x->route.egress || !head_has_body(h) || (h->has_length && h->length > bytes))
         return 0;
     if (x->route.counts_tokens)
@@ -153,16 +156,16 @@ read_request(struct exchange *x)
     bool is_whole = x->request_ended && bytes_to_hold(x) > 0 && model_names_can_read(&x->head);
     struct prompt_facts f = { .is_readable = is_whole || !head_has_body(&x->head) ||
                                              billing_is_upload(&x->head) };
+    struct prompt_facts body = prompt_read(is_whole ? gs_buf_slice(&x->body.kept) : GS_SLICE_NONE);
 
-    if (is_whole) {
-        struct prompt_facts body = prompt_read(gs_buf_slice(&x->body.kept));
-
+    if (is_whole || targets_choose_by_model(x)) {
         x->model = gs_arena_alloc(&x->arena, sizeof(*x->model));
-        *x->model = model_read(&x->head, &body, &x->arena);
-        if (path_ends(x, "/completions") || path_ends(x, "/responses"))
-            f = body;
+        *x->model = model_read(&x->head, is_whole ? &body : NULL, &x->arena);
+        x->retries.tried.model = x->model;
     }
-    if (!path_ends(x, "/completions"))
+    if (is_whole && (path_ends(x, "/completions") || path_ends(x, "/responses")))
+        f = body;
+    if (!x->llm || !path_ends(x, "/completions"))
         f.asked.len = 0;
     return f;
 }
@@ -172,15 +175,18 @@ static bool
 read_and_admit(struct exchange *x, const struct follow_up_actions *actions)
 {
     struct prompt_facts f = read_request(x);
-    const char *details;
-    enum reason r;
+    const char *details = NULL;
+    enum reason r = REASON_NONE;
 
     if (f.asked.len > 0 && may_change(&x->head)) {
         x->prompt = gs_arena_alloc(&x->arena, sizeof(*x->prompt));
         *x->prompt = (struct prompt){ f };
         x->body.kept.max += ASKED_BYTES_MAX;
     }
-    r = x->route.counts_tokens ? billing_admit(x, &f, &details) : REASON_NONE;
+    if (x->model && model_read_is_hidden(&x->head))
+        r = REASON_NEEDS_HTTP;
+    else if (x->route.counts_tokens)
+        r = billing_admit(x, &f, &details);
     if (r != REASON_NONE)
         actions->fail(x, r, details);
     return r == REASON_NONE;
@@ -199,6 +205,8 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
         return;
     if (exchange_is_balanced(x))
         retries_use_newest(x);
+    if (targets_list(x, actions))
+        return;
     if (x->call)
         follow_up_start(x, actions);
     else

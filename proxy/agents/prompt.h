@@ -21,8 +21,8 @@ struct prompt_facts {
 };
 struct prompt_facts prompt_read(struct gs_slice body); /* pure */
 
-/* As follow_up_start(), for any request with x->llm or with a budget of tokens. It sets x->prompt
- * if the node has to ask, and x->model if it has waited for the body. */
+/* As follow_up_start(), for any request with x->llm, with a budget of tokens, or to targets. It
+ * sets x->prompt if the node has to ask, and x->model if it has waited for the body. */
 void prompt_start(struct exchange *x, const struct follow_up_actions *actions);
 /* With x->hold, for the first bytes of a body that does not begin with "{". It may be a stream that
  * waits for the response, so the node does not wait for its end. */

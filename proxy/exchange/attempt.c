@@ -26,6 +26,7 @@
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/tunnel.h"
@@ -130,6 +131,7 @@ open_response(struct exchange *x)
     return &x->attempt.errors->side;
 }
 
+/* conn: NULL for a target that is a service of the mesh. */
 static void
 attempt_send(struct exchange *x, struct upstream *conn)
 {
@@ -139,19 +141,22 @@ attempt_send(struct exchange *x, struct upstream *conn)
     struct model_names *names = NULL;
 
     if (!GS_HOLDS(x->body.state == BODY_KEPT)) {
-        upstream_stream_ended(conn);
+        if (conn)
+            upstream_stream_ended(conn);
         fail_exchange(x, REASON_OWN_FAULT);
         return;
     }
-    if (a->endpoint->origin && !admit_origin(x, conn))
+    if (a->endpoint->origin && conn && !admit_origin(x, conn))
         return;
     gs_fsm_move(&x->fsm, X_SENT);
     a->connected_ns = x->worker->loop->now_ns;
     /* A new HTTP/2 connection may get a GOAWAY before its first response, too. */
-    a->reused = conn->reused || (conn->protocol == &upstream_http2 && retries_may_resend(x));
-    a->mesh = conn->mesh;
+    a->reused =
+        conn && (conn->reused || (conn->protocol == &upstream_http2 && retries_may_resend(x)));
+    a->mesh = conn && conn->mesh;
+    a->is_inner = !conn;
     a->is_full = false;
-    a->protocol = conn->protocol;
+    a->protocol = conn ? conn->protocol : &inner_protocol;
     if (x->time.deadline_ns > 0)
         grpc_call_update_timeout(x);
     agents_on_send(x);
@@ -159,7 +164,8 @@ attempt_send(struct exchange *x, struct upstream *conn)
     request.identity = enforce_identity(x, identity);
     if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
         names = model_names_new(a->endpoint->origin, &request.head, &x->arena);
-    a->upstream = upstream_open(conn, &request, open_response(x));
+    a->upstream = conn ? upstream_open(conn, &request, open_response(x))
+                       : inner_open(x, request.head, open_response(x));
     if (names)
         a->upstream = model_names_wrap(names, a->upstream);
     if (x->head.is_connect) {
@@ -167,7 +173,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
         return;
     }
     if (x->cell && (x->route.source.anonymous ||
-                    (!x->attempt.endpoint->local && !upstream_is_encrypted(conn))))
+                    (!x->attempt.endpoint->local && conn && !upstream_is_encrypted(conn))))
         stat_add(&x->cell->plaintext, 1);
     x->body.unsent = (uint32_t)x->body.kept.len;
     body_send(x, false);
@@ -211,6 +217,22 @@ limit_sharing(const struct exchange *x, struct upstream_options *o)
     o->is_exclusive = is_shared && e->origin && origin_logs_in(&x->head);
 }
 
+/* False: the target is a host in the DNS after all. A missing service counts like such a host. */
+static bool
+send_to_service(struct exchange *x)
+{
+    enum inner_target found = x->head.is_connect ? INNER_NONE : inner_find(x);
+
+    x->attempt.proxied_to = NULL;
+    if (found == INNER_FOUND) {
+        attempt_send(x, NULL);
+    } else if (found == INNER_MISSING) {
+        x->worker->upstream.failure = "the mesh has no such service on this port";
+        attempt_failed(x, REASON_DNS);
+    }
+    return found != INNER_NONE;
+}
+
 static void
 get_connection(struct exchange *x, enum pool_want want)
 {
@@ -223,11 +245,13 @@ get_connection(struct exchange *x, enum pool_want want)
     a->upstream = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->held_for = HOLD_NONE;
-    a->is_corporate = a->is_charged = false;
+    a->is_corporate = a->is_charged = a->is_inner = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->upstream.pool, &a->waiter);
+    if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && send_to_service(x))
+        return;
     a->waiter.options.protocol = protocol_for(x);
     limit_sharing(x, &a->waiter.options);
     a->waiter.options.policy = s->connections;
@@ -375,11 +399,16 @@ attempt_start(struct exchange *x)
     if (x->user)
         end_user_restore(x);
     if (!e)
-        e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->retries.tried);
+        e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head, .model = x->model }
+                                     : &x->retries.tried);
     if (e && x->failover)
         e = failover_pick(x, e);
     if (e && x->route.source.netns != 0)
         e = pod_path_avoid_denied(x, e);
+    if (e && e->origin && e->origin->serves.len > 0 && !(e = targets_insist(x, e))) {
+        exchange_fail(x, REASON_NO_MODEL, targets_why_none(x));
+        return;
+    }
     if (!e) {
         exchange_fail(x, REASON_NO_ENDPOINT, details_of_subset(x));
         return;
@@ -737,7 +766,7 @@ attempt_judge_status(struct exchange *x, const struct head *h)
     result_response(x, status, REASON_NONE);
     x->retries.tried.limited = h->status == 429;
     if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x) &&
-        !x->attempt.caller_erred)
+        !x->attempt.caller_erred && !x->attempt.is_inner)
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
     if (retry_lists_response(policy, h) ||
         (h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&

@@ -142,7 +142,10 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         count_request(x, route, route->stat);
         begin_egress(x);
     } else {
-        count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
+        count_request(x, route,
+                      route->is_part   ? NO_ID
+                      : route->inbound ? route->subset->stat_in
+                                       : route->subset->stat_out);
         copy_head(x);
     }
     if (exchange_is_balanced(x))
@@ -168,8 +171,11 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         grpc_call_begin(x);
     else
         agents_on_request(x);
-    if (route->service->kind == SERVICE_TARGETS)
-        failover_begin(x, &failover_actions);
+    if (route->service->kind != SERVICE_TARGETS)
+        return x;
+    if (route->from) /* for inner.c; a retry may come after its snapshot is gone */
+        x->route.from = billing_keep_caller(x);
+    failover_begin(x, &failover_actions);
     return x;
 }
 

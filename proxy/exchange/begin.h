@@ -48,6 +48,7 @@ struct exchange_route { /* destination of a request */
     bool counts_tokens;             /* for a budget; its charge may follow after a hold */
     bool inbound;                   /* from another node, which applies the rules */
     bool is_unjudged;   /* its result shows nothing about `backend`, so no rollout counts it */
+    bool is_part;       /* of another request, which is counted instead */
     bool is_mirror;     /* a copy of another request */
     bool is_only_proxy; /* inbound, but no other node reads the response or retries */
     bool to_own_pod;    /* egress, but into the pod of source.netns, as for kubelet's probes */

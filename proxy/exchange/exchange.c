@@ -501,7 +501,7 @@ static const struct side_ops request_ops = {
 /* ---- the response, from the upstream connection ---- */
 
 static const struct follow_up_actions follow_up_actions = { attempt_start, attempt_cancel,
-                                                            exchange_fail };
+                                                            exchange_fail, respond_with_json };
 
 static void
 response_head(struct side *to, struct head *h)

@@ -46,6 +46,7 @@ struct attempt {
     bool is_error_cut;  /* preview.c has counted the provider's error as too long */
     bool is_charged;    /* the node has given it up, and has counted its prompt */
     bool caller_erred;  /* the request itself may have caused the provider's error */
+    bool is_inner;      /* its target is a service of the mesh: inner.h */
     bool mesh;          /* through another node, which reports whether the request was processed */
     uint8_t held_for;   /* enum hold_cause: why that node has held it */
     uint8_t reset_code; /* of a gRPC call: see h2_reset_code() */
@@ -142,12 +143,13 @@ struct exchange {
     struct exchange_result result;
 
     /* Features that most requests do not use. Each has a file of its own. */
-    struct hold *hold;             /* NULL: the request is not held */
-    struct mirror *mirrors;        /* that wait for the rest of the request */
-    struct llm_watch *llm;         /* reads the response; NULL: nothing does */
-    struct prompt *prompt;         /* NULL: the node does not ask for the usage of a stream */
-    struct named_model *model;     /* that the request asks for; NULL: it was not read */
-    struct model_socket *socket;   /* NULL: it is no WebSocket of a model */
+    struct hold *hold;           /* NULL: the request is not held */
+    struct mirror *mirrors;      /* that wait for the rest of the request */
+    struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    struct prompt *prompt;       /* NULL: the node does not ask for the usage of a stream */
+    struct named_model *model;   /* that the request asks for; NULL: it was not read */
+    struct listing *listing;     /* NULL: it does not wait for the lists of models of all targets */
+    struct model_socket *socket; /* NULL: it is no WebSocket of a model */
     const struct llm_usage *usage; /* once it has ended, for the log and its span; NULL: none */
     struct agent_call *call;       /* NULL: it is no call of MCP or A2A */
     struct failover *failover;     /* NULL: it is no model call to a target */
@@ -218,6 +220,23 @@ exchange_id(const struct exchange *x)
     if (x->request_id[0])
         return gs_slice(x->request_id, sizeof(x->request_id));
     return head_value(&x->head, GS_SLICE("x-request-id"));
+}
+
+/* A copy of a request's head with which another exchange can begin. It has room for one more field,
+ * but still refers to the texts of h. */
+static inline struct head
+exchange_head_for_another(const struct head *h, struct gs_arena *arena)
+{
+    struct head copy = *h;
+
+    copy.fields = gs_arena_alloc(arena, (h->count + 1) * sizeof(*h->fields));
+    copy.count = 0;
+    copy.mcp = NULL;
+    for (size_t i = 0; i < h->count; i++) {
+        if (h->fields[i].id != FIELD_HOPS) /* the new exchange adds it */
+            copy.fields[copy.count++] = h->fields[i];
+    }
+    return copy;
 }
 
 /* memory.c */

@@ -239,13 +239,8 @@ start_copy(struct exchange *x, const struct exchange_route *route)
     gs_loop_arm(w->loop, &m->timer, timeout_ms > 0 ? timeout_ms : MIRROR_TIMEOUT_MS);
     counter_add(&w->counters.mirrors_total, 1);
     counter_add(&w->counters.mirrors_open, 1);
-    h = original = route->foreign ? origin_without_secrets(x, &m->arena) : x->head;
-    h.fields = gs_arena_alloc(&m->arena, (h.count + 1) * sizeof(*h.fields));
-    h.count = 0;
-    for (size_t i = 0; i < original.count; i++) {
-        if (original.fields[i].id != FIELD_HOPS) /* the new exchange adds it */
-            h.fields[h.count++] = original.fields[i];
-    }
+    original = route->foreign ? origin_without_secrets(x, &m->arena) : x->head;
+    h = exchange_head_for_another(&original, &m->arena);
     h.fields[h.count++] =
         (struct field){ .name = GS_SLICE("x-gossamer-mirror"), .value = GS_SLICE("true") };
     m->request = exchange_begin(w, &m->response, &h, route);
@@ -271,6 +266,7 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
         .subset = &now->subsets[subset],
         .caller = x->route.caller,
         .source = x->route.source,
+        .from = x->route.from,
         .is_mirror = true,
     };
     out->foreign = !secrets_may_copy(x->route.service, x->unedited->authority, now);

@@ -533,7 +533,9 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         balance_observe(x->worker, e, latency_ns(x));
     if (hidden != REASON_NONE)
         evidence_of(x, at)->hidden_failure = (uint8_t)hidden;
-    if (fault != OUTLIER_FAULTS && (x->attempt.caller_erred || caller_was_slow(x)))
+    /* A service of the mesh ejects its own instances, and may refuse only this caller. */
+    if (fault != OUTLIER_FAULTS &&
+        (x->attempt.caller_erred || x->attempt.is_inner || caller_was_slow(x)))
         return;
     if (is_work && status == 500 && fault == OUTLIER_5XX) { /* an exception, in HTTP+JSON */
         record_failed_work(x, at);

@@ -157,7 +157,12 @@ struct worker_upstream { /* proxy/upstream */
     const char *failure;      /* details, while a connection reports its failure; else NULL */
 };
 
-struct worker_exchanges {       /* proxy/exchange */
+struct exchange_route;
+
+struct worker_exchanges { /* proxy/exchange */
+    /* outbound_begin_inner(), for the requests that an exchange starts itself. */
+    struct side *(*begin)(struct worker *w, struct side *downstream, struct head *h,
+                          struct route_query *q, struct exchange_route *route);
     struct gs_list admitted;    /* attempt.admitted: requests in flight that guards apply to */
     struct gs_list mirrors;     /* copies of requests, in flight */
     struct gs_list keyless;     /* attempt.admitted: those that wait for the keys of an issuer */

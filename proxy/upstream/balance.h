@@ -1,18 +1,38 @@
 /* balance.h - how an endpoint is picked, and what the balancer learns from each attempt. */
 #pragma once
 
+#include <gossamer/mcp_call.h>
+
 #include "proxy/state/local.h"
 
 /* balance.c */
 struct tried { /* slots of the endpoints that were tried last for a request */
     uint32_t slots[TRIED_MAX];
     uint32_t count;
-    bool limited;            /* the last response was 429 */
-    const struct head *head; /* of the request, for its credential; may be NULL */
+    bool limited;                    /* the last response was 429 */
+    const struct head *head;         /* of the request, for its credential; may be NULL */
+    const struct named_model *model; /* targets that do not serve it count as tried; may be NULL */
 };
+/* A request without a model, such as one for a file, may go to any target. One whose model is not
+ * readable, or NULL, may go only to a target that serves all. */
+static inline bool
+endpoint_serves(const struct endpoint *e, const struct named_model *m)
+{
+    struct gs_slice rest = e->origin ? e->origin->serves : GS_SLICE_NONE, pattern;
+
+    if (rest.len == 0 || (m && !m->unreadable && !m->name.ptr))
+        return true;
+    while (m && m->name.ptr && gs_slice_cut(&rest, '\0', &pattern)) {
+        if (gs_slice_matches(m->name, pattern))
+            return true;
+    }
+    return false;
+}
 static inline bool
 tried_has(const struct tried *t, const struct endpoint *e)
 {
+    if (t->model && !endpoint_serves(e, t->model))
+        return true;
     for (uint32_t i = 0; i < t->count; i++) {
         if (t->slots[i] == e->slot)
             return true;

@@ -355,7 +355,7 @@ def test_a_real_name_is_never_hidden(mesh, capture):
     HOSTS.write_text(hosts + "10.1.1.2 Printer\n")
     RESOLV.write_text(resolv + "search wild.test corp.test\n")
     node = mesh.node([service(name, v1=app) for name in [*real, "web"]],
-                     external=[{"name": "secrets.example", "targets": ["http://vault"]}])
+                     external=[{"name": "secrets.example", "targets": ["https://vault"]}])
     mesh.apply(node, manifest("ServiceEntry", "pg", {"hosts": ["pg.prod.svc.cluster.local"], "resolution": "DNS",
                                                      "ports": [{"name": "a", "number": 1, "protocol": "TCP"}]}))
     real |= {"web.default.svc.cluster.local": "the DNS has", "pg.prod.svc.cluster.local": "a server"}

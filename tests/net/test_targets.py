@@ -73,3 +73,35 @@ def test_an_error_of_one_caller_ejects_nothing_on_any_path(mesh):
 def test_a_service_must_not_take_the_name_of_its_provider(mesh):
     n = mesh.node(start=False, external=[{"name": "api.openai.com", "targets": ["https://api.openai.com"]}])
     assert "programs that call https://api.openai.com" in cli("run", "-c", str(n.file), code=1)[1]
+
+
+def listed(node, host="llm"):
+    return [model["id"] for model in json.loads(node.ask("GET", "/v1/models", host=host).body)["data"]]
+
+
+def test_a_target_gets_only_the_models_that_it_serves(mesh):
+    public, private = server(mesh, "public"), server(mesh, "private", lambda m: b"broken" in m.body and error(503, "busy"))
+    n = llm(mesh, {"url": public.url, "serves": ["public-1", "gpt-*"]},
+            {"url": private.url, "serves": ["private-*", "alias"], "models": {"alias": "private-1"}})
+    assert who(n, "private-1", padding="x" * 300000) == "private"
+    assert [who(n, "private-2", state="broken") for _ in range(8)] == [503] * 8  # also once it is ejected
+    assert b"no target serves the model other" in chat(n, "other").body
+    assert b"not plain JSON" in n.ask("POST", "/v1/x", host="llm", fields=JSON, body=b'{"model":"gpt-5","model":"private-1"}').body
+    assert n.ask("GET", "/v1/responses", host="llm", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status == 426
+    assert public.seen == [] and who(n, "gpt-5") == "public"
+    assert listed(n) == ["public-1", "private-1", "private-2", "alias"]
+    private.stop()
+    assert listed(n) == ["public-1"] and n.counter("gossamer_llm_lists_missed_total") == 1
+
+
+def test_a_target_can_be_a_service_of_the_mesh(mesh):
+    own, paid = server(mesh, "own", lambda m: b"broken" in m.body and error(503, "busy")), server(mesh, "paid")
+    mesh.node([service("model", v1=own)])
+    n = llm(mesh, "http://missing.default.mesh", "http://model", paid.url, services=[service("agent", v1=mesh.app("agent"))])
+    assert who(n, padding="x" * 3000000) == "own" and "/sa/agent" in own.seen[0].get("x-forwarded-client-cert").split("URI=")[1]
+    assert [who(n, state="broken") for _ in range(8)] == ["paid"] * 8
+    wait_for("each call, once", lambda: {r["service"]: r["calls"] for r in n.json("cost", "--since", "2d", "--by", "service")["cost"]} == {
+        "default/model": 1, "default/llm": 8})
+    assert listed(n) == ["own-1", "own-2", "paid-1", "paid-2"]
+    mesh.apply(n, manifest("AuthorizationPolicy", "none", {"targetRefs": [{"kind": "Service", "group": "", "name": "model"}]}))
+    assert who(n) == 403

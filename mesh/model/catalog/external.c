@@ -54,6 +54,8 @@ external_copy_origin(const struct origin *from, struct gs_arena *a)
     o.query = gs_arena_copy(a, o.query);
     o.name = gs_arena_copy(a, o.name);
     o.models = gs_arena_copy(a, o.models);
+    o.serves = gs_arena_copy(a, o.serves);
+    o.service = gs_arena_copy(a, o.service);
     for (uint32_t i = 0; i < o.header_count; i++) {
         headers[i].name = gs_arena_copy(a, o.headers[i].name);
         headers[i].value = gs_arena_copy(a, o.headers[i].value);

@@ -1,0 +1,27 @@
+/* model_list.h - joins the lists of models of several targets. Pure functions.
+ *
+ * OpenAI and Anthropic have the items under "data", and their names under "id". Gemini, Ollama and
+ * Codex have them under "models", with a "name" or a "slug". llama.cpp has both. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/mcp_call.h>
+#include <gossamer/snapshot.h>
+
+struct model_list {
+    struct gs_slice json;
+    const struct endpoint *target;
+};
+
+/* Writes one document with the models that each target lists and serves, and with the names that it
+ * maps. The other members are those of the first list that has further pages, or else of the first.
+ * Returns how many of the lists were readable; 0: `out` is of no use. */
+size_t model_list_merge(const struct model_list *lists, size_t count, uint64_t seed,
+                        struct gs_buf *out);
+
+/* key: as JSON. Returns the keys that may have the name of an item under it; NULL: it is no
+ * list. */
+const char *model_list_name_keys(struct gs_slice key);
+/* The model of such an item, as a request would name it. The name is in `text`. */
+struct named_model model_list_name(struct gs_slice item, const char *keys,
+                                   char text[static MCP_NAME_BYTES_MAX]);

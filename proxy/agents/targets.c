@@ -1,0 +1,218 @@
+/* targets.c - keeps prompts from targets that do not serve their model, and asks all targets for
+ * their models. Each of those requests is an exchange of its own, so it gets the target's key, and
+ * a policy filters its list. */
+#include "proxy/agents/targets.h"
+
+#include "proxy/agents/llm.h"
+#include "proxy/agents/model_list.h"
+#include "proxy/agents/model_read.h"
+#include "proxy/exchange/hold.h"
+
+struct part { /* the request to one target */
+    struct side response;
+    struct listing *listing;
+    struct side *request; /* NULL: it has ended */
+    const struct endpoint *target;
+    struct gs_buf body;
+    uint32_t charged; /* to the budget */
+    bool is_good;     /* so far */
+};
+
+struct listing { /* in the arena of the exchange, which pins the targets */
+    struct exchange *exchange;
+    const struct follow_up_actions *actions;
+    uint32_t count, open;
+    struct part parts[];
+};
+
+/* ---- which target ---- */
+
+bool
+targets_choose_by_model(const struct exchange *x)
+{
+    const struct service *s = x->route.service;
+
+    for (uint32_t i = 0; s->kind == SERVICE_TARGETS && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].origin->serves.len > 0)
+            return true;
+    }
+    return false;
+}
+
+const struct endpoint *
+targets_insist(struct exchange *x, const struct endpoint *picked)
+{
+    const struct subset *s = x->route.subset;
+    const struct endpoint *best = NULL;
+    unsigned best_cost = 0;
+
+    if (endpoint_serves(picked, x->model))
+        return picked;
+    if (x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+    for (uint32_t i = 0; exchange_is_balanced(x) && i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+        unsigned cost = e->priority + (tried_has(&x->retries.tried, e) ? 256u : 0);
+
+        if (endpoint_serves(e, x->model) && (!best || cost < best_cost)) {
+            best = e;
+            best_cost = cost;
+        }
+    }
+    return best;
+}
+
+const char *
+targets_why_none(struct exchange *x)
+{
+    if (x->model && x->model->name.ptr)
+        return gs_arena_printf(&x->arena, "no target serves the model %s", x->model->name.ptr);
+    return gs_arena_printf(&x->arena, "each target serves only certain models, but %s",
+                           x->model ? x->model->unreadable : "that has just changed; try again");
+}
+
+/* ---- the lists ---- */
+
+static struct part *
+of_response(struct side *s)
+{
+    return GS_CONTAINER(s, struct part, response);
+}
+
+static void
+charge(struct part *p)
+{
+    gs_block_pool_charge(&p->listing->exchange->worker->loop->blocks, &p->charged, p->body.cap);
+}
+
+static void
+on_head(struct side *to, struct head *h)
+{
+    of_response(to)->is_good = h->status == 200;
+}
+
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    struct part *p = of_response(to);
+
+    p->is_good = p->is_good && gs_buf_put_slice(&p->body, bytes) == GS_E_OK;
+    charge(p);
+}
+
+static void
+count_end(struct listing *l)
+{
+    if (--l->open == 0 && l->exchange->hold)
+        hold_end(l->exchange, HOLD_RELEASED);
+}
+
+static void
+on_end(struct side *to)
+{
+    struct part *p = of_response(to);
+
+    p->request = NULL;
+    count_end(p->listing);
+}
+
+static void
+on_reset(struct side *to, enum reason why)
+{
+    if (why == REASON_NONE)
+        return;
+    of_response(to)->is_good = false;
+    on_end(to);
+}
+
+void
+targets_end_list(struct exchange *x)
+{
+    struct listing *l = x->listing;
+
+    x->listing = NULL;
+    l->open += l->count + 1; /* so that nothing continues the exchange */
+    for (struct part *p = l->parts; p < l->parts + l->count; p++) {
+        if (p->request)
+            side_reset(p->request, REASON_CLIENT_LEFT);
+        gs_buf_fini(&p->body);
+        charge(p);
+    }
+}
+
+static void
+on_lists(struct exchange *x, enum hold_result result, void *listing)
+{
+    struct listing *l = listing;
+    struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
+    struct gs_buf merged = { .max = 2 * MODEL_LIST_BYTES_MAX };
+    size_t count = 0;
+
+    (void)result;
+    for (const struct part *p = l->parts; p < l->parts + l->count; p++) {
+        if (p->is_good && !p->request)
+            lists[count++] = (struct model_list){ gs_buf_slice(&p->body), p->target };
+    }
+    count = model_list_merge(lists, count, x->worker->opts->seed, &merged);
+    counter_add(&x->worker->counters.model_lists_missed, l->count - count);
+    targets_end_list(x);
+    if (count == 0 || !l->actions->respond(x, gs_buf_slice(&merged)))
+        l->actions->start(x);
+    gs_buf_fini(&merged);
+}
+
+static void
+ask(struct exchange *x, struct part *p)
+{
+    struct exchange_route route = { .service = x->route.service,
+                                    .subset = x->route.subset,
+                                    .only = p->target,
+                                    .caller = x->route.caller,
+                                    .source = x->route.source,
+                                    .from = x->route.from,
+                                    .is_part = true };
+    struct head h = exchange_head_for_another(&x->head, &x->arena);
+    struct side *request;
+
+    if (!llm_is_signed(&h))
+        llm_ask_uncompressed(&h);
+    p->request = &p->response; /* the response may end before begin() returns */
+    request = x->worker->exchanges.begin(x->worker, &p->response, &h, NULL, &route);
+    p->request = p->request ? request : NULL;
+    side_end(request);
+}
+
+/* One target without a list of its own has nothing to merge. */
+static bool
+needs_merge(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+
+    return x->route.service->kind == SERVICE_TARGETS && exchange_is_balanced(x) &&
+           x->root == x->worker->root && model_read_is_list(&x->head) && s->count > 0 &&
+           (s->count > 1 ||
+            s->endpoints[0]->origin->serves.len + s->endpoints[0]->origin->models.len > 0);
+}
+
+bool
+targets_list(struct exchange *x, const struct follow_up_actions *actions)
+{
+    static const struct side_ops ops = {
+        .head = on_head, .data = on_data, .end = on_end, .reset = on_reset, .room = side_always_room
+    };
+    const struct subset *s = x->route.subset;
+    struct listing *l;
+
+    if (!needs_merge(x))
+        return false;
+    x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + s->count * sizeof(l->parts[0]));
+    *l = (struct listing){ x, actions, s->count, s->count + 1 };
+    for (uint32_t i = 0; i < s->count; i++)
+        l->parts[i] =
+            (struct part){ { &ops }, l, NULL, s->endpoints[i], { .max = MODEL_LIST_BYTES_MAX } };
+    hold_start(x, MODEL_LIST_WAIT_MS, on_lists, l);
+    for (uint32_t i = 0; i < s->count; i++)
+        ask(x, &l->parts[i]);
+    count_end(l);
+    return true;
+}

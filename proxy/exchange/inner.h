@@ -1,0 +1,20 @@
+/* inner.h - sends an attempt to a target that is a service of the mesh, as in "our own model first,
+ * then the provider". The attempt becomes a request of the same caller to that service. So its
+ * rules, limits, policies and statistics apply as if the caller had sent it there.
+ *
+ *     exchange ─▶ struct inner ─▶ exchange for the service ─▶ an instance */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+
+extern const struct upstream_protocol inner_protocol; /* has only has_responded() */
+
+enum inner_target {
+    INNER_NONE, /* the origin of the attempt is a host in the DNS */
+    INNER_FOUND,
+    INNER_MISSING, /* it names a service, but the mesh has none with that port now */
+};
+enum inner_target inner_find(const struct exchange *x);
+/* After INNER_FOUND, in place of upstream_open(). Nothing reaches `response` before this returns,
+ * or during a call to the result. */
+struct side *inner_open(struct exchange *x, const struct head *h, struct side *response);
