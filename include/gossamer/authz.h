@@ -75,7 +75,8 @@ enum authz_action { AUTHZ_ALLOW, AUTHZ_DENY, AUTHZ_AUDIT };
 struct authz_policy {
     enum authz_action action;
     bool dry_run;
-    bool reads_path, reads_mcp; /* the latter: it names mcp-method or mcp-name */
+    bool reads_path;
+    uint8_t reads_body; /* enum body_reading: it names a tool or a model */
     uint16_t port; /* of the service, if the policy targets it; 0: that of the instance counts */
     const struct authz_rule *rules;
     uint32_t rule_count;
@@ -90,8 +91,9 @@ struct authz_guard { /* everything that applies to one instance */
     struct gs_addr instance;
     const struct authz_policy *const *policies;
     uint32_t policy_count;
-    bool reads_path, reads_mcp, has_dry_run; /* true for any of them */
-    const struct authz_name *strict;         /* refuses plaintext; NULL: nothing does */
+    bool reads_path, has_dry_run;    /* true for any of them */
+    uint8_t reads_body;              /* that of all */
+    const struct authz_name *strict; /* refuses plaintext; NULL: nothing does */
     /* portLevelMtls, if the instance stands for all ports of a pod. */
     const struct authz_port_mode *modes;
     uint32_t mode_count;
@@ -148,8 +150,8 @@ struct authz_decision {
 struct authz_decision authz_decide(const struct authz_guard *g, const struct authz_source *from,
                                    struct gs_slice domain, const struct head *h);
 
-/* Can a policy deny a request for its MCP method or name? AUDIT and dry runs cannot. */
-bool authz_restricts_mcp(const struct authz_guard *g);
+/* The enum body_reading of the policies that can refuse a request. */
+unsigned authz_restricts_body(const struct authz_guard *g);
 
 /* For a denied request. If a token with more scopes would be allowed, appends the scopes that such
  * a token needs to `out`, with spaces between them, and returns true. */

@@ -468,7 +468,7 @@ struct rate_limit { /* a rate for all workers of a node together, or a budget fo
     const struct route_match *matches;
     uint32_t match_count;
     bool per_caller;
-    bool reads_mcp;             /* it names mcp-method or mcp-name */
+    uint8_t reads_body;         /* enum body_reading: it names a tool or a model */
     struct gs_slice per_header; /* each value has its own allowance; may be empty */
     struct gs_slice per_member; /* that header is `baggage`, and only this member of it counts */
     /* Of a budget, which has no interval and no burst: see spending.h. */
@@ -501,7 +501,7 @@ struct virtual_host {
     uint32_t connection_table_count;
     const struct rate_limit *limits;
     uint32_t limit_count;
-    bool reads_mcp;                      /* one of its limits does */
+    uint8_t reads_body;                  /* that of all its limits */
     const struct route_rollout *rollout; /* of one of its rules; all have the same counter cells */
 };
 

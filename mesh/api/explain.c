@@ -54,7 +54,8 @@ struct report { /* the response */
     struct gs_slice domain;
     double percents[REASON_COUNT];  /* of the requests, by how they end */
     char last_authz[3][AUTHZ_TEXT]; /* most instances decide alike, which is shown once */
-    bool has_shown_mcp, has_shown_list, has_shown_scopes;
+    unsigned explained_body;        /* enum body_reading */
+    bool has_shown_list, has_shown_scopes;
     const char *last_token; /* the same */
     struct authn_cache *tokens;
 };
@@ -132,6 +133,7 @@ assume_call(struct asked *a)
         values[MCP_METHOD] = GS_SLICE("tools/call");
     if (a->head.is_connect || a->head.upgrade.len > 0)
         a->call = (struct mcp_call){ .unreadable = "it switches to another protocol" };
+    values[MCP_MODEL] = head_value(&a->head, GS_SLICE(MODEL_HEADER));
     a->head.mcp = &a->call;
 }
 
@@ -458,15 +460,22 @@ explain_rules(struct report *t, const struct route_table *r, int rule, int match
 
 /* Once, before the first limit or policy that names the method or the name. */
 static void
-explain_mcp(struct report *t)
+explain_body(struct report *t, unsigned reads)
 {
     const struct mcp_call *c = &t->a->call;
     const struct gs_slice *v = c->values;
     const char *call = "the request has neither; add them as headers to try a call";
 
-    if (t->has_shown_mcp)
+    reads &= ~t->explained_body;
+    t->explained_body |= reads;
+    if (reads & READS_MODEL)
+        step(t, "model",
+             v[MCP_MODEL].ptr
+                 ? gs_arena_printf(t->a->arena, MODEL_HEADER " comes from the body: assuming %.*s",
+                                   shown(v[MCP_MODEL]), v[MCP_MODEL].ptr)
+                 : MODEL_HEADER " comes from the body; add it as a header to try a model");
+    if (!(reads & READS_MCP))
         return;
-    t->has_shown_mcp = true;
     if (c->unreadable)
         call = gs_arena_printf(t->a->arena, "the request is unreadable, because %s", c->unreadable);
     else if (v[MCP_METHOD].ptr)
@@ -484,8 +493,8 @@ explain_limits(struct report *t)
 {
     bool admits = true;
 
-    if (t->decision.to.vhost && t->decision.to.vhost->reads_mcp)
-        explain_mcp(t);
+    if (t->decision.to.vhost && t->decision.to.vhost->reads_body)
+        explain_body(t, t->decision.to.vhost->reads_body);
     for (uint32_t i = 0; t->decision.to.vhost && i < t->decision.to.vhost->limit_count; i++) {
         const struct rate_limit *l = &t->decision.to.vhost->limits[i];
         char value[SPENDING_VALUE_MAX + 1];
@@ -623,9 +632,9 @@ explain_guards(struct report *t, const struct service *s, const struct subset *o
     for (uint32_t i = 0; i < count; i++, gs_arena_reset(&arena)) {
         const struct authz_guard *g = model_guard(t->node->model, s, of->endpoints[i], &arena);
 
-        if (g && g->reads_mcp)
-            explain_mcp(t);
-        if (g && authz_restricts_mcp(g) && !t->has_shown_list &&
+        if (g && g->reads_body)
+            explain_body(t, g->reads_body);
+        if (g && (authz_restricts_body(g) & READS_MCP) && !t->has_shown_list &&
             gs_slice_ends(t->a->call.values[MCP_METHOD], GS_SLICE("/list"))) {
             step(t, "mcp",
                  "the list has only what this caller may use; explain a call of an item to see why "

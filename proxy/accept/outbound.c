@@ -12,6 +12,7 @@
 #include "proxy/accept/callers.h"
 #include "proxy/agents/billing.h"
 #include "proxy/agents/mcp_hold.h"
+#include "proxy/agents/model_read.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
@@ -65,27 +66,28 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
     d->refused = rate_explain(l, &request, d->details, &route->retry_after_s);
 }
 
-/* ---- limits by MCP tool ---- */
+/* ---- limits by MCP tool or by model ---- */
 
 struct held_limits { /* in the arena of the exchange, which pins the snapshot */
     struct route_query query;
     struct head head; /* as the client sent it */
+    unsigned reads;   /* enum body_reading */
 };
 
-/* Until it is read, a request meets all conditions on its method and its name. */
-static bool
-limits_need_body(const struct route_query *q, const struct route_decision *d,
-                 const struct exchange_source *source)
+/* Until it is read, a request meets all conditions on its body. */
+static unsigned
+reading_of(struct host_target to, const struct route_query *q, const struct exchange_route *route)
 {
-    struct caller from = caller_for_limits(q->from, source);
+    struct caller from = caller_for_limits(q->from, &route->source);
+    unsigned reads = 0;
 
-    for (uint32_t i = 0; i < d->to.vhost->limit_count; i++) {
-        const struct rate_limit *l = &d->to.vhost->limits[i];
+    for (uint32_t i = 0; to.vhost && to.vhost->reads_body && i < to.vhost->limit_count; i++) {
+        const struct rate_limit *l = &to.vhost->limits[i];
 
-        if (l->reads_mcp && rate_applies(l, &from, d->to.routes, q->head))
-            return d->action == ROUTE_FORWARD && mcp_read_bytes(q->head) > 0;
+        if ((l->reads_body & ~reads) && rate_applies(l, &from, to.routes, q->head))
+            reads |= l->reads_body;
     }
-    return false;
+    return reads;
 }
 
 /* h: the head of the query. A rule may edit it, so policies read the request again. */
@@ -100,25 +102,40 @@ limit_call(struct worker *w, const struct route_query *q, struct head *h,
         mcp_read_describe(call, d->details, sizeof(d->details));
 }
 
-/* False: the limits have to wait for the body. A request that a rule responds to calls nothing. */
-static bool
+/* Returns what the limits have to read from the body first; 0: they are done. A request that a rule
+ * responds to calls nothing. */
+static unsigned
 limit_by_head(struct worker *w, const struct route_query *q, struct head *h,
               struct route_decision *d, struct exchange_route *route)
 {
     struct mcp_call call = { .unreadable = NULL };
+    struct gs_arena arena;
+    unsigned reads = 0;
 
     if (h->upgrade.len > 0 && upgrade_is_optional(h->upgrade)) /* it would hide what follows */
         h->upgrade = GS_SLICE_NONE;
-    if (d->to.vhost->reads_mcp && limits_need_body(q, d, &route->source)) {
+    if (d->action == ROUTE_FORWARD)
+        reads = reading_of(d->to, q, route);
+    if (leads_elsewhere(d, route))
+        reads |= reading_of(rate_destination(q->root, route->service), q, route);
+    if (reads != 0 && mcp_hold_bytes(h, reads) > 0) {
         route->counts_tokens = leads_elsewhere(d, route);
         for (uint32_t i = 0; i < d->to.vhost->limit_count; i++)
             route->counts_tokens |= d->to.vhost->limits[i].counts_tokens;
-        return false;
+        return reads;
     }
-    if (d->to.vhost->reads_mcp && d->action == ROUTE_FORWARD && mcp_read_bytes(h) == 0)
-        call = mcp_read(h, GS_SLICE_NONE, NULL);
+    if ((reads & READS_MODEL) && model_read_is_hidden(h)) {
+        d->action = ROUTE_REFUSE;
+        d->refused = REASON_NEEDS_HTTP;
+        (void)snprintf(d->details, sizeof(d->details), "a limit by model needs HTTP, not a socket");
+        return 0;
+    }
+    gs_arena_init(&arena, NULL, 0, 512);
+    if (reads != 0)
+        call = mcp_hold_read_head(h, reads, &arena);
     limit_call(w, q, h, &call, d, route);
-    return true;
+    gs_arena_fini(&arena);
+    return 0;
 }
 
 static void
@@ -132,7 +149,7 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
         exchange_fail(x, REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
         return;
     }
-    call = mcp_hold_read(x, &held->head);
+    call = mcp_hold_read(x, &held->head, held->reads);
     held->query.root = x->worker->root; /* limits and endpoints may have changed during the hold */
     do
         route_decide(&held->query, &d);
@@ -168,7 +185,7 @@ keep_for_limits(struct head *h, struct gs_arena *arena)
 
 static struct side *
 begin_held(struct worker *w, struct side *downstream, struct head *h, const struct route_query *q,
-           const struct exchange_route *route)
+           const struct exchange_route *route, unsigned reads)
 {
     struct exchange *x = exchange_prepare(w, downstream, h, route);
     struct held_limits *held;
@@ -176,11 +193,11 @@ begin_held(struct worker *w, struct side *downstream, struct head *h, const stru
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         return &x->request;
     held = gs_arena_alloc(&x->arena, sizeof(*held));
-    *held = (struct held_limits){ *q, *h };
+    *held = (struct held_limits){ *q, *h, reads };
     held->query.head = &held->head;
     keep_for_limits(&held->head, &x->arena);
     exchange_charge(x);
-    if (!mcp_hold_start(x, &held->head, on_body, held))
+    if (!mcp_hold_start(x, &held->head, reads, on_body, held))
         on_body(x, HOLD_RELEASED, held);
     return &x->request;
 }
@@ -321,7 +338,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     struct worker *w = port->worker;
     char authority[AUTHORITY_TEXT];
     struct route_decision d;
-    bool needs_body = false;
+    unsigned reads = 0;
 
     if (affinity_may_have_session(h))
         take_session(h, q);
@@ -344,7 +361,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         (d.to.vhost->limit_count > 0 ||
          (leads_elsewhere(&d, route) && rate_destination(q->root, d.service).vhost)) &&
         (d.action == ROUTE_FORWARD || d.action == ROUTE_RESPOND))
-        needs_body = !limit_by_head(w, q, h, &d, route);
+        reads = limit_by_head(w, q, h, &d, route);
     route->subset = d.subset;
     route->rule = d.rule;
     route->called_service = d.rule ? d.to.vhost->service : NO_ID;
@@ -358,7 +375,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         egress_route(route);
     route->needs_entry = route->service && route->service->kind == SERVICE_ENTRY;
     if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
-        return needs_body ? begin_held(w, downstream, h, q, route)
+        return reads != 0 ? begin_held(w, downstream, h, q, route, reads)
                           : exchange_begin(w, downstream, h, route);
     route->stat = cell_of(&d.to);
     if (d.action == ROUTE_RESPOND) {

@@ -2,6 +2,7 @@
 #include "proxy/agents/billing.h"
 
 #include "proxy/agents/llm.h"
+#include "proxy/agents/mcp_hold.h"
 #include "proxy/agents/prompt.h"
 #include "proxy/route/rate.h"
 
@@ -264,9 +265,10 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
     struct host_target called =
         p.called ? snapshot_find(w->root, p.called->name, p.called->port, from.ns)
                  : (struct host_target){ NULL };
+    struct head h = *(x->unedited ?: &x->head);
     struct rate_request q = { .from = &from,
                               .routes = called.routes,
-                              .head = x->unedited ?: &x->head,
+                              .head = &h,
                               .now_ns = w->loop->now_ns,
                               .spending = w->proxy->opts.spending,
                               .charge = charge,
@@ -276,13 +278,19 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
                               .output_nanos = p.output_nanos,
                               .is_exempt = p.is_exempt };
     uint32_t wait_s;
-    const struct rate_limit *l = rate_take_budgets(called.vhost, &q, &wait_s);
     char text[ROUTE_DETAILS_BYTES];
-    enum reason r;
+    const struct rate_limit *l;
+    enum reason r = REASON_NONE;
+    struct gs_arena arena;
+    struct mcp_call call;
 
-    if (!l)
-        return REASON_NONE;
-    r = rate_explain(l, &q, text, &wait_s);
-    *details = gs_arena_strdup(&x->arena, gs_slice_str(text));
+    gs_arena_init(&arena, NULL, 0, 512);
+    call = mcp_hold_read_head(&h, READS_MODEL, &arena); /* the Realtime API has it in the query */
+    h.mcp = &call;
+    if ((l = rate_take_budgets(called.vhost, &q, &wait_s))) {
+        r = rate_explain(l, &q, text, &wait_s);
+        *details = gs_arena_strdup(&x->arena, gs_slice_str(text));
+    }
+    gs_arena_fini(&arena);
     return r;
 }

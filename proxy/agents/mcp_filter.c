@@ -12,6 +12,7 @@
 
 #include "proxy/agents/llm.h"
 #include "proxy/agents/mcp_list.h"
+#include "proxy/agents/model_read.h"
 
 #define OUT_BYTES_MAX (2 * MCP_LIST_BYTES_MAX) /* "private" may be longer than what it replaces */
 
@@ -22,6 +23,7 @@ struct filter { /* in the arena of the exchange */
     mcp_policy_cb find_policy;
     enum { PASSING, HOLDING, DROPPING } state; /* for the rest of the current message */
     bool is_asked;        /* the request asks for a list; otherwise it opens a stream */
+    bool of_models;       /* that list is one of models */
     bool has_events;      /* the response has a message in each event */
     bool in_line;         /* the current line of the stream has text */
     bool after_cr;        /* so a line feed ends no further line */
@@ -73,6 +75,21 @@ allows(struct mcp_list *l, const struct mcp_call *c)
     return is_allowed;
 }
 
+/* A policy may also name paths. The list does not show through which API a model is used. */
+static bool
+allows_model(struct mcp_list *l, const struct mcp_call *c)
+{
+    static const char *const paths[] = { "/v1/chat/completions", "/v1/responses", "/v1/messages",
+                                         "/v1/embeddings" };
+    bool is_allowed = false;
+
+    for (size_t i = 0; i < GS_COUNT(paths) && !is_allowed; i++) {
+        GS_CONTAINER(l, struct judge, list)->head.path = gs_slice_str(paths[i]);
+        is_allowed = allows(l, c);
+    }
+    return is_allowed;
+}
+
 static void
 judge_init(struct judge *j, struct filter *f, struct gs_buf *out)
 {
@@ -81,7 +98,7 @@ judge_init(struct judge *j, struct filter *f, struct gs_buf *out)
     if (f->turn_ns != x->worker->loop->now_ns)
         f->work_bytes = 0;
     f->turn_ns = x->worker->loop->now_ns;
-    j->list = (struct mcp_list){ allows, out };
+    j->list = (struct mcp_list){ f->of_models ? allows_model : allows, out, f->of_models };
     j->filter = f;
     j->head = x->head;
     j->head.method = GS_SLICE("POST");
@@ -94,7 +111,7 @@ judge_init(struct judge *j, struct filter *f, struct gs_buf *out)
 static bool
 is_restricted(struct judge *j)
 {
-    return !allows(&j->list, NULL);
+    return !j->list.allows(&j->list, NULL);
 }
 
 static void
@@ -423,12 +440,14 @@ mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb 
                                          .accepts = accepts,
                                          .probe = probe };
     struct head *h = &x->head;
-    bool is_asked =
-        mcp_list_is_method(h->mcp && !h->mcp->is_ignored ? h->mcp->values[MCP_METHOD]
-                                                         : head_value(h, GS_SLICE("mcp-method")));
+    bool of_models = (authz_restricts_body(g) & READS_MODEL) && model_read_is_list(h);
+    bool is_asked = of_models || mcp_list_is_method(h->mcp && !h->mcp->is_ignored
+                                                        ? h->mcp->values[MCP_METHOD]
+                                                        : head_value(h, GS_SLICE("mcp-method")));
     struct filter *f;
 
-    if (!(is_asked || gs_slice_eq(h->method, GS_SLICE("GET"))) || !authz_restricts_mcp(g))
+    if (!of_models && (!(is_asked || gs_slice_eq(h->method, GS_SLICE("GET"))) ||
+                       !(authz_restricts_body(g) & READS_MCP)))
         return;
     if (is_asked || gs_slice_contains(head_value(h, GS_SLICE("accept")), "text/event-stream"))
         llm_ask_uncompressed(h);
@@ -438,4 +457,5 @@ mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb 
         x->downstream = &f->side;
     }
     of_side(x->downstream)->is_asked = is_asked;
+    of_side(x->downstream)->of_models = of_models;
 }

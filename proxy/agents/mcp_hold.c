@@ -1,7 +1,11 @@
-/* mcp_hold.c - holds an MCP request until its body can be read. */
+/* mcp_hold.c - holds a request until its body can be read. */
 #include "proxy/agents/mcp_hold.h"
 
+#include "proxy/agents/model_read.h"
+#include "proxy/agents/prompt.h"
 #include "proxy/agents/tools.h"
+
+#define TOO_LATE "the policy arrived during its upload"
 
 static bool
 lacks_body(const struct exchange *x, size_t bytes)
@@ -15,10 +19,47 @@ keep(struct exchange *x, struct mcp_call c)
     return memcpy(gs_arena_alloc(&x->arena, sizeof(c)), &c, sizeof(c));
 }
 
-bool
-mcp_hold_start(struct exchange *x, const struct head *h, hold_cb on_over, void *arg)
+size_t
+mcp_hold_bytes(const struct head *h, unsigned reads)
 {
-    size_t bytes = mcp_read_bytes(h);
+    size_t for_mcp = reads & READS_MCP ? mcp_read_bytes(h) : 0;
+    size_t for_model = reads & READS_MODEL ? model_read_bytes(h) : 0;
+
+    return for_mcp > for_model ? for_mcp : for_model;
+}
+
+/* A list of models is filtered instead, so that a caller who may use one model can find it. */
+static struct mcp_call
+read_call(const struct head *h, unsigned reads, struct gs_slice body, bool is_whole,
+          struct gs_arena *arena)
+{
+    struct mcp_call c = { .unreadable = NULL };
+    struct prompt_facts facts;
+    struct named_model m;
+
+    if (reads & READS_MCP)
+        c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, arena);
+    c.unread = (READS_MCP | READS_MODEL) & ~reads;
+    if (!(reads & READS_MODEL))
+        return c;
+    facts = prompt_read(is_whole ? body : GS_SLICE_NONE);
+    m = model_read(h, is_whole ? &facts : NULL, arena);
+    c.values[MCP_MODEL] = m.name;
+    c.model_unreadable = m.unreadable;
+    c.ignored = model_read_is_list(h) ? READS_MODEL : 0;
+    return c;
+}
+
+struct mcp_call
+mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena)
+{
+    return read_call(h, reads, GS_SLICE_NONE, false, arena);
+}
+
+bool
+mcp_hold_start(struct exchange *x, const struct head *h, unsigned reads, hold_cb on_over, void *arg)
+{
+    size_t bytes = mcp_hold_bytes(h, reads);
 
     if (!lacks_body(x, bytes))
         return false;
@@ -27,25 +68,30 @@ mcp_hold_start(struct exchange *x, const struct head *h, hold_cb on_over, void *
 }
 
 const struct mcp_call *
-mcp_hold_read(struct exchange *x, const struct head *h)
+mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
 {
-    size_t bytes = mcp_read_bytes(h);
+    size_t bytes = mcp_hold_bytes(h, reads);
 
     if (bytes > 0 && (x->body.state != BODY_KEPT || lacks_body(x, bytes)))
-        return keep(x, (struct mcp_call){ .unreadable = "the policy arrived during its upload" });
-    return keep(x, mcp_read(h, bytes > 0 ? gs_buf_slice(&x->body.kept) : GS_SLICE_NONE, &x->arena));
+        return keep(x, (struct mcp_call){ .unreadable = reads & READS_MCP ? TOO_LATE : NULL,
+                                          .model_unreadable = reads & READS_MODEL ? TOO_LATE : NULL,
+                                          .unread = READS_MCP | READS_MODEL });
+    return keep(x, read_call(h, reads, gs_buf_slice(&x->body.kept), bytes > 0 && x->request_ended,
+                             &x->arena));
 }
 
 /* Once the server has the whole body, a refusal cannot keep the tool from starting. So a new policy
- * ends such a call only if the name in the statistics is denied, and leaves other tools running. */
+ * ends such a call only if the name in the statistics is denied, and leaves other tools running. A
+ * model has already been paid for, so its response goes on. */
 const struct mcp_call *
-mcp_hold_read_late(struct exchange *x)
+mcp_hold_read_late(struct exchange *x, unsigned reads)
 {
     const char *tool = tools_name(x);
 
-    if (x->body.state == BODY_KEPT || !x->request_ended || mcp_read_bytes(&x->head) == 0)
-        return mcp_hold_read(x, &x->head);
+    if (x->body.state == BODY_KEPT || !x->request_ended || mcp_hold_bytes(&x->head, reads) == 0)
+        return mcp_hold_read(x, &x->head, reads);
     if (!tool || strcmp(tool, STAT_OTHER) == 0)
         return keep(x, (struct mcp_call){ .is_ignored = true });
-    return keep(x, (struct mcp_call){ .values = { GS_SLICE("tools/call"), gs_slice_str(tool) } });
+    return keep(x, (struct mcp_call){ .values = { GS_SLICE("tools/call"), gs_slice_str(tool) },
+                                      .ignored = READS_MODEL });
 }

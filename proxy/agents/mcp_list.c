@@ -4,6 +4,7 @@
 #include "proxy/agents/mcp_list.h"
 
 #include "proxy/agents/mcp_read.h"
+#include "proxy/agents/model_list.h"
 
 /* Source: MCP 2026-07-28, "Server Features". A template is judged as if it were a URI. */
 static const struct kind {
@@ -60,7 +61,7 @@ replace(struct mcp_list *l, struct gs_slice value, const char *with)
 static bool
 is_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
 {
-    struct mcp_call c = { .values[MCP_METHOD] = gs_slice_str(k->use) };
+    struct mcp_call c = { .values[MCP_METHOD] = gs_slice_str(k->use), .unread = READS_MODEL };
     char text[MCP_NAME_BYTES_MAX];
     unsigned names = 0;
 
@@ -73,6 +74,17 @@ is_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
     return l->allows(l, &c);
 }
 
+/* k->name has the keys of model_list_name(). */
+static bool
+is_model_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
+{
+    char text[MCP_NAME_BYTES_MAX];
+    struct named_model m = model_list_name(item, k->name, text);
+
+    return l->allows(
+        l, &(struct mcp_call){ .values[MCP_MODEL] = m.name, .model_unreadable = m.unreadable });
+}
+
 static void
 filter_items(struct mcp_list *l, const struct kind *k, struct gs_slice list)
 {
@@ -82,7 +94,7 @@ filter_items(struct mcp_list *l, const struct kind *k, struct gs_slice list)
     for (struct mcp_part p = { list }; !l->flaw && next(l, &p);) {
         if (++l->items > MCP_LIST_ITEMS_MAX) {
             l->flaw = "it has too many items";
-        } else if (is_offered(l, k, p.value)) {
+        } else if ((l->of_models ? is_model_offered : is_offered)(l, k, p.value)) {
             (void)gs_buf_put_str(l->out, kept++ > 0 ? "," : "");
             (void)gs_buf_put_slice(l->out, p.value);
         } else {
@@ -136,11 +148,27 @@ filter_message(struct mcp_list *l, struct gs_slice message, bool may_be_batch)
     }
 }
 
+static void
+filter_models(struct mcp_list *l, struct gs_slice message)
+{
+    for (struct mcp_part p = { message }; next(l, &p);) {
+        const struct kind k = { .name = model_list_name_keys(p.key) };
+
+        if (!k.name || !gs_slice_starts(p.value, GS_SLICE("[")))
+            continue;
+        l->is_found = true;
+        filter_items(l, &k, p.value);
+    }
+}
+
 void
 mcp_list_filter(struct mcp_list *l, struct gs_slice message)
 {
     l->copied = message.ptr;
-    filter_message(l, message, true);
+    if (l->of_models)
+        filter_models(l, message);
+    else
+        filter_message(l, message, true);
     if (l->is_found && !l->flaw)
         replace(l, gs_slice_from(message, message.len), "");
     if (!l->flaw && l->out->failed)

@@ -5,10 +5,11 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/mcp_call.h>
 
-struct mcp_list { /* to start, set only `allows` and `out` */
+struct mcp_list { /* to start, set only `allows`, `out` and `of_models` */
     /* Gets the call that would use an item. It may set `flaw`, which ends the work. */
     bool (*allows)(struct mcp_list *l, const struct mcp_call *c);
     struct gs_buf *out; /* gets the new message, if it has a list and no flaw */
+    bool of_models;     /* the message is a list of models instead: model_list.h */
     bool is_found;      /* the message has a list, or may have one where it is cut off */
     const char *flaw;   /* why it cannot be filtered; NULL: it can */
     struct gs_slice id; /* of the message, as JSON; empty: none was found */

@@ -475,14 +475,21 @@ mcp_read(const struct head *h, struct gs_slice body, struct gs_arena *arena)
 void
 mcp_read_describe(const struct mcp_call *c, char *text, size_t size)
 {
-    char shown[MCP_KEYS][SHOWN_BYTES + 1] = { "", "" };
+    char shown[MCP_MODEL][SHOWN_BYTES + 1] = { "", "" };
     size_t len = strlen(text);
 
+    if (c && (c->model_unreadable || c->values[MCP_MODEL].ptr))
+        len +=
+            (size_t)snprintf(text + len, size - len,
+                             c->model_unreadable ? "; its model is unreadable: %s" : "; model %s",
+                             c->model_unreadable ?: c->values[MCP_MODEL].ptr);
+    if (len >= size)
+        return;
     if (c && c->unreadable)
         (void)snprintf(text + len, size - len, "; unreadable as MCP: %s", c->unreadable);
     if (!c || !c->values[MCP_METHOD].ptr)
         return;
-    for (enum mcp_key key = 0; key < MCP_KEYS; key++) {
+    for (enum mcp_key key = 0; key < MCP_MODEL; key++) {
         struct gs_slice v = c->values[key];
 
         for (size_t i = 0; i < v.len && i < SHOWN_BYTES && v.ptr[i] != '?'; i++)

@@ -24,6 +24,6 @@ bool mcp_read_next(struct mcp_part *p); /* false: there are no more */
 const char *mcp_read_name(struct gs_slice json, char out[static MCP_NAME_BYTES_MAX],
                           struct gs_slice *name);
 
-/* Appends "; MCP tools/call search", or why the request is unreadable, to the text. c may be NULL.
- * The query of a URI is left out, because it may hold secrets. */
+/* Appends "; MCP tools/call search" or the model, or why the request is unreadable, to the text.
+ * c may be NULL. The query of a URI is left out, because it may hold secrets. */
 void mcp_read_describe(const struct mcp_call *c, char *text, size_t size);

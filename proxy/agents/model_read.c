@@ -140,6 +140,10 @@ model_read(const struct head *h, const struct prompt_facts *body, struct gs_aren
         add_name(&m, in_path);
     if (m.name.ptr || is_realtime)
         read_query(&m, h->path, arena);
+    for (const struct field *f = h->fields; m.name.ptr && f < h->fields + h->count; f++) {
+        if (field_names_alike(f->name, GS_SLICE(MODEL_HEADER)) && !field_is_void(f))
+            add_name(&m, gs_arena_copy(arena, f->value)); /* a gateway behind may route by it */
+    }
     if (!m.unreadable && !m.name.ptr && billing != BILLING_FREE)
         m.unreadable = "it names no model";
     return m.unreadable ? (struct named_model){ .unreadable = m.unreadable } : m;

@@ -273,11 +273,13 @@ static bool
 lists_call(const struct authz_condition *c, bool blocks, const struct mcp_call *call,
            enum mcp_key key)
 {
-    if (mcp_is_unreadable(call))
+    if (mcp_is_unreadable(call, key))
         return blocks;
-    if (call->is_ignored)
+    if (call->is_ignored || (call->ignored & mcp_reading_of(key)))
         return !blocks;
-    return call->values[key].ptr && lists_text(c, call->values[key], gs_slice_eq);
+    return call->values[key].ptr && /* some providers take "GPT-4O" for "gpt-4o" */
+           lists_text(c, call->values[key],
+                      key == MCP_MODEL && blocks ? gs_slice_eq_nocase : gs_slice_eq);
 }
 
 static bool
@@ -493,15 +495,16 @@ authz_decide(const struct authz_guard *g, const struct authz_source *from, struc
     return d;
 }
 
-bool
-authz_restricts_mcp(const struct authz_guard *g)
+unsigned
+authz_restricts_body(const struct authz_guard *g)
 {
+    unsigned reads = 0;
+
     for (uint32_t i = 0; i < g->policy_count; i++) {
-        if (g->policies[i]->reads_mcp && !g->policies[i]->dry_run &&
-            g->policies[i]->action != AUTHZ_AUDIT)
-            return true;
+        if (!g->policies[i]->dry_run && g->policies[i]->action != AUTHZ_AUDIT)
+            reads |= g->policies[i]->reads_body;
     }
-    return false;
+    return reads;
 }
 
 /* ---- scopes ---- */

@@ -12,6 +12,7 @@
 #include "proxy/agents/call.h"
 #include "proxy/agents/mcp_filter.h"
 #include "proxy/agents/mcp_hold.h"
+#include "proxy/agents/model_read.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/authz/login.h"
 #include "proxy/exchange/begin.h"
@@ -124,7 +125,10 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
         (void)snprintf(why + len, sizeof(why) - len, "; each reading of the path must be allowed");
     mcp_read_describe(x->head.mcp, why, sizeof(why));
     log_verdict(x, v.result, why);
-    if (v.result == AUTHZ_DENIED || v.result == AUTHZ_PLAINTEXT_REFUSED)
+    if (v.result == AUTHZ_DENIED && x->head.mcp && x->head.mcp->model_unreadable &&
+        model_read_is_hidden(&x->head))
+        exchange_cut(x, REASON_NEEDS_HTTP, why);
+    else if (v.result == AUTHZ_DENIED || v.result == AUTHZ_PLAINTEXT_REFUSED)
         exchange_cut(x, v.result == AUTHZ_DENIED ? REASON_DENIED : REASON_PLAINTEXT, why);
 }
 
@@ -291,12 +295,12 @@ release_keyless(struct worker *w)
         hold_end(GS_LIST_ENTRY(n, struct hold, link)->exchange, HOLD_RELEASED);
 }
 
-/* ---- rules by MCP tool ---- */
+/* ---- rules by MCP tool or by model ---- */
 
 static bool
-is_read(const struct exchange *x)
+is_read(const struct exchange *x, const struct authz_guard *g)
 {
-    return x->head.mcp && !x->head.mcp->is_ignored;
+    return x->head.mcp && !x->head.mcp->is_ignored && !(x->head.mcp->unread & g->reads_body);
 }
 
 /* Compares the best case with the worst. So an upload to another path is not held, and a caller
@@ -318,14 +322,13 @@ depends_on_body(const struct exchange *x, const struct authz_guard *g,
 }
 
 static void
-on_body(struct exchange *x, enum hold_result result, void *arg)
+on_body(struct exchange *x, enum hold_result result, void *reads)
 {
-    (void)arg;
     if (result == HOLD_TIMED_OUT) {
         exchange_fail(x, REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
         return;
     }
-    x->head.mcp = mcp_hold_read(x, &x->head);
+    x->head.mcp = mcp_hold_read(x, &x->head, (unsigned)(uintptr_t)reads);
     attempt_continue(x);
 }
 
@@ -333,13 +336,13 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
 static bool
 read_call(struct exchange *x, const struct authz_guard *g, const struct authz_source *from)
 {
-    if (is_read(x) || !depends_on_body(x, g, from, &x->head))
+    if (is_read(x, g) || !depends_on_body(x, g, from, &x->head))
         return true;
     if (upgrade_is_optional(x->head.upgrade))
         x->head.upgrade = GS_SLICE_NONE;
-    if (mcp_hold_start(x, &x->head, on_body, NULL))
+    if (mcp_hold_start(x, &x->head, g->reads_body, on_body, (void *)(uintptr_t)g->reads_body))
         return false;
-    x->head.mcp = mcp_hold_read(x, &x->head);
+    x->head.mcp = mcp_hold_read(x, &x->head, g->reads_body);
     return true;
 }
 
@@ -374,7 +377,7 @@ passes_guard(struct exchange *x, const struct endpoint *e)
     struct authz_decision d;
 
     if ((reads_tokens(g, &from) && !admit_tokens(x, e, &from, &tokens)) ||
-        (g->reads_mcp && !read_call(x, g, &from)))
+        (g->reads_body && !read_call(x, g, &from)))
         return false;
     if (x->user && x->body.trailers)
         enforce_on_trailers(x, x->body.trailers);
@@ -392,7 +395,7 @@ passes_guard(struct exchange *x, const struct endpoint *e)
     if (d.enforced.result == AUTHZ_DENIED && from.token_count > 0)
         login_ask_for_scopes(x, g, &from, secure_trust_domain(x->worker));
     apply_verdict(x, e, &from, d.enforced);
-    if (g->reads_mcp && d.enforced.result == AUTHZ_ALLOWED)
+    if (g->reads_body && d.enforced.result == AUTHZ_ALLOWED)
         mcp_filter_start(x, g, find_policy);
     return d.enforced.result == AUTHZ_ALLOWED;
 }
@@ -475,8 +478,8 @@ decide_again(struct exchange *x, const struct endpoint *e)
     g = guard_of(x, e, &copy);
     gs_arena_init(&arena, NULL, 0, 2048);
     if (!reads_tokens(g, &from) || review_tokens(x, e, &from, &tokens, &h, &arena)) {
-        if (g->reads_mcp && !is_read(x) && depends_on_body(x, g, &from, &h))
-            h.mcp = mcp_hold_read_late(x);
+        if (g->reads_body && !is_read(x, g) && depends_on_body(x, g, &from, &h))
+            h.mcp = mcp_hold_read_late(x, g->reads_body);
         x->head.mcp = h.mcp;
         v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;
     }

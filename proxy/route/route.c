@@ -166,11 +166,16 @@ other_spelling_matches(const struct field_match *m, const struct head *h)
     return false;
 }
 
-/* The same as field_matches(), for a value from the body of an MCP request. */
+/* The same as field_matches(), for a value from the body of a request. */
 static bool
 call_matches(const struct field_match *m, const struct mcp_call *call, enum mcp_key key)
 {
-    if (mcp_is_unreadable(call))
+    char lower[MODEL_NAME_MAX];
+
+    if (mcp_is_unreadable(call, key))
+        return true;
+    if (key == MCP_MODEL && call->values[key].ptr && call->values[key].len <= sizeof(lower) &&
+        route_text_matches(&m->value, gs_slice_lower(call->values[key], lower)) != m->without)
         return true;
     if (call->values[key].ptr)
         return route_text_matches(&m->value, call->values[key]) != m->without;

@@ -30,6 +30,7 @@ fuzz_targets = {
     'mcp_filter': proxy_dep,
     'mcp_list': [proxy_dep, jansson_dep],
     'mcp_read': [proxy_dep, jansson_dep],
+    'model_list': proxy_dep,
     'model_names': proxy_dep,
     'netlink': mesh_dep,
     'packet': gossip_dep,

@@ -105,3 +105,32 @@ def test_a_target_can_be_a_service_of_the_mesh(mesh):
     assert listed(n) == ["own-1", "own-2", "paid-1", "paid-2"]
     mesh.apply(n, manifest("AuthorizationPolicy", "none", {"targetRefs": [{"kind": "Service", "group": "", "name": "model"}]}))
     assert who(n) == 403
+
+
+def policy(action, host, **values):
+    return manifest("AuthorizationPolicy", action.lower(), {
+        "targetRefs": [{"kind": "Service", "group": "", "name": host}], "action": action,
+        "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", **values}]}]})
+
+
+def test_a_policy_names_models(mesh):
+    own, paid = server(mesh, "own"), server(mesh, "paid")
+    mesh.node([service("model", v1=own)])
+    n = llm(mesh, {"url": paid.url, "serves": ["paid-*", "PAID-*"]}, "http://model")
+    mesh.apply(n, policy("DENY", "llm", values=["paid-2"]), policy("ALLOW", "model", values=["own-1"]))
+    assert [who(n, model) for model in ("paid-1", "paid-2", "PAID-2", "own-1", "own-2")] == ["paid", 403, 403, "own", 403]
+    assert b"model paid-2" in chat(n, "paid-2").body
+    assert listed(n) == ["paid-1", "own-1"] and listed(n, "model") == ["own-1"]
+    assert b"several models" in chat(n, "own-1", ("X-Gateway-Model-Name", "own-2"), host="model").body
+    assert chat(n, "own-1", ("Content-Encoding", "gzip"), host="model").status == 403
+    assert n.ask("GET", "/v1/responses", host="model", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status == 426
+    assert "assuming paid-2" in n.cli("explain", "-H", "x-gateway-model-name: paid-2", "POST", "http://llm/v1/chat/completions", code=1)[0]
+
+
+def test_a_budget_names_a_model_also_behind_another_host(mesh):
+    n = llm(mesh, server(mesh, "paid").url)
+    limit = {"name": "large", "tokens": 100, "reset": "monthly", "match": [{"headers": {"x-gateway-model-name": {"prefix": "large"}}}]}
+    mesh.apply(n, manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [limit]}),
+               manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    assert [who(n, "small"), who(n, "LARGE", host="alias"), who(n, "large"), who(n, "large", host="alias"), who(n, "small")] == [
+        "paid", "paid", 429, 429, "paid"]

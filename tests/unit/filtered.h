@@ -25,12 +25,12 @@ static const struct authz_condition filtered_name = { AUTHZ_HEADER,
                                                           AUTHZ_PREFIX, .text = { "d", 1 } },
                                                       1 };
 static const struct authz_rule filtered_rule = { .when = { &filtered_name, 1 } };
-static const struct authz_policy filtered_policy = { AUTHZ_DENY, .reads_mcp = true,
+static const struct authz_policy filtered_policy = { AUTHZ_DENY, .reads_body = true,
                                                      .rules = &filtered_rule, .rule_count = 1 };
 static const struct authz_guard filtered_guard = {
     .policies = (const struct authz_policy *const[]){ &filtered_policy },
     .policy_count = 1,
-    .reads_mcp = true
+    .reads_body = true
 };
 static struct filtered *filtered_current;
 

@@ -211,7 +211,7 @@ conditions_see_the_body(void **state)
         (void)model_flush(w.model, 0);
         g = find_service(&w, "web", 80)->endpoints[0].guard;
         v = find_target(&w, "web", 80).vhost;
-        assert_true(g ? g->reads_mcp : v->reads_mcp);
+        assert_true(g ? g->reads_body : v->reads_body);
         for (size_t k = 0; k < GS_COUNT(requests); k++) {
             struct field fields[8];
             struct head h;

@@ -228,7 +228,8 @@ name_of(const struct building *b, const struct object *o, const char *rule)
 struct compiling { /* one policy */
     struct gs_arena *arena;
     struct gs_slice ns;
-    bool reads_path, reads_mcp;
+    bool reads_path;
+    uint8_t reads_body;
     GS_VEC(struct authz_condition) conditions; /* of the current clause */
 };
 
@@ -267,8 +268,8 @@ add_condition(struct compiling *c, struct authz_condition condition,
     if (condition.key == AUTHZ_CLAIM)
         jwt_rules_claim(&condition, condition.header, c->arena);
     c->reads_path = c->reads_path || condition.key == AUTHZ_PATH;
-    if (condition.key == AUTHZ_HEADER && mcp_key_of(condition.header) != MCP_KEYS)
-        c->reads_mcp = true;
+    if (condition.key == AUTHZ_HEADER)
+        c->reads_body |= mcp_reading_of(mcp_key_of(condition.header));
     *GS_VEC_PUSH(&c->conditions) = condition;
 }
 
@@ -354,7 +355,7 @@ build_policy(const struct building *b, const struct object *o)
                                                                    : AUTHZ_ALLOW,
         .dry_run = security_is_dry_run(o->active->object),
         .reads_path = c.reads_path,
-        .reads_mcp = c.reads_mcp,
+        .reads_body = c.reads_body,
         .port = targets > 0 ? b->service->port : 0,
         .rules = rules,
         .rule_count = (uint32_t)a->rules.count,
@@ -393,7 +394,7 @@ add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g
             c->built = denies_all(c->o) ? build_deny_all(b, c->o) : build_policy(b, c->o);
         all[g->policy_count++] = c->built;
         g->reads_path = g->reads_path || c->built->reads_path;
-        g->reads_mcp = g->reads_mcp || c->built->reads_mcp;
+        g->reads_body |= c->built->reads_body;
         g->has_dry_run = g->has_dry_run || c->built->dry_run;
         if (c->built->action == AUTHZ_ALLOW && allowing++ <= NAMES_SHOWN)
             g->allowing =

@@ -133,16 +133,16 @@ confine(struct rate_limit *l, struct gs_slice ns, struct gs_arena *a, uint16_t p
     l->match_count += l->match_count == 0;
 }
 
-static bool
-reads_mcp(const struct rate_limit *l)
+static uint8_t
+reads_body(const struct rate_limit *l)
 {
+    uint8_t reads = mcp_reading_of(mcp_key_of(l->per_header));
+
     for (const struct route_match *m = l->matches; m < l->matches + l->match_count; m++) {
-        for (uint32_t i = 0; i < m->field_count; i++) {
-            if (mcp_key_of(m->fields[i].name) != MCP_KEYS)
-                return true;
-        }
+        for (uint32_t i = 0; i < m->field_count; i++)
+            reads |= mcp_reading_of(mcp_key_of(m->fields[i].name));
     }
-    return mcp_key_of(l->per_header) != MCP_KEYS;
+    return reads;
 }
 
 void
@@ -166,8 +166,8 @@ rates_build(const struct object_list *objects, const struct catalog_service *s, 
 
             if (object_is_confined(o, s))
                 confine(&l, o->ns, a, out->port);
-            l.reads_mcp = reads_mcp(&l);
-            out->reads_mcp = out->reads_mcp || l.reads_mcp;
+            l.reads_body = reads_body(&l);
+            out->reads_body |= l.reads_body;
             limits[out->limit_count++] = l;
         }
     }

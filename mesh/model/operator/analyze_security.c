@@ -276,7 +276,16 @@ check_tools(const struct analyze_set *s, struct reader *r, const struct policy_o
     for (size_t i = 0; i < o->authz.rules.count; i++) {
         const struct az_rule *rule = &o->authz.rules.items[i];
         const struct policy_text *names = find_condition(rule, MCP_NAME, false);
+        const struct policy_text *models =
+            find_condition(rule, MCP_MODEL, false) ?: find_condition(rule, MCP_MODEL, true);
 
+        if (models && denies &&
+            selected->targets + o->authz.selector.labels.count + rule->to.count == 0)
+            gs_problem_hint(r->problems,
+                            reader_warning(r, NULL, CODE_POLICY_PARTLY, models->place,
+                                           "this rule also denies each POST to all other services, "
+                                           "because its model is unreadable"),
+                            "limit the policy to the services of models with targetRefs");
         if (!names)
             continue;
         if (allows(o) && !may_allow_sessions(s, o))

@@ -383,7 +383,7 @@ a_complete_response_outlasts_a_flood_elsewhere(struct mesh *m)
 }
 
 static const struct rate_limit by_tool = {
-    .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 1000, .reads_mcp = true
+    .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 1000, .reads_body = true
 };
 
 /* The rate limit holds the bodies. Each fills its buffer, so one more byte doubles the buffer. */

@@ -355,7 +355,7 @@ a_download_outlasts_a_full_budget(struct mesh *m)
 }
 
 static const struct rate_limit by_tool = {
-    .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 9, .reads_mcp = true
+    .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 9, .reads_body = true
 };
 
 /* The limit needs the whole body, so the call has no endpoint yet. */

@@ -133,7 +133,7 @@ build_rule(const struct mesh *m)
     b->vhost.tables = table;
     b->vhost.table_count = 1;
     b->vhost.limits = m->setup.rate;
-    b->vhost.reads_mcp = m->setup.rate && m->setup.rate->reads_mcp;
+    b->vhost.reads_body = m->setup.rate && m->setup.rate->reads_body;
     b->vhost.limit_count = m->setup.rate != NULL;
     vhost_blob_seal(b);
     return b;
