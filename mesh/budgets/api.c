@@ -39,6 +39,7 @@ struct listing {
     GS_VEC(struct listed) rows;
     uint64_t wall_ms;
     struct gs_slice value; /* see list_all() */
+    bool is_for_reset;
 };
 
 /* Empty: the account is not that of a value. */
@@ -64,7 +65,9 @@ compare_listed(const void *left, const void *right)
     return order != 0 ? order : strcmp(a->row.caller, b->row.caller);
 }
 
-/* Adds the largest accounts of values, and those of the value that is asked for. */
+/* Adds the largest accounts of values, and those of the value that is asked for. Each reset has to
+ * fit into a record, so one for many users leaves out those who still have half of their
+ * allowance. */
 static void
 list_values(const struct node *n, struct listed l, struct listing *out)
 {
@@ -72,7 +75,8 @@ list_values(const struct node *n, struct listed l, struct listing *out)
     size_t count = 0;
 
     for (size_t at = 0; spending_next(n->spending, l.budget->id, l.window, true, &l.row, &at);) {
-        if (gs_slice_eq(value_of(&l.row), out->value)) {
+        if (gs_slice_eq(value_of(&l.row), out->value) ||
+            (out->is_for_reset && l.row.used >= l.budget->allowance / 2)) {
             *GS_VEC_PUSH(&out->rows) = l;
         } else if (count < GS_COUNT(largest) || l.row.used > least->row.used) {
             *(count < GS_COUNT(largest) ? &largest[count++] : least) = l;
@@ -80,7 +84,7 @@ list_values(const struct node *n, struct listed l, struct listing *out)
                 least = largest[i].row.used < least->row.used ? &largest[i] : least;
         }
     }
-    for (size_t i = 0; i < count && out->value.len == 0; i++)
+    for (size_t i = 0; i < count && (out->value.len == 0 || out->is_for_reset); i++)
         *GS_VEC_PUSH(&out->rows) = largest[i];
 }
 
@@ -102,11 +106,13 @@ list_budget(const struct node *n, struct listed l, struct listing *out)
 /* An empty filter matches all. Free rows.items before the next snapshot is published.
  * value: whose accounts are added; empty: the largest ones; a NULL ptr: none, as for metrics. */
 static struct listing
-list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, struct gs_slice value)
+list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, struct gs_slice value,
+         bool is_for_reset)
 {
     const struct snapshot *root = snapshot_current(n->hub);
     struct listing out = { .wall_ms = spending_wall_ms(n->spending, n->loop->now_ms),
-                           .value = value };
+                           .value = value,
+                           .is_for_reset = is_for_reset };
     size_t kept = 0;
 
     for (uint32_t i = 0; i < root->vhost_count; i++) {
@@ -140,7 +146,7 @@ list_asked(const struct node *n, const struct admin_request *r, struct gs_slice 
 
     (void)admin_query(r, "service", &service);
     (void)admin_query(r, "namespace", &ns);
-    return list_all(n, service, ns, value);
+    return list_all(n, service, ns, value, gs_slice_eq(r->method, GS_SLICE("POST")));
 }
 
 static const char *
@@ -421,7 +427,7 @@ static void
 put_findings(struct check_lines *lines, const struct node *n)
 {
     const struct budgets *b = feature_state(n, GROUP);
-    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE);
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE, false);
     struct spending_counters now = spending_counters(n->spending);
     struct check_names names = { .count = 0 };
     int64_t error_ms = mesh_clock_error_ms(&b->clock);
@@ -470,7 +476,7 @@ static void
 put_metrics(const struct node *n, struct gs_buf *o)
 {
     const struct budgets *b = feature_state(n, GROUP);
-    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE);
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE, false);
     struct spending_counters c = spending_counters(n->spending);
 
     metrics_family(o, "gossamer_budget_used", "gauge",

@@ -89,8 +89,8 @@ static const struct command reset_command = {
     .summary = "clear the usage of a budget on all nodes",
     .help = "Clear the usage of a budget on all nodes, for one caller or for all. LIMIT is the\n"
             "name of the budget. Its window still ends at the same time.\n\n"
-            "For a budget per user, CALLER may be that user. Without it, only the users that\n"
-            "gossamer limits lists are cleared.",
+            "For a budget per user, CALLER may be that user. Otherwise this clears the largest\n"
+            "users, and all who have used half of their allowance.",
     .operands = { "SERVICE[.NS] LIMIT [CALLER]", 2, 3 },
     .options = options,
     .option_count = 1,

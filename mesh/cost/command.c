@@ -104,8 +104,10 @@ show(struct invocation *in)
         return code;
     rows = tree_list(a->root, "cost");
     if (rows->count == 0)
-        (void)fprintf(stderr,
-                      "there are no calls to models from %s to %s; --since takes an earlier day\n",
+        (void)fprintf(stderr, "there are no %s from %s to %s; --since takes an earlier day\n",
+                      given.caller || given.service || given.model || given.user
+                          ? "calls with these names"
+                          : "calls to models",
                       tree_text(a->root, "since"), tree_text(a->root, "until"));
     else if (given.format == CSV)
         print_csv(rows);

@@ -110,6 +110,10 @@ put_totals(struct block_id id, const struct totals *t, size_t users, struct gs_b
 
     gs_buf_init(&rows, BLOCKS_BYTES_MAX);
     b = block_of(id, t, users, &rows);
+    if (id.invite != 0 && users == COST_USERS_MAX && rows.len > COST_INVITE_BYTES) {
+        gs_buf_clear(&rows); /* full nodes would refuse the block */
+        b = block_of(id, t, 0, &rows);
+    }
     if (b.calls > 0)
         block_put(&b, out);
     gs_buf_fini(&rows);

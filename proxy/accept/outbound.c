@@ -357,6 +357,12 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))
         route->original.family = 0; /* it is an address of that entry alone */
     route->service = d.service;
+    if (route->has_node_key && leads_elsewhere(&d, route)) {
+        d.action = ROUTE_REFUSE;
+        d.refused = REASON_DENIED;
+        (void)snprintf(d.details, sizeof(d.details),
+                       "denied: a route would send a target's key to another service");
+    }
     if (d.to.vhost &&
         (d.to.vhost->limit_count > 0 ||
          (leads_elsewhere(&d, route) && rate_destination(q->root, d.service).vhost)) &&

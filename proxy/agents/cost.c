@@ -31,9 +31,11 @@ cost_on_attempt(struct exchange *x)
 static struct gs_slice
 model_of(struct exchange *x, const struct model_use *u)
 {
-    if (u->model[0] || x->to.model)
-        return gs_slice_str(u->model[0] ? u->model : x->to.model);
-    return model_read_path(x->head.path, &x->arena);
+    struct gs_slice name = gs_slice_str(u->model[0] ? u->model : x->to.model);
+
+    if (name.len == 0)
+        return model_read_path(x->head.path, &x->arena);
+    return gs_slice_from(name, gs_slice_starts(name, GS_SLICE("models/")) ? strlen("models/") : 0);
 }
 
 /* "NAMESPACE/NAME" */

@@ -146,7 +146,8 @@ llm_on_request(struct exchange *x)
     if (x->route.counts_tokens && !llm_is_signed(h)) /* the caller chooses how to spell the path */
         llm_ask_uncompressed(h);
     if (path == LLM_PATH_OTHER ||
-        (path != LLM_PATH_MODEL && (x->route.egress || x->route.service->kind == SERVICE_MESH)))
+        (path != LLM_PATH_MODEL &&
+         (x->route.egress || (x->route.service->kind == SERVICE_MESH && !x->route.is_inner))))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
     /* Otherwise llm_on_body() decides. But a caller can mislead that, which must not spare a
@@ -240,6 +241,7 @@ pass_events(struct exchange *x, struct gs_slice bytes, struct tokens_step s)
         l->held = l->held ?: gs_arena_bytes(&x->arena, USAGE_EVENT_BYTES_MAX);
         memcpy(l->held + l->held_len, last.ptr, last.len);
         l->held_len += last.len;
+        exchange_charge(x);
     }
 }
 
@@ -349,7 +351,9 @@ framing_of(const struct exchange *x, const struct head *h)
         return AS_DOCUMENT;
     type = head_value(h, GS_SLICE("content-type"));
     if (gs_slice_starts_nocase(type, GS_SLICE("application/json")))
-        return gs_slice_contains(x->head.path, ":streamGenerateContent") ? AS_LIST : AS_DOCUMENT;
+        return gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE(":streamGenerateContent"))
+                   ? AS_LIST
+                   : AS_DOCUMENT;
     if (gs_slice_starts_nocase(type, GS_SLICE("application/x-ndjson")))
         return llm_path_of(x->head.path) != LLM_PATH_OTHER ? AS_LIST : AS_DOCUMENT;
     if (gs_slice_starts_nocase(type, GS_SLICE("application/vnd.amazon.eventstream")))
@@ -378,7 +382,8 @@ use_framing(struct exchange *x, enum framing_of_model framing)
     l->tokens.is_list = framing >= AS_LIST;
     if (framing == AS_AWS_FRAMES) {
         l->aws = gs_arena_zalloc(&x->arena, sizeof(*l->aws));
-        l->aws->is_wrapped = gs_slice_contains(x->head.path, AWS_WRAPPED);
+        l->aws->is_wrapped =
+            gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE(AWS_WRAPPED));
     }
 }
 

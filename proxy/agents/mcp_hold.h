@@ -1,6 +1,6 @@
-/* mcp_hold.h - gets the MCP tool or the model that a request calls from an exchange, for a policy or
- * a limit. h: the head as that policy or limit sees it. reads: its enum body_reading. Results are in
- * the arena of the exchange. */
+/* mcp_hold.h - gets the MCP tool or the model that a request calls from an exchange, for a policy
+ * or a limit. h: the head as that policy or limit sees it. reads: its enum body_reading. Results
+ * are in the arena of the exchange. */
 #pragma once
 
 #include "proxy/agents/mcp_read.h"

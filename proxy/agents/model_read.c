@@ -1,6 +1,8 @@
 /* model_read.c - finds the name of the model in a request. Start reading at model_read(). */
 #include "proxy/agents/model_read.h"
 
+#include <limits.h>
+
 #include <gossamer/base/path.h>
 
 #include "proxy/agents/billing.h"
@@ -43,6 +45,23 @@ model_read_path(struct gs_slice path, struct gs_arena *arena)
     return GS_SLICE_NONE;
 }
 
+/* How many models a server might find in the path, if it decodes it and ignores its case. */
+static unsigned
+names_in_path(struct gs_slice path)
+{
+    char plain[PATH_READ_MAX];
+    struct gs_slice segment;
+    unsigned count = 0;
+
+    if (path.len > sizeof(plain))
+        return UINT_MAX;
+    path = path_decode(path, PATH_DECODE_SEPARATORS, plain);
+    while (gs_slice_cut(&path, '/', &segment))
+        count += path.len > 0 &&
+                 gs_slice_among_nocase(segment, "models model deployments engines tunedModels");
+    return count;
+}
+
 bool
 model_read_is_list(const struct head *h)
 {
@@ -71,8 +90,8 @@ model_read_bytes(const struct head *h)
     return REPLAY_LARGE_BYTES_MAX;
 }
 
-/* Each place that has a name must have the same one. Gemini accepts it with or without
- * "models/". */
+/* Each place that has a name must have the same one. Gemini accepts it with or without "models/".
+ * LiteLLM takes "a,b" as a call to both models. */
 static void
 add_name(struct named_model *m, struct gs_slice name)
 {
@@ -81,7 +100,7 @@ add_name(struct named_model *m, struct gs_slice name)
     if (name.len == 0 || name.len > MODEL_NAME_MAX || !stat_is_label(name) ||
         gs_slice_trim(name).len < name.len)
         m->unreadable = "the name of its model is empty, too long, or not plain ASCII";
-    else if (m->name.ptr && !gs_slice_eq(m->name, name))
+    else if ((m->name.ptr && !gs_slice_eq(m->name, name)) || gs_slice_find(name, ',') >= 0)
         m->unreadable = "it names several models";
     m->name = name;
 }
@@ -117,6 +136,18 @@ read_body(struct named_model *m, const struct prompt_facts *body, struct gs_aren
         add_name(m, gs_arena_copy(arena, name));
 }
 
+/* The model that GET /v1/models/NAME asks about. Other free requests have none. */
+static struct named_model
+described_model(const struct head *h, struct gs_arena *arena)
+{
+    struct gs_slice path = gs_slice_before(h->path, '?'), name = after(path, "/v1/models/");
+    struct named_model m = { .unreadable = NULL };
+
+    if (name.len > 0 && gs_slice_eq(h->method, GS_SLICE("GET")) && billing_path_is_plain(path))
+        add_name(&m, decode(name, arena));
+    return m.unreadable ? (struct named_model){ .unreadable = m.unreadable } : m;
+}
+
 /* Most servers ignore a query, so a name there can only contradict another one. The exception is
  * the Realtime API. On a socket of the Responses API, each message has its own model, and so has
  * each line of a batch. */
@@ -128,9 +159,9 @@ model_read(const struct head *h, const struct prompt_facts *body, struct gs_aren
     bool is_realtime = billing == BILLING_SOCKET && gs_slice_ends(path, GS_SLICE("/realtime"));
     struct named_model m = { .unreadable = is_realtime ? NULL : mcp_read_flaw(h) };
 
-    if (billing == BILLING_FREE && (!head_has_body(h) || m.unreadable)) /* such as an upload */
-        return (struct named_model){ .unreadable = NULL };
-    if (!m.unreadable && !billing_path_is_plain(path))
+    if (billing == BILLING_FREE && (!head_has_body(h) || gs_slice_ends(path, GS_SLICE("/files"))))
+        return described_model(h, arena);
+    if (!m.unreadable && (!billing_path_is_plain(path) || names_in_path(path) != (in_path.len > 0)))
         m.unreadable = "its path is ambiguous";
     if (!m.unreadable && billing == UNCOUNTED_BATCHES && in_path.len == 0)
         m.unreadable = "it is a batch";

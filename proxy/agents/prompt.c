@@ -72,12 +72,51 @@ is_true(struct gs_slice value)
     return gs_slice_eq(value, GS_SLICE("true"));
 }
 
+/* No SDK escapes a letter, so such an escape may hide the word. */
+static bool
+may_have(struct gs_slice json, const char *word)
+{
+    return gs_slice_contains(json, word) || gs_slice_contains(json, "\\u005") ||
+           gs_slice_contains(json, "\\u006") || gs_slice_contains(json, "\\u007");
+}
+
+/* The last ones are those of OpenRouter and LiteLLM, which may then choose another model. */
+enum member {
+    MODEL,
+    STREAM,
+    OPTIONS,
+    BACKGROUND,
+    TOOLS,
+    EXTRA_BODY,
+    FALLBACKS,
+    MEMBERS = FALLBACKS + 5
+};
+
+/* Anthropic's advisor is a tool that calls a second model. */
+static bool
+names_other_models(const struct gs_slice values[static MEMBERS])
+{
+    for (enum member m = FALLBACKS; m < MEMBERS; m++) {
+        if (values[m].len > 0 && !gs_slice_among(values[m], "null [] {}"))
+            return true;
+    }
+    return may_have(values[TOOLS], "\"advisor_2") || may_have(values[EXTRA_BODY], "\"model");
+}
+
 struct prompt_facts
 prompt_read(struct gs_slice body)
 {
-    enum { MODEL, STREAM, OPTIONS, BACKGROUND, MODELS, FALLBACKS, MEMBERS };
-    static const char *const names[] = { "model",      "stream", "stream_options",
-                                         "background", "models", "fallbacks" };
+    static const char *const names[MEMBERS] = { "model",
+                                                "stream",
+                                                "stream_options",
+                                                "background",
+                                                "tools",
+                                                "extra_body",
+                                                "fallbacks",
+                                                "models",
+                                                "context_window_fallbacks",
+                                                "content_policy_fallbacks",
+                                                "router_settings_override" };
     struct gs_slice v[MEMBERS] = { 0 }, usage = GS_SLICE_NONE;
     struct prompt_facts f = { .is_readable = false, .unasked = GS_SLICE("") };
     const char *at;
@@ -90,7 +129,7 @@ prompt_read(struct gs_slice body)
         return f;
     f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
     f.is_background = is_true(v[BACKGROUND]);
-    f.has_fallbacks = v[MODELS].len + v[FALLBACKS].len > 0;
+    f.has_fallbacks = names_other_models(v);
     f.model_json = v[MODEL];
     f.model = v[MODEL].len > 0 ? gs_hash(v[MODEL].ptr, v[MODEL].len, 0) : 0;
     if (!f.is_readable || !is_true(v[STREAM]) || is_true(usage))
@@ -300,7 +339,9 @@ prompt_on_response(struct exchange *x, const struct head *h)
 
     if (h->status != 200 || !head_is_event_stream(h))
         return false;
-    if (x->prompt->rejected_by == x->attempt.endpoint->hash)
+    if (x->prompt->rejected_by == x->attempt.endpoint->hash) {
         *item_of(x, key_of(x)) = key_of(x) >> 32 << 32 | (uint32_t)until_s;
+        counter_add(&x->worker->counters.llm_usage_rejected, 1);
+    }
     return x->prompt->is_asking;
 }

@@ -11,7 +11,7 @@
 struct prompt_facts {
     bool is_readable; /* else servers may differ about it, and the other members mean nothing */
     bool is_background;
-    bool has_fallbacks;         /* OpenRouter and LiteLLM may then choose another model */
+    bool has_fallbacks;         /* it names further models, which the server may use */
     struct gs_slice model_json; /* its value in the body; may be empty */
     uint64_t model;             /* a hash of that */
     /* To ask for the usage, replace `unasked` at this offset with `asked`. Both are constants.

@@ -150,7 +150,7 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
 
     (void)result;
     for (const struct part *p = l->parts; p < l->parts + l->count; p++) {
-        if (p->is_good && !p->request)
+        if (p->is_good && !p->request && p->body.len > 0)
             lists[count++] = (struct model_list){ gs_buf_slice(&p->body), p->target };
     }
     count = model_list_merge(lists, count, x->worker->opts->seed, &merged);
@@ -170,6 +170,7 @@ ask(struct exchange *x, struct part *p)
                                     .caller = x->route.caller,
                                     .source = x->route.source,
                                     .from = x->route.from,
+                                    .is_inner = x->route.is_inner,
                                     .is_part = true };
     struct head h = exchange_head_for_another(&x->head, &x->arena);
     struct side *request;

@@ -250,8 +250,6 @@ get_connection(struct exchange *x, enum pool_want want)
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->upstream.pool, &a->waiter);
-    if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && send_to_service(x))
-        return;
     a->waiter.options.protocol = protocol_for(x);
     limit_sharing(x, &a->waiter.options);
     a->waiter.options.policy = s->connections;
@@ -259,6 +257,8 @@ get_connection(struct exchange *x, enum pool_want want)
     a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
                                   ? &x->worker->proxy->usages[s->stat_out]
                                   : NULL;
+    if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && send_to_service(x))
+        return;
     if (x->root->cluster && !pod_path_prepare(x))
         return; /* on_knocked() continues */
     if (x->head.is_connect)

@@ -48,6 +48,8 @@ struct exchange_route { /* destination of a request */
     bool counts_tokens;             /* for a budget; its charge may follow after a hold */
     bool inbound;                   /* from another node, which applies the rules */
     bool is_unjudged;   /* its result shows nothing about `backend`, so no rollout counts it */
+    bool is_inner;      /* it is the attempt of another request: inner.h */
+    bool has_node_key;  /* that attempt has the headers of its target, which are only for it */
     bool is_part;       /* of another request, which is counted instead */
     bool is_mirror;     /* a copy of another request */
     bool is_only_proxy; /* inbound, but no other node reads the response or retries */

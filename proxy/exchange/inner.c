@@ -16,14 +16,13 @@ struct inner {
     struct head head, trailers;       /* in `arena`; no fields: there are no trailers */
     struct gs_slice host;
     uint16_t port;
-    struct caller from;
     struct gs_buf backlog;
     uint32_t charged; /* to the budget */
     struct gs_arena arena;
     struct gs_defer later;      /* pump(), or the free */
     bool has_ended;             /* the outer exchange has sent all of the request */
     bool is_full, wants_resume; /* it waits for room; it has room again */
-    bool has_responded;
+    bool has_responded, is_cancelled;
     bool request_over, response_over; /* for the inner exchange */
     bool is_closed;
 };
@@ -81,6 +80,7 @@ request_reset(struct side *to, enum reason why)
 {
     (void)why;
     of_request(to)->outer = NULL;
+    of_request(to)->is_cancelled = true;
     pump_later(of_request(to));
 }
 
@@ -190,35 +190,35 @@ response_conn(struct side *to)
 
 /* ---- passing the request on ---- */
 
-/* A rule of the caller's namespace could send the request anywhere. So if it has a key of the node,
- * the rules are those that the owner of that key gets. */
 static void
 begin(struct inner *in)
 {
     const struct exchange *x = in->outer;
-    struct exchange_route route = { .caller = x->route.caller, .source = x->route.source };
+    struct exchange_route route = { .caller = x->route.caller,
+                                    .source = x->route.source,
+                                    .is_inner = true,
+                                    .has_node_key = x->attempt.has_key };
     struct route_query q = { .root = in->worker->root,
                              .head = &in->head,
-                             .from = &in->from,
+                             .from = x->route.from,
                              .host = in->host,
                              .port = in->port,
                              .is_ready = true,
                              .is_remote = route.source.remote,
                              .is_forwarded = true };
 
-    in->from = *x->route.from;
-    if (x->attempt.has_key)
-        in->from.ns = gs_arena_copy(&in->arena, x->route.service->ns);
     in->to_inner = in->worker->exchanges.begin(in->worker, &in->response, &in->head, &q, &route);
 }
 
+/* A server may go on reading after its response. Once the outer exchange is done, nothing would
+ * limit a wait for room, so the rest is sent at once. */
 static void
 send_request(struct inner *in)
 {
     size_t sent = 0, len;
 
-    while (in->outer && !in->request_over && sent < in->backlog.len &&
-           (len = side_room(in->to_inner)) > 0) {
+    while (!in->is_cancelled && !in->request_over && sent < in->backlog.len &&
+           (len = in->outer ? side_room(in->to_inner) : in->backlog.len) > 0) {
         len = len < in->backlog.len - sent ? len : in->backlog.len - sent;
         side_data(in->to_inner, gs_slice(in->backlog.ptr + sent, len));
         sent += len;
@@ -229,7 +229,7 @@ send_request(struct inner *in)
     }
     gs_buf_fini(&in->backlog);
     gs_block_pool_charge(&in->worker->loop->blocks, &in->charged, 0);
-    if (in->has_ended && !in->request_over) {
+    if (in->has_ended && !in->request_over && !in->is_cancelled) {
         in->request_over = true;
         if (in->trailers.count > 0)
             side_trailers(in->to_inner, &in->trailers);
@@ -265,6 +265,10 @@ pump(struct gs_defer *d)
     }
     if (in->to_inner)
         send_request(in);
+    if (in->outer && in->request_over && in->response_over) { /* the rest is not wanted */
+        in->outer = NULL;
+        side_reset(in->to_outer, REASON_NONE);
+    }
     if (in->outer)
         return;
     in->is_closed = true;
@@ -276,7 +280,9 @@ pump(struct gs_defer *d)
 
 /* ---- the start ---- */
 
-/* A ServiceEntry of a tenant may have any name, so the one that is found must be the one meant. */
+/* A ServiceEntry of a tenant may have any name, so the one that is found must be the one meant.
+ * A rule may lead back to targets. With several of those, each round would multiply the
+ * requests. */
 enum inner_target
 inner_find(const struct exchange *x)
 {
@@ -285,7 +291,8 @@ inner_find(const struct exchange *x)
     struct gs_slice ns = gs_slice_before(gs_slice_from(host, name.len + 1), '.');
     const struct service *s = snapshot_find(x->worker->root, host, e->addr.port, ns).service;
 
-    if (s && x->route.from && gs_slice_eq(s->name, name) && gs_slice_eq(s->ns, ns))
+    if (s && x->route.from && !x->route.is_inner && gs_slice_eq(s->name, name) &&
+        gs_slice_eq(s->ns, ns))
         return INNER_FOUND;
     return e->origin->host.len > name.len || snapshot_has_served(x->worker->root, host, ns)
                ? INNER_MISSING

@@ -259,7 +259,8 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
         !gs_slice_eq(now->name, then->name) || !gs_slice_eq(now->ns, then->ns))
         return false;
     subset = service_subset(now, then->subsets[to->subset].name);
-    if (subset >= now->subset_count)
+    if (subset >= now->subset_count ||
+        (x->route.has_node_key && !same_service(now, x->route.service)))
         return false;
     *out = (struct exchange_route){
         .service = now,

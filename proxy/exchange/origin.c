@@ -335,7 +335,8 @@ remove_baggage(struct exchange *x, struct head *h)
 {
     const struct gs_slice name = GS_SLICE("baggage");
 
-    if (!x->route.egress && (x->route.account || x->route.counts_tokens || x->llm || x->failover) &&
+    if (!x->route.egress && !x->attempt.is_inner &&
+        (x->route.account || x->route.counts_tokens || x->llm || x->failover) &&
         head_find(h, name) && !llm_is_signed(h))
         rule_edit_headers(h, &x->head, &(struct header_edits){ &name, .removed_count = 1 },
                           &x->arena);

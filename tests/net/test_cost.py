@@ -13,8 +13,8 @@ LARGE = {"names": ["large"], "input": 100, "output": 200}  # 0.12
 
 
 def billing(mesh):
-    """Like OpenAI, it responds with a longer name than the caller has used."""
-    return provider(mesh, lambda call: response({"model": call["model"].replace("small", "small-2026"), "usage": USAGE}))
+    """Like OpenAI, it responds with a longer name than the caller has used. Gemini may add "models/"."""
+    return provider(mesh, lambda call: response({"model": call["model"].replace("small", "models/small-2026"), "usage": USAGE}))
 
 
 def pricing(*models):
@@ -72,6 +72,11 @@ def test_each_user_has_an_allowance(mesh):
     assert b'"ann' not in n.request("GET", "/metrics")[1] and b"=ann" not in n.request("GET", "/metrics")[1]
     assert "for ann: cleared 2200 tokens" in n.cli("limits", "reset", "llm", "user", "ann")[0]
     assert ask(n, "small", ("baggage", "user.id=ann")).status == 200
+
+    users = [("baggage", f"user.id={i}") for i in range(25)]  # more than `limits` lists
+    assert [[ask(n, "small", user).status for _ in range(3)] for user in users] == [[200, 200, 429]] * 25
+    n.cli("limits", "reset", "llm", "user")
+    assert {ask(n, "small", user).status for user in users} == {200}
 
 
 def test_what_was_spent_on_all_nodes(mesh):

@@ -241,7 +241,7 @@ def test_streams_that_are_no_events_are_counted(mesh):
     for i, (path, kind, body) in enumerate([
         ("/v1beta/models/m:streamGenerateContent", "json", b'[{},{"usageMetadata":{"promptTokenCount":100,"candidatesTokenCount":20}}]'),
         ("/api/chat", "x-ndjson", b'{"model":"m","done":false}\n{"model":"m","prompt_eval_count":100,"eval_count":20}\n'),
-        ("/model/m/converse-stream", "vnd.amazon.eventstream", (16 + len(aws)).to_bytes(4, "big") + bytes(8) + aws + bytes(4)),
+        ("/model/m/converse-stream?x=/invoke-with-response-stream", "vnd.amazon.eventstream", (16 + len(aws)).to_bytes(4, "big") + bytes(8) + aws + bytes(4)),
     ], 1):
         app.raw = b"HTTP/1.1 200 S\r\nContent-Type: application/%b\r\n\r\n%b" % (kind.encode(), body)
         assert n.ask("POST", path, host="llm", fields=JSON, body=b"{}").body == body

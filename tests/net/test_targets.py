@@ -1,5 +1,6 @@
 """One URL for all models: which target gets a call, with which key, and who may use which model."""
 import json
+import socket
 
 from lib import http1
 from lib.gossamer import cli, manifest, service
@@ -13,6 +14,8 @@ def server(mesh, name, serve=None):
         app.seen.append(stream.body(m))
         models = {"object": "list", "data": [{"id": f"{name}-{i}"} for i in (1, 2)]}
         usual = {"model": name, "usage": {"prompt_tokens": 100, "completion_tokens": 20}}
+        if b"nameless" in m.body:
+            del usual["model"]
         whole = (serve and serve(m)) or response(models if m.method == "GET" else usual)
         stream.sock.sendall(whole[:whole.index(b"\r\n\r\n") + 4] if m.method == "HEAD" else whole)
         return False
@@ -88,6 +91,7 @@ def test_a_target_gets_only_the_models_that_it_serves(mesh):
     assert b"no target serves the model other" in chat(n, "other").body
     assert b"not plain JSON" in n.ask("POST", "/v1/x", host="llm", fields=JSON, body=b'{"model":"gpt-5","model":"private-1"}').body
     assert n.ask("GET", "/v1/responses", host="llm", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status == 426
+    assert n.ask("POST", "/v1/messages/count_tokens", host="llm", fields=[*JSON, ("Content-Encoding", "gzip")], body=b"x").status == 404
     assert public.seen == [] and who(n, "gpt-5") == "public"
     assert listed(n) == ["public-1", "private-1", "private-2", "alias"]
     private.stop()
@@ -100,8 +104,10 @@ def test_a_target_can_be_a_service_of_the_mesh(mesh):
     n = llm(mesh, "http://missing.default.mesh", "http://model", paid.url, services=[service("agent", v1=mesh.app("agent"))])
     assert who(n, padding="x" * 3000000) == "own" and "/sa/agent" in own.seen[0].get("x-forwarded-client-cert").split("URI=")[1]
     assert [who(n, state="broken") for _ in range(8)] == ["paid"] * 8
+    n.ask("POST", "/v1/images/generations", host="llm", fields=[*JSON, ("baggage", "user.id=ann")], body=b'{"nameless":1}')
+    assert own.seen[-1].get("baggage") == "user.id=ann"
     wait_for("each call, once", lambda: {r["service"]: r["calls"] for r in n.json("cost", "--since", "2d", "--by", "service")["cost"]} == {
-        "default/model": 1, "default/llm": 8})
+        "default/model": 2, "default/llm": 8})
     assert listed(n) == ["own-1", "own-2", "paid-1", "paid-2"]
     mesh.apply(n, manifest("AuthorizationPolicy", "none", {"targetRefs": [{"kind": "Service", "group": "", "name": "model"}]}))
     assert who(n) == 403
@@ -124,7 +130,7 @@ def test_a_policy_names_models(mesh):
     assert b"several models" in chat(n, "own-1", ("X-Gateway-Model-Name", "own-2"), host="model").body
     assert chat(n, "own-1", ("Content-Encoding", "gzip"), host="model").status == 403
     assert n.ask("GET", "/v1/responses", host="model", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status == 426
-    assert "assuming paid-2" in n.cli("explain", "-H", "x-gateway-model-name: paid-2", "POST", "http://llm/v1/chat/completions", code=1)[0]
+    assert "assuming paid-2" in n.cli("explain", "-H", "x-gateway-model-name: paid-2", "POST", "http://llm/v1/chat/completions")[0]
 
 
 def test_a_budget_names_a_model_also_behind_another_host(mesh):
@@ -134,3 +140,49 @@ def test_a_budget_names_a_model_also_behind_another_host(mesh):
                manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
     assert [who(n, "small"), who(n, "LARGE", host="alias"), who(n, "large"), who(n, "large", host="alias"), who(n, "small")] == [
         "paid", "paid", 429, 429, "paid"]
+
+
+def test_a_rule_that_leads_back_to_the_targets_is_no_loop(mesh):
+    paid = server(mesh, "paid", lambda m: m.method == "GET" and http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("Connection", "close")]))
+    n = llm(mesh, "http://a", "http://b", paid.url, services=[service(name, v1=mesh.app(name)) for name in "ab"])
+    mesh.apply(n, manifest("VirtualService", "back", {"hosts": ["a", "b"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    assert n.ask("GET", "/v1/models", host="llm").status == 200 and len(paid.seen) <= 8
+
+
+def test_a_service_gets_the_rest_of_a_request_after_its_response(mesh):
+    def respond_first(stream, m, _):
+        stream.sock.sendall(http1.head("HTTP/1.1 200 S", [("Content-Length", 0)]))
+        bodies.append(stream.body(m).body)
+
+    bodies, app = [], mesh.app("own")
+    app._do_v1 = respond_first
+    n = llm(mesh, "http://model", services=[service("model", v1=app)])
+    with socket.create_connection(n.outbound) as s:
+        s.sendall(http1.head("POST /v1/upload HTTP/1.1", [("Host", "llm"), ("Content-Length", 4)]) + b"ab")
+        assert s.recv(1000).startswith(b"HTTP/1.1 200")
+        s.sendall(b"cd")
+        wait_for("the body", lambda: bodies == [b"abcd"])
+
+
+def test_no_rule_leads_the_key_of_a_service_elsewhere(mesh):
+    own, other = server(mesh, "own"), server(mesh, "other")
+    n = llm(mesh, {"url": "http://model", "headers_file": key_file(mesh, "x-account: 1\n")},
+            services=[service("model", v1=own), service("other", v1=other)])
+    for rule, status in (({"route": [{"destination": {"host": "other"}}]}, 403),
+                         ({"route": [{"destination": {"host": "model"}}], "mirror": {"host": "other"}}, 200)):
+        mesh.apply(n, manifest("VirtualService", "model", {"hosts": ["model"], "http": [rule]}))
+        assert chat(n).status == status
+    assert other.seen == [] and n.counter("gossamer_mirror_dropped_total") == 1
+
+
+def test_an_upload_that_a_service_refuses_is_ended(mesh):
+    def refuse(stream, m, _):
+        stream.sock.sendall(error(413, "too large"))
+
+    app = mesh.app("own")
+    app._do_v1 = refuse
+    n = llm(mesh, "http://model", services=[service("model", v1=app)])
+    with socket.create_connection(n.outbound) as s:
+        s.sendall(http1.head("POST /v1/upload HTTP/1.1", [("Host", "llm"), ("Content-Length", 4)]) + b"ab")
+        assert s.recv(1000).startswith(b"HTTP/1.1 413")
+        wait_for("its end", lambda: n.counter("gossamer_exchanges_open") == 0)
