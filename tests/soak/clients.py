@@ -19,8 +19,8 @@ from wire import *  # noqa: F403
 CALL_S = 90  # only ends a checked call that hangs; a stream gets it for each message
 CROWDS = (10, 10, 10, 30, 150)  # connections
 # The services that take each protocol. Their names begin with good- or bad-.
-SERVICES = {"http1": ("http", "http2", "auto", "llm"), "http2": ("http2", "http", "auto", "llm", "llm1"),
-            "grpc": ("grpc", "auto", "llm"), "websocket": ("http", "auto"), "tcp": ("tcp", "auto")}
+SERVICES = {"http1": ("http", "http2", "auto", "llm", "own-llm"), "http2": ("http2", "http", "auto", "llm", "llm1", "own-llm"),
+            "grpc": ("grpc", "auto", "llm", "own-llm"), "websocket": ("http", "auto", "own-llm"), "tcp": ("tcp", "auto")}
 CHECKED = [(f"good-{s}", p) for p, services in SERVICES.items() for s in services] + [("failover", "http1")]
 CHECKED += [(service, protocol) for service in (TOOLS, AGENT) for protocol in ("http1", "http2")]
 WITNESSED = [(f"bad-{s}", p) for p, services in SERVICES.items() for s in services] + [("bad-tls", "http1")]
@@ -87,8 +87,10 @@ class Caller:
 
     def request(self, call, size, method="POST"):
         path = "/v1/chat/completions" if "llm" in self.service else self.rng.choice(("/", "/a?b=c", "/mcp"))
+        if "llm" in self.service and method == "GET" and self.sort != "checked" and self.rng.random() < 0.3:
+            path = "/v1/models"
         return {":method": method, ":path": path, ":authority": self.service, "x-soak-id": call,
-                "x-request-id": call, "x-soak-size": size, "te": "trailers",
+                "x-request-id": call, "x-soak-size": size, "te": "trailers", "baggage": f"user.id={self.rng.randrange(200)}",
                 "content-type": "application/grpc" if self.protocol == "grpc" else "application/json"}
 
     async def open_bytes(self, call, size):

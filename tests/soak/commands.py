@@ -18,7 +18,7 @@ PAUSE_S = 1
 BEFORE_BAN_S = 1.5  # for the attacks on the banning node to begin
 AFTER_BAN_S = 5  # the attacks and the checked calls go on for at least this long
 LISTS = {"why": (["why"], ), "events": (["events", "--all-nodes"], ), "authz": (["authz"], ),
-         "stat": (["stat"], ["stat", "--since", "10m", "--by", "caller"], ["edges"])}
+         "stat": (["stat"], ["stat", "--since", "10m", "--by", "caller"], ["edges"], ["cost", "--by", "user,model"])}
 PLANNED = [("operator", name, "mesh") for name in COMMANDS]
 BAN = ("operator", "ban", "mesh")
 FORGED_ITEM = ("operator", "forged_item", "mesh")  # a command has shown an item of the limited node, so responses are read

@@ -33,6 +33,12 @@ PROVIDERS = ("good-llm", "good-llm1", "bad-llm", "bad-llm1")
 TOOL_RULE = manifest("AuthorizationPolicy", "by-tool", {
     "targetRefs": [{"kind": "Service", "name": TOOLS}], "action": "DENY",
     "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}]})
+MODEL_RULE = manifest("AuthorizationPolicy", "by-model", {
+    "targetRefs": [{"kind": "Service", "name": "bad-own-llm"}], "action": "AUDIT",
+    "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", "values": ["big"]}]}]})
+PRICES = manifest("Pricing", "soak", {"models": [{"names": ["m"], "input": 1, "output": 2}]})
+LIMITS = ({"name": "tokens", "tokens": 10**13, "allowUncounted": ["other"]}, {"name": "requests", "requests": 10**9},
+          {"name": "users", "cost": 10**5, "allowUncounted": ["other"], "per": {"baggage": "user.id"}})
 
 
 class Cluster:
@@ -72,6 +78,8 @@ class Cluster:
             "failover": [self.provider("refusing", both, status="503"), self.provider("good-reserve", both)],
             "bad-llm": [self.provider("bad-llm", both), {**self.provider("bad-reserve", both), "models": {"*": "m"}}],
             "bad-llm1": [{**self.provider("bad-llm1", old), "models": {"big": "a-longer-name"}}],
+            "good-own-llm": ["http://good-auto"],
+            "bad-own-llm": ["http://bad-auto", {**self.provider("bad-listed", both), "serves": ["m", "old-*"]}],
             "spent": [f"http://{new_address()}:9"],
             "bad-tls": [f"https://{self.server('bad-tls').address}"],
         }
@@ -113,9 +121,8 @@ class Cluster:
         self.mesh.wait_members()
         for s in services:
             self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
-        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE, *users.POLICY)
-        self.mesh.apply(self.nodes[0], *(budgets(host, {"name": "tokens", "tokens": 10**13, "allowUncounted": ["other"]}, {"name": "requests", "requests": 10**9})
-                                         for host in PROVIDERS), budgets("spent", {"name": "one", "requests": 1}))
+        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE, MODEL_RULE, PRICES, *users.POLICY)
+        self.mesh.apply(self.nodes[0], *(budgets(host, *LIMITS) for host in PROVIDERS), budgets("spent", {"name": "one", "requests": 1}))
         assert self.nodes[0].ask(host="spent").status == 503
         wait_for("the first usage", lambda: all(usage(n)["spent", "one"] == 1 for n in self.nodes))
         self.idle = {n.name: (status_mb(n.process.pid, "VmRSS"), len(descriptors(n.process.pid))) for n in self.nodes}
@@ -335,7 +342,7 @@ def budgets(host, *limits):
 
 
 def usage(node):
-    return {(row["service"], row["limit"]): row["used"] for row in node.api("GET", "limits")["limits"]}
+    return {(row["service"], row["limit"]): row["used"] for row in node.api("GET", "limits")["limits"] if "value" not in row}
 
 
 def metrics(node):
