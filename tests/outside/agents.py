@@ -3,7 +3,7 @@
 
     system            the agents of examples/agents on three nodes: `stat` shows what their callers saw
     system:SCENARIO   one scenario of that part; `system:help` lists them
-    bill              Codex, three frameworks and three SDKs: a budget equals the provider's account, and stops each; needs npm
+    bill              Codex, three frameworks and three SDKs: a budget equals the provider's account, and stops each; LiteLLM as a target; needs npm
     errors, silence   the first target fails, hangs or stalls; after 20 calls, 95 of 100 must succeed
     tokens            the node's counts equal those of llama.cpp
     conversations     follow-ups with previous_response_id

@@ -16,7 +16,8 @@ FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).pa
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
 GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
 SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt").read_text().split()
-BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0"]
+BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", "genai-prices==0.4.2"]
+LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
 A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.58.0"]
 SPIRE_VERSION = "v1.13.3"
 AGENT_PACKAGES = ["openai==3.76.1", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.8.0"]
