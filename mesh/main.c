@@ -41,9 +41,9 @@ static const struct command *const commands[] = {
     CLI_HEADING("Manage instances"),
     &cmd_exec, &cmd_register, &cmd_drain, &cmd_weight,
     CLI_HEADING("Manage nodes and access"),
-    &cmd_members, &cmd_node, &cmd_invite, &cmd_invites, &cmd_keys, &cmd_authz,
+    &cmd_members, &cmd_node, &cmd_invite, &cmd_keys, &cmd_authz,
     CLI_HEADING(NULL), /* those that the help names elsewhere, and former names */
-    &cmd_version, &cmd_deregister, &cmd_undrain,
+    &cmd_version, &cmd_deregister, &cmd_undrain, &cmd_invites,
     &cmd_top, &cmd_leave, &cmd_forget, &cmd_open, &cmd_state, &cmd_ban, &cmd_identity,
     NULL
 };

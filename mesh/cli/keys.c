@@ -118,7 +118,7 @@ invite(struct invocation *in)
 
 const struct command cmd_invite = {
     .name = "invite",
-    .summary = "print an invite for a node that may run only certain services",
+    .summary = "invite a node that may run only certain services; see also invites",
     .help =
         "Print an invite, which a new node uses instead of the mesh key. That node can act\n"
         "only as the services in --runs, and cannot change policy. Keep the invite secret.\n"

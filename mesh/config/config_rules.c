@@ -336,7 +336,7 @@ config_target_service(const struct config_external *e, const struct config_targe
     struct gs_slice host = gs_slice_str(t->host), name = gs_slice_before(host, '.');
 
     *ns = gs_slice_str(e->ns);
-    if (t->tls || t->bytes || gs_slice_find(host, ':') >= 0)
+    if (!e->name || !e->ns || t->tls || t->bytes || gs_slice_find(host, ':') >= 0)
         return GS_SLICE_NONE;
     if (name.len == host.len) /* a service may also pass its calls on to a host of its own name */
         return gs_slice_among(name, "localhost") || strcmp(t->host, e->name) == 0 ? GS_SLICE_NONE
@@ -356,7 +356,7 @@ target_problem(const struct config *c, const struct config_external *e,
     struct gs_slice ns, name = config_target_service(e, t, &ns);
     struct gs_addr addr = { 0 };
 
-    if (name.len == 0 && gs_slice_ends(gs_slice_str(t->host), GS_SLICE(".mesh")))
+    if (e->name && name.len == 0 && gs_slice_ends(gs_slice_str(t->host), GS_SLICE(".mesh")))
         return "a service of the mesh is written as http://NAME or http://NAME.NAMESPACE.mesh";
     if (e->protocol == CONFIG_TCP && !t->bytes)
         return "a target of a TCP service is written as tcp://HOST:PORT or tls://HOST:PORT";
@@ -388,10 +388,12 @@ target_problem(const struct config *c, const struct config_external *e,
 static bool
 breaks_tls(const struct config_external *e)
 {
-    for (size_t i = 0; e->protocol != CONFIG_TCP && i < e->targets.count; i++) {
+    if (e->protocol == CONFIG_TCP || !e->name || !strchr(e->name, '.'))
+        return false;
+    for (size_t i = 0; i < e->targets.count; i++) {
         const struct config_target *t = &e->targets.items[i];
 
-        if (t->tls && (strcmp(t->host, e->name) == 0 || (e->port == 443 && strchr(e->name, '.'))))
+        if (t->tls && (strcmp(t->host, e->name) == 0 || e->port == 443))
             return true;
     }
     return false;

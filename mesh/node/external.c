@@ -5,7 +5,6 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
-#include "mesh/node/header_files.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/workloads.h"
 
@@ -45,8 +44,8 @@ origin_of(const struct node *n, const struct config_external *e, const struct co
             gs_slice_str(service.len > 0 ? gs_arena_printf(a, "%.*s.%.*s.mesh",
                                                            GS_SLICE_FMT(service), GS_SLICE_FMT(ns))
                                          : ""),
-        .headers = header_files_newest(n, t)->headers,
-        .header_count = header_files_newest(n, t)->header_count,
+        .headers = n->newest_target(n, t)->headers,
+        .header_count = n->newest_target(n, t)->header_count,
         .is_target = true,
         .is_foreign =
             t->tls != first->tls || t->port != first->port || strcmp(t->host, first->host) != 0 ||

@@ -78,11 +78,11 @@ next_target(const struct config *c, size_t at[static 2])
     return NULL;
 }
 
-const struct config_target *
-header_files_newest(const struct node *n, const struct config_target *t)
+static const struct config_target *
+newest_target(const struct node *n, const struct config_target *t)
 {
     const struct header_files *h = feature_state(n, NAME);
-    struct file **f = h ? find(&h->changed, t->headers_file) : NULL;
+    struct file **f = find(&h->changed, t->headers_file);
 
     return f ? &(*f)->target : t;
 }
@@ -103,7 +103,7 @@ is_in_use(const struct header_files *h, const struct file *f)
 
     for (size_t at[2] = { 0 }; (t = next_target(h->node->config, at));) {
         if (strcmp(t->headers_file, f->target.headers_file) == 0)
-            return config_same_headers(header_files_newest(h->node, t), &f->target);
+            return config_same_headers(newest_target(h->node, t), &f->target);
     }
     return true;
 }
@@ -178,6 +178,7 @@ create(struct node *n)
     struct header_files *h = gs_alloc(sizeof(*h));
 
     *h = (struct header_files){ n, .work = { read_files, on_read } };
+    n->newest_target = newest_target;
     gs_timer_init(&h->timer, on_timer);
     return h;
 }

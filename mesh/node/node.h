@@ -13,6 +13,7 @@
 
 struct config;
 struct faults;
+struct config_target;
 struct gossip_event;
 struct health;
 struct health_check;
@@ -85,6 +86,9 @@ struct node {
     struct features features;
     /* Gets each policy record of gossip. True: the model must not get it. May be NULL. */
     bool (*hides_record)(struct node *n, const struct model_record *r);
+    /* The target with the newest headers: t itself, or a copy that lasts for this turn. */
+    const struct config_target *(*newest_target)(const struct node *n,
+                                                 const struct config_target *t);
     struct collisions collisions;
     struct gs_wake *adopted;  /* makes `records` check the changes that wait for adoption */
     uint64_t started_ms;      /* monotonic */
@@ -115,8 +119,8 @@ void node_leave(struct node *n, void (*left)(void *arg), void *arg);
 /* Stop without announcing it, and start again in this process. Not allowed in NODE_DRAINING. */
 void node_start_again(struct node *n);
 void node_give_up(struct node *n,
-                  const char *why);         /* the same, but the process exits with an error */
-void node_on_feature_ready(struct node *n); /* its lacks() now returns NULL */
+                  const char *why);            /* the same, but the process exits with an error */
+void node_on_feature_ready(struct node *n);    /* its lacks() now returns NULL */
 struct totals node_take_spent(struct node *n); /* proxy_take_spent(); it must have a proxy */
 
 /* ---- records.c ---- */

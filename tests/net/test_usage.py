@@ -117,7 +117,7 @@ def test_a_server_that_rejects_the_field_is_not_asked_again(mesh):
         assert asked(node, invalid=True) == (400, [True, False])
         assert asked(node, model="old") == (200, [True, False])
         assert asked(node, model="old") == (200, [False])
-        assert asked(node) == (200, [True])
+        assert asked(node) == (200, [True]) and node.counter("gossamer_llm_usage_rejections_total") == 1
 
 
 # ---- a budget fails closed ----
@@ -171,7 +171,7 @@ def test_what_cannot_be_counted_needs_the_operators_consent(mesh):
 def test_a_wrong_list_of_uncounted_calls_is_refused(mesh):
     n, file = mesh.node(), mesh.folder / "budget.json"
     for limit, error in [({"tokens": 9, "allowUncounted": ["batch"]}, "must be background, batches, audio, embeddings or other"),
-                         ({"requests": 9, "allowUncounted": ["audio"]}, "only a budget of tokens has this field")]:
+                         ({"requests": 9, "allowUncounted": ["audio"]}, "only a budget of tokens or cost has this field")]:
         file.write_text(json.dumps(budget(**limit)))
         assert error in "".join(n.cli("apply", "-f", str(file), code=1))
 

@@ -283,11 +283,15 @@ def check_litellm(mesh, node, provider):
     """As in the manual: LiteLLM translates OpenAI's API to Anthropic's."""
     host, model = new_address(), "claude-sonnet-4-5"
     program = pathlib.Path(counterparts.python(counterparts.LITELLM_PACKAGES)).with_name("litellm")
-    node.config["external"][0]["targets"] = [{"url": f"http://{host}:4000", "serves": ["claude-*"]}]
+    key, headers = f"sk-{uuid.uuid4().hex}{uuid.uuid4().hex}", mesh.folder / "litellm.headers"
+    headers.touch(0o600)
+    headers.write_text(f"Authorization: Bearer {key}\n")
+    node.config["external"][0]["targets"] = [{"url": f"http://{host}:4000", "serves": ["claude-*"], "headers_file": str(headers)}]
     node.take_over()
     apply_budgets(mesh, node, {"name": "litellm", "tokens": 10**6})
     with subprocess.Popen([program, "--model", f"anthropic/{model}", "--host", host, "--port", "4000"], stdout=subprocess.DEVNULL,
-                          stderr=subprocess.DEVNULL, env={**os.environ, "ANTHROPIC_API_BASE": provider, "LITELLM_LOCAL_MODEL_COST_MAP": "True"}) as p:
+                          stderr=subprocess.DEVNULL, env={**os.environ, "ANTHROPIC_API_BASE": provider, "LITELLM_MASTER_KEY": key,
+                                                          "LITELLM_LOCAL_MODEL_COST_MAP": "True"}) as p:
         try:
             expect("LiteLLM starts", lambda: node.ask("GET", "/health/liveliness", host="llm").status, 200, 180)
             create = openai.OpenAI().chat.completions.create

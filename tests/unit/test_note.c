@@ -20,7 +20,7 @@ notes_are_parsed(void **state)
         { "version", "apiVersion: gossamer.dev/v2\nkind: Note\nmetadata: { name: hello }\n",
           "1:13 GS0110 -\n", "write gossamer.dev/v1" },
         { "kind", "apiVersion: gossamer.dev/v1\nkind: Memo\n", "2:7 GS0109 -\n",
-          "known kinds: RateLimit, Rollout, Maintenance, WeightOverride, Note" },
+          "known kinds: RateLimit, Pricing, Rollout, Maintenance, WeightOverride, Note" },
         { "somebody else's", "apiVersion: example.org/v1\nkind: Note\nmetadata: { name: hello }\n",
           "", NULL },
         { "list",

@@ -565,7 +565,7 @@ only_those_who_loop_are_stopped(struct mesh *m)
 static void
 a_user_outlives_processes(struct mesh *m)
 {
-    struct apply a;
+    struct apply a = { NULL };
 
     begin(m, PROVIDER, BUDGET("tokens: 3000, reset: daily, per: { header: x-user }"));
     world.user = 1;

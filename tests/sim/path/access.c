@@ -305,8 +305,13 @@ counts_are_complete_or_marked(struct mesh *m)
         proxy_stat_cells(m->nodes[0].proxy,
                          snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
                          copy_model, &got);
-        for (size_t k = 0; k < TOKENS; k++)
-            expect(m, got.tokens[k] - before.tokens[k] == rows[i].tokens[k]);
+        for (size_t k = 0; k < TOKENS; k++) /* there are no prices, so all tokens lack one */
+            expect(m, got.tokens[k] - before.tokens[k] ==
+                          (k != TOKENS_UNPRICED
+                               ? rows[i].tokens[k]
+                               : rows[i].tokens[TOKENS_INPUT] + rows[i].tokens[TOKENS_OUTPUT] +
+                                     rows[i].tokens[TOKENS_ESTIMATED_INPUT] +
+                                     rows[i].tokens[TOKENS_ESTIMATED_OUTPUT]));
     }
 }
 

@@ -479,18 +479,26 @@ hanging_requests_are_limited(struct mesh *m)
     expect(m, get(m)->status == 200);
 }
 
-/* The use never falls here, but short requests come and go beside the long ones. */
+/* The use of this worker does not fall here, which would be the other reason for a trim. */
 static void
 a_full_heap_is_trimmed_regularly(struct mesh *m)
 {
     struct worker *w = m->nodes[0].proxy->workers[0];
+    struct replay bodies[128] = { 0 };
+    size_t kept = 0;
 
-    while (w->budget.fixed_bytes < budget_limit(w) / 8 * 5 && m->calls_open < 1000) {
-        (void)ask_start(m, &(struct ask){ .how = "late:5000" });
-        mesh_run(m, MS);
-    }
+    (void)ask_start(m, &(struct ask){ .how = "late:500" });
+    mesh_run(m, 100 * MS);
     budget_update(w);
+    expect(m, !gs_timer_armed(&w->budget.trim));
+    while (kept < GS_COUNT(bodies) && budget_keep(w, &bodies[kept], budget_limit(w) / 128))
+        kept++;
+    w->loop->blocks.held_bytes++; /* the bodies alone may use exactly half */
+    budget_update(w);
+    w->loop->blocks.held_bytes--;
     expect(m, gs_timer_armed(&w->budget.trim));
+    while (kept > 0)
+        budget_release(w, &bodies[--kept]);
     mesh_until(m, m->calls_open == 0);
 }
 
