@@ -1,4 +1,4 @@
-/* billing.c - the kinds of calls to a provider. Start reading at billing_admit(). */
+/* billing.c - admits or refuses calls under a budget. Start reading at billing_admit(). */
 #include "proxy/agents/billing.h"
 
 #include "proxy/agents/llm.h"
@@ -6,117 +6,7 @@
 #include "proxy/agents/prompt.h"
 #include "proxy/route/rate.h"
 
-/* ---- the kind of a request ---- */
-
-/* By the end of the path, for a POST. A path that is neither here nor in llm.c is
- * UNCOUNTED_OTHER. */
-static const struct {
-    const char *end;
-    unsigned billing;
-} paths[] = {
-    { "/count_tokens", BILLING_FREE },
-    { "/count-tokens", BILLING_FREE },
-    { "/count-tokens:rawPredict", BILLING_FREE },
-    { "/input_tokens", BILLING_FREE },
-    { ":countTokens", BILLING_FREE },
-    { "/tokenize", BILLING_FREE },
-    { "/detokenize", BILLING_FREE },
-    { "/moderations", BILLING_FREE },
-    { "/files", BILLING_FREE },
-    { "/cancel", BILLING_FREE },
-    { ":cancel", BILLING_FREE },
-    { "/conversations", BILLING_FREE },
-    { "/items", BILLING_FREE }, /* of a conversation */
-    { "/traces/ingest", BILLING_FREE },
-    { "/api/show", BILLING_FREE },
-    { "/batches", UNCOUNTED_BATCHES },
-    { ":batchGenerateContent", UNCOUNTED_BATCHES },
-    { ":asyncBatchEmbedContent", UNCOUNTED_BATCHES },
-    { "/audio/speech", UNCOUNTED_AUDIO },
-    { "/audio/transcriptions", UNCOUNTED_AUDIO },
-    { "/audio/translations", UNCOUNTED_AUDIO },
-    { ":embedContent", UNCOUNTED_EMBEDDINGS }, /* OpenAI's /embeddings has a count */
-    { ":batchEmbedContents", UNCOUNTED_EMBEDDINGS },
-    { "/rerank", UNCOUNTED_EMBEDDINGS },
-};
-
-/* Whole paths, because ordinary applications have sockets that end like these. */
-#define SOCKET_PATHS                                                                               \
-    "/v1/responses /v1/realtime /openai/v1/responses /openai/v1/realtime /openai/realtime "        \
-    "/backend-api/codex/responses"
-
-/* A server may end "/v1/batches;/files" at the semicolon. The only escapes that SDKs write are
- * those in the ids of Bedrock's models. */
-bool
-billing_path_is_plain(struct gs_slice path)
-{
-    for (size_t i = 0; i < path.len; i++) {
-        struct gs_slice rest = gs_slice_from(path, i);
-
-        if (path.ptr[i] == ';' || path.ptr[i] == '#' || path.ptr[i] == '\\' ||
-            gs_slice_starts(rest, GS_SLICE("..")) ||
-            (path.ptr[i] == '%' && !gs_slice_starts_nocase(rest, GS_SLICE("%3a")) &&
-             !gs_slice_starts_nocase(rest, GS_SLICE("%2f"))))
-            return false;
-    }
-    return true;
-}
-
-static bool
-overrides_method(const struct head *h)
-{
-    return head_find(h, GS_SLICE("x-http-method-override")) ||
-           head_find(h, GS_SLICE("x-http-method")) || head_find(h, GS_SLICE("x-method-override"));
-}
-
-unsigned
-billing_of(const struct head *h)
-{
-    struct gs_slice path = gs_slice_before(h->path, '?');
-    bool only_reads = gs_slice_among(h->method, "GET HEAD OPTIONS DELETE") && !head_has_body(h);
-
-    if (h->is_grpc || h->is_connect || overrides_method(h))
-        return UNCOUNTED_OTHER;
-    if (h->upgrade.len > 0)
-        return only_reads && gs_slice_eq_nocase(h->upgrade, GS_SLICE("websocket")) &&
-                       gs_slice_among(path, SOCKET_PATHS " /responses /realtime")
-                   ? BILLING_SOCKET
-                   : UNCOUNTED_OTHER;
-    if (only_reads)
-        return BILLING_FREE;
-    if (!gs_slice_eq(h->method, GS_SLICE("POST")) || !billing_path_is_plain(path))
-        return UNCOUNTED_OTHER;
-    for (size_t i = 0; i < GS_COUNT(paths); i++) {
-        if (gs_slice_ends(path, gs_slice_str(paths[i].end)))
-            return paths[i].billing;
-    }
-    return llm_path_of(path) == LLM_PATH_OTHER ? UNCOUNTED_OTHER : BILLING_COUNTED;
-}
-
-/* In the mesh, a budget of tokens may be that of an agent or a gateway, whose paths can be
- * anything. So only a well-known socket is special there. */
-bool
-billing_is_exempt(const struct head *h, const struct service *to)
-{
-    struct gs_slice path = gs_slice_before(h->path, '?');
-
-    if (to->kind != SERVICE_MESH)
-        return !head_has_body(h) && billing_of(h) > BILLING_COUNTED;
-    return h->upgrade.len > 0 && billing_of(h) == BILLING_SOCKET &&
-           gs_slice_among(path, SOCKET_PATHS);
-}
-
 /* ---- admitting a call ---- */
-
-/* A server may ignore the content type of a prompt, so that counts only where uploads are usual. */
-bool
-billing_is_upload(const struct head *h)
-{
-    return gs_slice_starts_nocase(head_value(h, GS_SLICE("content-type")),
-                                  GS_SLICE("multipart/")) &&
-           (billing_of(h) != BILLING_COUNTED ||
-            gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/images/edits")));
-}
 
 const char *
 billing_reserve(struct exchange *x)

@@ -6,22 +6,10 @@
  * that costs nothing, or of a kind that each of its budgets allows. */
 #pragma once
 
+#include "proxy/agents/api_paths.h"
 #include "proxy/exchange/exchange.h"
 
 struct prompt_facts;
-
-enum billing {
-    /* Before these come the values of enum uncounted. */
-    BILLING_COUNTED = UNCOUNTED_KINDS,
-    BILLING_FREE,
-    BILLING_SOCKET, /* opening it is free, and socket.h charges each response */
-};
-unsigned billing_of(const struct head *request); /* enum billing or enum uncounted; pure */
-/* Does a request to this service pass its budgets of tokens without any charge, even if they are
- * used up? */
-bool billing_is_exempt(const struct head *request, const struct service *to);
-bool billing_path_is_plain(struct gs_slice path); /* without its query; all servers read it alike */
-bool billing_is_upload(const struct head *request); /* so its size says little about its cost */
 
 /* The next three need x->route.charge. */
 /* The body has ended, so this raises the reservation by its size. Returns the text of a budget that

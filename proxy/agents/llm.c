@@ -56,85 +56,11 @@ is_wanted(const struct exchange *x)
     return is_measured(x) || x->route.counts_tokens;
 }
 
-#define AWS_WRAPPED "/invoke-with-response-stream" /* see struct unframe_aws */
-
-#define ROW(end, kind)                                                                             \
-    {                                                                                              \
-        { end, sizeof(end) - 1 }, kind                                                             \
-    }
-
-static const struct {
-    struct gs_slice end;
-    enum llm_path kind;
-} paths[] = {
-    ROW("/completions", LLM_PATH_MODEL),
-    ROW("/embeddings", LLM_PATH_MODEL),
-    ROW("/v1/messages", LLM_PATH_MODEL),
-    ROW("/v1/responses", LLM_PATH_MODEL),
-    ROW("/openai/responses", LLM_PATH_MODEL),
-    ROW("/responses/compact", LLM_PATH_PROVIDER),
-    ROW("/images/generations", LLM_PATH_PROVIDER),
-    ROW("/images/edits", LLM_PATH_PROVIDER),
-    ROW("/audio/speech", LLM_PATH_NO_PROMPT),
-    ROW("/audio/transcriptions", LLM_PATH_NO_PROMPT),
-    ROW("/audio/translations", LLM_PATH_NO_PROMPT),
-    ROW("/v1/moderations", LLM_PATH_NO_PROMPT),
-    ROW("/rerank", LLM_PATH_NO_PROMPT),
-    ROW(":generateContent", LLM_PATH_PROVIDER), /* Gemini */
-    ROW(":streamGenerateContent", LLM_PATH_PROVIDER),
-    ROW(":embedContent", LLM_PATH_NO_PROMPT),
-    ROW(":batchEmbedContents", LLM_PATH_NO_PROMPT),
-    ROW("/count-tokens:rawPredict", LLM_PATH_OTHER),
-    ROW(":rawPredict", LLM_PATH_PROVIDER), /* Vertex AI */
-    ROW(":streamRawPredict", LLM_PATH_PROVIDER),
-    ROW("/converse", LLM_PATH_PROVIDER), /* Bedrock */
-    ROW("/converse-stream", LLM_PATH_PROVIDER),
-    ROW(AWS_WRAPPED, LLM_PATH_PROVIDER),
-    ROW("/invoke", LLM_PATH_MAYBE),
-    ROW("/api/chat", LLM_PATH_MAYBE), /* Ollama */
-    ROW("/api/generate", LLM_PATH_MAYBE),
-    ROW("/api/embed", LLM_PATH_MAYBE),
-    ROW("/messages", LLM_PATH_MAYBE),
-    ROW("/responses", LLM_PATH_MAYBE),
-};
-
-enum llm_path
-llm_path_of(struct gs_slice path)
-{
-    path = gs_slice_before(path, '?');
-    if (gs_slice_eq(path, GS_SLICE("/responses"))) /* the target has the "/v1" in its own path */
-        return LLM_PATH_PROVIDER;
-#pragma GCC unroll 32 /* leaves comparisons with constants */
-    for (size_t i = 0; i < GS_COUNT(paths); i++) {
-        struct gs_slice end = paths[i].end;
-
-        if (path.len >= end.len && memcmp(path.ptr + path.len - end.len, end.ptr, end.len) == 0)
-            return paths[i].kind;
-    }
-    return LLM_PATH_OTHER;
-}
-
-bool
-llm_is_signed(const struct head *h)
-{
-    return gs_slice_starts_nocase(head_value(h, GS_SLICE("authorization")), GS_SLICE("AWS4-")) ||
-           head_find(h, GS_SLICE("signature"));
-}
-
 static bool
 is_json(const struct head *response)
 {
     return gs_slice_starts_nocase(head_value(response, GS_SLICE("content-type")),
                                   GS_SLICE("application/json"));
-}
-
-void
-llm_ask_uncompressed(struct head *h)
-{
-    for (size_t i = 0; i < h->count; i++) {
-        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")))
-            h->fields[i].value = GS_SLICE("identity");
-    }
 }
 
 void

@@ -3,23 +3,13 @@
  * by llm_hide_usage(). */
 #pragma once
 
+#include "proxy/agents/api_paths.h"
 #include "proxy/agents/cost.h"
 
-enum llm_path {
-    LLM_PATH_OTHER,
-    LLM_PATH_MAYBE,     /* other applications have it, too */
-    LLM_PATH_NO_PROMPT, /* a model call that may not be billed by tokens, so none are estimated */
-    LLM_PATH_PROVIDER,  /* a model call, whose response may have a usage */
-    LLM_PATH_MODEL,     /* a model call, whose response should have one */
-};
-
-enum llm_path llm_path_of(struct gs_slice path); /* may have a query */
-bool llm_is_signed(const struct head *h);        /* its signature may cover any header */
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
 /* Gets the beginning of a JSON body. It shows whether a request on another path is for a model. */
 void llm_on_body(struct exchange *x, struct gs_slice first);
-void llm_ask_uncompressed(struct head *h); /* the same request, for another copy of the head */
 /* Sets x->llm for a response that may have tokens, and clears it for any other. */
 void llm_on_response(struct exchange *x, struct head *h);
 /* After that. The node has asked for the usage of this stream itself, so the caller does not get

@@ -5,7 +5,7 @@
 
 #include <gossamer/base/path.h>
 
-#include "proxy/agents/billing.h"
+#include "proxy/agents/api_paths.h"
 #include "proxy/agents/mcp_read.h"
 #include "proxy/agents/prompt.h"
 

@@ -1,0 +1,33 @@
+/* api_paths.h - what the head of a request shows about a call to a provider of models: whether it
+ * is for a model, and how it is billed. Pure functions. */
+#pragma once
+
+#include <gossamer/head.h>
+#include <gossamer/snapshot.h>
+
+#define AWS_WRAPPED "/invoke-with-response-stream" /* see struct unframe_aws */
+
+enum llm_path {
+    LLM_PATH_OTHER,
+    LLM_PATH_MAYBE,     /* other applications have it, too */
+    LLM_PATH_NO_PROMPT, /* a model call that may not be billed by tokens, so none are estimated */
+    LLM_PATH_PROVIDER,  /* a model call, whose response may have a usage */
+    LLM_PATH_MODEL,     /* a model call, whose response should have one */
+};
+
+enum llm_path llm_path_of(struct gs_slice path); /* may have a query */
+bool llm_is_signed(const struct head *h);        /* its signature may cover any header */
+void llm_ask_uncompressed(struct head *h);       /* so that the node can read the response */
+
+enum billing {
+    /* Before these come the values of enum uncounted. */
+    BILLING_COUNTED = UNCOUNTED_KINDS,
+    BILLING_FREE,
+    BILLING_SOCKET, /* opening it is free, and socket.h charges each response */
+};
+unsigned billing_of(const struct head *request); /* enum billing or enum uncounted; pure */
+/* Does a request to this service pass its budgets of tokens without any charge, even if they are
+ * used up? */
+bool billing_is_exempt(const struct head *request, const struct service *to);
+bool billing_path_is_plain(struct gs_slice path); /* without its query; all servers read it alike */
+bool billing_is_upload(const struct head *request); /* so its size says little about its cost */
