@@ -210,7 +210,7 @@ exchange_retries(const struct exchange *x)
 {
     if (x->route.rule && x->route.rule->retries)
         return x->route.rule->retries;
-    return x->root && !x->affinity.session ? x->route.subset->failover : NULL;
+    return x->root && !x->affinity.session && !x->route.only ? x->route.subset->failover : NULL;
 }
 
 /* Empty: it has none. */

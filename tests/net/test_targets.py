@@ -1,6 +1,8 @@
 """One URL for all models: which target gets a call, with which key, and who may use which model."""
 import json
 import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from lib import http1
 from lib.gossamer import cli, manifest, service
@@ -186,3 +188,15 @@ def test_an_upload_that_a_service_refuses_is_ended(mesh):
         s.sendall(http1.head("POST /v1/upload HTTP/1.1", [("Host", "llm"), ("Content-Length", 4)]) + b"ab")
         assert s.recv(1000).startswith(b"HTTP/1.1 413")
         wait_for("its end", lambda: n.counter("gossamer_exchanges_open") == 0)
+
+
+def test_a_list_may_fail_after_its_service_has_changed(mesh):
+    changed = threading.Event()
+    slow = server(mesh, "slow", lambda m: changed.wait() and error(503, "busy"))
+    n = llm(mesh, slow.url, server(mesh, "paid").url)
+    with ThreadPoolExecutor() as pool:
+        models = pool.submit(listed, n)
+        wait_for("the request", lambda: slow.seen)
+        mesh.apply(n, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"connectionPool": {"tcp": {"maxConnections": 9}}}}))
+        changed.set()
+        assert models.result() == ["paid-1", "paid-2"] and len(slow.seen) == 1
