@@ -200,3 +200,22 @@ def test_a_list_may_fail_after_its_service_has_changed(mesh):
         mesh.apply(n, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"connectionPool": {"tcp": {"maxConnections": 9}}}}))
         changed.set()
         assert models.result() == ["paid-1", "paid-2"] and len(slow.seen) == 1
+
+
+def test_a_failover_past_a_service_outlives_its_policy(mesh):
+    """Each attempt ends after its snapshot was replaced. ASan reports a use of the first one."""
+    gates = threading.Semaphore(0)
+    first, own = (server(mesh, name, lambda m: gates.acquire() and error(503, "busy")) for name in ("first", "own"))
+    n = llm(mesh, first.url, "http://model", server(mesh, "paid").url, services=[service("model", v1=own)])
+
+    def limit(retries):
+        mesh.apply(n, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"connectionPool": {"http": {"maxRetries": retries}}}}))
+
+    limit(5)
+    with ThreadPoolExecutor() as pool:
+        answer = pool.submit(who, n)
+        for retries, app in enumerate((first, own), 6):
+            wait_for("the attempt", lambda: app.seen)
+            limit(retries)
+            gates.release()
+        assert answer.result() == "paid"

@@ -238,6 +238,13 @@ totals_of_others(struct mesh *m)
     expect(m, shows(m, 0, "/api/v1/cost", "\"caller\":\"default/agent\",\"calls\":1,"));
     expect(m, shows(m, 0, "/api/v1/cost", TEXT("\"total\":{\"calls\":%d,", role == FULL ? 3 : 1)));
     expect(m, shows(m, 1, "/api/v1/cost", "only_this_node") == (role == LIMITED));
+    day->id.invite = role == LIMITED;
+    for (unsigned i = 0; i < 2000; i++) /* with their users, these exceed the share of an invite */
+        totals_add(&day->all, &(struct totals_row){ { gs_slice_str(callers[0]), GS_SLICE(""),
+                                                      gs_slice_str(TEXT("%060u", i % 20)),
+                                                      gs_slice_str(TEXT("%u", i / 20)) },
+                                                    { 1 } });
+    expect(m, shows(m, 0, "/api/v1/cost", "\"caller\":\"default/agent\",\"calls\":2001,"));
 }
 
 /* No full node is there to keep the shares of its former processes. */
