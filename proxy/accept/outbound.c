@@ -154,7 +154,12 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
     do
         route_decide(&held->query, &d);
     while (route_drop_claims(held->query.root, &d, &held->head));
+    /* The request still follows the rule that it began with. So if an operator has deleted that
+     * rule or its host meanwhile, the budgets of the old destination must still apply. */
     d.action = ROUTE_FORWARD;
+    d.rule = x->route.rule;
+    if (!d.to.vhost)
+        d.to = rate_destination(held->query.root, x->route.service);
     x->route.counts_tokens = false; /* it was only assumed, and the host may be gone by now */
     if (d.to.vhost)
         limit_call(x->worker, &held->query, &held->head, call, &d, &x->route);

@@ -215,6 +215,21 @@ def test_a_host_may_vanish_while_its_limits_wait_for_the_body(mesh):
         assert c.send(b"{}").response().status == 200
 
 
+def test_a_budget_outlives_the_route_of_a_request_that_waits_for_its_body(mesh):
+    """The host `alias.example` vanishes with its route, while `tools` stays as a service."""
+    n = external(mesh, provider(mesh, like_openai), services=[service("tools", v1=mesh.app("other"))])
+    mesh.apply(n, budget(tokens=2000, match=[{"headers": {"x-gateway-model-name": {"exact": "m"}}}]))
+    body = json.dumps({"model": "m", "stream": True}).encode()
+    for i, host in enumerate(["alias.example", "tools"], 1):
+        mesh.apply(n, manifest("VirtualService", "alias", {"hosts": [host], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+        with n.client() as c:
+            c.send(http1.head("POST /v1/chat/completions HTTP/1.1", [("Host", host), *JSON, ("Content-Length", len(body)), ("Expect", "100-continue")]))
+            assert c.line().startswith(b"HTTP/1.1 100") and c.fields() == []
+            n.cli("delete", "VirtualService", "alias")
+            assert c.send(body).response().status == 200
+        wait_for(f"the tokens through {host}", lambda: used(n) == [(120 * i, 0)])
+
+
 def test_a_reservation_follows_the_body(mesh):
     """A picture reserves nothing. And heads that were admitted together cannot bring their prompts after the budget is gone."""
     app = mesh.app("a")
