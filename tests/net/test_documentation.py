@@ -177,7 +177,7 @@ GUIDES = [ROOT / "README.md", *EXAMPLES.glob("**/README.md")]
 
 def test_guides_use_commands_that_exist():
     """Every command line in a code block, by its command and its long options."""
-    commands = [a or b for a, b in re.findall(r"^  (\w+) |; (\w+) reverses it", cli("--help")[0], re.M)]
+    commands = ["".join(found) for found in re.findall(r"^  (\w+) |; (\w+) reverses it|; see also (\w+)", cli("--help")[0], re.M)]
     for path in GUIDES:
         for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = line.partition("#")[0].partition(" -- ")[0].split()  # the rest is a command for `exec`
