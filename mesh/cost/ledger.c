@@ -301,13 +301,14 @@ read_own(void *job, const struct survey_answer *a, size_t *at, size_t *cost)
 {
     struct ledger_job *j = job;
     const struct terms *terms = model_node_terms(j->ledger->node->model, &a->id);
-    struct gs_slice rest = gs_slice_from(a->body, *at);
+    struct gs_slice rest;
     struct block b;
 
     if (!a->is_limited)
         return read_all(job, a, at, cost);
-    if (rest.len == 0)
+    if (*at == a->body.len)
         return SURVEY_END;
+    rest = gs_slice_from(a->body, *at);
     if (!terms || !terms_are_limited(terms) || !block_next(&rest, &b) ||
         b.rows.len > COST_INVITE_BYTES)
         return SURVEY_INVALID;

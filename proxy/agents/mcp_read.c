@@ -224,7 +224,8 @@ read_message(struct reader *r)
 bool
 mcp_read_next(struct mcp_part *p)
 {
-    struct reader r = { p->rest.ptr, p->rest.ptr + p->rest.len };
+    const char *rest = p->rest.ptr ?: ""; /* an empty body has no buffer */
+    struct reader r = { rest, rest + p->rest.len };
     bool is_first = !p->closer;
 
     skip_blanks(&r);
@@ -421,7 +422,9 @@ mcp_read_flaw(const struct head *h)
         return "it switches to another protocol";
     if (!model_names_can_read(h))
         return "it is compressed, or not in UTF-8";
-    for (const struct field *f = h->fields; head_has_body(h) && f < h->fields + h->count; f++) {
+    for (size_t i = 0; head_has_body(h) && i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
         if (gs_slice_eq_nocase(f->name, GS_SLICE("content-type"))
                 ? !gs_slice_eq_nocase(gs_slice_trim(gs_slice_before(f->value, ';')),
                                       GS_SLICE("application/json"))

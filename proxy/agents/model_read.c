@@ -171,7 +171,9 @@ model_read(const struct head *h, const struct prompt_facts *body, struct gs_aren
         add_name(&m, in_path);
     if (m.name.ptr || is_realtime)
         read_query(&m, h->path, arena);
-    for (const struct field *f = h->fields; m.name.ptr && f < h->fields + h->count; f++) {
+    for (size_t i = 0; m.name.ptr && i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
         if (field_names_alike(f->name, GS_SLICE(MODEL_HEADER)) && !field_is_void(f))
             add_name(&m, gs_arena_copy(arena, f->value)); /* a gateway behind may route by it */
     }
