@@ -116,10 +116,17 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
         actions->start(x);
 }
 
+static bool
+begins_other_body(struct gs_slice first)
+{
+    return first.len > 0 && gs_slice_find(GS_SLICE("{ \t\r\n"), first.ptr[0]) < 0;
+}
+
+/* The start of the body may have arrived already, for example during an injected delay. */
 void
 prompt_start(struct exchange *x, const struct follow_up_actions *actions)
 {
-    size_t bytes = bytes_to_hold(x);
+    size_t bytes = begins_other_body(gs_buf_slice(&x->body.kept)) ? 0 : bytes_to_hold(x);
     void *arg = (void *)(uintptr_t)actions;
 
     if (bytes > 0 && !x->request_ended && x->body.kept.len <= bytes)
@@ -131,8 +138,7 @@ prompt_start(struct exchange *x, const struct follow_up_actions *actions)
 void
 prompt_on_other_body(struct exchange *x, struct gs_slice first)
 {
-    if (x->hold->on_over == on_body && first.len > 0 &&
-        gs_slice_find(GS_SLICE(" \t\r\n"), first.ptr[0]) < 0)
+    if (x->hold->on_over == on_body && begins_other_body(first))
         x->hold->body_bytes = 1;
 }
 
