@@ -121,6 +121,8 @@ send_backlog(struct gs_defer *d)
     while (!m->request_ended && m->backlog.len > 0 && (len = side_room(m->request)) > 0) {
         len = len < m->backlog.len ? len : m->backlog.len;
         side_data(m->request, gs_slice(m->backlog.ptr, len));
+        if (!gs_list_linked(&m->link)) /* these bytes have ended the copy, with all its backlog */
+            return;
         gs_buf_consume(&m->backlog, len);
         m->worker->exchanges.mirror_backlog_bytes -= len;
     }

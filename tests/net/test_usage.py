@@ -209,6 +209,18 @@ def test_no_route_leads_around_a_budget(mesh):
     n.wait_counter(1, "gossamer_mirror_dropped_total")
 
 
+def test_a_copy_may_be_refused_for_its_first_bytes(mesh):
+    """The budget cannot count such a body, so the copy ends while the node is still passing bytes to it."""
+    n = external(mesh, provider(mesh, like_openai), services=[service("tools", v1=mesh.app("other"))])
+    mesh.apply(n, budget(tokens=2000), manifest("VirtualService", "copy", {"hosts": ["tools"], "http": [
+        {"route": [{"destination": {"host": "tools"}}], "mirror": {"host": "llm"}}]}))
+    with n.client() as c:
+        for _ in range(3):
+            c.send(http1.head("POST /v1/chat/completions HTTP/1.1", [("Host", "tools"), *JSON, ("Content-Length", 7)]) + b"no json")
+            assert c.response().status == 200
+    n.wait_counter(3, "gossamer_mirror_requests_total")
+
+
 def test_a_host_may_vanish_while_its_limits_wait_for_the_body(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
     mesh.apply(n, manifest("VirtualService", "alias", {"hosts": ["alias.example"], "http": [{"route": [{"destination": {"host": "tools"}}]}]}),
