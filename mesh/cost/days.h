@@ -13,7 +13,7 @@ void days_free(struct days *d);
 
 struct days_question {
     uint64_t first, last; /* days */
-    unsigned by;          /* a bit for each enum totals_name that tells rows apart */
+    unsigned by;          /* a bit for each enum totals_name that distinguishes rows */
     bool by_month;        /* the date is a month */
     /* Empty: any. A caller or a service may be given without its namespace. */
     struct gs_slice only[BY_DATE];

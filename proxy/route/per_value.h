@@ -1,4 +1,4 @@
-/* per_value.h - the value by which a limit with `per.header` or `per.baggage` tells requests apart,
+/* per_value.h - the value by which a limit with `per.header` or `per.baggage` groups requests,
  * such as the id of a user. Pure functions. Source: W3C Baggage, section 3.2. */
 #pragma once
 
