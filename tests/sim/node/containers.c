@@ -1,6 +1,7 @@
 /* containers.c - instances that have a host name, and containers as callers. Node 0 is the node of
  * a Compose project, and the machines 1 to 3 stand for its containers. Each runs one instance on
  * PORT, which its own node does not list. */
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits/services.h>
 
 #include "tests/sim/node/operator.h"
@@ -274,6 +275,18 @@ an_outage_makes_new_callers_unknown(struct mesh *m)
     line_close(during);
 }
 
+/* A container sends its request and resets the connection before the node has accepted it. Linux
+ * then delivers the request, but not the sender's address. */
+static void
+a_reset_does_not_hide_a_container(struct mesh *m)
+{
+    start_project(m);
+    expect(m, apply(&m->nodes[0], POLICY("DENY", "triage")) == 200);
+    machines.hides_peers = true;
+    expect(m, status_of(m, 2, "/") == 403);
+    machines.hides_peers = false;
+}
+
 static void
 an_unknown_caller_keeps_its_limit(struct mesh *m)
 {
@@ -334,6 +347,48 @@ a_flood_of_waiting_connections_harms_only_its_sender(struct mesh *m)
     mesh_run(m, 10 * SECOND);
 }
 
+/* Opens `count` connections, of which each `per_address` come from another neighbour. No lookup
+ * ends meanwhile, so they all have to wait. Only the last one must be refused. */
+static void
+expect_room_for_all_but_one(struct mesh *m, uint32_t count, uint32_t per_address)
+{
+    struct line **flood = gs_calloc(count, sizeof(*flood));
+
+    start_project(m);
+    machines.at[0].bits = 16;
+    machines.delay_ns = machines.jitter_ns = 0;
+    machines.lookup_ns = 2 * SECOND;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t n = i / per_address;
+
+        machines.peer = (struct gs_addr){ 4, 0, { 10, 0, (uint8_t)(1 + n / 256), (uint8_t)n } };
+        flood[i] = connect_from(m, 3);
+        mesh_run(m, MS / 10); /* until the node has accepted it */
+    }
+    machines.peer = (struct gs_addr){ 0 };
+    mesh_run(m, 10 * MS);
+    for (uint32_t i = 0; i < count; i++)
+        expect(m, flood[i]->ended == (i == count - 1));
+    machines.lookup_ns = 0;
+    for (uint32_t i = 0; i < count; i++)
+        line_close(flood[i]);
+    gs_free(flood);
+    mesh_run(m, 5 * SECOND);
+    expect(m, status_of(m, 2, "/") == 200); /* there is room again */
+}
+
+static void
+only_so_many_connections_wait(struct mesh *m)
+{
+    expect_room_for_all_but_one(m, CONTAINER_WAITING_MAX + 1, CONTAINER_WAITING_EACH_MAX);
+}
+
+static void
+only_so_many_addresses_wait(struct mesh *m)
+{
+    expect_room_for_all_but_one(m, CONTAINER_ADDRESSES_MAX + 1, 1);
+}
+
 static void
 many_connections_cause_few_lookups(struct mesh *m)
 {
@@ -383,6 +438,20 @@ a_container_may_leave_the_mesh(struct mesh *m)
     expect(m, status_of(m, 2, "http://3.test:8080/") == 403);
 }
 
+/* The endpoint of tools has only the instance's IPv4 address, but it listens on IPv6 too. */
+static void
+ipv6_does_not_lead_to_a_protected_port(struct mesh *m)
+{
+    machines.at[0].ipv6 = (struct gs_addr){ 6, 0, { 0xfd, 0, [15] = 9 } };
+    machines.at[1].ipv6 = (struct gs_addr){ 6, 0, { 0xfd, 0, [15] = 2 } };
+    machines.at[3].ipv6 = (struct gs_addr){ 6, 0, { 0xfd, 1, [15] = 2 } };
+    start_project(m);
+    expect(m, status_of(m, 2, "http://[fd00::2]:8080/") == 200);
+    expect(m, apply(&m->nodes[0], POLICY("ALLOW", "batch")) == 200);
+    expect(m, status_of(m, 2, "http://[fd00::2]:8080/") == 403);
+    expect(m, status_of(m, 2, "http://[fd01::2]:8080/") == 200); /* in another network */
+}
+
 #define NAMED(run)                                                                                 \
     {                                                                                              \
         "containers." #run, run, .where = ONLY_EVERYWHERE, .setup = {                              \
@@ -405,12 +474,16 @@ const struct scenario_of_path container_scenarios[] = {
     NAMED(only_a_neighbour_has_an_identity),
     NAMED(a_name_of_two_services_has_no_identity),
     NAMED(an_outage_makes_new_callers_unknown),
+    NAMED(a_reset_does_not_hide_a_container),
     NAMED(an_unknown_caller_keeps_its_limit),
     NAMED(a_stranger_uses_up_no_limit_of_another),
     NAMED(a_late_answer_gives_no_identity),
     NAMED(a_flood_of_waiting_connections_harms_only_its_sender),
+    NAMED(only_so_many_connections_wait),
+    NAMED(only_so_many_addresses_wait),
     NAMED(many_connections_cause_few_lookups),
     NAMED(a_waiting_connection_outlives_a_take_over),
     NAMED(a_container_may_leave_the_mesh),
+    NAMED(ipv6_does_not_lead_to_a_protected_port),
     { NULL },
 };

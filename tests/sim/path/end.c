@@ -396,16 +396,32 @@ ends_on_joined(struct machine *from, struct machine *to)
 
 /* ---- for processes ---- */
 
+/* Listeners have only IPv4 addresses. So if `to` is the IPv6 address of a machine, this returns the
+ * same port on that machine's IPv4 address. */
+static struct gs_addr
+listener_address(const struct gs_addr *to)
+{
+    struct gs_addr a = *to;
+
+    for (uint32_t i = 0; to->family == 6 && i < machines.count; i++) {
+        if (gs_addr_cmp_ip(&machines.at[i].ipv6, to) == 0)
+            a = machines.at[i].address;
+    }
+    a.port = to->port;
+    return a;
+}
+
 struct tcp_end *
 end_connect(struct machine *from, const struct gs_addr *to)
 {
-    struct machine *there = machine_at(to);
+    struct gs_addr listener = listener_address(to);
+    struct machine *there = machine_at(&listener);
     struct connection *c = gs_zalloc(sizeof(*c));
 
     for (int i = 0; i < 2; i++) {
         c->ends[i].peer = &c->ends[!i];
         c->ends[i].window = WINDOW_BYTES;
-        c->ends[i].address = *to;
+        c->ends[i].address = i == 0 ? *to : listener;
     }
     c->ends[0].machine = from;
     c->ends[1].machine = there ? there : from;

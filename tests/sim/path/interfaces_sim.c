@@ -8,7 +8,10 @@ gs_interfaces_list(struct gs_interface *out, size_t max)
 {
     GS_ASSERT(max > 0);
     *out = (struct gs_interface){ "eth0", machines.here->address, machines.here->bits ?: 24 };
-    return 1;
+    if (machines.here->ipv6.family == 0 || max == 1)
+        return 1;
+    out[1] = (struct gs_interface){ "eth0", machines.here->ipv6, 64 };
+    return 2;
 }
 
 size_t

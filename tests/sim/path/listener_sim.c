@@ -189,7 +189,9 @@ gs_listen_addr(int fd, struct gs_addr *out)
 gs_err
 gs_fd_peer(int fd, struct gs_addr *out)
 {
-    *out = fds[fd].end->peer->machine->address;
+    if (machines.hides_peers)
+        return GS_E_IO;
+    *out = machines.peer.family != 0 ? machines.peer : fds[fd].end->peer->machine->address;
     return GS_E_OK;
 }
 

@@ -25,6 +25,7 @@ struct machine {
     uint32_t index;
     struct gs_addr address; /* 10.0.0.INDEX+1, no port */
     uint8_t bits;           /* the length of its network's prefix; 0: 24 */
+    struct gs_addr ipv6;    /* optional, in a /64; its TCP ports accept connections to it too */
     bool cut[MACHINES_MAX]; /* the machines that its packets do not reach, by index */
     bool silent;            /* closed ports drop packets instead of refusing connections */
     int64_t clock_ns;       /* offset of its wall clock */
@@ -57,6 +58,8 @@ struct machines {
     struct machine at[MACHINES_MAX];
     uint32_t count;
     struct gs_list connections, loops, listeners, sockets;
+    bool hides_peers;        /* connections have no peer address, as after a reset by the peer */
+    struct gs_addr peer;     /* if set, gs_fd_peer() reports this for all connections */
     const char *slow_name;   /* its lookups take 3 s longer; may be NULL */
     const char *moving_name; /* see resolve_sim.c */
     struct {

@@ -340,7 +340,9 @@ tcp_stream_owner(const struct stream *s)
 static struct gs_addr
 tcp_stream_peer(struct stream *s)
 {
-    return tcp_of(s)->end->peer->machine->address;
+    const struct tcp_end *e = tcp_of(s)->end;
+
+    return e->address.family == 6 ? e->peer->machine->ipv6 : e->peer->machine->address;
 }
 
 static void
