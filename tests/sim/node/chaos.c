@@ -153,6 +153,11 @@ chaos(struct mesh *m)
     expect(m, apply(&m->nodes[0], whole_split(50, 50)) == 200);
     ledger_start(&ledger, m);
     troubles_strike(m, troubles, GS_COUNT(troubles), troubles_load(&l, SECONDS * SECOND));
+    /* A node that has lost its disk refuses to start while the new one is full. */
+    for (struct node *n = m->nodes; n < m->nodes + m->node_count; n++) {
+        if (!n->process)
+            node_start(n);
+    }
     converge_within(m, 30 * SECOND);
     calls_wait(&l);
     expect(m, flows_wait(m) >= m->flow_count / 4);
