@@ -186,6 +186,7 @@ mesh_sources = files(
     'kubernetes/parent/child.c',
     'kubernetes/parent/cni.c',
     'kubernetes/parent/entry.c',
+    'kubernetes/parent/network.c',
     'kubernetes/parent/parent_uv.c',
     'kubernetes/parent/rules.c',
     'kubernetes/parent/sandbox.c',

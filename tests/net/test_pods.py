@@ -4,6 +4,7 @@ import functools
 import json
 import os
 import pathlib
+import re
 import resource
 import shutil
 import signal
@@ -604,6 +605,28 @@ def test_a_machine_that_cannot_capture(machine):
     assert web.is_guarded()
     machine.node.cli("pods", "uninstall", "--cni-conf-dir", str(machine.conf))
     assert web.rules() == clean and not machine.has_entry()
+
+
+# ---- other kernels and networks ----
+
+
+@pytest.mark.parametrize("damage", [
+    "ip rule flush; ip rule add pref 32766 lookup main; ip -6 rule delete pref 4140",
+    "ip route flush table 41; ip -6 route flush table 41",
+    "ip rule add lookup main; ip -6 rule add lookup main",  # as wg-quick does, this comes before all other rules
+    "nft flush ruleset",
+])
+def test_what_a_pod_removes_is_restored(machine, damage):
+    client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
+    machine.api.put(STRICT)
+    machine.run()
+    wait_for("the guard", web.is_guarded)
+    web.inside(sh, damage)
+    wait_for("the repair", lambda: machine.node.logged("pod.repaired"))
+    assert client.call(web.ip).is_proxied and client.call(web.ip6).is_proxied and web.is_guarded()
+    machine.node.cli("pods", "uninstall")
+    machine.node.stop()
+    assert not re.search("lookup 41|table 41|proto 66", web.rules() + web.inside(sh, "ip -6 route show table all"))
 
 
 # ---- where connections go ----

@@ -43,6 +43,7 @@ foreach name : [
     'sandbox_find_addresses',
     'sandbox_is_in_use',
     'sandbox_open',
+    'sandbox_repair',
     'scan_run',
 ]
     pod_table_wraps += '-Wl,--wrap=' + name

@@ -64,6 +64,7 @@ __typeof__(sandbox_clean) __wrap_sandbox_clean;
 __typeof__(sandbox_find_addresses) __wrap_sandbox_find_addresses;
 __typeof__(sandbox_is_in_use) __wrap_sandbox_is_in_use;
 __typeof__(sandbox_open) __wrap_sandbox_open;
+__typeof__(sandbox_repair) __wrap_sandbox_repair;
 __typeof__(scan_run) __wrap_scan_run;
 
 void
@@ -123,8 +124,17 @@ __wrap_sandbox_is_in_use(const struct sandbox *s)
 gs_err
 __wrap_sandbox_open(struct sandbox *s, int fd)
 {
-    *s = (struct sandbox){ .netns = next_netns, .fd = fd, .nftables = -1 };
+    *s = (struct sandbox){ .netns = next_netns, .fd = fd, .nftables = -1, .watch = -1 };
     return GS_E_OK;
+}
+
+gs_err
+__wrap_sandbox_repair(struct sandbox *s, const struct pod_plan *plan, bool *restored,
+                      struct gs_why *why)
+{
+    (void)restored;
+    assert_true(plan->mode != POD_CAPTURED || s->nftables >= 0);
+    return may_fail(why);
 }
 
 void

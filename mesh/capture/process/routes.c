@@ -183,30 +183,113 @@ routes_set(int fd, const struct route *range, struct gs_why *why)
 
 /* ---- marked packets ---- */
 
-int
-routes_change_marked(int fd, enum routes_change change, int family, const struct marked_route *m)
+/* Adds or deletes a route of the type `local`. If `to` is NULL, it is the default route. To delete
+ * a route of any device, pass 0 as `device` and `metric`. */
+static int
+change_local(int fd, uint16_t type, struct rtmsg route, const void *to, uint32_t device,
+             uint32_t metric)
 {
-    bool adds = change == ROUTES_ADD;
-    uint16_t flags = adds ? NLM_F_CREATE | NLM_F_EXCL : 0;
-    struct fib_rule_hdr rule = { (uint8_t)family, .table = m->table, .action = FR_ACT_TO_TBL };
-    struct rtmsg route = { .rtm_family = (uint8_t)family,
-                           .rtm_table = m->table,
-                           .rtm_protocol = PROTOCOL,
-                           .rtm_scope = RT_SCOPE_HOST,
-                           .rtm_type = RTN_LOCAL };
+    size_t bytes = route.rtm_family == AF_INET ? 4 : 16;
     struct netlink_request r;
-    int error;
+
+    route.rtm_dst_len = to ? (uint8_t)(8 * bytes) : 0;
+    route.rtm_protocol = PROTOCOL;
+    route.rtm_scope = RT_SCOPE_HOST;
+    route.rtm_type = RTN_LOCAL;
+    netlink_request_init(&r);
+    netlink_message(&r, type, type == RTM_NEWROUTE ? NLM_F_CREATE | NLM_F_EXCL : 0, &route,
+                    sizeof(route));
+    if (to)
+        netlink_put(&r, RTA_DST, to, bytes);
+    netlink_put(&r, RTA_OIF, &device, sizeof(device));
+    netlink_put(&r, RTA_PRIORITY, &metric, sizeof(metric));
+    return send_and_free(fd, &r, NULL);
+}
+
+static int
+change_marked_route(int fd, uint16_t type, int family, const struct marked_route *m)
+{
+    struct rtmsg route = { .rtm_family = (uint8_t)family, .rtm_table = m->table };
+
+    return change_local(fd, type, route, NULL, LOOPBACK_DEVICE, 0);
+}
+
+/* To delete our rule whatever its priority is, pass NULL as `priority`. */
+static int
+change_rule(int fd, uint16_t type, int family, const struct marked_route *m,
+            const uint32_t *priority)
+{
+    struct fib_rule_hdr rule = { (uint8_t)family, .table = m->table, .action = FR_ACT_TO_TBL };
+    struct netlink_request r;
 
     netlink_request_init(&r);
-    netlink_message(&r, adds ? RTM_NEWROUTE : RTM_DELROUTE, flags, &route, sizeof(route));
-    netlink_put(&r, RTA_OIF, &(uint32_t){ LOOPBACK_DEVICE }, sizeof(uint32_t));
-    error = send_and_free(fd, &r, NULL);
-    if (adds && error && error != EEXIST)
-        return error;
-    netlink_request_init(&r);
-    netlink_message(&r, adds ? RTM_NEWRULE : RTM_DELRULE, flags, &rule, sizeof(rule));
-    netlink_put(&r, FRA_PRIORITY, &m->priority, sizeof(m->priority));
+    netlink_message(&r, type, type == RTM_NEWRULE ? NLM_F_CREATE | NLM_F_EXCL : 0, &rule,
+                    sizeof(rule));
+    if (priority)
+        netlink_put(&r, FRA_PRIORITY, priority, sizeof(*priority));
     netlink_put(&r, FRA_FWMARK, &m->mark, sizeof(m->mark));
-    error = send_and_free(fd, &r, NULL);
-    return error == (adds ? EEXIST : ENOENT) ? 0 : error;
+    return send_and_free(fd, &r, NULL);
+}
+
+/* The lowest priority numbers among the routing rules. UINT32_MAX: there is no such rule. */
+struct rule_order {
+    const struct marked_route *route;
+    uint32_t ours;
+    uint32_t foreign; /* rules with priority 0 do not count, because none can come before them */
+};
+
+static void
+on_rule(void *arg, uint16_t type, struct gs_slice payload)
+{
+    struct rule_order *o = arg;
+    uint32_t priority = 0, mark = 0;
+    struct fib_rule_hdr rule;
+
+    if (type != RTM_NEWRULE || !netlink_take_header(&payload, &rule, sizeof(rule)))
+        return;
+    (void)netlink_find(payload, FRA_PRIORITY, &priority, sizeof(priority));
+    (void)netlink_find(payload, FRA_FWMARK, &mark, sizeof(mark));
+    if (rule.table == o->route->table && mark == o->route->mark)
+        o->ours = priority < o->ours ? priority : o->ours;
+    else if (priority > 0 && priority < o->foreign)
+        o->foreign = priority;
+}
+
+/* The order matters because of VPN clients such as wg-quick. They add rules without a priority,
+ * which the kernel puts in front of all others. Such a rule would send our marked packets into the
+ * tunnel. */
+int
+routes_add_marked(int fd, int family, const struct marked_route *m, bool *changed)
+{
+    struct rule_order o = { m, UINT32_MAX, UINT32_MAX };
+    int error = change_marked_route(fd, RTM_NEWROUTE, family, m);
+    struct netlink_request r;
+    uint32_t priority;
+
+    if (error && error != EEXIST)
+        return error;
+    *changed = *changed || !error;
+    netlink_request_init(&r);
+    netlink_message(&r, RTM_GETRULE, NLM_F_DUMP, &(struct fib_rule_hdr){ (uint8_t)family },
+                    sizeof(struct fib_rule_hdr));
+    error = netlink_send(fd, &r, on_rule, &o);
+    netlink_request_fini(&r);
+    if (error || o.ours < o.foreign)
+        return error;
+    priority = o.foreign > m->priority ? m->priority : o.foreign - 1;
+    if ((error = change_rule(fd, RTM_NEWRULE, family, m, &priority)) != 0)
+        return error;
+    *changed = true;
+    return o.ours == UINT32_MAX ? 0 : change_rule(fd, RTM_DELRULE, family, m, &o.ours);
+}
+
+int
+routes_remove_marked(int fd, int family, const struct marked_route *m)
+{
+    int error = 0;
+
+    (void)change_marked_route(fd, RTM_DELROUTE, family, m);
+    for (int i = 0; i < OURS_MAX && !error; i++)
+        error = change_rule(fd, RTM_DELRULE, family, m, NULL);
+    return error == ENOENT ? 0 : error;
 }

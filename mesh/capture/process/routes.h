@@ -36,7 +36,11 @@ struct marked_route {
     uint32_t priority, mark;
     uint8_t table;
 };
-enum routes_change { ROUTES_ADD, ROUTES_REMOVE };
-/* family: AF_INET or AF_INET6. Returns 0, also if nothing had to change, or a value of errno. */
-int routes_change_marked(int fd, enum routes_change change, int family,
-                         const struct marked_route *m);
+
+/* The following functions take AF_INET or AF_INET6 as `family`. They return 0, also if nothing had
+ * to change, or a value of errno. */
+
+/* Adds the rule and the route if they are missing, and then sets *changed. If another program's
+ * rule comes before m->priority, our rule moves in front of that one. */
+int routes_add_marked(int fd, int family, const struct marked_route *m, bool *changed);
+int routes_remove_marked(int fd, int family, const struct marked_route *m);

@@ -49,6 +49,9 @@
 #define ENTRY_SOON_MS 10
 #define ENTRY_AGAIN_MS 2000
 #define SPIRE_SOCKET_MS 500
+/* The pause after a repair of the pods, so that a pod which keeps changing its routes cannot keep
+ * the parent busy. */
+#define REPAIR_PAUSE_MS 250
 /* The parent restarts a crashed node at most this many times within CRASHES_MS. After one more
  * crash, the parent exits and capture ends. */
 #define CRASHES_MAX 5
@@ -106,9 +109,10 @@ struct parent {
     bool has_entry; /* the CNI entry was installed at least once */
     unsigned crashes;
     uint64_t crashes_since_ms;
-    struct gs_timer deadline, entry, spire;
+    struct gs_timer deadline, entry, spire, repair_pause;
     struct gs_signal *signals[GS_COUNT(signal_numbers)];
     uv_fs_event_t conf_dir;
+    uv_poll_t changes; /* of the pods' addresses and routes */
     struct gs_why failure;
 };
 
@@ -193,9 +197,11 @@ end(struct parent *p, const char *failure)
     gs_loop_disarm(p->loop, &p->deadline);
     gs_loop_disarm(p->loop, &p->entry);
     gs_loop_disarm(p->loop, &p->spire);
+    gs_loop_disarm(p->loop, &p->repair_pause);
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         gs_signal_close(p->signals[i]);
     uv_close((uv_handle_t *)&p->conf_dir, NULL);
+    uv_close((uv_handle_t *)&p->changes, NULL);
     gs_loop_stop(p->loop);
 }
 
@@ -260,6 +266,30 @@ on_entry(struct gs_timer *t)
     p->status.cni = why;
     p->status.has_entry = !why.text[0];
     send_status(p);
+}
+
+/* ---- the pods' networks ---- */
+
+static void
+on_changes(uv_poll_t *h, int status, int events)
+{
+    struct parent *p = h->data;
+
+    (void)status;
+    (void)events;
+    (void)uv_poll_stop(h);
+    gs_loop_clock(p->loop);
+    table_repair(&p->table);
+    gs_loop_clock(p->loop);
+    gs_loop_arm(p->loop, &p->repair_pause, REPAIR_PAUSE_MS);
+}
+
+static void
+on_repair_pause(struct gs_timer *t)
+{
+    struct parent *p = GS_CONTAINER(t, struct parent, repair_pause);
+
+    (void)uv_poll_start(&p->changes, UV_READABLE, on_changes);
 }
 
 /* ---- the node ---- */
@@ -612,10 +642,12 @@ start(struct parent *p, int listener)
     gs_timer_init(&p->deadline, on_deadline);
     gs_timer_init(&p->entry, on_entry);
     gs_timer_init(&p->spire, on_spire);
+    gs_timer_init(&p->repair_pause, on_repair_pause);
     if (p->o->spire_socket)
         on_spire(&p->spire);
     GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->conf_dir) == 0);
-    p->conf_dir.data = p;
+    GS_ASSERT(uv_poll_init(gs_loop_uv(p->loop), &p->changes, network_changes_fd()) == 0);
+    p->conf_dir.data = p->changes.data = p;
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         p->signals[i] = gs_signal_watch(p->loop, signal_numbers[i], on_signal, p);
     p->listener = gs_listener_new(
@@ -623,6 +655,7 @@ start(struct parent *p, int listener)
     p->has_retired = is_noted_as_retired(p);
     if (sandbox_prove(&p->status.proof) != GS_E_OK)
         LOG_ERROR("pods.cannot_capture", "why=\"%s\"", p->status.proof.text);
+    on_repair_pause(&p->repair_pause);
     on_deadline(&p->deadline);
 }
 

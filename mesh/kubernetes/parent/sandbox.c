@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ifaddrs.h>
+#include <inttypes.h>
 #include <net/if.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -17,6 +18,7 @@
 #include <linux/nsfs.h>
 #include <linux/sock_diag.h>
 
+#include <gossamer/base/log.h>
 #include <gossamer/base/netns.h>
 
 #include "mesh/capture/process/nft.h"
@@ -84,7 +86,7 @@ sandbox_open(struct sandbox *s, int fd)
         close(fd);
         return GS_E_DENIED;
     }
-    *s = (struct sandbox){ .netns = st.st_ino, .fd = fd, .nftables = -1 };
+    *s = (struct sandbox){ .netns = st.st_ino, .fd = fd, .nftables = -1, .watch = -1 };
     return GS_E_OK;
 }
 
@@ -100,7 +102,9 @@ sandbox_close_sockets(struct sandbox *s)
 {
     if (s->netns && s->nftables >= 0)
         close(s->nftables);
-    s->nftables = -1;
+    if (s->netns && s->watch >= 0)
+        close(s->watch);
+    s->nftables = s->watch = -1;
     close_listeners(s);
 }
 
@@ -179,25 +183,46 @@ open_listeners(struct sandbox *s, struct gs_why *why)
     return GS_E_OK;
 }
 
-/* Adds or removes the routes that keep the application's replies to the node inside the pod.
- * Without them the replies would leave the pod, because the node connects with the caller's
- * address. An IPv6 error is ignored unless the pod has an IPv6 address, because the pod may lack
- * IPv6 altogether. */
+/* Turns the results of a change of the routes into an error. An IPv6 error is ignored unless the
+ * pod has an IPv6 address, because the pod may lack IPv6 altogether. */
 static gs_err
-change_routes(const struct sandbox *s, enum routes_change change, struct gs_why *why)
+judge_routes(const struct sandbox *s, int error, int error6, struct gs_why *why)
 {
-    int fd = netlink_open(NETLINK_ROUTE);
-    int error = fd < 0 ? errno : routes_change_marked(fd, change, AF_INET, &replies);
-    int error6 = fd < 0 ? 0 : routes_change_marked(fd, change, AF_INET6, &replies);
-
-    if (fd >= 0)
-        close(fd);
     if (!error && (s->ips[0].family == 6 || s->ips[1].family == 6))
         error = error6;
     if (error)
         return gs_refuse(why, GS_E_IO, "cannot change the pod's routing rules: %s",
                          strerror(error));
     return GS_E_OK;
+}
+
+/* Adds the routes that keep the application's replies to the node inside the pod, and sets *added
+ * if they were missing. Without them the replies would leave the pod, because the node connects
+ * with the caller's address. */
+static gs_err
+add_routes(const struct sandbox *s, bool *added, struct gs_why *why)
+{
+    int fd = netlink_open(NETLINK_ROUTE), error, error6;
+
+    if (fd < 0)
+        return judge_routes(s, errno, 0, why);
+    error = routes_add_marked(fd, AF_INET, &replies, added);
+    error6 = routes_add_marked(fd, AF_INET6, &replies, added);
+    close(fd);
+    return judge_routes(s, error, error6, why);
+}
+
+static gs_err
+remove_routes(const struct sandbox *s, struct gs_why *why)
+{
+    int fd = netlink_open(NETLINK_ROUTE), error, error6;
+
+    if (fd < 0)
+        return judge_routes(s, errno, 0, why);
+    error = routes_remove_marked(fd, AF_INET, &replies);
+    error6 = routes_remove_marked(fd, AF_INET6, &replies);
+    close(fd);
+    return judge_routes(s, error, error6, why);
 }
 
 /* The first address of each family, except loopback and link-local ones. */
@@ -230,13 +255,13 @@ sandbox_find_addresses(struct sandbox *s)
     sandbox_leave();
 }
 
+/* Opens the sockets that are missing, reads the pod's addresses, and adds its routes. */
 static gs_err
-prepare(struct sandbox *s, struct gs_why *why)
+prepare(struct sandbox *s, bool *added_routes, struct gs_why *why)
 {
     gs_err e;
 
     raise_loopback();
-    find_addresses(s);
     if (s->listener_count == 0 && (e = open_listeners(s, why)) != GS_E_OK)
         return e;
     if (s->nftables < 0) {
@@ -244,7 +269,16 @@ prepare(struct sandbox *s, struct gs_why *why)
             return gs_refuse(why, GS_E_UNSUPPORTED, "cannot use nfnetlink: %s", strerror(errno));
         s->had_rules = nft_find_table(s->nftables, RULES_GUARD_TABLE) == 0;
     }
-    return change_routes(s, ROUTES_ADD, why);
+    /* Start to watch before reading, so that no change falls in between. */
+    if (s->watch < 0 && (s->watch = network_watch()) < 0)
+        return gs_refuse(why, GS_E_IO, "cannot watch the pod's routes: %s", strerror(errno));
+    find_addresses(s);
+    network_list_addresses(s->ips, &s->addresses);
+    if (s->addresses.omitted > 0)
+        LOG_WARN("pod.too_many_addresses", "address=%s limit=%d omitted=%" PRIu32,
+                 gs_addr_ip_text(&s->ips[0], (char[GS_ADDR_TEXT]){ 0 }), POD_ADDRESSES_MAX,
+                 s->addresses.omitted);
+    return add_routes(s, added_routes, why);
 }
 
 /* ---- applying ---- */
@@ -272,22 +306,62 @@ source_for(struct gs_addr to)
     return from;
 }
 
+bool
+sandbox_has_changed(struct sandbox *s)
+{
+    if (!s->netns || s->watch < 0 || !network_take_changes(s->watch))
+        return false;
+    s->is_stale = true;
+    return true;
+}
+
+/* Does the part of the work that needs the calling thread inside the pod, if there is any. */
 static gs_err
-apply(struct sandbox *s, struct rules *rules, struct gs_why *why)
+look_inside(struct sandbox *s, bool *added_routes, struct gs_why *why)
 {
     gs_err e = GS_E_OK;
 
-    if (rules->plan->mode == POD_CAPTURED) {
-        if (!sandbox_enter(s->fd))
-            return refuse_entry(why);
-        e = prepare(s, why);
-        sandbox_leave();
-    }
-    if (e != GS_E_OK || s->nftables < 0)
-        return e;
+    (void)sandbox_has_changed(s);
+    if (!s->is_stale)
+        return GS_E_OK;
+    if (!sandbox_enter(s->fd))
+        return refuse_entry(why);
+    if (s->is_stale)
+        e = prepare(s, added_routes, why);
+    s->is_stale = e != GS_E_OK;
+    sandbox_leave();
+    return e;
+}
+
+/* Writes the pod's rules, unless they are up to date. */
+static gs_err
+write_rules(struct sandbox *s, struct rules *rules, struct gs_why *why)
+{
+    uint64_t hash = gs_hash(&s->addresses, sizeof(s->addresses), 0) | 1;
+    gs_err e;
+
+    if (hash == s->written)
+        return GS_E_OK;
     for (size_t i = 0; i < GS_COUNT(s->ips); i++)
         rules->kubelet[i] = source_for(s->ips[i]);
-    if ((e = rules_write(s->nftables, rules, why)) == GS_E_OK && rules->plan->mode == POD_DIRECT)
+    e = rules_write(s->nftables, rules, why);
+    s->written = e == GS_E_OK ? hash : 0;
+    return e;
+}
+
+static gs_err
+apply(struct sandbox *s, struct rules *rules, struct gs_why *why)
+{
+    bool added_routes = false;
+    gs_err e = GS_E_OK;
+
+    s->is_stale = true;
+    s->written = 0;
+    if (rules->plan->mode == POD_CAPTURED)
+        e = look_inside(s, &added_routes, why);
+    if (e != GS_E_OK || s->nftables < 0)
+        return e;
+    if ((e = write_rules(s, rules, why)) == GS_E_OK && rules->plan->mode == POD_DIRECT)
         close_listeners(s);
     return e;
 }
@@ -296,6 +370,25 @@ gs_err
 sandbox_apply(struct sandbox *s, const struct pod_plan *plan, struct gs_why *why)
 {
     return apply(s, &(struct rules){ .plan = plan }, why);
+}
+
+gs_err
+sandbox_repair(struct sandbox *s, const struct pod_plan *plan, bool *restored, struct gs_why *why)
+{
+    struct rules rules = { .plan = plan };
+    gs_err routes, e;
+
+    if (plan->mode != POD_CAPTURED)
+        return GS_E_OK;
+    routes = look_inside(s, restored, why);
+    /* `nft flush ruleset` deletes the guard. It cannot delete the other table, which has an
+     * owner. */
+    if (nft_find_table(s->nftables, RULES_GUARD_TABLE) == ENOENT) {
+        s->written = 0;
+        *restored = true;
+    }
+    e = write_rules(s, &rules, why);
+    return e != GS_E_OK ? e : routes;
 }
 
 gs_err
@@ -308,7 +401,7 @@ sandbox_clean(const struct sandbox *s, struct gs_why *why)
         return refuse_entry(why);
     fd = netlink_open(NETLINK_NETFILTER);
     if ((e = rules_remove_guard(fd, why)) == GS_E_OK)
-        e = change_routes(s, ROUTES_REMOVE, why);
+        e = remove_routes(s, why);
     sandbox_leave();
     if (fd >= 0)
         close(fd);

@@ -2,7 +2,7 @@
  * the namespace on the calling thread, and return to the host's. */
 #pragma once
 
-#include "mesh/kubernetes/parent/wire.h"
+#include "mesh/kubernetes/parent/network.h"
 
 /* The network namespace of a pod. The struct is all zero if no namespace is open. */
 struct sandbox {
@@ -16,6 +16,13 @@ struct sandbox {
     bool had_rules;
     /* The pod's IP addresses, at most one of each family. An unused entry has family 0. */
     struct gs_addr ips[2];
+    /* The remaining fields are private to sandbox.c. */
+    int watch; /* from network_watch(); -1: none */
+    /* The pod's routes and `addresses` may be out of date, because of a change in the pod, or
+     * because the last attempt has failed. */
+    bool is_stale;
+    struct pod_addresses addresses;
+    uint64_t written; /* the hash of what the pod's rules depend on besides the plan; 0: no rules */
 };
 
 /* Opens the namespace of this process as the host's. Call it first. */
@@ -37,6 +44,13 @@ void sandbox_find_addresses(struct sandbox *s); /* sets s->ips; sandbox_apply() 
 /* Brings listeners, routes and rules in line with the plan. */
 gs_err sandbox_apply(struct sandbox *s, const struct pod_plan *plan, struct gs_why *why)
     GS_MUST_CHECK;
+/* Keeps the pod in line with the plan that sandbox_apply() has last got. It restores the routes and
+ * the guard table (rules.h) if a program in the pod has removed them, and then sets *restored. It
+ * also follows the pod's devices and addresses. Cheap if nothing has changed. */
+gs_err sandbox_repair(struct sandbox *s, const struct pod_plan *plan, bool *restored,
+                      struct gs_why *why) GS_MUST_CHECK;
+/* Returns whether the pod's addresses or routes have changed, so that sandbox_repair() has work. */
+bool sandbox_has_changed(struct sandbox *s);
 /* Does a connection in the pod still depend on gossamer's nftables tables or routes? Also returns
  * true if that cannot be found out. */
 bool sandbox_is_in_use(const struct sandbox *s);

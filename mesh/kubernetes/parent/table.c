@@ -172,6 +172,18 @@ answer_plugin(struct pod *p, const struct pod_plan *plan)
 }
 
 static gs_err
+repair(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
+{
+    bool restored = false;
+    gs_err e = sandbox_repair(&p->box, plan, &restored, why);
+
+    if (restored && e == GS_E_OK)
+        LOG_WARN("pod.repaired", "uid=%s why=\"a program in the pod has changed gossamer's rules\"",
+                 p->plan.uid);
+    return e;
+}
+
+static gs_err
 apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
 {
     uint64_t hash = gs_hash(plan, sizeof(*plan), 0) | 1;
@@ -179,7 +191,7 @@ apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
     gs_err e;
 
     if (p->applied == hash)
-        return GS_E_OK;
+        return had_rules ? repair(p, plan, why) : GS_E_OK;
     p->applied = 0;
     if (!had_rules)
         p->sets = SETS_EMPTY;
@@ -448,6 +460,15 @@ table_forget(struct table *t, const char *uid)
      * way, and without this one the node would take the pod for captured again. */
     report(p);
     drop(p);
+}
+
+void
+table_repair(struct table *t)
+{
+    EACH_POD(p, t) {
+        if (sandbox_has_changed(&p->box))
+            reconcile(p);
+    }
 }
 
 /* ---- the plugin ---- */

@@ -86,6 +86,9 @@ void table_refuse(struct table *t, struct refused list);
 void table_end_refusals(struct table *t);
 bool table_is_served(const struct table *t); /* do the workers serve all captured pods? */
 void table_forget(struct table *t, const char *uid);
+/* Repairs the pods whose addresses or routes have changed. Call it when network_changes_fd() is
+ * readable. */
+void table_repair(struct table *t);
 
 /* Adds the network namespace that the CNI plugin has reported for a pod. Takes the descriptor, and
  * borrows the channel until table_plugin_left(). Returns false if the namespace is not acceptable,
