@@ -260,7 +260,9 @@ node_pods_find(const struct node_pods *p, const char *uid)
 bool
 node_pods_holds_new(const struct node_pods *p)
 {
-    return p && p->state == PODS_PLANNING && p->status.has_entry && !p->status.is_uninstalled;
+    if (!p || p->state != PODS_PLANNING || p->status.proof.text[0])
+        return false;
+    return p->status.has_entry && !p->status.is_uninstalled;
 }
 
 bool

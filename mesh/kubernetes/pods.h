@@ -61,7 +61,8 @@ void node_pods_set(struct node_pods *p, const struct pod_list *list);
 /* Returns the capture of the pod with this UID, or NULL if the pod is not captured. The result is
  * borrowed until the next change. */
 const struct pod_capture *node_pods_find(const struct node_pods *p, const char *uid);
-/* Whether the CNI plugin is installed and makes new pods wait for their capture. */
+/* Whether the CNI plugin is installed and makes new pods wait for their capture. Returns false
+ * if this machine cannot capture pods, because they would wait for ever. */
 bool node_pods_holds_new(const struct node_pods *p);
 /* Whether gossamer was uninstalled from this node, so that all pods must leave the mesh. */
 bool node_pods_is_uninstalled(const struct node_pods *p);

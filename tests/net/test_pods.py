@@ -590,7 +590,14 @@ def test_a_machine_that_cannot_capture(machine):
     parent = machine.start(without)
     wait_for("the reason", lambda: "not ready: cannot" in machine.ready(parent).stderr)
     wait_for("the node", machine.node.is_ready)
-    assert machine.findings().keys() == {"proof"} and not machine.has_entry()
+    assert machine.findings().keys() == {"proof"} and machine.has_entry()
+    labelled = Pod(machine, "labelled", "plain", {"gossamer.dev/mesh": "enabled"})
+    exempt = Pod(machine, "exempt", labels={"gossamer.dev/mesh": "disabled"})
+    machine.api.put(labelled.manifest, exempt.manifest)
+    held = labelled.add()
+    assert exempt.add().wait() == 0
+    assert "this Node cannot capture pods: cannot" in json.load(held.stdout)["details"] and held.wait() == 1
+    machine.api.delete(labelled.manifest, exempt.manifest)
     machine.node.stop()
 
     web = Pod(machine, "web").run()

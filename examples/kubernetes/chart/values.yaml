@@ -10,7 +10,7 @@ cni:
   #   GKE: binDir /home/kubernetes/bin
   confDir: /etc/cni/net.d
   binDir: /opt/cni/bin
-  # While gossamer is down on a node, new pods of meshed namespaces wait there.
+  # While gossamer is down on a node, or cannot capture pods on it, new pods of meshed namespaces wait there.
   # With true they start without the mesh, so STRICT and AuthorizationPolicy do not protect them.
   failOpen: false
   # Register new Nodes with the taint gossamer.dev/not-ready:NoSchedule, so that no pod starts there before gossamer.

@@ -222,14 +222,15 @@ on_conf_dir(uv_fs_event_t *h, const char *name, int events, int status)
 }
 
 /* Whether this parent must keep the CNI entry installed. It does so even while the node is not
- * ready, because new pods of meshed namespaces must wait for the node. */
+ * ready, or if this machine cannot capture pods at all, because meshed pods must not start without
+ * their protection. */
 static bool
 keeps_entry(const struct parent *p)
 {
     bool is_in_charge =
         gs_fsm_is(&p->fsm, SERVING) || (gs_fsm_is(&p->fsm, STARTING) && !p->predecessor);
 
-    return is_in_charge && !p->status.proof.text[0] && !p->status.is_uninstalled;
+    return is_in_charge && !p->status.is_uninstalled;
 }
 
 static void
@@ -359,8 +360,7 @@ on_serving_message(struct parent *p, const struct gs_message *m)
         table_refuse(&p->table, refused);
         send_text(p->table.node, WIRE_REFUSING, "");
     } else if (m->type == WIRE_COMPLETE) {
-        if (!p->status.proof.text[0])
-            table_set_duty(&p->table, p->status.is_uninstalled ? TABLE_REMOVING : TABLE_CAPTURING);
+        table_set_duty(&p->table, p->status.is_uninstalled ? TABLE_REMOVING : TABLE_CAPTURING);
         p->ready_ms = p->loop->now_ms + SERVE_MS;
         gs_trim();
     } else if (m->type == WIRE_STOPPING) {
@@ -653,8 +653,10 @@ start(struct parent *p, int listener)
     p->listener = gs_listener_new(
         p->loop, listener, &(struct gs_listener_events){ .accepted = on_accepted, .arg = p });
     p->has_retired = is_noted_as_retired(p);
-    if (sandbox_prove(&p->status.proof) != GS_E_OK)
+    if (sandbox_prove(&p->status.proof) != GS_E_OK) {
         LOG_ERROR("pods.cannot_capture", "why=\"%s\"", p->status.proof.text);
+        p->table.obstacle = p->status.proof.text;
+    }
     on_repair_pause(&p->repair_pause);
     on_deadline(&p->deadline);
 }

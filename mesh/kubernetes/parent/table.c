@@ -246,7 +246,11 @@ reconcile(struct pod *p)
 
     if (!p->has_plan || !writes_rules(p->table))
         return;
-    if (plan.mode == POD_CAPTURED || has_rules(p)) {
+    if (p->table->obstacle) {
+        if (plan.mode == POD_CAPTURED)
+            e = gs_refuse(&why, GS_E_UNSUPPORTED, "this Node cannot capture pods: %s",
+                          p->table->obstacle);
+    } else if (plan.mode == POD_CAPTURED || has_rules(p)) {
         p->is_clean = false;
         if (p->box.netns)
             e = apply(p, &plan, &why);
@@ -267,7 +271,7 @@ reconcile(struct pod *p)
 static bool
 is_missing(const struct pod *p)
 {
-    if (!p->has_plan || p->is_clean || p->plugin)
+    if (!p->has_plan || p->is_clean || p->plugin || p->table->obstacle)
         return false;
     if (p->plan.mode != POD_CAPTURED || p->table->duty == TABLE_REMOVING)
         return !p->box.netns;

@@ -46,6 +46,9 @@ struct table {
     struct sockets sockets;
     struct refused refused;
     struct gs_channel *node, *successor; /* borrowed; NULL: none */
+    /* Why this machine cannot capture pods, or NULL if it can. Borrowed. The table then writes no
+     * rules, and gives this reason to the CNI plugins of meshed pods, so that those pods wait. */
+    const char *obstacle;
     /* What the table does with the node's plans for the pods. Only the parent of the active node
      * writes nftables rules. The usual transitions are these:
      *
