@@ -1,5 +1,7 @@
 /* api.c - reports the state of this node's pods to `gossamer check`, and has the API routes of
  * `gossamer pods uninstall`. It also has the table through which the node calls pods.c. */
+#include <sys/utsname.h>
+
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits/gossip.h>
 
@@ -16,6 +18,37 @@
 #define RESTORED_RECENTLY_MS 3600000
 
 /* ---- findings ---- */
+
+void
+node_pods_put_kernel(struct check_lines *l, const struct parent_status *s)
+{
+    struct utsname system = { .release = "" };
+
+    (void)uname(&system);
+    if (s->proof.text[0]) {
+        check_put(l, "pods", "proof", CHECK_ERROR,
+                  strstr(s->proof.text, "lacks")
+                      ? "use a Node image with Linux 5.12 or later that has this module"
+                      : "install the chart with --set privileged=true",
+                  "this Node cannot capture pods, so meshed pods do not start here unless "
+                  "cni.failOpen is set: %s",
+                  s->proof.text);
+        return;
+    }
+    check_put(l, "pods", "proof", CHECK_OK, NULL, "Linux %s can capture pods%s", system.release,
+              s->lacks & LACKS_NFT_FIB ? ", although it lacks nft_fib_inet" : "");
+    if (s->lacks & LACKS_NFT_SOCKET)
+        check_put(l, "pods", "nft-socket", CHECK_WARNING,
+                  "if that matters, use a Node image that has the module",
+                  "the kernel lacks nft_socket. Pods are protected all the same, but connect() to "
+                  "a closed port of a meshed pod succeeds, probes notice a change of a port up to "
+                  "2 s late, and a pod's own NAT rules apply only in the chain output");
+    if (s->lacks & LACKS_TCP_DIAG)
+        check_put(l, "pods", "tcp-diag", CHECK_WARNING,
+                  "load that module, or use exec probes, or exclude the probes' ports",
+                  "the kernel lacks tcp_diag, so kubelet's probes count as plaintext calls, which "
+                  "STRICT and AuthorizationPolicies refuse");
+}
 
 static void
 put_entry(struct check_lines *l, const struct node *n, const struct parent_status *s)
@@ -89,17 +122,15 @@ put_findings(struct check_lines *l, const struct node *n)
 
     if (!s)
         return;
-    if (s->proof.text[0]) {
-        check_put(l, "pods", "proof", CHECK_ERROR,
-                  "load the kernel module, or install with privileged=true",
-                  "this node cannot capture pods: %s", s->proof.text);
-    } else if (s->is_uninstalled) {
+    node_pods_put_kernel(l, s);
+    if (s->is_uninstalled) {
         check_put(l, "pods", "uninstalled", CHECK_WARNING,
                   "delete the DaemonSet, or restart it to capture pods again",
                   "gossamer was uninstalled from this node, so no pod is captured");
     } else {
         put_entry(l, n, s);
-        put_pods(l, n);
+        if (!s->proof.text[0])
+            put_pods(l, n);
     }
 }
 

@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import private
-from lib import kube, wait
+from lib import gossamer, kube, wait
 from lib.gossamer import manifest
 from lib.http1 import Client
 from lib.issuer import Issuer, Spire, secure
@@ -214,6 +214,7 @@ class Machine:
 
     def __init__(self, mesh):
         self.folder, self.pods, self.api = mesh.folder, [], kube.ApiServer(mesh.folder)
+        self.program, self.environment = BIN, {}
         self.conf, self.bin = self.folder / "net.d", self.folder / "bin"
         for folder in self.conf, self.bin:
             folder.mkdir()
@@ -230,9 +231,9 @@ class Machine:
         """A mount namespace stands for the container."""
         with open(self.node.log_file, "ab") as log:
             self.node.process = subprocess.Popen(
-                ["unshare", "-m", "--propagation", "slave", *wrapper, BIN, "pods", "run", "-c", self.node.file,
+                ["unshare", "-m", "--propagation", "slave", *wrapper, self.program, "pods", "run", "-c", self.node.file,
                  "--cni-conf-dir", self.conf, "--cni-bin-dir", self.bin],
-                stdout=log, stderr=log, env=environment(POD_UID=uid or str(uuid.uuid4())))
+                stdout=log, stderr=log, env=environment(POD_UID=uid or str(uuid.uuid4()), **self.environment))
         self.node.exit_code = 0
         return self.node.process
 
@@ -617,6 +618,107 @@ def test_a_machine_that_cannot_capture(machine):
 # ---- other kernels and networks ----
 
 
+@pytest.fixture
+def small_kernel(machine):
+    """A machine whose kernel lacks nft_socket and nft_fib_inet. `./run outside modules` has a real one, and sets SMALL_KERNEL.
+    Otherwise small_kernel.c imitates it."""
+    if "SMALL_KERNEL" not in os.environ:
+        program = PLUGIN.parent / "tests" / "gossamer_with_a_bug"
+        if not program.exists():
+            pytest.skip(f"{program} is not built")
+        shutil.copy(PLUGIN, machine.folder)
+        machine.program = shutil.copy(program, machine.folder)
+    return machine
+
+
+def connect(caller, address):
+    """caller: None for the host."""
+    return caller.inside(socket.create_connection, address, DEADLINE_S) if caller else socket.create_connection(address, DEADLINE_S)
+
+
+def get(caller, address):
+    """The response to a GET request, or "" if the connection fails."""
+    with contextlib.suppress(ConnectionError), connect(caller, address) as s:
+        s.sendall(b"GET / HTTP/1.1\r\nhost: web\r\n\r\n")
+        return s.recv(4096).decode()
+    return ""
+
+
+def serve_echo(pod, port):
+    serve(pod, port, lambda data, _: b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%b" % (len(data), data))
+
+
+def test_a_small_kernel_has_mutual_tls_strict_and_routes(small_kernel, mesh):
+    def call_from_vm():
+        with Client((vm.host, 5150)) as c:
+            return c.ask(host="web").body
+
+    machine, app = small_kernel, mesh.app("legacy")
+    client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    serve_echo(web, 8000)
+    machine.api.put(kube.kube_service("web", target=8000, clusterIPs=["10.96.9.9"]))
+    machine.run()
+    assert machine.findings().keys() == {"nft-socket"} and not re.search("socket|fib", web.rules())
+    assert "URI=spiffe://cluster.local/ns/default/sa/default" in wait_for("the Service", lambda: get(client, ("10.96.9.9", 80)))
+    calls = [plain.call(web.ip), plain.call(web.ip6)]
+    assert [(c.source, c.is_proxied) for c in calls] == [(plain.ip, True), (plain.ip6, True)]
+
+    vm = mesh.node([gossamer.service("legacy", v1=app), {"name": "job", "outbound": f"{machine.node.host}:5150"}], start=False,
+                   gossip={"key_file": str(shutil.copy(mesh.key, machine.folder / "vm.key"))})
+    vm.host = machine.node.host
+    vm.start()
+    machine.api.put(STRICT)
+    wait_for("the guard", web.is_guarded)
+    wait_for("a call with mutual TLS", lambda: b"URI=spiffe://cluster.local/ns/default/sa/job" in call_from_vm())
+    assert not reaches(plain, web.ip) and not reaches(plain, web.ip6) and " 403 " in get(plain, (web.ip, 8000))
+
+    machine.api.put(manifest("VirtualService", "web", {"hosts": ["web"], "http": [{"route": [{"destination": {"host": "legacy"}}]}]}))
+    wait_for("the route to the other node", lambda: get(client, ("10.96.9.9", 80)) and app.requests)
+
+
+def test_a_small_kernel_keeps_the_meaning_of_probes(small_kernel):
+    def is_open(ip):
+        return not is_refused(None, ip, 9000)
+
+    def reaches_as_user(ip):
+        """Like traffic to a NodePort, this has kubelet's address, but is not kubelet."""
+        script = f"exec 3<>/dev/tcp/{ip}/9000 && printf '\\0' >&3 && head -c 1 <&3"
+        return subprocess.run(["setpriv", "--reuid", "1000", "bash", "-c", script], capture_output=True, timeout=DEADLINE_S).stdout
+
+    machine = small_kernel
+    web = Pod(machine, "web")
+    web.manifest["spec"]["containers"][0]["livenessProbe"] = {"tcpSocket": {"port": 9000}}
+    web.run()
+    machine.api.put(STRICT)
+    parent = machine.run()
+    wait_for("the guard", web.is_guarded)
+    with web.inside(socket.create_server, ("127.0.0.1", 9000)):
+        assert not is_open(web.ip) and not is_open(web.ip6)
+    with paused(parent):  # the parent has not seen the new listener yet
+        serve(web, 9000, lambda *_: b"probed 0")
+        assert not reaches_as_user(web.ip)
+    wait_for("the probe to pass", lambda: reaches(None, web.ip, 9000))
+    assert not reaches_as_user(web.ip) and not is_open(web.ip6)  # the listener has only IPv4
+    web.sockets[-1].shutdown(socket.SHUT_RDWR)
+    wait_for("the probe to fail", lambda: not is_open(web.ip))
+
+
+def test_a_small_kernel_captures_the_addresses_of_a_pod_and_no_others(small_kernel):
+    machine = small_kernel
+    web, other, plain = Pod(machine, "web").run(), Pod(machine, "other", "plain").run(), Pod(machine, "plain", "plain").run()
+    parent = machine.run()
+    web.inside(sh, "echo 1 >/proc/sys/net/ipv4/ip_forward")
+    plain.inside(sh, f"ip route add {other.ip} via {web.ip}")
+    assert not plain.call(other.ip).is_proxied
+    web.inside(sh, "ip address add 10.8.0.77/24 dev eth0")
+    wait_for("the capture of the new address", lambda: plain.call("10.8.0.77").is_proxied)
+    machine.api.put(STRICT)
+    wait_for("the guard", web.is_guarded)
+    with paused(parent):
+        web.inside(sh, "ip address add 10.8.0.78/24 dev eth0")
+        assert not reaches(plain, "10.8.0.78") and not reaches(None, "10.8.0.78", PROBE_PORT)
+
+
 @pytest.mark.parametrize("damage", [
     "ip rule flush; ip rule add pref 32766 lookup main; ip -6 rule delete pref 4140",
     "ip route flush table 41; ip -6 route flush table 41",
@@ -974,7 +1076,7 @@ DB_IPS = ["10.96.9.9", "fd00:96::9"]
 
 def is_refused(pod, host=DB_IPS[0], port=80):
     try:
-        pod.inside(socket.create_connection, (host, port), DEADLINE_S).close()
+        connect(pod, (host, port)).close()
     except ConnectionError as e:
         return isinstance(e, ConnectionRefusedError)
     return False

@@ -286,8 +286,8 @@ nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits)
     (void)gs_buf_put_str(t->text, " ");
 }
 
-static void
-load_address_type(struct nft *t)
+void
+nft_to_this_host(struct nft *t)
 {
     struct netlink_request *r = nft_expression(t, "fib");
 
@@ -295,20 +295,6 @@ load_address_type(struct nft *t)
     netlink_put_be32(r, NFTA_FIB_DREG, NFT_REG_1);
     netlink_put_be32(r, NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE);
     netlink_put_be32(r, NFTA_FIB_FLAGS, NFTA_FIB_F_DADDR);
-}
-
-void
-nft_to_other_host(struct nft *t)
-{
-    load_address_type(t);
-    nft_compare(t, NFT_CMP_NEQ, &(uint32_t){ RTN_LOCAL }, sizeof(uint32_t));
-    (void)gs_buf_put_str(t->text, "fib daddr type != local ");
-}
-
-void
-nft_to_this_host(struct nft *t)
-{
-    load_address_type(t);
     equals(t, &(uint32_t){ RTN_LOCAL }, sizeof(uint32_t));
     (void)gs_buf_put_str(t->text, "fib daddr type local ");
 }

@@ -52,7 +52,6 @@ void nft_from_loopback(struct nft *t);
 /* Matches destinations in this range. If `bits` is 0, any address of the family matches. */
 void nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits);
 void nft_to_this_host(struct nft *t);
-void nft_to_other_host(struct nft *t);
 void nft_tcp(struct nft *t);
 void nft_tcp_syn(struct nft *t); /* the first packet of a connection */
 void nft_tcp_syn_to(struct nft *t, uint16_t port);

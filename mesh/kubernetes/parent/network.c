@@ -1,15 +1,18 @@
-/* network.c - reads the addresses of a pod, and watches for changes; see
- * rtnetlink(7). */
+/* network.c - reads the addresses and listening ports of a pod, and watches for changes; see
+ * rtnetlink(7) and sock_diag(7). */
 #include "mesh/kubernetes/parent/network.h"
 
 #include <errno.h>
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
+#include <linux/inet_diag.h>
 #include <linux/rtnetlink.h>
+#include <linux/sock_diag.h>
 
 #include "mesh/capture/process/netlink.h"
 
@@ -50,6 +53,90 @@ network_list_addresses(const struct gs_addr main[2], struct pod_addresses *out)
         out->count++;
     }
     freeifaddrs(all);
+}
+
+/* ---- listening ports ---- */
+
+struct search {
+    const struct gs_addr *ip;
+    struct port_ranges *closed; /* single ports; those with a listener are removed */
+};
+
+/* Would this listener accept a connection to `ip`? An IPv6 listener accepts IPv4 too, if it is
+ * bound to :: without IPV6_V6ONLY, or to an IPv4-mapped address. */
+static bool
+accepts(const struct inet_diag_msg *m, struct gs_slice attributes, const struct gs_addr *ip)
+{
+    static const uint8_t any[16], mapped[12] = { [10] = 0xff, 0xff };
+    const uint8_t *bound = (const uint8_t *)m->id.idiag_src;
+    size_t bytes = ip->family == 4 ? 4 : 16;
+    uint8_t only_v6 = 0;
+
+    if (m->idiag_family == AF_INET && ip->family == 6)
+        return false;
+    if (m->idiag_family == AF_INET6 && ip->family == 4) {
+        (void)netlink_find(attributes, INET_DIAG_SKV6ONLY, &only_v6, sizeof(only_v6));
+        if (memcmp(bound, mapped, sizeof(mapped)) != 0)
+            return memcmp(bound, any, sizeof(any)) == 0 && !only_v6;
+        bound += sizeof(mapped);
+    }
+    return memcmp(bound, any, bytes) == 0 || memcmp(bound, ip->ip, bytes) == 0;
+}
+
+static void
+on_listener(void *arg, uint16_t type, struct gs_slice payload)
+{
+    const struct search *s = arg;
+    struct port_ranges *closed = s->closed;
+    struct inet_diag_msg m;
+    uint32_t kept = 0;
+
+    if (type != SOCK_DIAG_BY_FAMILY || !netlink_take_header(&payload, &m, sizeof(m)) ||
+        !accepts(&m, payload, s->ip))
+        return;
+    for (uint32_t i = 0; i < closed->count; i++) {
+        if (closed->items[i].first != ntohs(m.id.idiag_sport))
+            closed->items[kept++] = closed->items[i];
+    }
+    memset(closed->items + kept, 0, (closed->count - kept) * sizeof(closed->items[0]));
+    closed->count = kept;
+}
+
+static int
+list_listeners(int fd, uint8_t family, struct search *s)
+{
+    struct inet_diag_req_v2 question = { .sdiag_family = family,
+                                         .sdiag_protocol = IPPROTO_TCP,
+                                         .idiag_states = 1u << TCP_LISTEN };
+    struct netlink_request r;
+    int error;
+
+    netlink_request_init(&r);
+    netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
+    error = netlink_send(fd, &r, on_listener, s);
+    netlink_request_fini(&r);
+    return error;
+}
+
+bool
+network_find_closed(const struct gs_addr *ip, const struct port_ranges *ports,
+                    struct port_ranges *closed)
+{
+    struct search s = { ip, closed };
+    int fd = netlink_open(NETLINK_SOCK_DIAG);
+    bool is_known;
+
+    memset(closed, 0, sizeof(*closed));
+    for (const struct port_range *r = ports->items; r < ports->items + ports->count; r++) {
+        for (uint32_t port = r->first; port <= r->last && closed->count < POD_PORTS_MAX; port++)
+            closed->items[closed->count++] = (struct port_range){ (uint16_t)port, (uint16_t)port };
+    }
+    is_known = list_listeners(fd, AF_INET, &s) == 0 && list_listeners(fd, AF_INET6, &s) == 0;
+    if (!is_known)
+        memset(closed, 0, sizeof(*closed));
+    if (fd >= 0)
+        close(fd);
+    return is_known;
 }
 
 /* ---- changes ---- */

@@ -1,4 +1,4 @@
-/* network.h - reads the state of a pod's network: its addresses. It also
+/* network.h - reads the state of a pod's network: its addresses and its listening ports. It also
  * notices when a program in the pod changes addresses or routes. Unless stated otherwise, the
  * calling thread must be inside the pod's network namespace. */
 #pragma once
@@ -19,6 +19,11 @@ struct pod_addresses {
 
 /* Lists the pod's addresses. Those in `main` always get a place, however many others there are. */
 void network_list_addresses(const struct gs_addr main[2], struct pod_addresses *out);
+/* Finds out which of `ports` have no listener that would accept a connection to `ip`. It looks at
+ * the first POD_PORTS_MAX ports. Returns false, with an empty result, if the kernel cannot list
+ * sockets. */
+bool network_find_closed(const struct gs_addr *ip, const struct port_ranges *ports,
+                         struct port_ranges *closed);
 
 /* Returns a descriptor that is readable while any pod has a change that network_take_changes() has
  * not taken yet. It is borrowed, and works in every namespace. */

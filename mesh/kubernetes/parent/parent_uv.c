@@ -653,7 +653,8 @@ start(struct parent *p, int listener)
     p->listener = gs_listener_new(
         p->loop, listener, &(struct gs_listener_events){ .accepted = on_accepted, .arg = p });
     p->has_retired = is_noted_as_retired(p);
-    if (sandbox_prove(&p->status.proof) != GS_E_OK) {
+    sandbox_prove(&p->status);
+    if (p->status.proof.text[0]) {
         LOG_ERROR("pods.cannot_capture", "why=\"%s\"", p->status.proof.text);
         p->table.obstacle = p->status.proof.text;
     }

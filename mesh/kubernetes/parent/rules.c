@@ -184,22 +184,71 @@ put_outbound(struct nft *t, const struct rules *rules)
     netlink_label(&t->request, "nft_redir");
 }
 
+/* Completes the current rule, which must match only the pod's own addresses. Connections that the
+ * pod forwards to another host must not be redirected. The node would connect to that host from
+ * inside the pod, as if the pod itself were the caller. to_listener() does not prevent that,
+ * because a listener on a wildcard address matches every destination. */
 static void
-put_inbound(struct nft *t, const struct pod_plan *p)
+redirect_inbound(struct nft *t, const struct rules *rules)
+{
+    if (!(rules->lacks & LACKS_NFT_SOCKET))
+        to_listener(t);
+    redirect(t, POD_INBOUND_PORT);
+}
+
+static void
+put_inbound(struct nft *t, const struct rules *rules)
 {
     chain(t, "in", "nat", NF_INET_PRE_ROUTING, PRIORITY_NAT);
-    if (p->mode != POD_CAPTURED)
+    if (rules->plan->mode != POD_CAPTURED)
         return;
-    accept_ports(t, &p->excluded_inbound, NULL);
-    /* Do not redirect connections that the pod only forwards to another host. If the pod listens on
-     * a wildcard address, to_listener() below would match them too. The node would then connect to
-     * that host from inside the pod, as if the pod itself were the caller. */
+    accept_ports(t, &rules->plan->excluded_inbound, NULL);
+    for (size_t i = 0; i < GS_COUNT(rules->kubelet); i++) {
+        if (rules->kubelet[i].family)
+            accept_ports(t, &rules->closed[i], &rules->kubelet[i]);
+    }
+    if (!(rules->lacks & LACKS_NFT_FIB)) {
+        new_connection(t);
+        nft_to_this_host(t);
+        redirect_inbound(t, rules);
+        return;
+    }
+    for (uint32_t i = 0; i < rules->addresses->count; i++) {
+        const struct gs_addr *own = &rules->addresses->items[i].ip;
+
+        new_connection(t);
+        nft_to_range(t, own, own->family == 4 ? 32 : 128);
+        redirect_inbound(t, rules);
+    }
+}
+
+/* Accepts what may reach the pod's sockets although it was not redirected to the node, and what
+ * was redirected. */
+static void
+accept_redirected_or_exempt(struct nft *t, const struct pod_plan *p)
+{
+    accept_meta(t, NFT_META_IIF, LOOPBACK_DEVICE);
     nft_rule(t);
-    nft_to_other_host(t);
+    conntrack_has(t, NFT_CT_STATUS, IPS_DST_NAT);
     nft_accept(t);
-    new_connection(t);
-    to_listener(t);
-    redirect(t, POD_INBOUND_PORT);
+    accept_ports(t, &p->excluded_inbound, NULL);
+}
+
+/* Refuses connections from kubelet's address that were not redirected; rules.h has the reason. */
+static void
+put_probes(struct nft *t, const struct rules *rules)
+{
+    chain(t, "probes", "filter", NF_INET_LOCAL_IN, 0);
+    if (rules->plan->mode != POD_CAPTURED)
+        return;
+    accept_redirected_or_exempt(t, rules->plan);
+    for (size_t i = 0; i < GS_COUNT(rules->kubelet); i++) {
+        if (!rules->kubelet[i].family)
+            continue;
+        new_connection(t);
+        from_address(t, &rules->kubelet[i]);
+        nft_reset(t);
+    }
 }
 
 static void
@@ -256,11 +305,7 @@ put_guard(struct nft *t, const struct rules *rules)
     chain(t, "in", "filter", NF_INET_LOCAL_IN, 0);
     if (p->guard == GUARD_OFF)
         return;
-    accept_meta(t, NFT_META_IIF, LOOPBACK_DEVICE);
-    nft_rule(t);
-    conntrack_has(t, NFT_CT_STATUS, IPS_DST_NAT);
-    nft_accept(t);
-    accept_ports(t, &p->excluded_inbound, NULL);
+    accept_redirected_or_exempt(t, p);
     for (size_t i = 0; i < GS_COUNT(rules->kubelet); i++) {
         if (rules->kubelet[i].family)
             accept_ports(t, &p->probes, &rules->kubelet[i]);
@@ -417,11 +462,36 @@ rules_write(int fd, const struct rules *rules, struct gs_why *why)
     nft_table(&t, RULES_TABLE, NFT_OWNED);
     refused_put_sets(&t);
     put_outbound(&t, rules);
-    put_inbound(&t, rules->plan);
+    put_inbound(&t, rules);
+    if (rules->lacks & (LACKS_NFT_SOCKET | LACKS_NFT_FIB))
+        put_probes(&t, rules);
     put_deliveries(&t);
     put_forwards(&t);
     gs_buf_fini(&no_text);
     return nft_commit(&t, fd, why);
+}
+
+static bool
+is_supported(int fd, void (*match)(struct nft *t))
+{
+    struct gs_buf no_text;
+    struct nft t;
+
+    gs_buf_init(&no_text, 0);
+    nft_begin_update(&t, &no_text);
+    nft_table(&t, RULES_TABLE "_test", NFT_OWNED);
+    chain(&t, "test", "filter", NF_INET_PRE_ROUTING, 0);
+    nft_rule(&t);
+    match(&t);
+    gs_buf_fini(&no_text);
+    return nft_commit(&t, fd, NULL) != GS_E_UNSUPPORTED;
+}
+
+uint32_t
+rules_find_lacks(int fd)
+{
+    return (is_supported(fd, to_listener) ? 0 : LACKS_NFT_SOCKET) |
+           (is_supported(fd, nft_to_this_host) ? 0 : LACKS_NFT_FIB);
 }
 
 gs_err

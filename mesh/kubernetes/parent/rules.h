@@ -14,16 +14,29 @@
  *       back   marks the replies to a delivery, which a routing rule then keeps in the pod
  *       inner  marks such replies if they come from a network inside the pod, to which the
  *              pod forwards a port
+ *       probes exists only on a kernel that lacks a module; see below
  *       learn_local, learn_forwarded   record where the pod's own NAT rules have sent a knock
  *       follow sends a caller's deliveries to where its knock went; deliveries start inside
  *              the pod, so they skip the pod's NAT rules in prerouting
  *     table inet gossamer_guard
  *       keep   keeps NAT on when the first table is gone, so that clients see the end of
  *              their redirected connections to a dead process
- *       in     refuses connections that were not redirected, except kubelet's probes */
+ *       in     refuses connections that were not redirected, except kubelet's probes
+ *
+ * The chain `in` of the first table uses two modules that several common kernels lack:
+ *
+ *   - nft_fib_inet tests whether a destination is the pod itself. Without it, the rules list the
+ *     pod's addresses, and the parent writes them again when the list changes.
+ *   - nft_socket tests whether the pod listens on a port. Without it, all ports are redirected. But
+ *     then a tcpSocket probe would always succeed, because the node accepts it. So the parent looks
+ *     for probe ports without a listener, and kubelet's connections to those are not redirected.
+ *
+ * Both lists can be out of date for a moment. That must not let anyone past the node, and the guard
+ * does not stop connections from kubelet's address, which NodePort traffic has too. So the chain
+ * `probes` refuses those. */
 #pragma once
 
-#include "mesh/kubernetes/parent/wire.h"
+#include "mesh/kubernetes/parent/network.h"
 
 #define RULES_TABLE "gossamer"
 #define RULES_GUARD_TABLE "gossamer_guard"
@@ -37,7 +50,15 @@ struct rules {
     /* Also redirect connections over the loopback device. This is for the self-test, whose network
      * namespace has no other device. */
     bool captures_loopback;
+    uint32_t lacks;                        /* bits of enum kernel_lack */
+    const struct pod_addresses *addresses; /* needed with LACKS_NFT_FIB */
+    /* With LACKS_NFT_SOCKET: the probe ports that have no listener, for each entry of `kubelet`. */
+    struct port_ranges closed[2];
 };
+
+/* Returns LACKS_NFT_SOCKET and LACKS_NFT_FIB, as far as they apply to this kernel. It leaves a
+ * table behind, so fd must be a NETLINK_NETFILTER socket in a network namespace for tests. */
+uint32_t rules_find_lacks(int fd);
 
 /* Writes the pod's rules in one transaction, so a failure changes nothing. fd is a
  * NETLINK_NETFILTER socket in the pod. */

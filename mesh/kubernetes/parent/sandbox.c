@@ -33,6 +33,7 @@ static const struct marked_route replies = { 4140, MARK_REPLY, 41 };
 
 static int host = -1;
 static uint64_t host_inodes[2]; /* the network namespaces of this process and of process 1 */
+static uint32_t lacks;          /* bits of enum kernel_lack, from sandbox_prove() */
 
 /* ---- namespaces ---- */
 
@@ -317,18 +318,21 @@ sandbox_has_changed(struct sandbox *s)
 
 /* Does the part of the work that needs the calling thread inside the pod, if there is any. */
 static gs_err
-look_inside(struct sandbox *s, bool *added_routes, struct gs_why *why)
+look_inside(struct sandbox *s, struct rules *rules, bool *added_routes, struct gs_why *why)
 {
+    bool needs_ports = (lacks & LACKS_NFT_SOCKET) && rules->plan->probes.count > 0;
     gs_err e = GS_E_OK;
 
     (void)sandbox_has_changed(s);
-    if (!s->is_stale)
+    if (!s->is_stale && !needs_ports)
         return GS_E_OK;
     if (!sandbox_enter(s->fd))
         return refuse_entry(why);
     if (s->is_stale)
         e = prepare(s, added_routes, why);
     s->is_stale = e != GS_E_OK;
+    for (size_t i = 0; needs_ports && i < GS_COUNT(s->ips) && s->ips[i].family; i++)
+        (void)network_find_closed(&s->ips[i], &rules->plan->probes, &rules->closed[i]);
     sandbox_leave();
     return e;
 }
@@ -337,11 +341,14 @@ look_inside(struct sandbox *s, bool *added_routes, struct gs_why *why)
 static gs_err
 write_rules(struct sandbox *s, struct rules *rules, struct gs_why *why)
 {
-    uint64_t hash = gs_hash(&s->addresses, sizeof(s->addresses), 0) | 1;
+    uint64_t hash = gs_hash(rules->closed, sizeof(rules->closed), 0);
     gs_err e;
 
+    hash = gs_hash(&s->addresses, sizeof(s->addresses), hash) | 1;
     if (hash == s->written)
         return GS_E_OK;
+    rules->lacks = lacks;
+    rules->addresses = &s->addresses;
     for (size_t i = 0; i < GS_COUNT(s->ips); i++)
         rules->kubelet[i] = source_for(s->ips[i]);
     e = rules_write(s->nftables, rules, why);
@@ -358,7 +365,7 @@ apply(struct sandbox *s, struct rules *rules, struct gs_why *why)
     s->is_stale = true;
     s->written = 0;
     if (rules->plan->mode == POD_CAPTURED)
-        e = look_inside(s, &added_routes, why);
+        e = look_inside(s, rules, &added_routes, why);
     if (e != GS_E_OK || s->nftables < 0)
         return e;
     if ((e = write_rules(s, rules, why)) == GS_E_OK && rules->plan->mode == POD_DIRECT)
@@ -380,7 +387,7 @@ sandbox_repair(struct sandbox *s, const struct pod_plan *plan, bool *restored, s
 
     if (plan->mode != POD_CAPTURED)
         return GS_E_OK;
-    routes = look_inside(s, restored, why);
+    routes = look_inside(s, &rules, restored, why);
     /* `nft flush ruleset` deletes the guard. It cannot delete the other table, which has an
      * owner. */
     if (nft_find_table(s->nftables, RULES_GUARD_TABLE) == ENOENT) {
@@ -474,23 +481,53 @@ is_redirected(const struct sandbox *s)
     return arrived;
 }
 
-gs_err
-sandbox_prove(struct gs_why *why)
+/* Creates a network namespace that has nothing but the loopback device. */
+static gs_err
+open_empty(struct sandbox *s, struct gs_why *why)
 {
-    static const struct pod_plan plan = { .mode = POD_CAPTURED, .guard = GUARD_ON };
-    struct sandbox s;
-    gs_err e;
     int fd;
 
     if (!sandbox_enter(host) || unshare(CLONE_NEWNET) != 0)
         return refuse_entry(why);
     fd = open(OWN_NAMESPACE, O_RDONLY | O_CLOEXEC);
     sandbox_leave();
-    if (sandbox_open(&s, fd) != GS_E_OK)
+    if (sandbox_open(s, fd) != GS_E_OK)
         return gs_refuse(why, GS_E_DENIED, "cannot open a new network namespace");
-    e = apply(&s, &(struct rules){ .plan = &plan, .captures_loopback = true }, why);
-    if (e == GS_E_OK && !is_redirected(&s))
-        e = gs_refuse(why, GS_E_IO, "the kernel accepts the rules, but redirects no connection");
+    return GS_E_OK;
+}
+
+static uint32_t
+find_lacks(const struct sandbox *s)
+{
+    struct port_ranges none = { 0 }, closed;
+    uint32_t found;
+    int fd;
+
+    if (!sandbox_enter(s->fd))
+        return 0;
+    fd = netlink_open(NETLINK_NETFILTER);
+    found = rules_find_lacks(fd);
+    if (!network_find_closed(&(struct gs_addr){ 4 }, &none, &closed))
+        found |= LACKS_TCP_DIAG;
+    sandbox_leave();
+    if (fd >= 0)
+        close(fd);
+    return found;
+}
+
+void
+sandbox_prove(struct parent_status *out)
+{
+    static const struct pod_plan plan = { .mode = POD_CAPTURED, .guard = GUARD_ON };
+    struct sandbox s = { 0 };
+
+    if (open_empty(&s, &out->proof) != GS_E_OK)
+        return;
+    out->lacks = lacks = find_lacks(&s);
+    if (apply(&s, &(struct rules){ .plan = &plan, .captures_loopback = true }, &out->proof) ==
+            GS_E_OK &&
+        !is_redirected(&s))
+        (void)gs_refuse(&out->proof, GS_E_IO,
+                        "the kernel accepts the rules, but redirects no connection");
     sandbox_close(&s);
-    return e;
 }

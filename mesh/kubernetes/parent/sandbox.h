@@ -46,7 +46,7 @@ gs_err sandbox_apply(struct sandbox *s, const struct pod_plan *plan, struct gs_w
     GS_MUST_CHECK;
 /* Keeps the pod in line with the plan that sandbox_apply() has last got. It restores the routes and
  * the guard table (rules.h) if a program in the pod has removed them, and then sets *restored. It
- * also follows the pod's devices and addresses. Cheap if nothing has changed. */
+ * also follows the pod's devices, addresses and listeners. Cheap if nothing has changed. */
 gs_err sandbox_repair(struct sandbox *s, const struct pod_plan *plan, bool *restored,
                       struct gs_why *why) GS_MUST_CHECK;
 /* Returns whether the pod's addresses or routes have changed, so that sandbox_repair() has work. */
@@ -59,5 +59,6 @@ bool sandbox_is_in_use(const struct sandbox *s);
 gs_err sandbox_clean(const struct sandbox *s, struct gs_why *why) GS_MUST_CHECK;
 
 /* Tests whether this machine can capture pods, by capturing a connection in a new, empty network
- * namespace. If that fails, `why` names what the machine lacks. */
-gs_err sandbox_prove(struct gs_why *why) GS_MUST_CHECK;
+ * namespace. Sets out->proof and out->lacks. Call it before sandbox_apply(), whose rules depend on
+ * the kernel's modules. */
+void sandbox_prove(struct parent_status *out);

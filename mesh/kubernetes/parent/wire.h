@@ -110,8 +110,17 @@ struct pod_listener {
     uint32_t count;
 };
 
+/* The modules that a kernel may lack although it can capture pods. rules.h explains what replaces
+ * the first two. */
+enum kernel_lack {
+    LACKS_NFT_SOCKET = 1,
+    LACKS_NFT_FIB = 2,
+    LACKS_TCP_DIAG = 4, /* needed to recognize kubelet's probes */
+};
+
 struct parent_status {
     struct gs_why proof; /* why capture does not work on this machine; empty: it does */
+    uint32_t lacks;      /* bits of enum kernel_lack */
     struct gs_why cni;   /* why the CNI plugin is not installed; empty: no error */
     /* When another program last removed our CNI entry, on the monotonic clock; 0: never. */
     uint64_t restored_ms;

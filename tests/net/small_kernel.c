@@ -1,0 +1,14 @@
+/* small_kernel.c - makes the kernel look like one without nft_socket and nft_fib_inet, for
+ * test_pods.py. The linker puts this function before the real one (--wrap). It misspells the names
+ * of those two expressions, so the kernel responds as it does if their modules are missing. */
+#include "mesh/capture/process/netlink.h"
+
+__typeof__(netlink_put_text) __real_netlink_put_text, __wrap_netlink_put_text;
+
+void
+__wrap_netlink_put_text(struct netlink_request *r, uint16_t type, const char *text)
+{
+    bool is_missing = strcmp(text, "socket") == 0 || strcmp(text, "fib") == 0;
+
+    __real_netlink_put_text(r, type, is_missing ? "missing" : text);
+}
