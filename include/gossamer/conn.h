@@ -64,6 +64,11 @@ struct conn {
         /* In a pod, the address that the client has connected to. host_bytes is 0 unless that is
          * the address of a Service. */
         struct gs_addr original;
+        /* What a client in a pod has chosen for its socket. Connections that leave the pod on its
+         * behalf use the same. `source` has family 0 if it is the pod's main address, and `device`
+         * is 0 if the socket is not bound to one. */
+        struct gs_addr source;
+        uint32_t device;
     } captured;
     /* If the client has called the address of a pod on this node, that pod's network namespace;
      * otherwise 0. */

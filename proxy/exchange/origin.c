@@ -35,9 +35,10 @@ key_of(const struct dial_target *t, uint64_t seed)
 {
     uint64_t key = gs_hash(t->addr.ip, sizeof(t->addr.ip), seed + t->addr.port);
 
-    if (t->path.netns != 0)
-        key = gs_hash(t->path.source.ip, sizeof(t->path.source.ip),
-                      gs_hash(&t->path.netns, sizeof(t->path.netns), key + t->path.use));
+    if (t->path.netns != 0) {
+        key = gs_hash(&t->path.netns, sizeof(t->path.netns), key + t->path.use);
+        key = gs_hash(t->path.source.ip, sizeof(t->path.source.ip), key + t->path.device);
+    }
     key = hash_text(hash_text(key + t->choice, gs_slice_str(t->host)), gs_slice_str(t->sni));
     if (t->connect)
         key = hash_text(key, gs_slice_str(t->connect));

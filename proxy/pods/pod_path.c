@@ -25,6 +25,21 @@ source_of(const struct exchange *x)
     return s->client.family == 0 && s->node ? &s->node->addr : &s->client;
 }
 
+/* Returns the path for a connection that leaves the calling pod. It keeps the source address and
+ * the device to which the client has bound its own socket, as a pod with two networks does. */
+static struct gs_netns_path
+path_from_pod(const struct exchange *x)
+{
+    const struct conn *client = x->downstream ? side_conn(x->downstream) : NULL;
+    struct gs_netns_path path = { x->route.source.netns, GS_NETNS_OUTBOUND };
+
+    if (client) {
+        path.source = client->captured.source;
+        path.device = client->captured.device;
+    }
+    return path;
+}
+
 /* Returns the network namespace from which the attempt connects. Connections to servers outside the
  * mesh normally leave from the calling pod. Those to the targets of an external service leave from
  * the node instead, because a provider's key must not pass through a pod. */
@@ -37,8 +52,7 @@ pod_path_of(const struct exchange *x)
     if (x->route.to_own_pod)
         return (struct gs_netns_path){ x->route.source.netns, GS_NETNS_INBOUND, *source_of(x) };
     if (e->origin)
-        return (struct gs_netns_path){ e->origin->is_target ? 0 : x->route.source.netns,
-                                       GS_NETNS_OUTBOUND };
+        return e->origin->is_target ? (struct gs_netns_path){ 0 } : path_from_pod(x);
     pod = workload_table_pod_at(x->root->workloads, &e->addr);
     return (struct gs_netns_path){ pod ? pod->netns : 0, GS_NETNS_INBOUND, *source_of(x) };
 }

@@ -367,6 +367,9 @@ describe(const struct pod_port *p, const struct gs_netns_ends *ends, struct conn
         if (from->pod->ips[i].family == ends->client.family)
             memcpy(c->peer.ip, from->pod->ips[i].ip, sizeof(c->peer.ip));
     }
+    if (gs_addr_cmp_ip(&c->peer, &ends->client) != 0)
+        c->captured.source = ends->client;
+    c->captured.device = ends->device;
     c->captured.original = ends->original;
     c->captured.port = ends->original.port;
     if (host &&

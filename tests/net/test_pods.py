@@ -719,6 +719,62 @@ def test_a_small_kernel_captures_the_addresses_of_a_pod_and_no_others(small_kern
         assert not reaches(plain, "10.8.0.78") and not reaches(None, "10.8.0.78", PROBE_PORT)
 
 
+def test_a_bound_socket_keeps_its_device_and_address(machine):
+    def call(host, device=b"", address=None):
+        s = client.inside(socket.socket, socket.AF_INET6 if ":" in host else socket.AF_INET)
+        s.settimeout(DEADLINE_S)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
+        if address:
+            s.bind((address, 0))
+        s.connect((host, PORT))
+        return (c := Call(s)).source, c.is_proxied
+
+    client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    far = Pod(machine, "far")
+    machine.api.put(STRICT)
+    parent = machine.run()
+    assert [call(web.ip, b"eth0"), call(web.ip6, b"eth0")] == [(client.ip, True), (client.ip6, True)]
+
+    # Only a socket that is bound to net1 reaches 192.0.2.9 and fd99::9, because eth0 has the better routes.
+    client.inside(sh, f"""set -e; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
+        ip link add net1 up type veth peer name net1 netns {far.process.pid}
+        ip address add 192.168.50.1/24 dev net1; ip address add fd50::1/64 dev net1 nodad; ip address add 10.8.0.77/24 dev eth0""")
+    far.inside(sh, """set -e; ip link set eth0 down; ip link set net1 up; ip address add 192.168.50.2/24 dev net1
+        ip address add fd50::2/64 dev net1 nodad; ip address add 192.0.2.9 dev lo; ip address add fd99::9 dev lo""")
+    client.inside(sh, """set -e; ip route add default via 192.168.50.2 metric 9
+        ip route add default via fd00:8::1; ip route add default via fd50::2 metric 2000""")
+    assert [call("192.0.2.9", b"net1"), call("fd99::9", b"net1")] == [("192.168.50.1", True), ("fd50::1", True)]
+    assert call(plain.ip, address="10.8.0.77") == ("10.8.0.77", True)
+    assert call(web.ip, address="10.8.0.77") == (client.ip, True)  # in the mesh, a pod cannot choose its address
+
+    machine.node.config["egress"] = "deny"
+    machine.node.write()
+    os.kill(children(parent)[0], signal.SIGHUP)
+    wait_for("the reload", lambda: machine.node.logged("config.reloaded"))
+    with pytest.raises((ConnectionError, ValueError)):
+        wait_for("the refusal", lambda: not call("192.0.2.9", b"net1"))
+
+
+def test_a_server_that_is_bound_to_a_device_is_reached(machine):
+    def listen():
+        s = socket.socket(socket.AF_INET6)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"eth0")
+        s.settimeout(DEADLINE_S)
+        s.bind(("::", 9100))
+        s.listen()
+        return s
+
+    web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    machine.run()
+    with web.inside(listen) as listener:
+        for to, source in (web.ip, plain.ip), (web.ip6, plain.ip6):
+            with plain.inside(socket.create_connection, (to, 9100), DEADLINE_S) as s:
+                s.sendall(b"\0")
+                server, peer = listener.accept()
+                with server:
+                    assert peer[0].removeprefix("::ffff:") == source and server.recv(1) == b"\0"
+
+
 @pytest.mark.parametrize("damage", [
     "ip rule flush; ip rule add pref 32766 lookup main; ip -6 rule delete pref 4140",
     "ip route flush table 41; ip -6 route flush table 41",

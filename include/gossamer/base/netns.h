@@ -31,13 +31,17 @@ struct gs_netns_path { /* how to connect from inside a pod */
     uint64_t netns;    /* the pod's namespace; 0: connect from this host instead */
     enum gs_netns_use use;
     /* The source address that the server should see; may be unset. If it is of another family than
-     * the destination, a dummy address takes its place. */
+     * the destination, GS_NETNS_INBOUND uses a dummy address, and the other uses ignore it. */
     struct gs_addr source;
+    uint32_t device; /* the index of the pod's device to which the socket is bound; 0: none */
 };
 
 struct gs_netns_ends { /* the addresses of a connection that was redirected inside a pod */
     struct gs_addr client, original;
     uint16_t listener_port;
+    /* For a connection that leaves the pod: the index of the device to which the client has bound
+     * its socket (SO_BINDTODEVICE); 0: none. */
+    uint32_t device;
 };
 /* Gets the client's address, the original destination and the listener's port for an accepted
  * socket. Returns false if the connection is gone already, or was not redirected. */

@@ -202,6 +202,28 @@ gs_listen_owner(const struct gs_addr *addr, unsigned device)
     return found && socket_of(&a)->idiag_state == TCP_LISTEN ? owner_of(&a) : GS_OWNER_NONE;
 }
 
+/* Returns the device to which the client of a redirected connection has bound its socket, or 0.
+ * Such a client reaches the listener by a route of its own device (routes_add_loopback()), so the
+ * kernel records that device as the one on which the connection has arrived. For a TCP socket, it
+ * reports that record through these two options, the first only if the listener has IP_PKTINFO. */
+static uint32_t
+bound_device(int fd, uint8_t family)
+{
+    union {
+        struct cmsghdr header;
+        char bytes[CMSG_SPACE(sizeof(struct in_pktinfo))];
+    } options = { .bytes = { 0 } };
+    struct in_pktinfo info = { 0 };
+    socklen_t len = family == 4 ? sizeof(options) : sizeof(info.ipi_ifindex);
+
+    if (family == 6)
+        (void)getsockopt(fd, SOL_IPV6, IPV6_MULTICAST_IF, &info.ipi_ifindex, &len);
+    else if (getsockopt(fd, SOL_IP, IP_PKTOPTIONS, &options, &len) == 0 &&
+             options.header.cmsg_type == IP_PKTINFO)
+        memcpy(&info, options.bytes + CMSG_LEN(0), sizeof(info));
+    return info.ipi_ifindex > LOOPBACK_DEVICE ? (uint32_t)info.ipi_ifindex : 0;
+}
+
 bool
 gs_netns_ends(int fd, struct gs_netns_ends *out)
 {
@@ -212,6 +234,7 @@ gs_netns_ends(int fd, struct gs_netns_ends *out)
     if (!addresses_of(fd, &here, &out->client))
         return false;
     out->listener_port = here.port;
+    out->device = here.port == POD_OUTBOUND_PORT ? bound_device(fd, here.family) : 0;
     len = here.family == 4 ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
     return getsockopt(fd, here.family == 4 ? SOL_IP : SOL_IPV6, ORIGINAL_DST, &sa, &len) == 0 &&
            gs_addr_from_sockaddr(&out->original, (struct sockaddr *)&sa) == GS_E_OK &&

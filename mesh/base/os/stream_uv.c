@@ -730,7 +730,14 @@ socket_in_pod(const struct gs_netns_path *path, uint8_t family)
     struct sockaddr_storage sa;
     socklen_t len;
 
+    if (fd >= 0 && path->device != 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_BINDTOIFINDEX, &path->device, sizeof(path->device)) != 0) {
+        close(fd);
+        return -1;
+    }
     if (fd < 0 || source.family == 0 || gs_addr_is_loopback(&source))
+        return fd;
+    if (source.family != family && path->use != GS_NETNS_INBOUND)
         return fd;
     if (source.family != family)
         source = dummy_address(family);

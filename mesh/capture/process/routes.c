@@ -16,6 +16,7 @@
 #define DEFAULT_BITS_MAX 3
 #define OURS_MAX 8
 #define INTERFACES_MAX 256
+#define FIRST_METRIC 1024 /* IPv6 gives this metric to a route that we add with the metric 0 */
 
 bool
 routes_decode(struct gs_slice payload, struct route *out)
@@ -292,4 +293,40 @@ routes_remove_marked(int fd, int family, const struct marked_route *m)
     for (int i = 0; i < OURS_MAX && !error; i++)
         error = change_rule(fd, RTM_DELRULE, family, m, NULL);
     return error == ENOENT ? 0 : error;
+}
+
+/* ---- sockets that are bound to a device ---- */
+
+static int
+change_loopback(int fd, uint16_t type, int family, uint32_t device, uint32_t metric)
+{
+    static const uint8_t v4[4] = { 127, 0, 0, 1 }, v6[16] = { [15] = 1 };
+    struct rtmsg route = { .rtm_family = (uint8_t)family, .rtm_table = RT_TABLE_LOCAL };
+
+    return change_local(fd, type, route, family == AF_INET ? v4 : v6, device, metric);
+}
+
+/* The metric differs for each device, because routes to one address must. It is above 0, so that
+ * other sockets keep using the route of the loopback device. */
+int
+routes_add_device(int fd, int family, const struct marked_route *m, uint32_t device)
+{
+    struct rtmsg replies = { .rtm_family = (uint8_t)family, .rtm_table = m->table };
+    int error = change_loopback(fd, RTM_NEWROUTE, family, device, device);
+
+    if (!error || error == EEXIST)
+        error = change_local(fd, RTM_NEWROUTE, replies, NULL, device, FIRST_METRIC + device);
+    return error == EEXIST ? 0 : error;
+}
+
+void
+routes_remove_devices(int fd, int family, const struct marked_route *m)
+{
+    struct rtmsg replies = { .rtm_family = (uint8_t)family, .rtm_table = m->table };
+
+    for (int i = 0; i < INTERFACES_MAX && change_loopback(fd, RTM_DELROUTE, family, 0, 0) == 0; i++)
+        continue;
+    for (int i = 0; i < INTERFACES_MAX && change_local(fd, RTM_DELROUTE, replies, NULL, 0, 0) == 0;
+         i++)
+        continue;
 }

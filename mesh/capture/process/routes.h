@@ -44,3 +44,15 @@ struct marked_route {
  * rule comes before m->priority, our rule moves in front of that one. */
 int routes_add_marked(int fd, int family, const struct marked_route *m, bool *changed);
 int routes_remove_marked(int fd, int family, const struct marked_route *m);
+
+/* A socket that is bound to a device (SO_BINDTODEVICE) can use only the routes of that device. So a
+ * client cannot reach the loopback address, to which a pod's connections are redirected, and a
+ * server's marked replies would leave the pod. This adds the two routes that they need:
+ *
+ *     ip route add local 127.0.0.1 dev DEVICE table local proto 66 metric N
+ *     ip route add local default dev DEVICE table TABLE proto 66 metric N
+ *
+ * Other hosts gain nothing from the first, because the kernel drops their packets to loopback
+ * addresses before it looks for a route. */
+int routes_add_device(int fd, int family, const struct marked_route *m, uint32_t device);
+void routes_remove_devices(int fd, int family, const struct marked_route *m); /* all of them */

@@ -199,7 +199,7 @@ judge_routes(const struct sandbox *s, int error, int error6, struct gs_why *why)
 
 /* Adds the routes that keep the application's replies to the node inside the pod, and sets *added
  * if they were missing. Without them the replies would leave the pod, because the node connects
- * with the caller's address. */
+ * with the caller's address. It also adds the routes for sockets that are bound to a device. */
 static gs_err
 add_routes(const struct sandbox *s, bool *added, struct gs_why *why)
 {
@@ -209,6 +209,12 @@ add_routes(const struct sandbox *s, bool *added, struct gs_why *why)
         return judge_routes(s, errno, 0, why);
     error = routes_add_marked(fd, AF_INET, &replies, added);
     error6 = routes_add_marked(fd, AF_INET6, &replies, added);
+    for (uint32_t i = 0; i < s->addresses.count; i++) {
+        const struct pod_address *a = &s->addresses.items[i];
+
+        /* This fails for a device that is down or gone, which no socket can use anyway. */
+        (void)routes_add_device(fd, a->ip.family == 4 ? AF_INET : AF_INET6, &replies, a->device);
+    }
     close(fd);
     return judge_routes(s, error, error6, why);
 }
@@ -222,6 +228,8 @@ remove_routes(const struct sandbox *s, struct gs_why *why)
         return judge_routes(s, errno, 0, why);
     error = routes_remove_marked(fd, AF_INET, &replies);
     error6 = routes_remove_marked(fd, AF_INET6, &replies);
+    routes_remove_devices(fd, AF_INET, &replies);
+    routes_remove_devices(fd, AF_INET6, &replies);
     close(fd);
     return judge_routes(s, error, error6, why);
 }
@@ -265,6 +273,8 @@ prepare(struct sandbox *s, bool *added_routes, struct gs_why *why)
     raise_loopback();
     if (s->listener_count == 0 && (e = open_listeners(s, why)) != GS_E_OK)
         return e;
+    /* gs_netns_ends() needs this option. Listeners from an older parent do not have it yet. */
+    (void)setsockopt(s->listeners[0], IPPROTO_IP, IP_PKTINFO, &(int){ 1 }, sizeof(int));
     if (s->nftables < 0) {
         if ((s->nftables = netlink_open(NETLINK_NETFILTER)) < 0)
             return gs_refuse(why, GS_E_UNSUPPORTED, "cannot use nfnetlink: %s", strerror(errno));

@@ -149,7 +149,7 @@ def remove_manifests():
 def expect_no_trace(ns, pods):
     ready(SYSTEM, 0)
     left = {p.name: text for p in pods.values() for text in [p.network("sh", "-c", "nft list tables; ip rule show pref 4140; ip -6 rule show pref 4140; "
-                                                                       "ip route show table all | grep 'table 41'")] if text}
+                                                                       "ip route show table all | grep -E 'table 41|proto 66'")] if text}
     report("no rule or route is left in the pods", not left, left or "")
     expect("the CNI entry is gone", lambda: [n for n in lab.nodes() if "gossamer" in on_node(n, f"cat {CNI_LIST}")], [], 0)
     apply(ns, client("late", 1))
