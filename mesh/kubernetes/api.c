@@ -48,6 +48,12 @@ node_pods_put_kernel(struct check_lines *l, const struct parent_status *s)
                   "load that module, or use exec probes, or exclude the probes' ports",
                   "the kernel lacks tcp_diag, so kubelet's probes count as plaintext calls, which "
                   "STRICT and AuthorizationPolicies refuse");
+    if (s->is_balanced_at_connect)
+        check_put(l, "pods", "balancing", CHECK_ERROR,
+                  "for Cilium, set socketLB.hostNamespaceOnly=true; for Calico, set "
+                  "bpfConnectTimeLoadBalancing=Disabled",
+                  "the network plugin balances Services at connect(). So the mesh sees only calls "
+                  "to single pods, and routes, retries and limits have no effect");
 }
 
 static void

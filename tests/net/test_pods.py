@@ -1,5 +1,6 @@
 """`gossamer pods` and the CNI plugin, with bare namespaces as pods. Run these cases through `private.py --pids`."""
 import contextlib
+import ctypes
 import functools
 import json
 import os
@@ -792,6 +793,47 @@ def test_what_a_pod_removes_is_restored(machine, damage):
     machine.node.cli("pods", "uninstall")
     machine.node.stop()
     assert not re.search("lookup 41|table 41|proto 66", web.rules() + web.inside(sh, "ip -6 route show table all"))
+
+
+@contextlib.contextmanager
+def balancing_at_connect(folder):
+    """Yields a cgroup whose processes connect to port 6443 instead of 443, as under Cilium's socket balancer."""
+    def bpf(command, attributes):
+        number = {"x86_64": 321, "aarch64": 280}[os.uname().machine]
+        result = ctypes.CDLL(None).syscall(number, command, attributes, len(attributes))
+        return result if result >= 0 else pytest.skip("cannot use BPF")
+
+    load, attach, socket_address, connect4, user_port = 5, 8, 18, 10, 24  # see bpf(2) and struct bpf_sock_addr
+    code = ctypes.create_string_buffer(b"".join(struct.pack("BBhi", *instruction) for instruction in [
+        (0x61, 0x12, user_port, 0), (0x55, 0x02, 2, socket.htons(443)),  # r2 = port; if r2 != 443: skip 2
+        (0xb7, 0x02, 0, socket.htons(6443)), (0x63, 0x21, user_port, 0),  # port = 6443
+        (0xb7, 0x00, 0, 1), (0x95, 0, 0, 0)]))  # return 1
+    terms = ctypes.create_string_buffer(b"Apache-2.0")
+    program = bpf(load, struct.pack("IIQQ44xI", socket_address, 6, ctypes.addressof(code), ctypes.addressof(terms), connect4))
+    folder.mkdir()
+    group = folder / f"gossamer-test-{uuid.uuid4()}"
+    if subprocess.run(f"mount -t cgroup2 none {folder} && mkdir {group}", shell=True).returncode:
+        pytest.skip("cannot create a cgroup")
+    try:
+        bpf(attach, struct.pack("III", fd := os.open(group, os.O_RDONLY), program, connect4))
+        os.close(fd)
+        yield group
+    finally:
+        os.close(program)
+        sh(f"rmdir {group}; umount {folder}")
+
+
+def test_check_reports_balancing_at_connect(machine):
+    machine.environment = {"KUBERNETES_SERVICE_HOST": "10.96.0.1", "KUBERNETES_SERVICE_PORT": "443"}
+    machine.run()
+    assert machine.findings() == {}
+    machine.node.stop()
+    with balancing_at_connect(machine.folder / "cgroups") as group:
+        try:
+            machine.run(wrapper=("sh", "-c", f'echo $$ >{group}/cgroup.procs; exec "$@"', "sh"))
+            assert "balances Services at connect()" in machine.findings()["balancing"]
+        finally:
+            machine.node.stop()
 
 
 # ---- where connections go ----

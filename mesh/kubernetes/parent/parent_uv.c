@@ -52,6 +52,8 @@
 /* The pause after a repair of the pods, so that a pod which keeps changing its routes cannot keep
  * the parent busy. */
 #define REPAIR_PAUSE_MS 250
+/* How often the parent tests the network plugin, whose settings may change at any time. */
+#define BALANCING_MS 60000
 /* The parent restarts a crashed node at most this many times within CRASHES_MS. After one more
  * crash, the parent exits and capture ends. */
 #define CRASHES_MAX 5
@@ -109,7 +111,7 @@ struct parent {
     bool has_entry; /* the CNI entry was installed at least once */
     unsigned crashes;
     uint64_t crashes_since_ms;
-    struct gs_timer deadline, entry, spire, repair_pause;
+    struct gs_timer deadline, entry, spire, repair_pause, balancing;
     struct gs_signal *signals[GS_COUNT(signal_numbers)];
     uv_fs_event_t conf_dir;
     uv_poll_t changes; /* of the pods' addresses and routes */
@@ -198,6 +200,7 @@ end(struct parent *p, const char *failure)
     gs_loop_disarm(p->loop, &p->entry);
     gs_loop_disarm(p->loop, &p->spire);
     gs_loop_disarm(p->loop, &p->repair_pause);
+    gs_loop_disarm(p->loop, &p->balancing);
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         gs_signal_close(p->signals[i]);
     uv_close((uv_handle_t *)&p->conf_dir, NULL);
@@ -291,6 +294,16 @@ on_repair_pause(struct gs_timer *t)
     struct parent *p = GS_CONTAINER(t, struct parent, repair_pause);
 
     (void)uv_poll_start(&p->changes, UV_READABLE, on_changes);
+}
+
+static void
+on_balancing(struct gs_timer *t)
+{
+    struct parent *p = GS_CONTAINER(t, struct parent, balancing);
+
+    p->status.is_balanced_at_connect = sandbox_is_balanced_at_connect();
+    send_status(p);
+    gs_loop_arm(p->loop, t, BALANCING_MS);
 }
 
 /* ---- the node ---- */
@@ -643,6 +656,7 @@ start(struct parent *p, int listener)
     gs_timer_init(&p->entry, on_entry);
     gs_timer_init(&p->spire, on_spire);
     gs_timer_init(&p->repair_pause, on_repair_pause);
+    gs_timer_init(&p->balancing, on_balancing);
     if (p->o->spire_socket)
         on_spire(&p->spire);
     GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->conf_dir) == 0);
@@ -659,6 +673,7 @@ start(struct parent *p, int listener)
         p->table.obstacle = p->status.proof.text;
     }
     on_repair_pause(&p->repair_pause);
+    on_balancing(&p->balancing);
     on_deadline(&p->deadline);
 }
 

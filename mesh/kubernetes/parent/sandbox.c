@@ -10,12 +10,15 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sched.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <linux/inet_diag.h>
 #include <linux/nsfs.h>
+#include <linux/rtnetlink.h>
 #include <linux/sock_diag.h>
 
 #include <gossamer/base/log.h>
@@ -28,6 +31,7 @@
 #define OWN_NAMESPACE "/proc/thread-self/ns/net"
 #define BACKLOG 4096
 #define PROOF_MS 2000
+#define DIVERTED_MS 100 /* the kernel responds on loopback at once */
 
 static const struct marked_route replies = { 4140, MARK_REPLY, 41 };
 
@@ -540,4 +544,55 @@ sandbox_prove(struct parent_status *out)
         (void)gs_refuse(&out->proof, GS_E_IO,
                         "the kernel accepts the rules, but redirects no connection");
     sandbox_close(&s);
+}
+
+/* Listens at `service` and connects to it, in the current network namespace. A default route in the
+ * table `local` makes every address a local one. So the connection arrives at our listener, unless
+ * its destination was replaced. In that case it is refused, because nothing else listens. */
+static bool
+is_diverted(const struct gs_addr *service)
+{
+    static const struct marked_route everything = { .table = RT_TABLE_LOCAL };
+    struct sockaddr_storage sa;
+    socklen_t len = gs_addr_to_sockaddr(service, &sa), size = sizeof(int);
+    int fds[] = { netlink_open(NETLINK_ROUTE), listen_at(service),
+                  socket(sa.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0) };
+    int routes = fds[0], listener = fds[1], client = fds[2], error = 0;
+    bool added = false;
+
+    raise_loopback();
+    if (listener >= 0 && routes_add_marked(routes, sa.ss_family, &everything, &added) == 0)
+        error = connect(client, (struct sockaddr *)&sa, len) == 0 ? 0 : errno;
+    if (error == EINPROGRESS && poll(&(struct pollfd){ client, POLLOUT }, 1, DIVERTED_MS) == 1)
+        (void)getsockopt(client, SOL_SOCKET, SO_ERROR, &error, &size);
+    for (size_t i = 0; i < GS_COUNT(fds); i++) {
+        if (fds[i] >= 0)
+            close(fds[i]);
+    }
+    return error == ECONNREFUSED;
+}
+
+/* Cilium and Calico balance in a BPF program on the root cgroup, which sees this process too.
+ * Cilium can be restricted to the host's network namespace, which is why the test leaves that. */
+bool
+sandbox_is_balanced_at_connect(void)
+{
+    const char *ip = getenv("KUBERNETES_SERVICE_HOST"), *port = getenv("KUBERNETES_SERVICE_PORT");
+    char text[GS_ADDR_TEXT];
+    struct sandbox s = { 0 };
+    struct gs_addr service;
+    bool is = false;
+
+    if (!ip || !port)
+        return false;
+    (void)snprintf(text, sizeof(text), strchr(ip, ':') ? "[%s]:%s" : "%s:%s", ip, port);
+    if (gs_addr_parse(&service, gs_slice_str(text), NULL) != GS_E_OK ||
+        open_empty(&s, NULL) != GS_E_OK)
+        return false;
+    if (sandbox_enter(s.fd)) {
+        is = is_diverted(&service);
+        sandbox_leave();
+    }
+    sandbox_close(&s);
+    return is;
 }

@@ -62,3 +62,7 @@ gs_err sandbox_clean(const struct sandbox *s, struct gs_why *why) GS_MUST_CHECK;
  * namespace. Sets out->proof and out->lacks. Call it before sandbox_apply(), whose rules depend on
  * the kernel's modules. */
 void sandbox_prove(struct parent_status *out);
+/* Tests whether the network plugin replaces ClusterIPs inside connect(). It uses the ClusterIP of
+ * the API server, which kubelet puts into the environment. Returns false if that is missing, or if
+ * the test is not possible. No packet leaves this machine. */
+bool sandbox_is_balanced_at_connect(void);

@@ -121,7 +121,10 @@ enum kernel_lack {
 struct parent_status {
     struct gs_why proof; /* why capture does not work on this machine; empty: it does */
     uint32_t lacks;      /* bits of enum kernel_lack */
-    struct gs_why cni;   /* why the CNI plugin is not installed; empty: no error */
+    /* The network plugin replaces a ClusterIP with an endpoint inside connect(), so the node never
+     * sees which Service a pod has called. */
+    bool is_balanced_at_connect;
+    struct gs_why cni; /* why the CNI plugin is not installed; empty: no error */
     /* When another program last removed our CNI entry, on the monotonic clock; 0: never. */
     uint64_t restored_ms;
     struct gs_why removal; /* why an uninstallation is incomplete; empty: no error */
