@@ -183,6 +183,7 @@ mesh_sources = files(
     'kubernetes/check.c',
     'kubernetes/clusters.c',
     'kubernetes/command.c',
+    'kubernetes/command_check.c',
     'kubernetes/parent/child.c',
     'kubernetes/parent/cni.c',
     'kubernetes/parent/entry.c',

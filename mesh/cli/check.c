@@ -495,10 +495,10 @@ is_utf8(void)
     return false;
 }
 
-static void
-write_line(struct check *c, const struct tree *line, struct gs_buf *out)
+void
+cli_put_finding(struct gs_buf *out, const struct tree *line, struct gs_arena *arena)
 {
-    const char *hint = cli_hint(&c->ask.arena, tree_text(line, "hint"));
+    const char *hint = cli_hint(arena, tree_text(line, "hint"));
     bool ok = tree_is(line, "result", "ok"), error = tree_is(line, "result", "error");
     const char *mark = ok ? "√" : error ? "×" : "‼";
 
@@ -531,7 +531,7 @@ write_group(struct check *c, const struct tree *list, const char *group, struct 
     (void)gs_buf_printf(out, "%s\n%.*s\n", group, (int)strlen(group), "--------------------");
     for (size_t i = 0; i < list->count; i++) {
         if (is_shown(c, list->items[i], group))
-            write_line(c, list->items[i], out);
+            cli_put_finding(out, list->items[i], &c->ask.arena);
     }
     (void)gs_buf_put_str(out, "\n");
 }

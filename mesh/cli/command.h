@@ -39,6 +39,8 @@ struct command {
 };
 
 void cli_put_kinds(struct gs_buf *out); /* for put_help: the kinds of policy objects */
+/* Appends a finding of check_lines.h as `gossamer check` prints it. */
+void cli_put_finding(struct gs_buf *out, const struct tree *line, struct gs_arena *arena);
 
 #define CLI_OPTIONS(table) .options = (table), .option_count = GS_COUNT(table)
 #define CLI_COMMANDS(...) ((const struct command *const[]){ __VA_ARGS__, NULL })

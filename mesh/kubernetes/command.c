@@ -9,10 +9,10 @@
 
 #include "mesh/cli/command.h"
 #include "mesh/host/watchdog.h"
+#include "mesh/kubernetes/command_check.h"
 #include "mesh/kubernetes/parent/parent.h"
 
-#define CNI_CONF_DIR "/host/etc/cni/net.d"
-#define CNI_BIN_DIR "/host/opt/cni/bin"
+#define HOST "/host" /* the container has the host's CNI folders below this one */
 #define UNINSTALL_NS UINT64_C(20000000000)
 #define UNINSTALL_AGAIN_MS 100
 
@@ -20,7 +20,7 @@ static struct {
     struct cli_config config;
     struct parent_options parent;
     bool all;
-} given = { .parent = { .cni_conf_dir = CNI_CONF_DIR, .cni_bin_dir = CNI_BIN_DIR } };
+} given = { .parent = { .cni_conf_dir = HOST CNI_CONF_DIR, .cni_bin_dir = HOST CNI_BIN_DIR } };
 
 /* clang-format off */
 #define CONF_DIR_OPTION                                                                            \
@@ -215,5 +215,5 @@ static const struct command uninstall_command = {
 const struct command cmd_pods = {
     .name = "pods",
     .summary = "run on a Kubernetes node, and capture its pods",
-    .commands = CLI_COMMANDS(&run_command, &ready_command, &uninstall_command),
+    .commands = CLI_COMMANDS(&pods_check_command, &run_command, &ready_command, &uninstall_command),
 };

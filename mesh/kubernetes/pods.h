@@ -95,7 +95,8 @@ struct pod_state {    /* The state of one pod. Its strings are borrowed. */
 /* Iterates over the pods. Set *at to 0 to start. Returns false after the last pod. */
 bool node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out);
 const struct parent_status *node_pods_status(const struct node_pods *p);
-/* Adds the findings about the kernel and the network plugin. */
+/* Adds the findings about the kernel and the network plugin. `gossamer check` reports them, and so
+ * does `gossamer pods check` before the installation. */
 void node_pods_put_kernel(struct check_lines *l, const struct parent_status *s);
 /* Why the list of meshed namespaces could not be saved for the CNI plugin, or NULL. */
 const char *node_pods_save_error(const struct node_pods *p);

@@ -836,6 +836,37 @@ def test_check_reports_balancing_at_connect(machine):
             machine.node.stop()
 
 
+def test_the_preflight_names_each_obstacle(machine):
+    """Two pods stand for two Nodes."""
+    def check(plugins=machine.bin, wrapper=()):
+        p = here.inside(lambda: subprocess.run(
+            [*wrapper, BIN, "pods", "check", "--cni-conf-dir", machine.conf, "--cni-bin-dir", plugins, there.ip, there.ip6],
+            capture_output=True, text=True, env=environment()))
+        return p.returncode, " ".join(p.stdout.split())
+
+    def respond(node):
+        process = stack.enter_context(node.inside(subprocess.Popen, [BIN, "pods", "check", "--respond"]))
+        stack.callback(process.kill)
+        wait_for("the responder", lambda: ":4191" in node.inside(sh, "ss -tlnH"))
+
+    here, there = Pod(machine, "here"), Pod(machine, "there")
+    with contextlib.ExitStack() as stack:
+        respond(here)
+        respond(there)
+        status, text = check()
+        assert status == 0 and "2 other Nodes" in text and "plugin ptp" in text, text
+        assert (machine.conf / "10-pods.conflist").read_text() == LIST and len(list(machine.bin.iterdir())) == 2
+
+        there.inside(sh, "nft 'table ip wall { chain in { type filter hook input priority 0; udp dport 4190 drop; tcp dport 4143 reject; }; }'")
+        status, text = check(machine.conf, wrapper=("setpriv", "--bounding-set", "-net_admin"))
+        assert status == 1 and text.count("hint:") == 4, text
+        for obstacle in f"4190/udp of {there.ip} hint", f"4143/tcp of {there.ip} hint", "none of the network's plugins", "cannot capture":
+            assert obstacle in text
+    with here.inside(socket.create_server, ("", 4143)), contextlib.ExitStack() as stack:
+        respond(here)
+        assert check()[1].count("another program uses port 4143/tcp") == 1
+
+
 # ---- where connections go ----
 
 

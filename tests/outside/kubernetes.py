@@ -21,7 +21,7 @@ PARTS = {part.__name__.replace("_", "-"): part for part in [
     meanings.schemas, meanings.tenants, meanings.egress, tokens.tokens,
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
-    conformance.backends, changes.power, operating.uninstall, operating.helm, stolen.stolen,
+    conformance.backends, changes.power, operating.uninstall, operating.preflight, operating.helm, stolen.stolen,
     size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
 
 

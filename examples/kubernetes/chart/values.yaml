@@ -5,7 +5,7 @@ image:
 imagePullSecrets: []
 
 cni:
-  # The folders on the nodes.
+  # The folders on the nodes. The script `preflight` beside this file tests them, and suggests the right ones.
   #   k3s: confDir /var/lib/rancher/k3s/agent/etc/cni/net.d, binDir /var/lib/rancher/k3s/data/cni
   #   GKE: binDir /home/kubernetes/bin
   confDir: /etc/cni/net.d

@@ -70,10 +70,10 @@ read_file(const char *dir, const char *name, struct gs_buf *out, struct gs_why *
     return e == GS_E_OK ? e : gs_refuse(why, e, "%s %s", path, reason.text);
 }
 
-/* Whether bin_dir has any of the list's other plugins. If not, the runtime looks for plugins in
- * another folder. It would not find ours then, and our entry would block all pods. */
-static bool
-has_other_plugins(const char *bin_dir, struct gs_slice list)
+/* Fails unless bin_dir has one of the list's other plugins. Otherwise the runtime looks for plugins
+ * in another folder. It would not find ours then, and our entry would block all pods. */
+static gs_err
+find_other_plugins(const char *bin_dir, struct gs_slice list, struct gs_why *why)
 {
     char path[PATH_MAX];
     struct gs_slice type;
@@ -82,9 +82,11 @@ has_other_plugins(const char *bin_dir, struct gs_slice list)
     for (size_t i = 0; cni_plugin_type(list, i, &type); i++) {
         (void)snprintf(path, sizeof(path), "%s/%.*s", bin_dir, GS_SLICE_FMT(type));
         if (type.len > 0 && !gs_slice_eq(type, GS_SLICE(CNI_PLUGIN)) && lstat(path, &st) == 0)
-            return true;
+            return GS_E_OK;
     }
-    return false;
+    return gs_refuse(why, GS_E_NOT_FOUND,
+                     "%s has none of the network's plugins, so the runtime uses another folder",
+                     bin_dir);
 }
 
 static gs_err
@@ -94,10 +96,8 @@ install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
     struct gs_buf program;
     gs_err e;
 
-    if (!has_other_plugins(bin_dir, list))
-        return gs_refuse(why, GS_E_NOT_FOUND,
-                         "%s has none of the network's plugins, so the runtime uses another folder",
-                         bin_dir);
+    if ((e = find_other_plugins(bin_dir, list, why)) != GS_E_OK)
+        return e;
     (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
     gs_buf_init(&program, PROGRAM_BYTES_MAX);
     e = read_file(dirname(self), CNI_PLUGIN, &program, why);
@@ -127,6 +127,27 @@ list_for(const char *name, char out[NAME_MAX + 1])
     return out;
 }
 
+/* Reads the configuration file `name` into *text. Then it appends that file's list of plugins to
+ * *edited, with `entry` in place of our former entry. */
+static gs_err
+read_and_edit(const char *dir, const char *name, struct gs_slice entry, struct gs_buf *text,
+              struct gs_buf *edited, struct gs_why *why)
+{
+    bool is_list = ends(name, ".conflist");
+    struct gs_buf wrapped;
+    struct gs_why reason;
+    gs_err e = read_file(dir, name, text, why);
+
+    if (e != GS_E_OK)
+        return e;
+    gs_buf_init(&wrapped, CNI_BYTES_MAX);
+    if (!is_list)
+        cni_wrap(gs_buf_slice(text), &wrapped);
+    e = cni_edit_list(gs_buf_slice(is_list ? text : &wrapped), entry, edited, &reason);
+    gs_buf_fini(&wrapped);
+    return e == GS_E_OK ? e : gs_refuse(why, e, "cannot use %s/%s: %s", dir, name, reason.text);
+}
+
 /* Puts `entry` into the list of CNI plugins for the configuration file `name` (see list_for()), or
  * removes our entry if `entry` is empty. The plugin's program is installed first, because an entry
  * without its program would keep all pods from starting. */
@@ -136,27 +157,18 @@ edit(const struct entry_options *o, const char *name, struct gs_slice entry, boo
 {
     char derived[NAME_MAX + 1], path[PATH_MAX];
     const char *dir = o->conf_dir, *list = list_for(name, derived);
-    struct gs_buf text, wrapped, edited;
-    struct gs_why reason;
+    struct gs_buf text, edited;
     gs_err e;
 
     gs_buf_init(&text, CNI_BYTES_MAX);
-    gs_buf_init(&wrapped, CNI_BYTES_MAX);
     gs_buf_init(&edited, CNI_BYTES_MAX);
-    if ((e = read_file(dir, name, &text, why)) == GS_E_OK) {
-        if (list != name)
-            cni_wrap(gs_buf_slice(&text), &wrapped);
-        e = cni_edit_list(gs_buf_slice(list == name ? &text : &wrapped), entry, &edited, &reason);
-        if (e != GS_E_OK)
-            (void)gs_refuse(why, e, "cannot use %s/%s: %s", dir, name, reason.text);
-    }
+    e = read_and_edit(dir, name, entry, &text, &edited, why);
     if (e == GS_E_OK && entry.len > 0)
         e = install_program(o->bin_dir, gs_buf_slice(&edited), why);
     *changed = e == GS_E_OK && !gs_file_has(join(path, dir, list), gs_buf_slice(&edited));
     if (*changed)
         e = replace(dir, list, gs_buf_slice(&edited), 0600, list == name ? &text : NULL, why);
     gs_buf_fini(&text);
-    gs_buf_fini(&wrapped);
     gs_buf_fini(&edited);
     return e;
 }
@@ -239,6 +251,29 @@ entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
     }
     gs_dir_list(o->conf_dir, remove_from, &f);
     gs_buf_fini(&entry);
+    return e;
+}
+
+gs_err
+entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TEXT],
+          struct gs_why *why)
+{
+    struct folder f = { .dir = conf_dir };
+    struct gs_buf text, edited;
+    struct gs_slice type;
+    gs_err e;
+
+    gs_dir_list(conf_dir, find_first, &f);
+    if (!f.first[0])
+        return gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", conf_dir);
+    gs_buf_init(&text, CNI_BYTES_MAX);
+    gs_buf_init(&edited, CNI_BYTES_MAX);
+    if ((e = read_and_edit(conf_dir, f.first, GS_SLICE("{}"), &text, &edited, why)) == GS_E_OK)
+        e = find_other_plugins(bin_dir, gs_buf_slice(&edited), why);
+    if (e == GS_E_OK && cni_plugin_type(gs_buf_slice(&edited), 0, &type))
+        (void)snprintf(plugin, ENTRY_PLUGIN_TEXT, "%.*s", GS_SLICE_FMT(type));
+    gs_buf_fini(&text);
+    gs_buf_fini(&edited);
     return e;
 }
 

@@ -18,6 +18,11 @@ struct entry_options {
  * nothing if both are in place. Sets *changed if the entry was missing or different. */
 gs_err entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
     GS_MUST_CHECK;
+/* Tests whether entry_install() would find what it needs in these folders, and changes nothing. On
+ * success, it writes the type of the network's own plugin to `plugin`, such as "cilium-cni". */
+#define ENTRY_PLUGIN_TEXT 64
+gs_err entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TEXT],
+                 struct gs_why *why) GS_MUST_CHECK;
 /* Removes the entry. The plugin's program stays, because the runtime still runs it when it deletes
  * a pod that was added with it. */
 gs_err entry_remove(const char *conf_dir, struct gs_why *why) GS_MUST_CHECK;

@@ -175,6 +175,27 @@ def uninstall():
     expect("running pods join again", lambda: (pods["stranger"].reaches(changes.WEB), callers[0].count(changes.WEB, count=20)), (False, {200: 20}))
 
 
+def preflight():
+    """the chart's script finds a closed port and a wrong folder before anything is installed, and leaves nothing behind"""
+    def test(*options):
+        status, output = lab.attempt(lab.HERE / "cluster", "node", 0, "env", "PREFLIGHT_WAIT=30s", lab.EXAMPLE / "chart/preflight", *options)
+        return f"status {status}: {' '.join(output.split())}"
+
+    expect("it refuses to test an installation", test, "^status 2: .*gossamer check", 0)
+    remove_manifests()
+    try:
+        ready(SYSTEM, 0)
+        expect("this cluster passes", test, f"^status 0: .*Nodes tested: {len(lab.nodes())}$", 0)
+        on_node(2, "nft 'table ip wall { chain in { type filter hook input priority 0; udp dport 4190 drop; }; }'")
+        expect("each obstacle has its cure", lambda: test("--set", "cni.binDir=/usr/share"),
+               r"^status 1: Node n1 .*4190/udp of 10\.89\.255\.12 hint: open.*hint: --set cni.confDir=/etc/cni/net.d,cni.binDir=/opt/cni/bin", 0)
+        expect("a missing image is named", lambda: test("--set", "image.tag=none,image.pullPolicy=Never"), "^status 1: .*gossamer:none", 0)
+        expect("nothing is left", lambda: (SYSTEM in kubectl("get", "namespaces"), "gossamer" in on_node(1, f"cat {CNI_LIST}")), (False, False), 0)
+    finally:
+        on_node(2, "nft delete table ip wall")
+        lab.install()
+
+
 def helm():
     """the chart: existing CRDs, providers, `egress: deny`, upgrade and uninstall"""
     crds = ["virtualservices.networking.istio.io", "ratelimits.gossamer.dev", "rollouts.gossamer.dev"]
