@@ -1,6 +1,7 @@
 # This workflow has not been run on GitHub yet. It passes actionlint.
 #
 # A tag such as v0.3.0 builds all files and creates a draft release. A run by hand only builds them.
+# When a maintainer publishes the draft, publish.yml pushes its image and its chart.
 name: Release
 
 on:
@@ -54,6 +55,7 @@ jobs:
           pattern: part-*
           merge-multiple: true
           path: build-release
+      - run: .ci/release chart "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       - run: .ci/release sums
       - uses: actions/upload-artifact@v4
         with:
