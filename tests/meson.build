@@ -23,7 +23,7 @@ net_groups = {
                     'wire_attacks', 'messages', 'reference'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
     'net_pods': ['pods'],
-    'net_kubernetes': ['kubernetes', 'quarantine', 'rollouts'],
+    'net_kubernetes': ['kubernetes', 'quarantine', 'rollouts', 'sites'],
 }
 
 if is_variable('gossamer')

@@ -1,7 +1,7 @@
 /* grant.h - what a node may do, and how it proves that (examples/concepts/limited-nodes.md).
  *
  * A full node has the mesh key, and is fully trusted. A limited node has only an invite. The invite
- * has terms: a name, a number of nodes, and the services of those nodes. A grant is a signature of
+ * has terms: a name, a number of nodes, and their services and site. A grant is a signature of
  * the mesh's certificate authority (CA) that ties a node's key to its terms:
  *
  *     mesh key ─┬─▶ gossip key
@@ -18,7 +18,7 @@
 #include <gossamer/base/version.h>
 #include <gossamer/crypto.h>
 
-/* ---- terms: the text "NAME NODES NS/NAME,NS/NAME" ---- */
+/* ---- terms: the text "NAME NODES NS/NAME,NS/NAME", or with NAME@SITE ---- */
 
 #define TERMS_NAME_MAX 54 /* leaves room for "-" and 8 digits of a node's id in one DNS label */
 #define TERMS_NODE_TEXT (TERMS_NAME_MAX + 10)
@@ -30,6 +30,7 @@ struct terms { /* parsed terms; borrows its text; all zero for a full node */
     struct gs_slice name;     /* of the invite */
     struct gs_slice services; /* the services that may be offered: NS/NAME,NS/NAME; may be empty */
     struct gs_slice text;     /* the whole text of the terms, as it was signed */
+    struct gs_slice site;     /* of the nodes; empty: SITE_DEFAULT (site.h) */
 };
 
 /* Parses the text of terms, which *out then borrows. With GS_E_INVALID, `why` has a reason for an

@@ -14,6 +14,7 @@
 #include <gossamer/grant.h>
 #include <gossamer/policy.h>
 #include <gossamer/base/resolve.h>
+#include <gossamer/site.h>
 #include <gossamer/snapshot.h>
 
 struct stat_names;
@@ -33,6 +34,7 @@ struct model_options {
     /* kubernetes.api_policy_only: routes come only from Kubernetes. A WeightOverride may then
      * change weights, but not add or remove a destination. */
     bool api_policy_only;
+    struct gs_slice site; /* of this node; empty: SITE_DEFAULT */
 };
 
 struct model *model_new(const struct model_options *o); /* copies all strings */
@@ -55,6 +57,9 @@ struct model_service {
     struct gs_slice protocol; /* for display */
     const struct model_instance *instances;
     size_t instance_count;
+    /* Other sites may call these instances, and this site uses theirs. If Kubernetes has a Service
+     * of this name and port, that Service decides instead. */
+    bool is_exported;
 };
 
 /* Adds or replaces a service (copied). Instances that remain keep their health; new ones are
@@ -173,6 +178,7 @@ struct model_cluster_service {
     size_t port_count;  /* 0: the Service is deleted */
     bool has_affinity;  /* sessionAffinity: ClientIP */
     bool is_node_local; /* internalTrafficPolicy: Local */
+    bool is_exported;   /* it has the label SITE_EXPORT_LABEL */
 };
 /* Adds, replaces or removes a Kubernetes Service (copied). Nodes publish the pods that are in the
  * mesh as instances. The Service's remaining endpoints are used beside those instances, but only by
@@ -183,6 +189,10 @@ gs_err model_set_cluster_service(struct model *m, const struct model_cluster_ser
     GS_MUST_CHECK;
 #define MODEL_NAMESPACE_PORTS_MAX 4096
 #define MODEL_NAMESPACE_ENDPOINTS_MAX 16384 /* an endpoint counts once for each of its ports */
+/* Sets whether this node publishes each Kubernetes Service that both sides export, even if it has
+ * none of its pods. A few Nodes must do that, because otherwise the VMs of the site would forget
+ * that the Service is exported just when its last pod has gone, and they need the other sites. */
+void model_speak_for_cluster(struct model *m, bool speaks);
 /* Does an active DestinationRule define subsets for this host, "NAME.NS"? */
 bool model_has_subsets(const struct model *m, struct gs_slice host);
 /* Does the namespace have meshed pods, on any node? */
@@ -211,19 +221,28 @@ struct model_node {
      * endpoints are no longer ejected for their earlier failures. */
     uint64_t boot;
     struct terms terms; /* what its invite allows (grant.h); zeroed for a full node */
-    uint64_t cluster;   /* model_cluster_of() for its Kubernetes cluster; 0: it is in none */
+    /* If the name of the site is empty, the node has published nothing yet, and counts as near. */
+    struct site_place place;
 };
 
-/* Hashes the id of a Kubernetes cluster into a number. An empty id gives 0. */
-uint64_t model_cluster_of(struct gs_slice id);
-/* Sets the Kubernetes cluster that this node is in. The nodes of other clusters then count as GONE,
- * because the address of a pod means something only in its own cluster. Returns false if the
- * cluster was already set to this value. */
-bool model_set_own_cluster(struct model *m, uint64_t now_ms, uint64_t cluster);
-uint64_t model_node_cluster(const struct model *m,
-                            const struct gs_id *id); /* 0: none, or unknown */
-/* Is any other node in the given cluster? Dead nodes count, but not those that have left. */
+/* Sets the Kubernetes cluster that this node is in, from site_cluster_of(). The Nodes of other
+ * clusters are then far (site.h). Returns false if the cluster was already set to this value. */
+bool model_set_own_cluster(struct model *m, uint64_t cluster);
+/* Returns the cluster of another node, or 0 if it is in none or is unknown. */
+uint64_t model_node_cluster(const struct model *m, const struct gs_id *id);
+bool model_node_is_far(const struct model *m, const struct gs_id *id); /* false if it is unknown */
+bool model_node_is_in_site(const struct model *m,
+                           const struct gs_id *id); /* in that of this node */
+/* Is another node of our site in the given cluster? Dead nodes count, but not those that have
+ * left. */
 bool model_has_cluster(const struct model *m, uint64_t cluster);
+/* Iterates over the services that our site exports in vain: another site has a service of that
+ * name, but does not export it, or only on other ports. Set *at to 0 to start. The texts are
+ * borrowed until the next change. */
+bool model_next_unshared(const struct model *m, size_t *at, struct gs_slice *ns,
+                         struct gs_slice *name);
+/* Is any node in another site than this one? Tables then show the site. */
+bool model_has_sites(const struct model *m);
 
 /* Adds or updates another node (copied). Its state decides what happens to its endpoints:
  *   DOWN     they are lost: used only if nothing better is left, and withdrawn after LOST_KEPT_MS

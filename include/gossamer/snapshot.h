@@ -138,6 +138,10 @@ struct endpoint {
      * (grant.h). Such a node could publish any address, including that of another service. So the
      * proxy must not use `addr` to work out which service a call to an IP address is for. */
     bool is_limited;
+    /* The endpoint is in another site or cluster (site.h). `addr` means nothing here, and one of
+     * our own pods may have the same address. */
+    bool is_far;
+    bool is_exported; /* only if `local`: nodes of other sites may call it */
     /* A hash that identifies the endpoint. It is the same on all nodes, and equals
      * slot_evidence.id. */
     uint64_t hash;
@@ -156,6 +160,7 @@ struct endpoint {
     struct gs_addr mesh;     /* where that node accepts mesh connections; family 0: unknown */
     struct gs_slice service; /* "NS/NAME:PORT", sent to that node in the header gossamer-service */
     struct gs_slice node, zone;
+    const char *site;
     const struct label {
         struct gs_slice name, value;
     } * labels;

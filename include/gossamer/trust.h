@@ -9,6 +9,7 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/stream.h>
 #include <gossamer/grant.h>
+#include <gossamer/site.h>
 
 /* How a connection between nodes is secured. Two nodes use the lower of their levels, so a mesh can
  * move to a higher level node by node. */
@@ -45,6 +46,7 @@ struct trust_member {
         TRUST_LISTED, /* it may have the newest mesh key */
         TRUST_BANNED,
     } listing;
+    struct site_place place; /* the name of the site is empty if gossip has not reported it */
 };
 
 /* Describes the last time that a new process took over the node with a higher trust level than the
@@ -75,6 +77,7 @@ struct trust {
     /* For a limited node, the terms of its invite: a name, a number of nodes, and the services that
      * it may run. All zero for a full node. */
     struct terms own;
+    struct site_place place; /* of this node */
     /* What full members get at the key door, the protocol by which nodes pass on mesh keys. It has
      * the mesh key, so it is secret. */
     struct gs_buf handout;
@@ -110,6 +113,7 @@ struct trust_grant {
     /* The public key of the invite. It is zero if the CA has signed the node's own key instead,
      * which happens when a grant is renewed at the key door. */
     uint8_t key[CRYPTO_PUBLIC_BYTES];
+    struct site_place place;
 };
 
 struct trust_grant trust_grant_of(const struct grant *g);
@@ -147,6 +151,11 @@ bool trust_has_full_address(const struct trust *t, const struct gs_addr *a);
 bool trust_is_node(const struct trust *t, const struct trust_peer *p);
 /* Is the peer a full node? A plaintext peer counts as one. */
 bool trust_is_full(const struct trust *t, const struct trust_peer *p);
+/* Is the peer a node of another site or cluster? The invite decides that for a limited node, and
+ * gossip for a full one. A full node that gossip has not reported yet counts as near, so that its
+ * first calls do not fail. With TRUST_ISSUED, a peer that has not proven the id of a member counts
+ * as far if any member is. */
+bool trust_is_far(const struct trust *t, const struct trust_peer *p);
 /* Returns the member that the peer has proven to be, or NULL. With TRUST_ISSUED, several machines
  * can have one SPIFFE ID, so the peer's proof of its node key decides. If the peer has sent no
  * proof, we look for a member that announces the peer's SPIFFE ID. That member must be a limited

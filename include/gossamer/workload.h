@@ -53,6 +53,7 @@ struct workload_port {   /* makes the workload an instance of a service in its n
     bool is_reserved;
     uint32_t reserved_uid;
     const char *reserved_cgroup;
+    bool is_exported; /* to other sites (site.h) */
 };
 
 /* When no source, such as the configuration file, declares a workload any more, the workload stays
@@ -166,6 +167,9 @@ struct local_service { /* one namespace, name and port */
      * owners of their ports. */
     uint64_t hash;
     bool declared; /* false: it only has instances that are leaving */
+    /* One of its workloads exports it to other sites. Workloads that are leaving count only if
+     * there are no others. */
+    bool is_exported;
 };
 
 struct local_services {

@@ -173,6 +173,7 @@ api_authz(struct node *n, struct admin_call *c, const struct admin_request *r)
     gather_start(n, c,
                  &(struct gather){ .list = "authz",
                                    .path = gather_path(r, "decisions?"),
+                                   .only_own_site = true,
                                    .merge = merge_item,
                                    .finish = finish,
                                    .arg = table_new(n, r) });

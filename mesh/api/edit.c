@@ -202,8 +202,9 @@ make_ops(struct edit *e)
         const struct model_key *k = &e->outcomes[i].key;
 
         ops[i].kind = (uint16_t)k->kind;
-        ops[i].key = gs_slice_str(
-            gs_arena_strdup(&e->arena, gs_slice_str(policy_key(k->kind, k->ns, k->name, key))));
+        ops[i].key =
+            site_key(e->node->config->site, gs_slice_str(policy_key(k->kind, k->ns, k->name, key)),
+                     gs_arena_bytes(&e->arena, SITE_KEY_TEXT));
         ops[i].remove = i >= e->object_count;
         ops[i].if_version = e->conditional && !is_companion(e, k->kind) ? &e->if_version : NULL;
         ops[i].settle = e->settle;

@@ -274,6 +274,7 @@ gather_start(struct node *n, struct admin_call *c, const struct gather *o)
         &n->peers, &(struct survey_options){
                        .path = o->path,
                        .wait_ms = WAIT_MS,
+                       .only_own_site = o->only_own_site,
                        .nodes_max = o->nodes_max,
                        .done = on_answers,
                        .arg = g,

@@ -30,7 +30,8 @@ struct gather {
      * key. The gathering node sets this value itself, so that no node can put items under the name
      * of another. */
     const char *node_key;
-    size_t nodes_max; /* the most nodes to ask; 0: SURVEY_NODES_MAX */
+    size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
+    bool only_own_site; /* for questions about policy and budgets (site.h) */
     /* Selects the nodes to ask. If it is NULL, all nodes are asked. */
     bool (*is_asked)(const struct node *n, const struct roster_node *r);
     /* Optional, to write a long list in parts. It is called before finish(), once in each turn of

@@ -175,7 +175,7 @@ try_invite(struct node *n, struct admin_call *c, const struct admin_request *r)
     (void)admin_query(r, "name", &name);
     (void)admin_query(r, "runs", &runs);
     (void)admin_query(r, "nodes", &nodes);
-    if (invites_read_terms(r->arena, name, nodes, runs, &t, &why) != GS_E_OK ||
+    if (invites_read_terms(r->arena, name, n->config->site, nodes, runs, &t, &why) != GS_E_OK ||
         invites_check(n->identity, &t, &why) != GS_E_OK) {
         admin_error(c, 400, "GS0400", NULL, "%s", why.text);
         return;

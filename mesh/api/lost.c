@@ -17,6 +17,7 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/api/server.h"
+#include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/confirm.h"
 
@@ -25,6 +26,7 @@ struct question {
     struct admin_call *admin;
     struct confirm_item items[APPLY_OBJECTS_MAX];
     size_t count;
+    struct site_place own; /* where this node is */
     /* The key of the first object whose write has lost a conflict with another edit, or NULL. */
     char *lost;
 };
@@ -48,7 +50,8 @@ search(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wal
     (void)now_ms;
     (void)wall_ms;
     for (size_t at = 0; gossip_next_record(g, &at, &r) && r.class == GOSSIP_OPERATOR;) {
-        size_t i = confirm_list_find(q->items, q->count, r.key);
+        size_t i = site_strip(q->own.site, &r.key) ? confirm_list_find(q->items, q->count, r.key)
+                                                   : q->count;
 
         if (i < q->count && !q->lost && has_lost(&q->items[i], &r))
             q->lost = gs_slice_dup(r.key);
@@ -85,5 +88,6 @@ api_lost(struct node *n, struct admin_call *c, const struct admin_request *r)
     }
     q->call = (struct gossip_call){ .run = search, .done = on_searched };
     q->admin = c;
+    q->own = site_place_of(gs_slice_str(n->config->site), 0);
     gossip_loop_call(n->peers.gossip, &q->call);
 }

@@ -25,6 +25,7 @@ struct asking {
     struct core_view view;
     struct node *node;
     struct admin_call *call;
+    bool has_sites; /* the rows name their site */
 };
 
 /* ---- rows ---- */
@@ -122,9 +123,10 @@ drain_json(struct json_out *j, const struct node *n, struct gs_slice name, const
 {
     char object[POLICY_KEY_TEXT], text[GS_ID_TEXT];
     struct model_drain d;
-    bool drained =
-        (roster_means(n->peers.members, name, name, id) && model_find_drain(n->model, name, &d)) ||
-        model_find_drain(n->model, gs_slice_str(gs_id_text(id, text)), &d);
+    bool has_name =
+        roster_means(n->peers.members, name, name, id) && !model_node_is_far(n->model, id);
+    bool drained = (has_name && model_find_drain(n->model, name, &d)) ||
+                   model_find_drain(n->model, gs_slice_str(gs_id_text(id, text)), &d);
 
     json_key(j, "drained_since");
     if (drained)
@@ -146,7 +148,8 @@ has_twin(const struct node *n)
     const struct roster_node *other;
 
     for (size_t at = 0; roster_next(n->peers.members, &at, &other);) {
-        if (other->shares_name && gs_slice_eq(other->name, gs_slice_str(n->config->node)))
+        if (other->shares_name && !other->is_in_other_site &&
+            gs_slice_eq(other->name, gs_slice_str(n->config->node)))
             return true;
     }
     return false;
@@ -169,6 +172,8 @@ self_json(struct json_out *j, const struct asking *a)
     json_ku64(j, "services", snapshot_current(n->hub)->workloads->services.count);
     json_ku64(j, "config", snapshot_current(n->hub)->seq);
     json_kslice(j, "zone", model_own_zone(n->model));
+    if (a->has_sites)
+        json_kstr(j, "site", n->config->site);
     json_kstr(j, "inbound", n->proxy ? gs_addr_text(&n->config->proxy.inbound, inbound) : NULL);
     json_kbool(j, "restarting", a->view.restarting);
     drain_json(j, n, gs_slice_str(n->config->node), &n->id);
@@ -179,7 +184,7 @@ self_json(struct json_out *j, const struct asking *a)
 }
 
 static void
-member_json(struct json_out *j, const struct node *node, const struct row *r)
+member_json(struct json_out *j, const struct asking *a, const struct row *r)
 {
     const struct roster_node *n = r->n;
     /* For a node that is dead or has left, take the time from the gossip core, which keeps it
@@ -200,8 +205,10 @@ member_json(struct json_out *j, const struct node *node, const struct row *r)
         if (n->inbound.len > 0)
             json_kslice(j, "inbound", n->inbound);
     }
+    if (a->has_sites)
+        json_kstr(j, "site", n->site);
     json_kbool(j, "restarting", r->v ? r->v->restarting : n->restarting);
-    drain_json(j, node, n->name, &n->id);
+    drain_json(j, a->node, n->name, &n->id);
     invite_json(j, &n->terms);
     json_kbool(j, "twin", n->shares_name);
     json_kbool(j, "self", false);
@@ -219,6 +226,7 @@ on_members(struct core_view *v)
     struct row *rows;
     size_t count;
 
+    a->has_sites = model_has_sites(a->node->model);
     rows = list_rows(a, &count);
     j = admin_json(a->call);
     json_karr(j, "members");
@@ -229,7 +237,7 @@ on_members(struct core_view *v)
             told = true;
         }
         if (i < count)
-            member_json(j, a->node, &rows[i]);
+            member_json(j, a, &rows[i]);
     }
     json_arr_end(j);
     json_kstr(j, "standing", v->ready ? "open" : "closed");

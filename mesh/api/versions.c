@@ -26,6 +26,7 @@ struct history {
     struct gs_arena *arena;
     struct model_key object;
     char key[POLICY_KEY_TEXT];
+    struct site_place own; /* where this node is */
     /* The version to send. If its generation is 0, the request asks for the list of all
      * versions. */
     struct gs_version wanted;
@@ -38,15 +39,18 @@ static void
 run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
     struct history *h = GS_CONTAINER(c, struct history, call);
-    struct gs_slice key = gs_slice_str(h->key);
+    char text[SITE_KEY_TEXT];
+    struct gs_slice key = site_key(h->own.site, gs_slice_str(h->key), text);
 
     (void)now_ms;
     (void)wall_ms;
     if (!gossip_find(g, GOSSIP_OPERATOR, NULL, key, &h->versions[0].record))
         return;
     h->count = 1 + gossip_history(g, key, h->versions + 1, RECORD_HISTORY_MAX);
-    for (size_t i = 0; i < h->count; i++)
+    for (size_t i = 0; i < h->count; i++) {
         gossip_record_keep(&h->versions[i].record);
+        (void)site_strip(h->own.site, &h->versions[i].record.key);
+    }
 }
 
 static void
@@ -202,6 +206,7 @@ history_asked(struct node *n, struct admin_call *c, const struct admin_request *
     h->arena = r->arena;
     h->object = k;
     (void)policy_key(k.kind, k.ns, k.name, h->key);
+    h->own = site_place_of(gs_slice_str(n->config->site), 0);
     h->call = (struct gossip_call){ .run = run, .done = on_done };
     gs_list_init(&h->call.link);
     GS_ASSERT(h->node);
@@ -218,6 +223,7 @@ struct analysis {
     struct gossip_call call;
     struct admin_call *admin;
     struct gs_problems problems;
+    struct site_place own; /* where this node is */
 };
 
 static void
@@ -255,7 +261,7 @@ find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_
                            : 0;
 
         for (size_t i = 0; i < count; i++) {
-            if (former[i].conflict)
+            if (former[i].conflict && site_strip(a->own.site, &former[i].record.key))
                 report_conflict(&a->problems, &former[i].record);
         }
     }
@@ -278,6 +284,7 @@ api_analyze(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     (void)r;
     a->admin = c;
+    a->own = site_place_of(gs_slice_str(n->config->site), 0);
     gs_problems_init(&a->problems);
     model_analyze(n->model, &a->problems);
     features_analyze(n, &a->problems);

@@ -14,6 +14,7 @@
 #include <gossamer/base/rng.h>
 #include <gossamer/base/vec.h>
 #include <gossamer/limits/gossip.h>
+#include <gossamer/site.h>
 
 #define GRANT_LABEL "gossamer grant 1"
 #define NODE_LABEL "gossamer invited node 1"
@@ -56,11 +57,15 @@ terms_read(struct gs_slice text, struct terms *out, struct gs_why *why)
     if (text.len > INVITE_BYTES_MAX)
         return gs_refuse(why, GS_E_INVALID, "the names in an invite can take at most %d bytes",
                          INVITE_BYTES_MAX);
-    if (!gs_slice_cut(&t.services, ' ', &t.name) || !name_is_label(t.name) ||
-        t.name.len > TERMS_NAME_MAX)
+    if (!gs_slice_cut(&t.services, ' ', &t.site) || !gs_slice_cut(&t.site, '@', &t.name) ||
+        !name_is_label(t.name) || t.name.len > TERMS_NAME_MAX)
         return gs_refuse(why, GS_E_INVALID,
                          "the name of an invite has up to %d lower-case letters, digits and dashes",
                          TERMS_NAME_MAX);
+    if (t.site.ptr && !site_name_is_valid(t.site))
+        return gs_refuse(why, GS_E_INVALID,
+                         "the name of a site has up to %d lower-case letters, digits and dashes",
+                         SITE_NAME_MAX);
     has_number = gs_slice_cut(&t.services, ' ', &number) && t.services.ptr &&
                  gs_slice_to_u64(number, &nodes);
     if (!has_number || nodes == 0 || nodes > INVITE_NODES_MAX)
@@ -79,7 +84,8 @@ terms_moved(const struct terms *t, const char *text)
         return *t;
     return (struct terms){ t->nodes, gs_slice(text, t->name.len),
                            gs_slice(text + t->text.len - t->services.len, t->services.len),
-                           gs_slice(text, t->text.len) };
+                           gs_slice(text, t->text.len),
+                           gs_slice(text + t->name.len + 1, t->site.len) };
 }
 
 size_t

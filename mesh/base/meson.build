@@ -32,6 +32,7 @@ base_sources = files(
     'ring.c',
     'rng.c',
     'scalar.c',
+    'site.c',
     'slice.c',
     'snapshot/slots.c',
     'snapshot/snapshot.c',

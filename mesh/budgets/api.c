@@ -348,6 +348,7 @@ on_pause(struct gs_timer *timer)
     survey_free(t->survey);
     t->survey = survey_start(&t->node->peers, &(struct survey_options){ .path = t->path,
                                                                         .wait_ms = CONFIRM_WAIT_MS,
+                                                                        .only_own_site = true,
                                                                         .done = on_responses,
                                                                         .arg = t });
 }

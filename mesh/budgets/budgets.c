@@ -11,6 +11,8 @@
  * called *keeping* them. A share is *covered* if a live node has it in a record, so usually only
  * the first node keeps it.
  *
+ * Each site (site.h) has its own budgets, so the records of other sites are never merged.
+ *
  * A limited node has only the record "usage". There, it also keeps the shares of its own former
  * processes. */
 #include "mesh/budgets/budgets.h"
@@ -21,6 +23,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/limits/gossip.h>
 
+#include "mesh/model/records/codec.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 #include "mesh/config/config.h"
@@ -75,12 +78,34 @@ is_limited(const struct budgets *b)
 
 /* Returns true if the node that wrote this record is allowed to publish it. A full node may publish
  * any record, and a limited node only what the terms of its invite allow. `terms` is NULL if we do
- * not know the writer's terms yet, and the result is then false. */
+ * not know the writer yet, or if it is in another site, and the result is then false. */
 static bool
 fits(const struct terms *terms, unsigned index, const struct gossip_record *r)
 {
     return terms && (!terms_are_limited(terms) ||
                      (index == 0 && spending_fits(r->value, terms, &r->version.writer)));
+}
+
+/* Returns the terms of another node, or NULL if it is not known to be in our site. */
+static const struct terms *
+terms_of(const struct budgets *b, const struct gs_id *id)
+{
+    return model_node_is_in_site(b->node->model, id) ? model_node_terms(b->node->model, id) : NULL;
+}
+
+/* Like terms_of(), for an event that the model has not seen yet. */
+static const struct terms *
+announced_terms(const struct budgets *b, const struct gossip_node *g)
+{
+    struct site_place place;
+    struct codec_meta meta;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 512);
+    place =
+        codec_place(codec_read_meta(g->meta, &arena, &meta) == GS_E_OK ? &meta : NULL, &g->terms);
+    gs_arena_fini(&arena);
+    return !place.site[0] || strcmp(place.site, b->node->config->site) == 0 ? &g->terms : NULL;
 }
 
 /* ---- this node's records ---- */
@@ -328,8 +353,7 @@ static void
 on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
 {
     bool is_own = gs_id_eq(&r->version.writer, &b->node->id);
-    const struct terms *terms =
-        is_own ? &b->node->config->invite : model_node_terms(b->node->model, &r->version.writer);
+    const struct terms *terms = is_own ? &b->node->config->invite : terms_of(b, &r->version.writer);
     struct writer *w;
 
     if (!fits(terms, index, r)) {
@@ -366,7 +390,7 @@ budgets_on_event(void *self, const struct gossip_event *e)
         struct writer *w = find_writer(b, &e->node.id);
 
         if (w && w->has_unfit && e->type == GOSSIP_EVENT_NODE)
-            merge_writer(b, w, &e->node.terms);
+            merge_writer(b, w, announced_terms(b, &e->node));
         if (gs_timer_armed(&b->sweep)) /* the sweep timer runs while there are accounts */
             mesh_clock_check(&b->clock);
         if (w)
@@ -397,7 +421,7 @@ on_clock(struct mesh_clock *c)
     for (size_t i = 0; i < b->writers.count; i++) {
         struct writer *w = b->writers.items[i];
 
-        merge_writer(b, w, model_node_terms(b->node->model, &w->id));
+        merge_writer(b, w, terms_of(b, &w->id));
     }
     keep_later(b);
     arm_once(b, &b->sweep, SWEEP_MS);

@@ -85,7 +85,7 @@ invite_offline(struct ask *a, const char *name, const char *runs)
     struct gs_why why;
     struct terms t;
 
-    if (invites_read_terms(&a->arena, gs_slice_str(name), gs_slice_str(invited.nodes),
+    if (invites_read_terms(&a->arena, gs_slice_str(name), SITE_DEFAULT, gs_slice_str(invited.nodes),
                            gs_slice_str(runs ? runs : ""), &t, &why) != GS_E_OK ||
         keys_read(invited.file, &ring, &why) != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "%s", why.text);
@@ -124,13 +124,13 @@ invite(struct invocation *in)
 const struct command cmd_invite = {
     .name = "invite",
     .summary = "invite a node that may run only certain services; see also invites",
-    .help =
-        "Print an invite, which a new node uses instead of the mesh key. That node can act\n"
-        "only as the services in --runs, and cannot change policy. Keep the invite secret.\n"
-        "An invite for one machine admits a new one for 24 hours, and one for a group has no\n"
-        "such limit. A machine that has joined stays. gossamer keys ban NAME ends the invite.\n\n"
-        "    gossamer invite a4 --runs shop/web,shop/cache > a4.key\n"
-        "    sudo gossamer install --key a4.key    # on the new machine",
+    .help = "Print an invite, which a new node uses instead of the mesh key. That node can act\n"
+            "only as the services in --runs, and cannot change policy. Keep the invite secret.\n"
+            "An invite for one machine admits a new one for 24 hours, and one for a group has no\n"
+            "such limit. A machine that has joined stays. gossamer keys ban NAME ends the invite.\n"
+            "The new node is in this node's site. For another site, write NAME@SITE.\n\n"
+            "    gossamer invite a4 --runs shop/web,shop/cache > a4.key\n"
+            "    sudo gossamer install --key a4.key    # on the new machine",
     .operands = { "NAME", 1, 1 },
     CLI_OPTIONS(invite_options),
     .shared = CLI_ONLY_SOCKET,

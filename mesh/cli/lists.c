@@ -181,6 +181,7 @@ list_endpoints(struct invocation *in)
         { "SUBSETS", "subsets", LIST_ITEMS },
         { "ADDRESS", "address" },
         { "NODE", "node" },
+        { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },
         { "STATE", "state", LIST_STATE },
         { "ACTIVE", "active" },
         { "ZONE", "zone", LIST_TEXT, LIST_WIDE },
@@ -234,6 +235,7 @@ list_members(struct invocation *in)
 {
     static const struct list_column columns[] = {
         { "NAME", "name" },
+        { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },
         { "ADDRESS", "address" },
         { "STATE", "state" },
         { "SINCE", "since", LIST_AGE },

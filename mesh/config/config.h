@@ -14,6 +14,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/problem.h>
 #include <gossamer/grant.h>
+#include <gossamer/site.h>
 #include <gossamer/snapshot.h>
 
 struct gs_buf;
@@ -122,6 +123,7 @@ struct config_service {
     uint32_t port;
     enum config_protocol protocol;
     enum config_unhealthy when_unhealthy;
+    bool is_exported;
     /* The address that only this service uses to call others. Its family is 0 if there is none. */
     struct gs_addr outbound;
     /* If this is not NULL, only sockets of this systemd unit or cgroup get the service's
@@ -188,6 +190,7 @@ struct config {
     const char *node;
     struct terms invite; /* zeroed unless the key file is an invite: see config_set_invite() */
     const char *zone;    /* NULL: none */
+    const char *site;    /* SITE_DEFAULT if the mesh has no sites (site.h) */
     const char *ns, *root_namespace;
     const char *state_dir;
     struct {

@@ -781,6 +781,7 @@ config_set_invite(struct config *c, const struct terms *t, const struct gs_id *i
 {
     const struct rules r = { c, problems };
     size_t errors_before = problems->errors;
+    struct site_place invited = site_place_of(t->site, 0);
     char name[TERMS_NODE_TEXT];
 
     c->invite = terms_moved(t, gs_arena_strdup(&c->arena, t->text));
@@ -790,6 +791,10 @@ config_set_invite(struct config *c, const struct terms *t, const struct gs_id *i
                            "remove this setting");
     else if (id)
         c->node = gs_arena_strdup(&c->arena, gs_slice_str(terms_node_name(t, id, name)));
+    if (config_is_given(c, schema_get("site")) && strcmp(c->site, invited.site) != 0)
+        refuse_for_limited(&r, "site", "the invite sets the site of a limited node",
+                           "remove this setting, or make the invite on a node of that site");
+    c->site = gs_arena_strdup(&c->arena, gs_slice_str(invited.site));
     if (c->identity.mode == CONFIG_IDENTITY_OFF)
         refuse_for_limited(&r, "identity.mode", "a limited node needs mutual TLS",
                            "remove this setting");

@@ -308,6 +308,7 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     struct gs_arena arena;
     char id[GS_ID_TEXT];
     struct holder *h;
+    bool has_meta;
 
     if (k->holders.count == MEMBERS_MAX && !holders_find(k, &n->id))
         remove_longest_absent(k);
@@ -327,8 +328,10 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     if (n->public_key)
         memcpy(h->public_key, n->public_key, sizeof(h->public_key));
     gs_arena_init(&arena, NULL, 0, 512);
-    if (codec_read_meta(n->meta, &arena, &meta) == GS_E_OK)
+    has_meta = codec_read_meta(n->meta, &arena, &meta) == GS_E_OK;
+    if (has_meta)
         read_meta(k, h, &meta);
+    h->member.place = codec_place(has_meta ? &meta : NULL, &n->terms);
     gs_arena_fini(&arena);
     note_removal(k, h, n->state);
     update_listing(k, h);

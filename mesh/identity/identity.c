@@ -128,6 +128,7 @@ replace_trust(struct identity *i, unsigned changed)
     GS_ASSERT(i->trust || (changed & KEYCHAIN_KEYS));
     t->limited = k->limited;
     t->own = terms_moved(own, gs_arena_copy(&t->terms, own->text).ptr);
+    t->place = site_place_of(gs_slice_str(i->o.config->site), i->cluster);
     t->level = i->level;
     t->raise = i->raise;
     t->floor = k->floor;
@@ -486,6 +487,15 @@ identity_on_event(struct identity *i, const struct gossip_event *e)
         gs_loop_defer(loop_of(i), &i->update);
 }
 
+void
+identity_set_cluster(struct identity *i, uint64_t cluster)
+{
+    i->cluster = cluster;
+    i->keychain.changed |= KEYCHAIN_MEMBERS;
+    if (i->phase == IDENTITY_RUNNING)
+        gs_loop_defer(loop_of(i), &i->update);
+}
+
 /* ---- rotating ---- */
 
 /* Is this limited member, or another member with the same invite, among the members to ban? */
@@ -803,6 +813,7 @@ identity_follow(struct identity *i, struct gs_slice exported)
         m->principal = known->principal;
         m->proves_key = known->proves_key;
         m->live = known->live;
+        m->place = known->place;
     }
     keychain_fini(&i->keychain);
     i->keychain = fresh;

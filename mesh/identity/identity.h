@@ -46,6 +46,7 @@ struct identity { /* read-only outside this folder, except `watches` */
     bool paused; /* another process may use state_dir: write no file, and start no rotation */
     enum trust_level level;
     struct trust_raise raise;
+    uint64_t cluster; /* see identity_set_cluster() */
     struct keychain keychain;
     struct trust *trust;
     struct doors *doors;
@@ -103,6 +104,9 @@ bool identity_follow(struct identity *i, struct gs_slice exported);
 
 /* Call for every gossip event, including those about restored state. */
 void identity_on_event(struct identity *i, const struct gossip_event *e);
+/* Sets this node's Kubernetes cluster, from site_cluster_of(). The workers need it to recognize the
+ * calls of other clusters. */
+void identity_set_cluster(struct identity *i, uint64_t cluster);
 /* Passes all changes on to the workers, gossip and the disk now, instead of later in this turn of
  * the loop. */
 void identity_update(struct identity *i);
@@ -161,10 +165,11 @@ void identity_rotate(struct identity *i, const struct identity_rotation *r);
 /* ---- invites.c ---- */
 
 /* Builds the terms of an invite from the name, number of nodes and services that an operator has
- * typed. *out points into the arena. Errors as for terms_read(). */
-gs_err invites_read_terms(struct gs_arena *arena, struct gs_slice name, struct gs_slice nodes,
-                          struct gs_slice runs, struct terms *out, struct gs_why *why)
-    GS_MUST_CHECK;
+ * typed. The name may end in @SITE; otherwise the invite is for own_site. *out points into the
+ * arena. Errors as for terms_read(). */
+gs_err invites_read_terms(struct gs_arena *arena, struct gs_slice name, const char *own_site,
+                          struct gs_slice nodes, struct gs_slice runs, struct terms *out,
+                          struct gs_why *why) GS_MUST_CHECK;
 /* Makes an invite, records it, and appends the content of its file, which is secret. Then call
  * identity_update() and doors_share_invites(), to pass it on to the other full nodes.
  * life_ms: for how long it admits new machines; 0: without an end.

@@ -19,11 +19,17 @@
 /* ---- making ---- */
 
 gs_err
-invites_read_terms(struct gs_arena *arena, struct gs_slice name, struct gs_slice nodes,
-                   struct gs_slice runs, struct terms *out, struct gs_why *why)
+invites_read_terms(struct gs_arena *arena, struct gs_slice name, const char *own_site,
+                   struct gs_slice nodes, struct gs_slice runs, struct terms *out,
+                   struct gs_why *why)
 {
+    const struct gs_slice in_default = GS_SLICE("@" SITE_DEFAULT);
     uint64_t count = 0;
 
+    if (gs_slice_find(name, '@') < 0)
+        name = gs_slice_str(gs_arena_printf(arena, "%.*s@%s", GS_SLICE_FMT(name), own_site));
+    if (gs_slice_ends(name, in_default))
+        name.len -= in_default.len;
     /* The terms are parsed from one text whose parts are separated by spaces. So replace a name
      * that contains a space with the empty name, which terms_read() refuses. */
     if (gs_slice_find(name, ' ') >= 0)

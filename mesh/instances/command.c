@@ -26,6 +26,7 @@ struct instance {
     struct ask *ask;
     const char *command;
     const char *service, *address, *ns, *protocol, *health, *cgroup, *account, *when_unhealthy;
+    bool is_exported;
     uint32_t port, uid;    /* If they are not given, `port` is 0 and `uid` is CONFIG_UINT_NONE. */
     uint32_t listener_uid; /* CONFIG_UINT_NONE: not given */
     uint32_t health_port;  /* 0: not given */
@@ -120,6 +121,8 @@ put_body(struct instance *in, struct gs_buf *out)
         json_kstr(&j, "protocol", in->protocol);
     if (in->when_unhealthy)
         json_kstr(&j, "when_unhealthy", in->when_unhealthy);
+    if (in->is_exported)
+        json_kbool(&j, "export", true);
     put_listener(in, &j);
     json_kobj(&j, "identity");
     if (in->cgroup)
@@ -427,6 +430,7 @@ static const struct cli_option register_options[] = {
       "port for the check (that of ADDRESS)", CLI_NUMBER(1, 65535) },
     { 0, "when-unhealthy", CLI_TEXT, &given.when_unhealthy, "WHAT",
       "avoid it (default), refuse new connections, close all" },
+    { 0, "export", CLI_SWITCH, &given.is_exported, NULL, "share the service with other sites" },
     { 0, "cgroup", CLI_TEXT, &given.cgroup, "UNIT",
       "unit or cgroup path whose calls are this service's" },
     { 0, "uid", CLI_TEXT, &given_user, "USER", "user whose calls are this service's" },

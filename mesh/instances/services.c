@@ -118,7 +118,8 @@ service_of(const struct local_service *s, struct gs_arena *arena)
                                    .port = s->port,
                                    .protocol = gs_slice_str(workload_protocol_text(s->protocol)),
                                    .instances = instances,
-                                   .instance_count = s->instance_count };
+                                   .instance_count = s->instance_count,
+                                   .is_exported = s->is_exported };
 }
 
 static void

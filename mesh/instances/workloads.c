@@ -164,6 +164,7 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
         .is_reserved = reserved_uid != CONFIG_UINT_NONE || reserved_cgroup,
         .reserved_uid = reserved_uid != CONFIG_UINT_NONE ? reserved_uid : GS_UID_NONE,
         .reserved_cgroup = reserved_cgroup,
+        .is_exported = s->is_exported,
     };
     return (struct workload){
         .ns = s->ns,
@@ -582,6 +583,7 @@ workload_of_former(const struct local_service *s, const char *account,
     *port = (struct workload_port){ s->name,     s->port,         s->protocol,
                                     in->address, .owner = o->uid, .owner_cgroup = o->cgroup };
     port->check.when_unhealthy = in->when_unhealthy;
+    port->is_exported = s->is_exported;
     return (struct workload){ .ns = s->ns,
                               .name = s->name,
                               .account = account,

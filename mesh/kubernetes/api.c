@@ -193,11 +193,12 @@ api_pods_uninstall(struct node *n, struct admin_call *c, const struct admin_requ
 }
 
 /* Whether a member must be asked to uninstall. A VM has no list of the Nodes, so it asks all
- * members that have published the id of a cluster. */
+ * members of its site that have published the id of a cluster. */
 static bool
 is_node(const struct node *n, const struct roster_node *member)
 {
-    return kube_of(n) ? clusters_is_own_node(n, member) : member->cluster.len > 0;
+    return kube_of(n) ? clusters_is_own_node(n, member)
+                      : member->cluster.len > 0 && !member->is_in_other_site;
 }
 
 void
@@ -210,7 +211,7 @@ api_pods_uninstall_all(struct node *n, struct admin_call *c, const struct admin_
     all.is_asked = is_node;
     if (!kube_of(n) && clusters_are_several(n))
         admin_error(c, 409, "GS0409", "run this on a Node of the cluster that you mean",
-                    "this mesh has several clusters");
+                    "this site has several clusters");
     else
         gather_start(n, c, &all);
 }

@@ -99,6 +99,22 @@ put_namespaces(struct check_lines *l, const struct view_range *all)
 }
 
 static void
+put_exports(struct check_lines *l, const struct view_range *all)
+{
+    struct check_names names = { .count = 0 };
+
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->items[i]->service.has_bad_export)
+            check_names_add(&names, "%s/%s", all->items[i]->ns, all->items[i]->name);
+    }
+    if (names.count > 0)
+        check_put(l, GROUP, "exports", CHECK_WARNING,
+                  "kubectl label service NAME --overwrite " SITE_EXPORT_LABEL "=true",
+                  "these Services are not exported, because their label must be true or false: %s",
+                  check_names_text(&names));
+}
+
+static void
 put_own_objects(struct check_lines *l, const struct kube *k)
 {
     const struct config *c = k->node->config;
@@ -367,6 +383,7 @@ kube_put_findings(struct check_lines *l, const struct node *n)
     put_limits(l, k);
     put_ignored(l, k);
     put_namespaces(l, &k->view.kinds[KUBE_NAMESPACE]);
+    put_exports(l, &k->view.kinds[KUBE_SERVICE]);
     for (size_t i = 0; i < k->policies.count; i++) {
         if (k->policies.items[i]->refusal)
             check_names_add(&refused, "%.100s (%.140s)", k->policies.items[i]->key.ptr,

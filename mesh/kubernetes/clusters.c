@@ -1,7 +1,7 @@
 /* clusters.c - compares the members of the mesh with the Nodes of the cluster.
  *
- * Two things can differ. A second cluster joins the mesh as soon as it has the key and one address.
- * Its Nodes publish another cluster id, and are then kept apart from this cluster's pods. And a
+ * Two things can be wrong. A second cluster may have joined without a site of its own (site.h). Its
+ * Nodes publish another cluster id, so they are still kept apart from this cluster's pods. And a
  * Node may be missing from the mesh, because a firewall closes the ports between the nodes. */
 #include "mesh/kubernetes/clusters.h"
 
@@ -27,7 +27,7 @@ clusters_is_own_node(const struct node *n, const struct roster_node *member)
         return false;
     if (member->cluster.len > 0 && features_cluster(n)[0])
         return gs_slice_eq(member->cluster, gs_slice_str(features_cluster(n)));
-    return view_find(&k->view, KUBE_NODE, "", member->name) != NULL;
+    return !member->is_in_other_site && view_find(&k->view, KUBE_NODE, "", member->name);
 }
 
 /* ---- several clusters ---- */
@@ -67,7 +67,7 @@ find_clusters(const struct node *n, struct clusters *all)
     all->count = all->live = 0;
     add_node(all, gs_slice_str(features_cluster(n)), gs_slice_str(n->config->node), true);
     for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
-        if (m->state != GOSSIP_LEFT)
+        if (m->state != GOSSIP_LEFT && !m->is_in_other_site)
             add_node(all, m->cluster, m->name, gossip_is_live(m->state));
     }
 }
@@ -96,16 +96,16 @@ put_clusters(struct check_lines *l, const struct node *n)
                             GS_SLICE_FMT(all.items[i].id), check_names_text(&all.items[i].nodes));
     if (all.live > 1)
         check_put(l, GROUP, "clusters", CHECK_ERROR,
-                  "give each cluster a mesh key of its own. To find a cluster's id: kubectl get "
-                  "namespace kube-system -o jsonpath={.metadata.uid}",
-                  "a mesh can contain only one cluster, but this one has %s. Their pods are kept "
-                  "apart, but they share apply, split and all VMs",
-                  gs_buf_cstr(&text));
+                  "give each cluster a site of its own, with the chart's value site. To find a "
+                  "cluster's id: kubectl get namespace kube-system -o jsonpath={.metadata.uid}",
+                  "a site can contain only one cluster, but the site %s has %s. Their pods are "
+                  "kept apart, but they share apply, split and all VMs",
+                  n->config->site, gs_buf_cstr(&text));
     else
         check_put(
             l, GROUP, "clusters", CHECK_WARNING,
             "if that cluster is gone, run gossamer node forget for each of its Nodes",
-            "VMs still apply the policy of a cluster whose Nodes are all dead. The mesh has %s",
+            "VMs still apply the policy of a cluster whose Nodes are all dead. The site has %s",
             gs_buf_cstr(&text));
     gs_buf_fini(&text);
 }

@@ -309,7 +309,8 @@ start_model(struct running *r, uint32_t workers)
                                .zone = gs_slice_str(features_zone(n)),
                                .ns = gs_slice_str(c->ns),
                                .root_ns = gs_slice_str(c->root_namespace),
-                               .api_policy_only = c->kubernetes.api_policy_only };
+                               .api_policy_only = c->kubernetes.api_policy_only,
+                               .site = gs_slice_str(c->site) };
 
     host_set_domain(c->kubernetes.domain);
     n->slots = slots_new();
@@ -431,8 +432,8 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     if (handed)
         former.boot = handed->boot + 1;
     n->location = location_new(n, &listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr);
-    n->peers.members =
-        roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
+    n->peers.members = roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node),
+                                                            n->journal, gs_slice_str(c->site) });
     n->records = node_records_new(n);
     start_model(r, workers);
     features_create(n, FEATURE_HAS_MODEL);

@@ -359,6 +359,24 @@ screen(struct node_records *r, struct gossip_event *e)
 
 /* ---- events ---- */
 
+/* Removes the site from the key of an event about policy (site.h). Returns false if that policy
+ * belongs to another site, so that gossip only stores it. */
+static bool
+localize(const struct node *n, struct gossip_event *e)
+{
+    const char *site = n->config->site;
+    struct gs_slice first;
+
+    if (e->type == GOSSIP_EVENT_RECORD && e->record.class == GOSSIP_OPERATOR)
+        return site_strip(site, &e->record.key);
+    if (e->type == GOSSIP_EVENT_CONFLICT)
+        return site_strip(site, &e->key);
+    if (e->type != GOSSIP_EVENT_TRANSACTION || e->transaction.count == 0)
+        return true;
+    first = e->transaction.members[0].key; /* on_transaction() changes copies of the keys */
+    return site_strip(site, &first);
+}
+
 static void
 on_record(struct node *n, const struct gossip_record *r)
 {
@@ -416,14 +434,15 @@ on_node(struct node *n, const struct gossip_node *g)
                             .name = roster_name(g, id),
                             .state = model_state_of(g->state),
                             .boot = g->boot,
-                            .terms = g->terms };
+                            .terms = g->terms,
+                            .place = codec_place(NULL, &g->terms) };
     struct codec_meta meta = { 0 };
     struct gs_arena arena;
 
     gs_arena_init(&arena, NULL, 0, 512);
     if (codec_read_meta(g->meta, &arena, &meta) == GS_E_OK) {
         m.zone = meta.zone;
-        m.cluster = terms_are_limited(&g->terms) ? 0 : model_cluster_of(meta.cluster);
+        m.place = codec_place(&meta, &g->terms);
         if (meta.inbound.len > 0 && gs_addr_parse(&m.mesh, meta.inbound, NULL) != GS_E_OK)
             m.mesh = (struct gs_addr){ 0 };
     }
@@ -439,8 +458,10 @@ on_transaction(struct node *n, const struct gossip_transaction *t)
     struct model_member members[APPLY_OBJECTS_MAX];
     size_t count = t->count < APPLY_OBJECTS_MAX ? t->count : APPLY_OBJECTS_MAX;
 
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         members[i] = (struct model_member){ t->members[i].key, t->members[i].version };
+        (void)site_strip(n->config->site, &members[i].key);
+    }
     model_on_transaction(n->model, t->id, members, count);
 }
 
@@ -473,7 +494,7 @@ node_records_on_restored(struct node_records *r, const struct gossip_event *rest
     if (e->type == GOSSIP_EVENT_NODE && e->node.state != GOSSIP_UNKNOWN)
         roster_restore(n->peers.members, &e->node,
                        gs_clock_wall_ms() - (n->loop->now_ms - e->node.since_ms));
-    if (!features_on_event(n, e))
+    if (localize(n, e) && !features_on_event(n, e))
         (void)update_model(n, e);
 }
 
@@ -483,7 +504,7 @@ node_records_follow(struct node_records *r, const struct gossip_event *passed)
     struct gossip_event screened = *passed, *e = &screened;
 
     GS_WORK_ON(screen(r, e));
-    if (!features_on_event(r->node, e) && update_model(r->node, e))
+    if (localize(r->node, e) && !features_on_event(r->node, e) && update_model(r->node, e))
         node_records_flush_later(r);
 }
 
@@ -523,6 +544,10 @@ on_evidence(struct node *n, const struct gossip_record *r)
     if (from && terms_are_limited(&from->terms) &&
         !gs_slice_eq(from->terms.name, n->config->invite.name))
         return; /* a limited node's evidence counts only on nodes of the same invite */
+    /* If the link between two sites is bad, all of our endpoints fail for the other site. That must
+     * not eject them here. */
+    if (model_node_is_far(n->model, &r->version.writer))
+        return;
     if (from && model_state_of(from->state) == MODEL_NODE_UP && r->version.generation >= from->boot)
         evidence_put(n->evidence, &from->id, &from->terms, r->value);
 }
@@ -535,6 +560,11 @@ node_records_on_event(struct node_records *r, const struct gossip_event *arrived
     uint64_t wall_ms = gs_clock_wall_ms();
 
     GS_WORK_ON(screen(r, e));
+    if (!localize(n, e)) {
+        if (changes_state_file(e))
+            persist_soon(n->persist);
+        return;
+    }
     if (features_on_event(n, e))
         return;
     if (e->type == GOSSIP_EVENT_RECORD && e->record.class == GOSSIP_OWNER &&

@@ -201,6 +201,8 @@ can_be_asked(const struct confirm_options *o, const struct roster_node *r, struc
 {
     if (!gossip_is_live(r->state) || (o->owner && r->restarting))
         return false;
+    if (!o->owner && r->is_in_other_site) /* it does not use our policy */
+        return false;
     return r->inbound.len > 0 && gs_addr_parse(mesh, r->inbound, NULL) == GS_E_OK;
 }
 

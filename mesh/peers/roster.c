@@ -3,6 +3,8 @@
  * also encodes this node's own metadata. Start reading at roster_on_event(). */
 #include "mesh/peers/roster.h"
 
+#include <stdio.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>
 
@@ -35,6 +37,7 @@ roster_new(const struct roster_options *o)
     gs_arena_init(&r->arena, NULL, 0, 256);
     r->o = *o;
     r->o.name = gs_arena_copy(&r->arena, o->name);
+    r->o.site = gs_arena_copy(&r->arena, gs_slice_str(site_place_of(o->site, 0).site));
     return r;
 }
 
@@ -164,9 +167,10 @@ is_unchanged(const struct entry *e, const struct gossip_node *g)
 }
 
 static void
-read_meta(struct entry *e, const struct gossip_node *g)
+read_meta(const struct roster *r, struct entry *e, const struct gossip_node *g)
 {
     struct codec_meta a = { .services = 0 };
+    struct site_place place;
     char id[GS_ID_TEXT];
 
     gs_arena_fini(&e->arena);
@@ -185,6 +189,10 @@ read_meta(struct entry *e, const struct gossip_node *g)
         terms_are_limited(&g->terms) ? GS_SLICE_NONE : a.cluster;
     e->n.inbound = a.inbound;
     e->n.services = a.services;
+    place = codec_place(e->n.has_meta ? &a : NULL, &g->terms);
+    (void)snprintf(e->n.site, sizeof(e->n.site), "%s", place.site[0] ? place.site : r->o.site.ptr);
+    e->n.predates_sites = e->n.has_meta && a.site.len == 0;
+    e->n.is_in_other_site = strcmp(e->n.site, r->o.site.ptr) != 0;
 }
 
 /* Returns the commit of this build, cut to one word of at most 40 characters. A packager may set
@@ -210,6 +218,7 @@ roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, s
                             .commit = commit_word(),
                             .zone = zone,
                             .cluster = gs_slice_str(cluster),
+                            .site = gs_slice_str(c->site),
                             .services = (uint32_t)services };
 
     memcpy(a.identity, identity, sizeof(a.identity));
@@ -225,17 +234,18 @@ roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, s
 
 /* ---- duplicate names ---- */
 
-/* Returns the id of a live node other than e that has the same name as e, or NULL if there is none.
- * The result may be the id of this node. */
+/* Returns the id of a live node other than e that has the same name and site as e, or NULL if there
+ * is none. The result may be the id of this node. */
 static const struct gs_id *
 find_same_name(const struct roster *r, const struct entry *e)
 {
-    if (gs_slice_eq(r->o.name, e->n.name))
+    if (gs_slice_eq(r->o.name, e->n.name) && !e->n.is_in_other_site)
         return &r->o.self;
     for (size_t i = 0; i < r->count; i++) {
         const struct roster_node *n = &r->items[i]->n;
 
-        if (r->items[i] != e && gossip_is_live(n->state) && gs_slice_eq(n->name, e->n.name))
+        if (r->items[i] != e && gossip_is_live(n->state) && gs_slice_eq(n->name, e->n.name) &&
+            strcmp(n->site, e->n.site) == 0)
             return &n->id;
     }
     return NULL;
@@ -375,7 +385,7 @@ roster_restore(struct roster *r, const struct gossip_node *g, uint64_t since_ms)
 {
     struct entry *e = insert(r, &g->id, since_ms);
 
-    read_meta(e, g);
+    read_meta(r, e, g);
     set_state(e, g);
     e->up = gossip_is_live(g->state);
     check_duplicate_name(r, e, since_ms);
@@ -393,7 +403,7 @@ on_node(struct roster *r, const struct gossip_event *event, uint64_t wall_ms)
     else
         e = insert(r, &g->id, wall_ms);
     if (!was.same)
-        read_meta(e, g);
+        read_meta(r, e, g);
     if (e->n.state != g->state || e->n.boot != g->boot)
         e->n.since_ms = wall_ms;
     set_state(e, g);

@@ -10,6 +10,7 @@
 
 #include <gossamer/base/buf.h>
 #include <gossamer/gossip.h>
+#include <gossamer/site.h>
 
 struct config;
 struct journal;
@@ -23,7 +24,7 @@ struct roster_node {
     bool restarting; /* alive, but it has announced a restart */
     struct gs_addr address;
     struct gs_slice name; /* see roster_name(); not necessarily unique */
-    bool shares_name;     /* another live node has the same name */
+    bool shares_name;     /* another live node of its site has the same name */
     bool has_meta; /* false if its metadata could not be decoded, so the fields below are unknown */
     struct gs_slice version; /* version of gossamer */
     struct gs_slice commit;  /* the commit of that build; empty if the node does not publish one */
@@ -35,12 +36,16 @@ struct roster_node {
     /* The terms of the invite with which the node has joined. Zeroed for a full node, which has
      * joined without an invite. */
     struct terms terms;
+    char site[SITE_NAME_MAX + 1]; /* that of this node, until the member has published its own */
+    bool is_in_other_site;        /* so it has other policy and budgets than this node */
+    bool predates_sites;          /* its build knows no sites, and so enforces no export */
 };
 
 struct roster_options {
     struct gs_id self;
     struct gs_slice name;    /* of this node; copied */
     struct journal *journal; /* outlives the roster; NULL: write only to the log */
+    struct gs_slice site;    /* of this node; copied; empty: SITE_DEFAULT */
 };
 
 struct roster *roster_new(const struct roster_options *o);

@@ -273,6 +273,8 @@ is_wanted(const struct survey_options *o, const struct roster_node *r)
 {
     if (o->asks == SURVEY_FULL && terms_are_limited(&r->terms))
         return false;
+    if (o->only_own_site && r->is_in_other_site)
+        return false;
     return !o->is_asked || o->is_asked(o->arg, r);
 }
 

@@ -259,6 +259,7 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
         gather_start(n, c,
                      &(struct gather){ .list = "counts",
                                        .path = COUNTS_PATH,
+                                       .only_own_site = true,
                                        .merge = merge_counts,
                                        .finish = finish_status,
                                        .arg = s,

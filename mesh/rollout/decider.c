@@ -191,6 +191,13 @@ observe(struct decider *d)
 
 /* ---- counts ---- */
 
+/* Do the member's requests follow our rollouts? Each site has its own. */
+static bool
+takes_part(const struct roster_node *r)
+{
+    return r->state != GOSSIP_LEFT && r->inbound.len > 0 && !r->is_in_other_site;
+}
+
 uint32_t
 decider_members(const struct node *n)
 {
@@ -198,7 +205,7 @@ decider_members(const struct node *n)
     uint32_t count = 1;
 
     for (size_t at = 0; roster_next(n->peers.members, &at, &r);)
-        count += r->state != GOSSIP_LEFT && r->inbound.len > 0;
+        count += takes_part(r);
     return count;
 }
 
@@ -209,7 +216,7 @@ decider_full_members(const struct node *n)
     uint32_t count = 1;
 
     for (size_t at = 0; roster_next(n->peers.members, &at, &r);)
-        count += r->state != GOSSIP_LEFT && r->inbound.len > 0 && !terms_are_limited(&r->terms);
+        count += takes_part(r) && !terms_are_limited(&r->terms);
     return count;
 }
 
@@ -276,6 +283,7 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
 struct writing {
     struct gossip_call call;
     struct gs_arena arena;
+    const char *site; /* only while the ops are added */
     struct gossip_op ops[ORPHANS_MAX];
     size_t count;
 };
@@ -311,12 +319,13 @@ free_writing(struct gossip_call *call)
 static void
 add_op(struct writing *w, struct model_key k, struct gs_slice value)
 {
-    char *key = gs_arena_bytes(&w->arena, POLICY_KEY_TEXT);
+    char object[POLICY_KEY_TEXT];
+    struct gs_slice key = site_key(w->site, gs_slice_str(policy_key(k.kind, k.ns, k.name, object)),
+                                   gs_arena_bytes(&w->arena, SITE_KEY_TEXT));
 
     GS_ASSERT(w->count < GS_COUNT(w->ops));
-    w->ops[w->count++] =
-        (struct gossip_op){ (uint16_t)k.kind, gs_slice_str(policy_key(k.kind, k.ns, k.name, key)),
-                            gs_arena_copy(&w->arena, value), .remove = value.len == 0 };
+    w->ops[w->count++] = (struct gossip_op){ (uint16_t)k.kind, key, gs_arena_copy(&w->arena, value),
+                                             .remove = value.len == 0 };
 }
 
 static void
@@ -327,6 +336,7 @@ write_change(struct decider *d, const struct model_change *c)
     struct gs_buf value;
 
     w->call = (struct gossip_call){ .run = run_writing, .done = free_writing };
+    w->site = d->node->config->site;
     gs_arena_init(&w->arena, NULL, 0, 4096);
     gs_buf_init(&value, OBJECT_BYTES_MAX);
     for (size_t i = 0; i < c->delete_count; i++)
@@ -495,7 +505,7 @@ on_answers(void *arg)
     runs_fini(&counts);
 }
 
-/* How many live full members have a lower id. */
+/* How many live full members of our site have a lower id. */
 static unsigned
 rank_of(const struct node *n)
 {
@@ -504,7 +514,7 @@ rank_of(const struct node *n)
 
     for (size_t at = 0; rank < RANKS_MAX && roster_next(n->peers.members, &at, &r) &&
                         memcmp(&r->id, &n->id, sizeof(r->id)) < 0;)
-        rank += gossip_is_live(r->state) && r->inbound.len > 0 && !terms_are_limited(&r->terms);
+        rank += gossip_is_live(r->state) && takes_part(r) && !terms_are_limited(&r->terms);
     return rank;
 }
 
@@ -519,6 +529,7 @@ ask_all(struct decider *d)
     d->survey = survey_start(&d->node->peers,
                              &(struct survey_options){ .path = path,
                                                        .wait_ms = ASK_MS,
+                                                       .only_own_site = true,
                                                        .nodes_max = decider_members(d->node),
                                                        .done = on_answers,
                                                        .arg = d,

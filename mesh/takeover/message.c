@@ -210,6 +210,20 @@ code_exclusions(struct coder *c, const struct local_services *all)
     }
 }
 
+/* These flags are missing if no service is exported, and in the messages
+ * of builds that have no sites. */
+static void
+code_exports(struct coder *c, const struct local_services *all)
+{
+    struct local_service *services = writable(all->items);
+    bool is_present = !c->out && c->in.rest.len >= 8 * all->count;
+
+    for (size_t i = 0; c->out && i < all->count; i++)
+        is_present |= services[i].is_exported;
+    for (size_t i = 0; is_present && i < all->count; i++)
+        CODE_NUMBER(c, services[i].is_exported, 1);
+}
+
 static void
 code_state(struct coder *c, struct handed_state *s)
 {
@@ -243,6 +257,8 @@ code_state(struct coder *c, struct handed_state *s)
         code_name(c, &s->names.items[i]);
     if (!c->in.failed)
         code_exclusions(c, services);
+    if (!c->in.failed)
+        code_exports(c, services);
 }
 
 /* ---- messages ---- */

@@ -7,8 +7,9 @@
  *                    └ no: 421; not ready: 503; both with not-processed
  *
  * The first line is the path of a connection, and the others are the path of each stream in it. A
- * stream is refused with 421 if it does not name a local instance, and with 503 if this node is not
- * ready. Both responses report to the other node that the request was not processed.
+ * stream is refused with 421 if it does not name a local instance, or comes from another site to an
+ * instance that is not exported. It is refused with 503 if this node is not ready. Both responses
+ * report to the other node that the request was not processed.
  *
  * The stream names a service and an address. All requests in the stream go to that instance only,
  * and are counted, limited and authorized for that service. Their Host header has no effect,
@@ -58,6 +59,7 @@ struct in_link { /* one connection from another node */
     struct authz_source source;
     bool member;  /* the peer is a node: by its certificate, or by its address if it has none */
     bool limited; /* the peer is a limited node, which is trusted only about itself */
+    bool is_far;  /* the peer is a node of another site or cluster (site.h) */
     /* The peer has used an invite, but is not in gossip, so guests_enter() has counted this
      * connection. */
     bool is_guest;
@@ -222,6 +224,14 @@ resolve(struct in_stream *is)
     return false;
 }
 
+/* May the peer of this connection call the instance that the stream has resolved to? A node of
+ * another site must name an exported service, so it cannot reach a pod by its address. */
+static bool
+is_offered_to(const struct in_link *l, const struct in_stream *is)
+{
+    return !l->is_far || (is->endpoint->is_exported && !cluster_is_pod_service(is->name, is->port));
+}
+
 /* ---- requests inside a stream ---- */
 
 /* When a peer is no longer trusted, for example because its certificate has expired, its connection
@@ -249,6 +259,8 @@ read_client(const struct in_link *l, struct gs_slice value, struct exchange_sour
         source->client = (struct gs_addr){ 0 };
         source->unidentified = true;
     }
+    if (l->is_far) /* one of our own pods may have the address of that client */
+        source->client = (struct gs_addr){ 0 };
 }
 
 /* Returns true if the pod that the stream goes to is leaving the mesh, or is gone. In that case the
@@ -277,7 +289,7 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
         return exchange_refuse(w, downstream, h, &route, REASON_PEER_REFUSED, NULL);
     if (!resolve(is) && is->netns != 0 && route.is_only_proxy && has_left(w->root, is))
         return exchange_begin_in_pod(w, downstream, h, is->netns, &is->source.client, &is->addr);
-    if (!is->endpoint)
+    if (!is->endpoint || !is_offered_to(is->link, is))
         return exchange_refuse(w, downstream, h, &route, REASON_MISDIRECTED, NULL);
     GS_ASSERT(is->endpoint->local);
     GS_ASSERT(is->seq == w->root->seq);
@@ -423,7 +435,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         return;
     }
     is = in_stream_new(in, r);
-    if (!is || !resolve(is)) {
+    if (!is || !resolve(is) || !is_offered_to(l, is)) {
         gs_free(is);
         counter_add(&w->counters.mesh_misdirected, 1);
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
@@ -438,7 +450,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     }
     is->link = l;
     is->source.node = &l->source;
-    if (!is_full(l) || !gs_addr_parse_ip(&is->source.client, r->source))
+    if (!is_full(l) || l->is_far || !gs_addr_parse_ip(&is->source.client, r->source))
         is->source.client = (struct gs_addr){ 0 };
     gs_block_pool_charge(&w->loop->blocks, &is->charged, is_full(l) ? 0 : BUDGET_STRANGER_BYTES);
     is->caller = callers_label(w, l->limited ? peer_caller(w->secure.trust, &l->peer, r->caller)
@@ -565,6 +577,7 @@ update_role(struct in_link *l)
 {
     const struct trust *t = l->in->worker->secure.trust;
 
+    l->is_far = t && trust_is_far(t, &l->peer);
     if (is_full(l) && l->peer.level == TRUST_PLAINTEXT)
         return;
     /* The peer may have joined since the last check. */

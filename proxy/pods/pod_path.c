@@ -61,7 +61,8 @@ pod_path_of(const struct exchange *x)
 
 /* Must NetworkPolicy be tested before the pod may reach this endpoint? Not for a server outside the
  * mesh, because that connection leaves from the pod itself, where the policy applies anyway. Nor
- * for the pod's own address, because such a connection never leaves the pod. */
+ * for the pod's own address, because such a connection never leaves the pod. Nor for an endpoint in
+ * another site, to whose address no route leads, or only to one of our own pods. */
 static bool
 needs_knock(const struct exchange *x, const struct endpoint *e)
 {
@@ -69,7 +70,8 @@ needs_knock(const struct exchange *x, const struct endpoint *e)
 
     if (x->route.source.netns == 0 || !x->root->cluster || !x->root->cluster->knocks)
         return false;
-    return !e->origin && !gs_addr_in_range(&e->addr, own, own->family == 4 ? 32 : 128);
+    return !e->origin && !e->is_far &&
+           !gs_addr_in_range(&e->addr, own, own->family == 4 ? 32 : 128);
 }
 
 /* Is the endpoint a pod? The directory of meshed pods may not have its address yet, because the
@@ -137,7 +139,7 @@ pod_path_prepare(struct exchange *x)
     if (x->affinity.key != 0 && x->route.subset->is_sticky)
         affinity_remember(x);
     o->address = to;
-    o->source = source;
+    o->source = e->is_far ? NULL : source; /* our pods' addresses mean nothing in another site */
     o->path_key = e->origin ? 0
                             : gs_hash(source->ip, source->family == 6 ? sizeof(source->ip) : 4,
                                       x->worker->opts->seed + to->port);

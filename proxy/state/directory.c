@@ -41,7 +41,7 @@ build(const struct worker *w)
             const struct endpoint *e = &root->services[i]->endpoints[k];
             struct pod_target *t = gs_map_find(&d->by_ip, key_of(&e->addr));
 
-            if (e->origin || e->is_limited || (t && t->endpoint->tier <= e->tier))
+            if (e->origin || e->is_limited || e->is_far || (t && t->endpoint->tier <= e->tier))
                 continue;
             if (!t)
                 (void)gs_map_put(&d->by_ip, key_of(&e->addr), t = &d->targets[--count]);

@@ -221,7 +221,7 @@ def test_a_second_cluster_changes_nothing_in_the_first(mesh, api):
     for node in west, east, vm:
         found = wait_for("the finding", lambda: findings(node).get("clusters"))
         assert found["result"] == "error" and "id-of-west (n1)" in found["message"] and "id-of-east (n2)" in found["message"]
-    assert west.ask(host="web").status == 503 and "east" not in objects(west)
+    assert west.ask(host="web").status == 404 and "east" not in objects(west)
     assert "several clusters" in vm.cli("pods", "uninstall", "--all", code=5)[1]
 
     east_api.stop()

@@ -127,6 +127,7 @@ unit_tests = {
     'api_size': [mesh_dep, declare_dependency(link_args: '-Wl,--wrap=gs_trim_heap')],
     'note': [config_dep, model_dep],
     'invited_offers': [config_dep, model_dep],
+    'sites': [config_dep, model_dep],
     'offers': [config_dep, model_dep, live_memory_dep],
     'outlier': [proxy_dep, threads_dep],
     'own': [config_dep, model_dep],

@@ -285,6 +285,7 @@ test_show_yaml(void **state)
                                  "    port: 80\n"
                                  "    protocol: http\n"
                                  "    when_unhealthy: avoid\n"
+                                 "    export: false\n"
                                  "    instances:\n"
                                  "      - address: 127.0.0.1:1\n"
                                  "        labels: {\"a\": \"1.0\", \"b/c\": \"\"}\n"

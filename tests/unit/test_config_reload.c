@@ -59,6 +59,7 @@ static const struct {
 } restarts[] = {
     { "node", "node: b\n" },
     { "zone", "zone: eu\n" },
+    { "site", "site: eu\n" },
     { "namespace", "namespace: ai\n" },
     { "root_namespace", "root_namespace: ai\n" },
     { "state_dir", "state_dir: /tmp/x\n" },

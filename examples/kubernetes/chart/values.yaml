@@ -43,6 +43,14 @@ spire:
   socket: /run/spire/sockets/agent.sock
   adminSocket: /run/spire/admin/admin.sock
 
+# These three let a further cluster join a mesh; see examples/sites.
+# The name of this cluster's site. Set it at installation, because policy from gossamer's own commands stays with the former site.
+site: ""
+# Addresses of a few nodes of the other sites, such as 10.0.0.11.
+join: []
+# A Secret that you have created, with the mesh key under mesh.key. If this is empty, the first node makes a new key.
+existingSecret: ""
+
 clusterDomain: cluster.local
 # Set this if the first address of each node is an IPv6 address.
 ipv6: false

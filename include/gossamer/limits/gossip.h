@@ -26,7 +26,9 @@
  * ms. That limit rises with time, so a writer can always outbid a value that was accepted earlier.
  * The margin is wide enough for a node whose clock shows 1970. */
 #define GENERATION_AHEAD (UINT64_C(1) << 46)
-#define OWNER_RECORDS_MAX 2048     /* records about one node: twice the services that it can have */
+#define OWNER_RECORDS_MAX 2048 /* records about one node: twice the services that it can have */
+/* Exported Services that a Node publishes for the VMs of its site, without having a pod of them. */
+#define CLUSTER_EXPORTS_MAX 512
 #define OWNER_BYTES_MAX (4u << 20) /* all records about one node */
 /* Each store has a shared part, which any writer may fill, and this is the number of records in
  * that part. Once the shared part is full, each member can add only a small quota of records. */

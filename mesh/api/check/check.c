@@ -112,10 +112,12 @@ ask_digests(struct gs_timer *t)
     struct checking *k = GS_CONTAINER(t, struct checking, again);
 
     survey_free(k->found.digests);
-    k->found.digests = survey_start(
-        &k->node->peers,
-        &(struct survey_options){
-            .path = "/api/v1/digest", .wait_ms = DIGEST_WAIT_MS, .done = on_digests, .arg = k });
+    k->found.digests =
+        survey_start(&k->node->peers, &(struct survey_options){ .path = "/api/v1/digest",
+                                                                .wait_ms = DIGEST_WAIT_MS,
+                                                                .only_own_site = true,
+                                                                .done = on_digests,
+                                                                .arg = k });
 }
 
 static void

@@ -8,6 +8,7 @@
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
 #include <gossamer/crypto.h>
 
 #include "mesh/config/config.h"
@@ -16,6 +17,7 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/ports.h"
+#include "mesh/peers/roster.h"
 #include "mesh/peers/survey.h"
 #include "mesh/history/journal.h"
 #include "mesh/identity/identity.h"
@@ -167,11 +169,67 @@ put_collisions(struct check_lines *l, const struct node *n, const struct core_vi
                   gs_addr_text(&c->clone, other), gs_addr_text(&c->original, one));
 }
 
+static void
+put_sites(struct check_lines *l, const struct node *n)
+{
+    struct check_names others = { .count = 0 }, old = { .count = 0 };
+    bool has_full_node = !terms_are_limited(&n->config->invite);
+    const struct roster_node *m;
+    struct gs_map seen;
+
+    gs_map_init(&seen, 0);
+    for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
+        if (m->state == GOSSIP_LEFT)
+            continue;
+        if (m->is_in_other_site && !gs_map_put(&seen, gs_slice_str(m->site), &others))
+            check_names_add(&others, "%s", m->site);
+        if (m->predates_sites && gossip_is_live(m->state))
+            check_names_add(&old, "%.*s", GS_SLICE_FMT(m->name));
+        has_full_node |= !m->is_in_other_site && !terms_are_limited(&m->terms);
+    }
+    gs_map_fini(&seen);
+    if (others.count == 0)
+        return;
+    if (old.count > 0)
+        check_put(l, "mesh", "sites", CHECK_ERROR, "upgrade those nodes",
+                  "other sites can call every service on %s, whose version has no sites",
+                  check_names_text(&old));
+    else if (!has_full_node)
+        check_put(l, "mesh", "sites", CHECK_WARNING,
+                  "if the site was renamed, this node needs a new invite",
+                  "the site %s has no full node, so nobody can change its policy; the mesh also "
+                  "has %s",
+                  n->config->site, check_names_text(&others));
+    else
+        check_put(l, "mesh", "sites", CHECK_OK, NULL,
+                  "this node follows the policy of the site %s; the mesh also has %s",
+                  n->config->site, check_names_text(&others));
+}
+
+static void
+put_exports(struct check_lines *l, const struct node *n)
+{
+    struct check_names unshared = { .count = 0 };
+    struct gs_slice ns, name;
+
+    for (size_t at = 0; model_next_unshared(n->model, &at, &ns, &name);)
+        check_names_add(&unshared, "%.*s.%.*s", GS_SLICE_FMT(name), GS_SLICE_FMT(ns));
+    if (unshared.count > 0)
+        check_put(
+            l, "mesh", "exports", CHECK_WARNING,
+            "export it there too, with the same port: kubectl label service NAME " SITE_EXPORT_LABEL
+            "=true, or export: true on a VM",
+            "another site has %s, but does not export it on our port, so no call crosses",
+            check_names_text(&unshared));
+}
+
 void
 check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
     put_addresses(l, n);
     put_collisions(l, n, v);
+    put_sites(l, n);
+    put_exports(l, n);
 }
 
 void

@@ -83,9 +83,9 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                             c->grpc ? c->grpc : " ", c->host ? c->host : "",
                             w->cgroup ? w->cgroup : "", w->host ? w->host : "",
                             p->reserved_cgroup ? p->reserved_cgroup : "" };
-    const uint64_t numbers[] = { w->uid,  p->protocol, c->interval_ms,   c->timeout_ms,   c->rise,
-                                 c->fall, w->state,    p->is_reserved,   p->reserved_uid, c->tier,
-                                 c->port, c->is_off,   c->when_unhealthy };
+    const uint64_t numbers[] = { w->uid,  p->protocol, c->interval_ms,    c->timeout_ms,   c->rise,
+                                 c->fall, w->state,    p->is_reserved,    p->reserved_uid, c->tier,
+                                 c->port, c->is_off,   c->when_unhealthy, p->is_exported };
 
     for (size_t i = 0; i < GS_COUNT(texts); i++)
         hash = gs_hash(texts[i], strlen(texts[i]) + 1, hash);
@@ -149,6 +149,7 @@ derive_services(struct workload_table *t, size_t ports)
             struct local_service *s = service_of(t, services, w, p);
 
             s->hash = hash_port(s->hash, w, p);
+            s->is_exported |= p->is_exported && (w->state == WORKLOAD_DECLARED || !s->declared);
             if (p->address.family != 0)
                 instances[(size_t)(s->instances - instances) + s->instance_count++] =
                     (struct local_instance){ .address = p->address,

@@ -152,6 +152,53 @@ trust_member_of(const struct trust *t, const struct trust_peer *p)
     return found;
 }
 
+static bool
+is_far(const struct trust *t, const struct site_place *place)
+{
+    return place->site[0] && site_is_far(&t->place, place);
+}
+
+/* A plaintext peer proves no id. It is far if all live members with its address are. */
+static bool
+is_far_address(const struct trust *t, const struct gs_addr *a)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < t->count; i++) {
+        if (!is_live_at(&t->items[i], a))
+            continue;
+        if (!is_far(t, &t->items[i].place))
+            return false;
+        found = true;
+    }
+    return found;
+}
+
+static bool
+has_far_member(const struct trust *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (is_far(t, &t->items[i].place))
+            return true;
+    }
+    return false;
+}
+
+bool
+trust_is_far(const struct trust *t, const struct trust_peer *p)
+{
+    const struct trust_member *m = trust_find(t, &p->node);
+
+    if (p->limited)
+        return is_far(t, &p->grant.place);
+    if (p->level == TRUST_PLAINTEXT)
+        return is_far_address(t, &p->address);
+    if (m && m->place.site[0])
+        return is_far(t, &m->place);
+    /* An issued certificate names no site, and the applications of all sites can get one. */
+    return p->level == TRUST_ISSUED && has_far_member(t);
+}
+
 bool
 trust_is_node(const struct trust *t, const struct trust_peer *p)
 {
@@ -185,7 +232,9 @@ trust_is_full(const struct trust *t, const struct trust_peer *p)
 struct trust_grant
 trust_grant_of(const struct grant *g)
 {
-    struct trust_grant out = { .nodes = g->terms.nodes, .terms = crypto_digest(g->terms.text) };
+    struct trust_grant out = { .nodes = g->terms.nodes,
+                               .terms = crypto_digest(g->terms.text),
+                               .place = site_place_of(g->terms.site, 0) };
 
     (void)snprintf(out.name, sizeof(out.name), "%.*s", GS_SLICE_FMT(g->terms.name));
     memcpy(out.key, g->invite_key, sizeof(out.key));

@@ -8,6 +8,7 @@
 #include <gossamer/base/work.h>
 
 #include "mesh/identity/delegated.h"
+#include "mesh/identity/identity.h"
 #include "mesh/kubernetes/watch/parts.h"
 #include "mesh/instances/instances.h"
 #include "mesh/instances/workloads.h"
@@ -239,8 +240,10 @@ publish_own_place(struct kube *k)
     struct node *n = k->node;
     uint64_t own = kube_short_cluster(k);
 
-    if (model_set_own_cluster(n->model, kube_now_ms(k), own))
+    if (model_set_own_cluster(n->model, own)) {
+        identity_set_cluster(n->identity, own);
         node_records_flush_later(n->records);
+    }
     if (!n->peers.gossip || (!model_set_own_zone(n->model, gs_slice_str(features_zone(n))) &&
                              own == k->published_cluster))
         return;

@@ -35,7 +35,8 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
       "metadata{name,creationTimestamp,labels{topology.*}},"
       "spec{podCIDRs,taints{key}},status{addresses{address}}" },
     { "services", "api/v1",
-      "metadata{name,namespace},spec{selector,ports{name,port,targetPort,protocol,appProtocol},"
+      "metadata{name,namespace,labels{" SITE_EXPORT_LABEL "}},"
+      "spec{selector,ports{name,port,targetPort,protocol,appProtocol},"
       "clusterIPs,ipFamilies,externalName,sessionAffinity,internalTrafficPolicy,"
       "publishNotReadyAddresses},status{loadBalancer{ingress{ip,ipMode}}},tooLarge" },
     { "endpointslices", "apis/discovery.k8s.io/v1",
@@ -322,6 +323,7 @@ read_service(struct kube_object *o, const struct tree *t)
 {
     const struct tree *families = kube_list(t, "spec.ipFamilies");
     const char *external = kube_text(t, "spec.externalName");
+    const char *export = metadata(t, "labels", SITE_EXPORT_LABEL);
     struct kube_service *s = &o->service;
 
     s->external_name = strlen(external) <= HOST_BYTES_MAX ? copy(o, external) : "";
@@ -348,6 +350,8 @@ read_service(struct kube_object *o, const struct tree *t)
         families->count > 0 && gs_slice_among_nocase(families->items[0]->text, "IPv6") ? 6 : 4;
     s->has_affinity = kube_is(t, "spec.sessionAffinity", "ClientIP");
     s->is_node_local = kube_is(t, "spec.internalTrafficPolicy", "Local");
+    s->is_exported = strcmp(export, "true") == 0;
+    s->has_bad_export = export[0] && !s->is_exported && strcmp(export, "false") != 0;
     s->publishes_unready = kube_is(t, "spec.publishNotReadyAddresses", "true");
 }
 

@@ -102,7 +102,8 @@ struct kube_service {
     struct gs_addr ips[2];
     const char *external_name; /* "": none */
     uint8_t family;            /* its first IP family; only endpoints of that family are used */
-    bool has_affinity, is_node_local, publishes_unready;
+    bool has_affinity, is_node_local, publishes_unready, is_exported;
+    bool has_bad_export; /* the label SITE_EXPORT_LABEL is neither true nor false */
     GS_VEC(struct kube_balancer) balancers;
     /* The limit that the Service exceeds. It is set when the Service is decoded, and again when
      * services.c passes the Service to the model. */

@@ -133,7 +133,7 @@ struct kube {
     bool is_applied;
     bool pods_changed, subsets_changed, addresses_changed, zones_changed;
     struct gs_timer batch, tick;
-    /* The cluster that this node's metadata has now; see model_cluster_of(). */
+    /* The cluster that this node's metadata has now; see site_cluster_of(). */
     uint64_t published_cluster;
     uint64_t pods_due_ms;     /* when the next pod's capture ends; 0: no pod is leaving */
     uint64_t room_ms;         /* when to retry the objects that had no room */
@@ -174,10 +174,10 @@ kube_cluster(const struct kube *k)
 static inline uint64_t
 kube_short_cluster(const struct kube *k)
 {
-    return model_cluster_of(gs_slice_str(kube_cluster(k)));
+    return site_cluster_of(gs_slice_str(kube_cluster(k)));
 }
 
-/* Whether `cluster`, a value of model_cluster_of(), is another cluster than this node's. False
+/* Whether `cluster`, a value of site_cluster_of(), is another cluster than this node's. False
  * unless both are known. */
 static inline bool
 kube_is_foreign(const struct kube *k, uint64_t cluster)

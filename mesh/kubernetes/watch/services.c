@@ -134,6 +134,7 @@ fill(const struct view *v, const struct kube_object *o, struct gs_slice node,
     out->port_count = s->ports.count;
     out->has_affinity = s->has_affinity;
     out->is_node_local = s->is_node_local;
+    out->is_exported = s->is_exported;
 }
 
 void

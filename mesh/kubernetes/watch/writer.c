@@ -41,14 +41,14 @@
 static bool
 is_foreign(const struct kube *k, const struct roster_node *n)
 {
-    return kube_is_foreign(k, model_cluster_of(n->cluster));
+    return model_node_is_far(k->node->model, &n->id);
 }
 
 static bool
 may_write(const struct kube *k, const struct roster_node *n)
 {
     return gossip_is_live(n->state) && !terms_are_limited(&n->terms) && !is_foreign(k, n) &&
-           view_find(&k->view, KUBE_NODE, "", n->name);
+           !n->is_in_other_site && view_find(&k->view, KUBE_NODE, "", n->name);
 }
 
 /* One node, the writer, copies policy into gossip for the whole mesh. Returns this node's place in
@@ -96,8 +96,10 @@ on_changed(struct gossip_call *call)
 
 /* An empty value deletes the record. */
 static void
-write_record(struct kube *k, enum policy_kind kind, struct gs_slice key, struct gs_slice value)
+write_record(struct kube *k, enum policy_kind kind, struct gs_slice object, struct gs_slice value)
 {
+    char text[SITE_KEY_TEXT];
+    struct gs_slice key = site_key(k->node->config->site, object, text);
     struct change *c = gs_alloc(sizeof(*c) + key.len + value.len);
 
     *c = (struct change){ { .run = run_change, .done = on_changed },
@@ -453,6 +455,7 @@ kube_writer_run(struct kube *k)
     if (k->node->duty != NODE_ACTIVE || !gs_fsm_is(&k->node->phase, NODE_READY))
         return;
     forget_deleted(k, rank < WRITERS);
+    model_speak_for_cluster(k->node->model, rank < WRITERS);
     if (rank >= WRITERS) {
         k->reported = NULL; /* this node is no writer, so other nodes send the Events */
         return;

@@ -16,6 +16,7 @@ catalog_init(struct catalog *c, const struct model_options *o)
     *c = (struct catalog){ .changed = true, .retry_ms = UINT64_MAX, .withdraw_ms = UINT64_MAX };
     c->api_policy_only = o->api_policy_only;
     c->self = owners_new(c, &o->id);
+    c->self->place = site_place_of(o->site, 0);
     owners_set_name(c->self, o->node, o->zone);
     c->self->state = MODEL_NODE_UP;
     c->self->self = c->self->known = true;
@@ -52,6 +53,8 @@ catalog_fini(struct catalog *c)
 {
     for (size_t i = 0; i < c->count; i++)
         service_free(c->items[i]);
+    for (size_t i = 0; i < c->hidden.count; i++)
+        service_free(c->hidden.items[i]);
     for (size_t i = 0; i < c->owners.count; i++)
         fini_owner(c->owners.items[i]);
     if (c->self) {
@@ -67,6 +70,7 @@ catalog_fini(struct catalog *c)
     gs_free(c->items);
     gs_free(c->by_id);
     gs_free(c->dotted.items);
+    gs_free(c->hidden.items);
     gs_free(c->owners.items);
     *c = (struct catalog){ 0 };
 }
@@ -91,6 +95,21 @@ catalog_find(const struct catalog *c, const struct endpoints_key *k)
     size_t at = lower_bound(c, k);
 
     return at < c->count && compare(c->items[at], k) == 0 ? c->items[at] : NULL;
+}
+
+static size_t
+hidden_lower_bound(const struct catalog *c, const struct endpoints_key *k)
+{
+    return GS_VEC_LOWER_BOUND(&c->hidden, s, compare(*s, k) < 0);
+}
+
+struct catalog_service *
+catalog_find_hidden(const struct catalog *c, const struct endpoints_key *k)
+{
+    size_t at = hidden_lower_bound(c, k);
+
+    return at < c->hidden.count && compare(c->hidden.items[at], k) == 0 ? c->hidden.items[at]
+                                                                        : NULL;
 }
 
 static bool
@@ -171,6 +190,20 @@ catalog_get(struct catalog *c, const struct endpoints_key *k)
     return s;
 }
 
+struct catalog_service *
+catalog_get_hidden(struct catalog *c, const struct endpoints_key *k)
+{
+    struct catalog_service *s = catalog_find_hidden(c, k);
+    size_t at = hidden_lower_bound(c, k);
+
+    if (s)
+        return s;
+    s = *GS_VEC_INSERT(&c->hidden, at) = service_new(k);
+    s->catalog = c;
+    s->is_hidden = true;
+    return s;
+}
+
 void
 catalog_drop_unoffered(struct catalog *c, struct catalog_service *s)
 {
@@ -178,6 +211,11 @@ catalog_drop_unoffered(struct catalog *c, struct catalog_service *s)
 
     if (s->offers.count > 0)
         return;
+    if (s->is_hidden) {
+        GS_VEC_REMOVE(&c->hidden, hidden_lower_bound(c, &k));
+        service_free(s);
+        return;
+    }
     GS_ASSERT(c->by_id[s->id] == s);
     /* The next snapshot then no longer has the compiled form of this service. */
     c->by_id[s->id] = NULL;
@@ -199,7 +237,8 @@ catalog_touch(struct catalog *c, const struct catalog_service *s)
 void
 catalog_mark(struct catalog *c, struct catalog_service *s)
 {
-    s->dirty = c->dirty = true;
+    if (!s->is_hidden)
+        s->dirty = c->dirty = true;
 }
 
 /* ---- endpoints ---- */
@@ -252,11 +291,11 @@ is_selected(const struct service_entry *se, const struct catalog_service *s,
         if (se->ports.items[k].number.n == s->port && se->ports.items[k].target.n > 0)
             target = se->ports.items[k].target.n;
     }
-    if (!i->shown || i->external || i->host)
+    if (!i->shown || i->external || i->host || offer->owner->is_far)
         return false;
     if (i->addr.port != target && offer->service->port != target)
         return false;
-    return catalog_selects(&labels, i->labels, i->label_count) &&
+    return catalog_in_subset(&labels, i) &&
            (!owner_may_be_limited(offer->owner) || terms_list(terms, s->ns, s->name));
 }
 
@@ -382,6 +421,17 @@ catalog_named(const struct catalog *c, struct gs_slice ns, struct gs_slice name)
 }
 
 struct service_range
+catalog_named_hidden(const struct catalog *c, struct gs_slice ns, struct gs_slice name)
+{
+    size_t at = hidden_lower_bound(c, &(struct endpoints_key){ ns, name });
+    const struct catalog_service *s = at < c->hidden.count ? c->hidden.items[at] : NULL;
+
+    if (s && gs_slice_eq(s->ns, ns) && gs_slice_eq(s->name, name))
+        return range_at(&c->hidden.items[at], c->hidden.count - at);
+    return (struct service_range){ NULL, 0 };
+}
+
+struct service_range
 catalog_host(const struct catalog *c, struct gs_slice canonical, struct gs_slice near_ns)
 {
     struct service_range found = dotted_host(c, canonical, near_ns);
@@ -405,12 +455,16 @@ catalog_port(struct service_range range, uint16_t port, uint16_t request_port)
 }
 
 bool
-catalog_selects(const struct dr_subset *subset, const struct label *labels, uint32_t label_count)
+catalog_selects(const struct dr_subset *subset, const struct label *labels, uint32_t label_count,
+                const char *site)
 {
     for (size_t l = 0; subset && l < subset->labels.count; l++) {
         const struct policy_pair *wanted = &subset->labels.items[l];
+        struct label label = { wanted->name, wanted->value };
 
-        if (!label_is_among(labels, label_count, (struct label){ wanted->name, wanted->value }))
+        if (gs_slice_eq(label.name, GS_SLICE(SITE_LABEL))
+                ? !gs_slice_eq(label.value, gs_slice_str(site))
+                : !label_is_among(labels, label_count, label))
             return false;
     }
     return true;
@@ -429,7 +483,7 @@ catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target
     if (as != MODEL_TARGET_SERVICE)
         names[count++] = gs_arena_strdup(&a, c->self->name);
     for (size_t i = 0; as != MODEL_TARGET_SERVICE && i < c->owners.count; i++) {
-        if (c->owners.items[i]->known)
+        if (c->owners.items[i]->known && !c->owners.items[i]->is_far)
             names[count++] = gs_arena_strdup(&a, c->owners.items[i]->name);
     }
     for (size_t i = 0; as != MODEL_TARGET_NODE && i < c->count; i++) {
@@ -487,6 +541,8 @@ catalog_check(const struct catalog *c)
         GS_ASSERT(id >= c->id_free || c->by_id[id]);
         ids += c->by_id[id] != NULL;
     }
+    for (size_t i = 0; i < c->hidden.count; i++)
+        GS_ASSERT(c->hidden.items[i]->is_hidden && c->hidden.items[i]->offers.count > 0);
     GS_ASSERT(ids == c->count);
     GS_ASSERT(dotted == c->dotted.count);
     for (size_t i = 0; i < c->owners.count; i++) {

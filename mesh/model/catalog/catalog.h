@@ -43,16 +43,15 @@ struct catalog_owner { /* a node */
     /* Some facts about the node are copied into the compiled services (blobs). Whenever such a fact
      * changes, this field gets a new, unique value. */
     uint64_t revision;
-    uint64_t boot; /* the number of the node's current run; 0: unknown */
-    /* model_cluster_of() for the node's Kubernetes cluster; 0: the node is in no cluster. */
-    uint64_t cluster;
-    enum model_node_state reported; /* the state that gossip reports */
-    enum model_node_state state;    /* `reported`, or GONE if the node is in another cluster */
-    uint64_t withdraw_ms;           /* when to withdraw its endpoints; UINT64_MAX: never */
-    bool withdrawn;                 /* its endpoints are withdrawn */
-    bool known;   /* model_set_node() was called; otherwise only its records arrived */
-    bool self;    /* this node */
-    bool outside; /* not a node, but the owner of all services outside the mesh */
+    uint64_t boot;           /* the number of the node's current run; 0: unknown */
+    struct site_place place; /* that of this node, until the node has published its own */
+    bool is_far;             /* site_is_far() from this node */
+    enum model_node_state state;
+    uint64_t withdraw_ms; /* when to withdraw its endpoints; UINT64_MAX: never */
+    bool withdrawn;       /* its endpoints are withdrawn */
+    bool known;           /* model_set_node() was called; otherwise only its records arrived */
+    bool self;            /* this node */
+    bool outside;         /* not a node, but the owner of all services outside the mesh */
     struct gs_list offers;
     size_t instances; /* how many instances its offers have */
     char *texts;
@@ -78,6 +77,7 @@ owner_may_be_limited(const struct catalog_owner *o)
 struct catalog_instance {
     struct gs_addr addr;
     const struct label *labels;
+    const char *site; /* that of its node, which owns the text */
     uint32_t label_count;
     /* The hash of the instance's service account, or 0 if that is not known. It may also be 0 if
      * the previous instance has the same account, because records leave out such repeats. */
@@ -95,6 +95,7 @@ struct catalog_instance {
     bool recovered;
     /* What happens to requests while the instance is unhealthy, as an enum exclusion. */
     uint8_t when_unhealthy;
+    uint8_t far_use; /* enum far_use */
     uint64_t healthy_since_ms;
     const struct external_instance *external; /* NULL: a node hosts it */
     /* Only for endpoints of EndpointSlices; see struct model_cluster_endpoint */
@@ -134,6 +135,7 @@ struct catalog_offer {
     /* This node prefers at least one of the offer's endpoints, because of the Service's
      * trafficDistribution (is_near). */
     bool has_near;
+    bool is_exported; /* as the offer's source states it; see also offer_is_exported() */
     size_t count;
     struct catalog_instance instances[]; /* followed by their labels and texts */
 };
@@ -163,6 +165,7 @@ struct catalog_service { /* one namespace, name and port */
     /* The policy of this port exceeds the memory limit for the ports of limited nodes, so the
      * service gets neither policy nor endpoints (../compile/port_budget.c). */
     bool is_over_budget;
+    bool is_hidden; /* it is in catalog.hidden, and has no id */
     /* The shard of the table of host names that has this service: names_shard() of its name. */
     uint8_t shard;
     /* The id of its virtual host, which holds its routing rules; NO_ID if it has no rules. */
@@ -188,6 +191,8 @@ struct local {                  /* what this node publishes */
      * of 404. */
     bool announced;
     bool published, draining;
+    size_t spoken; /* the records that the current pass has made only for speaks_for_cluster */
+    bool speaks_for_cluster; /* see model_speak_for_cluster() */
     /* The buffers for the key and the value of the record that model_next_own() returns. */
     struct gs_buf key, value;
 };
@@ -201,6 +206,9 @@ struct catalog {
     uint32_t id_free; /* no lower id is free */
     /* The services whose own name contains a dot, sorted by name, namespace and port. */
     GS_VEC(struct catalog_service *) dotted;
+    /* The services that hold the offers which we do not use, because they are in another site
+     * (sites.c). Sorted like `items`, which may have a service with the same key. */
+    GS_VEC(struct catalog_service *) hidden;
     struct catalog_owner *self, *outside, *cluster;
     GS_VEC(struct catalog_owner *) owners; /* the other nodes, sorted by id */
     GS_VEC(struct catalog_invite *) invites;
@@ -226,7 +234,9 @@ struct catalog {
      * them were added or removed. During a flush, the shards of changed policy objects are
      * added. */
     struct names_shards touched;
-    bool dirty; /* at least one service is dirty */
+    bool dirty;           /* at least one service is dirty */
+    bool has_exports;     /* an offer has been exported since the start */
+    bool exports_changed; /* sites_update() must decide again which offers are hidden */
     /* kubernetes.api_policy_only is set: routes come only from Kubernetes. Copied from struct
      * model_options. */
     bool api_policy_only;
@@ -240,6 +250,9 @@ void catalog_fini(struct catalog *c);
 struct catalog_service *catalog_find(const struct catalog *c, const struct endpoints_key *k);
 /* Finds or adds a service. NULL: there are SERVICES_MAX already. */
 struct catalog_service *catalog_get(struct catalog *c, const struct endpoints_key *k);
+/* The same two functions for catalog.hidden, which has no limit of its own. */
+struct catalog_service *catalog_find_hidden(const struct catalog *c, const struct endpoints_key *k);
+struct catalog_service *catalog_get_hidden(struct catalog *c, const struct endpoints_key *k);
 /* Removes a service that has no offer. */
 void catalog_drop_unoffered(struct catalog *c, struct catalog_service *s);
 void catalog_mark(struct catalog *c, struct catalog_service *s); /* sets `dirty` */
@@ -279,13 +292,22 @@ struct service_range catalog_host(const struct catalog *c, struct gs_slice canon
                                   struct gs_slice near_ns);
 struct service_range catalog_named(const struct catalog *c, struct gs_slice ns,
                                    struct gs_slice name);
+struct service_range catalog_named_hidden(const struct catalog *c, struct gs_slice ns,
+                                          struct gs_slice name);
 /* Picks the service with `port` from the range. If port is 0, it picks the one with request_port,
  * or else the only one. Returns NULL if there is no such service. */
 struct catalog_service *catalog_port(struct service_range range, uint16_t port,
                                      uint16_t request_port);
-/* Do endpoints with these labels belong to the subset? If subset is NULL, all endpoints do. */
+/* Do endpoints with these labels belong to the subset? If subset is NULL, all endpoints do. `site`
+ * is the value of SITE_LABEL, which an instance cannot set itself. */
 bool catalog_selects(const struct dr_subset *subset, const struct label *labels,
-                     uint32_t label_count);
+                     uint32_t label_count, const char *site);
+
+static inline bool
+catalog_in_subset(const struct dr_subset *subset, const struct catalog_instance *i)
+{
+    return catalog_selects(subset, i->labels, i->label_count, i->site);
+}
 
 /* owners.c: nodes */
 
@@ -294,11 +316,18 @@ void owners_free(struct catalog_owner *o);
 void owners_set_name(struct catalog_owner *o, struct gs_slice name, struct gs_slice zone);
 struct catalog_owner *owners_find(const struct catalog *c, const struct gs_id *id);
 struct catalog_owner *owners_get(struct catalog *c, const struct gs_id *id); /* finds or adds */
+/* Makes the next flush rebuild all services that the node offers. */
+void owners_mark(struct catalog *c, struct catalog_owner *o);
+/* Sets o->is_far. Call it when the place or the address of a node has changed. */
+void owners_place(struct catalog *c, struct catalog_owner *o);
+/* Is there a known node of this name, in any site? */
+bool owners_have_name(const struct catalog *c, struct gs_slice name);
 /* Finds a known node by name, or returns NULL. Of several with that name, a live one is
  * preferred. */
 const struct catalog_owner *owners_find_name(const struct catalog *c, struct gs_slice name);
 /* Does `name` refer to the node o, as its name or as its id? If `name` is the id of a node in the
- * catalog, it refers only to that node. */
+ * catalog, it refers only to that node. A far node has only its id here, because two clusters often
+ * give their Nodes the same names. */
 bool owners_is_called(const struct catalog *c, const struct catalog_owner *o, struct gs_slice name);
 /* Returns how many live nodes have this name. */
 size_t owners_count_up(const struct catalog *c, struct gs_slice name);
@@ -307,6 +336,9 @@ size_t owners_count_up(const struct catalog *c, struct gs_slice name);
 void owners_drop_idle(struct catalog *c, struct catalog_owner *o);
 /* Withdraws the endpoints of each node whose withdraw_ms has been reached. */
 void owners_tick(struct catalog *c, uint64_t now_ms);
+
+/* sites.c: which offers cross between sites. A flush calls this first. */
+void sites_update(struct model *m);
 
 /* invites.c: the quotas of limited nodes */
 /* Moves the owner and its offers to the invite of these terms, which are copied. That invite may
@@ -334,6 +366,19 @@ struct catalog_offer *offers_put(struct catalog *c, struct catalog_owner *o,
 /* Removes a node's offers for the service k, except for the ports in `kept`, which may be NULL. */
 void offers_remove_ports(struct catalog *c, const struct gs_id *owner,
                          const struct endpoints_key *k, const struct endpoints *kept);
+/* Moves an offer between catalog.items and catalog.hidden. It stays hidden if there are
+ * SERVICES_MAX services already. */
+void offers_move(struct catalog *c, struct catalog_offer *offer);
+/* Does our own site export the service? On a Node of Kubernetes, the label of the Service decides.
+ * Elsewhere it is enough that one node of the site exports the service, even without instances. A
+ * node whose address is not known yet does not count, because its site is not known either. s may
+ * be NULL. */
+bool offers_are_imported(const struct catalog_service *s);
+/* Does a far node that has not left offer the service? */
+bool offers_have_far(const struct catalog_service *s);
+/* Must an offer of the node o for the service k be hidden? o is NULL if the node is unknown. */
+bool offers_must_hide(const struct catalog *c, const struct catalog_owner *o,
+                      const struct endpoints_key *k, bool is_exported);
 /* Call this when a node has become known as a member, or when the terms of its invite have changed.
  * It removes the node's offers that exceed the quota of its invite. It also processes the node's
  * records that were deferred until the node was known (o->waiting). */
@@ -361,6 +406,17 @@ bool offers_carry_bytes(const struct catalog_service *s);
 /* Returns the offer that holds the endpoints of the EndpointSlices, or NULL if s is not a
  * Kubernetes Service. */
 struct catalog_offer *slices_offer(const struct catalog_service *s);
+
+/* May other sites call the instances of this offer? For this node's own offer, a Kubernetes Service
+ * of the same name decides. */
+static inline bool
+offer_is_exported(const struct catalog_offer *offer)
+{
+    const struct catalog_offer *listed = offer->owner->self ? slices_offer(offer->service) : NULL;
+
+    return listed ? listed->is_exported : offer->is_exported;
+}
+
 /* Returns the value of MODEL_UNMESHED_LABEL, which marks a pod whose traffic the mesh does not
  * capture. The result is empty if the labels do not have it. */
 struct gs_slice slices_unmeshed(const struct label *labels, uint32_t count);
@@ -380,6 +436,10 @@ void slices_drop_labels(const struct catalog_service *s);
 /* local.c: services of this node, and the records that it publishes */
 
 /* Notes a record of this node that gossip has, so that it can be replaced or withdrawn. */
+/* Call it when the Kubernetes Service of s is exported, or no longer, or when a far node begins or
+ * ceases to offer it. */
+void local_on_export(struct catalog *c, const struct catalog_service *s);
+void local_mark_stale(struct local *w); /* a record may have changed */
 void local_on_record(struct catalog *c, const struct model_record *r);
 void local_fini(struct local *w);
 

@@ -55,7 +55,8 @@ put_port(struct catalog *c, const struct model_cluster_service *from,
 {
     struct catalog_service *s =
         catalog_get(c, &(struct endpoints_key){ from->ns, from->name, p->port });
-    struct endpoints e = { gs_slice_str(workload_protocol_text(p->protocol)) };
+    struct endpoints e = { gs_slice_str(workload_protocol_text(p->protocol)),
+                           .is_exported = from->is_exported };
     struct catalog_offer *offer;
     uint64_t hash;
 

@@ -17,15 +17,25 @@ weight_of(size_t instances)
     return instances > 0 ? instances : 1;
 }
 
-/* Does another node that has joined with the same invite as the node o offer the service port s? */
 static bool
-is_shared(const struct catalog_service *s, const struct catalog_owner *o)
+has_mate(const struct catalog_service *s, const struct catalog_owner *o)
 {
-    for (size_t i = 0; terms_are_limited(&o->terms) && i < s->offers.count; i++) {
+    for (size_t i = 0; s && i < s->offers.count; i++) {
         if (s->offers.items[i]->owner != o && s->offers.items[i]->owner->invite == o->invite)
             return true;
     }
     return false;
+}
+
+/* Does another node that has joined with the same invite as the node o offer the service port s?
+ * Hidden offers (sites.c) count too, so that hiding or revealing one never changes the quota. */
+static bool
+is_shared(const struct catalog_service *s, const struct catalog_owner *o)
+{
+    const struct endpoints_key k = { s->ns, s->name, s->port };
+
+    return terms_are_limited(&o->terms) && (has_mate(catalog_find(s->catalog, &k), o) ||
+                                            has_mate(catalog_find_hidden(s->catalog, &k), o));
 }
 
 void

@@ -5,18 +5,30 @@
 #include "mesh/model/catalog/catalog.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 #include <gossamer/base/pulse.h>
 #include <gossamer/cluster.h>
 #include <gossamer/limits/api.h>
+#include <gossamer/limits/gossip.h>
 #include <gossamer/limits/services.h>
 
 #include "mesh/model/records/codec.h"
 
-static void
-mark_stale(struct local *w)
+void
+local_mark_stale(struct local *w)
 {
     w->stale = true;
-    w->next = 0;
+    w->next = w->spoken = 0;
+}
+
+void
+model_speak_for_cluster(struct model *m, bool speaks)
+{
+    struct local *w = &m->catalog.local;
+
+    if (speaks != w->speaks_for_cluster)
+        local_mark_stale(w);
+    w->speaks_for_cluster = speaks;
 }
 
 void
@@ -35,7 +47,7 @@ model_set_published(struct model *m, bool published)
     struct local *w = &m->catalog.local;
 
     if (published && !w->published)
-        mark_stale(w);
+        local_mark_stale(w);
     w->published = published;
     w->announced = w->announced && published;
 }
@@ -44,7 +56,7 @@ void
 model_announce_services(struct model *m)
 {
     m->catalog.local.announced = true;
-    mark_stale(&m->catalog.local);
+    local_mark_stale(&m->catalog.local);
 }
 
 void
@@ -53,7 +65,7 @@ model_set_draining(struct model *m)
     struct local *w = &m->catalog.local;
 
     w->draining = w->published = true;
-    mark_stale(w);
+    local_mark_stale(w);
 }
 
 /* ---- records by key ---- */
@@ -76,6 +88,16 @@ forget_record(struct local *w, size_t at)
     GS_ASSERT(!w->items[at].published);
     gs_free((void *)(uintptr_t)w->items[at].key.ptr);
     GS_VEC_REMOVE(w, at);
+}
+
+void
+local_on_export(struct catalog *c, const struct catalog_service *s)
+{
+    char key[ENDPOINTS_KEY_TEXT];
+
+    (void)get_record(&c->local, gs_slice_str(endpoints_record_key(
+                                    &(struct endpoints_key){ s->ns, s->name }, key)));
+    local_mark_stale(&c->local);
 }
 
 /* ---- the content of a record ---- */
@@ -109,8 +131,8 @@ is_published(const struct catalog_service *s, const struct label *l)
            gs_slice_eq(l->name, GS_SLICE(MODEL_UNMESHED_LABEL));
 }
 
-/* Converts an offer to one port of a record. If r is NULL, all instances get the tier with the
- * longest encoding, so that the caller can check the size. */
+/* Converts an offer to one port of a record. If r is NULL, all values that may change later
+ * get their longest encoding, so that the caller can check the size. */
 static struct endpoints *
 port_of(const struct local *w, const struct local_record *r, const struct catalog_offer *offer,
         struct gs_arena *arena)
@@ -119,7 +141,8 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
 
     *e = (struct endpoints){ offer->protocol,
                              gs_arena_zalloc(arena, offer->count * sizeof(*e->instances)),
-                             offer->count, offer->service->port };
+                             offer->count, offer->service->port,
+                             .is_exported = !r || offer_is_exported(offer) };
     for (size_t i = 0; i < offer->count; i++) {
         const struct catalog_instance *from = &offer->instances[i];
         struct policy_pair *labels =
@@ -137,11 +160,39 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
                                          count,
                                          .account = from->account,
                                          .when_unhealthy = from->when_unhealthy };
+        if (e->is_exported)
+            e->instances[i].far_use = r ? (enum far_use)from->far_use : FAR_CLOSED;
     }
     return e;
 }
 
-/* The ports at which this node has instances. NULL: none. */
+/* Lists the ports of a Kubernetes Service for which our site uses other sites, without instances.
+ * NULL: none. Any tenant can create such Services, so they must not crowd out the other records. */
+static struct endpoints *
+list_cluster_ports(struct local *w, struct service_range ports, struct gs_arena *arena)
+{
+    struct endpoints *first = NULL, **next = &first;
+
+    for (size_t k = 0; k < ports.count; k++) {
+        const struct catalog_offer *listed = slices_offer(ports.items[k]);
+
+        if (!listed || !listed->is_exported || !offers_have_far(ports.items[k]))
+            continue;
+        *next = gs_arena_alloc(arena, sizeof(**next));
+        **next = (struct endpoints){ listed->protocol, .port = ports.items[k]->port,
+                                     .is_exported = true };
+        next = &(*next)->next;
+    }
+    if (first && w->spoken++ == CLUSTER_EXPORTS_MAX)
+        LOG_WARN("export.left_out",
+                 "service=%.*s.%.*s why=\"VMs fail over for at most %d Services without pods\"",
+                 GS_SLICE_FMT(ports.items[0]->name), GS_SLICE_FMT(ports.items[0]->ns),
+                 CLUSTER_EXPORTS_MAX);
+    return w->spoken <= CLUSTER_EXPORTS_MAX ? first : NULL;
+}
+
+/* Lists the ports of this node's record for a service. NULL: none. An exported port is listed even
+ * without instances, so that the nodes of our site use those of other sites. */
 static struct endpoints *
 list_ports(const struct catalog *c, const struct local_record *r, struct service_range ports,
            struct gs_arena *arena)
@@ -151,7 +202,7 @@ list_ports(const struct catalog *c, const struct local_record *r, struct service
     for (size_t k = 0; k < ports.count; k++) {
         const struct catalog_offer *offer = offers_find(ports.items[k], c->self);
 
-        if (offer && offer->count > 0) {
+        if (offer && (offer->count > 0 || !r || offer_is_exported(offer))) {
             *next = port_of(&c->local, r, offer, arena);
             next = &(*next)->next;
         }
@@ -177,6 +228,7 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
 {
     e->protocol = s->protocol;
     e->port = s->port;
+    e->is_exported = s->is_exported;
     e->instances = gs_arena_zalloc(arena, (s->instance_count + 1) * sizeof(*e->instances));
     for (size_t i = 0; i < s->instance_count; i++) {
         const struct model_instance *from = &s->instances[i];
@@ -187,7 +239,8 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
         to->addr = from->addr;
         to->when_unhealthy = from->when_unhealthy;
         to->account = from->account ? endpoints_account(gs_slice_str(from->account)) : 0;
-        to->tier = TIER_DRAINING; /* the longest encoding, to check the size */
+        to->tier = TIER_DRAINING; /* these two have the longest encoding, to check the size */
+        to->far_use = FAR_CLOSED;
         to->labels = gs_arena_zalloc(arena, (from->label_count + 1) * sizeof(*to->labels));
         to->label_count = from->label_count;
         if (from->label_count > 0)
@@ -210,6 +263,7 @@ with_port(const struct catalog *c, const struct endpoints_key *k, const struct e
     while (*at && (*at)->port < e->port)
         at = &(*at)->next;
     *copy = *e;
+    copy->is_exported = true; /* the longest encoding, to check the size */
     copy->next = *at && (*at)->port == e->port ? (*at)->next : *at;
     *at = copy;
     return first;
@@ -283,13 +337,15 @@ model_set_service(struct model *m, const struct model_service *from, struct gs_w
     if (failed == GS_E_OK && !(s = catalog_get(c, &k)))
         failed = gs_refuse(why, GS_E_LIMIT, "there are %d services already", SERVICES_MAX);
     if (failed == GS_E_OK) {
-        for (size_t i = 0; i < e.count; i++)
+        for (size_t i = 0; i < e.count; i++) {
             e.instances[i].tier = TIER_PENDING; /* until a health check succeeds */
+            e.instances[i].far_use = FAR_OPEN;  /* until the next flush */
+        }
         made = offers_put(c, c->self, s, &e, gs_buf_slice(&c->local.value));
         for (size_t i = 0; i < made->count; i++)
             made->instances[i].leaving = is_leaving(from, &made->instances[i].addr);
         (void)get_record(&c->local, gs_slice_str(endpoints_record_key(&k, key)));
-        mark_stale(&c->local);
+        local_mark_stale(&c->local);
     }
     gs_arena_fini(&arena);
     return failed;
@@ -311,7 +367,7 @@ model_remove_service(struct model *m, struct gs_slice ns, struct gs_slice name, 
     if (!o)
         return;
     offers_remove(&m->catalog, o);
-    mark_stale(&m->catalog.local);
+    local_mark_stale(&m->catalog.local);
 }
 
 gs_err
@@ -332,7 +388,7 @@ model_set_health(struct model *m, struct gs_slice ns, struct gs_slice name, uint
         at->checked = true;
         at->passed = at->passed || tier == TIER_HEALTHY;
         catalog_mark(&m->catalog, o->service);
-        mark_stale(&m->catalog.local);
+        local_mark_stale(&m->catalog.local);
         return GS_E_OK;
     }
     return GS_E_NOT_FOUND;
@@ -373,7 +429,8 @@ follow_service(struct model *m, const struct endpoints_key *k, const struct endp
                                .port = e->port,
                                .protocol = e->protocol,
                                .instances = instances,
-                               .instance_count = e->count };
+                               .instance_count = e->count,
+                               .is_exported = e->is_exported };
     const struct catalog_offer *known =
         find_offer(&m->catalog, &(struct endpoints_key){ k->ns, k->name, e->port });
 
@@ -427,7 +484,7 @@ local_on_record(struct catalog *c, const struct model_record *r)
         return;
     record->published = record->former = true;
     record->hashed = false;
-    mark_stale(&c->local);
+    local_mark_stale(&c->local);
 }
 
 /* Returns true if the record was published before the node restarted, and some instance has had no
@@ -447,7 +504,7 @@ awaits_checks(const struct catalog *c, const struct local_record *r, struct serv
     return false;
 }
 
-/* Writes the record's value to local.value. False: there are no instances. */
+/* Writes the record's value to local.value. False: there is nothing to publish. */
 static bool
 encode(struct catalog *c, const struct local_record *r, struct service_range ports)
 {
@@ -457,6 +514,8 @@ encode(struct catalog *c, const struct local_record *r, struct service_range por
     gs_pulse_beat();
     gs_arena_init(&arena, NULL, 0, 4096);
     e = list_ports(c, r, ports, &arena);
+    if (!e && c->local.speaks_for_cluster)
+        e = list_cluster_ports(&c->local, ports, &arena);
     gs_buf_clear(&c->local.value);
     if (e) /* prepare() checked the size */
         GS_ASSERT(codec_put_endpoints(e, &c->local.value) == GS_E_OK);
@@ -468,7 +527,9 @@ static bool
 has_offer(const struct catalog *c, struct service_range ports)
 {
     for (size_t k = 0; k < ports.count; k++) {
-        if (offers_find(ports.items[k], c->self))
+        const struct catalog_offer *listed = slices_offer(ports.items[k]);
+
+        if (offers_find(ports.items[k], c->self) || (listed && listed->is_exported))
             return true;
     }
     return false;

@@ -135,6 +135,8 @@ maint_matches(const struct maint_entry *e, const struct catalog_offer *offer,
         return true;
     if (!gs_slice_eq(e->service, s->name) || !gs_slice_eq(e->ns, s->ns))
         return false;
+    if (e->addr.family != 0 && e->node.len == 0 && offer->owner->is_far)
+        return false; /* a pod of another cluster may have the same address */
     return (port == 0 || port == s->port) && (e->addr.family == 0 || has_address(i, &e->addr));
 }
 

@@ -629,6 +629,8 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
      * gossip and was saved before that option was set. */
     if (m->o.api_policy_only && !gs_id_eq(&a.version.writer, &(struct gs_id){ { 0 } }))
         return GS_E_OK;
+    if (!site_strip(m->catalog.self->place.site, &a.key))
+        return GS_E_OK; /* this node was in another site when it saved the version */
     r = (struct model_record){
         .key = a.key, .value = a.value, .version = a.version, .born_hlc = a.born_hlc, .hash = a.hash
     };
@@ -683,11 +685,12 @@ model_next_frame(const struct model *m, size_t *at, struct gs_buf *out)
 
     while (*at < s->count) {
         const struct object *o = s->items[(*at)++];
+        char key[SITE_KEY_TEXT];
         struct codec_active a;
 
         if (!needs_frame(s, o))
             continue;
-        a = (struct codec_active){ .key = o->key,
+        a = (struct codec_active){ .key = site_key(m->catalog.self->place.site, o->key, key),
                                    .value = o->active->value,
                                    .version = o->active->version,
                                    .born_hlc = o->active->born_hlc,

@@ -53,6 +53,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
                                      .slot = CATALOG_NO_SLOT,
                                      .reported = from->tier,
                                      .when_unhealthy = (uint8_t)from->when_unhealthy,
+                                     .far_use = (uint8_t)from->far_use,
                                      .external = from->external,
                                      .tier = TIER_PENDING };
     for (size_t l = 0; l < from->label_count; l++) {
@@ -69,7 +70,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
 }
 
 static struct catalog_offer *
-offer_new(const struct endpoints *e)
+offer_new(struct catalog_owner *owner, const struct endpoints *e)
 {
     size_t texts = e->protocol.len + 1, labels = 0;
     size_t fixed = sizeof(struct catalog_offer) + e->count * sizeof(struct catalog_instance);
@@ -85,12 +86,14 @@ offer_new(const struct endpoints *e)
             texts += e->instances[i].labels[l].name.len + e->instances[i].labels[l].value.len + 2;
     }
     o = gs_alloc(fixed + labels * sizeof(struct label) + texts);
-    *o = (struct catalog_offer){ .count = e->count };
+    *o = (struct catalog_offer){ .owner = owner, .is_exported = e->is_exported, .count = e->count };
     p.labels = (struct label *)(void *)((char *)o + fixed);
     p.texts = (char *)(p.labels + labels);
     o->protocol = pack_text(&p, e->protocol);
-    for (size_t i = 0; i < e->count; i++)
+    for (size_t i = 0; i < e->count; i++) {
         pack_instance(&p, &e->instances[i], &o->instances[i]);
+        o->instances[i].site = owner->place.site;
+    }
     GS_ASSERT(p.texts == (char *)o + fixed + labels * sizeof(struct label) + texts);
     return o;
 }
@@ -112,8 +115,10 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
                              : !gs_addr_eq(&from->addr, &to->addr))
                 continue;
             /* For a local instance, the tier comes from health checks, not from the new offer. */
-            if (o->owner->self)
+            if (o->owner->self) {
                 to->reported = from->reported;
+                to->far_use = from->far_use;
+            }
             to->slot = from->slot;
             to->tier = from->tier;
             to->healthy_since_ms = from->healthy_since_ms;
@@ -169,7 +174,62 @@ note_outside(struct catalog *c, const struct catalog_service *s)
 static void
 note_uncounted(struct catalog *c, const struct catalog_service *s)
 {
-    c->changed |= (c->api_policy_only || c->unknown.is_limited) && !catalog_is_counted(s);
+    c->changed |=
+        (c->api_policy_only || c->unknown.is_limited) && !s->is_hidden && !catalog_is_counted(s);
+}
+
+/* Call this if an exported offer appears or disappears. If it is in our own site, that may change
+ * which offers of other sites we use. */
+static void
+note_export(struct catalog *c, const struct catalog_offer *offer)
+{
+    c->has_exports = true;
+    c->exports_changed |= !offer->owner->is_far;
+    if (offer->owner == c->cluster)
+        local_on_export(c, offer->service);
+}
+
+/* Call this when an offer joins or leaves s. */
+static void
+note_sites(struct catalog *c, const struct catalog_offer *offer, const struct catalog_service *s)
+{
+    /* A Kubernetes Service overrules the exports of nodes, also if it is not exported itself. */
+    c->exports_changed |= c->has_exports && offer->owner == c->cluster;
+    if (offer->owner->is_far && c->local.speaks_for_cluster && slices_offer(s))
+        local_on_export(c, s);
+}
+
+/* Adds an offer to a service for which its node has none. */
+static void
+attach(struct catalog *c, struct catalog_offer *offer, struct catalog_service *s)
+{
+    size_t at = lower_bound(s, offer->owner);
+
+    offer->service = s;
+    invites_count(offer, 1);
+    note_uncounted(c, s);
+    *GS_VEC_INSERT(&s->offers, at) = offer;
+    note_outside(c, s);
+    note_sites(c, offer, s);
+    catalog_mark(c, s);
+}
+
+/* Takes an offer out of its service. The service is freed if it has no other offer. */
+static void
+detach(struct catalog *c, struct catalog_offer *offer)
+{
+    struct catalog_service *s = offer->service;
+    size_t at = lower_bound(s, offer->owner);
+
+    GS_ASSERT(s->offers.items[at] == offer);
+    slices_drop_labels(s);
+    note_outside(c, s);
+    invites_count(offer, -1);
+    GS_VEC_REMOVE(&s->offers, at);
+    note_uncounted(c, s);
+    note_sites(c, offer, s);
+    catalog_mark(c, s);
+    catalog_drop_unoffered(c, s);
 }
 
 static void
@@ -188,67 +248,120 @@ offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s
            const struct endpoints *e, struct gs_slice value)
 {
     struct catalog_offer *former = offers_find(s, o);
-    struct catalog_offer *made = offer_new(e);
-    size_t at = lower_bound(s, o);
+    struct catalog_offer *made = offer_new(o, e);
 
     count_instances(c, o, e->count, former ? former->count : 0);
-    made->owner = o;
     made->service = s;
     made->hash[0] = gs_subject_content(value);
     made->hash[1] = gs_hash(value.ptr, value.len, 2);
-    invites_count(made, 1);
+    if (made->is_exported != (former && former->is_exported))
+        note_export(c, made);
     if (former) {
+        invites_count(made, 1);
         invites_count(former, -1);
         slices_drop_labels(s);
         inherit(made, former);
-        s->offers.items[at] = made;
+        s->offers.items[lower_bound(s, o)] = made;
         gs_list_remove(&former->link);
         gs_free(former);
+        catalog_mark(c, s);
     } else {
-        note_uncounted(c, s);
-        *GS_VEC_INSERT(&s->offers, at) = made;
-        note_outside(c, s);
+        attach(c, made, s);
     }
     gs_list_push_back(&o->offers, &made->link);
     GS_ASSERT(offers_find(s, o) == made);
-    catalog_mark(c, s);
     return made;
 }
 
 void
 offers_remove(struct catalog *c, struct catalog_offer *offer)
 {
-    struct catalog_service *s = offer->service;
     struct catalog_owner *o = offer->owner;
-    size_t at = lower_bound(s, o);
 
-    GS_ASSERT(s->offers.items[at] == offer);
-    slices_drop_labels(s);
-    note_outside(c, s);
+    if (offer->is_exported)
+        note_export(c, offer);
+    detach(c, offer);
     count_instances(c, o, 0, offer->count);
-    invites_count(offer, -1);
-    GS_VEC_REMOVE(&s->offers, at);
-    note_uncounted(c, s);
     gs_list_remove(&offer->link);
     gs_free(offer);
-    catalog_mark(c, s);
-    catalog_drop_unoffered(c, s);
     owners_drop_idle(c, o);
+}
+
+void
+offers_move(struct catalog *c, struct catalog_offer *offer)
+{
+    const struct catalog_service *from = offer->service;
+    const struct endpoints_key k = { from->ns, from->name, from->port };
+    struct catalog_service *to = from->is_hidden ? catalog_get(c, &k) : catalog_get_hidden(c, &k);
+
+    if (!to) {
+        LOG_WARN("endpoints.rejected", "key=%.*s/%.*s why=\"there are %d services already\"",
+                 GS_SLICE_FMT(k.ns), GS_SLICE_FMT(k.name), SERVICES_MAX);
+        return;
+    }
+    detach(c, offer);
+    for (struct catalog_instance *i = offer->instances; i < offer->instances + offer->count; i++) {
+        i->slot = CATALOG_NO_SLOT;
+        i->tier = TIER_PENDING;
+        i->shown = i->overridden = false;
+    }
+    attach(c, offer, to);
+}
+
+/* ---- other sites (sites.c) ---- */
+
+bool
+offers_are_imported(const struct catalog_service *s)
+{
+    if (!s)
+        return false;
+    if (slices_offer(s))
+        return slices_offer(s)->is_exported;
+    for (size_t i = 0; i < s->offers.count; i++) {
+        const struct catalog_owner *o = s->offers.items[i]->owner;
+
+        if (s->offers.items[i]->is_exported && !o->is_far && (o->self || o->mesh.family != 0))
+            return true;
+    }
+    return false;
+}
+
+bool
+offers_have_far(const struct catalog_service *s)
+{
+    for (size_t i = 0; i < s->offers.count; i++) {
+        if (s->offers.items[i]->owner->is_far &&
+            s->offers.items[i]->owner->state != MODEL_NODE_GONE)
+            return true;
+    }
+    return false;
+}
+
+bool
+offers_must_hide(const struct catalog *c, const struct catalog_owner *o,
+                 const struct endpoints_key *k, bool is_exported)
+{
+    return o && o->is_far && !(is_exported && offers_are_imported(catalog_find(c, k)));
 }
 
 /* ---- records ---- */
 
+/* May the node o offer `count` instances of s? Either may be NULL, if it does not exist yet. */
 static bool
-has_room(const struct catalog *c, const struct gs_id *owner, const struct endpoints_key *k,
+has_room(const struct catalog *c, const struct catalog_owner *o, const struct catalog_service *s,
          size_t count)
 {
-    const struct catalog_owner *o = owners_find(c, owner);
-    const struct catalog_service *s = catalog_find(c, k);
     const struct catalog_offer *former = o && s ? offers_find(s, o) : NULL;
     size_t had = former ? former->count : 0;
 
     return count <= had || c->instances + count - had <= SHARED_INSTANCES ||
            (o ? o->instances : 0) + count - had <= OWNER_INSTANCES;
+}
+
+static struct catalog_service *
+find_service(const struct catalog *c, const struct endpoints_key *k, bool is_hidden)
+{
+    return is_hidden ? catalog_find_hidden(c, k) : catalog_find(c, k);
 }
 
 static gs_err
@@ -259,15 +372,22 @@ use_port(struct model *m, const struct model_record *r, struct endpoints_key k,
     const struct catalog_owner *o = owners_find(c, &r->version.writer);
     struct catalog_service *s;
     struct catalog_offer *made;
+    bool is_hidden;
 
     k.port = e->port;
+    is_hidden = offers_must_hide(c, o, &k, e->is_exported);
+    s = find_service(c, &k, !is_hidden);
+    if (o && s && offers_find(s, o)) /* the former version of this offer is in the other list */
+        offers_move(c, offers_find(s, o));
+    s = find_service(c, &k, is_hidden);
+    s = s ? s : find_service(c, &k, !is_hidden);
     if (o && terms_are_limited(&o->terms) &&
-        invites_admit(o, catalog_find(c, &k), e->count, m->now_ms, why) != GS_E_OK)
+        invites_admit(o, s, e->count, m->now_ms, why) != GS_E_OK)
         return GS_E_LIMIT;
-    if (!has_room(c, &r->version.writer, &k, e->count))
+    if (!has_room(c, o, s, e->count))
         return gs_refuse(why, GS_E_LIMIT, "in a mesh with over %d instances, a node may have %d",
                          SHARED_INSTANCES, OWNER_INSTANCES);
-    if (!(s = catalog_get(c, &k)))
+    if (!(s = is_hidden ? catalog_get_hidden(c, &k) : catalog_get(c, &k)))
         return gs_refuse(why, GS_E_LIMIT, "there are %d services already", SERVICES_MAX);
     made = offers_put(c, owners_get(c, &r->version.writer), s, e, r->value);
     made->boot = r->version.generation;
@@ -275,14 +395,16 @@ use_port(struct model *m, const struct model_record *r, struct endpoints_key k,
     return GS_E_OK;
 }
 
-void
-offers_remove_ports(struct catalog *c, const struct gs_id *owner, const struct endpoints_key *k,
-                    const struct endpoints *kept)
+static void
+remove_ports(struct catalog *c, const struct gs_id *owner, const struct endpoints_key *k,
+             const struct endpoints *kept,
+             struct service_range (*named)(const struct catalog *, struct gs_slice,
+                                           struct gs_slice))
 {
     /* Look up the service and the node again in each iteration, because offers_remove() may free
      * both. */
-    for (size_t i = catalog_named(c, k->ns, k->name).count; i-- > 0;) {
-        struct catalog_service *s = catalog_named(c, k->ns, k->name).items[i];
+    for (size_t i = named(c, k->ns, k->name).count; i-- > 0;) {
+        struct catalog_service *s = named(c, k->ns, k->name).items[i];
         const struct catalog_owner *o =
             gs_id_eq(owner, &c->self->id) ? c->self : owners_find(c, owner);
         struct catalog_offer *offer = o ? offers_find(s, o) : NULL;
@@ -293,6 +415,14 @@ offers_remove_ports(struct catalog *c, const struct gs_id *owner, const struct e
         if (offer && !e)
             offers_remove(c, offer);
     }
+}
+
+void
+offers_remove_ports(struct catalog *c, const struct gs_id *owner, const struct endpoints_key *k,
+                    const struct endpoints *kept)
+{
+    remove_ports(c, owner, k, kept, catalog_named);
+    remove_ports(c, owner, k, kept, catalog_named_hidden);
 }
 
 static gs_err
@@ -506,11 +636,13 @@ has_vote(const struct catalog_offer *o)
 }
 
 /* Returns the offer's votes on the protocol of its service. One full node outweighs all limited
- * nodes, which have joined with an invite. */
+ * nodes, which have joined with an invite, and all nodes of other sites. */
 static size_t
 votes_of(const struct catalog_offer *o)
 {
-    return !has_vote(o) ? 0 : owner_may_be_limited(o->owner) ? 1 : MEMBERS_MAX;
+    if (!has_vote(o))
+        return 0;
+    return owner_may_be_limited(o->owner) || o->owner->is_far ? 1 : MEMBERS_MAX;
 }
 
 /* Returns the offer (the instances that one source lists for the service) that alone decides the
@@ -594,10 +726,14 @@ target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
         return (struct target){ TIER_LOST, false, false };
     if (o->withdrawn)
         return (struct target){ TIER_LOST, false, true };
+    if (o->is_far && i->far_use == FAR_CLOSED)
+        return (struct target){ TIER_PENDING, false, false };
     if (o->mesh.family == 0) /* The address of the instance's node is not known yet. */
         return (struct target){ TIER_PENDING, true, false };
     if (o->state != MODEL_NODE_UP)
         return (struct target){ TIER_LOST, true, true };
+    if (o->is_far && i->far_use == FAR_DRAINED && i->reported < TIER_DRAINING)
+        return (struct target){ TIER_DRAINING, true, false };
     return (struct target){ i->reported, true, false };
 }
 
@@ -657,18 +793,21 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
     i->shown = t.shown;
 }
 
-/* Limits a service to SERVICE_ENDPOINTS_MAX endpoints. Those of dead nodes are left out first. */
+/* Limits a service to SERVICE_ENDPOINTS_MAX endpoints. Those of dead nodes are left out first, and
+ * then those of other sites. */
 static void
 limit_endpoints(struct catalog_service *s)
 {
     size_t room = SERVICE_ENDPOINTS_MAX;
 
-    for (int lost = 0; lost <= 1; lost++) {
+    for (int turn = 0; turn <= 2; turn++) {
         for (size_t k = 0; k < s->offers.count; k++) {
             struct catalog_offer *o = s->offers.items[k];
 
             for (size_t i = 0; i < o->count; i++) {
-                if (!o->instances[i].shown || (o->instances[i].tier == TIER_LOST) != lost)
+                int its_turn = o->instances[i].tier == TIER_LOST ? 2 : o->owner->is_far;
+
+                if (!o->instances[i].shown || its_turn != turn)
                     continue;
                 o->instances[i].shown = room > 0;
                 room -= room > 0;

@@ -20,6 +20,8 @@ owners_new(struct catalog *c, const struct gs_id *id)
     o->id = *id;
     o->revision = ++c->revision;
     o->withdraw_ms = UINT64_MAX;
+    if (c->self)
+        o->place = c->self->place;
     gs_list_init(&o->offers);
     owners_set_name(o, gs_slice_str(gs_id_text(id, text)), GS_SLICE_NONE);
     return o;
@@ -94,7 +96,7 @@ owners_is_called(const struct catalog *c, const struct catalog_owner *o, struct 
 
     if (gs_id_parse(&id, name) == GS_E_OK && (gs_id_eq(&id, &c->self->id) || owners_find(c, &id)))
         return gs_id_eq(&id, &o->id);
-    return gs_slice_eq(o->name, name);
+    return !o->is_far && gs_slice_eq(o->name, name);
 }
 
 static bool
@@ -115,6 +117,16 @@ owners_find_name(const struct catalog *c, struct gs_slice name)
             found = o;
     }
     return found;
+}
+
+bool
+owners_have_name(const struct catalog *c, struct gs_slice name)
+{
+    for (size_t i = 0; i < c->owners.count; i++) {
+        if (c->owners.items[i]->known && gs_slice_eq(c->owners.items[i]->name, name))
+            return true;
+    }
+    return gs_slice_eq(c->self->name, name);
 }
 
 size_t
@@ -152,6 +164,22 @@ mark_services(struct catalog *c, struct catalog_owner *o)
         catalog_mark(c, GS_LIST_ENTRY(l, struct catalog_offer, link)->service);
 }
 
+void
+owners_mark(struct catalog *c, struct catalog_owner *o)
+{
+    o->revision = ++c->revision;
+    mark_services(c, o);
+}
+
+void
+owners_place(struct catalog *c, struct catalog_owner *o)
+{
+    bool is_far = site_is_far(&c->self->place, &o->place);
+
+    c->exports_changed |= is_far || o->is_far || c->has_exports;
+    o->is_far = is_far;
+}
+
 static void
 set_state(struct catalog *c, uint64_t now_ms, struct catalog_owner *o, enum model_node_state state)
 {
@@ -162,14 +190,6 @@ set_state(struct catalog *c, uint64_t now_ms, struct catalog_owner *o, enum mode
     o->withdraw_ms = state == MODEL_NODE_DOWN ? now_ms + LOST_KEPT_MS : UINT64_MAX;
     if (o->withdraw_ms < c->withdraw_ms)
         c->withdraw_ms = o->withdraw_ms;
-}
-
-static enum model_node_state
-state_here(const struct catalog *c, const struct catalog_owner *o)
-{
-    bool is_foreign = o->cluster != 0 && c->self->cluster != 0 && o->cluster != c->self->cluster;
-
-    return is_foreign ? MODEL_NODE_GONE : o->reported;
 }
 
 /* Stores the node's boot number, which changes when it restarts. If the node has restarted, its
@@ -195,26 +215,29 @@ void
 model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n)
 {
     struct catalog *c = &m->catalog;
+    struct site_place place = n->place.site[0] ? n->place : c->self->place;
     struct catalog_owner *o;
-    bool has_terms;
+    bool has_terms, has_place;
 
     if (gs_id_eq(&n->id, &c->self->id))
         return;
     o = owners_get(c, &n->id);
     if (n->state == MODEL_NODE_UP)
         set_boot(c, o, n->boot);
-    o->cluster = n->cluster;
-    o->reported = n->state;
     has_terms = o->known && gs_slice_eq(o->terms.text, n->terms.text);
-    if (has_terms && o->state == state_here(c, o) && gs_addr_eq(&o->mesh, &n->mesh) &&
-        gs_slice_eq(o->name, n->name) && gs_slice_eq(o->zone, n->zone))
+    has_place = o->place.cluster == place.cluster && strcmp(o->place.site, place.site) == 0 &&
+                gs_addr_eq(&o->mesh, &n->mesh);
+    if (has_terms && has_place && o->state == n->state && gs_slice_eq(o->name, n->name) &&
+        gs_slice_eq(o->zone, n->zone))
         return;
-    set_state(c, now_ms, o, state_here(c, o));
-    o->revision = ++c->revision;
+    set_state(c, now_ms, o, n->state);
     o->known = true;
     o->mesh = n->mesh;
+    o->place = place;
+    if (!has_place)
+        owners_place(c, o);
     owners_set_name(o, n->name, n->zone);
-    mark_services(c, o);
+    owners_mark(c, o);
     if (has_terms)
         return;
     invites_assign(c, o, &n->terms, m->now_ms);
@@ -222,52 +245,6 @@ model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n)
      * the policy for its ports counts against: see catalog_is_counted(). */
     c->changed |= c->unknown.is_limited && !gs_list_empty(&o->offers);
     offers_on_terms(m, o);
-}
-
-uint64_t
-model_cluster_of(struct gs_slice id)
-{
-    return id.len > 0 ? gs_hash(id.ptr, id.len, 0) | 1 : 0;
-}
-
-bool
-model_set_own_cluster(struct model *m, uint64_t now_ms, uint64_t cluster)
-{
-    struct catalog *c = &m->catalog;
-
-    if (c->self->cluster == cluster)
-        return false;
-    c->self->cluster = cluster;
-    for (size_t i = 0; i < c->owners.count; i++) {
-        struct catalog_owner *o = c->owners.items[i];
-
-        if (o->cluster == 0 || o->state == state_here(c, o))
-            continue;
-        set_state(c, now_ms, o, state_here(c, o));
-        o->revision = ++c->revision;
-        mark_services(c, o);
-    }
-    return true;
-}
-
-uint64_t
-model_node_cluster(const struct model *m, const struct gs_id *id)
-{
-    const struct catalog_owner *o = owners_find(&m->catalog, id);
-
-    return o ? o->cluster : 0;
-}
-
-bool
-model_has_cluster(const struct model *m, uint64_t cluster)
-{
-    for (size_t i = 0; i < m->catalog.owners.count; i++) {
-        const struct catalog_owner *o = m->catalog.owners.items[i];
-
-        if (o->cluster == cluster && o->reported != MODEL_NODE_GONE)
-            return true;
-    }
-    return false;
 }
 
 const struct terms *

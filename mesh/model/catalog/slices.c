@@ -47,12 +47,13 @@ slices_drop_labels(const struct catalog_service *s)
         listed->instances[i].label_count = 0;
 }
 
-/* Can this node run pods? A limited node, which has joined with an invite, runs none. So it must
- * not hide the endpoints of an EndpointSlice, or change their labels. */
+/* Can this node run pods of our cluster? A limited node, which has joined with an invite, runs
+ * none, and the pods of a far node may have the same addresses as ours. Such a node must not hide
+ * the endpoints of an EndpointSlice, or change their labels. */
 static bool
 has_pods(const struct catalog_owner *o)
 {
-    return o->state != MODEL_NODE_GONE && !owner_may_be_limited(o);
+    return o->state != MODEL_NODE_GONE && !owner_may_be_limited(o) && !o->is_far;
 }
 
 static bool

@@ -58,6 +58,8 @@ label_of(const struct endpoint *e, struct gs_slice name)
                                          [SUBZONE] = "topology.istio.io/subzone" };
     const struct gs_slice *value = label_find(e->labels, e->label_count, name);
 
+    if (gs_slice_eq(name, GS_SLICE(SITE_LABEL)))
+        return gs_slice_str(e->site);
     if (value)
         return *value;
     for (int i = 0; i < LOCALITY_PARTS; i++) {
@@ -72,7 +74,9 @@ label_of(const struct endpoint *e, struct gs_slice name)
 static uint32_t
 distance_by_labels(const struct grouping *g, const struct endpoint *e)
 {
-    const struct endpoint self = { .node = g->model->o.node, .zone = g->model->o.zone };
+    const struct endpoint self = { .node = g->model->o.node,
+                                   .zone = g->model->o.zone,
+                                   .site = g->model->catalog.self->place.site };
     size_t count = g->locality->priorities.count;
 
     for (size_t i = 0; i < count; i++) {

@@ -19,6 +19,9 @@
 #define INPUT_BYTES_MAX (16u << 20)
 /* How many recent sets of labels are remembered, so that later endpoints can share them. */
 #define LABELS_SHARED 8
+/* The priority of an endpoint in another site. It ranks below all of our own site, where the
+ * trafficDistribution of a Service gives the priorities 0 and 1. */
+#define PRIORITY_FAR 2
 
 /* ---- hash of the input ---- */
 
@@ -65,7 +68,7 @@ put_endpoints(struct gs_buf *b, const struct model *m, const struct catalog_serv
     for (struct catalog_cursor at = { 0 }; (i = catalog_next(s, &at, &offer)); last = offer) {
         if (offer != last) {
             (void)gs_buf_put(b, offer->hash, sizeof(offer->hash));
-            put_u64(b, offer->owner->revision);
+            put_u64(b, offer->owner->revision << 1 | offer_is_exported(offer));
             /* The workloadSelector of a ServiceEntry can take endpoints from another service. Their
              * per-endpoint state (slot) and access policy (guard) then come from that service too,
              * so its hash is part of our input. */
@@ -246,11 +249,12 @@ model_instances_in_use(const struct model *m, struct gs_buf *out)
     }
 }
 
-/* The copies of the previous endpoint's node name and zone. The endpoints of one node are adjacent,
- * so they share these copies. */
+/* The copies of the previous endpoint's node name, zone and site. The endpoints of one node are
+ * adjacent, so they share these copies. */
 struct owner_texts {
     const struct catalog_owner *owner;
     struct gs_slice node, zone;
+    const char *site;
 };
 
 static void
@@ -260,6 +264,8 @@ copy_texts(struct owner_texts *t, const struct catalog_owner *o, struct gs_arena
         return;
     if (!t->owner || !gs_slice_eq(t->zone, o->zone))
         t->zone = gs_arena_copy(a, o->zone);
+    if (!t->owner || strcmp(t->site, o->place.site) != 0)
+        t->site = gs_arena_strdup(a, gs_slice_str(o->place.site));
     t->node = gs_arena_copy(a, o->name);
     t->owner = o;
 }
@@ -311,6 +317,7 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
         .tier = maint_tier(&w, i->tier),
         .local = offer->owner->self,
         .is_limited = owner_may_be_limited(offer->owner),
+        .is_far = offer->owner->is_far,
         .excluded = (uint8_t)catalog_exclusion(i),
         .hash = slots_evidence(m->o.slots, i->slot)->id,
         .healthy_since_ms = i->healthy_since_ms,
@@ -420,7 +427,9 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         out[count].may_be_tls = b->service.may_be_tls;
         out[count].node = texts.node;
         out[count].zone = texts.zone;
-        out[count].priority = slices_is_far(s, offer, i);
+        out[count].site = texts.site;
+        out[count].is_exported = out[count].local && of == s && offer_is_exported(offer);
+        out[count].priority = out[count].is_far ? PRIORITY_FAR : slices_is_far(s, offer, i);
         if (i->host)
             outside_listed(i, &out[count], a);
         if (i->external)
@@ -467,7 +476,7 @@ best_tier(const struct service *s, const struct dr_subset *subset, uint32_t *cou
     for (uint32_t i = 0; i < s->endpoint_count; i++) {
         const struct endpoint *e = &s->endpoints[i];
 
-        if (!catalog_selects(subset, e->labels, e->label_count))
+        if (!catalog_selects(subset, e->labels, e->label_count, e->site))
             continue;
         ++*members;
         if (e->tier > best || !is_open(e))
@@ -558,7 +567,7 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     for (uint32_t i = 0; i < built->endpoint_count; i++) {
         const struct endpoint *e = &built->endpoints[i];
 
-        if (!catalog_selects(from, e->labels, e->label_count))
+        if (!catalog_selects(from, e->labels, e->label_count, e->site))
             continue;
         if (e->tier == best && is_open(e))
             list[out->count++] = e;

@@ -210,7 +210,7 @@ guards_select(const struct model *m, const struct policy_object *o, const struct
     if (e->origin && !e->origin->is_target)
         return false;
     return count == 0 && (same_ns || mesh_wide) &&
-           catalog_selects(&subset, e->labels, e->label_count);
+           catalog_selects(&subset, e->labels, e->label_count, e->site);
 }
 
 bool

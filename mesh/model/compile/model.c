@@ -19,6 +19,7 @@ model_new(const struct model_options *o)
     m->o = *o;
     m->o.node = gs_arena_copy(&m->arena, o->node);
     m->o.zone = gs_arena_copy(&m->arena, o->zone);
+    m->o.site = gs_arena_copy(&m->arena, o->site);
     m->o.ns = gs_arena_copy(&m->arena, o->ns);
     m->o.root_ns = gs_arena_copy(&m->arena, o->root_ns);
     catalog_init(&m->catalog, o);
@@ -179,6 +180,7 @@ model_flush(struct model *m, uint64_t now_ms)
     struct unlisted *unlisted;
 
     m->now_ms = now_ms;
+    sites_update(m);
     tick(&m->catalog, now_ms);
     if (m->objects.touched_entries || m->external.changed)
         external_update(m);

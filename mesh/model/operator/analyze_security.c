@@ -133,7 +133,7 @@ is_unknown_principal(const struct model *m, const struct authz_value *v)
         return !has_account(m, parts[2], parts[4]) &&
                (v->own_domain || has_namespace(&m->catalog, parts[2]));
     if (count == 3 && gs_slice_eq(parts[1], GS_SLICE("node")))
-        return v->own_domain && !owners_find_name(&m->catalog, parts[2]);
+        return v->own_domain && !owners_have_name(&m->catalog, parts[2]);
     return v->own_domain;
 }
 

@@ -34,7 +34,9 @@ check_protocol(const struct catalog_service *s, struct gs_problems *problems)
         GS_SLICE_FMT(other->owner->name), GS_SLICE_FMT(other->protocol),
         count_protocol(s, other->protocol), s->offers.count);
     gs_problem_hint(problems, item,
-                    "the majority decides: set the same services[].protocol on all nodes");
+                    other->owner->is_far
+                        ? "calls that fail over to that site will fail: use one protocol in both"
+                        : "the majority decides: set the same services[].protocol on all nodes");
 }
 
 static void

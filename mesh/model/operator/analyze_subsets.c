@@ -19,7 +19,7 @@ selects_any(struct service_range range, const struct dr_subset *subset, size_t *
 
         *endpoints += catalog_count(range.items[i]);
         while (!any && (e = catalog_next(range.items[i], &at, NULL)))
-            any = catalog_selects(subset, e->labels, e->label_count);
+            any = catalog_in_subset(subset, e);
     }
     return any;
 }

@@ -206,12 +206,12 @@ write_membership(const struct subsets *s, const struct catalog_instance *i, stru
 {
     size_t first = 0;
 
-    while (first < s->count && !catalog_selects(s->items[first], i->labels, i->label_count))
+    while (first < s->count && !catalog_in_subset(s->items[first], i))
         first++;
     json_kslice(j, "subset", first < s->count ? s->items[first]->name.text : GS_SLICE(""));
     json_karr(j, "subsets");
     for (size_t k = first; k < s->count; k++) {
-        if (catalog_selects(s->items[k], i->labels, i->label_count))
+        if (catalog_in_subset(s->items[k], i))
             json_slice(j, s->items[k]->name.text);
     }
     json_arr_end(j);
@@ -241,6 +241,7 @@ write_maintenance(const struct maint_effect *w, enum endpoint_tier tier, struct 
     json_arr_end(j);
 }
 
+/* Writes the fields of an endpoint into an open object. */
 static void
 write_endpoint(const struct model *m, const struct catalog_service *s,
                const struct subsets *subsets, const struct catalog_offer *offer,
@@ -251,7 +252,6 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
     const char *failure = slot ? endpoint_connect_failure(m->o.slots, i->slot) : NULL;
     char text[GS_ADDR_TEXT];
 
-    json_obj(j);
     write_identity(s, j);
     write_membership(subsets, i, j);
     json_kstr(j, "address",
@@ -271,13 +271,14 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
         json_kslice(j, i->labels[l].name.ptr, i->labels[l].value);
     json_obj_end(j);
     write_maintenance(&w, i->tier, j);
-    json_obj_end(j);
 }
 
 void
 model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice name,
                      const struct model_runtime *r, struct json_out *j)
 {
+    bool has_sites = model_has_sites(m);
+
     json_obj(j);
     json_karr(j, "endpoints");
     for (size_t i = 0; i < m->catalog.count; i++) {
@@ -291,8 +292,13 @@ model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice 
         if (!wanted(s, ns, name))
             continue;
         subsets.count = resolve_subsets(m, s, subsets.items);
-        while ((e = catalog_next(s, &at, &offer)))
+        while ((e = catalog_next(s, &at, &offer))) {
+            json_obj(j);
             write_endpoint(m, s, &subsets, offer, e, r, j);
+            if (has_sites)
+                json_kstr(j, "site", e->site);
+            json_obj_end(j);
+        }
     }
     json_arr_end(j);
     json_obj_end(j);

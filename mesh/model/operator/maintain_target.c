@@ -342,7 +342,10 @@ find_node(struct maintaining *t, struct gs_slice name)
         (may_be_unknown(t) && (!service || t->w->command == MODEL_UNDRAIN)))
         return true;
     item = REPORT(t, "there is no node \"%.*s\"", GS_SLICE_FMT(name));
-    if (gs_addr_parse(&addr, name, NULL) == GS_E_OK)
+    if (owners_have_name(&t->m->catalog, name))
+        gs_problem_hint(t->problems, item,
+                        "that node is in another site, so run the command there");
+    else if (gs_addr_parse(&addr, name, NULL) == GS_E_OK)
         gs_problem_hint(t->problems, item, "for an instance, write SERVICE/%.*s",
                         GS_SLICE_FMT(name));
     else if (service)

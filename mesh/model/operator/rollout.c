@@ -87,7 +87,7 @@ health_in(const struct model *m, const struct catalog_service *s, struct gs_slic
             enum endpoint_tier tier = maint_tier(&w, i->tier);
 
             if ((!i->shown && !offer->owner->withdrawn) ||
-                !(subset || version.len == 0 ? catalog_selects(subset, i->labels, i->label_count)
+                !(subset || version.len == 0 ? catalog_in_subset(subset, i)
                                              : gs_slice_eq(version_of(i, a), version)))
                 continue;
             if (i->shown && tier == TIER_HEALTHY && maint_is_open(&w))
@@ -286,7 +286,7 @@ count_unrouted(struct start *s)
 
     for (struct catalog_cursor at = { 0 }; (i = catalog_next(s->of.items[0], &at, NULL));) {
         for (size_t k = 0; k < defined; k++) {
-            if (catalog_selects(subsets[k], i->labels, i->label_count))
+            if (catalog_in_subset(subsets[k], i))
                 add_present(s, subsets[k]->name.text, &count);
         }
         if (defined == 0)

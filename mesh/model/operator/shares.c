@@ -113,7 +113,7 @@ health_of(const struct routing *r, const struct route_share *to)
         range = catalog_host(&r->set->m->catalog, to->host, r->ns);
     for (size_t i = 0; i < range.count; i++) {
         for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
-            if (!catalog_selects(subset, e->labels, e->label_count))
+            if (!catalog_in_subset(subset, e))
                 continue;
             if (e->tier == TIER_HEALTHY)
                 return HEALTHY;

@@ -171,9 +171,8 @@ leads_to_former(const struct analyze_set *set, const struct route_share *to,
     range = catalog_host(&set->m->catalog, to->host, GS_SLICE_NONE);
     for (size_t i = 0; i < range.count && (own || to->subset.len == 0); i++) {
         for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
-            if (catalog_selects(own, e->labels, e->label_count) &&
-                catalog_selects(old, e->labels, e->label_count) &&
-                !(new &&catalog_selects(new, e->labels, e->label_count)))
+            if (catalog_in_subset(own, e) && catalog_in_subset(old, e) &&
+                !(new &&catalog_in_subset(new, e)))
                 return true;
         }
     }

@@ -25,7 +25,7 @@ versions_has_instance(const struct model *m, struct gs_slice host, const struct 
 
     for (size_t k = 0; k < range.count; k++) {
         for (struct catalog_cursor at = { 0 }; (i = catalog_next(range.items[k], &at, NULL));) {
-            if (catalog_selects(subset, i->labels, i->label_count))
+            if (catalog_in_subset(subset, i))
                 return true;
         }
     }

@@ -487,7 +487,7 @@ codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
         count += a->identity[i] > 0;
     msgpack_packer_init(&p, out, on_bytes);
     (void)msgpack_pack_map(&p, count + (a->zone.len > 0) + (a->inbound.len > 0) +
-                                   (a->services > 0) + (a->cluster.len > 0));
+                                   (a->services > 0) + (a->cluster.len > 0) + (a->site.len > 0));
     put_text_field(&p, CODEC_ABOUT_VERSION, a->version);
     put_text_field(&p, CODEC_ABOUT_ZONE, a->zone);
     put_text_field(&p, CODEC_ABOUT_INBOUND, a->inbound);
@@ -499,6 +499,7 @@ codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
     }
     put_text_field(&p, CODEC_ABOUT_COMMIT, a->commit);
     put_text_field(&p, CODEC_ABOUT_CLUSTER, a->cluster);
+    put_text_field(&p, CODEC_ABOUT_SITE, a->site);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -537,6 +538,8 @@ codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta
         a.version = get_word_field(&d, &u.data, CODEC_ABOUT_VERSION);
         a.commit = get_word_field(&d, &u.data, CODEC_ABOUT_COMMIT);
         a.cluster = get_word_field(&d, &u.data, CODEC_ABOUT_CLUSTER);
+        a.site = get_word_field(&d, &u.data, CODEC_ABOUT_SITE);
+        d.bad |= a.site.len > 0 && !site_name_is_valid(a.site);
         a.zone = get_word_field(&d, &u.data, CODEC_ABOUT_ZONE);
         a.inbound = get_word_field(&d, &u.data, CODEC_ABOUT_INBOUND);
         a.services = (uint32_t)get_uint_field(&d, &u.data, CODEC_ABOUT_SERVICES, UINT32_MAX);
@@ -548,6 +551,15 @@ codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta
         return GS_E_MALFORMED;
     *out = a;
     return GS_E_OK;
+}
+
+struct site_place
+codec_place(const struct codec_meta *meta, const struct terms *terms)
+{
+    if (terms_are_limited(terms))
+        return site_place_of(terms->site, 0);
+    return meta ? site_place_of(meta->site, site_cluster_of(meta->cluster))
+                : (struct site_place){ .site = "" };
 }
 
 /* ---- the active version of an object, in mesh.state ---- */
@@ -642,7 +654,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     memcpy(bytes, i->addr.ip, len);
     gs_put_be(bytes + len, i->addr.port, PORT_BYTES);
     (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0) +
-                                  (i->account != 0) + (i->when_unhealthy != EXCLUDE_NONE));
+                                  (i->account != 0) + (i->when_unhealthy != EXCLUDE_NONE) +
+                                  (i->far_use != FAR_OPEN));
     put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len + PORT_BYTES);
     if (i->tier != TIER_HEALTHY)
         put_uint_field(p, CODEC_INSTANCE_TIER, i->tier);
@@ -656,6 +669,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
         put_uint_field(p, CODEC_INSTANCE_ACCOUNT, i->account);
     if (i->when_unhealthy != EXCLUDE_NONE)
         put_uint_field(p, CODEC_INSTANCE_WHEN_UNHEALTHY, i->when_unhealthy);
+    if (i->far_use != FAR_OPEN)
+        put_uint_field(p, CODEC_INSTANCE_FAR_USE, i->far_use);
 }
 
 /* Writes the map of one port. If `repeats` is not 0, the instances have the same labels as in the
@@ -667,7 +682,7 @@ put_port(msgpack_packer *p, const struct endpoints *e, unsigned repeats, size_t 
     bool other = !gs_slice_eq(e->protocol, GS_SLICE("http"));
 
     (void)msgpack_pack_map(p, more_fields + other + (e->count > 0) + (e->port != USUAL_PORT) +
-                                  (repeats > 0));
+                                  (repeats > 0) + e->is_exported);
     if (other)
         put_text_field(p, CODEC_ENDPOINTS_PROTOCOL, e->protocol);
     if (put_list_field(p, CODEC_ENDPOINTS_INSTANCES, e->count)) {
@@ -686,6 +701,14 @@ put_port(msgpack_packer *p, const struct endpoints *e, unsigned repeats, size_t 
         put_uint_field(p, CODEC_ENDPOINTS_SAME_LABELS, 1);
 }
 
+/* Writes the fields that follow CODEC_ENDPOINTS_MORE, because the keys of a map must be sorted. */
+static void
+end_port(msgpack_packer *p, const struct endpoints *e)
+{
+    if (e->is_exported)
+        put_uint_field(p, CODEC_ENDPOINTS_EXPORTED, 1);
+}
+
 gs_err
 codec_put_endpoints(const struct endpoints *e, struct gs_buf *out)
 {
@@ -698,10 +721,13 @@ codec_put_endpoints(const struct endpoints *e, struct gs_buf *out)
     msgpack_packer_init(&p, out, on_bytes);
     put_port(&p, e, 0, more > 0);
     (void)put_list_field(&p, CODEC_ENDPOINTS_MORE, more);
-    for (; e->next; e = e->next) {
-        repeats = repeats < SAME_LABELS_MAX && endpoints_same_labels(e, e->next) ? repeats + 1 : 0;
-        put_port(&p, e->next, repeats, 0);
+    for (const struct endpoints *at = e; at->next; at = at->next) {
+        repeats =
+            repeats < SAME_LABELS_MAX && endpoints_same_labels(at, at->next) ? repeats + 1 : 0;
+        put_port(&p, at->next, repeats, 0);
+        end_port(&p, at->next);
     }
+    end_port(&p, e);
     if (out->failed || out->len - before > OBJECT_BYTES_MAX)
         return GS_E_LIMIT;
     GS_DEBUG_ASSERT(gs_pack_check(gs_slice_from(gs_buf_slice(out), before), PACK_DEPTH_MAX,
@@ -716,6 +742,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
                                       sizeof(out->addr.ip) + PORT_BYTES);
     uint64_t tier = get_uint_field(d, map, CODEC_INSTANCE_TIER, UINT64_MAX);
     uint64_t exclusion = get_uint_field(d, map, CODEC_INSTANCE_WHEN_UNHEALTHY, UINT64_MAX);
+    uint64_t far_use = get_uint_field(d, map, CODEC_INSTANCE_FAR_USE, UINT64_MAX);
     size_t len = s.len > PORT_BYTES ? s.len - PORT_BYTES : 0;
 
     if (len != 4 && len != sizeof(out->addr.ip)) {
@@ -731,6 +758,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     get_pairs(d, map, CODEC_INSTANCE_LABELS, &out->labels, &out->label_count);
     out->account = (uint32_t)get_uint_field(d, map, CODEC_INSTANCE_ACCOUNT, UINT32_MAX);
     out->when_unhealthy = exclusion <= EXCLUDE_ALL ? (enum exclusion)exclusion : EXCLUDE_NEW;
+    out->far_use = far_use < FAR_CLOSED ? (enum far_use)far_use : FAR_CLOSED;
 }
 
 static void
@@ -746,6 +774,7 @@ get_port(struct decoder *d, const msgpack_object *map, struct endpoints *e)
     e->port = (uint16_t)get_uint_field(d, map, CODEC_ENDPOINTS_PORT, UINT16_MAX);
     if (e->port == 0)
         e->port = USUAL_PORT;
+    e->is_exported = get_uint_field(d, map, CODEC_ENDPOINTS_EXPORTED, UINT64_MAX) == 1;
     e->instances = items;
     for (size_t i = 0; i < e->count; i++) {
         if (list[i].type == MSGPACK_OBJECT_MAP)

@@ -7,6 +7,8 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/base/version.h>
+#include <gossamer/grant.h>
+#include <gossamer/site.h>
 
 struct codec_active {
     struct gs_slice key, value;
@@ -28,7 +30,7 @@ gs_err codec_read_active(struct gs_slice bytes, struct codec_active *out) GS_MUS
 
 /* Objects of Kubernetes are copied into gossip for nodes outside the cluster. This appends such a
  * copy to out: `value`, which is from policy_encode(), with one more field that names the cluster.
- * policy_decode() skips that field. `cluster` is from model_cluster_of(). */
+ * policy_decode() skips that field. `cluster` is from site_cluster_of(). */
 #define CODEC_CLUSTER_BYTES 11
 void codec_put_copy(struct gs_slice value, uint64_t cluster, struct gs_buf *out);
 /* Undoes codec_put_copy(): appends the original value, and returns the cluster, or 0 if the copy
@@ -56,7 +58,7 @@ enum meta_identity {
 };
 
 struct codec_meta {
-    struct gs_slice version, commit, zone, inbound, cluster; /* empty: not published */
+    struct gs_slice version, commit, zone, inbound, cluster, site; /* empty: not published */
     uint32_t services;
     uint64_t identity[META_IDENTITY_FIELDS];
 };
@@ -70,3 +72,7 @@ struct gs_subject codec_meta_subject(struct gs_slice bytes);
  * metadata, or are quarantined. */
 gs_err codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta *out)
     GS_MUST_CHECK;
+/* Returns where a member is. `meta` is NULL if its metadata is missing or damaged, and the name of
+ * the site is then empty. A limited node is in the site of its invite and in no cluster, whatever
+ * it publishes. */
+struct site_place codec_place(const struct codec_meta *meta, const struct terms *terms);

@@ -24,6 +24,7 @@ enum {
     /* 15 is retired. */
     CODEC_ABOUT_COMMIT = 16,  /* from which its program was built */
     CODEC_ABOUT_CLUSTER = 17, /* the id of its cluster, if it is a Node of Kubernetes */
+    CODEC_ABOUT_SITE = 18,    /* absent: a build without sites, which is in SITE_DEFAULT */
 
     /* In mesh.state: the active version of a policy object. */
     CODEC_ACTIVE_KEY = 1,
@@ -45,6 +46,8 @@ enum {
     /* The other ports of the service: a list with one map of CODEC_ENDPOINTS_* fields for each,
      * sorted by port. */
     CODEC_ENDPOINTS_MORE = 5,
+    /* 1: the port is exported to other sites. Only such a port is published without instances. */
+    CODEC_ENDPOINTS_EXPORTED = 6,
     /* The address at which the instance's own node connects to it: 4 or 16 bytes of IP address, and
      * 2 bytes of port. */
     CODEC_INSTANCE_ADDRESS = 1,
@@ -58,4 +61,7 @@ enum {
     /* The instance's setting `when_unhealthy`. It is absent for `avoid`, 1 for `refuse` and 2 for
      * `close`. Any other number is read as `refuse`. */
     CODEC_INSTANCE_WHEN_UNHEALTHY = 5,
+    /* Only for callers in other sites: 1 if an operator has drained the instance, and 2 if it must
+     * get no requests. Any other number is read as 2. */
+    CODEC_INSTANCE_FAR_USE = 6,
 };

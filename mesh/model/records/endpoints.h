@@ -5,6 +5,9 @@
 
 #include <gossamer/model.h>
 
+/* What the Maintenance objects of an instance's own site mean for the callers in other sites. */
+enum far_use { FAR_OPEN, FAR_DRAINED, FAR_CLOSED };
+
 struct endpoints_instance {
     struct gs_addr addr;     /* as its own node connects to it */
     enum endpoint_tier tier; /* healthy, unhealthy, draining or pending */
@@ -16,6 +19,7 @@ struct endpoints_instance {
     const struct model_cluster_endpoint *listed;
     uint32_t account; /* endpoints_account() of its service account; 0: not known */
     enum exclusion when_unhealthy;
+    enum far_use far_use;
 };
 
 struct endpoints { /* the instances that serve one port */
@@ -24,6 +28,7 @@ struct endpoints { /* the instances that serve one port */
     size_t count;
     uint16_t port;
     struct endpoints *next; /* a higher port of the same record; NULL: none */
+    bool is_exported;       /* to other sites (site.h) */
 };
 
 /* The size of "NS/NAME:PORT": namespace (63), name (253), port, the slash and the colon, and a

@@ -141,11 +141,15 @@ write_config(const struct node *n)
     gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)
         gs_buf_printf(&out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
+    if (n->mesh->setup.sites)
+        gs_buf_printf(&out, "site: %s\n", n->mesh->setup.sites[n->machine->index]);
     if (n->mesh->more_config)
         gs_buf_put_str(&out, n->mesh->more_config);
-    if (hosts_any(n)) {
-        gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  protocol: %s\n  instances:\n",
-                      workload_protocol_text(n->mesh->setup.protocol));
+    if (hosts_any(n) || n->mesh->setup.sites) {
+        gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  protocol: %s\n%s%s",
+                      workload_protocol_text(n->mesh->setup.protocol),
+                      n->mesh->setup.sites ? "  export: true\n" : "",
+                      hosts_any(n) ? "  instances:\n" : "");
         put_instances(n, &out);
         gs_buf_put_str(&out, n->mesh->more_services ? n->mesh->more_services : "");
     }

@@ -43,8 +43,8 @@ extern const struct scenario_of_path basic_scenarios[], external_scenarios[], ba
     limited_scenarios[], invite_scenarios[], authorization_scenarios[], regression_scenarios[],
     evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[], takeover_scenarios[],
     whole_tunnel_scenarios[], instance_scenarios[], container_scenarios[], rollout_scenarios[],
-    provider_scenarios[], kubernetes_scenarios[], trace_scenarios[], budget_scenarios[],
-    long_budget_scenarios[], tool_rule_scenarios[], token_scenarios[], contained_scenarios[],
-    api_only_scenarios[], whole_chaos_scenarios[];
+    site_scenarios[], provider_scenarios[], kubernetes_scenarios[], trace_scenarios[],
+    budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[], token_scenarios[],
+    contained_scenarios[], api_only_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

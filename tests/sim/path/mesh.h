@@ -177,6 +177,7 @@ struct setup {
     bool http_checks; /* whole nodes check /healthz instead of only connecting */
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
+    const char *const *sites;      /* the same; they all export the service */
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
     uint32_t limited;  /* the last whole nodes have invites for their name and default/tools */
     const char *terms; /* replace those; may be NULL */

@@ -20,15 +20,25 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
+{{- define "gossamer.keySecret" -}}
+{{ .Values.existingSecret | default "gossamer-key" }}
+{{- end }}
+
 {{/* The text of gossamer.yaml. */}}
 {{- define "gossamer.config" -}}
 {{- $config := dict
       "state_dir" "/var/lib/gossamer"
       "admin" (dict "listen" "0.0.0.0:4191" "socket" "/run/gossamer/admin.sock")
-      "gossip" (dict "join" (list (printf "gossamer.%s.svc.%s:4190" .Release.Namespace .Values.clusterDomain)))
+      "gossip" (dict "join" (prepend .Values.join (printf "gossamer.%s.svc.%s:4190" .Release.Namespace .Values.clusterDomain)))
       "egress" .Values.egress
-      "kubernetes" (dict "enabled" true "key_secret" "gossamer-key"
+      "kubernetes" (dict "enabled" true "key_secret" (include "gossamer.keySecret" .)
                          "domain" .Values.clusterDomain "network_policy" .Values.networkPolicy) }}
+{{- with .Values.site }}
+  {{- if not (regexMatch "^[a-z0-9]([-a-z0-9]{0,29}[a-z0-9])?$" (toString .)) }}
+    {{- fail "site has up to 31 lower-case letters, digits and dashes" }}
+  {{- end }}
+  {{- $_ := set $config "site" (toString .) }}
+{{- end }}
 {{- if .Values.ipv6 }}
   {{- $_ := mergeOverwrite $config (dict "admin" (dict "listen" "[::]:4191") "gossip" (dict "bind" "[::]:4190")
                                          "proxy" (dict "inbound" "[::]:4143")) }}

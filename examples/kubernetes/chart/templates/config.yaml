@@ -1,3 +1,4 @@
+{{- if not .Values.existingSecret }}
 # The first node writes the mesh key into this Secret.
 apiVersion: v1
 kind: Secret
@@ -5,6 +6,7 @@ metadata:
   name: gossamer-key
   {{- include "gossamer.metadata" . | nindent 2 }}
 ---
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

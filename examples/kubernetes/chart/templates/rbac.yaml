@@ -55,7 +55,7 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [secrets]
-    resourceNames: [gossamer-key]
+    resourceNames: [{{ include "gossamer.keySecret" . }}]
     verbs: [get, list, watch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
