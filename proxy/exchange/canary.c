@@ -28,6 +28,7 @@ struct canary_watch { /* in the arena of the exchange */
     unsigned mark;
     bool is_remote, has_response, is_tunnel;
     bool is_canary, is_braked; /* as they were when the request began */
+    bool has_failed_over;      /* see is_failover() */
 };
 
 /* ---- the brake ---- */
@@ -326,6 +327,19 @@ use_key(struct canary_watch *c, uint64_t key)
         gs_hash(&key, sizeof(key), c->step_id + c->is_canary + 2u * c->is_braked + w->opts->seed);
 }
 
+/* Does the request go to another site, although its version has endpoints in ours? Then it counts
+ * as a failure. Otherwise the other site's successes would promote a version that is broken
+ * here. */
+static bool
+is_failover(const struct subset *s, const struct endpoint *e)
+{
+    for (uint32_t i = 0; e->is_far && i < s->count + s->other_count; i++) {
+        if (!(i < s->count ? s->endpoints[i] : s->others[i - s->count])->is_far)
+            return true;
+    }
+    return false;
+}
+
 void
 canary_begin(struct exchange *x)
 {
@@ -353,6 +367,7 @@ canary_begin(struct exchange *x)
                                         .step_id = r->step_id,
                                         .is_canary = is_canary,
                                         .is_braked = braked,
+                                        .has_failed_over = is_failover(x->route.subset, e),
                                         .is_remote = !e->local && !e->origin };
     if (x->route.steered_by != 0)
         use_key(x->canary, x->route.steered_by);
@@ -413,6 +428,8 @@ canary_end(struct exchange *x, enum request_result result)
 {
     struct canary_watch *c = x->canary;
 
+    if (c->has_failed_over)
+        result = RESULT_FAILURE;
     if (c->cell && is_due_to_version(c, result)) {
         bool has_failed = result == RESULT_FAILURE || result == RESULT_CANCELLED;
 

@@ -139,6 +139,34 @@ def test_policy_stays_in_its_site(mesh, join):
     assert not [c for n in (west, east) for c in n.api("GET", "check")["check"] if c["result"] == "error"]
 
 
+def test_a_service_moves_by_split_and_by_rollout(mesh, join):
+    far, near = mesh.app("new"), exported(service("web", v1=mesh.app("old")))
+    east, west = join("new", exported(service("web", v1=far))), join("old", near)
+    wait_for("both sites", lambda: list(west.states("web").values()) == ["healthy"] * 2)
+
+    def roll_out():
+        command = [BIN, "rollout", "start", "web", "--to", "new", "--steps", "50", "--step-time", "1s"]
+        with subprocess.Popen([*command, "--socket", west.socket], stdout=subprocess.DEVNULL, env=environment()) as p:
+            try:
+                wait_for("the rollout to end", lambda: responders(west) and p.poll() is not None)
+            finally:
+                p.kill()
+        return p.returncode
+
+    far.status = 500
+    assert roll_out() == 1 and responders(west) == {"old"}
+    far.status = 200
+    reload(west, exported(service("web")))
+    served_by(west, "new")  # the route that the rollback has left still fails over
+    reload(west, near)
+    wait_for("both sites", lambda: list(west.states("web").values()) == ["healthy"] * 2)
+    assert roll_out() == 0 and responders(west) == {"new"}
+    west.cli("delete", "rollout", "web")
+    west.cli("split", "web", "old=50", "new=50")
+    assert responders(west) == {"old", "new"} and responders(east) == {"new"} and not objects(east)
+    assert "GS0" not in "".join(west.cli("analyze"))
+
+
 def test_an_invite_names_the_site(mesh, join):
     east = join("east", exported(service("web", v1=mesh.app("web"))))
     key = mesh.folder / "invite"

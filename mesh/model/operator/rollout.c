@@ -59,21 +59,36 @@ own_weight(const struct route_rule *rule, uint32_t backend)
 /* ---- the health of a version ---- */
 
 static struct gs_slice
-version_of(const struct catalog_instance *i, struct gs_arena *a)
+version_of(const struct catalog_instance *i, bool by_site, struct gs_arena *a)
 {
     const struct gs_slice *version = label_find(i->labels, i->label_count, GS_SLICE("version"));
 
+    if (by_site)
+        return gs_slice_str(i->site);
     return version ? versions_subset(*version, a) : GS_SLICE("");
+}
+
+static bool
+selects_site(const struct dr_subset *subset)
+{
+    for (size_t i = 0; i < subset->labels.count; i++) {
+        if (gs_slice_eq(subset->labels.items[i].name, GS_SLICE(SITE_LABEL)))
+            return true;
+    }
+    return false;
 }
 
 /* Returns the health of a version in one service, or of all instances if `version` is empty. If a
  * node has been down for so long that its instances were withdrawn, they count as VERSION_AWAY and
- * not as VERSION_DOWN, because the node may only be cut off from this one. */
+ * not as VERSION_DOWN, because the node may only be cut off from this one. Instances in another
+ * site count only for a version that stands for that site. */
 static enum version_health
 health_in(const struct model *m, const struct catalog_service *s, struct gs_slice version,
           struct gs_arena *a)
 {
     const struct dr_subset *subsets[SUBSETS_MAX], *subset = NULL;
+    struct catalog_service *port = m->catalog.by_id[s->id];
+    bool by_site = versions_is_site(m, (struct service_range){ &port, 1 }, version);
     enum version_health health = VERSION_DOWN;
 
     for (size_t i = resolve_subsets(m, s, subsets); i-- > 0;)
@@ -81,6 +96,8 @@ health_in(const struct model *m, const struct catalog_service *s, struct gs_slic
     for (size_t k = 0; k < s->offers.count; k++) {
         const struct catalog_offer *offer = s->offers.items[k];
 
+        if (offer->owner->is_far && version.len > 0 && !(subset ? selects_site(subset) : by_site))
+            continue;
         for (const struct catalog_instance *i = offer->instances;
              i < offer->instances + offer->count; i++) {
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
@@ -88,7 +105,7 @@ health_in(const struct model *m, const struct catalog_service *s, struct gs_slic
 
             if ((!i->shown && !offer->owner->withdrawn) ||
                 !(subset || version.len == 0 ? catalog_in_subset(subset, i)
-                                             : gs_slice_eq(version_of(i, a), version)))
+                                             : gs_slice_eq(version_of(i, by_site, a), version)))
                 continue;
             if (i->shown && tier == TIER_HEALTHY && maint_is_open(&w))
                 return VERSION_HEALTHY;
@@ -276,21 +293,25 @@ add_present(struct start *s, struct gs_slice version, size_t *count)
 
 /* Counts the candidates for the stable version, for a service whose requests no route divides by
  * version. In that case every subset, or every value of the label "version", that has an instance
- * gets requests, and so is a candidate. */
+ * in our own site gets requests, and so is a candidate. */
 static size_t
 count_unrouted(struct start *s)
 {
     const struct dr_subset *subsets[SUBSETS_MAX];
     size_t defined = resolve_subsets(s->m, s->of.items[0], subsets), count = 0;
+    bool by_site = versions_is_site(s->m, s->of, s->versions[ROLLOUT_CANARY]);
+    const struct catalog_offer *offer = NULL;
     const struct catalog_instance *i;
 
-    for (struct catalog_cursor at = { 0 }; (i = catalog_next(s->of.items[0], &at, NULL));) {
+    for (struct catalog_cursor at = { 0 }; (i = catalog_next(s->of.items[0], &at, &offer));) {
+        if (offer->owner->is_far)
+            continue;
         for (size_t k = 0; k < defined; k++) {
             if (catalog_in_subset(subsets[k], i))
                 add_present(s, subsets[k]->name.text, &count);
         }
         if (defined == 0)
-            add_present(s, version_of(i, s->arena), &count);
+            add_present(s, version_of(i, by_site, s->arena), &count);
     }
     return count;
 }

@@ -640,7 +640,8 @@ split_route(struct splitting *s, struct gs_slice ns)
     /* An HTTPRoute or GRPCRoute takes precedence over a VirtualService. */
     route = analyze_find_http_route(&s->stored, s->host);
     if (!route)
-        s->versions = versions_add_rule(&s->stored, s->host, s->arena);
+        s->versions = versions_add_rule(&s->stored, s->host,
+                                        s->count > 0 ? named[0].subset : GS_SLICE(""), s->arena);
     if (s->problems->errors == errors && route)
         o = change_http_route(s, route);
     else if (s->problems->errors == errors && check_service(s))

@@ -1,5 +1,5 @@
-/* versions.c - builds a DestinationRule with a subset for each value of the label "version". It is
- * used for a service for which no other rule defines subsets. */
+/* versions.c - builds a DestinationRule with a subset for each value of the label "version", or
+ * for each site. It is used for a service for which no other rule defines subsets. */
 #include "mesh/model/operator/versions.h"
 
 #include <gossamer/limits/services.h>
@@ -55,9 +55,11 @@ is_routed_to(const struct analyze_set *s, struct gs_slice subset, struct gs_slic
     return false;
 }
 
-/* Adds the subset for a version. Subsets are kept sorted, so that all nodes write the same rule. */
+/* Adds the subset for a version, which is a value of the label `key`. If the key is empty, the
+ * subset has all endpoints. Subsets are kept sorted, so that all nodes write the same rule. */
 static void
-add_version(struct destination_rule *dr, struct gs_slice version, struct gs_arena *a)
+add_version(struct destination_rule *dr, struct gs_slice key, struct gs_slice version,
+            struct gs_arena *a)
 {
     struct gs_slice name = versions_subset(version, a);
     struct dr_subset *all = dr->subsets.items;
@@ -69,11 +71,11 @@ add_version(struct destination_rule *dr, struct gs_slice version, struct gs_aren
     for (dr->subsets.count++; at > 0 && gs_slice_cmp(all[at - 1].name.text, name) > 0; at--)
         all[at] = all[at - 1];
     label = gs_arena_alloc(a, sizeof(*label));
-    *label = (struct policy_pair){ VERSION_LABEL, .value = gs_arena_copy(a, version),
+    *label = (struct policy_pair){ gs_arena_copy(a, key), .value = gs_arena_copy(a, version),
                                    .place.given = true };
     all[at] = (struct dr_subset){ .place.given = true,
                                   .name = policy_text(name),
-                                  .labels = { { .given = true }, label, 1 } };
+                                  .labels = { { .given = key.len > 0 }, label, key.len > 0 } };
 }
 
 static struct policy_object *
@@ -96,23 +98,48 @@ empty_rule(const struct catalog_service *s, struct gs_arena *a)
     return o;
 }
 
+bool
+versions_is_site(const struct model *m, struct service_range range, struct gs_slice name)
+{
+    bool is_site = gs_slice_eq(name, gs_slice_str(m->catalog.self->place.site));
+    const struct catalog_instance *i;
+
+    for (size_t k = 0; k < range.count; k++) {
+        for (struct catalog_cursor at = { 0 }; (i = catalog_next(range.items[k], &at, NULL));) {
+            if (label_is_among(i->labels, i->label_count, (struct label){ VERSION_LABEL, name }))
+                return false;
+            is_site = is_site || gs_slice_eq(name, gs_slice_str(i->site));
+        }
+    }
+    return is_site;
+}
+
 static void
-add_instances(struct destination_rule *dr, const struct catalog_service *s, struct gs_arena *a)
+add_instances(struct destination_rule *dr, const struct catalog_service *s, bool by_site,
+              struct gs_arena *a)
 {
     const struct catalog_instance *i;
 
+    /* The subset of our own site has all endpoints. Those of our site come first anyway, and so its
+     * requests can still fail over, also after a move to another site was rolled back. */
+    if (by_site)
+        add_version(dr, GS_SLICE(""), gs_slice_str(s->catalog->self->place.site), a);
     for (struct catalog_cursor at = { 0 }; (i = catalog_next(s, &at, NULL));) {
-        for (uint32_t k = 0; k < i->label_count; k++) {
-            if (gs_slice_eq(i->labels[k].name, VERSION_LABEL))
-                add_version(dr, i->labels[k].value, a);
-        }
+        const struct gs_slice *version = label_find(i->labels, i->label_count, VERSION_LABEL);
+
+        if (by_site)
+            add_version(dr, GS_SLICE(SITE_LABEL), gs_slice_str(i->site), a);
+        else if (version)
+            add_version(dr, VERSION_LABEL, *version, a);
     }
 }
 
 const struct policy_object *
-versions_add_rule(struct analyze_set *stored, struct gs_slice host, struct gs_arena *a)
+versions_add_rule(struct analyze_set *stored, struct gs_slice host, struct gs_slice wanted,
+                  struct gs_arena *a)
 {
     struct service_range range = catalog_host(&stored->m->catalog, host, GS_SLICE_NONE);
+    bool by_site = versions_is_site(stored->m, range, wanted);
     struct analyze_object *former = NULL;
     struct analyze_cursor at = { 0 };
     const struct dr_subset *d;
@@ -124,13 +151,17 @@ versions_add_rule(struct analyze_set *stored, struct gs_slice host, struct gs_ar
     o = empty_rule(range.items[0], a);
     while ((d = analyze_next_subset(stored, host, &at))) {
         former = &stored->items[at.object];
-        if (!object_is_version_rule(former->o) || d->labels.count != 1)
+        if (!object_is_version_rule(former->o) || d->labels.count > 1)
             return NULL;
-        if (is_routed_to(stored, d->name.text, host))
-            add_version(&o->dr, d->labels.items[0].value, a);
+        if (!is_routed_to(stored, d->name.text, host))
+            continue;
+        if (d->labels.count == 0)
+            add_version(&o->dr, GS_SLICE(""), d->name.text, a);
+        else
+            add_version(&o->dr, d->labels.items[0].name, d->labels.items[0].value, a);
     }
     for (size_t i = 0; i < range.count; i++)
-        add_instances(&o->dr, range.items[i], a);
+        add_instances(&o->dr, range.items[i], by_site, a);
     if (o->dr.subsets.count == 0 ||
         (!former && model_find_object(stored->m, o->kind, o->ns, o->name, &taken)))
         return NULL;

@@ -85,6 +85,24 @@ a_site_rolls_out_while_the_link_is_down(struct mesh *m)
     expect(m, strcmp(process_rollout(m->nodes[WEST].process, NULL), "promoted") != 0);
 }
 
+/* The east runs a good copy of the new version, to which the west's requests fail over. */
+static void
+a_failover_does_not_promote_a_broken_version(struct mesh *m)
+{
+    m->instances[1].version = 2;
+    mesh_publish(m);
+    converge_within(m, 30 * SECOND);
+    instance_mood(&m->instances[1], "503");
+    for (uint32_t i = 0; i < 100; i++) /* so that it is ejected before the rollout */
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i % WEST] });
+    expect(m, apply(&m->nodes[0], ROLLOUT) == 200);
+    for (uint32_t i = 0; i < 750; i++) {
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i % WEST] });
+        mesh_run(m, 20 * MS);
+    }
+    expect(m, strcmp(process_rollout(m->nodes[1].process, NULL), "rolled-back") == 0);
+}
+
 /* The east fails to reach the west, and publishes that as evidence. */
 static void
 failures_in_the_other_site_eject_nothing_here(struct mesh *m)
@@ -115,6 +133,7 @@ const struct scenario_of_path site_scenarios[] = {
     SCENARIO(the_other_site_serves_only_while_the_own_has_no_instance),
     SCENARIO(a_request_is_retried_in_the_other_site),
     SCENARIO(a_site_rolls_out_while_the_link_is_down),
+    SCENARIO(a_failover_does_not_promote_a_broken_version),
     SCENARIO(failures_in_the_other_site_eject_nothing_here),
     { NULL },
 };
