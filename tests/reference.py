@@ -362,7 +362,8 @@ LABEL_SETS = {
         "subset": "The subset that the route has chosen. For the direction `target`, the name of the target.",
         "version": "The label `version` of the instance.",
         "workload": "The workload of the instance, if its name differs from that of the service.",
-        "provider": "The name of the target of `external`."}),
+        "provider": "The name of the target of `external`.",
+        "remote_site": "The site of the instance, if that is not the site of this node."}),
     "Caller labels": ("Beyond 32 callers of a subset, `caller` is `other`.", {
         "caller": "The calling service, as `NAMESPACE/NAME`. A process that belongs to no service counts for its node.",
         "caller_version": "The label `version` of the calling instance, if it has one."}),
@@ -377,7 +378,7 @@ LABEL_SETS = {
         "destination_service_name destination_service_namespace destination_port": "The name, the namespace and the port of that service.",
         "connection_security_policy": "`mutual_tls` or `none` on the instance's node, and `unknown` on the caller's node.",
         "request_protocol": "`http`, `grpc` or `tcp`.",
-        "gossamer_subset gossamer_provider": "Like `subset` and `provider` above. They are left out if they have no value."}),
+        "gossamer_subset gossamer_provider gossamer_remote_site": "Like `subset`, `provider` and `remote_site` above. They are left out if they have no value."}),
 }
 TRAFFIC, RETRY_CAUSE = "[Service labels] [Caller labels] ", "cause(connect,refused,reset,timeout,unhealthy,status)"
 LABELS = {  # The first pattern that matches a whole name applies. The values of a label are in brackets, if they are few.

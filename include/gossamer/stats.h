@@ -114,15 +114,15 @@ enum stat_bytes { STAT_RECEIVED, STAT_SENT, STAT_BYTES }; /* bodies of requests 
 
 /* The labels by which the counters distinguish the endpoints of one subset. */
 struct stat_callee {
-    uint64_t hash;           /* of the three texts; set by stat_callee_new() */
+    uint64_t hash;           /* of the texts; set by stat_callee_new() */
     struct gs_slice version; /* the instance's version, from its labels (label_version()) */
     /* The name of a server that the configuration lists under `external`. */
     struct gs_slice provider;
     struct gs_slice workload; /* the workload's name; empty if it equals that of the service */
+    struct gs_slice site;     /* the instance's site (site.h); empty if it is that of this node */
 };
-/* Copies the texts into the arena. Returns NULL if all three are empty. */
-const struct stat_callee *stat_callee_new(struct gs_arena *a, struct gs_slice version,
-                                          struct gs_slice provider, struct gs_slice workload);
+/* Copies the texts into the arena. Returns NULL if all are empty. */
+const struct stat_callee *stat_callee_new(struct gs_arena *a, const struct stat_callee *texts);
 
 /* Identifies one counter cell, by caller and callee, among the cells of one service, subset and
  * direction. */
@@ -149,7 +149,7 @@ union stat_outcome { /* how an HTTP request has ended, for Istio's labels */
 struct stat_cell { /* only one worker writes a cell, with relaxed stores */
     const char *caller, *caller_version;
     uint64_t callee_hash;
-    const char *version, *provider, *workload; /* these and caller_version may be empty */
+    const char *version, *provider, *workload, *site; /* these and caller_version may be empty */
     _Atomic bool is_expired; /* set by stat_expire(); readers then ignore the cell */
     /* The next cell for the same service, subset and direction. It counts another caller or
      * callee. */
@@ -312,7 +312,7 @@ struct stat_outcome_sum {
 
 struct stat_caller { /* The counters for one caller and callee, added up over all workers. */
     const char *name;
-    const char *caller_version, *version, *provider, *workload; /* empty: none */
+    const char *caller_version, *version, *provider, *workload, *site; /* empty: none */
     struct stat_sum sum;
     GS_VEC(struct stat_model_sum) models;
     GS_VEC(struct stat_outcome_sum) outcomes;

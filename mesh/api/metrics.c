@@ -63,6 +63,7 @@ put_labels(struct metrics_row *r)
     put_optional(o, ",version", gs_slice_str(r->key->version));
     put_optional(o, ",workload", gs_slice_str(r->key->workload));
     put_optional(o, ",provider", gs_slice_str(r->key->provider));
+    put_optional(o, ",remote_site", gs_slice_str(r->key->site));
     return true;
 }
 

@@ -35,9 +35,9 @@ put_workload(struct gs_buf *o, const char *side, struct gs_slice ns, struct gs_s
     }
 }
 
-/* Writes Istio's labels for a row. It adds the port, the subset and the provider, because rows of
- * one service would otherwise have the same labels. Returns false for the rows that count attempts
- * at a server of `external` (STAT_TARGET), which are left out. */
+/* Writes Istio's labels for a row. It adds the port, the subset, the provider and the site, because
+ * rows of one service would otherwise have the same labels. Returns false for the rows that count
+ * attempts at a server of `external` (STAT_TARGET), which are left out. */
 static bool
 put_labels(struct metrics_row *r)
 {
@@ -81,6 +81,8 @@ put_labels(struct metrics_row *r)
         metrics_label(o, ",gossamer_subset", l->subset);
     if (k->provider[0])
         metrics_label(o, ",gossamer_provider", gs_slice_str(k->provider));
+    if (k->site[0])
+        metrics_label(o, ",gossamer_remote_site", gs_slice_str(k->site));
     return true;
 }
 

@@ -148,7 +148,7 @@ struct counting {
     struct period period;
     /* If the rows are divided into intervals of time, the length of one interval; otherwise 0. */
     uint64_t step_s;
-    const char *node;
+    const char *node, *site;
     uint64_t now_ms, began_ms;
     struct traffic *traffic;
     struct tally tally;
@@ -196,7 +196,8 @@ add_entry(void *arg, const struct history_entry *e)
                                 .sample = &(struct sample){ *e->key, &k->tally },
                                 .parts = TRAFFIC_RATES | (k->is_period ? TRAFFIC_COUNTS : 0),
                                 .seconds = seconds_in(k, k->step_s > 0 ? step : k->period),
-                                .time_s = time_s });
+                                .time_s = time_s,
+                                .site = k->site });
 }
 
 /* Adds a sample of the live counters, which count from the start of the process. If a period was
@@ -209,7 +210,8 @@ add_total(void *arg, const struct sample *s)
 
     if (is_wanted(k, &s->key) && (!k->is_period || s->active + s->open > 0))
         traffic_add(k->traffic,
-                    &(struct traffic_input){ k->node, s, k->is_period ? 0 : TRAFFIC_COUNTS });
+                    &(struct traffic_input){ k->node, s, k->is_period ? 0 : TRAFFIC_COUNTS,
+                                             .site = k->site });
 }
 
 static struct counting *
@@ -220,6 +222,7 @@ count(struct node *n, const struct counting *question)
 
     *k = *question;
     k->node = n->config->node;
+    k->site = n->config->site;
     k->began_ms = recorder_began_ms(n->recorder);
     k->traffic = traffic_new(k->view.options | (k->step_s > 0 ? TRAFFIC_BY_TIME : 0));
     history_each(recorder_history(n->recorder), k->period.since_ms / 1000,
@@ -326,9 +329,10 @@ static bool
 read_history_view(struct admin_call *c, const struct admin_request *r, struct view *v)
 {
     /* A word is parsed to its index in these lists, so their order matters. `keys` follows the bits
-     * of enum traffic_option, except for "tool", and `directions` follows enum stat_direction. */
+     * of enum traffic_option, except for "tool" and "site", and `directions` follows enum
+     * stat_direction. */
     static const struct value_type keys = {
-        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model|tool"
+        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model|tool|site"
     };
     static const struct value_type directions = { VALUE_WORD, "outbound|inbound|target|all" };
     struct gs_slice rest = GS_SLICE(""), word;
@@ -347,9 +351,24 @@ read_history_view(struct admin_call *c, const struct admin_request *r, struct vi
                         error.why.text);
             return false;
         }
-        v->options |= gs_slice_eq(word, GS_SLICE("tool")) ? TRAFFIC_BY_TOOL : 1u << index;
+        v->options |= gs_slice_eq(word, GS_SLICE("tool"))   ? TRAFFIC_BY_TOOL
+                      : gs_slice_eq(word, GS_SLICE("site")) ? TRAFFIC_BY_SITE
+                                                            : 1u << index;
     }
     return true;
+}
+
+/* If the mesh has several sites, the rows of stat and edges are always divided by site. Otherwise
+ * no row is, even if that was asked for. */
+static void
+add_sites(const struct node *n, struct view *v, bool is_history)
+{
+    if (!model_has_sites(n->model))
+        v->options &= ~(unsigned)TRAFFIC_BY_SITE;
+    else if (!is_history)
+        v->options |= TRAFFIC_BY_SITE;
+    if ((v->options & TRAFFIC_BY_SITE) && (v->options & (TRAFFIC_BY_CALLER | TRAFFIC_BY_NODE)))
+        v->options |= TRAFFIC_BY_CALLER_SITE;
 }
 
 /* Returns the path at which the other nodes are asked: our own parameters, followed by the
@@ -381,6 +400,7 @@ reply(struct node *n, struct admin_call *c, const struct admin_request *r, unsig
     if (!params_switch(c, r, "mesh", &mesh) || !read_period(c, r, &q) ||
         !(view == VIEW_HISTORY ? read_history_view : read_grouping)(c, r, &q.view))
         return;
+    add_sites(n, &q.view, view == VIEW_HISTORY);
     if (mesh)
         gather_start(n, c,
                      &(struct gather){ .list = q.is_period ? "period" : q.view.name,
@@ -430,6 +450,8 @@ api_traffic(struct node *n, struct admin_call *c, const struct admin_request *r)
     good = !q.is_period ? read_grouping(c, r, &q.view)
                         : params_value(c, r, "options", &number, &q.view.options) &&
                               params_value(c, r, "directions", &number, &q.view.directions);
+    if (!q.is_period)
+        add_sites(n, &q.view, false);
     q.view.options |= TRAFFIC_FOR_NODE;
     if (good && read_period(c, r, &q))
         reply_here(c, count(n, &q));

@@ -28,9 +28,11 @@ static struct {
     { "SERVICE", "service" },                                                                      \
     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },                                  \
     { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },                                                \
+    { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },                                                \
     { "SUBSET", "subset", LIST_TEXT, LIST_IF_ANY },                                                \
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },                                          \
     { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },                                            \
+    { "FROM", "caller_site", LIST_TEXT, LIST_IF_PRESENT },                                         \
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT }
 /* clang-format on */
 
@@ -96,10 +98,12 @@ static const struct list_column tool_columns[] = {
 
 static const struct list_column edge_columns[] = {
     { "CALLER", "caller" },
+    { "FROM", "caller_site", LIST_TEXT, LIST_IF_PRESENT },
     { "CALLER VERSION", "caller_version", LIST_TEXT, LIST_IF_PRESENT },
     { "SERVICE", "service" },
     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
     { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },
+    { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },
     { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT },

@@ -83,16 +83,18 @@ history_free(struct history *h)
 static void
 encode_key(const struct history_key *key, struct gs_buf *out)
 {
+    unsigned count = HISTORY_TEXTS;
+
+    while (count > HISTORY_TOOL && key->texts[count - 1].len == 0)
+        count--;
     tally_put_number(out, key->port);
     tally_put_number(out, (unsigned)key->direction << 1 | key->is_weighted);
-    for (unsigned i = 0; i < HISTORY_TOOL; i++)
+    for (unsigned i = 0; i < count; i++)
         tally_put_bytes(out, key->texts[i]);
-    if (key->texts[HISTORY_TOOL].len > 0)
-        tally_put_bytes(out, key->texts[HISTORY_TOOL]);
 }
 
-/* The last text, the tool, may be missing. Any bytes after it are ignored, so that a later version
- * can append more texts. */
+/* The last texts, from the tool on, may be missing. Any bytes after them are ignored, so that a
+ * later version can append more texts. */
 bool
 history_key_decode(struct gs_slice bytes, struct history_key *out)
 {
@@ -106,7 +108,7 @@ history_key_decode(struct gs_slice bytes, struct history_key *out)
     key.direction = (enum stat_direction)(flags >> 1);
     key.is_weighted = flags & 1;
     for (unsigned i = 0; i < HISTORY_TEXTS; i++) {
-        if (i == HISTORY_TOOL && bytes.len == 0)
+        if (i >= HISTORY_TOOL && bytes.len == 0)
             key.texts[i] = GS_SLICE("");
         else if (!tally_take_bytes(&bytes, &key.texts[i]))
             return false;

@@ -29,6 +29,7 @@ enum history_text {
     HISTORY_MODEL,
     /* A series for an MCP tool has only the tool's counts, whose tally ids begin at TALLY_TOOL. */
     HISTORY_TOOL,
+    HISTORY_SITE, /* of the instance; empty if it is that of this node */
     HISTORY_TEXTS
 };
 

@@ -81,7 +81,8 @@ key_of(const struct stat_label *l, const struct stat_cell *c)
                    [HISTORY_VERSION] = gs_slice_str(c->version),
                    [HISTORY_PROVIDER] = gs_slice_str(c->provider),
                    [HISTORY_CALLER] = gs_slice_str(c->caller),
-                   [HISTORY_CALLER_VERSION] = gs_slice_str(c->caller_version) },
+                   [HISTORY_CALLER_VERSION] = gs_slice_str(c->caller_version),
+                   [HISTORY_SITE] = gs_slice_str(c->site) },
         .port = l->port,
         .direction = l->direction,
         .is_weighted = c->is_weighted,
@@ -194,6 +195,7 @@ sampler_requests(const struct proxy *p, uint32_t id, stat_caller_cb each, void *
                                          .version = c->version,
                                          .provider = c->provider,
                                          .workload = c->workload,
+                                         .site = c->site,
                                          .sum.requests = all.items[i].requests });
     }
     gs_free(all.items);
@@ -247,7 +249,9 @@ inherited_cell(const struct sampler_source *from, struct inheritance *names,
         table, stat_names_get(from->names, &label),
         &(struct stat_key){
             caller, caller + strlen(caller) + 1,
-            stat_callee_new(&a, texts[HISTORY_VERSION], texts[HISTORY_PROVIDER], GS_SLICE("")) });
+            stat_callee_new(&a, &(struct stat_callee){ .version = texts[HISTORY_VERSION],
+                                                       .provider = texts[HISTORY_PROVIDER],
+                                                       .site = texts[HISTORY_SITE] }) });
     gs_arena_fini(&a);
     return c;
 }

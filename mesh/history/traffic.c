@@ -18,6 +18,7 @@
 enum key {
     SERVICE,
     NAMESPACE,
+    SITE,
     SUBSET,
     VERSION,
     PROVIDER,
@@ -25,6 +26,7 @@ enum key {
     TOOL,
     DIRECTION,
     CALLER,
+    CALLER_SITE,
     CALLER_VERSION,
     NODE,
     LABEL,
@@ -36,6 +38,7 @@ static const struct {
 } keys[KEYS] = {
     { "service", 0 },
     { "namespace", 0 },
+    { "site", TRAFFIC_BY_SITE },
     { "subset", TRAFFIC_BY_SUBSET },
     { "version", TRAFFIC_BY_VERSION },
     { "provider", TRAFFIC_BY_PROVIDER },
@@ -43,6 +46,7 @@ static const struct {
     { "tool", TRAFFIC_BY_TOOL },
     { "direction", 0 },
     { "caller", TRAFFIC_BY_CALLER },
+    { "caller_site", TRAFFIC_BY_CALLER_SITE },
     { "caller_version", TRAFFIC_BY_CALLER_VERSION },
     { "node", TRAFFIC_BY_NODE },
     { "label", TRAFFIC_SAMPLES },
@@ -286,10 +290,13 @@ key_of(const struct traffic_input *in)
     const struct history_key *k = &in->sample->key;
     const struct gs_slice *texts = k->texts;
     bool has_subset = texts[HISTORY_SUBSET].len > 0 && k->direction != STAT_TARGET;
+    struct gs_slice own_site = gs_slice_str(in->site ? in->site : "");
 
     return (struct row_key){
         { [SERVICE] = texts[HISTORY_SERVICE],
           [NAMESPACE] = texts[HISTORY_NAMESPACE],
+          [SITE] = texts[HISTORY_SITE].len > 0 ? texts[HISTORY_SITE] : own_site,
+          [CALLER_SITE] = k->direction != STAT_INBOUND ? own_site : GS_SLICE(""),
           [SUBSET] = texts[HISTORY_SUBSET],
           [VERSION] = texts[has_subset ? HISTORY_SUBSET : HISTORY_VERSION],
           [PROVIDER] = texts[HISTORY_PROVIDER],

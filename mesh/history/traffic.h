@@ -30,6 +30,8 @@ enum traffic_option {
     /* Only calls of MCP tools, with a row for each tool. Their latency is the time until the tool's
      * result. */
     TRAFFIC_BY_TOOL = 1 << 13,
+    TRAFFIC_BY_SITE = 1 << 14,        /* of the instance */
+    TRAFFIC_BY_CALLER_SITE = 1 << 15, /* known only in outbound rows */
 };
 
 enum traffic_part { /* which figures of a row a sample is added to */
@@ -40,9 +42,10 @@ enum traffic_part { /* which figures of a row a sample is added to */
 struct traffic_input { /* one sample of this node's own requests */
     const char *node;
     const struct sample *sample;
-    unsigned parts;  /* enum traffic_part */
-    double seconds;  /* only for TRAFFIC_RATES: the length of the row's period */
-    uint64_t time_s; /* only for TRAFFIC_BY_TIME: the time of the row */
+    unsigned parts;   /* enum traffic_part */
+    double seconds;   /* only for TRAFFIC_RATES: the length of the row's period */
+    uint64_t time_s;  /* only for TRAFFIC_BY_TIME: the time of the row */
+    const char *site; /* of this node; NULL: not known */
 };
 
 struct traffic;

@@ -224,4 +224,4 @@ def test_each_metric_has_the_labels_that_are_shown(mesh):
             assert own.keys() <= sample.labels.keys() <= own.keys() | shared | {"le"}, sample
             assert all(sample.labels[label] in values.split(", ") for label, values in own.items() if values), sample
     used = {label for samples in found.values() for sample in samples for label in sample.labels}
-    assert set().union(*(shared for _, shared in documented.values())) - used == {"workload"}
+    assert set().union(*(shared for _, shared in documented.values())) - used == {"workload", "remote_site", "gossamer_remote_site"}

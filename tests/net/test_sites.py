@@ -57,6 +57,9 @@ def test_a_service_crosses_only_if_both_sites_export_it(mesh, join):
     assert "SITE" in caller.cli("endpoints")[0] and "SITE" in caller.cli("members")[0]
     reload(west, exported(service("web")))  # a node without instances still exports for its site
     served_by(caller, "far")
+    edges = {(e["caller_site"], e["site"]) for e in east.json("edges")["edges"]}
+    assert edges == {("west", "west"), ("west", "east"), ("east", "east")} and "FROM" in east.cli("edges")[0]
+    assert caller.counter("gossamer_requests_total", remote_site="east") > 0
     east.take_over()
     assert responders(caller) == {"far"}
 

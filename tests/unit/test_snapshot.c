@@ -264,9 +264,10 @@ cell_of_version(struct stat_table *t, const char *caller, int number)
     gs_arena_init(&a, NULL, 0, 256);
     c = stat_table_get(
         t, 0,
-        &(struct stat_key){ caller, NULL,
-                            stat_callee_new(&a, gs_slice_str(gs_arena_printf(&a, "v%d", number)),
-                                            GS_SLICE(""), GS_SLICE("")) });
+        &(struct stat_key){
+            caller, NULL,
+            stat_callee_new(&a, &(struct stat_callee){ .version = gs_slice_str(gs_arena_printf(
+                                                           &a, "v%d", number)) }) });
     gs_arena_fini(&a);
     return c;
 }

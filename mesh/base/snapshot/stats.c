@@ -315,19 +315,20 @@ stat_table_free(struct stat_table *t)
 }
 
 const struct stat_callee *
-stat_callee_new(struct gs_arena *a, struct gs_slice version, struct gs_slice provider,
-                struct gs_slice workload)
+stat_callee_new(struct gs_arena *a, const struct stat_callee *texts)
 {
     struct stat_callee *c;
 
-    if (version.len + provider.len + workload.len == 0)
+    if (texts->version.len + texts->provider.len + texts->workload.len + texts->site.len == 0)
         return NULL;
     c = gs_arena_alloc(a, sizeof(*c));
-    c->version = gs_arena_copy(a, version);
-    c->provider = gs_arena_copy(a, provider);
-    c->workload = gs_arena_copy(a, workload);
-    c->hash = gs_hash(c->provider.ptr, provider.len, gs_hash(c->version.ptr, version.len, 0));
-    c->hash = gs_hash(c->workload.ptr, workload.len, c->hash) | 1;
+    c->version = gs_arena_copy(a, texts->version);
+    c->provider = gs_arena_copy(a, texts->provider);
+    c->workload = gs_arena_copy(a, texts->workload);
+    c->site = gs_arena_copy(a, texts->site);
+    c->hash = gs_hash(c->provider.ptr, c->provider.len, gs_hash(c->version.ptr, c->version.len, 0));
+    c->hash = gs_hash(c->site.ptr, c->site.len, gs_hash(c->workload.ptr, c->workload.len, c->hash));
+    c->hash |= 1;
     return c;
 }
 
@@ -335,8 +336,8 @@ static struct stat_cell *
 new_cell(const struct stat_key *key)
 {
     const struct stat_callee to = key->callee ? *key->callee : (struct stat_callee){ 0 };
-    struct stat_cell *c =
-        gs_zalloc(sizeof(*c) + to.version.len + to.provider.len + to.workload.len + 3);
+    struct stat_cell *c = gs_zalloc(sizeof(*c) + to.version.len + to.provider.len +
+                                    to.workload.len + to.site.len + 4);
     char *at = (char *)(c + 1);
 
     c->caller = key->caller;
@@ -347,6 +348,8 @@ new_cell(const struct stat_key *key)
     c->provider = copy_behind(&at, to.provider).ptr;
     at++;
     c->workload = copy_behind(&at, to.workload).ptr;
+    at++;
+    c->site = copy_behind(&at, to.site).ptr;
     return c;
 }
 
@@ -713,6 +716,7 @@ compare_key(const struct stat_caller *a, const struct stat_cell *c)
     order = order != 0 ? order : strcmp(a->caller_version, c->caller_version);
     order = order != 0 ? order : strcmp(a->version, c->version);
     order = order != 0 ? order : strcmp(a->workload, c->workload);
+    order = order != 0 ? order : strcmp(a->site, c->site);
     return order != 0 ? order : strcmp(a->provider, c->provider);
 }
 
@@ -731,7 +735,8 @@ stat_each_caller(struct stat_cell *const *first, size_t count, stat_caller_cb ea
                                           .caller_version = c->caller_version,
                                           .version = c->version,
                                           .provider = c->provider,
-                                          .workload = c->workload };
+                                          .workload = c->workload,
+                                          .site = c->site };
             stat_sum_add(&all.items[at].sum, c);
             sum_outcomes(&all.items[at], c);
             for (const struct stat_model *m = c->models; m; m = m->next)

@@ -94,7 +94,7 @@ function legend(detailed) {
 export function graphView() {
   const questions = (namespace) => [
     figures({ namespace, by: 'caller' }),
-    figures({ namespace, by: 'version' }),
+    figures({ namespace, by: 'version,site' }),
     figures({ namespace, by: 'provider', direction: 'target' }),
   ];
   // In a large mesh, only the selected namespace is polled every second.

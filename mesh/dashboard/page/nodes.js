@@ -27,6 +27,7 @@ function memberTable(all) {
     { title: 'State', cell: (m) => status(levelOf(m), state(m)) },
     { title: 'Changed', cell: (m) => ago(m.since, now()) },
     { title: 'Address', cell: (m) => m.address },
+    { title: 'Site', optional: true, cell: (m) => m.site ?? null },
     { title: 'Zone', optional: true, cell: (m) => m.zone || null },
     { title: 'Version', cell: (m) => m.version },
     { title: 'Offers', number: true, cell: (m) => count(m.services ?? 0, 'service') },
@@ -67,7 +68,7 @@ export function nodesView() {
 
   function draw(root) {
     if (!members.data) return patch(root, loading());
-    const all = members.data.members.filter((m) => matchesSearch(m.name, m.address, m.zone, m.state))
+    const all = members.data.members.filter((m) => matchesSearch(m.name, m.address, m.site, m.zone, m.state))
       .sort(byText((m) => m.name)).sort((a, b) => SEVERITY[levelOf(b)] - SEVERITY[levelOf(a)]);
     const self = members.data.members.find((m) => m.self)?.name;
     const happened = mergeEvents(events.data?.events ?? []).filter((e) => matchesSearch(e.text));

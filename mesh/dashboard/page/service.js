@@ -121,6 +121,7 @@ function endpointPanel(endpoints) {
     table([
       { title: 'Address', cell: (e) => h('strong', e.address) },
       { title: 'Node', optional: true, cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
+      { title: 'Site', optional: true, cell: (e) => e.site ?? null },
       { title: 'Version', optional: true, cell: (e) => e.subset || e.labels.version },
       { title: 'State', cell: (e) => status(e.level, e.cooling_s && e.state === 'healthy' ? 'cooling down' : e.state) },
       { title: 'Reason', optional: true, cell: (e) => reason(e) || null },

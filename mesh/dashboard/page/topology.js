@@ -8,6 +8,14 @@ const REMEMBER_S = 900; // an edge or a version without requests stays this long
 
 const byId = byText((item) => item.id);
 
+// The lines in the box of a service: its versions if it has several, and the sites that have served it.
+// Rows have a site only in a mesh with several. After `split` by site, the versions are the sites.
+function lines(versions, bySite, total) {
+  const named = [...versions].filter(([name]) => !bySite.has(name)).map(([name, row]) => ({ name, row }));
+  const sites = [...bySite.keys()].filter(Boolean).sort(byText(String));
+  return [...versions.size > 1 ? named : [], ...sites.map((s) => ({ name: `site ${s}`, row: total(bySite.get(s)) }))];
+}
+
 // A box is { id, kind, name, namespace, service, row, health, versions: [{ name, row }] }.
 // Its kind is service, caller (a workload or node that is no service) or provider.
 // If it calls itself, that edge is its `loop`.
@@ -62,7 +70,7 @@ export class Topology {
     }
 
     const totals = sumBy(callers, idOf);
-    const versionRows = groupBy(this.#remember('versions', versions, (row) => row.version), idOf);
+    const versionRows = groupBy(this.#remember('versions', versions, (row) => `${row.version} ${row.site}`), idOf);
     for (const box of boxes.values()) {
       if (box.kind !== 'service') continue;
       const service = services().get(box.id);
@@ -70,7 +78,7 @@ export class Topology {
       const names = [...new Set([...service?.subsets ?? [], ...byVersion.keys()])].filter(Boolean);
       const rows = new Map(names.sort(byText(String)).map((name) => [name, present(byVersion.get(name))]));
       box.row = totals.get(box.id) ?? null;
-      box.versions = rows.size > 1 ? [...rows].map(([name, row]) => ({ name, row })) : [];
+      box.versions = lines(rows, groupBy(versionRows.get(box.id) ?? [], (row) => row.site), present);
       box.health = serviceHealth(service, box.row, rows);
       if (box.health.level === 'idle' && box.isCalling) box.health = { level: 'ok' };
     }

@@ -362,19 +362,24 @@ protocol_on_port(struct gs_slice declared, uint16_t port)
 }
 
 static const struct stat_callee *
-callee_of(const struct service *s, const struct endpoint *e, const struct stat_callee *previous,
-          struct gs_arena *a)
+callee_of(const struct model *m, const struct service *s, const struct endpoint *e,
+          const struct stat_callee *previous, struct gs_arena *a)
 {
-    struct gs_slice version = label_version(e->labels, e->label_count);
-    struct gs_slice provider = e->origin && e->origin->is_target ? e->origin->name : GS_SLICE("");
-    struct gs_slice workload = endpoint_workload(s, e);
+    bool is_in_own_site = strcmp(e->site, m->catalog.self->place.site) == 0;
+    struct stat_callee c = {
+        .version = label_version(e->labels, e->label_count),
+        .provider = e->origin && e->origin->is_target ? e->origin->name : GS_SLICE(""),
+        .workload = endpoint_workload(s, e),
+        .site = gs_slice_str(is_in_own_site ? "" : e->site),
+    };
 
-    if (gs_slice_eq(workload, s->name))
-        workload = GS_SLICE("");
-    if (previous && gs_slice_eq(previous->version, version) &&
-        gs_slice_eq(previous->workload, workload) && gs_slice_eq(previous->provider, provider))
+    if (gs_slice_eq(c.workload, s->name))
+        c.workload = GS_SLICE("");
+    if (previous && gs_slice_eq(previous->version, c.version) &&
+        gs_slice_eq(previous->workload, c.workload) &&
+        gs_slice_eq(previous->provider, c.provider) && gs_slice_eq(previous->site, c.site))
         return previous;
-    return stat_callee_new(a, version, provider, workload);
+    return stat_callee_new(a, &c);
 }
 
 /* Returns the gossip record that an offer comes from, so that GS_WORK_ON() can attribute a crash to
@@ -440,7 +445,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
                              &out[count], a);
         out[count].labels = share_labels(&sets, i);
         out[count].callee =
-            callee_of(&b->service, &out[count], count > 0 ? out[count - 1].callee : NULL, a);
+            callee_of(m, &b->service, &out[count], count > 0 ? out[count - 1].callee : NULL, a);
         count++;
     }
     GS_ASSERT(count <= shown);
