@@ -4,6 +4,7 @@
 Without a PART, it runs all parts in all modes. If a cluster is already running in $KUBE_HOME, it uses and keeps that one.
 """
 import argparse
+import contextlib
 import pathlib
 import signal
 import subprocess
@@ -12,7 +13,7 @@ import time
 import traceback
 
 import counterparts
-from kube import changes, conformance, lab, meanings, operating, releases, size, stolen, tokens, traffic
+from kube import changes, conformance, lab, meanings, operating, releases, sites, size, stolen, tokens, traffic
 
 SKIPPED = 77
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
@@ -22,7 +23,11 @@ PARTS = {part.__name__.replace("_", "-"): part for part in [
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
     conformance.backends, changes.power, operating.uninstall, operating.preflight, operating.helm, stolen.stolen,
-    size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
+    *sites.PARTS, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
+
+
+def parts_in(mode, parts):
+    return [part for part in parts if (part in sites.PARTS) == (mode == "sites")]
 
 
 def parse_arguments():
@@ -31,7 +36,8 @@ def parse_arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help="`basic` stands for the parts from article to network-policy")
     parser.add_argument("--mode", choices=lab.MODES,
-                        help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes; dual-stack: ptp with IPv4 and IPv6")
+                        help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes; dual-stack: ptp with IPv4 and IPv6; "
+                             "sites: two clusters and a VM, for the parts from failover to at-home")
     parser.add_argument("--image", type=pathlib.Path, help="the result of ./run image; by default, the build is packed")
     parser.add_argument("--keep", action="store_true", help="keep the cluster of the first mode, and the pods of the last part")
     parser.add_argument("--no-mesh", action="store_true", help="do not install gossamer, to see the parts fail")
@@ -39,6 +45,9 @@ def parse_arguments():
     if unknown := set(args.parts) - {"basic", *PARTS}:
         parser.error(f"no such part: {', '.join(unknown)}")
     args.parts = [part for name in args.parts or PARTS for part in (BASIC if name == "basic" else [PARTS[name]])]
+    args.modes = [mode for mode in ([args.mode] if args.mode else lab.MODES) if parts_in(mode, args.parts)]
+    if not args.modes:
+        parser.error("the parts from failover to at-home need the mode sites, and that mode has no others")
     return args
 
 
@@ -56,7 +65,7 @@ def run_part(part, skipped):
     print(f"       ({time.monotonic() - began:.0f} s)", flush=True)
 
 
-def run_parts(args, skipped):
+def run_parts(args, parts, skipped):
     lab.has_mesh = not args.no_mesh
     lab.image = args.image or lab.image
     if not args.image and lab.has_mesh:
@@ -65,11 +74,12 @@ def run_parts(args, skipped):
         lab.install()
     else:
         lab.attempt(lab.HERE / "cluster", "kubectl", "create", "-f", lab.EXAMPLE / "chart/crds.yaml")
-    for part in args.parts:
-        failures = lab.results.count(False)
-        run_part(part, skipped)
-        if lab.results.count(False) > failures and not args.keep:
-            print(lab.logs())
+    with sites.second_site() if parts[0] in sites.PARTS else contextlib.nullcontext():
+        for part in parts:
+            failures = lab.results.count(False)
+            run_part(part, skipped)
+            if lab.results.count(False) > failures and not args.keep:
+                print(lab.logs())
     if not args.keep:
         lab.delete_namespaces()
 
@@ -80,9 +90,9 @@ def main():
     if status := subprocess.run([lab.HERE / "cluster", "install"]).returncode:
         return status
     try:
-        for mode in [args.mode] if args.mode else list(lab.MODES)[:1 if args.keep or lab.HOME.exists() else None]:
+        for mode in args.modes[:1 if args.keep or lab.HOME.exists() else None]:
             with lab.running(mode, args.keep):
-                run_parts(args, skipped)
+                run_parts(args, parts_in(mode, args.parts), skipped)
     except counterparts.Missing as e:
         skipped.append(e)
     print(f"{lab.results.count(True)} passed, {lab.results.count(False)} failed", *(f"SKIPPED {why}" for why in skipped), sep="\n")

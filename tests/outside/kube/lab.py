@@ -18,7 +18,8 @@ HOME = pathlib.Path(os.environ.get("KUBE_HOME", "/tmp/gossamer-kube"))
 SYSTEM, LABEL = "gossamer-system", "gossamer.dev/mesh"
 APP = ["python3", "/app.py"]
 DEADLINE_S = 90
-MODES = {"ptp": ("ptp", "nftables", "ipv4", 2), "bridge": ("bridge", "iptables", "ipv4", 3), "dual-stack": ("ptp", "nftables", "dual", 2)}
+MODES = {"ptp": ("ptp", "nftables", "ipv4", 2), "bridge": ("bridge", "iptables", "ipv4", 3), "dual-stack": ("ptp", "nftables", "dual", 2),
+         "sites": ("ptp", "nftables", "ipv4", 2)}
 
 results = []
 namespaces = []  # of the current part
@@ -93,6 +94,18 @@ def running(mode, keep=False):
     finally:
         if not exists and not keep:
             cluster("down")
+
+
+@contextlib.contextmanager
+def in_cluster(home):
+    """Makes all functions of this file use the cluster in another folder."""
+    global HOME
+    former, HOME = HOME, home
+    os.environ["KUBE_HOME"] = str(home)
+    try:
+        yield
+    finally:
+        HOME, os.environ["KUBE_HOME"] = former, str(former)
 
 
 def is_dual_stack():
