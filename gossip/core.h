@@ -5,6 +5,7 @@
 #include <gossamer/gossip.h>
 #include <gossamer/base/rng.h>
 
+#include "gossip/lag.h"
 #include "gossip/members/admission.h"
 #include "gossip/members/clone.h"
 #include "gossip/sync/mesh_id.h"
@@ -35,6 +36,7 @@ struct gossip {
     struct records records;
     struct members members;
     struct probes probes;
+    struct lag lag;
     struct rumors rumors;
     struct revocation revocation;
     struct syncs syncs;

@@ -16,6 +16,8 @@
 #include "gossip/core.h"
 #include "gossip/sync/pull.h"
 
+#define EVENT_PAUSE_MAX_MS 400
+
 const char *
 gossip_refusal_name(enum gossip_refusal r)
 {
@@ -273,10 +275,12 @@ gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct
         admission_proven(g, m);
     if (m && from->kind == SOURCE_DATAGRAM && p->probe.type == WIRE_ACK)
         m->acked_ms = now_ms;
-    if (from->role == ROLE_FULL)
+    if (from->role == ROLE_FULL) {
+        lag_on_packet(&g->lag, now_ms, from->sender, p);
         merge_all(g, now_ms, wall_ms, from, p);
-    else
+    } else {
         hints_process(g, now_ms, wall_ms, from, p);
+    }
     if (m)
         member_heard(m, now_ms);
 }
@@ -508,9 +512,24 @@ accusation_deadline_ms(const struct gossip *g)
     return earlier(members_deadline_ms(g), probes_deadline_ms(g));
 }
 
-/* If this process did not run for a while, extend all timeouts that passed meanwhile. */
+/* Only the timers of probes and rumors show the lag. Some others are set to a time in the past,
+ * which means "at once". */
 static void
-handle_stall(struct gossip *g, uint64_t now_ms)
+measure_lag(struct gossip *g, uint64_t now_ms)
+{
+    uint64_t due = earlier(probes_deadline_ms(g), g->rumors.flush_ms);
+
+    if (now_ms >= due)
+        lag_on_timer(&g->lag, now_ms, due);
+}
+
+/* If this process did not run for a while, extend all timeouts that passed meanwhile.
+ *
+ * usual_lag_ms is how late the timers before this one were. A timer that is about as late as those
+ * is no stall, because the timeouts already allow for that lag. Otherwise a node that stays short
+ * of CPU would abandon every probe, and never detect a silent member. */
+static void
+handle_stall(struct gossip *g, uint64_t now_ms, uint64_t usual_lag_ms)
 {
     uint64_t due = accusation_deadline_ms(g);
     uint64_t slack = g->tuning.timeout_ms / 5;
@@ -518,7 +537,7 @@ handle_stall(struct gossip *g, uint64_t now_ms)
 
     if (slack < STALL_MS)
         slack = STALL_MS;
-    if (due == UINT64_MAX || now_ms <= due + slack)
+    if (due == UINT64_MAX || now_ms <= due + slack + 2 * usual_lag_ms)
         return;
     late_ms = now_ms - due;
     g->n.stalls++;
@@ -529,6 +548,8 @@ handle_stall(struct gossip *g, uint64_t now_ms)
 void
 gossip_tick(struct gossip *g, uint64_t now_ms)
 {
+    uint64_t usual_lag_ms = g->lag.own_ms;
+
     records_tick(&g->records, now_ms);
     if (!g->sessions || !g->readiness.started || g->clone.state == CLONE_SILENT)
         return;
@@ -540,7 +561,8 @@ gossip_tick(struct gossip *g, uint64_t now_ms)
     }
     if (now_ms >= g->restart_ms)
         g->restart_ms = 0;
-    handle_stall(g, now_ms);
+    measure_lag(g, now_ms);
+    handle_stall(g, now_ms, usual_lag_ms);
     probes_tick(g, now_ms);
     members_tick(g, now_ms);
     syncs_tick(g, now_ms);
@@ -662,6 +684,12 @@ gossip_has_event(const struct gossip *g)
            (g->readiness.ready && !g->readiness.reported);
 }
 
+uint64_t
+gossip_event_pause_ms(const struct gossip *g)
+{
+    return earlier(2 * lag_of_mesh(&g->lag), EVENT_PAUSE_MAX_MS);
+}
+
 /* ---- members ---- */
 
 bool
@@ -726,6 +754,7 @@ gossip_counters(const struct gossip *g, struct gossip_counters *out)
     *out = g->n;
     records_counters(&g->records, out);
     out->health = g->probes.health;
+    out->lag_ms = lag_of_mesh(&g->lag);
     for (size_t i = 0; i < GS_COUNT(out->nodes); i++)
         out->nodes[i] = (uint32_t)g->members.by_state[i];
     out->rumors = count_rumors(&g->rumors);

@@ -1,6 +1,7 @@
 # Membership and versioned records. Depends on base only.
 gossip_sources = files(
     'gossip.c',
+    'lag.c',
     'merge.c',
     'notice.c',
     'transmit.c',

@@ -79,6 +79,7 @@ struct gossip_loop {
     uv_timer_t timer;
     uint64_t armed_ms; /* deadline for which the timer is armed; UINT64_MAX: not armed */
     uint64_t due_ms;   /* when the timer should fire */
+    uint64_t push_ms;  /* events wait until this time: see gossip_event_pause_ms() */
     struct gs_fsm sockets;
     struct datagrams *datagrams;
     struct frames *frames;
@@ -241,12 +242,22 @@ put_up(struct gossip_loop *l, const struct up *u)
     GS_ASSERT(good); /* has_room() returned true, and this thread is the only producer */
 }
 
+/* Events do not wait if the control thread waits for a call, or if no timer would end the pause. */
+static bool
+holds_events(const struct gossip_loop *l)
+{
+    return l->io.loop->now_ms < l->push_ms && gs_list_empty(&l->ran) &&
+           gs_fsm_is(&l->sockets, IO_OPEN);
+}
+
 static void
 push_up(struct gossip_loop *l)
 {
     struct gossip_event e;
     bool pushed = false;
 
+    if (holds_events(l))
+        return;
     while (has_room(l) && gossip_next_event(l->io.core, &e)) {
         put_up(l, &(struct up){ .event = event_copy_new(&e) });
         pushed = true;
@@ -259,6 +270,12 @@ push_up(struct gossip_loop *l)
     }
     if (pushed)
         gs_wake_send(l->up_wake);
+    /* Begin a pause only after the last event. Otherwise the ring is full, and the control thread
+     * asks for the rest when it has room. */
+    if (gossip_has_event(l->io.core))
+        l->push_ms = 0;
+    else if (pushed)
+        l->push_ms = l->io.loop->now_ms + gossip_event_pause_ms(l->io.core);
 }
 
 static void
@@ -281,6 +298,8 @@ arm(struct gossip_loop *l)
     uint64_t at = gossip_deadline_ms(l->io.core);
     uint64_t now;
 
+    if (l->push_ms != 0 && l->push_ms < at && gossip_has_event(l->io.core))
+        at = l->push_ms;
     if (at == l->armed_ms)
         return;
     l->armed_ms = at;

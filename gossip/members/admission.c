@@ -142,7 +142,7 @@ admission_tick(struct gossip *g, uint64_t now_ms)
         if (m->account == 0 ||
             (h->audits == 0 && owed_ms(a, m->account - 1u, now_ms) < AUDIT_FROM * ADMIT_EVERY_MS))
             continue;
-        a->audit_ms = now_ms + AUDIT_EVERY_MS;
+        a->audit_ms = now_ms + lag_extend(&g->lag, AUDIT_EVERY_MS, 4);
         if (!member_is_live(&g->members, m)) {
             h->audits = 0;
         } else if (h->audits++ < AUDIT_PINGS) {

@@ -25,12 +25,25 @@
 
 /* ---- time ---- */
 
+/* Extends usual_ms by the time that the mesh's lag (lag.h) adds to a refutation: a suspicion has to
+ * reach the suspect, and its denial has to reach this node. Each way takes several rounds of
+ * rumors. The extension also grows with the mesh, because there a busy node has more packets
+ * queued, and a false death causes more work. */
+static uint64_t
+with_refutation(const struct gossip *g, uint64_t usual_ms)
+{
+    size_t turns = 20 + members_live(&g->members) / 2;
+
+    return lag_extend(&g->lag, usual_ms, turns < 200 ? (unsigned)turns : 200);
+}
+
 /* Returns how long the member may stay in its present state, or UINT64_MAX if there is no limit. A
  * member that was read from disk and has not been heard of since gets the same limit as a dead one.
  * Otherwise this node would keep it, and send it to peers that have already removed it. */
 static uint64_t
-kept_ms(const struct members *t, const struct member_hot *h)
+kept_ms(const struct gossip *g, const struct member_hot *h)
 {
+    const struct members *t = &g->members;
     size_t gone = t->count - members_live(t) - (h->limited ? 0 : t->limited - t->shares.live);
 
     if (!member_is_presumed_alive(h) && !h->cold->proven && gone > GONE_MAX && members_live(t) > 0)
@@ -38,7 +51,7 @@ kept_ms(const struct members *t, const struct member_hot *h)
     if (member_is_dismissed(h))
         return DEAD_KEPT_MS;
     if (!h->has_record)
-        return UNPLACED_MS;
+        return with_refutation(g, UNPLACED_MS);
     if (member_is_presumed_alive(h))
         return UINT64_MAX;
     return h->state == GOSSIP_LEFT ? LEFT_KEPT_MS : DEAD_KEPT_MS;
@@ -55,7 +68,7 @@ reap(struct gossip *g, uint64_t now_ms)
     for (size_t i = 0; i < t->count; i++) {
         struct member_hot *h = &t->items[i];
         struct member *m = h->cold;
-        uint64_t kept = kept_ms(t, h);
+        uint64_t kept = kept_ms(g, h);
 
         more = more || kept != UINT64_MAX;
         if (now_ms - h->since_ms < kept || gs_list_linked(&m->changed))
@@ -78,7 +91,7 @@ give_up_missing(struct gossip *g, uint64_t now_ms)
 
     if (t->missing_ms == 0)
         t->missing_ms = now_ms + MISSING_MS;
-    if (now_ms < t->missing_ms)
+    if (now_ms < with_refutation(g, t->missing_ms))
         return;
     t->missing_ms = 0;
     for (size_t i = 0; i < t->count; i++) {
@@ -86,6 +99,19 @@ give_up_missing(struct gossip *g, uint64_t now_ms)
             !t->items[i].cold->removing)
             member_missing(g, now_ms, t->items[i].cold);
     }
+}
+
+/* Declares a member dead whose suspicion has timed out, unless the mesh lags so much that a
+ * refutation could not have arrived yet. In that case it looks again soon, because the lag may
+ * end. A node that is still waiting for a busy seed knows too few peers to have heard of their
+ * lag, so it goes by that wait. */
+static void
+end_suspicion(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    if (now_ms - m->suspicion->since_ms < with_refutation(g, 20 * seeds_wait_ms(g, &m->address)))
+        m->suspicion->deadline_ms = now_ms + g->tuning.probe_ms;
+    else
+        member_dead(g, now_ms, m);
 }
 
 void
@@ -96,7 +122,7 @@ members_tick(struct gossip *g, uint64_t now_ms)
 
         GS_ASSERT(m->suspicion);
         if (now_ms >= m->suspicion->deadline_ms)
-            member_dead(g, now_ms, m);
+            end_suspicion(g, now_ms, m);
     }
     GS_LIST_EACH_SAFE(at, &g->members.restarts) {
         struct member *m = GS_LIST_ENTRY(at, struct member, restart);

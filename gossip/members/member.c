@@ -190,12 +190,14 @@ add_accuser(struct suspicion *s, const struct gs_id *accuser)
 }
 
 static void
-shorten(struct gossip *g, struct member *m)
+shorten(struct gossip *g, uint64_t now_ms, struct member *m)
 {
     struct suspicion *s = m->suspicion;
     uint64_t deadline = s->since_ms + suspicion_ms(g, m, s->count - 1);
 
     GS_ASSERT(s->count > 0);
+    if (deadline < now_ms)
+        deadline = now_ms; /* gossip_tick() would take a time in the past for a stall */
     if (deadline < s->deadline_ms)
         s->deadline_ms = deadline; /* confirmations only shorten the deadline */
 }
@@ -208,7 +210,7 @@ suspicion_start(struct gossip *g, uint64_t now_ms, struct member *m, const struc
     m->suspicion->since_ms = now_ms;
     m->suspicion->deadline_ms = UINT64_MAX;
     (void)add_accuser(m->suspicion, accuser);
-    shorten(g, m);
+    shorten(g, now_ms, m);
     gs_list_push_back(&g->members.suspects, &m->suspect);
     g->n.suspicions++;
 }
@@ -216,10 +218,9 @@ suspicion_start(struct gossip *g, uint64_t now_ms, struct member *m, const struc
 void
 member_confirm(struct gossip *g, uint64_t now_ms, struct member *m, const struct gs_id *accuser)
 {
-    (void)now_ms;
     GS_ASSERT(!m->suspicion || !is_restarting(m));
     if (m->suspicion && add_accuser(m->suspicion, accuser))
-        shorten(g, m);
+        shorten(g, now_ms, m);
 }
 
 bool

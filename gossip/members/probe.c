@@ -45,7 +45,7 @@ clock_us(const struct gossip *g, uint64_t now_ms)
 static uint64_t
 period_ms(const struct gossip *g)
 {
-    return (uint64_t)g->tuning.probe_ms * (g->probes.health + 1);
+    return lag_pause(&g->lag, (uint64_t)g->tuning.probe_ms * (g->probes.health + 1), 12);
 }
 
 static uint64_t
@@ -61,7 +61,7 @@ timeout_ms(const struct gossip *g, const struct member *m)
         if (likely < ms)
             ms = likely;
     }
-    return ms * (g->probes.health + 1);
+    return lag_extend(&g->lag, ms * (g->probes.health + 1), 4);
 }
 
 void
@@ -229,10 +229,11 @@ start_indirect(struct gossip *g, uint64_t now_ms, struct member *m)
 {
     struct probe_own *o = &g->probes.own;
     struct member *helpers[PROBE_HELPERS] = { NULL };
-    uint64_t end_ms = o->begun_ms + period_ms(g);
+    /* A probe ends with its period, but under a high lag it may outlast that. */
+    uint64_t end_ms = lag_extend(&g->lag, o->begun_ms + period_ms(g), 8);
 
     o->phase = PROBE_INDIRECT;
-    o->deadline_ms = now_ms + g->tuning.timeout_ms * (g->probes.health + 1);
+    o->deadline_ms = now_ms + lag_extend(&g->lag, g->tuning.timeout_ms * (g->probes.health + 1), 8);
     if (o->deadline_ms > end_ms && end_ms > now_ms)
         o->deadline_ms = end_ms;
     pick_helpers(g, o, m, helpers);
@@ -446,7 +447,7 @@ death_check_start(struct gossip *g, uint64_t now_ms, struct member *m, bool by_t
     *check = (struct death_check){ .used = true,
                                    .target = m->id,
                                    .sequence = ++p->sequence,
-                                   .deadline_ms = now_ms + DEATH_CHECK_MS,
+                                   .deadline_ms = now_ms + lag_extend(&g->lag, DEATH_CHECK_MS, 4),
                                    .stream = by_tcp ? 0 : probe_by_tcp(g, now_ms, m),
                                    .invite = invites_hash(g, &m->terms),
                                    .udp_refused = !by_tcp,
@@ -508,6 +509,7 @@ relay_begin(struct gossip *g, uint64_t now_ms, uint64_t asker, const struct gs_a
 {
     const struct member *m = members_find_short_id(&g->members, asker);
     bool is_for_limited = m && m->share;
+    uint64_t wait_ms = lag_extend(&g->lag, g->tuning.timeout_ms * RELAY_PERCENT / 100, 4);
     struct probe_relay *r = NULL;
 
     if (short_id(&p->target) == short_id(&g->self)) { /* the target is this node */
@@ -532,7 +534,7 @@ relay_begin(struct gossip *g, uint64_t now_ms, uint64_t asker, const struct gs_a
                                .reply_to = *from,
                                .asker = asker,
                                .is_for_limited = is_for_limited,
-                               .deadline_ms = now_ms + g->tuning.timeout_ms * RELAY_PERCENT / 100 };
+                               .deadline_ms = now_ms + wait_ms };
     send_ping(g, now_ms, &r->target, &r->address, r->sequence);
 }
 

@@ -22,8 +22,8 @@ pull_is_recent(struct gossip *g, uint64_t now_ms, const char *note, enum role by
     struct pulled_note *last =
         &g->syncs.pulled[gs_hash(note, WIRE_NOTE_BYTES, g->hash_key) % GS_COUNT(g->syncs.pulled)];
 
-    if (last->at_ms != 0 && last->at_ms + PULL_AGAIN_MS > now_ms && by <= last->by &&
-        memcmp(last->note, note, WIRE_NOTE_BYTES) == 0)
+    if (last->at_ms != 0 && last->at_ms + lag_extend(&g->lag, PULL_AGAIN_MS, 4) > now_ms &&
+        by <= last->by && memcmp(last->note, note, WIRE_NOTE_BYTES) == 0)
         return true;
     memcpy(last->note, note, WIRE_NOTE_BYTES);
     last->at_ms = now_ms;

@@ -289,6 +289,22 @@ may_create(const struct gossip *g, uint64_t now_ms)
            !sees_another_key(g, now_ms);
 }
 
+/* A ready peer has to respond again in each wait. Under lag this node asks less often, and must not
+ * take the silence for a sign that it is alone, because it would then serve its old policy. */
+static uint64_t
+next_wait_ms(const struct gossip *g)
+{
+    uint64_t ms = READY_WAIT_MS;
+
+    if (!g->readiness.ready_peer_seen)
+        return ms;
+    for (size_t i = 0; i < g->seeds.count; i++) {
+        if (READY_WAIT_MS + 4 * g->seeds.items[i].wait_ms > ms)
+            ms = READY_WAIT_MS + 4 * g->seeds.items[i].wait_ms;
+    }
+    return lag_pause(&g->lag, ms, 16);
+}
+
 void
 readiness_tick(struct gossip *g, uint64_t now_ms)
 {
@@ -306,7 +322,7 @@ readiness_tick(struct gossip *g, uint64_t now_ms)
                            : may_start_alone(g, now_ms) && !invites_delay_opening(g, now_ms))
         gossip_open(g, now_ms);
     else
-        s->wait_until_ms = now_ms + READY_WAIT_MS;
+        s->wait_until_ms = now_ms + next_wait_ms(g);
     /* A ready peer may have failed since it responded. So it counts in the next period of
      * READY_WAIT_MS only if it responds again. */
     s->ready_peer_seen = false;

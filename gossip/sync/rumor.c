@@ -13,6 +13,8 @@
 
 #include "gossip/core.h"
 
+#define KNOWN_DRAWS 48 /* see prefer_known() */
+
 void
 rumors_init(struct rumors *r)
 {
@@ -47,6 +49,7 @@ static void
 begin(struct gossip *g, uint64_t now_ms, struct rumor *r, struct gs_list *line)
 {
     size_t peers = members_live(&g->members);
+    uint64_t soon_ms = now_ms + lag_pause(&g->lag, RUMOR_COALESCE_MS, 2);
 
     if (!g->sessions || peers == 0) {
         gs_list_remove(&r->link); /* no peers; a digest exchange will send it later */
@@ -57,8 +60,8 @@ begin(struct gossip *g, uint64_t now_ms, struct rumor *r, struct gs_list *line)
     r->duplicates = 0;
     gs_list_remove(&r->link);
     gs_list_push_back(line, &r->link);
-    if (g->rumors.flush_ms > now_ms + RUMOR_COALESCE_MS)
-        g->rumors.flush_ms = now_ms + RUMOR_COALESCE_MS;
+    if (g->rumors.flush_ms > soon_ms)
+        g->rumors.flush_ms = soon_ms;
 }
 
 void
@@ -69,10 +72,17 @@ rumor_claim(struct gossip *g, uint64_t now_ms, struct member *m)
                                                        : &g->rumors.late_claims);
 }
 
+/* A node that is short of CPU sends this at once. Even the shortest timer would make it wait for
+ * its next turn, which may come after the others have declared it dead. */
 void
 rumor_own(struct gossip *g, uint64_t now_ms)
 {
-    begin(g, now_ms, &g->rumors.own, &g->rumors.claims);
+    struct rumors *r = &g->rumors;
+    uint64_t soon_ms = now_ms + (g->lag.own_ms > 0 ? 0 : RUMOR_COALESCE_MS);
+
+    begin(g, now_ms, &r->own, &r->claims);
+    if (gs_list_linked(&r->own.link) && r->flush_ms > soon_ms)
+        r->flush_ms = soon_ms;
 }
 
 void
@@ -277,6 +287,38 @@ put_full_first(struct gossip *g, struct member **to, size_t count)
         to[0] = full;
 }
 
+/* The first packet to a member costs both nodes a key agreement and the check of a signature, which
+ * is far more work than the packet itself. A new node would do that with the whole mesh within
+ * seconds. So while the mesh is short of CPU, this replaces members in `to` with ones that this
+ * node has talked to before, as far as a few more draws find any. Probes still meet all members in
+ * time. */
+static void
+prefer_known(struct gossip *g, struct member **to, size_t count)
+{
+    struct member *other;
+    size_t draws = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        while (!session_is_verified(g->sessions, short_id(&to[i]->id)) && draws++ < KNOWN_DRAWS &&
+               members_pick(g, NULL, &other, 1) == 1) {
+            bool is_chosen = false;
+
+            for (size_t k = 0; k < count; k++)
+                is_chosen = is_chosen || to[k] == other;
+            if (!is_chosen)
+                to[i] = other;
+        }
+    }
+}
+
+/* News about this node itself is not slowed down by lag. It says that the node leaves, restarts or
+ * is alive after all, and is useless if it comes late. */
+static uint64_t
+round_pause_ms(const struct gossip *g)
+{
+    return lag_pause(&g->lag, RUMOR_REPEAT_MS, gs_list_linked(&g->rumors.own.link) ? 0 : 2);
+}
+
 void
 rumor_tick(struct gossip *g, uint64_t now_ms)
 {
@@ -287,14 +329,17 @@ rumor_tick(struct gossip *g, uint64_t now_ms)
     queue_unsent(g, now_ms);
     if (now_ms < r->flush_ms)
         return;
+    r->sent_ms = now_ms;
     count = members_pick(g, NULL, to, RUMOR_FANOUT);
+    if (lag_of_mesh(&g->lag) > 0 && g->members.limited == 0)
+        prefer_known(g, to, count);
     if (count > 0 && g->members.limited > 0 && !gossip_is_limited(g))
         put_full_first(g, to, count);
     for (size_t i = 0; i < count && !is_empty(r); i++)
         send_round_to(g, now_ms, to[i]);
     if (count == 0)
         rumors_fini(r); /* No live peer is left to send the rumors to, so drop them. */
-    r->flush_ms = is_empty(r) ? UINT64_MAX : now_ms + RUMOR_REPEAT_MS;
+    r->flush_ms = is_empty(r) ? UINT64_MAX : now_ms + round_pause_ms(g);
 }
 
 void

@@ -11,6 +11,7 @@
 #include "gossip/core.h"
 
 #define RETRY_MAX_MS 1000
+#define WAIT_MAX_MS 10000 /* see seeds_waited() */
 #define CONTACTS_MAX 4
 #define FOLLOW_EVERY_MS 200
 /* Each second, about this many members of the whole mesh send a datagram (a knock) to a seed
@@ -52,6 +53,41 @@ seeds_retry(struct gossip *g, uint64_t now_ms)
 {
     g->seeds.retry_ms = now_ms;
     g->seeds.backoff_ms = SEEDS_RETRY_MS;
+}
+
+/* A seed that is down costs nothing to try again, so that is done every second or two. But if
+ * hundreds of new nodes did that to a seed that is merely busy, it would spend its time on
+ * handshakes that are abandoned. They cannot know its lag yet (lag.h), so they leave it alone for
+ * twice as long as they have had to wait for it, and then wait longer. Other seeds are contacted as
+ * usual, so one that hangs does not delay joining. */
+void
+seeds_waited(struct gossip *g, uint64_t now_ms, const struct gs_addr *address, uint64_t waited_ms)
+{
+    struct seed *seed = find(&g->seeds, address);
+
+    if (!seed)
+        return;
+    seed->wait_ms = waited_ms < WAIT_MAX_MS ? waited_ms : WAIT_MAX_MS;
+    seed->quiet_ms = now_ms + 2 * seed->wait_ms;
+}
+
+uint64_t
+seeds_wait_ms(const struct gossip *g, const struct gs_addr *address)
+{
+    for (size_t i = 0; i < g->seeds.count && !g->readiness.ready; i++) {
+        if (gs_addr_eq(&g->seeds.items[i].address, address))
+            return g->seeds.items[i].wait_ms;
+    }
+    return 0;
+}
+
+/* Is there a seed at this address that should be left alone for now? */
+static bool
+is_busy(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
+{
+    const struct seed *seed = g->readiness.ready ? NULL : find(&g->seeds, address);
+
+    return seed && (now_ms < seed->quiet_ms || syncs_are_connected(g, address));
 }
 
 void
@@ -169,7 +205,7 @@ seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from)
         return;
     if (from->sender == short_id(&g->self) || is_live(g, from->sender))
         return;
-    g->seeds.follow_ms = now_ms + FOLLOW_EVERY_MS;
+    g->seeds.follow_ms = now_ms + lag_pause(&g->lag, FOLLOW_EVERY_MS, 4);
     sync_now(g, now_ms, &from->address);
 }
 
@@ -199,7 +235,8 @@ knock_at_vacant(struct gossip *g, uint64_t now_ms, size_t most)
     for (size_t i = 0; i < s->count && most > 0; i++) {
         const struct seed *seed = &s->items[s->knock_at++ % s->count];
 
-        if (seed->address.family != 0 && is_vacant(g, seed)) {
+        if (seed->address.family != 0 && is_vacant(g, seed) &&
+            !is_busy(g, now_ms, &seed->address)) {
             knock(g, now_ms, &seed->address);
             most--;
         }
@@ -214,7 +251,7 @@ contact_seeds(struct gossip *g, uint64_t now_ms, size_t most)
     for (size_t i = 0; i < s->count && most > 0; i++) {
         const struct seed *seed = &s->items[s->stream_at++ % s->count];
 
-        if (seed->address.family != 0 && !is_self(g, seed) &&
+        if (seed->address.family != 0 && !is_self(g, seed) && !is_busy(g, now_ms, &seed->address) &&
             sync_start(g, now_ms, &seed->address, true) == GS_E_OK)
             most--;
     }
@@ -233,6 +270,7 @@ contact_members(struct gossip *g, uint64_t now_ms, size_t most)
         const struct member_hot *h = &t->items[(start + i) % t->count];
 
         if (h->has_record && h->state != GOSSIP_LEFT && h->limited == (i >= t->count) &&
+            !is_busy(g, now_ms, &h->cold->address) &&
             sync_start(g, now_ms, &h->cold->address, true) == GS_E_OK)
             contacted++;
     }
@@ -242,6 +280,7 @@ void
 seeds_tick(struct gossip *g, uint64_t now_ms)
 {
     struct seeds *s = &g->seeds;
+    uint64_t pause_ms;
 
     if (now_ms < s->retry_ms)
         return;
@@ -258,7 +297,8 @@ seeds_tick(struct gossip *g, uint64_t now_ms)
      * no member is alive. */
     if (s->backoff_ms > SEEDS_RETRY_MS)
         knock_at_vacant(g, now_ms, GOSSIP_SEEDS_MAX);
-    s->retry_ms = now_ms + s->backoff_ms + gs_rng_below(&g->rng, (uint32_t)s->backoff_ms);
+    pause_ms = lag_pause(&g->lag, s->backoff_ms, 2);
+    s->retry_ms = now_ms + pause_ms + gs_rng_below(&g->rng, (uint32_t)pause_ms);
     s->backoff_ms = s->backoff_ms * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : s->backoff_ms * 2;
 }
 

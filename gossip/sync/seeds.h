@@ -15,6 +15,9 @@ struct seed {
     uint64_t datagram_ms;   /* when the last datagram came from this address; 0: never */
     /* This address is known not to belong to this machine. See gossip_set_seed_remote(). */
     bool is_remote;
+    /* How long this seed has kept the last stream waiting, and the time before which it is not
+     * contacted again. Both count only while this node is not ready. See seeds_waited(). */
+    uint64_t wait_ms, quiet_ms;
 };
 
 struct seeds {
@@ -41,6 +44,13 @@ void seeds_retry(struct gossip *g, uint64_t now_ms);
  * sent to a seed (a knock) arrives at this process itself. It records which node is at the seed's
  * address, and may start an exchange with the sender. */
 void seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from);
+/* Call this when a stream for joining, which the host at `address` has accepted, makes progress or
+ * fails after waited_ms. It does nothing unless that address is a seed. */
+void seeds_waited(struct gossip *g, uint64_t now_ms, const struct gs_addr *address,
+                  uint64_t waited_ms);
+/* Returns how long the seed at `address` has kept this node waiting. It is 0 for other addresses,
+ * and once this node is ready. */
+uint64_t seeds_wait_ms(const struct gossip *g, const struct gs_addr *address);
 bool seeds_all_responded(const struct gossip *g);
 /* Contacts seeds and former members. It is due at seeds.retry_ms. */
 void seeds_tick(struct gossip *g, uint64_t now_ms);

@@ -84,12 +84,37 @@ syncs_are_idle(const struct gossip *g)
     return true;
 }
 
+bool
+syncs_are_connected(const struct gossip *g, const struct gs_addr *to)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        const struct sync *s = &g->syncs.all[i];
+
+        if (s->used && s->state != SYNC_CONNECTING && gs_addr_eq(&s->address, to))
+            return true;
+    }
+    return false;
+}
+
 static uint32_t
 next_stream(struct syncs *s)
 {
     if (s->next_stream == 0)
         s->next_stream = 1;
     return s->next_stream++;
+}
+
+static uint64_t
+handshake_ms(const struct gossip *g)
+{
+    return lag_extend(&g->lag, HANDSHAKE_MS, 4);
+}
+
+/* Returns how long a stream may wait for the next frame. */
+static uint64_t
+frame_timeout_ms(const struct gossip *g, const struct sync *s)
+{
+    return lag_extend(&g->lag, SYNC_TIMEOUT_MS + (s->join ? seeds_wait_ms(g, &s->address) : 0), 8);
 }
 
 static struct sync *
@@ -104,7 +129,7 @@ take_slot(struct gossip *g, uint64_t now_ms, enum sync_purpose purpose)
                             .stream = next_stream(&g->syncs),
                             .purpose = purpose,
                             .since_ms = now_ms,
-                            .deadline_ms = now_ms + SYNC_TIMEOUT_MS };
+                            .deadline_ms = now_ms + frame_timeout_ms(g, s) };
         session_stream_init(g->sessions, &s->session);
         return s;
     }
@@ -120,15 +145,30 @@ streams_finish(struct gossip *g, struct sync *s)
     end(s);
 }
 
+static void
+note_wait(struct gossip *g, uint64_t now_ms, const struct sync *s)
+{
+    if (s->join && s->state != SYNC_CONNECTING)
+        seeds_waited(g, now_ms, &s->address, now_ms - s->since_ms);
+}
+
+/* Counts a stream that ends before its work is done. */
+static void
+note_failure(struct gossip *g, uint64_t now_ms, const struct sync *s)
+{
+    g->n.syncs_failed += s->purpose != SYNC_SERVE && s->purpose != SYNC_PROBE;
+    if (s->to_full)
+        sync_compare_soon(g, now_ms);
+    note_wait(g, now_ms, s);
+}
+
 void
 streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s)
 {
     uint32_t stream = s->stream;
     bool probe = s->purpose == SYNC_PROBE;
 
-    g->n.syncs_failed += s->purpose != SYNC_SERVE && !probe;
-    if (s->to_full)
-        sync_compare_soon(g, now_ms);
+    note_failure(g, now_ms, s);
     streams_finish(g, s);
     if (probe)
         probe_stream_done(g, now_ms, stream, false, false);
@@ -146,9 +186,7 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
     probe = s->purpose == SYNC_PROBE;
     join = s->join;
     address = s->address;
-    g->n.syncs_failed += !probe && s->purpose != SYNC_SERVE;
-    if (s->to_full)
-        sync_compare_soon(g, now_ms);
+    note_failure(g, now_ms, s);
     end(s);
     if (probe)
         probe_stream_done(g, now_ms, stream, false, refused);
@@ -157,10 +195,12 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
 }
 
 void
-streams_progress(struct sync *s, uint64_t now_ms)
+streams_progress(struct gossip *g, struct sync *s, uint64_t now_ms)
 {
+    if (s->state != SYNC_HELLO) /* until the peer responds, the earlier wait remains valid */
+        note_wait(g, now_ms, s);
     if (now_ms + SYNC_TIMEOUT_MS <= s->since_ms + SYNC_LIFE_MS)
-        s->deadline_ms = now_ms + SYNC_TIMEOUT_MS;
+        s->deadline_ms = now_ms + frame_timeout_ms(g, s);
 }
 
 void
@@ -241,10 +281,10 @@ rank(const struct gossip *g, const struct sync *s)
  * handshake is done and the peer is still a stranger (it has no valid grant), because such a peer
  * has already got the only response that it will get. */
 static bool
-is_stalling(const struct sync *s, uint64_t now_ms)
+is_stalling(const struct gossip *g, const struct sync *s, uint64_t now_ms)
 {
     bool is_verified_stranger = s->role == ROLE_STRANGER && s->session.verified;
-    bool is_slow = s->state == SYNC_VERIFYING && now_ms - s->since_ms >= HANDSHAKE_MS;
+    bool is_slow = s->state == SYNC_VERIFYING && now_ms - s->since_ms >= handshake_ms(g);
 
     return s->state == SYNC_HELLO || is_verified_stranger || is_slow;
 }
@@ -263,7 +303,7 @@ pick_victim(struct gossip *g, uint64_t now_ms, size_t newcomer)
         struct sync *s = &g->syncs.all[i];
         size_t r = is_accepted(s) ? rank(g, s) : 0;
 
-        if (r == 0 || r < (is_stalling(s, now_ms) ? newcomer : newcomer + 2))
+        if (r == 0 || r < (is_stalling(g, s, now_ms) ? newcomer : newcomer + 2))
             continue;
         if (!victim || r > worst || (r == worst && (int32_t)(s->stream - victim->stream) < 0)) {
             victim = s;
@@ -429,6 +469,7 @@ sync_start(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, bool joi
         return GS_E_LIMIT;
     s->join = join;
     g->syncs.digest_due_ms = now_ms + ROOT_PAUSE_MS;
+    g->syncs.begun_ms = now_ms;
     return GS_E_OK;
 }
 
@@ -443,7 +484,7 @@ sync_now(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
 
         if (!s->used || s->purpose != SYNC_DIGEST || s->state != SYNC_CONNECTING)
             continue;
-        if (gs_addr_eq(&s->address, to) ? now_ms - s->since_ms >= HANDSHAKE_MS : full)
+        if (gs_addr_eq(&s->address, to) ? now_ms - s->since_ms >= handshake_ms(g) : full)
             streams_finish(g, s);
     }
     (void)!sync_start(g, now_ms, to, true);
@@ -509,6 +550,19 @@ sync_abandon(struct gossip *g, uint32_t stream)
         streams_finish(g, s);
 }
 
+/* Has the pause after the last exchange ended? That pause grows while exchanges leave a difference.
+ * They always do during a flood of news, as when many nodes start. So if the flood has ended since,
+ * an eighth of the pause is enough, and the records that the rumors have missed arrive soon. */
+static bool
+is_pause_over(const struct gossip *g, uint64_t now_ms)
+{
+    const struct syncs *s = &g->syncs;
+    uint64_t calm_ms = g->rumors.sent_ms + ROOT_PATIENCE_MS;
+    bool has_calmed = now_ms >= calm_ms && calm_ms > s->begun_ms && s->pause_ms > ROOT_PAUSE_MS;
+
+    return now_ms + (has_calmed ? s->pause_ms - s->pause_ms / 8 : 0) >= s->digest_due_ms;
+}
+
 void
 sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer, const uint64_t *roots)
 {
@@ -526,7 +580,8 @@ sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer, const 
         s->differ_ms = now_ms;
     /* Do not start an exchange too soon after the last one. Also wait while rumors are being
      * spread, because they will probably remove the difference. */
-    if (now_ms < s->digest_due_ms || (moving && now_ms - s->differ_ms < ROOT_PATIENCE_MS))
+    if (!is_pause_over(g, now_ms) ||
+        (moving && now_ms - s->differ_ms < lag_pause(&g->lag, ROOT_PATIENCE_MS, 20)))
         return;
     if (sync_start(g, now_ms, peer, false) == GS_E_OK)
         s->differ_ms = 0;

@@ -519,7 +519,7 @@ on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
         on_other_mesh(g, now_ms, s);
         return;
     }
-    streams_progress(s, now_ms);
+    streams_progress(g, s, now_ms);
     seeds_heard(g, now_ms, &from);
     if (p->seen_as.family != 0)
         s->seen_as = p->seen_as;
@@ -551,7 +551,7 @@ gossip_stream_opened(struct gossip *g, uint64_t now_ms, uint32_t stream)
     if (!s)
         return; /* closed by us in the meantime */
     GS_ASSERT(s->state == SYNC_CONNECTING);
-    streams_progress(s, now_ms);
+    streams_progress(g, s, now_ms);
     s->state = SYNC_HELLO;
     send_frame(g, s, &hello);
 }
@@ -635,7 +635,7 @@ gossip_stream_sent(struct gossip *g, uint64_t now_ms, uint32_t stream)
         return;
     GS_ASSERT(s->sending);
     s->sending = false;
-    streams_progress(s, now_ms);
+    streams_progress(g, s, now_ms);
     if (s->held_count > 0) {
         struct sync_frame f = s->held[0];
 

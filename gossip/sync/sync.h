@@ -111,6 +111,7 @@ struct syncs {
     uint32_t next_stream;
     /* Since when the digest roots that peers send differ from ours; 0: they do not. */
     uint64_t differ_ms;
+    uint64_t begun_ms;      /* when this node last began a digest exchange */
     uint64_t digest_due_ms; /* no digest exchange starts before this time */
     uint64_t seen_as_ms;    /* no GOSSIP_EVENT_SEEN_AS before this time */
     /* The current pause between exchanges. It grows while they fail to remove the difference. */
@@ -159,6 +160,8 @@ uint32_t sync_probe(struct gossip *g, uint64_t now_ms, const struct gs_id *targe
 void sync_abandon(struct gossip *g, uint32_t stream);
 void syncs_close(struct gossip *g);          /* all streams */
 bool syncs_are_idle(const struct gossip *g); /* no exchange is past its handshake */
+/* Has the host at this address accepted a stream that is still open? */
+bool syncs_are_connected(const struct gossip *g, const struct gs_addr *to);
 void syncs_tick(struct gossip *g, uint64_t now_ms);
 uint64_t syncs_deadline_ms(const struct gossip *g);
 void syncs_check(const struct gossip *g);
@@ -172,7 +175,7 @@ void streams_finish(struct gossip *g, struct sync *s);
 /* Like streams_finish(), after an error. If a probe used the stream, that probe is notified of the
  * failure. */
 void streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s);
-void streams_progress(struct sync *s, uint64_t now_ms); /* extends its deadline */
+void streams_progress(struct gossip *g, struct sync *s, uint64_t now_ms); /* extends its deadline */
 /* May this accepted stream start an exchange? If too many are being served, this may close another
  * one to make room. */
 bool streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s);

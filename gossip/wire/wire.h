@@ -127,6 +127,11 @@ enum {                  /* wire_packet.flags */
        WIRE_INVITE_FULL = 1024, /* stream: the client is refused, because its invite has no room */
 };
 
+/* The highest byte of the flags is the sender's lag (lag.h), in units of WIRE_LAG_UNIT_MS. Older
+ * releases send 0, and ignore it. */
+#define WIRE_LAG_SHIFT 24
+#define WIRE_LAG_UNIT_MS 32
+
 /* A decoded packet. Its lists stay binary strings of fixed-size items; wire_next_claim() decodes
  * the claims. */
 struct wire_packet {

@@ -454,6 +454,9 @@ struct gossip_event { /* pointers are valid until the next call on the gossip */
  * a bounded ring; those that do not fit are counted. */
 bool gossip_next_event(struct gossip *g, struct gossip_event *out);
 bool gossip_has_event(const struct gossip *g);
+/* Returns how long the caller should let events accumulate after it has taken some, because fewer
+ * and larger batches take less CPU. It is 0 unless the mesh is short of CPU. */
+uint64_t gossip_event_pause_ms(const struct gossip *g);
 
 /* ---- reading ---- */
 
@@ -513,6 +516,9 @@ struct gossip_counters {
     /* Streams that peers have opened, and that this node has closed to make room or after a
      * timeout. */
     uint64_t streams_evicted, streams_timed_out;
+    /* How late timers fire here or at several peers, for lack of CPU. Gossip extends its timeouts
+     * and pauses by multiples of this. */
+    uint64_t lag_ms;
     uint32_t health;                 /* Lifeguard's local health score: 0 is healthy */
     uint32_t nodes[GOSSIP_LEFT + 1]; /* the number of members in each state, without this node */
     uint32_t rumors;                 /* pieces of news that are still being spread */

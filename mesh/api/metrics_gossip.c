@@ -109,6 +109,11 @@ put_plain(struct gs_buf *o, const struct gossip_counters *c)
 #define X(type, field, name, help) metrics_value(o, name, #type, help, (double)c->field);
 #include "mesh/api/metrics_gossip.def"
 #undef X
+    metrics_value(
+        o, "gossamer_gossip_lag_seconds", "gauge",
+        "How long this node, or several of its peers, wait for the CPU. Gossip slows down "
+        "by multiples of it; 0 is healthy.",
+        (double)c->lag_ms / 1000);
 }
 
 static void

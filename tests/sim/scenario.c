@@ -416,6 +416,50 @@ slow_figures(struct world *w, FILE *out)
                   w->oracle.excused_deaths, w->oracle.false_deaths, w->oracle.suspicions);
 }
 
+/* ---- starved ---- */
+
+#define STARVED_RISES_NS (60 * SIM_S) /* the pauses grow to their full length in this time */
+#define STARVED_RECOVERS_NS (90 * SIM_S)
+
+/* Lets a host run for a moment, and then pauses it again. Every fourth host waits up to 12 s for
+ * the CPU, and the others up to 0.2 s. */
+static void
+on_starved(struct world *w, uint64_t index, uint64_t unused)
+{
+    uint64_t age_ns = w->now_ns - w->begun_ns;
+    uint64_t percent = age_ns < STARVED_RISES_NS ? 1 + age_ns * 100 / STARVED_RISES_NS : 100;
+    uint64_t longest_ns = (index % 4 == 0 ? 120 : 2) * percent * SIM_MS;
+    uint64_t pause_ns = between(&w->faults[FAULT_FREEZE], longest_ns / 4, longest_ns);
+
+    (void)unused;
+    if (w->now_ns + pause_ns > end_ns(w))
+        return;
+    fault_freeze(w, &w->hosts[index], pause_ns);
+    world_at(w, w->now_ns + pause_ns + 2 * SIM_MS, on_starved, index, 0);
+}
+
+/* All nodes are short of CPU, while some records change. None may be declared dead. Afterwards the
+ * lag must end, so that a dead node would be detected as fast as before. */
+static void
+starved_run(struct world *w)
+{
+    operator_start(
+        w, &(struct operator_pace){ .keys = 12, .every_ns = SIM_S, .own_every_ns = 200 * SIM_MS });
+    for (uint32_t i = 0; i < w->count; i++)
+        world_at(w, w->now_ns, on_starved, i, 0);
+    world_run(w, end_ns(w) + STARVED_RECOVERS_NS);
+    if (w->oracle.excused_deaths > 0)
+        oracle_fail(w, ORACLE_DEATH, "%" PRIu64 " reports of a death", w->oracle.excused_deaths);
+    for (uint32_t i = 0; i < w->count; i++) {
+        struct gossip_counters n;
+
+        gossip_counters(w->hosts[i].core, &n);
+        if (n.lag_ms > 100)
+            oracle_fail(w, ORACLE_BOUNDS, "n%" PRIu32 " still has a lag of %" PRIu64 " ms", i,
+                        n.lag_ms);
+    }
+}
+
 /* ---- skew ---- */
 
 static void
@@ -568,6 +612,8 @@ const struct scenario scenarios[] = {
     { "slow", "a quarter of the nodes is paused for 16.4 s of every 17.4 s", 32, 104,
       START_CONVERGED, 3, .rests = true, .faults = FAULT_BIT(FREEZE), .run = slow_run,
       .figures = slow_figures },
+    { "starved", "all nodes wait for the CPU, a quarter of them for up to 12 s", 64, 120,
+      START_CONVERGED, 3, .rests = true, .faults = FAULT_BIT(FREEZE), .run = starved_run },
     { "skew", "wall clocks jump forwards and backwards by up to months", 16, 60, START_CONVERGED, 3,
       .rests = true, .faults = FAULT_BIT(CLOCK), .run = skew_run },
     { "leave", "nodes leave, and some return", 24, 60, START_CONVERGED, 3, .rests = true,

@@ -17,7 +17,7 @@ static const struct {
     { "freeze", 8, 60 },  { "freeze", 16, 60 },  { "slow", 16, 70 },     { "skew", 8, 30 },
     { "skew", 16, 30 },   { "leave", 12, 40 },   { "leave", 16, 40 },    { "forget", 6, 93600 },
     { "tcp", 2, 30 },     { "tcp", 8, 60 },      { "tcp", 16, 60 },      { "limited", 16, 30 },
-    { "relays", 24, 30 }, { "group", 16, 30 },   { "crowd", 40, 30 },
+    { "relays", 24, 30 }, { "group", 16, 30 },   { "crowd", 40, 30 },    { "starved", 32, 100 },
 };
 
 int

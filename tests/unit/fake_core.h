@@ -51,6 +51,7 @@ struct gossip {
     size_t action_count, action_at;
     uint32_t next_stream, accept_max, accepted;
     uint64_t deadline_ms;
+    uint64_t event_pause_ms;
     size_t events, told; /* queued, and drained so far */
     enum gossip_event_type event_type;
     struct gossip_node node; /* the only node it knows */
@@ -205,6 +206,12 @@ uint64_t
 gossip_deadline_ms(const struct gossip *g)
 {
     return g->deadline_ms;
+}
+
+uint64_t
+gossip_event_pause_ms(const struct gossip *g)
+{
+    return g->event_pause_ms;
 }
 
 bool

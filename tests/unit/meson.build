@@ -105,6 +105,7 @@ unit_tests = {
     'hlc': gossip_dep,
     'hosts': [config_dep, model_dep],
     'hostile': gossip_dep,
+    'lag': gossip_dep,
     'liars': gossip_dep,
     'http_route': [config_dep, model_dep, proxy_dep],
     'history': mesh_dep,

@@ -257,6 +257,34 @@ the_core_is_ticked_at_its_deadline(void **state)
     stop();
 }
 
+/* Given  a core that asks for a pause between events, and has no deadline
+ * When   a datagram causes an event during the pause
+ * Then   the event comes after the pause, but a call and its events never wait */
+static void
+events_wait_for_the_pause_but_calls_do_not(void **state)
+{
+    struct call one = { .more_events = 1 };
+    uint64_t began_ms;
+    int fd;
+
+    (void)state;
+    start(true);
+    fd = udp_client();
+    b.core->event_pause_ms = 50;
+    began_ms = b.control->now_ms;
+    ask_and_wait(&one);
+    b.core->event_pause_ms = 3600000;
+    b.core->events++;
+    assert_int_equal(send(fd, "abc", 3, 0), 3);
+    while (b.events < 2)
+        turn(b.control);
+    assert_true(b.control->now_ms >= began_ms + 50);
+    ask_and_wait(&one);
+    assert_int_equal(one.events, 3);
+    close(fd);
+    stop();
+}
+
 /* More than one batch, with different senders. One datagram is too long. */
 static void
 all_datagrams_are_delivered_unchanged(void **state)
@@ -483,6 +511,7 @@ main(void)
         cmocka_unit_test(a_stop_frees_no_wake_that_is_being_sent),
         cmocka_unit_test(after_a_stall_input_is_processed_before_the_tick),
         cmocka_unit_test(the_core_is_ticked_at_its_deadline),
+        cmocka_unit_test(events_wait_for_the_pause_but_calls_do_not),
         cmocka_unit_test(all_datagrams_are_delivered_unchanged),
         cmocka_unit_test(an_unreachable_port_is_reported_and_affects_no_other_datagram),
         cmocka_unit_test(a_blocked_address_gets_no_datagrams),

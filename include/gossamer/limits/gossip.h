@@ -112,8 +112,12 @@
 /* The more members confirm a suspicion, the sooner the suspect is declared dead. With this many
  * confirmations, that time reaches its minimum. This is K in the Lifeguard paper. */
 #define SUSPECT_CONFIRMATIONS 3
-#define STALL_MS 50         /* a tick that is later than this means that the process was stalled */
-#define RUMOR_COALESCE_MS 4 /* news waits this long, so that it can share a packet */
+#define STALL_MS 50 /* a tick that is later than this means that the process was stalled */
+/* A node whose timers fire late, because it is short of CPU, extends its timeouts and pauses by
+ * multiples of that lag. It counts a lag of at most this. */
+#define LAG_MAX_MS 8000
+#define LAG_EXTRA_MAX_MS 120000 /* the most that lag adds to a timeout, such as a suspicion */
+#define RUMOR_COALESCE_MS 4     /* news waits this long, so that it can share a packet */
 /* A node sends its news, such as changed records, to a few members at a time. This is the pause
  * between two such rounds. */
 #define RUMOR_REPEAT_MS 30
