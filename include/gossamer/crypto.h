@@ -16,11 +16,12 @@ struct crypto_node_key {
     uint8_t seed[32]; /* secret */
     uint8_t public_key[CRYPTO_PUBLIC_BYTES];
     struct gs_id id;
+    uint8_t point[CRYPTO_PUBLIC_BYTES]; /* public_key in the form that X25519 uses */
 };
 
 /* The id of the node that has this public key, which is a hash of the key. */
 struct gs_id crypto_key_id(const uint8_t public_key[CRYPTO_PUBLIC_BYTES]);
-void crypto_node_key_derive(struct crypto_node_key *k); /* sets public_key and id from the seed */
+void crypto_node_key_derive(struct crypto_node_key *k); /* sets the other fields from the seed */
 /* Start each kind of message with its own label, so that a signature cannot be reused for another
  * purpose. */
 void crypto_sign(const struct crypto_node_key *k, struct gs_slice message,

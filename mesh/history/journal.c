@@ -292,7 +292,8 @@ journal_add(struct journal *j, uint64_t wall_ms, enum gs_log_level level, const 
 {
     char *line;
 
-    log_line(level, event, fields, count);
+    if (gs_log_on(level))
+        log_line(level, event, fields, count);
     if (!j)
         return;
     line = json_line(wall_ms, event, fields, count);

@@ -76,11 +76,23 @@ read_task(int tid, const char *name, char *text, size_t size)
     return gs_slice(text, len > 0 ? (size_t)len : 0);
 }
 
+/* The file wchan shows what a sleeping thread waits for, and the kernel has to walk the thread's
+ * stack for it. An idle thread may sleep on anything, so we do not read that file for it. On a
+ * quiet node, most threads are idle in every sample. */
+static void
+read_state(int tid, struct hang_sample *s)
+{
+    char stat[512], wchan[64];
+    bool is_idle = s->duty == GS_PULSE_IDLE;
+
+    hang_read_state(read_task(tid, "stat", stat, sizeof(stat)),
+                    is_idle ? GS_SLICE("") : read_task(tid, "wchan", wchan, sizeof(wchan)), s);
+}
+
 /* Takes a sample of each watched thread. Returns how many entries of dog.threads are in use. */
 static size_t
 sample(void)
 {
-    char stat[512], wchan[64];
     size_t count = 0;
 
     for (size_t i = 0; i < PULSES_MAX; i++) {
@@ -94,8 +106,7 @@ sample(void)
         if (tid == 0)
             t->now = (struct hang_sample){ t->beats, GS_PULSE_IDLE, THREAD_SLEEPING };
         else if (t->now.beats == t->beats)
-            hang_read_state(read_task(tid, "stat", stat, sizeof(stat)),
-                            read_task(tid, "wchan", wchan, sizeof(wchan)), &t->now);
+            read_state(tid, &t->now);
     }
     return count;
 }

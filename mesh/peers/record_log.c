@@ -3,6 +3,7 @@
  * the events about members. */
 #include "mesh/peers/record_log.h"
 
+#include <gossamer/base/log.h>
 #include <gossamer/model.h>
 #include <gossamer/policy.h>
 
@@ -38,16 +39,25 @@ add_sender(struct line *t, const struct gs_id *sender)
     add(t, journal_text("from", roster_label(t->roster, sender, t->sender)));
 }
 
+/* Returns NULL unless the node is a limited one. */
+static const struct terms *
+terms_of_limited(const struct line *t, const struct gs_id *node)
+{
+    const struct roster_node *r = t->roster ? roster_find(t->roster, node) : NULL;
+
+    return r && terms_are_limited(&r->terms) ? &r->terms : NULL;
+}
+
 /* If a limited node has caused the event, this adds the name of the invite with which that node
  * joined. The journal then stores the line in the room that it keeps for that invite, where the
  * line cannot displace other events. */
 static void
 add_invite(struct line *t, const struct gs_id *cause)
 {
-    const struct roster_node *r = t->roster ? roster_find(t->roster, cause) : NULL;
+    const struct terms *terms = terms_of_limited(t, cause);
 
-    if (r && terms_are_limited(&r->terms))
-        add(t, journal_text("invite", r->terms.name));
+    if (terms)
+        add(t, journal_text("invite", terms->name));
 }
 
 static void
@@ -99,6 +109,11 @@ log_record(struct line *t, const struct gossip_record *r)
         log_policy(t, r);
         return;
     }
+    /* Each change of a pod causes such a line, and a node that joins a mesh gets one for every
+     * record there. So the line exists only at debug level, in the journal as well as in the log.
+     * But what a limited node has published is always kept, for tracing a misuse of its invite. */
+    if (!gs_log_on(GS_LOG_DEBUG) && !terms_of_limited(t, &r->version.writer))
+        return;
     add(t, journal_text("owner", roster_label(t->roster, &r->version.writer, t->origin)));
     add(t, r->kind == MODEL_KIND_ENDPOINTS ? journal_text("kind", GS_SLICE("endpoints"))
                                            : journal_number("kind", r->kind));
@@ -106,7 +121,6 @@ log_record(struct line *t, const struct gossip_record *r)
     if (r->tombstone)
         add(t, journal_number("deleted", 1));
     add_invite(t, &r->version.writer);
-    /* Only at debug level, because each change of a pod causes one. */
     log_event(t, GS_LOG_DEBUG, "record.arrived");
 }
 

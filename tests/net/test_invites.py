@@ -44,6 +44,7 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     b.start()
     wait_for("its service", lambda: a.ask().status == 200)
     assert b.ask(host="db").status == 200
+    assert any(e["event"] == "record.arrived" and e.get("invite") == "a4" for e in a.json("events")["events"])
     assert "invite        a4\nruns          default/tools" in b.cli("node", "identity")[0]
     for command in ("keys", "export"), ("keys", "rotate"), ("ban", "n1"), ("invite", "a5"):
         assert "is a limited node" in b.cli(*command, code=1)[1]

@@ -211,6 +211,10 @@ record_events_are_logged(void **state)
     on_record("Novelty/default/a", GS_SLICE("x"), false); /* a kind from a newer version */
     assert_last("{\"time\":1,\"event\":\"policy.arrived\",\"kind\":\"?\",\"ns\":\"\",\"name\":"
                 "\"Novelty/default/a\",\"version\":\"" VERSION "\",\"origin\":\"" WRITER "\"}");
+    record_log_event(journal, &e, NULL, 1000); /* leaves no line, except at debug level */
+    assert_last("{\"time\":1,\"event\":\"policy.arrived\",\"kind\":\"?\",\"ns\":\"\",\"name\":"
+                "\"Novelty/default/a\",\"version\":\"" VERSION "\",\"origin\":\"" WRITER "\"}");
+    gs_log_set_level(GS_LOG_DEBUG);
     record_log_event(journal, &e, NULL, 1000);
     assert_last("{\"time\":1,\"event\":\"record.arrived\",\"owner\":\"" WRITER
                 "\",\"kind\":40,\"key\":\"k\"}");
@@ -218,6 +222,7 @@ record_events_are_logged(void **state)
     record_log_event(journal, &e, NULL, 1000);
     assert_last("{\"time\":1,\"event\":\"record.arrived\",\"owner\":\"" WRITER
                 "\",\"kind\":\"endpoints\",\"key\":\"k\"}");
+    gs_log_set_level(GS_LOG_ERROR);
 }
 
 static void

@@ -8,6 +8,7 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/kdf.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -24,14 +25,26 @@
 
 /* ---- hashes ---- */
 
+/* With EVP_sha256(), OpenSSL looks the algorithm up for each hash, which takes longer than hashing
+ * a record. So it is looked up once. */
+static EVP_MD *sha256_algorithm;
+
+static void
+fetch_sha256(void)
+{
+    sha256_algorithm = EVP_MD_fetch(NULL, "SHA256", NULL);
+}
+
 struct gs_digest
 crypto_digest(struct gs_slice bytes)
 {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
     uint8_t sha256[EVP_MAX_MD_SIZE];
     struct gs_digest d;
 
+    (void)pthread_once(&once, fetch_sha256);
     /* Fails only without memory or without a provider, which the caller could not handle either. */
-    GS_ASSERT(EVP_Digest(bytes.ptr, bytes.len, sha256, NULL, EVP_sha256(), NULL) == 1);
+    GS_ASSERT(EVP_Digest(bytes.ptr, bytes.len, sha256, NULL, sha256_algorithm, NULL) == 1);
     memcpy(d.bytes, sha256, sizeof(d.bytes));
     return d;
 }
@@ -49,6 +62,31 @@ crypto_key_id(const uint8_t public_key[CRYPTO_PUBLIC_BYTES])
     return id;
 }
 
+/* Converts an Ed25519 public key to an X25519 one, as in RFC 7748 4.1: u = (1 + y) / (1 - y).
+ * OpenSSL has no function for that. */
+static bool
+montgomery_of(const uint8_t edwards[CRYPTO_PUBLIC_BYTES], uint8_t out[CRYPTO_PUBLIC_BYTES])
+{
+    BN_CTX *ctx = BN_CTX_new();
+    BIGNUM *p, *y, *u;
+    bool valid;
+
+    GS_ASSERT(ctx);
+    BN_CTX_start(ctx);
+    p = BN_CTX_get(ctx);
+    y = BN_CTX_get(ctx);
+    u = BN_CTX_get(ctx);
+    GS_ASSERT(u && BN_set_bit(p, 255) && BN_sub_word(p, 19));
+    GS_ASSERT(BN_lebin2bn(edwards, CRYPTO_PUBLIC_BYTES, y));
+    (void)BN_clear_bit(y, 255); /* the top bit is not part of y, but the sign of x */
+    GS_ASSERT(BN_mod_sub(u, BN_value_one(), y, p, ctx) && BN_add_word(y, 1));
+    valid = !BN_is_zero(u) && BN_mod_inverse(u, u, p, ctx) && BN_mod_mul(u, u, y, p, ctx) &&
+            BN_bn2lebinpad(u, out, CRYPTO_PUBLIC_BYTES) == CRYPTO_PUBLIC_BYTES;
+    BN_CTX_end(ctx);
+    BN_CTX_free(ctx);
+    return valid;
+}
+
 void
 crypto_node_key_derive(struct crypto_node_key *k)
 {
@@ -59,6 +97,7 @@ crypto_node_key_derive(struct crypto_node_key *k)
     GS_ASSERT(EVP_PKEY_get_raw_public_key(key, k->public_key, &len) == 1);
     EVP_PKEY_free(key);
     k->id = crypto_key_id(k->public_key);
+    GS_ASSERT(montgomery_of(k->public_key, k->point));
 }
 
 void
@@ -91,29 +130,27 @@ crypto_verify(const uint8_t public_key[CRYPTO_PUBLIC_BYTES], struct gs_slice mes
     return valid;
 }
 
-/* Converts an Ed25519 public key to an X25519 one, as in RFC 7748 4.1: u = (1 + y) / (1 - y).
- * OpenSSL has no function for that. */
-static bool
-montgomery_of(const uint8_t edwards[CRYPTO_PUBLIC_BYTES], uint8_t out[CRYPTO_PUBLIC_BYTES])
+/* Returns the node's key as an X25519 key. OpenSSL is given the public part too, because computing
+ * that from the private part would take longer than the whole key agreement. */
+static EVP_PKEY *
+agreement_key(const struct crypto_node_key *k)
 {
-    BN_CTX *ctx = BN_CTX_new();
-    BIGNUM *p, *y, *u;
-    bool valid;
+    uint8_t scalar[EVP_MAX_MD_SIZE], point[CRYPTO_PUBLIC_BYTES];
+    OSSL_PARAM params[] = {
+        OSSL_PARAM_octet_string(OSSL_PKEY_PARAM_PRIV_KEY, scalar, SEED_BYTES),
+        OSSL_PARAM_octet_string(OSSL_PKEY_PARAM_PUB_KEY, point, sizeof(point)),
+        OSSL_PARAM_END,
+    };
+    EVP_PKEY_CTX *ctx = EVP_PKEY_CTX_new_from_name(NULL, "X25519", NULL);
+    EVP_PKEY *key = NULL;
 
-    GS_ASSERT(ctx);
-    BN_CTX_start(ctx);
-    p = BN_CTX_get(ctx);
-    y = BN_CTX_get(ctx);
-    u = BN_CTX_get(ctx);
-    GS_ASSERT(u && BN_set_bit(p, 255) && BN_sub_word(p, 19));
-    GS_ASSERT(BN_lebin2bn(edwards, CRYPTO_PUBLIC_BYTES, y));
-    (void)BN_clear_bit(y, 255); /* the top bit is not part of y, but the sign of x */
-    GS_ASSERT(BN_mod_sub(u, BN_value_one(), y, p, ctx) && BN_add_word(y, 1));
-    valid = !BN_is_zero(u) && BN_mod_inverse(u, u, p, ctx) && BN_mod_mul(u, u, y, p, ctx) &&
-            BN_bn2lebinpad(u, out, CRYPTO_PUBLIC_BYTES) == CRYPTO_PUBLIC_BYTES;
-    BN_CTX_end(ctx);
-    BN_CTX_free(ctx);
-    return valid;
+    memcpy(point, k->point, sizeof(point));
+    GS_ASSERT(EVP_Digest(k->seed, SEED_BYTES, scalar, NULL, EVP_sha512(), NULL) == 1);
+    GS_ASSERT(ctx && EVP_PKEY_fromdata_init(ctx) == 1);
+    GS_ASSERT(EVP_PKEY_fromdata(ctx, &key, EVP_PKEY_KEYPAIR, params) == 1);
+    OPENSSL_cleanse(scalar, sizeof(scalar));
+    EVP_PKEY_CTX_free(ctx);
+    return key;
 }
 
 /* Derives a secret that only two nodes share, by X25519 with their Ed25519 keys. So a node needs no
@@ -123,7 +160,7 @@ bool
 crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_PUBLIC_BYTES],
                    uint8_t out[32])
 {
-    uint8_t scalar[EVP_MAX_MD_SIZE], point[CRYPTO_PUBLIC_BYTES], shared[CRYPTO_KEY_BYTES];
+    uint8_t point[CRYPTO_PUBLIC_BYTES], shared[CRYPTO_KEY_BYTES];
     bool is_first = memcmp(k->public_key, theirs, CRYPTO_PUBLIC_BYTES) < 0;
     /* Both Ed25519 keys go into the secret, because a key and its negative convert to the same
      * X25519 point. */
@@ -138,8 +175,7 @@ crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_
 
     if (!montgomery_of(theirs, point))
         return false;
-    GS_ASSERT(EVP_Digest(k->seed, SEED_BYTES, scalar, NULL, EVP_sha512(), NULL) == 1);
-    own = EVP_PKEY_new_raw_private_key(EVP_PKEY_X25519, NULL, scalar, SEED_BYTES);
+    own = agreement_key(k);
     peer = EVP_PKEY_new_raw_public_key(EVP_PKEY_X25519, NULL, point, sizeof(point));
     ctx = EVP_PKEY_CTX_new(own, NULL);
     GS_ASSERT(peer && ctx && EVP_PKEY_derive_init(ctx) == 1);
@@ -150,7 +186,6 @@ crypto_pair_secret(const struct crypto_node_key *k, const uint8_t theirs[CRYPTO_
         crypto_hkdf(shared, gs_slice(&info, sizeof(info)), out);
     else
         ERR_clear_error();
-    OPENSSL_cleanse(scalar, sizeof(scalar));
     OPENSSL_cleanse(shared, sizeof(shared));
     EVP_PKEY_CTX_free(ctx);
     EVP_PKEY_free(peer);

@@ -82,8 +82,10 @@ add_name(struct naming *n, const struct catalog_service *s, const char *between,
     if (external_is_domain(s) && (between[0] || suffix[0]))
         return;
     gs_buf_clear(&n->text);
-    (void)gs_buf_printf(&n->text, "%.*s%s%.*s%s", GS_SLICE_FMT(s->name), between, (int)ns.len,
-                        ns.len > 0 ? ns.ptr : "", suffix);
+    (void)gs_buf_put(&n->text, s->name.ptr, s->name.len);
+    (void)gs_buf_put_str(&n->text, between);
+    (void)gs_buf_put(&n->text, ns.ptr, ns.len);
+    (void)gs_buf_put_str(&n->text, suffix);
     if (!n->text.failed)
         put_host(n, s, gs_buf_slice(&n->text));
     /* A name that did not fit is skipped. No request can have such a long host. */

@@ -53,11 +53,16 @@ walk_init(struct walk *w, const struct model *m, const struct object_index *inde
 {
     *w = (struct walk){ .m = m, .index = index, .s = s };
     if (s->ns.len + s->name.len + 2 <= HOST_TEXT && !external_is_domain(s)) {
-        int len = snprintf(w->text, sizeof(w->text), "%.*s.%.*s%s", GS_SLICE_FMT(s->name),
-                           GS_SLICE_FMT(s->ns), host_domain_suffix());
+        const char *suffix = host_domain_suffix();
+        size_t len = s->name.len + 1 + s->ns.len + strlen(suffix);
+        char *at = mempcpy(w->text, s->name.ptr, s->name.len);
 
-        GS_ASSERT(len > 0 && (size_t)len < sizeof(w->text));
-        w->full[0] = gs_slice(w->text, (size_t)len);
+        /* This runs several times for each service in a flush, and snprintf() would take a third
+         * of that flush. */
+        GS_ASSERT(len < sizeof(w->text));
+        *at++ = '.';
+        (void)stpcpy(mempcpy(at, s->ns.ptr, s->ns.len), suffix);
+        w->full[0] = gs_slice(w->text, len);
         w->hosts[0] = gs_slice(w->text, s->name.len + 1 + s->ns.len);
     }
     if (gs_slice_find(s->name, '.') >= 0)
