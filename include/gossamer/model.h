@@ -97,6 +97,10 @@ void model_set_published(struct model *m, bool published);
  * nodes then respond to requests for them with 503 instead of 404. Without this call, gossip would
  * withdraw the records that this node published before its restart. */
 void model_announce_services(struct model *m);
+/* While a node settles, it publishes a new service only once model_set_published() was called and
+ * all instances of the service have had a health check. Otherwise each service of a new node would
+ * travel through the whole mesh twice within moments: first as pending, and then as healthy. */
+void model_set_settling(struct model *m, bool settling);
 /* Publishes all services as draining, also those that a former run of this node left behind, and
  * even if publishing was off. Does not change how this node itself uses them. */
 void model_set_draining(struct model *m);

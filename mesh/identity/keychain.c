@@ -479,7 +479,10 @@ keychain_meta(const struct keychain *k, struct codec_meta *out)
         next ? keychain_proof(next->share.gossip, &k->self->id) : 0;
     if (k->limited)
         return;
-    out->identity[META_INVITES] = k->invites_digest;
+    /* A node's first metadata is made before the first tick has set invites_digest. With a 0 here,
+     * each node that starts would have to spread its record through the mesh a second time. */
+    out->identity[META_INVITES] =
+        k->invites_digest != 0 ? k->invites_digest : invite_table_digest(&k->invites);
     out->identity[META_KEY_PROOF] = keychain_proof(k->keys[0].bytes, &k->self->id);
     out->identity[META_NEXT_PROOF] = next ? keychain_proof(next->bytes, &k->self->id) : 0;
 }

@@ -190,6 +190,20 @@ on_updated(struct gossip_call *c)
     gs_free(GS_CONTAINER(c, struct update, call));
 }
 
+/* A node that is a seed itself, or has no seeds, does not settle (model_set_settling()). It may be
+ * creating the mesh together with the other seeds, and those must know its services by the time
+ * they are ready. */
+static void
+end_settling_if_seed(struct node *n, const struct update *u)
+{
+    bool is_seed = u->count == 0;
+
+    for (size_t i = 0; i < u->count; i++)
+        is_seed = is_seed || gs_addr_eq(&u->seeds[i], &n->gossip_addr);
+    if (is_seed)
+        node_records_end_settling(n->records);
+}
+
 static void
 pass_seeds_to_doors(const struct node *n, const struct update *u)
 {
@@ -242,6 +256,7 @@ update(struct location *l)
     }
     replace_own_seeds(n, u);
     pass_seeds_to_doors(n, u);
+    end_settling_if_seed(n, u);
     gossip_loop_call(n->peers.gossip, &u->call);
 }
 
@@ -379,6 +394,7 @@ location_join(struct location *l, struct gossip *core)
 
     list_seeds(l, &u);
     pass_seeds_to_doors(l->node, &u);
+    end_settling_if_seed(l->node, &u);
     /* A node without seeds creates a new mesh. But if keys.state lists other members, this node
      * already belonged to a mesh, and has perhaps only lost mesh.state. So we add the node's own
      * address as a seed, which makes the node wait for those members instead. */

@@ -445,6 +445,8 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     if (e != GS_E_OK)
         return e;
     model_announce_services(n->model);
+    if (!handed && former.incarnation == 0) /* there was no node.state */
+        node_records_settle(n->records);
     if (!restore(r) && handed)
         return gs_refuse(why, GS_E_CORRUPT,
                          "the new process cannot read all of mesh.state; see the log");

@@ -202,6 +202,9 @@ const struct quarantined_record *node_records_quarantined(const struct node_reco
 uint64_t node_records_flush(struct node_records *r);
 bool node_records_are_flushed(const struct node_records *r); /* no flush is pending */
 void node_records_flush_later(struct node_records *r);       /* soon, but at a limited rate */
+/* Turns model_set_settling() on for a few seconds, or until node_records_end_settling(). */
+void node_records_settle(struct node_records *r);
+void node_records_end_settling(struct node_records *r);
 /* Call after the events of a change were applied. Publishes a snapshot, saves the state, and calls
  * c->done when all workers have adopted the snapshot and the state is on disk. */
 void node_commit(struct node *n, struct node_commit *c);

@@ -38,6 +38,8 @@
  * every SERVICES_PER_MS services. */
 #define SERVICES_PER_MS 32
 #define REAP_MS 100
+/* How long a new node settles, at most: see model_set_settling(). */
+#define SETTLE_MS 5000
 
 struct node_records {
     struct node *node;
@@ -49,6 +51,7 @@ struct node_records {
     struct gs_timer flush; /* armed while FLUSHES_PER_S delays a flush */
     /* Starts the next flush that is due even if nothing changes, at model_due_ms(). */
     struct gs_timer due;
+    struct gs_timer settle;     /* armed while a new node settles */
     struct gs_defer flush_soon; /* flushes a change once all waiting events are handled */
     struct external_lookups lookups;
     GS_VEC(struct quarantined_record) quarantined;
@@ -239,6 +242,31 @@ node_records_flush_later(struct node_records *r)
         gs_loop_defer(loop, &r->flush_soon);
     else
         gs_loop_arm(loop, &r->flush, r->next_flush_ms - loop->now_ms);
+}
+
+static void
+on_settled(struct gs_timer *t)
+{
+    struct node_records *r = GS_CONTAINER(t, struct node_records, settle);
+
+    model_set_settling(r->node->model, false);
+    node_records_flush_later(r);
+}
+
+void
+node_records_settle(struct node_records *r)
+{
+    model_set_settling(r->node->model, true);
+    gs_loop_arm(r->node->loop, &r->settle, SETTLE_MS);
+}
+
+void
+node_records_end_settling(struct node_records *r)
+{
+    if (!gs_timer_armed(&r->settle))
+        return;
+    gs_loop_disarm(r->node->loop, &r->settle);
+    on_settled(&r->settle);
 }
 
 static void
@@ -736,6 +764,7 @@ node_records_new(struct node *n)
     gs_timer_init(&r->reap, on_reap);
     gs_timer_init(&r->flush, on_flush);
     gs_timer_init(&r->due, on_due);
+    gs_timer_init(&r->settle, on_settled);
     gs_defer_init(&r->flush_soon, on_flush_soon);
     return r;
 }
@@ -751,6 +780,7 @@ node_records_stop(struct node_records *r)
     gs_loop_disarm(loop, &r->reap);
     gs_loop_disarm(loop, &r->flush);
     gs_loop_disarm(loop, &r->due);
+    gs_loop_disarm(loop, &r->settle);
     gs_defer_cancel(&r->flush_soon);
 }
 

@@ -94,6 +94,29 @@ a_node_that_is_not_ready_publishes_nothing(void **state)
     expect_nothing(w);
 }
 
+/* A new node publishes "web" once, and not first as pending. The check of "slow" hangs, which
+ * delays only that service, and only while the node settles. */
+static void
+a_new_node_publishes_a_service_after_its_first_checks(void **state)
+{
+    struct world *w = *state;
+
+    set_service(w, "default", "web", 80, two, 2);
+    set_service(w, "default", "slow", 80, two, 1);
+    model_announce_services(w->model);
+    model_set_settling(w->model, true);
+    set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
+    expect_nothing(w);
+    model_set_published(w->model, true);
+    expect_nothing(w);
+    set_health(w, "default", "web", 80, 1, TIER_HEALTHY);
+    expect(w, "default/web", "9001:0 9002:0");
+    expect_nothing(w);
+    model_set_settling(w->model, false);
+    expect(w, "default/slow", "9001:4");
+    expect_nothing(w);
+}
+
 static void
 removed_services_are_withdrawn_once(void **state)
 {
@@ -425,6 +448,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         TEST(an_instance_is_pending_until_it_passes_a_check),
         TEST(a_node_that_is_not_ready_publishes_nothing),
+        TEST(a_new_node_publishes_a_service_after_its_first_checks),
         TEST(removed_services_are_withdrawn_once),
         TEST(unchanged_instances_are_not_checked_again),
         TEST(draining_is_published_but_does_not_affect_this_node),

@@ -191,6 +191,7 @@ struct local {                  /* what this node publishes */
      * of 404. */
     bool announced;
     bool published, draining;
+    bool settling; /* see model_set_settling() */
     size_t spoken; /* the records that the current pass has made only for speaks_for_cluster */
     bool speaks_for_cluster; /* see model_speak_for_cluster() */
     /* The buffers for the key and the value of the record that model_next_own() returns. */

@@ -53,6 +53,13 @@ model_set_published(struct model *m, bool published)
 }
 
 void
+model_set_settling(struct model *m, bool settling)
+{
+    m->catalog.local.settling = settling;
+    local_mark_stale(&m->catalog.local);
+}
+
+void
 model_announce_services(struct model *m)
 {
     m->catalog.local.announced = true;
@@ -489,11 +496,19 @@ local_on_record(struct catalog *c, const struct model_record *r)
 
 /* Returns true if the record was published before the node restarted, and some instance has had no
  * health check since. The old record is kept until then. Otherwise the whole mesh would see the
- * service disappear for a moment. */
+ * service disappear for a moment.
+ *
+ * While a new node settles, the same goes for the first version of a record, which also waits for
+ * the node to be ready. See model_set_settling(). */
 static bool
 awaits_checks(const struct catalog *c, const struct local_record *r, struct service_range ports)
 {
-    for (size_t k = 0; !c->local.draining && r->former && k < ports.count; k++) {
+    const struct local *w = &c->local;
+    bool is_first = w->settling && !r->published;
+
+    if (is_first && !w->published)
+        return true;
+    for (size_t k = 0; !w->draining && (r->former || is_first) && k < ports.count; k++) {
         const struct catalog_offer *offer = offers_find(ports.items[k], c->self);
 
         for (size_t i = 0; offer && i < offer->count; i++) {

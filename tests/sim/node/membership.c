@@ -106,6 +106,30 @@ the_first_node_is_rebuilt(struct mesh *m)
     expect_one_mesh(m, 30 * SECOND); /* its former id has to die */
 }
 
+/* A node's record has the number of its services, and a digest of its invites. If the first version
+ * were incomplete, the correction would have to spread through the whole mesh too. The last node
+ * starts a second time, with one more service from a file. */
+static void
+a_start_publishes_one_record(struct mesh *m)
+{
+    struct node *last = &m->nodes[m->node_count - 1];
+
+    converge_within(m, 5 * SECOND);
+    mesh_run(m, SECOND);
+    node_kill(last);
+    disk_put(last->machine, "/etc/services.d/more.yaml",
+             GS_SLICE("services: [{ name: more, instances: [{ address: '127.0.0.1:1' }] }]"));
+    node_start(last);
+    converge_within(m, 5 * SECOND);
+    expect(m, strstr(operator_get(last, "/api/v1/endpoints"), "127.0.0.1:1"));
+    mesh_run(m, 10 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const char *events = operator_get(&m->nodes[i], "/api/v1/events");
+
+        expect(m, strstr(events, "member.up\"") && !strstr(events, "member.update"));
+    }
+}
+
 /* ---- addresses ---- */
 
 static void
@@ -496,6 +520,7 @@ const struct scenario_of_path membership_scenarios[] = {
     SCENARIO("any_order", any_order, 3, "0-1-2.test"),
     SCENARIO("any_order_one_seed", any_order, 3, "0.test"),
     SCENARIO("rebuilt", the_first_node_is_rebuilt, 3, "0.test"),
+    SCENARIO("one_record", a_start_publishes_one_record, 3, "0.test"),
     SCENARIO("new_addresses", all_restart_at_new_addresses, 3, "0-1-2.test"),
     SCENARIO("moving", addresses_change, 3, "0-1-2.test"),
     SCENARIO("clones", clones, 4, "0.test"),
