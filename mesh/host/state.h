@@ -51,6 +51,15 @@ struct state_frame {
     uint64_t hash;
 };
 
+/* Returns how long a change may wait to be saved if gossip would supply it again after a crash. In
+ * a small mesh that is 0. In a large one such changes never pause, and each write is long, so they
+ * wait 1 s for every 16 members, and at most 10 s. */
+static inline uint64_t
+state_pause_ms(size_t members)
+{
+    return members / 16 < 10 ? members / 16 * 1000 : 10000;
+}
+
 /* ---- building ---- */
 
 struct state_writer {

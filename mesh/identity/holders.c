@@ -245,7 +245,7 @@ update_listing(struct keychain *k, struct holder *h)
             note_loss(k, &was);
         h->member.listing = TRUST_LISTED;
         holder_set_role(h, limited ? &terms : NULL);
-        k->changed |= KEYCHAIN_STATE;
+        k->changed |= was.listing == TRUST_UNLISTED && !limited ? KEYCHAIN_CACHE : KEYCHAIN_STATE;
     }
     /* After a restart, members from the disk count as live until gossip reports otherwise. */
     h->member.live =
@@ -272,7 +272,7 @@ read_meta(struct keychain *k, struct holder *h, const struct codec_meta *meta)
     if (meta->inbound.len == 0 || gs_addr_parse(&inbound, meta->inbound, NULL) != GS_E_OK)
         inbound = (struct gs_addr){ 0 };
     if (!gs_addr_eq(&inbound, &h->member.inbound))
-        k->changed |= KEYCHAIN_STATE;
+        k->changed |= KEYCHAIN_CACHE;
     h->member.inbound = inbound;
     h->member.level = announced[META_LEVEL] < TRUST_ISSUED ? (enum trust_level)announced[META_LEVEL]
                                                            : TRUST_ISSUED;

@@ -412,6 +412,8 @@ pass_on(struct identity *i)
         replace_trust(i, changed);
     if (changed & KEYCHAIN_STATE)
         i->save_ms = 1;
+    else if ((changed & KEYCHAIN_CACHE) && i->save_ms == 0)
+        i->save_ms = now_ms + state_pause_ms(k->holders.count);
     if (i->phase != IDENTITY_NEW)
         key_files_save(i);
     if (i->phase == IDENTITY_RETIRED && (changed || reissued))
@@ -920,6 +922,10 @@ identity_close(struct identity *i)
 {
     if (!i)
         return;
+    if (i->phase == IDENTITY_RUNNING && i->save_ms != 0) { /* a write was planned for later */
+        i->save_ms = 1;
+        key_files_save(i);
+    }
     doors_close(i->doors);
     if (i->source)
         i->source->close(i->source);

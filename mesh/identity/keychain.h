@@ -71,12 +71,16 @@ struct holder { /* another node, with what is known about its keys and its role 
     uint32_t absent_hours;
 };
 
-enum keychain_change {                    /* bits of keychain.changed */
-                       KEYCHAIN_KEYS = 1, /* the keys, or which one encrypts */
-                       /* The data about members that is copied into struct trust has changed. */
-                       KEYCHAIN_MEMBERS = 2,
-                       KEYCHAIN_STATE = 4,   /* The data that is saved in keys.state has changed. */
-                       KEYCHAIN_INVITES = 8, /* the table of invites, or whom they admit */
+/* The bits of keychain.changed. */
+enum keychain_change {
+    KEYCHAIN_KEYS = 1, /* the keys, or which one encrypts */
+    /* The data about members that is copied into struct trust has changed. */
+    KEYCHAIN_MEMBERS = 2,
+    KEYCHAIN_STATE = 4,   /* The data that is saved in keys.state has changed. */
+    KEYCHAIN_INVITES = 8, /* the table of invites, or whom they admit */
+    /* Data in keys.state has changed that gossip would supply again after a crash, so it need not
+     * be saved at once. */
+    KEYCHAIN_CACHE = 16,
 };
 
 struct keychain {

@@ -37,6 +37,7 @@ struct persist {
     struct gossip_call freeze;
     struct gs_work work;
     struct gs_timer soon;
+    uint64_t soon_ms;            /* the time for which persist_later() has armed `soon` */
     struct gs_list waiting;      /* the waiters for the next write */
     struct gs_list writing;      /* the waiters for the current write */
     struct gs_list reservations; /* waiters whose reservation has not begun yet */
@@ -325,14 +326,23 @@ persist_release(struct persist *p)
 }
 
 void
-persist_soon(struct persist *p)
+persist_later(struct persist *p, uint64_t extra_ms)
 {
     struct gs_loop *loop = p->o.node->loop;
-    uint64_t at = p->begun_ms + PERSIST_SOON_MS;
+    uint64_t at = p->begun_ms + PERSIST_SOON_MS + extra_ms;
+    bool is_planned = gs_timer_armed(&p->soon) && (p->error[0] || p->soon_ms <= at);
 
-    if (p->requested || gs_fsm_is(&p->fsm, CLOSED) || gs_timer_armed(&p->soon))
+    if (p->requested || gs_fsm_is(&p->fsm, CLOSED) || is_planned)
         return;
+    p->soon_ms = at;
+    gs_loop_disarm(loop, &p->soon);
     gs_loop_arm(loop, &p->soon, at > loop->now_ms ? at - loop->now_ms : 1);
+}
+
+void
+persist_soon(struct persist *p)
+{
+    persist_later(p, 0);
 }
 
 void

@@ -44,6 +44,8 @@ void persist_reserve(struct persist *p, struct persist_waiter *w);
 void persist_release(struct persist *p);
 /* Save within PERSIST_SOON_MS, together with later changes. */
 void persist_soon(struct persist *p);
+/* Like persist_soon(), for a change that may wait extra_ms longer. */
+void persist_later(struct persist *p, uint64_t extra_ms);
 /* Writes mesh.state and node.state a last time, then calls drained(arg). Later requests fail. */
 void persist_drain(struct persist *p, void (*drained)(void *arg), void *arg);
 void persist_resume(struct persist *p); /* undoes persist_drain(), also before it is done */

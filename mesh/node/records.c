@@ -22,6 +22,7 @@
 #include <gossamer/limits/gossip.h>
 #include <gossamer/limits/io.h>
 
+#include "mesh/host/state.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/external.h"
 #include "mesh/instances/workloads.h"
@@ -37,6 +38,9 @@
 /* If a flush has rebuilt the table of all names, the next flush is delayed by a further 1 ms for
  * every SERVICES_PER_MS services. */
 #define SERVICES_PER_MS 32
+/* If the timer of a flush fires late, the node is short of CPU. The next flush then waits four
+ * times that lateness longer, but at most this much longer, and so covers more changes. */
+#define FLUSH_EXTRA_MAX_MS 2000
 #define REAP_MS 100
 /* How long a new node settles, at most: see model_set_settling(). */
 #define SETTLE_MS 5000
@@ -56,7 +60,8 @@ struct node_records {
     struct external_lookups lookups;
     GS_VEC(struct quarantined_record) quarantined;
     uint64_t next_flush_ms;
-    bool unflushed; /* `flush` or `flush_soon` is armed */
+    uint64_t extra_ms; /* see FLUSH_EXTRA_MAX_MS; it falls by a quarter with each flush */
+    bool unflushed;    /* `flush` or `flush_soon` is armed */
 };
 
 /* ---- flush ---- */
@@ -191,7 +196,8 @@ node_records_flush(struct node_records *r)
     /* Free old snapshots before making another, because each may hold a table of all names. */
     snapshot_reap(n->hub);
     f = model_flush(n->model, n->loop->now_ms);
-    r->next_flush_ms = n->loop->now_ms + FLUSH_MS;
+    r->next_flush_ms = n->loop->now_ms + FLUSH_MS + r->extra_ms;
+    r->extra_ms = r->extra_ms * 3 / 4;
     if (snapshot_current(n->hub)->names != names)
         r->next_flush_ms += snapshot_current(n->hub)->service_count / SERVICES_PER_MS;
     arm_due(r);
@@ -209,7 +215,16 @@ node_records_flush(struct node_records *r)
 static void
 on_flush(struct gs_timer *t)
 {
-    (void)node_records_flush(GS_CONTAINER(t, struct node_records, flush));
+    struct node_records *r = GS_CONTAINER(t, struct node_records, flush);
+    uint64_t now_ms = r->node->loop->now_ms, due_ms = r->next_flush_ms + 2 * LOOP_TICK_MS;
+    uint64_t extra_ms = now_ms > due_ms ? 4 * (now_ms - due_ms) : 0;
+    uint64_t most_ms = 4 * r->extra_ms + 2 * FLUSH_MS; /* so that one stall changes little */
+
+    if (most_ms > FLUSH_EXTRA_MAX_MS)
+        most_ms = FLUSH_EXTRA_MAX_MS;
+    if (extra_ms > r->extra_ms)
+        r->extra_ms = extra_ms < most_ms ? extra_ms : most_ms;
+    (void)node_records_flush(r);
 }
 
 static void
@@ -238,6 +253,8 @@ node_records_flush_later(struct node_records *r)
     if (r->unflushed)
         return;
     r->unflushed = true;
+    if (loop->now_ms >= r->next_flush_ms + FLUSH_EXTRA_MAX_MS)
+        r->extra_ms = 0; /* the flood of changes has ended */
     if (loop->now_ms >= r->next_flush_ms || r->node->urgent_confirms > 0)
         gs_loop_defer(loop, &r->flush_soon);
     else
@@ -551,13 +568,25 @@ changes_state_file(const struct gossip_event *e)
     case GOSSIP_EVENT_NODE:
         if (e->former == e->node.state || e->former == GOSSIP_UNKNOWN)
             return true;
-        /* mesh.state stores when a member died, so a death must be saved. */
-        if (e->node.state == GOSSIP_DEAD)
+        /* mesh.state stores when a member died or left, even if it was suspected until then. */
+        if (e->node.state == GOSSIP_DEAD || e->node.state == GOSSIP_LEFT)
             return true;
         return e->node.state != GOSSIP_SUSPECT && e->former != GOSSIP_SUSPECT;
     default:
         return false;
     }
+}
+
+/* Plans the write of mesh.state for an event that changes it. What other nodes say about themselves
+ * may wait, because they would say it again after a crash. Policy may not, nor may the removal of a
+ * member. */
+static void
+save(struct node *n, const struct gossip_event *e)
+{
+    bool is_about_node = (e->type == GOSSIP_EVENT_NODE && e->node.state != GOSSIP_LEFT) ||
+                         (e->type == GOSSIP_EVENT_RECORD && e->record.class == GOSSIP_OWNER);
+
+    persist_later(n->persist, is_about_node ? state_pause_ms(roster_count(n->peers.members)) : 0);
 }
 
 /* Passes another node's evidence record, which reports failures and recoveries of endpoints, to
@@ -610,7 +639,7 @@ node_records_on_event(struct node_records *r, const struct gossip_event *arrived
     if (update_model(n, e) || e->type == GOSSIP_EVENT_READY)
         node_records_flush_later(r);
     if (changes_state_file(e))
-        persist_soon(n->persist);
+        save(n, e);
 }
 
 /* ---- commits ---- */

@@ -79,6 +79,12 @@ find(const struct roster *r, const struct gs_id *id)
     return gs_id_eq(&r->items[at]->n.id, id) ? r->items[at] : NULL;
 }
 
+size_t
+roster_count(const struct roster *r)
+{
+    return r->count;
+}
+
 bool
 roster_next(const struct roster *r, size_t *at, const struct roster_node **out)
 {

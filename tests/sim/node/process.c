@@ -445,6 +445,19 @@ process_put_own(struct process *p, uint16_t kind, const char *key, struct gs_sli
 }
 
 void
+process_flush_later(struct process *p)
+{
+    loop_touch(p->loop);
+    node_records_flush_later(p->running->node.records);
+}
+
+bool
+process_is_flushed(const struct process *p)
+{
+    return node_records_are_flushed(p->running->node.records);
+}
+
+void
 process_name_caller(struct process *p, const char *name)
 {
     const struct workload_table *t = snapshot_current(p->running->node.hub)->workloads;

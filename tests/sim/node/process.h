@@ -36,6 +36,8 @@ void channels_on_kill(void); /* channel_sim.c */
 /* Publish this as its evidence, whatever its requests have found. */
 void process_lie(struct process *p, struct gs_slice evidence);
 void process_put_own(struct process *p, uint16_t kind, const char *key, struct gs_slice value);
+void process_flush_later(struct process *p); /* as after a change of a record */
+bool process_is_flushed(const struct process *p);
 void process_name_caller(struct process *p, const char *name); /* of its node, in new streams */
 void process_announce_inbound(struct process *p, const struct gs_addr *inbound);
 /* Respond with this text to `confirm`, `decisions`, `requests` and `rollout-counts`; NULL:
