@@ -49,6 +49,7 @@ struct model_instance {
     bool leaving;        /* the instance is draining, also for this node's own requests */
     const char *account; /* its service account; NULL: not known */
     enum exclusion when_unhealthy;
+    struct serving serving;
 };
 
 struct model_service {

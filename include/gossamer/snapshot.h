@@ -20,6 +20,7 @@
 #include <gossamer/base/addr.h>
 #include <gossamer/base/arena.h>
 #include <gossamer/limits/shared.h>
+#include <gossamer/serving.h>
 #include <gossamer/base/regex.h>
 #include <gossamer/base/slice.h>
 #include <gossamer/slots.h>
@@ -146,6 +147,7 @@ struct endpoint {
      * slot_evidence.id. */
     uint64_t hash;
     uint64_t healthy_since_ms;
+    struct serving serving; /* its models and slots; all zero for a server outside the mesh */
     /* The compiled authorization policy (authz.h), for an instance on this node or a server outside
      * the mesh. NULL: none. */
     const struct authz_guard *guard;
@@ -678,7 +680,9 @@ struct service { /* one namespace, name and port */
     /* An endpoint on this node has EXCLUDE_ALL (as with `when_unhealthy: close`), so the requests
      * in flight to it must be ended. */
     bool closes;
-    bool has_entry; /* a ServiceEntry describes it */
+    bool has_models;  /* at least one instance lists its models */
+    bool has_serving; /* at least one instance lists its models, or has slots */
+    bool has_entry;   /* a ServiceEntry describes it */
     /* We have only guessed from the name of a Kubernetes port that the service speaks HTTP, so a
      * client might send TLS instead. */
     bool may_be_tls;

@@ -54,6 +54,10 @@ struct workload_port {   /* makes the workload an instance of a service in its n
     uint32_t reserved_uid;
     const char *reserved_cgroup;
     bool is_exported; /* to other sites (site.h) */
+    struct serving serving;
+    /* Only in the published table: the source has declared `models: auto`, and serving.models is
+     * what the node has read from the instance. */
+    bool reads_models;
 };
 
 /* When no source, such as the configuration file, declares a workload any more, the workload stays
@@ -155,6 +159,8 @@ struct local_instance {
     bool leaving;        /* its workload is in state WORKLOAD_DRAINING */
     const char *account; /* NULL: not known */
     enum exclusion when_unhealthy;
+    struct serving serving;
+    bool reads_models; /* as in struct workload_port */
 };
 
 struct local_service { /* one namespace, name and port */

@@ -37,6 +37,7 @@ base_sources = files(
     'snapshot/slots.c',
     'snapshot/snapshot.c',
     'snapshot/prices.c',
+    'snapshot/serving.c',
     'snapshot/stats.c',
     'stream.c',
     'quarantine.c',

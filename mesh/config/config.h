@@ -101,6 +101,8 @@ struct config_instance {
     struct config_origin *origin;
     struct config_addr at;
     struct config_labels labels;
+    const char *models; /* a list of serving.h; MODELS_UNREAD for `auto`; NULL: not given */
+    uint32_t slots;     /* CONFIG_UINT_NONE: not given */
     struct {
         const char *http; /* path; NULL: no HTTP check */
         const char *grpc; /* a gRPC service; "" or "true": the whole server; NULL: no gRPC check */

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include <gossamer/limits/requests.h>
+#include <gossamer/serving.h>
 
 #include "mesh/config/codes.h"
 
@@ -219,6 +220,21 @@ apply_texts(const struct config_apply *a, const struct place *at, const struct s
         report(a, at->field, t, &error); /* the number of items is wrong */
     else
         report(a, at->field, t->items[error.item], &error);
+}
+
+/* `models: auto` is stored like the list [auto]. */
+static void
+apply_models(const struct config_apply *a, const struct place *at, const struct schema_row *row,
+             const struct tree *t)
+{
+    struct tree list = *t, *word = (struct tree *)(uintptr_t)t;
+
+    if (t->kind == TREE_SCALAR && gs_slice_eq(t->text, GS_SLICE(MODELS_UNREAD))) {
+        list.kind = TREE_SEQ;
+        list.items = &word;
+        list.count = 1;
+    }
+    apply_texts(a, at, row, &list);
 }
 
 /* Returns the URL of a target, which is written either as a URL or as a map with `url`. Returns
@@ -447,6 +463,9 @@ apply_row(const struct config_apply *a, const struct place *at, const struct sch
         return;
     case VALUE_TARGETS:
         apply_targets(a, at, row, t);
+        return;
+    case VALUE_MODELS:
+        apply_models(a, at, row, t);
         return;
     case VALUE_ADDRESSES:
     case VALUE_NAMES:

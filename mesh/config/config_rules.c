@@ -201,6 +201,23 @@ check_health_off(const struct rules *r, const struct config_instance *in, const 
     }
 }
 
+/* The node sees no requests in a TCP connection, so it can neither read their model nor count
+ * them. */
+static void
+check_serving_of_tcp(const struct rules *r, const struct config_instance *in, const char *field)
+{
+    static const char *const keys[] = { "models", "slots" };
+    char path[64], at[CONFIG_FIELD_MAX + 32];
+
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        (void)snprintf(path, sizeof(path), "services[].instances[].%s", keys[i]);
+        (void)snprintf(at, sizeof(at), "%s.%s", field, keys[i]);
+        if (config_is_given(in, schema_get(path)))
+            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, schema_get(path), at,
+                         "has no effect with protocol: tcp; remove one of the two");
+    }
+}
+
 static void
 check_instance(const struct rules *r, const struct config_service *s, size_t n, const char *field)
 {
@@ -214,6 +231,8 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
         check_health(r, in, field);
     else
         check_health_off(r, in, field);
+    if (s->protocol == CONFIG_TCP)
+        check_serving_of_tcp(r, in, field);
     (void)snprintf(at, sizeof(at), "%s.health.enabled", field);
     if (!in->health.enabled && s->when_unhealthy != CONFIG_AVOID)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in,

@@ -10,6 +10,8 @@
 #include <gossamer/base/label.h>
 #include <gossamer/base/scalar.h>
 #include <gossamer/limits/shared.h>
+#include <gossamer/limits/requests.h>
+#include <gossamer/serving.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config.h"
@@ -574,6 +576,29 @@ parse_names(const struct gs_slice *texts, size_t count, struct gs_arena *arena, 
     return GS_E_OK;
 }
 
+static gs_err
+parse_models(const struct gs_slice *texts, size_t count, struct gs_arena *arena, const char **out,
+             struct value_error *error)
+{
+    const char *all = "";
+    struct gs_why why;
+
+    for (error->item = 0; error->item < count; error->item++) {
+        struct gs_slice name = texts[error->item];
+
+        if (!serving_is_model_name(name))
+            return fail(error, CODE_CONFIG_VALUE,
+                        "not the name of a model: at most %d characters of ASCII, without blanks, "
+                        "commas and quotes",
+                        MODEL_NAME_MAX);
+        all = gs_arena_printf(arena, "%s%s%.*s", all, all[0] ? "," : "", GS_SLICE_FMT(name));
+        if (serving_check_models(gs_slice_str(all), &why) != GS_E_OK)
+            return fail(error, CODE_CONFIG_VALUE, "%s", why.text);
+    }
+    *out = all;
+    return GS_E_OK;
+}
+
 gs_err
 value_parse_list(const struct value_type *type, const struct gs_slice *texts, size_t count,
                  struct gs_arena *arena, void *out, struct value_error *error)
@@ -587,6 +612,8 @@ value_parse_list(const struct value_type *type, const struct gs_slice *texts, si
         return parse_addresses(type, texts, count, arena, out, error);
     if (type->kind == VALUE_NAMES)
         return parse_names(texts, count, arena, out, error);
+    if (type->kind == VALUE_MODELS)
+        return parse_models(texts, count, arena, out, error);
     GS_ASSERT(type->kind == VALUE_TARGETS);
     return parse_targets(texts, count, arena, out, error);
 }

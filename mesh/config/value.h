@@ -27,6 +27,7 @@ enum value_kind {
     VALUE_NAMES,     /* struct config_names     list of labels or "*"; likewise */
     VALUE_TARGETS,   /* struct config_targets   list of SCHEME://HOST[:PORT] */
     VALUE_LABELS,    /* struct config_labels    map of strings */
+    VALUE_MODELS,    /* const char *     auto, or a list; see serving.h */
     VALUE_LIST,      /* items and count         a list of objects; see config_apply.c */
 };
 
@@ -48,7 +49,7 @@ struct value_error {
  * returns GS_E_OK, or GS_E_INVALID with *error */
 gs_err value_parse(const struct value_type *type, struct gs_slice text, struct gs_arena *arena,
                    void *out, struct value_error *error) GS_MUST_CHECK;
-/* Like value_parse(), for a list of type VALUE_ADDRESSES, VALUE_NAMES or VALUE_TARGETS. */
+/* Like value_parse(), for a list of addresses, names, targets or models. */
 gs_err value_parse_list(const struct value_type *type, const struct gs_slice *texts, size_t count,
                         struct gs_arena *arena, void *out, struct value_error *error) GS_MUST_CHECK;
 /* Checks a label as Kubernetes does. Plain scalars that YAML 1.1 reads as number, boolean or null

@@ -6,6 +6,7 @@
 
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/scalar.h>
+#include <gossamer/serving.h>
 
 #include "mesh/config/config.h"
 
@@ -22,6 +23,7 @@ value_present(const struct value_type *type, const void *value)
     case VALUE_DNS_NAME:
     case VALUE_PATH:
     case VALUE_URLPATH:
+    case VALUE_MODELS:
         memcpy(&text, value, sizeof(text));
         return text != NULL;
     case VALUE_UINT:
@@ -113,6 +115,20 @@ print_served(struct gs_slice rest, struct gs_buf *out)
 
     for (struct gs_slice name; rest.len > 0 && gs_slice_cut(&rest, '\0', &name); before = ", ")
         (void)gs_buf_printf(out, "%s\"%s\"", before, name.ptr);
+    (void)gs_buf_put_str(out, "]");
+}
+
+static void
+print_model_list(const char *models, struct gs_buf *out)
+{
+    struct gs_slice rest = gs_slice_str(models), name;
+
+    if (strcmp(models, MODELS_UNREAD) == 0) {
+        print_quoted(models, out);
+        return;
+    }
+    for (const char *before = "["; serving_next_model(&rest, &name); before = ", ")
+        (void)gs_buf_printf(out, "%s\"%.*s\"", before, GS_SLICE_FMT(name));
     (void)gs_buf_put_str(out, "]");
 }
 
@@ -252,6 +268,10 @@ value_print(const struct value_type *type, const void *value, struct gs_buf *out
     case VALUE_LABELS:
         print_labels(value, out);
         return;
+    case VALUE_MODELS:
+        memcpy(&text, value, sizeof(text));
+        print_model_list(text, out);
+        return;
     case VALUE_LIST:
         break;
     }
@@ -276,6 +296,7 @@ value_describe(const struct value_type *type, struct gs_buf *out)
         [VALUE_RANGE] = "ADDRESS/BITS",
         [VALUE_TARGETS] = "[http|https|tcp|tls://HOST[:PORT], ...]",
         [VALUE_LABELS] = "{NAME: \"VALUE\", ...}",
+        [VALUE_MODELS] = "auto|[NAME, ...]",
         [VALUE_LIST] = "list",
     };
     char min[32], max[32];

@@ -26,6 +26,8 @@ struct instance {
     struct ask *ask;
     const char *command;
     const char *service, *address, *ns, *protocol, *health, *cgroup, *account, *when_unhealthy;
+    const char *models;
+    uint32_t slots; /* 0: not given */
     bool is_exported;
     uint32_t port, uid;    /* If they are not given, `port` is 0 and `uid` is CONFIG_UINT_NONE. */
     uint32_t listener_uid; /* CONFIG_UINT_NONE: not given */
@@ -49,6 +51,21 @@ struct instance {
 /* ---- the request ---- */
 
 static void
+put_serving(const struct instance *in, struct json_out *j)
+{
+    struct gs_slice rest = gs_slice_str(in->models), name;
+
+    if (in->slots > 0)
+        json_ku64(j, "slots", in->slots);
+    if (!in->models)
+        return;
+    json_karr(j, "models");
+    while (gs_slice_cut(&rest, ',', &name))
+        json_slice(j, gs_slice_trim(name));
+    json_arr_end(j);
+}
+
+static void
 put_instance(struct instance *in, struct json_out *j)
 {
     json_obj(j);
@@ -61,6 +78,7 @@ put_instance(struct instance *in, struct json_out *j)
                   value + 1);
     }
     json_obj_end(j);
+    put_serving(in, j);
     json_kobj(j, "health");
     if (in->health && in->health[0] == '/')
         json_kstr(j, "http", in->health);
@@ -371,8 +389,8 @@ static int
 check_options(const struct instance *in)
 {
     const char *h = in->health;
-    bool describes_instance =
-        h || in->when_unhealthy || in->health_port != 0 || in->labels.count > 0;
+    bool describes_instance = h || in->when_unhealthy || in->health_port != 0 ||
+                              in->labels.count > 0 || in->models || in->slots > 0;
     bool names_caller = in->cgroup || in->uid != CONFIG_UINT_NONE;
 
     if (in->address && strstr(in->address, "://"))
@@ -430,6 +448,9 @@ static const struct cli_option register_options[] = {
       "port for the check (that of ADDRESS)", CLI_NUMBER(1, 65535) },
     { 0, "when-unhealthy", CLI_TEXT, &given.when_unhealthy, "WHAT",
       "avoid it (default), refuse new connections, close all" },
+    { 0, "models", CLI_TEXT, &given.models, "A,B", "its models, or auto to read them from it" },
+    { 0, "slots", CLI_VALUE, &given.slots, "N", "most requests that it works on at once",
+      CLI_NUMBER(1, 65535) },
     { 0, "export", CLI_SWITCH, &given.is_exported, NULL, "share the service with other sites" },
     { 0, "cgroup", CLI_TEXT, &given.cgroup, "UNIT",
       "unit or cgroup path whose calls are this service's" },

@@ -92,7 +92,8 @@ instance_of(const struct local_instance *in, struct gs_arena *arena)
                                     .label_count = in->label_count,
                                     .leaving = in->leaving,
                                     .account = in->account,
-                                    .when_unhealthy = in->when_unhealthy };
+                                    .when_unhealthy = in->when_unhealthy,
+                                    .serving = in->serving };
 }
 
 static bool

@@ -165,6 +165,7 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
         .reserved_uid = reserved_uid != CONFIG_UINT_NONE ? reserved_uid : GS_UID_NONE,
         .reserved_cgroup = reserved_cgroup,
         .is_exported = s->is_exported,
+        .serving = { in->models, in->slots != CONFIG_UINT_NONE ? in->slots : 0 },
     };
     return (struct workload){
         .ns = s->ns,
@@ -584,6 +585,7 @@ workload_of_former(const struct local_service *s, const char *account,
                                     in->address, .owner = o->uid, .owner_cgroup = o->cgroup };
     port->check.when_unhealthy = in->when_unhealthy;
     port->is_exported = s->is_exported;
+    port->serving = in->serving;
     return (struct workload){ .ns = s->ns,
                               .name = s->name,
                               .account = account,

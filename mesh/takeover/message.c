@@ -5,6 +5,7 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/gossip.h>
+#include <gossamer/limits/inference.h>
 #include <gossamer/limits/policy.h>
 #include <gossamer/limits/services.h>
 
@@ -210,18 +211,50 @@ code_exclusions(struct coder *c, const struct local_services *all)
     }
 }
 
-/* These flags are missing if no service is exported, and in the messages
+static bool
+any_is_serving(const struct local_services *all)
+{
+    for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
+        for (size_t k = 0; k < s->instance_count; k++) {
+            if (serving_is_declared(&s->instances[k].serving))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* These flags are missing if no service is exported and nothing follows them, and in the messages
  * of builds that have no sites. */
 static void
 code_exports(struct coder *c, const struct local_services *all)
 {
     struct local_service *services = writable(all->items);
-    bool is_present = !c->out && c->in.rest.len >= 8 * all->count;
+    bool is_present = c->out ? any_is_serving(all) : c->in.rest.len >= 8 * all->count;
 
     for (size_t i = 0; c->out && i < all->count; i++)
         is_present |= services[i].is_exported;
     for (size_t i = 0; is_present && i < all->count; i++)
         CODE_NUMBER(c, services[i].is_exported, 1);
+}
+
+/* The models and slots end the message. They are missing if no instance has any. */
+static void
+code_serving(struct coder *c, const struct local_services *all)
+{
+    bool is_present = c->out ? any_is_serving(all) : c->in.rest.len >= 8;
+
+    for (size_t i = 0; is_present && i < all->count; i++) {
+        struct local_instance *in = writable(all->items[i].instances);
+
+        for (size_t k = 0; k < all->items[i].instance_count; k++) {
+            const char *models = in[k].serving.models ?: "";
+
+            CODE_NUMBER(c, in[k].serving.slots, UINT32_MAX);
+            code_text(c, &models, SERVED_MODELS_BYTES_MAX);
+            if (!c->out && models[0])
+                in[k].serving.models = models;
+        }
+    }
 }
 
 static void
@@ -259,6 +292,8 @@ code_state(struct coder *c, struct handed_state *s)
         code_exclusions(c, services);
     if (!c->in.failed)
         code_exports(c, services);
+    if (!c->in.failed)
+        code_serving(c, services);
 }
 
 /* ---- messages ---- */

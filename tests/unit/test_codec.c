@@ -577,6 +577,32 @@ endpoints_are_encoded_and_decoded(void **state)
     gs_buf_fini(&again);
 }
 
+static void
+models_and_slots_are_encoded_and_decoded(void **state)
+{
+    struct endpoints_instance instances[] = { instance("10.0.0.7:80", TIER_HEALTHY, NULL, 0),
+                                              instance("10.0.0.8:80", TIER_HEALTHY, NULL, 0) };
+    struct endpoints e = { GS_SLICE("http"), instances, 2, 80 }, read;
+    struct gs_arena arena;
+    struct gs_buf value;
+
+    (void)state;
+    instances[0].serving = (struct serving){ "a,b*", 4 };
+    put_endpoints(&e, &value);
+    assert_hex(gs_buf_slice(&value), "810292"
+                                     "8301c4060a000007005007a4612c622a0804"
+                                     "8101c4060a0000080050");
+    gs_arena_init(&arena, NULL, 0, 1024);
+    assert_int_equal(codec_read_endpoints(gs_buf_slice(&value), &arena, &read), GS_E_OK);
+    assert_string_equal(read.instances[0].serving.models, "a,b*");
+    assert_int_equal(read.instances[0].serving.slots, 4);
+    assert_false(serving_is_declared(&read.instances[1].serving));
+    instances[0].serving.models = "a\""; /* names are written into JSON without escapes */
+    assert_int_equal(endpoints_check(&e, NULL), GS_E_INVALID);
+    gs_arena_fini(&arena);
+    gs_buf_fini(&value);
+}
+
 int
 main(void)
 {
@@ -595,6 +621,7 @@ main(void)
         cmocka_unit_test(metadata_of_a_node),
         cmocka_unit_test(golden_endpoints),
         cmocka_unit_test(endpoints_are_encoded_and_decoded),
+        cmocka_unit_test(models_and_slots_are_encoded_and_decoded),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -381,6 +381,8 @@ sample(const struct schema_row *row, unsigned which, struct gs_arena *a)
         return gs_arena_printf(a, "%u", (unsigned)row->value.min + 1 + which);
     case VALUE_DURATION:
         return which ? "700ms" : "800ms";
+    case VALUE_MODELS:
+        return which ? "[b]" : "[c]";
     case VALUE_WORD:
         for (unsigned i = 0; i <= which; i++)
             assert_true(gs_slice_cut(&words, '|', &word));

@@ -81,11 +81,54 @@ a_member_keeps_its_terms(void **state)
     gs_arena_fini(&arena);
 }
 
+/* Returns the first instance in the message GO. */
+static struct local_instance *
+read_instance(const struct gs_buf *bytes)
+{
+    struct message m;
+
+    assert_int_equal(message_read(MESSAGE_GO, gs_buf_slice(bytes), &arena, &m), GS_E_OK);
+    assert_false(m.go.former.services.items[0].is_exported);
+    return (struct local_instance *)(uintptr_t)m.go.former.services.items[0].instances;
+}
+
+/* They are appended to the message, so that a version without them can still read it. */
+static void
+models_and_slots_are_handed_over(void **state)
+{
+    static const struct serving rows[] = { { "a,b*", 4 }, { MODELS_NONE, 0 }, { NULL, 1 } };
+    struct gs_buf plain = { .max = 4096 };
+    struct local_instance *in;
+    struct message m;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    m = read_seed("go");
+    in = (struct local_instance *)(uintptr_t)m.go.former.services.items[0].instances;
+    message_write(&m, &plain);
+    assert_false(serving_is_declared(&read_instance(&plain)->serving));
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct gs_buf bytes = { .max = 4096 };
+        struct serving read;
+
+        in->serving = rows[i];
+        message_write(&m, &bytes);
+        assert_true(gs_slice_starts(gs_buf_slice(&bytes), gs_buf_slice(&plain)));
+        read = read_instance(&bytes)->serving;
+        assert_string_equal(read.models ?: "none", rows[i].models ?: "none");
+        assert_int_equal(read.slots, rows[i].slots);
+        gs_buf_fini(&bytes);
+    }
+    gs_buf_fini(&plain);
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(version_1_is_read),
-                                        cmocka_unit_test(a_member_keeps_its_terms) };
+                                        cmocka_unit_test(a_member_keeps_its_terms),
+                                        cmocka_unit_test(models_and_slots_are_handed_over) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -35,6 +35,7 @@ copy_workload(struct gs_arena *a, const struct workload *from)
         ports[i].service = copy_text(a, ports[i].service);
         ports[i].host = copy_text(a, ports[i].host);
         ports[i].reserved_cgroup = copy_text(a, ports[i].reserved_cgroup);
+        ports[i].serving.models = copy_text(a, ports[i].serving.models);
         ports[i].check.http = copy_text(a, ports[i].check.http);
         ports[i].check.grpc = copy_text(a, ports[i].check.grpc);
         ports[i].check.host = copy_text(a, ports[i].check.host);
@@ -82,10 +83,12 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                              * service name has. */
                             c->grpc ? c->grpc : " ", c->host ? c->host : "",
                             w->cgroup ? w->cgroup : "", w->host ? w->host : "",
-                            p->reserved_cgroup ? p->reserved_cgroup : "" };
-    const uint64_t numbers[] = { w->uid,  p->protocol, c->interval_ms,    c->timeout_ms,   c->rise,
-                                 c->fall, w->state,    p->is_reserved,    p->reserved_uid, c->tier,
-                                 c->port, c->is_off,   c->when_unhealthy, p->is_exported };
+                            p->reserved_cgroup ? p->reserved_cgroup : "", p->serving.models ?: "" };
+    const uint64_t numbers[] = {
+        w->uid,  p->protocol, c->interval_ms,    c->timeout_ms,   c->rise,
+        c->fall, w->state,    p->is_reserved,    p->reserved_uid, c->tier,
+        c->port, c->is_off,   c->when_unhealthy, p->is_exported,  p->serving.slots
+    };
 
     for (size_t i = 0; i < GS_COUNT(texts); i++)
         hash = gs_hash(texts[i], strlen(texts[i]) + 1, hash);
@@ -158,7 +161,9 @@ derive_services(struct workload_table *t, size_t ports)
                                              .check = &p->check,
                                              .leaving = w->state == WORKLOAD_DRAINING,
                                              .account = w->account,
-                                             .when_unhealthy = p->check.when_unhealthy };
+                                             .when_unhealthy = p->check.when_unhealthy,
+                                             .serving = p->serving,
+                                             .reads_models = p->reads_models };
         }
     }
 }

@@ -97,6 +97,7 @@ struct catalog_instance {
     uint8_t when_unhealthy;
     uint8_t far_use; /* enum far_use */
     uint64_t healthy_since_ms;
+    struct serving serving;
     const struct external_instance *external; /* NULL: a node hosts it */
     /* Only for endpoints of EndpointSlices; see struct model_cluster_endpoint */
     const char *host, *zone;

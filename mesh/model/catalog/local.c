@@ -166,7 +166,8 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
                                          labels,
                                          count,
                                          .account = from->account,
-                                         .when_unhealthy = from->when_unhealthy };
+                                         .when_unhealthy = from->when_unhealthy,
+                                         .serving = from->serving };
         if (e->is_exported)
             e->instances[i].far_use = r ? (enum far_use)from->far_use : FAR_CLOSED;
     }
@@ -245,6 +246,7 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
             continue;
         to->addr = from->addr;
         to->when_unhealthy = from->when_unhealthy;
+        to->serving = from->serving;
         to->account = from->account ? endpoints_account(gs_slice_str(from->account)) : 0;
         to->tier = TIER_DRAINING; /* these two have the longest encoding, to check the size */
         to->far_use = FAR_CLOSED;
@@ -445,7 +447,8 @@ follow_service(struct model *m, const struct endpoints_key *k, const struct endp
         const struct endpoints_instance *from = &e->instances[i];
 
         instances[i] = (struct model_instance){ from->addr, from->labels, from->label_count,
-                                                .when_unhealthy = from->when_unhealthy };
+                                                .when_unhealthy = from->when_unhealthy,
+                                                .serving = from->serving };
         if (known)
             keep_labels(known, &instances[i], arena);
     }

@@ -61,6 +61,9 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
         p->labels->value = pack_text(p, from->labels[l].value);
         p->labels++;
     }
+    to->serving.slots = from->serving.slots;
+    if (from->serving.models)
+        to->serving.models = pack_text(p, gs_slice_str(from->serving.models)).ptr;
     if (from->listed) {
         to->host = pack_text(p, gs_slice_str(from->listed->host)).ptr;
         to->zone = pack_text(p, gs_slice_str(from->listed->zone)).ptr;
@@ -79,8 +82,10 @@ offer_new(struct catalog_owner *owner, const struct endpoints *e)
 
     for (size_t i = 0; i < e->count; i++) {
         const struct model_cluster_endpoint *listed = e->instances[i].listed;
+        const char *models = e->instances[i].serving.models;
 
         texts += listed ? strlen(listed->host) + strlen(listed->zone) + 2 : 0;
+        texts += models ? strlen(models) + 1 : 0;
         labels += e->instances[i].label_count;
         for (size_t l = 0; l < e->instances[i].label_count; l++)
             texts += e->instances[i].labels[l].name.len + e->instances[i].labels[l].value.len + 2;

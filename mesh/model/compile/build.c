@@ -396,6 +396,16 @@ subject_of(const struct model *m, const struct catalog_offer *offer, struct gs_s
 }
 
 static void
+build_serving(struct service_blob *b, const struct serving *from, struct endpoint *e)
+{
+    e->serving.slots = from->slots;
+    if (from->models)
+        e->serving.models = gs_arena_strdup(&b->arena, gs_slice_str(from->models));
+    b->service.has_models |= from->models != NULL;
+    b->service.has_serving |= serving_is_declared(from);
+}
+
+static void
 build_endpoints(struct model *m, struct catalog_service *s, struct service_blob *b)
 {
     struct gs_arena *a = &b->arena;
@@ -443,6 +453,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
                                  ? stat_cell(m, s, i->external->origin.name, STAT_TARGET)
                                  : NO_ID,
                              &out[count], a);
+        build_serving(b, &i->serving, &out[count]);
         out[count].labels = share_labels(&sets, i);
         out[count].callee =
             callee_of(m, &b->service, &out[count], count > 0 ? out[count - 1].callee : NULL, a);

@@ -648,6 +648,7 @@ static void
 put_instance(msgpack_packer *p, const struct endpoints_instance *i)
 {
     uint8_t bytes[sizeof(i->addr.ip) + PORT_BYTES];
+    struct gs_slice models = gs_slice_str(i->serving.models);
     size_t len = ip_bytes(&i->addr);
 
     GS_ASSERT(i->tier != TIER_LOST);
@@ -655,7 +656,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     gs_put_be(bytes + len, i->addr.port, PORT_BYTES);
     (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0) +
                                   (i->account != 0) + (i->when_unhealthy != EXCLUDE_NONE) +
-                                  (i->far_use != FAR_OPEN));
+                                  (i->far_use != FAR_OPEN) + (models.len > 0) +
+                                  (i->serving.slots > 0));
     put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len + PORT_BYTES);
     if (i->tier != TIER_HEALTHY)
         put_uint_field(p, CODEC_INSTANCE_TIER, i->tier);
@@ -671,6 +673,9 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
         put_uint_field(p, CODEC_INSTANCE_WHEN_UNHEALTHY, i->when_unhealthy);
     if (i->far_use != FAR_OPEN)
         put_uint_field(p, CODEC_INSTANCE_FAR_USE, i->far_use);
+    put_text_field(p, CODEC_INSTANCE_MODELS, models);
+    if (i->serving.slots > 0)
+        put_uint_field(p, CODEC_INSTANCE_SLOTS, i->serving.slots);
 }
 
 /* Writes the map of one port. If `repeats` is not 0, the instances have the same labels as in the
@@ -743,6 +748,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     uint64_t tier = get_uint_field(d, map, CODEC_INSTANCE_TIER, UINT64_MAX);
     uint64_t exclusion = get_uint_field(d, map, CODEC_INSTANCE_WHEN_UNHEALTHY, UINT64_MAX);
     uint64_t far_use = get_uint_field(d, map, CODEC_INSTANCE_FAR_USE, UINT64_MAX);
+    struct gs_slice models = get_text_field(d, map, CODEC_INSTANCE_MODELS);
     size_t len = s.len > PORT_BYTES ? s.len - PORT_BYTES : 0;
 
     if (len != 4 && len != sizeof(out->addr.ip)) {
@@ -759,6 +765,8 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     out->account = (uint32_t)get_uint_field(d, map, CODEC_INSTANCE_ACCOUNT, UINT32_MAX);
     out->when_unhealthy = exclusion <= EXCLUDE_ALL ? (enum exclusion)exclusion : EXCLUDE_NEW;
     out->far_use = far_use < FAR_CLOSED ? (enum far_use)far_use : FAR_CLOSED;
+    out->serving.models = models.len > 0 ? models.ptr : NULL;
+    out->serving.slots = (uint32_t)get_uint_field(d, map, CODEC_INSTANCE_SLOTS, UINT32_MAX);
 }
 
 static void

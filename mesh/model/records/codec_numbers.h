@@ -64,4 +64,7 @@ enum {
     /* Only for callers in other sites: 1 if an operator has drained the instance, and 2 if it must
      * get no requests. Any other number is read as 2. */
     CODEC_INSTANCE_FAR_USE = 6,
+    /* The instance's models, as one text (serving.h). It is absent if the instance lists none. */
+    CODEC_INSTANCE_MODELS = 7,
+    CODEC_INSTANCE_SLOTS = 8, /* the setting `slots`; absent: no limit */
 };

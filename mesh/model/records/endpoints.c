@@ -210,6 +210,8 @@ check_port(const struct endpoints *e, struct gs_why *why)
             return gs_refuse(why, GS_E_INVALID,
                              "instances are not sorted, or an address appears twice");
         failed = check_labels(&e->instances[i], why);
+        if (failed == GS_E_OK)
+            failed = serving_check_models(gs_slice_str(e->instances[i].serving.models), why);
     }
     return failed;
 }

@@ -1,0 +1,49 @@
+/* serving.h - what an instance declares about its capacity: which models it has, and how many
+ * requests it can work on at once. Both travel in the instance's gossip record, and
+ * proxy/inference/ acts on them.
+ *
+ * A list of models is one text, with commas between the names, such as "qwen3,llama-*". A name with
+ * a star is a pattern. The same text is used in the configuration's structs, in annotations and in
+ * records. */
+#pragma once
+
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
+
+/* The list of an instance with `models: auto`, until the node has read the real list from it. */
+#define MODELS_UNREAD "auto"
+/* The last name of a list that lacks some of the instance's models, because it has too many. */
+#define MODELS_MORE "..."
+#define MODELS_NONE "," /* the list of an instance that has reported that it has no model */
+
+struct serving {
+    const char *models; /* NULL: the instance gets the calls for all models */
+    /* The most requests in flight at the instance, from all callers together; 0: no limit. This is
+     * the setting `slots`, and has nothing to do with struct slot. */
+    uint32_t slots;
+};
+
+static inline bool
+serving_is_declared(const struct serving *s)
+{
+    return s->models || s->slots > 0;
+}
+
+static inline bool
+serving_is_unread(const struct serving *s)
+{
+    return s->models && strcmp(s->models, MODELS_UNREAD) == 0;
+}
+
+/* May the instance have models that its list does not show? */
+bool serving_may_have_more(const struct serving *s);
+/* Returns the next name of a list, and advances *rest, which is at first the whole list. Returns
+ * false after the last name. */
+bool serving_next_model(struct gs_slice *rest, struct gs_slice *name);
+/* Does the list have this model? "qwen3", "qwen3:latest" and "models/qwen3" count as one name,
+ * as they do for Ollama and for Gemini's API. Ollama also ignores case. */
+bool serving_has_model(const char *models, struct gs_slice name);
+bool serving_is_model_name(struct gs_slice name); /* such a name needs no escapes in JSON */
+/* Returns GS_E_INVALID if a name is not valid, or if the list is too long. */
+gs_err serving_check_models(struct gs_slice models, struct gs_why *why) GS_MUST_CHECK;
