@@ -170,6 +170,7 @@ mesh_sources = files(
     'instances/health.c',
     'instances/health_grpc.c',
     'instances/host_names.c',
+    'instances/served.c',
     'instances/instances.c',
     'instances/lease.c',
     'instances/registry.c',

@@ -240,6 +240,8 @@ connect_to(const struct fetch_options *o, const struct stream_sink_ops *ops, voi
         return stream_tcp_test(o->loop, &o->address, ops, sink);
     if (o->fd)
         return stream_tcp_accept(o->loop, *o->fd, ops, sink);
+    if (o->path)
+        return stream_tcp_connect_by(o->loop, o->path, &o->address, ops, sink);
     return o->socket ? stream_unix_connect(o->loop, o->socket, ops, sink)
                      : stream_tcp_connect(o->loop, &o->address, ops, sink);
 }

@@ -13,6 +13,7 @@
 #include <gossamer/tls.h>
 
 struct fetch;
+struct gs_netns_path;
 
 enum fetch_protocol {
     FETCH_TCP,   /* only test the port: see stream_tcp_test() */
@@ -50,7 +51,8 @@ struct fetch_options { /* borrowed until fetch_start() returns, except for event
     struct gs_loop *loop;
     enum fetch_protocol protocol;
     struct gs_addr address;
-    const char *socket; /* the path of a unix socket instead; NULL: use the address */
+    const struct gs_netns_path *path; /* connect from inside a pod; NULL: from this host */
+    const char *socket;               /* the path of a unix socket instead; NULL: use the address */
     /* For FETCH_HTTP1: an open connection to use instead of `address`, or NULL. The fetch takes
      * ownership of it. */
     const int *fd;

@@ -10,6 +10,7 @@
 
 #include "mesh/instances/announce.h"
 #include "mesh/instances/host_names.h"
+#include "mesh/instances/served.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/workloads.h"
 
@@ -197,6 +198,7 @@ node_instances_update(struct node *n)
     /* A starting node accepts connections only when all instances have had a health check. The last
      * unchecked one may just have been removed. */
     node_services_accept(n);
+    served_poll(n->workloads->served);
     return change;
 }
 
@@ -239,6 +241,7 @@ node_instances_stop(struct node *n)
     n->instances->announce = NULL;
     gs_loop_disarm(n->loop, &n->instances->review);
     host_names_stop(n->workloads->host_names);
+    served_stop(n->workloads->served);
     gs_list_remove(&n->instances->watch.link);
     GS_LIST_EACH_SAFE(l, &n->instance_watches) {
         struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);

@@ -17,6 +17,7 @@
 #include "mesh/config/config.h"
 #include "mesh/instances/health.h"
 #include "mesh/instances/host_names.h"
+#include "mesh/instances/served.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/workloads.h"
 
@@ -59,6 +60,7 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
     if (set_health(n, check, verdict) == GS_E_OK)
         (void)node_records_flush(n->records);
     node_services_accept(n);
+    served_poll(n->workloads->served);
 }
 
 static const char *
@@ -148,6 +150,27 @@ put_fewer(struct node *n, const struct local_service *s, struct model_service *m
     while (model_set_service(n->model, m, NULL) != GS_E_OK && m->instance_count > 0);
 }
 
+/* The lists that `models: auto` has read are not known when a service is declared, so they could
+ * make its record too large later. In that case they are all left out, because the record must go
+ * on reporting the health of the instances. */
+static void
+leave_out_read_models(struct node *n, const struct local_service *s, struct model_service *m,
+                      struct model_instance *instances)
+{
+    struct gs_why why;
+    size_t count = 0;
+
+    for (size_t i = 0; i < s->instance_count; i++)
+        count += s->instances[i].reads_models;
+    if (count == 0 || model_check_service(n->model, m, &why) != GS_E_LIMIT)
+        return;
+    LOG_WARN("models.left_out", "service=%s.%s:%u why=\"%s\"", s->name, s->ns, s->port, why.text);
+    for (size_t i = 0; i < s->instance_count; i++) {
+        if (s->instances[i].reads_models)
+            instances[i].serving.models = MODELS_UNREAD;
+    }
+}
+
 /* Puts a service into the model. If its instances do not all fit into one gossip record, those that
  * are leaving are dropped at once, without draining. */
 static void
@@ -159,6 +182,7 @@ put_service(struct node *n, const struct local_service *s)
 
     gs_arena_init(&arena, NULL, 0, 4096);
     m = service_of(s, &arena);
+    leave_out_read_models(n, s, &m, (struct model_instance *)(uintptr_t)m.instances);
     if (model_set_service(n->model, &m, &why) != GS_E_OK) {
         while (m.instance_count > 0 && m.instances[m.instance_count - 1].leaving)
             m.instance_count--; /* leaving instances come last */

@@ -15,6 +15,7 @@
 #include "mesh/node/node.h"
 #include "mesh/instances/host_names.h"
 #include "mesh/instances/lease.h"
+#include "mesh/instances/served.h"
 #include "mesh/instances/services.h"
 
 /* How long a leaving instance keeps its identity at most. Otherwise one endless request would keep
@@ -346,6 +347,15 @@ with_owner(const struct node_workloads *w, struct workload_port p, const struct 
     return p;
 }
 
+static struct workload_port
+with_models(const struct node_workloads *w, struct workload_port p)
+{
+    p.reads_models = p.address.family != 0 && serving_is_unread(&p.serving);
+    if (p.reads_models)
+        p.serving.models = served_use(w->served, &p.address);
+    return p;
+}
+
 /* Adds a declared workload, with the owners of its sockets. The kernel is asked only if no current
  * owner is known, because the health checks find all other changes. */
 static void
@@ -375,7 +385,7 @@ add_declared(struct builder *b, const struct node_workloads *w, const struct wor
             o = next_owner(o, HEALTH_UNKNOWN, NULL);
         if (has_owner)
             put_owner(&b->owners, o);
-        ports[copy.port_count++] = with_owner(w, *p, &o);
+        ports[copy.port_count++] = with_models(w, with_owner(w, *p, &o));
     }
     if (copy.port_count > 0 || from->port_count == 0)
         *GS_VEC_PUSH(&b->all) = copy;
@@ -526,6 +536,7 @@ node_workloads_publish(struct node_workloads *w, const char *in_use)
         }
     }
     host_names_sweep(w->host_names);
+    served_sweep(w->served);
     for (size_t i = 0; i < former->count; i++)
         add_leaving(&b, w, &former->items[i], in_use);
     gs_free(w->owners.items);
@@ -617,6 +628,8 @@ node_workloads_start(struct node_workloads *w, const struct instance_owners *kno
             last.is_current = last.uid != GS_UID_NONE;
             last = next_owner(last, is_up ? HEALTH_UP : HEALTH_DOWN, NULL);
             put_owner(&w->owners, last);
+            if (in->serving.models)
+                served_restore(w->served, &in->address, in->serving.models);
             *GS_VEC_PUSH(&b.all) = workload_of_former(s, account, in, &last, &b.arena);
         }
     }
@@ -632,6 +645,7 @@ node_workloads_new(struct node *n)
 
     w->node = n;
     w->host_names = host_names_new(n);
+    w->served = served_new(n);
     *GS_VEC_PUSH(&w->outbounds) = c->proxy.outbound;
     /* Keep the order in which listeners_bind() binds these listeners. */
     for (size_t i = 0; i < c->services.count; i++) {
@@ -655,6 +669,7 @@ node_workloads_free(struct node_workloads *w)
     }
     workload_table_unref(w->table);
     host_names_free(w->host_names);
+    served_free(w->served);
     gs_free(w->sources.items);
     gs_free(w->outbounds.items);
     gs_free(w->owners.items);

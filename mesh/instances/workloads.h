@@ -52,6 +52,7 @@ struct node_workloads {
     GS_VEC(struct workload_source) sources; /* sorted by kind and name */
     struct instance_owners owners;
     struct host_names *host_names;
+    struct served *served;
     /* The number of tables that were published so far. workload.departure identifies a table by
      * this number. */
     uint64_t changes;

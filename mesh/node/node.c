@@ -58,6 +58,7 @@
 #include "mesh/node/running.h"
 #include "mesh/instances/services.h"
 #include "mesh/instances/host_names.h"
+#include "mesh/instances/served.h"
 #include "mesh/instances/workloads.h"
 #include "mesh/host/notify.h"
 #include "mesh/host/watchdog.h"
@@ -775,6 +776,7 @@ running_commit(struct running *r, enum supervisor_state state)
     gs_file_lock_note(r->lock_fd, r->config->admin.socket);
     registry_start(r->node.registry);
     host_names_start(r->node.workloads->host_names);
+    served_start(r->node.workloads->served);
     listeners_commit(&r->listeners, r->node.notify);
     supervisor_start(&r->supervisor, &r->node, state);
     report_started(r, r->node.proxy ? r->options->workers : 0);

@@ -5,3 +5,6 @@
 /* Bytes of all names of one instance's models. All instances of a service on a node share one
  * record of OBJECT_BYTES_MAX, so this leaves room for 15 instances with the longest list. */
 #define SERVED_MODELS_BYTES_MAX 4096
+#define SERVED_RESPONSE_BYTES_MAX (256 * 1024) /* an instance's response to GET /v1/models */
+#define SERVED_READ_MS 30000 /* `models: auto` reads an instance's list this often */
+#define SERVED_RETRY_MS 2000 /* after a failure, the list is read again after this time */

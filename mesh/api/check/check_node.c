@@ -30,6 +30,7 @@
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/host_names.h"
+#include "mesh/instances/served.h"
 #include "mesh/instances/registry.h"
 #include "mesh/node/reload.h"
 #include "mesh/instances/services.h"
@@ -377,6 +378,23 @@ put_containers(struct check_lines *l, const struct node *n)
                   check_names_text(&shared));
 }
 
+static void
+put_served(struct check_lines *l, const struct node *n)
+{
+    struct check_names unread = { .count = 0 };
+    char text[GS_ADDR_TEXT];
+    struct gs_addr instance;
+    const char *why;
+
+    for (size_t at = 0; (why = served_next_problem(n->workloads->served, &at, &instance));)
+        check_names_add(&unread, "%s (%s)", gs_addr_text(&instance, text), why);
+    if (unread.count > 0)
+        check_put(l, "data plane", "models", CHECK_WARNING,
+                  "replace models: auto with a list of names, or of patterns such as lora-*",
+                  "the models of these instances could not all be read: %s",
+                  check_names_text(&unread));
+}
+
 /* Warns of the endpoints outside the mesh whose last connection failed, and returns their number.
  * Sets *any if there is an endpoint outside the mesh at all. */
 static size_t
@@ -541,6 +559,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_foreign_listeners(l, snapshot_current(n->hub)->workloads);
     put_workloads(l, snapshot_current(n->hub)->workloads);
     put_containers(l, n);
+    put_served(l, n);
     put_services(l, n, snapshot_current(n->hub));
     put_limits(l, n);
     put_access_log(l, n);
