@@ -163,7 +163,7 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 #
 # A ceiling covers the .c and .h files of a folder and its subfolders; 'mesh' has only its own files.
 # A commit that raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 166400
+PRODUCT_MAX = 166500
 CEILINGS = {
     'gossip': 12700, 'include': 6200, 'mesh': 100, 'mesh/api': 9500, 'mesh/base': 14600,
     'mesh/budgets': 1200, 'mesh/capture': 4600, 'mesh/cli': 6800, 'mesh/config': 5100, 'mesh/cost': 1400,

@@ -188,6 +188,7 @@ unit_tests = {
     'tokens': proxy_dep,
     'unframe': proxy_dep,
     'prompt': proxy_dep,
+    'prefix': proxy_dep,
     'serving': mesh_dep,
     'protocols': proxy_dep,
     'corporate': proxy_dep,

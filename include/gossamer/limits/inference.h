@@ -8,3 +8,8 @@
 #define SERVED_RESPONSE_BYTES_MAX (256 * 1024) /* an instance's response to GET /v1/models */
 #define SERVED_READ_MS 30000 /* `models: auto` reads an instance's list this often */
 #define SERVED_RETRY_MS 2000 /* after a failure, the list is read again after this time */
+
+/* ---- prompts ---- */
+#define PREFIX_BLOCK_BYTES 2048 /* prompts are compared in blocks of this size */
+#define PREFIX_HASHES_MAX 128   /* hashes of one prompt; they cover its first 4 MiB */
+#define SEEN_BLOCKS_MAX 16384   /* blocks of prompts that a node remembers for each instance */
