@@ -134,6 +134,7 @@ proxy_sources = files(
     'http2/h2_send.c',
     'http2/h2_server.c',
     'http2/h2_stream.c',
+    'inference/bid.c',
     'inference/prefix.c',
     'mux/mux.c',
     'pods/pod_path.c',

@@ -189,6 +189,7 @@ unit_tests = {
     'unframe': proxy_dep,
     'prompt': proxy_dep,
     'prefix': proxy_dep,
+    'bid': proxy_dep,
     'serving': mesh_dep,
     'protocols': proxy_dep,
     'corporate': proxy_dep,

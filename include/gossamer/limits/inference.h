@@ -9,6 +9,19 @@
 #define SERVED_READ_MS 30000 /* `models: auto` reads an instance's list this often */
 #define SERVED_RETRY_MS 2000 /* after a failure, the list is read again after this time */
 
+/* ---- bids ---- */
+/* The instances that are asked for a bid. Of more, a quarter is drawn at random, and the prompt's
+ * first block selects the rest, so that all callers find the instances that have seen it. */
+#define BIDDERS_MAX 32
+#define BID_WAIT_MS 250 /* without any bid of another node in this time, the node stops waiting */
+#define BID_LATE_MS 20  /* after the first bid of another node, the others get this long */
+/* How often a request can be placed again, because its slot was taken, another instance has become
+ * free, or its own is leaving. */
+#define PLACEMENT_MOVES_MAX 5
+/* After about this time in a queue, and then as often, a request looks for a free instance. */
+#define RECHECK_MS 500
+#define RECHECK_GAP_MS 100 /* each worker does that at most once in this time for a service */
+
 /* ---- prompts ---- */
 #define PREFIX_BLOCK_BYTES 2048 /* prompts are compared in blocks of this size */
 #define PREFIX_HASHES_MAX 128   /* hashes of one prompt; they cover its first 4 MiB */
