@@ -11,17 +11,17 @@
 #define EVENTS_PER_BLOCK 256
 
 void
-queue_init(struct queue *q)
+queue_start(struct queue *q)
 {
     *q = (struct queue){ 0 };
 }
 
 void
-queue_fini(struct queue *q)
+queue_stop(struct queue *q)
 {
     struct event *e;
 
-    while ((e = queue_next(q)))
+    while ((e = queue_pop(q)))
         queue_drop(q, e);
     while (q->free_parcels) {
         struct parcel *p = q->free_parcels;
@@ -101,7 +101,7 @@ queue_put(struct queue *q, struct event *e, uint64_t at_ns)
 }
 
 struct event *
-queue_next(struct queue *q)
+queue_pop(struct queue *q)
 {
     struct event *first;
     struct queue_cell last;

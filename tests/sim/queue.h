@@ -62,12 +62,12 @@ struct queue {
     size_t block_count;
 };
 
-void queue_init(struct queue *q);
-void queue_fini(struct queue *q); /* frees all remaining events too */
+void queue_start(struct queue *q);
+void queue_stop(struct queue *q); /* frees all remaining events too */
 /* Returns a zeroed event. Fill it and put it into the queue, or drop it. */
 struct event *queue_event(struct queue *q, enum event_type type);
 void queue_put(struct queue *q, struct event *e, uint64_t at_ns);
-struct event *queue_next(struct queue *q);         /* NULL when empty; the caller must drop it */
+struct event *queue_pop(struct queue *q);          /* NULL when empty; the caller must drop it */
 uint64_t queue_next_ns(const struct queue *q);     /* UINT64_MAX when empty */
 void queue_drop(struct queue *q, struct event *e); /* also releases its parcel */
 

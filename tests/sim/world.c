@@ -82,7 +82,7 @@ world_new(const struct world_options *o)
     w->operators = world_rng(w, "operators");
     for (unsigned f = 0; f < FAULTS; f++)
         w->faults[f] = world_rng(w, fault_name((enum fault)f));
-    queue_init(&w->queue);
+    queue_start(&w->queue);
     trace_init(&w->trace, o->out ? o->trace : TRACE_NONE, o->out);
     net_init(w);
     ledger_init(&w->ledger, 16);
@@ -102,7 +102,7 @@ world_free(struct world *w)
     for (uint32_t i = 0; i < w->count; i++)
         host_fini(w, &w->hosts[i]);
     net_fini(w);
-    queue_fini(&w->queue);
+    queue_stop(&w->queue);
     tcps_fini(&w->tcp);
     watches_fini(&w->watches);
     gs_free(w->views.ns);
@@ -168,7 +168,7 @@ void
 world_run(struct world *w, uint64_t until_ns)
 {
     while (!w->over && queue_next_ns(&w->queue) <= until_ns) {
-        struct event *e = queue_next(&w->queue);
+        struct event *e = queue_pop(&w->queue);
 
         GS_ASSERT(e->at_ns >= w->now_ns);
         w->now_ns = e->at_ns;

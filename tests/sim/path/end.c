@@ -590,7 +590,7 @@ ends_forget(void)
     /* Packets in the event queue are freed with their events. */
     struct event *e;
 
-    while ((e = queue_next(&machines.queue))) {
+    while ((e = queue_pop(&machines.queue))) {
         if (e->act == on_packet)
             gs_free(e->subject);
         queue_drop(&machines.queue, e);

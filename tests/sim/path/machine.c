@@ -43,7 +43,7 @@ machines_start(uint64_t seed, uint32_t count)
     GS_ASSERT(count <= MACHINES_MAX);
     GS_ASSERT(m->count == 0);
     *m = (struct machines){ .now_ns = BEGIN_NS, .count = count, .delay_ns = 100000 };
-    queue_init(&m->queue);
+    queue_start(&m->queue);
     trace_init(&m->trace, TRACE_NONE, NULL);
     gs_rng_init(&m->links, seed ^ 1);
     gs_rng_init(&m->system, seed ^ 2);
@@ -67,14 +67,14 @@ machines_stop(void)
     loops_forget();
     for (uint32_t i = 0; i < machines.count; i++)
         disk_lose(&machines.at[i]);
-    queue_fini(&machines.queue);
+    queue_stop(&machines.queue);
     machines.count = 0;
 }
 
 bool
 machines_step(void)
 {
-    struct event *e = queue_next(&machines.queue);
+    struct event *e = queue_pop(&machines.queue);
 
     if (!e)
         return false;
