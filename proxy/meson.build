@@ -136,6 +136,7 @@ proxy_sources = files(
     'http2/h2_stream.c',
     'inference/bid.c',
     'inference/prefix.c',
+    'inference/queue.c',
     'mux/mux.c',
     'pods/pod_path.c',
     'pods/pod_ports.c',

@@ -190,6 +190,7 @@ unit_tests = {
     'prompt': proxy_dep,
     'prefix': proxy_dep,
     'bid': proxy_dep,
+    'queue': proxy_dep,
     'serving': mesh_dep,
     'protocols': proxy_dep,
     'corporate': proxy_dep,

@@ -9,6 +9,14 @@
 #define SERVED_READ_MS 30000 /* `models: auto` reads an instance's list this often */
 #define SERVED_RETRY_MS 2000 /* after a failure, the list is read again after this time */
 
+/* ---- slots ---- */
+/* A request that has waited this long for a slot gets 503. If its route has a timeout, that applies
+ * instead, up to SLOT_WAIT_MAX_MS. */
+#define SLOT_WAIT_MS 60000
+#define SLOT_WAIT_MAX_MS 3600000 /* the longest wait for a slot, whatever the route's timeout is */
+/* Requests that wait for one instance. Beyond that, the caller with the most loses its newest. */
+#define SLOT_WAITING_MAX 1024
+
 /* ---- bids ---- */
 /* The instances that are asked for a bid. Of more, a quarter is drawn at random, and the prompt's
  * first block selects the rest, so that all callers find the instances that have seen it. */
