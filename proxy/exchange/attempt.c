@@ -25,6 +25,7 @@
 #include "proxy/authz/end_user.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
+#include "proxy/exchange/connection.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
@@ -193,48 +194,6 @@ attempt_send(struct exchange *x, struct upstream *conn)
         side_resume(x->downstream);
 }
 
-/* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in
- * HTTP/2, whatever the service declares, because gRPC servers need that. So is an HTTP/2 request
- * from another node, because that node has already chosen the version by the service's connection
- * policy. With TLS, ALPN makes the final choice. */
-static const struct upstream_protocol *
-protocol_for(const struct exchange *x)
-{
-    const struct connection_policy *policy = x->route.subset->connections;
-    const struct endpoint *e = x->attempt.endpoint;
-    const struct head *h = &x->head;
-    bool http2 = e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC;
-
-    if (h->is_connect || (h->upgrade.len > 0 && !(http2 && upgrade_is_optional(h->upgrade))))
-        http2 = false;
-    else if (x->route.inbound || x->route.egress || h->is_grpc)
-        http2 = http2 || h->http2;
-    else if (policy && (policy->client_protocol || policy->upgrade_h2))
-        http2 = policy->client_protocol ? http2 || h->http2 : true;
-    else if (e->protocol == WORKLOAD_AUTO)
-        http2 = h->http2 || (e->origin && e->origin->tls);
-    return http2 ? &upstream_http2 : &upstream_http1;
-}
-
-/* Restricts which requests may share an HTTP/2 connection with this request, if it has large
- * headers or authenticates its whole connection, as NTLM does (see struct upstream_options). A
- * connection to another node needs no such restriction. That node accepts any headers that this
- * node accepts, and applies the restriction itself when it connects to its instance. */
-static void
-limit_sharing(const struct exchange *x, struct upstream_options *o)
-{
-    const struct endpoint *e = x->attempt.endpoint;
-    bool is_shared = o->protocol == &upstream_http2 && (e->local || e->origin);
-    size_t bytes = is_shared ? head_list_bytes(&x->head) : 0;
-
-    o->head_kib = bytes > H2_SHARED_HEAD_BYTES ? (uint16_t)(bytes / 1024) : 0;
-    /* A head with very many fields gets an extra size here, so that it counts as larger than any
-     * head with a usual number of fields. */
-    if (is_shared && x->head.count > HEAD_FIELDS_USUAL)
-        o->head_kib += HEAD_WRITTEN_MAX / 1024;
-    o->is_exclusive = is_shared && e->origin && origin_logs_in(&x->head);
-}
-
 /* For a target that names a service of the mesh: sends the attempt there, or fails it with a DNS
  * error if the service is missing. Returns false if the name is an ordinary DNS host after all. */
 static bool
@@ -256,7 +215,6 @@ static void
 get_connection(struct exchange *x, enum pool_want want)
 {
     struct attempt *a = &x->attempt;
-    const struct subset *s = x->route.subset;
     struct upstream *conn = NULL;
     enum reason r;
 
@@ -271,13 +229,7 @@ get_connection(struct exchange *x, enum pool_want want)
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->upstream.pool, &a->waiter);
-    a->waiter.options.protocol = protocol_for(x);
-    limit_sharing(x, &a->waiter.options);
-    a->waiter.options.policy = s->connections;
-    a->waiter.options.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
-    a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
-                                  ? &x->worker->proxy->usages[s->stat_out]
-                                  : NULL;
+    connection_describe(x, &a->waiter.options);
     if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && send_to_service(x))
         return;
     if (x->root->cluster && !pod_path_prepare(x))
@@ -383,26 +335,6 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
                       : balance_pick(x->worker, s, tried, &x->attempt.trial);
 }
 
-/* Chooses which connections of the pool the request may use. We cannot know when a server outside
- * the mesh closes idle connections. So a request to such a server gets a reused connection only if
- * it could be sent again, as with Squid. */
-static enum pool_want
-connection_for(const struct exchange *x)
-{
-    const struct head *h = &x->head;
-
-    if (h->is_connect)
-        return POOL_NEW;
-    if (x->route.egress && !h->http2) {
-        bool may_repeat =
-            h->idempotent && h->framing != FRAMING_CHUNKED && h->length <= BUDGET_SMALL_BYTES;
-
-        if (!may_repeat)
-            return POOL_NEW;
-    }
-    return h->idempotent ? POOL_ANY : POOL_CHECKED;
-}
-
 static inline void
 admit_and_connect(struct exchange *x)
 {
@@ -468,25 +400,6 @@ attempt_continue(struct exchange *x)
 }
 
 /* ---- retries ---- */
-
-/* Returns how far the request had come when its connection failed or its time ran out. */
-static enum request_progress
-progress_of(const struct exchange *x, enum reason r)
-{
-    if (gs_fsm_is(&x->fsm, X_WAITING) || r == REASON_UPSTREAM_UNREAD ||
-        (r == REASON_CONNECT_REFUSED && x->attempt.proxied_to))
-        return x->attempt.got_interim ? REQUEST_SENT : REQUEST_UNPROCESSED;
-    if (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET)
-        return REQUEST_SENT;
-    if (r != REASON_RESPONSE_TIMEOUT && r != REASON_MOVED && r != REASON_UPSTREAM_BROKE)
-        return REQUEST_PROCESSED;
-    if (x->attempt.got_interim || x->attempt.held_for != HOLD_NONE)
-        return REQUEST_SENT;
-    return r == REASON_UPSTREAM_BROKE ||
-                   x->attempt.protocol->has_responded(model_names_unwrap(x->attempt.upstream))
-               ? REQUEST_PROCESSED
-               : REQUEST_SENT;
-}
 
 struct failure {
     /* Why the attempt failed. It is REASON_NONE if a response has arrived, but the rule retries its
@@ -625,19 +538,6 @@ reconnect(struct exchange *x)
     return true;
 }
 
-/* Returns the reason to use for a failed attempt. Some reasons imply that the endpoint has not read
- * the request. But if the endpoint has sent an interim (1xx) response, it has read the request, so
- * such a reason is replaced with REASON_UPSTREAM_RESET. */
-static enum reason
-credible_reason(const struct exchange *x, enum reason r)
-{
-    bool denies = r == REASON_UPSTREAM_UNREAD || retries_cause(r) == RETRY_CONNECT ||
-                  retries_cause(r) == RETRY_REFUSED;
-
-    return denies && gs_fsm_is(&x->fsm, X_SENT) && x->attempt.got_interim ? REASON_UPSTREAM_RESET
-                                                                          : r;
-}
-
 /* If the TCP connect to another node times out, the stream that waits for it is reported as
  * refused. So during a reconnect, such a refusal counts as a timeout too. */
 static bool
@@ -651,7 +551,7 @@ has_connect_timed_out(const struct exchange *x, enum reason r)
 void
 attempt_failed(struct exchange *x, enum reason reported)
 {
-    enum reason r = credible_reason(x, reported);
+    enum reason r = retries_credible_reason(x, reported);
     bool stale = gs_fsm_is(&x->fsm, X_SENT) && x->attempt.reused &&
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
@@ -676,7 +576,7 @@ attempt_failed(struct exchange *x, enum reason reported)
     if (!hold_may_cause(x, r) &&
         (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x))))
         result_failure(x, r);
-    if (!retry(x, &(struct failure){ r, progress_of(x, r), stale }))
+    if (!retry(x, &(struct failure){ r, retries_progress(x, r), stale }))
         fail_exchange(x, r);
 }
 
@@ -966,5 +866,5 @@ attempt_init(struct exchange *x)
 void
 attempt_retry_elsewhere(struct exchange *x)
 {
-    (void)retry(x, &(struct failure){ REASON_MOVED, progress_of(x, REASON_MOVED), false });
+    (void)retry(x, &(struct failure){ REASON_MOVED, retries_progress(x, REASON_MOVED), false });
 }

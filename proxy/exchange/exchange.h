@@ -355,6 +355,12 @@ void attempt_retry_elsewhere(struct exchange *x);
 enum retry_cause retries_cause(enum reason r); /* the cause under which a retry is counted */
 /* Takes one retry from the limits. Returns false if the retry budget or maxRetries allows none. */
 bool retries_spend(struct exchange *x);
+/* Returns how far the request had come when its connection failed or its time ran out. */
+enum request_progress retries_progress(const struct exchange *x, enum reason r);
+/* Returns the reason to use for a failed attempt. Some reasons imply that the endpoint has not read
+ * the request. But if the endpoint has sent an interim (1xx) response, it has read the request, so
+ * such a reason is replaced with REASON_UPSTREAM_RESET. */
+enum reason retries_credible_reason(const struct exchange *x, enum reason r);
 void retries_end(struct exchange *x); /* stops counting the exchange as a retry in flight */
 /* Is there an endpoint that was not tried yet? */
 bool retries_have_endpoint(const struct exchange *x);

@@ -1,10 +1,12 @@
-/* retries.c - finds the endpoints that a retry may use, and counts the retry against its limits. A
- * retry stays in the subset that the rule has chosen, but moves to the newest snapshot, so that it
- * sees the current endpoints. */
+/* retries.c - finds the endpoints that a retry may use and how far a failed attempt had come,
+ * and counts the retry against its limits. A retry stays in the subset that the rule has chosen,
+ * but moves to the newest snapshot, so that it sees the current endpoints. */
 #include "proxy/agents/llm.h"
+#include "proxy/agents/model_names.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/route/rule.h"
 
 /* Returns the exchange's subset in the newest snapshot, and sets *service. Returns NULL if the
@@ -216,4 +218,32 @@ retries_cause(enum reason r)
     default:
         return RETRY_RESET;
     }
+}
+
+enum request_progress
+retries_progress(const struct exchange *x, enum reason r)
+{
+    if (gs_fsm_is(&x->fsm, X_WAITING) || r == REASON_UPSTREAM_UNREAD ||
+        (r == REASON_CONNECT_REFUSED && x->attempt.proxied_to))
+        return x->attempt.got_interim ? REQUEST_SENT : REQUEST_UNPROCESSED;
+    if (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET)
+        return REQUEST_SENT;
+    if (r != REASON_RESPONSE_TIMEOUT && r != REASON_MOVED && r != REASON_UPSTREAM_BROKE)
+        return REQUEST_PROCESSED;
+    if (x->attempt.got_interim || x->attempt.held_for != HOLD_NONE)
+        return REQUEST_SENT;
+    return r == REASON_UPSTREAM_BROKE ||
+                   x->attempt.protocol->has_responded(model_names_unwrap(x->attempt.upstream))
+               ? REQUEST_PROCESSED
+               : REQUEST_SENT;
+}
+
+enum reason
+retries_credible_reason(const struct exchange *x, enum reason r)
+{
+    bool denies = r == REASON_UPSTREAM_UNREAD || retries_cause(r) == RETRY_CONNECT ||
+                  retries_cause(r) == RETRY_REFUSED;
+
+    return denies && gs_fsm_is(&x->fsm, X_SENT) && x->attempt.got_interim ? REASON_UPSTREAM_RESET
+                                                                          : r;
 }

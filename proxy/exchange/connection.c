@@ -1,0 +1,85 @@
+/* connection.c - chooses the protocol of an attempt, and which connections it may share or
+ * reuse. */
+#include "proxy/exchange/connection.h"
+
+#include <gossamer/limits/http.h>
+#include <gossamer/limits/services.h>
+
+#include "proxy/exchange/origin.h"
+#include "proxy/exchange/upgrade.h"
+
+/* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in
+ * HTTP/2, whatever the service declares, because gRPC servers need that. So is an HTTP/2 request
+ * from another node, because that node has already chosen the version by the service's connection
+ * policy. With TLS, ALPN makes the final choice. */
+static const struct upstream_protocol *
+protocol_for(const struct exchange *x)
+{
+    const struct connection_policy *policy = x->route.subset->connections;
+    const struct endpoint *e = x->attempt.endpoint;
+    const struct head *h = &x->head;
+    bool http2 = e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC;
+
+    if (h->is_connect || (h->upgrade.len > 0 && !(http2 && upgrade_is_optional(h->upgrade))))
+        http2 = false;
+    else if (x->route.inbound || x->route.egress || h->is_grpc)
+        http2 = http2 || h->http2;
+    else if (policy && (policy->client_protocol || policy->upgrade_h2))
+        http2 = policy->client_protocol ? http2 || h->http2 : true;
+    else if (e->protocol == WORKLOAD_AUTO)
+        http2 = h->http2 || (e->origin && e->origin->tls);
+    return http2 ? &upstream_http2 : &upstream_http1;
+}
+
+/* Restricts which requests may share an HTTP/2 connection with this request, if it has large
+ * headers or authenticates its whole connection, as NTLM does (see struct upstream_options). A
+ * connection to another node needs no such restriction. That node accepts any headers that this
+ * node accepts, and applies the restriction itself when it connects to its instance. */
+static void
+limit_sharing(const struct exchange *x, struct upstream_options *o)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    bool is_shared = o->protocol == &upstream_http2 && (e->local || e->origin);
+    size_t bytes = is_shared ? head_list_bytes(&x->head) : 0;
+
+    o->head_kib = bytes > H2_SHARED_HEAD_BYTES ? (uint16_t)(bytes / 1024) : 0;
+    /* A head with very many fields gets an extra size here, so that it counts as larger than any
+     * head with a usual number of fields. */
+    if (is_shared && x->head.count > HEAD_FIELDS_USUAL)
+        o->head_kib += HEAD_WRITTEN_MAX / 1024;
+    o->is_exclusive = is_shared && e->origin && origin_logs_in(&x->head);
+}
+
+void
+connection_describe(struct exchange *x, struct upstream_options *o)
+{
+    const struct subset *s = x->route.subset;
+
+    o->protocol = protocol_for(x);
+    limit_sharing(x, o);
+    o->policy = s->connections;
+    o->dial = x->attempt.endpoint->origin || s->tls ? origin_target(x) : NULL;
+    o->usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
+                   ? &x->worker->proxy->usages[s->stat_out]
+                   : NULL;
+}
+
+/* Chooses which connections of the pool the request may use. We cannot know when a server outside
+ * the mesh closes idle connections. So a request to such a server gets a reused connection only if
+ * it could be sent again, as with Squid. */
+enum pool_want
+connection_for(const struct exchange *x)
+{
+    const struct head *h = &x->head;
+
+    if (h->is_connect)
+        return POOL_NEW;
+    if (x->route.egress && !h->http2) {
+        bool may_repeat =
+            h->idempotent && h->framing != FRAMING_CHUNKED && h->length <= BUDGET_SMALL_BYTES;
+
+        if (!may_repeat)
+            return POOL_NEW;
+    }
+    return h->idempotent ? POOL_ANY : POOL_CHECKED;
+}
