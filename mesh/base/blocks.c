@@ -10,6 +10,7 @@
 
 #define BLOCK_ROOM (BLOCK_BYTES - sizeof(struct gs_block))
 #define SMALL_ROOM (BLOCK_SMALL_BYTES - sizeof(struct gs_block))
+#define SPARE_FROM_BYTES (128 * 1024) /* malloc() reuses smaller buffers by itself */
 
 void
 gs_block_pool_init(struct gs_block_pool *p)
@@ -37,6 +38,7 @@ gs_block_pool_trim(struct gs_block_pool *p)
     }
     p->free_count = 0;
     gs_cache_trim(&p->cache);
+    gs_buf_fini(&p->spare);
 }
 
 static void
@@ -68,12 +70,39 @@ gs_block_pool_charge_library(struct gs_block_pool *p, struct gs_library_use *u, 
         gs_block_pool_charge(p, &u->rest, u->bytes - state);
 }
 
-gs_err
-gs_block_pool_append(const struct gs_block_pool *p, struct gs_buf *b, struct gs_slice bytes)
+static void
+move_to_spare(struct gs_block_pool *p, struct gs_buf *b)
 {
+    struct gs_buf moved = { .ptr = p->spare.ptr, .cap = p->spare.cap, .max = b->max };
+
+    p->spare = (struct gs_buf){ 0 };
+    (void)gs_buf_put_slice(&moved, gs_buf_slice(b));
+    gs_buf_fini(b);
+    *b = moved;
+}
+
+gs_err
+gs_block_pool_append(struct gs_block_pool *p, struct gs_buf *b, struct gs_slice bytes)
+{
+    bool becomes_large = b->len + bytes.len > SPARE_FROM_BYTES && b->len + bytes.len > b->cap;
+
     if (p->frugal)
         gs_trim_grow(b, bytes.len);
+    else if (becomes_large && !b->failed && p->spare.cap > b->cap && p->spare.cap <= b->max)
+        move_to_spare(p, b);
     return gs_buf_put_slice(b, bytes);
+}
+
+void
+gs_block_pool_recycle(struct gs_block_pool *p, struct gs_buf *b)
+{
+    if (!p->frugal && b->cap > SPARE_FROM_BYTES && b->cap > p->spare.cap &&
+        b->cap <= SPARE_BYTES_MAX) {
+        gs_buf_fini(&p->spare);
+        p->spare = *b;
+        gs_buf_init(b, b->max);
+    }
+    gs_buf_fini(b);
 }
 
 size_t

@@ -98,7 +98,7 @@ static void
 on_data(struct side *to, struct gs_slice bytes)
 {
     struct part *p = of_response(to);
-    const struct gs_block_pool *pool = &p->listing->exchange->worker->loop->blocks;
+    struct gs_block_pool *pool = &p->listing->exchange->worker->loop->blocks;
 
     p->is_good = p->is_good && gs_block_pool_append(pool, &p->body, bytes) == GS_E_OK;
     charge(p);

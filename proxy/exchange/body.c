@@ -33,7 +33,7 @@ exchange_charge(struct exchange *x)
 void
 body_drop(struct exchange *x, enum request_body why)
 {
-    gs_buf_fini(&x->body.kept);
+    gs_block_pool_recycle(&x->worker->loop->blocks, &x->body.kept);
     x->body.state = why;
     x->body.unsent = 0;
     if (x->body.replay.bytes > 0)

@@ -140,6 +140,37 @@ test_blocks(void **state)
     gs_block_pool_fini(&pool);
 }
 
+static void
+test_a_large_buffer_is_reused(void **state)
+{
+    static char piece[300000];
+    struct gs_block_pool pool;
+    struct gs_buf b;
+    const char *first;
+
+    (void)state;
+    gs_block_pool_init(&pool);
+    gs_buf_init(&b, 4 * SPARE_BYTES_MAX);
+    assert_int_equal(gs_block_pool_append(&pool, &b, gs_slice(piece, sizeof(piece))), GS_E_OK);
+    first = b.ptr;
+    gs_block_pool_recycle(&pool, &b);
+
+    assert_int_equal(gs_block_pool_append(&pool, &b, GS_SLICE("start")), GS_E_OK);
+    assert_ptr_equal(pool.spare.ptr, first); /* a small buffer does not take it */
+    assert_int_equal(gs_block_pool_append(&pool, &b, gs_slice(piece, sizeof(piece))), GS_E_OK);
+    assert_true(b.ptr == first && !pool.spare.ptr && b.len == 5 + sizeof(piece));
+    assert_memory_equal(b.ptr, "start", 5);
+
+    pool.frugal = true;
+    gs_block_pool_recycle(&pool, &b);
+    assert_null(pool.spare.ptr);
+    pool.frugal = false;
+    assert_non_null(gs_buf_reserve(&b, SPARE_BYTES_MAX + 1));
+    gs_block_pool_recycle(&pool, &b);
+    assert_null(pool.spare.ptr);
+    gs_block_pool_fini(&pool);
+}
+
 /* Whatever it returns is large enough and has one owner, and it keeps no more than its limit. */
 static void
 test_cache_reuses_memory_within_its_limit(void **state)
@@ -177,6 +208,7 @@ main(void)
         cmocka_unit_test(test_against_model),
         cmocka_unit_test(test_empty),
         cmocka_unit_test(test_blocks),
+        cmocka_unit_test(test_a_large_buffer_is_reused),
         cmocka_unit_test(test_cache_reuses_memory_within_its_limit),
     };
 

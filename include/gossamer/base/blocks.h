@@ -59,6 +59,7 @@ struct gs_block_pool {
     void *arg;
     size_t reported_bytes;
     struct gs_cache cache; /* for small blocks, and for other small objects of the loop */
+    struct gs_buf spare;   /* see gs_block_pool_recycle() */
 };
 
 /* The memory that a library such as nghttp2 or OpenSSL holds for one connection. It starts
@@ -89,7 +90,11 @@ void gs_block_pool_charge_library(struct gs_block_pool *p, struct gs_library_use
  * may move, and its old copy stays resident without being counted. With 150 uploads at the same
  * time, that would be 30 MiB. So while many buffers are in use (p->frugal), this returns the pages
  * of the old copy to the system at once. */
-gs_err gs_block_pool_append(const struct gs_block_pool *p, struct gs_buf *b, struct gs_slice bytes);
+gs_err gs_block_pool_append(struct gs_block_pool *p, struct gs_buf *b, struct gs_slice bytes);
+/* Like gs_buf_fini(), but may keep the memory for the next buffer that gs_block_pool_append() makes
+ * large. A large buffer has its own mapping, and the page faults of a new one would otherwise be a
+ * quarter of what a prompt of 400 KB costs. A pool keeps one, and none while it is frugal. */
+void gs_block_pool_recycle(struct gs_block_pool *p, struct gs_buf *b);
 size_t gs_blocks_held(const struct gs_blocks *q); /* the memory of its blocks */
 
 void gs_blocks_init(struct gs_blocks *q);
