@@ -14,10 +14,10 @@ struct mesh_target { /* destination of a stream; borrowed */
     struct gs_id node;
     struct gs_addr mesh;
     struct gs_slice authority, service;
-    /* The stream carries one TCP connection instead of HTTP requests. For `client` and `source`,
+    /* The stream carries one TCP connection instead of HTTP requests. For the members after it,
      * see struct mux_request. */
     bool is_tcp;
-    struct gs_slice client, source;
+    struct gs_slice client, source, withdraw;
 };
 
 /* Called when the node of this endpoint has stopped responding. It should retry the requests that
@@ -33,6 +33,9 @@ struct stream *mesh_out_open(struct mesh_out *o, const struct mesh_target *to,
  * Returns NULL if there is no connection. */
 struct side *mesh_out_get(struct mesh_out *o, const struct mesh_target *to, struct gs_slice path,
                           struct side *response);
+/* Like mesh_out_get(), to ask for the bid of the instance that `to` names (mux_ask_bid). */
+struct side *mesh_out_ask_bid(struct mesh_out *o, const struct mesh_target *to,
+                              struct gs_slice hashes, struct side *response);
 /* Test whether a node can be reached: connect without a request, unless a connect is in progress.
  * False: a limit is reached, or the node's address is not known. */
 bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);

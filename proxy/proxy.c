@@ -13,6 +13,7 @@
 
 #include "proxy/agents/handles.h"
 #include "proxy/agents/siblings.h"
+#include "proxy/inference/load.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
@@ -32,6 +33,7 @@ free_parts(struct proxy *p)
     gs_free(p->brakes);
     handles_free(p->handles);
     siblings_free(p->siblings);
+    loads_free(p->loads);
     gs_free(p->traits);
     gs_free(p->mcp_names);
     gs_free(p->ages);
@@ -122,6 +124,7 @@ proxy_new(const struct proxy_options *o)
     p->handles = handles_new(o->seed);
     handles_on_change(p->handles, snapshot_hub_wake, o->hub);
     p->siblings = siblings_new();
+    p->loads = loads_new();
     p->traits = gs_calloc(SERVICES_MAX, sizeof(*p->traits));
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);

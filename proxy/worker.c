@@ -33,6 +33,7 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"
+#include "proxy/inference/placement.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/state/directory.h"
 #include "proxy/state/secure.h"
@@ -361,6 +362,7 @@ drain_start(struct worker *w, enum proxy_end how)
             conn_drain(n);
         gs_loop_arm(w->loop, &w->drain_timer, drain_ms > 0 ? drain_ms : 1);
     }
+    wait_review(w);
     if (how != PROXY_CLOSE)
         close_callers(w);
     worker_part_closed(w);
@@ -410,6 +412,7 @@ adopt_newer(struct worker *w)
     if (w->root != previous) {
         attempt_on_snapshot(w, previous);
         enforce_on_snapshot(w, previous);
+        wait_review(w);
     }
     snapshot_unpin(previous, w->index);
 }
@@ -435,6 +438,7 @@ on_wake(void *arg)
     if (w->stopped)
         return;
     adopt_newer(w);
+    wait_on_wake(w);
     budget_update(w);
     if (atomic_exchange(&w->trim_requested, false))
         shed_spare(w);
@@ -545,6 +549,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->exchanges.mirrors);
     gs_list_init(&w->exchanges.admitted);
     gs_list_init(&w->exchanges.keyless);
+    gs_list_init(&w->exchanges.queued);
     w->upstream.pool = pool_new(w);
     w->upstream.dial_cache = dial_cache_new(w);
     w->upstream.mesh_out = mesh_out_new(w, attempt_on_silent_node);

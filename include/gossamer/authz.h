@@ -135,7 +135,9 @@ struct authz_guard { /* all policies that apply to one instance */
 enum authz_waiver {
     AUTHZ_WAIVE_NOTHING,
     AUTHZ_WAIVE_SCOPES,
-    AUTHZ_WAIVE_TOKEN, /* All conditions on the end user's token are waived. */
+    AUTHZ_WAIVE_TOKEN,   /* All conditions on the end user's token are waived. */
+    AUTHZ_WAIVE_HEAD,    /* The conditions on the request are waived, except those on a token. */
+    AUTHZ_WAIVE_REQUEST, /* All conditions that need an HTTP request are waived. */
 };
 
 struct authz_source {

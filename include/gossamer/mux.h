@@ -1,5 +1,5 @@
 /* mux.h - the transport between nodes: an HTTP/2 session (h2.h) that carries CONNECT streams to
- * endpoints, and GET requests between admin APIs.
+ * endpoints, GET requests between admin APIs, and bids (proxy/inference/bid.h).
  *
  *     pool ─▶ mux_open ─▶ CONNECT stream ═╗                     ╔═ opened ─▶ mux_accept ─▶ server.c
  *     mux_get ─▶ request stream ══════════╬═ one struct stream ═╬═ begin ─▶ http_handler
@@ -38,6 +38,8 @@ struct mux_request {
      * principal (SPIFFE ID). Empty in all other cases. */
     struct gs_slice client;
     struct gs_slice source; /* the IP address of the calling pod; or empty */
+    /* Only instead of asking for a bid: the id of a waiting request that the caller wants back. */
+    struct gs_slice withdraw;
 };
 
 struct mux_refusal {
@@ -58,6 +60,9 @@ struct mux_events {
     void (*changed)(void *arg);
     void (*refused)(void *arg, enum reason why); /* a stream or bytes were rejected; for counters */
     void (*closed)(void *arg, enum reason why);  /* last call: the session is freed next */
+    /* Servers: a peer asks for the bid of the instance that r names. Call mux_bid() or mux_refuse()
+     * before returning. NULL: the response is 501. */
+    void (*asked)(void *arg, struct stream *s, const struct mux_request *r, struct gs_slice hashes);
 };
 
 struct mux_options {
@@ -90,3 +95,10 @@ void mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome);
  * more streams. */
 struct side *mux_get(struct h2 *m, struct gs_slice authority, struct gs_slice path,
                      struct side *reply);
+
+/* Asks for the bid of the instance that r names; for clients. The rest is as for mux_get(). A
+ * response of 200 has the bid in MUX_BID_FIELD. Nodes that know no bids respond with 501. */
+#define MUX_BID_FIELD "gossamer-bid"
+struct side *mux_ask_bid(struct h2 *m, const struct mux_request *r, struct gs_slice hashes,
+                         struct side *reply);
+void mux_bid(struct stream *s, struct gs_slice bid);

@@ -186,6 +186,15 @@ void proxy_counters(const struct proxy *p, struct proxy_counters *out);
 /* Average latency (EWMA) of an endpoint over the workers that use it, in us; 0 if none does. */
 uint64_t proxy_ewma_us(const struct proxy *p, uint32_t slot);
 
+struct instance_load { /* of an instance on this node, from all callers together */
+    uint32_t in_flight, waiting;
+    /* How much of its recent prompts the instance had seen before, from 0 to 1; -1: it got none. */
+    double cached_share;
+};
+
+/* The load of an instance on this node whose service has models or slots. p may be NULL. */
+struct instance_load proxy_instance_load(const struct proxy *p, const struct gs_addr *instance);
+
 /* How the recent requests to one endpoint have ended. Times are monotonic, and 0 means never. */
 struct proxy_outcomes {
     uint64_t good_ms; /* the time of its last successful response */

@@ -19,6 +19,8 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
 #include "proxy/accept/peer.h"
+#include "proxy/authz/enforce.h"
+#include "proxy/inference/placement.h"
 #include "proxy/mesh.h"
 #include "proxy/state/secure.h"
 #include "proxy/tcp/tcp_server.h"
@@ -414,10 +416,11 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
     return server_conn_base(server_serve(s, &is->opts, conns));
 }
 
-static void
-on_opened(void *arg, struct stream *s, const struct mux_request *r)
+/* Finds the instance that a stream or a request for a bid names, and the caller. Returns NULL after
+ * it has refused s. */
+static struct in_stream *
+admit(struct in_link *l, struct stream *s, const struct mux_request *r)
 {
-    struct in_link *l = arg;
     struct inbound *in = l->in;
     struct worker *w = in->worker;
     struct in_stream *is;
@@ -425,43 +428,90 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     if (in->state == IN_DRAINING || !proxy_is_ready(w->proxy) || is_expired(l)) {
         counter_add(&w->counters.mesh_not_ready, 1);
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
-        return;
+        return NULL;
     }
     if (w->loop->blocks.pressure >= (l->member ? GS_PRESSURE_FULL : GS_PRESSURE_TIGHT)) {
         worker_count_refusal(w, REASON_MEMORY);
         if (l->member)
             access_log_refused(w->access, REASON_MEMORY, NULL, GS_SLICE_NONE, NULL);
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
-        return;
+        return NULL;
     }
     is = in_stream_new(in, r);
     if (!is || !resolve(is) || !is_offered_to(l, is)) {
         gs_free(is);
         counter_add(&w->counters.mesh_misdirected, 1);
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
-        return;
+        return NULL;
     }
     if (!is_full(l) && peer_uses_side_door(w, &l->peer, &is->addr)) {
         gs_free(is);
         secure_refused(w, &l->peer.address, REASON_TLS_NOT_MEMBER,
                        "only nodes may reach pods, and this peer did not prove a member's key");
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
-        return;
+        return NULL;
     }
     is->link = l;
     is->source.node = &l->source;
+    is->source.is_untrusted = !is_full(l);
     if (!is_full(l) || l->is_far || !gs_addr_parse_ip(&is->source.client, r->source))
         is->source.client = (struct gs_addr){ 0 };
+    /* Only a full node is trusted to name its callers. Any other peer could invent names to get
+     * more turns, so its certificate counts instead. */
+    is->source.line = wait_line(w, is_full(l) ? r->caller : l->peer.principal);
+    return is;
+}
+
+static void
+on_opened(void *arg, struct stream *s, const struct mux_request *r)
+{
+    struct in_link *l = arg;
+    struct worker *w = l->in->worker;
+    struct in_stream *is = admit(l, s, r);
+
+    if (!is)
+        return;
     gs_block_pool_charge(&w->loop->blocks, &is->charged, is_full(l) ? 0 : BUDGET_STRANGER_BYTES);
     is->caller = callers_label(w, l->limited ? peer_caller(w->secure.trust, &l->peer, r->caller)
                                              : r->caller);
-    streams_changed(in, 1);
+    streams_changed(l->in, 1);
     if (r->is_tcp) {
         serve_tcp(is, s, r)->to_netns = is->netns;
         return;
     }
     mux_accept(s);
     server_serve(s, &is->opts, &w->peers.stream_conns);
+}
+
+/* A bid shows how busy an instance is, and whether it has seen a prompt. It has no request that
+ * could be authorized, so it is refused only to a caller whom no rule could allow. */
+static void
+on_asked(void *arg, struct stream *s, const struct mux_request *r, struct gs_slice hashes)
+{
+    struct in_link *l = arg;
+    struct worker *w = l->in->worker;
+    struct in_stream *is = admit(l, s, r);
+    struct gs_slice bid;
+    char text[BID_TEXT];
+    uint64_t id;
+
+    if (!is)
+        return;
+    if (r->client.len > 0)
+        read_client(l, r->client, &is->source);
+    if (!is->service->has_serving || !enforce_may_admit(w, is->endpoint, &is->source)) {
+        mux_refuse(s, 403, OUTCOME_NOT_PROCESSED);
+    } else if (gs_slice_to_u64(r->withdraw, &id) && id > 0 && id <= UINT32_MAX) {
+        load_withdraw(w, is->endpoint, is->source.line, (uint32_t)id);
+        mux_refuse(s, 204, OUTCOME_NONE);
+    } else {
+        bid = auction_answer(w, is->endpoint, is->source.line, hashes, text);
+        if (bid.len > 0)
+            mux_bid(s, bid);
+        else
+            mux_refuse(s, 400, OUTCOME_NOT_PROCESSED);
+    }
+    gs_free(is);
 }
 
 static void
@@ -494,7 +544,7 @@ on_closed(void *arg, enum reason why)
     inbound_lost(in);
 }
 
-static const struct mux_events link_events = { on_opened, NULL, on_refused, on_closed };
+static const struct mux_events link_events = { on_opened, NULL, on_refused, on_closed, on_asked };
 
 /* ---- budgets ---- */
 

@@ -29,7 +29,9 @@ agents_on_request(struct exchange *x)
 static inline void
 agents_start(struct exchange *x, const struct follow_up_actions *actions)
 {
-    if (x->llm || x->route.counts_tokens || x->route.service->kind == SERVICE_TARGETS)
+    const struct service *s = x->route.service;
+
+    if (x->llm || x->route.counts_tokens || s->kind == SERVICE_TARGETS || s->has_models)
         prompt_start(x, actions);
     else if (x->call)
         follow_up_start(x, actions);

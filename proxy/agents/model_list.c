@@ -81,26 +81,40 @@ has_more_pages(struct gs_slice json)
 static bool
 begin_item(struct merging *m, const struct endpoint *target, struct named_model model)
 {
-    if (model.unreadable || !endpoint_serves(target, &model) || gs_map_find(&m->seen, model.name))
+    bool is_served = serving_may_have_more(&target->serving) || endpoint_serves(target, &model);
+
+    if (gs_slice_starts(model.name, GS_SLICE("models/"))) /* as model_list_name() does */
+        model.name = gs_slice_from(model.name, strlen("models/"));
+    if (model.unreadable || !is_served || gs_map_find(&m->seen, model.name))
         return false;
     (void)gs_buf_put_str(m->out, m->seen.count > 0 ? "," : "");
     (void)gs_map_put(&m->seen, gs_arena_copy(&m->arena, model.name), m);
     return true;
 }
 
-/* Adds the names that the target's `models` setting maps to other ones. Callers use these names,
- * but the target does not list them. They need no escapes in JSON. */
+/* Adds an item for a name from the configuration, unless it is a pattern. Such a name needs no
+ * escapes in JSON. */
 static void
-put_mapped(struct merging *m, const struct endpoint *target)
+put_name(struct merging *m, const struct endpoint *target, struct gs_slice name)
 {
-    struct gs_slice rest = target->origin->models, from, to;
+    if (gs_slice_find(name, '*') < 0 && begin_item(m, target, (struct named_model){ name }))
+        (void)gs_buf_printf(
+            m->out, "{\"id\":\"%.*s\",\"object\":\"model\",\"created\":0,\"owned_by\":\"\"}",
+            GS_SLICE_FMT(name));
+}
 
-    while (gs_slice_cut(&rest, '\0', &from) && gs_slice_cut(&rest, '\0', &to)) {
-        if (gs_slice_find(from, '*') < 0 && begin_item(m, target, (struct named_model){ from }))
-            (void)gs_buf_printf(
-                m->out, "{\"id\":\"%s\",\"object\":\"model\",\"created\":0,\"owned_by\":\"\"}",
-                from.ptr);
-    }
+/* Adds the names that callers use, but that the server may not list: those that a target maps to
+ * other ones, and those that are declared for an instance. */
+static void
+put_configured(struct merging *m, const struct model_list *l)
+{
+    struct gs_slice rest = l->target->origin ? l->target->origin->models : GS_SLICE_NONE, name, to;
+
+    while (gs_slice_cut(&rest, '\0', &name) && gs_slice_cut(&rest, '\0', &to))
+        put_name(m, l->target, name);
+    rest = gs_slice_str(l->adds_declared ? l->target->serving.models : NULL);
+    while (serving_next_model(&rest, &name))
+        put_name(m, l->target, name);
 }
 
 static void
@@ -126,7 +140,7 @@ put_items(const struct model_list *lists, size_t count, const char *key, uint64_
         }
     }
     for (size_t i = 0; is_data && has_key && i < count; i++)
-        put_mapped(&m, lists[i].target);
+        put_configured(&m, &lists[i]);
     (void)gs_buf_put_str(out, has_key ? "]," : "");
     gs_map_fini(&m.seen);
     gs_arena_fini(&m.arena);

@@ -12,6 +12,7 @@
 struct model_list {
     struct gs_slice json;
     const struct endpoint *target;
+    bool adds_declared; /* the target is an instance, and the names in its `models` are added */
 };
 
 /* Writes one document with the models that each target lists and serves, and with the names that

@@ -1,13 +1,16 @@
 /* targets.c - makes sure that a prompt goes only to a target that serves its model. It also
  * responds to a request for the list of models, by asking every target for its list. The request to
  * each target is an exchange of its own, so it gets that target's API key, and a policy filters the
- * list in its response. */
+ * list in its response. The instances of a service that declare `models` are asked in the same
+ * way. */
 #include "proxy/agents/targets.h"
 
 #include "proxy/agents/llm.h"
 #include "proxy/agents/model_list.h"
 #include "proxy/agents/model_read.h"
 #include "proxy/exchange/hold.h"
+
+#define EMPTY_LIST "{\"object\":\"list\",\"data\":[]}"
 
 struct part { /* the request to one target */
     struct side response;
@@ -16,7 +19,11 @@ struct part { /* the request to one target */
     const struct endpoint *target;
     struct gs_buf body;
     uint32_t charged; /* bytes of `body` that count against the memory budget */
-    bool is_good;     /* the response is a 200, and nothing of it is lost so far */
+    /* The instance has responded, and no policy has filtered its list. So the caller may see all
+     * names that are declared for the instance, even if the instance itself lists others or
+     * none. */
+    bool shows_declared;
+    bool is_good; /* the response is a 200, and nothing of it is lost so far */
 };
 
 /* A request for the list of models, which is sent to every target. It is in the arena of the
@@ -91,7 +98,13 @@ charge(struct part *p)
 static void
 on_head(struct side *to, struct head *h)
 {
-    of_response(to)->is_good = h->status == 200;
+    struct part *p = of_response(to);
+    /* mcp_filter.c marks a list that it has filtered in this way. */
+    bool is_filtered = gs_slice_eq(head_value(h, GS_SLICE("cache-control")), GS_SLICE("private"));
+
+    p->is_good = h->status == 200;
+    p->shows_declared = p->target->serving.models && !serving_may_have_more(&p->target->serving) &&
+                        (p->is_good ? !is_filtered : h->status == 404 || h->status == 405);
 }
 
 static void
@@ -152,12 +165,16 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
     struct listing *l = listing;
     struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
     struct gs_buf merged = { .max = 2 * MODEL_LIST_BYTES_MAX };
+    struct gs_slice path = gs_slice_before(x->head.path, '?');
     size_t count = 0;
 
     (void)result;
     for (const struct part *p = l->parts; p < l->parts + l->count; p++) {
         if (p->is_good && !p->request && p->body.len > 0)
-            lists[count++] = (struct model_list){ gs_buf_slice(&p->body), p->target };
+            lists[count++] =
+                (struct model_list){ gs_buf_slice(&p->body), p->target, p->shows_declared };
+        else if (p->shows_declared && !p->is_good && gs_slice_ends(path, GS_SLICE("/models")))
+            lists[count++] = (struct model_list){ GS_SLICE(EMPTY_LIST), p->target, true };
     }
     count = model_list_merge(lists, count, x->worker->opts->seed, &merged);
     GS_ASSERT(count <= l->count);
@@ -198,13 +215,45 @@ static bool
 needs_merge(const struct exchange *x)
 {
     const struct subset *s = x->route.subset;
+    bool has_models = x->route.service->has_models;
 
-    if (x->route.service->kind != SERVICE_TARGETS || !exchange_is_balanced(x))
+    if ((x->route.service->kind != SERVICE_TARGETS && !has_models) || !exchange_is_balanced(x))
         return false;
     if (x->root != x->worker->root || !model_read_is_list(&x->head) || s->count == 0)
         return false;
-    return s->count > 1 ||
+    return has_models || s->count > 1 ||
            s->endpoints[0]->origin->serves.len + s->endpoints[0]->origin->models.len > 0;
+}
+
+static bool
+have_same_models(const struct endpoint *a, const struct endpoint *b)
+{
+    return gs_slice_eq(gs_slice_str(a->serving.models), gs_slice_str(b->serving.models));
+}
+
+/* Lists the endpoints to ask, and returns their number. Those are all targets. Of instances with
+ * the same models, one is enough, because a service may have hundreds. */
+static uint32_t
+choose_parts(struct exchange *x, const struct endpoint *out[static MODEL_LISTS_MAX])
+{
+    const struct subset *s = x->route.subset;
+    bool of_instances = x->route.service->has_models;
+    uint32_t first = of_instances ? gs_rng_below(&x->worker->loop->rng, s->count) : 0, count = 0;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[(first + i) % s->count];
+        uint32_t k = of_instances && !serving_may_have_more(&e->serving) ? 0 : count;
+
+        while (k < count && !have_same_models(out[k], e))
+            k++;
+        if (k < count && balance_avoids(x->worker, out[k], &x->retries.tried))
+            out[k] = e;
+        else if (k == count && count < MODEL_LISTS_MAX)
+            out[count++] = e;
+        else if (k == count)
+            counter_add(&x->worker->counters.model_lists_missed, 1);
+    }
+    return count;
 }
 
 bool
@@ -213,20 +262,22 @@ targets_list(struct exchange *x, const struct follow_up_actions *actions)
     static const struct side_ops ops = {
         .head = on_head, .data = on_data, .end = on_end, .reset = on_reset, .room = side_always_room
     };
-    const struct subset *s = x->route.subset;
+    const struct endpoint *asked[MODEL_LISTS_MAX];
     struct listing *l;
+    uint32_t count;
 
     if (!needs_merge(x))
         return false;
-    x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + s->count * sizeof(l->parts[0]));
-    *l = (struct listing){ x, actions, s->count, s->count + 1 };
-    for (uint32_t i = 0; i < s->count; i++)
+    count = choose_parts(x, asked);
+    x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
+    *l = (struct listing){ x, actions, count, count + 1 };
+    for (uint32_t i = 0; i < count; i++)
         l->parts[i] = (struct part){ .response = { &ops },
                                      .listing = l,
-                                     .target = s->endpoints[i],
+                                     .target = asked[i],
                                      .body = { .max = MODEL_LIST_BYTES_MAX } };
     hold_start(x, MODEL_LIST_WAIT_MS, on_lists, l);
-    for (uint32_t i = 0; i < s->count; i++)
+    for (uint32_t i = 0; i < count; i++)
         ask(x, &l->parts[i]);
     count_end(l);
     return true;

@@ -366,6 +366,12 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
 static bool
 holds(const struct authz_policy *p, const struct authz_condition *c, const struct request *r)
 {
+    bool is_on_token = c->key == AUTHZ_USER || c->key == AUTHZ_CLAIM;
+    bool is_waived = r->from->waiver == AUTHZ_WAIVE_REQUEST ||
+                     (r->from->waiver == AUTHZ_WAIVE_HEAD && !is_on_token);
+
+    if (is_waived && authz_key_needs_http(c->key))
+        return p->action == AUTHZ_ALLOW;
     return (r->head->is_connect && authz_key_needs_http(c->key)) ||
            lists_request(p, c, r) != c->negated;
 }

@@ -29,6 +29,7 @@
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/upgrade.h"
+#include "proxy/inference/placement.h"
 #include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* how much is logged of each text that a client chooses */
@@ -156,9 +157,8 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
         exchange_cut(x, v.result == AUTHZ_DENIED ? REASON_DENIED : REASON_PLAINTEXT, why);
 }
 
-/* Returns the attempt's endpoint in the current snapshot, or NULL if no policy protects it. */
-static const struct endpoint *
-current_endpoint(const struct exchange *x)
+const struct endpoint *
+enforce_current_endpoint(const struct exchange *x)
 {
     const struct service *s = snapshot_service(x->worker->root, x->service_id);
     const struct unlisted *t = x->worker->root->unlisted;
@@ -305,8 +305,8 @@ review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source 
     if (r->fault != JWT_VALID && !x->user->is_undecided)
         refuse_token(x, e, r);
     r->count = r->fault == JWT_VALID ? r->count : 0;
-    /* In X_WAITING, the request is not sent yet, so its head can still be edited. */
-    if (gs_fsm_is(&x->fsm, X_WAITING) && !end_user_edit(x, e->guard, r)) {
+    /* While the request waits for a slot or a connection, its head can still be edited. */
+    if ((x->hold || gs_fsm_is(&x->fsm, X_WAITING)) && !end_user_edit(x, e->guard, r)) {
         exchange_fail(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
         return false;
     }
@@ -399,7 +399,7 @@ read_call(struct exchange *x, const struct authz_guard *g, const struct authz_so
 static void
 find_policy(struct exchange *x, struct mcp_policy *out)
 {
-    const struct endpoint *e = current_pod_endpoint(x) ?: current_endpoint(x);
+    const struct endpoint *e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
     struct head original;
 
     out->guard = e && e->guard ? guard_of(x, e, &out->copy) : NULL;
@@ -454,8 +454,9 @@ bool
 enforce_admit(struct exchange *x)
 {
     /* A held request was routed by an older snapshot, but the newest policy decides. */
-    const struct endpoint *e =
-        x->root == x->worker->root ? NULL : (current_pod_endpoint(x) ?: current_endpoint(x));
+    const struct endpoint *e = x->root == x->worker->root
+                                   ? NULL
+                                   : (current_pod_endpoint(x) ?: enforce_current_endpoint(x));
 
     if (!e)
         e = x->attempt.endpoint;
@@ -470,6 +471,22 @@ enforce_admit(struct exchange *x)
     if (e->local && is_plaintext(x))
         count_plaintext(x, e);
     return true;
+}
+
+bool
+enforce_may_admit(struct worker *w, const struct endpoint *e, const struct exchange_source *s)
+{
+    static const struct head any = { .path = { "/", 1 } };
+    struct authz_source from = { .principal = s->anonymous ? GS_SLICE_NONE : s->node->principal,
+                                 .addr =
+                                     s->anonymous || s->client.family ? s->client : s->node->addr,
+                                 .unidentified = s->unidentified,
+                                 .waiver =
+                                     s->is_untrusted ? AUTHZ_WAIVE_HEAD : AUTHZ_WAIVE_REQUEST };
+
+    return !e->guard ||
+           authz_decide(e->guard, &from, secure_trust_domain(w), &any).enforced.result ==
+               AUTHZ_ALLOWED;
 }
 
 /* Admits the request only if the calling pod itself has been identified. A certificate for its
@@ -499,7 +516,7 @@ void
 enforce_on_trailers(struct exchange *x, struct head *t)
 {
     const struct endpoint *e =
-        x->attempt.slot ? (current_pod_endpoint(x) ?: current_endpoint(x)) : NULL;
+        x->attempt.slot ? (current_pod_endpoint(x) ?: enforce_current_endpoint(x)) : NULL;
 
     for (struct field *f = t->fields; f < t->fields + t->count; f++)
         f->dropped = f->dropped || !e || (e->guard && authn_uses_header(e->guard, f->name));
@@ -528,8 +545,8 @@ decide_again(struct exchange *x, const struct endpoint *e)
         return;
     }
     /* A request that is being held needs no decision here, because enforce_admit() decides when the
-     * hold ends. */
-    if (!e || !e->guard || x->hold)
+     * hold ends. The wait for a slot is an exception, because it comes after that function. */
+    if (!e || !e->guard || (x->hold && !wait_is_open(x)))
         return;
     g = guard_of(x, e, &copy);
     gs_arena_init(&arena, NULL, 0, 2048);
@@ -599,6 +616,6 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
             decide_again(x, of_pod);
         else if (has_keys_now || w->root->unlisted != previous->unlisted ||
                  needs_review(s, previous, x->service_id))
-            decide_again(x, current_endpoint(x));
+            decide_again(x, enforce_current_endpoint(x));
     }
 }

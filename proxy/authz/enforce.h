@@ -24,3 +24,11 @@ void enforce_on_snapshot(struct worker *w, const struct snapshot *previous);
  * anonymous. If neither applies, the name is empty. */
 #define ENFORCE_IDENTITY_MAX (2 * SPIFFE_ID_MAX + 64)
 struct field enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX]);
+/* Could the policies of e, an instance on this node, allow any request of this sender, which is
+ * another node? Conditions on the request itself, such as its path, count in the sender's favor.
+ * Those on an end user's token do so only for a full node, because anyone could claim to have
+ * one. */
+bool enforce_may_admit(struct worker *w, const struct endpoint *e, const struct exchange_source *s);
+/* Returns the attempt's endpoint in the current snapshot, or NULL if it is gone, and no policy
+ * protects it any more. */
+const struct endpoint *enforce_current_endpoint(const struct exchange *x);

@@ -31,6 +31,7 @@
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"
@@ -60,6 +61,8 @@ attempt_cancel(struct exchange *x, enum reason r)
     stop_previews(x, r);
     agents_on_attempt_end(x, r);
     result_end(x, r);
+    if (x->placement)
+        placement_on_attempt_end(x, r);
     a->upstream = NULL;
     /* The details of a failure do not apply to the next attempt. */
     x->worker->upstream.failure = NULL;
@@ -174,6 +177,8 @@ attempt_send(struct exchange *x, struct upstream *conn)
         grpc_call_update_timeout(x);
     agents_on_send(x);
     request.head = a->endpoint->origin ? origin_head(x) : &x->head;
+    if (x->placement && a->mesh)
+        request.head = placement_on_send(x, request.head);
     request.identity = enforce_identity(x, identity);
     if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
         names = model_names_new(a->endpoint->origin, &request.head, &x->arena);
@@ -348,35 +353,21 @@ admit_and_connect(struct exchange *x)
         exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
         return;
     }
+    if (x->placement && e->local && !wait_for_slot(x))
+        return;
     get_connection(x, connection_for(x));
 }
 
-void
-attempt_start(struct exchange *x)
+static void
+attempt_use(struct exchange *x, const struct endpoint *e)
 {
-    struct attempt *a = &x->attempt;
-    const struct endpoint *e = x->route.only;
-    bool again = exchange_retries(x) && exchange_retries(x)->same_endpoints;
-
-    GS_ASSERT(a->trial.token == 0);
-    if (x->user)
-        end_user_restore(x);
-    if (!e)
-        e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head, .model = x->model }
-                                     : &x->retries.tried);
-    if (e && x->failover)
-        e = failover_pick(x, e);
-    if (e && x->route.source.netns != 0)
+    if (x->route.source.netns != 0)
         e = pod_path_avoid_denied(x, e);
-    if (e && e->origin && e->origin->serves.len > 0 && !(e = targets_insist(x, e))) {
+    if (e->origin && e->origin->serves.len > 0 && !(e = targets_insist(x, e))) {
         exchange_fail(x, REASON_NO_MODEL, targets_why_none(x));
         return;
     }
-    if (!e) {
-        exchange_fail(x, REASON_NO_ENDPOINT, details_of_subset(x));
-        return;
-    }
-    if (a->trial.token != 0)
+    if (x->attempt.trial.token != 0)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
     result_begin(x);
@@ -385,6 +376,86 @@ attempt_start(struct exchange *x)
         trace_on_attempt(x);
     admit_and_connect(x);
 }
+
+void
+attempt_start(struct exchange *x)
+{
+    const struct endpoint *e = x->route.only;
+    const struct tried *tried = &x->retries.tried;
+    struct tried none;
+
+    GS_ASSERT(x->attempt.trial.token == 0);
+    if (x->user)
+        end_user_restore(x);
+    if ((x->route.service->has_serving || x->placement) &&
+        !placement_prepare(x, &attempt_placement_actions))
+        return;
+    if (exchange_retries(x) && exchange_retries(x)->same_endpoints) {
+        none = (struct tried){ .is_narrowed = tried->is_narrowed,
+                               .head = &x->head,
+                               .model = tried->model };
+        tried = &none;
+    }
+    if (!e)
+        e = choose_endpoint(x, tried);
+    if (e && x->failover)
+        e = failover_pick(x, e);
+    if (!e) {
+        exchange_fail(x, REASON_NO_ENDPOINT, details_of_subset(x));
+        return;
+    }
+    if (x->placement && (!(e = models_insist(x, e)) || auction_start(x, e, tried)))
+        return;
+    attempt_use(x, e);
+}
+
+static void
+attempt_connect(struct exchange *x)
+{
+    uint64_t started_ns = x->attempt.started_ns;
+
+    await_response(x);
+    x->attempt.started_ns = started_ns; /* the wait is a part of the attempt, as it is remotely */
+    get_connection(x, connection_for(x));
+}
+
+static void
+attempt_restart_timer(struct exchange *x)
+{
+    if (attempt_limit_ms(x) > 0)
+        gs_loop_arm(x->worker->loop, &x->attempt.timer, attempt_limit_ms(x));
+    else
+        gs_loop_disarm(x->worker->loop, &x->attempt.timer);
+}
+
+static void
+attempt_move(struct exchange *x)
+{
+    x->placement->moves++;
+    x->result.details = NULL;
+    counter_add(&x->worker->counters.moves, 1);
+    /* An instance that the request has waited for still counts as tried during the next choice. Its
+     * queue has just become shorter, so it might win again, although it is leaving or stuck. */
+    if (wait_is_open(x))
+        x->retries.attempts--;
+    else
+        retries_undo_attempt(x);
+    retries_use_newest(x);
+    attempt_cancel(x, REASON_PEER_REFUSED);
+    attempt_start(x);
+}
+
+const struct placement_actions attempt_placement_actions = {
+    .start = attempt_start,
+    .use = attempt_use,
+    .connect = attempt_connect,
+    .restart_timer = attempt_restart_timer,
+    .move = attempt_move,
+    .fail = exchange_fail,
+    .check = exchange_check,
+    .current_endpoint = enforce_current_endpoint,
+    .may_admit = enforce_may_admit,
+};
 
 void
 attempt_continue(struct exchange *x)
@@ -596,6 +667,12 @@ attempt_timed_out(struct exchange *x)
     uint64_t lasted_ns =
         x->worker->loop->now_ns - (a->resent_ns > a->started_ns ? a->resent_ns : a->started_ns);
 
+    if (wait_is_open(x)) {
+        x->route.retry_after_s = 1;
+        result_failure(x, REASON_NO_SLOT);
+        fail_exchange(x, REASON_NO_SLOT);
+        return;
+    }
     /* Blame the endpoint for the timeout only if it has had at least half of the request's total
      * time to respond. It may have had much less, because the last attempt may have just started,
      * or may have just finished sending the request's body. */
@@ -653,13 +730,21 @@ reports_error(const struct head *h, const char *start)
     return f && gs_slice_starts(f->value, gs_slice_str(start));
 }
 
-/* Do the details from another node show that the node itself has failed, not its instance? */
+/* Handles the response of a node whose instance had no slot for the request. Returns true if the
+ * request is sent again. One that has waited there is not, because a second wait would only make
+ * its caller give up before it gets the Retry-After. */
 static bool
-is_own_error(const char *details)
+slot_refused(struct exchange *x, enum reason r)
 {
-    enum reason r = details ? details_node_reason(details) : REASON_NONE;
+    bool is_movable = x->placement && x->placement->claim.is_movable;
 
-    return r == REASON_MEMORY || r == REASON_OWN_FAULT;
+    if (r == REASON_SLOT_TAKEN && is_movable && x->body.state == BODY_KEPT) {
+        attempt_move(x);
+        return true;
+    }
+    result_failure(x, REASON_NO_SLOT);
+    return (r == REASON_SLOT_TAKEN || !wait_is_open(x)) &&
+           retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
 }
 
 /* Handles an error response that another node has made. Returns true if the request is sent
@@ -669,10 +754,14 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
 {
     bool stale = outcome == OUTCOME_STALE;
     bool timed_out = reports_error(h, "gossamer; error=connection_timeout");
+    enum reason r;
 
     x->result.details = details_of_node(x, h);
+    r = details_node_reason(x->result.details);
     switch (outcome) {
     case OUTCOME_NOT_PROCESSED:
+        if (r == REASON_NO_SLOT || r == REASON_SLOT_TAKEN)
+            return slot_refused(x, r);
         if (timed_out && reconnect(x))
             return true;
         result_failure(x, timed_out || reports_error(h, "gossamer; error=connection_refused")
@@ -681,7 +770,7 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
         return retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
     case OUTCOME_UNKNOWN:
     case OUTCOME_STALE:
-        if (is_own_error(x->result.details))
+        if (r == REASON_MEMORY || r == REASON_OWN_FAULT) /* the node has failed, not its instance */
             result_failure(x, REASON_PEER_REFUSED);
         else if (!stale || !result_forgive_stale(x))
             result_failure(x, REASON_UPSTREAM_CLOSED);

@@ -10,6 +10,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/trace.h"
 
@@ -181,6 +182,9 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         exchange_fail(x, REASON_MEMORY, NULL);
         return x;
     }
+    if (route->service->has_serving && exchange_is_for_node(x) &&
+        !wait_on_request(x, h, &attempt_placement_actions))
+        return x;
     if (h->is_grpc)
         grpc_call_begin(x);
     else

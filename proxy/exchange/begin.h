@@ -19,7 +19,9 @@ struct exchange_source { /* who has sent a request */
     /* The sender is a process of root outside any declared cgroup, so it may be an operator's tool
      * such as curl. */
     bool may_be_tool;
+    bool is_untrusted;     /* `node` is set, but is no full node of this mesh */
     bool is_for_tenant;    /* the node fetches a URL that a tenant has chosen */
+    uint32_t line;         /* with `node`: the sender's line in the queues for slots */
     struct gs_addr client; /* the address of an anonymous sender or of a pod; otherwise family 0 */
     uint64_t netns;        /* the network namespace of the sending pod on this node, or 0 */
 };

@@ -29,6 +29,7 @@
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/http/grpc.h"
+#include "proxy/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"
@@ -435,6 +436,8 @@ request_reset(struct side *to, enum reason why)
         exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
         exchange_abandon(x, why == REASON_NONE ? REASON_CLIENT_LEFT : why);
+    else if (why == REASON_RESPONSE_TIMEOUT && wait_is_open(x))
+        wait_on_stalled_upload(x);
     else
         exchange_fail(x, why, NULL);
 }
@@ -449,7 +452,7 @@ room_to_wait(const struct exchange *x)
 {
     size_t kept = x->body.kept.len;
 
-    if (x->hold && x->hold->body_bytes > 0)
+    if (x->hold && x->hold->ahead_bytes > 0 && kept <= x->hold->ahead_bytes)
         return exchange_is_tight(x) ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
     return kept < REPLAY_BYTES_MAX && !exchange_is_tight(x) ? REPLAY_BYTES_MAX - kept : 0;
 }
@@ -535,8 +538,12 @@ response_head(struct side *to, struct head *h)
     if (agents_take_response(x, h, &follow_up_actions) || attempt_response(x, h))
         return;
     if (head_is_interim(h)) {
-        if (hold_read_report(x, h))
+        if (hold_read_report(x, h)) {
+            if (x->placement && x->attempt.held_for != HOLD_FOR_BODY &&
+                x->attempt.held_for != HOLD_FOR_KEYS)
+                wait_on_report(x, x->attempt.held_for == HOLD_FOR_SLOT);
             return;
+        }
         /* Each retry may bring another 100 response, but the client gets only the first one. */
         if ((h->status != 100 || !x->continue_sent) && side_accepts(x->downstream, h))
             side_head(x->downstream, h);
@@ -578,6 +585,8 @@ response_head(struct side *to, struct head *h)
         grpc_call_on_head(x, h);
     else
         agents_on_response(x, h);
+    if (x->placement)
+        wait_on_response(x);
     if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
         h->tunnel == TUNNEL_NONE && !x->route.inbound)
         gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
@@ -599,6 +608,8 @@ response_data(struct side *to, struct gs_slice bytes)
 
     x->result.sent += bytes.len;
     x->time.moved_ms = x->worker->loop->now_ms;
+    if (x->placement)
+        wait_on_data(x);
     if (x->tunnel)
         tunnel_sent(x->tunnel, bytes);
     if (x->socket) {

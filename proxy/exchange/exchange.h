@@ -35,7 +35,8 @@ struct attempt {
     uint64_t started_ns;
     /* When the attempt got its connection. A time before started_ns means that it has none yet. */
     uint64_t connected_ns;
-    /* When the connection last had room to send more of the buffered request body. */
+    /* When the connection last had room to send more of the buffered request body, or when a wait
+     * for a slot ended. The endpoint's latency and timeout count from then. */
     uint64_t resent_ns;
     /* Counters of the attempt itself: those for the inbound requests of a local instance, or those
      * of an external target. NULL if the endpoint is neither. */
@@ -89,8 +90,9 @@ struct exchange_body { /* The request's body, which body.c buffers. */
     uint32_t charged;
     enum request_body state; /* can the body that arrived so far be sent again? */
     bool has_prompt;         /* the body looks like a request to a model: llm.h */
-    /* The endpoint might reject a field that the node has added (agents/prompt.c). So the body is
-     * kept even if memory is short, or the caller would get an error that the node has caused. */
+    /* The endpoint might reject a field that the node has added (agents/prompt.c), or its node
+     * might hand the request back (inference/wait.c). So the body is kept even if memory is short,
+     * or the caller would get an error that the node has caused. */
     bool is_needed;
 };
 
@@ -199,6 +201,7 @@ struct exchange {
     struct agent_call *call;       /* a call of MCP or A2A */
     /* Moves a model call to another target, such as a second provider, if one fails. */
     struct failover *failover;
+    struct placement *placement; /* the service's instances have models or slots */
     struct canary_watch *canary; /* counts the request for a rollout */
     struct trace *trace;         /* the request is sampled for tracing */
     struct tunnel_state *tunnel; /* a TCP connection, while it is open */
@@ -347,6 +350,8 @@ bool attempt_response(struct exchange *x, const struct head *h);
 bool attempt_fail_over(struct exchange *x, enum reason r);
 /* Records the status of a response for its endpoint. Returns true if the request is retried. */
 bool attempt_judge_status(struct exchange *x, const struct head *h);
+
+extern const struct placement_actions attempt_placement_actions; /* for proxy/inference */
 
 /* For unhealthy.c: retries a waiting request at another endpoint, if that is possible. */
 void attempt_retry_elsewhere(struct exchange *x);

@@ -1,12 +1,17 @@
 /* hold.c - holds a request before it is sent. The timer of the attempt limits the time. */
 #include "proxy/exchange/hold.h"
 
+#include "proxy/inference/placement.h"
+
 #define FIELD_HELD "gossamer-held"
 /* The most blanks that are skipped at the start of a body. There is a limit because the start is
  * examined again each time that a part of the body arrives. */
 #define LEADING_BLANKS_MAX 64
 
-static const char *const cause_names[] = { [HOLD_FOR_BODY] = "body", [HOLD_FOR_KEYS] = "keys" };
+static const char *const cause_names[] = { [HOLD_NONE] = "over",
+                                           [HOLD_FOR_BODY] = "body",
+                                           [HOLD_FOR_KEYS] = "keys",
+                                           [HOLD_FOR_SLOT] = "slot" };
 
 static void
 send_continue(struct exchange *x, struct field *report)
@@ -25,17 +30,28 @@ hold_report(struct exchange *x, enum hold_cause cause)
         send_continue(x, &(struct field){ GS_SLICE(FIELD_HELD), gs_slice_str(cause_names[cause]) });
 }
 
+/* A cause that this version does not know counts as HOLD_FOR_BODY. */
+static enum hold_cause
+parse_cause(struct gs_slice text)
+{
+    for (enum hold_cause c = HOLD_NONE; c < GS_COUNT(cause_names); c++) {
+        if (gs_slice_eq(text, gs_slice_str(cause_names[c])))
+            return c;
+    }
+    return HOLD_FOR_BODY;
+}
+
 bool
 hold_read_report(struct exchange *x, const struct head *h)
 {
     const struct field *f = x->attempt.mesh ? head_find(h, GS_SLICE(FIELD_HELD)) : NULL;
+    enum hold_cause cause;
 
     if (!f)
         return false;
-    if (x->attempt.held_for != HOLD_FOR_KEYS)
-        x->attempt.held_for = gs_slice_eq(f->value, gs_slice_str(cause_names[HOLD_FOR_KEYS]))
-                                  ? HOLD_FOR_KEYS
-                                  : HOLD_FOR_BODY;
+    cause = parse_cause(f->value);
+    if (x->attempt.held_for != HOLD_FOR_KEYS || cause != HOLD_FOR_BODY)
+        x->attempt.held_for = (uint8_t)cause;
     if (x->head.expects_100 && !x->continue_sent)
         send_continue(x, NULL);
     return true;
@@ -55,6 +71,19 @@ hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *arg)
 }
 
 void
+hold_read_ahead(struct exchange *x, size_t bytes)
+{
+    if (x->request_ended)
+        return;
+    x->hold->ahead_bytes = bytes;
+    /* Let the buffer exceed `bytes` by two reads from the client. One read passes that size and
+     * ends the hold, and another may arrive before the upstream connection can take any bytes. */
+    if (x->body.kept.max < bytes + 2 * LOOP_SCRATCH_BYTES)
+        x->body.kept.max = bytes + 2 * LOOP_SCRATCH_BYTES;
+    side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
+}
+
+void
 hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms, hold_check_cb has_seen_enough,
               hold_cb on_over, void *arg)
 {
@@ -62,15 +91,11 @@ hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms, hold_check_cb
     hold_start(x, limit_ms, on_over, arg);
     x->hold->body_bytes = bytes;
     x->hold->has_seen_enough = has_seen_enough;
-    /* Let the buffer exceed `bytes` by two reads from the client. One read passes that size and
-     * ends the hold, and another may arrive before the upstream connection can take any bytes. */
-    if (x->body.kept.max < bytes + 2 * LOOP_SCRATCH_BYTES)
-        x->body.kept.max = bytes + 2 * LOOP_SCRATCH_BYTES;
+    hold_read_ahead(x, bytes);
     if (x->head.expects_100 || (x->head.has_length && x->head.length > REPLAY_BYTES_MAX))
         hold_report(x, HOLD_FOR_BODY);
     if (x->head.expects_100 && !x->continue_sent)
         send_continue(x, NULL);
-    side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
 }
 
 bool
@@ -125,7 +150,7 @@ bool
 hold_may_cause(const struct exchange *x, enum reason r)
 {
     if (r == REASON_RESPONSE_TIMEOUT)
-        return x->attempt.held_for == HOLD_FOR_KEYS;
+        return x->attempt.held_for == HOLD_FOR_KEYS || wait_is_open(x);
     return x->attempt.held_for != HOLD_NONE &&
            (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_RESET);
 }

@@ -1,10 +1,11 @@
 /* hold.h - holds a request in X_PAUSED before it is sent, until something has arrived that a
- * decision needs, such as the body. A hold can start in two places. When it is over, its callback
- * must continue as the table shows, fail the exchange, or hold it again.
+ * decision needs, such as the body. A hold can start in several places. When it is over, its
+ * callback must continue as the table shows, fail the exchange, or hold it again.
  *
  *     where the hold starts      endpoint           the callback continues with
  *     after exchange_prepare()   not chosen yet     exchange_proceed()
  *     in enforce_admit()         stays chosen       attempt_continue()
+ *     in proxy/inference         see placement.h
  *
  * The time of a hold never counts against an endpoint. If the exchange ends during a hold, the
  * callback is not called. */
@@ -21,7 +22,8 @@ struct hold { /* in the arena of the exchange */
      * removed from that list when it ends in any way. */
     struct gs_list link;
     struct exchange *exchange;
-    size_t body_bytes; /* see hold_for_body(); 0: it does not wait for the body */
+    size_t body_bytes;  /* see hold_for_body(); 0: it does not wait for the body */
+    size_t ahead_bytes; /* the body is read until it has more than this; 0: only its start */
     hold_check_cb has_seen_enough;
     hold_cb on_over;
     void *arg;
@@ -35,13 +37,17 @@ void hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *ar
  * returning true. */
 void hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms,
                    hold_check_cb has_seen_enough, hold_cb on_over, void *arg);
+/* Goes on reading the body during a long hold, up to this size. Otherwise the upload would stall,
+ * and timeouts.body_idle would end it. */
+void hold_read_ahead(struct exchange *x, size_t bytes);
 /* Does the kept body begin with something other than a JSON object? Such a body is not worth
  * waiting for, and it may be a stream whose sender waits for the response before it goes on. */
 bool hold_has_other_body(const struct exchange *x);
 
 /* If this node holds a request of another node, that node must not blame the instance for the delay
- * or for a reset. So hold_report() sends it a 100 response with the cause in gossamer-held. */
-enum hold_cause { HOLD_NONE, HOLD_FOR_BODY, HOLD_FOR_KEYS };
+ * or for a reset. So hold_report() sends it a 100 response with the cause in gossamer-held. A
+ * wait for a slot can be long, so its end is reported too, with HOLD_NONE. */
+enum hold_cause { HOLD_NONE, HOLD_FOR_BODY, HOLD_FOR_KEYS, HOLD_FOR_SLOT };
 void hold_report(struct exchange *x, enum hold_cause cause);
 /* On the calling node: reads the header gossamer-held, which hold_report() sends, from an interim
  * response. Returns false if the response is no such report. */

@@ -22,6 +22,7 @@
 #include "proxy/agents/agents.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/tunnel.h"
+#include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
 
 /* How long shows_success() remembers a failed task. That is longer than any ejection. */
@@ -473,7 +474,8 @@ is_unrelated_to_version(enum reason r)
 {
     return r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
            r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
-           r == REASON_OWN_FAULT || r == REASON_TASK_UNKNOWN;
+           r == REASON_OWN_FAULT || r == REASON_TASK_UNKNOWN || r == REASON_NO_SLOT ||
+           r == REASON_SLOT_TAKEN;
 }
 
 static bool
@@ -493,8 +495,8 @@ judge(struct exchange *x, unsigned status, enum reason r)
     bool is_dropped =
         r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_RESET;
 
-    if (is_unrelated_to_version(r) || (is_dropped && x->head.count > HEAD_FIELDS_USUAL) ||
-        is_caused_by_caller(x, result))
+    if (is_unrelated_to_version(r) || wait_is_open(x) ||
+        (is_dropped && x->head.count > HEAD_FIELDS_USUAL) || is_caused_by_caller(x, result))
         canary_ignore(x);
     else
         canary_end(x, result);
@@ -695,7 +697,8 @@ result_abandoned(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
 
-    if (!gs_list_linked(&a->link) || result_waits_for_caller(x) || slot_is_unreachable(a->slot))
+    if (!gs_list_linked(&a->link) || result_waits_for_caller(x) || wait_is_open(x) ||
+        slot_is_unreachable(a->slot))
         return;
     /* A caller that gives up a call to a model does not affect the balancer, which all callers
      * share. Instead, silence.c may send that one caller's later calls to another target. */
@@ -716,6 +719,11 @@ result_failure(struct exchange *x, enum reason r)
         return;
     switch (r) {
     case REASON_LIMIT: /* a limit of this node, so the endpoint is not to blame */
+        return;
+    /* An instance that is full is not broken. But its score falls, as after a 4xx response, so that
+     * a node whose bids are too good to be true does not keep winning. */
+    case REASON_NO_SLOT:
+        balance_count(x->worker, worker_endpoint(x->worker, a->endpoint), BALANCE_CLIENT_ERROR);
         return;
     case REASON_PEER_REFUSED: /* the other node is starting, stopping or short of memory */
     case REASON_MISDIRECTED:

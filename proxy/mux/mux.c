@@ -11,7 +11,8 @@
  *
  * gossamer-stream is the version of this protocol, and any other value gets 400. A stream for a TCP
  * connection adds `gossamer-content: tcp`. gossamer-client and gossamer-source are optional (struct
- * mux_request). A GET on the same session is a request to the other node's admin API. */
+ * mux_request). A GET on the same session is a request to the other node's admin API.
+ * `POST /bid` has the fields of a CONNECT, and asks for a bid instead of opening a stream. */
 #include <gossamer/mux.h>
 
 #include <gossamer/base/alloc.h>
@@ -23,6 +24,8 @@
 #define FIELD_CONTENT "gossamer-content"
 #define FIELD_CLIENT "gossamer-client"
 #define FIELD_SOURCE "gossamer-source"
+#define FIELD_PREFIX "gossamer-prefix"
+#define FIELD_WITHDRAW "gossamer-withdraw"
 #define FIELD_OUTCOME "gossamer-outcome"
 
 static const char *const outcome_texts[] = { NULL, "not-processed", "processed", "stale",
@@ -46,22 +49,45 @@ mux_outcome_parse(struct gs_slice text)
 
 /* ---- clients ---- */
 
-struct stream *
-mux_open(struct h2 *m, const struct mux_request *r, const struct stream_sink_ops *ops, void *sink)
+#define FIELDS_MAX 8
+
+/* Returns the head that names an instance and its caller. `hashes` may be empty. */
+static struct head
+head_of(const struct mux_request *r, struct gs_slice hashes, struct field out[static FIELDS_MAX])
 {
-    struct field fields[] = {
+    const struct field fields[FIELDS_MAX] = {
         { .name = GS_SLICE(FIELD_SERVICE), .value = r->service },
         { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
         { .name = GS_SLICE(FIELD_CALLER), .value = r->caller },
         { .name = GS_SLICE(FIELD_CONTENT), .value = GS_SLICE("tcp"), .dropped = !r->is_tcp },
         { .name = GS_SLICE(FIELD_CLIENT), .value = r->client, .dropped = r->client.len == 0 },
-        { .name = GS_SLICE(FIELD_SOURCE), .value = r->source, .dropped = r->source.len == 0 }
+        { .name = GS_SLICE(FIELD_SOURCE), .value = r->source, .dropped = r->source.len == 0 },
+        { .name = GS_SLICE(FIELD_PREFIX), .value = hashes, .dropped = hashes.len == 0 },
+        { .name = GS_SLICE(FIELD_WITHDRAW), .value = r->withdraw, .dropped = r->withdraw.len == 0 },
     };
-    const struct head h = { .authority = r->authority,
-                            .fields = fields,
-                            .count = GS_COUNT(fields) };
+
+    memcpy(out, fields, sizeof(fields));
+    return (struct head){ .authority = r->authority, .fields = out, .count = FIELDS_MAX };
+}
+
+struct stream *
+mux_open(struct h2 *m, const struct mux_request *r, const struct stream_sink_ops *ops, void *sink)
+{
+    struct field fields[FIELDS_MAX];
+    const struct head h = head_of(r, GS_SLICE_NONE, fields);
 
     return h2_tunnel(m, &h, ops, sink);
+}
+
+struct side *
+mux_ask_bid(struct h2 *m, const struct mux_request *r, struct gs_slice hashes, struct side *reply)
+{
+    struct field fields[FIELDS_MAX];
+    struct head h = head_of(r, hashes, fields);
+
+    h.method = GS_SLICE("POST");
+    h.path = GS_SLICE("/bid");
+    return h2_request(m, &h, reply);
 }
 
 struct mux_refusal
@@ -108,6 +134,14 @@ mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome)
               &(struct head){ .status = status, .fields = &f, .count = outcome != OUTCOME_NONE });
 }
 
+void
+mux_bid(struct stream *s, struct gs_slice bid)
+{
+    struct field f = { .name = GS_SLICE(MUX_BID_FIELD), .value = bid };
+
+    h2_refuse(s, &(struct head){ .status = 200, .fields = &f, .count = 1 });
+}
+
 /* ---- the events of the session; arg is a copy of struct mux_options ---- */
 
 static void
@@ -128,8 +162,9 @@ on_refused(void *arg, enum reason why)
         o->events->refused(o->arg, why);
 }
 
+/* Handles a CONNECT, or a request for a bid. */
 static void
-on_connect(struct mux_options *o, struct stream *s, const struct head *h)
+on_instance(struct mux_options *o, struct stream *s, const struct head *h)
 {
     struct mux_request r = { .authority = h->authority,
                              .service = head_value(h, GS_SLICE(FIELD_SERVICE)),
@@ -137,16 +172,19 @@ on_connect(struct mux_options *o, struct stream *s, const struct head *h)
                              .is_tcp = gs_slice_eq(head_value(h, GS_SLICE(FIELD_CONTENT)),
                                                    GS_SLICE("tcp")),
                              .client = head_value(h, GS_SLICE(FIELD_CLIENT)),
-                             .source = head_value(h, GS_SLICE(FIELD_SOURCE)) };
+                             .source = head_value(h, GS_SLICE(FIELD_SOURCE)),
+                             .withdraw = head_value(h, GS_SLICE(FIELD_WITHDRAW)) };
 
     if (!gs_slice_eq(head_value(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
         r.authority.len == 0) {
         on_refused(o, REASON_MUX_HEADERS);
         mux_refuse(s, 400, OUTCOME_NOT_PROCESSED);
-    } else if (!o->events->opened) {
-        mux_refuse(s, 501, OUTCOME_NOT_PROCESSED);
-    } else {
+    } else if (h->is_connect && o->events->opened) {
         o->events->opened(o->arg, s, &r);
+    } else if (!h->is_connect && o->events->asked) {
+        o->events->asked(o->arg, s, &r, head_value(h, GS_SLICE(FIELD_PREFIX)));
+    } else {
+        mux_refuse(s, 501, OUTCOME_NOT_PROCESSED);
     }
 }
 
@@ -154,9 +192,11 @@ static void
 on_request(void *arg, struct stream *s, struct head *h)
 {
     struct mux_options *o = arg;
+    bool is_bid =
+        gs_slice_eq(h->method, GS_SLICE("POST")) && gs_slice_eq(h->path, GS_SLICE("/bid"));
 
-    if (h->is_connect)
-        on_connect(o, s, h);
+    if (h->is_connect || is_bid)
+        on_instance(o, s, h);
     else if (o->calls && gs_slice_eq(h->method, GS_SLICE("GET")) && h->path.len > 0)
         h2_serve(s, h, o->calls);
     else

@@ -104,6 +104,7 @@ struct endpoint_state {
 /* One worker's state for one service id. */
 struct service_state {
     struct retry_share retry;
+    uint64_t recheck_ms; /* when a waiting request may next ask for bids; see inference/auction.c */
 };
 
 /* One worker's state for one virtual host id. */
@@ -225,6 +226,7 @@ struct worker_exchanges {
     struct gs_list mirrors; /* copies of requests, in flight */
     /* Requests that wait for the keys of a token's issuer, linked by hold.link. */
     struct gs_list keyless;
+    struct gs_list queued; /* requests that wait for a slot of an instance, linked by hold.link */
     /* A cache of the JWTs that requests have presented. NULL until it is first needed. */
     struct authn_cache *tokens;
     size_t mirror_backlog_bytes;

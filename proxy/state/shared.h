@@ -86,6 +86,7 @@ struct proxy {
     struct silences silences;
     struct handles *handles;
     struct siblings *siblings;
+    struct loads *loads; /* of the instances that have models or slots; see inference/load.h */
     pthread_mutex_t cards_lock;
     struct stray_card { /* Agent cards whose URL leads callers past the mesh; see agents/cards.h. */
         /* The endpoint whose agent card names `host`; 0 if the entry is unused. */

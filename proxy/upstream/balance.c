@@ -367,7 +367,7 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
 
     if (s->count == 0)
         return NULL;
-    if (tried->count > 0)
+    if (tried->count > 0 || tried->is_narrowed)
         e = ejected_pick(w, s, tried, trial);
     else if (s->count == 1 && !outlier_is_ejected(worker_slot(w, s->endpoints[0])))
         e = s->endpoints[0];

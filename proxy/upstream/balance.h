@@ -11,20 +11,31 @@
 struct tried {
     uint32_t slots[TRIED_MAX];
     uint32_t count;
-    bool limited;            /* the last response had the status 429 */
+    bool limited; /* the last response had the status 429 */
+    /* Some instances of the subset lack `model`, so a random draw might miss those that have it. */
+    bool is_narrowed;
     const struct head *head; /* of the request, for its credential; may be NULL */
     /* The model that the request asks for, or NULL. Endpoints that do not serve this model are
      * skipped, as if they had been tried. */
     const struct named_model *model;
 };
+/* Stands for a model that no instance lists, but that one with an incomplete list may have. */
+/* clang-format off */
+#define MODEL_UNLISTED { .name = { "", 0 } }
+/* clang-format on */
 /* May a request for the model `m` go to this endpoint? A request without a model, such as one for a
  * file, may go to any target. If the model is unreadable, or m is NULL, the request may go only to
- * a target that serves all models. */
+ * a target that serves all models. It may go to any instance, because an instance's list only saves
+ * the caller an error, whereas a target's list keeps prompts away from a provider. */
 static inline bool
 endpoint_serves(const struct endpoint *e, const struct named_model *m)
 {
     struct gs_slice rest = e->origin ? e->origin->serves : GS_SLICE_NONE, pattern;
 
+    if (e->serving.models && m && m->name.ptr && m->name.len == 0) /* MODEL_UNLISTED */
+        return serving_may_have_more(&e->serving);
+    if (e->serving.models && m && m->name.ptr)
+        return !serving_is_unread(&e->serving) && serving_has_model(e->serving.models, m->name);
     if (rest.len == 0 || (m && !m->unreadable && !m->name.ptr))
         return true;
     while (m && m->name.ptr && gs_slice_cut(&rest, '\0', &pattern)) {
@@ -127,6 +138,13 @@ struct pick_hints {
 const struct endpoint *pick_endpoint(struct worker *w, const struct subset *s,
                                      const struct tried *tried, const struct pick_hints *hints,
                                      struct outlier_trial *trial);
+/* Returns the endpoints that the subset's policy ranks like e, such as those of the same zone, and
+ * sets *count. It is 0 if the subset's `endpoints` do not include e. */
+const struct endpoint *const *pick_group_of(const struct subset *s, const struct endpoint *e,
+                                            uint32_t *count);
+/* Returns the fraction of its weight that an endpoint has now, above 0 and up to 1. It is lower
+ * after errors, and while the endpoint warms up. */
+double pick_chance(struct worker *w, const struct subset *s, const struct endpoint *e);
 
 /* Picks an endpoint as balance_pick() does, but for the case that some endpoints are ejected or
  * were already tried for this request. It is defined in ejected.c. */

@@ -571,19 +571,36 @@ mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_
         node_unreachable(o, node);
 }
 
+static struct mux_request
+request_to(const struct mesh_out *o, const struct mesh_target *to)
+{
+    return (struct mux_request){ .authority = to->authority,
+                                 .service = to->service,
+                                 .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name),
+                                 .is_tcp = to->is_tcp,
+                                 .client = to->client,
+                                 .source = to->source,
+                                 .withdraw = to->withdraw };
+}
+
 struct stream *
 mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct stream_sink_ops *ops,
               void *sink)
 {
     struct h2 *m = mux_to(o, to);
-    struct mux_request r = { .authority = to->authority,
-                             .service = to->service,
-                             .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name),
-                             .is_tcp = to->is_tcp,
-                             .client = to->client,
-                             .source = to->source };
+    struct mux_request r = request_to(o, to);
 
     return m ? mux_open(m, &r, ops, sink) : NULL;
+}
+
+struct side *
+mesh_out_ask_bid(struct mesh_out *o, const struct mesh_target *to, struct gs_slice hashes,
+                 struct side *reply)
+{
+    struct h2 *m = mux_to(o, to);
+    struct mux_request r = request_to(o, to);
+
+    return m ? mux_ask_bid(m, &r, hashes, reply) : NULL;
 }
 
 struct side *

@@ -18,6 +18,7 @@
 /* Envoy's overprovisioning factor: a group still gets all requests if 72 % of its endpoints are
  * healthy. */
 #define OVERPROVISIONED 1.4
+#define SCORE_IGNORED 0.75 /* in an auction; that is the score after two errors in a row */
 #define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
 
 struct picking {
@@ -87,8 +88,9 @@ health_of(const struct picking *p, const struct endpoint_group *g)
         return 0;
     for (uint32_t i = 0; i < g->count; i += step)
         healthy += health_of_endpoint(p, g->endpoints[i]) * step;
-    /* A retry stays in the nearest group, as long as that has one healthy endpoint left. */
-    if (p->tried->count > 0)
+    /* A retry stays in the nearest group, as long as that has one healthy endpoint left. So does a
+     * call for a model that only some instances have, because the others are not unhealthy. */
+    if (p->tried->count > 0 || p->tried->is_narrowed)
         return fmin(healthy, 1);
     return fmin(OVERPROVISIONED * healthy / g->members, 1);
 }
@@ -296,4 +298,41 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
     if (s->panic)
         balance_count_panic(w, e);
     return e;
+}
+
+/* ---- for auctions (proxy/inference) ---- */
+
+static bool
+is_among(const struct endpoint *const *list, uint32_t count, const struct endpoint *e)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (list[i] == e)
+            return true;
+    }
+    return false;
+}
+
+const struct endpoint *const *
+pick_group_of(const struct subset *s, const struct endpoint *e, uint32_t *count)
+{
+    for (uint32_t i = 0; s->balance && i < s->balance->group_count; i++) {
+        const struct endpoint_group *g = &s->balance->groups[i];
+
+        *count = g->count;
+        if (is_among(g->endpoints, g->count, e))
+            return g->endpoints;
+    }
+    *count = !s->balance && is_among(s->endpoints, s->count, e) ? s->count : 0;
+    return s->endpoints;
+}
+
+double
+pick_chance(struct worker *w, const struct subset *s, const struct endpoint *e)
+{
+    double warmth = s->balance ? warmth_of(&(struct picking){ w, s }, e) : 1;
+    double score = balance_score(w, s, e);
+
+    /* An auction has no element of chance, so the smallest difference would lose every tie. */
+    return fmax(warmth, 0.001) *
+           (score >= SCORE_IGNORED ? 1 : score); /* a warm-up may start at 0 */
 }

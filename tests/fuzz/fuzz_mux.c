@@ -98,6 +98,17 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
 }
 
 static void
+on_asked(void *arg, struct stream *s, const struct mux_request *r, struct gs_slice hashes)
+{
+    (void)arg;
+    GS_ASSERT(r->service.len > 0);
+    if (hashes.len % 8 != 0)
+        mux_refuse(s, 400, OUTCOME_NOT_PROCESSED);
+    else
+        mux_bid(s, GS_SLICE("0 1 0 0 0 0 0"));
+}
+
+static void
 on_closed(void *arg, enum reason why)
 {
     (void)arg;
@@ -105,7 +116,9 @@ on_closed(void *arg, enum reason why)
     f.mux = NULL;
 }
 
-static const struct mux_events events = { .opened = on_opened, .closed = on_closed };
+static const struct mux_events events = { .opened = on_opened,
+                                          .closed = on_closed,
+                                          .asked = on_asked };
 
 /* ---- calls ---- */
 

@@ -5,6 +5,7 @@
 /* To answer a request for the list of models, a node asks every target of the service for its list,
  * and waits this long. Lists that come later are left out. */
 #define MODEL_LIST_WAIT_MS 5000
+#define MODEL_LISTS_MAX 64 /* targets, or instances with different models, that are asked */
 #define MODEL_LIST_BYTES_MAX (4u << 20) /* bytes of one target's list; a longer list is left out */
 
 /* ---- asking a model for its usage ---- */

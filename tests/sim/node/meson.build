@@ -28,6 +28,7 @@ node_lib = static_library('node',
         'ledger.c',
         'liar.c',
         'membership.c',
+        'models.c',
         'operator.c',
         'partitions.c',
         'pauses.c',
@@ -36,6 +37,7 @@ node_lib = static_library('node',
         'regressions.c',
         'rollouts.c',
         'sites.c',
+        'slots.c',
         'server.c',
         'takeover.c',
         'tokens.c',
@@ -55,6 +57,7 @@ node_dep = declare_dependency(
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
         '-Wl,--wrap=api_decisions,--wrap=api_requests',
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
+        '-Wl,--wrap=mux_bid', # slots.c
         '-Wl,--wrap=SSL_read_ex,--wrap=envelope_decrypt', # wiretap.c
     ],
     dependencies: [mesh_portable_dep, path_dep])

@@ -124,6 +124,17 @@ operator_call(struct node *n, const char *host)
     return a.status;
 }
 
+const char *
+operator_fetch(struct node *n, const char *host, const char *path)
+{
+    struct apply a = { NULL };
+
+    send_to(&a, n, n->outbounds[0], host, "GET", path, "");
+    while (!a.over && machines_step())
+        ;
+    return last_response;
+}
+
 void
 operator_post(struct apply *a, struct node *n, const char *path, const char *body)
 {

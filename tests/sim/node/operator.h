@@ -25,6 +25,7 @@ const char *operator_response(void);
 const char *operator_get(struct node *n, const char *path);
 /* The status of a GET through the proxy. No oracle follows it, and nothing of it is kept. */
 unsigned operator_call(struct node *n, const char *host);
+const char *operator_fetch(struct node *n, const char *host, const char *path); /* its response */
 void apply_cancel(struct apply *a); /* disconnect, like Ctrl-C */
 /* Run time until there is a response. Returns the status. */
 unsigned apply(struct node *n, const char *yaml);

@@ -41,9 +41,14 @@ put_instances(const struct node *n, struct gs_buf *out)
             continue;
         gs_buf_printf(out,
                       "  - { address: '%s', labels: { version: v%u }, "
-                      "health: { interval: 500ms%s } }\n",
+                      "health: { interval: 500ms%s }",
                       gs_addr_text(&at->address, text), at->version,
                       n->mesh->setup.http_checks ? ", http: /healthz" : "");
+        if (at->slots > 0)
+            gs_buf_printf(out, ", slots: %u", at->slots);
+        if (at->models)
+            gs_buf_printf(out, ", models: %s", at->models);
+        gs_buf_put_str(out, " }\n");
     }
 }
 
@@ -326,6 +331,14 @@ whole_use_policy(struct mesh *m, const char *policy)
                    policy);
     converge_within(m, 10 * SECOND);
     expect(m, apply(&m->nodes[0], yaml) == 200);
+}
+
+void
+whole_publish(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    mesh_publish(m);
+    mesh_run(m, 2 * SECOND);
 }
 
 static void

@@ -31,6 +31,9 @@ const char *whole_split(uint32_t v1, uint32_t v2);
 /* Apply a DestinationRule with this content of trafficPolicy, once the nodes have converged. */
 void whole_use_policy(struct mesh *m, const char *policy);
 
+/* Reloads all nodes with the current settings of the instances, and lets gossip spread those. */
+void whole_publish(struct mesh *m);
+
 /* Stop the node with SIGTERM, and start it again. */
 void whole_restart(struct node *n);
 void whole_leave(struct node *n); /* the same with `gossamer node leave` */
@@ -45,6 +48,7 @@ extern const struct scenario_of_path basic_scenarios[], external_scenarios[], ba
     whole_tunnel_scenarios[], instance_scenarios[], container_scenarios[], rollout_scenarios[],
     site_scenarios[], provider_scenarios[], kubernetes_scenarios[], trace_scenarios[],
     budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[], token_scenarios[],
-    contained_scenarios[], api_only_scenarios[], pause_scenarios[], whole_chaos_scenarios[];
+    contained_scenarios[], api_only_scenarios[], pause_scenarios[], slot_scenarios[],
+    model_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

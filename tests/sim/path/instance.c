@@ -48,6 +48,22 @@ on_room(void *sink)
 
 /* ---- requests ---- */
 
+/* An instance does not read while it works, so it notices only later that a request was given
+ * up. Such requests do not count. */
+static void
+count_at_once(struct instance *i)
+{
+    uint32_t count = 0;
+
+    GS_LIST_EACH(n, &i->conns) {
+        const struct visit *v = GS_LIST_ENTRY(n, struct visit, link);
+
+        count += v->call && !v->call->over && !v->stream->closing &&
+                 v->arrival + 1 == v->call->arrivals + v->call->arrived;
+    }
+    i->most_at_once = count > i->most_at_once ? count : i->most_at_once;
+}
+
 static void
 arrive(struct visit *v)
 {
@@ -69,6 +85,8 @@ arrive(struct visit *v)
         v->deed = deed_parse("ok");
     i->mesh->last_request = v->request;
     i->asked++;
+    if (i->slots > 0)
+        count_at_once(i);
     i->asked_ns = machines.now_ns;
     machine_trace(i->machine, NULL, v->deed.kind->name, c->id, c->arrived);
     if (v->deed.kind->at_head)
@@ -103,6 +121,23 @@ serve_check(struct visit *v)
     return true;
 }
 
+/* True: the request was for the list of an instance that declares models. */
+static bool
+serve_model_list(struct visit *v)
+{
+    const char *list = v->at->model_list ?: "";
+    char head[64];
+
+    if (!v->at->models || !gs_slice_eq(message_word(&v->request, 1), GS_SLICE("/v1/models")))
+        return false;
+    (void)snprintf(head, sizeof(head), "HTTP/1.1 %d S\r\ncontent-length: %zu\r\n\r\n",
+                   list[0] ? 200 : 503, strlen(list));
+    visit_write(v, head);
+    visit_write(v, list);
+    visit_next(v);
+    return true;
+}
+
 static void
 on_data(void *sink, struct gs_slice bytes)
 {
@@ -127,7 +162,7 @@ on_data(void *sink, struct gs_slice bytes)
             visit_close(v);
             return;
         }
-        if (!headed && v->request.state != MESSAGE_HEAD && !serve_check(v))
+        if (!headed && v->request.state != MESSAGE_HEAD && !serve_check(v) && !serve_model_list(v))
             arrive(v);
         if (v->call)
             deed_on_data(v);

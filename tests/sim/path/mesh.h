@@ -55,9 +55,14 @@ struct instance {
     bool refuses_streams;      /* its resets have the code REFUSED_STREAM */
     uint32_t reset_code;       /* of its other resets; 0: CANCEL, or INTERNAL_ERROR in a body */
     struct deed mood;          /* for requests without a deed */
+    uint32_t slots;            /* its setting on a whole node; 0: none */
+    const char *models;        /* likewise, as YAML; may be NULL */
+    const char *model_list;    /* its response to GET /v1/models; NULL: 503 */
     struct gs_listener *listener;
     struct gs_list conns, parties; /* of HTTP; of flow.h */
     uint32_t asked, held, accepted;
+    uint32_t
+        most_at_once;   /* requests that it has had at the same time, while their clients waited */
     uint32_t discarded; /* requests that had arrived when instance_close_idle() closed */
     uint64_t asked_ns;  /* last request */
 };

@@ -1,0 +1,492 @@
+/* auction.c - asks the nodes of several instances for their bids, and picks the cheapest. Start
+ * reading at auction_start().
+ *
+ * The ordinary balancer chooses first, so that zones, priorities, ejections and trials work as for
+ * any service. The auction can only replace its choice with another usable instance of the same
+ * group. If bids are lost or late, or a node is too old to send any, the balancer's choice stands,
+ * so no bid can fail a request. */
+#include "proxy/inference/placement.h"
+
+#include <stdio.h>
+
+#include "proxy/accept/callers.h"
+#include "proxy/exchange/hold.h"
+
+#define RANDOM_BIDDERS (BIDDERS_MAX / 4)
+#define RACES_MAX 2 /* after so many moves, a request stays even if it has lost a race for a slot */
+/* A request that waits for a warm instance moves to a cold one only after this time for each block
+ * that it would lose. That is what bid_cost() accepts, if a GPU reads 20,000 tokens a second. */
+#define PATIENCE_MS_PER_BLOCK 150
+
+struct bidder {
+    struct side response;
+    struct side *request; /* NULL: it has ended, or the instance is on this node */
+    struct auction *auction;
+    const struct endpoint *endpoint;
+    uint32_t active;    /* this node's requests in flight to the endpoint when it asked */
+    bool is_withdrawal; /* the request asks for no bid: see leave() */
+    bool has_bid;
+    struct bid bid;
+};
+
+struct auction { /* in the arena of the exchange, whose pinned snapshot keeps the endpoints valid */
+    struct exchange *exchange;
+    uint32_t room, count, open; /* bidders: allocated, in use, and still awaited */
+    bool has_remote_bid;
+    uint32_t seen_blocks;    /* of the prompt, by the winner */
+    struct gs_timer recheck; /* armed while the request waits for a slot */
+    struct bidder bidders[]; /* the first is the balancer's choice */
+};
+
+static uint32_t
+active_on(const struct exchange *x, const struct endpoint *e)
+{
+    return atomic_load_explicit(&worker_slot(x->worker, e)->active, memory_order_relaxed);
+}
+
+/* Is the request placed already, and only looks for a better instance while it waits? */
+static bool
+is_recheck(const struct auction *a)
+{
+    return a->exchange->attempt.slot != NULL;
+}
+
+/* ---- the result ---- */
+
+/* Brings the bids up to date, and returns the most slots that any bidder has, or 1. An instance on
+ * this node is asked only now. A remote one may have got further requests of this node since it
+ * was asked, for example if an agent has started ten sub-agents at once. */
+static uint32_t
+complete_bids(struct auction *a)
+{
+    struct exchange *x = a->exchange;
+    uint32_t slots = 1;
+
+    for (struct bidder *b = a->bidders; b < a->bidders + a->count; b++) {
+        uint32_t active = active_on(x, b->endpoint);
+
+        if (b->endpoint->local) {
+            b->bid = load_bid(x->worker, b->endpoint, wait_line_of(x), &x->placement->claim.prefix);
+            b->has_bid = true;
+        } else if (b->has_bid && active > b->active) {
+            bid_add_requests(&b->bid, active - b->active);
+        }
+        counter_add(&x->worker->counters.bids_missed, !b->has_bid);
+        if (b->has_bid && b->bid.slots > slots)
+            slots = b->bid.slots;
+    }
+    return slots;
+}
+
+/* A tie goes to the instance that has been idle longest. With random ties, two conversations can
+ * end up on one server for good, while another stays empty. Returns NULL if there is no bid. */
+static const struct bidder *
+cheapest(struct auction *a)
+{
+    struct exchange *x = a->exchange;
+    uint32_t slots = complete_bids(a);
+    const struct bidder *best = NULL;
+    double best_cost = 0;
+
+    for (const struct bidder *b = a->bidders; b < a->bidders + a->count; b++) {
+        double cost;
+
+        if (!b->has_bid)
+            continue;
+        cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) /
+               (b->endpoint->weight * pick_chance(x->worker, x->route.subset, b->endpoint));
+        if (!best || cost < best_cost ||
+            (cost == best_cost && b->bid.idle_ms > best->bid.idle_ms)) {
+            best = b;
+            best_cost = cost;
+        }
+    }
+    return best;
+}
+
+static void
+stop_asking(struct auction *a)
+{
+    for (struct bidder *b = a->bidders; b < a->bidders + a->count; b++) {
+        struct side *request = b->request;
+
+        b->request = NULL;
+        if (request)
+            side_reset(request, REASON_CLIENT_LEFT);
+    }
+}
+
+void
+auction_cancel(struct auction *a)
+{
+    stop_asking(a);
+    gs_loop_disarm(a->exchange->worker->loop, &a->recheck);
+}
+
+/* Lets the request change its instance later. `position` is the place in the queue that it
+ * expects. */
+static void
+keep_movable(struct exchange *x, uint32_t position)
+{
+    struct placement *p = x->placement;
+
+    p->claim.is_movable = p->moves < PLACEMENT_MOVES_MAX;
+    p->claim.position = p->moves < RACES_MAX ? position : UINT32_MAX;
+    p->claim.id = (uint32_t)gs_rng_next(&x->worker->loop->rng) | 1;
+}
+
+static void
+on_over(struct exchange *x, enum hold_result result, void *auction)
+{
+    struct auction *a = auction;
+    struct placement *p = x->placement;
+    const struct bidder *winner;
+    uint32_t blocks = prefix_blocks(p->claim.prefix.count), seen_blocks;
+
+    (void)result;
+    auction_cancel(a);
+    winner = cheapest(a);
+    seen_blocks = winner ? prefix_blocks(winner->bid.seen) : 0;
+    /* If the balancer's choice has sent no bid, it keeps the request, unless the winner has most of
+     * the prompt. Otherwise an instance on an older or distant node would get no requests at
+     * all. */
+    if (!a->bidders[0].has_bid && 2 * seen_blocks <= blocks) {
+        x->placement->actions->use(x, a->bidders[0].endpoint);
+        return;
+    }
+    keep_movable(x, winner->bid.position);
+    a->seen_blocks = seen_blocks;
+    p->cached_percent = blocks > 0 ? (int)(100 * seen_blocks / blocks) : -1;
+    x->placement->actions->use(x, winner->endpoint);
+}
+
+/* ---- the bids of other nodes ---- */
+
+static bool move_if_free(struct auction *a, const struct bid *b);
+
+static struct bidder *
+of_response(struct side *s)
+{
+    return GS_CONTAINER(s, struct bidder, response);
+}
+
+static void
+on_head(struct side *to, struct head *h)
+{
+    struct bidder *b = of_response(to);
+    struct exchange *x = b->auction->exchange;
+
+    if (h->status != 200 || b->is_withdrawal)
+        return;
+    b->has_bid = bid_parse(head_value(h, GS_SLICE(MUX_BID_FIELD)), x->placement->claim.prefix.count,
+                           &b->bid);
+    counter_add(&x->worker->counters.bids_invalid, !b->has_bid);
+    if (b->has_bid && is_recheck(b->auction)) {
+        (void)move_if_free(b->auction, &b->bid);
+        return;
+    }
+    if (b->has_bid && !b->auction->has_remote_bid)
+        gs_loop_arm(x->worker->loop, &x->attempt.timer, BID_LATE_MS);
+    b->auction->has_remote_bid |= b->has_bid;
+}
+
+static void
+count_end(struct auction *a)
+{
+    GS_ASSERT(a->open > 0);
+    if (--a->open == 0)
+        hold_end(a->exchange, HOLD_RELEASED);
+}
+
+static void
+on_end(struct side *to)
+{
+    struct bidder *b = of_response(to);
+
+    if (!b->request)
+        return;
+    b->request = NULL;
+    if (!is_recheck(b->auction))
+        count_end(b->auction);
+}
+
+static void
+on_reset(struct side *to, enum reason why)
+{
+    (void)why;
+    on_end(to);
+}
+
+static void
+ask(struct bidder *b, struct gs_slice hashes, struct gs_slice withdraw)
+{
+    static const struct side_ops ops = { .head = on_head,
+                                         .data = side_ignore_data,
+                                         .end = on_end,
+                                         .reset = on_reset,
+                                         .room = side_always_room };
+    struct exchange *x = b->auction->exchange;
+    const struct exchange_source *from = &x->route.source;
+    const struct endpoint *e = b->endpoint;
+    char address[GS_ADDR_TEXT], source[GS_ADDR_TEXT], client[CALLERS_CLIENT_TEXT];
+    struct mesh_target to = { .caller = x->route.caller,
+                              .node = e->owner,
+                              .mesh = e->mesh,
+                              .authority = gs_slice_str(gs_addr_text(&e->addr, address)),
+                              .service = e->service,
+                              .withdraw = withdraw };
+
+    if (from->anonymous)
+        to.client = callers_write_client(from, client);
+    else if (from->client.family != 0 && !e->is_far)
+        to.source = gs_slice_str(gs_addr_ip_text(&from->client, source));
+    b->response.ops = &ops;
+    b->is_withdrawal = withdraw.len > 0;
+    b->active = active_on(x, e);
+    b->request = mesh_out_ask_bid(x->worker->upstream.mesh_out, &to, hashes, &b->response);
+    b->auction->open += b->request != NULL;
+    counter_add(&x->worker->counters.bids_asked, !b->is_withdrawal);
+}
+
+struct gs_slice
+auction_answer(struct worker *w, const struct endpoint *e, uint64_t caller, struct gs_slice hashes,
+               char out[static BID_TEXT])
+{
+    struct prefix p;
+    struct bid b;
+
+    if (!prefix_parse(hashes, &p)) {
+        counter_add(&w->counters.bids_invalid, 1);
+        return GS_SLICE_NONE;
+    }
+    b = load_bid(w, e, caller, &p);
+    return bid_text(&b, out);
+}
+
+/* ---- whom to ask ---- */
+
+struct ranking { /* the endpoints with the highest keys of all that were offered */
+    const struct endpoint *endpoints[BIDDERS_MAX];
+    uint64_t keys[BIDDERS_MAX];
+    uint32_t count, room;
+};
+
+/* Returns the endpoint for which there is no room any more, which may be e; or NULL. */
+static const struct endpoint *
+offer(struct ranking *r, const struct endpoint *e, uint64_t key)
+{
+    const struct endpoint *displaced = NULL;
+    uint32_t at = 0;
+
+    if (r->count < r->room) {
+        at = r->count++;
+    } else {
+        for (uint32_t i = 1; i < r->count; i++)
+            at = r->keys[i] < r->keys[at] ? i : at;
+        if (key <= r->keys[at])
+            return e;
+        displaced = r->endpoints[at];
+    }
+    r->endpoints[at] = e;
+    r->keys[at] = key;
+    return displaced;
+}
+
+static bool
+is_candidate(const struct exchange *x, const struct endpoint *e, const struct tried *tried)
+{
+    return !e->origin && !tried_has(tried, e) && !balance_avoids(x->worker, e, tried);
+}
+
+/* Lists the bidders beside `picked`, and returns their number. If there are too many candidates,
+ * most are selected by a rendezvous hash of the prompt's first block, so that every caller asks the
+ * same instances about the same prompt. The rest are drawn, so that no instance stays idle. */
+static uint32_t
+find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *picked,
+            const struct tried *tried, const struct endpoint *out[static BIDDERS_MAX])
+{
+    struct ranking hashed = { .room = BIDDERS_MAX - RANDOM_BIDDERS };
+    struct ranking drawn = { .room = RANDOM_BIDDERS - 1 };
+    const struct prefix *p = &x->placement->claim.prefix;
+    struct gs_rng *rng = &x->worker->loop->rng;
+    uint64_t seed = p->count > 0 ? p->hashes[0] : gs_rng_next(rng);
+    uint32_t count;
+    const struct endpoint *const *group = pick_group_of(s, picked, &count);
+
+    for (uint32_t i = 0; i < count; i++) {
+        const struct endpoint *e = group[i];
+
+        if (e != picked && is_candidate(x, e, tried) &&
+            (e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
+            (void)offer(&drawn, e, gs_rng_next(rng));
+    }
+    memcpy(out, hashed.endpoints, hashed.count * sizeof(*out));
+    memcpy(out + hashed.count, drawn.endpoints, drawn.count * sizeof(*out));
+    return hashed.count + drawn.count;
+}
+
+/* Has the request or a policy already decided where the request goes? */
+static bool
+is_decided(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    bool ignores_load = s->balance && (s->balance->kind == BALANCE_ROUND_ROBIN ||
+                                       s->balance->kind == BALANCE_RANDOM);
+
+    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || ignores_load)
+        return true;
+    return x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
+}
+
+/* ---- a second look, while the request waits ----
+ *
+ * A request may wait behind a call that takes minutes, while another instance becomes idle or an
+ * autoscaler adds one. So it asks for bids again now and then, and moves if one has a free slot.
+ * The request is not simply sent there too, because its first instance may begin it at any moment.
+ * Instead the caller's node asks to get it back, which succeeds only while it still waits. */
+
+static void
+leave(struct auction *a)
+{
+    struct exchange *x = a->exchange;
+    char id[12];
+
+    worker_service(x->worker, x->service_id)->recheck_ms = 0; /* more slots may be free there */
+    stop_asking(a);
+    if (x->attempt.endpoint->local) {
+        x->placement->actions->move(x);
+        return;
+    }
+    (void)snprintf(id, sizeof(id), "%u", x->placement->claim.id);
+    a->count = 1;
+    a->bidders[0] = (struct bidder){ .auction = a, .endpoint = x->attempt.endpoint };
+    ask(&a->bidders[0], GS_SLICE_NONE, gs_slice_str(id));
+}
+
+/* Returns true if the request leaves its queue. The bidders of `a` have then been replaced. */
+static bool
+move_if_free(struct auction *a, const struct bid *b)
+{
+    struct exchange *x = a->exchange;
+    uint32_t seen_blocks = prefix_blocks(b->seen);
+    uint64_t lost_blocks = a->seen_blocks > seen_blocks ? a->seen_blocks - seen_blocks : 0;
+    uint64_t waited_ms = wait_us(x->placement, x->worker->loop->now_ns) / 1000;
+    bool is_overdue =
+        waited_ms >= lost_blocks * PATIENCE_MS_PER_BLOCK || waited_ms >= SLOT_WAIT_MS / 2;
+
+    if (!wait_is_open(x) || b->position > 0 || !is_overdue)
+        return false;
+    leave(a);
+    return true;
+}
+
+static void
+ask_rivals(struct auction *a, const struct subset *s, const struct endpoint *current)
+{
+    struct exchange *x = a->exchange;
+    const struct prefix *p = &x->placement->claim.prefix;
+    const struct endpoint *rivals[BIDDERS_MAX];
+    uint32_t count = find_rivals(x, s, current, &x->retries.tried, rivals);
+    char text[PREFIX_TEXT];
+    struct gs_slice hashes = prefix_text(p, text);
+
+    /* The endpoints may be those of a snapshot that is not pinned, so they are used only now. */
+    for (a->count = 0; count > 0; count--) {
+        const struct endpoint *e = rivals[count - 1];
+        struct bid local;
+
+        if (e->local) {
+            local = load_bid(x->worker, e, wait_line_of(x), p);
+            if (move_if_free(a, &local))
+                return;
+        } else if (a->count < a->room) {
+            a->bidders[a->count] = (struct bidder){ .auction = a, .endpoint = e };
+            ask(&a->bidders[a->count++], hashes, GS_SLICE_NONE);
+        }
+    }
+}
+
+void
+auction_on_wait(struct exchange *x)
+{
+    struct gs_loop *loop = x->worker->loop;
+
+    if (x->placement->claim.is_movable)
+        gs_loop_arm(loop, &x->placement->auction->recheck,
+                    RECHECK_MS / 2 + gs_rng_below(&loop->rng, RECHECK_MS));
+}
+
+static void
+on_recheck(struct gs_timer *t)
+{
+    struct auction *a = GS_CONTAINER(t, struct auction, recheck);
+    struct exchange *x = a->exchange;
+    struct service_state *state = worker_service(x->worker, x->service_id);
+    const struct endpoint *current = NULL;
+    const struct service *service;
+    const struct subset *s;
+
+    stop_asking(a);
+    if (!wait_is_open(x) || !x->attempt.endpoint)
+        return;
+    auction_on_wait(x);
+    s = retries_newest_subset(x, &service) ?: x->route.subset;
+    for (uint32_t i = 0; i < s->count; i++)
+        current = s->endpoints[i]->slot == x->attempt.endpoint->slot ? s->endpoints[i] : current;
+    if (!current) {
+        leave(a); /* it has been drained, or is unhealthy */
+    } else if (x->worker->loop->now_ms >= state->recheck_ms) {
+        state->recheck_ms = x->worker->loop->now_ms + RECHECK_GAP_MS;
+        ask_rivals(a, s, current);
+    }
+}
+
+/* ---- the start ---- */
+
+/* One allocation serves all auctions of a request. It has room for some more bidders than the first
+ * one needs, because instances may be added while the request waits. */
+static struct auction *
+auction_new(struct exchange *x, uint32_t count)
+{
+    struct auction *a = x->placement->auction;
+    uint32_t room = a && a->room >= count ? a->room : count + RANDOM_BIDDERS;
+
+    if (!a || a->room < count)
+        a = gs_arena_alloc(&x->arena, sizeof(*a) + room * sizeof(a->bidders[0]));
+    *a = (struct auction){ .exchange = x, .room = room, .count = count, .open = 1 };
+    gs_timer_init(&a->recheck, on_recheck);
+    exchange_charge(x);
+    return x->placement->auction = a;
+}
+
+bool
+auction_start(struct exchange *x, const struct endpoint *picked, const struct tried *tried)
+{
+    const struct endpoint *all[1 + BIDDERS_MAX] = { picked };
+    char text[PREFIX_TEXT];
+    struct gs_slice hashes;
+    struct auction *a;
+    uint32_t count;
+
+    if (!x->route.service->has_serving || is_decided(x) || !is_candidate(x, picked, tried) ||
+        !wait_needs_slot(x, picked))
+        return false;
+    count = 1 + find_rivals(x, x->route.subset, picked, tried, all + 1);
+    if (count == 1 && picked->serving.slots == 0)
+        return false;
+    a = auction_new(x, count);
+    if (count == 1) { /* There is no choice now, but a second instance may start while it waits. */
+        a->count = 0;
+        keep_movable(x, UINT32_MAX);
+        return false;
+    }
+    hashes = prefix_text(&x->placement->claim.prefix, text);
+    hold_start(x, BID_WAIT_MS, on_over, a);
+    for (uint32_t i = 0; i < count; i++) {
+        a->bidders[i] = (struct bidder){ .auction = a, .endpoint = all[i] };
+        if (!all[i]->local)
+            ask(&a->bidders[i], hashes, GS_SLICE_NONE);
+    }
+    count_end(a);
+    return true;
+}

@@ -1,0 +1,136 @@
+/* models.c - makes sure that a call goes to an instance that has its model. The balancer does most
+ * of that, because it treats an instance without the model as if it had been tried already, just as
+ * it does for the targets of `external`. This file handles the cases in which it finds none. Then
+ * the first of these applies:
+ *
+ *   1. The instances with `models: auto` whose list is not read yet, or is cut, get the call.
+ *   2. An instance that has the model gets it although it is unhealthy or draining.
+ *   3. If an instance has the model or might have it, but can get no requests, the response is 503.
+ *   4. Otherwise it is 404, and names the models that exist. */
+#include "proxy/inference/placement.h"
+
+#define LISTED_BYTES_MAX 300 /* of the names in an error response */
+
+static const struct named_model unlisted = MODEL_UNLISTED;
+
+static uint32_t
+count_serving(const struct subset *s, const struct named_model *m)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < s->count; i++)
+        count += endpoint_serves(s->endpoints[i], m);
+    return count;
+}
+
+void
+models_narrow(struct exchange *x)
+{
+    const struct named_model *m = &x->placement->model;
+    const struct subset *s = x->route.subset;
+    struct tried *t = &x->retries.tried;
+    uint32_t count;
+
+    if (!x->route.service->has_models)
+        return;
+    count = count_serving(s, m);
+    if (count == 0 && (count = count_serving(s, &unlisted)) > 0)
+        m = &unlisted;
+    t->model = m;
+    t->is_narrowed = count < s->count;
+}
+
+/* Returns the best endpoint of a list that has the model and can get requests, or NULL. */
+static const struct endpoint *
+best_of(struct exchange *x, const struct endpoint *const *list, uint32_t count)
+{
+    const struct tried *t = &x->retries.tried;
+    uint32_t first = count > 0 ? gs_rng_below(&x->worker->loop->rng, count) : 0, best_rank = 0;
+    const struct endpoint *best = NULL;
+
+    for (uint32_t i = 0; i < count; i++) {
+        const struct endpoint *e = list[(first + i) % count];
+        bool is_open = e->tier != TIER_PENDING && e->weight > 0 && e->excluded == EXCLUDE_NONE;
+        uint32_t rank;
+
+        if (!is_open || !endpoint_serves(e, t->model))
+            continue;
+        rank = (uint32_t)e->tier << 2 | balance_avoids(x->worker, e, t) << 1 | tried_has(t, e);
+        if (!best || rank < best_rank) {
+            best = e;
+            best_rank = rank;
+        }
+    }
+    return best;
+}
+
+/* Appends the names of the usable instances' models, each once, as far as they fit. */
+static void
+list_models(const struct subset *s, struct gs_buf *out)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        struct gs_slice rest = gs_slice_str(s->endpoints[i]->serving.models), name;
+
+        while (serving_next_model(&rest, &name)) {
+            if (out->len > 0 && serving_has_model(gs_buf_cstr(out), name))
+                continue;
+            if (out->len + name.len > LISTED_BYTES_MAX) {
+                (void)gs_buf_put_str(out, " and more");
+                return;
+            }
+            (void)gs_buf_printf(out, "%s%.*s", out->len > 0 ? "," : "", GS_SLICE_FMT(name));
+        }
+    }
+}
+
+/* May an instance that gets no requests now have the model? */
+static bool
+may_be_elsewhere(const struct subset *s, const struct named_model *m)
+{
+    for (uint32_t i = 0; i < s->other_count; i++) {
+        if (endpoint_serves(s->others[i], m) || endpoint_serves(s->others[i], &unlisted))
+            return true;
+    }
+    return false;
+}
+
+static void
+fail_without_model(struct exchange *x)
+{
+    const struct named_model *m = &x->placement->model;
+    struct gs_buf names = { .max = 2 * LISTED_BYTES_MAX };
+    bool may_return = may_be_elsewhere(x->route.subset, m);
+
+    list_models(x->route.subset, &names);
+    x->placement->actions->fail(x, may_return ? REASON_NO_ENDPOINT : REASON_NO_MODEL,
+                                gs_arena_printf(&x->arena,
+                                                "no %sinstance has the model %s; available: %s",
+                                                may_return ? "usable " : "", m->name.ptr,
+                                                names.len > 0 ? gs_buf_cstr(&names) : "none"));
+    gs_buf_fini(&names);
+}
+
+const struct endpoint *
+models_insist(struct exchange *x, const struct endpoint *picked)
+{
+    const struct subset *s = x->route.subset;
+    const struct endpoint *e;
+
+    if (!exchange_is_balanced(x) || !x->route.service->has_models || x->affinity.session != 0 ||
+        endpoint_serves(picked, x->retries.tried.model))
+        return picked;
+    e = best_of(x, s->endpoints, s->count) ?: best_of(x, s->others, s->other_count);
+    /* Another request may well name a model that no instance has yet, such as Ollama's
+     * /api/pull. */
+    if (!e && !placement_is_model_call(&x->head)) {
+        x->retries.tried.model = NULL;
+        return picked;
+    }
+    if (x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+    if (!e)
+        fail_without_model(x);
+    else if (e->tier != TIER_HEALTHY)
+        balance_count_panic(x->worker, e);
+    return e;
+}

@@ -1,0 +1,179 @@
+/* placement.c - reads the model and the prompt of a request on the caller's node, and passes what
+ * it has found to the instance's node.
+ *
+ * This reading only chooses an instance, so it is lenient: if it finds nothing, the request goes to
+ * any instance. Policies and budgets have their own, strict reader (agents/model_read.h). */
+#include "proxy/inference/placement.h"
+
+#include <gossamer/limits/agents.h>
+#include <gossamer/limits/http.h>
+
+#include "proxy/agents/mcp_read.h"
+#include "proxy/agents/model_read.h"
+#include "proxy/exchange/hold.h"
+
+/* ---- reading the request ---- */
+
+static bool
+is_form(const struct head *h)
+{
+    return gs_slice_starts_nocase(head_value(h, GS_SLICE("content-type")),
+                                  GS_SLICE("multipart/form-data"));
+}
+
+/* Besides calls to a model, requests such as /tokenize and Ollama's /api/show name a model. Those
+ * are read only if they declare their length, because a body without one may be a stream whose
+ * sender waits for the response. The content type is ignored, because `curl -d` sends a wrong
+ * one. */
+static bool
+needs_body(const struct exchange *x)
+{
+    const struct head *h = &x->head;
+    bool has_models = x->route.service->has_models;
+
+    if (!head_has_body(h) || h->is_grpc || h->is_connect)
+        return false;
+    if (h->has_length && h->length > REPLAY_LARGE_BYTES_MAX)
+        return false;
+    if (placement_is_model_call(h))
+        return has_models || !is_form(h);
+    return has_models && h->has_length && !is_form(h);
+}
+
+/* Returns what follows the first occurrence of the word; its ptr is NULL if there is none. */
+static struct gs_slice
+after(struct gs_slice text, const char *word)
+{
+    const char *at = text.len > 0 ? memmem(text.ptr, text.len, word, strlen(word)) : NULL;
+
+    return at ? gs_slice_from(text, (size_t)(at - text.ptr) + strlen(word)) : GS_SLICE_NONE;
+}
+
+/* Finds the field "model" in a form, such as that of a call for a transcription (RFC 7578). .NET
+ * writes its name without quotes. */
+static struct gs_slice
+model_of_form(struct gs_slice body)
+{
+    struct gs_slice part = after(body, "; name=\"model\"\r");
+
+    part = after(part.ptr ? part : after(body, "; name=model\r"), "\n\r\n");
+    return part.len > 0 ? gs_slice_before(part, '\r') : GS_SLICE_NONE;
+}
+
+static void
+read_request(struct exchange *x, struct placement *p)
+{
+    struct gs_slice body = gs_buf_slice(&x->body.kept), name = GS_SLICE_NONE, json;
+    char plain[MCP_NAME_BYTES_MAX];
+
+    p->is_read = true;
+    if (!head_has_body(&x->head)) {
+        name = model_read(&x->head, NULL, &x->arena).name;
+    } else if (!needs_body(x) || !x->request_ended || body.len == 0) {
+        return;
+    } else if (is_form(&x->head)) {
+        name = model_of_form(body);
+    } else {
+        json = prefix_read(body, &p->claim.prefix);
+        if (json.len == 0 || mcp_read_name(json, plain, &name))
+            return;
+    }
+    if (serving_is_model_name(name))
+        p->model.name = gs_arena_copy(&x->arena, name);
+}
+
+static void
+on_body(struct exchange *x, enum hold_result result, void *unused)
+{
+    (void)result;
+    (void)unused;
+    read_request(x, x->placement);
+    retries_use_newest(x);
+    x->placement->actions->start(x);
+}
+
+static bool
+must_hold(const struct exchange *x)
+{
+    if (!needs_body(x) || x->request_ended || x->body.kept.len > REPLAY_LARGE_BYTES_MAX)
+        return false;
+    return is_form(&x->head) || !hold_has_other_body(x);
+}
+
+bool
+placement_prepare(struct exchange *x, const struct placement_actions *actions)
+{
+    struct placement *p = placement_of(x, actions);
+
+    p->queued_ns = p->dequeued_ns = 0;
+    p->has_responded = false;
+    p->cached_percent = -1;
+    if (!exchange_is_balanced(x))
+        return true;
+    p->claim.is_movable = false;
+    if (x->time.timeout_ms > SLOT_WAIT_MS)
+        p->claim.wait_s =
+            (uint32_t)(x->time.timeout_ms < SLOT_WAIT_MAX_MS ? x->time.timeout_ms / 1000 + 1
+                                                             : SLOT_WAIT_MAX_MS / 1000);
+    if (!p->is_read && must_hold(x)) {
+        hold_for_body(x, REPLAY_LARGE_BYTES_MAX, MCP_HOLD_MS,
+                      is_form(&x->head) ? NULL : hold_has_other_body, on_body, NULL);
+        return false;
+    }
+    if (!p->is_read)
+        read_request(x, p);
+    models_narrow(x);
+    return true;
+}
+
+/* ---- attempts ---- */
+
+/* Can the node promise to keep the whole body until the response begins? */
+static bool
+can_keep_body(const struct exchange *x)
+{
+    const struct head *h = &x->head;
+
+    if (!head_has_body(h))
+        return true;
+    if (exchange_is_tight(x))
+        return false;
+    return x->request_ended ? x->body.kept.len <= REPLAY_LARGE_BYTES_MAX
+                            : h->has_length && h->length <= REPLAY_BYTES_MAX;
+}
+
+const struct head *
+placement_on_send(struct exchange *x, const struct head *h)
+{
+    struct claim *c = &x->placement->claim;
+    /* The claim must not take the head over a limit that the request itself has kept. */
+    bool has_room = h->count < HEAD_FIELDS_USUAL && head_list_bytes(h) < HEAD_BYTES_MAX / 2;
+    char text[CLAIM_TEXT];
+    struct head *copy;
+
+    c->is_movable = c->is_movable && has_room && can_keep_body(x);
+    x->body.is_needed = (x->prompt && x->body.is_needed) || c->is_movable;
+    if (!has_room || (!c->is_movable && c->prefix.count + c->wait_s == 0))
+        return h;
+    copy = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), h, sizeof(*h));
+    copy->fields = gs_arena_alloc(&x->arena, (h->count + 1) * sizeof(*h->fields));
+    memcpy(copy->fields, h->fields, h->count * sizeof(*h->fields));
+    copy->fields[copy->count++] =
+        (struct field){ .name = GS_SLICE(CLAIM_FIELD),
+                        .value = gs_arena_copy(&x->arena, claim_text(c, text)),
+                        .id = FIELD_GOSSAMER };
+    return copy;
+}
+
+void
+placement_on_attempt_end(struct exchange *x, enum reason r)
+{
+    struct placement *p = x->placement;
+    bool is_good = x->result.status / 100 == 2 && (r == REASON_NONE || r == REASON_CLIENT_LEFT);
+
+    if (p->auction)
+        auction_cancel(p->auction);
+    if (is_good && p->stay.load)
+        load_on_success(&p->stay);
+    load_leave(&p->stay);
+}

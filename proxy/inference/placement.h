@@ -1,0 +1,122 @@
+/* placement.h - places a request at the right instance of a service whose instances declare
+ * `models` or `slots`. These are the hooks through which an exchange calls this folder, in the
+ * order in which a request reaches them. The requests of other services have no x->placement.
+ *
+ *     the caller's node    read the body ─▶ keep the instances with its model ─▶ collect their bids
+ *                                                      ▲                               │
+ *                                                      └── handed back ◀──┐            ▼
+ *     the instance's node                  send it ◀─ wait for a slot ◀───┴─── the cheapest one
+ *
+ * Both can be the same node. */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+#include "proxy/inference/load.h"
+
+/* The callbacks with which the exchange carries out the decisions, so that this folder does not
+ * depend on its users. They must outlive the exchange. */
+struct placement_actions {
+    void (*start)(struct exchange *x); /* the attempt, after the node has waited for the body */
+    void (*use)(struct exchange *x, const struct endpoint *e); /* goes on with this instance */
+    void (*connect)(struct exchange *x);                       /* goes on after a wait for a slot */
+    void (*restart_timer)(struct exchange *x); /* the attempt gets its whole timeout again */
+    /* Chooses an instance again for a request that none has got. That is not a retry. */
+    void (*move)(struct exchange *x);
+    /* These are exchange_fail(), exchange_check(), and two functions of authz/enforce.h. */
+    void (*fail)(struct exchange *x, enum reason r, const char *details);
+    void (*check)(const struct exchange *x);
+    const struct endpoint *(*current_endpoint)(const struct exchange *x);
+    bool (*may_admit)(struct worker *w, const struct endpoint *e, const struct exchange_source *s);
+};
+
+struct placement { /* in the arena of the exchange */
+    struct exchange *exchange;
+    const struct placement_actions *actions;
+    /* What the node has read from the request's body, or what the caller's node has sent. */
+    struct claim claim;
+    struct named_model model; /* its name is NULL if the request names none that is readable */
+    bool is_read;             /* the node no longer waits for the body */
+    uint8_t moves;            /* how often an instance's node has handed the request back */
+    struct auction *auction;  /* NULL until the first one */
+
+    /* The rest is about the current attempt. */
+    struct stay stay;
+    bool has_responded; /* the body of the response has begun */
+    /* When the wait for a slot began and ended, at this node or at another one; 0: not yet. */
+    uint64_t queued_ns, dequeued_ns;
+    int cached_percent; /* of the prompt, as far as the instance's node can tell; -1: not known */
+};
+
+/* ---- request.c ---- */
+
+/* Sets x->placement, unless it is set already. */
+struct placement *placement_of(struct exchange *x, const struct placement_actions *actions);
+bool placement_is_model_call(const struct head *h);
+/* These return the number that identifies a caller's line in the queues. */
+uint32_t wait_line(const struct worker *w, struct gs_slice caller);
+uint32_t wait_line_of(const struct exchange *x);
+bool wait_needs_slot(const struct exchange *x, const struct endpoint *e);
+
+/* ---- placement.c ---- */
+
+/* Call it before an endpoint is chosen. Returns false if the request is held for its body;
+ * start() is then called. */
+bool placement_prepare(struct exchange *x, const struct placement_actions *actions);
+/* Adds the claim to a request that goes to another node. Returns h or a copy of it. */
+const struct head *placement_on_send(struct exchange *x, const struct head *h);
+void placement_on_attempt_end(struct exchange *x, enum reason r); /* may be called twice */
+
+/* ---- models.c ---- */
+
+/* Sets x->retries.tried so that the balancer skips the instances without the request's model. */
+void models_narrow(struct exchange *x);
+/* Corrects the balancer's choice, because the balancer returns an unsuitable instance if it finds
+ * no other. Returns NULL if no instance has the model; the exchange has then failed. */
+const struct endpoint *models_insist(struct exchange *x, const struct endpoint *picked);
+
+/* ---- auction.c ---- */
+
+/* Asks for bids, unless the balancer's choice stands. If it returns true, use() is called
+ * with the winner, possibly before this function returns. */
+bool auction_start(struct exchange *x, const struct endpoint *picked, const struct tried *tried);
+/* Call it on the caller's node when the request begins to wait for a slot. */
+void auction_on_wait(struct exchange *x);
+void auction_cancel(struct auction *a);
+/* On an instance's node: computes the bid for the hashes that another node has sent, as text.
+ * Returns an empty slice if they are not valid. */
+struct gs_slice auction_answer(struct worker *w, const struct endpoint *e, uint64_t caller,
+                               struct gs_slice hashes, char out[static BID_TEXT]);
+
+/* ---- wait.c ---- */
+
+/* Reads the claim of another node's request; h is its head as it has arrived. Returns false if the
+ * request was handed back. */
+bool wait_on_request(struct exchange *x, const struct head *h,
+                     const struct placement_actions *actions);
+/* Takes a slot at the attempt's instance, which is on this node. Returns false if the exchange has
+ * failed, or if it waits; connect() is called when it has the slot. */
+bool wait_for_slot(struct exchange *x);
+/* Call it when the instance's node reports that the request has begun or ended its wait. */
+void wait_on_report(struct exchange *x, bool is_waiting);
+/* Ends a wait, here or at another node, that has held up the body for timeouts.body_idle. */
+void wait_on_stalled_upload(struct exchange *x);
+void wait_on_response(struct exchange *x); /* the final headers have arrived */
+void wait_on_data(struct exchange *x);     /* a part of the response's body has arrived */
+void wait_on_wake(struct worker *w);
+/* Call it for a new snapshot, and when the worker begins to drain. */
+void wait_review(struct worker *w);
+
+static inline bool
+wait_is_open(const struct exchange *x)
+{
+    return x->placement && x->placement->queued_ns != 0 && x->placement->dequeued_ns == 0;
+}
+
+/* Returns how long the attempt has waited for a slot. If it has got none, the wait lasted until
+ * end_ns. It requires p->queued_ns. */
+static inline uint64_t
+wait_us(const struct placement *p, uint64_t end_ns)
+{
+    end_ns = p->dequeued_ns ?: end_ns;
+    return end_ns > p->queued_ns ? (end_ns - p->queued_ns) / 1000 : 0;
+}

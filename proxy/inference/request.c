@@ -1,0 +1,59 @@
+/* request.c - what the other files of this folder need to know about a request: whether it calls a
+ * model, whether it needs a slot, and who has sent it. */
+#include "proxy/inference/placement.h"
+
+#include "proxy/agents/api_paths.h"
+#include "proxy/agents/model_read.h"
+
+/* The paths on which Ollama, vLLM and llama.cpp manage their models, or only format a prompt. */
+#define MANAGING_PATHS                                                                             \
+    "/api/pull /api/push /api/create /api/copy /api/delete /api/show /apply-template "             \
+    "/v1/load_lora_adapter /v1/unload_lora_adapter"
+
+struct placement *
+placement_of(struct exchange *x, const struct placement_actions *actions)
+{
+    if (!x->placement) {
+        x->placement = gs_arena_zalloc(&x->arena, sizeof(*x->placement));
+        x->placement->exchange = x;
+        x->placement->actions = actions;
+        x->placement->cached_percent = -1;
+    }
+    return x->placement;
+}
+
+bool
+placement_is_model_call(const struct head *h)
+{
+    /* The second path is that of llama.cpp's own API. */
+    return !h->idempotent &&
+           (llm_path_of(h->path) != LLM_PATH_OTHER ||
+            gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/completion")));
+}
+
+uint32_t
+wait_line(const struct worker *w, struct gs_slice caller)
+{
+    return (uint32_t)gs_hash(caller.ptr, caller.len, w->opts->seed);
+}
+
+uint32_t
+wait_line_of(const struct exchange *x)
+{
+    return x->route.source.node ? x->route.source.line
+                                : wait_line(x->worker, gs_slice_str(x->caller));
+}
+
+/* A server of models answers some requests beside its slots, such as for its health or to cancel a
+ * call, and those must not wait behind the calls. Of any other server we cannot know that. */
+bool
+wait_needs_slot(const struct exchange *x, const struct endpoint *e)
+{
+    const struct head *h = &x->head;
+
+    if (h->is_connect || (model_read_is_list(h) && gs_slice_eq(h->path, GS_SLICE("/v1/models"))))
+        return false;
+    if (!e->serving.models)
+        return true;
+    return billing_of(h) != BILLING_FREE && !gs_slice_among(h->path, MANAGING_PATHS);
+}

@@ -1,0 +1,249 @@
+/* wait.c - lets a request wait at its instance's node until the instance has a free slot. Start
+ * reading at wait_for_slot().
+ *
+ * The wait comes after authorization, so a caller that is denied takes no place in the queue. If
+ * the request is from another node, that node gets a 100 response when the wait begins and another
+ * when it ends (hold.h). So it can keep the wait out of the instance's latency and timeouts.
+ *
+ * The slot belongs to the attempt, and is freed however that ends. So a caller that dies cannot
+ * leak one. */
+#include "proxy/inference/placement.h"
+
+#include "proxy/agents/call.h"
+#include "proxy/exchange/hold.h"
+
+/* ---- handing a request back ---- */
+
+/* The caller's node places the request again. That is routine, so it is neither counted as a failed
+ * request nor traced. */
+static void
+hand_back(struct exchange *x, const char *details)
+{
+    if (x->cell)
+        stat_active(x->cell, -1);
+    stat_table_use(x->worker->stats, x->stat, -1);
+    x->cell = NULL;
+    x->stat = NO_ID;
+    x->trace = NULL;
+    x->result.is_expected = true;
+    x->placement->actions->fail(x, REASON_SLOT_TAKEN, details);
+}
+
+/* Two nodes may choose the last free slot at the same moment. The loser is handed back at once. */
+bool
+wait_on_request(struct exchange *x, const struct head *h, const struct placement_actions *actions)
+{
+    static const struct prefix none;
+    const struct endpoint *e = x->route.only;
+    struct claim *c = &placement_of(x, actions)->claim;
+
+    claim_parse(head_value(h, GS_SLICE(CLAIM_FIELD)), c);
+    if (!claim_is_missed(c, load_bid(x->worker, e, wait_line_of(x), &none).position) ||
+        !actions->may_admit(x->worker, e, &x->route.source))
+        return true;
+    hand_back(x, NULL);
+    return false;
+}
+
+static void
+review(struct exchange *x)
+{
+    const struct endpoint *e = x->placement->actions->current_endpoint(x);
+    bool is_leaving = !e || e->tier != TIER_HEALTHY;
+
+    if (e && e->serving.slots + x->attempt.endpoint->serving.slots > 0)
+        load_set_slots(&x->placement->stay, e->serving.slots);
+    if (exchange_is_balanced(x) && is_leaving && x->placement->claim.is_movable)
+        x->placement->actions->move(x);
+    else if (!exchange_is_balanced(x) && x->placement->claim.is_movable &&
+             (is_leaving || x->worker->end != PROXY_RUN))
+        hand_back(x, "no slot is free, and the instance or its node is leaving");
+    else if (e && e->excluded != EXCLUDE_NONE)
+        x->placement->actions->fail(x, REASON_EXCLUDED, NULL);
+}
+
+void
+wait_review(struct worker *w)
+{
+    struct gs_list waiting, *n;
+
+    /* A request that moves may begin to wait again, at the end of the worker's list. */
+    gs_list_init(&waiting);
+    gs_list_splice(&waiting, &w->exchanges.queued);
+    while ((n = gs_list_pop_front(&waiting))) {
+        gs_list_push_back(&w->exchanges.queued, n);
+        review(GS_LIST_ENTRY(n, struct hold, link)->exchange);
+    }
+}
+
+/* ---- the wait ---- */
+
+static uint64_t
+limit_ms(const struct claim *c)
+{
+    if (c->wait_s == 0)
+        return SLOT_WAIT_MS;
+    return c->wait_s < SLOT_WAIT_MAX_MS / 1000 ? c->wait_s * UINT64_C(1000) : SLOT_WAIT_MAX_MS;
+}
+
+static void
+refuse(struct exchange *x, const char *why)
+{
+    /* The length of a queue at another node is not known here. */
+    x->route.retry_after_s = x->placement->stay.load ? load_retry_after_s(&x->placement->stay) : 1;
+    x->placement->actions->fail(
+        x, REASON_NO_SLOT,
+        gs_arena_printf(&x->arena, "%s: %s", reason_info(REASON_NO_SLOT)->text, why));
+}
+
+static void
+on_over(struct exchange *x, enum hold_result result, void *unused)
+{
+    struct placement *p = x->placement;
+
+    (void)unused;
+    if (result == HOLD_TIMED_OUT) {
+        refuse(x, "the request has waited too long; a route's timeout can allow more");
+        return;
+    }
+    if (p->stay.ticket.state == TICKET_WITHDRAWN) {
+        hand_back(x, "no slot is free, and the caller's node has found another instance");
+        return;
+    }
+    if (p->stay.ticket.state == TICKET_DROPPED) {
+        refuse(x, "the queue is full, and this caller has the most requests in it");
+        return;
+    }
+    p->dequeued_ns = x->attempt.resent_ns = x->worker->loop->now_ns;
+    counter_add(&x->worker->counters.slot_wait_ms, (p->dequeued_ns - p->queued_ns) / 1000000);
+    hold_report(x, HOLD_NONE);
+    x->placement->actions->connect(x);
+}
+
+static void
+add_prompt(struct exchange *x)
+{
+    struct placement *p = x->placement;
+    uint32_t blocks = prefix_blocks(p->claim.prefix.count), seen_blocks;
+
+    if (blocks == 0)
+        return;
+    seen_blocks = load_add_prompt(&p->stay, &p->claim.prefix);
+    p->cached_percent = (int)(100 * seen_blocks / blocks);
+    counter_add(&x->worker->counters.prompt_blocks, blocks);
+    counter_add(&x->worker->counters.prompt_blocks_seen, seen_blocks);
+}
+
+bool
+wait_for_slot(struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    struct placement *p = x->placement;
+    struct worker *w = x->worker;
+    enum ticket_state state;
+
+    if (!wait_needs_slot(x, e))
+        return true;
+    if (x->root != w->root) /* the number of slots may have changed while the request was held */
+        e = x->placement->actions->current_endpoint(x) ?: e;
+    state = load_enter(w, e, wait_line_of(x), p->claim.id, &p->stay);
+    if (state == TICKET_DROPPED) {
+        refuse(x, "the queue is full");
+        return false;
+    }
+    if (!x->route.source.is_untrusted)
+        add_prompt(x);
+    if (state == TICKET_SERVED)
+        return true;
+    counter_add(&w->counters.slot_waits, 1);
+    p->queued_ns = w->loop->now_ns;
+    hold_start(x, limit_ms(&p->claim), on_over, NULL);
+    hold_read_ahead(x, REPLAY_LARGE_BYTES_MAX);
+    gs_list_push_back(&w->exchanges.queued, &x->hold->link);
+    hold_report(x, HOLD_FOR_SLOT);
+    if (exchange_is_balanced(x))
+        auction_on_wait(x);
+    return false;
+}
+
+void
+wait_on_stalled_upload(struct exchange *x)
+{
+    refuse(x, "the request's body has waited for timeouts.body_idle");
+}
+
+void
+wait_on_wake(struct worker *w)
+{
+    for (struct stay *s; !gs_list_empty(&w->exchanges.queued) && (s = load_take_ready(w));) {
+        struct exchange *x = GS_CONTAINER(s, struct placement, stay)->exchange;
+
+        GS_ASSERT(x->hold);
+        GS_ASSERT(wait_is_open(x));
+        hold_end(x, HOLD_RELEASED);
+        x->placement->actions->check(x);
+    }
+}
+
+/* A stream on which an MCP client only listens would keep its slot for ever. But any request can
+ * pose as such a one, so it is not believed where a model might be behind it. */
+void
+wait_on_response(struct exchange *x)
+{
+    bool may_be_model = x->attempt.endpoint->serving.models || placement_is_model_call(&x->head);
+
+    if (!may_be_model && call_only_listens(x))
+        load_leave(&x->placement->stay);
+}
+
+/* New hashes displace those of other callers. So the hashes of a peer that is no full node count
+ * only once the instance has accepted the request, and only for as many bytes as it really had. */
+static void
+add_untrusted_prompt(struct exchange *x)
+{
+    struct prefix *p = &x->placement->claim.prefix;
+
+    while (prefix_blocks(p->count) > x->result.received / PREFIX_BLOCK_BYTES)
+        p->count--;
+    if (x->result.status / 100 == 2)
+        add_prompt(x);
+}
+
+void
+wait_on_data(struct exchange *x)
+{
+    struct placement *p = x->placement;
+
+    if (p->has_responded || !p->stay.load)
+        return;
+    p->has_responded = true;
+    if (x->route.source.is_untrusted)
+        add_untrusted_prompt(x);
+    if (x->result.is_event_stream && !x->route.source.is_untrusted)
+        load_on_stream(&p->stay);
+    else
+        load_on_body(&p->stay);
+}
+
+/* ---- a wait at another node ---- */
+
+/* The other node ends a wait that lasts too long. The timer here only guards against one that does
+ * not, and so only the first wait on a connection counts. */
+#define REPORT_MARGIN_MS 5000
+
+void
+wait_on_report(struct exchange *x, bool is_waiting)
+{
+    struct placement *p = x->placement;
+    struct gs_loop *loop = x->worker->loop;
+
+    if (is_waiting && (p->queued_ns == 0 || p->queued_ns < x->attempt.connected_ns)) {
+        p->queued_ns = loop->now_ns;
+        p->dequeued_ns = 0;
+        gs_loop_arm(loop, &x->attempt.timer, limit_ms(&p->claim) + REPORT_MARGIN_MS);
+        auction_on_wait(x);
+    } else if (!is_waiting && wait_is_open(x)) {
+        p->dequeued_ns = x->attempt.resent_ns = loop->now_ns;
+        x->placement->actions->restart_timer(x);
+    }
+}

@@ -1,0 +1,196 @@
+/* models.c - instances that declare `models`: a call goes to one that has its model, and prefers
+ * one that has seen its prompt. */
+#include <gossamer/limits/inference.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/whole.h"
+
+#define CHAT .method = "POST", .path = "/v1/chat/completions"
+#define LIST(items) "{\"object\":\"list\",\"data\":[" items "]}"
+#define FORM(name) "--b\r\nContent-Disposition: form-data; name=" name "\r\n\r\ngemma\r\n--b--\r\n"
+#define ITEM(name) "{\"id\":\"" name "\"}"
+
+static struct call *
+call_model(struct mesh *m, const char *model)
+{
+    static char text[128];
+
+    (void)snprintf(text, sizeof(text), "{\"messages\":[],\"model\":\"%s\"}", model);
+    return ask(m, &(struct ask){ CHAT, .text = text });
+}
+
+static bool
+only_reaches(struct mesh *m, const char *model, uint32_t instance)
+{
+    for (uint32_t i = 0; i < 8; i++) {
+        const struct call *c = call_model(m, model);
+
+        if (c->status != 200 || c->arrived != 1 || c->arrivals[0].at->index != instance)
+            return false;
+    }
+    return true;
+}
+
+static void
+a_call_reaches_its_model(struct mesh *m)
+{
+    const struct call *c;
+
+    m->instances[0].models = "[qwen3]";
+    m->instances[1].models = "[gemma, 'llama-*']";
+    whole_publish(m);
+    expect(m, only_reaches(m, "qwen3", 0) && only_reaches(m, "qwen3:latest", 0));
+    expect(m, only_reaches(m, "gemma", 1) && only_reaches(m, "llama-8b", 1));
+
+    c = call_model(m, "phi");
+    expect(m, c->status == 404 && c->arrived == 0);
+    expect(m, strstr(c->proxy_status, "qwen3") && strstr(c->proxy_status, "gemma,llama-*"));
+    for (size_t i = 0; i < 8; i++) { /* .NET sends the second form */
+        c = ask(m, &(struct ask){ "POST", "/v1/audio/transcriptions",
+                                  .text = i % 2 ? FORM("\"model\"") : FORM("model"),
+                                  .fields = "content-type: multipart/form-data; boundary=b\r\n" });
+        expect(m, c->status == 200 && c->arrivals[0].at->index == 1);
+    }
+    /* Any instance may get a request whose model is not readable, or that is no call. */
+    expect(m, ask(m, &(struct ask){ CHAT, .text = "{\"model\":" })->status == 200);
+    c = ask(m, &(struct ask){ "POST", "/api/pull", .text = "{\"model\":\"phi\"}" });
+    expect(m, c->status == 200);
+}
+
+/* A client gives up after 404, but tries again after 503. */
+static void
+a_model_that_is_down_is_not_unknown(struct mesh *m)
+{
+    /* Without a policy, an oracle would demand a retry at the other instance. */
+    static const struct retry_policy any_policy;
+    const struct call *c;
+
+    m->instances[0].models = "[qwen3]";
+    m->instances[1].models = "[gemma]";
+    whole_publish(m);
+    instance_listen(&m->instances[0], false);
+    m->setup.retries = &any_policy;
+    expect(m, call_model(m, "qwen3")->status == 503);
+    converge_within(m, 10 * SECOND);
+    expect(m, call_model(m, "qwen3")->status == 503 && m->instances[1].asked == 0);
+    expect(m, call_model(m, "phi")->status == 404 && only_reaches(m, "gemma", 1));
+    /* So far the node has tried the unhealthy instance. Now it may not even do that. */
+    m->more_services = "  when_unhealthy: refuse\n";
+    whole_publish(m);
+    c = call_model(m, "qwen3");
+    expect(m, c->status == 503 && strstr(c->proxy_status, "no usable instance has the model"));
+    instance_listen(&m->instances[0], true);
+    converge_within(m, 10 * SECOND);
+    expect(m, only_reaches(m, "qwen3", 0));
+}
+
+static void
+auto_follows_the_instance(struct mesh *m)
+{
+    struct instance *a = &m->instances[0], *b = &m->instances[1];
+    struct node *owner = &m->nodes[a->machine->index];
+    struct process *new;
+
+    a->models = b->models = "auto";
+    a->model_list = LIST(ITEM("qwen3"));
+    whole_publish(m);
+    /* As long as the list of b is not known, b may have any model. */
+    expect(m, only_reaches(m, "qwen3", 0) && only_reaches(m, "phi", 1));
+    b->model_list = LIST(ITEM("gemma"));
+    mesh_run(m, (SERVED_RETRY_MS * 2 + 1000) * MS);
+    expect(m, only_reaches(m, "gemma", 1) && call_model(m, "phi")->status == 404);
+
+    a->model_list = LIST(ITEM("phi"));
+    mesh_run(m, (SERVED_READ_MS + SERVED_RETRY_MS + 1000) * MS);
+    expect(m, only_reaches(m, "phi", 0) && call_model(m, "qwen3")->status == 404);
+
+    /* A name with a blank cannot be listed, so b may have further models. */
+    b->model_list = LIST(ITEM("gemma") "," ITEM("a b"));
+    mesh_run(m, (SERVED_READ_MS + 1000) * MS);
+    expect(m, only_reaches(m, "phi", 0) && only_reaches(m, "qwen3", 1));
+    b->model_list = LIST(ITEM("gemma"));
+    mesh_run(m, (SERVED_READ_MS + 1000) * MS);
+
+    /* The new process cannot read the list, so it must have got it from the old one. */
+    a->model_list = NULL;
+    new = whole_take_over(owner);
+    mesh_until(m, owner->process == new);
+    mesh_run(m, 5 * SECOND);
+    expect(m, only_reaches(m, "phi", 0) && call_model(m, "qwen3")->status == 404);
+}
+
+static uint32_t
+count_in(const char *text, const char *part)
+{
+    uint32_t count = 0;
+
+    for (; (text = strstr(text, part)); text++)
+        count++;
+    return count;
+}
+
+static void
+the_lists_are_merged(struct mesh *m)
+{
+    const char *list;
+
+    m->instances[0].models = "auto";
+    m->instances[0].model_list = LIST(ITEM("qwen3") "," ITEM("gemma"));
+    m->instances[1].models = "[gemma, phi]";
+    m->instances[1].model_list = LIST(ITEM("gemma") "," ITEM("undeclared"));
+    whole_publish(m);
+    m->nodes[0].raw_requests += 1 + m->instance_count;
+    list = operator_fetch(&m->nodes[0], "tools", "/v1/models");
+    expect(m, count_in(list, "\"id\"") == 3 && count_in(list, "\"qwen3\"") == 1);
+    expect(m, count_in(list, "\"gemma\"") == 1 && count_in(list, "\"phi\"") == 1);
+}
+
+/* Returns the body of a call. Each turn adds two blocks to the prompt of the previous one. */
+static const char *
+prompt_of(uint32_t conversation, uint32_t turn)
+{
+    static char text[16 * PREFIX_BLOCK_BYTES];
+    size_t len = (size_t)snprintf(text, sizeof(text), "{\"model\":\"qwen3\",\"messages\":\"");
+    size_t added = (size_t)(4 + 2 * turn) * PREFIX_BLOCK_BYTES;
+
+    memset(text + len, 'a' + (int)conversation, added);
+    (void)snprintf(text + len + added, sizeof(text) - len - added, "\"}");
+    return text;
+}
+
+/* Given  four conversations and four instances
+ * When   each turn is sent from another node, and the conversations change their order
+ * Then   each conversation has an instance of its own, and stays there */
+static void
+a_conversation_returns(struct mesh *m)
+{
+    const struct instance *homes[4] = { NULL };
+
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        m->instances[i].models = "[qwen3]";
+    whole_publish(m);
+    for (uint32_t turn = 0; turn < m->node_count; turn++) {
+        for (uint32_t i = 0; i < GS_COUNT(homes); i++) {
+            uint32_t k = (i + turn) % GS_COUNT(homes);
+            const struct call *c =
+                ask(m, &(struct ask){ CHAT, .text = prompt_of(k, turn), .node = &m->nodes[turn] });
+
+            homes[k] = homes[k] ?: c->arrivals[0].at;
+            expect(m, c->status == 200 && c->arrivals[0].at == homes[k]);
+            mesh_run(m, 100 * MS);
+        }
+    }
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        expect(m, m->instances[i].asked == m->node_count);
+}
+
+const struct scenario_of_path model_scenarios[] = {
+    { "models.a_call_reaches_its_model", a_call_reaches_its_model, .setup = { WHOLE } },
+    { "models.a_model_that_is_down_is_not_unknown", a_model_that_is_down_is_not_unknown,
+      .setup = { WHOLE } },
+    { "models.auto_follows_the_instance", auto_follows_the_instance, .setup = { WHOLE } },
+    { "models.the_lists_are_merged", the_lists_are_merged, .setup = { WHOLE } },
+    { "models.a_conversation_returns", a_conversation_returns, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 5, .instances = 4 } },
+    { NULL },
+};

@@ -1,0 +1,686 @@
+/* slots.c - instances that declare `slots`: the limit, the wait for a slot, and the bids that
+ * choose an instance. */
+#include <gossamer/limits/inference.h>
+#include <gossamer/mux.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/trouble.h"
+
+#define OBJECT(group, kind, spec)                                                                  \
+    "{ apiVersion: " group ".istio.io/v1, kind: " kind                                             \
+    ", metadata: { name: tools }, spec: { " spec " } }"
+#define RULE(fields)                                                                               \
+    OBJECT("networking", "VirtualService",                                                         \
+           "hosts: [tools], http: [{ route: [{ destination: { host: tools } }], " fields " }]")
+#define POLICY(spec) OBJECT("security", "AuthorizationPolicy", spec)
+#define POST .method = "POST", .body = 100
+
+static void
+use_slots(struct mesh *m, uint32_t slots)
+{
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        m->instances[i].slots = slots;
+    whole_publish(m);
+}
+
+static struct instance_load
+load_at(const struct instance *i)
+{
+    return proxy_instance_load(i->mesh->nodes[i->machine->index].proxy, &i->address);
+}
+
+/* The requests that wait for any instance. */
+static uint32_t
+waiting(const struct mesh *m)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        count += load_at(&m->instances[i]).waiting;
+    return count;
+}
+
+/* Takes a slot until instance_release(), and returns its instance. */
+static struct instance *
+occupy(struct mesh *m)
+{
+    struct call *c = ask_start(m, &(struct ask){ POST, .how = "hold" });
+
+    mesh_until(m, c->arrivals[0].complete);
+    return c->arrivals[0].at ?: &m->instances[0];
+}
+
+/* Sends a request, and returns when it waits for a slot. */
+static struct call *
+enqueue(struct mesh *m, const struct ask *a)
+{
+    uint32_t before = waiting(m);
+    struct call *c = ask_start(m, a);
+
+    mesh_until(m, waiting(m) > before);
+    return c;
+}
+
+static bool
+has_succeeded(const struct call *c)
+{
+    return c->status == 200 && !c->cut && c->arrived == 1;
+}
+
+static bool
+blames_nobody(const struct mesh *m)
+{
+    struct stat_sum s = node_stat(&m->nodes[0]);
+
+    for (uint32_t i = 0; i < m->instance_count; i++) {
+        if (m->instances[i].listed && node_ejects(&m->nodes[0], &m->instances[i]))
+            return false;
+    }
+    return retries_in(&s) == 0;
+}
+
+/* ---- the limit ---- */
+
+static void
+post_anywhere(struct mesh *m, struct ask *a)
+{
+    static const char *const deeds[] = { "ok",       "late:50", "late:200", "late:200",
+                                         "late:400", "reset",   "body_cut", "dribble:2" };
+
+    *a = (struct ask){ POST, .node = &m->nodes[gs_rng_below(&m->rng, m->node_count)] };
+    a->how = deeds[gs_rng_below(&m->rng, GS_COUNT(deeds))];
+    if (gs_rng_below(&m->rng, 4) == 0)
+        a->leaves_ms = 1 + gs_rng_below(&m->rng, 300);
+}
+
+/* Given  four instances with two slots each, and three times as many clients on all nodes
+ * When   nodes are killed, instances fail, and callers leave at any moment
+ * Then   no instance ever has more than two requests, and afterwards every slot can be used */
+static void
+chaos(struct mesh *m)
+{
+    static const struct trouble troubles[] = { { "kill", trouble_kill, 2000 },
+                                               { "slow network", trouble_slow_network, 1000 } };
+    struct load load = { m, post_anywhere, UINT64_MAX, 100 * MS };
+
+    use_slots(m, 2);
+    calls_start(&load, 24);
+    troubles_strike(m, troubles, GS_COUNT(troubles), 6 * SECOND);
+    load.left = 0;
+    calls_wait(&load);
+    converge_within(m, 30 * SECOND);
+    for (struct instance *i = m->instances; i < m->instances + m->instance_count; i++)
+        expect(m, i->most_at_once == 2 && load_at(i).in_flight + load_at(i).waiting == 0);
+
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }, outlierDetection: {}");
+    mesh_run(m, 40 * SECOND); /* ejections end */
+    for (uint32_t i = 0; i < 40; i++)
+        ask_start(m, &(struct ask){ POST, .how = "hold", .leaves_ms = 2000,
+                                    .node = &m->nodes[i % m->node_count] });
+    mesh_run(m, SECOND);
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        expect(m, m->instances[i].held == 2);
+    mesh_until(m, m->calls_open == 0);
+}
+
+/* Each of the two processes counts for itself, but only while the old one still has requests. */
+static void
+a_take_over_keeps_the_limit(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+    struct node *owner = &m->nodes[i->machine->index];
+    struct process *new;
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    new = whole_take_over(owner);
+    mesh_until(m, owner->process == new);
+    mesh_run(m, SECOND);
+    instance_release(i);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c));
+
+    mesh_run(m, SECOND);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    instance_release(i);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c));
+}
+
+static void
+a_reload_changes_the_limit(struct mesh *m)
+{
+    struct call *first, *second;
+
+    use_slots(m, 1);
+    occupy(m);
+    first = enqueue(m, &(struct ask){ POST, .how = "hold" });
+    second = enqueue(m, &(struct ask){ POST });
+    use_slots(m, 2);
+    expect(m, first->arrived == 1 && second->arrived == 0 && !second->over);
+    use_slots(m, 0);
+    expect(m, has_succeeded(second));
+}
+
+/* The requests have begun to wait while there were three slots. */
+static void
+a_lower_limit_applies_to_a_wait(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+
+    use_slots(m, 1);
+    occupy(m);
+    for (uint32_t k = 0; k < 6; k++)
+        enqueue(m, &(struct ask){ POST, .how = "hold" });
+    use_slots(m, 3);
+    use_slots(m, 1);
+    for (uint32_t left = 4; left > 0; left--) {
+        expect(m, waiting(m) == left);
+        instance_release(i);
+        mesh_run(m, 100 * MS);
+    }
+    instance_release(i);
+    mesh_until(m, m->calls_open == 0);
+}
+
+/* The listening stream of an MCP client frees its slot. A call to a model cannot pose as one. */
+static void
+only_a_listener_frees_its_slot(struct mesh *m)
+{
+    static const char listen[] =
+        "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"subscriptions/listen\"}";
+    struct ask a = {
+        "POST", "/mcp", "one_token:200", .text = listen, .leaves_ms = 1000, .fields = MCP_FIELDS
+    };
+
+    use_slots(m, 1);
+    for (uint32_t in_flight = 0; in_flight < 2; in_flight++) {
+        struct call *c = ask_start(m, &a);
+
+        mesh_run(m, 500 * MS);
+        expect(m, c->arrived == 1 && load_at(&m->instances[0]).in_flight == in_flight);
+        mesh_until(m, c->over);
+        a.path = "/v1/chat/completions";
+    }
+}
+
+/* ---- turns ---- */
+
+static void
+callers_take_turns(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+    struct call *chat;
+    uint32_t before;
+
+    use_slots(m, 1);
+    occupy(m);
+    for (uint32_t k = 0; k < 200; k++)
+        ask_start(m, &(struct ask){ POST, .how = "late:20", .node = &m->nodes[1] });
+    mesh_until(m, waiting(m) == 200);
+    chat = enqueue(m, &(struct ask){ POST, .node = &m->nodes[2] });
+    before = i->asked;
+    instance_release(i);
+    mesh_until(m, chat->arrived > 0);
+    expect(m, i->asked - before <= 2);
+    mesh_until(m, m->calls_open == 0);
+    GS_LIST_EACH(n, &m->calls)
+        expect(m, has_succeeded(GS_LIST_ENTRY(n, struct call, link)));
+    expect(m, i->most_at_once == 1);
+}
+
+/* ---- the end of a wait ---- */
+
+/* So many requests would eject the instance if they counted as its failures. The last one is too
+ * large to finish its upload, so it also reaches timeouts.body_idle. */
+static void
+expect_refusals_after(struct mesh *m, uint64_t ms)
+{
+    struct call *calls[12];
+
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = enqueue(m, &(struct ask){ .method = "PUT", .body = i < 11 ? 0 : 6 << 20 });
+    mesh_run(m, (ms + 1000) * MS);
+    for (size_t i = 0; i < GS_COUNT(calls); i++) {
+        const struct call *c = calls[i];
+
+        expect(m, c->status == 503 && c->arrived == 0);
+        expect(m, strstr(c->proxy_status, "connection_limit_reached"));
+        expect(m, c->over_ns - c->asked_ns >= (ms - 1) * MS);
+    }
+    expect(m, message_number(&m->last_response, "retry-after") >= 1);
+    expect(m, waiting(m) == 0 && blames_nobody(m));
+}
+
+static void
+a_wait_ends(struct mesh *m)
+{
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    expect_refusals_after(m, SLOT_WAIT_MS);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 3s")) == 200);
+    expect_refusals_after(m, 3000);
+}
+
+static void
+a_timeout_extends_the_wait(struct mesh *m)
+{
+    struct call *c;
+
+    use_slots(m, 1);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 600s")) == 200);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ .method = "POST", .body = 1 << 20 });
+    mesh_run(m, 3 * SLOT_WAIT_MS * MS);
+    instance_release(&m->instances[0]);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c));
+}
+
+/* The limit for a response is 2 s. It begins when the request has its slot. */
+static void
+expect_only_the_response_is_timed(struct mesh *m)
+{
+    struct call *quick, *silent;
+
+    ask_start(m, &(struct ask){ POST, .how = "dribble:100" }); /* for 10 s */
+    mesh_until(m, load_at(&m->instances[0]).in_flight == 1);
+    quick = enqueue(m, &(struct ask){ POST, .how = "late:1500" });
+    silent = enqueue(m, &(struct ask){ POST, .how = "hang" });
+    mesh_until(m, silent->over);
+    expect(m, has_succeeded(quick) && quick->arrivals[0].at_ns - quick->asked_ns > 5 * SECOND);
+    expect(m, silent->status == 504 && silent->arrived == 1);
+    expect(m, silent->over_ns - silent->arrivals[0].at_ns < 3 * SECOND);
+}
+
+static void
+a_wait_is_no_slow_response(struct mesh *m)
+{
+    use_slots(m, 1);
+    expect_only_the_response_is_timed(m);
+}
+
+static void
+a_wait_is_no_slow_try(struct mesh *m)
+{
+    use_slots(m, 1);
+    expect(m, apply(&m->nodes[0], RULE("retries: { attempts: 1, perTryTimeout: 2s, "
+                                       "retryOn: connect-failure }")) == 200);
+    expect_only_the_response_is_timed(m);
+}
+
+/* The body does not fit into the windows, so its upload hangs for as long as it waits. */
+static void
+a_large_body_waits(struct mesh *m)
+{
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ .method = "POST", .body = 1 << 20 });
+    mesh_run(m, 50 * SECOND);
+    expect(m, !c->over);
+    instance_release(&m->instances[0]);
+    instance_release(&m->instances[1]);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c) && blames_nobody(m));
+}
+
+static void
+a_new_policy_applies_to_a_wait(struct mesh *m)
+{
+    struct call *denied, *allowed;
+
+    use_slots(m, 1);
+    occupy(m);
+    denied = enqueue(m, &(struct ask){ POST, .path = "/secret" });
+    allowed = enqueue(m, &(struct ask){ POST });
+    expect(m,
+           apply(&m->nodes[0],
+                 POLICY("action: DENY, rules: [{ to: [{ operation: { paths: [/secret] } }] }]")) ==
+               200);
+    instance_release(&m->instances[0]);
+    mesh_until(m, denied->over && allowed->over);
+    expect(m, denied->status == 403 && denied->arrived == 0 && has_succeeded(allowed));
+}
+
+/* ---- moves ---- */
+
+/* Given  a request that waits for one of two busy instances
+ * When   leave() takes that one away
+ * Then   the request waits for the other one, and that is neither a failure nor a retry */
+static void
+expect_move(struct mesh *m, void (*leave)(struct instance *i))
+{
+    struct instance *from, *to;
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    from = &m->instances[load_at(&m->instances[1]).waiting];
+    to = &m->instances[1 - from->index];
+    leave(from);
+    mesh_until(m, load_at(to).waiting == 1 || c->over);
+    instance_release(to);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c) && c->arrivals[0].at == to);
+    expect(m, node_counters(&m->nodes[0]).moves == 1 && blames_nobody(m));
+    instance_release(from);
+    mesh_run(m, SECOND);
+}
+
+static void
+a_wait_moves_to_a_free_instance(struct mesh *m)
+{
+    struct instance *other;
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    other = &m->instances[load_at(&m->instances[0]).waiting];
+    mesh_run(m, 5 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).moves == 0);
+    instance_release(other);
+    mesh_run(m, 2 * RECHECK_MS * MS);
+    expect(m, has_succeeded(c) && c->arrivals[0].at == other && blames_nobody(m));
+    expect(m, node_stat(&m->nodes[0]).failed == 0);
+    instance_release(&m->instances[1 - other->index]);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+deregister(struct instance *i)
+{
+    i->listed = false;
+    mesh_publish(i->mesh);
+}
+
+/* As when an autoscaler adds a second instance, because the first one has a queue. */
+static void
+a_new_instance_takes_the_backlog(struct mesh *m)
+{
+    struct call *calls[20];
+
+    use_slots(m, 1);
+    deregister(&m->instances[1]);
+    converge_within(m, 20 * SECOND);
+    occupy(m);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = enqueue(m, &(struct ask){ POST, .how = "late:200" });
+    m->instances[1].listed = true;
+    mesh_publish(m);
+    mesh_run(m, 20 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, has_succeeded(calls[i]) && calls[i]->arrivals[0].at == &m->instances[1]);
+    instance_release(&m->instances[0]);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+fail_checks(struct instance *i)
+{
+    i->unready = true;
+}
+
+static void
+restart_node(struct instance *i)
+{
+    whole_restart(&i->mesh->nodes[i->machine->index]);
+}
+
+static void
+a_wait_leaves_an_unhealthy_instance(struct mesh *m)
+{
+    expect_move(m, fail_checks);
+}
+
+static void
+a_wait_leaves_a_removed_instance(struct mesh *m)
+{
+    expect_move(m, deregister);
+}
+
+static void
+a_wait_leaves_a_node_that_stops(struct mesh *m)
+{
+    expect_move(m, restart_node);
+}
+
+/* The new process does not count the requests of the old one, so it has a free slot. */
+static void
+a_wait_leaves_a_replaced_process(struct mesh *m)
+{
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    (void)whole_take_over(&m->nodes[1 + load_at(&m->instances[1]).waiting]);
+    mesh_run(m, 4 * SECOND);
+    expect(m, has_succeeded(c) && node_counters(&m->nodes[0]).moves > 0 && blames_nobody(m));
+    instance_release(&m->instances[0]);
+    instance_release(&m->instances[1]);
+    mesh_run(m, SECOND);
+}
+
+/* Two nodes get the same bids at the same moment, so both choose the instance that has been idle
+ * longest. The loser must get the other instance instead of waiting. */
+static void
+a_lost_race_is_handed_back(struct mesh *m)
+{
+    uint64_t moves = 0;
+
+    use_slots(m, 1);
+    for (uint32_t round = 0; round < 10; round++) {
+        struct call *a =
+            ask_start(m, &(struct ask){ POST, .how = "late:500", .node = &m->nodes[2] });
+        struct call *b =
+            ask_start(m, &(struct ask){ POST, .how = "late:500", .node = &m->nodes[3] });
+
+        mesh_until(m, a->over && b->over);
+        expect(m, has_succeeded(a) && has_succeeded(b) && a->arrivals[0].at != b->arrivals[0].at);
+        mesh_run(m, 100 * MS);
+    }
+    for (const struct node *n = m->nodes; n < m->nodes + m->node_count; n++) {
+        struct stat_sum s = node_stat(n);
+
+        moves += node_counters(n).moves;
+        expect(m, node_counters(n).slot_waits == 0 && s.failed == 0 && retries_in(&s) == 0);
+        expect(m, !strstr(operator_get(&m->nodes[n->machine->index], "/api/v1/requests"), "503"));
+    }
+    expect(m, moves > 0);
+}
+
+/* ---- bids ---- */
+
+/* Replaces the bids of all nodes; NULL: they are honest. "" is the refusal of an older node. */
+static const char *false_bid;
+
+void __real_mux_bid(struct stream *s, struct gs_slice bid);
+void __wrap_mux_bid(struct stream *s, struct gs_slice bid);
+
+void
+__wrap_mux_bid(struct stream *s, struct gs_slice bid)
+{
+    if (false_bid && !false_bid[0])
+        mux_refuse(s, 501, OUTCOME_NOT_PROCESSED);
+    else
+        __real_mux_bid(s, false_bid ? gs_slice_str(false_bid) : bid);
+}
+
+/* Sends twice as many requests at once as there are slots. */
+static void
+expect_a_burst_to_succeed(struct mesh *m)
+{
+    struct call *calls[6];
+
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = ask_start(m, &(struct ask){ POST, .how = "late:50" });
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, has_succeeded(calls[i]));
+}
+
+static void
+a_false_bid_fails_no_request(struct mesh *m)
+{
+    static const struct {
+        const char *bid;
+        bool is_missed, is_invalid;
+    } rows[] = {
+        { "", true, false },
+        { "yes", true, true },
+        { "0 1 0 1 0 0 0", true, true },  /* it has seen more than it was asked about */
+        { "0 65535 0 0 0 0 4294967295" }, /* always free */
+        { "4294967295 1 4294967295 0 4294967295 4294967295 0" },
+    };
+
+    use_slots(m, 1);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct proxy_counters before = node_counters(&m->nodes[0]), after;
+
+        false_bid = rows[i].bid;
+        expect_a_burst_to_succeed(m);
+        after = node_counters(&m->nodes[0]);
+        expect(m, after.bids_asked > before.bids_asked);
+        expect(m, (after.bids_missed > before.bids_missed) == rows[i].is_missed);
+        expect(m, (after.bids_invalid > before.bids_invalid) == rows[i].is_invalid);
+    }
+    false_bid = NULL;
+    expect(m, blames_nobody(m));
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        expect(m, m->instances[i].most_at_once == 1);
+}
+
+static void
+thaw(void *mesh, uint64_t node)
+{
+    trouble_hang(mesh, (uint32_t)node, false);
+}
+
+static void
+a_late_or_lost_bid_fails_no_request(struct mesh *m)
+{
+    uint64_t missed = 0;
+
+    use_slots(m, 1);
+    expect_a_burst_to_succeed(m);
+    for (uint32_t late = 1; late < m->node_count; late++) {
+        for (uint32_t node = 1; node <= late; node++) {
+            trouble_hang(m, node, true);
+            machines_at(machines.now_ns + 2 * BID_WAIT_MS * MS, thaw, m, node);
+        }
+        expect_a_burst_to_succeed(m);
+        expect(m, node_counters(&m->nodes[0]).bids_missed > missed);
+        missed = node_counters(&m->nodes[0]).bids_missed;
+        mesh_run(m, SECOND);
+    }
+    expect(m, blames_nobody(m));
+    node_kill(&m->nodes[1]);
+    expect_a_burst_to_succeed(m);
+    node_start(&m->nodes[1]);
+    converge_within(m, 10 * SECOND);
+}
+
+/* A bid shows the load of an instance, and whether it has seen a prompt. */
+static void
+a_denied_caller_gets_no_bid(struct mesh *m)
+{
+    struct node *n = &m->nodes[0];
+
+    use_slots(m, 1);
+    expect(m, apply(n, POLICY("rules: [{ to: [{ operation: { paths: [/open] } }] }]")) == 200);
+    expect(m, get(m)->status == 403);
+    expect(m, node_counters(n).bids_asked == 2 && node_counters(n).bids_missed == 0);
+    expect(m, apply(n, POLICY("rules: [{ from: [{ source: { namespaces: [other] } }] }]")) == 200);
+    expect(m, get(m)->status == 403);
+    expect(m, node_counters(n).bids_asked == 4 && node_counters(n).bids_missed == 2);
+}
+
+/* Given  a service that needs the token of an end user, and a limited node that calls it
+ * Then   that node gets no bids, and the prompts of its denied calls leave no trace */
+static void
+a_limited_node_needs_more_than_a_claim(struct mesh *m)
+{
+    static char text[8 * PREFIX_BLOCK_BYTES];
+    struct node *limited = &m->nodes[m->node_count - 1];
+    struct ask chat = { "POST", "/v1/chat/completions", "400", .text = text, .node = limited };
+
+    (void)snprintf(text, sizeof(text), "{\"prompt\":\"%0*d\"}", 4 * PREFIX_BLOCK_BYTES, 0);
+    use_slots(m, 1);
+    expect(m, ask(m, &chat)->status == 400);
+    expect(m,
+           node_counters(&m->nodes[0]).prompt_blocks + node_counters(&m->nodes[1]).prompt_blocks ==
+               0);
+    chat.how = "ok";
+    expect(m, ask(m, &chat)->status == 200 && node_counters(limited).bids_missed == 0);
+    expect(m,
+           node_counters(&m->nodes[0]).prompt_blocks + node_counters(&m->nodes[1]).prompt_blocks ==
+               4);
+
+    expect(m,
+           apply(&m->nodes[0],
+                 POLICY("rules: [{ from: [{ source: { requestPrincipals: ['*'] } }] }]")) == 200);
+    expect(m, ask(m, &chat)->status == 403 && node_counters(limited).bids_missed == 2);
+    chat.node = &m->nodes[2];
+    expect(m, ask(m, &chat)->status == 403 && node_counters(chat.node).bids_missed == 0);
+}
+
+const struct scenario_of_path slot_scenarios[] = {
+    { "slots.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 4,
+      .setup = { WHOLE, .nodes = 4, .instances = 4, .clients = MIXED_CLIENTS } },
+    { "slots.a_take_over_keeps_the_limit", a_take_over_keeps_the_limit,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_reload_changes_the_limit", a_reload_changes_the_limit,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_lower_limit_applies_to_a_wait", a_lower_limit_applies_to_a_wait,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.only_a_listener_frees_its_slot", only_a_listener_frees_its_slot,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.callers_take_turns", callers_take_turns, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .instances = 1 } },
+    { "slots.a_wait_ends", a_wait_ends, .setup = { WHOLE, .clients = MIXED_CLIENTS } },
+    { "slots.a_timeout_extends_the_wait", a_timeout_extends_the_wait,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_wait_is_no_slow_response", a_wait_is_no_slow_response,
+      .setup = { WHOLE, .instances = 1, .timeouts.response_ms = 2000 } },
+    { "slots.a_wait_is_no_slow_try", a_wait_is_no_slow_try, .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_large_body_waits", a_large_body_waits, .setup = { WHOLE } },
+    { "slots.a_new_policy_applies_to_a_wait", a_new_policy_applies_to_a_wait,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_wait_moves_to_a_free_instance", a_wait_moves_to_a_free_instance,
+      .setup = { WHOLE } },
+    { "slots.a_new_instance_takes_the_backlog", a_new_instance_takes_the_backlog,
+      .setup = { WHOLE } },
+    { "slots.a_wait_leaves_an_unhealthy_instance", a_wait_leaves_an_unhealthy_instance,
+      .setup = { WHOLE, .http_checks = true } },
+    { "slots.a_wait_leaves_a_removed_instance", a_wait_leaves_a_removed_instance,
+      .setup = { WHOLE } },
+    { "slots.a_wait_leaves_a_node_that_stops", a_wait_leaves_a_node_that_stops, .where = ONLY_THERE,
+      .setup = { WHOLE } },
+    { "slots.a_wait_leaves_a_replaced_process", a_wait_leaves_a_replaced_process,
+      .where = ONLY_THERE, .setup = { WHOLE } },
+    { "slots.a_lost_race_is_handed_back", a_lost_race_is_handed_back, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 4 } },
+    { "slots.a_false_bid_fails_no_request", a_false_bid_fails_no_request, .where = ONLY_THERE,
+      .setup = { WHOLE, .instances = 3 } },
+    { "slots.a_late_or_lost_bid_fails_no_request", a_late_or_lost_bid_fails_no_request,
+      .where = ONLY_THERE, .setup = { WHOLE, .instances = 3 } },
+    { "slots.a_denied_caller_gets_no_bid", a_denied_caller_gets_no_bid, .where = ONLY_THERE,
+      .setup = { WHOLE, .identity = "mode: mesh" } },
+    { "slots.a_limited_node_needs_more_than_a_claim", a_limited_node_needs_more_than_a_claim,
+      .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 4, .limited = 1, .identity = "mode: mesh" } },
+    { NULL },
+};
