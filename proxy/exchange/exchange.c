@@ -524,6 +524,16 @@ static const struct side_ops request_ops = {
 static const struct follow_up_actions follow_up_actions = { attempt_start, attempt_cancel,
                                                             exchange_fail, respond_with_json };
 
+/* llama.cpp closes its connection right after each stream, although it announces keep-alive. The
+ * next call would often be sent on that connection before the close has arrived, and a POST cannot
+ * be repeated then. A new connection costs nothing compared with a call to a model. */
+static bool
+may_close_unannounced(const struct exchange *x)
+{
+    return x->result.is_event_stream && x->attempt.endpoint->local &&
+           placement_is_model_call(&x->head);
+}
+
 static void
 response_head(struct side *to, struct head *h)
 {
@@ -594,9 +604,10 @@ response_head(struct side *to, struct head *h)
         local_reply_pass_on(h);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
-    exchange_release_root(x);
     /* An instance that closes the connection may not read the rest of the request. */
     h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
+    h->keep_alive = h->keep_alive && !may_close_unannounced(x);
+    exchange_release_root(x);
     exchange_check(x);
     side_head(x->downstream, h);
 }

@@ -214,6 +214,7 @@ on_head(void *sink, struct head *h)
     }
     if (c->response)
         side_head(c->response, h);
+    c->keep_alive = c->keep_alive && h->keep_alive; /* the exchange may have cleared it */
 }
 
 static void

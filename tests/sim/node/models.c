@@ -184,6 +184,20 @@ a_conversation_returns(struct mesh *m)
         expect(m, m->instances[i].asked == m->node_count);
 }
 
+/* llama.cpp closes its connection after each stream, without saying so. */
+static void
+a_stream_ends_its_connection(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    for (uint32_t i = 0; i < 3; i++)
+        expect(m, ask(m, &(struct ask){ CHAT, "error_event", .text = "{}" })->status == 200);
+    mesh_run(m, SECOND);
+    expect(m, instance_conns(&m->instances[0]) == 0);
+    expect(m, ask(m, &(struct ask){ CHAT, .text = "{}" })->status == 200);
+    mesh_run(m, 10 * MS);
+    expect(m, instance_conns(&m->instances[0]) > 0);
+}
+
 const struct scenario_of_path model_scenarios[] = {
     { "models.a_call_reaches_its_model", a_call_reaches_its_model, .setup = { WHOLE } },
     { "models.a_model_that_is_down_is_not_unknown", a_model_that_is_down_is_not_unknown,
@@ -192,5 +206,7 @@ const struct scenario_of_path model_scenarios[] = {
     { "models.the_lists_are_merged", the_lists_are_merged, .setup = { WHOLE } },
     { "models.a_conversation_returns", a_conversation_returns, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 5, .instances = 4 } },
+    { "models.a_stream_ends_its_connection", a_stream_ends_its_connection,
+      .setup = { WHOLE, .instances = 1 } },
     { NULL },
 };
