@@ -18,7 +18,7 @@ net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity', 'providers',
                   'output', 'routing', 'tcp', 'servers', 'dashboard'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances',
-                  'agents', 'usage', 'cost', 'targets'],
+                  'agents', 'usage', 'cost', 'targets', 'inference'],
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',
                     'wire_attacks', 'messages', 'reference'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],

@@ -419,6 +419,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
     "gossamer_rollout_changed_timestamp_seconds": "rollout namespace service version "
                                                   "state(pending,running,paused,refused,ended,promoted,rolled-back)",
     "gossamer_service_endpoints_usable": "service namespace port",
+    "gossamer_instance_(waiting_requests|active_requests|slots)": "service namespace port endpoint",
     "istio_requests_total": "[Istio labels] response_code response_flags grpc_response_status",
     "istio_tcp_.*": "[Istio labels] response_flags",
     "istio_.*": "[Istio labels]",
@@ -434,12 +435,14 @@ def labels_of(metric):
 def metrics():
     found, named = {}, set()
     for path, text in PRODUCT.items():
-        for match in re.finditer(r'^X\((?=counter|gauge)|^COUNT\(|\{(?= "(?:gossamer|process|istio)_)|\b(metrics_family|metrics_value|by_direction)\(', text, re.M):
+        for match in re.finditer(r'^X\((?=counter|gauge)|^COUNT\(|\{(?= "(?:gossamer|process|istio)_)|\b(metrics_family|metrics_value|by_direction|put_instance_gauge)\(', text, re.M):
             row = arguments(text, match.end())
             if match[0] == "X(":
                 row = [row[2], [f'"{row[0][0]}"'], row[3]]
             elif match[0] == "COUNT(":
                 row = [row[4], ['"counter"'], row[5]]
+            elif match[1] == "put_instance_gauge":
+                row = [row[2], ['"gauge"'], row[3]]
             elif match[1]:
                 row = row[1:] if match[1] != "by_direction" else [row[1], ['"counter"'], row[2]]
             name, kind, about = ([literal(tokens, text[:match.start()]) for tokens in row] + [None] * 2)[:3]

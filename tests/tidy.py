@@ -163,9 +163,9 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 #
 # A ceiling covers the .c and .h files of a folder and its subfolders; 'mesh' has only its own files.
 # A commit that raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 168500
+PRODUCT_MAX = 168800
 CEILINGS = {
-    'gossip': 12700, 'include': 6200, 'mesh': 100, 'mesh/api': 9500, 'mesh/base': 14700,
+    'gossip': 12700, 'include': 6200, 'mesh': 100, 'mesh/api': 9600, 'mesh/base': 14700,
     'mesh/budgets': 1200, 'mesh/capture': 4600, 'mesh/cli': 6800, 'mesh/config': 5100, 'mesh/cost': 1400,
     'mesh/dashboard': 700,
     'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,

@@ -20,6 +20,7 @@
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
+#include "mesh/instances/workloads.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/evidence.h"
@@ -321,6 +322,58 @@ put_usable(const struct node *n, struct gs_buf *o)
                   (double)unreachable);
 }
 
+/* Writes one gauge for each of this node's instances that has models or slots. Only an instance's
+ * own node reports it, so the sum over all nodes is right for an autoscaler. */
+static void
+put_instance_gauge(struct node *n, struct gs_buf *o, const char *name, const char *help,
+                   uint32_t (*value)(const struct node *n, const struct local_instance *in))
+{
+    const struct local_services *all = &n->workloads->table->services;
+    char addr[GS_ADDR_TEXT];
+
+    metrics_family(o, name, "gauge", help);
+    for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
+        for (const struct local_instance *in = s->instances; in < s->instances + s->instance_count;
+             in++) {
+            if (serving_is_declared(&in->serving))
+                gs_buf_printf(
+                    o, "%s{service=\"%s\",namespace=\"%s\",port=\"%u\",endpoint=\"%s\"} %u\n", name,
+                    s->name, s->ns, s->port, gs_addr_text(&in->address, addr), value(n, in));
+        }
+    }
+}
+
+static uint32_t
+waiting_at(const struct node *n, const struct local_instance *in)
+{
+    return proxy_instance_load(n->proxy, &in->address).waiting;
+}
+
+static uint32_t
+in_flight_at(const struct node *n, const struct local_instance *in)
+{
+    return proxy_instance_load(n->proxy, &in->address).in_flight;
+}
+
+static uint32_t
+slots_of(const struct node *n, const struct local_instance *in)
+{
+    (void)n;
+    return in->serving.slots;
+}
+
+static void
+put_instances(struct node *n, struct gs_buf *o)
+{
+    put_instance_gauge(n, o, "gossamer_instance_waiting_requests",
+                       "Requests that wait for a slot of an instance on this node.", waiting_at);
+    put_instance_gauge(n, o, "gossamer_instance_active_requests",
+                       "Requests of all callers in flight at an instance with models or slots.",
+                       in_flight_at);
+    put_instance_gauge(n, o, "gossamer_instance_slots",
+                       "The setting slots of an instance on this node; 0: no limit.", slots_of);
+}
+
 static void
 put_proxy(struct node *n, struct gs_buf *o)
 {
@@ -336,6 +389,7 @@ put_proxy(struct node *n, struct gs_buf *o)
     put_causes(o, &c);
     put_dropped(o);
     put_usable(n, o);
+    put_instances(n, o);
     metrics_value(o, "gossamer_endpoint_ejections_shared_total", "counter",
                   "Ejections of endpoints because of failures that other nodes reported.",
                   (double)evidence_counters(n->evidence).ejections);

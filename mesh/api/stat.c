@@ -14,6 +14,7 @@
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
 #include "mesh/history/traffic.h"
+#include "mesh/instances/workloads.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
 
@@ -103,6 +104,51 @@ api_unhealthy(struct node *n, struct admin_call *c, const struct admin_request *
 {
     (void)r;
     gather_start(n, c, &failed_checks);
+}
+
+/* Lists the load of this node's instances that have models or slots. */
+static void
+write_load(struct node *n, void *unused, struct json_out *j)
+{
+    const struct local_services *all = &n->workloads->table->services;
+    char addr[GS_ADDR_TEXT];
+
+    (void)unused;
+    for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
+        for (size_t i = 0; i < s->instance_count; i++) {
+            struct instance_load load;
+
+            if (!serving_is_declared(&s->instances[i].serving))
+                continue;
+            load = proxy_instance_load(n->proxy, &s->instances[i].address);
+            json_obj(j);
+            json_kstr(j, "service", s->name);
+            json_kstr(j, "namespace", s->ns);
+            json_kstr(j, "address", gs_addr_text(&s->instances[i].address, addr));
+            json_kstr(j, "node", n->config->node);
+            json_ku64(j, "in_flight", load.in_flight);
+            json_ku64(j, "waiting", load.waiting);
+            if (load.cached_share >= 0)
+                json_kdouble(j, "cached_share", load.cached_share);
+            json_obj_end(j);
+        }
+    }
+}
+
+static const struct gather loads = { "load", "/api/v1/own-load", write_load, .node_key = "node" };
+
+void
+api_own_load(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    (void)r;
+    gather_reply(n, c, &loads);
+}
+
+void
+api_load(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    (void)r;
+    gather_start(n, c, &loads);
 }
 
 /* ---- stat, edges and history ----

@@ -145,6 +145,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         if (tree_is(row, "requests", "0"))
             return NULL;
         return gs_arena_printf(arena, "%.2f%%", floor(number * 10000 + 1e-6) / 100);
+    case LIST_SHARE:
+        return gs_arena_printf(arena, "%.0f%%", 100 * number);
     case LIST_MS:
         return number > 0 ? gs_arena_printf(arena, "%.1f ms", fmax(number, 0.1)) : NULL;
     case LIST_RATE:

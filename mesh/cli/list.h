@@ -25,6 +25,7 @@ enum list_form {
      * without a failure, it shows the field `retried`. */
     LIST_WHY,
     LIST_PERCENT, /* 0.998 is "99.80%", rounded down; "-" if the field `requests` is 0 */
+    LIST_SHARE,   /* 0.667 is "67%" */
     LIST_MS,      /* 1.234 is "1.2 ms"; 0 is "-", because nothing was measured */
     LIST_RATE,    /* one decimal */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */

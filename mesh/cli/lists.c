@@ -78,45 +78,105 @@ instance_key(struct ask *a, const struct tree *row)
         tree_text_or(row, "service", ""), tree_text_or(row, "address", "")));
 }
 
-/* Only the node that runs an instance has the result of its health check. So if a row lacks the
- * reason for its state, this asks the other nodes for it. The reasons are added to the rows, and to
- * the JSON of the response. */
-static void
-add_remote_reasons(struct ask *a, const struct tree *rows)
+/* Some facts about an instance are known only to its own node, so they are placeholders in the
+ * response, and have to be gathered from all nodes. */
+struct gathered {
+    const char *list; /* the name of the route, and of the list in its response */
+    bool (*is_wanted)(const struct tree *row);
+    const char *keys[3]; /* of the placeholders */
+};
+
+static bool
+lacks_reason(const struct tree *row)
 {
+    if (!tree_is(row, "why", ENDPOINT_WHY_REMOTE))
+        return false;
+    tree_find(row, "why")->text = GS_SLICE("its node has reported no reason");
+    return true;
+}
+
+static bool
+has_load(const struct tree *row)
+{
+    return tree_find(row, "in_flight") != NULL;
+}
+
+static void
+copy_facts(const struct gathered *g, const struct tree *from, const struct tree *row)
+{
+    for (size_t i = 0; i < GS_COUNT(g->keys) && g->keys[i]; i++) {
+        const struct tree *value = tree_find(from, g->keys[i]);
+
+        if (value && value->kind == TREE_SCALAR && tree_find(row, g->keys[i]))
+            *tree_find(row, g->keys[i]) = *value;
+    }
+}
+
+/* Fills in the placeholders of the rows, and of the JSON of the response. */
+static void
+add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
+{
+    const char *path = gs_arena_printf(&a->arena, "/api/v1/%s", g->list);
     struct tree *root = a->root;
     const struct tree *list;
     struct gs_map by_key;
     struct json_out j;
     struct gs_buf text;
     struct gs_why why;
+    size_t wanted = 0;
 
+    for (size_t i = 0; i < rows->count; i++)
+        wanted += g->is_wanted(rows->items[i]);
+    if (wanted == 0)
+        return;
     gs_map_init(&by_key, gs_clock_ns());
+    if (ask_try(a, "GET", path, GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK) {
+        list = tree_list(a->root, g->list);
+        for (size_t i = 0; i < list->count; i++)
+            (void)gs_map_put(&by_key, instance_key(a, list->items[i]), list->items[i]);
+    }
     for (size_t i = 0; i < rows->count; i++) {
-        if (!tree_is(rows->items[i], "why", ENDPOINT_WHY_REMOTE))
-            continue;
-        tree_find(rows->items[i], "why")->text = GS_SLICE("its node has reported no reason");
-        (void)gs_map_put(&by_key, instance_key(a, rows->items[i]), rows->items[i]);
-    }
-    if (by_key.count > 0 &&
-        ask_try(a, "GET", "/api/v1/unhealthy", GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK) {
-        list = tree_list(a->root, "unhealthy");
-        for (size_t i = 0; i < list->count; i++) {
-            struct tree *row = gs_map_find(&by_key, instance_key(a, list->items[i]));
+        const struct tree *found = gs_map_find(&by_key, instance_key(a, rows->items[i]));
 
-            if (row && tree_text(list->items[i], "why"))
-                tree_find(row, "why")->text = tree_find(list->items[i], "why")->text;
-        }
-    }
-    if (by_key.count > 0) {
-        gs_buf_init(&text, JSON_BYTES_MAX);
-        json_init(&j, &text);
-        json_tree(&j, root);
-        a->body = gs_arena_copy(&a->arena, gs_buf_slice(&text));
-        gs_buf_fini(&text);
+        if (found)
+            copy_facts(g, found, rows->items[i]);
     }
     gs_map_fini(&by_key);
+    gs_buf_init(&text, JSON_BYTES_MAX);
+    json_init(&j, &text);
+    json_tree(&j, root);
+    a->body = gs_arena_copy(&a->arena, gs_buf_slice(&text));
+    gs_buf_fini(&text);
     a->root = root;
+}
+
+/* The instances with models or slots get a second table, because the first has no room for more
+ * columns. */
+static void
+print_load(struct ask *a, const struct tree *rows)
+{
+    static const struct list_column columns[] = {
+        { "SERVICE", "service" },
+        { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+        { "ADDRESS", "address" },
+        { "NODE", "node" },
+        { "IN FLIGHT", "in_flight" },
+        { "SLOTS", "slots" },
+        { "WAITING", "waiting" },
+        { "CACHED", "cached_share", LIST_SHARE },
+        { "MODELS", "models", LIST_ITEMS },
+    };
+    struct tree **serving = gs_arena_alloc(&a->arena, (rows->count + 1) * sizeof(*serving));
+    size_t count = 0;
+
+    for (size_t i = 0; i < rows->count; i++) {
+        if (has_load(rows->items[i]))
+            serving[count++] = rows->items[i];
+    }
+    if (count == 0)
+        return;
+    (void)printf("\n");
+    list_print(columns, GS_COUNT(columns), serving, count, a->format);
 }
 
 /* Runs a command that prints a list. The command's name is also the name of the API route, and the
@@ -130,8 +190,12 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
                           only_ns);
     const struct tree *rows = tree_list(a->root, name);
 
-    if (code == CLI_GO_ON)
-        add_remote_reasons(a, rows);
+    if (code == CLI_GO_ON) {
+        add_gathered(a, rows, &(struct gathered){ "unhealthy", lacks_reason, { "why" } });
+        add_gathered(
+            a, rows,
+            &(struct gathered){ "load", has_load, { "in_flight", "waiting", "cached_share" } });
+    }
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list_print_missing(a->root);
@@ -139,6 +203,7 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
         list_print(columns, count, rows->items, rows->count, a->format);
     else
         (void)fprintf(stderr, "%s\n", if_empty);
+    print_load(a, rows);
     print_without_effect(a);
     print_invites(a);
     return code;
@@ -200,7 +265,10 @@ const struct command cmd_endpoints = {
     .name = "endpoints",
     .summary = "list the instances of services, and their states",
     .help = "List the instances of services: their addresses, states and requests in flight. The\n"
-            "state of an unhealthy instance includes the last failure of its health check.",
+            "state of an unhealthy instance includes the last failure of its health check.\n\n"
+            "ACTIVE counts the requests of this node. Instances with models or slots are listed\n"
+            "again, with the requests of all callers. CACHED is the share of their recent prompts\n"
+            "that they had seen before.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_endpoints,

@@ -30,6 +30,7 @@ static const struct {
     { "retried", "retries", "in attempts that were retried" },
     { "paused", "pauses", "waiting between attempts" },
     { "connect", "connect", "waiting for a connection" },
+    { "queued", "slot", "waiting for a slot of the instance" },
     { "upload", "upload", "sending the request body" },
     { "service", "service", "waiting for the answer" },
 };
@@ -262,6 +263,11 @@ print_request(struct ask *a, const struct tree *r)
     cli_printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (tree_text(r, "tool"))
         cli_printf("    MCP tool: %s\n", tree_text(r, "tool"));
+    if (tree_text(r, "queued_ms"))
+        cli_printf("    waited %.1f ms for a slot of the instance\n", tree_number(r, "queued_ms"));
+    if (tree_text(r, "cached_percent"))
+        cli_printf("    the instance had seen %.0f%% of the prompt before\n",
+                   tree_number(r, "cached_percent"));
     if (tree_text(r, "retried"))
         cli_printf("    retried after: %s\n", tree_text(r, "retried"));
     if (tree_text(r, "not_retried"))

@@ -15,6 +15,7 @@
 #include "proxy/agents/llm.h"
 #include "proxy/agents/tools.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
 
 #define FLUSH_MS 200
@@ -349,6 +350,10 @@ divide_latency(const struct exchange *x, uint64_t spent_ns[static PHASES])
         between = PHASE_RETRIED;
     if (x->retries.tries_ended < x->retries.attempts) {
         spend(&t, between, a->started_ns);
+        if (x->placement && x->placement->queued_ns != 0) {
+            spend(&t, PHASE_CONNECT, x->placement->queued_ns);
+            spend(&t, PHASE_QUEUED, x->placement->dequeued_ns ?: t.end_ns);
+        }
         spend(&t, PHASE_CONNECT, a->connected_ns >= a->started_ns ? a->connected_ns : t.end_ns);
         /* If the upload goes on after the answer has begun, the request streams in both directions,
          * so it has no PHASE_UPLOAD. */
@@ -518,6 +523,7 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
                                            .last_try = details_last_try(x, &last) ? &last : NULL,
                                            .usage = x->usage,
                                            .account = x->route.account,
+                                           .placement = x->placement,
                                            .tool = tools_name(x) });
 }
 

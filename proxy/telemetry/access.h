@@ -61,6 +61,7 @@ enum access_phase {
     PHASE_RETRIED, /* earlier attempts */
     PHASE_PAUSED,  /* between attempts */
     PHASE_CONNECT, /* the last attempt, until it has a connection */
+    PHASE_QUEUED,  /* the wait for a slot of the instance */
     PHASE_UPLOAD,  /* from then until the body is sent */
     PHASE_SERVICE, /* from then until the answer begins */
     PHASES,
@@ -91,6 +92,7 @@ struct access_entry {
     /* The header value, such as a user, under which a budget has counted the request; NULL:
      * none. */
     const char *account;
+    const struct placement *placement; /* NULL unless the instances have models or slots */
     const char *tool; /* The name of the MCP tool that the request calls, or NULL. */
     uint32_t stat;    /* The index of the counters that count the request; NO_ID: none. */
     bool is_expected; /* `gossamer why` ignores the request, whatever its status. */

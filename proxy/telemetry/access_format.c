@@ -5,6 +5,7 @@
 #include <gossamer/base/path.h>
 
 #include "proxy/agents/llm.h"
+#include "proxy/inference/placement.h"
 
 #define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)
 /* Forces inlining, so that the length of a literal argument becomes a constant. */
@@ -351,6 +352,7 @@ put_spent(struct gs_buf *out, const struct access_entry *e)
         [PHASE_RETRIED] = KEY("retried"),
         [PHASE_PAUSED] = KEY("paused"),
         [PHASE_CONNECT] = KEY("connect"),
+        [PHASE_QUEUED] = KEY("queued"),
         [PHASE_UPLOAD] = KEY("upload"),
         [PHASE_SERVICE] = KEY("service"),
     };
@@ -401,6 +403,11 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         put_member(out, KEY("account"), gs_slice_str(e->account));
     if (e->tool)
         put_member(out, KEY("tool"), gs_slice_str(e->tool));
+    if (e->placement && e->placement->queued_ns != 0)
+        put_number(out, KEY("queued_ms"), wait_us(e->placement, e->started_ns + 1000 * e->total_us),
+                   3);
+    if (e->placement && e->placement->cached_percent >= 0)
+        put_number(out, KEY("cached_percent"), (uint64_t)e->placement->cached_percent, 0);
     if (e->usage) {
         put_member(out, KEY("model"), gs_slice_str(e->usage->model));
         put_number(out, KEY("input_tokens"), e->usage->input, 0);

@@ -9,6 +9,7 @@
 #include "proxy/agents/llm.h"
 #include "proxy/agents/tokens.h"
 #include "proxy/agents/tools.h"
+#include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace_context.h"
 
@@ -262,6 +263,15 @@ put_peer(const struct draft *d, const struct exchange *x, const struct access_tr
     put_text(d, "gossamer.endpoint.version", to->version);
 }
 
+static void
+put_placement(const struct draft *d, const struct placement *p)
+{
+    if (p->queued_ns != 0)
+        put_number(d, "gossamer.slot.wait_ms", wait_us(p, d->span->ended_ns) / 1000);
+    if (p->cached_percent >= 0)
+        put_number(d, "gossamer.prompt.cached_percent", (uint64_t)p->cached_percent);
+}
+
 /* Marks the span as failed if the attempt was an error. A 4xx response is an error for a client
  * span, but not for a server span. */
 static void
@@ -326,6 +336,8 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
     if (x->route.account)
         put_text(&d, "gossamer.account", x->route.account);
     put_peer(&d, x, t);
+    if (x->placement)
+        put_placement(&d, x->placement);
     put_error(&d, t);
     put_slice(&d, "gossamer.request_id", exchange_id(x));
     enqueue(x->worker, finish(&s));

@@ -58,8 +58,10 @@ def start_mesh(mesh, certificates):
     a.config["proxy"]["forward"] = [{"listen": f"{a.host}:5182", "to": "db:80"}]
     a.write()
     a.start()
-    b = mesh.node([service("web", v1=mesh.app("v1"), v2=mesh.app("v2")), {**service("db", {"interval": "100ms"}, v1=db), "protocol": "tcp"}],
-                  name="a2", **identity("a2"))
+    qwen = service("qwen", v1=mesh.app("qwen"))
+    qwen["instances"][0].update(models=["qwen3"], slots=4)
+    b = mesh.node([service("web", v1=mesh.app("v1"), v2=mesh.app("v2")), {**service("db", {"interval": "100ms"}, v1=db), "protocol": "tcp"},
+                   qwen], name="a2", **identity("a2"))
     mesh.apply(
         a, subsets("web", "v1", "v2"),
         routes("web", {"route": [{"destination": {"host": "web", "subset": "v1"}}], "retries": {"attempts": 1, "retryOn": "503"}}),
@@ -95,11 +97,11 @@ def examples(mesh):
         a.api("GET", path)
     assert a.ask(host="agent").status == 200  # not web, whose rollout picks a version at random
     yield from get(a, "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
-                   "members events journal capture services endpoints?service=web unhealthy stat?service=web edges?service=web "
+                   "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
                    "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
                    "rollout-counts limits usage cost analyze explain?method=GET&url=http://web/ why requests examples slowest authz "
                    f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}")
-    yield from get(b, "failed-checks decisions")
+    yield from get(b, "failed-checks own-load decisions")
     yield a, "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"), None
     yield post("rollouts/abort?wait=60s", {"service": "web"})
     yield post("split?wait=60s", {"service": "web", "weights": [{"subset": "v1", "weight": 90}, {"subset": "v2", "weight": 10}]})

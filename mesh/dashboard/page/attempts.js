@@ -51,7 +51,8 @@ export function callsOf(requests) {
 const PARTS = [
   ['held', 'waiting before the first attempt'], ['retried', 'in attempts that were retried'],
   ['paused', 'waiting between attempts'], ['connect', 'waiting for a connection'],
-  ['upload', 'sending the request body'], ['service', 'waiting for the answer'],
+  ['queued', 'waiting for a slot of the instance'], ['upload', 'sending the request body'],
+  ['service', 'waiting for the answer'],
 ];
 
 function partsTable(request) {
@@ -88,6 +89,8 @@ export function requestDetails(request, kept = []) {
     ['Model', request.model
       && `${request.model}: ${count(request.input_tokens, 'token')} in, ${count(request.output_tokens, 'token')} out`],
     ['MCP tool', request.tool],
+    ['Waited for a slot', request.queued_ms !== undefined && duration(request.queued_ms)],
+    ['Prompt seen before', request.cached_percent !== undefined && `${request.cached_percent}%`],
     ['Not retried', request.not_retried],
   ];
   return h('div.details',

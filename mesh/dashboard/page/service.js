@@ -131,6 +131,29 @@ function endpointPanel(endpoints) {
     limitNote(ROWS_MAX, endpoints.length, 'endpoint'));
 }
 
+// An instance has the member `waiting` if it declares models or slots.
+const isServing = (e) => 'waiting' in e;
+
+// `loads` are the reports of the instances' own nodes, which see the requests of all callers.
+function loadPanel(endpoints, loads) {
+  const key = (e) => `${e.node} ${e.namespace} ${e.service} ${e.address}`;
+  const reported = new Map(loads.map((l) => [key(l), l]));
+  const rows = endpoints.filter(isServing).map((e) => ({ ...e, ...reported.get(key(e)) }));
+  const models = (e) => (e.models?.[0] === 'auto' ? 'not read yet' : e.models && (e.models.join(', ') || 'none'));
+  return panel('Models and slots', { class: 'load', note: 'The requests of all callers, now' },
+    table([
+      { title: 'Address', cell: (e) => h('strong', e.address) },
+      { title: 'Node', cell: (e) => e.node },
+      { title: 'Models', optional: true, cell: (e) => models(e) ?? null },
+      { title: 'In flight', number: true, cell: (e) => e.in_flight?.toString() ?? null },
+      { title: 'Slots', number: true, optional: true, cell: (e) => e.slots?.toString() ?? null },
+      { title: 'Waiting', number: true, cell: (e) => e.waiting?.toString() ?? null },
+      { title: 'Prompts seen before', number: true, optional: true,
+        cell: (e) => (e.cached_share === null ? null : `${Math.round(100 * e.cached_share)}%`) },
+    ], rows.slice(0, ROWS_MAX), (e) => ({ class: e.waiting > 0 ? 'degraded' : 'ok' })),
+    limitNote(ROWS_MAX, rows.length, 'instance'));
+}
+
 function tokenPanel(rows) {
   const models = [...sumBy(rows, (row) => row.model)]
     .filter(([, r]) => r.input_tokens + r.output_tokens + r.usage_unknown + r.usage_partial > 0);
@@ -218,6 +241,7 @@ export function serviceView(namespace = '', name = '') {
   });
   const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? { since: '70s' } }));
   const endpoints = new Feed(2000, () => api('endpoints', filter));
+  const loads = new Feed(2000, () => endpoints.data?.endpoints.some(isServing) && api('load'));
   const budgets = new Feed(2000, () => api('limits', filter));
   const spendingPanel = spendingOf(`${namespace}/${name}`);
   const events = new Feed(5000, () => api('events', { mesh: true, since: rangeStart() }));
@@ -312,6 +336,7 @@ export function serviceView(namespace = '', name = '') {
         tokenPanel(models),
         spendingPanel()),
       known && endpoints.data && endpointPanel(instances),
+      instances.some(isServing) && loadPanel(instances, loads.data?.load ?? []),
       h('div.columns', { 'data-key': 'policy' },
         panel('Policy in effect', {}, !policy.data ? loading() : objects.length > 0 ? policyList(objects)
           : empty('No policy names this service',

@@ -241,6 +241,28 @@ write_maintenance(const struct maint_effect *w, enum endpoint_tier tier, struct 
     json_arr_end(j);
 }
 
+/* Writes the models and slots of an instance. Only its own node has its load, so those members are
+ * null here, and `gossamer endpoints` fills them in from /api/v1/load. */
+static void
+write_serving(const struct serving *s, struct json_out *j)
+{
+    static const char *const of_load[] = { "in_flight", "waiting", "cached_share" };
+    struct gs_slice rest = gs_slice_str(s->models), name;
+
+    if (s->models) {
+        json_karr(j, "models");
+        while (serving_next_model(&rest, &name))
+            json_slice(j, name);
+        json_arr_end(j);
+    }
+    if (s->slots > 0)
+        json_ku64(j, "slots", s->slots);
+    for (size_t i = 0; serving_is_declared(s) && i < GS_COUNT(of_load); i++) {
+        json_key(j, of_load[i]);
+        json_nil(j);
+    }
+}
+
 /* Writes the fields of an endpoint into an open object. */
 static void
 write_endpoint(const struct model *m, const struct catalog_service *s,
@@ -271,6 +293,7 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
         json_kslice(j, i->labels[l].name.ptr, i->labels[l].value);
     json_obj_end(j);
     write_maintenance(&w, i->tier, j);
+    write_serving(&i->serving, j);
 }
 
 void

@@ -1,0 +1,71 @@
+"""Instances that declare models or slots. What depends on time is in ../sim/node/slots.c and models.c."""
+import contextlib
+import json
+
+from lib import http1
+from lib.app import App
+from lib.collector import Collector
+from lib.wait import wait_for
+
+
+class ModelServer(App):
+    """It lists one model, which is its name, and responds to every call with that name."""
+
+    def _do_v1(self, stream, m, argument):
+        listed = json.dumps({"object": "list", "data": [{"id": self.name}]})
+        self._send(stream, stream.body(m), 200, (listed if argument == "models" else self.name).encode())
+
+
+def register(mesh, node, app, *options):
+    node.cli("register", "llm", app.address, *options)
+    mesh.wait_endpoints("llm", {app.address: "healthy"})
+
+
+def endpoints(node, *keys):
+    return {row["address"]: tuple(map(row.get, keys)) for row in node.json("endpoints", "llm")["endpoints"]}
+
+
+def test_a_call_goes_to_the_instance_with_its_model(mesh):
+    def call(node, model):
+        return node.ask("POST", "/v1/chat/completions", "llm", body=json.dumps({"model": model}).encode())
+
+    a, b = (mesh.node(proxy={"workers": 2}) for _ in range(2))
+    mesh.apps += (qwen := ModelServer("qwen3")), (gemma := ModelServer("gemma"))
+    register(mesh, b, gemma, "--models", "auto")
+    wait_for("the models", lambda: endpoints(a, "models") == {gemma.address: (["gemma"], )})
+    register(mesh, a, qwen, "--models", "qwen3,phi")
+    for node in a, b:
+        assert [call(node, model).body for model in ("qwen3", "gemma", "phi") * 4] == [b"qwen3", b"gemma", b"qwen3"] * 4
+        listed = json.loads(node.ask("GET", "/v1/models", "llm").body)["data"]
+        assert sorted(model["id"] for model in listed) == ["gemma", "phi", "qwen3"]
+        refusal = call(node, "llama")
+        assert refusal.status == 404 and json.loads(refusal.body)["error"]["code"] == "model_not_found"
+        assert b"qwen3" in refusal.body and b"gemma" in refusal.body
+
+
+def test_requests_wait_for_a_slot_and_operators_see_it(mesh):
+    collector, app, log = Collector(), mesh.app("a"), mesh.folder / "access"
+    owner = mesh.node(proxy={"workers": 3})
+    caller = mesh.node(proxy={"workers": 2}, access_log={"format": "json", "file": str(log)},
+                       tracing={"endpoint": f"http://{collector.address}", "sample": 1})
+    register(mesh, owner, app, "--slots", "2")
+
+    with contextlib.ExitStack() as stack:
+        def send(node):
+            return stack.enter_context(node.client()).send(http1.request("GET", "/hold", "llm"))
+
+        clients = [send(caller), send(caller)]
+        wait_for("two requests", lambda: len(app.requests) == 2)
+        clients += [send(caller), send(owner), send(owner)]
+        owner.wait_counter(3, "gossamer_instance_waiting_requests", service="llm", endpoint=app.address)
+        assert endpoints(caller, "slots", "in_flight", "waiting") == {app.address: (2, 2, 3)}
+        titles, row = caller.cli("endpoints", "llm")[0].splitlines()[-2:]
+        assert [row[titles.index(title):].split()[0] for title in ("IN FLIGHT", "SLOTS", "WAITING")] == ["2", "2", "3"]
+        assert len(app.requests) == 2
+        app.release()
+        assert [c.response().status for c in clients] == [200] * 5
+
+    wait_for("free slots", lambda: endpoints(caller, "in_flight", "waiting") == {app.address: (0, 0)})
+    caller.stop()  # it writes the rest of its log, and sends the rest of its spans
+    assert sorted("queued_ms" in json.loads(line) for line in log.read_text().splitlines()) == [False, False, True]
+    assert sorted("gossamer.slot.wait_ms" in s.attributes for s in collector.spans) == [False, False, True]
