@@ -169,7 +169,7 @@ CEILINGS = {
     'mesh/budgets': 1200, 'mesh/capture': 4600, 'mesh/cli': 6800, 'mesh/config': 5100, 'mesh/cost': 1400,
     'mesh/dashboard': 700,
     'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,
-    'mesh/identity': 5100, 'mesh/install': 300, 'mesh/instances': 4800, 'mesh/kubernetes': 9800,
+    'mesh/identity': 5100, 'mesh/install': 300, 'mesh/instances': 4800, 'mesh/kubernetes': 9900,
     'mesh/model': 23400, 'mesh/node': 4900, 'mesh/peers': 2200, 'mesh/rollout': 2600,
     'mesh/issuers': 1000, 'mesh/takeover': 1600, 'proxy': 41500,
 }

@@ -122,6 +122,24 @@ put_pods(struct check_lines *l, const struct node *n)
 }
 
 static void
+put_serving(struct check_lines *l, const struct node *n)
+{
+    struct check_names invalid = { .count = 0 };
+    struct pod_state pod;
+
+    for (size_t at = 0; node_pods_next(node_pods_of(n), &at, &pod);) {
+        if (pod.has_bad_serving)
+            check_names_add(&invalid, "%s", pod.name);
+    }
+    if (invalid.count > 0)
+        check_put(l, "pods", "models", CHECK_ERROR,
+                  "write gossamer.dev/models: auto, or names with commas between them, and "
+                  "gossamer.dev/slots: \"4\"",
+                  "the annotation for models or slots is invalid, and has no effect for: %s",
+                  check_names_text(&invalid));
+}
+
+static void
 put_findings(struct check_lines *l, const struct node *n)
 {
     const struct parent_status *s = n->has_parent ? node_pods_status(node_pods_of(n)) : NULL;
@@ -137,6 +155,7 @@ put_findings(struct check_lines *l, const struct node *n)
         put_entry(l, n, s);
         if (!s->proof.text[0])
             put_pods(l, n);
+        put_serving(l, n);
     }
 }
 

@@ -43,7 +43,7 @@ struct pod {
     char *name;     /* NAMESPACE/NAME; NULL: the parent reported it, but the watch has not */
     char *why_not;  /* Why the pod is not captured although its labels ask for the mesh, or NULL. */
     bool is_listed; /* the current call of node_pods_set() has listed the pod */
-    bool has_started, is_truncated;
+    bool has_started, is_truncated, has_bad_serving;
     bool expects_plugin; /* it was meshed before its containers started */
     /* When the pod last joined or left the mesh, or when its containers started. */
     uint64_t listed_ms;
@@ -204,6 +204,7 @@ set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
     pod->plan.mode = mode;
     pod->has_started = s->has_started;
     pod->is_truncated = !fits || s->omits_exclusions;
+    pod->has_bad_serving = s->has_bad_serving;
     pod->is_listed = true;
 }
 
@@ -588,6 +589,7 @@ node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out)
         .is_captured = pod->capture.netns != 0,
         .is_late = pod->capture.netns && pod->expects_plugin && !pod->report.is_timely,
         .is_truncated = pod->plan.mode == POD_CAPTURED && pod->is_truncated,
+        .has_bad_serving = pod->has_bad_serving,
     };
     is_wanted = pod->plan.mode == POD_CAPTURED && pod->has_started;
     is_overdue = p->state == PODS_PLANNING && p->node->loop->now_ms >= pod->listed_ms + CAPTURE_MS;

@@ -27,6 +27,7 @@ struct pod_spec { /* a pod of this node that has not ended */
     const struct cluster_subnet *excluded_ranges; /* outbound calls to these are not captured */
     size_t excluded_range_count;
     bool omits_exclusions; /* an annotation has an invalid entry, or too many */
+    bool has_bad_serving;  /* the annotation for its models or slots is invalid */
 };
 
 struct pod_list { /* all borrowed */
@@ -88,8 +89,9 @@ struct pod_state {    /* The state of one pod. Its strings are borrowed. */
     const char *why_not;
     const char *error; /* why its rules are not as they should be; NULL: they are */
     bool is_captured;
-    bool is_late;      /* the pod started in the mesh, but without the CNI plugin */
-    bool is_truncated; /* its plan lacks some of its exclusions or probe ports */
+    bool is_late;         /* the pod started in the mesh, but without the CNI plugin */
+    bool is_truncated;    /* its plan lacks some of its exclusions or probe ports */
+    bool has_bad_serving; /* as in struct pod_spec */
 };
 
 /* Iterates over the pods. Set *at to 0 to start. Returns false after the last pod. */

@@ -18,7 +18,7 @@ from kube import changes, conformance, lab, meanings, operating, releases, sites
 SKIPPED = 77
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
 PARTS = {part.__name__.replace("_", "-"): part for part in [
-    traffic.smoke, *BASIC, traffic.ipv6, meanings.capture, meanings.services, meanings.empty, meanings.policies,
+    traffic.smoke, *BASIC, traffic.ipv6, meanings.capture, meanings.services, meanings.empty, meanings.models, meanings.policies,
     meanings.schemas, meanings.tenants, meanings.egress, tokens.tokens,
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,

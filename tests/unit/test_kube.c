@@ -250,6 +250,39 @@ the_kept_fields_describe_a_pod(void **state)
 }
 
 static void
+annotations_declare_models_and_slots(void **state)
+{
+    static const struct {
+        const char *annotations, *models;
+        uint32_t slots;
+        bool is_bad;
+    } rows[] = {
+        { "", "" },
+        { "'gossamer.dev/models':'a, b-*','gossamer.dev/slots':' 4'", "a,b-*", 4 },
+        { "'gossamer.dev/models':'auto'", MODELS_UNREAD },
+        { "'gossamer.dev/models':'a b','gossamer.dev/slots':'65535'", "", 65535, true },
+        { "'gossamer.dev/models':','", "", 0, true },
+        { "'gossamer.dev/models':'a','gossamer.dev/slots':'0'", "a", 0, true },
+        { "'gossamer.dev/slots':'65536'", "", 0, true },
+        { "'gossamer.dev/slots':'many'", "", 0, true },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct kube_object *whole = kube_object_new(
+            KUBE_POD, json(TEXT("{'metadata':{'name':'a','namespace':'b','annotations':{%s}}}",
+                                rows[i].annotations)));
+        struct kube_object *kept = kube_object_new(KUBE_POD, json(whole->text.ptr));
+
+        assert_string_equal(kept->pod->serving.models ?: "", rows[i].models);
+        assert_int_equal(kept->pod->serving.slots, rows[i].slots);
+        assert_int_equal(kept->pod->spec.has_bad_serving, rows[i].is_bad);
+        kube_object_free(whole);
+        kube_object_free(kept);
+    }
+}
+
+static void
 a_large_pod_takes_little_memory(void **state)
 {
     struct kube_object *o = kube_object_new(
@@ -699,6 +732,7 @@ main(void)
         cmocka_unit_test(a_pod_is_named_after_its_controller),
         cmocka_unit_test(pods_with_a_network_stack_of_their_own_are_not_captured),
         cmocka_unit_test(the_kept_fields_describe_a_pod),
+        cmocka_unit_test(annotations_declare_models_and_slots),
         cmocka_unit_test_setup_teardown(the_endpoints_of_a_service, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(a_meshed_pod_gets_no_plaintext, world_setup,
                                         world_teardown),

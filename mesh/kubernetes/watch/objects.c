@@ -6,6 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/label.h>
+#include <gossamer/limits/inference.h>
 
 #include "mesh/config/json.h"
 #include "mesh/kubernetes/watch/client.h"
@@ -542,6 +543,31 @@ read_exclusions(struct kube_object *o, const struct tree *t)
     }
 }
 
+/* Reads the annotations gossamer.dev/models and gossamer.dev/slots. One that is not valid has no
+ * effect, and `gossamer check` reports it. */
+static void
+read_serving(struct kube_object *o, const struct tree *t)
+{
+    struct gs_slice slots = gs_slice_str(metadata(t, "annotations", "gossamer.dev/slots"));
+    struct gs_slice rest = gs_slice_str(metadata(t, "annotations", "gossamer.dev/models")), name;
+    struct gs_buf models = { .max = SERVED_MODELS_BYTES_MAX + 1 };
+    struct kube_pod *p = o->pod;
+
+    p->serving.slots = port_of(gs_slice_trim(slots)); /* both have the range 1 to 65535 */
+    p->spec.has_bad_serving = slots.len > 0 && p->serving.slots == 0;
+    if (rest.len == 0)
+        return;
+    while (serving_next_model(&rest, &name))
+        (void)gs_buf_printf(&models, "%s%.*s", models.len > 0 ? "," : "",
+                            GS_SLICE_FMT(gs_slice_trim(name)));
+    if (models.len > 0 && !models.failed &&
+        serving_check_models(gs_buf_slice(&models), NULL) == GS_E_OK)
+        p->serving.models = copy(o, gs_buf_cstr(&models));
+    else
+        p->spec.has_bad_serving = true;
+    gs_buf_fini(&models);
+}
+
 static void
 read_status(struct kube_pod *p, const struct tree *t)
 {
@@ -633,6 +659,7 @@ read_pod(struct kube_object *o, const struct tree *t)
     KUBE_EACH(c, t, "spec.initContainers")
         read_container(o, *c, probes);
     read_exclusions(o, t);
+    read_serving(o, t);
     read_status(p, t);
 }
 

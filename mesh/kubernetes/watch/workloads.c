@@ -278,6 +278,11 @@ add_pod(struct building *b, const struct kube_object *o)
     }
     b->ports.count = p->is_cut ? b->room : b->ports.count;
     b->room -= b->ports.count;
+    /* Only the node of a captured pod sees its requests, so no other pod has models or slots. */
+    for (size_t i = 0; capture && i < b->ports.count; i++) {
+        if (b->ports.items[i].protocol != WORKLOAD_TCP)
+            b->ports.items[i].serving = p->serving;
+    }
     for (size_t i = 0; capture && i < 2; i++)
         add_port(b, POD_SERVICE, &inbound, ips[i], POD_INBOUND_PORT, TIER_HEALTHY);
     if (capture)

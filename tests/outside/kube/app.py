@@ -1,6 +1,6 @@
 """What runs inside the pods and on the nodes of the test cluster. It knows nothing about the mesh.
 
-    app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count; finishes its requests on SIGTERM
+    app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count, /v1/models; finishes its requests on SIGTERM
     app.py grpc              gRPC health on port 9000
     app.py ask-grpc TARGET   one call and one stream
     app.py tokens PORT       HTTP: /keys returns the body of the last POST; other paths return the headers of the request
@@ -60,7 +60,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.served.append(self.command)
         time.sleep(float(query.get("sleep", 0)))
         body = json.dumps({"pod": socket.gethostname(), "peer": self.client_address[0].removeprefix("::ffff:"),
-                           "port": self.server.server_address[1], "served": len(self.served), "key": self.headers.get("authorization")}).encode() + b"\n"
+                           "port": self.server.server_address[1], "served": len(self.served), "key": self.headers.get("authorization"),
+                           **({"data": [{"id": socket.gethostname()}]} if url.path == "/v1/models" else {})}).encode() + b"\n"
         repeats = 2 * int(query.get("seconds", 0))
         self.send_response(self.status if url.path == "/" else 200)
         self.send_header("content-length", len(body) + repeats)

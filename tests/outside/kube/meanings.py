@@ -1,4 +1,5 @@
 """Pods, Services and policy objects mean what they mean in Kubernetes and Istio."""
+import concurrent.futures
 import contextlib
 import json
 import sys
@@ -134,6 +135,28 @@ def empty():
     expect("it refuses again without the pod", lambda: refused(80, 81), {True})
     apply(ns, policy("VirtualService", "late", hosts=["late"], http=[{"directResponse": {"status": 418}}]))
     expect("an HTTP route opens only the HTTP port", lambda: (caller.count("http://late/"), refused(81)), ({418: 1}, {True}))
+
+
+def models():
+    """pods declare their models and slots with annotations"""
+    def chat(model):
+        return caller.run("curl", "-sSm9", "http://llm/v1/chat/completions", "-d", json.dumps({"model": model}))
+
+    ns = namespace("models")
+    apply(ns, STRICT, client("client", 1), service("llm"),
+          pod("qwen", 1, app="llm", annotations={"gossamer.dev/models": "auto", "gossamer.dev/slots": "1"}),
+          pod("gemma", 2, app="llm", annotations={"gossamer.dev/models": "auto", "gossamer.dev/slots": "1"}),
+          pod("listed", 2, app="llm", annotations={"gossamer.dev/models": "phi, llama-*"}))
+    caller = ready(ns, 4)["client"]
+    settle(ns, llm=3)
+    expect("the nodes read the lists inside the pods", lambda: chat("other"), "model_not_found")
+    for model, name in ("qwen", "qwen"), ("gemma", "gemma"), ("llama-8b", "listed"):
+        expect(f"calls for {model} reach its pod", lambda: {json.loads(chat(model)).get("pod") for _ in range(6)}, {name}, 0)
+    calls = "for i in 1 2 3; do curl -so /dev/null -w '%{http_code} ' 'http://llm/v1/completions?sleep=3' -d '{\"model\":\"gemma\"}' & done; wait"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        statuses = pool.submit(caller.run, "sh", "-c", calls)
+        expect("calls wait for the slot", lambda: lab.gossamer("endpoints", f"llm.{ns}"), r" 1 +1 +[12] .* gemma$")
+        expect("all of them succeed", statuses.result, "^200 200 200", 0)
 
 
 def weighted(v1, v2, field="weight"):
