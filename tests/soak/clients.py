@@ -13,7 +13,7 @@ import struct
 import zlib
 
 from behaviours import BYTES, H2, HTTP, KINDS, Turn
-from ledger import AGENT, MODEL_DONE, MODEL_TEXT, TOOLS, body, deck, fault, list_call, model_call, offered, send_body, spawn, task_call, tool_call
+from ledger import AGENT, MODEL_DONE, MODEL_TEXT, SERVED, TOOLS, body, deck, fault, list_call, model_call, offered, send_body, spawn, task_call, tool_call
 from wire import *  # noqa: F403
 
 CALL_S = 90  # only ends a checked call that hangs; a stream gets it for each message
@@ -22,7 +22,7 @@ CROWDS = (10, 10, 10, 30, 150)  # connections
 SERVICES = {"http1": ("http", "http2", "auto", "llm", "own-llm"), "http2": ("http2", "http", "auto", "llm", "llm1", "own-llm"),
             "grpc": ("grpc", "auto", "llm", "own-llm"), "websocket": ("http", "auto", "own-llm"), "tcp": ("tcp", "auto")}
 CHECKED = [(f"good-{s}", p) for p, services in SERVICES.items() for s in services] + [("failover", "http1")]
-CHECKED += [(service, protocol) for service in (TOOLS, AGENT) for protocol in ("http1", "http2")]
+CHECKED += [(service, protocol) for service in (TOOLS, AGENT, SERVED) for protocol in ("http1", "http2")]
 WITNESSED = [(f"bad-{s}", p) for p, services in SERVICES.items() for s in services] + [("bad-tls", "http1")]
 numbers = itertools.count(1)
 

@@ -19,6 +19,7 @@ EVENTS = 4099
 TEXT = b"".join(EVENT % random.Random(i).getrandbits(64) for i in range(EVENTS))
 TOOLS = "goodmcp-http"  # a well-behaved service, for which a policy always denies the tools delete_*
 AGENT = "goodagent-auto"  # a well-behaved service, whose instances each know only their own tasks
+SERVED = "goodllm-http"  # a well-behaved service, whose instances declare models and few slots
 
 
 def tool_call(call, size, names):

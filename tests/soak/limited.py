@@ -2,8 +2,8 @@
 
 Each function with @kind is one kind of attack, as in behaviours.py. There are two sorts:
 
-    questions, gossip   gets the Attacker and a full node. It returns whether that node has reacted,
-                        and only then it is counted.
+    questions, bids,    gets the Attacker and a full node. It returns whether that node has reacted,
+    gossip              and only then it is counted.
     responses           gets a Question of a full node, and returns the body of the response.
 """
 import asyncio
@@ -15,11 +15,11 @@ import random
 import time
 
 from behaviours import KINDS, kind
-from ledger import deck, fault, offered, spawn
+from ledger import SERVED, deck, fault, offered, spawn
 from lib import wire as gossip
 from lib.wire import CLAIMS, RECORDS, pack
 from member import Member
-from wire import ENDED, INITIAL_WINDOW, PREFACE, Link, Session, Stream, block, head_frames
+from wire import ENDED, INITIAL_WINDOW, PREFACE, Http1, Link, Session, Stream, block, head_frames, http1_head
 
 INVITE, SERVICE, NODES = "agents", "ai/coder", 200
 RESPONDERS = 3  # the ids that stay members, and respond to questions
@@ -28,11 +28,12 @@ CONNECT_S = 3  # a slow machine gets fewer connections instead of a longer attac
 ATTACK_S = 10  # only ends an attack on a node that hangs
 MARK = "forged"  # is in each valid item, so that the operator can see that such items arrive
 KIND_ENDPOINTS, ENDPOINTS_PORT, ENDPOINTS_MORE = 32, 3, 5
+ENDPOINTS_INSTANCES, INSTANCE_ADDRESS, INSTANCE_SLOTS = 2, 1, 8
 # The routes of mesh/api/routes.def that a limited node may use, and some that it may not.
 ALLOWED = ("digest", "usage", "usage?budget=1&reset=1", "ports?node={id}", "issuer-keys?source=1",
            "confirm?wait=0&owner={id}&list={versions}")
 FORBIDDEN = ("requests", "examples", "journal", "traffic/stat", "decisions", "tapped?id=1", "failed-checks", "members",
-             "rollout-counts", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why")
+             "load", "own-load", "rollout-counts", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why")
 
 REQUEST = {"time": "2099-01-01T00:00:00.000Z", "at": "n1", "direction": "outbound", "id": "#", "caller": "node/n1",
            "method": "GET", "host": MARK, "path": "/#", "status": 503, "flag": "UF", "why": f"{MARK} #", "attempts": 1,
@@ -60,6 +61,13 @@ COMMANDS = ("why", "stat", "events", "authz", "check", "apply")
 ODD_VALUES = (None, True, -1, 2**63, 2**64 - 1, 10**40, 1e308, "", "\x1b[2J\n%s%n\0", "\ud800", "x" * 3000, [], [[0]], {},
               "4294967295:18446744073709551615," * 50, {str(i): 2**63 for i in range(600)})
 
+MOST = 2**32 - 1
+# A bid is "IN_FLIGHT SLOTS POSITION SEEN UNREAD CALL IDLE". The first is honest, four are false, and the rest are malformed.
+BIDS = ("0 1 0 0 0 0 5", f"0 65535 0 0 0 0 {MOST}", "0 0 0 2 0 1 0", f"{MOST} 1 {MOST} 0 {MOST} {MOST} 0", "9 1 0 0 0 0 0 8 9",
+        "", "0 1 0", "0 0 1 0 0 0 0", "0 1 0 129 0 0 0", f"{MOST + 1} 1 0 0 0 0 0", "-1 nan 1e9 0 0 0 0", "1 " * 3000)
+HASHES = ("", "0" * 8, "0123abcd" * 128, "0123abcd" * 129, "abc", "x" * 8, "f" * 7000)
+SLOT_REFUSALS = ("UO no slot is free", "UO all slots of the instance are taken")  # reasons.def
+
 
 class Attacker:
 
@@ -68,6 +76,7 @@ class Attacker:
         self.rng, self.credentials = random.Random(f"{seed} limited"), gossip.Credentials.of_invite(invite)
         self.host, self.banning, self.nodes, self.tasks = host, banning, nodes, set()
         self.members = [self.new_id() for _ in range(RESPONDERS)]
+        self.bids = self.calls = 0  # that full nodes have asked it for, or sent to its instances
         self.first, self.tls = self.members[0], self.members[0].tls()
         responses = [name for name in kinds if KINDS["node", name][1] == COMMANDS]
         self.attacks = [name for name in kinds if name not in responses]
@@ -162,15 +171,49 @@ class Attacker:
 
     async def respond(self, stream):
         with contextlib.suppress(*ENDED):
-            route = (await stream.head()).get(":path", "").removeprefix("/api/v1/").partition("?")[0]
-            command, *shape = ROUTES.get(route, OTHER_ROUTE)
-            question = Question(self.rng, stream, *shape)
-            stream.send_head({":status": "200", "content-type": "application/json"})
-            if name := next(self.responses[command], None):
-                offered["node", name, command] += 1
-            await stream.send(memoryview(await KINDS["node", name][0](question) if name else question.valid(1)))
-            await stream.finish()
+            head = await stream.head()
+            if head[":method"] == "CONNECT":
+                await self.respond_as_instance(stream)
+            elif head[":path"] == "/bid":
+                await self.respond_with_bid(stream)
+            else:
+                await self.respond_to_question(stream, head[":path"].removeprefix("/api/v1/").partition("?")[0])
         stream.session.streams.pop(stream.id, None)
+
+    async def respond_to_question(self, stream, route):
+        command, *shape = ROUTES.get(route, OTHER_ROUTE)
+        question = Question(self.rng, stream, *shape)
+        stream.send_head({":status": "200", "content-type": "application/json"})
+        if name := next(self.responses[command], None):
+            offered["node", name, command] += 1
+        await stream.send(memoryview(await KINDS["node", name][0](question) if name else question.valid(1)))
+        await stream.finish()
+
+    async def respond_with_bid(self, stream):
+        """It may be late, refused, sent twice, reset, or followed by a body that does not end."""
+        self.bids += 1
+        await asyncio.sleep(self.pick(0, 0, 0, 0.03, 0.4))
+        for _ in range(self.pick(0, 1, 1, 1, 1, 2)):
+            stream.send_head({":status": self.pick(*["200"] * 6, "100", "501"), "gossamer-bid": self.pick(*BIDS[:5], self.pick(*BIDS))})
+        if self.rng.random() < 0.2:
+            await stream.send(bytes(self.pick(1, 100000)))
+            await asyncio.sleep(0.4)
+        await stream.finish() if self.rng.random() < 0.8 else stream.reset()
+
+    async def respond_as_instance(self, stream):
+        """Reports waits for a slot in any order. Then it responds, hands the request back, or falls silent."""
+        stream.send_head({":status": "200"})
+        await stream.read()
+        self.calls += 1
+        for _ in range(self.pick(0, 1, 2, 2, 50)):
+            await stream.send(http1_head({":status": "100", "gossamer-held": self.pick("slot", "slot", "over", "keys", "")}))
+            await asyncio.sleep(self.pick(0, 0, 0.02))
+        refusal = {":status": "503", "gossamer-outcome": "not-processed", "retry-after": self.pick(1, MOST, "x"),
+                   "proxy-status": f'gossamer; error=connection_limit_reached; details="{self.pick(*SLOT_REFUSALS)}"'}
+        if head := self.pick({":status": "200"}, refusal, refusal, None):
+            await stream.send(http1_head({**head, "content-length": 0, "connection": "close"}))
+        await asyncio.sleep(self.pick(0, 1.5))
+        stream.reset()
 
 
 def start(seed, kinds, invite, host, banning, nodes, stop, tasks):
@@ -184,6 +227,15 @@ async def statuses(streams):
             return (await stream.head())[":status"]
 
     return await asyncio.gather(*map(status, streams))
+
+
+def naming(service):
+    """The fields that name the first instance of a service."""
+    return {":authority": service["instances"][0]["address"], "gossamer-service": f"default/{service['name']}:80", "gossamer-stream": "1"}
+
+
+def connect_block(fields):
+    return block({":method": "CONNECT", **fields}).removeprefix(block({":scheme": "http"}))  # CONNECT has no scheme
 
 
 # ---- questions ----
@@ -231,9 +283,7 @@ async def unread_responses(a, node):
 async def many_connections(a, node):
     """Each has a stream to a well-behaved instance, with the start of a request, so it is never idle."""
     service = a.pick(*(s for s in node.services if s["name"].startswith("good") and s["protocol"].startswith("http")))
-    fields = {":method": "CONNECT", ":authority": service["instances"][0]["address"],
-              "gossamer-service": f"default/{service['name']}:80", "gossamer-stream": "1"}
-    head = block(fields).removeprefix(block({":scheme": "http"}))  # CONNECT has no scheme
+    head = connect_block(naming(service))
     contexts = [member.tls(SERVICE) for member in a.members] * a.pick(10, 40, 120)
     async with a.sessions(node, contexts) as sessions:
         for session in sessions:
@@ -255,6 +305,72 @@ async def unlisted_ids(a, node):
     async with a.sessions(node, contexts) as sessions:
         await statuses([a.ask(s, "digest") for s in sessions])
         return bool(sessions)
+
+
+# ---- bids and slots ----
+
+
+def served_instance(a):
+    """A node with an instance that has slots, and the fields that name this instance."""
+    node, service = a.pick(*((n, s) for n in a.nodes for s in n.services if s["name"] == SERVED))
+    return node, naming(service)
+
+
+@kind("node", "bids")
+async def bid_flood(a, _):
+    """It asks for many bids, also with wrong hashes or for a wrong instance. Some requests do not end."""
+    node, fields = served_instance(a)
+    async with a.sessions(node, [a.tls, a.first.tls(SERVICE)] * 2) as sessions:
+        streams = [session.open() for session in sessions for _ in range(64)]
+        for stream in streams:
+            wrong = a.pick({}, {}, {}, {":authority": "127.0.0.1:9"}, {"gossamer-service": "default/good-http:80"}, {"gossamer-client": "?"},
+                           {"gossamer-withdraw": a.pick(1, MOST, MOST + 1)})
+            stream.send_head({":method": "POST", ":path": "/bid", **fields, **wrong,
+                              "gossamer-prefix": a.pick(a.pick(*HASHES), a.rng.randbytes(512).hex())}, end=a.rng.random() < 0.9)
+        return "200" in await statuses(streams)
+
+
+@kind("node", "bids")
+async def false_claims(a, _):
+    """Its calls compete with the checked ones for the slots. Each claims a position and a prompt, and many leave while they wait."""
+    async def call(session):
+        stream = session.open()
+        stream.link.write(head_frames(stream.id, connect_block(fields), end=False))
+        claim = f"{a.pick(0, 0, 1, MOST, MOST + 1, '-', '')} {a.pick(a.pick(*HASHES), a.rng.randbytes(512).hex())}"
+        claim += a.pick("", " 1 1", f" {MOST} {MOST}")  # how long it may wait, and its id
+        body = a.pick(b"{}", b"x" * 5000)
+        with contextlib.suppress(*ENDED):
+            async with asyncio.timeout(a.pick(0.05, 2)):
+                await stream.send(http1_head({":method": "POST", ":path": "/v1/chat/completions", ":authority": SERVED,
+                                              "gossamer-placement": claim, "content-length": len(body)}) + body)
+                await stream.head()
+                return b"HTTP/1.1 " in await stream.read()
+        stream.reset()
+
+    node, fields = served_instance(a)
+    async with a.sessions(node, [a.first.tls(SERVICE)]) as sessions:
+        return any(await asyncio.gather(*(call(session) for session in sessions for _ in range(40))))
+
+
+@kind("node", "bids")
+async def false_bids(a, node):
+    """It publishes instances with slots, and calls them through a full node. That node then asks it for bids."""
+    async def call():
+        body = json.dumps({"model": "m", "messages": "a" * a.pick(0, 5000, 100000)}).encode()
+        with contextlib.suppress(*ENDED), contextlib.closing(await Link.connect(node.outbound)) as link:
+            async with asyncio.timeout(a.pick(0.01, 0.1, 1, 1)):
+                message = Http1(link)
+                message.send_head({":method": "POST", ":path": "/v1/chat/completions", ":authority": "coder.ai", "content-length": len(body)})
+                await message.send(body)
+                await message.head()
+
+    bids, calls = a.bids, a.calls
+    for i, member in enumerate(a.members[1:]):  # offer() replaces the record of the first one
+        instances = [{INSTANCE_ADDRESS: gossip.pack_address((a.host, 8000 + 10 * i + k)), INSTANCE_SLOTS: a.pick(1, 4, MOST)} for k in range(3)]
+        await member.deliver(node.gossip, {RECORDS: [member.owned(KIND_ENDPOINTS, SERVICE.encode(), pack({ENDPOINTS_INSTANCES: instances}))]})
+    for _ in range(2):
+        await asyncio.gather(*(call() for _ in range(10)))
+    return a.bids > bids and a.calls > calls
 
 
 # ---- gossip ----

@@ -13,7 +13,7 @@ import threading
 import time
 
 import users
-from ledger import AGENT, TOOLS, began, deck, fault, log, offered
+from ledger import AGENT, SERVED, TOOLS, began, deck, fault, log, offered
 from lib.addresses import new_address
 from lib.gossamer import Mesh, documents, manifest, route, routes, subsets
 from lib.metrics import parse, total
@@ -28,6 +28,7 @@ WORKERS = {"n1": 2, "n2": 1, "n3": 3}
 PROTOCOLS = ("http", "http2", "grpc", "tcp", "auto")
 TIMEOUTS = {"connect": "30s", "head": "30s", "body_idle": "40s", "idle": "5m"}
 HEALTH = {"tcp": True, "interval": "1s", "timeout": "5m"}
+SERVING = {"models": ["m", "old-*"], "slots": 3}
 CHANGES = ("apply", "register", "sighup", "take_over", "spend")
 PROVIDERS = ("good-llm", "good-llm1", "bad-llm", "bad-llm1")
 TOOL_RULE = manifest("AuthorizationPolicy", "by-tool", {
@@ -89,7 +90,7 @@ class Cluster:
     async def start(self):
         """Each service has instances on two nodes. The third node has one that comes and goes."""
         external, names, services = self.externals(), list(WORKERS), {name: [] for name in WORKERS}
-        for i, (sort, protocol) in enumerate([*((s, p) for s in ("good", "bad") for p in PROTOCOLS), TOOLS.split("-"), AGENT.split("-")]):
+        for i, (sort, protocol) in enumerate([*((s, p) for s in ("good", "bad") for p in PROTOCOLS), *(s.split("-") for s in (TOOLS, AGENT, SERVED))]):
             service = f"{sort}-{protocol}"
             for k, node in enumerate((names * 2)[i % 3:i % 3 + 3]):
                 address = self.server(f"{service}@{node}").address
@@ -97,7 +98,8 @@ class Cluster:
                     self.spares[service] = (names.index(node), address)
                     continue
                 services[node].append({"name": service, "protocol": protocol, "instances": [
-                    {"address": address, "labels": {"version": f"v{k + 1}"}, "health": HEALTH}]})
+                    {"address": address, "labels": {"version": f"v{k + 1}"}, "health": HEALTH,
+                     **(SERVING if service == SERVED else {})}]})
         self.login = users.Login("login", new_address())
         self.servers += [self.login, *(users.Member(f"{users.SERVICE}@{node}", new_address()) for node in names[:2])]
         for server, node in zip(self.servers[-3:], names[2:] + names[:2]):
@@ -237,6 +239,16 @@ class Cluster:
                 return
             await asyncio.to_thread(self.sample_turn, node)
 
+    async def watch_slots(self, stop):
+        """Shows that the calls to SERVED really wait for slots, and that their prompts are hashed."""
+        for node in itertools.cycle(self.nodes):
+            if await users.is_set_within(stop, TURN_SAMPLE_S):
+                return
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                now = await asyncio.to_thread(metrics, node)
+                offered["checked", "slot_wait", "mesh"] += now["slot_waits_total"] > 0
+                offered["checked", "seen_prompt", "mesh"] += now["prompt_blocks_seen_total"] > 0
+
     def leftovers(self):
         """What the nodes still hold without traffic. Connections between nodes stay open for a minute."""
         found = [f"the replaced process {p.pid} of {n.name} still runs"
@@ -246,6 +258,7 @@ class Cluster:
             now["descriptors"] = len(descriptors(n.process.pid)) - self.idle[n.name][1] - now["mesh_open_connections"]
             now["busy upstream connections"] = now["upstream_open_connections"] - now["upstream_idle_connections"]
             limits = {"tcp_open_connections": 0, "exchanges_open": 0, "mirror_requests_open": 0, "queued_bytes": 0,
+                      "instance_active_requests": 0, "instance_waiting_requests": 0,
                       "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40,
                       "buffer_bytes": BUFFER_MB * 2**20 * 3 / 8}  # idle connections may keep that much
             found += [f"{n.name}: {name} is {now[name]:.0f}" for name, most in limits.items() if now[name] > most]

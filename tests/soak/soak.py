@@ -85,6 +85,8 @@ async def load(args, cluster):
         planned += [("change", name, "mesh") for name in CHANGES]
         spawn(cluster.change(rng("changes"), stop, ["apply"] * 14 + ["register"] * 4 + [*CHANGES], 0.5), polite)
     spawn(cluster.watch_turns(stop), polite)
+    spawn(cluster.watch_slots(stop), polite)
+    planned += [("checked", what, "mesh") for what in ("slot_wait", "seen_prompt")]
     before_ban = []  # the ban waits for these, because it ends the attacks
     if kinds := chosen(args, "node"):
         invite, banning = await asyncio.to_thread(commands.invite, nodes[0]), multiprocessing.RawValue("i", -1)
