@@ -7,8 +7,10 @@ import argparse
 import atexit
 import base64
 import collections
+import contextlib
 import functools
 import http.client
+import http.server
 import json
 import os
 import pathlib
@@ -20,6 +22,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -30,17 +33,24 @@ FILE_LIMIT = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], 1 << 20)
 folder = None  # holds the configurations, state and logs of this run
 
 
-def start(doc, **options):
-    """Parses the arguments and enters the namespaces. Each option is a pair: default and help."""
-    global folder
+def parse(doc, **options):
+    """Parses the arguments. Each option is a pair: default and help."""
     parser = argparse.ArgumentParser(prog=f"./run bench {pathlib.Path(sys.argv[0]).stem}", description=doc,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name, (default, text) in {**options, "keep": ("", "a new folder in which the logs stay")}.items():
+    for name, (default, text) in options.items():
         kind = {"action": "store_true"} if default is False else {"type": type(default), "default": default}
         parser.add_argument("--" + name.replace("_", "-"), **kind,
                             help=f"{text} (default: {default})" if default else text)
-    args = parser.parse_args()
+    return parser.parse_args()
+
+
+def start(doc, prepare=None, **options):
+    """Parses the arguments and enters the namespaces. prepare(args) runs before that, so it can download."""
+    global folder
+    args = parse(doc, **options, keep=("", "a new folder in which the logs stay"))
     if not os.environ.get("BENCH_PRIVATE"):
+        if prepare:
+            prepare(args)
         enter_namespaces()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # process 1 ignores signals without a handler
@@ -139,6 +149,37 @@ def responds(address, host="app"):
         return response.status == 200
     finally:
         connection.close()
+
+
+def call(address, path, body=None, headers=None):
+    """Sends JSON to `app`, or a GET without a body. Returns the status and the JSON of the response."""
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=300)) as connection:
+        connection.request("POST" if body else "GET", path, body and json.dumps(body),
+                           {"host": "app", "content-type": "application/json", **(headers or {})})
+        response = connection.getresponse()
+        text = response.read()
+    try:
+        return response.status, json.loads(text)
+    except ValueError:
+        raise http.client.HTTPException(response.status, text) from None
+
+
+def serve_json(ip, port, respond):
+    """Starts an application in a thread. respond(body) gets the request's bytes, and returns a status and JSON."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def log_message(self, *_):
+            pass
+
+        def do_GET(self):
+            status, reply = respond(self.rfile.read(int(self.headers.get("content-length", 0))))
+            text = json.dumps(reply).encode()
+            self.wfile.write(b"HTTP/1.1 %d -\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s"
+                             % (status, len(text), text))
+        do_POST = do_GET
+
+    threading.Thread(target=http.server.ThreadingHTTPServer((ip, port), Handler).serve_forever, daemon=True).start()
 
 
 @functools.cache
@@ -268,6 +309,9 @@ class Node(Process):
     def endpoints(self):
         return int(self.metrics("^endpoints$").get("endpoints", 0))
 
+    def healthy(self, name):
+        return self.cli("endpoints", name).stdout.count(" healthy")
+
     def cli(self, *words, stdin=None):
         return subprocess.run([GOSSAMER, *words], env={**os.environ, "GOSSAMER_SOCKET": self.socket},
                               input=stdin, capture_output=True, text=True, timeout=120)
@@ -278,6 +322,16 @@ class Node(Process):
             done = self.cli("apply", *flags, "-f", "-", stdin=documents)
             if done.returncode != 0:
                 sys.exit(f"apply failed: {done.stdout}{done.stderr}")
+
+
+def mesh(ips, workers=1, **instance):
+    """Starts a node on each address, with an instance of `app` on its port 9000. Waits until all can call all."""
+    nodes = [Node(ip, ips, workers=workers, services=[service("app", f"{ip}:9000", **instance)]) for ip in ips]
+    for node in nodes:
+        shutil.rmtree(node.config["state_dir"], ignore_errors=True)  # an earlier mesh may have had these addresses
+        node.run()
+    until("healthy instances", lambda: all(node.healthy("app") == len(ips) for node in nodes))
+    return nodes
 
 
 class HAProxy(Process):

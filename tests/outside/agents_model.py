@@ -1,5 +1,6 @@
-"""agents_model.py NAME FILE: downloads a SmolLM2 model, and writes it in llama.cpp's format.
-llama.cpp's own converter needs PyTorch, and is not in its package."""
+"""agents_model.py NAME FILE [LAYERS]: downloads a SmolLM2 model, and writes it in llama.cpp's format.
+llama.cpp's own converter needs PyTorch, and is not in its package.
+LAYERS keeps only the first layers. Such a model writes nonsense, but it reads a prompt much faster."""
 import json
 import pathlib
 import sys
@@ -29,10 +30,11 @@ def add_vocabulary(out, folder):
     gguf.SpecialVocab(folder, load_merges=True).add_to_gguf(out)
 
 
-def add_network(out, folder):
+def add_network(out, folder, layers):
     config = json.loads((folder / "config.json").read_bytes())
+    layers = layers or config["num_hidden_layers"]
     heads = {"q_proj": config["num_attention_heads"], "k_proj": config["num_key_value_heads"]}
-    out.add_block_count(config["num_hidden_layers"])
+    out.add_block_count(layers)
     out.add_context_length(config["max_position_embeddings"])
     out.add_embedding_length(config["hidden_size"])
     out.add_feed_forward_length(config["intermediate_size"])
@@ -40,19 +42,21 @@ def add_network(out, folder):
     out.add_head_count_kv(heads["k_proj"])
     out.add_rope_freq_base(config["rope_theta"])
     out.add_layer_norm_rms_eps(config["rms_norm_eps"])
-    names = gguf.get_tensor_name_map(gguf.MODEL_ARCH.LLAMA, config["num_hidden_layers"])
+    names = gguf.get_tensor_name_map(gguf.MODEL_ARCH.LLAMA, layers)
     for name, values in tensors(folder / "model.safetensors"):
+        if name.startswith("model.layers.") and int(name.split(".")[2]) >= layers:
+            continue
         if count := heads.get(name.split(".")[-2]):  # llama.cpp interleaves the two halves of each head
             values = values.reshape(count, 2, -1, values.shape[1]).swapaxes(1, 2).reshape(values.shape)
         kind = gguf.GGMLQuantizationType["Q8_0" if values.ndim == 2 else "F32"]
         out.add_tensor(names.get_name(name, [".weight"]), gguf.quantize(values, kind), raw_dtype=kind)
 
 
-def main(name, path):
+def main(name, path, layers=0):
     folder = pathlib.Path(huggingface_hub.snapshot_download(name, allow_patterns=["config.json", "tokenizer*.json", "model.safetensors"]))
     out = gguf.GGUFWriter(path, "llama")
     add_vocabulary(out, folder)
-    add_network(out, folder)
+    add_network(out, folder, int(layers))
     out.write_header_to_file()
     out.write_kv_data_to_file()
     out.write_tensors_to_file()

@@ -19,6 +19,7 @@ SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt")
 BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", "genai-prices==0.4.2"]
 LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
 A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.58.0"]
+ROUTER_PACKAGES = ["sglang-router==0.3.2"]
 SPIRE_VERSION = "v1.13.3"
 AGENT_PACKAGES = ["openai==3.76.1", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.8.0"]
 
@@ -107,15 +108,20 @@ def npm(package):
     return folder
 
 
-def llama_server():
-    """The command that runs llama.cpp's server with a small model."""
+def llama_server(layers=0):
+    """The command that runs llama.cpp's server with a small model. `layers` cuts the model to that many."""
     program = conda("llama.cpp=9222=cpu*") / "bin" / "llama-server"
     name, converter = "HuggingFaceTB/SmolLM2-135M-Instruct", HERE / "agents_model.py"
-    model = _cached("model", name + converter.read_text())
+    model = _cached("model", f"{name} {layers} {converter.read_text()}")
     if not model.exists():
-        _run(python(AGENT_PACKAGES), converter, name, model.with_suffix(".part"))
+        _run(python(AGENT_PACKAGES), converter, name, model.with_suffix(".part"), str(layers))
         model.with_suffix(".part").rename(model)
     return [program, "--model", model]
+
+
+def sglang_router():
+    """The command that runs SGLang's router for model servers."""
+    return [pathlib.Path(python(ROUTER_PACKAGES)).with_name("sglang-router"), "launch"]
 
 
 def guest_files():
