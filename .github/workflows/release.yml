@@ -1,6 +1,6 @@
 # This workflow has not been run on GitHub yet. It passes actionlint.
 #
-# A tag such as v0.3.0 builds all files and creates a draft release. A run by hand only builds them.
+# A tag such as v0.4.0 builds all files and creates a draft release. A run by hand only builds them.
 # When a maintainer publishes the draft, publish.yml pushes its image and its chart.
 name: Release
 
