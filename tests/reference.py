@@ -450,6 +450,8 @@ def metrics():
                 found[name] = code(name), kind, labels_of(name), about
         named.update(re.findall(r'"((?:gossamer|process|istio)_[a-z0-9_]+)', text) if "metrics" in text else [])
     assert not named - found.keys(), f"these metrics are declared in an unknown way: {named - found.keys()}"
+    scaled = [name for name in found if re.match(r"gossamer_.*_((milli|micro|nano|kilo|mega)[a-z]+|[mun]s)(_|$)", name)]
+    assert not scaled, f"promtool accepts only seconds and bytes as units: {scaled}"
     return ("Each node serves its own metrics on its admin port, by default at `http://127.0.0.1:4191/metrics`.\n"
             "[Monitor a mesh](../examples/monitoring/README.md) explains which of them to watch.\n\n"
             "If a label has few values, they are in brackets behind it. A histogram also has the label `le`. The values of `reason` and `flag` for requests\n"

@@ -374,13 +374,20 @@ put_instances(struct node *n, struct gs_buf *o)
                        "The setting slots of an instance on this node; 0: no limit.", slots_of);
 }
 
+static double
+in_base_unit(const char *field, uint64_t value)
+{
+    return (double)value / (gs_slice_ends(gs_slice_str(field), GS_SLICE("_ms")) ? 1000 : 1);
+}
+
 static void
 put_proxy(struct node *n, struct gs_buf *o)
 {
     struct proxy_counters c;
 
     proxy_counters(n->proxy, &c);
-#define X(type, field, name, help) metrics_value(o, name, #type, help, (double)c.field);
+#define X(type, field, name, help)                                                                 \
+    metrics_value(o, name, #type, help, in_base_unit(#field, c.field));
 #include <gossamer/metrics.def>
 #undef X
     metrics_value(o, "gossamer_contained_assertions_total", "counter",
