@@ -78,7 +78,7 @@ is_readable(struct gs_slice path)
            (gs_slice_starts(path, api) &&
             gs_slice_among(gs_slice_from(path, api.len),
                            "version members events services endpoints stat edges history tap why "
-                           "check analyze objects rollouts limits cost"));
+                           "check analyze objects rollouts limits cost load"));
 }
 
 /* The path is compared as it is, without decoding it or resolving "..". That is safe, because the

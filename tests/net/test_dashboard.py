@@ -3,13 +3,14 @@ import contextlib
 import http.client
 import json
 import pathlib
+import re
 import socket
 
 import pytest
 
 from lib.dashboard import Dashboard
 from lib.gossamer import cli, documents, manifest, note, routes, service, subsets
-from lib.wait import DEADLINE_S, wait_for
+from lib.wait import DEADLINE_S, ROOT, wait_for
 
 SPLIT = json.dumps({"service": "tools", "weights": [{"subset": "v2", "weight": 100}]})
 
@@ -79,6 +80,13 @@ def test_only_the_routes_of_the_page_are_forwarded(board, node):
     assert board.status("/api/v1/objects/note/default/kept", "DELETE") == 403
     assert board.status("/api/v1/objects/vs/../note/default/kept", "DELETE") == 404
     node.api("GET", "objects/note/default/kept")
+
+
+def test_every_route_that_the_page_reads_is_forwarded(board):
+    scripts = "".join(path.read_text() for path in (ROOT / "mesh/dashboard/page").glob("*.js"))
+    read = set(re.findall(r"\bapi\('([\w-]+)'", scripts)) - {"apply", "split"}
+    assert "endpoints" in read
+    assert [name for name in read if board.status("/api/v1/" + name) == 403] == []
 
 
 def test_split_and_undo(board, node):

@@ -162,6 +162,16 @@ def test_a_service_lists_its_mcp_tools(page, mesh):
         assert page.texts('tr[data-key="other"] td')[:2] == ["other", "1 call"]
 
 
+def test_a_service_shows_its_models_and_slots(page, mesh):
+    llm = service("llm", v1=mesh.app("v1"))
+    llm["instances"][0].update(models=["qwen3"], slots=7)
+    with dashboard_of(mesh.node([llm]), page) as dashboard:
+        page.open(dashboard.url)
+        page.click(".box", "llm")
+        page.wait(".load td:nth-child(4)", "0")  # the requests in flight have a route of their own
+        assert page.texts(".load td")[2:] == ["qwen3", "0", "7", "0"]
+
+
 def test_markup_is_shown_as_text(page, mesh):
     """Nodes refuse markup in a service's name, so the test puts it into their responses."""
     node = mesh.node([service("renamed", v1=mesh.app("v1"))])
