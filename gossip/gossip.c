@@ -513,11 +513,12 @@ accusation_deadline_ms(const struct gossip *g)
 }
 
 /* Only the timers of probes and rumors show the lag. Some others are set to a time in the past,
- * which means "at once". */
+ * which means "at once". A rumor that is sent at once does not count either: the node has the CPU
+ * at that moment, so the rumor would always look punctual. */
 static void
 measure_lag(struct gossip *g, uint64_t now_ms)
 {
-    uint64_t due = earlier(probes_deadline_ms(g), g->rumors.flush_ms);
+    uint64_t due = earlier(probes_deadline_ms(g), g->rumors.flush_ms ?: UINT64_MAX);
 
     if (now_ms >= due)
         lag_on_timer(&g->lag, now_ms, due);

@@ -78,10 +78,10 @@ void
 rumor_own(struct gossip *g, uint64_t now_ms)
 {
     struct rumors *r = &g->rumors;
-    uint64_t soon_ms = now_ms + (g->lag.own_ms > 0 ? 0 : RUMOR_COALESCE_MS);
+    uint64_t soon_ms = g->lag.own_ms > 0 ? 0 : now_ms + RUMOR_COALESCE_MS;
 
     begin(g, now_ms, &r->own, &r->claims);
-    if (gs_list_linked(&r->own.link) && r->flush_ms > soon_ms)
+    if (gs_list_linked(&r->own.link) && r->flush_ms > soon_ms && r->flush_ms > now_ms)
         r->flush_ms = soon_ms;
 }
 

@@ -20,7 +20,7 @@ struct rumors { /* initialise with rumors_init() */
      * records go to `backlog`, and the claims about them to `late_claims`. */
     struct gs_list backlog, late_claims;
     struct rumor own;  /* this node's own claim, in `claims` */
-    uint64_t flush_ms; /* when to send the next round; UINT64_MAX: nothing to send */
+    uint64_t flush_ms; /* when to send the next round; 0: at once; UINT64_MAX: nothing to send */
     uint64_t sent_ms;  /* when the last round was sent */
 };
 

@@ -122,6 +122,24 @@ test_lag_does_not_delay_news_about_the_node_itself(void **state)
     cores_free(c);
 }
 
+/* A slow node has to refute suspicions often. If that lowered its lag, its peers would lose their
+ * patience just when it needs it. */
+static void
+test_refuting_does_not_lower_the_lag(void **state)
+{
+    struct cores *c = cores_settled(3);
+    struct gossip *g = c->at[0].g;
+
+    (void)state;
+    core_tick(c, 0);
+    g->lag = (struct lag){ .own_ms = 4000, .faded_ms = c->now_ms };
+    rumor_own(g, c->now_ms);
+    core_tick(c, 0);
+    assert_int_equal(g->rumors.sent_ms, c->now_ms);
+    assert_int_equal(g->lag.own_ms, 4000);
+    cores_free(c);
+}
+
 static bool
 is_ready(const struct cores *c, unsigned i)
 {
@@ -309,6 +327,7 @@ main(void)
         cmocka_unit_test(test_a_handshake_does_not_grow),
         cmocka_unit_test(test_a_busy_seed_is_asked_less_often_than_one_that_is_down),
         cmocka_unit_test(test_lag_does_not_delay_news_about_the_node_itself),
+        cmocka_unit_test(test_refuting_does_not_lower_the_lag),
         cmocka_unit_test(test_a_slow_node_waits_longer_for_a_ready_peer),
         cmocka_unit_test(test_a_late_confirmation_is_no_stall),
         cmocka_unit_test(test_a_death_check_waits_longer_under_lag),
