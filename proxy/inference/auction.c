@@ -427,7 +427,7 @@ on_recheck(struct gs_timer *t)
     const struct subset *s;
 
     stop_asking(a);
-    if (!wait_is_open(x) || !x->attempt.endpoint)
+    if (!wait_is_open(x))
         return;
     auction_on_wait(x);
     s = retries_newest_subset(x, &service) ?: x->route.subset;

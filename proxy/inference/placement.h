@@ -106,10 +106,14 @@ void wait_on_wake(struct worker *w);
 /* Call it for a new snapshot, and when the worker begins to drain. */
 void wait_review(struct worker *w);
 
+/* Does the request wait for a slot now? Another node may never report the end of a wait, for
+ * example because it has died. So a wait also ends with its attempt, and with any response. */
 static inline bool
 wait_is_open(const struct exchange *x)
 {
-    return x->placement && x->placement->queued_ns != 0 && x->placement->dequeued_ns == 0;
+    if (!x->placement || !x->attempt.slot || gs_fsm_is(&x->fsm, X_RESPONDING))
+        return false;
+    return x->placement->queued_ns != 0 && x->placement->dequeued_ns == 0;
 }
 
 /* Returns how long the attempt has waited for a slot. If it has got none, the wait lasted until

@@ -3,6 +3,7 @@
 #include <gossamer/limits/inference.h>
 #include <gossamer/mux.h>
 
+#include "proxy/exchange/hold.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/trouble.h"
@@ -593,6 +594,70 @@ a_late_or_lost_bid_fails_no_request(struct mesh *m)
     converge_within(m, 10 * SECOND);
 }
 
+static bool omits_end_of_wait;
+
+void __real_hold_report(struct exchange *x, enum hold_cause cause);
+void __wrap_hold_report(struct exchange *x, enum hold_cause cause);
+
+void
+__wrap_hold_report(struct exchange *x, enum hold_cause cause)
+{
+    if (cause != HOLD_NONE || !omits_end_of_wait)
+        __real_hold_report(x, cause);
+}
+
+/* Given  a node that responds to a request without reporting that its wait has ended
+ * When   the bid of a free instance arrives during that response
+ * Then   the caller's node does not try to move the request */
+static void
+a_response_ends_a_wait(struct mesh *m)
+{
+    struct instance *other;
+    struct call *c;
+    uint64_t asked;
+
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST, .how = "dribble:20" });
+    other = &m->instances[load_at(&m->instances[0]).waiting];
+    asked = node_counters(&m->nodes[0]).bids_asked;
+    trouble_hang(m, other->machine->index, true);
+    mesh_until(m, node_counters(&m->nodes[0]).bids_asked > asked);
+    omits_end_of_wait = true;
+    false_bid = "0 1 0 0 0 0 0";
+    instance_release(&m->instances[1 - other->index]);
+    mesh_run(m, 100 * MS);
+    trouble_hang(m, other->machine->index, false);
+    instance_release(other);
+    mesh_until(m, m->calls_open == 0);
+    omits_end_of_wait = false;
+    false_bid = NULL;
+    expect(m, has_succeeded(c));
+}
+
+/* The node at which a request waits dies, and the route's timeout expires before the retry. */
+static void
+a_failed_attempt_ends_a_wait(struct mesh *m)
+{
+    struct node *owner;
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    occupy(m);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 1s, retries: { attempts: 2, retryOn: reset, "
+                                       "backoff: 3600s }")) == 200);
+    c = enqueue(m, &(struct ask){ .method = "GET" });
+    mesh_run(m, 100 * MS);
+    owner = &m->nodes[1 + load_at(&m->instances[1]).waiting];
+    node_kill(owner);
+    mesh_until(m, c->over);
+    expect(m, c->status == 504);
+    node_start(owner);
+    converge_within(m, 10 * SECOND);
+}
+
 /* A bid shows the load of an instance, and whether it has seen a prompt. */
 static void
 a_denied_caller_gets_no_bid(struct mesh *m)
@@ -682,5 +747,9 @@ const struct scenario_of_path slot_scenarios[] = {
     { "slots.a_limited_node_needs_more_than_a_claim", a_limited_node_needs_more_than_a_claim,
       .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 4, .limited = 1, .identity = "mode: mesh" } },
+    { "slots.a_response_ends_a_wait", a_response_ends_a_wait, .where = ONLY_THERE,
+      .setup = { WHOLE } },
+    { "slots.a_failed_attempt_ends_a_wait", a_failed_attempt_ends_a_wait, .where = ONLY_THERE,
+      .setup = { WHOLE } },
     { NULL },
 };
