@@ -149,8 +149,9 @@ on_over(struct exchange *x, enum hold_result result, void *auction)
     seen_blocks = winner ? prefix_blocks(winner->bid.seen) : 0;
     /* If the balancer's choice has sent no bid, it keeps the request, unless the winner has most of
      * the prompt. Otherwise an instance on an older or distant node would get no requests at
-     * all. */
+     * all. That instance may be full, so the request must still be able to leave its queue. */
     if (!a->bidders[0].has_bid && 2 * seen_blocks <= blocks) {
+        keep_movable(x, UINT32_MAX);
         x->placement->actions->use(x, a->bidders[0].endpoint);
         return;
     }

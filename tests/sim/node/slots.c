@@ -658,6 +658,30 @@ a_failed_attempt_ends_a_wait(struct mesh *m)
     converge_within(m, 10 * SECOND);
 }
 
+/* Without bids, the ordinary balancer sends some requests to an instance that stays busy. */
+static void
+a_wait_without_a_bid_moves(struct mesh *m)
+{
+    struct instance *busy;
+    struct call *calls[8];
+
+    use_slots(m, 1);
+    whole_use_policy(m, "loadBalancer: { simple: LEAST_REQUEST }");
+    busy = occupy(m);
+    false_bid = "";
+    for (size_t i = 0; i < GS_COUNT(calls); i++) {
+        calls[i] = ask_start(m, &(struct ask){ POST, .how = "late:200" });
+        mesh_run(m, 20 * MS);
+    }
+    expect(m, load_at(busy).waiting > 0);
+    false_bid = NULL;
+    mesh_run(m, 10 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, has_succeeded(calls[i]));
+    instance_release(busy);
+    mesh_until(m, m->calls_open == 0);
+}
+
 /* A bid shows the load of an instance, and whether it has seen a prompt. */
 static void
 a_denied_caller_gets_no_bid(struct mesh *m)
@@ -750,6 +774,8 @@ const struct scenario_of_path slot_scenarios[] = {
     { "slots.a_response_ends_a_wait", a_response_ends_a_wait, .where = ONLY_THERE,
       .setup = { WHOLE } },
     { "slots.a_failed_attempt_ends_a_wait", a_failed_attempt_ends_a_wait, .where = ONLY_THERE,
+      .setup = { WHOLE } },
+    { "slots.a_wait_without_a_bid_moves", a_wait_without_a_bid_moves, .where = ONLY_THERE,
       .setup = { WHOLE } },
     { NULL },
 };
