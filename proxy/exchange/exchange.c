@@ -446,13 +446,17 @@ request_reset(struct side *to, enum reason why)
  * that is held until its body has arrived (hold.h) keeps reading even when memory is tight. If such
  * requests stopped reading, memory would stay tight for ever: they would never finish and free
  * their buffers, and memory use would never reach the level at which the node closes some of
- * them. */
+ * them.
+ *
+ * A request that waits for a slot is different, because it goes on without its body. A thousand of
+ * them may wait, so they read ahead only while memory is plentiful. */
 static size_t
 room_to_wait(const struct exchange *x)
 {
     size_t kept = x->body.kept.len;
+    bool reads_ahead = x->hold && x->hold->ahead_bytes > 0 && kept <= x->hold->ahead_bytes;
 
-    if (x->hold && x->hold->ahead_bytes > 0 && kept <= x->hold->ahead_bytes)
+    if (reads_ahead && (x->hold->body_bytes > 0 || !x->worker->loop->blocks.frugal))
         return exchange_is_tight(x) ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
     return kept < REPLAY_BYTES_MAX && !exchange_is_tight(x) ? REPLAY_BYTES_MAX - kept : 0;
 }

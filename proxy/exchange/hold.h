@@ -37,8 +37,8 @@ void hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *ar
  * returning true. */
 void hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms,
                    hold_check_cb has_seen_enough, hold_cb on_over, void *arg);
-/* Goes on reading the body during a long hold, up to this size. Otherwise the upload would stall,
- * and timeouts.body_idle would end it. */
+/* Goes on reading the body during a long hold, up to this size and while memory is plentiful.
+ * Otherwise the upload would stall, and timeouts.body_idle would end it. */
 void hold_read_ahead(struct exchange *x, size_t bytes);
 /* Does the kept body begin with something other than a JSON object? Such a body is not worth
  * waiting for, and it may be a stream whose sender waits for the response before it goes on. */

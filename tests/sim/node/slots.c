@@ -333,6 +333,23 @@ a_large_body_waits(struct mesh *m)
     expect(m, has_succeeded(c) && blames_nobody(m));
 }
 
+/* Together, the bodies are larger than the memory budget. */
+static void
+waiting_uploads_do_not_fill_the_memory(struct mesh *m)
+{
+    struct call *calls[6];
+
+    use_slots(m, 1);
+    occupy(m);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = enqueue(m, &(struct ask){ .method = "POST", .body = 3 << 20 });
+    mesh_run(m, 10 * SECOND);
+    instance_release(&m->instances[0]);
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, has_succeeded(calls[i]));
+}
+
 static void
 a_new_policy_applies_to_a_wait(struct mesh *m)
 {
@@ -777,5 +794,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE } },
     { "slots.a_wait_without_a_bid_moves", a_wait_without_a_bid_moves, .where = ONLY_THERE,
       .setup = { WHOLE } },
+    { "slots.waiting_uploads_do_not_fill_the_memory", waiting_uploads_do_not_fill_the_memory,
+      .seeds = 1, .setup = { WHOLE, .instances = 1, .timeouts.buffer_mb = 16 } },
     { NULL },
 };
