@@ -624,7 +624,7 @@ response_data(struct side *to, struct gs_slice bytes)
     x->result.sent += bytes.len;
     x->time.moved_ms = x->worker->loop->now_ms;
     if (x->placement)
-        wait_on_data(x);
+        wait_on_data(x, bytes);
     if (x->tunnel)
         tunnel_sent(x->tunnel, bytes);
     if (x->socket) {

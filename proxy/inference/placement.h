@@ -42,6 +42,9 @@ struct placement { /* in the arena of the exchange */
     /* The rest is about the current attempt. */
     struct stay stay;
     bool has_responded; /* the body of the response has begun */
+    /* If the response may be the stream of MCP's old transport: the part of the line that proves it
+     * which has not arrived yet. Otherwise NULL. */
+    const char *awaited;
     /* When the wait for a slot began and ended, at this node or at another one; 0: not yet. */
     uint64_t queued_ns, dequeued_ns;
     int cached_percent; /* of the prompt, as far as the instance's node can tell; -1: not known */
@@ -100,8 +103,8 @@ bool wait_for_slot(struct exchange *x);
 void wait_on_report(struct exchange *x, bool is_waiting);
 /* Ends a wait, here or at another node, that has held up the body for timeouts.body_idle. */
 void wait_on_stalled_upload(struct exchange *x);
-void wait_on_response(struct exchange *x); /* the final headers have arrived */
-void wait_on_data(struct exchange *x);     /* a part of the response's body has arrived */
+void wait_on_response(struct exchange *x);                    /* the final headers have arrived */
+void wait_on_data(struct exchange *x, struct gs_slice bytes); /* of the response's body */
 void wait_on_wake(struct worker *w);
 /* Call it for a new snapshot, and when the worker begins to drain. */
 void wait_review(struct worker *w);

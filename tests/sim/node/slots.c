@@ -209,6 +209,28 @@ only_a_listener_frees_its_slot(struct mesh *m)
     }
 }
 
+/* Java's SDK sends an id first, and writes an event in several pieces. */
+static void
+the_old_transport_of_mcp_frees_its_slot(struct mesh *m)
+{
+    static const char *const names[] = { "9\r\nendpoint\n\r\n", "9\r\nprogress\n\r\n" };
+    struct instance *i = &m->instances[0];
+
+    use_slots(m, 1);
+    for (uint32_t in_flight = 0; in_flight < 2; in_flight++) {
+        struct call *c =
+            ask_start(m, &(struct ask){ "GET", "/sse", "open_events", .leaves_ms = 1000 });
+
+        mesh_until(m, c->arrivals[0].complete);
+        instance_say(i, "c\r\nid:1\nevent: \r\n");
+        mesh_run(m, 100 * MS);
+        instance_say(i, names[in_flight]);
+        mesh_run(m, 100 * MS);
+        expect(m, !c->over && load_at(i).in_flight == in_flight);
+        mesh_until(m, c->over);
+    }
+}
+
 /* ---- turns ---- */
 
 static void
@@ -796,5 +818,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE } },
     { "slots.waiting_uploads_do_not_fill_the_memory", waiting_uploads_do_not_fill_the_memory,
       .seeds = 1, .setup = { WHOLE, .instances = 1, .timeouts.buffer_mb = 16 } },
+    { "slots.the_old_transport_of_mcp_frees_its_slot", the_old_transport_of_mcp_frees_its_slot,
+      .setup = { WHOLE, .instances = 1 } },
     { NULL },
 };
