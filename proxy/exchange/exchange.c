@@ -530,12 +530,16 @@ static const struct follow_up_actions follow_up_actions = { attempt_start, attem
 
 /* llama.cpp closes its connection right after each stream, although it announces keep-alive. The
  * next call would often be sent on that connection before the close has arrived, and a POST cannot
- * be repeated then. A new connection costs nothing compared with a call to a model. */
+ * be repeated then. Servers that are built on it may have other names, so the same is assumed of
+ * every service with models or slots. Other services keep their connections. */
 static bool
-may_close_unannounced(const struct exchange *x)
+may_close_unannounced(const struct exchange *x, const struct head *response)
 {
-    return x->result.is_event_stream && x->attempt.endpoint->local &&
-           placement_is_model_call(&x->head);
+    if (!x->result.is_event_stream || !x->attempt.endpoint->local ||
+        !placement_is_model_call(&x->head))
+        return false;
+    return x->placement ||
+           gs_slice_starts(head_value(response, GS_SLICE("server")), GS_SLICE("llama.cpp"));
 }
 
 static void
@@ -610,7 +614,7 @@ response_head(struct side *to, struct head *h)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     /* An instance that closes the connection may not read the rest of the request. */
     h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
-    h->keep_alive = h->keep_alive && !may_close_unannounced(x);
+    h->keep_alive = h->keep_alive && !may_close_unannounced(x, h);
     exchange_release_root(x);
     exchange_check(x);
     side_head(x->downstream, h);

@@ -184,18 +184,26 @@ a_conversation_returns(struct mesh *m)
         expect(m, m->instances[i].asked == m->node_count);
 }
 
+static bool
+keeps_connection(struct mesh *m, const char *deed)
+{
+    expect(m, ask(m, &(struct ask){ CHAT, deed, .text = "{}" })->status == 200);
+    mesh_run(m, 100 * MS);
+    return node_counters(&m->nodes[m->instances[0].machine->index]).upstream_idle > 0;
+}
+
 /* llama.cpp closes its connection after each stream, without saying so. */
 static void
 a_stream_ends_its_connection(struct mesh *m)
 {
     converge_within(m, 10 * SECOND);
-    for (uint32_t i = 0; i < 3; i++)
-        expect(m, ask(m, &(struct ask){ CHAT, "error_event", .text = "{}" })->status == 200);
-    mesh_run(m, SECOND);
-    expect(m, instance_conns(&m->instances[0]) == 0);
-    expect(m, ask(m, &(struct ask){ CHAT, .text = "{}" })->status == 200);
-    mesh_run(m, 10 * MS);
-    expect(m, instance_conns(&m->instances[0]) > 0);
+    expect(m, keeps_connection(m, "error_event"));
+    m->response_headers = "server: llama.cpp\r\n";
+    expect(m, !keeps_connection(m, "error_event") && keeps_connection(m, "ok"));
+    m->response_headers = NULL;
+    m->instances[0].slots = 1;
+    whole_publish(m);
+    expect(m, !keeps_connection(m, "error_event") && keeps_connection(m, "ok"));
 }
 
 const struct scenario_of_path model_scenarios[] = {
