@@ -1,15 +1,15 @@
 /* bid.h - what nodes send each other to place a request, and the rule that picks an instance. Pure
  * functions.
  *
- *     caller's node                                                 node of an instance     POST
- * /bid, gossamer-prefix: HASHES (mux.h) ─────────────────▶ to each candidate's node
- * ◀──────────────────────────────────────────────────────────── 200, gossamer-bid: NUMBERS     the
- * request, gossamer-placement: POSITION HASHES ───────────▶ to the cheapest one
- * ◀──────────────────────────────────────────────────────────── 503 slot_taken, if the queue has
- * grown; the caller asks again
- *     POST /bid, gossamer-withdraw: ID ───────────────────────────▶ if another instance is now free
- *     ◀──────────────────────────────────────────────────────────── 503 slot_taken for the request,
- *                                                                   unless it has its slot by now
+ *     caller's node                                    node of an instance
+ *       POST /bid, gossamer-prefix: HASHES (mux.h) --> of each candidate
+ *                                                  <-- 200, gossamer-bid: NUMBERS
+ *       the request, gossamer-placement: CLAIM     --> of the cheapest one
+ *                                                  <-- 503 slot_taken, if the queue has grown.
+ *                                                      The caller's node then asks again
+ *       POST /bid, gossamer-withdraw: ID           --> if another instance is now free
+ *                                                  <-- 503 slot_taken for the request, unless
+ *                                                      it has its slot by now
  *
  * A bid reserves nothing, so the instance's node keeps no state for it. */
 #pragma once

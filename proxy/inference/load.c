@@ -204,7 +204,7 @@ mark_read(struct stay *s)
 
 /* ---- slots ---- */
 
-/* Tells the worker of a stay that its wait is over. That goes through the worker's loop even if it
+/* Wakes the worker of a stay whose wait is over. That goes through the worker's loop even if it
  * is this thread, because the caller may be in the middle of another exchange. */
 static void
 wake(struct loads *t, struct ticket *ticket)

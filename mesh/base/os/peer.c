@@ -203,7 +203,7 @@ gs_listen_owner(const struct gs_addr *addr, unsigned device)
 }
 
 /* Returns the device to which the client of a redirected connection has bound its socket, or 0.
- * Such a client reaches the listener by a route of its own device (routes_add_loopback()), so the
+ * Such a client reaches the listener by a route of its own device (routes_add_device()), so the
  * kernel records that device as the one on which the connection has arrived. For a TCP socket, it
  * reports that record through these two options, the first only if the listener has IP_PKTINFO. */
 static uint32_t

@@ -437,11 +437,11 @@ void slices_drop_labels(const struct catalog_service *s);
 
 /* local.c: services of this node, and the records that it publishes */
 
-/* Notes a record of this node that gossip has, so that it can be replaced or withdrawn. */
 /* Call it when the Kubernetes Service of s is exported, or no longer, or when a far node begins or
  * ceases to offer it. */
 void local_on_export(struct catalog *c, const struct catalog_service *s);
 void local_mark_stale(struct local *w); /* a record may have changed */
+/* Notes a record of this node that gossip has, so that it can be replaced or withdrawn. */
 void local_on_record(struct catalog *c, const struct model_record *r);
 void local_fini(struct local *w);
 
