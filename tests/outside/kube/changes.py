@@ -1,5 +1,6 @@
 """Requests go on while the mesh, the applications and the cluster change."""
 import concurrent.futures
+import contextlib
 import os
 import signal
 import time
@@ -72,7 +73,8 @@ def labels():
 
 def kill(target):
     for process in target.processes():
-        os.kill(int(process.name), signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # it has ended with the first one
+            os.kill(int(process.name), signal.SIGKILL)
 
 
 def api_server():
