@@ -123,6 +123,16 @@ auction_cancel(struct auction *a)
     gs_loop_disarm(a->exchange->worker->loop, &a->recheck);
 }
 
+static enum rivals
+rivals_in(const struct auction *a)
+{
+    for (uint32_t i = 1; i < a->count; i++) {
+        if (!gs_id_eq(&a->bidders[i].endpoint->owner, &a->bidders[0].endpoint->owner))
+            return RIVALS_ELSEWHERE;
+    }
+    return a->count > 1 ? RIVALS_ON_SAME_NODE : RIVALS_NONE;
+}
+
 /* Lets the request change its instance later. `position` is the place in the queue that it
  * expects. */
 static void
@@ -131,6 +141,7 @@ keep_movable(struct exchange *x, uint32_t position)
     struct placement *p = x->placement;
 
     p->claim.is_movable = p->moves < PLACEMENT_MOVES_MAX;
+    p->claim.rivals = rivals_in(p->auction);
     p->claim.position = p->moves < RACES_MAX ? position : UINT32_MAX;
     p->claim.id = (uint32_t)gs_rng_next(&x->worker->loop->rng) | 1;
 }
@@ -434,9 +445,9 @@ on_recheck(struct gs_timer *t)
     s = retries_newest_subset(x, &service) ?: x->route.subset;
     for (uint32_t i = 0; i < s->count; i++)
         current = s->endpoints[i]->slot == x->attempt.endpoint->slot ? s->endpoints[i] : current;
-    if (!current) {
+    if (!current && retries_have_usable(x)) {
         leave(a); /* it has been drained, or is unhealthy */
-    } else if (x->worker->loop->now_ms >= state->recheck_ms) {
+    } else if (current && x->worker->loop->now_ms >= state->recheck_ms) {
         state->recheck_ms = x->worker->loop->now_ms + RECHECK_GAP_MS;
         ask_rivals(a, s, current);
     }

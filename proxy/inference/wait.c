@@ -45,21 +45,71 @@ wait_on_request(struct exchange *x, const struct head *h, const struct placement
     return false;
 }
 
+static bool
+is_stopping(const struct worker *w)
+{
+    return w->end > PROXY_RETIRE;
+}
+
+/* Could the caller's node place the request elsewhere, now that its instance or this node leaves?
+ * Both nodes must see another instance. Only the caller's node has the route and the model, but
+ * its view is as old as the request. */
+static bool
+has_other_place(const struct exchange *x)
+{
+    const struct service *s = snapshot_service(x->worker->root, x->service_id);
+    bool may_be_local = !is_stopping(x->worker);
+
+    if (x->placement->claim.rivals < (may_be_local ? RIVALS_ON_SAME_NODE : RIVALS_ELSEWHERE))
+        return false;
+    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].tier == TIER_HEALTHY && (may_be_local || !s->endpoints[i].local))
+            return true;
+    }
+    return false;
+}
+
+/* An instance that leaves still finishes its work, so a request without another place keeps
+ * waiting for it. After a take-over, the new process is such a place. */
+static bool
+should_hand_back(const struct exchange *x, const struct endpoint *e)
+{
+    bool is_leaving = !e || e->tier != TIER_HEALTHY || is_stopping(x->worker);
+
+    return x->worker->end == PROXY_RETIRE || (is_leaving && has_other_place(x));
+}
+
+/* The end of a drain resets all connections, and a caller must then assume that its POST was
+ * processed. So a wait ends a little earlier, with a response that allows a retry. */
+static void
+end_before_drain(struct exchange *x)
+{
+    struct worker *w = x->worker;
+    uint64_t from_ms = w->loop->now_ms + w->root->settings.drain_ms / 10;
+    uint64_t left_ms = w->drain_timer.due_ms > from_ms ? w->drain_timer.due_ms - from_ms : 1;
+
+    if (is_stopping(w) && w->loop->now_ms + left_ms < x->attempt.timer.due_ms)
+        gs_loop_arm(w->loop, &x->attempt.timer, left_ms);
+}
+
+/* A request of this node's own callers leaves its queue by itself, in auction.c. It is moved here
+ * only if it would fail otherwise. */
 static void
 review(struct exchange *x)
 {
-    const struct endpoint *e = x->placement->actions->current_endpoint(x);
-    bool is_leaving = !e || e->tier != TIER_HEALTHY;
+    struct placement *p = x->placement;
+    const struct endpoint *e = p->actions->current_endpoint(x);
+    bool is_excluded = e && e->excluded != EXCLUDE_NONE;
 
     if (e && e->serving.slots + x->attempt.endpoint->serving.slots > 0)
-        load_set_slots(&x->placement->stay, e->serving.slots);
-    if (exchange_is_balanced(x) && is_leaving && x->placement->claim.is_movable)
-        x->placement->actions->move(x);
-    else if (!exchange_is_balanced(x) && x->placement->claim.is_movable &&
-             (is_leaving || x->worker->end != PROXY_RUN))
+        load_set_slots(&p->stay, e->serving.slots);
+    end_before_drain(x);
+    if (p->claim.is_movable && exchange_is_for_node(x) && (is_excluded || should_hand_back(x, e)))
         hand_back(x, "no slot is free, and the instance or its node is leaving");
-    else if (e && e->excluded != EXCLUDE_NONE)
-        x->placement->actions->fail(x, REASON_EXCLUDED, NULL);
+    else if (p->claim.is_movable && is_excluded)
+        p->actions->move(x);
+    else if (is_excluded)
+        p->actions->fail(x, REASON_EXCLUDED, NULL);
 }
 
 void
@@ -97,13 +147,24 @@ refuse(struct exchange *x, const char *why)
 }
 
 static void
+give_up(struct exchange *x)
+{
+    if (!is_stopping(x->worker))
+        refuse(x, "the request has waited too long; a route's timeout can allow more");
+    else if (exchange_is_for_node(x))
+        hand_back(x, "no slot is free, and the instance's node stops");
+    else
+        refuse(x, "the node stops");
+}
+
+static void
 on_over(struct exchange *x, enum hold_result result, void *unused)
 {
     struct placement *p = x->placement;
 
     (void)unused;
     if (result == HOLD_TIMED_OUT) {
-        refuse(x, "the request has waited too long; a route's timeout can allow more");
+        give_up(x);
         return;
     }
     if (p->stay.ticket.state == TICKET_WITHDRAWN) {
@@ -158,6 +219,7 @@ wait_for_slot(struct exchange *x)
     counter_add(&w->counters.slot_waits, 1);
     p->queued_ns = w->loop->now_ns;
     hold_start(x, limit_ms(&p->claim), on_over, NULL);
+    end_before_drain(x);
     hold_read_ahead(x, REPLAY_LARGE_BYTES_MAX);
     gs_list_push_back(&w->exchanges.queued, &x->hold->link);
     hold_report(x, HOLD_FOR_SLOT);

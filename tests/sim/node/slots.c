@@ -542,6 +542,50 @@ a_lost_race_is_handed_back(struct mesh *m)
     expect(m, moves > 0);
 }
 
+/* The other instance has another model, so the request has nowhere else to go. */
+static void
+a_stopping_node_serves_its_queue(struct mesh *m)
+{
+    struct ask chat = { "POST", "/v1/chat/completions", "hold", .text = "{\"model\":\"qwen3\"}" };
+    struct instance *i = &m->instances[0];
+    struct call *c;
+
+    i->models = "[qwen3]";
+    m->instances[1].models = "[gemma]";
+    use_slots(m, 1);
+    ask_start(m, &chat);
+    mesh_until(m, i->held == 1);
+    chat.how = "ok";
+    c = enqueue(m, &chat);
+    restart_node(i);
+    mesh_run(m, 5 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).moves == 0);
+    instance_release(i);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c));
+    mesh_run(m, 5 * SECOND);
+}
+
+/* A replacement starts during the drain, and the old instance never frees its slot. */
+static void
+the_end_of_a_drain_hands_a_wait_back(struct mesh *m)
+{
+    struct call *c;
+
+    use_slots(m, 1);
+    deregister(&m->instances[1]);
+    converge_within(m, 20 * SECOND);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    restart_node(&m->instances[0]);
+    mesh_run(m, 5 * SECOND);
+    m->instances[1].listed = true;
+    node_publish(&m->nodes[m->instances[1].machine->index]);
+    mesh_until(m, m->calls_open == 0);
+    expect(m, has_succeeded(c) && c->arrivals[0].at == &m->instances[1]);
+    mesh_run(m, 5 * SECOND);
+}
+
 /* ---- bids ---- */
 
 /* Replaces the bids of all nodes; NULL: they are honest. "" is the refusal of an older node. */
@@ -820,5 +864,9 @@ const struct scenario_of_path slot_scenarios[] = {
       .seeds = 1, .setup = { WHOLE, .instances = 1, .timeouts.buffer_mb = 16 } },
     { "slots.the_old_transport_of_mcp_frees_its_slot", the_old_transport_of_mcp_frees_its_slot,
       .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_stopping_node_serves_its_queue", a_stopping_node_serves_its_queue,
+      .setup = { WHOLE } },
+    { "slots.the_end_of_a_drain_hands_a_wait_back", the_end_of_a_drain_hands_a_wait_back,
+      .where = ONLY_THERE, .setup = { WHOLE } },
     { NULL },
 };
