@@ -506,7 +506,7 @@ decide(struct exchange *x, const struct failure *why)
     if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->failover &&
         !failover_has_usable(x))
         d.action = RETRY_SAME;
-    if (d.action == RETRY_OTHER && !retries_spend(x)) {
+    if (d.action == RETRY_OTHER && !wait_was_in_vain(x, why->progress) && !retries_spend(x)) {
         f.over_budget = true;
         d = retry_decide(&f);
     }

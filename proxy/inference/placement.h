@@ -119,6 +119,15 @@ wait_is_open(const struct exchange *x)
     return x->placement->queued_ns != 0 && x->placement->dequeued_ns == 0;
 }
 
+/* Has the attempt waited for a slot, and then failed before the instance got it? That happens to
+ * the whole queue of an instance that dies. No instance has worked on those requests, so their
+ * retries add no load, and the retry budget must not refuse them. */
+static inline bool
+wait_was_in_vain(const struct exchange *x, enum request_progress progress)
+{
+    return x->placement && x->placement->queued_ns != 0 && progress == REQUEST_UNPROCESSED;
+}
+
 /* Returns how long the attempt has waited for a slot. If it has got none, the wait lasted until
  * end_ns. It requires p->queued_ns. */
 static inline uint64_t

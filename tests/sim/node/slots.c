@@ -586,6 +586,28 @@ the_end_of_a_drain_hands_a_wait_back(struct mesh *m)
     mesh_run(m, 5 * SECOND);
 }
 
+/* Far more requests wait for the dying instance than the retry budget allows. */
+static void
+a_queue_survives_its_instance(struct mesh *m)
+{
+    struct call *calls[300], *last;
+    struct instance *dying;
+
+    use_slots(m, 1);
+    last = ask_start(m, &(struct ask){ POST, .how = "hold", .leaves_ms = 2000 });
+    mesh_until(m, last->arrived == 1);
+    dying = &m->instances[1 - occupy(m)->index];
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = ask_start(m, &(struct ask){ POST });
+    mesh_until(m, last->over);
+    instance_listen(dying, false);
+    mesh_run(m, SECOND);
+    instance_release(&m->instances[1 - dying->index]);
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, has_succeeded(calls[i]));
+}
+
 /* ---- bids ---- */
 
 /* Replaces the bids of all nodes; NULL: they are honest. "" is the refusal of an older node. */
@@ -868,5 +890,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE } },
     { "slots.the_end_of_a_drain_hands_a_wait_back", the_end_of_a_drain_hands_a_wait_back,
       .where = ONLY_THERE, .setup = { WHOLE } },
+    { "slots.a_queue_survives_its_instance", a_queue_survives_its_instance, .seeds = 1,
+      .setup = { WHOLE } },
     { NULL },
 };
