@@ -143,7 +143,7 @@ keep_movable(struct exchange *x, uint32_t position)
     p->claim.is_movable = p->moves < PLACEMENT_MOVES_MAX;
     p->claim.rivals = rivals_in(p->auction);
     p->claim.position = p->moves < RACES_MAX ? position : UINT32_MAX;
-    p->claim.id = (uint32_t)gs_rng_next(&x->worker->loop->rng) | 1;
+    p->claim.id = p->claim.is_movable ? (uint32_t)gs_rng_next(&x->worker->loop->rng) | 1 : 0;
 }
 
 static void
@@ -357,6 +357,16 @@ is_decided(const struct exchange *x)
  * The request is not simply sent there too, because its first instance may begin it at any moment.
  * Instead the caller's node asks to get it back, which succeeds only while it still waits. */
 
+/* A large upload is not movable at first, because the node cannot promise to keep all of it. It can
+ * still be withdrawn once it is complete, if the node then has it. */
+static bool
+can_leave(const struct exchange *x)
+{
+    bool has_body = x->request_ended && x->body.state == BODY_KEPT;
+
+    return wait_is_open(x) && (x->placement->claim.is_movable || has_body);
+}
+
 static void
 leave(struct auction *a)
 {
@@ -369,6 +379,7 @@ leave(struct auction *a)
         x->placement->actions->move(x);
         return;
     }
+    x->placement->claim.is_movable = x->body.is_needed = true;
     (void)snprintf(id, sizeof(id), "%u", x->placement->claim.id);
     a->count = 1;
     a->bidders[0] = (struct bidder){ .auction = a, .endpoint = x->attempt.endpoint };
@@ -386,7 +397,7 @@ move_if_free(struct auction *a, const struct bid *b)
     bool is_overdue =
         waited_ms >= lost_blocks * PATIENCE_MS_PER_BLOCK || waited_ms >= SLOT_WAIT_MS / 2;
 
-    if (!wait_is_open(x) || b->position > 0 || !is_overdue)
+    if (!can_leave(x) || b->position > 0 || !is_overdue)
         return false;
     leave(a);
     return true;
@@ -423,7 +434,7 @@ auction_on_wait(struct exchange *x)
 {
     struct gs_loop *loop = x->worker->loop;
 
-    if (x->placement->claim.is_movable)
+    if (x->placement->claim.id != 0)
         gs_loop_arm(loop, &x->placement->auction->recheck,
                     RECHECK_MS / 2 + gs_rng_below(&loop->rng, RECHECK_MS));
 }
@@ -442,6 +453,8 @@ on_recheck(struct gs_timer *t)
     if (!wait_is_open(x))
         return;
     auction_on_wait(x);
+    if (!can_leave(x))
+        return;
     s = retries_newest_subset(x, &service) ?: x->route.subset;
     for (uint32_t i = 0; i < s->count; i++)
         current = s->endpoints[i]->slot == x->attempt.endpoint->slot ? s->endpoints[i] : current;

@@ -51,7 +51,7 @@ struct claim { /* what a request brings to its instance's node, in the header go
      * letting it wait. */
     bool is_movable;
     uint32_t position; /* with is_movable: the bid.position for which the caller has chosen it */
-    uint32_t id;       /* with is_movable: names the request in a withdrawal; 0: none */
+    uint32_t id;       /* names the request in a withdrawal; 0: there will be none */
     uint32_t wait_s;   /* how long it may wait for a slot; 0: SLOT_WAIT_MS */
     struct prefix prefix;
     enum rivals rivals;

@@ -111,6 +111,7 @@ placement_prepare(struct exchange *x, const struct placement_actions *actions)
     if (!exchange_is_balanced(x))
         return true;
     p->claim.is_movable = false;
+    p->claim.id = 0;
     if (x->time.timeout_ms > SLOT_WAIT_MS)
         p->claim.wait_s =
             (uint32_t)(x->time.timeout_ms < SLOT_WAIT_MAX_MS ? x->time.timeout_ms / 1000 + 1
@@ -153,7 +154,8 @@ placement_on_send(struct exchange *x, const struct head *h)
 
     c->is_movable = c->is_movable && has_room && can_keep_body(x);
     x->body.is_needed = (x->prompt && x->body.is_needed) || c->is_movable;
-    if (!has_room || (!c->is_movable && c->prefix.count + c->wait_s == 0))
+    c->id = has_room ? c->id : 0;
+    if (!has_room || (c->id == 0 && c->prefix.count + c->wait_s == 0))
         return h;
     copy = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), h, sizeof(*h));
     copy->fields = gs_arena_alloc(&x->arena, (h->count + 1) * sizeof(*h->fields));

@@ -418,24 +418,33 @@ expect_move(struct mesh *m, void (*leave)(struct instance *i))
 }
 
 static void
-a_wait_moves_to_a_free_instance(struct mesh *m)
+expect_move_to_free(struct mesh *m, const struct ask *a)
 {
+    uint64_t moves = node_counters(&m->nodes[0]).moves;
     struct instance *other;
     struct call *c;
 
     use_slots(m, 1);
     occupy(m);
     occupy(m);
-    c = enqueue(m, &(struct ask){ POST });
+    c = enqueue(m, a);
     other = &m->instances[load_at(&m->instances[0]).waiting];
     mesh_run(m, 5 * SECOND);
-    expect(m, node_counters(&m->nodes[0]).moves == 0);
+    expect(m, node_counters(&m->nodes[0]).moves == moves);
     instance_release(other);
     mesh_run(m, 2 * RECHECK_MS * MS);
     expect(m, has_succeeded(c) && c->arrivals[0].at == other && blames_nobody(m));
     expect(m, node_stat(&m->nodes[0]).failed == 0);
     instance_release(&m->instances[1 - other->index]);
     mesh_until(m, m->calls_open == 0);
+}
+
+static void
+a_wait_moves_to_a_free_instance(struct mesh *m)
+{
+    expect_move_to_free(m, &(struct ask){ POST });
+    expect_move_to_free(m, &(struct ask){ .method = "POST", .body = 300000 });
+    expect_move_to_free(m, &(struct ask){ POST, .chunked = true, .pauses_ms = 500 });
 }
 
 static void
