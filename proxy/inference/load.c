@@ -20,6 +20,7 @@ struct seen { /* an entry of a table in which a new hash replaces whatever is in
 struct load {
     struct gs_addr address;
     uint32_t slot, generation; /* of the last endpoint that had this address */
+    uint32_t limited_by;       /* the slot of the endpoint whose `slots` the queue has */
     uint32_t stays;
     struct queue queue;
     uint64_t used_ms; /* when a request last began or ended; 0: never */
@@ -231,8 +232,10 @@ fill_slots(struct loads *t, struct load *l, uint64_t now_ns)
 static void
 use_slots_of(struct loads *t, struct load *l, const struct worker *w, const struct endpoint *e)
 {
-    if (e->serving.slots > 0 || l->stays == 0)
+    if (e->serving.slots > 0 || l->stays == 0 || e->slot == l->limited_by) {
         l->queue.slots = e->serving.slots;
+        l->limited_by = e->slot;
+    }
     fill_slots(t, l, w->loop->now_ns);
 }
 

@@ -167,6 +167,17 @@ a_reload_changes_the_limit(struct mesh *m)
     expect(m, has_succeeded(second));
 }
 
+/* Nothing waits at the moment of the reload, and the instance keeps its models. */
+static void
+a_busy_instance_loses_its_limit(struct mesh *m)
+{
+    m->instances[0].models = "[qwen3]";
+    use_slots(m, 1);
+    occupy(m);
+    use_slots(m, 0);
+    expect(m, has_succeeded(ask(m, &(struct ask){ POST })));
+}
+
 /* The requests have begun to wait while there were three slots. */
 static void
 a_lower_limit_applies_to_a_wait(struct mesh *m)
@@ -901,5 +912,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .where = ONLY_THERE, .setup = { WHOLE } },
     { "slots.a_queue_survives_its_instance", a_queue_survives_its_instance, .seeds = 1,
       .setup = { WHOLE } },
+    { "slots.a_busy_instance_loses_its_limit", a_busy_instance_loses_its_limit,
+      .setup = { WHOLE, .instances = 1 } },
     { NULL },
 };
