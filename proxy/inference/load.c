@@ -195,6 +195,21 @@ load_add_prompt(struct stay *s, const struct prefix *p)
     return seen_blocks;
 }
 
+void
+load_forget_prompt(struct stay *s, const struct prefix *p)
+{
+    struct loads *t = lock(s->worker->proxy);
+    uint32_t seen_blocks = prefix_blocks(p->count) - s->unread_blocks;
+
+    for (uint32_t count = p->count; s->load->seen && prefix_blocks(count) > seen_blocks; count--) {
+        struct seen *entry = entry_of(s->load, p, count - 1);
+
+        if (entry->hash == p->hashes[count - 1])
+            entry->clock = 0;
+    }
+    unlock(t);
+}
+
 static void
 mark_read(struct stay *s)
 {

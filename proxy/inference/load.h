@@ -32,6 +32,8 @@ enum ticket_state load_enter(struct worker *w, const struct endpoint *e, uint64_
 void load_withdraw(struct worker *w, const struct endpoint *e, uint64_t caller, uint32_t id);
 /* Records the request's prompt, and returns how many of its blocks the instance had seen before. */
 uint32_t load_add_prompt(struct stay *s, const struct prefix *p);
+/* Forgets the blocks that were new in load_add_prompt(), for a request that was never sent. */
+void load_forget_prompt(struct stay *s, const struct prefix *p);
 /* Returns the next stay of this worker that no longer waits, or NULL. Its ticket has the result. */
 struct stay *load_take_ready(struct worker *w);
 void load_set_slots(struct stay *s, uint32_t slots); /* for an instance whose setting has changed */

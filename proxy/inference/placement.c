@@ -175,6 +175,8 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
 
     if (p->auction)
         auction_cancel(p->auction);
+    if (p->stay.load && wait_is_open(x))
+        load_forget_prompt(&p->stay, &p->claim.prefix);
     if (is_good && p->stay.load)
         load_on_success(&p->stay);
     load_leave(&p->stay);

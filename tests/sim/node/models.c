@@ -184,6 +184,24 @@ a_conversation_returns(struct mesh *m)
         expect(m, m->instances[i].asked == m->node_count);
 }
 
+static void
+a_prompt_that_only_waited_is_not_seen(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+
+    i->slots = 1;
+    whole_publish(m);
+    ask_start(m, &(struct ask){ CHAT, "hold", .text = "{}" });
+    mesh_until(m, i->held == 1);
+    ask(m, &(struct ask){ CHAT, .text = prompt_of(0, 0), .leaves_ms = 500 });
+    mesh_run(m, SECOND);
+    instance_release(i);
+    for (uint64_t seen = 0; seen <= 4; seen += 4) {
+        expect(m, ask(m, &(struct ask){ CHAT, .text = prompt_of(0, 0) })->status == 200);
+        expect(m, node_counters(&m->nodes[i->machine->index]).prompt_blocks_seen == seen);
+    }
+}
+
 static bool
 keeps_connection(struct mesh *m, const char *deed)
 {
@@ -215,6 +233,8 @@ const struct scenario_of_path model_scenarios[] = {
     { "models.a_conversation_returns", a_conversation_returns, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 5, .instances = 4 } },
     { "models.a_stream_ends_its_connection", a_stream_ends_its_connection,
+      .setup = { WHOLE, .instances = 1 } },
+    { "models.a_prompt_that_only_waited_is_not_seen", a_prompt_that_only_waited_is_not_seen,
       .setup = { WHOLE, .instances = 1 } },
     { NULL },
 };
