@@ -60,6 +60,20 @@ model_of_form(struct gs_slice body)
     return part.len > 0 ? gs_slice_before(part, '\r') : GS_SLICE_NONE;
 }
 
+/* No list has a name such as "my model", but a pattern may match it, and an instance with an
+ * incomplete list may have it. So the name is kept, with a "?" for each byte that no list can have,
+ * which also makes it safe for an error response. */
+static struct gs_slice
+plain_name(struct gs_slice name, struct gs_arena *arena)
+{
+    size_t len = name.len < MODEL_NAME_MAX ? name.len : MODEL_NAME_MAX;
+    char *out = gs_arena_zalloc(arena, len + 1);
+
+    for (size_t i = 0; i < len; i++)
+        out[i] = serving_is_model_name(gs_slice(name.ptr + i, 1)) ? name.ptr[i] : '?';
+    return gs_slice(out, len);
+}
+
 static void
 read_request(struct exchange *x, struct placement *p)
 {
@@ -78,8 +92,8 @@ read_request(struct exchange *x, struct placement *p)
         if (json.len == 0 || mcp_read_name(json, plain, &name))
             return;
     }
-    if (serving_is_model_name(name))
-        p->model.name = gs_arena_copy(&x->arena, name);
+    if (name.len > 0)
+        p->model.name = plain_name(name, &x->arena);
 }
 
 static void

@@ -108,6 +108,7 @@ auto_follows_the_instance(struct mesh *m)
     b->model_list = LIST(ITEM("gemma") "," ITEM("a b"));
     mesh_run(m, (SERVED_READ_MS + 1000) * MS);
     expect(m, only_reaches(m, "phi", 0) && only_reaches(m, "qwen3", 1));
+    expect(m, only_reaches(m, "a b", 1));
     b->model_list = LIST(ITEM("gemma"));
     mesh_run(m, (SERVED_READ_MS + 1000) * MS);
 
