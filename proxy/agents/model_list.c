@@ -4,6 +4,7 @@
 #include "proxy/agents/model_list.h"
 
 #include <gossamer/base/map.h>
+#include <gossamer/limits/inference.h>
 
 #include "proxy/agents/mcp_read.h"
 #include "proxy/upstream/balance.h"
@@ -72,6 +73,25 @@ has_more_pages(struct gs_slice json)
             return true;
     }
     return false;
+}
+
+static size_t
+count_items(struct gs_slice json, const char *key)
+{
+    size_t count = 0;
+
+    for (struct mcp_part p = { items_of(json, key) }; p.rest.len > 0 && mcp_read_next(&p);)
+        count++;
+    return count;
+}
+
+bool
+model_list_is_too_long(struct gs_slice json, const struct endpoint *target)
+{
+    if (!target->serving.models || serving_may_have_more(&target->serving))
+        return false;
+    return count_items(json, "data") > SERVED_COMPARED_MAX ||
+           count_items(json, "models") > SERVED_COMPARED_MAX;
 }
 
 /* ---- joining ---- */

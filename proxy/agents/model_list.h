@@ -22,6 +22,10 @@ struct model_list {
 size_t model_list_merge(const struct model_list *lists, size_t count, uint64_t seed,
                         struct gs_buf *out);
 
+/* Would it take too long to compare this list with the models that are declared for its instance?
+ * The work is the product of both lengths, and the instance's node chooses both. */
+bool model_list_is_too_long(struct gs_slice json, const struct endpoint *target);
+
 /* If this key of a document holds a list of models, returns the keys under which its items may have
  * their name, separated by spaces. Otherwise NULL. `key` includes its quotes. */
 const char *model_list_name_keys(struct gs_slice key);

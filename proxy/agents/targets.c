@@ -5,6 +5,8 @@
  * way. */
 #include "proxy/agents/targets.h"
 
+#include <gossamer/limits/inference.h>
+
 #include "proxy/agents/llm.h"
 #include "proxy/agents/model_list.h"
 #include "proxy/agents/model_read.h"
@@ -169,7 +171,12 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
     size_t count = 0;
 
     (void)result;
-    for (const struct part *p = l->parts; p < l->parts + l->count; p++) {
+    for (struct part *p = l->parts; p < l->parts + l->count; p++) {
+        if (p->is_good && p->body.len > 0 &&
+            model_list_is_too_long(gs_buf_slice(&p->body), p->target)) {
+            p->is_good = false;
+            counter_add(&x->worker->counters.model_lists_missed, p->shows_declared);
+        }
         if (p->is_good && !p->request && p->body.len > 0)
             lists[count++] =
                 (struct model_list){ gs_buf_slice(&p->body), p->target, p->shows_declared };
@@ -263,6 +270,8 @@ targets_list(struct exchange *x, const struct follow_up_actions *actions)
         .head = on_head, .data = on_data, .end = on_end, .reset = on_reset, .room = side_always_room
     };
     const struct endpoint *asked[MODEL_LISTS_MAX];
+    size_t most_bytes =
+        x->route.service->has_models ? SERVED_RESPONSE_BYTES_MAX : MODEL_LIST_BYTES_MAX;
     struct listing *l;
     uint32_t count;
 
@@ -272,10 +281,9 @@ targets_list(struct exchange *x, const struct follow_up_actions *actions)
     x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
     *l = (struct listing){ x, actions, count, count + 1 };
     for (uint32_t i = 0; i < count; i++)
-        l->parts[i] = (struct part){ .response = { &ops },
-                                     .listing = l,
-                                     .target = asked[i],
-                                     .body = { .max = MODEL_LIST_BYTES_MAX } };
+        l->parts[i] = (struct part){
+            .response = { &ops }, .listing = l, .target = asked[i], .body = { .max = most_bytes }
+        };
     hold_start(x, MODEL_LIST_WAIT_MS, on_lists, l);
     for (uint32_t i = 0; i < count; i++)
         ask(x, &l->parts[i]);

@@ -46,9 +46,13 @@ put_names(struct gs_buf *out, int count, int len, const char *before, const char
 static void
 invalid_names_are_refused(void **state)
 {
-    static const char *const invalid[] = { "a b", "a,b\"", "a\\", "a\n", "caf\xc3\xa9" };
+    static const char *const invalid[] = { "a b", "a,b\"", "a\\", "a\n", "caf\xc3\xa9", "a,,b" };
+    char stars[SERVED_STARS_MAX + 1];
 
     (void)state;
+    memset(stars, '*', sizeof(stars));
+    assert_int_equal(serving_check_models(gs_slice(stars, SERVED_STARS_MAX), NULL), GS_E_OK);
+    assert_int_equal(serving_check_models(gs_slice(stars, sizeof(stars)), NULL), GS_E_INVALID);
     assert_int_equal(serving_check_models(GS_SLICE("org/a-1.5:8b,b*"), NULL), GS_E_OK);
     assert_int_equal(serving_check_models(GS_SLICE(MODELS_NONE), NULL), GS_E_OK);
     for (size_t i = 0; i < GS_COUNT(invalid); i++)

@@ -6,6 +6,10 @@
  * record of OBJECT_BYTES_MAX, so this leaves room for 15 instances with the longest list. */
 #define SERVED_MODELS_BYTES_MAX 4096
 #define SERVED_RESPONSE_BYTES_MAX (256 * 1024) /* an instance's response to GET /v1/models */
+/* Items in an instance's response to GET /v1/models, if each has to be compared with its `models`.
+ * Of a longer list, the service shows only the declared names that are no patterns. */
+#define SERVED_COMPARED_MAX 256
+#define SERVED_STARS_MAX 64  /* stars in all patterns of one instance's `models` */
 #define SERVED_READ_MS 30000 /* `models: auto` reads an instance's list this often */
 #define SERVED_RETRY_MS 2000 /* after a failure, the list is read again after this time */
 

@@ -54,14 +54,23 @@ serving_is_model_name(struct gs_slice name)
            gs_slice_find(name, ',') < 0;
 }
 
+/* The limits also bound the work that another node's list causes here for each call. */
 gs_err
 serving_check_models(struct gs_slice models, struct gs_why *why)
 {
     struct gs_slice rest = models, name;
+    size_t stars = 0;
 
     if (models.len > SERVED_MODELS_BYTES_MAX)
         return gs_refuse(why, GS_E_INVALID, "the names of the models have more than %d bytes",
                          SERVED_MODELS_BYTES_MAX);
+    for (size_t i = 0; i < models.len; i++)
+        stars += models.ptr[i] == '*';
+    if (stars > SERVED_STARS_MAX)
+        return gs_refuse(why, GS_E_INVALID, "the names of the models have more than %d stars",
+                         SERVED_STARS_MAX);
+    if (gs_slice_contains(models, ",,"))
+        return gs_refuse(why, GS_E_INVALID, "the name of a model is empty");
     for (size_t count = 1; serving_next_model(&rest, &name); count++) {
         if (count - gs_slice_eq(name, GS_SLICE(MODELS_MORE)) > MODEL_NAMES_MAX)
             return gs_refuse(why, GS_E_INVALID, "there are more than %d models", MODEL_NAMES_MAX);

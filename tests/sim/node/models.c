@@ -146,6 +146,27 @@ the_lists_are_merged(struct mesh *m)
     expect(m, count_in(list, "\"gemma\"") == 1 && count_in(list, "\"phi\"") == 1);
 }
 
+static void
+a_list_with_too_many_items_is_left_out(struct mesh *m)
+{
+    static char text[16 * SERVED_COMPARED_MAX];
+    char *at = stpcpy(text, "{\"data\":[");
+    const char *list;
+
+    for (uint32_t i = 0; i < SERVED_COMPARED_MAX; i++)
+        at = stpcpy(at, ITEM("a") ",");
+    (void)stpcpy(at, ITEM("phi4") "]}");
+    m->instances[0].models = "[qwen3]";
+    m->instances[0].model_list = LIST(ITEM("qwen3"));
+    m->instances[1].models = "[gemma, 'phi*']";
+    m->instances[1].model_list = text;
+    whole_publish(m);
+    m->nodes[0].raw_requests += 1 + m->instance_count;
+    list = operator_fetch(&m->nodes[0], "tools", "/v1/models");
+    expect(m, strstr(list, "qwen3") && strstr(list, "gemma") && !strstr(list, "phi4"));
+    expect(m, node_counters(&m->nodes[0]).model_lists_missed == 1);
+}
+
 /* Returns the body of a call. Each turn adds two blocks to the prompt of the previous one. */
 static const char *
 prompt_of(uint32_t conversation, uint32_t turn)
@@ -237,5 +258,7 @@ const struct scenario_of_path model_scenarios[] = {
       .setup = { WHOLE, .instances = 1 } },
     { "models.a_prompt_that_only_waited_is_not_seen", a_prompt_that_only_waited_is_not_seen,
       .setup = { WHOLE, .instances = 1 } },
+    { "models.a_list_with_too_many_items_is_left_out", a_list_with_too_many_items_is_left_out,
+      .setup = { WHOLE } },
     { NULL },
 };
