@@ -322,6 +322,25 @@ put_usable(const struct node *n, struct gs_buf *o)
                   (double)unreachable);
 }
 
+/* Does an earlier port of the same service have this instance too? The load belongs to the address,
+ * so a sum over the service would count it twice. */
+static bool
+is_repeated(const struct local_services *all, const struct local_service *s,
+            const struct gs_addr *address)
+{
+    for (const struct local_service *other = all->items; other < s; other++) {
+        if (strcmp(other->name, s->name) != 0 || strcmp(other->ns, s->ns) != 0)
+            continue;
+        for (size_t i = 0; i < other->instance_count; i++) {
+            const struct local_instance *in = &other->instances[i];
+
+            if (gs_addr_eq(&in->address, address) && serving_is_declared(&in->serving))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* Writes one gauge for each of this node's instances that has models or slots. Only an instance's
  * own node reports it, so the sum over all nodes is right for an autoscaler. */
 static void
@@ -335,7 +354,7 @@ put_instance_gauge(struct node *n, struct gs_buf *o, const char *name, const cha
     for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
         for (const struct local_instance *in = s->instances; in < s->instances + s->instance_count;
              in++) {
-            if (serving_is_declared(&in->serving))
+            if (serving_is_declared(&in->serving) && !is_repeated(all, s, &in->address))
                 gs_buf_printf(
                     o, "%s{service=\"%s\",namespace=\"%s\",port=\"%u\",endpoint=\"%s\"} %u\n", name,
                     s->name, s->ns, s->port, gs_addr_text(&in->address, addr), value(n, in));

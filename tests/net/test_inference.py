@@ -2,7 +2,7 @@
 import contextlib
 import json
 
-from lib import http1
+from lib import http1, metrics
 from lib.app import App
 from lib.collector import Collector
 from lib.wait import wait_for
@@ -69,3 +69,10 @@ def test_requests_wait_for_a_slot_and_operators_see_it(mesh):
     caller.stop()  # it writes the rest of its log, and sends the rest of its spans
     assert sorted("queued_ms" in json.loads(line) for line in log.read_text().splitlines()) == [False, False, True]
     assert sorted("gossamer.slot.wait_ms" in s.attributes for s in collector.spans) == [False, False, True]
+
+
+def test_an_instance_of_two_ports_is_exported_once(mesh):
+    node, app = mesh.node(), mesh.app("a")
+    for port in "80", "8000":
+        node.cli("register", "llm", app.address, "--port", port, "--slots", "2")
+    assert metrics.total(metrics.parse(node.request("GET", "/metrics")[1].decode())["gossamer_instance_slots"]) == 2
