@@ -473,20 +473,33 @@ enforce_admit(struct exchange *x)
     return true;
 }
 
-bool
-enforce_may_admit(struct worker *w, const struct endpoint *e, const struct exchange_source *s)
+static bool
+allows_any(struct worker *w, const struct endpoint *e, struct authz_source from,
+           const struct exchange_source *s)
 {
     static const struct head any = { .path = { "/", 1 } };
-    struct authz_source from = { .principal = s->anonymous ? GS_SLICE_NONE : s->node->principal,
-                                 .addr =
-                                     s->anonymous || s->client.family ? s->client : s->node->addr,
-                                 .unidentified = s->unidentified,
-                                 .waiver =
-                                     s->is_untrusted ? AUTHZ_WAIVE_HEAD : AUTHZ_WAIVE_REQUEST };
 
+    from.waiver = s->is_untrusted ? AUTHZ_WAIVE_HEAD : AUTHZ_WAIVE_REQUEST;
     return !e->guard ||
            authz_decide(e->guard, &from, secure_trust_domain(w), &any).enforced.result ==
                AUTHZ_ALLOWED;
+}
+
+bool
+enforce_may_admit(struct worker *w, const struct endpoint *e, const struct exchange_source *s)
+{
+    struct authz_source from = { .principal = s->anonymous ? GS_SLICE_NONE : s->node->principal,
+                                 .addr =
+                                     s->anonymous || s->client.family ? s->client : s->node->addr,
+                                 .unidentified = s->unidentified };
+
+    return allows_any(w, e, from, s);
+}
+
+bool
+enforce_may_admit_caller(const struct exchange *x, const struct endpoint *e)
+{
+    return allows_any(x->worker, e, source_of(x), &x->route.source);
 }
 
 /* Admits the request only if the calling pod itself has been identified. A certificate for its

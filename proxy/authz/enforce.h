@@ -29,6 +29,8 @@ struct field enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX]
  * Those on an end user's token do so only for a full node, because anyone could claim to have
  * one. */
 bool enforce_may_admit(struct worker *w, const struct endpoint *e, const struct exchange_source *s);
+/* The same for the sender of this request, which may be a caller on this node. */
+bool enforce_may_admit_caller(const struct exchange *x, const struct endpoint *e);
 /* Returns the attempt's endpoint in the current snapshot, or NULL if it is gone, and no policy
  * protects it any more. */
 const struct endpoint *enforce_current_endpoint(const struct exchange *x);

@@ -445,6 +445,12 @@ attempt_move(struct exchange *x)
     attempt_start(x);
 }
 
+static bool
+may_reach(const struct exchange *x, const struct endpoint *e)
+{
+    return !pod_path_is_denied(x, e) && (!e->local || enforce_may_admit_caller(x, e));
+}
+
 const struct placement_actions attempt_placement_actions = {
     .start = attempt_start,
     .use = attempt_use,
@@ -454,7 +460,7 @@ const struct placement_actions attempt_placement_actions = {
     .fail = exchange_fail,
     .check = exchange_check,
     .current_endpoint = enforce_current_endpoint,
-    .may_admit = enforce_may_admit,
+    .may_reach = may_reach,
 };
 
 void

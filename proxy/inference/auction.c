@@ -328,8 +328,9 @@ find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *p
     for (uint32_t i = 0; i < count; i++) {
         const struct endpoint *e = group[i];
 
-        if (e != picked && is_candidate(x, e, tried) &&
-            (e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
+        if (e == picked || !is_candidate(x, e, tried) || !x->placement->actions->may_reach(x, e))
+            continue;
+        if ((e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
             (void)offer(&drawn, e, gs_rng_next(rng));
     }
     memcpy(out, hashed.endpoints, hashed.count * sizeof(*out));
@@ -499,8 +500,12 @@ auction_start(struct exchange *x, const struct endpoint *picked, const struct tr
     count = 1 + find_rivals(x, x->route.subset, picked, tried, all + 1);
     if (count == 1 && picked->serving.slots == 0)
         return false;
+    /* An instance that denies its callers is always idle, so it would win every auction. */
+    if (count > 1 && !x->placement->actions->may_reach(x, picked))
+        all[0] = all[--count];
     a = auction_new(x, count);
-    if (count == 1) { /* There is no choice now, but a second instance may start while it waits. */
+    /* There may be no choice now, but a second instance may start while the request waits. */
+    if (count == 1 && all[0] == picked) {
         a->count = 0;
         keep_movable(x, UINT32_MAX);
         return false;

@@ -22,11 +22,12 @@ struct placement_actions {
     void (*restart_timer)(struct exchange *x); /* the attempt gets its whole timeout again */
     /* Chooses an instance again for a request that none has got. That is not a retry. */
     void (*move)(struct exchange *x);
-    /* These are exchange_fail(), exchange_check(), and two functions of authz/enforce.h. */
+    /* These are exchange_fail(), exchange_check(), and enforce_current_endpoint(). */
     void (*fail)(struct exchange *x, enum reason r, const char *details);
     void (*check)(const struct exchange *x);
     const struct endpoint *(*current_endpoint)(const struct exchange *x);
-    bool (*may_admit)(struct worker *w, const struct endpoint *e, const struct exchange_source *s);
+    /* Returns false if this node can tell that a policy keeps the caller away from e. */
+    bool (*may_reach)(const struct exchange *x, const struct endpoint *e);
 };
 
 struct placement { /* in the arena of the exchange */

@@ -39,7 +39,7 @@ wait_on_request(struct exchange *x, const struct head *h, const struct placement
 
     claim_parse(head_value(h, GS_SLICE(CLAIM_FIELD)), c);
     if (!claim_is_missed(c, load_bid(x->worker, e, wait_line_of(x), &none).position) ||
-        !actions->may_admit(x->worker, e, &x->route.source))
+        !actions->may_reach(x, e))
         return true;
     hand_back(x, NULL);
     return false;

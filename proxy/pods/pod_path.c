@@ -84,25 +84,26 @@ is_pod(const struct exchange *x, const struct endpoint *e)
            directory_find(x->worker, &e->addr).endpoint;
 }
 
-static bool
-is_denied(const struct exchange *x, const struct endpoint *e)
+bool
+pod_path_is_denied(const struct exchange *x, const struct endpoint *e)
 {
     return needs_knock(x, e) && knock_is_denied(x->worker, x->route.source.netns, address_of(x, e));
 }
 
 /* Returns an endpoint that NetworkPolicy has not denied, if possible one that is neither ejected
- * nor tried. Returns NULL if all are denied. */
+ * nor tried. Returns NULL if all are denied, or lack the request's model. */
 static const struct endpoint *
 find_other(struct exchange *x)
 {
     const struct subset *s = x->route.subset;
     uint64_t first = x->affinity.key ? x->affinity.key : gs_rng_next(&x->worker->loop->rng);
+    const struct named_model *model = x->retries.tried.model;
     const struct endpoint *found = NULL;
 
     for (uint32_t i = 0; exchange_is_balanced(x) && i < s->count; i++) {
         const struct endpoint *e = s->endpoints[(first % s->count + i) % s->count];
 
-        if (is_denied(x, e))
+        if (pod_path_is_denied(x, e) || (model && !endpoint_serves(e, model)))
             continue;
         found = e;
         if (!tried_has(&x->retries.tried, e) && !outlier_is_ejected(worker_slot(x->worker, e)))
@@ -114,7 +115,7 @@ find_other(struct exchange *x)
 const struct endpoint *
 pod_path_avoid_denied(struct exchange *x, const struct endpoint *e)
 {
-    const struct endpoint *other = is_denied(x, e) ? find_other(x) : NULL;
+    const struct endpoint *other = pod_path_is_denied(x, e) ? find_other(x) : NULL;
 
     if (other && x->attempt.trial.token != 0)
         outlier_trial_cancelled(worker_slot(x->worker, e), &x->attempt.trial);

@@ -8,8 +8,9 @@
 /* Completes the attempt's upstream_options. Returns false if NetworkPolicy has to be tested first
  * by a knock (knock.h). The attempt then waits for attempt.knock. */
 bool pod_path_prepare(struct exchange *x);
-/* Returns e, or another endpoint if a recent knock (knock.h) has shown that NetworkPolicy blocks
- * e. */
+/* Has a recent knock (knock.h) shown that NetworkPolicy keeps the calling pod from e? */
+bool pod_path_is_denied(const struct exchange *x, const struct endpoint *e);
+/* Returns e, or another endpoint if e is denied in that way. */
 const struct endpoint *pod_path_avoid_denied(struct exchange *x, const struct endpoint *e);
 /* Call this after a knock, the test of NetworkPolicy, has failed. Returns true if another endpoint
  * should be tried. */

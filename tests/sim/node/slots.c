@@ -822,6 +822,16 @@ a_denied_caller_gets_no_bid(struct mesh *m)
     expect(m, node_counters(n).bids_asked == 4 && node_counters(n).bids_missed == 2);
 }
 
+static void
+an_instance_that_denies_does_not_win(struct mesh *m)
+{
+    use_slots(m, 1);
+    expect(m, apply(&m->nodes[0], POLICY("selector: { matchLabels: { version: v2 } }, "
+                                         "action: DENY, rules: [{}]")) == 200);
+    for (uint32_t i = 0; i < 10; i++)
+        expect(m, has_succeeded(get(m)));
+}
+
 /* Given  a service that needs the token of an end user, and a limited node that calls it
  * Then   that node gets no bids, and the prompts of its denied calls leave no trace */
 static void
@@ -914,5 +924,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE } },
     { "slots.a_busy_instance_loses_its_limit", a_busy_instance_loses_its_limit,
       .setup = { WHOLE, .instances = 1 } },
+    { "slots.an_instance_that_denies_does_not_win", an_instance_that_denies_does_not_win,
+      .where = ONLY_HERE, .setup = { WHOLE } },
     { NULL },
 };
