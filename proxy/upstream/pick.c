@@ -77,9 +77,9 @@ was_tried(const struct picking *p, const struct endpoint_group *g)
 }
 
 /* Returns the fraction of its normal traffic that a group is healthy enough to take, from 0 to
- * 1. */
+ * 1. Adds the number of its healthy endpoints to *endpoints. */
 static double
-health_of(const struct picking *p, const struct endpoint_group *g)
+health_of(const struct picking *p, const struct endpoint_group *g, double *endpoints)
 {
     uint32_t step = g->count / SAMPLES_MAX + 1;
     double healthy = 0;
@@ -88,6 +88,7 @@ health_of(const struct picking *p, const struct endpoint_group *g)
         return 0;
     for (uint32_t i = 0; i < g->count; i += step)
         healthy += health_of_endpoint(p, g->endpoints[i]) * step;
+    *endpoints += healthy;
     /* A retry stays in the nearest group, as long as that has one healthy endpoint left. So does a
      * call for a model that only some instances have, because the others are not unhealthy. */
     if (p->tried->count > 0 || p->tried->is_narrowed)
@@ -100,15 +101,21 @@ static const struct endpoint_group *
 pick_group(const struct picking *p)
 {
     const struct balance_policy *b = p->subset->balance;
-    double up_to[GROUPS_MAX], total = 0, at;
+    double up_to[GROUPS_MAX], total = 0, near = 0, far = 0, at;
     uint32_t count = 0;
 
     GS_ASSERT(b->group_count <= GROUPS_MAX);
     if (b->group_count == 1)
         return &b->groups[0];
     for (; count < b->group_count && (b->distributes || total < 1); count++) {
-        double health = health_of(p, &b->groups[count]);
+        bool is_far = !b->distributes && b->groups[count].endpoints[0]->is_far;
+        double health;
 
+        /* Another zone takes a share as soon as ours is weakened. Another site has other data and
+         * may be far away, so it gets nothing while ours has one healthy endpoint. */
+        if (is_far && near >= 1)
+            break;
+        health = health_of(p, &b->groups[count], is_far ? &far : &near);
         total = b->distributes ? total + health * b->groups[count].weight : fmin(total + health, 1);
         up_to[count] = total;
     }

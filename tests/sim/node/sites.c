@@ -59,6 +59,15 @@ the_other_site_serves_only_while_the_own_has_no_instance(struct mesh *m)
     expect(m, served_by_east(m, "POST", 50) == 0);
 }
 
+static void
+one_healthy_instance_keeps_the_requests_at_home(struct mesh *m)
+{
+    converge_within(m, 30 * SECOND);
+    instance_listen(&m->instances[0], false);
+    mesh_run(m, 10 * SECOND);
+    expect(m, served_by_east(m, "POST", 50) == 0);
+}
+
 /* No health check has noticed anything yet, so each request must find its way by itself. */
 static void
 a_request_is_retried_in_the_other_site(struct mesh *m)
@@ -131,6 +140,7 @@ failures_in_the_other_site_eject_nothing_here(struct mesh *m)
 
 const struct scenario_of_path site_scenarios[] = {
     SCENARIO(the_other_site_serves_only_while_the_own_has_no_instance),
+    SCENARIO(one_healthy_instance_keeps_the_requests_at_home),
     SCENARIO(a_request_is_retried_in_the_other_site),
     SCENARIO(a_site_rolls_out_while_the_link_is_down),
     SCENARIO(a_failover_does_not_promote_a_broken_version),
