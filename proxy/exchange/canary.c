@@ -327,17 +327,28 @@ use_key(struct canary_watch *c, uint64_t key)
         gs_hash(&key, sizeof(key), c->step_id + c->is_canary + 2u * c->is_braked + w->opts->seed);
 }
 
-/* Does the request go to another site, although its version has endpoints in ours? Then it counts
- * as a failure. Otherwise the other site's successes would promote a version that is broken
- * here. */
+/* Does the request go to another site, because its version's endpoints in ours are not usable? For
+ * the canary, it then counts as a failure. Otherwise the other site's successes would promote a
+ * version that is broken here. For the stable version it does not, because failures that no caller
+ * has seen would hide real ones of the canary. */
 static bool
-is_failover(const struct subset *s, const struct endpoint *e)
+is_failover(const struct exchange *x, const struct endpoint *e)
 {
+    const struct subset *s = x->route.subset;
+    bool has_near = false, distributes = s->balance && s->balance->distributes;
+
     for (uint32_t i = 0; e->is_far && i < s->count + s->other_count; i++) {
-        if (!(i < s->count ? s->endpoints[i] : s->others[i - s->count])->is_far)
-            return true;
+        const struct endpoint *at = i < s->count ? s->endpoints[i] : s->others[i - s->count];
+        const struct slot *slot = worker_slot(x->worker, at);
+        bool is_open = i < s->count && !outlier_is_ejected(slot) && !slot_is_unreachable(slot);
+
+        if (at->is_far)
+            continue;
+        if (distributes && is_open)
+            return false; /* the policy has sent it there on purpose */
+        has_near = true;
     }
-    return false;
+    return has_near;
 }
 
 void
@@ -367,7 +378,7 @@ canary_begin(struct exchange *x)
                                         .step_id = r->step_id,
                                         .is_canary = is_canary,
                                         .is_braked = braked,
-                                        .has_failed_over = is_failover(x->route.subset, e),
+                                        .has_failed_over = is_canary && is_failover(x, e),
                                         .is_remote = !e->local && !e->origin };
     if (x->route.steered_by != 0)
         use_key(x->canary, x->route.steered_by);

@@ -112,6 +112,28 @@ a_failover_does_not_promote_a_broken_version(struct mesh *m)
     expect(m, strcmp(process_rollout(m->nodes[1].process, NULL), "rolled-back") == 0);
 }
 
+/* Given  a stable version that is ejected in the west, and that the east serves without an error
+ * When   one request in five to the canary fails
+ * Then   the canary is rolled back */
+static void
+a_failover_does_not_lower_the_bar(struct mesh *m)
+{
+    m->instances[1].version = 2;
+    m->instances[WEST].version = 1;
+    mesh_publish(m);
+    converge_within(m, 30 * SECOND);
+    instance_mood(&m->instances[0], "503");
+    for (uint32_t i = 0; i < 100; i++)
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i % WEST] });
+    expect(m, apply(&m->nodes[0], ROLLOUT) == 200);
+    for (uint32_t i = 0; i < 750; i++) {
+        instance_mood(&m->instances[1], m->instances[1].asked % 5 == 0 ? "500" : "ok");
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i % WEST] });
+        mesh_run(m, 10 * MS);
+    }
+    expect(m, strcmp(process_rollout(m->nodes[1].process, NULL), "rolled-back") == 0);
+}
+
 /* The east fails to reach the west, and publishes that as evidence. */
 static void
 failures_in_the_other_site_eject_nothing_here(struct mesh *m)
@@ -144,6 +166,7 @@ const struct scenario_of_path site_scenarios[] = {
     SCENARIO(a_request_is_retried_in_the_other_site),
     SCENARIO(a_site_rolls_out_while_the_link_is_down),
     SCENARIO(a_failover_does_not_promote_a_broken_version),
+    SCENARIO(a_failover_does_not_lower_the_bar),
     SCENARIO(failures_in_the_other_site_eject_nothing_here),
     { NULL },
 };
