@@ -480,18 +480,28 @@ request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
 }
 
 /* Looks up this node's existing service with the name and port of s. Returns that service if it has
- * other instances and uses another protocol than s. Otherwise returns NULL. */
+ * other instances than the one that s adds. Otherwise returns NULL. */
 static const struct local_service *
-other_protocol(const struct request *q, const struct local_service *s)
+with_other_instances(const struct request *q, const struct local_service *s)
 {
     const struct local_service *now = local_services_find(&q->node->workloads->table->services, s);
 
-    for (size_t i = 0; now && now->protocol != s->protocol && i < now->instance_count; i++) {
+    for (size_t i = 0; now && i < now->instance_count; i++) {
         if (s->instance_count > 0 && !now->instances[i].leaving &&
             !gs_addr_eq(&now->instances[i].address, &q->key.address))
             return now;
     }
     return NULL;
+}
+
+/* A node exports a service with all its instances. Would the new instance thereby open others to
+ * the other sites, which nobody has asked for? */
+static bool
+exports_others(const struct request *q, const struct local_service *s)
+{
+    const struct local_service *now = with_other_instances(q, s);
+
+    return now && s->is_exported && !now->is_exported;
 }
 
 /* Decides whether `gossamer exec` may run as this service. Returns false if it has refused the
@@ -540,11 +550,15 @@ api_register(struct node *n, struct admin_call *c, const struct admin_request *r
         workload_table_unref(t);
         return;
     }
-    other = other_protocol(q, t->services.items);
+    other = with_other_instances(q, t->services.items);
     if (node_services_allowed(n, t, &why) != GS_E_OK)
         fail(q, 403, "make a new invite with that name in --runs, install it here, and reload",
              why.text);
-    else if (other)
+    else if (exports_others(q, t->services.items))
+        fail(q, 409,
+             "to export them all, set export: true for the service in the node's configuration",
+             "the other instances of this service and port on this node are not exported");
+    else if (other && other->protocol != t->services.items->protocol)
         fail(
             q, 409,
             gs_arena_printf(r->arena, "add --protocol %s", workload_protocol_text(other->protocol)),

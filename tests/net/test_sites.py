@@ -86,6 +86,13 @@ def test_the_callee_refuses_what_it_has_not_exported(mesh, join):
     assert not reaches("stranger@west", db) and not reaches("stranger", db)
 
 
+def test_one_registration_does_not_export_other_instances(mesh, join):
+    east = join("east", service("web", v1=mesh.app("private")))
+    assert "are not exported" in east.cli("register", "web", mesh.app("public").address, "--export", code=5)[1]
+    for name in "first", "second":
+        east.cli("register", "api", mesh.app(name).address, "--export")
+
+
 def test_an_issued_certificate_proves_no_site(mesh, join):
     issuer, db = Issuer(), mesh.app("db")
     east = join("east", service("db", v1=db), identity=issuer.write(mesh.folder / "e", "spiffe://cluster.local/node/n1"))
