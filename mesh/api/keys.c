@@ -158,6 +158,35 @@ read_life(struct admin_call *c, const struct admin_request *r, const struct term
     return true;
 }
 
+/* An operator renews an invite by making another with the same name. On a node of another site,
+ * that would move the machine there, away from its policy. So this refuses the call and returns
+ * false, unless the operator has named the site. */
+static bool
+keeps_site(const struct node *n, struct admin_call *c, const struct admin_request *r,
+           struct gs_slice typed)
+{
+    const struct invite_table *all = &n->identity->keychain.invites;
+    const struct invite_entry *newest = NULL;
+    struct site_place place;
+
+    for (size_t i = 0; i < all->entries.count; i++) {
+        const struct invite_entry *e = &all->entries.items[i];
+
+        if (gs_slice_eq(e->terms.name, typed) && (!newest || e->made_ms > newest->made_ms))
+            newest = e;
+    }
+    if (!newest)
+        return true;
+    place = site_place_of(newest->terms.site, 0);
+    if (strcmp(place.site, n->config->site) == 0)
+        return true;
+    admin_error(c, 400, "GS0400",
+                gs_arena_printf(r->arena, "name the site, as in %.*s@%s, or choose another name",
+                                GS_SLICE_FMT(typed), place.site),
+                "the last invite of %.*s was for the site %s", GS_SLICE_FMT(typed), place.site);
+    return false;
+}
+
 static void
 try_invite(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
@@ -180,7 +209,7 @@ try_invite(struct node *n, struct admin_call *c, const struct admin_request *r)
         admin_error(c, 400, "GS0400", NULL, "%s", why.text);
         return;
     }
-    if (!read_life(c, r, &t, &life_ms))
+    if (!keeps_site(n, c, r, name) || !read_life(c, r, &t, &life_ms))
         return;
     gs_buf_init_secret(&w.invite, CONFIG_KEY_FILE_BYTES_MAX);
     if (invites_make(n->identity, &t, life_ms, &w.invite, &why) == GS_E_OK) {
@@ -211,6 +240,8 @@ put_terms(struct json_out *j, const struct invite_entry *e)
     struct gs_slice rest = e->terms.services, service;
 
     json_kslice(j, "name", e->terms.name);
+    if (e->terms.site.len > 0)
+        json_kslice(j, "site", e->terms.site);
     json_karr(j, "runs");
     while (e->terms.services.len > 0 && gs_slice_cut(&rest, ',', &service))
         json_slice(j, service);

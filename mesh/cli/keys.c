@@ -150,6 +150,7 @@ list_invites(struct invocation *in)
         { "AGE", "made", LIST_AGE },
         { "EXPIRES IN", "expires", LIST_UNTIL },
         { "OFFLINE", "offline", LIST_TEXT, LIST_WIDE },
+        { "SITE", "site", LIST_TEXT, LIST_IF_ANY },
         { "RUNS", "runs", LIST_ITEMS },
     };
     struct ask *a = &in->ask;

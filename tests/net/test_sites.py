@@ -189,9 +189,13 @@ def test_an_invite_names_the_site(mesh, join):
     liar.write()
     liar.start()
     answers(liar, "web", "web")
-    join("west")
+    west = join("west")
     wait_for("the sites", lambda: {m["name"]: m.get("site") for m in east.api("GET", "members")["members"]}
              == {"n1": "east", "a4": "east", "n3": "west"})
+    wait_for("the invite", lambda: [i.get("site") for i in west.json("invites")["invites"]] == ["east"])
+    assert "a4@east" in west.cli("invite", "a4", code=1)[1]
+    west.cli("invite", "a4@west")
+    west.cli("invite", "a4")
 
 
 def test_the_label_of_a_service_exports_it_for_the_vms_too(mesh, join):
