@@ -422,6 +422,18 @@ localize(const struct node *n, struct gossip_event *e)
     return site_strip(site, &first);
 }
 
+/* Call this for restored policy of another site. If this node has written it, the node's site has
+ * changed since, and the operator may not expect that the policy has stayed behind. */
+static void
+warn_if_left_behind(const struct node *n, const struct gossip_event *e)
+{
+    if (e->type == GOSSIP_EVENT_RECORD && !e->record.tombstone &&
+        gs_id_eq(&e->record.version.writer, &n->id))
+        LOG_WARN("policy.of_former_site",
+                 "key=%.*s why=\"it has no effect in the site %s, unless it is applied there too\"",
+                 GS_SLICE_FMT(e->record.key), n->config->site);
+}
+
 static void
 on_record(struct node *n, const struct gossip_record *r)
 {
@@ -539,7 +551,9 @@ node_records_on_restored(struct node_records *r, const struct gossip_event *rest
     if (e->type == GOSSIP_EVENT_NODE && e->node.state != GOSSIP_UNKNOWN)
         roster_restore(n->peers.members, &e->node,
                        gs_clock_wall_ms() - (n->loop->now_ms - e->node.since_ms));
-    if (localize(n, e) && !features_on_event(n, e))
+    if (!localize(n, e))
+        warn_if_left_behind(n, e);
+    else if (!features_on_event(n, e))
         (void)update_model(n, e);
 }
 

@@ -149,6 +149,17 @@ def test_policy_stays_in_its_site(mesh, join):
     assert not [c for n in (west, east) for c in n.api("GET", "check")["check"] if c["result"] == "error"]
 
 
+def test_policy_that_a_renamed_site_leaves_behind_is_reported(mesh, join):
+    node = join("default")
+    mesh.apply(node, direct("kept", 201))
+    node.stop()
+    node.config["site"] = "east"
+    node.write()
+    node.start()
+    wait_for("the warning", lambda: node.logged("policy.of_former_site"))
+    assert not objects(node)
+
+
 def test_a_service_moves_by_split_and_by_rollout(mesh, join):
     far, near = mesh.app("new"), exported(service("web", v1=mesh.app("old")))
     east, west = join("new", exported(service("web", v1=far))), join("old", near)
