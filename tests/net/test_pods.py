@@ -713,6 +713,8 @@ def test_a_small_kernel_captures_the_addresses_of_a_pod_and_no_others(small_kern
     assert not plain.call(other.ip).is_proxied
     web.inside(sh, "ip address add 10.8.0.77/24 dev eth0")
     wait_for("the capture of the new address", lambda: plain.call("10.8.0.77").is_proxied)
+    web.inside(sh, "ip address add 10.8.0.99/32 dev lo")
+    wait_for("the capture of a virtual address", lambda: plain.call("10.8.0.99").is_proxied)
     machine.api.put(STRICT)
     wait_for("the guard", web.is_guarded)
     with paused(parent):

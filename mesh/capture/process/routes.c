@@ -312,8 +312,11 @@ int
 routes_add_device(int fd, int family, const struct marked_route *m, uint32_t device)
 {
     struct rtmsg replies = { .rtm_family = (uint8_t)family, .rtm_table = m->table };
-    int error = change_loopback(fd, RTM_NEWROUTE, family, device, device);
+    int error;
 
+    if (device == LOOPBACK_DEVICE) /* it has both routes already */
+        return 0;
+    error = change_loopback(fd, RTM_NEWROUTE, family, device, device);
     if (!error || error == EEXIST)
         error = change_local(fd, RTM_NEWROUTE, replies, NULL, device, FIRST_METRIC + device);
     return error == EEXIST ? 0 : error;

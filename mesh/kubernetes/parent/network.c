@@ -28,20 +28,20 @@ is_main(const struct gs_addr main[2], const struct gs_addr *a)
     return gs_addr_cmp_ip(a, &main[0]) == 0 || gs_addr_cmp_ip(a, &main[1]) == 0;
 }
 
-void
+bool
 network_list_addresses(const struct gs_addr main[2], struct pod_addresses *out)
 {
     struct ifaddrs *all;
 
-    memset(out, 0, sizeof(*out));
     if (getifaddrs(&all) != 0)
-        return;
+        return false;
+    memset(out, 0, sizeof(*out));
     for (const struct ifaddrs *i = all; i; i = i->ifa_next) {
         struct pod_address *to = &out->items[out->count];
         struct gs_addr a;
 
-        if (!i->ifa_addr || (i->ifa_flags & IFF_LOOPBACK) ||
-            gs_addr_from_sockaddr(&a, i->ifa_addr) != GS_E_OK)
+        if (!i->ifa_addr || gs_addr_from_sockaddr(&a, i->ifa_addr) != GS_E_OK ||
+            gs_addr_is_loopback(&a))
             continue;
         if (out->count >= POD_ADDRESSES_MAX - (is_main(main, &a) ? 0 : 2)) {
             out->omitted++;
@@ -53,6 +53,7 @@ network_list_addresses(const struct gs_addr main[2], struct pod_addresses *out)
         out->count++;
     }
     freeifaddrs(all);
+    return true;
 }
 
 /* ---- listening ports ---- */

@@ -7,7 +7,7 @@
 
 #define POD_ADDRESSES_MAX 64
 
-/* The pod's addresses, except those of loopback. Compared as bytes, so the padding is zero. */
+/* The pod's addresses, except 127.0.0.0/8 and ::1. Compared as bytes, so the padding is zero. */
 struct pod_addresses {
     uint32_t count;
     uint32_t omitted; /* how many more addresses the pod has */
@@ -17,8 +17,9 @@ struct pod_addresses {
     } items[POD_ADDRESSES_MAX];
 };
 
-/* Lists the pod's addresses. Those in `main` always get a place, however many others there are. */
-void network_list_addresses(const struct gs_addr main[2], struct pod_addresses *out);
+/* Lists the pod's addresses. Those in `main` always get a place, however many others there are.
+ * Returns false with errno, and leaves *out as it is, if the kernel cannot list them. */
+bool network_list_addresses(const struct gs_addr main[2], struct pod_addresses *out);
 /* Finds out which of `ports` have no listener that would accept a connection to `ip`. It looks at
  * the first POD_PORTS_MAX ports. Returns false, with an empty result, if the kernel cannot list
  * sockets. */

@@ -288,7 +288,8 @@ prepare(struct sandbox *s, bool *added_routes, struct gs_why *why)
     if (s->watch < 0 && (s->watch = network_watch()) < 0)
         return gs_refuse(why, GS_E_IO, "cannot watch the pod's routes: %s", strerror(errno));
     find_addresses(s);
-    network_list_addresses(s->ips, &s->addresses);
+    if (!network_list_addresses(s->ips, &s->addresses))
+        return gs_refuse(why, GS_E_IO, "cannot list the pod's addresses: %s", strerror(errno));
     if (s->addresses.omitted > 0)
         LOG_WARN("pod.too_many_addresses", "address=%s limit=%d omitted=%" PRIu32,
                  gs_addr_ip_text(&s->ips[0], (char[GS_ADDR_TEXT]){ 0 }), POD_ADDRESSES_MAX,
