@@ -783,6 +783,7 @@ def test_a_server_that_is_bound_to_a_device_is_reached(machine):
     "ip route flush table 41; ip -6 route flush table 41",
     "ip rule add lookup main; ip -6 rule add lookup main",  # as wg-quick does, this comes before all other rules
     "nft flush ruleset",
+    "nft flush chain inet gossamer_guard in",
 ])
 def test_what_a_pod_removes_is_restored(machine, damage):
     client, web = Pod(machine, "client").run(), Pod(machine, "web").run()

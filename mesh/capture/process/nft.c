@@ -102,6 +102,27 @@ nft_find_table(int fd, const char *table)
     return error;
 }
 
+static void
+on_rule(void *count, uint16_t type, struct gs_slice payload)
+{
+    (void)payload;
+    *(size_t *)count += type == (NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_NEWRULE);
+}
+
+size_t
+nft_count_rules(int fd, const char *table)
+{
+    struct nft t = { .table = table };
+    size_t count = 0;
+
+    netlink_request_init(&t.request);
+    nft_object(&t, NFT_MSG_GETRULE, NLM_F_DUMP);
+    if (netlink_send(fd, &t.request, on_rule, &count) != 0)
+        count = 0;
+    netlink_request_fini(&t.request);
+    return count;
+}
+
 /* Reads the table before writing it, to distinguish two causes of EPERM. If the read fails with
  * EPERM, we lack CAP_NET_ADMIN. If only the write does, another socket owns the table. */
 gs_err

@@ -24,7 +24,8 @@ struct nft {
  * not exist. Returns GS_E_DENIED without CAP_NET_ADMIN, GS_E_IN_USE if another socket owns the
  * table, or GS_E_UNSUPPORTED if the kernel lacks what is needed. */
 gs_err nft_claim(int fd, const char *table, struct gs_why *why) GS_MUST_CHECK;
-int nft_find_table(int fd, const char *table); /* 0: it exists; else a value of errno */
+int nft_find_table(int fd, const char *table);     /* 0: it exists; else a value of errno */
+size_t nft_count_rules(int fd, const char *table); /* 0 if the table is missing or unreadable */
 
 void nft_begin(struct nft *t, const char *table, struct gs_buf *text);
 /* Like nft_begin(), but it does not delete and recreate a table. The transaction changes existing

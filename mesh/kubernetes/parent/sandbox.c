@@ -368,6 +368,7 @@ write_rules(struct sandbox *s, struct rules *rules, struct gs_why *why)
         rules->kubelet[i] = source_for(s->ips[i]);
     e = rules_write(s->nftables, rules, why);
     s->written = e == GS_E_OK ? hash : 0;
+    s->guard_rules = nft_count_rules(s->nftables, RULES_GUARD_TABLE);
     return e;
 }
 
@@ -403,9 +404,9 @@ sandbox_repair(struct sandbox *s, const struct pod_plan *plan, bool *restored, s
     if (plan->mode != POD_CAPTURED)
         return GS_E_OK;
     routes = look_inside(s, &rules, restored, why);
-    /* `nft flush ruleset` deletes the guard. It cannot delete the other table, which has an
-     * owner. */
-    if (nft_find_table(s->nftables, RULES_GUARD_TABLE) == ENOENT) {
+    /* A program in the pod can flush or delete the guard, but not the other table, which has an
+     * owner. The guard always has a rule, so 0 means that it was flushed before we counted. */
+    if (s->guard_rules == 0 || nft_count_rules(s->nftables, RULES_GUARD_TABLE) != s->guard_rules) {
         s->written = 0;
         *restored = true;
     }

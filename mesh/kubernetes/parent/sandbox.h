@@ -23,6 +23,7 @@ struct sandbox {
     bool is_stale;
     struct pod_addresses addresses;
     uint64_t written; /* the hash of what the pod's rules depend on besides the plan; 0: no rules */
+    size_t guard_rules; /* how many rules the guard table had after they were written */
 };
 
 /* Opens the namespace of this process as the host's. Call it first. */
