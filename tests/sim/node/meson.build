@@ -6,6 +6,7 @@ node_lib = static_library('node',
         'authorization.c',
         'balancing.c',
         'basic.c',
+        'bids.c',
         'broken.c',
         'budgets.c',
         'channel_sim.c',
@@ -57,7 +58,7 @@ node_dep = declare_dependency(
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
         '-Wl,--wrap=api_decisions,--wrap=api_requests',
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
-        '-Wl,--wrap=mux_bid,--wrap=hold_report', # slots.c
+        '-Wl,--wrap=mux_bid,--wrap=hold_report', # bids.c
         '-Wl,--wrap=SSL_read_ex,--wrap=envelope_decrypt', # wiretap.c
     ],
     dependencies: [mesh_portable_dep, path_dep])
