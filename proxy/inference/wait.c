@@ -51,19 +51,36 @@ is_stopping(const struct worker *w)
     return w->end > PROXY_RETIRE;
 }
 
+/* Has `e` started since the request arrived, and would the request's route and model allow it? A
+ * route can tell versions apart only if the service has subsets. */
+static bool
+is_replacement(const struct exchange *x, const struct service *s, const struct endpoint *e)
+{
+    const struct endpoint *old = x->attempt.endpoint;
+
+    if (e->healthy_since_ms < x->time.started_ns / 1000000 ||
+        !gs_slice_eq(gs_slice_str(e->serving.models), gs_slice_str(old->serving.models)))
+        return false;
+    return s->subset_count == 1 || gs_slice_eq(label_version(e->labels, e->label_count),
+                                               label_version(old->labels, old->label_count));
+}
+
 /* Could the caller's node place the request elsewhere, now that its instance or this node leaves?
- * Both nodes must see another instance. Only the caller's node has the route and the model, but
- * its view is as old as the request. */
+ * Only that node has the route and the model, but its claim is as old as the request. So this node
+ * must still see another instance, or else see one that is newer than the claim. */
 static bool
 has_other_place(const struct exchange *x)
 {
     const struct service *s = snapshot_service(x->worker->root, x->service_id);
     bool may_be_local = !is_stopping(x->worker);
+    bool is_claimed =
+        x->placement->claim.rivals >= (may_be_local ? RIVALS_ON_SAME_NODE : RIVALS_ELSEWHERE);
 
-    if (x->placement->claim.rivals < (may_be_local ? RIVALS_ON_SAME_NODE : RIVALS_ELSEWHERE))
-        return false;
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
-        if (s->endpoints[i].tier == TIER_HEALTHY && (may_be_local || !s->endpoints[i].local))
+        const struct endpoint *e = &s->endpoints[i];
+        bool stays = e->tier == TIER_HEALTHY && (may_be_local || !e->local);
+
+        if (stays && (is_claimed || is_replacement(x, s, e)))
             return true;
     }
     return false;

@@ -507,9 +507,9 @@ a_stopping_node_serves_its_queue(struct mesh *m)
     mesh_run(m, 5 * SECOND);
 }
 
-/* A replacement starts during the drain, and the old instance never frees its slot. */
+/* A second instance starts 5 s into the drain, and the old one never frees its slot. */
 static void
-the_end_of_a_drain_hands_a_wait_back(struct mesh *m)
+expect_replacement_within(struct mesh *m, uint64_t ns)
 {
     struct call *c;
 
@@ -524,6 +524,38 @@ the_end_of_a_drain_hands_a_wait_back(struct mesh *m)
     node_publish(&m->nodes[m->instances[1].machine->index]);
     mesh_until(m, m->calls_open == 0);
     expect(m, has_succeeded(c) && c->arrivals[0].at == &m->instances[1]);
+    expect(m, c->over_ns - c->asked_ns < ns);
+    mesh_run(m, 5 * SECOND);
+}
+
+static void
+a_replacement_takes_the_queue_of_a_stopping_node(struct mesh *m)
+{
+    expect_replacement_within(m, 10 * SECOND);
+}
+
+/* The stopping node cannot tell whether an instance with other models would do. */
+static void
+the_end_of_a_drain_hands_a_wait_back(struct mesh *m)
+{
+    m->instances[1].models = "[gemma]";
+    expect_replacement_within(m, 30 * SECOND);
+}
+
+static const char *const sites[] = { "west", "east", "west" };
+
+static void
+another_site_takes_the_queue_of_a_stopping_node(struct mesh *m)
+{
+    struct call *c;
+
+    use_slots(m, 1);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST, .node = &m->nodes[2] });
+    restart_node(&m->instances[0]);
+    mesh_run(m, 5 * SECOND);
+    expect(m, has_succeeded(c) && c->arrivals[0].at == &m->instances[1]);
+    instance_release(&m->instances[0]);
     mesh_run(m, 5 * SECOND);
 }
 
@@ -597,5 +629,10 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE } },
     { "slots.a_busy_instance_loses_its_limit", a_busy_instance_loses_its_limit,
       .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_replacement_takes_the_queue_of_a_stopping_node",
+      a_replacement_takes_the_queue_of_a_stopping_node, .where = ONLY_THERE, .setup = { WHOLE } },
+    { "slots.another_site_takes_the_queue_of_a_stopping_node",
+      another_site_takes_the_queue_of_a_stopping_node, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .sites = sites } },
     { NULL },
 };
