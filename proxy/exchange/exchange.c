@@ -458,6 +458,7 @@ room_to_wait(const struct exchange *x)
 
     if (reads_ahead && (x->hold->body_bytes > 0 || !x->worker->loop->blocks.frugal))
         return exchange_is_tight(x) ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
+    x->worker->exchanges.has_paused_uploads |= reads_ahead; /* wait_on_wake() resumes it */
     return kept < REPLAY_BYTES_MAX && !exchange_is_tight(x) ? REPLAY_BYTES_MAX - kept : 0;
 }
 

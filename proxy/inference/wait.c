@@ -251,6 +251,14 @@ wait_on_stalled_upload(struct exchange *x)
     refuse(x, "the request's body has waited for timeouts.body_idle");
 }
 
+static void
+resume_uploads(struct worker *w)
+{
+    w->exchanges.has_paused_uploads = false;
+    GS_LIST_EACH_SAFE(n, &w->exchanges.queued)
+        hold_read_ahead(GS_LIST_ENTRY(n, struct hold, link)->exchange, REPLAY_LARGE_BYTES_MAX);
+}
+
 void
 wait_on_wake(struct worker *w)
 {
@@ -262,6 +270,8 @@ wait_on_wake(struct worker *w)
         hold_end(x, HOLD_RELEASED);
         x->placement->actions->check(x);
     }
+    if (w->exchanges.has_paused_uploads && !w->loop->blocks.frugal)
+        resume_uploads(w);
 }
 
 /* ---- the response ---- */

@@ -255,6 +255,8 @@ budget_update(struct worker *w)
                   : total > limit / 2 ? GS_PRESSURE_TIGHT
                                       : GS_PRESSURE_NONE;
     p->frugal = used_bytes(w, 0) > limit / 8;
+    if (!p->frugal && w->exchanges.has_paused_uploads)
+        worker_wake(w);
     atomic_store_explicit(&w->counters.held_bytes, own, memory_order_relaxed);
     if (own > b->recent_bytes)
         b->recent_bytes = own;

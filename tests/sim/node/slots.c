@@ -304,6 +304,39 @@ waiting_uploads_do_not_fill_the_memory(struct mesh *m)
         expect(m, has_succeeded(calls[i]));
 }
 
+/* Simulates another worker of the instance's node, which takes or frees a quarter of the budget. */
+static void
+set_frugal(struct mesh *m, bool is_frugal)
+{
+    struct worker *w = m->nodes[m->instances[0].machine->index].proxy->workers[0];
+    size_t bytes = budget_limit(w) / 4;
+
+    atomic_fetch_add(&w->proxy->held_bytes, is_frugal ? bytes : -bytes);
+    loop_touch(w->loop);
+    budget_update(w);
+    expect(m, w->loop->blocks.frugal == is_frugal);
+}
+
+/* The request then waits for longer than timeouts.body_idle. */
+static void
+a_paused_upload_resumes(struct mesh *m)
+{
+    struct call *c;
+
+    use_slots(m, 1);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 600s")) == 200);
+    occupy(m);
+    c = enqueue(m, &(struct ask){ .method = "POST", .body = 1 << 20, .pauses_ms = 1000 });
+    mesh_run(m, 500 * MS);
+    set_frugal(m, true);
+    mesh_run(m, 2 * SECOND);
+    set_frugal(m, false);
+    mesh_run(m, 2 * SLOT_WAIT_MS * MS);
+    instance_release(&m->instances[0]);
+    mesh_until(m, c->over);
+    expect(m, has_succeeded(c));
+}
+
 static void
 a_new_policy_applies_to_a_wait(struct mesh *m)
 {
@@ -634,5 +667,7 @@ const struct scenario_of_path slot_scenarios[] = {
     { "slots.another_site_takes_the_queue_of_a_stopping_node",
       another_site_takes_the_queue_of_a_stopping_node, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .sites = sites } },
+    { "slots.a_paused_upload_resumes", a_paused_upload_resumes, .seeds = 1,
+      .setup = { WHOLE, .instances = 1 } },
     { NULL },
 };
