@@ -499,7 +499,9 @@ on_asked(void *arg, struct stream *s, const struct mux_request *r, struct gs_sli
         return;
     if (r->client.len > 0)
         read_client(l, r->client, &is->source);
-    if (!is->service->has_serving || !enforce_may_admit(w, is->endpoint, &is->source)) {
+    if (!is->service->has_serving) {
+        mux_refuse(s, 404, OUTCOME_NOT_PROCESSED);
+    } else if (!enforce_may_admit(w, is->endpoint, &is->source)) {
         mux_refuse(s, 403, OUTCOME_NOT_PROCESSED);
     } else if (gs_slice_to_u64(r->withdraw, &id) && id > 0 && id <= UINT32_MAX) {
         load_withdraw(w, is->endpoint, is->source.line, (uint32_t)id);

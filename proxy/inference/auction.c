@@ -26,6 +26,7 @@ struct bidder {
     uint32_t active;    /* this node's requests in flight to the endpoint when it asked */
     bool is_withdrawal; /* the request asks for no bid: see leave() */
     bool has_bid;
+    bool is_denied; /* the instance's policy allows this caller no bid */
     struct bid bid;
 };
 
@@ -160,15 +161,17 @@ on_over(struct exchange *x, enum hold_result result, void *auction)
     struct placement *p = x->placement;
     const struct bidder *winner;
     uint32_t blocks = prefix_blocks(p->claim.prefix.count), seen_blocks;
+    bool is_silent;
 
     (void)result;
     auction_cancel(a);
     winner = cheapest(a);
     seen_blocks = winner ? prefix_blocks(winner->bid.seen) : 0;
+    is_silent = !a->bidders[0].has_bid && !a->bidders[0].is_denied;
     /* If the balancer's choice has sent no bid, it keeps the request, unless the winner has most of
      * the prompt. Otherwise an instance on an older or distant node would get no requests at
      * all. That instance may be full, so the request must still be able to leave its queue. */
-    if (!a->bidders[0].has_bid && 2 * seen_blocks <= blocks) {
+    if (!winner || (is_silent && 2 * seen_blocks <= blocks)) {
         keep_movable(x, a->bidders[0].endpoint, UINT32_MAX);
         x->placement->actions->use(x, a->bidders[0].endpoint);
         return;
@@ -195,6 +198,7 @@ on_head(struct side *to, struct head *h)
     struct bidder *b = of_response(to);
     struct exchange *x = b->auction->exchange;
 
+    b->is_denied = h->status == 403;
     if (h->status != 200 || b->is_withdrawal)
         return;
     b->has_bid = bid_parse(head_value(h, GS_SLICE(MUX_BID_FIELD)), x->placement->claim.prefix.count,

@@ -249,6 +249,6 @@ const struct scenario_of_path bid_scenarios[] = {
     { "slots.a_wait_without_a_bid_moves", a_wait_without_a_bid_moves, .where = ONLY_THERE,
       .setup = { WHOLE } },
     { "slots.an_instance_that_denies_does_not_win", an_instance_that_denies_does_not_win,
-      .where = ONLY_HERE, .setup = { WHOLE } },
+      .setup = { WHOLE } },
     { NULL },
 };
