@@ -415,6 +415,8 @@ request_end(struct side *to)
         exchange_fail(x, REASON_RATE_LIMITED, refusal);
     else if (up && x->body.unsent == 0)
         side_end(up);
+    else if (x->hold && wait_is_open(x))
+        wait_on_body_end(x);
     else if (x->hold)
         hold_on_request(x);
     check_done(x);

@@ -102,6 +102,8 @@ bool wait_on_request(struct exchange *x, const struct head *h,
 bool wait_for_slot(struct exchange *x);
 /* Call it when the instance's node reports that the request has begun or ended its wait. */
 void wait_on_report(struct exchange *x, bool is_waiting);
+/* Call it when the body is complete during a wait here. It may show that no slot is needed. */
+void wait_on_body_end(struct exchange *x);
 /* Ends a wait, here or at another node, that has held up the body for timeouts.body_idle. */
 void wait_on_stalled_upload(struct exchange *x);
 void wait_on_response(struct exchange *x);                    /* the final headers have arrived */

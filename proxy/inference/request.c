@@ -3,6 +3,7 @@
 #include "proxy/inference/placement.h"
 
 #include "proxy/agents/api_paths.h"
+#include "proxy/agents/mcp_read.h"
 #include "proxy/agents/model_read.h"
 
 /* The paths on which Ollama, vLLM and llama.cpp manage their models, or only format a prompt. */
@@ -44,6 +45,42 @@ wait_line_of(const struct exchange *x)
                                 : wait_line(x->worker, gs_slice_str(x->caller));
 }
 
+/* Is the body a response or a notification of JSON-RPC, and nothing else? */
+static bool
+asks_for_nothing(struct gs_slice body)
+{
+    struct mcp_part p = { body };
+    bool is_rpc = false;
+
+    while (mcp_read_next(&p) && !p.is_broken) {
+        bool is_notification = gs_slice_eq(p.key, GS_SLICE("\"method\"")) &&
+                               gs_slice_starts(p.value, GS_SLICE("\"notifications"));
+
+        if (gs_slice_eq(p.key, GS_SLICE("\"jsonrpc\"")))
+            is_rpc = true;
+        else if (!is_notification &&
+                 !gs_slice_among(p.key, "\"id\" \"result\" \"error\" \"params\""))
+            return false;
+    }
+    return is_rpc && !p.is_broken;
+}
+
+/* An MCP server can ask its client back during a call, and a client can cancel a call or end its
+ * session. Each of those messages is a request of its own. If it waited for the slot of the call
+ * that it belongs to, both could wait for ever. */
+static bool
+belongs_to_mcp_call(const struct exchange *x)
+{
+    bool is_mcp = x->head.has_mcp_session || head_find(&x->head, GS_SLICE("mcp-protocol-version"));
+
+    if (!is_mcp || placement_is_model_call(&x->head))
+        return false;
+    if (gs_slice_eq(x->head.method, GS_SLICE("DELETE")))
+        return x->head.has_mcp_session;
+    return x->request_ended && x->body.kept.len > 0 &&
+           asks_for_nothing(gs_buf_slice(&x->body.kept));
+}
+
 /* A server of models answers some requests beside its slots, such as for its health or to cancel a
  * call, and those must not wait behind the calls. Of any other server we cannot know that. */
 bool
@@ -54,6 +91,6 @@ wait_needs_slot(const struct exchange *x, const struct endpoint *e)
     if (h->is_connect || (model_read_is_list(h) && gs_slice_eq(h->path, GS_SLICE("/v1/models"))))
         return false;
     if (!e->serving.models)
-        return true;
+        return !belongs_to_mcp_call(x);
     return billing_of(h) != BILLING_FREE && !gs_slice_among(h->path, MANAGING_PATHS);
 }

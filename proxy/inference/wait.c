@@ -246,6 +246,15 @@ wait_for_slot(struct exchange *x)
 }
 
 void
+wait_on_body_end(struct exchange *x)
+{
+    if (wait_needs_slot(x, x->attempt.endpoint))
+        return;
+    load_leave(&x->placement->stay);
+    hold_end(x, HOLD_RELEASED);
+}
+
+void
 wait_on_stalled_upload(struct exchange *x)
 {
     refuse(x, "the request's body has waited for timeouts.body_idle");

@@ -163,6 +163,36 @@ the_old_transport_of_mcp_frees_its_slot(struct mesh *m)
     }
 }
 
+#define RPC(members) "{\"jsonrpc\":\"2.0\"," members "}"
+
+static void
+a_reply_or_cancellation_of_mcp_needs_no_slot(struct mesh *m)
+{
+    static const struct {
+        const char *method, *text;
+        bool passes;
+    } rows[] = {
+        { "POST", RPC("\"id\":0,\"result\":{}"), true },
+        { "POST", RPC("\"method\":\"notifications/cancelled\",\"params\":{}"), true },
+        { "DELETE", NULL, true },
+        { "POST", RPC("\"id\":1,\"method\":\"tools/call\""), false },
+        { "POST", RPC("\"method\":\"notifications/x\",\"method\":\"tools/call\""), false },
+        { "POST", RPC("\"result\":{},\"code\":\"run()\""), false },
+        { "POST", "[" RPC("\"id\":1,\"method\":\"tools/call\"") "]", false },
+    };
+
+    use_slots(m, 1);
+    occupy(m);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct ask a = { rows[i].method, "/mcp", .text = rows[i].text, .leaves_ms = 500,
+                         .fields = i % 2 ? MCP_FIELDS "mcp-protocol-version: 2025-06-18\r\n"
+                                         : MCP_FIELDS "mcp-session-id: a\r\n" };
+
+        expect(m, ask(m, &a)->arrived == rows[i].passes);
+        expect(m, load_at(&m->instances[0]).in_flight == 1);
+    }
+}
+
 /* ---- turns ---- */
 
 static void
@@ -669,5 +699,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE, .nodes = 3, .sites = sites } },
     { "slots.a_paused_upload_resumes", a_paused_upload_resumes, .seeds = 1,
       .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_reply_or_cancellation_of_mcp_needs_no_slot",
+      a_reply_or_cancellation_of_mcp_needs_no_slot, .setup = { WHOLE, .instances = 1 } },
     { NULL },
 };
