@@ -95,7 +95,9 @@ void inbound_open(struct inbound *in, struct stream *s, const struct trust_peer 
 void inbound_lost(struct inbound *in);
 /* Ends the connections that the worker's new trust forbids. */
 void inbound_on_trust(struct inbound *in);
-void inbound_drain(struct inbound *in); /* send GOAWAY; the peers finish their streams */
+/* Refuses new streams, and lets the peers finish theirs. GOAWAY follows as soon as none of the
+ * worker's requests waits for a slot. */
+void inbound_drain(struct inbound *in);
 /* Like inbound_drain(), but lets handshakes finish, and still serves the streams that a peer opens
  * before it has received the GOAWAY. */
 void inbound_retire(struct inbound *in);

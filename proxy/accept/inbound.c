@@ -49,6 +49,7 @@ struct inbound {
     _Atomic uint64_t connections;
     _Atomic uint64_t streams; /* written only by this worker */
     enum { IN_OPEN, IN_RETIRING, IN_DRAINING } state;
+    bool owes_goaway; /* see send_goaway() */
     struct handoff handoff;
 };
 
@@ -340,6 +341,18 @@ streams_changed(struct inbound *in, int by)
     atomic_store_explicit(&in->worker->counters.mesh_streams, n, memory_order_relaxed);
 }
 
+/* A stopping worker sends GOAWAY only when none of its requests waits for a slot any more. Until
+ * then, callers must be able to withdraw those requests, and a withdrawal is a new stream. */
+static void
+send_goaway(struct inbound *in)
+{
+    if (!in->owes_goaway || !gs_list_empty(&in->worker->exchanges.queued))
+        return;
+    in->owes_goaway = false;
+    GS_LIST_EACH(n, &in->links)
+        h2_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
+}
+
 static void
 stream_closed(struct http_handler *handler)
 {
@@ -347,6 +360,7 @@ stream_closed(struct http_handler *handler)
 
     gs_block_pool_charge(&is->in->worker->loop->blocks, &is->charged, 0);
     streams_changed(is->in, -1);
+    send_goaway(is->in);
     gs_loop_free_later(is->in->worker->loop, &is->deferred_free, free_stream);
     worker_part_closed(is->in->worker);
 }
@@ -416,6 +430,14 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
     return server_conn_base(server_serve(s, &is->opts, conns));
 }
 
+/* Returns the caller's line in the queues for slots. Only a full node is trusted to name its
+ * callers. Any other peer could invent names to get more turns, so its certificate counts. */
+static uint32_t
+line_of(const struct in_link *l, const struct mux_request *r)
+{
+    return wait_line(l->in->worker, is_full(l) ? r->caller : l->peer.principal);
+}
+
 /* Finds the instance that a stream or a request for a bid names, and the caller. Returns NULL after
  * it has refused s. */
 static struct in_stream *
@@ -456,9 +478,7 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
     is->source.is_untrusted = !is_full(l);
     if (!is_full(l) || l->is_far || !gs_addr_parse_ip(&is->source.client, r->source))
         is->source.client = (struct gs_addr){ 0 };
-    /* Only a full node is trusted to name its callers. Any other peer could invent names to get
-     * more turns, so its certificate counts instead. */
-    is->source.line = wait_line(w, is_full(l) ? r->caller : l->peer.principal);
+    is->source.line = line_of(l, r);
     return is;
 }
 
@@ -483,6 +503,21 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     server_serve(s, &is->opts, &w->peers.stream_conns);
 }
 
+/* A withdrawal must also work while this node stops, and after the instance was removed. It needs
+ * no admission, because it can only reach a request in the sender's own line, by its random id. */
+static void
+withdraw(struct in_link *l, struct stream *s, const struct mux_request *r)
+{
+    struct gs_addr instance;
+    uint64_t id;
+    bool is_valid = gs_slice_to_u64(r->withdraw, &id) && id > 0 && id <= UINT32_MAX &&
+                    gs_addr_parse(&instance, r->authority, NULL) == GS_E_OK;
+
+    if (is_valid)
+        load_withdraw(l->in->worker, &instance, line_of(l, r), (uint32_t)id);
+    mux_refuse(s, is_valid ? 204 : 400, OUTCOME_NONE);
+}
+
 /* A bid shows how busy an instance is, and whether it has seen a prompt. It has no request that
  * could be authorized, so it is refused only to a caller whom no rule could allow. */
 static void
@@ -490,12 +525,15 @@ on_asked(void *arg, struct stream *s, const struct mux_request *r, struct gs_sli
 {
     struct in_link *l = arg;
     struct worker *w = l->in->worker;
-    struct in_stream *is = admit(l, s, r);
+    struct in_stream *is;
     struct gs_slice bid;
     char text[BID_TEXT];
-    uint64_t id;
 
-    if (!is)
+    if (r->withdraw.len > 0) {
+        withdraw(l, s, r);
+        return;
+    }
+    if (!(is = admit(l, s, r)))
         return;
     if (r->client.len > 0)
         read_client(l, r->client, &is->source);
@@ -503,9 +541,6 @@ on_asked(void *arg, struct stream *s, const struct mux_request *r, struct gs_sli
         mux_refuse(s, 404, OUTCOME_NOT_PROCESSED);
     } else if (!enforce_may_admit(w, is->endpoint, &is->source)) {
         mux_refuse(s, 403, OUTCOME_NOT_PROCESSED);
-    } else if (gs_slice_to_u64(r->withdraw, &id) && id > 0 && id <= UINT32_MAX) {
-        load_withdraw(w, is->endpoint, is->source.line, (uint32_t)id);
-        mux_refuse(s, 204, OUTCOME_NONE);
     } else {
         bid = auction_answer(w, is->endpoint, is->source.line, hashes, text);
         if (bid.len > 0)
@@ -715,6 +750,7 @@ on_sweep(struct gs_timer *t)
         check_guest(l);
         h2_sweep(l->mux, in->state == IN_DRAINING ? 0 : MUX_SERVER_IDLE_MS, head_ms);
     }
+    send_goaway(in);
     inbound_on_trust(in); /* certificates may have expired meanwhile */
     if (!gs_list_empty(&in->links))
         gs_loop_arm(in->worker->loop, &in->sweep, MESH_SWEEP_MS);
@@ -902,8 +938,8 @@ inbound_drain(struct inbound *in)
     inbound_take(in);
     in->state = IN_DRAINING;
     gate_close(in->gate);
-    GS_LIST_EACH(n, &in->links)
-        h2_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
+    in->owes_goaway = true;
+    send_goaway(in);
     GS_LIST_EACH_SAFE(n, &in->worker->peers.stream_conns)
         conn_drain(n);
 }

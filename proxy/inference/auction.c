@@ -124,32 +124,14 @@ auction_cancel(struct auction *a)
     gs_loop_disarm(a->exchange->worker->loop, &a->recheck);
 }
 
-/* This looks beyond the bidders, because another zone or site can take the request too. */
-static enum rivals
-rivals_of(const struct exchange *x, const struct endpoint *chosen)
-{
-    const struct subset *s = x->route.subset;
-    enum rivals found = RIVALS_NONE;
-
-    for (uint32_t i = 0; i < s->count && found != RIVALS_ELSEWHERE; i++) {
-        const struct endpoint *e = s->endpoints[i];
-
-        if (e != chosen && endpoint_serves(e, x->retries.tried.model) &&
-            x->placement->actions->may_reach(x, e))
-            found = gs_id_eq(&e->owner, &chosen->owner) ? RIVALS_ON_SAME_NODE : RIVALS_ELSEWHERE;
-    }
-    return found;
-}
-
 /* Lets the request change its instance later. `position` is the place in the queue that it
  * expects. */
 static void
-keep_movable(struct exchange *x, const struct endpoint *chosen, uint32_t position)
+keep_movable(struct exchange *x, uint32_t position)
 {
     struct placement *p = x->placement;
 
     p->claim.is_movable = p->moves < PLACEMENT_MOVES_MAX;
-    p->claim.rivals = rivals_of(x, chosen);
     p->claim.position = p->moves < RACES_MAX ? position : UINT32_MAX;
     p->claim.id = p->claim.is_movable ? (uint32_t)gs_rng_next(&x->worker->loop->rng) | 1 : 0;
 }
@@ -172,11 +154,11 @@ on_over(struct exchange *x, enum hold_result result, void *auction)
      * the prompt. Otherwise an instance on an older or distant node would get no requests at
      * all. That instance may be full, so the request must still be able to leave its queue. */
     if (!winner || (is_silent && 2 * seen_blocks <= blocks)) {
-        keep_movable(x, a->bidders[0].endpoint, UINT32_MAX);
+        keep_movable(x, UINT32_MAX);
         x->placement->actions->use(x, a->bidders[0].endpoint);
         return;
     }
-    keep_movable(x, winner->endpoint, winner->bid.position);
+    keep_movable(x, winner->bid.position);
     a->seen_blocks = seen_blocks;
     p->cached_percent = blocks > 0 ? (int)(100 * seen_blocks / blocks) : -1;
     x->placement->actions->use(x, winner->endpoint);
@@ -451,6 +433,21 @@ auction_on_wait(struct exchange *x)
                     RECHECK_MS / 2 + gs_rng_below(&loop->rng, RECHECK_MS));
 }
 
+/* An instance that leaves still finishes its work, and a stopping node takes no request back. So a
+ * request stays in its queue unless another instance can serve it. */
+static bool
+has_other_place(const struct exchange *x, const struct subset *s)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+
+        if (e->tier == TIER_HEALTHY && is_candidate(x, e, &x->retries.tried) &&
+            x->placement->actions->may_reach(x, e))
+            return true;
+    }
+    return false;
+}
+
 static void
 on_recheck(struct gs_timer *t)
 {
@@ -470,7 +467,7 @@ on_recheck(struct gs_timer *t)
     s = retries_newest_subset(x, &service) ?: x->route.subset;
     for (uint32_t i = 0; i < s->count; i++)
         current = s->endpoints[i]->slot == x->attempt.endpoint->slot ? s->endpoints[i] : current;
-    if (!current && retries_have_usable(x)) {
+    if (!current && has_other_place(x, s)) {
         leave(a); /* it has been drained, or is unhealthy */
     } else if (current && x->worker->loop->now_ms >= state->recheck_ms) {
         state->recheck_ms = x->worker->loop->now_ms + RECHECK_GAP_MS;
@@ -518,7 +515,7 @@ auction_start(struct exchange *x, const struct endpoint *picked, const struct tr
     /* There may be no choice now, but a second instance may start while the request waits. */
     if (count == 1 && all[0] == picked) {
         a->count = 0;
-        keep_movable(x, picked, UINT32_MAX);
+        keep_movable(x, UINT32_MAX);
         return false;
     }
     hashes = prefix_text(&x->placement->claim.prefix, text);

@@ -114,7 +114,7 @@ claim_text(const struct claim *c, char out[static CLAIM_TEXT])
 {
     size_t len = (size_t)(c->is_movable ? snprintf(out, CLAIM_TEXT, "%u", c->position)
                                         : snprintf(out, CLAIM_TEXT, "-"));
-    bool has_more = c->wait_s > 0 || c->id != 0 || c->rivals != RIVALS_NONE;
+    bool has_more = c->wait_s > 0 || c->id != 0;
 
     if (c->prefix.count == 0 && !has_more)
         return gs_slice(out, len);
@@ -124,8 +124,6 @@ claim_text(const struct claim *c, char out[static CLAIM_TEXT])
     len += prefix_text(&c->prefix, out + len).len;
     if (has_more)
         len += (size_t)snprintf(out + len, CLAIM_TEXT - len, " %u %u", c->wait_s, c->id);
-    if (c->rivals != RIVALS_NONE)
-        len += (size_t)snprintf(out + len, CLAIM_TEXT - len, " %u", (unsigned)c->rivals);
     return gs_slice(out, len);
 }
 
@@ -133,7 +131,6 @@ void
 claim_parse(struct gs_slice text, struct claim *out)
 {
     struct gs_slice hashes = GS_SLICE_NONE;
-    uint32_t rivals = RIVALS_NONE;
 
     out->position = out->wait_s = out->id = 0;
     out->is_movable = next_number(&text, &out->position);
@@ -141,8 +138,6 @@ claim_parse(struct gs_slice text, struct claim *out)
     (void)prefix_parse(hashes, &out->prefix);
     (void)next_number(&text, &out->wait_s);
     (void)next_number(&text, &out->id);
-    (void)next_number(&text, &rivals);
-    out->rivals = rivals <= RIVALS_ELSEWHERE ? (enum rivals)rivals : RIVALS_NONE;
 }
 
 /* Losing a free slot always counts, because another instance may still have one. A queue moves all

@@ -43,9 +43,6 @@ void bid_add_requests(struct bid *b, uint32_t count);
  * the results has a meaning. An instance without a limit counts as if it had `usual_slots`. */
 double bid_cost(const struct bid *b, uint32_t hashes, uint32_t usual_slots);
 
-/* Where the caller's node has seen other instances that could serve a request. */
-enum rivals { RIVALS_NONE, RIVALS_ON_SAME_NODE, RIVALS_ELSEWHERE };
-
 struct claim { /* what a request brings to its instance's node, in the header gossamer-placement */
     /* The caller's node has kept the request, so the instance's node may hand it back instead of
      * letting it wait. */
@@ -54,13 +51,12 @@ struct claim { /* what a request brings to its instance's node, in the header go
     uint32_t id;       /* names the request in a withdrawal; 0: there will be none */
     uint32_t wait_s;   /* how long it may wait for a slot; 0: SLOT_WAIT_MS */
     struct prefix prefix;
-    enum rivals rivals;
 };
 
-/* The text is "POSITION HASHES WAIT_S ID RIVALS". A "-" stands for no position and for no hashes,
+/* The text is "POSITION HASHES WAIT_S ID". A "-" stands for no position and for no hashes,
  * and what has its default is left out at the end. */
 #define CLAIM_FIELD "gossamer-placement"
-#define CLAIM_TEXT (38 + PREFIX_TEXT)
+#define CLAIM_TEXT (36 + PREFIX_TEXT)
 struct gs_slice claim_text(const struct claim *c, char out[static CLAIM_TEXT]);
 /* A text that is not valid gives a claim that is not movable and has no hashes. */
 void claim_parse(struct gs_slice text, struct claim *out);

@@ -299,10 +299,11 @@ load_enter(struct worker *w, const struct endpoint *e, uint64_t caller, uint32_t
 }
 
 void
-load_withdraw(struct worker *w, const struct endpoint *e, uint64_t caller, uint32_t id)
+load_withdraw(struct worker *w, const struct gs_addr *instance, uint64_t caller, uint32_t id)
 {
     struct loads *t = lock(w->proxy);
-    struct ticket *withdrawn = queue_withdraw(&get(t, w, e)->queue, caller, id);
+    struct load *l = find(t, instance);
+    struct ticket *withdrawn = l ? queue_withdraw(&l->queue, caller, id) : NULL;
 
     if (withdrawn)
         wake(t, withdrawn);

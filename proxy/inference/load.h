@@ -29,7 +29,7 @@ struct bid load_bid(struct worker *w, const struct endpoint *e, uint64_t caller,
 enum ticket_state load_enter(struct worker *w, const struct endpoint *e, uint64_t caller,
                              uint32_t id, struct stay *s);
 /* Ends the wait of the caller's request with this claim.id, if it still waits. */
-void load_withdraw(struct worker *w, const struct endpoint *e, uint64_t caller, uint32_t id);
+void load_withdraw(struct worker *w, const struct gs_addr *instance, uint64_t caller, uint32_t id);
 /* Records the request's prompt, and returns how many of its blocks the instance had seen before. */
 uint32_t load_add_prompt(struct stay *s, const struct prefix *p);
 /* Forgets the blocks that were new in load_add_prompt(), for a request that was never sent. */

@@ -51,51 +51,6 @@ is_stopping(const struct worker *w)
     return w->end > PROXY_RETIRE;
 }
 
-/* Has `e` started since the request arrived, and would the request's route and model allow it? A
- * route can tell versions apart only if the service has subsets. */
-static bool
-is_replacement(const struct exchange *x, const struct service *s, const struct endpoint *e)
-{
-    const struct endpoint *old = x->attempt.endpoint;
-
-    if (e->healthy_since_ms < x->time.started_ns / 1000000 ||
-        !gs_slice_eq(gs_slice_str(e->serving.models), gs_slice_str(old->serving.models)))
-        return false;
-    return s->subset_count == 1 || gs_slice_eq(label_version(e->labels, e->label_count),
-                                               label_version(old->labels, old->label_count));
-}
-
-/* Could the caller's node place the request elsewhere, now that its instance or this node leaves?
- * Only that node has the route and the model, but its claim is as old as the request. So this node
- * must still see another instance, or else see one that is newer than the claim. */
-static bool
-has_other_place(const struct exchange *x)
-{
-    const struct service *s = snapshot_service(x->worker->root, x->service_id);
-    bool may_be_local = !is_stopping(x->worker);
-    bool is_claimed =
-        x->placement->claim.rivals >= (may_be_local ? RIVALS_ON_SAME_NODE : RIVALS_ELSEWHERE);
-
-    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
-        const struct endpoint *e = &s->endpoints[i];
-        bool stays = e->tier == TIER_HEALTHY && (may_be_local || !e->local);
-
-        if (stays && (is_claimed || is_replacement(x, s, e)))
-            return true;
-    }
-    return false;
-}
-
-/* An instance that leaves still finishes its work, so a request without another place keeps
- * waiting for it. After a take-over, the new process is such a place. */
-static bool
-should_hand_back(const struct exchange *x, const struct endpoint *e)
-{
-    bool is_leaving = !e || e->tier != TIER_HEALTHY || is_stopping(x->worker);
-
-    return x->worker->end == PROXY_RETIRE || (is_leaving && has_other_place(x));
-}
-
 /* The end of a drain resets all connections, and a caller must then assume that its POST was
  * processed. So a wait ends a little earlier, with a response that allows a retry. */
 static void
@@ -109,8 +64,9 @@ end_before_drain(struct exchange *x)
         gs_loop_arm(w->loop, &x->attempt.timer, left_ms);
 }
 
-/* A request of this node's own callers leaves its queue by itself, in auction.c. It is moved here
- * only if it would fail otherwise. */
+/* If an instance or its node leaves, the caller's node withdraws the request (auction.c), because
+ * only that node can tell whether there is another place for it. This function acts first only if
+ * the instance must get no more requests, or a new process has taken over. */
 static void
 review(struct exchange *x)
 {
@@ -121,7 +77,8 @@ review(struct exchange *x)
     if (e && e->serving.slots + x->attempt.endpoint->serving.slots > 0)
         load_set_slots(&p->stay, e->serving.slots);
     end_before_drain(x);
-    if (p->claim.is_movable && exchange_is_for_node(x) && (is_excluded || should_hand_back(x, e)))
+    if (p->claim.is_movable && exchange_is_for_node(x) &&
+        (is_excluded || x->worker->end == PROXY_RETIRE))
         hand_back(x, "no slot is free, and the instance or its node is leaving");
     else if (p->claim.is_movable && is_excluded)
         p->actions->move(x);

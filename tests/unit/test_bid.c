@@ -132,19 +132,15 @@ claims_are_parsed(void **state)
         { MOST " 000000ab later", MOST " 000000ab" },
         { "3 - 90 7 later", "3 - 90 7" },
         { "- 000000ab 90", "- 000000ab 90 0" },
-        { "3 - 0 7 2", "3 - 0 7 2" },
-        { "3 - 0 7 3", "3 - 0 7" },
         { "3 000000a", "3" },
         { "4294967296", "-" },
         { "", "-" },
     };
-    struct claim c = {
-        true, UINT32_MAX, UINT32_MAX, UINT32_MAX, { PREFIX_HASHES_MAX }, RIVALS_ELSEWHERE
-    };
+    struct claim c = { true, UINT32_MAX, UINT32_MAX, UINT32_MAX, { PREFIX_HASHES_MAX } };
     char text[CLAIM_TEXT];
 
     (void)state;
-    assert_int_equal(claim_text(&c, text).len, 3 * strlen(MOST " ") + PREFIX_TEXT + strlen(" 2"));
+    assert_int_equal(claim_text(&c, text).len, 3 * strlen(MOST " ") + PREFIX_TEXT);
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         claim_parse(gs_slice_str(rows[i][0]), &c);
         assert_true(gs_slice_eq(claim_text(&c, text), gs_slice_str(rows[i][1])));

@@ -597,11 +597,11 @@ a_replacement_takes_the_queue_of_a_stopping_node(struct mesh *m)
     expect_replacement_within(m, 10 * SECOND);
 }
 
-/* The stopping node cannot tell whether an instance with other models would do. */
+/* With this policy, the caller's node never withdraws a request. */
 static void
 the_end_of_a_drain_hands_a_wait_back(struct mesh *m)
 {
-    m->instances[1].models = "[gemma]";
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }");
     expect_replacement_within(m, 30 * SECOND);
 }
 
@@ -620,6 +620,26 @@ another_site_takes_the_queue_of_a_stopping_node(struct mesh *m)
     expect(m, has_succeeded(c) && c->arrivals[0].at == &m->instances[1]);
     instance_release(&m->instances[0]);
     mesh_run(m, 5 * SECOND);
+}
+
+static void
+a_wait_does_not_move_to_an_ejected_instance(struct mesh *m)
+{
+    struct call *c;
+
+    whole_use_policy(m, "outlierDetection: { consecutive5xxErrors: 1, maxEjectionPercent: 100 }");
+    use_slots(m, 1);
+    instance_mood(&m->instances[1], "503");
+    for (uint32_t i = 0; i < 4; i++)
+        (void)ask(m, &(struct ask){ POST });
+    expect(m, node_ejects(&m->nodes[0], &m->instances[1]));
+    occupy(m);
+    c = enqueue(m, &(struct ask){ POST });
+    restart_node(&m->instances[0]);
+    mesh_run(m, 3 * SECOND);
+    instance_release(&m->instances[0]);
+    mesh_run(m, 5 * SECOND);
+    expect(m, has_succeeded(c));
 }
 
 /* Far more requests wait for the dying instance than the retry budget allows. */
@@ -701,5 +721,7 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE, .instances = 1 } },
     { "slots.a_reply_or_cancellation_of_mcp_needs_no_slot",
       a_reply_or_cancellation_of_mcp_needs_no_slot, .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_wait_does_not_move_to_an_ejected_instance",
+      a_wait_does_not_move_to_an_ejected_instance, .where = ONLY_THERE, .setup = { WHOLE } },
     { NULL },
 };
