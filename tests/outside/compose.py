@@ -101,6 +101,8 @@ class Project:
         run(*self.inside, "ip", "link", "set", "lo", "up")
         os.environ["DOCKER_HOST"] = f"unix://{socket}"
         stack.callback(self.down)
+        # A failed run may have left this container, and `down` does not remove those of `compose run`.
+        run(*self.inside, *PODMAN, "rm", "--force", "--ignore", "--time=0", "shop-load")
 
     def down(self):
         self.compose("--profile", "customer", "down", "--volumes", "--timeout", "0")
