@@ -117,6 +117,13 @@ class Project:
         finally:
             done.set()
             checker.join()
+        self.pin_bridges()
+
+    def pin_bridges(self):
+        """This podman gives its bridges no hardware address, so each uses the lowest one of its ports. A new container
+        can thus change it, and the others then lose the DNS until their ARP entries expire."""
+        for bridge in json.loads(run(*self.inside, "ip", "-json", "link", "show", "type", "bridge")):
+            run(*self.inside, "ip", "link", "set", bridge["ifname"], "address", bridge["address"])
 
     def check_health(self, done):
         while not done.wait(1):
