@@ -159,7 +159,8 @@ class Pod:
         return "redirect to :4141" in self.rules()
 
     def is_guarded(self):
-        return any("reject with tcp reset" in rule and "@refused" not in rule for rule in self.rules().splitlines())
+        """The other table rejects connections too, whatever the policy is."""
+        return "reject with tcp reset" in self.rules().partition("table inet gossamer_guard")[2].partition("\n}")[0]
 
     def call(self, host, port=PORT):
         self.sockets.append(self.inside(socket.create_connection, (host, port), DEADLINE_S))
