@@ -55,8 +55,8 @@ struct instance {
     bool refuses_streams;      /* its resets have the code REFUSED_STREAM */
     uint32_t reset_code;       /* of its other resets; 0: CANCEL, or INTERNAL_ERROR in a body */
     struct deed mood;          /* for requests without a deed */
-    uint32_t slots;            /* its setting on a whole node; 0: none */
-    const char *models;        /* likewise, as YAML; may be NULL */
+    uint32_t slots;            /* its setting; 0: none */
+    const char *models;        /* likewise; as YAML for a whole node; may be NULL */
     const char *model_list;    /* its response to GET /v1/models; NULL: 503 */
     struct gs_listener *listener;
     struct gs_list conns, parties; /* of HTTP; of flow.h */

@@ -42,6 +42,7 @@ build_endpoint(struct node *n, struct gs_arena *a, const char *service, const st
     e->generation = atomic_load(&slots_at(n->slots, e->slot)->generation);
     e->tier = from->tier;
     e->weight = 100;
+    e->serving = (struct serving){ from->models, from->slots };
     e->may_be_tls = n->mesh->setup.pods;
     e->protocol = n->mesh->setup.protocol;
     e->local = from->machine == n->machine;
@@ -209,6 +210,8 @@ publish(struct node *n)
     for (uint32_t i = 0; i < m->instance_count; i++) {
         if (m->instances[i].listed)
             build_endpoint(n, &b->arena, "default/tools:80", &m->instances[i], &e[count++]);
+        b->service.has_models |= m->instances[i].models != NULL;
+        b->service.has_serving |= b->service.has_models || m->instances[i].slots > 0;
     }
     b->service.ns = GS_SLICE("default");
     b->service.name = GS_SLICE("tools");

@@ -135,6 +135,47 @@ avoids_a_forbidden_endpoint(struct mesh *m, enum denial how)
     expect(m, node_counters(&m->nodes[0]).retries[RETRY_CONNECT] == 0);
 }
 
+/* The forbidden pod is always idle, so its bid would win, and draw requests out of their queues. */
+static void
+a_forbidden_endpoint_does_not_bid(struct mesh *m)
+{
+    uint64_t asked = 0;
+
+    m->instances[0].slots = m->instances[1].slots = 1;
+    begin(m);
+    forbid(m, 0, REJECTED);
+    for (uint32_t round = 0; round < 2; round++) { /* the first one finds the policy */
+        asked = node_counters(&m->nodes[0]).bids_asked;
+        for (uint32_t i = 0; i < 10; i++)
+            expect(m, call(m, CLUSTER_IP).at == &m->instances[1]);
+    }
+    expect(m, asked > 0 && node_counters(&m->nodes[0]).bids_asked - asked <= 10);
+}
+
+/* The other instance must not stand in, because llama.cpp would answer with the wrong model. */
+static void
+a_forbidden_model_is_not_replaced(struct mesh *m)
+{
+    const struct ask chat = { .method = "POST", .how = "ok", .text = "{\"model\":\"qwen3\"}" };
+    const struct call *c = call_new(m, &chat);
+    char text[256];
+    struct line *l;
+
+    m->instances[0].models = "qwen3";
+    m->instances[1].models = "gemma";
+    begin(m);
+    forbid(m, 0, REJECTED);
+    l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, CLUSTER_IP);
+    (void)snprintf(text, sizeof(text),
+                   "POST /v1/chat/completions HTTP/1.1\r\nhost: any\r\ncontent-length: %zu\r\n"
+                   "x-call: %llu\r\n\r\n%s",
+                   strlen(chat.text), (unsigned long long)c->id, chat.text);
+    line_say(l, text);
+    mesh_until(m, l->answers > 0);
+    expect(m, c->arrived == 0 && netns_sim.knocks > 0);
+    line_close(l);
+}
+
 static void
 a_rejected_endpoint_is_avoided(struct mesh *m)
 {
@@ -406,6 +447,8 @@ an_update_of_the_servers_node(struct mesh *m)
 const struct scenario_of_path pod_scenarios[] = {
     { "pods.the_application_sees_the_caller", the_application_sees_the_caller, IN_PODS },
     { "pods.an_address_reaches_only_its_pod", an_address_reaches_only_its_pod, IN_PODS },
+    { "pods.a_forbidden_endpoint_does_not_bid", a_forbidden_endpoint_does_not_bid, IN_PODS },
+    { "pods.a_forbidden_model_is_not_replaced", a_forbidden_model_is_not_replaced, IN_PODS },
     { "pods.a_rejected_endpoint_is_avoided", a_rejected_endpoint_is_avoided, IN_PODS },
     { "pods.a_dropped_endpoint_is_avoided", a_dropped_endpoint_is_avoided, IN_PODS },
     { "pods.a_changed_policy_applies_within_10_s", a_changed_policy_applies_within_10_s, IN_PODS },
