@@ -96,11 +96,13 @@ a_site_rolls_out_while_the_link_is_down(struct mesh *m)
 
 /* The east runs a good copy of the new version, to which the west's requests fail over. */
 static void
-a_failover_does_not_promote_a_broken_version(struct mesh *m)
+expect_rollback_of_broken(struct mesh *m, const char *policy)
 {
     m->instances[1].version = 2;
     mesh_publish(m);
     converge_within(m, 30 * SECOND);
+    if (policy)
+        whole_use_policy(m, policy);
     instance_mood(&m->instances[1], "503");
     for (uint32_t i = 0; i < 100; i++) /* so that it is ejected before the rollout */
         (void)ask(m, &(struct ask){ .node = &m->nodes[i % WEST] });
@@ -110,6 +112,12 @@ a_failover_does_not_promote_a_broken_version(struct mesh *m)
         mesh_run(m, 20 * MS);
     }
     expect(m, strcmp(process_rollout(m->nodes[1].process, NULL), "rolled-back") == 0);
+}
+
+static void
+a_failover_does_not_promote_a_broken_version(struct mesh *m)
+{
+    expect_rollback_of_broken(m, NULL);
 }
 
 /* Given  a stable version that is ejected in the west, and that the east serves without an error
@@ -134,6 +142,27 @@ a_failover_does_not_lower_the_bar(struct mesh *m)
     expect(m, strcmp(process_rollout(m->nodes[1].process, NULL), "rolled-back") == 0);
 }
 
+#define DISTRIBUTE                                                                                 \
+    "loadBalancer: { localityLbSetting: "                                                          \
+    "{ distribute: [{ from: west/*, to: { west/*: 50, east/*: 50 } }] } }"
+
+static void
+a_distributed_request_is_no_failover(struct mesh *m)
+{
+    m->instances[1].version = 2;
+    mesh_publish(m);
+    whole_use_policy(m, DISTRIBUTE);
+    expect(m, apply(&m->nodes[0], ROLLOUT) == 200);
+    expect(m, served_by_east(m, "GET", 750) > 100);
+    expect(m, strcmp(process_rollout(m->nodes[1].process, NULL), "promoted") == 0);
+}
+
+static void
+distribute_does_not_promote_a_broken_version(struct mesh *m)
+{
+    expect_rollback_of_broken(m, DISTRIBUTE);
+}
+
 /* The east fails to reach the west, and publishes that as evidence. */
 static void
 failures_in_the_other_site_eject_nothing_here(struct mesh *m)
@@ -150,13 +179,14 @@ failures_in_the_other_site_eject_nothing_here(struct mesh *m)
     expect(m, !node_ejects(&m->nodes[1], &m->instances[0]));
 }
 
-#define SCENARIO(run)                                                                              \
+#define SCENARIO(run, ...)                                                                         \
     {                                                                                              \
         "sites." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                   \
             WHOLE,                                                                                 \
             .nodes = 5,                                                                            \
             .instances = 5,                                                                        \
-            .sites = sites                                                                         \
+            .sites = sites,                                                                        \
+            __VA_ARGS__                                                                            \
         }                                                                                          \
     }
 
@@ -167,6 +197,8 @@ const struct scenario_of_path site_scenarios[] = {
     SCENARIO(a_site_rolls_out_while_the_link_is_down),
     SCENARIO(a_failover_does_not_promote_a_broken_version),
     SCENARIO(a_failover_does_not_lower_the_bar),
+    SCENARIO(a_distributed_request_is_no_failover, .zones = sites),
+    SCENARIO(distribute_does_not_promote_a_broken_version, .zones = sites),
     SCENARIO(failures_in_the_other_site_eject_nothing_here),
     { NULL },
 };
