@@ -30,7 +30,7 @@ if is_variable('gossamer')
     with_a_bug = executable('gossamer_with_a_bug', 'net/record_bugs.c', 'net/small_kernel.c', 'net/wrong_belief.c',
         objects: gossamer.extract_all_objects(recursive: false),
         dependencies: mesh_dep,
-        link_args: '-Wl,--wrap=body_writer_data,--wrap=build_routes,--wrap=endpoints_check,--wrap=netlink_put_text,--wrap=policy_validate')
+        link_args: '-Wl,--wrap=body_writer_data,--wrap=build_routes,--wrap=endpoints_check,--wrap=getifaddrs,--wrap=netlink_put_text,--wrap=policy_validate')
     foreach name, files_of : net_groups
         paths = []
         foreach f : files_of

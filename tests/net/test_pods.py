@@ -723,6 +723,15 @@ def test_a_small_kernel_captures_the_addresses_of_a_pod_and_no_others(small_kern
         assert not reaches(plain, "10.8.0.78") and not reaches(None, "10.8.0.78", PROBE_PORT)
 
 
+def test_a_pod_whose_addresses_cannot_be_read_stays_captured(small_kernel):
+    machine = small_kernel
+    web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    machine.run()
+    web.inside(sh, "ip address add 10.8.0.66/24 dev eth0 label eth0:unread")  # see small_kernel.c
+    wait_for("the finding", lambda: "cannot list the pod" in str(machine.findings()))
+    assert plain.call(web.ip).is_proxied
+
+
 def test_a_bound_socket_keeps_its_device_and_address(machine):
     def call(host, device=b"", address=None):
         s = client.inside(socket.socket, socket.AF_INET6 if ":" in host else socket.AF_INET)
