@@ -56,7 +56,7 @@ def haproxy(stack, folder, address, files):
 argparse.ArgumentParser(description=__doc__).parse_args()
 with contextlib.closing(Mesh()) as mesh, contextlib.ExitStack() as stack:
     node, ed, ec = mesh.node(proxy={"workers": 1}), mesh.folder / "ed", mesh.folder / "ec"
-    ours = Issuer.of_mesh(mesh.key, node.cli("identity", "bundle")[0]).write(ed, NAME, key=Ed25519PrivateKey.generate())
+    ours = Issuer.of_mesh(mesh.key, node.cli("node", "identity", "bundle")[0]).write(ed, NAME, key=Ed25519PrivateKey.generate())
     servers = {"gossamer": (node.process.pid, node.inbound, ours),
                "HAProxy, Ed25519": haproxy(stack, ed, (node.host, 5443), ours),
                "HAProxy, P-256": haproxy(stack, ec, (node.host, 5444), Issuer().write(ec, NAME))}

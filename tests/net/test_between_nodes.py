@@ -265,7 +265,7 @@ def frame(kind, flags, stream, payload=b""):
 
 def as_member(n, terms=None):
     """A connection to the inbound port, with a certificate of the mesh. terms: of a limited node."""
-    issuer = Issuer.of_mesh(n.config["gossip"]["key_file"], n.cli("identity", "bundle")[0])
+    issuer = Issuer.of_mesh(n.config["gossip"]["key_file"], n.cli("node", "identity", "bundle")[0])
     svid = n.folder / "svid", "spiffe://cluster.local/node/stranger"
     files = issuer.write_limited(*svid, n.config["gossip"]["key_file"], terms) if terms else issuer.write(*svid)
     c = Client(n.inbound)

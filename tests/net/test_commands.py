@@ -17,10 +17,10 @@ from lib.gossamer import cli, documents, routes, subsets
 from lib.wait import BIN, DEADLINE_S, environment
 
 NEEDS_NODE = [
-    "get", "services", "endpoints", "stat", "members", "events", "leave", "analyze",
+    "get", "services", "endpoints", "stat", "members", "events", "node leave", "analyze",
     "explain GET http://tools/", "split tools v1=1", "drain tools", "undrain tools",
     "weight tools/n1 1", "rollback vs tools", "delete vs tools", "debug log", "debug blocks",
-    "edges", "top", "tap"
+    "edges", "edges --watch", "tap"
 ]
 
 

@@ -124,7 +124,7 @@ def test_the_systemd_example(copy, tmp_path):
         run += ["--set", f"{key}={value}"]
     with running("demo", "serve", "--name", "web", "--listen", f"{host}:8080"), running(*run):
         wait_for("the socket", lambda: os.path.exists(sock))
-        cli("open", "--socket", sock)
+        cli("node", "open", "--socket", sock)
         wait_for("web to be healthy", lambda: "healthy" in cli("endpoints", "--socket", sock)[0])
         with Client((host, 4140)) as c:
             assert c.ask(host="web").status == 200

@@ -284,7 +284,7 @@ def test_a_name_of_the_mesh_never_passes_through(mesh):
         b = mesh.node([service("localhost", v1=mesh.app("b"))])
         assert a.ask(target="http://localhost/").body == b"b"
         assert "it has port 80" in a.ask(target=url).get("Proxy-Status")
-        b.cli("leave")
+        b.cli("node", "leave")
         b.wait()
         wait_for("the service to go", lambda: not a.states("localhost"))
         a.stop()

@@ -23,7 +23,7 @@ def node(shared):
 
 
 def bundle(node):
-    return node.cli("identity", "bundle")[0]
+    return node.cli("node", "identity", "bundle")[0]
 
 
 def connect(node, files=None, alpn="h2"):
@@ -45,7 +45,7 @@ def test_the_default_is_mutual_tls_with_a_fixed_root(shared, node, tmp_path):
     assert hashlib.sha256(bundle(node).encode()).hexdigest()[:32] == "a45421787296ad8c6c948442671109b5"
     certificate, data = connect(node, Issuer.of_mesh(shared.key, bundle(node)).write(tmp_path, WEB))
     assert data and certificate["subjectAltName"] == (("URI", "spiffe://cluster.local/node/n1"), )
-    assert "spiffe://cluster.local/ns/default/sa/tools" in node.cli("identity")[0]
+    assert "spiffe://cluster.local/ns/default/sa/tools" in node.cli("node", "identity")[0]
 
 
 def test_each_refusal_has_its_counter_and_one_log_line(shared, node, tmp_path):
@@ -90,9 +90,9 @@ def test_rotate_export_and_ban(mesh):
     assert [(c["result"], "keys export" in c["message"]) for c in b.json("check")["check"]
             if c["name"].startswith("key")][-1:] == [("ok", True)]
     assert "already used" in a.cli("keys", "rotate", "--to", mesh.key, code=1)[1]
-    assert "cannot ban itself" in a.cli("ban", "n1", code=1)[1]
+    assert "cannot ban itself" in a.cli("keys", "ban", "n1", code=1)[1]
     assert c.ask().status == 200
-    assert {k["node"]: k["new_key"] for k in a.json("ban", "n3")["keys"]} == {"n1": "yes", "n2": "yes", "n3": "banned"}
+    assert {k["node"]: k["new_key"] for k in a.json("keys", "ban", "n3")["keys"]} == {"n1": "yes", "n2": "yes", "n3": "banned"}
     wait_for("the ban", lambda: c.ask().status == 503 and b.logged("member.banned", name="n3"))
     c.kill()
     b.stop()
@@ -104,7 +104,7 @@ def test_a_ban_fails_if_a_node_joins_while_the_operator_reads(mesh):
     a, _ = mesh.node(), mesh.node()
     key = a.cli("keys", "export")
     terminal, other_end = pty.openpty()
-    with subprocess.Popen([BIN, "ban", "n2", "--socket", a.socket], stdin=other_end, stdout=other_end,
+    with subprocess.Popen([BIN, "keys", "ban", "n2", "--socket", a.socket], stdin=other_end, stdout=other_end,
                           stderr=subprocess.PIPE, text=True) as command:
         os.close(other_end)
         shown = b""

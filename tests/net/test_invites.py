@@ -46,7 +46,7 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     assert b.ask(host="db").status == 200
     assert any(e["event"] == "record.arrived" and e.get("invite") == "a4" for e in a.json("events")["events"])
     assert "invite        a4\nruns          default/tools" in b.cli("node", "identity")[0]
-    for command in ("keys", "export"), ("keys", "rotate"), ("ban", "n1"), ("invite", "a5"):
+    for command in ("keys", "export"), ("keys", "rotate"), ("keys", "ban", "n1"), ("invite", "a5"):
         assert "is a limited node" in b.cli(*command, code=1)[1]
 
     twin, _ = invited(mesh, text, name="twin")
@@ -70,7 +70,7 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
     send_a_new_key(b, a)
     wait_for("a line in the log", lambda: a.logged("peer.denied", invite="a4"))
 
-    a.cli("ban", "a4")
+    a.cli("keys", "ban", "a4")
     wait_for("the ban", lambda: b.ask(host="db").status == 503)
     assert "may run" not in a.cli("members")[0]
     b.kill()
@@ -187,9 +187,9 @@ def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
     group[0].write()
     assert "invite agents --nodes 9 --runs" in cli("check", "--pre", "-c", str(group[0].file), code=1)[0]
     assert "need a node to ban" in a.request("POST", "/api/v1/keys/rotate?group=true")[1].decode()
-    assert "add --group" in a.cli("ban", first, code=1)[1]
-    assert "gossamer invite agents --nodes 9 --runs ai/coder" in a.cli("ban", first, "--only")[0]
-    assert {k["node"]: k["new_key"] for k in a.json("ban", second, "--group")["keys"]} == {
+    assert "add --group" in a.cli("keys", "ban", first, code=1)[1]
+    assert "gossamer invite agents --nodes 9 --runs ai/coder" in a.cli("keys", "ban", first, "--only")[0]
+    assert {k["node"]: k["new_key"] for k in a.json("keys", "ban", second, "--group")["keys"]} == {
         "n1": "yes", first: "banned", second: "banned"}
 
 

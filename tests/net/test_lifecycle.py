@@ -262,7 +262,7 @@ def test_a_node_that_lost_its_policy_stays_closed(mesh):
     expect_closed(n)
     n.stop()  # which writes a valid file
     expect_closed(n)
-    n.cli("open")
+    n.cli("node", "open")
     n.stop()
     n.start()
 
@@ -303,7 +303,7 @@ def test_a_damaged_state_file_is_renamed(mesh, name):
     n.state.joinpath(name).write_bytes(b"damaged")
     if name == "mesh.state":
         expect_closed(n)
-        n.cli("open")
+        n.cli("node", "open")
     else:
         n.start()
     bad, = n.state.glob(f"{name}.bad.*")

@@ -181,7 +181,7 @@ def test_a_stopped_node_is_restarting(mesh):
 
 def test_leave(mesh):
     n1, n2 = mesh.node(), mesh.node()
-    assert n2.json("leave")["left"] is True
+    assert n2.json("node", "leave")["left"] is True
     n2.wait()
     mesh.wait_members(n2="left")
     n2.start()
@@ -260,18 +260,18 @@ def test_open_and_forget(mesh):
     n1 = mesh.node(start=False, gossip={"join": ["localhost:1"]}).spawn()
     wait_for("n1 to run", lambda: n1.logged("node.started"))
     assert "gossamer node open" in n1.cli("check", code=1)[0]
-    n1.cli("open")
+    n1.cli("node", "open")
     assert n1.is_ready()
     n2 = mesh.node()
-    assert "is not dead" in n1.cli("forget", "n2", code=1)[1]
+    assert "is not dead" in n1.cli("node", "forget", "n2", code=1)[1]
     n2.kill()
     mesh.wait_members(n2="dead")
-    n1.cli("forget", "n2")
+    n1.cli("node", "forget", "n2")
     assert [m["name"] for m in n1.json("members")["members"]] == ["n1"]
 
 
 def test_copies_of_a_state_directory(mesh):
-    """A clone gets a new id. After `state new-mesh`, a copy keeps the policy and stays outside."""
+    """A clone gets a new id. After `node new-mesh`, a copy keeps the policy and stays outside."""
     n1 = mesh.node()
     mesh.apply(n1, note("a", "b"))
     clone, copy = mesh.node(start=False), mesh.node(start=False)
@@ -283,8 +283,8 @@ def test_copies_of_a_state_directory(mesh):
     wait_for("its second start", lambda: len(clone.logged("node.started")) == 2)
     mesh.wait_members()
     assert n1.logged("member.cloned", address="%s:%d" % n1.gossip, clone="%s:%d" % clone.gossip)
-    assert "used by another" in cli("state", "new-mesh", str(n1.state), code=1)[1]
-    cli("state", "new-mesh", str(copy.state))
+    assert "used by another" in cli("node", "new-mesh", str(n1.state), code=1)[1]
+    cli("node", "new-mesh", str(copy.state))
     copy.spawn()
     for n in (n1, copy):
         wait_for("the error", lambda: n.logged("mesh.other"))
@@ -323,10 +323,10 @@ def test_an_id_never_means_the_node_that_has_it_as_its_name(mesh):
     assert victim.name in n1.cli("debug", "block", meant)[0]
     n1.cli("debug", "unblock", meant)
     assert f"{victim.name}:banned" in {f"{r['node']}:{r['new_key']}" for r in n1.json("keys", "rotate", "--dry-run", "--without", meant)["keys"]}
-    thief.cli("leave")
+    thief.cli("node", "leave")
     thief.wait()
     mesh.wait_members(**{meant: "left"})
-    assert "is not dead" in n1.cli("forget", meant, code=1)[1]
+    assert "is not dead" in n1.cli("node", "forget", meant, code=1)[1]
 
 
 def test_a_wrong_clock_is_reported(mesh):
@@ -362,7 +362,7 @@ def test_machines_of_a_group_come_and_go(mesh):
         n.kill()
     mesh.wait_members(n2="left", n3="dead", n4="dead")
     assert len(re.findall(r"\bn3\b", n1.cli("check")[0])) == 2  # a random path may contain it too
-    n1.cli("forget", "--dead")
+    n1.cli("node", "forget", "--dead")
     assert "dead" not in [m["state"] for m in n1.json("members")["members"]]
 
 

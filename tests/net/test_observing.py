@@ -39,7 +39,7 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     assert [(r["requests"], r["failed"], r["p50_ms"] > 0) for r in rows] == [(3, 2, True)] * 2
     assert {r["node"] for r in bare.json("stat")["stat"]} == {"n1", "n2", "n3"}
     assert {r["node"] for r in bare.json("stat", "--local")["stat"]} == {"n3"}
-    assert "default/agent" in bare.cli("top")[0]
+    assert "default/agent" in bare.cli("edges", "--watch")[0]
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="the rule is only for root")

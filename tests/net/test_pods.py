@@ -468,7 +468,7 @@ def test_a_node_that_is_not_ready_holds_only_meshed_pods(machine):
     wait_for("the entry", lambda: machine.has_entry() and (machine.node.state / "meshed-namespaces").exists())
     held, refused = new.add(), plain.add("/proc/1/ns/net")
     assert (refused.wait(), plain.add().wait(), held.poll(), machine.ready(parent).returncode) == (0, 0, None, 1)
-    machine.node.cli("open")
+    machine.node.cli("node", "open")
     assert held.wait() == 0 and new.is_captured()
 
 
@@ -1279,7 +1279,7 @@ def test_refusals_outlast_an_update_but_not_their_node(machine):
     os.kill(children(new)[0], signal.SIGKILL)
     wait_for("another node", lambda: len(machine.node.logged("node.started")) == 3)
     assert not is_refused(client) and not machine.node.api("GET", "capture")["refused"]
-    machine.node.cli("open")
+    machine.node.cli("node", "open")
     wait_for("the refusal", lambda: is_refused(client))
 
 

@@ -167,7 +167,7 @@ def test_only_a_full_member_is_believed_about_the_state_of_another_node(t, share
 
 
 def test_a_node_survives_its_death_at_the_highest_boot_and_incarnation(t, shared):
-    for states in [wire.DEAD], [wire.DEAD, wire.LEFT]:  # `gossamer forget` sends the second
+    for states in [wire.DEAD], [wire.DEAD, wire.LEFT]:  # `gossamer node forget` sends the second
         true = settled(t, shared)
         boot = max(wire.ceiling(), true.boot + 1)
         lies = [wire.claim(t.victim_id, s, boot, wire.INCARNATION_MAX, t.x.id) for s in states]

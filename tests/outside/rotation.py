@@ -174,7 +174,7 @@ class Upgrade(MeshKey):
 
     def ban_a_node(self):
         banned = self.mesh.node()
-        self.mesh.nodes[0].cli("ban", banned.name)
+        self.mesh.nodes[0].cli("keys", "ban", banned.name)
         banned.stop()
         self.mesh.nodes.remove(banned)
         self.mesh.apply(self.mesh.nodes[0], gossamer.note("kept", "from the previous version"))

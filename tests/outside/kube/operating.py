@@ -18,7 +18,7 @@ def commands():
     """commands through `kubectl exec`, metrics, and what `check` finds"""
     ns, _, callers = changes.web_and_clients("commands")
     callers[0].call(changes.WEB, 10)
-    for command in ["version", "members", "services", "endpoints", "stat", "edges", "events", "why", "get", "analyze", "identity", "authz",
+    for command in ["version", "members", "services", "endpoints", "stat", "edges", "events", "why", "get", "analyze", "node identity", "authz",
                     "config show", f"explain GET http://web.{ns}/", "keys rotate --yes", "check --wait 80s"]:
         status, output = lab.attempt(*EXEC, *command.split())
         report(command, status == 0, output if status else "")
@@ -111,7 +111,7 @@ def vm():
             expect("a route from kubectl applies on the VM", call, " 418$")
             kubectl("-n", ns, "delete", "virtualservice", "web")
             expect("and so does its deletion", call, " 200$")
-        lab.attempt(lab.HERE / "cluster", "node", 0, *command, "leave")
+        lab.attempt(lab.HERE / "cluster", "node", 0, *command, "node", "leave")
 
 
 def ingress():

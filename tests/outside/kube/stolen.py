@@ -96,7 +96,7 @@ def thief(ns):
     with lab.beside(*command, "run", "-c", folder / "gossamer.yaml"):
         lab.wait("the thief to find vault", lambda: "healthy" in run("endpoints", "vault", "-n", ns))
         yield lambda: on_node(0, f"curl -sSm9 -w ' %{{http_code}}' -H 'Host: vault.{ns}' http://127.0.0.1:5150/"), allow_all
-        run("leave")
+        run("node", "leave")
 
 
 def logged(node, text):
