@@ -13,8 +13,7 @@ extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_ban, cmd_capt
     cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_exec, cmd_explain, cmd_forget, cmd_get,
     cmd_identity, cmd_install, cmd_invite, cmd_invites, cmd_keys, cmd_leave, cmd_limits, cmd_cost,
     cmd_members, cmd_new_mesh, cmd_open, cmd_pods, cmd_register, cmd_rollback, cmd_rollout, cmd_run,
-    cmd_services, cmd_split, cmd_stat, cmd_tap, cmd_top, cmd_undrain, cmd_version, cmd_weight,
-    cmd_why;
+    cmd_services, cmd_split, cmd_stat, cmd_tap, cmd_undrain, cmd_version, cmd_weight, cmd_why;
 
 static const struct command cmd_node = {
     .name = "node",
@@ -47,7 +46,7 @@ static const struct command *const commands[] = {
      * elsewhere, or they are former names that still work. */
     CLI_HEADING(NULL),
     &cmd_version, &cmd_deregister, &cmd_undrain, &cmd_invites,
-    &cmd_top, &cmd_leave, &cmd_forget, &cmd_open, &cmd_state, &cmd_ban, &cmd_identity,
+    &cmd_leave, &cmd_forget, &cmd_open, &cmd_state, &cmd_ban,
     NULL
 };
 /* clang-format on */

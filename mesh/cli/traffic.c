@@ -17,7 +17,7 @@ enum by { BY_SERVICE, BY_NODE, BY_CALLER, BY_VERSION, BY_TOOL, BY_DEFAULT };
 static struct {
     const char *ns;
     uint32_t by;
-    bool local, watch, once;
+    bool local, watch;
     struct list_period period;
 } given = { .by = BY_DEFAULT };
 
@@ -451,7 +451,7 @@ print_busiest(struct ask *a, size_t rows_max)
 static int
 watch(struct invocation *in)
 {
-    bool repeats = !given.once && isatty(STDOUT_FILENO);
+    bool repeats = isatty(STDOUT_FILENO);
     int code;
 
     do {
@@ -558,25 +558,4 @@ const struct command cmd_edges = {
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(edges_options),
     .run = run_edges,
-};
-
-static const struct cli_option top_options[] = {
-    TRAFFIC_OPTIONS,
-    { 0, "once", CLI_SWITCH, &given.once, NULL, "print one table, also on a terminal" },
-};
-
-static int
-run_top(struct invocation *in)
-{
-    given.watch = wants_text(&in->ask);
-    return run_edges(in);
-}
-
-const struct command cmd_top = {
-    .name = "top",
-    .summary = "watch the busiest callers and services",
-    .help = "The former name of gossamer edges --watch.",
-    .operands = { "[SERVICE]", 0, 1 },
-    CLI_OPTIONS(top_options),
-    .run = run_top,
 };

@@ -38,7 +38,7 @@ def test_every_command_has_help():
 
 def test_former_names_still_work():
     for old, new in [("state new-mesh", "node new-mesh"), ("ban", "keys ban"),
-                     *((name, f"node {name}") for name in ("identity", "leave", "forget", "open"))]:
+                     *((name, f"node {name}") for name in ("leave", "forget", "open"))]:
         assert cli(*old.split(), "--help") == cli(*new.split(), "--help")
     assert cli("version") == cli("--version")
 
