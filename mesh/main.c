@@ -21,12 +21,6 @@ static const struct command cmd_node = {
     .commands = CLI_COMMANDS(&cmd_identity, &cmd_leave, &cmd_forget, &cmd_open, &cmd_new_mesh),
 };
 
-static const struct command cmd_state = {
-    .name = "state",
-    .summary = "the former group of new-mesh",
-    .commands = CLI_COMMANDS(&cmd_new_mesh),
-};
-
 /* clang-format off */
 static const struct command *const commands[] = {
     CLI_HEADING("Get started"),
@@ -43,10 +37,10 @@ static const struct command *const commands[] = {
     CLI_HEADING("Manage nodes and access"),
     &cmd_members, &cmd_node, &cmd_invite, &cmd_keys, &cmd_authz,
     /* The commands from here on get no line of their own in the help. Either the help mentions them
-     * elsewhere, or they are former names that still work. */
+     * elsewhere, or they are short for a command of a group. */
     CLI_HEADING(NULL),
     &cmd_version, &cmd_deregister, &cmd_undrain, &cmd_invites,
-    &cmd_leave, &cmd_forget, &cmd_open, &cmd_state, &cmd_ban,
+    &cmd_leave, &cmd_forget, &cmd_ban,
     NULL
 };
 /* clang-format on */

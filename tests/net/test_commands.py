@@ -36,10 +36,9 @@ def test_every_command_has_help():
     assert cli("help", "keys", "rotate") == cli("keys", "rotate", "--help")
 
 
-def test_former_names_still_work():
-    for old, new in [("state new-mesh", "node new-mesh"), ("ban", "keys ban"),
-                     *((name, f"node {name}") for name in ("leave", "forget", "open"))]:
-        assert cli(*old.split(), "--help") == cli(*new.split(), "--help")
+def test_short_names_work():
+    for group, name in ("keys", "ban"), ("node", "leave"), ("node", "forget"):
+        assert cli(name, "--help") == cli(group, name, "--help")
     assert cli("version") == cli("--version")
 
 

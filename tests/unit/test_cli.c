@@ -279,7 +279,7 @@ test_dispatch(void **state)
 }
 
 static void
-test_groups_and_old_names(void **state)
+test_groups_and_short_names(void **state)
 {
     (void)state;
     assert_int_equal(dispatch("node leave"), 42);
@@ -513,7 +513,7 @@ main(void)
         cmocka_unit_test(test_too_many_of_one_option),
         cmocka_unit_test(test_help),
         cmocka_unit_test(test_dispatch),
-        cmocka_unit_test(test_groups_and_old_names),
+        cmocka_unit_test(test_groups_and_short_names),
         cmocka_unit_test(test_options_before_the_command),
         cmocka_unit_test(test_help_of_a_verb),
         cmocka_unit_test(test_json_as_yaml),
