@@ -3,8 +3,8 @@
  * nodes.
  *
  *     GET /api/v1/why[?id=&since=&until=&service=&namespace=]  {"why": [...], "missing"}
- *     GET /api/v1/requests, /api/v1/examples                   {"why": [...]}: of this node
- *     GET /api/v1/why?slow=true&..., /api/v1/slowest           the same for the slowest requests
+ *     GET /api/v1/requests[?...]                               {"why": [...]}: of this node
+ *     GET /api/v1/why?slow=true&..., requests?slow=true&...    the same for the slowest requests
  *
  * id: a request id or a trace id, or its beginning. It finds slow requests, too.
  *
@@ -65,26 +65,15 @@ api_why(struct node *n, struct admin_call *c, const struct admin_request *r)
         return;
     gather_start(n, c,
                  &(struct gather){ .list = "why",
-                                   .path = gather_path(r, f.is_slow ? "slowest?" : "requests?"),
+                                   .path = gather_path(r, "requests?"),
                                    .local = write_requests,
                                    .arg = &f,
                                    .node_key = "at" });
 }
 
-/* Other nodes ask for the slowest requests under this separate route, because of older builds. If
- * one of those were asked at /api/v1/requests, it would ignore slow=true, and respond with its
- * failed requests. An older build does not have this route, so its node is listed as missing
- * instead. */
+/* Nodes of version 0.4.0 ask for the slowest requests under this route, with slow=true. */
 void
 api_slowest(struct node *n, struct admin_call *c, const struct admin_request *r)
-{
-    api_requests(n, c, r);
-}
-
-/* An alias for older nodes. Builds up to commit e20200cb use this route if the question has a
- * period or a service. */
-void
-api_examples(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     api_requests(n, c, r);
 }
