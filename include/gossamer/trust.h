@@ -25,9 +25,6 @@ struct trust_member {
     struct gs_addr inbound, gossip;
     enum trust_level level;
     uint64_t principal; /* with TRUST_ISSUED: trust_principal_hash() of the member's SPIFFE ID */
-    /* With TRUST_ISSUED: the member also proves its node key in each handshake
-     * (mesh/base/tls/node_proof.c). Builds up to e20200cb may not do that. */
-    bool proves_key;
     bool live;
     bool limited; /* the member has an invite (grant.h), and never gets the mesh key */
     /* The member is limited, and the terms (name and services) that it announces differ from those
@@ -158,8 +155,8 @@ bool trust_is_full(const struct trust *t, const struct trust_peer *p);
 bool trust_is_far(const struct trust *t, const struct trust_peer *p);
 /* Returns the member that the peer has proven to be, or NULL. With TRUST_ISSUED, several machines
  * can have one SPIFFE ID, so the peer's proof of its node key decides. If the peer has sent no
- * proof, we look for a member that announces the peer's SPIFFE ID. That member must be a limited
- * node, or run a build that cannot send proofs yet. */
+ * proof, we look for a limited member that announces the peer's SPIFFE ID. So a peer without a
+ * proof never counts as a full node. */
 const struct trust_member *trust_member_of(const struct trust *t, const struct trust_peer *p);
 /* Some tables limit how much room all nodes of one invite may use together. For a limited node,
  * both functions return the key under which those tables count it (terms_share() in grant.h). They

@@ -277,7 +277,6 @@ read_meta(struct keychain *k, struct holder *h, const struct codec_meta *meta)
     h->member.level = announced[META_LEVEL] < TRUST_ISSUED ? (enum trust_level)announced[META_LEVEL]
                                                            : TRUST_ISSUED;
     h->member.principal = announced[META_PRINCIPAL];
-    h->member.proves_key = announced[META_PROVES_KEY] != 0;
     h->invites = announced[META_INVITES];
     h->number = announced[META_KEY_NUMBER];
     /* The mesh accepts plaintext as long as any member announces that trust level. A limited node

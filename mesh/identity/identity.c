@@ -813,7 +813,6 @@ identity_follow(struct identity *i, struct gs_slice exported)
         m->gossip = known->gossip;
         m->level = known->level;
         m->principal = known->principal;
-        m->proves_key = known->proves_key;
         m->live = known->live;
         m->place = known->place;
     }

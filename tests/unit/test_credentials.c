@@ -200,6 +200,8 @@ an_issued_connection_ends_with_its_root_or_an_hour_after_expiry(void **state)
     assert_int_equal(trust_judge(t, &p, 3601001), TRUST_DRAIN);
     assert_false(trust_is_node(t, &p));
     t->items[0].principal = trust_principal_hash(p.principal);
+    assert_false(trust_is_node(t, &p)); /* a full node must prove its key */
+    t->items[0].limited = true;
     assert_true(trust_is_node(t, &p));
     trust_unref(t);
 }

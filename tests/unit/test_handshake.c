@@ -218,17 +218,16 @@ issued_trust(uint8_t node, struct credentials *c)
 
 /* Two members announce the same SPIFFE ID. The client is the limited one. */
 static struct trust *
-trust_with_twins(size_t full_at, bool full_proves)
+trust_with_twins(size_t full_at)
 {
     struct trust *t = issued_trust(SERVER, issue(2, NODE));
     struct trust_member *full = &t->items[full_at];
 
     t->count = 2;
     t->items[1] = t->items[0];
-    t->items[1 - full_at].limited = t->items[1 - full_at].proves_key = true;
+    t->items[1 - full_at].limited = true;
     memset(&full->id, full_at ? 0xff : 0, sizeof(full->id)); /* members are sorted by id */
     full->id.bytes[1] = 1;
-    full->proves_key = full_proves;
     return t;
 }
 
@@ -238,17 +237,15 @@ the_role_follows_from_the_key_and_not_from_the_name(void **state)
     const struct trust_peer no_proof = { TRUST_ISSUED, .principal = GS_SLICE(NODE) };
 
     (void)state;
-    for (size_t i = 0; i < 4; i++) {
-        bool is_upgraded = i / 2;
-        struct trust *t = trust_with_twins(i % 2, is_upgraded);
+    for (size_t i = 0; i < 2; i++) {
+        struct trust *t = trust_with_twins(i);
 
         assert_int_equal(shake(issued_trust(CLIENT, issue(3, NODE)), NULL, trust_ref(t)), LIMITED);
         assert_int_equal(shake(issued_trust(SIBLING, issue(3, NODE)), NULL, trust_ref(t)),
                          STRANGER);
-        /* A full node of an earlier build sends no proof, and must keep its role. */
-        assert_int_equal(trust_is_full(t, &no_proof), !is_upgraded);
-        t->items[1 - i % 2].principal = 0; /* hiding its name does not help the limited node */
-        assert_int_equal(trust_is_node(t, &no_proof), !is_upgraded);
+        assert_false(trust_is_full(t, &no_proof));
+        t->items[1 - i].principal = 0; /* hiding its name does not help the limited node */
+        assert_false(trust_is_node(t, &no_proof));
         trust_unref(t);
     }
 }
@@ -261,7 +258,6 @@ the_server_proves_its_key_too(void **state)
     for (uint8_t server = SERVER; server <= SIBLING; server += SIBLING - SERVER) {
         struct trust *client = issued_trust(CLIENT, issue(3, NODE));
 
-        client->items[0].proves_key = true;
         (void)shake(client, NULL, issued_trust(server, issue(2, NODE)));
         assert_int_equal(client_refusal, server == SERVER ? REASON_NONE : REASON_TLS_OTHER_NODE);
     }

@@ -42,8 +42,7 @@ check_name(const struct tls *t, const struct svid *s)
         return gs_id_eq(&proven, &p->node) ? REASON_NONE : REASON_TLS_OTHER_NODE;
     if (!called || called->principal != trust_principal_hash(p->principal))
         return REASON_TLS_OTHER_NAME;
-    return !called->proves_key || gs_id_eq(&t->proven, &p->node) ? REASON_NONE
-                                                                 : REASON_TLS_OTHER_NODE;
+    return gs_id_eq(&t->proven, &p->node) ? REASON_NONE : REASON_TLS_OTHER_NODE;
 }
 
 static enum reason

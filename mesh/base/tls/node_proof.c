@@ -16,8 +16,7 @@
  * could relay the proof to another server. */
 #include "mesh/base/tls/parts.h"
 
-/* The types of the two TLS extensions, from the range for private use. Builds up to commit e20200cb
- * have only the first, and ignore the second. */
+/* The types of the two TLS extensions, from the range for private use. */
 #define CLIENT_PROOF 0xff67
 #define SERVER_PROOF 0xff68
 #define KEY_BYTES 32

@@ -142,11 +142,10 @@ trust_member_of(const struct trust *t, const struct trust_peer *p)
         return found && found->listing != TRUST_BANNED ? found : NULL;
     }
     principal = trust_principal_hash(p->principal);
-    for (size_t i = 0; i < t->count && (!found || found->limited); i++) {
+    for (size_t i = 0; i < t->count; i++) {
         const struct trust_member *m = &t->items[i];
 
-        if (m->principal == principal && m->listing != TRUST_BANNED &&
-            (m->limited || !m->proves_key))
+        if (m->principal == principal && m->listing != TRUST_BANNED && m->limited)
             found = m;
     }
     return found;

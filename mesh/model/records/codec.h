@@ -50,7 +50,8 @@ enum meta_identity {
      * key, but they do have the gossip keys. */
     META_GOSSIP_PROOF,
     META_NEXT_GOSSIP_PROOF,
-    /* 1 if the node uses issued certificates, and its handshakes with them prove its node id. */
+    /* 1 if the node uses issued certificates, and its handshakes with them prove its node id.
+     * Only nodes of version 0.4.0 read this. Without it, they would not demand the proof. */
     META_PROVES_KEY,
     /* The invite_table_digest() of the node's table of invites. Only full nodes publish it. */
     META_INVITES,
