@@ -98,7 +98,7 @@ keychain_write(const struct keychain *k, struct gs_buf *out)
     for (size_t i = k->limited ? 0 : count_saved_keys(k); i-- > 0;)
         gs_buf_put(out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
     /* Append the ids of the full members that were removed from the mesh. No length precedes these
-     * ids. They end with the id zero, or at the end of the data. */
+     * ids. They end with the id zero. */
     for (size_t i = 0; i < k->holders.count; i++) {
         if (k->holders.items[i].removed && !k->holders.items[i].member.limited)
             gs_buf_put(out, &k->holders.items[i].member.id, sizeof(struct gs_id));
@@ -177,10 +177,6 @@ read_limited(struct keychain *k, uint64_t now_ms, uint64_t since_wall_ms, struct
         if (!c->failed)
             keychain_install_share(k, now_ms, since_wall_ms, share, &grant);
     }
-    /* A file that was written by a build up to commit e20200cb ends here, without a table of
-     * invites. */
-    if (c->failed || c->rest.len == 0)
-        return;
     invite_table_clear(&k->invites);
     if (!invite_table_read(cursor_bytes(c, DOOR_HANDOUT_MAX), &k->invites))
         c->failed = true;
@@ -216,18 +212,17 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
         if (!c->failed)
             keychain_install(k, now_ms, since_wall_ms, (const uint8_t *)key.ptr);
     }
-    while (!c->failed && c->rest.len > 0) {
+    while (!c->failed) {
         struct holder *h;
         struct gs_id id;
 
         cursor_copy(c, &id, sizeof(id));
-        if (gs_id_eq(&id, &(struct gs_id){ { 0 } })) {
-            read_limited(k, now_ms, since_wall_ms, c);
-            break; /* later versions may append more */
-        }
+        if (gs_id_eq(&id, &(struct gs_id){ { 0 } }))
+            break;
         if ((h = holders_find(k, &id)))
             h->removed = true;
     }
+    read_limited(k, now_ms, since_wall_ms, c); /* later versions may append more */
     k->sending = k->keys[0].hash;
     return !c->failed && k->key_count > 0 && (record.len == 0 || valid.is_masked == k->limited);
 }

@@ -295,7 +295,8 @@ a_damaged_state_restores_nothing(void **state)
         assert_int_equal(restore(gs_buf_slice(&bytes)), GS_E_CORRUPT);
         at[parts[i].len - 1] ^= 0x40;
     }
-    assert_int_equal(restore(gs_slice(bytes.ptr, bytes.len - 1)), GS_E_CORRUPT);
+    for (size_t len = 0; len < bytes.len; len++)
+        assert_int_equal(restore(gs_slice(bytes.ptr, len)), GS_E_CORRUPT);
     gs_buf_fini(&bytes);
 }
 
