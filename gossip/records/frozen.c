@@ -217,8 +217,6 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
     case GOSSIP_FRAME_NEW:
         g->readiness.is_new = true;
         return GS_E_OK;
-    case GOSSIP_FRAME_RETIRED:
-        return GS_E_OK;
     case GOSSIP_FRAME_MESH:
         if (bytes.len != MESH_BYTES)
             return gs_refuse(why, GS_E_MALFORMED, "a mesh id must have %d bytes", MESH_BYTES);
