@@ -83,10 +83,7 @@ enum count {
     COST_SQUARES,
     RECENT,
     RECENT_FAILED, /* includes cancelled requests */
-    /* The number of closed TCP connections. If the row has any connections, this is sent to other
-     * nodes even if it is 0, because builds up to commit e20200cb would replace a missing value
-     * with an estimate. */
-    CLOSED,
+    CLOSED,        /* the number of closed TCP connections */
     CLOSED_MS,
     MILLI_RPS,
     /* The number of requests and open connections (REQUESTS + OPEN), or 0 if any traffic was in
@@ -555,9 +552,7 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
     if (has_key(t, SERVICE))
         json_ku64(j, "port", r->key.port);
     for (unsigned k = 0; k < COUNTS; k++) {
-        bool is_sent = r->counts[k] > 0 || (k == CLOSED && r->counts[CONNECTIONS] > 0);
-
-        if (for_node ? !is_sent : (counts[k].shown & shown) == 0)
+        if (for_node ? r->counts[k] == 0 : (counts[k].shown & shown) == 0)
             continue;
         if (is_money(k) && !for_node)
             prices_put_json(j, counts[k].name, r->counts[k]);
