@@ -319,7 +319,7 @@ on_responses(void *arg)
     /* `t` may be freed with the request below, so its timer must not be armed. */
     GS_ASSERT(!gs_timer_armed(&t->pause));
     while (survey_next(t->survey, &asked, &a))
-        is_awaited = is_awaited || (a.status != 404 && !has_reset(t, &a));
+        is_awaited = is_awaited || !has_reset(t, &a);
     if (is_awaited && t->node->loop->now_ms < t->until_ms &&
         gs_fsm_is(&t->node->phase, NODE_READY) && t->node->duty == NODE_ACTIVE) {
         gs_loop_arm(t->node->loop, &t->pause, CONFIRM_PAUSE_MS);
