@@ -113,21 +113,6 @@ write_record(struct kube *k, enum policy_kind kind, struct gs_slice object, stru
 
 /* ---- copies ---- */
 
-/* Returns the cluster id to put into the copies of policy objects in gossip, or 0 for none. Earlier
- * builds of gossamer publish no cluster id, and would keep rewriting any copy that has one. So the
- * result is 0 while a Node with such a build is live. */
-static uint64_t
-cluster_for_copies(const struct kube *k)
-{
-    const struct roster_node *n;
-
-    for (size_t at = 0; roster_next(k->node->peers.members, &at, &n);) {
-        if (n->cluster.len == 0 && may_write(k, n))
-            return 0;
-    }
-    return kube_short_cluster(k);
-}
-
 static bool
 can_name_cluster(const struct kube_policy *p, uint64_t cluster)
 {
@@ -181,7 +166,7 @@ static void
 write_copies(struct kube *k, uint64_t wait_ms)
 {
     GS_VEC(struct kube_policy *) due = { NULL };
-    uint64_t cluster = cluster_for_copies(k);
+    uint64_t cluster = kube_short_cluster(k);
 
     for (size_t i = 0; i < k->policies.count; i++) {
         if (needs_copy(k, k->policies.items[i], cluster, wait_ms))
