@@ -185,6 +185,8 @@ open_listeners(struct sandbox *s, struct gs_why *why)
             return GS_E_IO;
         }
     }
+    /* gs_netns_ends() needs this option. */
+    (void)setsockopt(s->listeners[0], IPPROTO_IP, IP_PKTINFO, &(int){ 1 }, sizeof(int));
     return GS_E_OK;
 }
 
@@ -277,8 +279,6 @@ prepare(struct sandbox *s, bool *added_routes, struct gs_why *why)
     raise_loopback();
     if (s->listener_count == 0 && (e = open_listeners(s, why)) != GS_E_OK)
         return e;
-    /* gs_netns_ends() needs this option. Listeners from an older parent do not have it yet. */
-    (void)setsockopt(s->listeners[0], IPPROTO_IP, IP_PKTINFO, &(int){ 1 }, sizeof(int));
     if (s->nftables < 0) {
         if ((s->nftables = netlink_open(NETLINK_NETFILTER)) < 0)
             return gs_refuse(why, GS_E_UNSUPPORTED, "cannot use nfnetlink: %s", strerror(errno));
