@@ -177,7 +177,7 @@ put_findings(struct check_lines *l, const struct node *n)
                       in_pods ? "if this lasts, delete the gossamer pod of this node"
                               : "sudo systemctl restart gossamer-capture",
                       "the list of refused services may be outdated: the privileged process "
-                      "hangs, or has an older version");
+                      "hangs");
         else if (r->list && r->list->omitted > 0)
             check_put(l, group, "refusals", CHECK_WARNING,
                       "delete unused services; see gossamer capture show",

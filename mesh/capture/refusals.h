@@ -36,7 +36,7 @@ struct refusals { /* zeroed: stopped */
         REFUSALS_APPLIED,
         REFUSALS_ADOPTING,
         REFUSALS_SENT,
-        /* No reply has come in time, because the process hangs or is of an older version. */
+        /* No reply has come in time, because the process hangs. */
         REFUSALS_OVERDUE,
     } state;
     struct unserved *list;

@@ -292,7 +292,7 @@ unknown_fields_are_skipped_but_invalid_ones_rejected(void **state)
         { "a newer part", GS_SLICE("\x83\x01\x80\x02\x80\x03\x05"), GS_E_OK },
         { "well formed, not valid", SPEC("\x80"), GS_E_OK },
         { "no map", GS_SLICE("\x90"), GS_E_MALFORMED },
-        { "of an older version", GS_SLICE("\x81\x10\xa1x"), GS_E_MALFORMED },
+        { "no metadata and no spec", GS_SLICE("\x81\x10\xa1x"), GS_E_MALFORMED },
         { "a spec that is none", SPEC("\x05"), GS_E_MALFORMED },
         { "a text that is a number", SPEC("\x81\x01\x05"), GS_E_MALFORMED },
         { "a list that is a text", SPEC("\x81\x02\xa1x"), GS_E_MALFORMED },

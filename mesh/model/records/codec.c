@@ -412,7 +412,7 @@ get_object(struct reader *r, const msgpack_object *map, struct policy_object *ou
     if (!metadata || !spec) {
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_MISSING,
                              (struct policy_place){ .line = 0 },
-                             "written by an older version; apply the object again");
+                             "the record is incomplete; apply the object again");
         return false;
     }
     if (!get_message(r, metadata, TYPE_policy_metadata, &out->metadata))
