@@ -534,8 +534,7 @@ apply(struct gossip *g, uint64_t now_ms, struct member *m, const struct wire_cla
 }
 
 /* Does the claim announce a restart for an incarnation that this node already has? That happens if
- * a node of an older release has forwarded the claim without the restart mark, or if a suspicion
- * has arrived first. */
+ * the same claim without the restart mark, or a suspicion, has arrived first. */
 static bool
 is_late_restart(const struct member_hot *h, const struct wire_claim *c)
 {

@@ -373,9 +373,9 @@ records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct gs_
     *out = NULL;
     if (e != GS_E_OK)
         return gs_refuse(why, e, "malformed record of %zu bytes", bytes.len);
-    /* An earlier release accepted generations that are out of range, so the state file may contain
-     * one. This check uses a fixed limit. It cannot use records_ceiling(), which depends on the
-     * wall clock, because that clock may not be set yet. */
+    /* Like a peer, a state file must not bring in a generation that is out of range. This check
+     * uses a fixed limit. It cannot use records_ceiling(), which depends on the wall clock, because
+     * that clock may not be set yet. */
     if (v->r.version.generation > 2 * GENERATION_AHEAD) {
         e = gs_refuse(why, GS_E_MALFORMED, "the generation of a record is out of range");
         version_free(v);

@@ -127,8 +127,7 @@ enum {                  /* wire_packet.flags */
        WIRE_INVITE_FULL = 1024, /* stream: the client is refused, because its invite has no room */
 };
 
-/* The highest byte of the flags is the sender's lag (lag.h), in units of WIRE_LAG_UNIT_MS. Older
- * releases send 0, and ignore it. */
+/* The highest byte of the flags is the sender's lag (lag.h), in units of WIRE_LAG_UNIT_MS. */
 #define WIRE_LAG_SHIFT 24
 #define WIRE_LAG_UNIT_MS 32
 

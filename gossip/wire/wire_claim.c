@@ -1,5 +1,5 @@
 /* wire_claim.c - encodes claims, which are one node's reports about the state of another, as three
- * lists. Nodes of older releases read only the first list.
+ * lists:
  *
  *     claims  the claims, each of a fixed size
  *     marks   indices of the claims whose node has announced a restart

@@ -64,7 +64,7 @@ struct rollout_decision {
 
 /* ---- WeightOverride: other weights for the VirtualService with the same name ---- */
 
-#define OVERRIDE_RULES_MAX 256 /* rules in one WeightOverride; older builds accept only 4 */
+#define OVERRIDE_RULES_MAX 256 /* rules in one WeightOverride */
 
 struct override_rule {
     struct policy_place place;

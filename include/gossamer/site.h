@@ -42,9 +42,9 @@ site_is_far(const struct site_place *a, const struct site_place *b)
 /* ---- the keys of policy in gossip ----
  *
  * All nodes store the policy of all sites. A key in gossip therefore begins with its site, as in
- * "east:VirtualService/shop/web", except in SITE_DEFAULT, which keeps the keys of older builds. The
- * prefix is added where a record enters gossip and removed where it leaves, so that the model never
- * sees it. */
+ * "east:VirtualService/shop/web", except in SITE_DEFAULT, whose keys have no prefix. The prefix is
+ * added where a record enters gossip and removed where it leaves, so that the model never sees
+ * it. */
 
 #define SITE_KEY_TEXT 384
 

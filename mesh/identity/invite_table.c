@@ -407,7 +407,7 @@ invite_table_intersect(struct invite_table *t, uint64_t wall_ms, const struct in
 
 /* Of the two chains of authorities, we keep the longer one. All chains for one key come from the
  * node that rotated to that key, so they cannot conflict. They differ only if a node has no chain
- * at all, because it got the key from a file or from an earlier build. */
+ * at all, because it got the key from a file. */
 void
 invite_table_merge(struct invite_table *t, const struct invite_table *theirs)
 {

@@ -74,8 +74,7 @@ enum key_handout_flag {
     KEY_HANDOUT_IN_USE = 2, /* the sender encrypts with the key */
 };
 
-/* What a full node appends to each handout of its key. Builds of gossamer up to commit e20200cb
- * append nothing. */
+/* What a full node appends to each handout of its key. A limited node appends nothing. */
 struct key_appendix {
     /* Identifies the sender's newest mesh key, by the `name` in its struct key_share. */
     struct gs_digest key;

@@ -6,7 +6,7 @@
  * A set of counts has JUDGE_COUNTS numbers for the stable version, and as many for the canary.
  * While a rollout runs, `steps` has a set for the last seconds, followed by a set for each step.
  * `braked` has one more set, for the time in which a node was sending the canary fewer requests
- * than its weight (proxy/exchange/canary.h). Nodes of older versions do not send `braked`. */
+ * than its weight (proxy/exchange/canary.h). */
 #pragma once
 
 #include <gossamer/base/json_out.h>

@@ -223,8 +223,7 @@ any_is_serving(const struct local_services *all)
     return false;
 }
 
-/* These flags are missing if no service is exported and nothing follows them, and in the messages
- * of builds that have no sites. */
+/* These flags are missing if no service is exported and nothing follows them. */
 static void
 code_exports(struct coder *c, const struct local_services *all)
 {

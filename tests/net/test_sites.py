@@ -72,7 +72,7 @@ def test_a_service_crosses_only_if_both_sites_export_it(mesh, join):
 
 
 def test_the_callee_refuses_what_it_has_not_exported(mesh, join):
-    """A limited node of another site sends its own streams, as a node of an older version would."""
+    """A limited node of another site sends its own streams, so only the callee can check what is exported."""
     web, db = mesh.app("web"), mesh.app("db")
     east = join("east", exported(service("web", v1=web)), service("db", v1=db))
     served_by(east, "web")

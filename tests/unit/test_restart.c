@@ -321,9 +321,8 @@ hear(struct cores *c, enum gossip_state s, uint32_t incarnation, bool restarting
     return m;
 }
 
-/* Claims in any order. The announcement may arrive after the same claim without the mark (forwarded
- * by an older node), or after a suspicion. During the grace period, claims against the node are
- * ignored. */
+/* Claims in any order. The announcement may arrive after the same claim without the mark, or after
+ * a suspicion. During the grace period, claims against the node are ignored. */
 static void
 test_restart_claims_in_any_order(void **state)
 {

@@ -221,7 +221,7 @@ golden_claims(void **state)
     assert_int_equal(i, GS_COUNT(claims));
 }
 
-/* Marks and ages are separate fields, which older nodes ignore. */
+/* Marks and ages are separate fields. */
 static void
 golden_marks_and_ages(void **state)
 {

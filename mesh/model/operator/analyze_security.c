@@ -73,8 +73,8 @@ check_ports(struct reader *r, enum field_type type, const void *message, void *s
 
 /* ---- principals ---- */
 
-/* Returns true if an instance of the offer might have this service account. Nodes of earlier
- * versions publish no accounts, so their instances could have any. */
+/* Returns true if an instance of the offer might have this service account. If the offer names no
+ * accounts, its instances could have any. */
 static bool
 may_have(const struct catalog_offer *offer, uint32_t account)
 {

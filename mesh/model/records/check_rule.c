@@ -254,8 +254,7 @@ sets_host(const struct vs_edits *e)
 }
 
 /* Refuses a rule that both sets the Host header and rewrites the authority, as Istio does. The
- * check applies only to manifest files, not to stored records. So a record that an older version of
- * gossamer has accepted stays in force. */
+ * check applies only to manifest files, not to objects from Kubernetes or to stored records. */
 static void
 check_one_host(struct reader *r, const struct vs_rule *rule)
 {

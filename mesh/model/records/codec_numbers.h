@@ -24,7 +24,7 @@ enum {
     /* 15 is retired. */
     CODEC_ABOUT_COMMIT = 16,  /* from which its program was built */
     CODEC_ABOUT_CLUSTER = 17, /* the id of its cluster, if it is a Node of Kubernetes */
-    CODEC_ABOUT_SITE = 18,    /* absent: a build without sites, which is in SITE_DEFAULT */
+    CODEC_ABOUT_SITE = 18,    /* absent: SITE_DEFAULT */
 
     /* In mesh.state: the active version of a policy object. */
     CODEC_ACTIVE_KEY = 1,

@@ -367,8 +367,7 @@ is_given(const struct az_values *v)
 }
 
 /* Refuses serviceAccounts together with namespaces or principals, as Istio does. The check applies
- * only to manifest files, not to stored records. So a record that an older version of gossamer has
- * accepted stays in force. */
+ * only to manifest files, not to objects from Kubernetes or to stored records. */
 static void
 check_source(struct reader *r, const struct az_source *s)
 {

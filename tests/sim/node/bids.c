@@ -1,7 +1,7 @@
 /* bids.c - the bids and reports of other nodes, when they are false, late, lost or refused. */
 #include "tests/sim/node/slots.h"
 
-/* Replaces the bids of all nodes; NULL: they are honest. "" is the refusal of an older node. */
+/* Replaces the bids of all nodes; NULL: they are honest. "" is a refusal to bid. */
 static const char *false_bid;
 
 void __real_mux_bid(struct stream *s, struct gs_slice bid);

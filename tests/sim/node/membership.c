@@ -376,7 +376,7 @@ false_mesh_ids_are_overcome(struct mesh *m)
     expect_one_mesh(m, 30 * SECOND);
 }
 
-/* The member may be a liar, or have joined two meshes at once. Older nodes could not follow it. */
+/* The member may be a liar, or have joined two meshes at once. */
 static void
 a_mesh_does_not_follow_a_member(struct mesh *m)
 {
