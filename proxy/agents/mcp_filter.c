@@ -6,10 +6,7 @@
  *        └──it is too large──┬─▶ DROPPING   an error has replaced it, so its rest is discarded
  *                            └─▶ PASSING    it needs no filter, so its rest is forwarded
  *
- * Each further event begins in HOLDING again. A response that cannot have a list stays in PASSING.
- *
- * The message is held in x->body.kept, which the request no longer needs once the response has
- * begun. So it counts against the memory budget, and is freed with the exchange. */
+ * Each further event begins in HOLDING again. A response that cannot have a list stays in PASSING. */
 #include "proxy/agents/mcp_filter.h"
 
 #include <gossamer/base/log.h>
@@ -20,6 +17,7 @@
 #include "proxy/agents/llm.h"
 #include "proxy/agents/mcp_list.h"
 #include "proxy/agents/model_read.h"
+#include "proxy/exchange/body.h"
 
 /* The limit for a filtered list. It can exceed the original, because its cacheScope is replaced
  * with "private". */
@@ -30,6 +28,7 @@ struct filter { /* in the arena of the exchange */
     struct side *client;
     struct exchange *exchange;
     mcp_policy_cb find_policy;
+    struct gs_buf *held; /* the current message; NULL until the response may have a list */
     enum { PASSING, HOLDING, DROPPING } state; /* for the rest of the current message */
     /* True if the request asks for a list. Otherwise it opens a stream, on which a list may
      * arrive. */
@@ -245,14 +244,14 @@ split_event(struct gs_slice event, struct gs_buf *joined, struct gs_buf *others)
 
 /* ---- the response ---- */
 
-/* Sends the message that is held in x->body.kept, or the filtered message or error that replaces
+/* Sends the message that is held, or the filtered message or error that replaces
  * it. `flaw` is NULL if the message is complete. Otherwise it is the reason why the rest of the
  * message will not be held. */
 static void
 release(struct filter *f, const char *flaw)
 {
     struct exchange *x = f->exchange;
-    struct gs_slice held = gs_buf_slice(&x->body.kept), message = held;
+    struct gs_slice held = gs_buf_slice(f->held), message = held;
     struct gs_buf data = { .max = MCP_LIST_BYTES_MAX }, others = data,
                   out = { .max = OUT_BYTES_MAX };
     bool is_replaced;
@@ -269,7 +268,7 @@ release(struct filter *f, const char *flaw)
     /* Free the copies that are not sent. The memory budget counts only one copy of a list, and the
      * client's queue is about to get another. */
     gs_buf_fini(&data);
-    gs_buf_fini(is_replaced ? &x->body.kept : &out);
+    gs_buf_fini(is_replaced ? f->held : &out);
     if (is_replaced && f->has_events) {
         (void)gs_buf_put_str(&out, "\n\n");
         pass(f, gs_buf_slice(&others));
@@ -279,14 +278,14 @@ release(struct filter *f, const char *flaw)
     f->state = is_replaced ? DROPPING : PASSING;
     gs_buf_fini(&others);
     gs_buf_fini(&out);
-    gs_buf_fini(&x->body.kept);
+    gs_buf_fini(f->held);
     exchange_charge(x);
 }
 
 static void
 take(struct filter *f, struct gs_slice bytes)
 {
-    struct gs_buf *held = &f->exchange->body.kept;
+    struct gs_buf *held = f->held;
 
     if (f->state == HOLDING) {
         size_t fits = bytes.len < held->max - held->len ? bytes.len : held->max - held->len;
@@ -316,7 +315,7 @@ take_events(struct filter *f, struct gs_slice rest)
         f->after_cr = line.ptr[line.len - 1] == '\r';
         take(f, line);
         if (f->state == HOLDING && !f->in_line &&
-            (is_blank || !data_prefix(gs_buf_slice(&f->exchange->body.kept)))) {
+            (is_blank || !data_prefix(gs_buf_slice(f->held)))) {
             release(f, NULL);
             f->state = HOLDING;
         } else if (is_blank) {
@@ -399,8 +398,7 @@ on_head(struct side *to, struct head *h)
         side_head(f->client, h);
         return;
     }
-    gs_buf_fini(&x->body.kept);
-    gs_buf_init(&x->body.kept, MCP_LIST_BYTES_MAX);
+    f->held = body_new_buffer(x, MCP_LIST_BYTES_MAX);
     f->has_events = head_is_event_stream(h);
     if (coding.len > 0 && !gs_slice_eq_nocase(coding, GS_SLICE("identity"))) {
         on_compressed(f, h);

@@ -8,6 +8,11 @@
 #include "proxy/agents/follow_up.h"
 #include "proxy/exchange/exchange.h"
 
+struct body_buffer { /* in the arena of the exchange */
+    struct gs_buf buf;
+    struct body_buffer *next;
+};
+
 bool
 attempt_may_repeat(const struct exchange *x)
 {
@@ -24,6 +29,8 @@ exchange_charge(struct exchange *x)
     size_t bytes = x->body.kept.cap - x->body.replay.bytes +
                    (x->arena.total > x->arena_size ? x->arena.total : 0);
 
+    for (const struct body_buffer *b = x->body.others; b; b = b->next)
+        bytes += b->buf.cap;
     if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
         bytes = 0; /* the exchange is being freed */
     if (bytes != x->body.charged)
@@ -39,6 +46,24 @@ body_drop(struct exchange *x, enum request_body why)
     if (x->body.replay.bytes > 0)
         budget_release(x->worker, &x->body.replay);
     exchange_charge(x);
+}
+
+struct gs_buf *
+body_new_buffer(struct exchange *x, size_t max_bytes)
+{
+    struct body_buffer *b = gs_arena_alloc(&x->arena, sizeof(*b));
+
+    *b = (struct body_buffer){ .buf.max = max_bytes, .next = x->body.others };
+    x->body.others = b;
+    return &b->buf;
+}
+
+void
+body_free(struct exchange *x)
+{
+    for (; x->body.others; x->body.others = x->body.others->next)
+        gs_buf_fini(&x->body.others->buf);
+    body_drop(x, BODY_GONE);
 }
 
 void

@@ -1,6 +1,8 @@
 /* body.h - the request's body, while it cannot be sent yet or may have to be sent again. */
 #pragma once
 
+#include <gossamer/base/buf.h>
+
 #include "proxy/upstream/retry.h"
 
 struct exchange;
@@ -19,3 +21,10 @@ void body_send(struct exchange *x, bool all);
 void body_drop(struct exchange *x, enum request_body why);
 /* Gives up keeping a body for a retry, because other traffic needs its memory. */
 void body_evict(struct replay *r);
+
+/* Returns an empty buffer for a feature that collects a response, such as a list of tools. The
+ * buffer belongs to the exchange, which frees it in the end. Call exchange_charge() whenever its
+ * size has changed: its memory then counts as the caller's, so that the node can find and close
+ * that caller's connection when the budget is exceeded. */
+struct gs_buf *body_new_buffer(struct exchange *x, size_t max_bytes);
+void body_free(struct exchange *x); /* frees the kept body, and all those buffers */

@@ -74,19 +74,18 @@ struct attempt {
     uint8_t reset_code; /* the code with which a gRPC call was reset; see h2_reset_code() */
 };
 
-struct exchange_body { /* The request's body, which body.c buffers. */
-    /* The bytes of the body, while they may have to be sent or sent again. After that, mcp_filter.c
-     * may use the buffer. */
-    struct gs_buf kept;
-    struct replay replay;   /* the part of the memory of `kept` that is held only for a retry */
-    struct head *trailers;  /* kept for a retry; NULL: none */
-    struct estimate prompt; /* an estimate of its tokens, if the body may be a prompt */
+struct exchange_body {  /* The request's body, which body.c buffers. */
+    struct gs_buf kept; /* the bytes of the body, while they may have to be sent or sent again */
+    struct body_buffer *others; /* the results of body_new_buffer() */
+    struct replay replay;       /* the part of the memory of `kept` that is held only for a retry */
+    struct head *trailers;      /* kept for a retry; NULL: none */
+    struct estimate prompt;     /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got
      * these bytes, so the rest of the request is not sent. */
     uint32_t unsent;
     /* The bytes that are charged to the memory budget: the part of `kept` that `replay` does not
-     * cover, and the arena if it has outgrown arena_bytes. */
+     * cover, the other buffers, and the arena if it has outgrown arena_bytes. */
     uint32_t charged;
     enum request_body state; /* can the body that arrived so far be sent again? */
     bool has_prompt;         /* the body looks like a request to a model: llm.h */

@@ -49,8 +49,8 @@ do_free(struct gs_defer *g)
     struct exchange *x = GS_CONTAINER(g, struct exchange, deferred_free);
     struct worker *w = x->worker;
 
+    body_free(x);
     gs_arena_fini(&x->arena);
-    body_drop(x, BODY_GONE);
     if (w->exchanges.spare_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
         exchange_is_tight(x)) {
         gs_free(x);

@@ -6,6 +6,7 @@
 #include <gossamer/mcp_call.h>
 
 #include "proxy/agents/mcp_filter.h"
+#include "proxy/exchange/body.h"
 
 struct filtered {
     /* The request is tools/list with the id 7, or else a GET. */
@@ -99,13 +100,13 @@ filtered_run(struct filtered *f, struct gs_slice body, size_t piece)
     for (size_t at = 0; at < body.len; at += piece) {
         side_data(x->downstream,
                   gs_slice(body.ptr + at, piece < body.len - at ? piece : body.len - at));
-        GS_ASSERT(x->body.charged >= x->body.kept.cap);
         f->most_charged = x->body.charged > f->most_charged ? x->body.charged : f->most_charged;
     }
     side_end(x->downstream);
-    GS_ASSERT(x->body.kept.cap == 0);
+    GS_ASSERT(x->body.charged <= x->arena.total); /* nothing else is held any more */
     f->hidden = w.counters.mcp_hidden;
     f->unreadable = w.counters.mcp_unreadable;
+    body_free(x);
     gs_block_pool_charge(&loop.blocks, &x->body.charged, 0);
     gs_arena_fini(&x->arena);
     gs_free(x);

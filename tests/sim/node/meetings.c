@@ -1,0 +1,150 @@
+/* meetings.c - requests in which two features meet that once failed together. Two scripted servers,
+ * a and b, run beside the only node. Each scenario decides what they are: providers, or instances. */
+#include <gossamer/base/alloc.h>
+#include <gossamer/limits/requests.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/server.h"
+#include "tests/sim/node/whole.h"
+
+#define OBJECT(api, kind, name, spec)                                                              \
+    "---\n{ apiVersion: " api "/v1, kind: " kind ", metadata: { name: " name " }, spec: { " spec   \
+    " } }\n"
+#define RULE(host, fields)                                                                         \
+    OBJECT("networking.istio.io", "VirtualService", host,                                          \
+           "hosts: [" host "], http: [{ " fields " }]")
+#define TO(host) "route: [{ destination: { host: " host " } }]"
+#define PROVIDERS                                                                                  \
+    "external: [{ name: llm, targets: ['http://0.test:9001', 'http://0.test:9002'] }]\n"
+#define CHAT "POST /v1/chat/completions"
+#define JSON "content-type: application/json\r\n"
+#define EVENTS "content-type: text/event-stream\r\n"
+
+static struct peer {
+    struct server server;
+    struct response {
+        unsigned status; /* 0: the server does not respond */
+        const char *fields, *body;
+    } response;
+    uint32_t requests;   /* that have arrived completely */
+    struct message last; /* of those */
+} a, b;
+
+static void
+on_request(struct server_conn *c)
+{
+    struct peer *p = GS_CONTAINER(c->server, struct peer, server);
+
+    p->requests++;
+    p->last = c->request;
+    if (p->response.status == 0)
+        return;
+    server_head(c, p->response.status, p->response.fields);
+    server_chunk(c, gs_slice_str(p->response.body));
+    server_end(c);
+    message_init(&c->request, false, false); /* the node reuses the connection */
+}
+
+/* Reloads the node with these further lines in its configuration. */
+static void
+configure(struct mesh *m, const char *config)
+{
+    m->more_config = config;
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+}
+
+static void
+begin(struct mesh *m, const char *config, const char *policy)
+{
+    a = b = (struct peer){ .response = { 200, JSON, "{}" } };
+    server_start(&a.server, m, 0, 9001, on_request);
+    server_start(&b.server, m, 0, 9002, on_request);
+    converge_within(m, 10 * SECOND);
+    m->instances[0].listed = false;
+    configure(m, config);
+    expect(m, !policy || apply(&m->nodes[0], policy) == 200);
+}
+
+static void
+end(void)
+{
+    server_stop(&a.server);
+    server_stop(&b.server);
+}
+
+/* Sends a request to the host llm. `start` is its method and path. */
+static struct line *
+send_to_llm(struct mesh *m, const char *start, const char *fields, const char *body)
+{
+    struct line *l = line_open(m, &m->nodes[0]);
+    char head[512];
+
+    (void)snprintf(head, sizeof(head), "%s HTTP/1.1\r\nhost: llm\r\ncontent-length: %zu\r\n%s\r\n",
+                   start, strlen(body), fields);
+    line_say(l, head);
+    if (body[0])
+        line_say(l, body);
+    return l;
+}
+
+/* Waits for the response, and returns its status, or 0 if the node has closed the connection. */
+static unsigned
+finish(struct mesh *m, struct line *l)
+{
+    unsigned status;
+
+    mesh_until(m, l->answers > 0 || l->ended);
+    m->last_response = l->answer;
+    status = l->answers > 0 ? l->answer.status : 0;
+    line_close(l);
+    return status;
+}
+
+/* Returns a JSON object with these members, and a text of that size. The caller frees it. */
+static char *
+padded(const char *members, int bytes)
+{
+    size_t size = strlen(members) + (size_t)bytes + 32;
+    char *text = gs_alloc(size);
+
+    (void)snprintf(text, size, "{%s,\"input\":\"%*s\"}", members, bytes, "");
+    return text;
+}
+
+/* Given  a policy by tool, and a prompt that looks like a request for the list of tools
+ * When   the caller gets the first provider's error, which has the status 200
+ * Then   the filter for that list leaves the request's body alone, which is still kept */
+static void
+a_filter_meets_a_kept_error(struct mesh *m)
+{
+    char *prompt = padded("\"method\":\"tools/list\",\"model\":\"m\"", 20000);
+
+    begin(m, PROVIDERS,
+          OBJECT("security.istio.io", "AuthorizationPolicy", "tools",
+                 "action: DENY, rules: [{ when: [{ key: 'request.headers[mcp-name]', "
+                 "values: ['delete_*'] }] }]"));
+    a.response =
+        (struct response){ 200, EVENTS, "data: {\"error\":{\"type\":\"overloaded_error\"}}\n\n" };
+    server_stop(&b.server);
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON, prompt)) == 200);
+    expect(m, m->last_response.length == strlen(a.response.body));
+    mesh_run(m, SECOND);
+    expect(m, m->nodes[0].loop->blocks.held_bytes < 10000);
+    gs_free(prompt);
+    end();
+}
+
+#define SCENARIO(run)                                                                              \
+    {                                                                                              \
+        "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
+            WHOLE,                                                                                 \
+            .nodes = 1,                                                                            \
+            .instances = 1                                                                         \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path meeting_scenarios[] = {
+    SCENARIO(a_filter_meets_a_kept_error),
+    { NULL },
+};
