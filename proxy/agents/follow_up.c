@@ -76,9 +76,9 @@ for_caller(const struct exchange *x, const struct subset *s)
 
 /* Fills *out with backend i of the rule, as the snapshot x->root has it. Returns false if the
  * request cannot go there. A request can move to another service only if both services are in the
- * mesh, because a service outside may need other credentials. If the request has waited for its
- * body, the rule and its ids may be from an older snapshot, so services and subsets are compared by
- * name. */
+ * mesh, because a service outside may need other credentials. It cannot move at all if it has the
+ * key of a target. If the request has waited for its body, the rule and its ids may be from an
+ * older snapshot, so services and subsets are compared by name. */
 static bool
 get_backend(const struct exchange *x, uint32_t i, struct place *out)
 {
@@ -89,12 +89,13 @@ get_backend(const struct exchange *x, uint32_t i, struct place *out)
     *out = (struct place){ b, now, x->route.subset };
     if (!b)
         return true;
-    then = snapshot_service(x->rule_root ?: x->root, b->service);
+    then = snapshot_service(x->first_root ?: x->root, b->service);
     out->service = snapshot_service(x->root, b->service);
     if (!then || !out->service || !same_service(then, out->service) ||
         b->subset >= then->subset_count)
         return false;
-    if (out->service != now && (now->kind != SERVICE_MESH || then->kind != SERVICE_MESH))
+    if (out->service != now &&
+        (now->kind != SERVICE_MESH || out->service->kind != SERVICE_MESH || x->route.has_node_key))
         return false;
     subset = service_subset(out->service, then->subsets[b->subset].name);
     if (subset >= out->service->subset_count)

@@ -191,8 +191,8 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         agents_on_request(x);
     if (route->service->kind != SERVICE_TARGETS)
         return x;
-    /* On a retry, inner.c needs route.from. By then the snapshot that contains it may have been
-     * freed, so keep a copy. */
+    /* On a retry, inner.c needs route.from. If this request is another one's child, that is in the
+     * parent's snapshot, which may have been freed by then. So keep a copy. */
     if (route->from)
         x->route.from = billing_keep_caller(x);
     failover_begin(x, &failover_actions);

@@ -97,9 +97,9 @@ exchange_release_root(struct exchange *x)
     if (!x->root)
         return;
     snapshot_unpin(x->root, x->worker->index);
-    if (x->rule_root)
-        snapshot_unpin(x->rule_root, x->worker->index);
-    x->root = x->rule_root = NULL;
+    if (x->first_root)
+        snapshot_unpin(x->first_root, x->worker->index);
+    x->root = x->first_root = NULL;
     x->route.rule = NULL;
     x->route.backend = NULL;
     x->attempt.endpoint = NULL;

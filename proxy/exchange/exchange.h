@@ -175,9 +175,9 @@ struct exchange {
     const char *caller;         /* the caller's name */
     const char *caller_version; /* NULL: unknown */
     struct snapshot *root;      /* the pinned snapshot; NULL once no retry is possible */
-    /* If a retry has replaced `root` with a newer snapshot, this pins the older one, into which
-     * route.rule points. Otherwise it is NULL. */
-    struct snapshot *rule_root;
+    /* If a retry or a wait has replaced `root` with a newer snapshot, this pins the one that has
+     * routed the request. route.rule and route.from point into that one. Otherwise it is NULL. */
+    struct snapshot *first_root;
     struct exchange_route route; /* its pointers are valid while the root is pinned */
     struct affinity affinity;
 

@@ -259,7 +259,7 @@ static bool
 find_destination(const struct exchange *x, const struct route_mirror *to,
                  struct exchange_route *out)
 {
-    const struct service *then = snapshot_service(x->rule_root ?: x->root, to->service);
+    const struct service *then = snapshot_service(x->first_root ?: x->root, to->service);
     const struct service *now = snapshot_service(x->worker->root, to->service);
     uint32_t subset;
 

@@ -11,7 +11,11 @@
 
 /* Returns the exchange's subset in the newest snapshot, and sets *service. Returns NULL if the
  * exchange should keep the subset that it has. A retry changes to another subset in one case only:
- * a canary whose nodes are unreachable is replaced by the stable version. */
+ * a canary whose nodes are unreachable is replaced by the stable version.
+ *
+ * A reload can turn a service of the mesh into an external one of the same name. A request that
+ * began earlier stays with the former endpoints, because much was decided by the kind of its
+ * service: for example, whether it may keep its caller's credentials. */
 const struct subset *
 retries_newest_subset(const struct exchange *x, const struct service **service)
 {
@@ -23,7 +27,8 @@ retries_newest_subset(const struct exchange *x, const struct service **service)
     if (x->root == x->worker->root && instead.len == 0)
         return NULL;
     s = snapshot_service(x->worker->root, previous->id);
-    if (!s || (s == previous && instead.len == 0) || !same_service(s, previous))
+    if (!s || (s == previous && instead.len == 0) || !same_service(s, previous) ||
+        s->kind != previous->kind)
         return NULL;
     at = service_subset(s, instead.len > 0 ? instead : x->route.subset->name);
     now = at < s->subset_count ? subset_variant(&s->subsets[at], x->route.subset->selector) : NULL;
@@ -33,9 +38,12 @@ retries_newest_subset(const struct exchange *x, const struct service **service)
     return now;
 }
 
+/* This is the only function that changes the service of an exchange. */
 static void
 use_subset(struct exchange *x, const struct service *service, const struct subset *subset)
 {
+    GS_ASSERT(service->kind == x->route.service->kind);
+    GS_ASSERT(!x->route.has_node_key || same_service(service, x->route.service));
     if (subset->stat_out != x->stat) {
         stat_table_use(x->worker->stats, subset->stat_out, 1);
         stat_table_use(x->worker->stats, x->stat, -1);
@@ -57,13 +65,13 @@ retries_use_newest(struct exchange *x)
     if (!newest)
         return;
     GS_ASSERT(!x->route.only);
+    use_subset(x, service, newest);
     snapshot_pin(w->root, w->index);
-    if (x->route.rule && !x->rule_root)
-        x->rule_root = x->root;
+    if (!x->first_root)
+        x->first_root = x->root;
     else
         snapshot_unpin(x->root, w->index);
     x->root = w->root;
-    use_subset(x, service, newest);
 }
 
 /* Moves the exchange to another backend of its rule. Each backend may have its own edits of request

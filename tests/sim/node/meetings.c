@@ -16,6 +16,7 @@
 #define TO(host) "route: [{ destination: { host: " host " } }]"
 #define PROVIDERS                                                                                  \
     "external: [{ name: llm, targets: ['http://0.test:9001', 'http://0.test:9002'] }]\n"
+#define INSTANCE(name, port) "{ name: " name ", instances: [{ address: '10.0.0.1:" port "' }] }"
 #define CHAT "POST /v1/chat/completions"
 #define JSON "content-type: application/json\r\n"
 #define EVENTS "content-type: text/event-stream\r\n"
@@ -135,6 +136,25 @@ a_filter_meets_a_kept_error(struct mesh *m)
     end();
 }
 
+/* Given  a request to an instance, and a reload that makes its service an external one
+ * When   the instance closes the connection
+ * Then   the retry does not take the caller's credentials to the provider */
+static void
+a_retry_meets_a_new_kind_of_service(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m, "services: [" INSTANCE("llm", "9001") "]\n", NULL);
+    a.response.status = 0;
+    l = send_to_llm(m, "GET /status", "authorization: mine\r\n", "");
+    mesh_until(m, a.requests == 1);
+    configure(m, "external: [{ name: llm, targets: ['http://0.test:9002'] }]\n");
+    server_stop(&a.server);
+    expect(m, finish(m, l) == 503 && b.requests == 0);
+    expect(m, finish(m, send_to_llm(m, "GET /status", "", "")) == 200 && b.requests == 1);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -146,5 +166,6 @@ a_filter_meets_a_kept_error(struct mesh *m)
 
 const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_filter_meets_a_kept_error),
+    SCENARIO(a_retry_meets_a_new_kind_of_service),
     { NULL },
 };
