@@ -7,11 +7,12 @@ body_writer_data(struct body_writer *w, struct stream *s, struct gs_slice bytes)
     char line[H1_CHUNK_LINE];
     struct iovec iov[3];
 
-    if (!STREAM_HOLDS(s, !w->ended))
+    if (!STREAM_HOLDS(s, !w->ended && (bytes.len <= w->left || !w->has_length)))
         return;
     if (bytes.len == 0)
         return; /* an empty chunk would end the body */
     if (!w->chunked) {
+        w->left -= w->has_length ? bytes.len : 0;
         stream_write_slice(s, bytes);
         return;
     }
@@ -41,7 +42,7 @@ body_writer_trailers(struct body_writer *w, struct stream *s, struct h1_pool *po
 void
 body_writer_end(struct body_writer *w, struct stream *s)
 {
-    if (w->chunked && !w->ended)
+    if (!w->ended && STREAM_HOLDS(s, w->left == 0) && w->chunked)
         stream_write_slice(s, GS_SLICE("0\r\n\r\n"));
     w->ended = true;
 }

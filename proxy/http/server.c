@@ -334,6 +334,8 @@ frame_response(struct server_conn *c, const struct head *h)
         c->keep_alive = true;
         return FRAMING_CLOSE;
     }
+    if (framing == FRAMING_LENGTH)
+        c->body = (struct body_writer){ .has_length = true, .left = h->length };
     /* An empty body has no length in HTTP/2, but HTTP/1 needs a length of 0. */
     if (h->http2 && framing == FRAMING_NONE && may_have_body(c, h))
         framing = FRAMING_LENGTH;

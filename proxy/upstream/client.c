@@ -337,7 +337,9 @@ send_head(struct client_conn *c, const struct upstream_request *r)
     const struct head *h = r->head;
 
     c->written_before = c->up.stream->sent + c->up.stream->queue.bytes;
-    c->body = (struct body_writer){ .chunked = h->framing == FRAMING_CHUNKED };
+    c->body = (struct body_writer){ .chunked = h->framing == FRAMING_CHUNKED,
+                                    .has_length = h->framing != FRAMING_CHUNKED,
+                                    .left = h->framing == FRAMING_LENGTH ? h->length : 0 };
     c->progress = RESPONSE_NONE;
     c->steady_reads = 0;
     c->request_ended = c->keep_alive = false;

@@ -3,6 +3,7 @@
 When and how often is tested in simulated time. Here the node does each of it at all.
 """
 import concurrent.futures
+import json
 import pathlib
 import re
 import signal
@@ -270,6 +271,18 @@ def test_a_failed_assertion_ends_only_its_connection(buggy, mesh):
         assert [x["at"].rpartition("/")[2].split(":")[0] for x in n.logged("assertion.contained")] == ["body_writer.c"]
         finding, = (x for x in n.api("GET", "check")["check"] if x["name"] == "assertions")
         assert finding["result"] == "warning" and "10 assertions" in str(finding)
+
+
+@pytest.mark.parametrize("body", [b"MORE", b"LESS"])
+def test_a_body_of_the_wrong_length_reaches_no_other_request(buggy, mesh, body):
+    app = mesh.app("a")
+    app.raw = b"HTTP/1.1 200 S\r\nContent-Length: 4\r\n\r\n" + body
+    n = mesh.node([service("tools", v1=app)], env={"GOSSAMER_ABORT": ""})
+    assert n.ask("POST", "/echo", body=body).status == 500
+    assert json.loads(n.ask("POST", "/echo", body=b"fine").body)["body"] == "fine"
+    with pytest.raises(Cut):
+        n.ask("POST", "/raw", body=b"")
+    assert n.counter("gossamer_contained_assertions_total") >= 2
 
 
 def test_under_test_a_failed_assertion_aborts(buggy, mesh):
