@@ -96,7 +96,7 @@ gs_block_pool_append(struct gs_block_pool *p, struct gs_buf *b, struct gs_slice 
 void
 gs_block_pool_recycle(struct gs_block_pool *p, struct gs_buf *b)
 {
-    if (!p->frugal && b->cap > SPARE_FROM_BYTES && b->cap > p->spare.cap &&
+    if (!GS_ASAN && !p->frugal && b->cap > SPARE_FROM_BYTES && b->cap > p->spare.cap &&
         b->cap <= SPARE_BYTES_MAX) {
         gs_buf_fini(&p->spare);
         p->spare = *b;
@@ -140,7 +140,7 @@ static void
 block_give(struct gs_block_pool *p, struct gs_block *b)
 {
     set_held(p, p->held_bytes - b->size);
-    if (b->size != BLOCK_BYTES || p->free_count >= BLOCKS_KEPT_MAX ||
+    if (GS_ASAN || b->size != BLOCK_BYTES || p->free_count >= BLOCKS_KEPT_MAX ||
         p->pressure != GS_PRESSURE_NONE) {
         gs_cache_free(&p->cache, b, b->size);
         return;

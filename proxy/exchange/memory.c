@@ -51,14 +51,14 @@ do_free(struct gs_defer *g)
 
     body_free(x);
     gs_arena_fini(&x->arena);
-    if (w->exchanges.spare_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
-        exchange_is_tight(x)) {
-        gs_free(x);
-        return;
-    }
     GS_ASSERT(gs_fsm_is(&x->fsm, X_DONE));
     GS_ASSERT(!x->root);
     GS_ASSERT(!gs_list_linked(&x->attempt.link));
+    if (GS_ASAN || w->exchanges.spare_count >= EXCHANGES_KEPT_MAX ||
+        x->arena_size != EXCHANGE_ARENA_BYTES || exchange_is_tight(x)) {
+        gs_free(x);
+        return;
+    }
     x->next_free = w->exchanges.spare;
     w->exchanges.spare = x;
     w->exchanges.spare_count++;

@@ -170,7 +170,7 @@ store_release(struct codec *c)
         gs_block_pool_charge(p->account, &s->charged, 0);
     gs_arena_fini(&s->arena);
     c->store = NULL;
-    if (p->free_count >= STORES_KEPT_MAX) {
+    if (GS_ASAN || p->free_count >= STORES_KEPT_MAX) {
         gs_free(s);
         return;
     }

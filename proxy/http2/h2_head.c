@@ -30,7 +30,7 @@ h2_head_free(struct h2 *m, struct h2_head *h)
     if (h->charged > 0)
         gs_block_pool_charge(&m->loop->blocks, &h->charged, 0);
     gs_arena_fini(&h->arena);
-    if (!m->spare && h->head.fields == (struct field *)(void *)(h + 1) && h->bytes > 0)
+    if (!GS_ASAN && !m->spare && h->head.fields == (struct field *)(void *)(h + 1) && h->bytes > 0)
         m->spare = h;
     else
         gs_free(h);

@@ -130,7 +130,7 @@ test_blocks(void **state)
         assert_int_equal(pool.held_bytes, gs_blocks_held(&q));
     }
     gs_blocks_clear(&q, &pool);
-    assert_true(pool.free_count > 0);
+    assert_int_equal(pool.free_count == 0, GS_ASAN);
 
     gs_block_pool_trim(&pool); /* spare blocks are not counted, so a tight budget keeps none */
     pool.pressure = GS_PRESSURE_TIGHT;
@@ -154,6 +154,10 @@ test_a_large_buffer_is_reused(void **state)
     assert_int_equal(gs_block_pool_append(&pool, &b, gs_slice(piece, sizeof(piece))), GS_E_OK);
     first = b.ptr;
     gs_block_pool_recycle(&pool, &b);
+    if (GS_ASAN) {
+        assert_null(pool.spare.ptr);
+        return;
+    }
 
     assert_int_equal(gs_block_pool_append(&pool, &b, GS_SLICE("start")), GS_E_OK);
     assert_ptr_equal(pool.spare.ptr, first); /* a small buffer does not take it */

@@ -3,7 +3,8 @@
 
 #include <stddef.h>
 
-/* 1 under AddressSanitizer. Pools then give each object its own allocation. */
+/* 1 under AddressSanitizer. Pools then give each object its own allocation, and keep nothing that
+ * was returned to them, because reusing it would hide a use after free. */
 #if defined(__SANITIZE_ADDRESS__)
 #define GS_ASAN 1
 #elif defined(__has_feature)

@@ -1,6 +1,7 @@
 /* limits.c - each timeout, and the reason that it reports. */
 #include <string.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
 
 #include "proxy/state/local.h"
@@ -514,7 +515,7 @@ freed_memory_is_returned(struct mesh *m)
         (void)ask_start(m, &(struct ask){ .how = "late:1500" });
     mesh_until(m, m->calls_open == 0);
     mesh_run(m, 10 * MS);
-    expect(m, w->exchanges.spare_count > 0);
+    expect(m, w->exchanges.spare_count > 0 || GS_ASAN); /* which keeps none */
     mesh_run(m, 3 * SECOND);
     expect(m, w->exchanges.spare_count == 0);
 }
