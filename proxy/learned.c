@@ -16,7 +16,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/limits/services.h>
 
-#include "proxy/agents/call.h"
+#include "proxy/agents/calls/call.h"
 #include "proxy/route/rate.h"
 #include "proxy/upstream/balance.h"
 #include "proxy/upstream/dial_cache.h"
@@ -169,9 +169,9 @@ compare_words(const void *left, const void *right)
     return (*a > *b) - (*a < *b);
 }
 
-/* Imports the traits that the previous process has learned about each service (agents/call.c).
- * Services have other ids in this process, so a word of traits is matched to its service by the tag
- * that the word also holds. */
+/* Imports the traits that the previous process has learned about each service
+ * (agents/calls/call.c). Services have other ids in this process, so a word of traits is matched to
+ * its service by the tag that the word also holds. */
 static void
 import_traits(struct proxy *p, const struct snapshot *root, struct gs_slice bytes)
 {

@@ -11,8 +11,8 @@
 #include <gossamer/limits/services.h>
 #include <gossamer/limits/spending.h>
 
-#include "proxy/agents/handles.h"
-#include "proxy/agents/siblings.h"
+#include "proxy/agents/calls/handles.h"
+#include "proxy/agents/calls/siblings.h"
 #include "proxy/inference/load.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/telemetry/access.h"

@@ -1,7 +1,7 @@
 /* mcp_call.h - the MCP tool or the model that a request calls. Policies and limits refer to these
  * values as if they were the headers Mcp-Method, Mcp-Name and X-Gateway-Model-Name (the last is
  * from the Gateway API Inference Extension). But a server acts on the request's body, whatever such
- * a header claims. So the proxy takes the values from the body (proxy/agents/mcp_hold.h), and
+ * a header claims. So the proxy takes the values from the body (proxy/agents/calls/mcp_hold.h), and
  * conditions read them from head.mcp. */
 #pragma once
 
@@ -13,7 +13,7 @@ enum mcp_key { MCP_METHOD, MCP_NAME, MCP_MODEL, MCP_KEYS };
 /* Bits that select what must be read from a request's body. Each bit has its own reader. */
 enum body_reading { READS_MCP = 1, READS_MODEL = 2 };
 
-struct named_model { /* the model that a request asks for; proxy/agents/model_read.h */
+struct named_model { /* the model that a request asks for; proxy/agents/read/model_read.h */
     /* The ptr is NULL if the request is unreadable, or names no model, as when it lists files. */
     struct gs_slice name;
     /* If a server might read a different model name from the request than the proxy does, this text

@@ -563,7 +563,7 @@ struct route_table {        /* the rules of one policy object */
 enum budget_reset { BUDGET_HOURLY, BUDGET_DAILY, BUDGET_MONTHLY }; /* resets in UTC */
 
 /* The kinds of calls to a model's provider whose tokens a node cannot count. For example, a batch
- * is billed hours after its response. See proxy/agents/billing.h. */
+ * is billed hours after its response. See proxy/agents/budgets/billing.h. */
 enum uncounted {
     UNCOUNTED_BACKGROUND,
     UNCOUNTED_BATCHES,

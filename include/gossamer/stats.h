@@ -52,7 +52,7 @@ enum stat_tokens {
     TOKENS_CACHED, /* the part of the input that was cached */
     /* Input and output tokens of responses that a service has only passed on from a model. They
      * count as TOKENS_INPUT and TOKENS_OUTPUT only in the call to the model itself, so that they
-     * are not counted twice (proxy/agents/relayed.h). */
+     * are not counted twice (proxy/agents/models/relayed.h). */
     TOKENS_RELAYED,
     TOKENS_UNKNOWN, /* the number of responses without a count of tokens */
     TOKENS_PARTIAL, /* the number of responses that ended before their final count */

@@ -12,9 +12,9 @@
 #include <gossamer/base/listener.h>
 
 #include "proxy/accept/callers.h"
-#include "proxy/agents/billing.h"
-#include "proxy/agents/mcp_hold.h"
-#include "proxy/agents/model_read.h"
+#include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/calls/mcp_hold.h"
+#include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"

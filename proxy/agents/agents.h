@@ -4,14 +4,14 @@
  * usually only test a pointer. */
 #pragma once
 
-#include "proxy/agents/billing.h"
-#include "proxy/agents/call.h"
-#include "proxy/agents/cost.h"
-#include "proxy/agents/follow_up.h"
-#include "proxy/agents/llm.h"
-#include "proxy/agents/prompt.h"
-#include "proxy/agents/socket.h"
-#include "proxy/agents/targets.h"
+#include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/budgets/cost.h"
+#include "proxy/agents/calls/call.h"
+#include "proxy/agents/calls/follow_up.h"
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/models/prompt.h"
+#include "proxy/agents/models/socket.h"
+#include "proxy/agents/providers/targets.h"
 
 /* Called when the request is routed, before an endpoint is chosen. Not called for gRPC. */
 static inline void

@@ -19,10 +19,10 @@
 #include <gossamer/workload.h>
 
 #include "proxy/accept/callers.h"
-#include "proxy/agents/call.h"
-#include "proxy/agents/mcp_filter.h"
-#include "proxy/agents/mcp_hold.h"
-#include "proxy/agents/model_read.h"
+#include "proxy/agents/calls/call.h"
+#include "proxy/agents/calls/mcp_filter.h"
+#include "proxy/agents/calls/mcp_hold.h"
+#include "proxy/agents/read/model_read.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/authz/login.h"
 #include "proxy/exchange/begin.h"

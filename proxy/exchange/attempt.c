@@ -19,9 +19,9 @@
 #include <stdio.h>
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/failover.h"
-#include "proxy/agents/model_names.h"
-#include "proxy/agents/preview.h"
+#include "proxy/agents/providers/failover.h"
+#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/providers/preview.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"

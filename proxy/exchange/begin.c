@@ -4,7 +4,7 @@
 #include "proxy/exchange/begin.h"
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/failover.h"
+#include "proxy/agents/providers/failover.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"

@@ -5,7 +5,7 @@
 
 #include <gossamer/limits/agents.h>
 
-#include "proxy/agents/follow_up.h"
+#include "proxy/agents/calls/follow_up.h"
 #include "proxy/exchange/exchange.h"
 
 struct body_buffer { /* in the arena of the exchange */

@@ -19,7 +19,7 @@
 #include <gossamer/limits/io.h>
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/failover.h"
+#include "proxy/agents/providers/failover.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/authz/login.h"
 #include "proxy/exchange/body.h"

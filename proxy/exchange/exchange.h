@@ -5,7 +5,7 @@
 
 #include <gossamer/base/fsm.h>
 
-#include "proxy/agents/estimate.h"
+#include "proxy/agents/read/estimate.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/route/affinity.h"
 #include "proxy/mesh.h"
@@ -89,9 +89,9 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     uint32_t charged;
     enum request_body state; /* can the body that arrived so far be sent again? */
     bool has_prompt;         /* the body looks like a request to a model: llm.h */
-    /* The endpoint might reject a field that the node has added (agents/prompt.c), or its node
-     * might hand the request back (inference/wait.c). So the body is kept even if memory is short,
-     * or the caller would get an error that the node has caused. */
+    /* The endpoint might reject a field that the node has added (agents/models/prompt.c), or its
+     * node might hand the request back (inference/wait.c). So the body is kept even if memory is
+     * short, or the caller would get an error that the node has caused. */
     bool is_needed;
 };
 

@@ -3,7 +3,7 @@
 
 #include <gossamer/h2.h>
 
-#include "proxy/agents/model_names.h"
+#include "proxy/agents/providers/model_names.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/http/grpc.h"
 

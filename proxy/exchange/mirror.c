@@ -10,7 +10,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/spending.h>
 
-#include "proxy/agents/billing.h"
+#include "proxy/agents/budgets/billing.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"

@@ -3,7 +3,7 @@
 
 #include <gossamer/corporate.h>
 
-#include "proxy/agents/llm.h"
+#include "proxy/agents/models/llm.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"

@@ -1,8 +1,8 @@
 /* retries.c - finds the endpoints that a retry may use and how far a failed attempt had come,
  * and counts the retry against its limits. A retry stays in the subset that the rule has chosen,
  * but moves to the newest snapshot, so that it sees the current endpoints. */
-#include "proxy/agents/llm.h"
-#include "proxy/agents/model_names.h"
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/providers/model_names.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"

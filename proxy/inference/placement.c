@@ -2,14 +2,14 @@
  * it has found to the instance's node.
  *
  * This reading only chooses an instance, so it is lenient: if it finds nothing, the request goes to
- * any instance. Policies and budgets have their own, strict reader (agents/model_read.h). */
+ * any instance. Policies and budgets have their own, strict reader (agents/read/model_read.h). */
 #include "proxy/inference/placement.h"
 
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/http.h>
 
-#include "proxy/agents/mcp_read.h"
-#include "proxy/agents/model_read.h"
+#include "proxy/agents/read/mcp_read.h"
+#include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/hold.h"
 
 /* ---- reading the request ---- */

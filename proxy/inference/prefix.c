@@ -3,7 +3,7 @@
  * gains only that their own request goes to another instance. */
 #include "proxy/inference/prefix.h"
 
-#include "proxy/agents/mcp_read.h"
+#include "proxy/agents/read/mcp_read.h"
 
 #define HASHES_DENSE 32        /* so many hashes are one block apart */
 #define HASHES_PER_DOUBLING 16 /* after those, their distance doubles after each such run */

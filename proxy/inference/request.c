@@ -2,9 +2,9 @@
  * model, whether it needs a slot, and who has sent it. */
 #include "proxy/inference/placement.h"
 
-#include "proxy/agents/api_paths.h"
-#include "proxy/agents/mcp_read.h"
-#include "proxy/agents/model_read.h"
+#include "proxy/agents/read/api_paths.h"
+#include "proxy/agents/read/mcp_read.h"
+#include "proxy/agents/read/model_read.h"
 
 /* The paths on which Ollama, vLLM and llama.cpp manage their models, or only format a prompt. */
 #define MANAGING_PATHS                                                                             \

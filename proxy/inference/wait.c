@@ -9,7 +9,7 @@
  * leak one. */
 #include "proxy/inference/placement.h"
 
-#include "proxy/agents/call.h"
+#include "proxy/agents/calls/call.h"
 #include "proxy/exchange/hold.h"
 
 /* ---- handing a request back ---- */

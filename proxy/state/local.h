@@ -80,7 +80,7 @@ struct endpoint_state {
     bool stale_forgiven;
     bool remote; /* on another node */
     /* In its last response that reported tokens, the endpoint only passed on a model's response,
-     * whose tokens were already counted. See agents/relayed.h. */
+     * whose tokens were already counted. See agents/models/relayed.h. */
     bool relays;
     double ewma_ns; /* peak EWMA of the time to the response headers */
     uint64_t ewma_at_ns;

@@ -6,8 +6,8 @@
 #include <gossamer/proxy.h>
 #include <gossamer/totals.h>
 
-#include "proxy/agents/relayed.h"
-#include "proxy/agents/silence.h"
+#include "proxy/agents/models/relayed.h"
+#include "proxy/agents/providers/silence.h"
 #include "proxy/state/inbox.h"
 #include "proxy/state/invited.h"
 #include "proxy/telemetry/tap.h"
@@ -88,24 +88,24 @@ struct proxy {
     struct siblings *siblings;
     struct loads *loads; /* of the instances that have models or slots; see inference/load.h */
     pthread_mutex_t cards_lock;
-    struct stray_card { /* Agent cards whose URL leads callers past the mesh; see agents/cards.h. */
+    struct stray_card { /* Agent cards whose URL leads callers past the mesh; see cards.h. */
         /* The endpoint whose agent card names `host`; 0 if the entry is unused. */
         uint64_t endpoint;
         char host[PROXY_CARD_HOST_BYTES];
     } cards[32];
     size_t card_count; /* How many entries were ever added to `cards`, which is used as a ring. */
     /* What this node has learned about each service from its replies (enum call_trait), by service
-     * id. SERVICES_MAX entries; see agents/call.c. */
+     * id. SERVICES_MAX entries; see agents/calls/call.c. */
     _Atomic uint32_t *traits;
     /* Hashes of the names of the MCP tools that were called; NULL until the first tool call. See
-     * agents/tools.c. */
+     * agents/calls/tools.c. */
     struct mcp_names *_Atomic mcp_names;
     struct relayed relayed;
     pthread_mutex_t spent_lock;
     struct totals spent; /* what was spent on models since the last proxy_take_spent() */
     /* The pairs of endpoint and model that reject a request in which the node asks for token usage
-     * (agents/prompt.c). Each item packs the upper half of the pair's hash, and the second at which
-     * the item expires. */
+     * (agents/models/prompt.c). Each item packs the upper half of the pair's hash, and the second
+     * at which the item expires. */
     _Atomic uint64_t rejections[PROMPT_REJECTIONS_MAX];
     /* The hashes of the pairs of endpoint and model that have accepted a request in which the node
      * asks for token usage. */

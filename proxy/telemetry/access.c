@@ -12,8 +12,8 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
 
-#include "proxy/agents/llm.h"
-#include "proxy/agents/tools.h"
+#include "proxy/agents/calls/tools.h"
+#include "proxy/agents/models/llm.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"

@@ -4,7 +4,7 @@
 
 #include <gossamer/base/path.h>
 
-#include "proxy/agents/llm.h"
+#include "proxy/agents/models/llm.h"
 #include "proxy/inference/placement.h"
 
 #define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)

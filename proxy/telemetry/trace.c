@@ -6,9 +6,9 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/spans.h>
 
-#include "proxy/agents/llm.h"
-#include "proxy/agents/tokens.h"
-#include "proxy/agents/tools.h"
+#include "proxy/agents/calls/tools.h"
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/read/tokens.h"
 #include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace_context.h"

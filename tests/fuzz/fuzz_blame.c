@@ -1,7 +1,7 @@
 /* fuzz_blame.c - the errors of model providers. No text that one echoes blames the account. */
 #include <gossamer/base/json_out.h>
 
-#include "proxy/agents/blame.h"
+#include "proxy/agents/read/blame.h"
 #include "tests/fuzz/fuzz.h"
 
 int

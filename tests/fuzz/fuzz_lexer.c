@@ -1,7 +1,7 @@
 /* fuzz_lexer.c - JSON and events. The tokens do not depend on the pieces. */
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/lexer.h"
+#include "proxy/agents/read/lexer.h"
 #include "tests/fuzz/fuzz.h"
 
 /* Returns a hash of all tokens. */

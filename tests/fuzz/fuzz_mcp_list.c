@@ -4,7 +4,7 @@
 
 #include <gossamer/limits/agents.h>
 
-#include "proxy/agents/mcp_list.h"
+#include "proxy/agents/calls/mcp_list.h"
 #include "tests/fuzz/fuzz.h"
 
 #define FLAGS (JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY)

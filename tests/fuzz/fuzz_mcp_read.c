@@ -2,7 +2,7 @@
  * jansson finds an object, its syntax is accepted. The first line may be an Mcp-Name header. */
 #include <jansson.h>
 
-#include "proxy/agents/mcp_read.h"
+#include "proxy/agents/read/mcp_read.h"
 #include "tests/fuzz/fuzz.h"
 
 #define FLAGS (JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY)

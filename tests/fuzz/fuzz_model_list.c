@@ -2,8 +2,8 @@
  * again, which a policy can filter. */
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/mcp_list.h"
-#include "proxy/agents/model_list.h"
+#include "proxy/agents/calls/mcp_list.h"
+#include "proxy/agents/providers/model_list.h"
 #include "tests/fuzz/fuzz.h"
 
 static bool

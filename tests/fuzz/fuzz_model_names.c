@@ -3,7 +3,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/snapshot.h>
 
-#include "proxy/agents/model_names.h"
+#include "proxy/agents/providers/model_names.h"
 #include "tests/fuzz/fuzz.h"
 
 struct sink {

@@ -1,10 +1,12 @@
 /* fuzz_prompt.c - requests to models. After the node's change, a body is still readable, and asks
  * for the usage. */
+#include <gossamer/base/buf.h>
 #include <gossamer/base/check.h>
+#include <gossamer/limits/requests.h>
 #include <gossamer/stats.h>
 
-#include "proxy/agents/model_read.h"
-#include "proxy/agents/prompt.h"
+#include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "tests/fuzz/fuzz.h"
 
 /* The name of the model is safe to log, wherever it comes from. */

@@ -3,7 +3,7 @@
 #include <gossamer/base/check.h>
 #include <gossamer/stats.h>
 
-#include "proxy/agents/protocols.h"
+#include "proxy/agents/read/protocols.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct gs_slice

@@ -2,7 +2,7 @@
  * does not depend on the pieces. Single bytes take the slow way, and larger pieces the fast one. */
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/tokens.h"
+#include "proxy/agents/read/tokens.h"
 #include "tests/fuzz/fuzz.h"
 
 static size_t

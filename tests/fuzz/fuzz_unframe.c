@@ -2,7 +2,7 @@
  * depend on the pieces. */
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/unframe.h"
+#include "proxy/agents/read/unframe.h"
 #include "tests/fuzz/fuzz.h"
 
 /* Returns a hash of all that the three readers have found. */

@@ -5,7 +5,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/mcp_call.h>
 
-#include "proxy/agents/mcp_filter.h"
+#include "proxy/agents/calls/mcp_filter.h"
 #include "proxy/exchange/body.h"
 
 struct filtered {

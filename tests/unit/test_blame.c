@@ -8,7 +8,7 @@
 
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/blame.h"
+#include "proxy/agents/read/blame.h"
 
 #define INVALID(text)                                                                              \
     "{'type':'error','error':{'type':'invalid_request_error','message':'" text "'}}"

@@ -8,8 +8,8 @@
 
 #include <gossamer/limits/agents.h>
 
-#include "proxy/agents/handles.h"
-#include "proxy/agents/siblings.h"
+#include "proxy/agents/calls/handles.h"
+#include "proxy/agents/calls/siblings.h"
 
 static void
 an_update_keeps_what_it_does_not_name(void **state)

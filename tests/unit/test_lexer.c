@@ -10,7 +10,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/lexer.h"
+#include "proxy/agents/read/lexer.h"
 
 #define LONG "0123456789abcdef0123456789abcdef0123456789abcdef"
 

@@ -8,7 +8,7 @@
 
 #include <gossamer/limits/agents.h>
 
-#include "proxy/agents/mcp_list.h"
+#include "proxy/agents/calls/mcp_list.h"
 #include "tests/unit/filtered.h"
 
 /* In these tables, an apostrophe stands for a quote. */

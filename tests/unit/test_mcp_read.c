@@ -3,7 +3,7 @@
 
 #include <gossamer/authz.h>
 
-#include "proxy/agents/mcp_read.h"
+#include "proxy/agents/read/mcp_read.h"
 
 /* In these tables, an apostrophe stands for a quote. */
 #define CALL(params) "{'id':7,'method':'tools/call','params':{" params "}}"

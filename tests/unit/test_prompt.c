@@ -8,11 +8,12 @@
 #include <cmocka.h>
 
 #include <gossamer/limits/access.h>
+#include <gossamer/limits/requests.h>
 #include <gossamer/snapshot.h>
 
-#include "proxy/agents/model_names.h"
-#include "proxy/agents/model_read.h"
-#include "proxy/agents/prompt.h"
+#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_read.h"
 
 #define ASKED "'include_usage':true"
 

@@ -11,7 +11,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/protocols.h"
+#include "proxy/agents/read/protocols.h"
 
 #define CALL "{'method':'tools/call','params':"
 #define LONG "0123456789abcdef0123456789abcdef0123456789abcdef"

@@ -8,8 +8,8 @@
 
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/estimate.h"
-#include "proxy/agents/tokens.h"
+#include "proxy/agents/read/estimate.h"
+#include "proxy/agents/read/tokens.h"
 
 static const struct row {
     const char *name;

@@ -11,7 +11,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/cursor.h>
 
-#include "proxy/agents/unframe.h"
+#include "proxy/agents/read/unframe.h"
 
 static struct gs_slice
 piece(struct gs_slice all, size_t at, size_t step)

@@ -1,5 +1,6 @@
 /* meetings.c - requests in which two features meet that once failed together. Two scripted servers,
- * a and b, run beside the only node. Each scenario decides what they are: providers, or instances. */
+ * a and b, run beside the only node. Each scenario decides what they are: providers, or
+ * instances. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/requests.h>
 

@@ -1,0 +1,376 @@
+/* accounts.c - finds, adds and drops the accounts of budgets, and their shares. A share is the part
+ * of an account that one process or node has charged. Accounts and shares are in sorted arrays.
+ * Other nodes can add shares, so this file also counts the shares and limits their number. */
+#include "proxy/agents/budgets/accounts.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
+#include <gossamer/grant.h>
+#include <gossamer/limits/spending.h>
+
+/* ---- sources ---- */
+
+uint64_t
+spending_source(const struct terms *own, uint64_t random)
+{
+    if (!terms_are_limited(own))
+        return random | 1;
+    return (gs_hash(own->name.ptr, own->name.len, 0) | TAG_BIT) << 32 | (uint32_t)(random << 1);
+}
+
+uint32_t
+accounts_tag_of(uint64_t source)
+{
+    return source % 2 == 0 && (source >> 32 & TAG_BIT) ? (uint32_t)(source >> 32) : 0;
+}
+
+/* ---- limits ---- */
+
+bool
+accounts_key_has_value(struct gs_slice key)
+{
+    return gs_slice_find(gs_slice_from(key, PREFIX_BYTES), '=') >= 0;
+}
+
+uint64_t
+accounts_own_source(const struct spending *s, struct gs_slice key)
+{
+    return accounts_key_has_value(key) ? s->node_source : s->source;
+}
+
+/* Adds `by` to the size of the group that has the share with this key and source. Returns the
+ * group's new size, or 0 if the share is in no group. Groups exist to limit the number of shares
+ * (see accounts.h for the terms). This node's shares in the accounts of header values form one
+ * group for each budget. The limited nodes that joined with one invite have two groups, one for
+ * accounts of callers and one for accounts of values, so that values cannot displace callers. */
+static uint32_t
+count_in_group(struct spending *s, struct gs_slice key, uint64_t source, int by)
+{
+    uint64_t id = accounts_tag_of(source);
+    uint32_t count;
+    size_t at;
+
+    if (accounts_key_has_value(key))
+        id = source == s->node_source ? gs_hash(key.ptr, PREFIX_BYTES, 0) : id << 32;
+    if (id == 0)
+        return 0;
+    at = GS_VEC_LOWER_BOUND(&s->groups, g, g->id < id);
+    if (at == s->groups.count || s->groups.items[at].id != id)
+        *GS_VEC_INSERT(&s->groups, at) = (struct group_count){ id };
+    GS_ASSERT(by >= 0 || s->groups.items[at].count > 0);
+    count = s->groups.items[at].count += (uint32_t)by;
+    if (count == 0)
+        GS_VEC_REMOVE(&s->groups, at);
+    return count;
+}
+
+/* Updates the counters when a share is added (by is 1) or removed (by is -1). */
+static void
+count_share(struct spending *s, const struct account *a, uint64_t source, int by)
+{
+    GS_ASSERT(by == 1 || by == -1);
+    (void)count_in_group(s, a->key, source, by);
+    if (a->has_value) {
+        GS_ASSERT(by > 0 || (source == s->node_source ? s->own_values : s->foreign_values) > 0);
+        *(source == s->node_source ? &s->own_values : &s->foreign_values) += (size_t)by;
+        s->has_reset_values |= source == RESET;
+        return;
+    }
+    GS_ASSERT(by > 0 || s->shares > 0);
+    GS_ASSERT(by > 0 || source != s->source || s->own_bytes >= accounts_entry_bytes(a->key));
+    s->shares += (size_t)by;
+    s->own_bytes += source == s->source ? (size_t)by * accounts_entry_bytes(a->key) : 0;
+}
+
+bool
+accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source)
+{
+    uint32_t in_group = count_in_group(s, key, source, 0);
+
+    if (!accounts_key_has_value(key))
+        return in_group < SPENDING_INVITE_SHARES_MAX && s->shares < SPENDING_SHARES_MAX &&
+               (s->accounts.count < SPENDING_ACCOUNTS_MAX || accounts_find(s, key));
+    if (source == s->node_source)
+        return in_group < SPENDING_VALUES_MAX && s->own_values < SPENDING_ALL_VALUES_MAX;
+    return in_group < SPENDING_INVITE_SHARES_MAX && s->foreign_values < SPENDING_SHARES_MAX;
+}
+
+/* ---- accounts and shares ---- */
+
+struct gs_slice
+accounts_key(uint64_t id, struct spending_window w, const char *caller,
+             char out[static KEY_BYTES_MAX])
+{
+    size_t len = strnlen(caller, CALLER_NAME_MAX);
+    char *at = gs_put_be(gs_put_be(out, id, 8), w.start_ms / HOUR_MS, 4);
+
+    memcpy(gs_put_be(at, (w.end_ms - w.start_ms) / HOUR_MS, 2), caller, len);
+    return gs_slice(out, PREFIX_BYTES + len);
+}
+
+size_t
+accounts_entry_bytes(struct gs_slice key)
+{
+    return 2 + key.len + 8 + NUMBERS * NUMBER_BYTES;
+}
+
+size_t
+accounts_index(const struct account_list *list, struct gs_slice key)
+{
+    return GS_VEC_LOWER_BOUND(list, a, gs_slice_cmp((*a)->key, key) < 0);
+}
+
+struct account *
+accounts_find(const struct spending *s, struct gs_slice key)
+{
+    const struct account_list *list = accounts_key_has_value(key) ? &s->values : &s->accounts;
+    size_t at = accounts_index(list, key);
+
+    return at < list->count && gs_slice_eq(list->items[at]->key, key) ? list->items[at] : NULL;
+}
+
+/* Adds an account. It allocates room for only one share, the part that one process or node has
+ * charged, because most accounts for a header value, such as a user id, never get a second
+ * share. */
+struct account *
+accounts_add(struct spending *s, struct gs_slice key)
+{
+    struct account_list *list = accounts_key_has_value(key) ? &s->values : &s->accounts;
+    struct account *a = gs_zalloc(sizeof(*a) + key.len);
+    size_t at = accounts_index(list, key);
+
+    GS_ASSERT(key.len >= PREFIX_BYTES && key.len <= KEY_BYTES_MAX);
+    GS_ASSERT(at == list->count || !gs_slice_eq(list->items[at]->key, key));
+    a->key = gs_slice(memcpy(a->bytes, key.ptr, key.len), key.len);
+    a->has_value = list == &s->values;
+    a->shares.items = gs_alloc(sizeof(struct share));
+    a->shares.cap = 1;
+    return *GS_VEC_INSERT(list, at) = a;
+}
+
+struct share *
+accounts_find_share(const struct account *a, uint64_t source)
+{
+    size_t at = a ? GS_VEC_LOWER_BOUND(&a->shares, item, item->source < source) : 0;
+
+    return a && at < a->shares.count && a->shares.items[at].source == source ? &a->shares.items[at]
+                                                                             : NULL;
+}
+
+struct share *
+accounts_get_share(struct spending *s, struct account *a, uint64_t source)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&a->shares, item, item->source < source);
+
+    if (at == a->shares.count || a->shares.items[at].source != source) {
+        *GS_VEC_INSERT(&a->shares, at) = (struct share){ source };
+        count_share(s, a, source, 1);
+    }
+    return &a->shares.items[at];
+}
+
+void
+accounts_raise(struct account *a, struct share *share, unsigned which, uint64_t n)
+{
+    GS_ASSERT(which < NUMBERS);
+    GS_ASSERT(share >= a->shares.items && share < a->shares.items + a->shares.count);
+    n = n < NUMBER_MAX ? n : NUMBER_MAX;
+    if (n <= share->n[which])
+        return;
+    a->sums[which] += share->source == RESET ? 0 : n - share->n[which];
+    share->n[which] = n;
+}
+
+uint64_t
+accounts_since_reset(const struct account *a, unsigned which)
+{
+    const struct share *reset = accounts_find_share(a, RESET);
+
+    return minus(a->sums[which], reset ? reset->n[which] : 0);
+}
+
+uint64_t
+accounts_used(const struct account *a)
+{
+    return accounts_since_reset(a, CHARGED) +
+           minus(accounts_since_reset(a, RESERVED), a->sums[RELEASED]);
+}
+
+bool
+accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_ms,
+                    uint64_t margin_ms)
+{
+    uint64_t wall_ms = spending_wall_ms(s, now_ms);
+    uint64_t start_ms = gs_get_be(key.ptr + 8, 4) * HOUR_MS;
+    uint64_t end_ms = start_ms + gs_get_be(key.ptr + 12, 2) * HOUR_MS;
+    /* How far in the future a window may start. After spending_distrust(), we do not check our
+     * clock against those of other nodes, so it might be far behind, and we allow much more. */
+    uint64_t ahead_ms = s->distrusts ? WINDOW_HOURS_MAX * HOUR_MS : MARGIN_MS;
+
+    return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + ahead_ms || !s->is_confirmed);
+}
+
+static void
+free_account(struct spending *s, struct account *a)
+{
+    for (size_t i = 0; i < a->shares.count; i++)
+        count_share(s, a, a->shares.items[i].source, -1);
+    gs_free(a->shares.items);
+    gs_free(a);
+}
+
+/* Returns true if this account belongs to a header value, such as a user id, and was never charged.
+ * A request that policy refuses creates such an account and pays nothing. The number of accounts
+ * for header values is limited, so these unused ones are dropped. */
+static bool
+is_unused(const struct account *a)
+{
+    return a->has_value && a->sums[CHARGED] + a->sums[REFUSED] == 0 &&
+           !accounts_find_share(a, RESET);
+}
+
+bool
+accounts_drop(struct spending *s, struct account_list *list, uint64_t now_ms, uint64_t margin_ms)
+{
+    size_t kept = 0, before = list->count;
+
+    for (size_t i = 0; i < before; i++) {
+        struct account *a = list->items[i];
+
+        if (a->charges > 0 || a->is_sent ||
+            (accounts_is_current(s, a->key, now_ms, margin_ms) && !is_unused(a)))
+            list->items[kept++] = a;
+        else
+            free_account(s, a);
+    }
+    list->count = kept;
+    return kept < before;
+}
+
+/* ---- the values that a node sends ----
+ *
+ * A node gossips only its largest accounts of values. Suppose that one user loops on all nodes, but
+ * spends no more on each than an ordinary user does. As soon as one node sends its share, the
+ * account grows on all other nodes, so they send their shares too. Nodes keep the shares that they
+ * have received, so an idle account can safely lose its place among those that are sent. */
+
+bool
+accounts_rank(struct spending *s, struct account *a, uint64_t allowance)
+{
+    uint64_t used = accounts_since_reset(a, CHARGED);
+    uint32_t score = used < allowance ? (uint32_t)(1e4 * (double)used / (double)allowance) : 10000;
+    struct sent_account *place = NULL;
+
+    GS_ASSERT(a->has_value && s->sent.count <= SPENDING_VALUES_SENT);
+    for (size_t i = 0; i < s->sent.count; i++) {
+        struct sent_account *other = &s->sent.items[i];
+
+        if (a->is_sent ? other->account == a : !place || other->score < place->score)
+            place = other;
+    }
+    GS_ASSERT(place || !a->is_sent); /* an account with is_sent is in s->sent */
+    if (!a->is_sent && s->sent.count < SPENDING_VALUES_SENT && score > 0)
+        place = GS_VEC_PUSH(&s->sent);
+    else if (place && (a->is_sent || score > place->score))
+        place->account->is_sent = false;
+    else
+        return false;
+    *place = (struct sent_account){ a, score };
+    return a->is_sent = true;
+}
+
+/* A budget's window can last a month, and in that time other nodes may send more shares (their
+ * counts for an account) than this node may store. When the number of shares nears its limit, this
+ * drops the other nodes' shares in the account `a`, unless the account has refused a request or was
+ * reset. The dropped shares matter least, and their nodes can send them again when the account is
+ * next used. */
+static void
+forget_shares(struct spending *s, struct account *a)
+{
+    if (a->sums[REFUSED] > 0 || accounts_find_share(a, RESET))
+        return;
+    for (size_t i = a->shares.count; i-- > 0;) {
+        const struct share *share = &a->shares.items[i];
+
+        if (share->source == s->node_source ||
+            (s->foreign_values <= SPENDING_SHARES_MAX / 4 * 3 &&
+             count_in_group(s, a->key, share->source, 0) <= SPENDING_INVITE_SHARES_MAX / 4 * 3))
+            continue;
+        for (unsigned k = 0; k < NUMBERS; k++) {
+            GS_ASSERT(a->sums[k] >= share->n[k]);
+            a->sums[k] -= share->n[k];
+        }
+        count_share(s, a, share->source, -1);
+        GS_VEC_REMOVE(&a->shares, i);
+    }
+}
+
+void
+accounts_age_values(struct spending *s, uint64_t now_ms)
+{
+    for (size_t i = s->sent.count; i-- > 0;) {
+        struct sent_account *item = &s->sent.items[i];
+
+        GS_ASSERT(item->account->is_sent); /* otherwise accounts_drop() could have freed it */
+        item->score /= 2;
+        item->account->is_sent =
+            item->score > 0 && accounts_is_current(s, item->account->key, now_ms, 0);
+        if (!item->account->is_sent)
+            GS_VEC_REMOVE(&s->sent, i);
+    }
+    for (size_t i = 0; s->foreign_values > SPENDING_INVITE_SHARES_MAX / 2 && i < s->values.count;
+         i++)
+        forget_shares(s, s->values.items[i]);
+}
+
+/* ---- start and end ---- */
+
+struct spending *
+spending_new(uint64_t source)
+{
+    struct spending *s = gs_zalloc(sizeof(*s));
+
+    GS_ASSERT(source != RESET);
+    GS_ASSERT(pthread_mutex_init(&s->lock, NULL) == 0);
+    s->source = s->node_source = source;
+    return s;
+}
+
+void
+spending_set_node(struct spending *s, uint64_t source)
+{
+    GS_ASSERT(source != RESET && s->values.count == 0);
+    s->node_source = source;
+}
+
+void
+spending_distrust(struct spending *s)
+{
+    s->distrusts = true;
+}
+
+void
+spending_set_wake(struct spending *s, struct gs_wake *w)
+{
+    pthread_mutex_lock(&s->lock);
+    s->wake = w;
+    pthread_mutex_unlock(&s->lock);
+}
+
+void
+spending_free(struct spending *s)
+{
+    if (!s)
+        return;
+    for (size_t i = 0; i < s->accounts.count; i++)
+        free_account(s, s->accounts.items[i]);
+    for (size_t i = 0; i < s->values.count; i++)
+        free_account(s, s->values.items[i]);
+    GS_ASSERT(s->shares + s->own_values + s->foreign_values + s->groups.count == 0);
+    pthread_mutex_destroy(&s->lock);
+    gs_free(s->accounts.items);
+    gs_free(s->values.items);
+    gs_free(s->groups.items);
+    gs_free(s->sent.items);
+    gs_free(s);
+}

@@ -1,0 +1,241 @@
+/* billing.c - admits or refuses calls under a budget of tokens or money, and reserves their
+ * estimated cost. It also charges the budgets for what an exchange starts later: the responses on a
+ * WebSocket, and the copies for mirrors. Start reading at billing_admit(). */
+#include "proxy/agents/budgets/billing.h"
+
+#include "proxy/agents/calls/mcp_hold.h"
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/read/prompt_read.h"
+#include "proxy/route/rate.h"
+
+/* ---- admitting a call ---- */
+
+/* Raises the amount that the request has reserved in its budgets to the estimated cost of the
+ * prompt. If other requests have used up one of the budgets meanwhile, returns that budget's
+ * description. Otherwise returns NULL. */
+static const char *
+reserve(struct exchange *x)
+{
+    bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
+    uint64_t tokens = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
+
+    return spending_reserve(x->route.charge, cost_of_prompt(x, NULL, tokens));
+}
+
+/* `budget` is the description of a used-up budget, as reserve() returns it. Returns the details for
+ * the 429 response, or NULL if `budget` is NULL. */
+static const char *
+refusal_for(struct exchange *x, const char *budget)
+{
+    if (!budget)
+        return NULL;
+    x->route.retry_after_s = RATE_RESERVED_WAIT_S;
+    return gs_arena_printf(&x->arena, RATE_RESERVED_FORMAT, budget);
+}
+
+enum reason
+billing_check_prices(struct exchange *x, const char **details)
+{
+    const struct price_table *t = x->worker->root->prices;
+    const char *budget = t && t->count > 0 ? NULL : spending_find_money(x->route.charge);
+
+    if (!budget)
+        return REASON_NONE;
+    *details = gs_arena_printf(
+        &x->arena, "denied: the cost cannot be counted for %s; apply a Pricing object", budget);
+    return REASON_DENIED;
+}
+
+/* Returns true if the request might select the fields or the format of its response. With Google's
+ * APIs, a caller can leave the usage out, or ask for Protobuf. A percent-encoded letter in the
+ * query could hide either choice, so such a query gives true as well. */
+static bool
+chooses_format(const struct head *h)
+{
+    struct gs_slice query = gs_slice_from(h->path, gs_slice_before(h->path, '?').len);
+
+    for (size_t i = 0; i + 1 < query.len; i++) {
+        if (query.ptr[i] == '%' && query.ptr[i + 1] >= '4' && query.ptr[i + 1] <= '7')
+            return true;
+    }
+    return gs_slice_contains(query, "fields") || gs_slice_contains(query, "proto") ||
+           head_find(h, GS_SLICE("x-goog-fieldmask"));
+}
+
+/* Might the response be compressed, so that the node cannot read its usage? That happens with a
+ * signed request, whose Accept-Encoding the node cannot change. Bedrock's paths are admitted
+ * anyway, because Anthropic's client for Bedrock signs "gzip" by default. If such a response is
+ * compressed, its tokens are estimated. */
+static bool
+may_get_compressed(const struct head *h)
+{
+    if (!llm_is_signed(h) || gs_slice_starts(h->path, GS_SLICE("/model/")))
+        return false;
+    for (size_t i = 0; i < h->count; i++) {
+        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")) &&
+            !gs_slice_eq_nocase(h->fields[i].value, GS_SLICE("identity")))
+            return true;
+    }
+    return false;
+}
+
+/* If the node cannot count this call, returns a description for the error message, and sets *kind
+ * to an enum uncounted. Otherwise returns NULL. */
+static const char *
+find_uncounted(const struct exchange *x, const struct prompt_facts *facts, unsigned *kind)
+{
+    static const char *const texts[] = { [UNCOUNTED_BATCHES] = "a batch",
+                                         [UNCOUNTED_AUDIO] = "audio",
+                                         [UNCOUNTED_EMBEDDINGS] = "this kind of embeddings",
+                                         [UNCOUNTED_OTHER] = "this request" };
+
+    if ((*kind = billing_of(&x->head)) != BILLING_COUNTED)
+        return *kind < UNCOUNTED_KINDS ? texts[*kind] : NULL;
+    *kind = facts->is_background ? UNCOUNTED_BACKGROUND : UNCOUNTED_OTHER;
+    if (!facts->is_readable)
+        return "a body that is compressed, too large, or not plain JSON";
+    if (facts->is_background)
+        return "a call in the background";
+    if (facts->asked.len > 0 && !x->prompt)
+        return "a signed stream without stream_options.include_usage";
+    if (may_get_compressed(&x->head))
+        return "a signed request without Accept-Encoding: identity";
+    return chooses_format(&x->head) ? "a request that selects the fields of its response" : NULL;
+}
+
+/* If the node cannot count the tokens of a call, the budget refuses the call only if it leaves the
+ * mesh. A CONNECT tunnel is admitted even then, because the node adds no API key to it. `gossamer
+ * analyze` warns about a budget on a port with such tunnels. */
+enum reason
+billing_admit(struct exchange *x, const struct prompt_facts *facts, const char **details)
+{
+    bool leaves = x->route.service->kind != SERVICE_MESH && !x->head.is_connect;
+    unsigned kind = UNCOUNTED_OTHER;
+    const char *what = leaves ? find_uncounted(x, facts, &kind) : NULL;
+    const char *budget = what ? spending_forbids(x->route.charge, kind) : NULL;
+
+    if (budget) {
+        *details =
+            gs_arena_printf(&x->arena,
+                            "denied: the tokens of %s cannot be counted for %s; to admit it, "
+                            "add %s to allowUncounted of that limit",
+                            what, budget, uncounted_name(kind));
+        return REASON_DENIED;
+    }
+    if (billing_check_prices(x, details) != REASON_NONE)
+        return REASON_DENIED;
+    if (!head_has_body(&x->head))
+        return REASON_NONE;
+    x->route.is_unreserved = !x->request_ended && !leaves && !billing_is_upload(&x->head);
+    *details = x->request_ended ? refusal_for(x, reserve(x)) : NULL;
+    return *details ? REASON_RATE_LIMITED : REASON_NONE;
+}
+
+/* Inside the mesh, the node does not wait for a body that it cannot read, such as JSON in UTF-16.
+ * It forwards the request before it has reserved the prompt's cost, and the server may still
+ * understand the body. A caller could exploit this: it could send the headers of many requests
+ * while the budget has room, and their prompts afterwards. So such a call is ended here if its
+ * prompt no longer fits into the budget. */
+const char *
+billing_on_body_end(struct exchange *x)
+{
+    const char *budget = reserve(x);
+    bool awaits_response =
+        gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_SENT) || gs_fsm_is(&x->fsm, X_PAUSED);
+
+    return x->route.is_unreserved && awaits_response ? refusal_for(x, budget) : NULL;
+}
+
+/* ---- later charges ---- */
+
+const struct caller *
+billing_keep_caller(struct exchange *x)
+{
+    struct gs_arena *a = &x->arena;
+    struct caller *from = memcpy(gs_arena_alloc(a, sizeof(*from)), x->route.from, sizeof(*from));
+    struct label *labels = gs_arena_alloc(a, (from->label_count + 1) * sizeof(*labels));
+
+    for (uint32_t i = 0; i < from->label_count; i++)
+        labels[i] = (struct label){ gs_arena_copy(a, from->labels[i].name),
+                                    gs_arena_copy(a, from->labels[i].value) };
+    from->labels = labels;
+    from->name = x->caller;
+    from->ns = gs_arena_copy(a, from->ns);
+    from->account = worker_caller(x->worker, x->route.caller)->account;
+    return from;
+}
+
+struct billing_parties
+billing_keep_parties(struct exchange *x)
+{
+    const struct virtual_host *called = x->route.called_host;
+    struct gs_arena *a = &x->arena;
+    struct virtual_host *host = called ? gs_arena_alloc(a, sizeof(*host)) : NULL;
+    struct service *to = gs_arena_alloc(a, sizeof(*to));
+
+    if (host)
+        *host =
+            (struct virtual_host){ .name = gs_arena_copy(a, called->name), .port = called->port };
+    *to = (struct service){ .ns = gs_arena_copy(a, x->route.service->ns),
+                            .name = gs_arena_copy(a, x->route.service->name),
+                            .port = x->route.service->port };
+    return (struct billing_parties){ billing_keep_caller(x), host, to };
+}
+
+static struct host_target
+find_called(const struct worker *w, struct billing_parties p)
+{
+    return p.called ? snapshot_find(w->root, p.called->name, p.called->port, p.from->ns)
+                    : (struct host_target){ NULL };
+}
+
+enum parties_state
+billing_find_parties(const struct worker *w, struct billing_parties p)
+{
+    struct host_target called = find_called(w, p);
+    struct host_target to = snapshot_find(w->root, p.to->name, p.to->port, p.to->ns);
+
+    if (!to.service || (p.called && !called.vhost && !called.service))
+        return PARTIES_GONE;
+    if ((called.vhost && called.vhost->limit_count > 0) || rate_destination(w->root, p.to).vhost)
+        return PARTIES_LIMITED;
+    return PARTIES_FREE;
+}
+
+enum reason
+billing_take(struct exchange *x, struct billing_parties p, struct spending_charge **charge,
+             const char **details)
+{
+    struct worker *w = x->worker;
+    struct caller from = caller_for_limits(p.from, &x->route.source);
+    struct host_target called = find_called(w, p);
+    struct head h = *(x->unedited ?: &x->head);
+    struct rate_request q = { .from = &from,
+                              .routes = called.routes,
+                              .head = &h,
+                              .now_ns = w->loop->now_ns,
+                              .spending = w->proxy->opts.spending,
+                              .charge = charge,
+                              .destination = rate_destination(w->root, p.to),
+                              .has_prompt = true,
+                              .in_flight = p.in_flight,
+                              .output_nanos = p.output_nanos,
+                              .is_exempt = p.is_exempt };
+    uint32_t wait_s;
+    char text[ROUTE_DETAILS_BYTES];
+    const struct rate_limit *l;
+    enum reason r = REASON_NONE;
+    struct gs_arena arena;
+    struct mcp_call call;
+
+    gs_arena_init(&arena, NULL, 0, 512);
+    /* The Realtime API names its model in the query. */
+    call = mcp_hold_read_head(&h, READS_MODEL, &arena);
+    h.mcp = &call;
+    if ((l = rate_take_budgets(called.vhost, &q, &wait_s))) {
+        r = rate_explain(l, &q, text, &wait_s);
+        *details = gs_arena_strdup(&x->arena, gs_slice_str(text));
+    }
+    gs_arena_fini(&arena);
+    return r;
+}

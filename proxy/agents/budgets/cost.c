@@ -1,0 +1,210 @@
+/* cost.c - finds the price of a call by its target and its model, and turns its tokens into money.
+ * The result goes to the access log, the metrics, the daily totals and the budgets. */
+#include "proxy/agents/budgets/cost.h"
+
+#include <gossamer/limits/spending.h>
+
+#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/read/model_read.h"
+#include "proxy/route/per_value.h"
+
+struct priced {
+    uint64_t exact, estimated; /* costs, in billionths of the currency unit */
+};
+
+/* ---- which price ---- */
+
+static struct gs_slice
+name_at(const struct endpoint *e, struct gs_slice name)
+{
+    struct gs_slice mapped =
+        e && e->origin && name.ptr ? model_names_map(e->origin->models, name) : GS_SLICE_NONE;
+
+    return mapped.ptr ? mapped : name;
+}
+
+void
+cost_on_attempt(struct exchange *x)
+{
+    struct gs_slice name = name_at(x->attempt.endpoint, x->model->name);
+
+    x->to.model = name.ptr ? gs_arena_strdup(&x->arena, name) : NULL;
+}
+
+static struct gs_slice
+model_of(struct exchange *x, const struct model_use *u)
+{
+    struct gs_slice name = gs_slice_str(u->model[0] ? u->model : x->to.model);
+
+    if (name.len == 0)
+        return model_read_path(x->head.path, &x->arena);
+    return gs_slice_from(name, gs_slice_starts(name, GS_SLICE("models/")) ? strlen("models/") : 0);
+}
+
+/* The called service as "NAMESPACE/NAME", or the host if it is outside the mesh. */
+static struct gs_slice
+service_of(const struct exchange *x)
+{
+    return gs_slice_before(gs_slice_str(x->route.egress ? x->to.origin : x->to.service), ':');
+}
+
+/* The target name by which prices are looked up. For a service without targets, that is the name of
+ * the service. */
+static struct gs_slice
+target_of(const struct exchange *x)
+{
+    struct gs_slice service = service_of(x);
+
+    return x->to.target ? gs_slice_str(x->to.target)
+                        : gs_slice_from(service, (size_t)(gs_slice_find(service, '/') + 1));
+}
+
+/* Returns NULL if the model has no price. */
+static const struct price *
+find_price(struct exchange *x, const struct model_use *u)
+{
+    const struct price_table *t = x->worker->root->prices;
+
+    return t ? prices_find(t, target_of(x), model_of(x, u)) : NULL;
+}
+
+static const struct price *
+or_highest(const struct exchange *x, const struct price *p)
+{
+    const struct price_table *t = x->worker->root->prices;
+
+    return p || !t ? p : &t->highest;
+}
+
+/* The price of a token may depend on the size of the whole input. So the estimated tokens are not
+ * priced alone: they cost what they add to the price of the exact ones. */
+static struct priced
+price_of(const struct price *p, const struct model_use *u)
+{
+    struct billed_tokens all;
+    uint64_t exact, sum;
+
+    if (!p)
+        return (struct priced){ 0 };
+    for (enum price_kind k = 0; k < PRICE_KINDS; k++)
+        all.n[k] = u->exact.n[k] + u->estimated.n[k];
+    exact = prices_nanos(p, u->exact);
+    sum = prices_nanos(p, all);
+    return (struct priced){ exact, sum > exact ? sum - exact : 0 };
+}
+
+/* ---- for operators ---- */
+
+void
+cost_add(struct exchange *x, const struct model_use *u, struct llm_usage *to)
+{
+    const struct price *p = find_price(x, u);
+    struct priced cost = price_of(p, u);
+
+    to->input += billed_input(u->exact) + billed_input(u->estimated);
+    to->output += u->exact.n[PRICE_OUTPUT] + u->estimated.n[PRICE_OUTPUT];
+    to->nanos += cost.exact + cost.estimated;
+    to->is_estimated |= billed_sum(u->estimated) > 0;
+    to->is_unpriced |= !p;
+}
+
+static void
+add_square(struct stat_model *m, enum stat_square which, uint64_t n)
+{
+    stat_add(&m->squares[which], n * n);
+}
+
+/* Returns the end user to whom the cost is attributed. That is `user.id` in the header `baggage`,
+ * as in OpenTelemetry's conventions. Without it, if a budget counts separately for each value of a
+ * header, such as a user id, the request's value of that header is used. */
+static const char *
+user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
+{
+    return per_value_name(x->unedited ?: &x->head, GS_SLICE("baggage"), GS_SLICE("user.id"), out)
+               ?: x->route.account;
+}
+
+static void
+add_to_totals(struct exchange *x, const struct model_use *u, const struct price *p,
+              struct priced cost)
+{
+    struct proxy *proxy = x->worker->proxy;
+    char user[SPENDING_VALUE_MAX + 1];
+    const struct totals_row row = {
+        { [BY_CALLER] = gs_slice_str(x->caller),
+          [BY_SERVICE] = service_of(x),
+          [BY_MODEL] = model_of(x, u),
+          [BY_USER] = gs_slice_str(user_of(x, user)) },
+        { [TOTAL_CALLS] = 1,
+          [TOTAL_INPUT] = billed_input(u->exact),
+          [TOTAL_CACHED] = u->exact.n[PRICE_CACHED_INPUT],
+          [TOTAL_OUTPUT] = u->exact.n[PRICE_OUTPUT],
+          [TOTAL_COST] = cost.exact,
+          [TOTAL_ESTIMATED_INPUT] = billed_input(u->estimated),
+          [TOTAL_ESTIMATED_OUTPUT] = u->estimated.n[PRICE_OUTPUT],
+          [TOTAL_ESTIMATED_COST] = cost.estimated,
+          [TOTAL_UNPRICED] = p ? 0 : billed_sum(u->exact) + billed_sum(u->estimated) }
+    };
+
+    (void)pthread_mutex_lock(&proxy->spent_lock);
+    totals_add(&proxy->spent, &row);
+    (void)pthread_mutex_unlock(&proxy->spent_lock);
+}
+
+void
+cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
+{
+    const struct price *p = find_price(x, u);
+    struct priced cost = price_of(p, u);
+
+    add_to_totals(x, u, p, cost);
+    stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
+    stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
+    stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);
+    stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT], billed_input(u->estimated));
+    stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], u->estimated.n[PRICE_OUTPUT]);
+    stat_add(&m->tokens[TOKENS_UNPRICED], p ? 0 : billed_sum(u->exact) + billed_sum(u->estimated));
+    stat_add(&m->tokens[TOKENS_COST], cost.exact);
+    stat_add(&m->tokens[TOKENS_ESTIMATED_COST], cost.estimated);
+    add_square(m, SQUARE_INPUT, billed_input(u->exact));
+    add_square(m, SQUARE_OUTPUT, u->exact.n[PRICE_OUTPUT]);
+    add_square(m, SQUARE_COST, (cost.exact + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH);
+}
+
+/* ---- for budgets ---- */
+
+struct spending_cost
+cost_for_budgets(struct exchange *x, const struct model_use *u)
+{
+    struct priced cost = price_of(or_highest(x, find_price(x, u)), u);
+
+    return (struct spending_cost){ .counted = { billed_sum(u->exact), cost.exact },
+                                   .estimated = { billed_sum(u->estimated), cost.estimated } };
+}
+
+/* The price that the call will probably have. Before the first attempt no endpoint is chosen, so
+ * this assumes the first one of the subset. */
+static const struct price *
+likely_price(struct exchange *x, const char *model)
+{
+    const struct subset *s = x->root && x->retries.attempts == 0 ? x->route.subset : NULL;
+    const struct endpoint *e = s && s->count > 0 ? s->endpoints[0] : NULL;
+
+    if (!s || !x->model)
+        return find_price(x, &(struct model_use){ model ?: "" });
+    return prices_find(x->worker->root->prices,
+                       e && e->origin && e->origin->is_target ? e->origin->name
+                                                              : x->route.service->name,
+                       name_at(e, x->model->name));
+}
+
+struct spending_amount
+cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens)
+{
+    const struct price *p = or_highest(x, likely_price(x, model));
+    struct billed_tokens call = {
+        .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS }
+    };
+
+    return (struct spending_amount){ tokens, p ? prices_nanos(p, call) : 0 };
+}

@@ -1,0 +1,488 @@
+/* spending.c - charges requests to the accounts of budgets. A request reserves an amount when it
+ * begins, so that requests in flight count against the budget too. When it ends, it releases the
+ * reservation, and is charged its real cost. Start reading at spending_take(). */
+#include <gossamer/spending.h>
+
+#include <time.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/prices.h>
+#include <gossamer/limits/spending.h>
+
+#include "proxy/agents/budgets/accounts.h"
+
+struct spending_charge {
+    struct spending *of;
+    uint32_t count;
+    struct reservation {
+        struct account *account;
+        uint64_t amount, allowance;
+        bool counts_tokens, is_money, per_caller;
+        uint8_t allowed;
+        /* The budget's description. It is copied to the memory behind the items, because a charge
+         * outlives its snapshot. */
+        const char *text;
+    } items[];
+};
+
+/* ---- windows ---- */
+
+static uint64_t
+days_of_month(const struct tm *tm)
+{
+    static const uint8_t days[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
+    int year = 1900 + tm->tm_year;
+    bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+
+    return days[tm->tm_mon] + (tm->tm_mon == 1 && is_leap ? 1U : 0U);
+}
+
+struct spending_window
+spending_window(enum budget_reset reset, uint64_t wall_ms)
+{
+    uint64_t unit_ms = reset == BUDGET_HOURLY ? HOUR_MS : 24 * HOUR_MS;
+    uint64_t start_ms = wall_ms - wall_ms % unit_ms;
+    struct tm tm = { .tm_mday = 1 };
+
+    if (reset != BUDGET_MONTHLY)
+        return (struct spending_window){ start_ms, start_ms + unit_ms };
+    (void)gmtime_r(&(time_t){ (time_t)(wall_ms / 1000) }, &tm);
+    start_ms -= (uint64_t)(tm.tm_mday - 1) * unit_ms;
+    return (struct spending_window){ start_ms, start_ms + days_of_month(&tm) * unit_ms };
+}
+
+void
+spending_set_clock(struct spending *s, struct spending_clock c)
+{
+    s->offset_ms = c.offset_ms;
+    s->is_confirmed = c.is_confirmed;
+}
+
+uint64_t
+spending_wall_ms(const struct spending *s, uint64_t now_ms)
+{
+    return now_ms + (uint64_t)s->offset_ms;
+}
+
+/* ---- requests ---- */
+
+static void
+add(struct spending *s, struct account *a, unsigned which, uint64_t amount)
+{
+    struct share *own = accounts_get_share(s, a, a->has_value ? s->node_source : s->source);
+
+    s->has_unsaved_values |= a->has_value;
+    accounts_raise(a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
+}
+
+/* Records that the account's usage has risen or fallen by `change`. The control thread publishes
+ * such changes ("news") to other nodes, so it is woken if they have become more urgent. A change is
+ * urgent (SPENDING_LARGE_NEWS) if a noticeable part of the allowance is still unpublished, or if
+ * the account is in the last fifth of its allowance. */
+static void
+note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allowance)
+{
+    enum spending_news news = SPENDING_SMALL_NEWS;
+
+    a->unpublished += change;
+    if (a->has_value && !accounts_rank(s, a, allowance))
+        return;
+    if (change > 0 && (a->unpublished >= allowance / (a->has_value ? 50 : 1000) ||
+                       accounts_used(a) >= allowance - allowance / 5))
+        news = SPENDING_LARGE_NEWS;
+    if (news > s->news && s->wake)
+        gs_wake_send(s->wake);
+    s->news = news > s->news ? news : s->news;
+}
+
+static bool
+is_nearly_full(const struct spending *s, size_t accounts)
+{
+    return s->own_bytes + accounts * accounts_entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)) >
+           SPENDING_OWN_BYTES;
+}
+
+/* If the gossip record in which this process publishes its counts is nearly full, drops the
+ * accounts whose time window has ended, so that they do not take the room of new ones. Once an hour
+ * is enough, because windows end on the hour. */
+static void
+make_room(struct spending *s, const struct spending_request *r)
+{
+    uint64_t hour = spending_wall_ms(s, r->now_ms) / HOUR_MS;
+
+    if (hour == s->cleared_hour || !is_nearly_full(s, r->count))
+        return;
+    s->cleared_hour = hour;
+    (void)accounts_drop(s, &s->accounts, r->now_ms, 0);
+}
+
+/* Returns the key of a value's account, whose name is "CALLER=VALUE". The result is empty if there
+ * is no value, or if the name would be too long. */
+static struct gs_slice
+key_of_value(const struct rate_limit *l, struct spending_window w, const char *caller,
+             const char *value, char out[static KEY_BYTES_MAX])
+{
+    struct gs_slice key =
+        accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", out);
+    size_t len = value ? strlen(value) : 0;
+
+    if (len == 0 || key.len + 1 + len > KEY_BYTES_MAX)
+        return GS_SLICE_NONE;
+    out[key.len] = '=';
+    memcpy(out + key.len + 1, value, len);
+    return gs_slice(out, key.len + 1 + len);
+}
+
+/* Finds or adds the account for one value of a header, such as one user id. Returns NULL if the key
+ * is empty or there is no room. The request is then charged like one without that header. */
+static struct account *
+account_of_value(struct spending *s, struct gs_slice key)
+{
+    struct account *a = key.len > 0 ? accounts_find(s, key) : NULL;
+
+    if (accounts_find_share(a, s->node_source))
+        return a;
+    if (key.len > 0 && accounts_have_room(s, key, s->node_source)) {
+        a = a ?: accounts_add(s, key);
+        (void)accounts_get_share(s, a, s->node_source);
+        return a;
+    }
+    s->pooled_values++;
+    return NULL;
+}
+
+/* Returns true if the caller must be charged to the shared account SPENDING_OTHERS, because the
+ * record that this process publishes has no room for another account. `a` is the caller's own
+ * account, or NULL. If `a` is used up, the result is false, because the shared account would give
+ * the caller a second allowance. */
+static bool
+must_pool(const struct spending *s, const struct account *a, struct gs_slice key,
+          uint64_t allowance)
+{
+    if (accounts_find_share(a, s->source) ||
+        s->own_bytes + accounts_entry_bytes(key) <= SPENDING_OWN_BYTES)
+        return false;
+    return !a || accounts_used(a) < allowance;
+}
+
+static struct account *
+account_for(struct spending *s, const struct spending_request *r, uint32_t index)
+{
+    const struct rate_limit *l = r->budgets[index];
+    const char *value = r->values ? r->values[index].text : "";
+    struct spending_window w = spending_window(l->reset, spending_wall_ms(s, r->now_ms));
+    char bytes[KEY_BYTES_MAX];
+    struct account *a =
+        value[0] ? account_of_value(s, key_of_value(l, w, r->caller, value, bytes)) : NULL;
+    struct gs_slice key;
+
+    if (a)
+        return a;
+    key = accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, r->caller) : "", bytes);
+    a = accounts_find(s, key);
+    if (l->per_caller && must_pool(s, a, key, l->allowance)) {
+        s->pooled++;
+        key = accounts_key(l->id, w, SPENDING_OTHERS, bytes);
+        a = accounts_find(s, key);
+    }
+    return a ? a : accounts_add(s, key);
+}
+
+static uint64_t
+at_most_a_tenth(uint64_t amount, uint64_t allowance)
+{
+    return amount < allowance / 10 ? amount : allowance / 10;
+}
+
+/* Converts the amount to the unit of the budget: tokens, or millionths of money. */
+static uint64_t
+amount_for(const struct reservation *r, struct spending_amount a)
+{
+    return r->is_money ? (a.nanos + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH : a.tokens;
+}
+
+/* What one response is assumed to cost, until its prompt is known. */
+static uint64_t
+one_response(const struct reservation *item, const struct spending_request *r)
+{
+    if (!item->is_money)
+        return item->counts_tokens ? SPENDING_OUTPUT_TOKENS : 1;
+    return at_most_a_tenth(r->output_nanos / NANOS_PER_MILLIONTH, item->allowance);
+}
+
+/* Raises a reservation. */
+static void
+reserve(struct spending *s, struct reservation *r, uint64_t amount)
+{
+    GS_ASSERT(r->account->charges > 0); /* this keeps the account from being freed */
+    if (amount <= r->amount)
+        return;
+    add(s, r->account, RESERVED, amount - r->amount);
+    /* Reservations in the account for a header value, such as a user id, are not gossiped. */
+    if (!r->account->has_value)
+        note_news(s, r->account, amount - r->amount, r->allowance);
+    r->amount = amount;
+}
+
+static struct spending_charge *
+new_charge(struct spending *s, const struct spending_request *r)
+{
+    struct spending_charge *c;
+    size_t bytes = sizeof(*c) + r->count * sizeof(c->items[0]);
+    char *text;
+
+    for (uint32_t i = 0; i < r->count; i++)
+        bytes += r->budgets[i]->text.len + 1;
+    c = gs_alloc(bytes);
+    *c = (struct spending_charge){ s, r->count };
+    text = (char *)(c->items + r->count);
+    for (uint32_t i = 0; i < r->count; i++) {
+        const struct rate_limit *l = r->budgets[i];
+
+        c->items[i] = (struct reservation){ .allowance = l->allowance,
+                                            .counts_tokens = l->counts_tokens,
+                                            .is_money = l->is_money,
+                                            .per_caller = l->per_caller,
+                                            .allowed = l->allowed,
+                                            .text = text };
+        if (l->text.len > 0)
+            text = mempcpy(text, l->text.ptr, l->text.len);
+        *text++ = '\0';
+    }
+    GS_ASSERT(text <= (char *)c + bytes);
+    return c;
+}
+
+const struct rate_limit *
+spending_take(struct spending *s, const struct spending_request *r, struct spending_charge **charge)
+{
+    struct spending_charge *c = new_charge(s, r);
+    uint64_t others = minus(r->in_flight, 1);
+    const struct rate_limit *empty = NULL;
+
+    pthread_mutex_lock(&s->lock);
+    make_room(s, r);
+    for (uint32_t i = 0; i < r->count && (!empty || r->in_flight > 0); i++) {
+        const struct rate_limit *l = r->budgets[i];
+        struct account *a = c->items[i].account = account_for(s, r, i);
+
+        if (!empty && accounts_used(a) + others * one_response(&c->items[i], r) >= l->allowance) {
+            empty = l;
+            add(s, a, REFUSED, 1);
+            note_news(s, a, 0, l->allowance);
+        }
+    }
+    *charge = !empty || r->in_flight > 0 ? c : NULL;
+    for (struct reservation *item = c->items; item < c->items + c->count && *charge; item++) {
+        item->account->charges++;
+        if (!item->counts_tokens || r->has_prompt)
+            reserve(s, item, (others + 1) * one_response(item, r));
+    }
+    pthread_mutex_unlock(&s->lock);
+    if (!*charge)
+        gs_free(c);
+    return empty;
+}
+
+enum spending_state
+spending_state(struct spending *s, const struct rate_limit *l, const char *caller,
+               const char *value, uint64_t now_ms)
+{
+    struct spending_window w = spending_window(l->reset, spending_wall_ms(s, now_ms));
+    enum spending_state state = SPENDING_LEFT;
+    char bytes[KEY_BYTES_MAX];
+    struct gs_slice key = key_of_value(l, w, caller, value, bytes);
+    const struct account *a;
+
+    pthread_mutex_lock(&s->lock);
+    if (key.len == 0 || !(accounts_find_share(accounts_find(s, key), s->node_source) ||
+                          accounts_have_room(s, key, s->node_source)))
+        key = accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", bytes);
+    a = accounts_find(s, key);
+    if (a && accounts_used(a) >= l->allowance)
+        state =
+            l->counts_tokens && accounts_since_reset(a, CHARGED) < l->allowance - l->allowance / 5
+                ? SPENDING_RESERVED
+                : SPENDING_USED_UP;
+    pthread_mutex_unlock(&s->lock);
+    return state;
+}
+
+bool
+spending_counts_tokens(const struct spending_charge *c)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->items[i].counts_tokens)
+            return true;
+    }
+    return false;
+}
+
+const char *
+spending_find_money(const struct spending_charge *c)
+{
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
+        if (r->is_money)
+            return r->text;
+    }
+    return NULL;
+}
+
+const char *
+spending_forbids(const struct spending_charge *c, enum uncounted kind)
+{
+    GS_ASSERT(kind < UNCOUNTED_KINDS);
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
+        if (r->counts_tokens && !(r->allowed >> kind & 1))
+            return r->text;
+    }
+    return NULL;
+}
+
+const char *
+spending_reserve(struct spending_charge *c, struct spending_amount prompt)
+{
+    const char *empty = NULL;
+
+    pthread_mutex_lock(&c->of->lock);
+    for (struct reservation *r = c->items; r < c->items + c->count; r++) {
+        if (!r->counts_tokens)
+            continue;
+        if (minus(accounts_used(r->account), r->amount) >= r->allowance)
+            empty = r->text;
+        reserve(c->of, r,
+                at_most_a_tenth(amount_for(r, prompt), r->allowance) +
+                    (r->is_money ? 0 : SPENDING_OUTPUT_TOKENS));
+    }
+    pthread_mutex_unlock(&c->of->lock);
+    return empty;
+}
+
+/* Converts an exact cost to the unit of the budget. Money is counted in millionths, and the
+ * remainder is carried over to the next call, so that many small calls add up to the provider's
+ * bill. */
+static uint64_t
+take_counted(const struct reservation *r, struct spending_amount counted)
+{
+    uint64_t nanos = counted.nanos + r->account->rest_nanos;
+
+    if (!r->is_money)
+        return counted.tokens;
+    r->account->rest_nanos = nanos % NANOS_PER_MILLIONTH;
+    return nanos / NANOS_PER_MILLIONTH;
+}
+
+/* Charges the cost to one budget, and releases `released` of the reservation. */
+static void
+charge_cost(struct spending *s, const struct reservation *r, struct spending_cost cost,
+            uint64_t released)
+{
+    uint64_t amount = 0, estimated = 0;
+
+    GS_ASSERT(r->account->charges > 0);
+    if (!cost.is_undecided || r->per_caller) {
+        estimated = !r->counts_tokens
+                        ? 0
+                        : amount_for(r, cost.estimated) +
+                              at_most_a_tenth(amount_for(r, cost.guessed), r->allowance);
+        amount = r->counts_tokens ? take_counted(r, cost.counted) + estimated : cost.requests;
+    }
+    add(s, r->account, CHARGED, amount);
+    add(s, r->account, RELEASED, released);
+    add(s, r->account, ESTIMATED, estimated);
+    if (r->account->has_value)
+        note_news(s, r->account, amount, r->allowance);
+    else if (amount + released > 0)
+        note_news(s, r->account, minus(amount, released) + minus(released, amount), r->allowance);
+}
+
+void
+spending_add(struct spending_charge *c, struct spending_cost cost)
+{
+    pthread_mutex_lock(&c->of->lock);
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++)
+        charge_cost(c->of, r, cost, 0);
+    pthread_mutex_unlock(&c->of->lock);
+}
+
+void
+spending_settle(struct spending_charge *c, struct spending_cost cost)
+{
+    struct spending *s = c->of;
+
+    pthread_mutex_lock(&s->lock);
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
+        charge_cost(s, r, cost, r->amount);
+        r->account->charges--;
+    }
+    pthread_mutex_unlock(&s->lock);
+    gs_free(c);
+}
+
+/* ---- for operators ---- */
+
+/* *at is the position in the list that the previous call has reached. Other threads may add or drop
+ * accounts between two calls, so it is only a hint. If it is out of date, the position is found
+ * again by the key of the last row. */
+bool
+spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of_values,
+              struct spending_row *row, size_t *at)
+{
+    const struct account_list *list = of_values ? &s->values : &s->accounts;
+    char bytes[KEY_BYTES_MAX];
+    struct gs_slice last = accounts_key(id, w, row->caller, bytes);
+    const struct account *a;
+    const struct share *reset;
+    size_t next = *at;
+
+    pthread_mutex_lock(&s->lock);
+    if (next == 0 || next > list->count || !gs_slice_eq(list->items[next - 1]->key, last))
+        next = accounts_index(list, last) + (*at > 0 && accounts_find(s, last));
+    a = next < list->count ? list->items[next] : NULL;
+    if (a && gs_slice_starts(a->key, gs_slice_head(last, PREFIX_BYTES))) {
+        reset = accounts_find_share(a, RESET);
+        *row = (struct spending_row){ "", accounts_used(a), accounts_since_reset(a, ESTIMATED),
+                                      accounts_since_reset(a, REFUSED) };
+        for (unsigned i = 0; reset && i < NUMBERS; i++)
+            row->cleared += reset->n[i];
+        GS_ASSERT(a->key.len - PREFIX_BYTES < sizeof(row->caller)); /* leaves room for a NUL */
+        memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
+        *at = next + 1;
+    } else {
+        a = NULL;
+    }
+    pthread_mutex_unlock(&s->lock);
+    return a != NULL;
+}
+
+void
+spending_reset(struct spending *s, uint64_t id, struct spending_window w, const char *caller)
+{
+    char bytes[KEY_BYTES_MAX];
+    struct account *a;
+
+    pthread_mutex_lock(&s->lock);
+    a = accounts_find(s, accounts_key(id, w, caller, bytes));
+    if (a) {
+        struct share *reset = accounts_get_share(s, a, RESET);
+
+        accounts_raise(a, reset, CHARGED, a->sums[CHARGED]);
+        if (!a->has_value)
+            accounts_raise(a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
+        accounts_raise(a, reset, ESTIMATED, a->sums[ESTIMATED]);
+        accounts_raise(a, reset, REFUSED, a->sums[REFUSED]);
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+struct spending_counters
+spending_counters(struct spending *s)
+{
+    struct spending_counters c;
+
+    pthread_mutex_lock(&s->lock);
+    c = (struct spending_counters){ s->accounts.count + s->values.count, s->dropped, s->pooled,
+                                    s->pooled_values };
+    pthread_mutex_unlock(&s->lock);
+    return c;
+}

@@ -1,0 +1,103 @@
+/* mcp_hold.c - holds a request until its body is complete, and then gives it to mcp_read.c and
+ * model_read.c. A body that the exchange no longer has counts as unreadable. */
+#include "proxy/agents/calls/mcp_hold.h"
+
+#include "proxy/agents/calls/tools.h"
+#include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_read.h"
+
+#define TOO_LATE "the policy arrived during its upload"
+
+static bool
+lacks_body(const struct exchange *x, size_t bytes)
+{
+    return bytes > 0 && !x->request_ended && x->body.kept.len <= bytes && !hold_has_other_body(x);
+}
+
+static const struct mcp_call *
+keep(struct exchange *x, struct mcp_call c)
+{
+    return memcpy(gs_arena_alloc(&x->arena, sizeof(c)), &c, sizeof(c));
+}
+
+size_t
+mcp_hold_bytes(const struct head *h, unsigned reads)
+{
+    size_t for_mcp = reads & READS_MCP ? mcp_read_bytes(h) : 0;
+    size_t for_model = reads & READS_MODEL ? model_read_bytes(h) : 0;
+
+    return for_mcp > for_model ? for_mcp : for_model;
+}
+
+/* Reads the MCP tool, the model or both from the request, as the bits of `reads` demand. If the
+ * request asks for the list of models, a policy's conditions on the model are ignored. The list in
+ * the response is filtered instead, so that a caller who may use only one model can still find that
+ * model. */
+static struct mcp_call
+read_call(const struct head *h, unsigned reads, struct gs_slice body, bool is_whole,
+          struct gs_arena *arena)
+{
+    struct mcp_call c = { .unreadable = NULL };
+    struct prompt_facts facts;
+    struct named_model m;
+
+    if (reads & READS_MCP)
+        c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, arena);
+    c.unread = (READS_MCP | READS_MODEL) & ~reads;
+    if (!(reads & READS_MODEL))
+        return c;
+    facts = prompt_read(is_whole ? body : GS_SLICE_NONE);
+    m = model_read(h, is_whole ? &facts : NULL, arena);
+    c.values[MCP_MODEL] = m.name;
+    c.model_unreadable = m.unreadable;
+    c.ignored = model_read_is_list(h) ? READS_MODEL : 0;
+    return c;
+}
+
+struct mcp_call
+mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena)
+{
+    return read_call(h, reads, GS_SLICE_NONE, false, arena);
+}
+
+bool
+mcp_hold_start(struct exchange *x, const struct head *h, unsigned reads, hold_cb on_over, void *arg)
+{
+    size_t bytes = mcp_hold_bytes(h, reads);
+
+    if (!lacks_body(x, bytes))
+        return false;
+    hold_for_body(x, bytes, MCP_HOLD_MS, hold_has_other_body, on_over, arg);
+    return true;
+}
+
+const struct mcp_call *
+mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
+{
+    size_t bytes = mcp_hold_bytes(h, reads);
+    bool has_enough = bytes > 0 && (x->request_ended || hold_has_other_body(x));
+
+    if (bytes > 0 && (x->body.state != BODY_KEPT || lacks_body(x, bytes)))
+        return keep(x, (struct mcp_call){ .unreadable = reads & READS_MCP ? TOO_LATE : NULL,
+                                          .model_unreadable = reads & READS_MODEL ? TOO_LATE : NULL,
+                                          .unread = READS_MCP | READS_MODEL });
+    return keep(x, read_call(h, reads, gs_buf_slice(&x->body.kept), has_enough, &x->arena));
+}
+
+/* Reads the call for a policy that has arrived while the request was in flight. By then the server
+ * may have the whole body, while the node no longer has it, and a refusal could not keep the tool
+ * from starting. In that case the policy gets only the tool's name, which was read for the
+ * statistics, and the call is ended only if the policy denies that name. A call to a model
+ * continues, because it has already been paid for. */
+const struct mcp_call *
+mcp_hold_read_late(struct exchange *x, unsigned reads)
+{
+    const char *tool = tools_name(x);
+
+    if (x->body.state == BODY_KEPT || !x->request_ended || mcp_hold_bytes(&x->head, reads) == 0)
+        return mcp_hold_read(x, &x->head, reads);
+    if (!tool || strcmp(tool, STAT_OTHER) == 0)
+        return keep(x, (struct mcp_call){ .is_ignored = true });
+    return keep(x, (struct mcp_call){ .values = { GS_SLICE("tools/call"), gs_slice_str(tool) },
+                                      .ignored = READS_MODEL });
+}

@@ -1,0 +1,27 @@
+/* mcp_hold.h - finds out which MCP tool or which model an exchange calls, for a policy or a limit
+ * that depends on it. That is in the body, so the request may have to be held first.
+ *
+ * In all functions, h is the head as the policy or limit sees it, and `reads` has the bits of enum
+ * body_reading that it needs. Results are in the arena of the exchange. */
+#pragma once
+
+#include "proxy/agents/read/mcp_read.h"
+#include "proxy/exchange/hold.h"
+
+#define MCP_HOLD_EXPIRED "a rule by MCP tool or by model needs the whole body, which took too long"
+
+/* How much of the body to wait for: until it has ended, or has more than this many bytes. 0: the
+ * head is enough. */
+size_t mcp_hold_bytes(const struct head *h, unsigned reads);
+struct mcp_call mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena);
+
+/* Holds the request and returns true if its body is still incomplete. No part of the body may have
+ * been sent upstream yet. */
+bool mcp_hold_start(struct exchange *x, const struct head *h, unsigned reads, hold_cb on_over,
+                    void *arg);
+/* Returns the MCP tool or the model that the request calls. Use it when the hold of
+ * mcp_hold_start() is over, or if that function has returned false. */
+const struct mcp_call *mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads);
+/* Use this instead of mcp_hold_read() if a policy arrives after the request was admitted without
+ * its body being read. */
+const struct mcp_call *mcp_hold_read_late(struct exchange *x, unsigned reads);

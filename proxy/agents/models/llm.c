@@ -1,0 +1,847 @@
+/* llm.c - measures the tokens and the timing of model responses. It decides which responses to
+ * read, feeds them to tokens.c, and estimates what a response does not report. In the end,
+ * llm_settle() charges the budgets, and llm_end() updates the metrics. */
+#include "proxy/agents/models/llm.h"
+
+#include <gossamer/limits/agents.h>
+#include <gossamer/limits/spending.h>
+
+#include "proxy/agents/read/blame.h"
+#include "proxy/agents/read/unframe.h"
+#include "proxy/exchange/hold.h"
+
+#define PROMPT_BYTES 256
+#define ERROR_BYTES 2048
+/* If another node refuses a request by policy, we assume that it does so within this time. */
+#define VERDICT_NS 1000000000
+/* A stream gets a cache for the common beginning of its events (struct tokens_prefix) only if the
+ * events are less than this time apart, because the cache saves time but costs memory. */
+#define BUSY_GAP_NS 1000000000
+
+struct llm_watch { /* in the arena of the exchange */
+    struct tokens tokens;
+    /* Decodes the frames of Amazon's event stream. NULL if the response has another format. */
+    struct unframe_aws *aws;
+    /* The metrics of the model. NULL until the first token has arrived. */
+    struct stat_model *model;
+    /* The instance in the mesh that has responded, or else NULL. Such an instance may only have
+     * passed on the response of a model that it has called itself (relayed.h). */
+    struct endpoint_state *from;
+    /* The token usages that the instance's node reports as already counted (relayed.h), or NULL. */
+    struct relayed_list *counted;
+    bool is_model; /* the request is for a model, so a usage is expected */
+    /* An error in the body counts as a failure. That holds only for a model, because other
+     * applications use events named "error" as they like. */
+    bool is_provider;
+    /* The path is that of a model call that may not be billed by tokens (LLM_PATH_NO_PROMPT). */
+    bool has_no_prompt;
+    bool is_unreadable, is_complete;
+    /* The usage that was last recorded with relayed_put(), so that it is not recorded twice. */
+    struct relayed_usage announced;
+    uint64_t token_ns; /* when the last token arrived */
+    uint64_t text_events;
+    /* A buffer of ERROR_BYTES, or NULL. It keeps the start of an incomplete document, which may
+     * turn out to be an error (see keep_incomplete()). */
+    char *error;
+    size_t error_len; /* The number of bytes given to `error`, including those that did not fit. */
+    struct llm_usage usage; /* includes the attempts that the node has given up */
+    /* The event with the token usage is not forwarded to the caller; see llm_hide_usage(). */
+    bool hides_usage;
+    bool is_passing; /* the beginning of the current event has gone to the caller */
+    /* Holds back the beginning of the current event. It has USAGE_EVENT_BYTES_MAX bytes, or is
+     * NULL. */
+    char *held;
+    size_t held_len;
+};
+
+/* Instead of a real struct llm_watch, x->llm may point to one of the two markers below, which are
+ * never written. That saves most requests the memory for a struct of their own. */
+/* Marks a JSON response on a path that is not known as a model's. Its first bytes decide whether it
+ * is read for tokens. */
+static struct llm_watch undecided;
+/* Marks a streamed response to another node. It may get a trailer with the token usages that this
+ * node has already counted. */
+static struct llm_watch reporting;
+
+static bool
+is_watching(const struct exchange *x)
+{
+    return x->llm && x->llm != &undecided && x->llm != &reporting;
+}
+
+static bool
+is_measured(const struct exchange *x)
+{
+    return x->stat != NO_ID && !x->route.inbound && !x->worker->root->settings.llm_ignored;
+}
+
+/* Should the response's tokens be read? They are if the metrics need them, or if a budget counts
+ * them. */
+static bool
+is_wanted(const struct exchange *x)
+{
+    return is_measured(x) || x->route.counts_tokens;
+}
+
+static bool
+is_json(const struct head *response)
+{
+    return gs_slice_starts_nocase(head_value(response, GS_SLICE("content-type")),
+                                  GS_SLICE("application/json"));
+}
+
+void
+llm_on_request(struct exchange *x)
+{
+    struct head *h = &x->head;
+    enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
+
+    /* If a budget counts the tokens, ask for an uncompressed response whatever the path is, because
+     * a caller could disguise the path of a model call. */
+    if (x->route.counts_tokens && !llm_is_signed(h))
+        llm_ask_uncompressed(h);
+    if (path == LLM_PATH_OTHER)
+        return;
+    if (path != LLM_PATH_MODEL &&
+        (x->route.egress || (x->route.service->kind == SERVICE_MESH && !x->route.is_inner)))
+        return;
+    x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
+    /* If the path only suggests that this is a model call, llm_on_body() normally decides by the
+     * body. But a caller can mislead that test. So if a budget counts the tokens, we treat the
+     * request as a model call without looking at its body. */
+    x->llm->is_model = path == LLM_PATH_MODEL ||
+                       (x->route.counts_tokens && path != LLM_PATH_NO_PROMPT &&
+                        !gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/images/edits")));
+    x->llm->has_no_prompt = path == LLM_PATH_NO_PROMPT;
+    if (!llm_is_signed(h))
+        llm_ask_uncompressed(h);
+}
+
+/* Does the body look like a prompt? It does if its first bytes have two different keys from the
+ * list. "model" is not required, because SDKs may put it last. */
+static bool
+is_prompt(struct gs_slice body)
+{
+    static const char *const keys[] = { "model",    "messages", "role",       "prompt",
+                                        "input",    "inputs",   "max_tokens", "anthropic_version",
+                                        "contents", "parts" };
+    struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
+    struct gs_slice text;
+    unsigned found = 0;
+
+    while ((found & (found - 1)) == 0 && gs_slice_cut(&rest, '"', &text)) {
+        if (rest.len == 0 || rest.ptr[0] != ':')
+            continue;
+        for (size_t i = 0; i < GS_COUNT(keys); i++)
+            found |= text.len > 0 && text.ptr[0] == keys[i][0] &&
+                             gs_slice_eq(text, gs_slice_str(keys[i]))
+                         ? 1U << i
+                         : 0;
+    }
+    return (found & (found - 1)) != 0;
+}
+
+void
+llm_on_body(struct exchange *x, struct gs_slice first)
+{
+    if (!is_wanted(x) || x->result.status != 0)
+        return;
+    /* The path has already shown what kind of request this is, so the body does not matter. */
+    if (is_watching(x) && (x->llm->is_model || x->llm->has_no_prompt))
+        return;
+    x->body.has_prompt = is_prompt(first);
+    if (is_watching(x))
+        x->llm->is_model = x->body.has_prompt;
+}
+
+/* ---- hiding the usage ---- */
+
+void
+llm_hide_usage(struct exchange *x, struct head *h)
+{
+    if (!is_watching(x) || x->llm->is_unreadable || h->framing == FRAMING_NONE)
+        return;
+    x->llm->hides_usage = true;
+    h->framing = h->framing == FRAMING_LENGTH ? FRAMING_CHUNKED : h->framing;
+    h->has_length = false;
+}
+
+static void
+release_held(struct exchange *x)
+{
+    struct llm_watch *l = x->llm;
+
+    if (l->held_len > 0)
+        side_data(x->downstream, gs_slice(l->held, l->held_len));
+    l->held_len = 0;
+}
+
+/* Forwards the bytes to the caller, without the event that has only a usage. Complete events pass
+ * at once. An incomplete event is held, because only its end shows whether it has choices. That
+ * delays nothing, because a client cannot use a part of an event. */
+static void
+pass_events(struct exchange *x, struct gs_slice bytes, struct tokens_step s)
+{
+    struct gs_slice last = gs_slice_from(bytes, s.event_at);
+    struct llm_watch *l = x->llm;
+
+    if (s.event_at > 0) {
+        release_held(x);
+        side_data(x->downstream, gs_slice_head(bytes, s.event_at));
+        l->is_passing = false;
+    }
+    if (last.len == 0)
+        return;
+    if (l->is_passing || l->held_len + last.len > USAGE_EVENT_BYTES_MAX) {
+        release_held(x);
+        side_data(x->downstream, last);
+        l->is_passing = !s.is_only_usage;
+    } else if (s.is_only_usage) {
+        l->held_len = 0;
+    } else {
+        l->held = l->held ?: gs_arena_bytes(&x->arena, USAGE_EVENT_BYTES_MAX);
+        memcpy(l->held + l->held_len, last.ptr, last.len);
+        l->held_len += last.len;
+        exchange_charge(x);
+    }
+}
+
+/* ---- on the node of an instance: see relayed.h ---- */
+
+static struct relayed_list
+counted_here(const struct exchange *x)
+{
+    return relayed_since(&x->worker->proxy->relayed,
+                         snapshot_service(x->worker->root, x->service_id), x->attempt.started_ns);
+}
+
+/* Builds the field gossamer-counted. It lists the token usages of model calls that this node has
+ * counted since the attempt began, so that the caller's node does not count them again if the
+ * instance passes them on. Returns false if there are none. */
+static bool
+report_counted(struct exchange *x, struct field *out)
+{
+    struct relayed_list l;
+
+    if (!relayed_is_possible(&x->worker->proxy->relayed, x->attempt.started_ns))
+        return false;
+    l = counted_here(x);
+    *out = relayed_write(&l, &x->arena);
+    return l.count > 0;
+}
+
+static void
+begin_report(struct exchange *x, struct head *h)
+{
+    struct field counted;
+
+    if (h->framing >= FRAMING_CHUNKED) {
+        x->llm = &reporting;
+    } else if (report_counted(x, &counted)) {
+        head_keep(h, &x->arena);
+        h->fields[h->count++] = counted;
+    }
+}
+
+void
+llm_before_end(struct exchange *x)
+{
+    struct field counted;
+
+    if (is_watching(x)) {
+        x->llm->is_complete = true;
+        release_held(x);
+    } else if (x->llm == &reporting && report_counted(x, &counted)) {
+        side_trailers(x->downstream, &(struct head){ .fields = &counted, .count = 1 });
+    }
+}
+
+/* ---- on the node of the caller ---- */
+
+static void
+watch(struct exchange *x)
+{
+    if (!is_watching(x))
+        x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
+}
+
+static bool
+read_report(struct exchange *x, const struct head *h)
+{
+    struct relayed_list l;
+
+    if (!x->attempt.mesh || !relayed_read(h, &l))
+        return false;
+    watch(x);
+    x->llm->counted = memcpy(gs_arena_alloc(&x->arena, sizeof(l)), &l, sizeof(l));
+    return true;
+}
+
+bool
+llm_on_trailers(struct exchange *x, const struct head *t)
+{
+    /* The response has trailers of its own, and a message can have only one set, so this node
+     * cannot add its trailer gossamer-counted. */
+    if (x->llm == &reporting)
+        x->llm = NULL;
+    else if (is_watching(x))
+        release_held(x);
+    return !read_report(x, t);
+}
+
+/* Does the request fetch a stored response? That repeats the usage of the call that created it, so
+ * it must not be counted again. */
+static bool
+is_replay(const struct head *h)
+{
+    return h->idempotent && gs_slice_contains(h->path, "/responses/resp");
+}
+
+static bool
+is_stream(const struct llm_watch *l)
+{
+    return l->tokens.events || l->tokens.is_list;
+}
+
+enum framing_of_model { AS_DOCUMENT, AS_EVENTS, AS_LIST, AS_AWS_FRAMES };
+
+/* How the body of the response is divided into documents. This runs for most responses, so the rare
+ * formats are tested only if the call looks like a prompt. */
+static enum framing_of_model
+framing_of(const struct exchange *x, const struct head *h)
+{
+    struct gs_slice type;
+
+    if (head_is_event_stream(h))
+        return AS_EVENTS;
+    if (!x->llm && !x->body.has_prompt && !x->route.counts_tokens)
+        return AS_DOCUMENT;
+    type = head_value(h, GS_SLICE("content-type"));
+    if (gs_slice_starts_nocase(type, GS_SLICE("application/json")))
+        return gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE(":streamGenerateContent"))
+                   ? AS_LIST
+                   : AS_DOCUMENT;
+    if (gs_slice_starts_nocase(type, GS_SLICE("application/x-ndjson")))
+        return llm_path_of(x->head.path) != LLM_PATH_OTHER ? AS_LIST : AS_DOCUMENT;
+    if (gs_slice_starts_nocase(type, GS_SLICE("application/vnd.amazon.eventstream")))
+        return llm_path_of(x->head.path) != LLM_PATH_OTHER ? AS_AWS_FRAMES : AS_DOCUMENT;
+    return AS_DOCUMENT;
+}
+
+/* Most models of Bedrock's InvokeModel have their count only in these headers. */
+static void
+read_count_headers(struct tokens *t, const struct head *h)
+{
+    uint64_t input, output = 0;
+
+    (void)gs_slice_to_u64(head_value(h, GS_SLICE("x-amzn-bedrock-output-token-count")), &output);
+    if (gs_slice_to_u64(head_value(h, GS_SLICE("x-amzn-bedrock-input-token-count")), &input) &&
+        (input | output) <= UINT32_MAX)
+        tokens_assume(t, (uint32_t)input, (uint32_t)output);
+}
+
+static void
+use_framing(struct exchange *x, enum framing_of_model framing)
+{
+    struct llm_watch *l = x->llm;
+
+    l->tokens.events = framing == AS_EVENTS;
+    l->tokens.is_list = framing >= AS_LIST;
+    if (framing == AS_AWS_FRAMES) {
+        l->aws = gs_arena_zalloc(&x->arena, sizeof(*l->aws));
+        l->aws->is_wrapped =
+            gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE(AWS_WRAPPED));
+    }
+}
+
+void
+llm_on_response(struct exchange *x, struct head *h)
+{
+    enum framing_of_model framing;
+    const struct field *coding;
+    bool is_streamed = h->status == 200 && h->framing >= FRAMING_CHUNKED;
+    bool events, is_compressed;
+
+    /* A model may send its headers at once, and then think for a minute. So for a streamed body, we
+     * do not take the arrival of the headers as the time of the answer. */
+    if (is_streamed && !x->head.idempotent &&
+        (x->llm || llm_path_of(x->head.path) >= LLM_PATH_PROVIDER))
+        x->time.answered_ns = 0;
+    if (h->status == 200 && exchange_is_for_node(x) && h->tunnel == TUNNEL_NONE)
+        begin_report(x, h);
+    /* If the node has asked for the usage (x->prompt), it must read the stream to hide that event,
+     * even if a reload has turned the metrics off since. */
+    if (h->status != 200 || !(is_wanted(x) || x->prompt) || is_replay(&x->head)) {
+        x->llm = x->llm == &reporting ? x->llm : NULL;
+        return;
+    }
+    framing = framing_of(x, h);
+    events = framing != AS_DOCUMENT;
+    if (is_watching(x) && x->llm->has_no_prompt && !events && !is_json(h)) { /* such as audio */
+        x->llm = NULL;
+        return;
+    }
+    coding =
+        events || x->llm || x->body.has_prompt ? head_find(h, GS_SLICE("content-encoding")) : NULL;
+    is_compressed = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
+    if (!events && !x->llm && !is_compressed) {
+        if (!x->head.idempotent && is_json(h))
+            x->llm = &undecided;
+        if (x->llm && h->has_own_field)
+            (void)read_report(x, h);
+        return;
+    }
+    watch(x);
+    x->llm->is_unreadable = is_compressed;
+    x->llm->is_model = x->llm->is_model || (is_compressed && x->body.has_prompt);
+    use_framing(x, framing);
+    if (!events && x->attempt.endpoint->origin)
+        read_count_headers(&x->llm->tokens, h);
+    x->llm->is_provider = x->llm->is_model || (events && x->route.service->kind == SERVICE_TARGETS);
+    if (events && !x->attempt.endpoint->origin)
+        x->llm->from = worker_endpoint(x->worker, x->attempt.endpoint);
+    if (h->has_own_field)
+        (void)read_report(x, h);
+}
+
+static struct relayed_usage
+usage_hash(const struct tokens *t)
+{
+    uint64_t both = tokens_count(t, TOKENS_INPUT) << 32 ^ tokens_count(t, TOKENS_OUTPUT);
+    uint32_t counts = (uint32_t)(both * UINT64_C(0x9e3779b97f4a7c15) >> 32) | 1;
+
+    return (struct relayed_usage){ counts, t->id != 0 ? (counts ^ t->id) | 1 : 0 };
+}
+
+static void
+announce(struct exchange *x)
+{
+    struct relayed_usage usage = usage_hash(&x->llm->tokens), *last = &x->llm->announced;
+
+    if (usage.counts != last->counts || usage.with_id != last->with_id)
+        relayed_put(&x->worker->proxy->relayed, x->service_id, x->caller, x->time.started_ns,
+                    usage);
+    *last = usage;
+}
+
+void
+llm_prefetch(const struct exchange *x)
+{
+    if (!is_watching(x))
+        return;
+    __builtin_prefetch(&x->time.moved_ms);
+    __builtin_prefetch(&x->result.sent);
+    __builtin_prefetch(&x->affinity.announcement);
+    gs_cache_prefetch(x->llm, sizeof(*x->llm));
+    gs_cache_prefetch(x->llm->tokens.prefix, sizeof(*x->llm->tokens.prefix));
+}
+
+static void
+keep_piece(struct exchange *x, struct gs_slice bytes)
+{
+    struct llm_watch *l = x->llm;
+
+    if (!l->error)
+        l->error = gs_arena_bytes(&x->arena, ERROR_BYTES);
+    if ((l->error_len += bytes.len) <= ERROR_BYTES)
+        memcpy(l->error + l->error_len - bytes.len, bytes.ptr, bytes.len);
+}
+
+/* Keeps the bytes of a document that is still incomplete. The document may turn out to be an error,
+ * and judge_error() then needs it from its beginning. */
+static void
+keep_incomplete(struct exchange *x, struct gs_slice bytes)
+{
+    const char *newline = memrchr(bytes.ptr, '\n', bytes.len);
+    struct gs_slice line = gs_slice_from(bytes, newline ? (size_t)(newline + 1 - bytes.ptr) : 0);
+    bool is_new = newline && gs_slice_starts(line, GS_SLICE("data:"));
+
+    if (is_new)
+        x->llm->error_len = 0;
+    keep_piece(x, is_new ? line : bytes);
+}
+
+/* The response has reported an error after its 200. This fails the exchange, and decides whether
+ * the target is to blame. An error that is too long to keep never counts against the target,
+ * because a caller can cause one if the provider repeats the request in it. */
+static void
+judge_error(struct exchange *x, struct gs_slice bytes)
+{
+    struct llm_watch *l = x->llm;
+
+    if (l->error_len > 0) {
+        keep_piece(x, bytes);
+        bytes = gs_slice(l->error, l->error_len);
+    }
+    if (l->error_len > ERROR_BYTES && !x->attempt.is_error_cut)
+        counter_add(&x->worker->counters.llm_long_errors, 1);
+    x->result.reason = REASON_STREAM_ERROR;
+    x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
+                              blame_error(200, bytes) == BLAME_MODEL;
+}
+
+/* Is this the response of a model? The node reads every stream, because a model may have any path,
+ * but most streams are something else. */
+static bool
+is_of_model(const struct llm_watch *l)
+{
+    return l->is_model || l->tokens.has_model || l->tokens.has_usage;
+}
+
+/* Call it after tokens.c has read these bytes. `events` is the number of events with generated text
+ * that have ended in them. */
+static void
+on_read(struct exchange *x, struct gs_slice bytes, size_t events)
+{
+    uint64_t now_ns = x->worker->loop->now_ns;
+    struct llm_watch *l = x->llm;
+
+    for (; events > 0; events--) {
+        if (l->model) {
+            gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
+            if (!l->tokens.prefix && now_ns - l->token_ns < BUSY_GAP_NS)
+                l->tokens.prefix = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.prefix));
+        } else if (is_of_model(l) && is_measured(x)) {
+            l->model = stat_table_model(x->worker->stats, x->cell, l->tokens.model);
+            gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->time.started_ns) / 1000);
+        }
+        l->token_ns = now_ns;
+        l->text_events++;
+    }
+    /* Record the usage before the caller gets it. The caller may be an agent that passes the
+     * response on at once, and the tokens must not be counted twice (relayed.h). */
+    if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
+        announce(x);
+    if (!l->is_provider || x->result.reason == REASON_STREAM_ERROR)
+        return;
+    if (l->tokens.has_error)
+        judge_error(x, bytes);
+    else if (l->tokens.doc.depth == 0)
+        l->error_len = 0;
+    else if (bytes.len > 0)
+        keep_incomplete(x, bytes);
+}
+
+/* Reads a part of the response's body for tokens and errors. Returns how many bytes it has read,
+ * which may be fewer than it was given. */
+static size_t
+read_some(struct exchange *x, struct gs_slice bytes)
+{
+    struct llm_watch *l = x->llm;
+    const char *next = l->error_len > 0 ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
+    struct tokens_step s;
+
+    /* The start of an event is kept in l->error. Stop before the next event, so that the kept one
+     * is checked for an error on its own. */
+    if (next)
+        bytes.len = (size_t)(next + 1 - bytes.ptr);
+    s = l->aws ? (struct tokens_step){ unframe_feed_aws(l->aws, &l->tokens, bytes), bytes.len }
+               : tokens_feed_step(&l->tokens, bytes);
+    bytes.len = s.used;
+    on_read(x, bytes, s.events);
+    if (l->hides_usage)
+        pass_events(x, bytes, s);
+    return s.used;
+}
+
+bool
+llm_on_data(struct exchange *x, struct gs_slice bytes)
+{
+    if (x->llm == &undecided) {
+        x->llm = NULL;
+        if (memmem(bytes.ptr, bytes.len, "\"model\"", 7))
+            watch(x);
+    }
+    if (!is_watching(x) || x->llm->is_unreadable)
+        return true;
+    while (bytes.len > 0)
+        bytes = gs_slice_from(bytes, read_some(x, bytes));
+    return !x->llm->hides_usage;
+}
+
+/* Returns true if the instance has only passed on a model's response whose tokens are counted
+ * elsewhere (relayed.h). We detect that by comparing token counts, which is impossible if the
+ * stream has ended early or has no count. In that case we assume the same result as for the
+ * instance's previous stream. */
+static bool
+is_relayed(struct exchange *x)
+{
+    struct relayed *here = &x->worker->proxy->relayed;
+    struct llm_watch *l = x->llm;
+    struct relayed_list local;
+    bool found = false;
+
+    if (l->tokens.has_usage && l->counted) {
+        found = relayed_has(l->counted, usage_hash(&l->tokens));
+    } else if (l->tokens.has_usage && !x->attempt.mesh && !x->to.origin[0] &&
+               relayed_is_possible(here, x->attempt.started_ns)) {
+        local = counted_here(x);
+        found = relayed_has(&local, usage_hash(&l->tokens));
+    }
+    if (l->from && (found || (l->is_complete && l->tokens.has_usage)))
+        l->from->relays = found;
+    return l->from ? l->from->relays : found;
+}
+
+/* Did the caller leave or the time run out, with a prompt that is not charged yet? A provider may
+ * bill such a request although its response has never arrived. */
+static bool
+is_abandoned(const struct exchange *x)
+{
+    return x->retries.attempts > 0 && !x->attempt.is_charged &&
+           (x->result.reason == REASON_CLIENT_LEFT || x->result.reason == REASON_RESPONSE_TIMEOUT);
+}
+
+static bool
+expects_usage(const struct exchange *x)
+{
+    const struct llm_watch *l = x->llm;
+
+    if (!l->is_model)
+        return l->tokens.has_usage || (l->tokens.has_model && is_stream(l));
+    if (x->result.status == 200)
+        return !l->tokens.has_error || l->text_events > 0;
+    return is_abandoned(x);
+}
+
+/* Returns true if the response has ended before it had reported its complete token usage. It
+ * returns false if the caller has disconnected before any usage arrived, because we cannot
+ * distinguish that from an SDK that has the whole answer and does not wait for the last chunk. */
+static bool
+is_partial(const struct exchange *x)
+{
+    const struct llm_watch *l = x->llm;
+    const struct tokens *t = &l->tokens;
+
+    if (t->has_usage)
+        return t->is_first_count || (t->is_running_count && (!l->is_complete || t->has_error));
+    return l->text_events > 0 &&
+           (t->has_error || (!l->is_complete && x->result.reason != REASON_CLIENT_LEFT));
+}
+
+/* Estimates the input or output tokens that the usage lacks. An event with text has about one
+ * token. */
+static uint64_t
+estimate_of(const struct exchange *x, enum stat_tokens kind)
+{
+    const struct llm_watch *l = x->llm;
+    uint64_t counted = tokens_count(&l->tokens, kind);
+
+    /* The request is not for a model, so estimate nothing. Its events may be those of a model call
+     * that an agent has made and passes on. */
+    if (!l->is_model && !x->body.has_prompt)
+        return 0;
+    if (kind == TOKENS_INPUT)
+        return counted == 0 ? estimate_tokens(&x->body.prompt, x->result.received) : 0;
+    return l->text_events > counted ? l->text_events - counted : 0;
+}
+
+static bool
+needs_estimate(const struct exchange *x)
+{
+    return x->llm->tokens.has_usage ? is_partial(x) : expects_usage(x);
+}
+
+static struct model_use
+use_of(const struct exchange *x)
+{
+    struct model_use u = { x->llm->tokens.model, tokens_billed(&x->llm->tokens) };
+
+    if (needs_estimate(x)) {
+        u.estimated.n[PRICE_INPUT] = estimate_of(x, TOKENS_INPUT);
+        u.estimated.n[PRICE_OUTPUT] = estimate_of(x, TOKENS_OUTPUT);
+    }
+    return u;
+}
+
+/* Counts a response whose token usage is missing (`mark` is TOKENS_UNKNOWN) or incomplete
+ * (TOKENS_PARTIAL). */
+static void
+count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens mark)
+{
+    stat_add(&m->tokens[mark], 1);
+    counter_add(&x->worker->counters.llm_no_usage, 1);
+}
+
+void
+llm_count_response(struct exchange *x, const struct model_use *u, uint64_t started_ns)
+{
+    struct stat_model *m;
+
+    if (!x->cell || !is_measured(x) || x->attempt.is_inner)
+        return;
+    m = stat_table_model(x->worker->stats, x->cell, u->model);
+    gs_hist_add(&m->times[TIME_TOTAL], (x->worker->loop->now_ns - started_ns) / 1000);
+    cost_count(x, u, m);
+    if (billed_sum(u->exact) == 0)
+        count_estimate(x, m, TOKENS_UNKNOWN);
+}
+
+static bool
+is_refused(const struct exchange *x)
+{
+    return x->result.is_refused_by_node ||
+           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403));
+}
+
+/* Returns true if the caller has ended its request before a policy could allow or deny it. Such a
+ * caller may have had no right to use a shared budget. */
+static bool
+is_undecided(const struct exchange *x)
+{
+    const struct attempt *a = &x->attempt;
+    enum reason r = x->result.reason;
+    bool is_by_caller =
+        r == REASON_CLIENT_LEFT || r == REASON_DEADLINE || x->result.status / 100 == 4;
+
+    if (x->result.status != 0 && !x->result.is_own_response)
+        return false;
+    if (a->mesh && a->held_for == HOLD_FOR_KEYS)
+        return is_by_caller || r == REASON_RESPONSE_TIMEOUT;
+    return is_by_caller &&
+           (!a->protocol || (a->mesh && x->worker->loop->now_ns - a->started_ns < VERDICT_NS));
+}
+
+/* Returns true if a provider may bill the request. That is so if the request had a body and the
+ * response reports no error, or if the request was abandoned (see is_abandoned()). */
+static bool
+may_be_billed(const struct exchange *x, const struct llm_watch *l)
+{
+    if (x->head.is_connect || x->result.status == 101 || x->result.received == 0)
+        return false;
+    if (x->result.status / 100 != 2 ||
+        (x->result.has_grpc_status && x->result.reason != REASON_NONE))
+        return is_abandoned(x);
+    return !(l && l->tokens.has_error);
+}
+
+/* Has the attempt delivered the whole request? It has not if the instance's node has held the
+ * request to wait for the keys of a JWT issuer. */
+static bool
+was_delivered(const struct exchange *x)
+{
+    return gs_fsm_is(&x->fsm, X_SENT) && x->request_ended && x->body.unsent == 0 &&
+           x->attempt.held_for != HOLD_FOR_KEYS;
+}
+
+/* The prompt is charged only if it was sent completely, and the attempt then timed out, broke, or
+ * was given up to try elsewhere (REASON_MOVED). The search for the instance that has a stored
+ * response (x->call) also ends its attempts with REASON_MOVED, but those attempts cost nothing. */
+void
+llm_on_failed_attempt(struct exchange *x, enum reason r)
+{
+    struct llm_watch *l = is_watching(x) ? x->llm : NULL;
+    struct model_use u = { "", .estimated.n[PRICE_INPUT] =
+                                   estimate_tokens(&x->body.prompt, x->result.received) };
+    bool is_prompt = (l && l->is_model) || x->body.has_prompt;
+    bool is_lost = r == REASON_RESPONSE_TIMEOUT || r == REASON_UPSTREAM_BROKE || r == REASON_MEMORY;
+    bool is_moved = r == REASON_MOVED && !x->call;
+
+    if (!(is_lost || is_moved) || !was_delivered(x))
+        return;
+    if (x->attempt.is_charged || !is_prompt)
+        return;
+    x->attempt.is_charged = true;
+    if (x->route.charge)
+        spending_add(x->route.charge, cost_for_budgets(x, &u));
+    llm_count_response(x, &u, x->attempt.started_ns);
+    if (l)
+        cost_add(x, &u, &l->usage);
+}
+
+/* Guesses the number of output tokens from the size of the response. This is for a response that
+ * reports no token usage, and has no events with text that could be counted. */
+static uint64_t
+output_by_size(const struct exchange *x)
+{
+    uint64_t tokens = x->result.sent / SPENDING_BYTES_PER_TOKEN;
+
+    if (gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE("/embeddings")))
+        return 0; /* embeddings are long, but have no output tokens */
+    return tokens < SPENDING_UNREAD_TOKENS ? tokens : SPENDING_UNREAD_TOKENS;
+}
+
+/* Returns what to charge to the budgets. For a model call, that is the token usage that the
+ * provider has reported, or else an estimate. But a caller can keep the node from recognizing a
+ * model call, and some providers report no usage that the node can read. So even a request that is
+ * not recognized as a model call is charged if it may have succeeded, by the size of its request
+ * and response bodies. */
+static struct spending_cost
+cost_of_exchange(struct exchange *x, bool is_free)
+{
+    const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
+    struct model_use u = l ? use_of(x) : (struct model_use){ "" };
+
+    if (l && l->tokens.has_usage)
+        return cost_for_budgets(x, &u);
+    if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
+        u.estimated.n[PRICE_OUTPUT] = l->text_events ?: output_by_size(x);
+        return cost_for_budgets(x, &u);
+    }
+    if (!may_be_billed(x, l) || is_free)
+        return (struct spending_cost){ 0 };
+    u.estimated.n[PRICE_INPUT] = estimate_tokens(&x->body.prompt, x->result.received);
+    u.estimated.n[PRICE_OUTPUT] = output_by_size(x);
+    return (struct spending_cost){ .guessed = cost_for_budgets(x, &u).estimated };
+}
+
+void
+llm_settle(struct exchange *x, bool is_free)
+{
+    struct spending_cost cost = { 0 };
+
+    is_free = (is_free || llm_path_of(x->head.path) == LLM_PATH_NO_PROMPT) && !x->call &&
+              !x->head.is_grpc;
+    if (!is_refused(x)) {
+        cost = cost_of_exchange(x, is_free);
+        cost.requests = 1;
+    }
+    cost.is_undecided = is_undecided(x);
+    spending_settle(x->route.charge, cost);
+}
+
+bool
+llm_is_answered(const struct exchange *x)
+{
+    return x->llm->tokens.is_answered;
+}
+
+static void
+set_usage(struct exchange *x, const struct model_use *use)
+{
+    struct llm_usage *u = &x->llm->usage;
+
+    u->model = use->model;
+    u->is_estimated |= needs_estimate(x);
+    if (x->llm->tokens.has_usage || billed_sum(use->estimated) > 0)
+        cost_add(x, use, u);
+    x->usage = x->llm->tokens.has_usage || u->input + u->output > 0 ? u : NULL;
+}
+
+void
+llm_end(struct exchange *x)
+{
+    const struct tokens *t = &x->llm->tokens;
+    struct worker *w = x->worker;
+    struct stat_model *m;
+    struct model_use u;
+
+    if (!is_watching(x))
+        return;
+    u = use_of(x);
+    set_usage(x, &u);
+    if (!x->cell || !(is_stream(x->llm) ? is_of_model(x->llm) : expects_usage(x)) ||
+        (x->route.counts_tokens && !is_measured(x)))
+        return;
+    m = stat_table_model(w->stats, x->cell, t->model);
+    gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);
+    if (x->attempt.is_inner || is_relayed(x)) {
+        stat_add(&m->tokens[TOKENS_RELAYED], billed_sum(u.exact));
+    } else {
+        cost_count(x, &u, m);
+        if (needs_estimate(x))
+            count_estimate(x, m, is_partial(x) ? TOKENS_PARTIAL : TOKENS_UNKNOWN);
+    }
+    if (t->has_usage)
+        announce(x);
+}

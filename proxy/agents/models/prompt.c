@@ -1,0 +1,231 @@
+/* prompt.c - holds the request of a call to a model until its body is complete, reads it, and lets
+ * the budgets admit it. It adds include_usage to the request of a stream, and remembers the
+ * endpoints that reject that field. Start reading at prompt_start(). */
+#include "proxy/agents/models/prompt.h"
+
+#include <gossamer/limits/agents.h>
+
+#include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/providers/targets.h"
+#include "proxy/agents/read/model_read.h"
+#include "proxy/exchange/body.h"
+#include "proxy/exchange/hold.h"
+
+#define ASKED_BYTES_MAX 64
+
+struct prompt { /* in the arena of the exchange */
+    struct prompt_facts facts;
+    bool is_asking; /* the node has added include_usage to the kept body */
+    /* The hash of the endpoint that has just responded to include_usage with 400 or 422, or 0. */
+    uint64_t rejected_by;
+};
+
+/* ---- before the first attempt ---- */
+
+static bool
+path_ends(const struct exchange *x, const char *end)
+{
+    return gs_slice_ends(gs_slice_before(x->head.path, '?'), gs_slice_str(end));
+}
+
+/* Returns true if the node is allowed to change the body. It is not if the request has a signature
+ * or a digest, which would no longer match. */
+static bool
+may_change(const struct head *h)
+{
+    return !llm_is_signed(h) && !head_find(h, GS_SLICE("content-digest")) &&
+           !head_find(h, GS_SLICE("content-md5"));
+}
+
+/* Returns how many bytes of the body the node waits for at most, or 0 if it does not need the body.
+ * Under a budget the node waits for every prompt, because the reservation depends on the prompt's
+ * size. Otherwise a caller could send the headers of a thousand requests while the budget has room,
+ * and their prompts afterwards. */
+static size_t
+bytes_to_hold(const struct exchange *x)
+{
+    const struct head *h = &x->head;
+    struct gs_slice type = head_value(h, GS_SLICE("content-type"));
+    size_t bytes = x->route.counts_tokens ? REPLAY_LARGE_BYTES_MAX : PROMPT_BYTES_MAX;
+
+    if (targets_choose_by_model(x) && model_read_bytes(h) > 0)
+        return model_read_bytes(h);
+    if (!x->llm || x->route.egress)
+        return 0;
+    if (!head_has_body(h) || (h->has_length && h->length > bytes))
+        return 0;
+    if (x->route.counts_tokens)
+        return billing_is_upload(h) ? 0 : bytes;
+    return path_ends(x, "/completions") && gs_slice_contains(type, "json") ? bytes : 0;
+}
+
+/* Reads the request's body if it is complete, and sets x->model. Returns what prompt_read() has
+ * found in the body only if the path ends in /completions or /responses. Only those two APIs have
+ * request fields that decide whether the response reports its token usage. */
+static struct prompt_facts
+read_request(struct exchange *x)
+{
+    bool is_whole = x->request_ended && bytes_to_hold(x) > 0 && model_names_can_read(&x->head);
+    struct prompt_facts f = { .is_readable = is_whole || !head_has_body(&x->head) ||
+                                             billing_is_upload(&x->head) };
+    struct prompt_facts body = prompt_read(is_whole ? gs_buf_slice(&x->body.kept) : GS_SLICE_NONE);
+
+    if (is_whole || targets_choose_by_model(x)) {
+        x->model = gs_arena_alloc(&x->arena, sizeof(*x->model));
+        *x->model = model_read(&x->head, is_whole ? &body : NULL, &x->arena);
+        x->retries.tried.model = x->model;
+    }
+    if (is_whole && (path_ends(x, "/completions") || path_ends(x, "/responses")))
+        f = body;
+    if (!x->llm || !path_ends(x, "/completions"))
+        f.asked.len = 0;
+    return f;
+}
+
+/* Reads the request, and lets the budgets admit it. Returns false if the exchange has failed. */
+static bool
+read_and_admit(struct exchange *x, const struct follow_up_actions *actions)
+{
+    struct prompt_facts f = read_request(x);
+    const char *details = NULL;
+    enum reason r = REASON_NONE;
+
+    if (f.asked.len > 0 && may_change(&x->head)) {
+        GS_ASSERT(f.asked.len <= ASKED_BYTES_MAX);
+        x->prompt = gs_arena_alloc(&x->arena, sizeof(*x->prompt));
+        *x->prompt = (struct prompt){ f };
+        x->body.kept.max += ASKED_BYTES_MAX;
+    }
+    if (x->model && model_read_is_hidden(&x->head))
+        r = REASON_NEEDS_HTTP;
+    else if (x->route.counts_tokens)
+        r = billing_admit(x, &f, &details);
+    if (r != REASON_NONE)
+        actions->fail(x, r, details);
+    return r == REASON_NONE;
+}
+
+static void
+on_body(struct exchange *x, enum hold_result result, void *arg)
+{
+    const struct follow_up_actions *actions = arg;
+
+    if (result == HOLD_TIMED_OUT && x->route.counts_tokens) {
+        actions->fail(x, REASON_BODY_TIMEOUT, "a budget needs the whole body, which took too long");
+        return;
+    }
+    if (!read_and_admit(x, actions))
+        return;
+    if (exchange_is_balanced(x))
+        retries_use_newest(x);
+    if (targets_list(x, actions))
+        return;
+    if (x->call)
+        follow_up_start(x, actions);
+    else
+        actions->start(x);
+}
+
+/* Some of the body may be in x->body.kept already, for example if it arrived during an injected
+ * delay. So this checks what is there before it holds the request. */
+void
+prompt_start(struct exchange *x, const struct follow_up_actions *actions)
+{
+    size_t bytes = hold_has_other_body(x) ? 0 : bytes_to_hold(x);
+    void *arg = (void *)(uintptr_t)actions;
+
+    if (bytes > 0 && !x->request_ended && x->body.kept.len <= bytes)
+        hold_for_body(x, bytes, MCP_HOLD_MS, hold_has_other_body, on_body, arg);
+    else
+        on_body(x, HOLD_RELEASED, arg);
+}
+
+/* ---- endpoints that reject the field ---- */
+
+static uint64_t
+key_of(const struct exchange *x)
+{
+    const uint64_t parts[] = { x->attempt.endpoint->hash, x->prompt->facts.model };
+
+    return gs_hash(parts, sizeof(parts), x->worker->opts->seed);
+}
+
+static _Atomic uint64_t *
+item_of(const struct exchange *x, uint64_t key)
+{
+    return &x->worker->proxy->rejections[key % PROMPT_REJECTIONS_MAX];
+}
+
+static bool
+is_known_to_reject(const struct exchange *x)
+{
+    uint64_t key = key_of(x), item = *item_of(x, key);
+
+    return item >> 32 == key >> 32 && (uint32_t)item > x->worker->loop->now_ms / 1000;
+}
+
+static _Atomic uint64_t *
+acceptance_of(const struct exchange *x, uint64_t key)
+{
+    return &x->worker->proxy->acceptances[key % PROMPT_REJECTIONS_MAX];
+}
+
+void
+prompt_prepare(struct exchange *x)
+{
+    struct prompt *p = x->prompt;
+    struct gs_buf *body = &x->body.kept;
+    bool asks = p->rejected_by != x->attempt.endpoint->hash && !is_known_to_reject(x);
+    struct gs_slice from = asks ? p->facts.unasked : p->facts.asked;
+    struct gs_slice to = asks ? p->facts.asked : p->facts.unasked;
+    size_t at = p->facts.at;
+
+    x->body.is_needed = asks && *acceptance_of(x, key_of(x)) != key_of(x);
+    if (asks == p->is_asking || !GS_HOLDS(gs_buf_reserve(body, to.len) != NULL))
+        return;
+    GS_ASSERT(at + from.len <= body->len);
+    memmove(body->ptr + at + to.len, body->ptr + at + from.len, body->len - at - from.len);
+    memcpy(body->ptr + at, to.ptr, to.len);
+    body->len = body->len + to.len - from.len;
+    p->is_asking = asks;
+    x->head.length = x->head.has_length ? body->len : x->head.length;
+    if (x->unedited)
+        x->unedited->length = x->head.length;
+    exchange_charge(x);
+}
+
+/* Any 400 or 422 counts as a rejection, because servers word this error in many ways, and some do
+ * not name the field. So a request that is wrong for another reason is sent twice. Providers bill
+ * neither attempt. */
+bool
+prompt_is_rejected(struct exchange *x, const struct head *h)
+{
+    if (!x->prompt->is_asking || (h->status != 400 && h->status != 422))
+        return false;
+    if (x->body.state != BODY_KEPT || x->prompt->rejected_by == x->attempt.endpoint->hash)
+        return false;
+    x->prompt->rejected_by = x->attempt.endpoint->hash;
+    return true;
+}
+
+/* The node remembers that an endpoint rejects include_usage only if the same request then gets a
+ * stream without that field. Otherwise one caller's invalid request would turn the counts off for
+ * all other callers. */
+bool
+prompt_on_response(struct exchange *x, const struct head *h)
+{
+    uint64_t until_s = (x->worker->loop->now_ms + PROMPT_REJECTED_MS) / 1000;
+
+    if (h->status != 200 || !head_is_event_stream(h))
+        return false;
+    if (x->body.is_needed)
+        *acceptance_of(x, key_of(x)) = key_of(x);
+    if (x->prompt->rejected_by == x->attempt.endpoint->hash) {
+        *acceptance_of(x, key_of(x)) = 0;
+        *item_of(x, key_of(x)) = key_of(x) >> 32 << 32 | (uint32_t)until_s;
+        counter_add(&x->worker->counters.llm_usage_rejected, 1);
+    }
+    return x->prompt->is_asking;
+}

@@ -1,0 +1,28 @@
+/* prompt.h - reads the request of a call to a model before it is sent, and makes it ask for the
+ * token usage.
+ *
+ * A stream of chat completions reports its token usage only if the request has "stream_options":
+ * {"include_usage": true}. Most frameworks leave that out, so the node adds it. To do so, the node
+ * holds the request until its body is complete. It cannot decide earlier, because "stream" may be
+ * the last field, and it cannot send the headers first, because they must have the body's new
+ * length. */
+#pragma once
+
+#include "proxy/agents/calls/follow_up.h"
+#include "proxy/agents/read/prompt_read.h"
+
+/* Starts the first attempt of a request that has x->llm or a budget of tokens, or that goes to a
+ * service with targets. It may hold the request first, until the body is complete. It sets
+ * x->prompt if the node has to ask for the usage, and x->model if it has read the model. */
+void prompt_start(struct exchange *x, const struct follow_up_actions *actions);
+
+/* The functions below require x->prompt. */
+/* Call it each time before the request is sent. It adds include_usage to the kept body, or removes
+ * it again for an endpoint that rejects it, and corrects the length in the head. */
+void prompt_prepare(struct exchange *x);
+/* Call it with each final response. Returns true if the endpoint may have rejected include_usage.
+ * The request must then be sent again, and will not have that field. */
+bool prompt_is_rejected(struct exchange *x, const struct head *h);
+/* Call it with the response that the caller gets. Returns true if the stream may have an event with
+ * a usage that the caller has not asked for. */
+bool prompt_on_response(struct exchange *x, const struct head *h);

@@ -1,0 +1,444 @@
+/* failover.c - sends a model call to the next target if one target fails. What happens depends on
+ * the cause of the error (blame.h), as the table shows. A *fallback* is a target that gets calls
+ * only when a preferred one cannot serve. If all targets fail, the caller gets the error that helps
+ * it most. Start reading at failover_on_response().
+ *
+ *     cause of the error        is the next target tried?    does it count towards ejection?
+ *     the request               only if a fallback sent it   no
+ *     a missing stored object   yes                          no
+ *     the model                 yes                          no
+ *     the server                yes                          yes, unless it is a 429
+ *     the account               yes                          yes, unless the caller chose it */
+#include "proxy/agents/providers/failover.h"
+
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/providers/preview.h"
+#include "proxy/exchange/origin.h"
+#include "proxy/route/rule.h"
+
+/* hash_caller() distinguishes the clients of one caller by headers such as User-Agent, but only
+ * into this many kinds. Otherwise a caller could fill the table of silence.h by changing those
+ * headers. */
+#define CLIENT_KINDS 64
+
+/* How much an error helps the caller, from least to most. If all targets fail, the caller gets the
+ * error with the highest rank, and among errors of that rank the one that came first. */
+enum rank { RANK_NONE, RANK_NOT_STORED, RANK_NO_MODEL, RANK_FINAL, RANK_RETRYABLE };
+
+struct kept_error {
+    enum rank rank;
+    struct preview *response; /* NULL: the node makes a response from `reason` */
+    enum reason reason;
+    const char *target;
+};
+
+struct failover { /* in the arena of the exchange */
+    /* Reads the response of the current attempt. It is NULL until the request is sent. */
+    struct preview *preview;
+    /* The result of hash_caller(), or 0 if the node does not track which targets send this caller
+     * no content (silence.h). */
+    uint64_t caller;
+    /* A hash of the caller and the current target; the key of their record in silence.h. */
+    uint64_t key;
+    bool has_callers_key; /* the caller may have chosen the current target's key or account */
+    struct kept_error kept;
+    const struct failover_actions *actions;
+};
+
+/* ---- which requests ---- */
+
+static bool
+names_stored_object(const struct head *h)
+{
+    struct gs_slice path = gs_slice_before(h->path, '?');
+
+    return gs_slice_contains(path, "/responses/resp") ||
+           gs_slice_contains(path, "/conversations/conv_") ||
+           gs_slice_contains(path, "/completions/chatcmpl");
+}
+
+/* Is this a call to a model's API? Only such calls fail over by the table at the top of this file,
+ * because other APIs use the same statuses differently. For example, a request that a payment
+ * service has refused with 402 must not be sent again. The header anthropic-version counts only if
+ * the path contains "/messages", because any caller can add a header. */
+static bool
+is_for_model(const struct head *h)
+{
+    return llm_path_of(h->path) >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
+           (head_find(h, GS_SLICE("anthropic-version")) &&
+            gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
+}
+
+bool
+failover_is_model_call(const struct head *h)
+{
+    return is_for_model(h) || head_find(h, GS_SLICE("anthropic-version"));
+}
+
+/* Identifies the caller for silence.h. Applications without an identity share one name, although
+ * one may wait much longer than another. So the hash includes the User-Agent, and the magnitude of
+ * the timeout that the SDKs of OpenAI and Anthropic send in a header. */
+static uint64_t
+hash_caller(const struct exchange *x)
+{
+    const struct field *agent = head_find(&x->head, GS_SLICE("user-agent"));
+    const struct field *timeout = head_find(&x->head, GS_SLICE("x-stainless-read-timeout"));
+    uint64_t kind = agent ? gs_hash(agent->value.ptr, agent->value.len, 0) : 0, seconds = 0;
+    const char *name = x->caller ? x->caller : "";
+    struct gs_slice rest, whole;
+
+    if (!timeout)
+        timeout = head_find(&x->head, GS_SLICE("x-stainless-timeout"));
+    rest = timeout ? timeout->value : GS_SLICE_NONE;
+    if (gs_slice_cut(&rest, '.', &whole) && gs_slice_to_u64(whole, &seconds))
+        kind += 64 - (uint64_t)__builtin_clzll(seconds | 1);
+    return gs_hash(name, strlen(name), x->worker->opts->seed + kind % CLIENT_KINDS) | 1;
+}
+
+void
+failover_begin(struct exchange *x, const struct failover_actions *actions)
+{
+    struct head *h = &x->head;
+
+    if (!exchange_is_balanced(x) || x->affinity.session)
+        return;
+    if (h->is_grpc || h->is_connect || h->upgrade.len > 0 || !is_for_model(h))
+        return;
+    x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
+    x->failover->actions = actions;
+    if (x->route.subset->count > 1 && !h->idempotent)
+        x->failover->caller = hash_caller(x);
+    if (!x->llm && !llm_is_signed(h))
+        llm_ask_uncompressed(h);
+}
+
+/* ---- silent targets ---- */
+
+static uint64_t
+key_of(const struct exchange *x, const struct endpoint *e)
+{
+    return gs_hash(&e->hash, sizeof(e->hash), x->failover->caller);
+}
+
+static bool
+is_silent(const struct exchange *x, const struct endpoint *e)
+{
+    return x->failover->caller != 0 &&
+           silence_passes_over(&x->worker->proxy->silences, key_of(x, e), x->worker->loop->now_ms);
+}
+
+/* Returns the best untried target, or NULL if there is none. It skips silent targets, which have
+ * recently sent no content (silence.h), but may return an ejected one. */
+static const struct endpoint *
+find_next(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    const struct endpoint *best = NULL;
+    unsigned best_cost = 0;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+        unsigned cost = e->priority + (balance_avoids(x->worker, e, &x->retries.tried) ? 256u : 0);
+
+        if (!tried_has(&x->retries.tried, e) && !is_silent(x, e) && (!best || cost < best_cost)) {
+            best = e;
+            best_cost = cost;
+        }
+    }
+    return best;
+}
+
+const struct endpoint *
+failover_pick(struct exchange *x, const struct endpoint *picked)
+{
+    const struct endpoint *next = is_silent(x, picked) ? find_next(x) : NULL;
+    const struct endpoint *e = next ? next : picked;
+    struct failover *f = x->failover;
+    char addr[GS_ADDR_TEXT];
+
+    if (next && x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+    if (next && f->kept.rank == RANK_NONE)
+        f->kept =
+            (struct kept_error){ RANK_RETRYABLE, NULL, REASON_RESPONSE_TIMEOUT,
+                                 gs_arena_printf(&x->arena, "%s", endpoint_address(picked, addr)) };
+    /* When we skip a target because it has recently sent no content, we keep a made-up timeout as
+     * its error. If the target that we chose instead has been just as silent, drop that error, so
+     * that the caller gets the real result of this attempt. */
+    if (!f->kept.response && f->kept.reason == REASON_RESPONSE_TIMEOUT && is_silent(x, e))
+        f->kept.rank = RANK_NONE;
+    if (f->caller != 0) {
+        f->key = key_of(x, e);
+        silence_on_call(&x->worker->proxy->silences, f->key, x->worker->loop->now_ms);
+    }
+    return e;
+}
+
+bool
+failover_has_usable(const struct exchange *x)
+{
+    const struct endpoint *next = find_next(x);
+
+    return next && !balance_avoids(x->worker, next, &x->retries.tried);
+}
+
+/* Returns how long the attempt may wait for its first token, or 0 for no limit. A slow response is
+ * better than none, so the limit applies only if another target could serve the request. */
+static uint64_t
+first_token_ms(const struct exchange *x)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+
+    if (!o || o->first_token_ms == 0 || !failover_has_usable(x) || names_stored_object(&x->head))
+        return 0;
+    return o->first_token_ms;
+}
+
+struct side *
+failover_open(struct exchange *x)
+{
+    GS_ASSERT(!x->failover->preview); /* the last attempt's preview has been stopped */
+    x->failover->has_callers_key = origin_has_callers_key(x);
+    x->failover->preview = preview_new(x, first_token_ms(x), x->failover->actions->fail_over);
+    x->failover->preview->has_alternative =
+        x->failover->kept.rank == RANK_RETRYABLE || failover_has_usable(x);
+    return &x->failover->preview->side;
+}
+
+static void
+record_silence(struct exchange *x, const struct preview *p, enum reason r)
+{
+    struct silences *all = &x->worker->proxy->silences;
+    uint64_t now_ms = x->worker->loop->now_ms, waited_ms = preview_waited_ms(p);
+    bool gave_up =
+        r == REASON_RESPONSE_TIMEOUT || (r == REASON_CLIENT_LEFT && waited_ms >= SILENCE_MIN_MS);
+
+    GS_ASSERT(x->failover->caller != 0); /* otherwise `key` is not set */
+    if (gave_up && !p->has_ended && waited_ms > p->longest_ms) {
+        if (!result_waits_for_caller(x) && x->time.blocked_since_ms == 0)
+            silence_on_nothing(all, x->failover->key, waited_ms, now_ms);
+    } else if (p->has_content || p->has_ended) {
+        silence_on_content(all, x->failover->key, p->longest_ms, now_ms);
+    }
+}
+
+/* ---- errors ---- */
+
+/* Returns the reason for an error about the key, the credit or the account, and REASON_NONE for any
+ * other. A refused key counts only if the node has added it; otherwise it is the caller's
+ * mistake. */
+static enum reason
+refusal_of(const struct exchange *x, enum blame b)
+{
+    if (b == BLAME_KEY && x->attempt.has_key)
+        return REASON_KEY_REFUSED;
+    if (b == BLAME_CREDIT)
+        return REASON_NO_CREDIT;
+    return b == BLAME_ACCOUNT ? REASON_ACCOUNT_REFUSED : REASON_NONE;
+}
+
+static enum rank
+rank_of(const struct preview *p)
+{
+    unsigned status = p->head.status;
+
+    if (p->blame == BLAME_STORED)
+        return RANK_NOT_STORED;
+    if (p->blame == BLAME_MODEL)
+        return status >= 500 || status == 429 || status == 408 ? RANK_RETRYABLE : RANK_NO_MODEL;
+    return p->blame == BLAME_SERVER ? RANK_RETRYABLE : RANK_FINAL;
+}
+
+void
+failover_on_retry(struct exchange *x, enum reason r)
+{
+    struct preview *p = x->failover->preview;
+    bool is_judged = p && p->blame != BLAME_NOBODY;
+    struct kept_error e = { is_judged ? rank_of(p) : RANK_RETRYABLE, NULL, r, x->to.origin };
+
+    if (is_judged && preview_complete_error(p))
+        e.response = p;
+    else if (reason_info(r)->status == 0)
+        e.reason = REASON_UPSTREAM_BROKE;
+    if (e.rank > x->failover->kept.rank)
+        x->failover->kept = e;
+}
+
+/* Ends the last attempt with r, and sends the caller the error that was kept from an earlier
+ * target. */
+static void
+send_kept(struct exchange *x, enum reason r)
+{
+    struct kept_error e = x->failover->kept;
+    struct head *h = e.response ? &e.response->head : NULL;
+
+    GS_ASSERT(e.rank != RANK_NONE);
+    x->failover->kept.rank = RANK_NONE;
+    x->failover->actions->cancel(x, r);
+    x->to.origin = e.target;
+    if (!h) {
+        x->failover->actions->fail(x, e.reason,
+                                   gs_arena_printf(&x->arena,
+                                                   "%s, endpoint %s, and no fallback could serve",
+                                                   reason_info(e.reason)->text, e.target));
+        return;
+    }
+    if (!side_accepts(x->downstream, h)) {
+        x->failover->actions->fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+        return;
+    }
+    x->failover->actions->begin_response(x, e.reason);
+    x->result.is_own_response = false;
+    x->llm = NULL; /* an error has no tokens */
+    x->result.status = h->status;
+    x->result.sent = e.response->len;
+    if (h->framing != FRAMING_NONE) {
+        h->framing = FRAMING_LENGTH;
+        h->has_length = true;
+        h->length = e.response->len;
+    }
+    if (x->route.rule)
+        rule_edit_response(&x->route, &x->head, h, &x->arena);
+    side_head(x->downstream, h);
+    if (e.response->len > 0)
+        side_data(x->downstream, gs_slice(e.response->body, e.response->len));
+    side_end(x->downstream);
+    x->failover->actions->end_response(x);
+}
+
+bool
+failover_on_own_error(struct exchange *x, enum reason r)
+{
+    const struct kept_error *e = &x->failover->kept;
+
+    if (r == REASON_DENIED
+            ? e->rank < RANK_FINAL
+            : e->rank < RANK_RETRYABLE || !e->response || reason_info(r)->status < 500)
+        return false;
+    send_kept(x, r);
+    return true;
+}
+
+void
+failover_record_refusal(struct exchange *x, unsigned status, enum reason r)
+{
+    x->result.status = status;
+    x->attempt.caller_erred = origin_has_callers_key(x);
+    result_response(x, status, r);
+}
+
+static bool
+is_at_fallback(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (s->endpoints[i]->priority < x->attempt.endpoint->priority &&
+            endpoint_serves(s->endpoints[i], x->model))
+            return true;
+    }
+    return false;
+}
+
+/* Should another target get the request after this error? An error that blames the request usually
+ * ends the call. But a fallback may refuse what the preferred target accepts, such as a long
+ * prompt. So if a fallback returns such an error, the request goes to another target, even to an
+ * ejected one. That target either serves the request, or returns an error that the caller can
+ * retry. */
+static bool
+wants_next(const struct exchange *x, const struct preview *p)
+{
+    /* The target is a service of the mesh, and a policy of the mesh has refused the prompt. The
+     * prompt must not go to an outside provider instead. */
+    if (x->attempt.is_inner && p->head.status == 403)
+        return false;
+    /* The request names a stored object that this target lacks. Try the next target even if it has
+     * recently sent no content (silence.h), because it may be the only one that has the object. */
+    if (p->blame == BLAME_STORED)
+        return true;
+    /* No untried target is left, except perhaps silent ones, which have recently sent no content
+     * (silence.h). Try those only if the current target is a fallback that is broken. */
+    if (!find_next(x))
+        return is_at_fallback(x) &&
+               (refusal_of(x, p->blame) != REASON_NONE ||
+                (p->head.status >= 500 && outlier_is_ejected(x->attempt.slot)));
+    if (p->blame == BLAME_REQUEST || (p->blame == BLAME_KEY && !x->attempt.has_key))
+        return is_at_fallback(x) && x->failover->kept.rank != RANK_NOT_STORED;
+    return true;
+}
+
+/* Records the error response for the target that has sent it. Returns the reason with which the
+ * attempt ends. */
+static enum reason
+record_error(struct exchange *x, const struct preview *p)
+{
+    enum reason r = refusal_of(x, p->blame);
+
+    if (r != REASON_NONE) {
+        failover_record_refusal(x, p->head.status, r);
+        return r;
+    }
+    r = p->head.status < 400 ? REASON_STREAM_ERROR : REASON_NONE;
+    x->result.status = p->head.status;
+    x->attempt.caller_erred = p->blame != BLAME_SERVER;
+    result_response(x, x->result.status, REASON_NONE);
+    if (p->blame == BLAME_SERVER && !x->attempt.is_inner &&
+        (x->result.status == 429 || x->result.status == 503))
+        cooling_on_response(x->worker, x->attempt.endpoint, &x->head, &p->head);
+    return r;
+}
+
+bool
+failover_on_response(struct exchange *x, const struct head *h)
+{
+    struct preview *p = x->failover->preview;
+    enum reason r = REASON_NONE;
+    bool is_ordinary;
+
+    if (p->blame == BLAME_NOBODY)
+        return x->failover->actions->judge_status(x, h);
+    if (h->status == 404 && names_stored_object(&x->head))
+        p->blame = BLAME_STORED;
+    is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
+    if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
+        if (x->failover->actions->judge_status(x, h)) /* `retries` of the rule decides */
+            return true;
+    } else {
+        r = record_error(x, p);
+        if (wants_next(x, p) && x->failover->actions->fail_over(x, r))
+            return true;
+    }
+    x->result.status = h->status;
+    x->result.reason = r;
+    if (x->failover->kept.rank < rank_of(p) ||
+        (rank_of(p) == RANK_RETRYABLE && !x->failover->kept.response))
+        return false;
+    send_kept(x, r);
+    return true;
+}
+
+void
+failover_on_attempt_end(struct exchange *x, enum reason r)
+{
+    struct failover *f = x->failover;
+    struct preview *p = f->preview;
+
+    if (!p)
+        return;
+    f->preview = NULL;
+    preview_stop(p);
+    if (r == REASON_STREAM_ERROR && p->blame != BLAME_NOBODY && p->blame != BLAME_SERVER)
+        x->attempt.caller_erred = refusal_of(x, p->blame) == REASON_NONE || f->has_callers_key;
+    if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->caller != 0 &&
+        x->time.responded_ns)
+        silence_on_error(&x->worker->proxy->silences, f->key, preview_waited_ms(p),
+                         x->worker->loop->now_ms);
+    if (p->head.status >= 300 || p->blame != BLAME_NOBODY)
+        return;
+    if (f->caller != 0)
+        record_silence(x, p, r);
+    if (r == REASON_CLIENT_LEFT && !p->has_content && !p->has_ended)
+        /* The caller has left after the headers but before any content, so the status must not
+         * count as a success. */
+        x->result.status = 0;
+}

@@ -1,0 +1,405 @@
+/* preview.c - holds back the start of a target's response, until it shows whether the call has
+ * failed.
+ *
+ *     WAITING ──an error, or a 200 that could still fail over──▶ HOLDING
+ *        │                                                          │ content, a whole error,
+ *        │                                                          ▼ or a timeout
+ *        └───────────────── any other head ───────────────────▶ PASSING
+ *
+ * When the attempt ends, the preview moves to STOPPED from any state. Each call to the exchange may
+ * end the attempt, so the code checks the state again after such a call. */
+#include "proxy/agents/providers/preview.h"
+
+#include "proxy/agents/read/lexer.h"
+#include "proxy/exchange/origin.h"
+
+/* The most bytes of a response that are held back. This is large because the first events of a
+ * response may repeat all tools of the request. */
+#define HELD_BYTES_MAX (128 * 1024)
+/* How long to hold a response that may be an error. It is then judged by what has arrived. */
+#define ERROR_BODY_MS 1000
+/* Replaces ERROR_BODY_MS for an event stream with the status 200. It is shorter, because the client
+ * may be waiting for the headers. */
+#define ERROR_EVENT_MS 100
+/* How many bytes of a JSON array are examined for an error before the response is passed on. The
+ * number is small, because a client may use the items as they arrive. */
+#define ERROR_START_BYTES 16
+/* A JSON object in a 200 response is searched for an error only within this many bytes from its
+ * start. */
+#define ERROR_KEY_BYTES 512
+
+static struct preview *
+of_side(struct side *s)
+{
+    return GS_CONTAINER(s, struct preview, side);
+}
+
+static struct gs_loop *
+loop_of(const struct preview *p)
+{
+    return p->exchange->worker->loop;
+}
+
+uint64_t
+preview_waited_ms(const struct preview *p)
+{
+    uint64_t quiet_ms = loop_of(p)->now_ms - p->content_ms;
+    uint64_t sent_ms = (loop_of(p)->now_ns - attempt_uploaded_ns(p->exchange)) / 1000000;
+
+    return sent_ms < quiet_ms ? sent_ms : quiet_ms;
+}
+
+/* Adds the bytes to the held body, and returns those that do not fit. */
+static struct gs_slice
+hold(struct preview *p, struct gs_slice bytes)
+{
+    size_t n = bytes.len < HELD_BYTES_MAX - p->len ? bytes.len : HELD_BYTES_MAX - p->len;
+
+    if (p->len + n > p->cap) {
+        char *former = p->body;
+
+        p->cap = 2 * p->len + n < HELD_BYTES_MAX ? 2 * p->len + n : HELD_BYTES_MAX;
+        p->body = gs_arena_bytes(&p->exchange->arena, p->cap);
+        if (p->len > 0)
+            memcpy(p->body, former, p->len);
+        exchange_charge(p->exchange);
+    }
+    GS_ASSERT(p->len + n <= p->cap && p->cap <= HELD_BYTES_MAX);
+    if (n > 0)
+        memcpy(p->body + p->len, bytes.ptr, n);
+    p->len += n;
+    return gs_slice_from(bytes, n);
+}
+
+/* Overwrites the node's API keys in the held body, because some providers quote the key in their
+ * errors. */
+static void
+mask_keys(struct preview *p)
+{
+    struct gs_slice rest = p->keys, key;
+
+    while (p->len > 0 && gs_slice_cut(&rest, '\n', &key)) {
+        char *at = p->body;
+
+        while (key.len > 0 && (at = memmem(at, p->len - (size_t)(at - p->body), key.ptr, key.len)))
+            at = (char *)memset(at, '*', key.len) + key.len;
+    }
+}
+
+/* Sets p->blame from the held body. An error that is too long to hold never blames the server, and
+ * so ejects nothing. A caller can cause such an error if the provider repeats the request in it. */
+static void
+judge(struct preview *p)
+{
+    struct gs_slice body = gs_slice(p->body, p->len);
+    bool is_cut = p->len == HELD_BYTES_MAX && (p->head.status < 400 || p->body[0] == '{');
+
+    p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
+    if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
+        p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
+    if (is_cut && p->blame == BLAME_SERVER) {
+        p->blame = BLAME_MODEL;
+        p->exchange->attempt.is_error_cut = true;
+        counter_add(&p->exchange->worker->counters.llm_long_errors, 1);
+    }
+    mask_keys(p);
+}
+
+/* Passes the held response to the exchange. Returns true if the exchange also wants the rest. */
+static bool
+release(struct preview *p)
+{
+    if (p->state != PREVIEW_HOLDING)
+        return p->state != PREVIEW_STOPPED;
+    p->state = PREVIEW_PASSING;
+    gs_loop_disarm(loop_of(p), &p->timer);
+    if (p->head.status >= 400 || p->tokens.has_error ||
+        (p->len == HELD_BYTES_MAX && tokens_is_in_error(&p->tokens)))
+        judge(p);
+    side_head(&p->exchange->response, &p->head);
+    if (p->state == PREVIEW_PASSING && p->len > 0)
+        side_data(&p->exchange->response, gs_slice(p->body, p->len));
+    return p->state == PREVIEW_PASSING;
+}
+
+/* Is the body declared as neither events nor JSON? `type` may be NULL. */
+static bool
+is_other_type(const struct preview *p, const struct field *type)
+{
+    return type && !p->tokens.events &&
+           !gs_slice_starts_nocase(type->value, GS_SLICE("application/json"));
+}
+
+static void
+on_head(struct side *to, struct head *h)
+{
+    struct preview *p = of_side(to);
+    struct exchange *x = p->exchange;
+    const struct field *coding = head_find(h, GS_SLICE("content-encoding"));
+    const struct field *type = head_find(h, GS_SLICE("content-type"));
+
+    if (head_is_interim(h)) {
+        side_head(&x->response, h);
+        return;
+    }
+    p->head.status = h->status;
+    /* Copy the API keys now, because the target may be gone once the response is passed on. */
+    p->keys = origin_keys(x);
+    p->is_compressed = coding && !gs_slice_starts_nocase(coding->value, GS_SLICE("identity"));
+    p->tokens.events = type && gs_slice_starts_nocase(type->value, GS_SLICE("text/event-stream"));
+    p->is_opaque = p->reads_only_errors || x->head.idempotent || is_other_type(p, type);
+    if (!gs_timer_armed(&p->timer))
+        p->limit_ms = 0;
+    if (h->status < 400 && (h->status != 200 || (p->limit_ms == 0 && !p->has_alternative))) {
+        p->state = PREVIEW_PASSING;
+        gs_loop_disarm(loop_of(p), &p->timer);
+        side_head(&x->response, h);
+        return;
+    }
+    p->state = PREVIEW_HOLDING;
+    p->head = *h;
+    head_keep(&p->head, &x->arena);
+    exchange_charge(x);
+    gs_loop_disarm(loop_of(p), &x->attempt.timer);
+    if (h->status >= 400 || p->limit_ms == 0)
+        gs_loop_arm(loop_of(p), &p->timer,
+                    h->status == 200 && p->tokens.events ? ERROR_EVENT_MS : ERROR_BODY_MS);
+}
+
+/* Returns true once the first bytes of a JSON document show that it is no error. Most documents do
+ * not have the word "error" there, and are not lexed at all. */
+static bool
+find_in_document(struct preview *p, struct gs_slice bytes)
+{
+    while (p->lexed == 0 && bytes.len > 0 && (unsigned char)bytes.ptr[0] <= ' ')
+        bytes = gs_slice_from(bytes, 1);
+    if (p->lexed == 0 && bytes.len >= ERROR_KEY_BYTES &&
+        !memmem(bytes.ptr, ERROR_KEY_BYTES, "\"error\"", 7))
+        return true;
+    if (p->lexed == 0)
+        p->is_object = gs_slice_starts(bytes, GS_SLICE("{"));
+    p->lexed += bytes.len;
+    (void)tokens_feed(&p->tokens, bytes);
+    if (p->tokens.has_error || tokens_is_in_error(&p->tokens))
+        return false;
+    return p->lexed >= (p->is_object ? ERROR_KEY_BYTES : ERROR_START_BYTES) ||
+           (p->lexed > 0 && (p->tokens.doc.depth == 0 || tokens_has_text(&p->tokens)));
+}
+
+/* Do these bytes have content for the caller? Comments, empty events and blanks before a document
+ * do not count, because providers send them only to keep the connection alive. */
+static bool
+find_content(struct preview *p, struct gs_slice bytes)
+{
+    if (p->is_compressed || p->is_opaque)
+        return true;
+    if (p->tokens.events)
+        return tokens_feed(&p->tokens, bytes) > 0 && !p->tokens.has_error;
+    return find_in_document(p, bytes);
+}
+
+/* Handles the bytes of a response that is already being passed on to the caller, but has had no
+ * content yet. Such a response can still bring an error in several pieces, so this keeps a copy of
+ * an incomplete event. Returns the bytes to pass on. */
+static struct gs_slice
+follow_event(struct preview *p, struct gs_slice bytes)
+{
+    bool fits;
+
+    if (!p->tokens.has_error && gs_slice_ends(bytes, GS_SLICE("\n\n"))) {
+        p->len = 0;
+        return bytes;
+    }
+    fits = hold(p, bytes).len == 0;
+    if (!p->tokens.has_error)
+        return bytes;
+    judge(p);
+    return fits ? gs_slice(p->body + p->len - bytes.len, bytes.len) : bytes;
+}
+
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    struct preview *p = of_side(to);
+
+    if (!p->has_content && p->head.status < 400 && !p->tokens.has_error && bytes.len > 0) {
+        p->has_content = find_content(p, bytes);
+        if (p->state == PREVIEW_PASSING && !p->has_content)
+            bytes = follow_event(p, bytes);
+    }
+    if (p->has_content) {
+        if (loop_of(p)->now_ms - p->content_ms > p->longest_ms &&
+            preview_waited_ms(p) > p->longest_ms)
+            p->longest_ms = preview_waited_ms(p);
+        p->content_ms = loop_of(p)->now_ms;
+    } else if (p->state == PREVIEW_HOLDING) {
+        bytes = hold(p, bytes);
+        if (bytes.len == 0 && !p->tokens.has_error)
+            return;
+    }
+    if ((p->state == PREVIEW_PASSING || release(p)) && bytes.len > 0)
+        side_data(&p->exchange->response, bytes);
+}
+
+static void
+on_trailers(struct side *to, struct head *t)
+{
+    struct preview *p = of_side(to);
+
+    p->has_ended = true;
+    if (release(p))
+        side_trailers(&p->exchange->response, t);
+}
+
+static void
+on_end(struct side *to)
+{
+    struct preview *p = of_side(to);
+    struct exchange *x = p->exchange;
+
+    p->has_ended = true;
+    if (p->state == PREVIEW_HOLDING && x->request_ended && x->body.unsent == 0)
+        x->attempt.upstream = NULL; /* its connection returns to the pool, also before a retry */
+    if (release(p))
+        side_end(&x->response);
+}
+
+static void
+on_reset(struct side *to, enum reason why)
+{
+    struct preview *p = of_side(to);
+    struct exchange *x = p->exchange;
+
+    if (p->state == PREVIEW_STOPPED)
+        return;
+    x->attempt.upstream = NULL;
+    if (p->state == PREVIEW_HOLDING && p->head.status < 400)
+        side_reset(&x->response,
+                   why == REASON_OWN_FAULT || why == REASON_MEMORY ? why : REASON_UPSTREAM_BROKE);
+    else if (release(p))
+        side_reset(&x->response, why);
+}
+
+static size_t
+room(struct side *to)
+{
+    return side_room(&of_side(to)->exchange->response);
+}
+
+static void
+resume(struct side *to)
+{
+    side_resume(&of_side(to)->exchange->response);
+}
+
+static void
+probe(struct side *to)
+{
+    side_probe(&of_side(to)->exchange->response);
+}
+
+/* Does the request refer to something that the provider has stored, such as an earlier response?
+ * Then no other target can serve it. We assume that this target has the stored object, because
+ * otherwise it would have refused the request at once. */
+static bool
+is_follow_up(const struct exchange *x)
+{
+    enum { STORED = 1, TYPE };
+    static const struct lexer_field fields[] = {
+        LEXER_FIELD(".previous_response_id", STORED),
+        LEXER_FIELD(".conversation", STORED),
+        LEXER_FIELD(".input[].encrypted_content", STORED),
+        LEXER_FIELD(".input[].type", TYPE),
+        { .id = 0 },
+    };
+    struct gs_slice body = gs_buf_slice(&x->body.kept);
+    struct lexer_token t;
+    struct lexer l;
+
+    lexer_init(&l, fields, "", LEXER_DOCUMENTS);
+    while (lexer_next(&l, &body, &t)) {
+        if ((t.id == STORED && t.kind != LEXER_WORD) ||
+            (t.id == TYPE && gs_slice_eq(t.text, GS_SLICE("item_reference"))))
+            return true;
+    }
+    return false;
+}
+
+/* Called when the response's first content is overdue, or when an error response has been held long
+ * enough. If the content is overdue but no other target can get the request, the request keeps
+ * waiting for this target. */
+static void
+on_timer(struct gs_timer *t)
+{
+    struct preview *p = GS_CONTAINER(t, struct preview, timer);
+    uint64_t waited_ms = result_waits_for_caller(p->exchange) ? 0 : preview_waited_ms(p);
+
+    if (p->head.status < 400 && waited_ms < p->limit_ms)
+        gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
+    else if (p->head.status >= 400 || p->limit_ms == 0 || is_follow_up(p->exchange) ||
+             !p->on_late(p->exchange, REASON_RESPONSE_TIMEOUT))
+        (void)release(p);
+}
+
+struct preview *
+preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
+{
+    static const struct side_ops ops = { .head = on_head,
+                                         .data = on_data,
+                                         .trailers = on_trailers,
+                                         .end = on_end,
+                                         .reset = on_reset,
+                                         .room = room,
+                                         .resume = resume,
+                                         .probe = probe };
+    struct preview *p = gs_arena_zalloc(&x->arena, sizeof(*p));
+
+    GS_ASSERT(limit_ms == 0 || on_late);
+    p->side.ops = &ops;
+    p->exchange = x;
+    p->limit_ms = limit_ms;
+    p->on_late = on_late;
+    p->content_ms = loop_of(p)->now_ms;
+    gs_timer_init(&p->timer, on_timer);
+    if (limit_ms > 0)
+        gs_loop_arm(loop_of(p), &p->timer, limit_ms);
+    return p;
+}
+
+struct preview *
+preview_new_for_errors(struct exchange *x)
+{
+    struct preview *p = preview_new(x, 0, NULL);
+
+    p->reads_only_errors = true;
+    return p;
+}
+
+/* Might the caller have caused the error? That includes a 401 whose body cannot be read, because a
+ * caller can arrange that by asking for compression, or with HEAD. */
+bool
+preview_blames_caller(const struct preview *p)
+{
+    if (p->blame == BLAME_REQUEST || p->blame == BLAME_MODEL || p->blame == BLAME_STORED)
+        return true;
+    return p->head.status == 401 && (p->is_compressed || p->exchange->head.is_head);
+}
+
+/* An error in a stream is judged as soon as its last brace arrives. The blank line that ends its
+ * event may still be missing then, so this adds it. */
+bool
+preview_complete_error(struct preview *p)
+{
+    if (p->has_ended || !p->tokens.has_error)
+        return p->has_ended;
+    if (p->tokens.events && !gs_slice_ends(gs_slice(p->body, p->len), GS_SLICE("\n\n")))
+        (void)hold(p, GS_SLICE("\n\n"));
+    return p->len < HELD_BYTES_MAX;
+}
+
+void
+preview_stop(struct preview *p)
+{
+    p->state = PREVIEW_STOPPED;
+    gs_loop_disarm(loop_of(p), &p->timer);
+}

@@ -1,0 +1,292 @@
+/* targets.c - makes sure that a prompt goes only to a target that serves its model. It also
+ * responds to a request for the list of models, by asking every target for its list. The request to
+ * each target is an exchange of its own, so it gets that target's API key, and a policy filters the
+ * list in its response. The instances of a service that declare `models` are asked in the same
+ * way. */
+#include "proxy/agents/providers/targets.h"
+
+#include <gossamer/limits/inference.h>
+
+#include "proxy/agents/models/llm.h"
+#include "proxy/agents/providers/model_list.h"
+#include "proxy/agents/read/model_read.h"
+#include "proxy/exchange/hold.h"
+
+#define EMPTY_LIST "{\"object\":\"list\",\"data\":[]}"
+
+struct part { /* the request to one target */
+    struct side response;
+    struct listing *listing;
+    struct side *request; /* NULL: it has ended */
+    const struct endpoint *target;
+    struct gs_buf body;
+    uint32_t charged; /* bytes of `body` that count against the memory budget */
+    /* The instance has responded, and no policy has filtered its list. So the caller may see all
+     * names that are declared for the instance, even if the instance itself lists others or
+     * none. */
+    bool shows_declared;
+    bool is_good; /* the response is a 200, and nothing of it is lost so far */
+};
+
+/* A request for the list of models, which is sent to every target. It is in the arena of the
+ * exchange, whose pinned snapshot keeps the pointers to the targets valid. */
+struct listing {
+    struct exchange *exchange;
+    const struct follow_up_actions *actions;
+    uint32_t count, open;
+    struct part parts[];
+};
+
+/* ---- which target ---- */
+
+bool
+targets_choose_by_model(const struct exchange *x)
+{
+    const struct service *s = x->route.service;
+
+    for (uint32_t i = 0; s->kind == SERVICE_TARGETS && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].origin->serves.len > 0)
+            return true;
+    }
+    return false;
+}
+
+const struct endpoint *
+targets_insist(struct exchange *x, const struct endpoint *picked)
+{
+    const struct subset *s = x->route.subset;
+    const struct endpoint *best = NULL;
+    unsigned best_cost = 0;
+
+    if (endpoint_serves(picked, x->model))
+        return picked;
+    if (x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+    for (uint32_t i = 0; exchange_is_balanced(x) && i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+        unsigned cost = e->priority + (tried_has(&x->retries.tried, e) ? 256u : 0);
+
+        if (endpoint_serves(e, x->model) && (!best || cost < best_cost)) {
+            best = e;
+            best_cost = cost;
+        }
+    }
+    return best;
+}
+
+const char *
+targets_why_none(struct exchange *x)
+{
+    if (x->model && x->model->name.ptr)
+        return gs_arena_printf(&x->arena, "no target serves the model %s", x->model->name.ptr);
+    return gs_arena_printf(&x->arena, "each target serves only certain models, but %s",
+                           x->model ? x->model->unreadable : "that has just changed; try again");
+}
+
+/* ---- the lists ---- */
+
+static struct part *
+of_response(struct side *s)
+{
+    return GS_CONTAINER(s, struct part, response);
+}
+
+static void
+charge(struct part *p)
+{
+    gs_block_pool_charge(&p->listing->exchange->worker->loop->blocks, &p->charged, p->body.cap);
+}
+
+static void
+on_head(struct side *to, struct head *h)
+{
+    struct part *p = of_response(to);
+    /* mcp_filter.c marks a list that it has filtered in this way. */
+    bool is_filtered = gs_slice_eq(head_value(h, GS_SLICE("cache-control")), GS_SLICE("private"));
+
+    p->is_good = h->status == 200;
+    p->shows_declared = p->target->serving.models && !serving_may_have_more(&p->target->serving) &&
+                        (p->is_good ? !is_filtered : h->status == 404 || h->status == 405);
+}
+
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    struct part *p = of_response(to);
+    struct gs_block_pool *pool = &p->listing->exchange->worker->loop->blocks;
+
+    p->is_good = p->is_good && gs_block_pool_append(pool, &p->body, bytes) == GS_E_OK;
+    charge(p);
+}
+
+static void
+count_end(struct listing *l)
+{
+    if (--l->open == 0 && l->exchange->hold)
+        hold_end(l->exchange, HOLD_RELEASED);
+}
+
+static void
+on_end(struct side *to)
+{
+    struct part *p = of_response(to);
+
+    p->request = NULL;
+    count_end(p->listing);
+}
+
+static void
+on_reset(struct side *to, enum reason why)
+{
+    if (why == REASON_NONE)
+        return;
+    of_response(to)->is_good = false;
+    on_end(to);
+}
+
+void
+targets_end_list(struct exchange *x)
+{
+    struct listing *l = x->listing;
+
+    x->listing = NULL;
+    /* Raise `open` first, so that count_end() cannot bring it to 0 and resume the exchange during
+     * the resets below. */
+    l->open += l->count + 1;
+    for (struct part *p = l->parts; p < l->parts + l->count; p++) {
+        if (p->request)
+            side_reset(p->request, REASON_CLIENT_LEFT);
+        gs_buf_fini(&p->body);
+        charge(p);
+    }
+}
+
+static void
+on_lists(struct exchange *x, enum hold_result result, void *listing)
+{
+    struct listing *l = listing;
+    struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
+    struct gs_buf merged = { .max = 2 * MODEL_LIST_BYTES_MAX };
+    struct gs_slice path = gs_slice_before(x->head.path, '?');
+    size_t count = 0;
+
+    (void)result;
+    for (struct part *p = l->parts; p < l->parts + l->count; p++) {
+        if (p->is_good && p->body.len > 0 &&
+            model_list_is_too_long(gs_buf_slice(&p->body), p->target)) {
+            p->is_good = false;
+            counter_add(&x->worker->counters.model_lists_missed, p->shows_declared);
+        }
+        if (p->is_good && !p->request && p->body.len > 0)
+            lists[count++] =
+                (struct model_list){ gs_buf_slice(&p->body), p->target, p->shows_declared };
+        else if (p->shows_declared && !p->is_good && gs_slice_ends(path, GS_SLICE("/models")))
+            lists[count++] = (struct model_list){ GS_SLICE(EMPTY_LIST), p->target, true };
+    }
+    count = model_list_merge(lists, count, x->worker->opts->seed, &merged);
+    GS_ASSERT(count <= l->count);
+    counter_add(&x->worker->counters.model_lists_missed, l->count - count);
+    targets_end_list(x);
+    if (count == 0 || !l->actions->respond(x, gs_buf_slice(&merged)))
+        l->actions->start(x);
+    gs_buf_fini(&merged);
+}
+
+static void
+ask(struct exchange *x, struct part *p)
+{
+    struct exchange_route route = { .service = x->route.service,
+                                    .subset = x->route.subset,
+                                    .only = p->target,
+                                    .caller = x->route.caller,
+                                    .source = x->route.source,
+                                    .from = x->route.from,
+                                    .is_inner = x->route.is_inner,
+                                    .is_part = true };
+    struct head h = exchange_head_for_another(&x->head, &x->arena);
+    struct side *request;
+
+    if (!llm_is_signed(&h))
+        llm_ask_uncompressed(&h);
+    /* Store a placeholder that is not NULL. The response may end before begin() returns, and then
+     * p->request is set to NULL. */
+    p->request = &p->response;
+    request = x->worker->exchanges.begin(x->worker, &p->response, &h, NULL, &route);
+    p->request = p->request ? request : NULL;
+    side_end(request);
+}
+
+/* Is this a request for the list of models that the node must answer itself? It need not if there
+ * is only one target, and that neither limits nor renames its models. */
+static bool
+needs_merge(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    bool has_models = x->route.service->has_models;
+
+    if ((x->route.service->kind != SERVICE_TARGETS && !has_models) || !exchange_is_balanced(x))
+        return false;
+    if (x->root != x->worker->root || !model_read_is_list(&x->head) || s->count == 0)
+        return false;
+    return has_models || s->count > 1 ||
+           s->endpoints[0]->origin->serves.len + s->endpoints[0]->origin->models.len > 0;
+}
+
+static bool
+have_same_models(const struct endpoint *a, const struct endpoint *b)
+{
+    return gs_slice_eq(gs_slice_str(a->serving.models), gs_slice_str(b->serving.models));
+}
+
+/* Lists the endpoints to ask, and returns their number. Those are all targets. Of instances with
+ * the same models, one is enough, because a service may have hundreds. */
+static uint32_t
+choose_parts(struct exchange *x, const struct endpoint *out[static MODEL_LISTS_MAX])
+{
+    const struct subset *s = x->route.subset;
+    bool of_instances = x->route.service->has_models;
+    uint32_t first = of_instances ? gs_rng_below(&x->worker->loop->rng, s->count) : 0, count = 0;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[(first + i) % s->count];
+        uint32_t k = of_instances && !serving_may_have_more(&e->serving) ? 0 : count;
+
+        while (k < count && !have_same_models(out[k], e))
+            k++;
+        if (k < count && balance_avoids(x->worker, out[k], &x->retries.tried))
+            out[k] = e;
+        else if (k == count && count < MODEL_LISTS_MAX)
+            out[count++] = e;
+        else if (k == count)
+            counter_add(&x->worker->counters.model_lists_missed, 1);
+    }
+    return count;
+}
+
+bool
+targets_list(struct exchange *x, const struct follow_up_actions *actions)
+{
+    static const struct side_ops ops = {
+        .head = on_head, .data = on_data, .end = on_end, .reset = on_reset, .room = side_always_room
+    };
+    const struct endpoint *asked[MODEL_LISTS_MAX];
+    size_t most_bytes =
+        x->route.service->has_models ? SERVED_RESPONSE_BYTES_MAX : MODEL_LIST_BYTES_MAX;
+    struct listing *l;
+    uint32_t count;
+
+    if (!needs_merge(x))
+        return false;
+    count = choose_parts(x, asked);
+    x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
+    *l = (struct listing){ x, actions, count, count + 1 };
+    for (uint32_t i = 0; i < count; i++)
+        l->parts[i] = (struct part){
+            .response = { &ops }, .listing = l, .target = asked[i], .body = { .max = most_bytes }
+        };
+    hold_start(x, MODEL_LIST_WAIT_MS, on_lists, l);
+    for (uint32_t i = 0; i < count; i++)
+        ask(x, &l->parts[i]);
+    count_end(l);
+    return true;
+}

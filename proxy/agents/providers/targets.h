@@ -1,0 +1,22 @@
+/* targets.h - lets callers use one URL for all models. Each target of an `external` service may
+ * list the models that it serves (endpoint_serves() in balance.h), and a call goes only to a target
+ * that serves its model. A request for the list of models gets the models of all targets. */
+#pragma once
+
+#include "proxy/agents/calls/follow_up.h"
+
+/* Is any target of the service configured to serve only certain models? */
+bool targets_choose_by_model(const struct exchange *x);
+/* Corrects the balancer's choice, because the balancer returns an unsuitable target if it finds no
+ * other. Returns `picked` if that serves the request's model, else the best target that does, or
+ * NULL if none does. */
+const struct endpoint *targets_insist(struct exchange *x, const struct endpoint *picked);
+const char *targets_why_none(struct exchange *x);
+
+/* Call it before the first attempt. If the request asks for the list of models, this holds it,
+ * sends a copy to each target, and returns true. If no target returns a list, the request then goes
+ * on as usual, so that its caller sees a target's error. */
+bool targets_list(struct exchange *x, const struct follow_up_actions *actions);
+/* Cancels the requests that targets_list() has sent and that are still open, and frees their
+ * buffers. It requires x->listing. */
+void targets_end_list(struct exchange *x);

@@ -1,0 +1,147 @@
+/* prompt_read.c - reads the few fields of a prompt that the node needs, such as "model" and
+ * "stream", and finds the place at which include_usage can be added. It uses the strict reader of
+ * mcp_read.c. Start reading at prompt_read(). */
+#include "proxy/agents/read/prompt_read.h"
+
+#include "proxy/agents/read/mcp_read.h"
+
+#define ASKED "\"include_usage\":true"
+
+/* Might a server take this key for `name`? Go's servers ignore the case of a key, and Google's also
+ * accept "streamOptions" for "stream_options". */
+static bool
+is_alike(struct gs_slice key, const char *name)
+{
+    for (size_t i = 0; i < key.len; i++) {
+        name += *name == '_';
+        if (key.ptr[i] != '_' && (key.ptr[i] | 0x20) != *name++)
+            return false;
+    }
+    return *name == '\0';
+}
+
+/* Finds the members with these names in a JSON object, and stores their values as JSON text. The
+ * value of a missing member stays empty. Returns false if a server might read other values, for
+ * example because a key occurs twice. The top of mcp_read.c explains how servers differ. */
+static bool
+find_members(struct gs_slice object, const char *const *names, struct gs_slice *values,
+             size_t count)
+{
+    struct mcp_part p = { .rest = object };
+
+    while (mcp_read_next(&p) && p.closer == '}') {
+        struct gs_slice key = gs_slice(p.key.ptr + 1, p.key.len - 2);
+
+        for (size_t i = 0; i < key.len; i++) {
+            if (key.ptr[i] == '\\' || key.ptr[i] == ' ' || (unsigned char)key.ptr[i] >= 0x7f)
+                return false;
+        }
+        for (size_t i = 0; i < count; i++) {
+            if (!is_alike(key, names[i]))
+                continue;
+            if (values[i].len > 0 || !gs_slice_eq(key, gs_slice_str(names[i])))
+                return false;
+            values[i] = p.value;
+        }
+    }
+    return p.closer == '}' && !p.is_broken;
+}
+
+/* Is the value a JSON boolean, null, or missing? Python's servers also take the string "true" or
+ * the number 1 for true, so a request with any other value counts as unreadable. */
+static bool
+is_boolean(struct gs_slice value)
+{
+    return value.len == 0 || gs_slice_among(value, "true false null");
+}
+
+static bool
+is_true(struct gs_slice value)
+{
+    return gs_slice_eq(value, GS_SLICE("true"));
+}
+
+/* Might the JSON contain the word? An escaped letter could hide it, and no SDK writes one, so any
+ * such escape counts as a match. */
+static bool
+may_have(struct gs_slice json, const char *word)
+{
+    return gs_slice_contains(json, word) || gs_slice_contains(json, "\\u005") ||
+           gs_slice_contains(json, "\\u006") || gs_slice_contains(json, "\\u007");
+}
+
+/* The members that prompt_read() looks for. The five from FALLBACKS on belong to OpenRouter and
+ * LiteLLM, and let those choose another model. */
+enum member {
+    MODEL,
+    STREAM,
+    OPTIONS,
+    BACKGROUND,
+    TOOLS,
+    EXTRA_BODY,
+    FALLBACKS,
+    MEMBERS = FALLBACKS + 5
+};
+
+/* Might the request use other models than that in "model"? Besides fallbacks, that includes
+ * Anthropic's advisor, a tool that calls a second model. */
+static bool
+names_other_models(const struct gs_slice values[static MEMBERS])
+{
+    for (enum member m = FALLBACKS; m < MEMBERS; m++) {
+        if (values[m].len > 0 && !gs_slice_among(values[m], "null [] {}"))
+            return true;
+    }
+    return may_have(values[TOOLS], "\"advisor_2") || may_have(values[EXTRA_BODY], "\"model");
+}
+
+struct prompt_facts
+prompt_read(struct gs_slice body)
+{
+    static const char *const names[MEMBERS] = { "model",
+                                                "stream",
+                                                "stream_options",
+                                                "background",
+                                                "tools",
+                                                "extra_body",
+                                                "fallbacks",
+                                                "models",
+                                                "context_window_fallbacks",
+                                                "content_policy_fallbacks",
+                                                "router_settings_override" };
+    struct gs_slice v[MEMBERS] = { 0 }, usage = GS_SLICE_NONE;
+    struct prompt_facts f = { .is_readable = false, .unasked = GS_SLICE("") };
+    const char *at;
+    bool has_options;
+
+    if (body.len == 0 || !find_members(body, names, v, MEMBERS))
+        return f;
+    has_options = v[OPTIONS].len > 0 && !gs_slice_eq(v[OPTIONS], GS_SLICE("null"));
+    if (has_options && !find_members(v[OPTIONS], &(const char *){ "include_usage" }, &usage, 1))
+        return f;
+    f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
+    f.is_background = is_true(v[BACKGROUND]);
+    f.has_fallbacks = names_other_models(v);
+    f.model_json = v[MODEL];
+    f.model = v[MODEL].len > 0 ? gs_hash(v[MODEL].ptr, v[MODEL].len, 0) : 0;
+    if (!f.is_readable || !is_true(v[STREAM]) || is_true(usage))
+        return f;
+    if (usage.len > 0) {
+        at = usage.ptr;
+        f.unasked = usage.ptr[0] == 'f' ? GS_SLICE("false") : GS_SLICE("null");
+        f.asked = GS_SLICE("true");
+    } else if (has_options) {
+        at = v[OPTIONS].ptr + 1;
+        f.asked = gs_slice_contains(v[OPTIONS], "\"") ? GS_SLICE(ASKED ",") : GS_SLICE(ASKED);
+    } else if (v[OPTIONS].len > 0) {
+        at = v[OPTIONS].ptr;
+        f.unasked = GS_SLICE("null");
+        f.asked = GS_SLICE("{" ASKED "}");
+    } else {
+        at = v[STREAM].ptr + v[STREAM].len;
+        f.asked = GS_SLICE(",\"stream_options\":{" ASKED "}");
+    }
+    f.at = (size_t)(at - body.ptr);
+    GS_ASSERT(f.at + f.unasked.len <= body.len);
+    return f;
+}

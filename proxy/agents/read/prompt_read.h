@@ -1,0 +1,19 @@
+/* prompt_read.h - reads the few fields of a prompt that the node needs. */
+#pragma once
+
+#include <gossamer/base/slice.h>
+
+struct prompt_facts {
+    /* If false, servers might read the body differently, and the other members mean nothing. */
+    bool is_readable;
+    bool is_background;
+    bool has_fallbacks; /* The request names further models, which the server may use instead. */
+    struct gs_slice model_json; /* the value of "model", with its quotes; may be empty */
+    uint64_t model;             /* a hash of model_json */
+    /* To make the request ask for the usage, replace the text `unasked` at this offset of the body
+     * with `asked`. Both texts are constants. `asked` is empty if the call is not streamed, or
+     * already asks for the usage. */
+    size_t at;
+    struct gs_slice unasked, asked;
+};
+struct prompt_facts prompt_read(struct gs_slice body); /* has no side effects */

@@ -1,0 +1,730 @@
+/* tokens.c - finds the model, token usage and errors in a response. Its JSON lexer tracks nesting,
+ * so that the word "usage" in generated text or in the arguments of a tool is not taken for the
+ * usage. The lexer does not validate. We do not use the JSON library jansson here, because it needs
+ * the whole document in memory. */
+#include "proxy/agents/read/tokens.h"
+
+#include <gossamer/base/check.h>
+
+#include "proxy/agents/read/json_scan.h"
+
+#define LINE_DATA 5
+#define LINE_OTHER 6
+/* While a line is compared with EVENT_ERROR, tokens.column is this value plus the number of bytes
+ * that have matched so far. */
+#define LINE_EVENT 7
+#define EVENT_ERROR "event:error"
+
+enum state { IN_SPACE, IN_STRING, IN_ESCAPE, IN_NUMBER };
+enum scope {
+    SCOPE_OTHER,
+    SCOPE_ROOT,
+    SCOPE_MESSAGE,
+    SCOPE_USAGE,
+    SCOPE_DETAILS,
+    SCOPE_ERROR,
+    SCOPE_CHOICES,
+    SCOPE_CHOICE,
+    SCOPE_ITERATIONS,
+    SCOPE_ITERATION,
+};
+enum key {
+    KEY_NONE,
+    KEY_MODEL,
+    KEY_ID,
+    KEY_MESSAGE,
+    KEY_RESPONSE,
+    KEY_USAGE,
+    KEY_DETAILS,
+    KEY_TEXT,
+    KEY_ERROR,
+    KEY_TYPE,
+    KEY_RPC,
+    KEY_CHOICES,
+    KEY_ITERATIONS,
+    KEY_CODE, /* this key and the following ones may have a number as their value */
+    KEY_COUNT,
+    KEY_ROOT_COUNT = KEY_COUNT + USAGE_FIELDS,
+};
+
+#define NAME(literal)                                                                              \
+    {                                                                                              \
+        literal, sizeof(literal) - 1                                                               \
+    }
+
+static const struct {
+    struct gs_slice name;
+    uint8_t key;
+} keys[] = {
+    { NAME("model"), KEY_MODEL },
+    { NAME("id"), KEY_ID },
+    { NAME("message"), KEY_MESSAGE },
+    { NAME("response"), KEY_RESPONSE },
+    { NAME("x_groq"), KEY_RESPONSE },
+    /* The Realtime API names its model only in "session". */
+    { NAME("session"), KEY_RESPONSE },
+    { NAME("choices"), KEY_CHOICES },
+    { NAME("usage"), KEY_USAGE },
+    { NAME("iterations"), KEY_ITERATIONS },
+    { NAME("prompt_tokens_details"), KEY_DETAILS },
+    { NAME("input_tokens_details"), KEY_DETAILS },
+    { NAME("input_token_details"), KEY_DETAILS },
+    { NAME("error"), KEY_ERROR },
+    { NAME("type"), KEY_TYPE },
+    { NAME("code"), KEY_CODE },
+    { NAME("jsonrpc"), KEY_RPC },
+    { NAME("content"), KEY_TEXT },
+    { NAME("text"), KEY_TEXT },
+    { NAME("delta"), KEY_TEXT },
+    { NAME("arguments"), KEY_TEXT },
+    { NAME("partial_json"), KEY_TEXT },
+    { NAME("thinking"), KEY_TEXT },
+    { NAME("reasoning"), KEY_TEXT },
+    { NAME("reasoning_content"), KEY_TEXT },
+    { NAME("prompt_tokens"), KEY_COUNT + USAGE_PROMPT },
+    { NAME("total_tokens"), KEY_COUNT + USAGE_TOTAL },
+    { NAME("prompt_cache_hit_tokens"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("input_tokens"), KEY_COUNT + USAGE_INPUT },
+    { NAME("completion_tokens"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("output_tokens"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("cached_tokens"), KEY_COUNT + USAGE_CACHED },
+    { NAME("cache_write_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
+    { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
+    { NAME("modelVersion"), KEY_MODEL }, /* Gemini's own API */
+    { NAME("usageMetadata"), KEY_USAGE },
+    { NAME("promptTokenCount"), KEY_COUNT + USAGE_PROMPT },
+    { NAME("toolUsePromptTokenCount"), KEY_COUNT + USAGE_TOOL_PROMPT },
+    { NAME("cachedContentTokenCount"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("candidatesTokenCount"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("totalTokenCount"), KEY_COUNT + USAGE_TOTAL },
+    { NAME("inputTokens"), KEY_COUNT + USAGE_INPUT }, /* Bedrock's Converse API */
+    { NAME("outputTokens"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("cacheReadInputTokens"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("cacheWriteInputTokens"), KEY_COUNT + USAGE_CACHE_WRITE },
+    { NAME("amazon-bedrock-invocationMetrics"), KEY_USAGE }, /* Bedrock's InvokeModel API */
+    { NAME("inputTokenCount"), KEY_COUNT + USAGE_INPUT },
+    { NAME("outputTokenCount"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("cacheReadInputTokenCount"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("cacheWriteInputTokenCount"), KEY_COUNT + USAGE_CACHE_WRITE },
+    { NAME("prompt_eval_count"), KEY_ROOT_COUNT + USAGE_PROMPT }, /* Ollama's own API */
+    { NAME("eval_count"), KEY_ROOT_COUNT + USAGE_OUTPUT },
+};
+
+/* ---- JSON ---- */
+
+static uint8_t
+key_of(struct gs_slice name)
+{
+#pragma GCC unroll 64 /* so each row becomes a comparison with a constant */
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        if (name.len == keys[i].name.len &&
+            memcmp(name.ptr, keys[i].name.ptr, keys[i].name.len) == 0)
+            return keys[i].key;
+    }
+    return KEY_NONE;
+}
+
+static enum scope
+scope_of(const struct tokens_document *d)
+{
+    return d->depth < GS_COUNT(d->scopes) ? d->scopes[d->depth] : SCOPE_OTHER;
+}
+
+static bool
+is_at_top(const struct tokens_document *d)
+{
+    return scope_of(d) == SCOPE_ROOT || scope_of(d) == SCOPE_MESSAGE;
+}
+
+static bool
+is_bad_request(struct gs_slice type_or_code)
+{
+    return gs_slice_among(type_or_code, "invalid_request_error BadRequestError 400 "
+                                        "context_length_exceeded request_too_large content_filter "
+                                        "content_policy_violation invalid_prompt");
+}
+
+static bool
+is_bad_request_status(uint64_t status)
+{
+    return status == 400 || status == 413 || status == 422;
+}
+
+static bool
+may_describe_error(const struct tokens_document *d)
+{
+    return scope_of(d) == SCOPE_ERROR || scope_of(d) == SCOPE_ROOT;
+}
+
+/* Records the error of the document that has ended, unless an earlier document had one. An error of
+ * JSON-RPC does not count, because it is no error of a model. */
+static void
+end_document(struct tokens *t)
+{
+    if (t->has_error || !t->doc.has_error || t->doc.is_rpc)
+        return;
+    t->has_error = true;
+    t->blames_request = t->doc.blames_request;
+}
+
+static void
+enter(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+    enum scope inner = SCOPE_OTHER;
+
+    if (d->depth == 0)
+        inner = SCOPE_ROOT;
+    else if (d->key == KEY_ERROR && is_at_top(d))
+        inner = SCOPE_ERROR;
+    else if ((d->key == KEY_MESSAGE || d->key == KEY_RESPONSE) && scope_of(d) == SCOPE_ROOT)
+        inner = SCOPE_MESSAGE;
+    /* Moonshot has the usage inside a choice. */
+    else if (d->key == KEY_USAGE && (is_at_top(d) || scope_of(d) == SCOPE_CHOICE))
+        inner = SCOPE_USAGE;
+    else if (d->key == KEY_DETAILS && scope_of(d) == SCOPE_USAGE)
+        inner = SCOPE_DETAILS;
+    else if (d->key == KEY_CHOICES && scope_of(d) == SCOPE_ROOT)
+        inner = SCOPE_CHOICES;
+    else if (scope_of(d) == SCOPE_CHOICES)
+        inner = SCOPE_CHOICE;
+    else if (d->key == KEY_ITERATIONS && scope_of(d) == SCOPE_USAGE)
+        inner = SCOPE_ITERATIONS;
+    else if (scope_of(d) == SCOPE_ITERATIONS)
+        inner = SCOPE_ITERATION;
+    d->has_choice = d->has_choice || inner == SCOPE_CHOICE;
+    if (d->depth == 1)
+        d->is_start = d->key == KEY_MESSAGE;
+    d->has_details = d->has_details || inner == SCOPE_DETAILS;
+    if (++d->depth < GS_COUNT(d->scopes))
+        d->scopes[d->depth] = (uint8_t)inner;
+}
+
+/* Returns true if the document reports this count, in which case the count replaces the earlier
+ * value. A 0 is usually ignored, because some gateways send 0 for a count that they do not repeat.
+ * The exception is a usage with cached tokens. It splits the whole input into tokens read from the
+ * cache, tokens written to it and other tokens, so a 0 for one of these three is real. */
+static bool
+is_reported(const struct tokens_document *d, size_t field)
+{
+    bool is_share = field == USAGE_INPUT || field == USAGE_CACHE_READ || field == USAGE_CACHE_WRITE;
+
+    if (d->usage[field] > 0)
+        return true;
+    return is_share && (d->numbers >> field & 1) &&
+           (d->usage[USAGE_CACHE_READ] > 0 || d->usage[USAGE_CACHE_WRITE] > 0);
+}
+
+/* Adds up the tokens that Anthropic bills beyond its totals. It lists each step of a call in
+ * "iterations". The totals include only the ordinary steps, but a compaction of the context and the
+ * work of an advisor are billed too. */
+static void
+leave_iteration(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+
+    for (size_t i = 0; i < GS_COUNT(d->step); i++) {
+        d->extra[i] += d->is_extra ? d->step[i] : 0;
+        t->extra[i] = d->extra[i];
+        d->step[i] = 0;
+    }
+    d->is_extra = false;
+}
+
+/* An object or an array ends. If it is a usage, its counts replace the earlier ones, because each
+ * event reports the totals so far. Counts that it leaves out keep their value. */
+static void
+leave(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+    bool ends_usage = d->numbers && scope_of(d) == (d->has_root_count ? SCOPE_ROOT : SCOPE_USAGE);
+
+    for (size_t i = 0; ends_usage && i < USAGE_FIELDS; i++) {
+        if (!is_reported(d, i))
+            continue;
+        t->usage[i] = d->usage[i];
+        t->has_usage = true;
+        t->has_details = t->has_details || d->has_details;
+        t->is_first_count = (t->events || t->is_list) && d->is_start && !d->has_root_count;
+        t->is_running_count = (t->events || t->is_list) && d->has_text;
+    }
+    if (scope_of(d) == SCOPE_ITERATION)
+        leave_iteration(t);
+    d->depth -= d->depth > 0;
+    if (d->depth > 0)
+        return;
+    end_document(t);
+    t->is_bare = false;
+    if (t->is_list) {
+        /* Keep `len` across the reset, so that the state is the same as after the fast path,
+         * skim_values(). */
+        uint8_t len = d->len;
+
+        t->texts += d->has_text;
+        memset(d, 0, sizeof(*d));
+        d->len = len;
+    }
+}
+
+/* Returns true if the current string is text that the model has generated. In server-sent events,
+ * text inside a "message" or a "response" does not count, because it only repeats the text of other
+ * events. In a list of documents it does count, because Ollama puts its text into those fields. */
+static bool
+is_generated(const struct tokens *t)
+{
+    const struct tokens_document *d = &t->doc;
+
+    if (t->is_list)
+        return d->key == KEY_TEXT || (d->key == KEY_RESPONSE && d->depth == 1);
+    return d->key == KEY_TEXT && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE);
+}
+
+static enum tokens_stage
+stage_of(struct gs_slice type)
+{
+    if (gs_slice_among(type,
+                       "response.completed response.done response.incomplete response.failed"))
+        return STAGE_ENDED;
+    if (gs_slice_eq(type, GS_SLICE("input_audio_buffer.append")))
+        return STAGE_AUDIO;
+    if (gs_slice_among(gs_slice_before(type, '.'),
+                       "session conversation input_audio_buffer output_audio_buffer") ||
+        gs_slice_eq(type, GS_SLICE("response.cancel")))
+        return STAGE_OTHER_INPUT;
+    return gs_slice_eq(type, GS_SLICE("response.created")) ? STAGE_CREATED
+           : gs_slice_eq(type, GS_SLICE("error"))          ? STAGE_ERROR
+                                                           : STAGE_NONE;
+}
+
+/* Given a string value in the root object, returns true if the document is {"error": "TEXT"} or
+ * {"type": "error"}. */
+static bool
+reports_error(const struct tokens_document *d, struct gs_slice text)
+{
+    return (d->key == KEY_ERROR && text.len > 0) ||
+           (d->key == KEY_TYPE && gs_slice_eq(text, GS_SLICE("error")));
+}
+
+static void
+end_string(struct tokens *t, struct gs_slice text)
+{
+    struct tokens_document *d = &t->doc;
+
+    d->state = IN_SPACE;
+    if (text.len > 0 && is_generated(t))
+        d->has_text = true;
+    /* Only a string inside "error" makes it an error, so "error": null, {} or [] is none. */
+    if (scope_of(d) == SCOPE_ERROR)
+        d->has_error = true;
+    if ((d->key == KEY_TYPE || d->key == KEY_CODE) && may_describe_error(d) && is_bad_request(text))
+        d->blames_request = true;
+    if (d->key == KEY_TYPE && scope_of(d) == SCOPE_ITERATION)
+        d->is_extra = gs_slice_among(text, "compaction advisor_message");
+    if (scope_of(d) == SCOPE_ROOT) {
+        if (t->is_list && d->key == KEY_TYPE)
+            t->stage = (uint8_t)stage_of(text);
+        d->is_rpc = d->is_rpc || d->key == KEY_RPC;
+        d->has_error = d->has_error || reports_error(d, text);
+    }
+    if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
+        t->id = (uint32_t)gs_hash(text.ptr, text.len, 0) | 1;
+    if (d->key != KEY_MODEL || t->model[0] || !is_at_top(d))
+        return;
+    t->has_model = true;
+    if (text.len == sizeof(t->text) || !stat_is_label(text))
+        text = GS_SLICE(STAT_OTHER);
+    memcpy(t->model, text.ptr, text.len);
+}
+
+/* Returns true if a count of this kind is expected in the JSON object `s`. The count of tokens
+ * written to the cache may be in two objects: Anthropic puts it in the usage itself, and OpenAI in
+ * the usage's details. */
+static bool
+is_place_of(enum scope s, int field, bool is_at_root)
+{
+    if (is_at_root)
+        return s == SCOPE_ROOT;
+    if (s == SCOPE_DETAILS)
+        return field == USAGE_CACHED || field == USAGE_CACHE_WRITE;
+    return s == SCOPE_USAGE && field != USAGE_CACHED;
+}
+
+static void
+end_number(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+    bool is_at_root = d->key >= KEY_ROOT_COUNT;
+    int field = d->key - (is_at_root ? KEY_ROOT_COUNT : KEY_COUNT);
+
+    d->state = IN_SPACE;
+    if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
+        d->blames_request = true;
+    if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
+        d->step[field == USAGE_OUTPUT ? TOKENS_OUTPUT : TOKENS_INPUT] += (uint32_t)d->number;
+    if (field < 0 || d->number > UINT32_MAX || !is_place_of(scope_of(d), field, is_at_root))
+        return;
+    d->has_root_count = d->has_root_count || is_at_root;
+    d->usage[field] = (uint32_t)d->number;
+    d->numbers |= (uint8_t)(1U << field);
+}
+
+static void
+feed_string(struct tokens *t, char c)
+{
+    struct tokens_document *d = &t->doc;
+
+    if (d->state == IN_STRING && c == '"') {
+        end_string(t, gs_slice(t->text, d->len));
+    } else if (d->state == IN_STRING && c == '\\') {
+        d->state = IN_ESCAPE;
+    } else {
+        if (d->len < sizeof(t->text))
+            t->text[d->len++] = d->state == IN_ESCAPE && c != '/' ? '\\' : c;
+        d->state = IN_STRING;
+    }
+}
+
+static inline void
+feed_mark(struct tokens *t, char c)
+{
+    if (c == '{' || (c == '[' && !(t->is_list && t->doc.depth == 0)))
+        enter(t);
+    else if (c == '}' || c == ']')
+        leave(t);
+    t->doc.key = KEY_NONE;
+}
+
+static void
+feed_json(struct tokens *t, char c)
+{
+    struct tokens_document *d = &t->doc;
+
+    if (d->state == IN_STRING || d->state == IN_ESCAPE) {
+        feed_string(t, c);
+        return;
+    }
+    if (d->key >= KEY_CODE && c >= '0' && c <= '9') {
+        if (d->state != IN_NUMBER)
+            d->number = 0;
+        if (d->number <= UINT32_MAX)
+            d->number = d->number * 10 + (uint64_t)(c - '0');
+        d->state = IN_NUMBER;
+        return;
+    }
+    if (d->state == IN_NUMBER)
+        end_number(t);
+    if (c == '"') {
+        d->state = IN_STRING;
+        d->len = 0;
+    } else if (c == ':') {
+        d->key = key_of(gs_slice(t->text, d->len));
+    } else if ((unsigned char)c > ' ') {
+        feed_mark(t, c);
+    }
+}
+
+/* ---- the fast way: like feed_json(), but it stops before any control character ---- */
+
+static const char *
+skim_string(struct tokens *t, const char *p, const char *end)
+{
+    const char *stop = json_scan_text(p, end);
+    size_t len = (size_t)(stop - p), room = sizeof(t->text) - t->doc.len;
+
+    len = len < room ? len : room;
+    memcpy(t->text + t->doc.len, p, len);
+    t->doc.len += (uint8_t)len;
+    return stop;
+}
+
+/* The bytes that commas, numbers and words such as `true` consist of. The fast path skips these
+ * bytes, unless we need the number that belongs to the current key. */
+static const bool is_filler[UINT8_MAX + 1] = { ['+' ... '9'] = true, ['a' ... 'z'] = true };
+
+static struct gs_slice
+shortened(struct gs_slice text)
+{
+    return gs_slice(text.ptr, text.len < STAT_MODEL_BYTES ? text.len : STAT_MODEL_BYTES);
+}
+
+/* Reads keys and values up to the next generated text, and returns where it has stopped. Whole
+ * strings are compared in place. Only the last one is copied to t->text, because it may turn out to
+ * be a key. */
+static const char *
+skim_values(struct tokens *t, const char *p, const char *end)
+{
+    struct tokens_document *d = &t->doc;
+    struct gs_slice text = gs_slice(t->text, d->len);
+    bool in_error = scope_of(d) == SCOPE_ERROR;
+
+    while (p < end && !in_error) {
+        if (*p == '"') {
+            const char *quote = json_scan_text(p + 1, end);
+
+            if (end - quote < 2 || *quote != '"' || d->key == KEY_TEXT)
+                break;
+            text = gs_slice(p + 1, (size_t)(quote - p - 1));
+            if (d->key != KEY_NONE)
+                end_string(t, shortened(text));
+            p = quote + 2;
+            if (quote[1] == ':')
+                d->key = key_of(text);
+            else if (quote[1] == ',')
+                d->key = KEY_NONE;
+            else
+                p--;
+        } else if (is_filler[(uint8_t)*p] && d->key < KEY_CODE) {
+            d->key = KEY_NONE;
+            while (++p < end && is_filler[(uint8_t)*p])
+                continue;
+        } else if (*p == '{' || *p == '[' || *p == '}' || *p == ']') {
+            feed_mark(t, *p++);
+            in_error = scope_of(d) == SCOPE_ERROR;
+        } else if (*p == ' ') {
+            p++;
+        } else {
+            break;
+        }
+    }
+    d->len = (uint8_t)shortened(text).len;
+    memmove(t->text, text.ptr, d->len);
+    return p;
+}
+
+/* Reads the beginning of a "data:" line. The events of a stream usually have the same bytes before
+ * their text. So t->prefix caches those bytes, together with the lexer's state after them. If an
+ * event begins with the cached bytes, we skip them and restore that state. The cached bytes never
+ * include a token count. */
+static const char *
+skim_line(struct tokens *t, const char *p, const char *end)
+{
+    static const struct tokens_document empty;
+    struct tokens_prefix *last = memcmp(&t->doc, &empty, sizeof(empty)) == 0 ? t->prefix : NULL;
+    size_t len;
+
+    t->column = LINE_DATA;
+    t->after_cr = false;
+    if (last && last->len > 0 && last->len <= (size_t)(end - p) &&
+        memcmp(p, last->bytes, last->len) == 0) {
+        memcpy(&t->doc, &last->doc, sizeof(t->doc));
+        return p + last->len;
+    }
+    if (!last || (unsigned char)*p < ' ')
+        return p;
+    t->doc.has_data = true;
+    len = (size_t)(skim_values(t, p, end) - p); /* stops at the first number of a usage */
+    if (p + len < end && p[len] == '"' && t->doc.key == KEY_TEXT && len < sizeof(last->bytes)) {
+        feed_json(t, p[len++]);
+        memcpy(last->bytes, p, last->len = len);
+        memcpy(&last->doc, &t->doc, sizeof(t->doc));
+    }
+    return p + len;
+}
+
+/* The fast path of the lexer. Returns a pointer to the first byte that has to go through the slow
+ * path, which reads one byte at a time. */
+static const char *
+skim(struct tokens *t, const char *p, const char *end)
+{
+    bool begins_line = t->events && t->column == 0 && !t->is_bare;
+
+    if (begins_line && end - p > LINE_DATA && memcmp(p, "data:", LINE_DATA) == 0)
+        p = skim_line(t, p + LINE_DATA, end);
+    if ((t->events && t->column != LINE_DATA) || (unsigned char)*p < ' ')
+        return p;
+    t->doc.has_data = t->events;
+    return t->doc.state == IN_SPACE    ? skim_values(t, p, end)
+           : t->doc.state == IN_STRING ? skim_string(t, p, end)
+                                       : p;
+}
+
+/* ---- events ---- */
+
+static void
+feed_event_name(struct tokens *t, char c)
+{
+    size_t at = t->column >= LINE_EVENT ? (size_t)t->column - LINE_EVENT : 0;
+
+    if (c == ' ' && at == strlen("event:"))
+        return;
+    t->column = at < strlen(EVENT_ERROR) && c == EVENT_ERROR[at] ? (uint8_t)(LINE_EVENT + at + 1)
+                                                                 : LINE_OTHER;
+}
+
+/* A byte of UTF-8's byte order mark, with which a stream may begin. */
+static bool
+is_order_mark(char c)
+{
+    return (uint8_t)c == 0xef || (uint8_t)c == 0xbb || (uint8_t)c == 0xbf;
+}
+
+/* What the last byte has ended: nothing, an event of no interest, an event with generated text, or
+ * an event with only a token usage. See struct tokens_step. */
+enum ending { ENDS_NOTHING, ENDS_EVENT, ENDS_TEXT, ENDS_USAGE };
+
+static enum ending
+end_event(struct tokens *t)
+{
+    const struct tokens_document *d = &t->doc;
+    enum ending e = ENDS_EVENT;
+
+    end_document(t);
+    t->is_bare = false;
+    if (d->has_data)
+        t->is_answered = t->has_usage && !t->is_first_count && !t->is_running_count;
+    if (d->numbers && !d->has_choice && !d->has_error && !d->has_text)
+        e = ENDS_USAGE;
+    else if (t->has_model ? d->has_text : d->has_data)
+        e = ENDS_TEXT;
+    memset(&t->doc, 0, sizeof(t->doc));
+    return e;
+}
+
+static enum ending
+feed_event(struct tokens *t, char c)
+{
+    bool crlf = t->after_cr && c == '\n';
+    enum ending e = ENDS_NOTHING;
+
+    t->after_cr = c == '\r';
+    if (crlf)
+        return e;
+    if (c == '\r' || c == '\n') {
+        if (t->column == LINE_EVENT + strlen(EVENT_ERROR))
+            t->doc.has_error = true;
+        if (t->column == 0)
+            e = end_event(t);
+        t->column = 0;
+    } else if (t->is_bare || (t->column == 0 && c == '{' && !t->doc.has_data)) {
+        t->is_bare = true;
+        t->column = LINE_OTHER;
+        feed_json(t, c);
+    } else if (t->column == LINE_DATA) {
+        t->doc.has_data = true;
+        feed_json(t, c);
+    } else if (t->column >= LINE_EVENT || (t->column == 0 && c == EVENT_ERROR[0])) {
+        feed_event_name(t, c);
+    } else if (t->column < LINE_DATA && (t->column > 0 || !is_order_mark(c))) {
+        t->column = c == "data:"[t->column] ? (uint8_t)(t->column + 1) : LINE_OTHER;
+    }
+    return e;
+}
+
+struct tokens_step
+tokens_feed_step(struct tokens *t, struct gs_slice bytes)
+{
+    struct tokens_step s = { .used = bytes.len };
+
+    for (size_t i = 0; i < bytes.len; i++) {
+        enum ending e = ENDS_NOTHING;
+
+        /* skim(), the fast path, never gets the last byte. So input that is fed one byte at a time
+         * uses only the slow path, which lets the fuzzer compare the two paths. */
+        if (i + 1 < bytes.len)
+            i = (size_t)(skim(t, bytes.ptr + i, bytes.ptr + bytes.len - 1) - bytes.ptr);
+        if (t->events)
+            e = feed_event(t, bytes.ptr[i]);
+        else
+            feed_json(t, bytes.ptr[i]);
+        if (e == ENDS_NOTHING)
+            continue;
+        /* The event has only a usage. If the stream names no model, every event with data is
+         * counted, so this one is too. */
+        if (e == ENDS_USAGE)
+            return (struct tokens_step){ s.events + !t->has_model, i + 1, s.event_at, true };
+        s.events += e == ENDS_TEXT;
+        s.event_at = i + 1;
+    }
+    if (t->column == 0 && !t->doc.has_data) /* between events, for example after a comment */
+        s.event_at = bytes.len;
+    s.events += t->texts;
+    t->texts = 0;
+    return s;
+}
+
+size_t
+tokens_feed(struct tokens *t, struct gs_slice bytes)
+{
+    size_t events = 0;
+
+    while (bytes.len > 0) {
+        struct tokens_step s = tokens_feed_step(t, bytes);
+
+        events += s.events;
+        bytes = gs_slice_from(bytes, s.used);
+    }
+    return events;
+}
+
+bool
+tokens_is_in_error(const struct tokens *t)
+{
+    const struct tokens_document *d = &t->doc;
+
+    if (d->depth == 0 || d->is_rpc)
+        return false;
+    if (d->has_error || scope_of(d) == SCOPE_ERROR)
+        return true;
+    return d->depth == 1 && d->key == KEY_ERROR && d->state != IN_SPACE;
+}
+
+bool
+tokens_has_text(const struct tokens *t)
+{
+    const struct tokens_document *d = &t->doc;
+    bool in_string = d->state == IN_STRING || d->state == IN_ESCAPE;
+
+    return d->has_text || (in_string && d->len > 0 && is_generated(t));
+}
+
+void
+tokens_assume(struct tokens *t, uint32_t input, uint32_t output)
+{
+    t->usage[USAGE_INPUT] = input;
+    t->usage[USAGE_OUTPUT] = output;
+    t->has_usage = true;
+}
+
+static uint64_t
+count_of_usage(const struct tokens *t, enum stat_tokens kind)
+{
+    const uint32_t *u = t->usage;
+    uint64_t input =
+        u[USAGE_PROMPT] > 0 ? (uint64_t)u[USAGE_PROMPT] + u[USAGE_TOOL_PROMPT] : u[USAGE_INPUT];
+
+    if (kind == TOKENS_CACHED)
+        return u[USAGE_CACHED] > 0 ? u[USAGE_CACHED] : u[USAGE_CACHE_READ];
+    if (kind == TOKENS_OUTPUT)
+        return u[USAGE_PROMPT] > 0 && u[USAGE_TOTAL] > input + u[USAGE_OUTPUT]
+                   ? u[USAGE_TOTAL] - input
+                   : u[USAGE_OUTPUT];
+    /* Anthropic's input excludes cached tokens, and OpenAI's includes them. Gateways may mix the
+     * fields of both, so the cached tokens are added only if nothing shows that they are
+     * included. */
+    if (u[USAGE_PROMPT] > 0 || (t->has_details && input >= u[USAGE_CACHE_READ]))
+        return input;
+    /* Some embeddings report only a total. */
+    if (input + u[USAGE_OUTPUT] == 0 && u[USAGE_TOTAL] > 0)
+        return u[USAGE_TOTAL];
+    return input + u[USAGE_CACHE_READ] + u[USAGE_CACHE_WRITE];
+}
+
+uint64_t
+tokens_count(const struct tokens *t, enum stat_tokens kind)
+{
+    GS_ASSERT(kind <= TOKENS_CACHED);
+    return count_of_usage(t, kind) + (kind == TOKENS_CACHED ? 0 : t->extra[kind]);
+}
+
+struct billed_tokens
+tokens_billed(const struct tokens *t)
+{
+    uint64_t input = tokens_count(t, TOKENS_INPUT), cached = tokens_count(t, TOKENS_CACHED);
+    uint64_t written = t->usage[USAGE_CACHE_WRITE];
+
+    cached = cached < input ? cached : input;
+    written = written < input - cached ? written : input - cached;
+    return (struct billed_tokens){ { input - cached - written, cached, written,
+                                     tokens_count(t, TOKENS_OUTPUT) } };
+}
