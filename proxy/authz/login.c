@@ -84,7 +84,7 @@ login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
 }
 
 void
-login_challenge(struct exchange *x, struct head *response)
+login_challenge(struct exchange *x, enum reason r, struct head *response)
 {
     const struct end_user *u = x->user;
     const char *text = u->lacks_token ? CHALLENGE : CHALLENGE ", error=\"invalid_token\"";
@@ -92,7 +92,7 @@ login_challenge(struct exchange *x, struct head *response)
     if (u->scopes)
         text = gs_arena_printf(&x->arena, CHALLENGE ", error=\"insufficient_scope\", scope=\"%s\"",
                                u->scopes);
-    else if (x->result.reason != REASON_BAD_TOKEN)
+    else if (r != REASON_BAD_TOKEN)
         return;
     response->fields[response->count++] =
         (struct field){ GS_SLICE("www-authenticate"), u->offers_login

@@ -16,7 +16,7 @@ struct gs_slice login_metadata(struct exchange *x, const struct authz_guard *g);
 void login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
                           const struct authz_source *from, struct gs_slice domain);
 /* Adds WWW-Authenticate to this node's own response, if a token would help. Needs x->user. */
-void login_challenge(struct exchange *x, struct head *response);
+void login_challenge(struct exchange *x, enum reason r, struct head *response);
 /* Call it for a 4xx response of an instance or of its node. If the request asks for the login
  * metadata (RFC 9728) and the instance serves none, this returns the JSON document that the client
  * gets instead. Otherwise the result is empty. It may change the response's headers. */

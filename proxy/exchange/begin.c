@@ -15,8 +15,7 @@
 #include "proxy/telemetry/trace.h"
 
 static const struct failover_actions failover_actions = {
-    attempt_fail_over, attempt_judge_status,    attempt_cancel,
-    exchange_fail,     exchange_begin_response, exchange_end_response,
+    attempt_fail_over, attempt_judge_status, attempt_cancel, exchange_fail, exchange_reply,
 };
 
 /* Returns true if the caller has the name of the service that it calls. That happens when an
@@ -152,8 +151,6 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
     x->route = *route;
     x->affinity.session = route->session;
     x->service_id = route->service->id;
-    x->root = w->root;
-    snapshot_pin(x->root, w->index);
     if (route->egress) {
         count_request(x, route, route->stat);
         begin_egress(x);
@@ -269,12 +266,9 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     x->route.retry_after_s = route->retry_after_s;
     x->route.rule = route->rule;
     x->route.backend = route->backend;
-    (void)count_request(x, route, route->stat);
+    count_request(x, route, route->stat);
     sample(x);
     exchange_fail(x, r, details);
-    /* These pointers must not outlive the call, because the snapshot is not pinned. */
-    x->route.rule = NULL;
-    x->route.backend = NULL;
     return &x->request;
 }
 
@@ -287,12 +281,8 @@ exchange_connect(struct worker *w, struct side *downstream, struct head *h,
                        .phrase = GS_SLICE("Connection established"),
                        .tunnel = TUNNEL_HTTP };
 
-    (void)count_request(x, route, NO_ID);
-    exchange_begin_response(x, REASON_NONE);
-    x->result.status = ok.status;
-    side_head(downstream, &ok);
-    side_end(downstream);
-    exchange_end_response(x);
+    count_request(x, route, NO_ID);
+    exchange_reply(x, &(struct reply){ REASON_NONE, &ok });
     return &x->request;
 }
 
@@ -301,11 +291,11 @@ exchange_respond(struct worker *w, struct side *downstream, struct head *h,
                  const struct exchange_route *route)
 {
     struct exchange *x = exchange_new_local(w, downstream, h);
+    struct rule_response made = rule_response(route, h, exchange_need_id(x), &x->arena);
 
-    (void)count_request(x, route, route->stat);
+    x->route.rule = made.is_preflight ? NULL : route->rule;
+    count_request(x, route, route->stat);
     sample(x);
-    exchange_begin_response(x, REASON_NONE);
-    x->result.status = rule_respond(route, h, exchange_need_id(x), downstream, &x->arena);
-    exchange_end_response(x);
+    exchange_reply(x, &(struct reply){ REASON_NONE, &made.head, made.body });
     return &x->request;
 }

@@ -153,6 +153,57 @@ exchange_abandon(struct exchange *x, enum reason r)
     check_done(x);
 }
 
+/* ---- the way out for every response ---- */
+
+static void
+record_response(struct exchange *x, unsigned status)
+{
+    x->result.status = status;
+    x->time.responded_ns = x->time.answered_ns = x->worker->loop->now_ns;
+    body_drop(x, BODY_GONE);
+}
+
+/* Sends the final head of a response, whoever has made it. The rule's edits also apply to an error
+ * of the proxy, because without the route's CORS headers, a browser would hide it from the page. */
+static void
+send_head(struct exchange *x, struct head *h)
+{
+    if (x->route.rule)
+        rule_edit_response(&x->route, &x->head, h, &x->arena);
+    exchange_release_root(x);
+    exchange_check(x);
+    side_head(x->downstream, h);
+}
+
+static void
+end_response(struct exchange *x)
+{
+    x->response_ended = true;
+    check_done(x);
+}
+
+void
+exchange_reply(struct exchange *x, const struct reply *r)
+{
+    GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING));
+    attempt_cancel(x, r->reason);
+    gs_fsm_move(&x->fsm, X_FAILED);
+    gs_loop_disarm(x->worker->loop, &x->time.timer);
+    x->result.reason = r->reason;
+    x->result.is_own_response = !r->is_of_endpoint;
+    x->result.sent = r->is_of_endpoint ? r->body.len : 0;
+    record_response(x, r->status ?: r->head->status);
+    if (!x->request_ended && x->head.framing != FRAMING_NONE) {
+        x->request_ended = true;
+        side_reset(x->downstream, REASON_NONE); /* discard the rest of the request */
+    }
+    send_head(x, r->head);
+    if (r->head->framing != FRAMING_NONE && r->body.len > 0)
+        side_data(x->downstream, r->body);
+    side_end(x->downstream);
+    end_response(x);
+}
+
 /* ---- error responses from the proxy ---- */
 
 /* Returns the value of gossamer-outcome, which reports to the calling node whether the instance has
@@ -186,77 +237,39 @@ exchange_need_id(struct exchange *x)
     return gs_slice(x->request_id, sizeof(x->request_id));
 }
 
-/* Ends the attempt and moves to X_FAILED, because the proxy is about to send a response of its
- * own. */
-void
-exchange_begin_response(struct exchange *x, enum reason r)
-{
-    GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING));
-    attempt_cancel(x, r);
-    gs_fsm_move(&x->fsm, X_FAILED);
-    gs_loop_disarm(x->worker->loop, &x->time.timer);
-    x->result.reason = r;
-    x->result.is_own_response = true;
-    x->time.responded_ns = x->time.answered_ns = x->worker->loop->now_ns;
-    if (!x->request_ended && x->head.framing != FRAMING_NONE) {
-        x->request_ended = true;
-        side_reset(x->downstream, REASON_NONE); /* discard the rest of the request */
-    }
-}
-
-void
-exchange_end_response(struct exchange *x)
-{
-    x->response_ended = true;
-    check_done(x);
-}
-
-/* Edits an error response of the proxy. The rule's edits apply to it too, because without the
- * route's CORS headers, a browser would hide the response from the page. */
-static void
-edit_own_response(void *exchange, struct head *h)
-{
-    struct exchange *x = exchange;
-
-    if (x->user)
-        login_challenge(x, h);
-    if (x->route.rule)
-        rule_edit_response(&x->route, &x->head, h, &x->arena);
-}
-
 static void
 respond_with_error(struct exchange *x, enum reason r, const char *details)
 {
-    const char *outcome = outcome_of(x, r);
     struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
-    bool is_json = failover_is_model_call(&x->head);
+    unsigned status = r == REASON_FAULT ? x->result.fault : reason_info(r)->status;
     bool is_refusal = r == REASON_DENIED || r == REASON_RATE_LIMITED || r == REASON_BUDGET;
-    struct gs_slice rpc_id = is_refusal && x->head.mcp ? x->head.mcp->id : GS_SLICE_NONE;
+    struct local_response made;
 
     if (r == REASON_MEMORY || r == REASON_LIMIT)
         counter_add(&x->worker->counters.requests_limited, 1);
-    exchange_begin_response(x, r);
     x->result.details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
-    x->result.status = r == REASON_FAULT ? x->result.fault : reason_info(r)->status;
     if (grpc.len > 0 && reason_grpc_equivalent(grpc_status_reason(grpc)) > 0)
-        x->result.status = reason_grpc_equivalent(grpc_status_reason(grpc));
+        status = reason_grpc_equivalent(grpc_status_reason(grpc));
     else if (grpc.len == 0 && x->head.is_grpc)
-        grpc = grpc_call_status_for(x, r, x->result.status);
-    local_reply_send(x->downstream, &(struct local_reply){ .reason = r,
-                                                           .status = x->result.status,
-                                                           .details = details,
-                                                           .via = "gossamer",
-                                                           .outcome = outcome,
-                                                           .id = exchange_need_id(x),
-                                                           .grpc = grpc,
-                                                           .rpc_id = rpc_id,
-                                                           .retry_after_s = x->route.retry_after_s,
-                                                           .retries_used = x->retries.used_up,
-                                                           .to_head = x->head.is_head,
-                                                           .is_json = is_json,
-                                                           .edit = edit_own_response,
-                                                           .arg = x });
-    exchange_end_response(x);
+        grpc = grpc_call_status_for(x, r, status);
+    local_reply_build(&(struct local_reply){ .reason = r,
+                                             .status = status,
+                                             .details = details,
+                                             .via = "gossamer",
+                                             .outcome = outcome_of(x, r),
+                                             .id = exchange_need_id(x),
+                                             .grpc = grpc,
+                                             .rpc_id = is_refusal && x->head.mcp ? x->head.mcp->id
+                                                                                 : GS_SLICE_NONE,
+                                             .retry_after_s = x->route.retry_after_s,
+                                             .retries_used = x->retries.used_up,
+                                             .to_head = x->head.is_head,
+                                             .is_json = failover_is_model_call(&x->head) },
+                      &made);
+    if (x->user)
+        login_challenge(x, r, &made.head);
+    exchange_reply(x, &(struct reply){ r, &made.head, gs_buf_slice(&made.body), status });
+    local_reply_fini(&made);
 }
 
 void
@@ -283,7 +296,7 @@ exchange_end_stream(struct exchange *x)
      * have buffered bytes, and it needs the attempt's policy to decide about them. */
     side_end(x->downstream);
     attempt_cancel(x, REASON_CLIENT_LEFT);
-    exchange_end_response(x);
+    end_response(x);
 }
 
 void
@@ -308,15 +321,8 @@ respond_with_json(struct exchange *x, struct gs_slice json)
 
     if (json.len == 0)
         return false;
-    x->result.status = h.status;
-    exchange_begin_response(x, REASON_NONE);
-    if (x->route.rule)
-        rule_edit_response(&x->route, &x->head, &h, &x->arena);
-    side_head(x->downstream, &h);
-    if (!x->head.is_head)
-        side_data(x->downstream, json);
-    side_end(x->downstream);
-    exchange_end_response(x);
+    x->result.status = h.status; /* the attempt is counted with this, and not with the refusal */
+    exchange_reply(x, &(struct reply){ REASON_NONE, &h, json });
     return true;
 }
 
@@ -331,7 +337,7 @@ end_socket(struct exchange *x)
     if (!x->request_ended)
         side_reset(x->downstream, REASON_NONE);
     x->request_ended = true;
-    exchange_end_response(x);
+    end_response(x);
 }
 
 /* ---- the request, from the server connection ---- */
@@ -591,12 +597,10 @@ response_head(struct side *to, struct head *h)
         x->request_ended = false;
         gs_loop_disarm(w->loop, &x->time.timer);
     }
-    x->result.status = h->status;
-    x->time.responded_ns = x->time.answered_ns = w->loop->now_ns;
-    result_read_score(x, h);
     refused_bytes = x->body.unsent;
-    body_drop(x, BODY_GONE);
+    record_response(x, h->status);
     x->body.unsent = refused_bytes;
+    result_read_score(x, h);
     if ((h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
         exchange_is_balanced(x))
         affinity_on_response(x, h);
@@ -613,14 +617,10 @@ response_head(struct side *to, struct head *h)
         gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
     if (h->status == 403 && x->attempt.mesh)
         local_reply_pass_on(h);
-    if (x->route.rule)
-        rule_edit_response(&x->route, &x->head, h, &x->arena);
     /* An instance that closes the connection may not read the rest of the request. */
     h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
     h->keep_alive = h->keep_alive && !may_close_unannounced(x, h);
-    exchange_release_root(x);
-    exchange_check(x);
-    side_head(x->downstream, h);
+    send_head(x, h);
 }
 
 static void
@@ -855,6 +855,8 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     x->response.ops = &response_ops;
     x->downstream = downstream;
     x->worker = w;
+    x->root = w->root;
+    snapshot_pin(x->root, w->index);
     x->stat = NO_ID;
     x->time.started_ns = w->loop->now_ns;
     x->head = *h;

@@ -311,9 +311,19 @@ struct exchange *exchange_new(struct worker *w, struct side *downstream, const s
 void exchange_check(const struct exchange *x);
 struct gs_slice exchange_need_id(struct exchange *x);
 void exchange_start(struct exchange *x); /* starts the first attempt, after any injected delay */
-/* Call these before and after the proxy sends a response of its own. */
-void exchange_begin_response(struct exchange *x, enum reason r);
-void exchange_end_response(struct exchange *x);
+
+struct reply { /* a response that the node has as a whole, such as an error or a redirect */
+    enum reason reason;
+    struct head *head;
+    struct gs_slice body; /* ignored if the head has no framing */
+    /* The status to count and to log, or 0 for that of the head. They differ for an error of gRPC
+     * or JSON-RPC, which its client gets with the status 200. */
+    unsigned status;
+    bool is_of_endpoint; /* the node has not made it, but has kept it from an earlier attempt */
+};
+/* Cancels the attempt, sends the reply, and discards the rest of the request. No other response may
+ * have begun. */
+void exchange_reply(struct exchange *x, const struct reply *r);
 
 /* exchange.c, for attempt.c */
 /* End the exchange with an error response from the proxy. details: NULL for the reason's text. */

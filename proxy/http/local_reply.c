@@ -167,60 +167,70 @@ info_of(enum reason r)
     return reason_info(GS_HOLDS(reason_info(r)->status > 0) ? r : REASON_OWN_FAULT);
 }
 
+static void
+add_field(struct head *h, const char *name, struct gs_slice value)
+{
+    if (value.len > 0)
+        h->fields[h->count++] = (struct field){ .name = gs_slice_str(name), .value = value };
+}
+
+void
+local_reply_build(const struct local_reply *r, struct local_response *out)
+{
+    const struct reason_info *info = info_of(r->reason);
+    struct head *h = &out->head;
+
+    GS_ASSERT(r->via);
+    *h = (struct head){ .status = r->status > 0 ? r->status : info->status,
+                        .framing = FRAMING_LENGTH,
+                        .has_length = true,
+                        .fields = out->fields };
+    gs_buf_init(&out->proxy_status, 1024);
+    gs_buf_init(&out->body, 1024);
+    put_text(&out->body, r, info);
+    put_proxy_status(&out->proxy_status, r, info);
+    add_field(h, "proxy-status", gs_buf_slice(&out->proxy_status));
+    add_field(h, "content-type", GS_SLICE("text/plain; charset=utf-8"));
+    add_field(h, "x-request-id", r->id);
+    add_field(h, "gossamer-outcome", gs_slice_str(r->outcome));
+    if (r->retry_after_s > 0) {
+        (void)snprintf(out->retry_after, sizeof(out->retry_after), "%u", r->retry_after_s);
+        add_field(h, "retry-after", gs_slice_str(out->retry_after));
+    }
+    if (r->retry_after_s > SDK_WAIT_MAX_S)
+        add_field(h, "x-should-retry", GS_SLICE("false"));
+    if (r->rpc_id.len > 0 && r->grpc.len == 0)
+        make_rpc(h, r, &out->body);
+    else if (r->is_json && r->grpc.len == 0)
+        make_json(h, info, &out->body);
+    if (r->grpc.len > 0)
+        make_grpc(h, r, &out->body);
+    else
+        h->length = out->body.len;
+    h->phrase = gs_slice_str(status_phrase(h->status));
+    if (r->to_head)
+        h->framing = FRAMING_NONE;
+    GS_ASSERT(h->count < GS_COUNT(out->fields));
+}
+
+void
+local_reply_fini(struct local_response *r)
+{
+    gs_buf_fini(&r->proxy_status);
+    gs_buf_fini(&r->body);
+}
+
 void
 local_reply_send(struct side *response, const struct local_reply *r)
 {
-    const struct reason_info *info = info_of(r->reason);
-    struct field fields[8] = { 0 };
-    struct head h = { .status = r->status > 0 ? r->status : info->status,
-                      .framing = FRAMING_LENGTH,
-                      .has_length = true };
-    struct gs_buf status;
-    struct gs_buf text;
-    char seconds[12];
+    struct local_response made;
 
-    GS_ASSERT(r->via);
-    gs_buf_init(&status, 1024);
-    gs_buf_init(&text, 1024);
-    put_text(&text, r, info);
-    put_proxy_status(&status, r, info);
-    fields[0] = (struct field){ .name = GS_SLICE("proxy-status"), .value = gs_buf_slice(&status) };
-    fields[1] = (struct field){ .name = GS_SLICE("content-type"),
-                                .value = GS_SLICE("text/plain; charset=utf-8") };
-    h.fields = fields;
-    h.count = 2;
-    if (r->id.len > 0)
-        fields[h.count++] = (struct field){ .name = GS_SLICE("x-request-id"), .value = r->id };
-    if (r->outcome)
-        fields[h.count++] = (struct field){ .name = GS_SLICE("gossamer-outcome"),
-                                            .value = gs_slice_str(r->outcome) };
-    if (r->retry_after_s > 0) {
-        (void)snprintf(seconds, sizeof(seconds), "%u", r->retry_after_s);
-        fields[h.count++] =
-            (struct field){ .name = GS_SLICE("retry-after"), .value = gs_slice_str(seconds) };
-    }
-    if (r->retry_after_s > SDK_WAIT_MAX_S)
-        fields[h.count++] =
-            (struct field){ .name = GS_SLICE("x-should-retry"), .value = GS_SLICE("false") };
-    if (r->rpc_id.len > 0 && r->grpc.len == 0)
-        make_rpc(&h, r, &text);
-    else if (r->is_json && r->grpc.len == 0)
-        make_json(&h, info, &text);
-    if (r->grpc.len > 0)
-        make_grpc(&h, r, &text);
-    else
-        h.length = text.len;
-    h.phrase = gs_slice_str(status_phrase(h.status));
-    if (r->to_head)
-        h.framing = FRAMING_NONE;
-    if (r->edit)
-        r->edit(r->arg, &h);
-    side_head(response, &h);
-    if (h.framing != FRAMING_NONE && text.len > 0)
-        side_data(response, gs_buf_slice(&text));
+    local_reply_build(r, &made);
+    side_head(response, &made.head);
+    if (made.head.framing != FRAMING_NONE && made.body.len > 0)
+        side_data(response, gs_buf_slice(&made.body));
     side_end(response);
-    gs_buf_fini(&status);
-    gs_buf_fini(&text);
+    local_reply_fini(&made);
 }
 
 /* A random UUID (RFC 9562 5.4). */

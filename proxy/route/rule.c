@@ -407,9 +407,9 @@ redirect_target(const struct exchange_route *r, const struct head *request, stru
                                         GS_SLICE_FMT(path)));
 }
 
-unsigned
-rule_respond(const struct exchange_route *r, const struct head *request, struct gs_slice id,
-             struct side *to, struct gs_arena *arena)
+struct rule_response
+rule_response(const struct exchange_route *r, const struct head *request, struct gs_slice id,
+              struct gs_arena *arena)
 {
     const struct route_actions *a = r->rule->actions;
     bool preflight = is_preflight(a->cors, request);
@@ -443,13 +443,7 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
         vary_by(&h,
                 GS_SLICE("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"),
                 arena);
-    else
-        rule_edit_response(r, request, &h, arena);
-    side_head(to, &h);
-    if (h.framing == FRAMING_LENGTH && h.length > 0)
-        side_data(to, a->body);
-    side_end(to);
-    return h.status;
+    return (struct rule_response){ h, preflight ? GS_SLICE_NONE : a->body, preflight };
 }
 
 /* ---- faults ---- */

@@ -14,9 +14,15 @@ void rule_edit_response(const struct exchange_route *r, const struct head *reque
 
 /* Is there no destination, because the rule redirects or responds itself? */
 bool rule_responds(const struct route_rule *r, const struct head *request);
-/* Sends the rule's own response, and returns its status. */
-unsigned rule_respond(const struct exchange_route *r, const struct head *request,
-                      struct gs_slice id, struct side *to, struct gs_arena *arena);
+struct rule_response {
+    struct head head;
+    struct gs_slice body;
+    /* It responds to a CORS preflight request, so rule_edit_response() must not be applied. */
+    bool is_preflight;
+};
+/* Builds the rule's own response. It refers to the rule and the arena. */
+struct rule_response rule_response(const struct exchange_route *r, const struct head *request,
+                                   struct gs_slice id, struct gs_arena *arena);
 
 /* Returns true at random, in `share` of SHARE_ALL calls. */
 bool rule_is_hit(struct gs_rng *rng, uint32_t share);

@@ -74,6 +74,21 @@ on_end(struct side *to)
     GS_CONTAINER(to, struct client, side)->ended = true;
 }
 
+/* Sends the rule's own response, as an exchange would. */
+static inline void
+send_own_response(const struct exchange_route *r, const struct head *request, struct side *to,
+                  struct gs_arena *arena)
+{
+    struct rule_response made = rule_response(r, request, GS_SLICE_NONE, arena);
+
+    if (!made.is_preflight)
+        rule_edit_response(r, request, &made.head, arena);
+    side_head(to, &made.head);
+    if (made.head.framing != FRAMING_NONE && made.body.len > 0)
+        side_data(to, made.body);
+    side_end(to);
+}
+
 /* "BACKEND*WEIGHT ... REQUEST > RESPONSE", or the response of the rule. Edits are those of the
  * first backend. */
 static inline void
@@ -98,7 +113,7 @@ write_outcome(struct gs_buf *out, const struct route_table *t, const struct call
     r.match = match < 0 ? NULL : &r.rule->matches[match];
     gs_arena_init(&arena, NULL, 0, 4096);
     if (rule_responds(r.rule, &h)) {
-        (void)rule_respond(&r, &h, GS_SLICE_NONE, &c.side, &arena);
+        send_own_response(&r, &h, &c.side, &arena);
     } else {
         r.backend = r.rule->backend_count > 0 ? r.rule->backends : NULL;
         for (const struct route_backend *b = r.backend; b && b < r.backend + r.rule->backend_count;

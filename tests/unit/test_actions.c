@@ -169,7 +169,7 @@ try_own(const struct exchange_route *r, struct head *h, struct gs_arena *a, stru
 
     if (!rule_responds(r->rule, h))
         return;
-    (void)rule_respond(r, h, GS_SLICE_NONE, &c.side, a);
+    send_own_response(r, h, &c.side, a);
     assert_true(c.ended);
 }
 

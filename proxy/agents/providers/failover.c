@@ -14,7 +14,6 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/exchange/origin.h"
-#include "proxy/route/rule.h"
 
 /* hash_caller() distinguishes the clients of one caller by headers such as User-Agent, but only
  * into this many kinds. Otherwise a caller could fill the table of silence.h by changing those
@@ -287,23 +286,15 @@ send_kept(struct exchange *x, enum reason r)
         x->failover->actions->fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
         return;
     }
-    x->failover->actions->begin_response(x, e.reason);
-    x->result.is_own_response = false;
     x->llm = NULL; /* an error has no tokens */
-    x->result.status = h->status;
-    x->result.sent = e.response->len;
     if (h->framing != FRAMING_NONE) {
         h->framing = FRAMING_LENGTH;
         h->has_length = true;
         h->length = e.response->len;
     }
-    if (x->route.rule)
-        rule_edit_response(&x->route, &x->head, h, &x->arena);
-    side_head(x->downstream, h);
-    if (e.response->len > 0)
-        side_data(x->downstream, gs_slice(e.response->body, e.response->len));
-    side_end(x->downstream);
-    x->failover->actions->end_response(x);
+    x->failover->actions->reply(x, &(struct reply){ e.reason, h,
+                                                    gs_slice(e.response->body, e.response->len),
+                                                    .is_of_endpoint = true });
 }
 
 bool

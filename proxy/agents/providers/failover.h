@@ -9,8 +9,7 @@ struct failover_actions { /* how the exchange carries out the decisions; see exc
     bool (*judge_status)(struct exchange *x, const struct head *h);
     void (*cancel)(struct exchange *x, enum reason r);
     void (*fail)(struct exchange *x, enum reason r, const char *details);
-    void (*begin_response)(struct exchange *x, enum reason r);
-    void (*end_response)(struct exchange *x);
+    void (*reply)(struct exchange *x, const struct reply *r);
 };
 
 /* Is the request a call to a model? If so, the caller's SDK expects errors as JSON. */
