@@ -103,6 +103,7 @@ proxy_sources = files(
     'exchange/begin.c',
     'exchange/body.c',
     'exchange/canary.c',
+    'exchange/child.c',
     'exchange/connection.c',
     'exchange/egress.c',
     'exchange/exchange.c',

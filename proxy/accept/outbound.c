@@ -277,6 +277,7 @@ begin_held(struct worker *w, struct side *downstream, struct head *h, const stru
     held = gs_arena_alloc(&x->arena, sizeof(*held));
     *held = (struct held_limits){ *q, *h, reads };
     held->query.head = &held->head;
+    held->query.from = x->route.from;
     keep_for_limits(&held->head, &x->arena);
     exchange_charge(x);
     if (!mcp_hold_start(x, &held->head, reads, on_body, held))

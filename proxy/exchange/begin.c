@@ -165,6 +165,8 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
     if (route->called.len > 0)
         x->route.called = gs_arena_copy(&x->arena, route->called);
+    if (route->is_mirror || route->is_inner) /* it may outlive the snapshot of its parent */
+        x->route.from = billing_keep_caller(x);
     if (route->subset->balance && exchange_is_balanced(x))
         affinity_on_request(x);
     if (route->rule && needs_unedited_head(route))
@@ -186,13 +188,8 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         grpc_call_begin(x);
     else
         agents_on_request(x);
-    if (route->service->kind != SERVICE_TARGETS)
-        return x;
-    /* On a retry, inner.c needs route.from. If this request is another one's child, that is in the
-     * parent's snapshot, which may have been freed by then. So keep a copy. */
-    if (route->from)
-        x->route.from = billing_keep_caller(x);
-    failover_begin(x, &failover_actions);
+    if (route->service->kind == SERVICE_TARGETS)
+        failover_begin(x, &failover_actions);
     return x;
 }
 

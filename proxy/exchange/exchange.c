@@ -503,7 +503,7 @@ request_held(struct side *to)
 {
     struct exchange *x = of_request(to);
 
-    return x->body.charged + side_held(x->attempt.upstream);
+    return x->body.charged + side_held(x->attempt.upstream) + (x->listing ? targets_held(x) : 0);
 }
 
 static uintptr_t

@@ -275,23 +275,6 @@ exchange_id(const struct exchange *x)
     return head_value(&x->head, GS_SLICE("x-request-id"));
 }
 
-/* A copy of a request's head with which another exchange can begin. It has room for one more field,
- * but still refers to the texts of h. */
-static inline struct head
-exchange_head_for_another(const struct head *h, struct gs_arena *arena)
-{
-    struct head copy = *h;
-
-    copy.fields = gs_arena_alloc(arena, (h->count + 1) * sizeof(*h->fields));
-    copy.count = 0;
-    copy.mcp = NULL;
-    for (size_t i = 0; i < h->count; i++) {
-        if (h->fields[i].id != FIELD_HOPS) /* the new exchange adds its own count of hops */
-            copy.fields[copy.count++] = h->fields[i];
-    }
-    return copy;
-}
-
 /* memory.c */
 /* Of the new exchange's members, only arena_size is initialized. */
 struct exchange *exchange_alloc(struct worker *w, const struct head *h);

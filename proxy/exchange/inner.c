@@ -9,6 +9,8 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/exchange/child.h"
+
 struct inner {
     struct side request;  /* receives the request, from the outer exchange */
     struct side response; /* receives the response, from the inner one */
@@ -16,8 +18,7 @@ struct inner {
     struct exchange *outer;           /* NULL once the outer exchange wants no more events */
     struct side *to_outer, *to_inner; /* to_inner is NULL until the inner exchange has begun */
     struct head head, trailers;       /* in `arena`; `trailers` has no fields if there are none */
-    struct gs_slice host;
-    uint16_t port;
+    struct child_destination to;
     struct gs_buf backlog;
     uint32_t charged; /* bytes of `backlog` that are charged to the memory budget */
     struct gs_arena arena;
@@ -197,26 +198,6 @@ response_conn(struct side *to)
 
 /* ---- passing the request on ---- */
 
-static void
-begin(struct inner *in)
-{
-    const struct exchange *x = in->outer;
-    struct exchange_route route = { .caller = x->route.caller,
-                                    .source = x->route.source,
-                                    .is_inner = true,
-                                    .has_node_key = x->attempt.has_key };
-    struct route_query q = { .root = in->worker->root,
-                             .head = &in->head,
-                             .from = x->route.from,
-                             .host = in->host,
-                             .port = in->port,
-                             .is_ready = true,
-                             .is_remote = source_is_foreign(&route.source),
-                             .is_forwarded = true };
-
-    in->to_inner = in->worker->exchanges.begin(in->worker, &in->response, &in->head, &q, &route);
-}
-
 /* Passes the buffered part of the request's body to the inner exchange, as far as that has room. A
  * server may go on reading the request after it has responded, so bytes may be left when the outer
  * exchange is done. No timeout would then end a wait for room, so those bytes are sent at once. */
@@ -267,7 +248,7 @@ pump(struct gs_defer *d)
     struct inner *in = GS_CONTAINER(d, struct inner, later);
 
     if (in->outer && !in->to_inner)
-        begin(in);
+        in->to_inner = child_begin(in->outer, CHILD_INNER, &in->to, &in->head, &in->response);
     if (in->outer && in->wants_resume && !in->response_over) {
         in->wants_resume = false;
         side_resume(in->to_inner);
@@ -338,11 +319,10 @@ inner_open(struct exchange *x, const struct head *h, struct side *response)
     gs_arena_init(&in->arena, NULL, 0, 1024);
     gs_buf_init(&in->backlog, SIZE_MAX / 2); /* request_room() limits it */
     gs_defer_init(&in->later, pump);
-    in->head = exchange_head_for_another(h, &in->arena);
-    in->head.hops++;
+    in->head = *h;
     head_keep(&in->head, &in->arena);
-    in->host = gs_arena_copy(&in->arena, x->attempt.endpoint->origin->service);
-    in->port = x->attempt.endpoint->addr.port;
+    in->to.host = gs_arena_copy(&in->arena, x->attempt.endpoint->origin->service);
+    in->to.port = x->attempt.endpoint->addr.port;
     pump_later(in);
     return &in->request;
 }

@@ -8,10 +8,9 @@
 #include "proxy/exchange/mirror.h"
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/spending.h>
 
 #include "proxy/agents/budgets/billing.h"
-#include "proxy/exchange/begin.h"
+#include "proxy/exchange/child.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -224,12 +223,12 @@ static const struct side_ops response_ops = {
 /* ---- the start ---- */
 
 static void
-start_copy(struct exchange *x, const struct exchange_route *route)
+start_copy(struct exchange *x, const struct child_destination *to)
 {
     struct mirror *m = gs_zalloc(sizeof(*m));
     uint64_t timeout_ms = x->route.rule->timeout_ms;
     struct worker *w = x->worker;
-    struct head original, h;
+    struct head h;
 
     m->response.ops = &response_ops;
     m->worker = w;
@@ -245,11 +244,8 @@ start_copy(struct exchange *x, const struct exchange_route *route)
     gs_loop_arm(w->loop, &m->timer, timeout_ms > 0 ? timeout_ms : MIRROR_TIMEOUT_MS);
     counter_add(&w->counters.mirrors_total, 1);
     counter_add(&w->counters.mirrors_open, 1);
-    original = route->foreign ? origin_without_secrets(x, &m->arena) : x->head;
-    h = exchange_head_for_another(&original, &m->arena);
-    h.fields[h.count++] =
-        (struct field){ .name = GS_SLICE("x-gossamer-mirror"), .value = GS_SLICE("true") };
-    m->request = exchange_begin(w, &m->response, &h, route);
+    h = to->foreign ? origin_without_secrets(x, &m->arena) : x->head;
+    m->request = child_begin(x, CHILD_MIRROR, to, &h, &m->response);
 }
 
 /* Finds the mirror's subset in the newest snapshot. If the request was held for a while, for
@@ -257,7 +253,7 @@ start_copy(struct exchange *x, const struct exchange_route *route)
  * compared. Returns false if the copy cannot be sent. */
 static bool
 find_destination(const struct exchange *x, const struct route_mirror *to,
-                 struct exchange_route *out)
+                 struct child_destination *out)
 {
     const struct service *then = snapshot_service(x->first_root ?: x->root, to->service);
     const struct service *now = snapshot_service(x->worker->root, to->service);
@@ -269,14 +265,7 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
     if (subset >= now->subset_count ||
         (x->route.has_node_key && !same_service(now, x->route.service)))
         return false;
-    *out = (struct exchange_route){
-        .service = now,
-        .subset = &now->subsets[subset],
-        .caller = x->route.caller,
-        .source = x->route.source,
-        .from = x->route.from,
-        .is_mirror = true,
-    };
+    *out = (struct child_destination){ .service = now, .subset = &now->subsets[subset] };
     out->foreign = !secrets_may_copy(x->route.service, x->unedited->authority, now);
     return true;
 }
@@ -284,18 +273,14 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
 /* Charges the copy to the budgets of its destination, because a provider bills it like any other
  * call. Returns false if one of them is used up. */
 static bool
-charge_copy(struct exchange *x, struct exchange_route *copy)
+charge_copy(struct exchange *x, struct child_destination *copy)
 {
     struct billing_parties p = { x->route.from, NULL, copy->service,
                                  billing_is_exempt(&x->head, copy->service) };
     const char *details;
 
-    if (copy->service->kind == SERVICE_MESH)
-        return true;
-    if (billing_take(x, p, &copy->charge, &details) != REASON_NONE)
-        return false;
-    copy->counts_tokens = copy->charge && spending_counts_tokens(copy->charge);
-    return true;
+    return copy->service->kind == SERVICE_MESH ||
+           billing_take(x, p, &copy->charge, &details) == REASON_NONE;
 }
 
 static bool
@@ -310,16 +295,17 @@ mirror_start(struct exchange *x)
 {
     const struct route_actions *a = x->route.rule->actions;
     struct worker *w = x->worker;
-    struct exchange_route route;
+    struct child_destination to;
 
-    if (x->head.upgrade.len > 0)
+    /* A copy is never copied again. It meets a rule if its destination has a target that is a
+     * service of the mesh, and that may be the very rule that has made it. */
+    if (x->head.upgrade.len > 0 || x->route.is_mirror)
         return;
     for (uint32_t i = 0; i < a->mirror_count; i++) {
         if (!rule_is_hit(&w->loop->rng, a->mirrors[i].share))
             continue;
-        if (has_room_for_copy(w) && find_destination(x, &a->mirrors[i], &route) &&
-            charge_copy(x, &route))
-            start_copy(x, &route);
+        if (has_room_for_copy(w) && find_destination(x, &a->mirrors[i], &to) && charge_copy(x, &to))
+            start_copy(x, &to);
         else
             counter_add(&w->counters.mirrors_dropped, 1);
     }

@@ -216,8 +216,7 @@ struct exchange_route;
 
 /* One worker's state for the requests in flight. The code is in proxy/exchange. */
 struct worker_exchanges {
-    /* Starts a request that an exchange makes itself, instead of a client. It points to
-     * outbound_begin_inner(). */
+    /* Starts a child request (exchange/child.h). It points to outbound_begin_inner(). */
     struct side *(*begin)(struct worker *w, struct side *downstream, struct head *h,
                           struct route_query *q, struct exchange_route *route);
     /* The requests in flight that authorization has admitted, linked by attempt.admitted. They are

@@ -10,6 +10,8 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/model_list.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/exchange/body.h"
+#include "proxy/exchange/child.h"
 #include "proxy/exchange/hold.h"
 
 #define EMPTY_LIST "{\"object\":\"list\",\"data\":[]}"
@@ -19,8 +21,7 @@ struct part { /* the request to one target */
     struct listing *listing;
     struct side *request; /* NULL: it has ended */
     const struct endpoint *target;
-    struct gs_buf body;
-    uint32_t charged; /* bytes of `body` that count against the memory budget */
+    struct gs_buf *body; /* it belongs to the listing's exchange, and so counts for its caller */
     /* The instance has responded, and no policy has filtered its list. So the caller may see all
      * names that are declared for the instance, even if the instance itself lists others or
      * none. */
@@ -92,12 +93,6 @@ of_response(struct side *s)
 }
 
 static void
-charge(struct part *p)
-{
-    gs_block_pool_charge(&p->listing->exchange->worker->loop->blocks, &p->charged, p->body.cap);
-}
-
-static void
 on_head(struct side *to, struct head *h)
 {
     struct part *p = of_response(to);
@@ -115,8 +110,8 @@ on_data(struct side *to, struct gs_slice bytes)
     struct part *p = of_response(to);
     struct gs_block_pool *pool = &p->listing->exchange->worker->loop->blocks;
 
-    p->is_good = p->is_good && gs_block_pool_append(pool, &p->body, bytes) == GS_E_OK;
-    charge(p);
+    p->is_good = p->is_good && gs_block_pool_append(pool, p->body, bytes) == GS_E_OK;
+    exchange_charge(p->listing->exchange);
 }
 
 static void
@@ -156,9 +151,19 @@ targets_end_list(struct exchange *x)
     for (struct part *p = l->parts; p < l->parts + l->count; p++) {
         if (p->request)
             side_reset(p->request, REASON_CLIENT_LEFT);
-        gs_buf_fini(&p->body);
-        charge(p);
+        gs_buf_fini(p->body);
     }
+    exchange_charge(x);
+}
+
+size_t
+targets_held(const struct exchange *x)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < x->listing->count; i++)
+        bytes += side_held(x->listing->parts[i].request);
+    return bytes;
 }
 
 static void
@@ -172,14 +177,14 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
 
     (void)result;
     for (struct part *p = l->parts; p < l->parts + l->count; p++) {
-        if (p->is_good && p->body.len > 0 &&
-            model_list_is_too_long(gs_buf_slice(&p->body), p->target)) {
+        if (p->is_good && p->body->len > 0 &&
+            model_list_is_too_long(gs_buf_slice(p->body), p->target)) {
             p->is_good = false;
             counter_add(&x->worker->counters.model_lists_missed, p->shows_declared);
         }
-        if (p->is_good && !p->request && p->body.len > 0)
+        if (p->is_good && !p->request && p->body->len > 0)
             lists[count++] =
-                (struct model_list){ gs_buf_slice(&p->body), p->target, p->shows_declared };
+                (struct model_list){ gs_buf_slice(p->body), p->target, p->shows_declared };
         else if (p->shows_declared && !p->is_good && gs_slice_ends(path, GS_SLICE("/models")))
             lists[count++] = (struct model_list){ GS_SLICE(EMPTY_LIST), p->target, true };
     }
@@ -195,23 +200,19 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
 static void
 ask(struct exchange *x, struct part *p)
 {
-    struct exchange_route route = { .service = x->route.service,
-                                    .subset = x->route.subset,
-                                    .only = p->target,
-                                    .caller = x->route.caller,
-                                    .source = x->route.source,
-                                    .from = x->route.from,
-                                    .is_inner = x->route.is_inner,
-                                    .is_part = true };
-    struct head h = exchange_head_for_another(&x->head, &x->arena);
+    const struct child_destination to = { .service = x->route.service,
+                                          .subset = x->route.subset,
+                                          .only = p->target };
+    struct head h = x->head;
     struct side *request;
 
+    head_keep(&h, &x->arena);
     if (!llm_is_signed(&h))
         llm_ask_uncompressed(&h);
-    /* Store a placeholder that is not NULL. The response may end before begin() returns, and then
-     * p->request is set to NULL. */
+    /* Store a placeholder that is not NULL. The response may end before child_begin() returns, and
+     * then p->request is set to NULL. */
     p->request = &p->response;
-    request = x->worker->exchanges.begin(x->worker, &p->response, &h, NULL, &route);
+    request = child_begin(x, CHILD_PART, &to, &h, &p->response);
     p->request = p->request ? request : NULL;
     side_end(request);
 }
@@ -226,7 +227,10 @@ needs_merge(const struct exchange *x)
 
     if ((x->route.service->kind != SERVICE_TARGETS && !has_models) || !exchange_is_balanced(x))
         return false;
-    if (x->root != x->worker->root || !model_read_is_list(&x->head) || s->count == 0)
+    if (!model_read_is_list(&x->head) || s->count == 0)
+        return false;
+    /* The parts pin the current snapshot, so that must have their endpoints. */
+    if (snapshot_service(x->worker->root, x->service_id) != x->route.service)
         return false;
     return has_models || s->count > 1 ||
            s->endpoints[0]->origin->serves.len + s->endpoints[0]->origin->models.len > 0;
@@ -281,9 +285,10 @@ targets_list(struct exchange *x, const struct follow_up_actions *actions)
     x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
     *l = (struct listing){ x, actions, count, count + 1 };
     for (uint32_t i = 0; i < count; i++)
-        l->parts[i] = (struct part){
-            .response = { &ops }, .listing = l, .target = asked[i], .body = { .max = most_bytes }
-        };
+        l->parts[i] = (struct part){ .response = { &ops },
+                                     .listing = l,
+                                     .target = asked[i],
+                                     .body = body_new_buffer(x, most_bytes) };
     hold_start(x, MODEL_LIST_WAIT_MS, on_lists, l);
     for (uint32_t i = 0; i < count; i++)
         ask(x, &l->parts[i]);

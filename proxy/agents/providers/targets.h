@@ -20,3 +20,5 @@ bool targets_list(struct exchange *x, const struct follow_up_actions *actions);
 /* Cancels the requests that targets_list() has sent and that are still open, and frees their
  * buffers. It requires x->listing. */
 void targets_end_list(struct exchange *x);
+/* Returns the memory that those requests hold by themselves, in bytes. It requires x->listing. */
+size_t targets_held(const struct exchange *x);

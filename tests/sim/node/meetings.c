@@ -156,6 +156,52 @@ a_retry_meets_a_new_kind_of_service(struct mesh *m)
     end();
 }
 
+/* Given  a mirror to an external service, whose target is the mirrored service itself
+ * When   a caller sends one request
+ * Then   the instance gets it twice: the original, and one copy */
+static void
+a_mirror_meets_a_target_that_leads_back(struct mesh *m)
+{
+    begin(m,
+          "services: [" INSTANCE("llm",
+                                 "9001") "]\n"
+                                         "external: [{ name: shadow, targets: ['http://llm'] }]\n",
+          RULE("llm", TO("llm") ", mirror: { host: shadow }"));
+    expect(m, finish(m, send_to_llm(m, "GET /", "", "")) == 200);
+    mesh_run(m, SECOND);
+    expect(m, a.requests == 2 && node_counters(&m->nodes[0]).mirrors_total == 1);
+    m->nodes[0].raw_requests += 2; /* the children are counted too */
+    end();
+}
+
+/* Given  one provider with a list of models of 1 MB, and one that does not respond
+ * When   a caller asks for the list on more connections than the budget has room for
+ * Then   the node closes some of those, and stays near its budget */
+static void
+lists_of_models_meet_the_memory_budget(struct mesh *m)
+{
+    char *list = padded("\"data\":[{\"id\":\"m\"}]", 1000000);
+    struct line *lines[40];
+    size_t most_bytes = 0;
+
+    m->setup.timeouts.buffer_mb = 8;
+    begin(m, PROVIDERS, NULL);
+    a.response.body = list;
+    b.response.status = 0;
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = send_to_llm(m, "GET /v1/models", "", "");
+        mesh_run(m, 50 * MS);
+        if (m->nodes[0].loop->blocks.held_bytes > most_bytes)
+            most_bytes = m->nodes[0].loop->blocks.held_bytes;
+    }
+    expect(m, most_bytes > 4 << 20 && most_bytes < 12 << 20);
+    expect(m, node_counters(&m->nodes[0]).shed > 0);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+    gs_free(list);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -168,5 +214,7 @@ a_retry_meets_a_new_kind_of_service(struct mesh *m)
 const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_filter_meets_a_kept_error),
     SCENARIO(a_retry_meets_a_new_kind_of_service),
+    SCENARIO(a_mirror_meets_a_target_that_leads_back),
+    SCENARIO(lists_of_models_meet_the_memory_budget),
     { NULL },
 };
