@@ -113,6 +113,7 @@ proxy_sources = files(
     'exchange/memory.c',
     'exchange/mirror.c',
     'exchange/origin.c',
+    'exchange/request.c',
     'exchange/result.c',
     'exchange/retries.c',
     'exchange/unhealthy.c',

@@ -126,6 +126,18 @@ authn_vouch(const struct authn_result *r, struct authz_source *from)
     from->token_count = r->count;
     from->waiver = r->is_for_login ? AUTHZ_WAIVE_TOKEN : AUTHZ_WAIVE_NOTHING;
 }
+/* What authn_edit() changes, as data that refers neither to the guard nor to the tokens. So it can
+ * be applied again whenever the request is built anew. */
+struct authn_edits {
+    struct gs_slice *headers;                   /* the names of the headers to remove */
+    struct field *claims;                       /* the headers to add */
+    struct gs_slice parameters[JWT_TOKENS_MAX]; /* the names of the query's parameters to remove */
+    uint32_t header_count, claim_count, parameter_count;
+};
+/* Returns the edits in the arena, or NULL if the claims are too long. */
+const struct authn_edits *authn_find_edits(const struct authz_guard *g,
+                                           const struct authn_result *r, struct gs_arena *arena);
+void authn_apply_edits(const struct authn_edits *e, struct head *h, struct gs_arena *arena);
 /* Edits the request's headers in h, before authorization and the instance see them. It removes the
  * tokens. It also sets the headers that rules fill from a token's claims, replacing any that the
  * client sent under those names. The original fields stay intact in memory. Returns false if the

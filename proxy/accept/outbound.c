@@ -17,7 +17,7 @@
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/egress.h"
-#include "proxy/exchange/exchange.h"
+#include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/route/match.h"
 #include "proxy/route/rate.h"
@@ -246,8 +246,8 @@ on_body(struct exchange *x, enum hold_result result, void *arg)
         exchange_proceed(x);
         return;
     }
-    x->head.mcp = call; /* the error response needs the call's JSON-RPC id */
-    result_use_cell(x); /* count the refusal for the tool that was called */
+    request_set_call(x, call); /* the error response needs the call's JSON-RPC id */
+    result_use_cell(x);        /* count the refusal for the tool that was called */
     exchange_fail(x, d.refused, d.details);
 }
 

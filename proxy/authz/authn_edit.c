@@ -36,21 +36,8 @@ authn_uses_header(const struct authz_guard *g, struct gs_slice name)
     return is_output(g, name);
 }
 
-/* Returns true if this header must be removed. That applies to a header with a token that is not to
- * be forwarded, and to any header into which a rule writes a claim. Instances trust those claim
- * headers, so one that the client has sent is removed even if the request has no token. */
-static bool
-is_removed(const struct authz_guard *g, const struct authn_result *r, struct gs_slice name)
-{
-    for (const struct authn_token *t = r->tokens; t < r->tokens + r->count; t++) {
-        if (t->place == AUTHN_HEADER && !t->rule->forwards && is_alike(t->name, name))
-            return true;
-    }
-    return is_output(g, name);
-}
-
 static void
-remove_parameter(struct head *h, const struct authn_token *t, struct gs_arena *arena)
+remove_parameter(struct head *h, struct gs_slice name, struct gs_arena *arena)
 {
     struct gs_slice rest = h->path, pair;
     char *start = gs_arena_bytes(arena, rest.len + 1), *at, separator = '?';
@@ -58,7 +45,7 @@ remove_parameter(struct head *h, const struct authn_token *t, struct gs_arena *a
     (void)gs_slice_cut(&rest, '?', &pair);
     at = mempcpy(start, pair.ptr, pair.len);
     while (gs_slice_cut(&rest, '&', &pair)) {
-        if (gs_slice_eq(gs_slice_before(pair, '='), t->name))
+        if (gs_slice_eq(gs_slice_before(pair, '='), name))
             continue;
         *at++ = separator;
         at = mempcpy(at, pair.ptr, pair.len);
@@ -88,49 +75,97 @@ output_value(const struct authn_output *o, const struct jwt *t, struct gs_arena 
     return gs_slice_trim(text).len == text.len ? text : GS_SLICE_NONE;
 }
 
-/* Appends the header for one claim, unless an earlier claim has set that header. The fields from
- * `added` on are those that came from tokens. Returns the length of the value. */
+/* Adds the header for one claim, unless an earlier claim has set that header. Returns the length of
+ * the value. */
 static size_t
-add_output(struct head *h, const struct field *added, const struct authn_output *o,
-           const struct jwt *t, struct gs_arena *arena)
+add_claim(struct authn_edits *e, const struct authn_output *o, const struct jwt *t,
+          struct gs_arena *arena)
 {
     struct gs_slice value;
 
-    for (; added < h->fields + h->count; added++) {
-        if (is_alike(added->name, o->header))
+    for (uint32_t i = 0; i < e->claim_count; i++) {
+        if (is_alike(e->claims[i].name, o->header))
             return 0;
     }
     value = output_value(o, t, arena);
-    /* Copy the header's name, because the head may outlive the snapshot that has the rule. */
     if (value.len > 0)
-        h->fields[h->count++] = (struct field){ gs_arena_copy(arena, o->header), value };
+        e->claims[e->claim_count++] = (struct field){ gs_arena_copy(arena, o->header), value };
     return value.len;
+}
+
+/* Lists the headers into which any rule writes a claim. Instances trust those headers, so one that
+ * the client has sent is removed even if the request has no token. */
+static void
+list_outputs(struct authn_edits *e, const struct authz_guard *g, struct gs_arena *arena)
+{
+    size_t count = JWT_TOKENS_MAX; /* room for the headers of the tokens themselves */
+
+    for (uint32_t i = 0; i < g->jwt_rule_count; i++)
+        count += g->jwt_rules[i]->output_count;
+    e->headers = gs_arena_alloc(arena, count * sizeof(*e->headers));
+    for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
+        for (uint32_t k = 0; k < g->jwt_rules[i]->output_count; k++)
+            e->headers[e->header_count++] =
+                gs_arena_copy(arena, g->jwt_rules[i]->outputs[k].header);
+    }
+}
+
+const struct authn_edits *
+authn_find_edits(const struct authz_guard *g, const struct authn_result *r, struct gs_arena *arena)
+{
+    struct authn_edits *e = gs_arena_zalloc(arena, sizeof(*e));
+    size_t room = 1, bytes = 0;
+
+    GS_ASSERT(r->count <= JWT_TOKENS_MAX);
+    GS_ASSERT(r->fault == JWT_VALID || r->count == 0); /* a refused request gets no claims */
+    list_outputs(e, g, arena);
+    for (uint32_t i = 0; i < r->count; i++)
+        room += r->tokens[i].rule->output_count;
+    e->claims = gs_arena_alloc(arena, room * sizeof(*e->claims));
+    for (const struct authn_token *t = r->tokens; t < r->tokens + r->count; t++) {
+        if (t->place == AUTHN_HEADER && !t->rule->forwards)
+            e->headers[e->header_count++] = gs_arena_copy(arena, t->name);
+        if (t->place == AUTHN_PARAMETER && !t->rule->forwards)
+            e->parameters[e->parameter_count++] = gs_arena_copy(arena, t->name);
+        for (uint32_t i = 0; i < t->rule->output_count && bytes <= HEAD_BYTES_MAX; i++)
+            bytes += add_claim(e, &t->rule->outputs[i], t->jwt, arena);
+    }
+    return bytes <= HEAD_BYTES_MAX ? e : NULL;
+}
+
+static bool
+is_removed(const struct authn_edits *e, struct gs_slice name)
+{
+    for (uint32_t i = 0; i < e->header_count; i++) {
+        if (is_alike(e->headers[i], name))
+            return true;
+    }
+    return false;
+}
+
+void
+authn_apply_edits(const struct authn_edits *e, struct head *h, struct gs_arena *arena)
+{
+    const struct field *from = h->fields, *end = from + h->count;
+
+    h->fields = gs_arena_alloc(arena, (h->count + e->claim_count + 1) * sizeof(*h->fields));
+    for (h->count = 0; from < end; from++) {
+        if (!is_removed(e, from->name))
+            h->fields[h->count++] = *from;
+    }
+    for (uint32_t i = 0; i < e->claim_count; i++)
+        h->fields[h->count++] = e->claims[i];
+    for (uint32_t i = 0; i < e->parameter_count; i++)
+        remove_parameter(h, e->parameters[i], arena);
 }
 
 bool
 authn_edit(const struct authz_guard *g, const struct authn_result *r, struct head *h,
            struct gs_arena *arena)
 {
-    const struct field *from = h->fields, *end = from + h->count, *added;
-    /* Leave room for two more fields, as head_keep() does. */
-    size_t room = h->count + 2, bytes = 0;
+    const struct authn_edits *e = authn_find_edits(g, r, arena);
 
-    GS_ASSERT(r->count <= JWT_TOKENS_MAX);
-    GS_ASSERT(r->fault == JWT_VALID || r->count == 0); /* a refused request gets no claims */
-    for (uint32_t i = 0; i < r->count; i++)
-        room += r->tokens[i].rule->output_count;
-    h->fields = gs_arena_alloc(arena, room * sizeof(*h->fields));
-    for (h->count = 0; from < end; from++) {
-        if (!is_removed(g, r, from->name))
-            h->fields[h->count++] = *from;
-    }
-    added = h->fields + h->count;
-    for (const struct authn_token *t = r->tokens; t < r->tokens + r->count; t++) {
-        if (t->place == AUTHN_PARAMETER && !t->rule->forwards)
-            remove_parameter(h, t, arena);
-        for (uint32_t i = 0; i < t->rule->output_count && bytes <= HEAD_BYTES_MAX; i++)
-            bytes += add_output(h, added, &t->rule->outputs[i], t->jwt, arena);
-    }
-    GS_ASSERT(h->count + 2 <= room);
-    return bytes <= HEAD_BYTES_MAX;
+    if (e)
+        authn_apply_edits(e, h, arena);
+    return e != NULL;
 }

@@ -4,15 +4,7 @@
 
 #include <gossamer/base/clock.h>
 
-static void
-put_original(const struct end_user *u, struct head *h)
-{
-    if (!u->fields)
-        return;
-    h->fields = u->fields;
-    h->count = u->count;
-    h->path = u->path;
-}
+#include "proxy/exchange/request.h"
 
 void
 end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *original,
@@ -26,8 +18,8 @@ end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *or
     if (!w->exchanges.tokens)
         w->exchanges.tokens = authn_cache_new(w->opts->seed);
     x->user = u;
-    *original = x->head;
-    put_original(u, original);
+    *original = u->claims ? u->with_tokens : x->head;
+    original->mcp = x->head.mcp;
     authn_verify(&(struct authn_query){ .guard = g,
                                         .head = original,
                                         .sources = w->root->keys,
@@ -69,31 +61,8 @@ end_user_ask_keys(struct exchange *x, const struct authn_result *r)
 bool
 end_user_edit(struct exchange *x, const struct authz_guard *g, const struct authn_result *r)
 {
-    struct end_user *u = x->user;
-    bool fits;
+    const struct authn_edits *claims = authn_find_edits(g, r, &x->arena);
 
-    end_user_restore(x);
-    u->fields = x->head.fields;
-    u->count = x->head.count;
-    u->path = x->head.path;
-    u->unedited = x->unedited;
-    fits = authn_edit(g, r, &x->head, &x->arena);
-    /* origin_head() may send x->unedited instead of x->head, so that head needs the same edit. */
-    if (fits && x->unedited && x->attempt.endpoint->origin) {
-        x->unedited =
-            memcpy(gs_arena_alloc(&x->arena, sizeof(x->head)), u->unedited, sizeof(x->head));
-        fits = authn_edit(g, r, x->unedited, &x->arena);
-    }
-    exchange_charge(x);
-    return fits;
-}
-
-void
-end_user_restore(struct exchange *x)
-{
-    struct end_user *u = x->user;
-
-    put_original(u, &x->head);
-    x->unedited = u->fields ? u->unedited : x->unedited;
-    u->fields = NULL;
+    request_set_claims(x, claims);
+    return claims != NULL;
 }

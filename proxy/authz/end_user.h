@@ -1,7 +1,7 @@
 /* end_user.h - verifies the end user's tokens for an exchange, and keeps what later steps need. If
  * a RequestAuthentication applies to an attempt, the tokens in x->head are replaced with their
- * claims. A retry may go to another node, which needs the tokens again, so the original head is
- * kept too. */
+ * claims. A retry may go to another node, which needs the tokens again, so each attempt begins
+ * without claims. */
 #pragma once
 
 #include <gossamer/authn.h>
@@ -9,11 +9,9 @@
 #include "proxy/exchange/exchange.h"
 
 struct end_user { /* in the arena of the exchange */
-    /* The parts of the head before end_user_edit(). `fields` is NULL if the head is not changed. */
-    struct field *fields;
-    size_t count;
-    struct gs_slice path;
-    struct head *unedited;
+    /* What the current attempt's guard changes in x->head, or NULL; see request_set_claims(). */
+    const struct authn_edits *claims;
+    struct head with_tokens; /* x->head before those changes; valid only if there are any */
 
     /* When the request stops waiting for an issuer's keys, or 0 if it has not waited. */
     uint64_t deadline_ms;
@@ -34,13 +32,12 @@ struct end_user { /* in the arena of the exchange */
 };
 
 /* Verifies the request's tokens by the rules of g, and sets x->user. Expiry is judged by the time
- * at which the request began. *original gets the head as it was before any end_user_edit(). */
+ * at which the request began. *original gets the head as it is without end_user_edit(). */
 void end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *original,
                      struct authn_result *out);
 /* Call it after the tokens were refused. If newer keys of the issuer could help, it asks the
  * control thread to fetch them. Returns how many milliseconds the request should wait for them, or
  * 0. */
 uint64_t end_user_ask_keys(struct exchange *x, const struct authn_result *r);
-/* Applies authn_edit() to x->head, and returns its result. */
+/* Replaces the tokens in x->head with their claims. Returns false if those are too long. */
 bool end_user_edit(struct exchange *x, const struct authz_guard *g, const struct authn_result *r);
-void end_user_restore(struct exchange *x); /* undoes end_user_edit(); needs x->user */

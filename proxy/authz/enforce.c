@@ -28,6 +28,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/inference/placement.h"
 #include "proxy/state/secure.h"
@@ -316,8 +317,11 @@ review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source 
         enforce_on_trailers(x, x->body.trailers);
     if (r->fault != JWT_VALID)
         return false;
-    /* This head is not sent, so it does not matter whether the claims fit into it. */
-    (void)!authn_edit(e->guard, r, h, arena);
+    /* A decision without the edits would see the client's own claim headers. */
+    if (!authn_edit(e->guard, r, h, arena)) {
+        exchange_cut(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
+        return false;
+    }
     authn_vouch(r, from);
     return true;
 }
@@ -346,22 +350,23 @@ is_read(const struct exchange *x, const struct authz_guard *g)
     return x->head.mcp && !x->head.mcp->is_ignored && !(x->head.mcp->unread & g->reads_body);
 }
 
+static const struct mcp_call ignored_call = { .is_ignored = true };
+
 /* Returns true if the request's body could change the decision, in which case the request has to
  * wait for its body. To find out, we decide twice: once as if all conditions on the body were in
  * the request's favor, and once as if all were against it. As a result, an upload to a path without
  * such conditions does not wait, and a caller that is denied anyway cannot make this node buffer
- * its body. On return, h->mcp is still set to the favorable case. */
+ * its body. */
 static bool
 depends_on_body(const struct exchange *x, const struct authz_guard *g,
-                const struct authz_source *from, struct head *h)
+                const struct authz_source *from, struct head h)
 {
-    static const struct mcp_call ignored = { .is_ignored = true };
     struct authz_decision best, worst;
 
-    h->mcp = NULL;
-    worst = authz_decide(g, from, secure_trust_domain(x->worker), h);
-    h->mcp = &ignored;
-    best = authz_decide(g, from, secure_trust_domain(x->worker), h);
+    h.mcp = NULL;
+    worst = authz_decide(g, from, secure_trust_domain(x->worker), &h);
+    h.mcp = &ignored_call;
+    best = authz_decide(g, from, secure_trust_domain(x->worker), &h);
     if (best.enforced.result != AUTHZ_ALLOWED)
         return false;
     return worst.enforced.result != AUTHZ_ALLOWED || best.enforced.by != worst.enforced.by ||
@@ -375,7 +380,7 @@ on_body(struct exchange *x, enum hold_result result, void *reads)
         exchange_fail(x, REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
         return;
     }
-    x->head.mcp = mcp_hold_read(x, &x->head, (unsigned)(uintptr_t)reads);
+    request_set_call(x, mcp_hold_read(x, &x->head, (unsigned)(uintptr_t)reads));
     attempt_continue(x);
 }
 
@@ -384,13 +389,16 @@ on_body(struct exchange *x, enum hold_result result, void *reads)
 static bool
 read_call(struct exchange *x, const struct authz_guard *g, const struct authz_source *from)
 {
-    if (is_read(x, g) || !depends_on_body(x, g, from, &x->head))
+    if (is_read(x, g))
+        return true;
+    request_set_call(x, &ignored_call);
+    if (!depends_on_body(x, g, from, x->head))
         return true;
     if (upgrade_is_optional(x->head.upgrade))
-        x->head.upgrade = GS_SLICE_NONE;
+        request_drop_upgrade(x);
     if (mcp_hold_start(x, &x->head, g->reads_body, on_body, (void *)(uintptr_t)g->reads_body))
         return false;
-    x->head.mcp = mcp_hold_read(x, &x->head, g->reads_body);
+    request_set_call(x, mcp_hold_read(x, &x->head, g->reads_body));
     return true;
 }
 
@@ -564,9 +572,11 @@ decide_again(struct exchange *x, const struct endpoint *e)
     g = guard_of(x, e, &copy);
     gs_arena_init(&arena, NULL, 0, 2048);
     if (!reads_tokens(g, &from) || review_tokens(x, e, &from, &tokens, &h, &arena)) {
-        if (g->reads_body && !is_read(x, g) && depends_on_body(x, g, &from, &h))
-            h.mcp = mcp_hold_read_late(x, g->reads_body);
-        x->head.mcp = h.mcp;
+        if (g->reads_body && !is_read(x, g)) {
+            h.mcp = depends_on_body(x, g, &from, h) ? mcp_hold_read_late(x, g->reads_body)
+                                                    : &ignored_call;
+            request_set_call(x, h.mcp);
+        }
         v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;
     }
     gs_arena_fini(&arena);

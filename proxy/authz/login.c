@@ -15,6 +15,8 @@
 #include <gossamer/mcp_call.h>
 #include <gossamer/limits/agents.h>
 
+#include "proxy/exchange/request.h"
+
 /* This header carries the result of login_metadata() from one node to another. */
 #define FIELD_METADATA "gossamer-metadata"
 #define CHALLENGE "Bearer realm=\"gossamer\""
@@ -24,7 +26,7 @@
 static struct gs_slice
 called_path(const struct exchange *x)
 {
-    struct gs_slice path = gs_slice_before((x->unedited ?: &x->head)->path, '?');
+    struct gs_slice path = gs_slice_before(x->asked->path, '?');
 
     return gs_slice_eq(path, GS_SLICE("/")) ? GS_SLICE("") : path;
 }
@@ -34,7 +36,7 @@ called_path(const struct exchange *x)
 static const char *
 url_of(struct exchange *x, const char *prefix, struct gs_slice path)
 {
-    const struct head *h = x->unedited ?: &x->head;
+    const struct head *h = x->asked;
     struct gs_slice host = x->route.called.len > 0 ? x->route.called : h->authority;
     bool has_tls = gs_slice_eq(head_value(h, GS_SLICE("x-forwarded-proto")), GS_SLICE("https"));
     const char *url;
@@ -80,7 +82,7 @@ login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
      * id, which keeps the refusal from being sent as a JSON-RPC error. */
     call = memcpy(gs_arena_alloc(&x->arena, sizeof(*call)), x->head.mcp, sizeof(*call));
     call->id = GS_SLICE_NONE;
-    x->head.mcp = call;
+    request_set_call(x, call);
 }
 
 void

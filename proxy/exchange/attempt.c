@@ -22,7 +22,6 @@
 #include "proxy/agents/providers/failover.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/preview.h"
-#include "proxy/authz/end_user.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/connection.h"
@@ -31,6 +30,7 @@
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/exchange/request.h"
 #include "proxy/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/tunnel.h"
@@ -145,14 +145,41 @@ leaves_unencrypted(const struct exchange *x, const struct upstream *conn)
     return !x->attempt.endpoint->local && conn && !upstream_is_encrypted(conn);
 }
 
+static inline struct side *
+open_upstream(struct exchange *x, struct upstream *conn, const struct head *h)
+{
+    char identity[ENFORCE_IDENTITY_MAX];
+    struct upstream_request request = { h, enforce_identity(x, identity) };
+
+    return conn ? upstream_open(conn, &request, open_response(x))
+                : inner_open(x, h, open_response(x));
+}
+
+/* Connections copy what they need of a head. So the attempt's head, which may have a key, need not
+ * outlive this function. */
+static struct side *
+open_with_own_head(struct exchange *x, struct upstream *conn)
+{
+    _Alignas(16) char bytes[EXCHANGE_ARENA_BYTES];
+    struct field claim = { .id = FIELD_OTHER };
+    struct request_of_attempt r;
+    struct gs_arena scratch;
+    struct side *upstream;
+
+    gs_arena_init(&scratch, bytes, sizeof(bytes), 2 * sizeof(bytes));
+    if (x->placement && x->attempt.mesh)
+        claim = placement_on_send(x, &scratch);
+    r = request_for_attempt(x, claim, &scratch);
+    upstream = open_upstream(x, conn, &r.head);
+    gs_arena_fini(&scratch);
+    return r.names ? model_names_wrap(r.names, upstream) : upstream;
+}
+
 /* Sends the request on `conn`. That is NULL if the target is a service of the mesh (inner.h). */
 static void
 attempt_send(struct exchange *x, struct upstream *conn)
 {
     struct attempt *a = &x->attempt;
-    char identity[ENFORCE_IDENTITY_MAX];
-    struct upstream_request request;
-    struct model_names *names = NULL;
 
     if (!GS_HOLDS(x->body.state == BODY_KEPT)) {
         if (conn)
@@ -173,19 +200,9 @@ attempt_send(struct exchange *x, struct upstream *conn)
     a->is_inner = !conn;
     a->is_full = false;
     a->protocol = conn ? conn->protocol : &inner_protocol;
-    if (x->time.deadline_ns > 0)
-        grpc_call_update_timeout(x);
     agents_on_send(x);
-    request.head = a->endpoint->origin ? origin_head(x) : &x->head;
-    if (x->placement && a->mesh)
-        request.head = placement_on_send(x, request.head);
-    request.identity = enforce_identity(x, identity);
-    if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
-        names = model_names_new(a->endpoint->origin, &request.head, &x->arena);
-    a->upstream = conn ? upstream_open(conn, &request, open_response(x))
-                       : inner_open(x, request.head, open_response(x));
-    if (names)
-        a->upstream = model_names_wrap(names, a->upstream);
+    a->upstream = request_differs_for_attempt(x) ? open_with_own_head(x, conn)
+                                                 : open_upstream(x, conn, &x->head);
     if (x->head.is_connect) {
         tunnel_open(x, conn);
         return;
@@ -386,7 +403,7 @@ attempt_start(struct exchange *x)
 
     GS_ASSERT(x->attempt.trial.token == 0);
     if (x->user)
-        end_user_restore(x);
+        request_set_claims(x, NULL);
     if ((x->route.service->has_serving || x->placement) &&
         !placement_prepare(x, &attempt_placement_actions))
         return;

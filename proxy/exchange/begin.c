@@ -9,7 +9,7 @@
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hold.h"
-#include "proxy/exchange/origin.h"
+#include "proxy/exchange/request.h"
 #include "proxy/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/trace.h"
@@ -135,13 +135,6 @@ begin_egress(struct exchange *x)
     counter_add(&x->worker->counters.egress_open, 1);
 }
 
-static inline bool
-needs_unedited_head(const struct exchange_route *route)
-{
-    return route->rule->actions || route->service->kind == SERVICE_TARGETS ||
-           (route->backend && route->backend->edits[EDIT_REQUEST]);
-}
-
 struct exchange *
 exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
                  const struct exchange_route *route)
@@ -167,11 +160,11 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         x->route.called = gs_arena_copy(&x->arena, route->called);
     if (route->is_mirror || route->is_inner) /* it may outlive the snapshot of its parent */
         x->route.from = billing_keep_caller(x);
+    if (route->is_part) /* its parent reads the response */
+        request_wish(x, REQUEST_UNCOMPRESSED);
     if (route->subset->balance && exchange_is_balanced(x))
         affinity_on_request(x);
-    if (route->rule && needs_unedited_head(route))
-        x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), &x->head, sizeof(*h));
-    if ((route->rule || route->foreign) && !rule_edit_request(route, &x->head, &x->arena)) {
+    if (request_route_edits(route) && !request_use_route(x)) {
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
         return x;
     }

@@ -154,6 +154,22 @@ body_keep(struct exchange *x, struct gs_slice bytes)
     }
 }
 
+/* Sends up to n of the unsent bytes. The text of an edit goes out together with the last byte
+ * before it, so body.unsent alone shows whether it has been sent. */
+static void
+send_piece(struct exchange *x, size_t n)
+{
+    const struct body_edit *e = x->body.edit;
+    size_t at = x->body.kept.len - x->body.unsent;
+    bool reaches_edit = e && at < e->at && at + n >= e->at;
+
+    n = reaches_edit ? e->at - at : n;
+    side_data(x->attempt.upstream, gs_slice(x->body.kept.ptr + at, n));
+    if (reaches_edit)
+        side_data(x->attempt.upstream, e->text);
+    x->body.unsent -= (uint32_t)(n + (reaches_edit ? e->removed_bytes : 0));
+}
+
 /* A large body is sent in pieces. Otherwise the connection's queue would hold a second copy of
  * it. */
 void
@@ -167,8 +183,7 @@ body_send(struct exchange *x, bool all)
 
         if (room == 0)
             return;
-        side_data(up, gs_slice(x->body.kept.ptr + x->body.kept.len - n, n < room ? n : room));
-        x->body.unsent -= (uint32_t)(n < room ? n : room);
+        send_piece(x, n < room ? n : room);
     }
     if (x->body.trailers)
         side_trailers(up, x->body.trailers);

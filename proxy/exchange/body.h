@@ -8,6 +8,14 @@
 struct exchange;
 struct replay;
 
+/* A change in the middle of a body that is complete. body_send() makes it while it sends the bytes,
+ * so the caller's own bytes stay as they are, and a large body is not moved. */
+struct body_edit {
+    size_t at; /* above 0 */
+    size_t removed_bytes;
+    struct gs_slice text; /* what is sent in their place */
+};
+
 /* Buffers bytes that cannot be sent yet. Returns false if they were lost because of a bug; the
  * exchange must then fail. */
 bool body_hold(struct exchange *x, struct gs_slice bytes);

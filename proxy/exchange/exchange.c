@@ -860,6 +860,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     x->stat = NO_ID;
     x->time.started_ns = w->loop->now_ns;
     x->head = *h;
+    x->asked = &x->head;
     gs_buf_init(&x->body.kept, REPLAY_BYTES_MAX + LOOP_SCRATCH_BYTES);
     attempt_init(x);
     gs_timer_init(&x->time.timer, on_timer);

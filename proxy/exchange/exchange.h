@@ -79,7 +79,8 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     struct body_buffer *others; /* the results of body_new_buffer() */
     struct replay replay;       /* the part of the memory of `kept` that is held only for a retry */
     struct head *trailers;      /* kept for a retry; NULL: none */
-    struct estimate prompt;     /* an estimate of its tokens, if the body may be a prompt */
+    const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
+    struct estimate prompt;       /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got
      * these bytes, so the rest of the request is not sent. */
@@ -162,6 +163,7 @@ struct exchange {
     /* Count the request for the node instead of `caller`, because an operator's tool such as curl
      * has probably sent it; see seems_to_call_itself(). */
     bool counts_for_node;
+    uint8_t wishes; /* enum request_wish */
 
     /* The request, and where it goes: begin.c. */
     char request_id[36]; /* a UUID, if the client sent none */
@@ -169,9 +171,9 @@ struct exchange {
     uint32_t service_id;
     uint32_t stat;          /* The index of the request's counters in worker.stats, or NO_ID. */
     struct stat_cell *cell; /* the counters for the last attempt's endpoint; NULL if none yet */
+    /* The head as the caller has sent it, and as policies and logs read it; see request.h. */
+    const struct head *asked;
     struct head head;
-    /* The head before the rule edited it. NULL if there were no edits, or nothing needs it. */
-    struct head *unedited;
     const char *caller;         /* the caller's name */
     const char *caller_version; /* NULL: unknown */
     struct snapshot *root;      /* the pinned snapshot; NULL once no retry is possible */

@@ -24,20 +24,16 @@ grpc_call_begin(struct exchange *x)
         x->time.deadline_ns = x->time.started_ns + us * 1000;
 }
 
-void
-grpc_call_update_timeout(struct exchange *x)
+struct gs_slice
+grpc_call_timeout_left(const struct exchange *x, struct gs_arena *arena)
 {
     uint64_t now_ns = x->worker->loop->now_ns;
-    struct head *h = &x->head;
 
     if (x->time.deadline_ns == 0 || now_ns - x->time.started_ns < 1000000)
-        return;
-    for (struct field *f = h->fields; f < h->fields + h->count; f++) {
-        if (gs_slice_eq_nocase(f->name, GS_SLICE("grpc-timeout")))
-            f->value = grpc_timeout_text(
-                now_ns < x->time.deadline_ns ? (x->time.deadline_ns - now_ns) / 1000 + 1 : 1,
-                gs_arena_bytes(&x->arena, GRPC_TIMEOUT_TEXT));
-    }
+        return GS_SLICE_NONE;
+    return grpc_timeout_text(
+        now_ns < x->time.deadline_ns ? (x->time.deadline_ns - now_ns) / 1000 + 1 : 1,
+        gs_arena_bytes(arena, GRPC_TIMEOUT_TEXT));
 }
 
 bool

@@ -7,8 +7,9 @@
 struct exchange;
 
 void grpc_call_begin(struct exchange *x); /* reads grpc-timeout */
-/* Call this before each attempt. It rewrites grpc-timeout to the time that is left. */
-void grpc_call_update_timeout(struct exchange *x);
+/* Returns the time that is left, as the value of grpc-timeout for an attempt. It is empty if the
+ * caller's own value is still right, or if the request has no deadline or is no gRPC call. */
+struct gs_slice grpc_call_timeout_left(const struct exchange *x, struct gs_arena *arena);
 /* Has the caller's deadline passed, or nearly? The caller, this node and the service each have a
  * timer for it, and any of them may fire first. */
 bool grpc_call_is_overdue(const struct exchange *x);

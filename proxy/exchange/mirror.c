@@ -11,7 +11,7 @@
 
 #include "proxy/agents/budgets/billing.h"
 #include "proxy/exchange/child.h"
-#include "proxy/exchange/origin.h"
+#include "proxy/exchange/request.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 
@@ -244,7 +244,7 @@ start_copy(struct exchange *x, const struct child_destination *to)
     gs_loop_arm(w->loop, &m->timer, timeout_ms > 0 ? timeout_ms : MIRROR_TIMEOUT_MS);
     counter_add(&w->counters.mirrors_total, 1);
     counter_add(&w->counters.mirrors_open, 1);
-    h = to->foreign ? origin_without_secrets(x, &m->arena) : x->head;
+    h = to->foreign ? request_without_secrets(x, &m->arena) : x->head;
     m->request = child_begin(x, CHILD_MIRROR, to, &h, &m->response);
 }
 
@@ -266,7 +266,7 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
         (x->route.has_node_key && !same_service(now, x->route.service)))
         return false;
     *out = (struct child_destination){ .service = now, .subset = &now->subsets[subset] };
-    out->foreign = !secrets_may_copy(x->route.service, x->unedited->authority, now);
+    out->foreign = !secrets_may_copy(x->route.service, x->asked->authority, now);
     return true;
 }
 

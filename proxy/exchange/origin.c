@@ -3,7 +3,7 @@
 
 #include <gossamer/corporate.h>
 
-#include "proxy/agents/models/llm.h"
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -196,24 +196,6 @@ origin_logs_in(const struct head *h)
     return false;
 }
 
-/* The credentials are removed from the request as it was before the routing rule edited it. The
- * rule is then applied again, because it may have copied a credential to another place, such as
- * another header. */
-struct head
-origin_without_secrets(const struct exchange *x, struct gs_arena *arena)
-{
-    struct exchange_route route = x->route;
-    struct head h = x->unedited ? *x->unedited : x->head;
-
-    route.foreign = true;
-    if (x->unedited && !rule_edit_request(&route, &h, arena))
-        h.path = GS_SLICE("/");
-    secrets_remove(&h, arena);
-    if (x->llm || x->call || x->failover)
-        llm_ask_uncompressed(&h);
-    return h;
-}
-
 static bool
 chooses_account(struct gs_slice header)
 {
@@ -329,7 +311,7 @@ add_query(struct head *h, struct gs_slice query, struct gs_arena *arena)
 }
 
 static void
-address_corporate_proxy(struct exchange *x, struct head *h)
+address_corporate_proxy(const struct exchange *x, struct head *h, struct gs_arena *arena)
 {
     const char *authorization = x->worker->opts->corporate->http.authorization;
     struct gs_slice to = gs_slice_str(x->attempt.proxied_to);
@@ -337,17 +319,16 @@ address_corporate_proxy(struct exchange *x, struct head *h)
                                         gs_slice_str(authorization) };
 
     to.len -= gs_slice_ends(to, GS_SLICE(":80")) ? 3 : 0;
-    prefix_path(h, gs_slice_str(gs_arena_printf(&x->arena, "http://%.*s", GS_SLICE_FMT(to))),
-                &x->arena);
+    prefix_path(h, gs_slice_str(gs_arena_printf(arena, "http://%.*s", GS_SLICE_FMT(to))), arena);
     if (authorization && !secrets_are_echoed(h))
-        rule_edit_headers(h, h, &(struct header_edits){ .set = &login, .set_count = 1 }, &x->arena);
+        rule_edit_headers(h, h, &(struct header_edits){ .set = &login, .set_count = 1 }, arena);
 }
 
 /* OpenTelemetry adds `baggage` to every request, and it names the application's users. A provider
  * of models does not need those names. But the header stays in a signed request, because the
  * signature may cover it. */
 static void
-remove_baggage(struct exchange *x, struct head *h)
+remove_baggage(const struct exchange *x, struct head *h, struct gs_arena *arena)
 {
     const struct gs_slice name = GS_SLICE("baggage");
     bool is_for_model;
@@ -356,40 +337,31 @@ remove_baggage(struct exchange *x, struct head *h)
         return;
     is_for_model = x->route.account || x->route.counts_tokens || x->llm || x->failover;
     if (is_for_model && head_find(h, name) && !llm_is_signed(h))
-        rule_edit_headers(h, &x->head, &(struct header_edits){ &name, .removed_count = 1 },
-                          &x->arena);
+        rule_edit_headers(h, &x->head, &(struct header_edits){ &name, .removed_count = 1 }, arena);
 }
 
-const struct head *
-origin_head(struct exchange *x)
+void
+origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena)
 {
     const struct origin *o = x->attempt.endpoint->origin;
-    struct head *h = gs_arena_alloc(&x->arena, sizeof(*h));
 
-    *h = o->is_foreign ? origin_without_secrets(x, &x->arena) : x->head;
     if (o->authority.len > 0)
         h->authority = o->authority;
-    remove_baggage(x, h);
+    remove_baggage(x, h, arena);
     x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h) &&
                          (o->base_path.len == 0 || !may_leave_base_path(h->path));
     if (x->attempt.has_key && replaces_key(o))
-        secrets_remove_provider_key(h, &x->arena);
+        secrets_remove_provider_key(h, arena);
     if (x->attempt.has_key)
         rule_edit_headers(h, &x->head,
                           &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
-                          &x->arena);
-    /* Ask for an uncompressed response even if the request is signed. The node has to read the
-     * response, because an error may quote the API key that the node has added, and because a token
-     * budget needs the number of tokens in the response. */
-    if (x->attempt.has_key && (x->failover || x->route.counts_tokens))
-        llm_ask_uncompressed(h);
+                          arena);
     if (o->base_path.len > 0)
-        prefix_path(h, o->base_path, &x->arena);
+        prefix_path(h, o->base_path, arena);
     if (o->query.len > 0 && h->path.ptr[0] != '*')
-        add_query(h, o->query, &x->arena);
+        add_query(h, o->query, arena);
     if (x->attempt.proxied_to)
-        address_corporate_proxy(x, h);
-    return h;
+        address_corporate_proxy(x, h, arena);
 }
 
 struct gs_slice
@@ -477,9 +449,7 @@ origin_fix_location(struct exchange *x, struct head *response)
 {
     const struct field *f = head_find(response, GS_SLICE("location"));
     struct origin_url u = origin_url(x);
-    struct gs_slice called = x->route.called.len > 0 ? x->route.called
-                             : x->unedited           ? x->unedited->authority
-                                                     : x->head.authority;
+    struct gs_slice called = x->route.called.len > 0 ? x->route.called : x->asked->authority;
     struct gs_slice rest = f ? f->value : GS_SLICE_NONE;
 
     if (rest.len > 0 && origin_take_url(&u, &rest))

@@ -10,12 +10,9 @@ const struct dial_target *origin_target(struct exchange *x);
 /* Does the request authenticate its whole connection, as NTLM and Negotiate do (RFC 4559)? If so,
  * no other caller may get that connection. */
 bool origin_logs_in(const struct head *h);
-/* Returns the request without the caller's credentials, for a recipient that they are not meant
- * for. Call it only while x->root is pinned. */
-struct head origin_without_secrets(const struct exchange *x, struct gs_arena *arena);
-/* Returns the request as it is sent to the attempt's external server, with that server's Host and
- * with the credentials that are meant for that server. */
-const struct head *origin_head(struct exchange *x);
+/* For request.c: gives h the Host and the base path of the attempt's external server, and the key
+ * that is configured for it. Sets x->attempt.has_key. Afterwards h refers to `arena`. */
+void origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena);
 /* Returns the API keys that the node has added to this attempt's request, each followed by a
  * newline. The result is in the arena. */
 struct gs_slice origin_keys(struct exchange *x);

@@ -1,13 +1,11 @@
 /* retries.c - finds the endpoints that a retry may use and how far a failed attempt had come,
  * and counts the retry against its limits. A retry stays in the subset that the rule has chosen,
  * but moves to the newest snapshot, so that it sees the current endpoints. */
-#include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/model_names.h"
-#include "proxy/authz/end_user.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hold.h"
-#include "proxy/route/rule.h"
+#include "proxy/exchange/request.h"
 
 /* Returns the exchange's subset in the newest snapshot, and sets *service. Returns NULL if the
  * exchange should keep the subset that it has. A retry changes to another subset in one case only:
@@ -75,7 +73,7 @@ retries_use_newest(struct exchange *x)
 }
 
 /* Moves the exchange to another backend of its rule. Each backend may have its own edits of request
- * headers, so the rule is then applied again to the unedited request. */
+ * headers, so the request may have to be built again. */
 void
 retries_use_backend(struct exchange *x, const struct route_backend *b,
                     const struct service *service, const struct subset *subset)
@@ -85,18 +83,8 @@ retries_use_backend(struct exchange *x, const struct route_backend *b,
 
     x->route.backend = b;
     use_subset(x, service, subset);
-    if (!edits_differ)
-        return;
-    if (x->user)
-        end_user_restore(x);
-    if (!x->unedited)
-        x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(x->head)), &x->head, sizeof(x->head));
-    x->head = *x->unedited;
-    /* This cannot fail, because the same path was rewritten before. */
-    (void)!rule_edit_request(&x->route, &x->head, &x->arena);
-    if (!llm_is_signed(&x->head))
-        llm_ask_uncompressed(&x->head);
-    exchange_charge(x);
+    if (edits_differ)
+        (void)request_use_route(x);
 }
 
 void

@@ -157,28 +157,22 @@ can_keep_body(const struct exchange *x)
                             : h->has_length && h->length <= REPLAY_BYTES_MAX;
 }
 
-const struct head *
-placement_on_send(struct exchange *x, const struct head *h)
+struct field
+placement_on_send(struct exchange *x, struct gs_arena *arena)
 {
+    const struct head *h = &x->head;
     struct claim *c = &x->placement->claim;
     /* The claim must not take the head over a limit that the request itself has kept. */
     bool has_room = h->count < HEAD_FIELDS_USUAL && head_list_bytes(h) < HEAD_BYTES_MAX / 2;
-    char text[CLAIM_TEXT];
-    struct head *copy;
 
     c->is_movable = c->is_movable && has_room && can_keep_body(x);
     x->body.is_needed = (x->prompt && x->body.is_needed) || c->is_movable;
     c->id = has_room ? c->id : 0;
     if (!has_room || (c->id == 0 && c->prefix.count + c->wait_s == 0))
-        return h;
-    copy = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), h, sizeof(*h));
-    copy->fields = gs_arena_alloc(&x->arena, (h->count + 1) * sizeof(*h->fields));
-    memcpy(copy->fields, h->fields, h->count * sizeof(*h->fields));
-    copy->fields[copy->count++] =
-        (struct field){ .name = GS_SLICE(CLAIM_FIELD),
-                        .value = gs_arena_copy(&x->arena, claim_text(c, text)),
-                        .id = FIELD_GOSSAMER };
-    return copy;
+        return (struct field){ .id = FIELD_OTHER };
+    return (struct field){ .name = GS_SLICE(CLAIM_FIELD),
+                           .value = claim_text(c, gs_arena_bytes(arena, CLAIM_TEXT)),
+                           .id = FIELD_GOSSAMER };
 }
 
 void

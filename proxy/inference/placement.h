@@ -66,8 +66,9 @@ bool wait_needs_slot(const struct exchange *x, const struct endpoint *e);
 /* Call it before an endpoint is chosen. Returns false if the request is held for its body;
  * start() is then called. */
 bool placement_prepare(struct exchange *x, const struct placement_actions *actions);
-/* Adds the claim to a request that goes to another node. Returns h or a copy of it. */
-const struct head *placement_on_send(struct exchange *x, const struct head *h);
+/* Returns the header with the claim, for a request that goes to another node. Its name is empty if
+ * the request needs none. */
+struct field placement_on_send(struct exchange *x, struct gs_arena *arena);
 void placement_on_attempt_end(struct exchange *x, enum reason r); /* may be called twice */
 
 /* ---- models.c ---- */

@@ -28,10 +28,9 @@ static void
 run(struct sink *s, struct gs_slice body, size_t piece)
 {
     static const struct side_ops ops = { .data = on_data, .end = on_end };
-    const struct head *h =
-        &(struct head){ .path = body.len % 2 ? GS_SLICE("/completions") : GS_SLICE("/"),
-                        .framing = FRAMING_LENGTH,
-                        .length = body.len };
+    struct head h = { .path = body.len % 2 ? GS_SLICE("/completions") : GS_SLICE("/"),
+                      .framing = FRAMING_LENGTH,
+                      .length = body.len };
     const struct origin target = { .models = GS_SLICE("a\0a-longer-name\0*\0b\0"),
                                    .header_count = 1 };
     struct gs_arena arena;
@@ -44,7 +43,7 @@ run(struct sink *s, struct gs_slice body, size_t piece)
     for (size_t at = 0; at < body.len; at += piece)
         side_data(side, gs_slice(body.ptr + at, piece));
     side_end(side);
-    GS_ASSERT(s->got.len == h->length);
+    GS_ASSERT(s->got.len == h.length);
     gs_arena_fini(&arena);
 }
 

@@ -216,8 +216,7 @@ a_renamed_body_may_end_with_trailers_or_a_reset(void **state)
     (void)state;
     gs_arena_init(&arena, NULL, 0, 1024);
     for (int resets = 0; resets < 2; resets++) {
-        const struct head *h =
-            &(struct head){ .path = GS_SLICE("/completions"), .framing = FRAMING_CHUNKED };
+        struct head h = { .path = GS_SLICE("/completions"), .framing = FRAMING_CHUNKED };
         struct side *s = model_names_wrap(model_names_new(&target, &h, &arena), &upstream);
 
         gs_buf_init(&sent, 100);

@@ -209,7 +209,7 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
     struct worker *w = x->worker;
     struct caller from = caller_for_limits(p.from, &x->route.source);
     struct host_target called = find_called(w, p);
-    struct head h = *(x->unedited ?: &x->head);
+    struct head h = *x->asked;
     struct rate_request q = { .from = &from,
                               .routes = called.routes,
                               .head = &h,

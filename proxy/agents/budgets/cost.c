@@ -120,7 +120,7 @@ add_square(struct stat_model *m, enum stat_square which, uint64_t n)
 static const char *
 user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
 {
-    return per_value_name(x->unedited ?: &x->head, GS_SLICE("baggage"), GS_SLICE("user.id"), out)
+    return per_value_name(x->asked, GS_SLICE("baggage"), GS_SLICE("user.id"), out)
                ?: x->route.account;
 }
 

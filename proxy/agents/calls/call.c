@@ -11,7 +11,7 @@
 #include "proxy/agents/calls/cards.h"
 #include "proxy/agents/calls/siblings.h"
 #include "proxy/agents/calls/tools.h"
-#include "proxy/agents/models/llm.h"
+#include "proxy/exchange/request.h"
 
 /* While a task's state stays the same, a stream updates its handle at most this often. */
 #define RECORD_MS 1000
@@ -102,7 +102,7 @@ static void
 begin(struct exchange *x, const struct protocol_request *r)
 {
     const struct service *called = called_service(x);
-    struct gs_slice host = x->unedited ? x->unedited->authority : x->head.authority;
+    struct gs_slice host = x->asked->authority;
     struct agent_call *c = gs_arena_zalloc(&x->arena, sizeof(*c));
 
     x->call = c;
@@ -167,8 +167,8 @@ call_on_request(struct exchange *x)
         return;
     begin(x, has_route ? &r : &unread);
     x->call->is_only_suspected = !has_route && !may_be_rpc(x, is_a2a);
-    if (!x->call->request.is_doubtful && !llm_is_signed(&x->head))
-        llm_ask_uncompressed(&x->head);
+    if (!x->call->request.is_doubtful)
+        request_wish(x, REQUEST_UNCOMPRESSED);
 }
 
 void

@@ -16,9 +16,9 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/agents/calls/mcp_list.h"
-#include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/body.h"
+#include "proxy/exchange/request.h"
 
 /* The limit for a filtered list. It can exceed the original, because its cacheScope is replaced
  * with "private". */
@@ -488,7 +488,7 @@ mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb 
                                          .conn = conn,
                                          .accepts = accepts,
                                          .probe = probe };
-    struct head *h = &x->head;
+    const struct head *h = &x->head;
     bool of_models = (authz_restricts_body(g) & READS_MODEL) && model_read_is_list(h);
     bool is_asked = of_models || mcp_list_is_method(h->mcp && !h->mcp->is_ignored
                                                         ? h->mcp->values[MCP_METHOD]
@@ -499,7 +499,7 @@ mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb 
                        !(authz_restricts_body(g) & READS_MCP)))
         return;
     if (is_asked || gs_slice_contains(head_value(h, GS_SLICE("accept")), "text/event-stream"))
-        llm_ask_uncompressed(h);
+        request_wish(x, REQUEST_UNCOMPRESSED_IF_SIGNED);
     /* On a retry, the filter is already in place. */
     if (x->downstream->ops != &ops) {
         f = gs_arena_alloc(&x->arena, sizeof(*f));

@@ -9,6 +9,7 @@
 #include "proxy/agents/read/blame.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/request.h"
 
 #define PROMPT_BYTES 256
 #define ERROR_BYTES 2048
@@ -93,13 +94,13 @@ is_json(const struct head *response)
 void
 llm_on_request(struct exchange *x)
 {
-    struct head *h = &x->head;
+    const struct head *h = &x->head;
     enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
 
     /* If a budget counts the tokens, ask for an uncompressed response whatever the path is, because
      * a caller could disguise the path of a model call. */
-    if (x->route.counts_tokens && !llm_is_signed(h))
-        llm_ask_uncompressed(h);
+    if (x->route.counts_tokens)
+        request_wish(x, REQUEST_UNCOMPRESSED);
     if (path == LLM_PATH_OTHER)
         return;
     if (path != LLM_PATH_MODEL &&
@@ -113,8 +114,7 @@ llm_on_request(struct exchange *x)
                        (x->route.counts_tokens && path != LLM_PATH_NO_PROMPT &&
                         !gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/images/edits")));
     x->llm->has_no_prompt = path == LLM_PATH_NO_PROMPT;
-    if (!llm_is_signed(h))
-        llm_ask_uncompressed(h);
+    request_wish(x, REQUEST_UNCOMPRESSED);
 }
 
 /* Does the body look like a prompt? It does if its first bytes have two different keys from the

@@ -13,11 +13,9 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 
-#define ASKED_BYTES_MAX 64
-
-struct prompt { /* in the arena of the exchange */
-    struct prompt_facts facts;
-    bool is_asking; /* the node has added include_usage to the kept body */
+struct prompt {                      /* in the arena of the exchange */
+    struct body_edit asks_for_usage; /* x->body.edit points to it, unless an endpoint rejects it */
+    uint64_t model;                  /* a hash of the model's name */
     /* The hash of the endpoint that has just responded to include_usage with 400 or 422, or 0. */
     uint64_t rejected_by;
 };
@@ -93,10 +91,8 @@ read_and_admit(struct exchange *x, const struct follow_up_actions *actions)
     enum reason r = REASON_NONE;
 
     if (f.asked.len > 0 && may_change(&x->head)) {
-        GS_ASSERT(f.asked.len <= ASKED_BYTES_MAX);
         x->prompt = gs_arena_alloc(&x->arena, sizeof(*x->prompt));
-        *x->prompt = (struct prompt){ f };
-        x->body.kept.max += ASKED_BYTES_MAX;
+        *x->prompt = (struct prompt){ { f.at, f.unasked.len, f.asked }, f.model };
     }
     if (x->model && model_read_is_hidden(&x->head))
         r = REASON_NEEDS_HTTP;
@@ -147,7 +143,7 @@ prompt_start(struct exchange *x, const struct follow_up_actions *actions)
 static uint64_t
 key_of(const struct exchange *x)
 {
-    const uint64_t parts[] = { x->attempt.endpoint->hash, x->prompt->facts.model };
+    const uint64_t parts[] = { x->attempt.endpoint->hash, x->prompt->model };
 
     return gs_hash(parts, sizeof(parts), x->worker->opts->seed);
 }
@@ -176,24 +172,10 @@ void
 prompt_prepare(struct exchange *x)
 {
     struct prompt *p = x->prompt;
-    struct gs_buf *body = &x->body.kept;
     bool asks = p->rejected_by != x->attempt.endpoint->hash && !is_known_to_reject(x);
-    struct gs_slice from = asks ? p->facts.unasked : p->facts.asked;
-    struct gs_slice to = asks ? p->facts.asked : p->facts.unasked;
-    size_t at = p->facts.at;
 
     x->body.is_needed = asks && *acceptance_of(x, key_of(x)) != key_of(x);
-    if (asks == p->is_asking || !GS_HOLDS(gs_buf_reserve(body, to.len) != NULL))
-        return;
-    GS_ASSERT(at + from.len <= body->len);
-    memmove(body->ptr + at + to.len, body->ptr + at + from.len, body->len - at - from.len);
-    memcpy(body->ptr + at, to.ptr, to.len);
-    body->len = body->len + to.len - from.len;
-    p->is_asking = asks;
-    x->head.length = x->head.has_length ? body->len : x->head.length;
-    if (x->unedited)
-        x->unedited->length = x->head.length;
-    exchange_charge(x);
+    x->body.edit = asks ? &p->asks_for_usage : NULL;
 }
 
 /* Any 400 or 422 counts as a rejection, because servers word this error in many ways, and some do
@@ -202,7 +184,7 @@ prompt_prepare(struct exchange *x)
 bool
 prompt_is_rejected(struct exchange *x, const struct head *h)
 {
-    if (!x->prompt->is_asking || (h->status != 400 && h->status != 422))
+    if (!x->body.edit || (h->status != 400 && h->status != 422))
         return false;
     if (x->body.state != BODY_KEPT || x->prompt->rejected_by == x->attempt.endpoint->hash)
         return false;
@@ -227,5 +209,5 @@ prompt_on_response(struct exchange *x, const struct head *h)
         *item_of(x, key_of(x)) = key_of(x) >> 32 << 32 | (uint32_t)until_s;
         counter_add(&x->worker->counters.llm_usage_rejected, 1);
     }
-    return x->prompt->is_asking;
+    return x->body.edit != NULL;
 }

@@ -17,8 +17,8 @@
 void prompt_start(struct exchange *x, const struct follow_up_actions *actions);
 
 /* The functions below require x->prompt. */
-/* Call it each time before the request is sent. It adds include_usage to the kept body, or removes
- * it again for an endpoint that rejects it, and corrects the length in the head. */
+/* Call it each time before the request is sent. It decides whether this endpoint gets
+ * include_usage, which it does unless it has rejected that field. */
 void prompt_prepare(struct exchange *x);
 /* Call it with each final response. Returns true if the endpoint may have rejected include_usage.
  * The request must then be sent again, and will not have that field. */

@@ -17,6 +17,7 @@
 #include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/unframe.h"
+#include "proxy/exchange/request.h"
 #include "proxy/route/rate.h"
 
 struct model_socket { /* in the arena of the exchange */
@@ -48,16 +49,6 @@ struct model_socket { /* in the arena of the exchange */
 
 /* ---- the handshake ---- */
 
-/* Removes the caller's offer of compression, so that the node can read the provider's messages. */
-static void
-drop_extensions(struct head *h)
-{
-    for (size_t i = 0; h && i < h->count; i++) {
-        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("sec-websocket-extensions")))
-            h->fields[i].dropped = true;
-    }
-}
-
 void
 socket_on_request(struct exchange *x)
 {
@@ -72,8 +63,7 @@ socket_on_request(struct exchange *x)
     s->created_ns = x->time.started_ns;
     s->parties = billing_keep_parties(x);
     s->was_limited = billing_find_parties(x->worker, s->parties) == PARTIES_LIMITED;
-    drop_extensions(&x->head);
-    drop_extensions(x->unedited);
+    request_wish(x, REQUEST_NO_EXTENSIONS); /* so that the node can read the provider's messages */
     exchange_charge(x);
 }
 

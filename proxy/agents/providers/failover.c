@@ -14,6 +14,7 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/exchange/request.h"
 
 /* hash_caller() distinguishes the clients of one caller by headers such as User-Agent, but only
  * into this many kinds. Otherwise a caller could fill the table of silence.h by changing those
@@ -97,7 +98,7 @@ hash_caller(const struct exchange *x)
 void
 failover_begin(struct exchange *x, const struct failover_actions *actions)
 {
-    struct head *h = &x->head;
+    const struct head *h = &x->head;
 
     if (!exchange_is_balanced(x) || x->affinity.session)
         return;
@@ -107,8 +108,7 @@ failover_begin(struct exchange *x, const struct failover_actions *actions)
     x->failover->actions = actions;
     if (x->route.subset->count > 1 && !h->idempotent)
         x->failover->caller = hash_caller(x);
-    if (!x->llm && !llm_is_signed(h))
-        llm_ask_uncompressed(h);
+    request_wish(x, REQUEST_UNCOMPRESSED);
 }
 
 /* ---- silent targets ---- */

@@ -364,26 +364,24 @@ is_declared_json(const struct head *h)
 /* A body with a length gets room for longer names only if it is declared as JSON, because the
  * spaces that fill the room would damage any other body. */
 struct model_names *
-model_names_new(const struct origin *target, const struct head **h, struct gs_arena *arena)
+model_names_new(const struct origin *target, struct head *h, struct gs_arena *arena)
 {
-    bool is_json = is_declared_json(*h);
+    bool is_json = is_declared_json(h);
     struct gs_slice models = target->models, from, to;
-    struct head *longer;
     struct model_names *r;
 
-    if (!head_has_body(*h) || !model_names_can_read(*h))
+    if (!head_has_body(h) || !model_names_can_read(h))
         return NULL;
     r = gs_arena_alloc(arena, sizeof(*r));
     *r = (struct model_names){ .side.ops = &ops,
                                .models = gs_arena_copy(arena, models),
-                               .is_padded = (*h)->framing == FRAMING_LENGTH,
+                               .is_padded = h->framing == FRAMING_LENGTH,
                                .body = is_json ? BODY_JSON : BODY_NEW };
     while ((is_json || !r->is_padded) && gs_slice_cut(&models, '\0', &from) &&
            gs_slice_cut(&models, '\0', &to))
         r->padding = NAMES_MAX * to.len > r->padding ? NAMES_MAX * to.len : r->padding;
     r->longest = r->padding;
-    *h = longer = memcpy(gs_arena_alloc(arena, sizeof(*longer)), *h, sizeof(*longer));
-    longer->length += r->is_padded ? r->padding : 0;
+    h->length += r->is_padded ? r->padding : 0;
     return r;
 }
 

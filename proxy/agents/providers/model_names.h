@@ -16,10 +16,10 @@ struct model_names;
 struct gs_slice model_names_map(struct gs_slice models, struct gs_slice name);
 /* Returns false if the body is compressed, or is in a character set other than UTF-8. */
 bool model_names_can_read(const struct head *h);
-/* Prepares to replace the model names in a request, and sets *h to a copy of the head with the new
- * length. Returns NULL if the request has no body that can be changed. No header exempts a body
+/* Prepares to replace the model names in a request, and gives h the new length.
+ * Returns NULL if the request has no body that can be changed. No header exempts a body
  * from the replacement, not even a signature, because a caller can add any header. */
-struct model_names *model_names_new(const struct origin *target, const struct head **h,
+struct model_names *model_names_new(const struct origin *target, struct head *h,
                                     struct gs_arena *arena);
 /* Returns the side that gets the request instead of `upstream`. */
 struct side *model_names_wrap(struct model_names *r, struct side *upstream);

@@ -7,7 +7,6 @@
 
 #include <gossamer/limits/inference.h>
 
-#include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/model_list.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/body.h"
@@ -203,16 +202,12 @@ ask(struct exchange *x, struct part *p)
     const struct child_destination to = { .service = x->route.service,
                                           .subset = x->route.subset,
                                           .only = p->target };
-    struct head h = x->head;
     struct side *request;
 
-    head_keep(&h, &x->arena);
-    if (!llm_is_signed(&h))
-        llm_ask_uncompressed(&h);
     /* Store a placeholder that is not NULL. The response may end before child_begin() returns, and
      * then p->request is set to NULL. */
     p->request = &p->response;
-    request = child_begin(x, CHILD_PART, &to, &h, &p->response);
+    request = child_begin(x, CHILD_PART, &to, &x->head, &p->response);
     p->request = p->request ? request : NULL;
     side_end(request);
 }

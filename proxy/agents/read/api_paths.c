@@ -69,15 +69,6 @@ llm_is_signed(const struct head *h)
            head_find(h, GS_SLICE("signature"));
 }
 
-void
-llm_ask_uncompressed(struct head *h)
-{
-    for (size_t i = 0; i < h->count; i++) {
-        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")))
-            h->fields[i].value = GS_SLICE("identity");
-    }
-}
-
 /* ---- how a call is billed ---- */
 
 /* How a POST is billed, by the end of its path. A path that is neither here nor in paths[] is

@@ -22,8 +22,6 @@ enum llm_path llm_path_of(struct gs_slice path); /* `path` may include a query *
 /* Is the request signed? Then the node must not change it, because the signature may cover any
  * header. */
 bool llm_is_signed(const struct head *h);
-/* Sets Accept-Encoding to "identity", so that the node can read the response. */
-void llm_ask_uncompressed(struct head *h);
 
 enum billing {
     /* The values below BILLING_COUNTED are those of enum uncounted: calls whose cost the node

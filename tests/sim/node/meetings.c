@@ -202,6 +202,31 @@ lists_of_models_meet_the_memory_budget(struct mesh *m)
     end();
 }
 
+/* Given  two providers, a rule and a RequestAuthentication
+ * When   the node asks for the usage of a stream, and the first provider fails
+ * Then   the second one gets as long a body as the first, whatever its size */
+static void
+a_fallback_meets_claims_and_an_edited_body(struct mesh *m)
+{
+    static const char asked[] = ",\"stream_options\":{\"include_usage\":true}";
+
+    begin(m, PROVIDERS,
+          RULE("llm", TO("llm") ", timeout: 60s")
+              OBJECT("security.istio.io", "RequestAuthentication", "users",
+                     "targetRefs: [{ kind: Service, name: llm }], "
+                     "jwtRules: [{ issuer: i, jwksUri: 'http://0.test:1/' }]"));
+    a.response = (struct response){ 503, JSON, "{\"error\":{\"message\":\"overloaded\"}}" };
+    for (int bytes = 1; bytes <= 1000000; bytes *= 1000) {
+        char *prompt = padded("\"model\":\"m\",\"stream\":true", bytes);
+
+        expect(m, finish(m, send_to_llm(m, CHAT, JSON, prompt)) == 200);
+        expect(m,
+               a.last.length == strlen(prompt) + strlen(asked) && b.last.length == a.last.length);
+        gs_free(prompt);
+    }
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -216,5 +241,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_retry_meets_a_new_kind_of_service),
     SCENARIO(a_mirror_meets_a_target_that_leads_back),
     SCENARIO(lists_of_models_meet_the_memory_budget),
+    SCENARIO(a_fallback_meets_claims_and_an_edited_body),
     { NULL },
 };

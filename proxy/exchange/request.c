@@ -1,0 +1,161 @@
+/* request.c - builds x->head and the head of each attempt. It is the only file that writes x->head
+ * once the exchange has begun. Each edit writes a new array of fields and copies no text, so the
+ * head that it started from stays as it was. */
+#include "proxy/exchange/request.h"
+
+#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/read/api_paths.h"
+#include "proxy/authz/end_user.h"
+#include "proxy/exchange/body.h"
+#include "proxy/exchange/grpc_call.h"
+#include "proxy/exchange/origin.h"
+#include "proxy/route/rule.h"
+#include "proxy/route/secrets.h"
+
+/* ---- x->head ---- */
+
+static void
+keep_asked(struct exchange *x)
+{
+    if (x->asked == &x->head)
+        x->asked = memcpy(gs_arena_alloc(&x->arena, sizeof(x->head)), &x->head, sizeof(x->head));
+}
+
+static const struct authn_edits *
+claims_of(const struct exchange *x)
+{
+    return x->user ? x->user->claims : NULL;
+}
+
+static bool
+apply_rule(const struct exchange *x, const struct exchange_route *route, struct head *h,
+           struct gs_arena *arena)
+{
+    if (x->wishes & REQUEST_NO_UPGRADE)
+        h->upgrade = GS_SLICE_NONE;
+    return rule_edit_request(route, h, arena);
+}
+
+/* Only the first call for an exchange can fail, because each call rewrites the same path. */
+static bool
+build(struct exchange *x, const struct mcp_call *call)
+{
+    bool fits;
+
+    GS_ASSERT(x->root); /* which has the rule */
+    keep_asked(x);
+    x->head = *x->asked;
+    fits = apply_rule(x, &x->route, &x->head, &x->arena);
+    if (claims_of(x)) {
+        x->user->with_tokens = x->head;
+        authn_apply_edits(claims_of(x), &x->head, &x->arena);
+    }
+    x->head.mcp = call;
+    exchange_charge(x);
+    return fits;
+}
+
+bool
+request_use_route(struct exchange *x)
+{
+    return build(x, NULL);
+}
+
+void
+request_set_claims(struct exchange *x, const struct authn_edits *claims)
+{
+    if (x->user->claims == claims)
+        return;
+    x->user->claims = claims;
+    (void)build(x, x->head.mcp);
+}
+
+void
+request_set_call(struct exchange *x, const struct mcp_call *call)
+{
+    keep_asked(x);
+    x->head.mcp = call;
+}
+
+void
+request_drop_upgrade(struct exchange *x)
+{
+    request_wish(x, REQUEST_NO_UPGRADE);
+    (void)build(x, x->head.mcp);
+}
+
+/* ---- the heads that are sent ---- */
+
+/* Tokens and credentials are removed before the rule is applied, because the rule might copy one to
+ * another place, such as another header. They are removed once more afterwards, because the rule or
+ * a claim may have added one that is meant for the original recipient. */
+struct head
+request_without_secrets(const struct exchange *x, struct gs_arena *arena)
+{
+    struct exchange_route route = x->route;
+    struct head h = *x->asked;
+
+    route.foreign = true;
+    if (claims_of(x))
+        authn_apply_edits(claims_of(x), &h, arena);
+    if (!apply_rule(x, &route, &h, arena))
+        h.path = GS_SLICE("/");
+    if (claims_of(x))
+        authn_apply_edits(claims_of(x), &h, arena);
+    secrets_remove(&h, arena);
+    return h;
+}
+
+/* If the node has added an API key, it must read the response even if the request is signed: an
+ * error may quote that key, and a budget needs the tokens in the response. */
+static bool
+wants_uncompressed(const struct exchange *x, const struct head *h)
+{
+    if ((x->wishes & REQUEST_UNCOMPRESSED_IF_SIGNED) ||
+        (x->attempt.has_key && (x->failover || x->route.counts_tokens)))
+        return true;
+    return (x->wishes & REQUEST_UNCOMPRESSED) && !llm_is_signed(h);
+}
+
+static void
+edit_fields(const struct exchange *x, struct head *h, struct field claim, struct gs_arena *scratch)
+{
+    const struct field *from = h->fields, *end = from + h->count;
+    struct gs_slice timeout = grpc_call_timeout_left(x, scratch);
+    bool is_uncompressed = wants_uncompressed(x, h);
+
+    h->fields = gs_arena_alloc(scratch, (h->count + 1) * sizeof(*h->fields));
+    for (h->count = 0; from < end; from++) {
+        struct field *f = &h->fields[h->count++];
+
+        *f = *from;
+        if (is_uncompressed && gs_slice_eq_nocase(f->name, GS_SLICE("accept-encoding")))
+            f->value = GS_SLICE("identity");
+        else if (timeout.len > 0 && gs_slice_eq_nocase(f->name, GS_SLICE("grpc-timeout")))
+            f->value = timeout;
+        else if ((x->wishes & REQUEST_NO_EXTENSIONS) &&
+                 gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-extensions")))
+            h->count--;
+    }
+    if (claim.name.len > 0)
+        h->fields[h->count++] = claim;
+}
+
+struct request_of_attempt
+request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scratch)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+    struct request_of_attempt r = { o && o->is_foreign ? request_without_secrets(x, scratch)
+                                                       : x->head };
+
+    if (o)
+        origin_edit(x, &r.head, scratch);
+    edit_fields(x, &r.head, claim, scratch);
+    /* The length comes last. It follows from the caller's, and from this attempt's two edits of the
+     * body, so it cannot be that of an earlier attempt. */
+    if (x->body.edit && r.head.has_length)
+        r.head.length += x->body.edit->text.len - x->body.edit->removed_bytes;
+    if (o && o->models.len > 0)
+        r.names = model_names_new(o, &r.head, &x->arena);
+    return r;
+}
