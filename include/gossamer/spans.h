@@ -6,7 +6,7 @@
 
 struct proxy;
 
-#define SPAN_ATTRIBUTES_MAX 30
+#define SPAN_ATTRIBUTES_MAX 36
 #define SPANS_QUEUED_BYTES (4u << 20) /* about 4,000 spans; further ones are dropped and counted */
 
 enum span_kind { SPAN_INTERNAL = 1, SPAN_SERVER, SPAN_CLIENT }; /* as in OTLP */

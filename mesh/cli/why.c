@@ -21,18 +21,14 @@
 
 /* ---- slow requests and traces ---- */
 
-/* The parts of a request's latency, which are the members of "spent_ms" in its JSON. The dashboard
- * has the same texts. */
+/* The parts of a request's latency, which are the members of "spent_ms" in its JSON. */
 static const struct {
     const char *key, *word, *text;
 } parts[] = {
-    { "held", "waiting", "waiting before the first attempt" },
-    { "retried", "retries", "in attempts that were retried" },
-    { "paused", "pauses", "waiting between attempts" },
-    { "connect", "connect", "waiting for a connection" },
-    { "queued", "slot", "waiting for a slot of the instance" },
-    { "upload", "upload", "sending the request body" },
-    { "service", "service", "waiting for the answer" },
+    { "held", "waiting", "waiting before the first attempt" }, /* from nodes of version 0.4.0 */
+#define X(name, key, word, text) { key, word, text },
+#include <gossamer/phases.def>
+#undef X
 };
 
 static double

@@ -1,7 +1,7 @@
 /* agents.h - the hooks through which an exchange calls this folder, in the order in which a request
- * reaches them. An exchange can have two readers: x->llm for a call to a model (llm.h), and x->call
- * for a call of MCP or A2A (call.h). Most requests have neither, so the hooks are inline, and
- * usually only test a pointer. */
+ * reaches them, apart from the steps of proxy/exchange/steps.def. An exchange can have two readers:
+ * x->llm for a call to a model (llm.h), and x->call for a call of MCP or A2A (call.h). Most
+ * requests have neither, so the hooks are inline, and usually only test a pointer. */
 #pragma once
 
 #include "proxy/agents/budgets/billing.h"
@@ -23,20 +23,6 @@ agents_on_request(struct exchange *x)
         socket_on_request(x);
     if (!x->head.idempotent || protocol_may_have_route(x->head.path))
         call_on_request(x);
-}
-
-/* Starts the first attempt, now or once the body shows where the request belongs. */
-static inline void
-agents_start(struct exchange *x, const struct follow_up_actions *actions)
-{
-    const struct service *s = x->route.service;
-
-    if (x->llm || x->route.counts_tokens || s->kind == SERVICE_TARGETS || s->has_models)
-        prompt_start(x, actions);
-    else if (x->call)
-        follow_up_start(x, actions);
-    else
-        attempt_start(x);
 }
 
 /* Called when the endpoint of an attempt has been chosen. */
@@ -83,9 +69,9 @@ agents_on_body_end(struct exchange *x)
 /* Called for each head of a response, before anything else reads it. Returns true if follow_up.c
  * has taken the response over; the exchange must then ignore the head. */
 static inline bool
-agents_take_response(struct exchange *x, struct head *h, const struct follow_up_actions *actions)
+agents_take_response(struct exchange *x, struct head *h)
 {
-    return x->call && follow_up_takes(x, h, actions);
+    return x->call && follow_up_takes(x, h);
 }
 
 /* Called with the headers of a final response. Returns true if the request must be sent to the same

@@ -30,7 +30,6 @@
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
-#include "proxy/inference/placement.h"
 #include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* how much is logged of each text that a client chooses */
@@ -257,18 +256,18 @@ refuse_token(struct exchange *x, const struct endpoint *e, const struct authn_re
     exchange_cut(x, r->fault == JWT_AUDIENCE ? REASON_DENIED : REASON_BAD_TOKEN, why);
 }
 
-static void
+static struct step_result
 on_keys(struct exchange *x, enum hold_result result, void *unused)
 {
     /* The result does not matter, because after a timeout end_user_ask_keys() returns 0, and so the
      * request does not wait again. */
+    (void)x;
     (void)result;
     (void)unused;
-    attempt_continue(x);
+    return step_then(THEN_AGAIN);
 }
 
-/* Returns false if the exchange has failed, or waits for an issuer's keys. */
-static bool
+static struct step_result
 admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *from,
              struct authn_result *r)
 {
@@ -278,20 +277,23 @@ admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *
 
     end_user_verify(x, e->guard, &original, r);
     if (r->fault != JWT_VALID && (wait_ms = end_user_ask_keys(x, r)) > 0) {
-        hold_start(x, wait_ms, on_keys, NULL);
+        (void)hold_start(x, WAIT_KEYS, wait_ms, on_keys, NULL);
         gs_list_push_back(&x->worker->exchanges.keyless, &x->hold->link);
         if (!has_waited)
-            hold_report(x, HOLD_FOR_KEYS);
-    } else if (r->fault != JWT_VALID) {
-        refuse_token(x, e, r);
-    } else if (!end_user_edit(x, e->guard, r)) {
-        exchange_fail(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
-    } else {
-        authn_vouch(r, from);
-        x->user->metadata = r->is_for_login ? login_metadata(x, e->guard) : GS_SLICE_NONE;
-        return true;
+            hold_report(x, WAIT_KEYS);
+        return step_then(THEN_WAIT);
     }
-    return false;
+    if (r->fault != JWT_VALID) {
+        refuse_token(x, e, r);
+        return step_then(THEN_ENDED);
+    }
+    if (!end_user_edit(x, e->guard, r))
+        return step_refuse(REASON_HEAD_TOO_LARGE, "with the claims of its token");
+    if (has_waited)
+        hold_report(x, WAIT_NONE);
+    authn_vouch(r, from);
+    x->user->metadata = r->is_for_login ? login_metadata(x, e->guard) : GS_SLICE_NONE;
+    return step_then(THEN_NEXT);
 }
 
 /* Verifies the tokens of a request in flight again, because the policy has changed. *h gets the
@@ -307,7 +309,7 @@ review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source 
         refuse_token(x, e, r);
     r->count = r->fault == JWT_VALID ? r->count : 0;
     /* While the request waits for a slot or a connection, its head can still be edited. */
-    if ((x->hold || gs_fsm_is(&x->fsm, X_WAITING)) && !end_user_edit(x, e->guard, r)) {
+    if (x->step < STEP_SEND && x->root && !end_user_edit(x, e->guard, r)) {
         exchange_fail(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
         return false;
     }
@@ -373,33 +375,30 @@ depends_on_body(const struct exchange *x, const struct authz_guard *g,
            best.dry_run.by != worst.dry_run.by || best.audit != worst.audit;
 }
 
-static void
-on_body(struct exchange *x, enum hold_result result, void *reads)
+static struct step_result
+on_body(struct exchange *x, enum hold_result result, void *unused)
 {
-    if (result == HOLD_TIMED_OUT) {
-        exchange_fail(x, REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
-        return;
-    }
-    request_set_call(x, mcp_hold_read(x, &x->head, (unsigned)(uintptr_t)reads));
-    attempt_continue(x);
+    (void)x;
+    (void)unused;
+    return result == HOLD_TIMED_OUT ? step_refuse(REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED)
+                                    : step_then(THEN_AGAIN);
 }
 
-/* Sets x->head.mcp to the tool or model that the request calls. Returns false if the request is
- * held until its body has arrived. */
-static bool
+/* Sets x->head.mcp to the tool or model that the request calls, or waits for its body. */
+static struct step_result
 read_call(struct exchange *x, const struct authz_guard *g, const struct authz_source *from)
 {
     if (is_read(x, g))
-        return true;
+        return step_then(THEN_NEXT);
     request_set_call(x, &ignored_call);
     if (!depends_on_body(x, g, from, x->head))
-        return true;
+        return step_then(THEN_NEXT);
     if (upgrade_is_optional(x->head.upgrade))
         request_drop_upgrade(x);
-    if (mcp_hold_start(x, &x->head, g->reads_body, on_body, (void *)(uintptr_t)g->reads_body))
-        return false;
+    if (mcp_hold_lacks_body(x, &x->head, g->reads_body))
+        return mcp_hold_start(x, WAIT_GUARD_BODY, &x->head, g->reads_body, on_body);
     request_set_call(x, mcp_hold_read(x, &x->head, g->reads_body));
-    return true;
+    return step_then(THEN_NEXT);
 }
 
 /* Gives mcp_filter.c the current policy and the caller's tokens, to filter a list in the response.
@@ -422,21 +421,22 @@ find_policy(struct exchange *x, struct mcp_policy *out)
 
 /* ---- attempts, and open requests ---- */
 
-/* Returns true if the guard allows the attempt. It runs again after each hold, so it counts nothing
- * until the last hold is over. Tokens are verified first, because they may decide whether the body
- * matters. */
-static bool
-passes_guard(struct exchange *x, const struct endpoint *e)
+/* This runs again after each hold, so it counts nothing until the last hold is over. Tokens are
+ * verified first, because they may decide whether the body matters. */
+static struct step_result
+pass_guard(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
     struct authz_guard copy;
     const struct authz_guard *g = guard_of(x, e, &copy);
     struct authn_result tokens;
     struct authz_decision d;
+    struct step_result r;
 
-    if ((reads_tokens(g, &from) && !admit_tokens(x, e, &from, &tokens)) ||
-        (g->reads_body && !read_call(x, g, &from)))
-        return false;
+    if (reads_tokens(g, &from) && (r = admit_tokens(x, e, &from, &tokens)).then != THEN_NEXT)
+        return r;
+    if (g->reads_body && (r = read_call(x, g, &from)).then != THEN_NEXT)
+        return r;
     if (x->user && x->body.trailers)
         enforce_on_trailers(x, x->body.trailers);
     if (e->local && is_plaintext(x) && !e->guard->strict)
@@ -455,10 +455,10 @@ passes_guard(struct exchange *x, const struct endpoint *e)
     apply_verdict(x, e, &from, d.enforced);
     if (g->reads_body && d.enforced.result == AUTHZ_ALLOWED)
         mcp_filter_start(x, g, find_policy);
-    return d.enforced.result == AUTHZ_ALLOWED;
+    return step_then(d.enforced.result == AUTHZ_ALLOWED ? THEN_NEXT : THEN_ENDED);
 }
 
-bool
+struct step_result
 enforce_admit(struct exchange *x)
 {
     /* A held request was routed by an older snapshot, but the newest policy decides. */
@@ -468,17 +468,15 @@ enforce_admit(struct exchange *x)
 
     if (!e)
         e = x->attempt.endpoint;
-    if (e->excluded != EXCLUDE_NONE) { /* the endpoint was excluded after it had been chosen */
-        exchange_cut(x, REASON_EXCLUDED, NULL);
-        return false;
-    }
-    GS_ASSERT(!gs_list_linked(&x->attempt.admitted));
-    gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
+    if (e->excluded != EXCLUDE_NONE) /* the endpoint was excluded after it had been chosen */
+        return step_refuse(REASON_EXCLUDED, NULL);
+    if (!gs_list_linked(&x->attempt.admitted)) /* it is linked after a wait */
+        gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
     if (e->guard)
-        return passes_guard(x, e);
+        return pass_guard(x, e);
     if (e->local && is_plaintext(x))
         count_plaintext(x, e);
-    return true;
+    return step_then(THEN_NEXT);
 }
 
 static bool
@@ -512,25 +510,25 @@ enforce_may_admit_caller(const struct exchange *x, const struct endpoint *e)
 
 /* Admits the request only if the calling pod itself has been identified. A certificate for its
  * service account is not enough, because that may have been issued for another pod. */
-bool
+struct step_result
 enforce_admit_pod(struct exchange *x)
 {
     const struct endpoint *e = x->attempt.endpoint;
     struct worker *w = x->worker;
     const struct pod_caller *p;
-    char why[256];
 
     if (w->secure.trust->level != TRUST_ISSUED || (e->origin && !e->origin->is_target && !e->guard))
-        return true;
+        return step_then(THEN_NEXT);
     p = workload_table_pod(w->root->workloads, x->route.source.netns);
     if ((!p || p->pod->identity == POD_IDENTIFIED) && secure_principal(w, x->route.caller).len > 0)
-        return true;
-    (void)snprintf(why, sizeof(why),
-                   "SPIRE has issued no certificate for this pod; register its service account "
-                   "%.120s for this Node, and see gossamer check",
-                   worker_caller(w, x->route.caller)->account);
-    exchange_cut(x, REASON_DENIED, why);
-    return false;
+        return step_then(THEN_NEXT);
+    return step_refuse(
+        REASON_DENIED,
+        gs_arena_printf(
+            &x->arena,
+            "SPIRE has issued no certificate for this pod; register its service account "
+            "%.120s for this Node, and see gossamer check",
+            worker_caller(w, x->route.caller)->account));
 }
 
 void
@@ -565,9 +563,9 @@ decide_again(struct exchange *x, const struct endpoint *e)
         exchange_end_stream(x);
         return;
     }
-    /* A request that is being held needs no decision here, because enforce_admit() decides when the
-     * hold ends. The wait for a slot is an exception, because it comes after that function. */
-    if (!e || !e->guard || (x->hold && !wait_is_open(x)))
+    /* A request that still waits in STEP_GUARD needs no decision here, because that step runs
+     * again. */
+    if (!e || !e->guard || x->step <= STEP_GUARD)
         return;
     g = guard_of(x, e, &copy);
     gs_arena_init(&arena, NULL, 0, 2048);

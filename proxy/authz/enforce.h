@@ -8,12 +8,11 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/exchange.h"
 
-/* Call it for each attempt whose endpoint is a local instance, or outside the mesh. Returns false
- * if the exchange was refused, or is held (hold.h). */
-bool enforce_admit(struct exchange *x);
-/* Call it for each attempt whose caller is a local pod. Returns false if it has failed the
- * exchange, because the endpoint needs the pod's identity and the pod has no certificate. */
-bool enforce_admit_pod(struct exchange *x);
+/* STEP_GUARD, for each attempt whose endpoint is a local instance, or outside the mesh. */
+struct step_result enforce_admit(struct exchange *x);
+/* Call it for each attempt whose caller is a local pod. It refuses the request if
+ * the endpoint needs the pod's identity, and the pod has no certificate. */
+struct step_result enforce_admit_pod(struct exchange *x);
 /* Requires x->user. Drops the trailers that an instance could take for a token or a claim. */
 void enforce_on_trailers(struct exchange *x, struct head *t);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */

@@ -1,6 +1,6 @@
 /* attempt.c - sends a request to an endpoint, records the result for that endpoint, and retries.
  *
- *   start ─▶ endpoint ─▶ connection ─▶ request sent ─▶ response headers ─▶ to the client
+ *   PAUSE ─▶ endpoint ─▶ connection ─▶ request sent ─▶ response headers ─▶ to the client
  *              ▲             │               │             │
  *              │           failed     connection lost,   another node reports that the
  *              │             │        timeout, or        instance has not processed it
@@ -56,7 +56,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     struct side *upstream = a->upstream;
 
-    if (x->hold)
+    if (x->wait != WAIT_NONE)
         hold_cancel(x);
     stop_previews(x, r);
     agents_on_attempt_end(x, r);
@@ -175,20 +175,20 @@ open_with_own_head(struct exchange *x, struct upstream *conn)
     return r.names ? model_names_wrap(r.names, upstream) : upstream;
 }
 
-/* Sends the request on `conn`. That is NULL if the target is a service of the mesh (inner.h). */
-static void
-attempt_send(struct exchange *x, struct upstream *conn)
+struct step_result
+attempt_send(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
+    struct upstream *conn = a->connection; /* NULL if the target is a service of the mesh */
 
     if (!GS_HOLDS(x->body.state == BODY_KEPT)) {
         if (conn)
             upstream_stream_ended(conn);
         fail_exchange(x, REASON_OWN_FAULT);
-        return;
+        return step_then(THEN_ENDED);
     }
     if (a->endpoint->origin && conn && !admit_origin(x, conn))
-        return;
+        return step_then(THEN_ENDED);
     gs_fsm_move(&x->fsm, X_SENT);
     a->connected_ns = x->worker->loop->now_ns;
     /* A reused connection may turn out to be stale, and then the request is sent again. A new
@@ -205,7 +205,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
                                                  : open_upstream(x, conn, &x->head);
     if (x->head.is_connect) {
         tunnel_open(x, conn);
-        return;
+        return step_then(THEN_NEXT);
     }
     if (x->cell && (x->route.source.anonymous || leaves_unencrypted(x, conn)))
         stat_add(&x->cell->plaintext, 1);
@@ -214,60 +214,83 @@ attempt_send(struct exchange *x, struct upstream *conn)
     /* Reading from the client may have stopped while there was no connection. */
     if (!x->request_ended)
         side_resume(x->downstream);
+    return step_then(THEN_NEXT);
 }
 
-/* For a target that names a service of the mesh: sends the attempt there, or fails it with a DNS
- * error if the service is missing. Returns false if the name is an ordinary DNS host after all. */
-static bool
-send_to_service(struct exchange *x)
-{
-    enum inner_target found = x->head.is_connect ? INNER_NONE : inner_find(x);
+/* ---- the connection ---- */
 
-    x->attempt.proxied_to = NULL;
-    if (found == INNER_FOUND) {
-        attempt_send(x, NULL);
-    } else if (found == INNER_MISSING) {
-        x->worker->upstream.failure = "the mesh has no such service on this port";
-        attempt_failed(x, REASON_DNS);
-    }
-    return found != INNER_NONE;
-}
-
+/* Forgets the previous connection, because the request may be sent again within one attempt. */
 static void
-get_connection(struct exchange *x, enum pool_want want)
+reset_connection(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
-    struct upstream *conn = NULL;
-    enum reason r;
 
-    /* Stop reading the previous response, because this function also runs when a request is sent
-     * again on a new connection. */
+    if (x->wait != WAIT_NONE)
+        hold_cancel(x);
     stop_previews(x, REASON_NONE);
     a->upstream = NULL;
+    a->connection = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
-    a->held_for = HOLD_NONE;
-    a->is_corporate = a->is_charged = a->is_inner = false;
+    a->held_for = WAIT_NONE;
+    a->held_ns = 0;
+    a->is_corporate = a->is_charged = a->is_inner = a->needs_new_connection = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->upstream.pool, &a->waiter);
+}
+
+static struct step_result
+fail_attempt(struct exchange *x, enum reason r)
+{
+    attempt_failed(x, r);
+    return step_then(THEN_ENDED);
+}
+
+/* A target that is a service of the mesh needs no connection (inner.h). */
+static struct step_result
+use_service(struct exchange *x, enum inner_target found)
+{
+    x->attempt.proxied_to = NULL;
+    if (found == INNER_FOUND)
+        return step_then(THEN_NEXT);
+    x->worker->upstream.failure = "the mesh has no such service on this port";
+    return fail_attempt(x, REASON_DNS);
+}
+
+/* Neither wait of this step is a hold, because the attempt's timeout runs during both. They end in
+ * on_knocked() and on_ready(). */
+struct step_result
+attempt_connect(struct exchange *x)
+{
+    struct attempt *a = &x->attempt;
+    enum pool_want want = a->needs_new_connection ? POOL_NEW : connection_for(x);
+    enum inner_target found = INNER_NONE;
+    enum reason r = REASON_MISDIRECTED;
+
+    reset_connection(x);
     connection_describe(x, &a->waiter.options);
-    if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && send_to_service(x))
-        return;
-    if (x->root->cluster && !pod_path_prepare(x))
-        /* The attempt waits for a knock, which is a TCP handshake that tests NetworkPolicy
-         * (knock.h). on_knocked() then continues the attempt. */
-        return;
+    if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && !x->head.is_connect &&
+        (found = inner_find(x)) != INNER_NONE)
+        return use_service(x, found);
+    if (x->root->cluster && !pod_path_prepare(x)) {
+        hold_set_wait(x, WAIT_KNOCK);
+        return step_then(THEN_WAIT);
+    }
     if (x->head.is_connect)
         tunnel_prepare(x);
-    r = tunnel_suits_endpoint(x) ? pool_acquire(x->worker->upstream.pool, a->endpoint,
-                                                x->route.caller, want, &a->waiter, &conn)
-                                 : REASON_MISDIRECTED;
-    if (conn)
-        attempt_send(x, conn);
-    else if (r != REASON_NONE)
-        attempt_failed(x, r);
+    if (tunnel_suits_endpoint(x))
+        r = pool_acquire(x->worker->upstream.pool, a->endpoint, x->route.caller, want, &a->waiter,
+                         &a->connection);
+    if (a->connection)
+        return step_then(THEN_NEXT);
+    if (r != REASON_NONE)
+        return fail_attempt(x, r);
+    hold_set_wait(x, WAIT_CONNECTION);
+    return step_then(THEN_WAIT);
 }
+
+/* ---- the endpoint ---- */
 
 /* Returns the timeout of one attempt, or 0 if it has none. */
 static uint64_t
@@ -357,33 +380,36 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
                       : balance_pick(x->worker, s, tried, &x->attempt.trial);
 }
 
-static inline void
-admit_and_connect(struct exchange *x)
+struct step_result
+attempt_pick(struct exchange *x)
 {
-    const struct endpoint *e = x->attempt.endpoint;
+    const struct endpoint *e = x->route.only;
+    struct tried room;
 
-    if (x->route.source.netns != 0 && !enforce_admit_pod(x))
-        return;
-    if ((e->local || e->origin) && !enforce_admit(x))
-        return;
-    if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head)) {
-        exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
-        return;
-    }
-    if (x->placement && e->local && !wait_for_slot(x))
-        return;
-    get_connection(x, connection_for(x));
+    GS_ASSERT(x->attempt.trial.token == 0);
+    if (x->user)
+        request_set_claims(x, NULL);
+    if (x->route.service->has_serving || x->placement)
+        placement_on_pick(x);
+    if (!e)
+        e = choose_endpoint(x, exchange_tried(x, &room));
+    if (e && x->failover)
+        e = failover_pick(x, e);
+    if (!e)
+        return step_refuse(REASON_NO_ENDPOINT, details_of_subset(x));
+    x->attempt.picked = e;
+    return x->placement ? models_insist(x) : step_then(THEN_NEXT);
 }
 
-static void
-attempt_use(struct exchange *x, const struct endpoint *e)
+struct step_result
+attempt_use(struct exchange *x)
 {
+    const struct endpoint *e = x->attempt.picked;
+
     if (x->route.source.netns != 0)
         e = pod_path_avoid_denied(x, e);
-    if (e->origin && e->origin->serves.len > 0 && !(e = targets_insist(x, e))) {
-        exchange_fail(x, REASON_NO_MODEL, targets_why_none(x));
-        return;
-    }
+    if (e->origin && e->origin->serves.len > 0 && !(e = targets_insist(x, e)))
+        return step_refuse(REASON_NO_MODEL, targets_why_none(x));
     if (x->attempt.trial.token != 0)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
@@ -391,52 +417,25 @@ attempt_use(struct exchange *x, const struct endpoint *e)
     agents_on_attempt(x);
     if (x->trace)
         trace_on_attempt(x);
-    admit_and_connect(x);
+    if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head))
+        return step_refuse(REASON_DENIED,
+                           "this target maps models; send UTF-8 without compression");
+    return x->route.source.netns != 0 ? enforce_admit_pod(x) : step_then(THEN_NEXT);
 }
 
+/* The hold was a part of the attempt, as it is if the instance's node holds the request. But the
+ * endpoint's latency and timeout count only from now on. */
 void
-attempt_start(struct exchange *x)
-{
-    const struct endpoint *e = x->route.only;
-    const struct tried *tried = &x->retries.tried;
-    struct tried none;
-
-    GS_ASSERT(x->attempt.trial.token == 0);
-    if (x->user)
-        request_set_claims(x, NULL);
-    if ((x->route.service->has_serving || x->placement) &&
-        !placement_prepare(x, &attempt_placement_actions))
-        return;
-    if (exchange_retries(x) && exchange_retries(x)->same_endpoints) {
-        none = (struct tried){ .is_narrowed = tried->is_narrowed,
-                               .head = &x->head,
-                               .model = tried->model };
-        tried = &none;
-    }
-    if (!e)
-        e = choose_endpoint(x, tried);
-    if (e && x->failover)
-        e = failover_pick(x, e);
-    if (!e) {
-        exchange_fail(x, REASON_NO_ENDPOINT, details_of_subset(x));
-        return;
-    }
-    if (x->placement && (!(e = models_insist(x, e)) || auction_start(x, e, tried)))
-        return;
-    attempt_use(x, e);
-}
-
-static void
-attempt_connect(struct exchange *x)
+attempt_after_hold(struct exchange *x)
 {
     uint64_t started_ns = x->attempt.started_ns;
 
     await_response(x);
-    x->attempt.started_ns = started_ns; /* the wait is a part of the attempt, as it is remotely */
-    get_connection(x, connection_for(x));
+    x->attempt.resent_ns = x->attempt.started_ns;
+    x->attempt.started_ns = started_ns;
 }
 
-static void
+void
 attempt_restart_timer(struct exchange *x)
 {
     if (attempt_limit_ms(x) > 0)
@@ -445,7 +444,7 @@ attempt_restart_timer(struct exchange *x)
         gs_loop_disarm(x->worker->loop, &x->attempt.timer);
 }
 
-static void
+void
 attempt_move(struct exchange *x)
 {
     x->placement->moves++;
@@ -459,38 +458,13 @@ attempt_move(struct exchange *x)
         retries_undo_attempt(x);
     retries_use_newest(x);
     attempt_cancel(x, REASON_PEER_REFUSED);
-    attempt_start(x);
+    steps_restart(x, STEP_PICK);
 }
 
-static bool
-may_reach(const struct exchange *x, const struct endpoint *e)
+bool
+attempt_may_reach(const struct exchange *x, const struct endpoint *e)
 {
     return !pod_path_is_denied(x, e) && (!e->local || enforce_may_admit_caller(x, e));
-}
-
-const struct placement_actions attempt_placement_actions = {
-    .start = attempt_start,
-    .use = attempt_use,
-    .connect = attempt_connect,
-    .restart_timer = attempt_restart_timer,
-    .move = attempt_move,
-    .fail = exchange_fail,
-    .check = exchange_check,
-    .current_endpoint = enforce_current_endpoint,
-    .may_reach = may_reach,
-};
-
-void
-attempt_continue(struct exchange *x)
-{
-    if (retries_take_back(x)) {
-        attempt_cancel(x, REASON_MOVED);
-        attempt_start(x);
-        return;
-    }
-    gs_list_remove(&x->attempt.admitted);
-    await_response(x);
-    admit_and_connect(x);
 }
 
 /* ---- retries ---- */
@@ -536,21 +510,14 @@ decide(struct exchange *x, const struct failure *why)
     return d;
 }
 
-/* Starts the next attempt, after the pause that the retry policy asks for, if any. */
-static void
-pause_or_start(struct exchange *x)
+struct step_result
+attempt_pause(struct exchange *x)
 {
     const struct retry_policy *policy = exchange_retries(x);
-    struct gs_loop *loop = x->worker->loop;
-    uint64_t pause_ms =
-        policy ? retry_pause_ms(policy, x->retries.attempts, gs_rng_next(&loop->rng)) : 0;
+    struct gs_rng *rng = &x->worker->loop->rng;
+    uint64_t pause_ms = policy ? retry_pause_ms(policy, x->retries.attempts, gs_rng_next(rng)) : 0;
 
-    if (pause_ms == 0) {
-        attempt_start(x);
-        return;
-    }
-    gs_fsm_move(&x->fsm, X_PAUSED);
-    gs_loop_arm(loop, &x->attempt.timer, pause_ms);
+    return pause_ms > 0 ? hold_start(x, WAIT_PAUSE, pause_ms, NULL, NULL) : step_then(THEN_NEXT);
 }
 
 /* Sends the request again if the failure allows that. Returns false if it does not. */
@@ -580,7 +547,8 @@ retry(struct exchange *x, const struct failure *why)
         x->retries.resent++;
         x->result.details = NULL;
         counter_add(&w->counters.stale, 1);
-        get_connection(x, POOL_NEW);
+        x->attempt.needs_new_connection = true;
+        steps_restart(x, STEP_CONNECT);
         return true;
     case RETRY_OTHER:
         counter_add(&w->counters.retries[retries_cause(r)], 1);
@@ -599,7 +567,7 @@ retry(struct exchange *x, const struct failure *why)
         attempt_cancel(x, r == REASON_NONE ? x->attempt.grpc : r);
         x->result.status = 0;
         x->result.has_grpc_status = false;
-        pause_or_start(x);
+        steps_restart(x, STEP_PAUSE);
         return true;
     }
     return false;
@@ -628,7 +596,7 @@ reconnect(struct exchange *x)
     a->upstream = NULL;
     if (upstream)
         side_reset(upstream, REASON_CONNECT_TIMEOUT);
-    get_connection(x, connection_for(x));
+    steps_restart(x, STEP_CONNECT);
     return true;
 }
 
@@ -719,9 +687,6 @@ on_timer(struct gs_timer *t)
         result_trial_lasts(x);
     } else if (x->hold) {
         hold_end(x, HOLD_TIMED_OUT);
-    } else if (gs_fsm_is(&x->fsm, X_PAUSED)) {
-        retries_use_newest(x);
-        attempt_start(x);
     } else {
         attempt_failed(x, REASON_RESPONSE_TIMEOUT);
     }
@@ -886,7 +851,7 @@ resend(struct exchange *x)
         side_reset(upstream, REASON_MOVED);
     gs_list_remove(&x->attempt.link);
     await_response(x);
-    get_connection(x, connection_for(x));
+    steps_restart(x, STEP_CONNECT);
 }
 
 bool
@@ -897,6 +862,8 @@ attempt_response(struct exchange *x, const struct head *h)
     GS_ASSERT(gs_fsm_is(&x->fsm, X_SENT));
     if (head_is_interim(h))
         return false;
+    if (x->wait != WAIT_NONE) /* the instance's node has not reported the end of its wait */
+        hold_set_wait(x, WAIT_NONE);
     if (h->status == 101 && !upgrade_was_offered(x->head.upgrade, h->upgrade)) {
         x->worker->upstream.failure = "status 101 with a protocol that the request has not offered";
         attempt_failed(x, REASON_UPSTREAM_UPGRADE);
@@ -936,8 +903,10 @@ on_ready(struct pool_waiter *waiter, struct upstream *conn, enum reason why)
     struct exchange *x = GS_CONTAINER(waiter, struct exchange, attempt.waiter);
 
     GS_ASSERT(gs_fsm_is(&x->fsm, X_WAITING));
+    hold_set_wait(x, WAIT_NONE);
+    x->attempt.connection = conn;
     if (conn)
-        attempt_send(x, conn);
+        steps_resume(x, step_then(THEN_NEXT));
     else
         attempt_failed(x, why);
 }
@@ -950,11 +919,11 @@ on_knocked(struct knock_waiter *waiter, bool allowed)
     struct exchange *x = GS_CONTAINER(waiter, struct exchange, attempt.knock);
 
     if (allowed) {
-        get_connection(x, connection_for(x));
+        steps_restart(x, STEP_CONNECT);
     } else if (pod_path_may_try_other(x)) {
         x->retries.attempts--;
         attempt_cancel(x, REASON_NETWORK_POLICY);
-        attempt_start(x);
+        steps_restart(x, STEP_PICK);
     } else {
         fail_exchange(x, REASON_NETWORK_POLICY);
     }

@@ -1,21 +1,34 @@
 /* begin.c - starts an exchange. It copies the request's head, adds the request id and trace
- * headers, and applies the edits and injected faults of the rule. It also starts the exchanges that
- * the proxy responds to itself: refusals, CONNECT, and the responses that a rule defines. */
+ * headers, applies the edits of the rule, and then runs the steps of steps.def. It also starts the
+ * exchanges that the proxy responds to itself: refusals, CONNECT, and the responses that a rule
+ * defines. */
 #include "proxy/exchange/begin.h"
 
 #include "proxy/agents/agents.h"
 #include "proxy/agents/providers/failover.h"
+#include "proxy/authz/enforce.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
-#include "proxy/exchange/hold.h"
+#include "proxy/exchange/limits.h"
 #include "proxy/exchange/request.h"
 #include "proxy/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/trace.h"
 
-static const struct failover_actions failover_actions = {
-    attempt_fail_over, attempt_judge_status, attempt_cancel, exchange_fail, exchange_reply,
+const struct exchange_actions exchange_all_actions = {
+    .resume = steps_resume,
+    .restart = steps_restart,
+    .fail = exchange_fail,
+    .reply = exchange_reply,
+    .reply_json = exchange_reply_json,
+    .cancel = attempt_cancel,
+    .move = attempt_move,
+    .restart_timer = attempt_restart_timer,
+    .fail_over = attempt_fail_over,
+    .judge_status = attempt_judge_status,
+    .may_reach = attempt_may_reach,
+    .current_endpoint = enforce_current_endpoint,
 };
 
 /* Returns true if the caller has the name of the service that it calls. That happens when an
@@ -135,12 +148,9 @@ begin_egress(struct exchange *x)
     counter_add(&x->worker->counters.egress_open, 1);
 }
 
-struct exchange *
-exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
-                 const struct exchange_route *route)
+static void
+take_route(struct exchange *x, const struct exchange_route *route)
 {
-    struct exchange *x = exchange_new(w, downstream, h);
-
     x->route = *route;
     x->affinity.session = route->session;
     x->service_id = route->service->id;
@@ -155,7 +165,7 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         copy_head(x);
     }
     if (exchange_is_balanced(x))
-        retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
+        retry_earn(&worker_service(x->worker, x->service_id)->retry, x->worker->loop->now_ms);
     if (route->called.len > 0)
         x->route.called = gs_arena_copy(&x->arena, route->called);
     if (route->is_mirror || route->is_inner) /* it may outlive the snapshot of its parent */
@@ -164,59 +174,48 @@ exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
         request_wish(x, REQUEST_UNCOMPRESSED);
     if (route->subset->balance && exchange_is_balanced(x))
         affinity_on_request(x);
+}
+
+/* Does what needs the head as it has arrived, h, and finds out which features the request needs. It
+ * never waits. Returns false if the exchange has failed. */
+static bool
+prepare(struct exchange *x, const struct head *h)
+{
+    const struct exchange_route *route = &x->route;
+    struct worker *w = x->worker;
+
     if (request_route_edits(route) && !request_use_route(x)) {
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
-        return x;
+        return false;
     }
+    if (route->limits_query)
+        limits_keep(x, h);
     exchange_charge(x);
     if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
         !budget_admits(w, x->caller, x->stat, &x->alike)) {
         exchange_fail(x, REASON_MEMORY, NULL);
-        return x;
+        return false;
     }
-    if (route->service->has_serving && exchange_is_for_node(x) &&
-        !wait_on_request(x, h, &attempt_placement_actions))
-        return x;
+    if (route->service->has_serving && exchange_is_for_node(x) && !wait_on_request(x, h))
+        return false;
     if (h->is_grpc)
         grpc_call_begin(x);
     else
         agents_on_request(x);
     if (route->service->kind == SERVICE_TARGETS)
-        failover_begin(x, &failover_actions);
-    return x;
-}
-
-static void
-on_delay_over(struct exchange *x, enum hold_result result, void *arg)
-{
-    (void)result;
-    (void)arg;
-    if (exchange_is_balanced(x))
-        retries_use_newest(x);
-    exchange_start(x);
-}
-
-void
-exchange_proceed(struct exchange *x)
-{
-    struct rule_fault fault = rule_fault(x->route.rule, &x->worker->loop->rng);
-
-    x->result.fault = fault.status;
-    if (fault.delay_ms > 0)
-        hold_start(x, fault.delay_ms, on_delay_over, NULL);
-    else
-        exchange_start(x);
-    exchange_check(x);
+        failover_begin(x);
+    return true;
 }
 
 struct side *
 exchange_begin(struct worker *w, struct side *downstream, struct head *h,
                const struct exchange_route *route)
 {
-    struct exchange *x = exchange_prepare(w, downstream, h, route);
+    struct exchange *x = exchange_new(w, downstream, h);
 
-    if (gs_fsm_is(&x->fsm, X_WAITING))
-        exchange_proceed(x);
+    take_route(x, route);
+    if (prepare(x, h))
+        steps_begin(x);
     return &x->request;
 }
 

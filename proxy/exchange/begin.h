@@ -68,6 +68,9 @@ struct exchange_route { /* destination of a request */
     uint64_t session;
     /* The session or hash key that chose the backend, or 0 if the weights chose it. */
     uint64_t steered_by;
+    /* If the limits cannot be applied yet, this is how the request was routed; otherwise NULL. See
+     * limits.h. It is borrowed only while the exchange begins. */
+    const struct route_query *limits_query;
     /* What budgets have charged for the request, or NULL. The exchange settles the charge. */
     struct spending_charge *charge;
     /* If a budget counts per value of a header, such as a user id, this is the request's value
@@ -109,6 +112,14 @@ struct exchange_route { /* destination of a request */
     bool needs_entry; /* with `egress: deny`, the request needs a ServiceEntry */
     bool foreign;     /* the caller's credentials are meant for another service: secrets.h */
 };
+
+/* Does the rule send the request to another service than the one that was called? */
+static inline bool
+route_leads_elsewhere(const struct route_decision *d, const struct exchange_route *route)
+{
+    return d->rule && d->action == ROUTE_FORWARD && route->service != d->to.service;
+}
+
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,
                             const struct exchange_route *route);
 /* Starts an exchange with the application in a pod of this node, without any policy. */
@@ -126,6 +137,7 @@ struct side *exchange_connect(struct worker *w, struct side *downstream, struct 
 struct side *exchange_respond(struct worker *w, struct side *downstream, struct head *h,
                               const struct exchange_route *route);
 void exchange_pool_free(struct worker *w);
+extern const struct exchange_actions exchange_all_actions; /* for worker.exchanges */
 
 /* unhealthy.c */
 /* After a change of the snapshot from `previous` to w->root: retry the requests that wait for a

@@ -6,6 +6,7 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/agents/calls/follow_up.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/exchange.h"
 
 struct body_buffer { /* in the arena of the exchange */
@@ -35,6 +36,19 @@ exchange_charge(struct exchange *x)
         bytes = 0; /* the exchange is being freed */
     if (bytes != x->body.charged)
         gs_block_pool_charge(&x->worker->loop->blocks, &x->body.charged, bytes);
+}
+
+const struct prompt_facts *
+body_facts(struct exchange *x)
+{
+    struct prompt_facts facts;
+
+    GS_ASSERT(x->request_ended && x->body.state == BODY_KEPT);
+    if (!x->body.facts) {
+        facts = prompt_read(gs_buf_slice(&x->body.kept));
+        x->body.facts = memcpy(gs_arena_alloc(&x->arena, sizeof(facts)), &facts, sizeof(facts));
+    }
+    return x->body.facts;
 }
 
 void

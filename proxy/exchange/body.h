@@ -25,6 +25,9 @@ void body_keep(struct exchange *x, struct gs_slice bytes);
  * `all`, it ignores the room. The trailers and the end of the request follow, if they have
  * arrived. */
 void body_send(struct exchange *x, bool all);
+/* Returns what prompt_read() finds in the kept body, which must be complete. Up to three steps need
+ * that, so it is read only once. The result is valid as long as the body is kept. */
+const struct prompt_facts *body_facts(struct exchange *x);
 /* Frees the kept body, so the request cannot be sent again. */
 void body_drop(struct exchange *x, enum request_body why);
 /* Gives up keeping a body for a retry, because other traffic needs its memory. */

@@ -70,6 +70,8 @@ exchange_check(const struct exchange *x)
 
     GS_ASSERT(waiting == (x->attempt.waiter.queue || gs_list_linked(&x->attempt.knock.link)));
     GS_ASSERT(!sent || x->attempt.upstream);
+    GS_ASSERT(paused == (x->hold != NULL));
+    GS_ASSERT(sent || (waiting || paused) == (x->wait != WAIT_NONE)); /* each wait has a name */
     GS_ASSERT(!(waiting || sent || paused) || x->root); /* a retry needs the snapshot */
     GS_ASSERT(!(waiting || sent) || x->attempt.slot);
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING) || !x->root);
@@ -305,10 +307,8 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
     exchange_cut(x, GS_HOLDS(!gs_fsm_is(&x->fsm, X_RESPONDING)) ? r : REASON_OWN_FAULT, details);
 }
 
-/* Responds with 200 and this JSON document instead of the instance's refusal. If the document is
- * empty, it does nothing and returns false. */
-static bool
-respond_with_json(struct exchange *x, struct gs_slice json)
+bool
+exchange_reply_json(struct exchange *x, struct gs_slice json)
 {
     struct head h = { .status = 200,
                       .phrase = GS_SLICE("OK"),
@@ -534,9 +534,6 @@ static const struct side_ops request_ops = {
 
 /* ---- the response, from the upstream connection ---- */
 
-static const struct follow_up_actions follow_up_actions = { attempt_start, attempt_cancel,
-                                                            exchange_fail, respond_with_json };
-
 /* llama.cpp closes its connection right after each stream, although it announces keep-alive. The
  * next call would often be sent on that connection before the close has arrived, and a POST cannot
  * be repeated then. Servers that are built on it may have other names, so the same is assumed of
@@ -562,13 +559,12 @@ response_head(struct side *to, struct head *h)
         exchange_cut(x, REASON_OWN_FAULT, NULL);
         return;
     }
-    if (agents_take_response(x, h, &follow_up_actions) || attempt_response(x, h))
+    if (agents_take_response(x, h) || attempt_response(x, h))
         return;
     if (head_is_interim(h)) {
         if (hold_read_report(x, h)) {
-            if (x->placement && x->attempt.held_for != HOLD_FOR_BODY &&
-                x->attempt.held_for != HOLD_FOR_KEYS)
-                wait_on_report(x, x->attempt.held_for == HOLD_FOR_SLOT);
+            if (x->placement)
+                wait_on_report(x);
             return;
         }
         /* Each retry may bring another 100 response, but the client gets only the first one. */
@@ -578,7 +574,7 @@ response_head(struct side *to, struct head *h)
         x->continue_sent = x->continue_sent || h->status == 100;
         return;
     }
-    if (h->status / 100 == 4 && respond_with_json(x, login_on_refusal(x, h)))
+    if (h->status / 100 == 4 && exchange_reply_json(x, login_on_refusal(x, h)))
         return;
     if (!side_accepts(x->downstream, h)) {
         /* The headers exceed the client's limit. If it got them, it might close its whole
@@ -873,21 +869,28 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     return x;
 }
 
-void
+struct step_result
+exchange_delay(struct exchange *x)
+{
+    struct rule_fault fault = rule_fault(x->route.rule, &x->worker->loop->rng);
+
+    x->result.fault = fault.status;
+    return fault.delay_ms > 0 ? hold_start(x, WAIT_DELAY, fault.delay_ms, NULL, NULL)
+                              : step_then(THEN_NEXT);
+}
+
+struct step_result
 exchange_start(struct exchange *x)
 {
     uint64_t left_ms;
 
+    if (x->result.fault > 0)
+        return step_refuse(REASON_FAULT, NULL);
     x->time.timeout_ms = x->route.rule ? x->route.rule->timeout_ms : 0;
     left_ms = time_left_ms(x, x->time.timeout_ms);
-    if (x->result.fault > 0) {
-        GS_ASSERT(x->route.rule);
-        exchange_fail(x, REASON_FAULT, NULL);
-        return;
-    }
     if (left_ms > 0)
         gs_loop_arm(x->worker->loop, &x->time.timer, left_ms);
     if (x->route.rule && x->route.rule->actions)
         mirror_start(x);
-    agents_start(x, &follow_up_actions);
+    return step_then(THEN_NEXT);
 }

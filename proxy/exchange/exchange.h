@@ -1,12 +1,14 @@
 /* exchange.h - the state of an exchange, which is one request and its response, and the functions
  * that the files of this folder call in each other. An exchange makes one or more attempts, each at
- * one endpoint. exchange.c explains the states, and attempt.c the retries. */
+ * one endpoint. steps.def has the way of a request, exchange.c explains the states, and attempt.c
+ * the retries. */
 #pragma once
 
 #include <gossamer/base/fsm.h>
 
 #include "proxy/agents/read/estimate.h"
 #include "proxy/exchange/begin.h"
+#include "proxy/exchange/steps.h"
 #include "proxy/route/affinity.h"
 #include "proxy/mesh.h"
 #include "proxy/telemetry/access.h"
@@ -22,6 +24,8 @@ struct attempt {
     struct side *upstream;                    /* the request is sent there; NULL: no connection */
     const struct upstream_protocol *protocol; /* of that connection */
     const struct endpoint *endpoint;          /* valid only while exchange.root is pinned */
+    const struct endpoint *picked;            /* what STEP_PICK and STEP_BIDS pass on to STEP_USE */
+    struct upstream *connection;              /* what STEP_CONNECT passes on to STEP_SEND */
     /* The endpoint's slot, which counts this attempt as active, or NULL if none counts it. */
     struct slot *slot;
     struct gs_list link; /* in endpoint_state.awaiting until the response headers arrive */
@@ -29,15 +33,16 @@ struct attempt {
      * policy changes. An attempt whose endpoint is on another node is not in that list. */
     struct gs_list admitted;
     struct outlier_trial trial; /* set if this attempt tests an ejected endpoint */
-    /* The attempt's timeout. In X_PAUSED, it instead ends the pause before a retry, or limits the
-     * time for which the request is held (hold.h). */
+    /* The attempt's timeout. In X_PAUSED, it instead limits the time for which the request is held
+     * (hold.h). */
     struct gs_timer timer;
     uint64_t started_ns;
     /* When the attempt got its connection. A time before started_ns means that it has none yet. */
     uint64_t connected_ns;
-    /* When the connection last had room to send more of the buffered request body, or when a wait
-     * for a slot ended. The endpoint's latency and timeout count from then. */
+    /* When the connection last had room to send more of the buffered request body, or when a hold
+     * or a wait for a slot ended. The endpoint's latency and timeout count from then. */
     uint64_t resent_ns;
+    uint64_t held_ns; /* how long the instance's node has let the request wait, as it reports */
     /* Counters of the attempt itself: those for the inbound requests of a local instance, or those
      * of an external target. NULL if the endpoint is neither. */
     struct stat_cell *cell;
@@ -59,7 +64,8 @@ struct attempt {
     bool reused;
     /* An interim response has arrived, so the endpoint has read the request. */
     bool got_interim;
-    bool is_full; /* the upload waits for room in the connection */
+    bool needs_new_connection; /* because the last one was stale */
+    bool is_full;              /* the upload waits for room in the connection */
     /* The node has added the headers that are configured for the target, such as its API key. */
     bool has_key;
     /* The provider's error was too long to hold, and preview.c has already counted it in
@@ -70,7 +76,7 @@ struct attempt {
     bool is_inner;     /* the target is a service of the mesh (inner.h) */
     /* The attempt goes through another node, which reports whether the request was processed. */
     bool mesh;
-    uint8_t held_for;   /* enum hold_cause: why that other node has held the request */
+    uint8_t held_for;   /* enum wait: why that other node has held the request */
     uint8_t reset_code; /* the code with which a gRPC call was reset; see h2_reset_code() */
 };
 
@@ -80,7 +86,8 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     struct replay replay;       /* the part of the memory of `kept` that is held only for a retry */
     struct head *trailers;      /* kept for a retry; NULL: none */
     const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
-    struct estimate prompt;       /* an estimate of its tokens, if the body may be a prompt */
+    const struct prompt_facts *facts; /* see body_facts(); NULL until they are needed */
+    struct estimate prompt;           /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got
      * these bytes, so the rest of the request is not sent. */
@@ -135,6 +142,8 @@ struct exchange_time { /* The timers and timestamps of an exchange, which exchan
     /* Time spent waiting for a client that does not read fast enough: the start of the current wait
      * (0 if there is none), and the sum of the earlier waits. */
     uint64_t blocked_since_ms, blocked_ms;
+    /* When x->wait began, and the sums of the waits that have ended, by their phase. */
+    uint64_t wait_began_ns, waited_ns[PHASES_OF_WAITS];
 };
 
 struct exchange_result {     /* what is counted and logged in the end: result.c */
@@ -158,6 +167,8 @@ struct exchange {
     struct side *downstream; /* the response is sent there, to the client's connection */
     struct worker *worker;
     struct gs_fsm fsm;
+    uint8_t step; /* enum step: the one that runs or waits, or else the last one that has run */
+    uint8_t wait; /* enum wait: for what that step waits, here or at the instance's node */
     bool request_ended, response_ended;
     bool continue_sent; /* the client got a 100 response */
     /* Count the request for the node instead of `caller`, because an operator's tool such as curl
@@ -192,6 +203,7 @@ struct exchange {
     /* Features that most requests do not use. Each has a file of its own, and its pointer is NULL
      * unless the request uses it. */
     struct hold *hold;             /* holds the request before it is sent */
+    struct held_limits *limits;    /* the limits that STEP_LIMITS has yet to apply */
     struct mirror *mirrors;        /* the copies that wait for the rest of the request */
     struct llm_watch *llm;         /* reads the response of a model */
     struct prompt *prompt;         /* asks a model to report the usage of its stream */
@@ -277,25 +289,18 @@ exchange_id(const struct exchange *x)
     return head_value(&x->head, GS_SLICE("x-request-id"));
 }
 
-/* memory.c */
-/* Of the new exchange's members, only arena_size is initialized. */
-struct exchange *exchange_alloc(struct worker *w, const struct head *h);
-void exchange_free_later(struct exchange *x); /* at the end of the loop's turn */
+/* Returns the endpoints that the balancer should avoid. A retry policy can allow those that were
+ * tried already, and the result then points to *room. */
+static inline const struct tried *
+exchange_tried(const struct exchange *x, struct tried *room)
+{
+    const struct tried *t = &x->retries.tried;
 
-/* begin.c: the two halves of exchange_begin(), for callers that hold the request in between
- * (hold.h). Call exchange_proceed() only if exchange_prepare() has left the exchange in X_WAITING.
- * In any other state, the exchange has failed. */
-struct exchange *exchange_prepare(struct worker *w, struct side *downstream, struct head *h,
-                                  const struct exchange_route *route);
-void exchange_proceed(struct exchange *x);
-
-/* exchange.c, for begin.c */
-struct exchange *exchange_new(struct worker *w, struct side *downstream, const struct head *h);
-/* Checks the invariants. If one does not hold, it aborts, or for lesser ones fails the client's
- * connection. */
-void exchange_check(const struct exchange *x);
-struct gs_slice exchange_need_id(struct exchange *x);
-void exchange_start(struct exchange *x); /* starts the first attempt, after any injected delay */
+    if (t->count == 0 || !exchange_retries(x) || !exchange_retries(x)->same_endpoints)
+        return t;
+    *room = (struct tried){ .is_narrowed = t->is_narrowed, .head = &x->head, .model = t->model };
+    return room;
+}
 
 struct reply { /* a response that the node has as a whole, such as an error or a redirect */
     enum reason reason;
@@ -306,9 +311,52 @@ struct reply { /* a response that the node has as a whole, such as an error or a
     unsigned status;
     bool is_of_endpoint; /* the node has not made it, but has kept it from an earlier attempt */
 };
+
+/* How a feature acts on its exchange during a wait, or after the request was sent. These are
+ * pointers, so that the features in other folders do not depend on the code that calls them. Each
+ * is the function that its comment names. */
+struct exchange_actions {
+    void (*resume)(struct exchange *x, struct step_result r);             /* steps_resume() */
+    void (*restart)(struct exchange *x, enum step from);                  /* steps_restart() */
+    void (*fail)(struct exchange *x, enum reason r, const char *details); /* exchange_fail() */
+    void (*reply)(struct exchange *x, const struct reply *r);             /* exchange_reply() */
+    bool (*reply_json)(struct exchange *x, struct gs_slice json);   /* exchange_reply_json() */
+    void (*cancel)(struct exchange *x, enum reason r);              /* attempt_cancel() */
+    void (*move)(struct exchange *x);                               /* attempt_move() */
+    void (*restart_timer)(struct exchange *x);                      /* attempt_restart_timer() */
+    bool (*fail_over)(struct exchange *x, enum reason r);           /* attempt_fail_over() */
+    bool (*judge_status)(struct exchange *x, const struct head *h); /* attempt_judge_status() */
+    bool (*may_reach)(const struct exchange *x, const struct endpoint *e); /* attempt_may_reach() */
+    /* enforce_current_endpoint() */
+    const struct endpoint *(*current_endpoint)(const struct exchange *x);
+};
+
+static inline const struct exchange_actions *
+exchange_actions(const struct exchange *x)
+{
+    return x->worker->exchanges.actions;
+}
+
+/* memory.c */
+/* Of the new exchange's members, only arena_size is initialized. */
+struct exchange *exchange_alloc(struct worker *w, const struct head *h);
+void exchange_free_later(struct exchange *x); /* at the end of the loop's turn */
+
+/* exchange.c, for begin.c */
+struct exchange *exchange_new(struct worker *w, struct side *downstream, const struct head *h);
+/* Checks the invariants. If one does not hold, it aborts, or for lesser ones fails the client's
+ * connection. */
+void exchange_check(const struct exchange *x);
+struct gs_slice exchange_need_id(struct exchange *x);
+
+/* exchange.c: its steps, and the replies of the node */
+struct step_result exchange_delay(struct exchange *x);
+struct step_result exchange_start(struct exchange *x);
 /* Cancels the attempt, sends the reply, and discards the rest of the request. No other response may
  * have begun. */
 void exchange_reply(struct exchange *x, const struct reply *r);
+/* Replies with 200 and this JSON document. If that is empty, it does nothing and returns false. */
+bool exchange_reply_json(struct exchange *x, struct gs_slice json);
 
 /* exchange.c, for attempt.c */
 /* End the exchange with an error response from the proxy. details: NULL for the reason's text. */
@@ -323,11 +371,16 @@ void exchange_end_stream(struct exchange *x);
 uint64_t exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t limit_ms);
 void exchange_release_root(struct exchange *x); /* unpins the snapshot, once no retry is possible */
 
+/* attempt.c: its steps */
+struct step_result attempt_pause(struct exchange *x);
+struct step_result attempt_pick(struct exchange *x);
+struct step_result attempt_use(struct exchange *x);
+struct step_result attempt_connect(struct exchange *x);
+struct step_result attempt_send(struct exchange *x);
+void attempt_after_hold(struct exchange *x); /* the attempt has its endpoint, and goes on */
+
 /* attempt.c, for exchange.c */
 void attempt_init(struct exchange *x);
-void attempt_start(struct exchange *x);
-/* Continues the attempt after a hold that enforce_admit() has started. That function runs again. */
-void attempt_continue(struct exchange *x);
 /* There was no response: retry, or fail the exchange. */
 void attempt_failed(struct exchange *x, enum reason r);
 /* Like attempt_failed(), when this node has dropped the response or its connection for lack of
@@ -345,7 +398,12 @@ bool attempt_fail_over(struct exchange *x, enum reason r);
 /* Records the status of a response for its endpoint. Returns true if the request is retried. */
 bool attempt_judge_status(struct exchange *x, const struct head *h);
 
-extern const struct placement_actions attempt_placement_actions; /* for proxy/inference */
+/* For proxy/inference. */
+/* Picks an instance again for a request that none has got. That is not a retry. */
+void attempt_move(struct exchange *x);
+void attempt_restart_timer(struct exchange *x); /* the attempt gets its whole timeout again */
+/* Returns false if this node can tell that a policy keeps the caller away from e. */
+bool attempt_may_reach(const struct exchange *x, const struct endpoint *e);
 
 /* For unhealthy.c: retries a waiting request at another endpoint, if that is possible. */
 void attempt_retry_elsewhere(struct exchange *x);

@@ -1,4 +1,5 @@
-/* hold.c - holds a request before it is sent. The timer of the attempt limits the time. */
+/* hold.c - holds a request before it is sent, and adds up the time of each named wait. The timer of
+ * the attempt limits a hold. */
 #include "proxy/exchange/hold.h"
 
 #include "proxy/inference/placement.h"
@@ -8,10 +9,33 @@
  * examined again each time that a part of the body arrives. */
 #define LEADING_BLANKS_MAX 64
 
-static const char *const cause_names[] = { [HOLD_NONE] = "over",
-                                           [HOLD_FOR_BODY] = "body",
-                                           [HOLD_FOR_KEYS] = "keys",
-                                           [HOLD_FOR_SLOT] = "slot" };
+/* ---- named waits ---- */
+
+const struct wait_info hold_waits[WAITS] = {
+    [WAIT_NONE] = { .word = "over" },
+#define STEP(...)
+#define WAIT(id, name, phase, due_to, word, text)                                                  \
+    [WAIT_##id] = { name, PHASE_##phase, DUE_TO_##due_to, word, text },
+#include "proxy/exchange/steps.def"
+#undef STEP
+#undef WAIT
+};
+
+void
+hold_set_wait(struct exchange *x, enum wait wait)
+{
+    uint64_t now_ns = x->worker->loop->now_ns, waited_ns = now_ns - x->time.wait_began_ns;
+
+    if (x->wait != WAIT_NONE) {
+        GS_ASSERT(hold_waits[x->wait].phase < PHASES_OF_WAITS);
+        x->time.waited_ns[hold_waits[x->wait].phase] += waited_ns;
+        x->attempt.held_ns += gs_fsm_is(&x->fsm, X_SENT) ? waited_ns : 0;
+    }
+    x->wait = (uint8_t)wait;
+    x->time.wait_began_ns = now_ns;
+}
+
+/* ---- waits at another node ---- */
 
 static void
 send_continue(struct exchange *x, struct field *report)
@@ -24,41 +48,66 @@ send_continue(struct exchange *x, struct field *report)
 }
 
 void
-hold_report(struct exchange *x, enum hold_cause cause)
+hold_report(struct exchange *x, enum wait wait)
 {
     if (exchange_is_for_node(x))
-        send_continue(x, &(struct field){ GS_SLICE(FIELD_HELD), gs_slice_str(cause_names[cause]) });
+        send_continue(x,
+                      &(struct field){ GS_SLICE(FIELD_HELD), gs_slice_str(hold_waits[wait].word) });
 }
 
-/* A cause that this version does not know counts as HOLD_FOR_BODY. */
-static enum hold_cause
-parse_cause(struct gs_slice text)
+/* A word that this version does not know counts as a wait for the body. */
+static enum wait
+parse_wait(struct gs_slice word)
 {
-    for (enum hold_cause c = HOLD_NONE; c < GS_COUNT(cause_names); c++) {
-        if (gs_slice_eq(text, gs_slice_str(cause_names[c])))
-            return c;
+    for (enum wait w = WAIT_NONE; w < WAITS; w++) {
+        if (hold_waits[w].word && gs_slice_eq(word, gs_slice_str(hold_waits[w].word)))
+            return w;
     }
-    return HOLD_FOR_BODY;
+    return WAIT_GUARD_BODY;
+}
+
+/* Is it a wait that neither the caller nor the instance's own work has caused? */
+static bool
+is_imposed(enum wait w)
+{
+    return w != WAIT_NONE && hold_waits[w].due_to != DUE_TO_CALLER;
 }
 
 bool
 hold_read_report(struct exchange *x, const struct head *h)
 {
     const struct field *f = x->attempt.mesh ? head_find(h, GS_SLICE(FIELD_HELD)) : NULL;
-    enum hold_cause cause;
+    enum wait wait;
 
     if (!f)
         return false;
-    cause = parse_cause(f->value);
-    if (x->attempt.held_for != HOLD_FOR_KEYS || cause != HOLD_FOR_BODY)
-        x->attempt.held_for = (uint8_t)cause;
+    wait = parse_wait(f->value);
+    /* This node sees for itself how long the caller takes to send the body. */
+    hold_set_wait(x, is_imposed(wait) ? wait : WAIT_NONE);
+    /* The wait for keys has used up a part of the attempt's timeout, so it is remembered when it is
+     * over. After a wait for a slot, that timeout begins again. */
+    if (x->attempt.held_for != WAIT_KEYS || is_imposed(wait))
+        x->attempt.held_for = (uint8_t)wait;
     if (x->head.expects_100 && !x->continue_sent)
         send_continue(x, NULL);
     return true;
 }
 
-void
-hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *arg)
+/* The instance's node resets a held request if its memory runs out, whereas it reports a failure of
+ * its instance with a response. So a reset of a held request is not the instance's fault. */
+bool
+hold_may_cause(const struct exchange *x, enum reason r)
+{
+    if (r == REASON_RESPONSE_TIMEOUT)
+        return is_imposed(x->attempt.held_for) || wait_is_open(x);
+    return x->attempt.held_for != WAIT_NONE &&
+           (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_RESET);
+}
+
+/* ---- holds ---- */
+
+struct step_result
+hold_start(struct exchange *x, enum wait wait, uint64_t limit_ms, hold_cb on_over, void *arg)
 {
     GS_ASSERT(!x->hold && !x->attempt.upstream);
     x->hold = gs_arena_alloc(&x->arena, sizeof(*x->hold));
@@ -68,6 +117,8 @@ hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *arg)
     if (!gs_fsm_is(&x->fsm, X_PAUSED))
         gs_fsm_move(&x->fsm, X_PAUSED);
     gs_loop_arm(x->worker->loop, &x->attempt.timer, limit_ms);
+    hold_set_wait(x, wait);
+    return step_then(THEN_WAIT);
 }
 
 void
@@ -83,19 +134,27 @@ hold_read_ahead(struct exchange *x, size_t bytes)
     side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
 }
 
-void
-hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms, hold_check_cb has_seen_enough,
-              hold_cb on_over, void *arg)
+static bool
+lacks_body(const struct exchange *x, size_t bytes, hold_check_cb has_seen_enough)
 {
-    GS_ASSERT(!x->request_ended && x->body.kept.len <= bytes);
-    hold_start(x, limit_ms, on_over, arg);
-    x->hold->body_bytes = bytes;
-    x->hold->has_seen_enough = has_seen_enough;
-    hold_read_ahead(x, bytes);
+    return bytes > 0 && !x->request_ended && x->body.kept.len <= bytes &&
+           !(has_seen_enough && has_seen_enough(x));
+}
+
+struct step_result
+hold_for_body(struct exchange *x, const struct body_wait *h)
+{
+    if (!lacks_body(x, h->bytes, h->has_seen_enough))
+        return h->on_over(x, HOLD_RELEASED, NULL);
+    (void)hold_start(x, h->wait, h->limit_ms, h->on_over, NULL);
+    x->hold->body_bytes = h->bytes;
+    x->hold->has_seen_enough = h->has_seen_enough;
+    hold_read_ahead(x, h->bytes);
     if (x->head.expects_100 || (x->head.has_length && x->head.length > REPLAY_BYTES_MAX))
-        hold_report(x, HOLD_FOR_BODY);
+        hold_report(x, h->wait);
     if (x->head.expects_100 && !x->continue_sent)
         send_continue(x, NULL);
+    return step_then(THEN_WAIT);
 }
 
 bool
@@ -113,6 +172,9 @@ hold_has_other_body(const struct exchange *x)
 void
 hold_cancel(struct exchange *x)
 {
+    hold_set_wait(x, WAIT_NONE);
+    if (!x->hold)
+        return;
     gs_list_remove(&x->hold->link);
     gs_loop_disarm(x->worker->loop, &x->attempt.timer);
     x->hold = NULL;
@@ -124,33 +186,21 @@ hold_end(struct exchange *x, enum hold_result result)
     const struct hold *h = x->hold;
 
     hold_cancel(x);
-    h->on_over(x, result, h->arg);
+    exchange_actions(x)->resume(x,
+                                h->on_over ? h->on_over(x, result, h->arg) : step_then(THEN_NEXT));
 }
 
 void
 hold_on_request(struct exchange *x)
 {
     const struct hold *h = x->hold;
-    bool has_all = x->request_ended || x->body.kept.len > h->body_bytes;
 
     if (h->body_bytes == 0)
         return;
     /* Report the hold to the calling node, because this node may drop a large body when memory is
      * short. A small body is never dropped, so it needs no report. */
     if (x->body.kept.len > REPLAY_BYTES_MAX && !x->continue_sent)
-        hold_report(x, HOLD_FOR_BODY);
-    if (has_all || (h->has_seen_enough && h->has_seen_enough(x)))
+        hold_report(x, x->wait);
+    if (!lacks_body(x, h->body_bytes, h->has_seen_enough))
         hold_end(x, HOLD_RELEASED);
-}
-
-/* Returns true if the failure `r` may be due to the other node holding the request, and not to its
- * instance. That node resets a held request if its memory runs out, whereas it reports a failure of
- * its instance with a response. So a reset of a held request is not the instance's fault. */
-bool
-hold_may_cause(const struct exchange *x, enum reason r)
-{
-    if (r == REASON_RESPONSE_TIMEOUT)
-        return x->attempt.held_for == HOLD_FOR_KEYS || wait_is_open(x);
-    return x->attempt.held_for != HOLD_NONE &&
-           (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_RESET);
 }

@@ -1,20 +1,15 @@
-/* hold.h - holds a request in X_PAUSED before it is sent, until something has arrived that a
- * decision needs, such as the body. A hold can start in several places. When it is over, its
- * callback must continue as the table shows, fail the exchange, or hold it again.
+/* hold.h - lets a step wait (steps.def). The request is then held in X_PAUSED, until something has
+ * arrived that a decision needs, such as the body.
  *
- *     where the hold starts      endpoint           the callback continues with
- *     after exchange_prepare()   not chosen yet     exchange_proceed()
- *     in enforce_admit()         stays chosen       attempt_continue()
- *     in proxy/inference         see placement.h
- *
- * The time of a hold never counts against an endpoint. If the exchange ends during a hold, the
- * callback is not called. */
+ * A step starts a hold and returns its result. When the hold is over, its callback finishes the
+ * step, and returns what the step would have returned. If the exchange ends during a hold, the
+ * callback is not called. The time of a hold never counts against an endpoint. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"
 
 enum hold_result { HOLD_RELEASED, HOLD_TIMED_OUT };
-typedef void (*hold_cb)(struct exchange *x, enum hold_result result, void *arg);
+typedef struct step_result (*hold_cb)(struct exchange *x, enum hold_result result, void *arg);
 typedef bool (*hold_check_cb)(const struct exchange *x);
 
 struct hold { /* in the arena of the exchange */
@@ -25,18 +20,28 @@ struct hold { /* in the arena of the exchange */
     size_t body_bytes;  /* see hold_for_body(); 0: it does not wait for the body */
     size_t ahead_bytes; /* the body is read until it has more than this; 0: only its start */
     hold_check_cb has_seen_enough;
-    hold_cb on_over;
+    hold_cb on_over; /* NULL: the request simply goes on */
     void *arg;
 };
 
-/* Holds the request until hold_end() is called, or at most for limit_ms. Sets x->hold. */
-void hold_start(struct exchange *x, uint64_t limit_ms, hold_cb on_over, void *arg);
-/* Holds the request until its body is complete, or until x->body.kept has more than `bytes`. Call
- * it only if neither is the case yet. A client that waits for a 100 response gets it now.
- * has_seen_enough may be NULL. It is called after each part of the body, and ends the hold early by
- * returning true. */
-void hold_for_body(struct exchange *x, size_t bytes, uint64_t limit_ms,
-                   hold_check_cb has_seen_enough, hold_cb on_over, void *arg);
+/* Holds the request until hold_end() is called, or at most for limit_ms. Sets x->hold. The step
+ * must not end the hold before it has returned. */
+struct step_result hold_start(struct exchange *x, enum wait wait, uint64_t limit_ms,
+                              hold_cb on_over, void *arg);
+
+struct body_wait {
+    enum wait wait;
+    size_t bytes;
+    uint64_t limit_ms;
+    /* May be NULL. It is called after each part of the body, and ends the hold early by returning
+     * true. */
+    hold_check_cb has_seen_enough;
+    hold_cb on_over;
+};
+/* Holds the request until its body is complete, until x->body.kept has more than h->bytes, or until
+ * it has seen enough. If that is the case already, or if h->bytes is 0, this calls on_over at once,
+ * and returns its result. A client that waits for a 100 response gets it now. */
+struct step_result hold_for_body(struct exchange *x, const struct body_wait *h);
 /* Goes on reading the body during a long hold, up to this size and while memory is plentiful.
  * Otherwise the upload would stall, and timeouts.body_idle would end it. */
 void hold_read_ahead(struct exchange *x, size_t bytes);
@@ -44,19 +49,41 @@ void hold_read_ahead(struct exchange *x, size_t bytes);
  * waiting for, and it may be a stream whose sender waits for the response before it goes on. */
 bool hold_has_other_body(const struct exchange *x);
 
+/* The next two functions require x->hold. */
+void hold_end(struct exchange *x, enum hold_result result); /* the request goes on with its steps */
+void hold_on_request(struct exchange *x); /* a part of the body has arrived, or its end */
+
+/* ---- named waits ---- */
+
+enum wait_cause {
+    DUE_TO_CALLER,
+    DUE_TO_POLICY,
+    DUE_TO_ISSUER,
+    DUE_TO_NODE,
+    DUE_TO_NETWORK,
+    DUE_TO_ENDPOINT
+};
+
+struct wait_info { /* a WAIT row of steps.def */
+    const char *name;
+    enum phase phase;
+    enum wait_cause due_to;
+    const char *word, *text;
+};
+extern const struct wait_info hold_waits[WAITS];
+
+/* Adds the time of the current wait to its phase, and begins another wait, or with WAIT_NONE none.
+ * A hold does that by itself. */
+void hold_set_wait(struct exchange *x, enum wait wait);
+void hold_cancel(struct exchange *x); /* ends any wait or hold, without a callback */
+
 /* If this node holds a request of another node, that node must not blame the instance for the delay
- * or for a reset. So hold_report() sends it a 100 response with the cause in gossamer-held. A
- * wait for a slot can be long, so its end is reported too, with HOLD_NONE. */
-enum hold_cause { HOLD_NONE, HOLD_FOR_BODY, HOLD_FOR_KEYS, HOLD_FOR_SLOT };
-void hold_report(struct exchange *x, enum hold_cause cause);
-/* On the calling node: reads the header gossamer-held, which hold_report() sends, from an interim
- * response. Returns false if the response is no such report. */
+ * or for a reset. So hold_report() sends it a 100 response with the wait's word in gossamer-held.
+ * The end of a wait for keys or for a slot is reported too, with WAIT_NONE. */
+void hold_report(struct exchange *x, enum wait wait);
+/* On the calling node: reads that header from an interim response. Returns false if the response is
+ * no such report. */
 bool hold_read_report(struct exchange *x, const struct head *h);
 /* Might this failure have happened because the instance's node was holding the request, and not
  * through a fault of the instance? */
 bool hold_may_cause(const struct exchange *x, enum reason r);
-
-/* The functions below require x->hold. */
-void hold_end(struct exchange *x, enum hold_result result); /* calls on_over */
-void hold_cancel(struct exchange *x);                       /* does not call on_over */
-void hold_on_request(struct exchange *x); /* a part of the body has arrived, or its end */

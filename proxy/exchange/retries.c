@@ -226,7 +226,7 @@ retries_progress(const struct exchange *x, enum reason r)
         return REQUEST_SENT;
     if (r != REASON_RESPONSE_TIMEOUT && r != REASON_MOVED && r != REASON_UPSTREAM_BROKE)
         return REQUEST_PROCESSED;
-    if (x->attempt.got_interim || x->attempt.held_for != HOLD_NONE)
+    if (x->attempt.got_interim || x->attempt.held_for != WAIT_NONE)
         return REQUEST_SENT;
     return r == REASON_UPSTREAM_BROKE ||
                    x->attempt.protocol->has_responded(model_names_unwrap(x->attempt.upstream))

@@ -136,7 +136,7 @@ keep_movable(struct exchange *x, uint32_t position)
     p->claim.id = p->claim.is_movable ? (uint32_t)gs_rng_next(&x->worker->loop->rng) | 1 : 0;
 }
 
-static void
+static struct step_result
 on_over(struct exchange *x, enum hold_result result, void *auction)
 {
     struct auction *a = auction;
@@ -155,13 +155,14 @@ on_over(struct exchange *x, enum hold_result result, void *auction)
      * all. That instance may be full, so the request must still be able to leave its queue. */
     if (!winner || (is_silent && 2 * seen_blocks <= blocks)) {
         keep_movable(x, UINT32_MAX);
-        x->placement->actions->use(x, a->bidders[0].endpoint);
-        return;
+        winner = &a->bidders[0];
+    } else {
+        keep_movable(x, winner->bid.position);
+        a->seen_blocks = seen_blocks;
+        p->cached_percent = blocks > 0 ? (int)(100 * seen_blocks / blocks) : -1;
     }
-    keep_movable(x, winner->bid.position);
-    a->seen_blocks = seen_blocks;
-    p->cached_percent = blocks > 0 ? (int)(100 * seen_blocks / blocks) : -1;
-    x->placement->actions->use(x, winner->endpoint);
+    x->attempt.picked = winner->endpoint;
+    return step_then(THEN_NEXT);
 }
 
 /* ---- the bids of other nodes ---- */
@@ -321,7 +322,7 @@ find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *p
     for (uint32_t i = 0; i < count; i++) {
         const struct endpoint *e = group[i];
 
-        if (e == picked || !is_candidate(x, e, tried) || !x->placement->actions->may_reach(x, e))
+        if (e == picked || !is_candidate(x, e, tried) || !exchange_actions(x)->may_reach(x, e))
             continue;
         if ((e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
             (void)offer(&drawn, e, gs_rng_next(rng));
@@ -370,7 +371,7 @@ leave(struct auction *a)
     worker_service(x->worker, x->service_id)->recheck_ms = 0; /* more slots may be free there */
     stop_asking(a);
     if (x->attempt.endpoint->local) {
-        x->placement->actions->move(x);
+        exchange_actions(x)->move(x);
         return;
     }
     x->placement->claim.is_movable = x->body.is_needed = true;
@@ -442,7 +443,7 @@ has_other_place(const struct exchange *x, const struct subset *s)
         const struct endpoint *e = s->endpoints[i];
 
         if (e->tier == TIER_HEALTHY && is_candidate(x, e, &x->retries.tried) &&
-            x->placement->actions->may_reach(x, e))
+            exchange_actions(x)->may_reach(x, e))
             return true;
     }
     return false;
@@ -487,16 +488,18 @@ auction_new(struct exchange *x, uint32_t count)
 
     if (!a || a->room < count)
         a = gs_arena_alloc(&x->arena, sizeof(*a) + room * sizeof(a->bidders[0]));
-    *a = (struct auction){ .exchange = x, .room = room, .count = count, .open = 1 };
+    *a = (struct auction){ .exchange = x, .room = room, .count = count };
     gs_timer_init(&a->recheck, on_recheck);
     exchange_charge(x);
     return x->placement->auction = a;
 }
 
-bool
-auction_start(struct exchange *x, const struct endpoint *picked, const struct tried *tried)
+struct step_result
+auction_start(struct exchange *x)
 {
-    const struct endpoint *all[1 + BIDDERS_MAX] = { picked };
+    const struct endpoint *picked = x->attempt.picked, *all[1 + BIDDERS_MAX] = { picked };
+    struct tried room;
+    const struct tried *tried = exchange_tried(x, &room);
     char text[PREFIX_TEXT];
     struct gs_slice hashes;
     struct auction *a;
@@ -504,27 +507,26 @@ auction_start(struct exchange *x, const struct endpoint *picked, const struct tr
 
     if (!x->route.service->has_serving || is_decided(x) || !is_candidate(x, picked, tried) ||
         !wait_needs_slot(x, picked))
-        return false;
+        return step_then(THEN_NEXT);
     count = 1 + find_rivals(x, x->route.subset, picked, tried, all + 1);
     if (count == 1 && picked->serving.slots == 0)
-        return false;
+        return step_then(THEN_NEXT);
     /* An instance that denies its callers is always idle, so it would win every auction. */
-    if (count > 1 && !x->placement->actions->may_reach(x, picked))
+    if (count > 1 && !exchange_actions(x)->may_reach(x, picked))
         all[0] = all[--count];
     a = auction_new(x, count);
     /* There may be no choice now, but a second instance may start while the request waits. */
     if (count == 1 && all[0] == picked) {
         a->count = 0;
         keep_movable(x, UINT32_MAX);
-        return false;
+        return step_then(THEN_NEXT);
     }
     hashes = prefix_text(&x->placement->claim.prefix, text);
-    hold_start(x, BID_WAIT_MS, on_over, a);
     for (uint32_t i = 0; i < count; i++) {
         a->bidders[i] = (struct bidder){ .auction = a, .endpoint = all[i] };
         if (!all[i]->local)
             ask(&a->bidders[i], hashes, GS_SLICE_NONE);
     }
-    count_end(a);
-    return true;
+    return a->open == 0 ? on_over(x, HOLD_RELEASED, a)
+                        : hold_start(x, WAIT_BIDS, BID_WAIT_MS, on_over, a);
 }

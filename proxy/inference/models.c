@@ -94,43 +94,44 @@ may_be_elsewhere(const struct subset *s, const struct named_model *m)
     return false;
 }
 
-static void
-fail_without_model(struct exchange *x)
+static struct step_result
+refuse_without_model(struct exchange *x)
 {
     const struct named_model *m = &x->placement->model;
     struct gs_buf names = { .max = 2 * LISTED_BYTES_MAX };
     bool may_return = may_be_elsewhere(x->route.subset, m);
+    const char *details;
 
     list_models(x->route.subset, &names);
-    x->placement->actions->fail(x, may_return ? REASON_NO_ENDPOINT : REASON_NO_MODEL,
-                                gs_arena_printf(&x->arena,
-                                                "no %sinstance has the model %s; available: %s",
-                                                may_return ? "usable " : "", m->name.ptr,
-                                                names.len > 0 ? gs_buf_cstr(&names) : "none"));
+    details = gs_arena_printf(&x->arena, "no %sinstance has the model %s; available: %s",
+                              may_return ? "usable " : "", m->name.ptr,
+                              names.len > 0 ? gs_buf_cstr(&names) : "none");
     gs_buf_fini(&names);
+    return step_refuse(may_return ? REASON_NO_ENDPOINT : REASON_NO_MODEL, details);
 }
 
-const struct endpoint *
-models_insist(struct exchange *x, const struct endpoint *picked)
+struct step_result
+models_insist(struct exchange *x)
 {
+    const struct endpoint *picked = x->attempt.picked, *e;
     const struct subset *s = x->route.subset;
-    const struct endpoint *e;
 
     if (!exchange_is_balanced(x) || !x->route.service->has_models || x->affinity.session != 0 ||
         endpoint_serves(picked, x->retries.tried.model))
-        return picked;
+        return step_then(THEN_NEXT);
     e = best_of(x, s->endpoints, s->count) ?: best_of(x, s->others, s->other_count);
     /* Another request may well name a model that no instance has yet, such as Ollama's
      * /api/pull. */
     if (!e && !placement_is_model_call(&x->head)) {
         x->retries.tried.model = NULL;
-        return picked;
+        return step_then(THEN_NEXT);
     }
     if (x->attempt.trial.token != 0)
         outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
     if (!e)
-        fail_without_model(x);
-    else if (e->tier != TIER_HEALTHY)
+        return refuse_without_model(x);
+    if (e->tier != TIER_HEALTHY)
         balance_count_panic(x->worker, e);
-    return e;
+    x->attempt.picked = e;
+    return step_then(THEN_NEXT);
 }

@@ -96,52 +96,46 @@ read_request(struct exchange *x, struct placement *p)
         p->model.name = plain_name(name, &x->arena);
 }
 
-static void
+static struct step_result
 on_body(struct exchange *x, enum hold_result result, void *unused)
 {
     (void)result;
     (void)unused;
-    read_request(x, x->placement);
-    retries_use_newest(x);
-    x->placement->actions->start(x);
+    read_request(x, placement_of(x));
+    return step_then(THEN_NEXT);
 }
 
-static bool
-must_hold(const struct exchange *x)
+struct step_result
+placement_read(struct exchange *x)
 {
-    if (!needs_body(x) || x->request_ended || x->body.kept.len > REPLAY_LARGE_BYTES_MAX)
-        return false;
-    return is_form(&x->head) || !hold_has_other_body(x);
+    return hold_for_body(
+        x, &(struct body_wait){ WAIT_MODEL_BODY, needs_body(x) ? REPLAY_LARGE_BYTES_MAX : 0,
+                                MCP_HOLD_MS, is_form(&x->head) ? NULL : hold_has_other_body,
+                                on_body });
 }
 
-bool
-placement_prepare(struct exchange *x, const struct placement_actions *actions)
+/* ---- attempts ---- */
+
+void
+placement_on_pick(struct exchange *x)
 {
-    struct placement *p = placement_of(x, actions);
+    struct placement *p = placement_of(x);
 
     p->queued_ns = p->dequeued_ns = 0;
     p->has_responded = false;
     p->cached_percent = -1;
     if (!exchange_is_balanced(x))
-        return true;
+        return;
     p->claim.is_movable = false;
     p->claim.id = 0;
     if (x->time.timeout_ms > SLOT_WAIT_MS)
         p->claim.wait_s =
             (uint32_t)(x->time.timeout_ms < SLOT_WAIT_MAX_MS ? x->time.timeout_ms / 1000 + 1
                                                              : SLOT_WAIT_MAX_MS / 1000);
-    if (!p->is_read && must_hold(x)) {
-        hold_for_body(x, REPLAY_LARGE_BYTES_MAX, MCP_HOLD_MS,
-                      is_form(&x->head) ? NULL : hold_has_other_body, on_body, NULL);
-        return false;
-    }
-    if (!p->is_read)
+    if (!p->is_read) /* the instances have got their models only after STEP_MODEL */
         read_request(x, p);
     models_narrow(x);
-    return true;
 }
-
-/* ---- attempts ---- */
 
 /* Can the node promise to keep the whole body until the response begins? */
 static bool

@@ -13,26 +13,8 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/inference/load.h"
 
-/* The callbacks with which the exchange carries out the decisions, so that this folder does not
- * depend on its users. They must outlive the exchange. */
-struct placement_actions {
-    void (*start)(struct exchange *x); /* the attempt, after the node has waited for the body */
-    void (*use)(struct exchange *x, const struct endpoint *e); /* goes on with this instance */
-    void (*connect)(struct exchange *x);                       /* goes on after a wait for a slot */
-    void (*restart_timer)(struct exchange *x); /* the attempt gets its whole timeout again */
-    /* Chooses an instance again for a request that none has got. That is not a retry. */
-    void (*move)(struct exchange *x);
-    /* These are exchange_fail(), exchange_check(), and enforce_current_endpoint(). */
-    void (*fail)(struct exchange *x, enum reason r, const char *details);
-    void (*check)(const struct exchange *x);
-    const struct endpoint *(*current_endpoint)(const struct exchange *x);
-    /* Returns false if this node can tell that a policy keeps the caller away from e. */
-    bool (*may_reach)(const struct exchange *x, const struct endpoint *e);
-};
-
 struct placement { /* in the arena of the exchange */
     struct exchange *exchange;
-    const struct placement_actions *actions;
     /* What the node has read from the request's body, or what the caller's node has sent. */
     struct claim claim;
     struct named_model model; /* its name is NULL if the request names none that is readable */
@@ -54,7 +36,7 @@ struct placement { /* in the arena of the exchange */
 /* ---- request.c ---- */
 
 /* Sets x->placement, unless it is set already. */
-struct placement *placement_of(struct exchange *x, const struct placement_actions *actions);
+struct placement *placement_of(struct exchange *x);
 bool placement_is_model_call(const struct head *h);
 /* These return the number that identifies a caller's line in the queues. */
 uint32_t wait_line(const struct worker *w, struct gs_slice caller);
@@ -63,9 +45,8 @@ bool wait_needs_slot(const struct exchange *x, const struct endpoint *e);
 
 /* ---- placement.c ---- */
 
-/* Call it before an endpoint is chosen. Returns false if the request is held for its body;
- * start() is then called. */
-bool placement_prepare(struct exchange *x, const struct placement_actions *actions);
+struct step_result placement_read(struct exchange *x); /* STEP_MODEL */
+void placement_on_pick(struct exchange *x); /* call it each time before an endpoint is picked */
 /* Returns the header with the claim, for a request that goes to another node. Its name is empty if
  * the request needs none. */
 struct field placement_on_send(struct exchange *x, struct gs_arena *arena);
@@ -75,15 +56,15 @@ void placement_on_attempt_end(struct exchange *x, enum reason r); /* may be call
 
 /* Sets x->retries.tried so that the balancer skips the instances without the request's model. */
 void models_narrow(struct exchange *x);
-/* Corrects the balancer's choice, because the balancer returns an unsuitable instance if it finds
- * no other. Returns NULL if no instance has the model; the exchange has then failed. */
-const struct endpoint *models_insist(struct exchange *x, const struct endpoint *picked);
+/* Corrects x->attempt.picked, because the balancer returns an unsuitable instance if it finds no
+ * other. Refuses the request if no instance has its model. */
+struct step_result models_insist(struct exchange *x);
 
 /* ---- auction.c ---- */
 
-/* Asks for bids, unless the balancer's choice stands. If it returns true, use() is called
- * with the winner, possibly before this function returns. */
-bool auction_start(struct exchange *x, const struct endpoint *picked, const struct tried *tried);
+/* STEP_BIDS: asks for bids, unless the balancer's choice stands. The winner becomes
+ * x->attempt.picked. */
+struct step_result auction_start(struct exchange *x);
 /* Call it on the caller's node when the request begins to wait for a slot. */
 void auction_on_wait(struct exchange *x);
 void auction_cancel(struct auction *a);
@@ -96,13 +77,11 @@ struct gs_slice auction_answer(struct worker *w, const struct endpoint *e, uint6
 
 /* Reads the claim of another node's request; h is its head as it has arrived. Returns false if the
  * request was handed back. */
-bool wait_on_request(struct exchange *x, const struct head *h,
-                     const struct placement_actions *actions);
-/* Takes a slot at the attempt's instance, which is on this node. Returns false if the exchange has
- * failed, or if it waits; connect() is called when it has the slot. */
-bool wait_for_slot(struct exchange *x);
-/* Call it when the instance's node reports that the request has begun or ended its wait. */
-void wait_on_report(struct exchange *x, bool is_waiting);
+bool wait_on_request(struct exchange *x, const struct head *h);
+/* STEP_SLOT: takes a slot at the attempt's instance, which is on this node, or waits for one. */
+struct step_result wait_for_slot(struct exchange *x);
+/* Call it when a report of the instance's node has set x->wait. */
+void wait_on_report(struct exchange *x);
 /* Call it when the body is complete during a wait here. It may show that no slot is needed. */
 void wait_on_body_end(struct exchange *x);
 /* Ends a wait, here or at another node, that has held up the body for timeouts.body_idle. */

@@ -12,12 +12,11 @@
     "/v1/load_lora_adapter /v1/unload_lora_adapter"
 
 struct placement *
-placement_of(struct exchange *x, const struct placement_actions *actions)
+placement_of(struct exchange *x)
 {
     if (!x->placement) {
         x->placement = gs_arena_zalloc(&x->arena, sizeof(*x->placement));
         x->placement->exchange = x;
-        x->placement->actions = actions;
         x->placement->cached_percent = -1;
     }
     return x->placement;

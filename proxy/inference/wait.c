@@ -16,7 +16,7 @@
 
 /* The caller's node places the request again. That is routine, so it is neither counted as a failed
  * request nor traced. */
-static void
+static struct step_result
 hand_back(struct exchange *x, const char *details)
 {
     if (x->cell)
@@ -26,22 +26,28 @@ hand_back(struct exchange *x, const char *details)
     x->stat = NO_ID;
     x->trace = NULL;
     x->result.is_expected = true;
-    x->placement->actions->fail(x, REASON_SLOT_TAKEN, details);
+    return step_refuse(REASON_SLOT_TAKEN, details);
+}
+
+static void
+fail(struct exchange *x, struct step_result refusal)
+{
+    exchange_actions(x)->fail(x, refusal.reason, refusal.details);
 }
 
 /* Two nodes may choose the last free slot at the same moment. The loser is handed back at once. */
 bool
-wait_on_request(struct exchange *x, const struct head *h, const struct placement_actions *actions)
+wait_on_request(struct exchange *x, const struct head *h)
 {
     static const struct prefix none;
     const struct endpoint *e = x->route.only;
-    struct claim *c = &placement_of(x, actions)->claim;
+    struct claim *c = &placement_of(x)->claim;
 
     claim_parse(head_value(h, GS_SLICE(CLAIM_FIELD)), c);
     if (!claim_is_missed(c, load_bid(x->worker, e, wait_line_of(x), &none).position) ||
-        !actions->may_reach(x, e))
+        !exchange_actions(x)->may_reach(x, e))
         return true;
-    hand_back(x, NULL);
+    fail(x, hand_back(x, NULL));
     return false;
 }
 
@@ -71,7 +77,7 @@ static void
 review(struct exchange *x)
 {
     struct placement *p = x->placement;
-    const struct endpoint *e = p->actions->current_endpoint(x);
+    const struct endpoint *e = exchange_actions(x)->current_endpoint(x);
     bool is_excluded = e && e->excluded != EXCLUDE_NONE;
 
     if (e && e->serving.slots + x->attempt.endpoint->serving.slots > 0)
@@ -79,11 +85,11 @@ review(struct exchange *x)
     end_before_drain(x);
     if (p->claim.is_movable && exchange_is_for_node(x) &&
         (is_excluded || x->worker->end == PROXY_RETIRE))
-        hand_back(x, "no slot is free, and the instance or its node is leaving");
+        fail(x, hand_back(x, "no slot is free, and the instance or its node is leaving"));
     else if (p->claim.is_movable && is_excluded)
-        p->actions->move(x);
+        exchange_actions(x)->move(x);
     else if (is_excluded)
-        p->actions->fail(x, REASON_EXCLUDED, NULL);
+        exchange_actions(x)->fail(x, REASON_EXCLUDED, NULL);
 }
 
 void
@@ -110,49 +116,41 @@ limit_ms(const struct claim *c)
     return c->wait_s < SLOT_WAIT_MAX_MS / 1000 ? c->wait_s * UINT64_C(1000) : SLOT_WAIT_MAX_MS;
 }
 
-static void
+static struct step_result
 refuse(struct exchange *x, const char *why)
 {
     /* The length of a queue at another node is not known here. */
     x->route.retry_after_s = x->placement->stay.load ? load_retry_after_s(&x->placement->stay) : 1;
-    x->placement->actions->fail(
-        x, REASON_NO_SLOT,
-        gs_arena_printf(&x->arena, "%s: %s", reason_info(REASON_NO_SLOT)->text, why));
+    return step_refuse(REASON_NO_SLOT, gs_arena_printf(&x->arena, "%s: %s",
+                                                       reason_info(REASON_NO_SLOT)->text, why));
 }
 
-static void
+static struct step_result
 give_up(struct exchange *x)
 {
     if (!is_stopping(x->worker))
-        refuse(x, "the request has waited too long; a route's timeout can allow more");
-    else if (exchange_is_for_node(x))
-        hand_back(x, "no slot is free, and the instance's node stops");
-    else
-        refuse(x, "the node stops");
+        return refuse(x, "the request has waited too long; a route's timeout can allow more");
+    if (exchange_is_for_node(x))
+        return hand_back(x, "no slot is free, and the instance's node stops");
+    return refuse(x, "the node stops");
 }
 
-static void
+static struct step_result
 on_over(struct exchange *x, enum hold_result result, void *unused)
 {
     struct placement *p = x->placement;
 
     (void)unused;
-    if (result == HOLD_TIMED_OUT) {
-        give_up(x);
-        return;
-    }
-    if (p->stay.ticket.state == TICKET_WITHDRAWN) {
-        hand_back(x, "no slot is free, and the caller's node has found another instance");
-        return;
-    }
-    if (p->stay.ticket.state == TICKET_DROPPED) {
-        refuse(x, "the queue is full, and this caller has the most requests in it");
-        return;
-    }
-    p->dequeued_ns = x->attempt.resent_ns = x->worker->loop->now_ns;
+    if (result == HOLD_TIMED_OUT)
+        return give_up(x);
+    if (p->stay.ticket.state == TICKET_WITHDRAWN)
+        return hand_back(x, "no slot is free, and the caller's node has found another instance");
+    if (p->stay.ticket.state == TICKET_DROPPED)
+        return refuse(x, "the queue is full, and this caller has the most requests in it");
+    p->dequeued_ns = x->worker->loop->now_ns;
     counter_add(&x->worker->counters.slot_wait_ms, (p->dequeued_ns - p->queued_ns) / 1000000);
-    hold_report(x, HOLD_NONE);
-    x->placement->actions->connect(x);
+    hold_report(x, WAIT_NONE);
+    return step_then(THEN_NEXT);
 }
 
 static void
@@ -169,7 +167,7 @@ add_prompt(struct exchange *x)
     counter_add(&x->worker->counters.prompt_blocks_seen, seen_blocks);
 }
 
-bool
+struct step_result
 wait_for_slot(struct exchange *x)
 {
     const struct endpoint *e = x->attempt.endpoint;
@@ -178,28 +176,26 @@ wait_for_slot(struct exchange *x)
     enum ticket_state state;
 
     if (!wait_needs_slot(x, e))
-        return true;
+        return step_then(THEN_NEXT);
     if (x->root != w->root) /* the number of slots may have changed while the request was held */
-        e = x->placement->actions->current_endpoint(x) ?: e;
+        e = exchange_actions(x)->current_endpoint(x) ?: e;
     state = load_enter(w, e, wait_line_of(x), p->claim.id, &p->stay);
-    if (state == TICKET_DROPPED) {
-        refuse(x, "the queue is full");
-        return false;
-    }
+    if (state == TICKET_DROPPED)
+        return refuse(x, "the queue is full");
     if (!x->route.source.is_untrusted)
         add_prompt(x);
     if (state == TICKET_SERVED)
-        return true;
+        return step_then(THEN_NEXT);
     counter_add(&w->counters.slot_waits, 1);
     p->queued_ns = w->loop->now_ns;
-    hold_start(x, limit_ms(&p->claim), on_over, NULL);
+    (void)hold_start(x, WAIT_SLOT, limit_ms(&p->claim), on_over, NULL);
     end_before_drain(x);
     hold_read_ahead(x, REPLAY_LARGE_BYTES_MAX);
     gs_list_push_back(&w->exchanges.queued, &x->hold->link);
-    hold_report(x, HOLD_FOR_SLOT);
+    hold_report(x, WAIT_SLOT);
     if (exchange_is_balanced(x))
         auction_on_wait(x);
-    return false;
+    return step_then(THEN_WAIT);
 }
 
 void
@@ -214,7 +210,7 @@ wait_on_body_end(struct exchange *x)
 void
 wait_on_stalled_upload(struct exchange *x)
 {
-    refuse(x, "the request's body has waited for timeouts.body_idle");
+    fail(x, refuse(x, "the request's body has waited for timeouts.body_idle"));
 }
 
 static void
@@ -234,7 +230,6 @@ wait_on_wake(struct worker *w)
         GS_ASSERT(x->hold);
         GS_ASSERT(wait_is_open(x));
         hold_end(x, HOLD_RELEASED);
-        x->placement->actions->check(x);
     }
     if (w->exchanges.has_paused_uploads && !w->loop->blocks.frugal)
         resume_uploads(w);
@@ -316,8 +311,9 @@ wait_on_data(struct exchange *x, struct gs_slice bytes)
 #define REPORT_MARGIN_MS 5000
 
 void
-wait_on_report(struct exchange *x, bool is_waiting)
+wait_on_report(struct exchange *x)
 {
+    bool is_waiting = x->wait == WAIT_SLOT;
     struct placement *p = x->placement;
     struct gs_loop *loop = x->worker->loop;
 
@@ -328,6 +324,6 @@ wait_on_report(struct exchange *x, bool is_waiting)
         auction_on_wait(x);
     } else if (!is_waiting && wait_is_open(x)) {
         p->dequeued_ns = x->attempt.resent_ns = loop->now_ns;
-        x->placement->actions->restart_timer(x);
+        exchange_actions(x)->restart_timer(x);
     }
 }

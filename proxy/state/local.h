@@ -219,6 +219,7 @@ struct worker_exchanges {
     /* Starts a child request (exchange/child.h). It points to outbound_begin_inner(). */
     struct side *(*begin)(struct worker *w, struct side *downstream, struct head *h,
                           struct route_query *q, struct exchange_route *route);
+    const struct exchange_actions *actions; /* see exchange.h */
     /* The requests in flight that authorization has admitted, linked by attempt.admitted. They are
      * checked again when the policy changes. */
     struct gs_list admitted;

@@ -315,53 +315,27 @@ is_among_slowest(struct access_log *l, const struct exchange *x, uint64_t latenc
     return has_place && !only_listens(&x->head);
 }
 
-struct timeline {
-    uint64_t *spent_ns;
-    uint64_t at_ns, end_ns;
-};
-
-/* Adds the time up to until_ns to a phase. Time that an earlier phase has covered adds nothing, so
- * the phases always add up to the latency. */
-static void
-spend(struct timeline *t, enum access_phase phase, uint64_t until_ns)
-{
-    until_ns = until_ns < t->end_ns ? until_ns : t->end_ns;
-    if (until_ns <= t->at_ns)
-        return;
-    t->spent_ns[phase] += until_ns - t->at_ns;
-    t->at_ns = until_ns;
-}
-
+/* Until a request is sent, all its time passes in named waits, whose sums the exchange has. What is
+ * left is the time in which an endpoint had it: that of the last attempt, and the retried ones. */
 static void
 divide_latency(const struct exchange *x, uint64_t spent_ns[static PHASES])
 {
-    struct timeline t = { spent_ns, x->time.started_ns, answered_ns(x) };
     const struct attempt *a = &x->attempt;
-    enum access_phase between = PHASE_HELD;
+    uint64_t end_ns = answered_ns(x), rest_ns = end_ns - x->time.started_ns;
+    uint64_t from_ns = a->connected_ns + a->held_ns, uploaded_ns = attempt_uploaded_ns(x);
+    bool was_sent = x->step == STEP_SEND && from_ns <= end_ns;
 
-    memset(spent_ns, 0, PHASES * sizeof(*spent_ns));
-    for (const struct access_try *e = x->retries.tries; e; e = e->next, between = PHASE_PAUSED) {
-        spend(&t, between, e->started_ns);
-        spend(&t, PHASE_RETRIED, e->ended_ns);
-    }
-    /* Attempts beyond ACCESS_TRIES_MAX were not kept, so all the time until the last attempt counts
-     * as PHASE_RETRIED. */
-    if (x->retries.tries_ended > ACCESS_TRIES_MAX)
-        between = PHASE_RETRIED;
-    if (x->retries.tries_ended < x->retries.attempts) {
-        spend(&t, between, a->started_ns);
-        if (x->placement && x->placement->queued_ns != 0) {
-            spend(&t, PHASE_CONNECT, x->placement->queued_ns);
-            spend(&t, PHASE_QUEUED, x->placement->dequeued_ns ?: t.end_ns);
-        }
-        spend(&t, PHASE_CONNECT, a->connected_ns >= a->started_ns ? a->connected_ns : t.end_ns);
-        /* If the upload goes on after the answer has begun, the request streams in both directions,
-         * so it has no PHASE_UPLOAD. */
-        if (attempt_uploaded_ns(x) <= t.end_ns)
-            spend(&t, PHASE_UPLOAD, attempt_uploaded_ns(x));
-        between = PHASE_SERVICE;
-    }
-    spend(&t, between, t.end_ns);
+    /* If the upload goes on after the answer has begun, the request streams in both directions, so
+     * its upload is no phase of its own. */
+    if (!head_has_body(&x->head) || uploaded_ns < from_ns || uploaded_ns > end_ns)
+        uploaded_ns = from_ns;
+    memcpy(spent_ns, x->time.waited_ns, sizeof(x->time.waited_ns));
+    spent_ns[PHASE_UPLOAD] += was_sent ? uploaded_ns - from_ns : 0;
+    spent_ns[PHASE_SERVICE] = was_sent ? end_ns - uploaded_ns : 0;
+    spent_ns[PHASE_RETRIED] = 0;
+    for (size_t i = 0; i < PHASES; i++)
+        rest_ns -= spent_ns[i] < rest_ns ? spent_ns[i] : rest_ns;
+    spent_ns[PHASE_RETRIED] = rest_ns;
 }
 
 /* ---- adding ---- */

@@ -5,6 +5,7 @@
 
 #include <gossamer/base/json_out.h>
 
+#include "proxy/exchange/steps.h"
 #include "proxy/state/local.h"
 
 struct access_log; /* of one worker */
@@ -55,18 +56,6 @@ enum access_state {
     ACCESS_STILL_OPEN,
 };
 
-/* The parts of the latency of a request. */
-enum access_phase {
-    PHASE_HELD,    /* before the first attempt */
-    PHASE_RETRIED, /* earlier attempts */
-    PHASE_PAUSED,  /* between attempts */
-    PHASE_CONNECT, /* the last attempt, until it has a connection */
-    PHASE_QUEUED,  /* the wait for a slot of the instance */
-    PHASE_UPLOAD,  /* from then until the body is sent */
-    PHASE_SERVICE, /* from then until the answer begins */
-    PHASES,
-};
-
 /* One request, as the log reports it. All pointers are borrowed. */
 struct access_entry {
     uint64_t started_ns, responded_ns; /* when the request and response headers came; 0 if never */
@@ -96,7 +85,7 @@ struct access_entry {
     const char *tool; /* The name of the MCP tool that the request calls, or NULL. */
     uint32_t stat;    /* The index of the counters that count the request; NO_ID: none. */
     bool is_expected; /* `gossamer why` ignores the request, whatever its status. */
-    /* The latency by enum access_phase, if the request is kept as an example of a slow one; or
+    /* The latency by enum phase, if the request is kept as an example of a slow one; or
      * NULL. */
     const uint64_t *spent_ns;
     /* Set by access.c. */

@@ -348,18 +348,15 @@ static void
 put_spent(struct gs_buf *out, const struct access_entry *e)
 {
     static const char *const keys[PHASES] = {
-        [PHASE_HELD] = KEY("spent_ms") "{\"held\":",
-        [PHASE_RETRIED] = KEY("retried"),
-        [PHASE_PAUSED] = KEY("paused"),
-        [PHASE_CONNECT] = KEY("connect"),
-        [PHASE_QUEUED] = KEY("queued"),
-        [PHASE_UPLOAD] = KEY("upload"),
-        [PHASE_SERVICE] = KEY("service"),
+#define X(name, key, ...) KEY(key),
+#include <gossamer/phases.def>
+#undef X
     };
 
     put_number(out, KEY("latency_ms"), access_latency_us(e), 3);
-    for (size_t i = 0; i < PHASES; i++)
-        put_number(out, keys[i], e->spent_ns[i] / 1000, 3);
+    PUT(out, KEY("spent_ms") "{");
+    for (size_t i = 0; i < PHASES; i++) /* the first key has no comma before it */
+        put_number(out, keys[i] + (i == 0), e->spent_ns[i] / 1000, 3);
     PUT(out, "}");
 }
 

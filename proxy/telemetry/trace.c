@@ -272,6 +272,22 @@ put_placement(const struct draft *d, const struct placement *p)
         put_number(d, "gossamer.prompt.cached_percent", (uint64_t)p->cached_percent);
 }
 
+/* Adds how long the request has waited, and for what. Waits of less than 1 ms are left out. */
+static void
+put_waits(const struct draft *d, const struct exchange *x)
+{
+    static const char *const keys[PHASES] = {
+#define X(name, key, ...) "gossamer.wait." key "_ms",
+#include <gossamer/phases.def>
+#undef X
+    };
+
+    for (size_t i = 0; i < PHASES_OF_WAITS; i++) {
+        if (x->time.waited_ns[i] >= 1000000)
+            put_number(d, keys[i], x->time.waited_ns[i] / 1000000);
+    }
+}
+
 /* Marks the span as failed if the attempt was an error. A 4xx response is an error for a client
  * span, but not for a server span. */
 static void
@@ -338,6 +354,8 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
     put_peer(&d, x, t);
     if (x->placement)
         put_placement(&d, x->placement);
+    if (gs_fsm_is(&x->fsm, X_DONE) && t->started_ns == x->time.started_ns)
+        put_waits(&d, x); /* this span covers the whole request */
     put_error(&d, t);
     put_slice(&d, "gossamer.request_id", exchange_id(x));
     enqueue(x->worker, finish(&s));

@@ -47,12 +47,14 @@ export function callsOf(requests) {
   return requests.filter((r) => r.direction !== 'inbound' || !sent.has(hop(r)));
 }
 
-// The members of `spent_ms`. mesh/cli/why.c has the same texts.
+// The members of `spent_ms`, as in include/gossamer/phases.def. Only nodes of version 0.4.0 report the first one.
 const PARTS = [
-  ['held', 'waiting before the first attempt'], ['retried', 'in attempts that were retried'],
-  ['paused', 'waiting between attempts'], ['connect', 'waiting for a connection'],
-  ['queued', 'waiting for a slot of the instance'], ['upload', 'sending the request body'],
-  ['service', 'waiting for the answer'],
+  ['held', 'waiting before the first attempt'], ['delay', 'in a delay that a rule has injected'],
+  ['lists', 'waiting for the lists of models'], ['paused', 'waiting between attempts'],
+  ['bids', 'waiting for the bids of instances'], ['keys', "waiting for the keys of the token's issuer"],
+  ['queued', 'waiting for a slot of the instance'], ['knock', 'testing whether NetworkPolicy allows the connection'],
+  ['connect', 'waiting for a connection'], ['upload', 'sending the request body'],
+  ['retried', 'in attempts that were retried'], ['service', 'waiting for the answer'],
 ];
 
 function partsTable(request) {

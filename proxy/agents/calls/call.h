@@ -76,7 +76,6 @@ struct agent_call { /* in the arena of the exchange */
      * ended. */
     uint32_t work_ms;
     /* For follow_up.c. */
-    const struct follow_up_actions *actions;
     /* The endpoint that has the request's task according to the table of handles, or 0 if
      * unknown. */
     uint64_t home;

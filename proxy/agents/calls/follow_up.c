@@ -215,17 +215,18 @@ follow_handles(struct exchange *x)
     }
 }
 
-static void
-on_body(struct exchange *x, enum hold_result result, void *arg)
+static struct step_result
+on_body(struct exchange *x, enum hold_result result, void *unused)
 {
-    const struct agent_call *c = arg; /* x->call is NULL by now if the body is no call */
+    /* x->call is NULL by now if the body is no call. */
     const struct method *m = x->call ? x->call->request.method : NULL;
 
     (void)result;
+    (void)unused;
     retries_use_newest(x);
     if (call_method(x) || (m && m->kind == METHOD_WORK && m->protocol != PROTOCOL_MCP))
         follow_handles(x);
-    c->actions->start(x);
+    return step_then(THEN_NEXT);
 }
 
 /* Might the body have the id of a task or a conversation, so that the request should be held for
@@ -252,22 +253,17 @@ is_no_call(const struct exchange *x)
     return !x->call || hold_has_other_body(x);
 }
 
-void
-follow_up_start(struct exchange *x, const struct follow_up_actions *actions)
+struct step_result
+follow_up_route(struct exchange *x)
 {
     size_t bytes = x->head.length > MCP_BODY_BYTES_MAX ? START_BYTES : MCP_BODY_BYTES_MAX;
     /* Wait for the body even if the path names the task, because the whole request may have to be
      * sent to further instances to find the task. */
-    bool needs_body = !call_method(x) || x->call->request.task != 0;
-    bool lacks_body = !x->request_ended && head_has_body(&x->head) && x->body.kept.len < bytes;
+    bool needs_body = (!call_method(x) || x->call->request.task != 0) && head_has_body(&x->head) &&
+                      may_name_handle(x);
 
-    x->call->actions = actions;
-    if (!follow_up_has_choice(x))
-        actions->start(x);
-    else if (needs_body && lacks_body && may_name_handle(x) && !hold_has_other_body(x))
-        hold_for_body(x, bytes, BODY_MS, is_no_call, on_body, x->call);
-    else
-        on_body(x, HOLD_RELEASED, x->call);
+    return hold_for_body(x, &(struct body_wait){ WAIT_TASK_BODY, needs_body ? bytes : 0, BODY_MS,
+                                                 is_no_call, on_body });
 }
 
 /* ---- asking the instances ---- */
@@ -364,16 +360,16 @@ search_on(struct exchange *x, struct search *s)
         if (x->canary)
             canary_ignore(x);
         retries_undo_attempt(x);
-        x->call->actions->cancel(x, REASON_MOVED);
+        exchange_actions(x)->cancel(x, REASON_MOVED);
         x->route.is_unjudged = true;
         go_to(x, &next);
-        x->call->actions->start(x);
+        exchange_actions(x)->restart(x, STEP_PICK);
         return true;
     }
     if (x->call->request.is_doubtful ||
         (!has_next && x->retries.attempts == 1 && !is_home_away(x, s)))
         return false;
-    x->call->actions->fail(
+    exchange_actions(x)->fail(
         x, REASON_NO_ENDPOINT,
         gs_arena_printf(&x->arena, "%u instances do not have the task, but %s; try again", s->count,
                         has_next ? "a request may not ask any more"
@@ -514,7 +510,7 @@ may_be_unknown(const struct method *m, const struct head *h)
 }
 
 bool
-follow_up_takes(struct exchange *x, struct head *h, const struct follow_up_actions *actions)
+follow_up_takes(struct exchange *x, struct head *h)
 {
     struct agent_call *c = x->call;
 
@@ -530,9 +526,6 @@ follow_up_takes(struct exchange *x, struct head *h, const struct follow_up_actio
     if (!c->search) {
         c->search = gs_arena_zalloc(&x->arena, sizeof(*c->search));
         c->search->exchange = x;
-        /* Set the callbacks here too, because a call of A2A 0.3 may be recognized only by its body,
-         * and then follow_up_start() has not run. */
-        c->actions = actions;
         gs_timer_init(&c->search->timer, on_timer);
     }
     if (h->status == 404)

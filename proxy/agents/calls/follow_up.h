@@ -12,23 +12,13 @@
 
 #include "proxy/agents/calls/call.h"
 
-/* The callbacks with which the exchange carries out the decisions. They must outlive the
- * exchange. */
-struct follow_up_actions {
-    void (*start)(struct exchange *x);
-    void (*cancel)(struct exchange *x, enum reason r);
-    void (*fail)(struct exchange *x, enum reason r, const char *details);
-    /* Responds with 200 and this JSON. Returns false without responding if the JSON is empty. */
-    bool (*respond)(struct exchange *x, struct gs_slice json);
-};
-
-/* Starts the first attempt, in place of attempt_start(). It may first hold the request until the
- * body shows which task it is for. */
-void follow_up_start(struct exchange *x, const struct follow_up_actions *actions);
+/* STEP_TASK: directs the request to the instance that has its task, if that is known. It may first
+ * wait for the body. */
+struct step_result follow_up_route(struct exchange *x);
 /* Gets the head of each response before the exchange does. Returns true if it takes the response
  * over, because the instance may lack the task. It then either passes the whole response to
  * x->response later, or ends the attempt. */
-bool follow_up_takes(struct exchange *x, struct head *h, const struct follow_up_actions *actions);
+bool follow_up_takes(struct exchange *x, struct head *h);
 void follow_up_on_attempt_end(struct exchange *x);
 
 static inline bool

@@ -5,6 +5,7 @@
 #include "proxy/agents/calls/tools.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
+#include "proxy/exchange/body.h"
 
 #define TOO_LATE "the policy arrived during its upload"
 
@@ -29,16 +30,15 @@ mcp_hold_bytes(const struct head *h, unsigned reads)
     return for_mcp > for_model ? for_mcp : for_model;
 }
 
-/* Reads the MCP tool, the model or both from the request, as the bits of `reads` demand. If the
- * request asks for the list of models, a policy's conditions on the model are ignored. The list in
- * the response is filtered instead, so that a caller who may use only one model can still find that
- * model. */
+/* Reads the MCP tool, the model or both from the request, as the bits of `reads` demand. `facts` is
+ * NULL if the body is incomplete. If the request asks for the list of models, a policy's conditions
+ * on the model are ignored. The list in the response is filtered instead, so that a caller who may
+ * use only one model can still find that model. */
 static struct mcp_call
-read_call(const struct head *h, unsigned reads, struct gs_slice body, bool is_whole,
-          struct gs_arena *arena)
+read_call(const struct head *h, unsigned reads, struct gs_slice body,
+          const struct prompt_facts *facts, struct gs_arena *arena)
 {
     struct mcp_call c = { .unreadable = NULL };
-    struct prompt_facts facts;
     struct named_model m;
 
     if (reads & READS_MCP)
@@ -46,8 +46,7 @@ read_call(const struct head *h, unsigned reads, struct gs_slice body, bool is_wh
     c.unread = (READS_MCP | READS_MODEL) & ~reads;
     if (!(reads & READS_MODEL))
         return c;
-    facts = prompt_read(is_whole ? body : GS_SLICE_NONE);
-    m = model_read(h, is_whole ? &facts : NULL, arena);
+    m = model_read(h, facts, arena);
     c.values[MCP_MODEL] = m.name;
     c.model_unreadable = m.unreadable;
     c.ignored = model_read_is_list(h) ? READS_MODEL : 0;
@@ -57,31 +56,37 @@ read_call(const struct head *h, unsigned reads, struct gs_slice body, bool is_wh
 struct mcp_call
 mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena)
 {
-    return read_call(h, reads, GS_SLICE_NONE, false, arena);
+    return read_call(h, reads, GS_SLICE_NONE, NULL, arena);
 }
 
 bool
-mcp_hold_start(struct exchange *x, const struct head *h, unsigned reads, hold_cb on_over, void *arg)
+mcp_hold_lacks_body(const struct exchange *x, const struct head *h, unsigned reads)
 {
-    size_t bytes = mcp_hold_bytes(h, reads);
+    return lacks_body(x, mcp_hold_bytes(h, reads));
+}
 
-    if (!lacks_body(x, bytes))
-        return false;
-    hold_for_body(x, bytes, MCP_HOLD_MS, hold_has_other_body, on_over, arg);
-    return true;
+struct step_result
+mcp_hold_start(struct exchange *x, enum wait wait, const struct head *h, unsigned reads,
+               hold_cb on_over)
+{
+    return hold_for_body(x, &(struct body_wait){ wait, mcp_hold_bytes(h, reads), MCP_HOLD_MS,
+                                                 hold_has_other_body, on_over });
 }
 
 const struct mcp_call *
 mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
 {
+    static const struct prompt_facts no_json;
     size_t bytes = mcp_hold_bytes(h, reads);
-    bool has_enough = bytes > 0 && (x->request_ended || hold_has_other_body(x));
+    const struct prompt_facts *facts = NULL;
 
     if (bytes > 0 && (x->body.state != BODY_KEPT || lacks_body(x, bytes)))
         return keep(x, (struct mcp_call){ .unreadable = reads & READS_MCP ? TOO_LATE : NULL,
                                           .model_unreadable = reads & READS_MODEL ? TOO_LATE : NULL,
                                           .unread = READS_MCP | READS_MODEL });
-    return keep(x, read_call(h, reads, gs_buf_slice(&x->body.kept), has_enough, &x->arena));
+    if (bytes > 0 && (reads & READS_MODEL))
+        facts = x->request_ended ? body_facts(x) : hold_has_other_body(x) ? &no_json : NULL;
+    return keep(x, read_call(h, reads, gs_buf_slice(&x->body.kept), facts, &x->arena));
 }
 
 /* Reads the call for a policy that has arrived while the request was in flight. By then the server

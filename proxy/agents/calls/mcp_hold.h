@@ -15,12 +15,13 @@
 size_t mcp_hold_bytes(const struct head *h, unsigned reads);
 struct mcp_call mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena);
 
-/* Holds the request and returns true if its body is still incomplete. No part of the body may have
- * been sent upstream yet. */
-bool mcp_hold_start(struct exchange *x, const struct head *h, unsigned reads, hold_cb on_over,
-                    void *arg);
-/* Returns the MCP tool or the model that the request calls. Use it when the hold of
- * mcp_hold_start() is over, or if that function has returned false. */
+/* Does the request have to wait for more of its body? No part of that may have been sent yet. */
+bool mcp_hold_lacks_body(const struct exchange *x, const struct head *h, unsigned reads);
+/* Like hold_for_body(), for as much of the body as mcp_hold_read() needs. */
+struct step_result mcp_hold_start(struct exchange *x, enum wait wait, const struct head *h,
+                                  unsigned reads, hold_cb on_over);
+/* Returns the MCP tool or the model that the request calls. Use it once the request no longer
+ * lacks its body. */
 const struct mcp_call *mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads);
 /* Use this instead of mcp_hold_read() if a policy arrives after the request was admitted without
  * its body being read. */

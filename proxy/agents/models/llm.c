@@ -696,7 +696,7 @@ is_undecided(const struct exchange *x)
 
     if (x->result.status != 0 && !x->result.is_own_response)
         return false;
-    if (a->mesh && a->held_for == HOLD_FOR_KEYS)
+    if (a->mesh && a->held_for == WAIT_KEYS)
         return is_by_caller || r == REASON_RESPONSE_TIMEOUT;
     return is_by_caller &&
            (!a->protocol || (a->mesh && x->worker->loop->now_ns - a->started_ns < VERDICT_NS));
@@ -721,7 +721,7 @@ static bool
 was_delivered(const struct exchange *x)
 {
     return gs_fsm_is(&x->fsm, X_SENT) && x->request_ended && x->body.unsent == 0 &&
-           x->attempt.held_for != HOLD_FOR_KEYS;
+           x->attempt.held_for != WAIT_KEYS;
 }
 
 /* The prompt is charged only if it was sent completely, and the attempt then timed out, broke, or

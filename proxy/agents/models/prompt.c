@@ -1,6 +1,6 @@
 /* prompt.c - holds the request of a call to a model until its body is complete, reads it, and lets
  * the budgets admit it. It adds include_usage to the request of a stream, and remembers the
- * endpoints that reject that field. Start reading at prompt_start(). */
+ * endpoints that reject that field. Start reading at prompt_admit(). */
 #include "proxy/agents/models/prompt.h"
 
 #include <gossamer/limits/agents.h>
@@ -10,6 +10,7 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 
@@ -68,28 +69,32 @@ read_request(struct exchange *x)
     bool is_whole = x->request_ended && bytes_to_hold(x) > 0 && model_names_can_read(&x->head);
     struct prompt_facts f = { .is_readable = is_whole || !head_has_body(&x->head) ||
                                              billing_is_upload(&x->head) };
-    struct prompt_facts body = prompt_read(is_whole ? gs_buf_slice(&x->body.kept) : GS_SLICE_NONE);
+    const struct prompt_facts *body = is_whole ? body_facts(x) : NULL;
 
     if (is_whole || targets_choose_by_model(x)) {
         x->model = gs_arena_alloc(&x->arena, sizeof(*x->model));
-        *x->model = model_read(&x->head, is_whole ? &body : NULL, &x->arena);
+        *x->model = model_read(&x->head, body, &x->arena);
         x->retries.tried.model = x->model;
     }
     if (is_whole && (path_ends(x, "/completions") || path_ends(x, "/responses")))
-        f = body;
+        f = *body;
     if (!x->llm || !path_ends(x, "/completions"))
         f.asked.len = 0;
     return f;
 }
 
-/* Reads the request, and lets the budgets admit it. Returns false if the exchange has failed. */
-static bool
-read_and_admit(struct exchange *x, const struct follow_up_actions *actions)
+static struct step_result
+on_body(struct exchange *x, enum hold_result result, void *unused)
 {
-    struct prompt_facts f = read_request(x);
     const char *details = NULL;
     enum reason r = REASON_NONE;
+    struct prompt_facts f;
 
+    (void)unused;
+    if (result == HOLD_TIMED_OUT && x->route.counts_tokens)
+        return step_refuse(REASON_BODY_TIMEOUT,
+                           "a budget needs the whole body, which took too long");
+    f = read_request(x);
     if (f.asked.len > 0 && may_change(&x->head)) {
         x->prompt = gs_arena_alloc(&x->arena, sizeof(*x->prompt));
         *x->prompt = (struct prompt){ { f.at, f.unasked.len, f.asked }, f.model };
@@ -98,44 +103,14 @@ read_and_admit(struct exchange *x, const struct follow_up_actions *actions)
         r = REASON_NEEDS_HTTP;
     else if (x->route.counts_tokens)
         r = billing_admit(x, &f, &details);
-    if (r != REASON_NONE)
-        actions->fail(x, r, details);
-    return r == REASON_NONE;
+    return r != REASON_NONE ? step_refuse(r, details) : step_then(THEN_NEXT);
 }
 
-static void
-on_body(struct exchange *x, enum hold_result result, void *arg)
+struct step_result
+prompt_admit(struct exchange *x)
 {
-    const struct follow_up_actions *actions = arg;
-
-    if (result == HOLD_TIMED_OUT && x->route.counts_tokens) {
-        actions->fail(x, REASON_BODY_TIMEOUT, "a budget needs the whole body, which took too long");
-        return;
-    }
-    if (!read_and_admit(x, actions))
-        return;
-    if (exchange_is_balanced(x))
-        retries_use_newest(x);
-    if (targets_list(x, actions))
-        return;
-    if (x->call)
-        follow_up_start(x, actions);
-    else
-        actions->start(x);
-}
-
-/* Some of the body may be in x->body.kept already, for example if it arrived during an injected
- * delay. So this checks what is there before it holds the request. */
-void
-prompt_start(struct exchange *x, const struct follow_up_actions *actions)
-{
-    size_t bytes = hold_has_other_body(x) ? 0 : bytes_to_hold(x);
-    void *arg = (void *)(uintptr_t)actions;
-
-    if (bytes > 0 && !x->request_ended && x->body.kept.len <= bytes)
-        hold_for_body(x, bytes, MCP_HOLD_MS, hold_has_other_body, on_body, arg);
-    else
-        on_body(x, HOLD_RELEASED, arg);
+    return hold_for_body(x, &(struct body_wait){ WAIT_PROMPT_BODY, bytes_to_hold(x), MCP_HOLD_MS,
+                                                 hold_has_other_body, on_body });
 }
 
 /* ---- endpoints that reject the field ---- */

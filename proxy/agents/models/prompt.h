@@ -8,13 +8,17 @@
  * length. */
 #pragma once
 
-#include "proxy/agents/calls/follow_up.h"
-#include "proxy/agents/read/prompt_read.h"
+#include "proxy/exchange/exchange.h"
 
-/* Starts the first attempt of a request that has x->llm or a budget of tokens, or that goes to a
- * service with targets. It may hold the request first, until the body is complete. It sets
- * x->prompt if the node has to ask for the usage, and x->model if it has read the model. */
-void prompt_start(struct exchange *x, const struct follow_up_actions *actions);
+static inline bool
+prompt_is_wanted(const struct exchange *x)
+{
+    return x->llm || x->route.counts_tokens || x->route.service->kind == SERVICE_TARGETS;
+}
+
+/* STEP_PROMPT: reads the request, and lets the budgets admit it. It may first wait for the body. It
+ * sets x->prompt if the node has to ask for the usage, and x->model if it has read the model. */
+struct step_result prompt_admit(struct exchange *x);
 
 /* The functions below require x->prompt. */
 /* Call it each time before the request is sent. It decides whether this endpoint gets

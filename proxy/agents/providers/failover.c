@@ -42,7 +42,6 @@ struct failover { /* in the arena of the exchange */
     uint64_t key;
     bool has_callers_key; /* the caller may have chosen the current target's key or account */
     struct kept_error kept;
-    const struct failover_actions *actions;
 };
 
 /* ---- which requests ---- */
@@ -96,7 +95,7 @@ hash_caller(const struct exchange *x)
 }
 
 void
-failover_begin(struct exchange *x, const struct failover_actions *actions)
+failover_begin(struct exchange *x)
 {
     const struct head *h = &x->head;
 
@@ -105,7 +104,6 @@ failover_begin(struct exchange *x, const struct failover_actions *actions)
     if (h->is_grpc || h->is_connect || h->upgrade.len > 0 || !is_for_model(h))
         return;
     x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
-    x->failover->actions = actions;
     if (x->route.subset->count > 1 && !h->idempotent)
         x->failover->caller = hash_caller(x);
     request_wish(x, REQUEST_UNCOMPRESSED);
@@ -198,7 +196,7 @@ failover_open(struct exchange *x)
 {
     GS_ASSERT(!x->failover->preview); /* the last attempt's preview has been stopped */
     x->failover->has_callers_key = origin_has_callers_key(x);
-    x->failover->preview = preview_new(x, first_token_ms(x), x->failover->actions->fail_over);
+    x->failover->preview = preview_new(x, first_token_ms(x), exchange_actions(x)->fail_over);
     x->failover->preview->has_alternative =
         x->failover->kept.rank == RANK_RETRYABLE || failover_has_usable(x);
     return &x->failover->preview->side;
@@ -273,17 +271,17 @@ send_kept(struct exchange *x, enum reason r)
 
     GS_ASSERT(e.rank != RANK_NONE);
     x->failover->kept.rank = RANK_NONE;
-    x->failover->actions->cancel(x, r);
+    exchange_actions(x)->cancel(x, r);
     x->to.origin = e.target;
     if (!h) {
-        x->failover->actions->fail(x, e.reason,
-                                   gs_arena_printf(&x->arena,
-                                                   "%s, endpoint %s, and no fallback could serve",
-                                                   reason_info(e.reason)->text, e.target));
+        exchange_actions(x)->fail(x, e.reason,
+                                  gs_arena_printf(&x->arena,
+                                                  "%s, endpoint %s, and no fallback could serve",
+                                                  reason_info(e.reason)->text, e.target));
         return;
     }
     if (!side_accepts(x->downstream, h)) {
-        x->failover->actions->fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+        exchange_actions(x)->fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
         return;
     }
     x->llm = NULL; /* an error has no tokens */
@@ -292,9 +290,9 @@ send_kept(struct exchange *x, enum reason r)
         h->has_length = true;
         h->length = e.response->len;
     }
-    x->failover->actions->reply(x, &(struct reply){ e.reason, h,
-                                                    gs_slice(e.response->body, e.response->len),
-                                                    .is_of_endpoint = true });
+    exchange_actions(x)->reply(x, &(struct reply){ e.reason, h,
+                                                   gs_slice(e.response->body, e.response->len),
+                                                   .is_of_endpoint = true });
 }
 
 bool
@@ -387,16 +385,16 @@ failover_on_response(struct exchange *x, const struct head *h)
     bool is_ordinary;
 
     if (p->blame == BLAME_NOBODY)
-        return x->failover->actions->judge_status(x, h);
+        return exchange_actions(x)->judge_status(x, h);
     if (h->status == 404 && names_stored_object(&x->head))
         p->blame = BLAME_STORED;
     is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
     if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
-        if (x->failover->actions->judge_status(x, h)) /* `retries` of the rule decides */
+        if (exchange_actions(x)->judge_status(x, h)) /* `retries` of the rule decides */
             return true;
     } else {
         r = record_error(x, p);
-        if (wants_next(x, p) && x->failover->actions->fail_over(x, r))
+        if (wants_next(x, p) && exchange_actions(x)->fail_over(x, r))
             return true;
     }
     x->result.status = h->status;

@@ -4,18 +4,10 @@
 
 #include "proxy/exchange/exchange.h"
 
-struct failover_actions { /* how the exchange carries out the decisions; see exchange.h */
-    bool (*fail_over)(struct exchange *x, enum reason r);
-    bool (*judge_status)(struct exchange *x, const struct head *h);
-    void (*cancel)(struct exchange *x, enum reason r);
-    void (*fail)(struct exchange *x, enum reason r, const char *details);
-    void (*reply)(struct exchange *x, const struct reply *r);
-};
-
 /* Is the request a call to a model? If so, the caller's SDK expects errors as JSON. */
 bool failover_is_model_call(const struct head *request);
-/* Sets x->failover for a model call. `actions` must outlive the exchange. */
-void failover_begin(struct exchange *x, const struct failover_actions *actions);
+/* Sets x->failover for a model call. */
+void failover_begin(struct exchange *x);
 /* Records a response in which a target has refused the API key or the account. */
 void failover_record_refusal(struct exchange *x, unsigned status, enum reason r);
 

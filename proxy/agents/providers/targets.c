@@ -32,7 +32,6 @@ struct part { /* the request to one target */
  * exchange, whose pinned snapshot keeps the pointers to the targets valid. */
 struct listing {
     struct exchange *exchange;
-    const struct follow_up_actions *actions;
     uint32_t count, open;
     struct part parts[];
 };
@@ -113,6 +112,7 @@ on_data(struct side *to, struct gs_slice bytes)
     exchange_charge(p->listing->exchange);
 }
 
+/* A part can end while targets_list() still starts it. The request is not held yet then. */
 static void
 count_end(struct listing *l)
 {
@@ -165,7 +165,7 @@ targets_held(const struct exchange *x)
     return bytes;
 }
 
-static void
+static struct step_result
 on_lists(struct exchange *x, enum hold_result result, void *listing)
 {
     struct listing *l = listing;
@@ -173,6 +173,7 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
     struct gs_buf merged = { .max = 2 * MODEL_LIST_BYTES_MAX };
     struct gs_slice path = gs_slice_before(x->head.path, '?');
     size_t count = 0;
+    bool has_replied;
 
     (void)result;
     for (struct part *p = l->parts; p < l->parts + l->count; p++) {
@@ -191,9 +192,9 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
     GS_ASSERT(count <= l->count);
     counter_add(&x->worker->counters.model_lists_missed, l->count - count);
     targets_end_list(x);
-    if (count == 0 || !l->actions->respond(x, gs_buf_slice(&merged)))
-        l->actions->start(x);
+    has_replied = count > 0 && exchange_actions(x)->reply_json(x, gs_buf_slice(&merged));
     gs_buf_fini(&merged);
+    return step_then(has_replied ? THEN_ENDED : THEN_NEXT);
 }
 
 static void
@@ -220,9 +221,7 @@ needs_merge(const struct exchange *x)
     const struct subset *s = x->route.subset;
     bool has_models = x->route.service->has_models;
 
-    if ((x->route.service->kind != SERVICE_TARGETS && !has_models) || !exchange_is_balanced(x))
-        return false;
-    if (!model_read_is_list(&x->head) || s->count == 0)
+    if (!exchange_is_balanced(x) || !model_read_is_list(&x->head) || s->count == 0)
         return false;
     /* The parts pin the current snapshot, so that must have their endpoints. */
     if (snapshot_service(x->worker->root, x->service_id) != x->route.service)
@@ -262,8 +261,8 @@ choose_parts(struct exchange *x, const struct endpoint *out[static MODEL_LISTS_M
     return count;
 }
 
-bool
-targets_list(struct exchange *x, const struct follow_up_actions *actions)
+struct step_result
+targets_list(struct exchange *x)
 {
     static const struct side_ops ops = {
         .head = on_head, .data = on_data, .end = on_end, .reset = on_reset, .room = side_always_room
@@ -275,18 +274,17 @@ targets_list(struct exchange *x, const struct follow_up_actions *actions)
     uint32_t count;
 
     if (!needs_merge(x))
-        return false;
+        return step_then(THEN_NEXT);
     count = choose_parts(x, asked);
     x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
-    *l = (struct listing){ x, actions, count, count + 1 };
+    *l = (struct listing){ x, count, count };
     for (uint32_t i = 0; i < count; i++)
         l->parts[i] = (struct part){ .response = { &ops },
                                      .listing = l,
                                      .target = asked[i],
                                      .body = body_new_buffer(x, most_bytes) };
-    hold_start(x, MODEL_LIST_WAIT_MS, on_lists, l);
     for (uint32_t i = 0; i < count; i++)
         ask(x, &l->parts[i]);
-    count_end(l);
-    return true;
+    return l->open == 0 ? on_lists(x, HOLD_RELEASED, l)
+                        : hold_start(x, WAIT_LISTS, MODEL_LIST_WAIT_MS, on_lists, l);
 }

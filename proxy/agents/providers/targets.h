@@ -3,7 +3,7 @@
  * that serves its model. A request for the list of models gets the models of all targets. */
 #pragma once
 
-#include "proxy/agents/calls/follow_up.h"
+#include "proxy/exchange/exchange.h"
 
 /* Is any target of the service configured to serve only certain models? */
 bool targets_choose_by_model(const struct exchange *x);
@@ -13,10 +13,10 @@ bool targets_choose_by_model(const struct exchange *x);
 const struct endpoint *targets_insist(struct exchange *x, const struct endpoint *picked);
 const char *targets_why_none(struct exchange *x);
 
-/* Call it before the first attempt. If the request asks for the list of models, this holds it,
- * sends a copy to each target, and returns true. If no target returns a list, the request then goes
- * on as usual, so that its caller sees a target's error. */
-bool targets_list(struct exchange *x, const struct follow_up_actions *actions);
+/* STEP_LISTS: if the request asks for the list of models, this sends a copy to each target, and
+ * responds with their joined lists. If no target returns a list, the request goes on as usual, so
+ * that its caller sees a target's error. */
+struct step_result targets_list(struct exchange *x);
 /* Cancels the requests that targets_list() has sent and that are still open, and frees their
  * buffers. It requires x->listing. */
 void targets_end_list(struct exchange *x);

@@ -92,14 +92,14 @@ a_late_or_lost_bid_fails_no_request(struct mesh *m)
 
 static bool omits_end_of_wait;
 
-void __real_hold_report(struct exchange *x, enum hold_cause cause);
-void __wrap_hold_report(struct exchange *x, enum hold_cause cause);
+void __real_hold_report(struct exchange *x, enum wait wait);
+void __wrap_hold_report(struct exchange *x, enum wait wait);
 
 void
-__wrap_hold_report(struct exchange *x, enum hold_cause cause)
+__wrap_hold_report(struct exchange *x, enum wait wait)
 {
-    if (cause != HOLD_NONE || !omits_end_of_wait)
-        __real_hold_report(x, cause);
+    if (wait != WAIT_NONE || !omits_end_of_wait)
+        __real_hold_report(x, wait);
 }
 
 /* Given  a node that responds to a request without reporting that its wait has ended
