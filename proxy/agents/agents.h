@@ -13,6 +13,14 @@
 #include "proxy/agents/models/socket.h"
 #include "proxy/agents/providers/targets.h"
 
+/* Might the request turn out to be a call of MCP, A2A or the Responses API? */
+static inline bool
+agents_may_find_call(const struct head *h)
+{
+    return !h->is_grpc && !h->is_connect && h->upgrade.len == 0 &&
+           (!h->idempotent || protocol_may_have_route(h->path));
+}
+
 /* Called when the request is routed, before an endpoint is chosen. Not called for gRPC. */
 static inline void
 agents_on_request(struct exchange *x)

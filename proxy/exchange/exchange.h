@@ -425,8 +425,11 @@ bool retries_have_endpoint(const struct exchange *x);
 bool retries_have_usable(const struct exchange *x);
 /* Moves the exchange to its subset in the newest snapshot, if that has changed. */
 void retries_use_newest(struct exchange *x);
+/* May the request move to service `s`? Only if all that was decided about its present service also
+ * holds for that one. */
+bool retries_may_enter(const struct exchange *x, const struct service *s);
 /* Between attempts: the request goes to another backend of its rule. The service must be in
- * x->root. */
+ * x->root, and retries_may_enter() must allow it. */
 void retries_use_backend(struct exchange *x, const struct route_backend *b,
                          const struct service *service, const struct subset *subset);
 /* Undoes the current attempt: it is no longer counted, and its endpoint no longer counts as

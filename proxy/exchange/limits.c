@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "proxy/agents/agents.h"
 #include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/calls/mcp_hold.h"
 #include "proxy/agents/read/model_read.h"
@@ -144,13 +145,37 @@ has_limits(const struct route_query *q, const struct route_decision *d,
 /* Until the limits are applied, we assume that a budget counts the request's tokens if one
  * might. */
 static void
-leave_to_step(const struct route_query *q, const struct route_decision *d,
+leave_to_step(const struct route_query *q, const struct route_decision *d, bool may_go_elsewhere,
               struct exchange_route *route)
 {
     route->limits_query = q;
-    route->counts_tokens = route_leads_elsewhere(d, route);
+    route->counts_tokens = may_go_elsewhere;
     for (uint32_t i = 0; i < d->to.vhost->limit_count; i++)
         route->counts_tokens |= d->to.vhost->limits[i].counts_tokens;
+}
+
+/* Could STEP_TASK change which budgets apply? Suppose that a rule splits the host llm between the
+ * services cheap and costly, of which costly has a budget. The weights have drawn cheap, but the
+ * body continues a conversation on costly. So the request must be charged only once it is known
+ * where it goes. */
+static bool
+depends_on_task(const struct route_query *q, const struct route_decision *d,
+                const struct exchange_route *route)
+{
+    bool has_other = false, has_budget = false;
+
+    if (d->action != ROUTE_FORWARD || !d->rule || d->rule->backend_count < 2 ||
+        route->service->kind != SERVICE_MESH || q->is_bytes || !agents_may_find_call(q->head))
+        return false;
+    for (uint32_t i = 0; i < d->rule->backend_count; i++) {
+        const struct service *s = snapshot_service(q->root, d->rule->backends[i].service);
+
+        if (!s || s->kind != SERVICE_MESH)
+            continue;
+        has_other |= s != route->service;
+        has_budget |= s != d->to.service && rate_has_budget(q->root, s);
+    }
+    return has_other && has_budget;
 }
 
 /* The body does not matter if the routing rule defines the response, as for a redirect, because
@@ -161,17 +186,19 @@ limits_on_route(struct worker *w, const struct route_query *q, struct head *h,
 {
     struct mcp_call call = { .unreadable = NULL };
     struct gs_arena arena;
+    bool awaits_task = depends_on_task(q, d, route);
     unsigned reads;
 
-    if ((d->action != ROUTE_FORWARD && d->action != ROUTE_RESPOND) || !has_limits(q, d, route))
+    if ((d->action != ROUTE_FORWARD && d->action != ROUTE_RESPOND) ||
+        !(awaits_task || has_limits(q, d, route)))
         return;
     /* Remove an upgrade that the request does not need, because after an upgrade the limits would
      * not see the later requests on this connection. */
     if (h->upgrade.len > 0 && upgrade_is_optional(h->upgrade))
         h->upgrade = GS_SLICE_NONE;
     reads = reading_of_route(q, d, route);
-    if (reads != 0 && mcp_hold_bytes(h, reads) > 0) {
-        leave_to_step(q, d, route);
+    if (awaits_task || (reads != 0 && mcp_hold_bytes(h, reads) > 0)) {
+        leave_to_step(q, d, awaits_task || route_leads_elsewhere(d, route), route);
         return;
     }
     if ((reads & READS_MODEL) && model_read_is_hidden(h)) {
@@ -200,11 +227,11 @@ decide_again(struct held_limits *held)
     return d;
 }
 
-/* Finds the limits by routing the request again. An
- * operator may have changed them while the request has waited for its body, so we use the newest
- * snapshot. The request still goes to the destination that was chosen at first. If its host or that
- * destination has been deleted meanwhile, we use the snapshot with which the request began, because
- * only that one still has their limits. */
+/* Finds the limits by routing the request again. An operator may have changed them while the
+ * request has waited for its body, so we use the newest snapshot. The request still goes to the
+ * destination that was chosen at first. If its host or that destination has been deleted meanwhile,
+ * we use the snapshot with which the request began, because only that one still has their
+ * limits. */
 static struct route_decision
 find_limits(const struct exchange *x, struct held_limits *held)
 {

@@ -3,7 +3,7 @@
  *
  * Most limits need only the head, so a request that they refuse never becomes a full exchange. If a
  * limit depends on the MCP tool or the model, all of them are left to STEP_LIMITS, which waits for
- * the body. */
+ * the body. The same holds if STEP_TASK may yet choose a service with other budgets. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"

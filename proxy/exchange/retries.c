@@ -6,6 +6,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/request.h"
+#include "proxy/route/rate.h"
 
 /* Returns the exchange's subset in the newest snapshot, and sets *service. Returns NULL if the
  * exchange should keep the subset that it has. A retry changes to another subset in one case only:
@@ -36,12 +37,35 @@ retries_newest_subset(const struct exchange *x, const struct service **service)
     return now;
 }
 
+/* The budgets of the called host apply wherever the request goes, so they do not count here. */
+static bool
+adds_budget(const struct exchange *x, const struct service *s)
+{
+    const struct service *called =
+        snapshot_service(x->first_root ?: x->root, x->route.called_service);
+
+    return !(called && same_service(called, s)) && rate_has_budget(x->worker->root, s);
+}
+
+/* Three decisions depend on the service. Its kind decides whether the caller's credentials are
+ * removed. A target's key may go only to the service for which it was added. And a service's own
+ * budgets are charged once, so they stand in the way unless STEP_LIMITS is still to come. */
+bool
+retries_may_enter(const struct exchange *x, const struct service *s)
+{
+    const struct service *now = x->route.service;
+
+    if (same_service(s, now))
+        return s->kind == now->kind;
+    return now->kind == SERVICE_MESH && s->kind == SERVICE_MESH && !x->route.has_node_key &&
+           (x->limits || !(adds_budget(x, now) || adds_budget(x, s)));
+}
+
 /* This is the only function that changes the service of an exchange. */
 static void
 use_subset(struct exchange *x, const struct service *service, const struct subset *subset)
 {
-    GS_ASSERT(service->kind == x->route.service->kind);
-    GS_ASSERT(!x->route.has_node_key || same_service(service, x->route.service));
+    GS_ASSERT(retries_may_enter(x, service));
     if (subset->stat_out != x->stat) {
         stat_table_use(x->worker->stats, subset->stat_out, 1);
         stat_table_use(x->worker->stats, x->stat, -1);

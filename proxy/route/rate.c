@@ -180,6 +180,18 @@ rate_destination(const struct snapshot *root, const struct service *s)
     return t.vhost && t.vhost->limit_count > 0 ? t : (struct host_target){ NULL };
 }
 
+bool
+rate_has_budget(const struct snapshot *root, const struct service *s)
+{
+    const struct virtual_host *host = rate_destination(root, s).vhost;
+
+    for (uint32_t i = 0; host && i < host->limit_count; i++) {
+        if (host->limits[i].allowance > 0)
+            return true;
+    }
+    return false;
+}
+
 /* Adds the host's budgets that apply to the request to the list. It skips those that are listed
  * already, because a budget for all ports may be in both the called host and the destination. */
 static void

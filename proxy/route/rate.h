@@ -37,6 +37,8 @@ struct rate_request {
 /* Looks up service `s` in `root`, and returns it with its virtual host if that host has rate limits
  * or budgets. Otherwise returns a zeroed struct. s may be NULL, or belong to an older snapshot. */
 struct host_target rate_destination(const struct snapshot *root, const struct service *s);
+/* Does service `s` have a budget of its own in `root`? */
+bool rate_has_budget(const struct snapshot *root, const struct service *s);
 /* Counts a request against all limits of the host that apply to it, and returns NULL. If one of
  * them is reached, the request counts against none. Then it returns that limit, and sets *wait_s to
  * the seconds until the client may try again (at least 1). */

@@ -62,10 +62,21 @@ traits_of(const struct worker *w, uint32_t id)
                                                                               : 0;
 }
 
+/* If no service has the called host, the traits are recorded for the service that has responded.
+ * A follow-up must be recognized whichever service the weights draw, so for such a host, what shows
+ * that one of its services keeps state holds for all. */
 unsigned
 call_traits(const struct exchange *x)
 {
-    return traits_of(x->worker, x->call->traits_id);
+    const struct route_rule *rule = x->route.called_service == NO_ID ? x->route.rule : NULL;
+    unsigned traits = traits_of(x->worker, x->call ? x->call->traits_id : traits_id_of(x));
+
+    for (uint32_t i = 0; rule && rule->backend_count > 1 && i < rule->backend_count; i++) {
+        if (rule->backends[i].service != NO_ID)
+            traits |= traits_of(x->worker, rule->backends[i].service) &
+                      (TRAIT_A2A | TRAIT_MCP_HANDLES | TRAIT_RESPONSES);
+    }
+    return traits;
 }
 
 /* Sets or clears a trait of the called service. There is no lock, so if two workers race, one
@@ -73,8 +84,8 @@ call_traits(const struct exchange *x)
 static void
 set_trait(const struct exchange *x, enum call_trait trait, bool has_it)
 {
-    unsigned known = call_traits(x), next = has_it ? known | trait : known & ~trait;
     uint32_t id = x->call->traits_id;
+    unsigned known = traits_of(x->worker, id), next = has_it ? known | trait : known & ~trait;
 
     GS_ASSERT(next <= CALL_TRAITS); /* the other bits are the tag */
     if (next != known)
@@ -159,7 +170,7 @@ call_on_request(struct exchange *x)
 
     if (!is_readable(x))
         return;
-    traits = traits_of(x->worker, traits_id_of(x));
+    traits = call_traits(x);
     is_a2a = x->head.has_a2a_version || (traits & TRAIT_A2A);
     has_route = protocol_may_have_route(x->head.path) && protocol_read_path(&r, &x->head, is_a2a);
     if (has_route ? !is_needed(x, &r, traits)

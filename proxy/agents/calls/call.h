@@ -121,7 +121,7 @@ uint16_t call_caller(const struct exchange *x); /* a hash of the caller's name, 
  * later, and the tag keeps it from inheriting the traits. */
 #define CALL_TRAITS 0xffu
 uint32_t call_traits_tag(const struct snapshot *root, uint32_t id);
-/* Returns the enum call_trait bits of the called service. */
+/* Returns the enum call_trait bits of the called service. It requires x->root. */
 unsigned call_traits(const struct exchange *x);
 
 /* Returns the method of the call, or NULL if the request has not been read completely yet. */

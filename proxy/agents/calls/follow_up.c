@@ -75,27 +75,22 @@ for_caller(const struct exchange *x, const struct subset *s)
 }
 
 /* Fills *out with backend i of the rule, as the snapshot x->root has it. Returns false if the
- * request cannot go there. A request can move to another service only if both services are in the
- * mesh, because a service outside may need other credentials. It cannot move at all if it has the
- * key of a target. If the request has waited for its body, the rule and its ids may be from an
- * older snapshot, so services and subsets are compared by name. */
+ * request cannot go there. If the request has waited for its body, the rule and its ids may be from
+ * an older snapshot, so services and subsets are compared by name. */
 static bool
 get_backend(const struct exchange *x, uint32_t i, struct place *out)
 {
     const struct route_backend *b = x->route.rule ? &x->route.rule->backends[i] : NULL;
-    const struct service *now = x->route.service, *then;
+    const struct service *then;
     uint32_t subset;
 
-    *out = (struct place){ b, now, x->route.subset };
+    *out = (struct place){ b, x->route.service, x->route.subset };
     if (!b)
         return true;
     then = snapshot_service(x->first_root ?: x->root, b->service);
     out->service = snapshot_service(x->root, b->service);
     if (!then || !out->service || !same_service(then, out->service) ||
-        b->subset >= then->subset_count)
-        return false;
-    if (out->service != now &&
-        (now->kind != SERVICE_MESH || out->service->kind != SERVICE_MESH || x->route.has_node_key))
+        b->subset >= then->subset_count || !retries_may_enter(x, out->service))
         return false;
     subset = service_subset(out->service, then->subsets[b->subset].name);
     if (subset >= out->service->subset_count)
@@ -341,6 +336,19 @@ is_home_away(const struct exchange *x, const struct search *s)
     return false;
 }
 
+/* Does the rule have a service with endpoints that the request must not enter? */
+static bool
+has_closed_service(const struct exchange *x)
+{
+    for (uint32_t i = 0; x->route.rule && i < backend_count(x); i++) {
+        const struct service *s = snapshot_service(x->root, x->route.rule->backends[i].service);
+
+        if (s && s->endpoint_count > 0 && !retries_may_enter(x, s))
+            return true;
+    }
+    return false;
+}
+
 /* The attempt's instance lacks the task, so this asks the next one. Returns true if it has ended
  * the attempt, and false if the caller should get this "not found". Clients take "not found" as
  * final. So if an instance that could not be asked may have the task, the caller gets 503
@@ -349,7 +357,7 @@ static bool
 search_on(struct exchange *x, struct search *s)
 {
     struct place next;
-    bool has_next;
+    bool has_next, is_left_out = has_closed_service(x);
 
     if (s->count < SEARCH_MAX)
         s->asked[s->count++] = x->attempt.endpoint->hash;
@@ -367,13 +375,14 @@ search_on(struct exchange *x, struct search *s)
         return true;
     }
     if (x->call->request.is_doubtful ||
-        (!has_next && x->retries.attempts == 1 && !is_home_away(x, s)))
+        (!has_next && !is_left_out && x->retries.attempts == 1 && !is_home_away(x, s)))
         return false;
     exchange_actions(x)->fail(
         x, REASON_NO_ENDPOINT,
         gs_arena_printf(&x->arena, "%u instances do not have the task, but %s; try again", s->count,
-                        has_next ? "a request may not ask any more"
-                                 : "another one is unavailable"));
+                        has_next      ? "a request may not ask any more"
+                        : is_left_out ? "another service of the route could not be asked"
+                                      : "another one is unavailable"));
     return true;
 }
 

@@ -227,6 +227,44 @@ a_fallback_meets_claims_and_an_edited_body(struct mesh *m)
     end();
 }
 
+#define BUDGET(host, fields)                                                                       \
+    OBJECT("gossamer.dev", "RateLimit", host,                                                      \
+           "host: " host ", scope: mesh, limits: [{ name: all, reset: daily, " fields " }]")
+#define USAGE "\"model\":\"m\",\"usage\":{\"input_tokens\":10000,\"output_tokens\":0}"
+#define SPLIT(cheap, costly)                                                                       \
+    RULE("llm", "route: [{ destination: { host: cheap }, weight: " cheap " }, "                    \
+                "{ destination: { host: costly }, weight: " costly " }]")
+
+static unsigned
+go_on_with(struct mesh *m, const char *response_id)
+{
+    char body[100];
+
+    (void)snprintf(body, sizeof(body), "{\"model\":\"m\",\"previous_response_id\":\"%s\"}",
+                   response_id);
+    return finish(m, send_to_llm(m, "POST /v1/responses", JSON, body));
+}
+
+/* Given  a conversation on a service with a budget, for which the weights no longer draw
+ * When   the conversation goes on
+ * Then   that budget is charged and ends it, and no search leads around the budget */
+static void
+a_conversation_meets_a_split_and_a_budget(struct mesh *m)
+{
+    begin(m, "services: [" INSTANCE("cheap", "9001") ", " INSTANCE("costly", "9002") "]\n",
+          SPLIT("0", "100") BUDGET("costly", "tokens: 30000"));
+    a.response = (struct response){ 404, JSON, "{}" };
+    b.response.body = "{\"id\":\"resp_b\"," USAGE "}";
+    expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, "{\"model\":\"m\"}")) == 200);
+    expect(m, apply(&m->nodes[0], SPLIT("100", "0")) == 200);
+    expect(m, go_on_with(m, "resp_unknown") == 503 && a.requests == 1 && b.requests == 1);
+    expect(m, go_on_with(m, "resp_b") == 200 && go_on_with(m, "resp_b") == 200);
+    expect(m, go_on_with(m, "resp_b") == 429 && b.requests == 3);
+    a.response.status = 200;
+    expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, "{\"model\":\"m\"}")) == 200);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -242,5 +280,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_mirror_meets_a_target_that_leads_back),
     SCENARIO(lists_of_models_meet_the_memory_budget),
     SCENARIO(a_fallback_meets_claims_and_an_edited_body),
+    SCENARIO(a_conversation_meets_a_split_and_a_budget),
     { NULL },
 };
