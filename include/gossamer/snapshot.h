@@ -622,16 +622,6 @@ struct rate_limit {
     uint8_t allowed;
 };
 
-/* For a limit with `per_caller`, returns the caller whose allowance a request from `from` uses.
- * That is usually `from` itself. But a limit that names one caller also counts the requests of
- * unidentified callers. Those must not get an allowance of their own, so they use the allowance of
- * the named caller. */
-static inline const char *
-rate_limit_caller(const struct rate_limit *l, const char *from)
-{
-    return l->caller.len > 0 ? l->caller.ptr : from;
-}
-
 /* A host and port for which there are rules or rate limits. */
 struct virtual_host {
     uint32_t id;

@@ -197,8 +197,8 @@ struct caller {
     uint32_t label_count;
     const char *account; /* NS/ACCOUNT; NULL: the node */
     uint32_t id;         /* index of workload_table.names; 0: the node */
-    /* The sender could not be identified. For rate limits, it then matches every condition on the
-     * caller. */
+    /* It matches every condition on the caller. That finds the limits which a sender might meet, if
+     * it could not be identified. */
     bool may_be_any;
 };
 

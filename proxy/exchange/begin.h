@@ -26,17 +26,12 @@ struct exchange_source { /* who has sent a request */
     uint64_t netns;        /* the network namespace of the sending pod on this node, or 0 */
 };
 
-/* Returns the caller as rate limits and budgets see it. A local process can avoid being identified
- * by closing its socket early. So that it cannot escape its limits that way, an unidentified caller
- * gets may_be_any, and the limits of every caller apply to it. A client on another host and the
- * node itself do not get that flag, because no limit can name them. */
-static inline struct caller
-caller_for_limits(const struct caller *from, const struct exchange_source *s)
+/* Might the sender be a caller that hides from its limits? A process can avoid being identified by
+ * closing its socket early, and a container is unknown while the DNS fails. */
+static inline bool
+source_may_hide(const struct exchange_source *s)
 {
-    struct caller c = *from;
-
-    c.may_be_any = s->unidentified && !s->remote && !s->is_for_tenant;
-    return c;
+    return s->unidentified && !s->is_for_tenant;
 }
 
 /* Is the sender barred from leaving the mesh through this node? Otherwise a port that other hosts

@@ -19,24 +19,6 @@ rewrites_path(const struct route_rule *rule)
     return rule && rule->actions && rule->actions->path_change != PATH_KEPT;
 }
 
-/* Does the host have a limit that applies to only some callers, or to each of them by itself? */
-static bool
-limits_by_caller(struct host_target to, const struct route_query *q)
-{
-    struct caller anyone = *q->from;
-
-    anyone.may_be_any = true;
-    for (uint32_t i = 0; to.vhost && i < to.vhost->limit_count; i++) {
-        const struct rate_limit *l = &to.vhost->limits[i];
-        bool names_caller = l->per_caller || l->caller.len > 0;
-
-        if (rate_applies(l, &anyone, to.routes, q->head) &&
-            (names_caller || !rate_applies(l, q->from, to.routes, q->head)))
-            return true;
-    }
-    return false;
-}
-
 /* Applies rate limits and budgets, and changes *d to a refusal if one is used up. Some paths of
  * model providers cost nothing, and are exempt. The exemption does not apply if the rule rewrites
  * the path, because the provider might bill the new path. */
@@ -44,9 +26,8 @@ static void
 limit_rate(struct worker *w, const struct route_query *q, struct route_decision *d,
            struct exchange_route *route)
 {
-    struct caller from = caller_for_limits(q->from, &route->source);
     bool forwards = d->action == ROUTE_FORWARD;
-    struct rate_request request = { .from = &from,
+    struct rate_request request = { .from = q->from,
                                     .routes = d->to.routes,
                                     .head = q->head,
                                     .now_ns = w->loop->now_ns,
@@ -58,16 +39,6 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
 
     if (route_leads_elsewhere(d, route))
         request.destination = rate_destination(q->root, route->service);
-    /* While the DNS fails, a container must not escape its limits. To charge it to the limits of
-     * all callers would let a stranger use those up, so its request is refused. */
-    if (route->source.is_container && route->source.unidentified &&
-        (limits_by_caller(d->to, q) || limits_by_caller(request.destination, q))) {
-        d->action = ROUTE_REFUSE;
-        d->refused = REASON_DENIED;
-        (void)snprintf(d->details, sizeof(d->details),
-                       "denied: a limit depends on the caller, which could not be identified");
-        return;
-    }
     request.is_exempt =
         forwards && !rewrites_path(d->rule) && billing_is_exempt(q->head, route->service);
     w->last_value.text[0] = '\0';
@@ -93,15 +64,14 @@ struct held_limits {
 /* Returns what the host's limits need to read from the body (enum body_reading). The body is not
  * read yet, so rate_applies() assumes that it meets all conditions. */
 static unsigned
-reading_of(struct host_target to, const struct route_query *q, const struct exchange_route *route)
+reading_of(struct host_target to, const struct route_query *q)
 {
-    struct caller from = caller_for_limits(q->from, &route->source);
     unsigned reads = 0;
 
     for (uint32_t i = 0; to.vhost && to.vhost->reads_body && i < to.vhost->limit_count; i++) {
         const struct rate_limit *l = &to.vhost->limits[i];
 
-        if ((l->reads_body & ~reads) && rate_applies(l, &from, to.routes, q->head))
+        if ((l->reads_body & ~reads) && rate_applies(l, q->from, to.routes, q->head))
             reads |= l->reads_body;
     }
     return reads;
@@ -112,10 +82,10 @@ static unsigned
 reading_of_route(const struct route_query *q, const struct route_decision *d,
                  const struct exchange_route *route)
 {
-    unsigned reads = d->action == ROUTE_FORWARD ? reading_of(d->to, q, route) : 0;
+    unsigned reads = d->action == ROUTE_FORWARD ? reading_of(d->to, q) : 0;
 
     if (route_leads_elsewhere(d, route))
-        reads |= reading_of(rate_destination(q->root, route->service), q, route);
+        reads |= reading_of(rate_destination(q->root, route->service), q);
     return reads;
 }
 
@@ -126,6 +96,16 @@ static void
 limit_call(struct worker *w, const struct route_query *q, struct head *h,
            const struct mcp_call *call, struct route_decision *d, struct exchange_route *route)
 {
+    const struct service *to = route_leads_elsewhere(d, route) ? route->service : NULL;
+
+    if (source_may_hide(&route->source) &&
+        (rate_depends_on_caller(d->to, q->from, h) ||
+         rate_depends_on_caller(rate_destination(q->root, to), q->from, h))) {
+        d->action = ROUTE_REFUSE;
+        d->refused = REASON_DENIED;
+        (void)snprintf(d->details, sizeof(d->details), RATE_UNKNOWN_CALLER);
+        return;
+    }
     h->mcp = call;
     limit_rate(w, q, d, route);
     h->mcp = NULL;

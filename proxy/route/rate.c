@@ -65,6 +65,23 @@ rate_applies(const struct rate_limit *l, const struct caller *from,
                            GS_SLICE_NONE, from, h);
 }
 
+bool
+rate_depends_on_caller(struct host_target to, const struct caller *from, const struct head *h)
+{
+    struct caller anyone = *from;
+
+    anyone.may_be_any = true;
+    for (uint32_t i = 0; to.vhost && i < to.vhost->limit_count; i++) {
+        const struct rate_limit *l = &to.vhost->limits[i];
+        bool names_caller = l->per_caller || l->caller.len > 0;
+
+        if (rate_applies(l, &anyone, to.routes, h) &&
+            (names_caller || !rate_applies(l, from, to.routes, h)))
+            return true;
+    }
+    return false;
+}
+
 /* Returns the key's bucket, or claims a bucket that has refilled completely. Returns NULL if other
  * keys use all buckets of its set. If two workers claim one bucket for different keys at the same
  * moment, one request is counted for the wrong key. */
@@ -128,7 +145,7 @@ bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint6
 static struct bucket *
 bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
 {
-    const char *caller = rate_limit_caller(l, q->from->name);
+    const char *caller = q->from->name;
     struct gs_slice value = GS_SLICE_NONE;
     struct bucket *b = NULL;
     uint64_t key = l->id;

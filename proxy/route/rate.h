@@ -39,6 +39,12 @@ struct rate_request {
 struct host_target rate_destination(const struct snapshot *root, const struct service *s);
 /* Does service `s` have a budget of its own in `root`? */
 bool rate_has_budget(const struct snapshot *root, const struct service *s);
+/* Might the request meet a limit of the host that applies to only some callers, or to each of them
+ * by itself? If so, and its caller is unknown, it must be refused. To charge it to `from`, which is
+ * then the node, would let a caller escape its own limit. To charge it to all callers would let a
+ * stranger use theirs up. */
+bool rate_depends_on_caller(struct host_target to, const struct caller *from, const struct head *h);
+#define RATE_UNKNOWN_CALLER "denied: a limit depends on the caller, which could not be identified"
 /* Counts a request against all limits of the host that apply to it, and returns NULL. If one of
  * them is reached, the request counts against none. Then it returns that limit, and sets *wait_s to
  * the seconds until the client may try again (at least 1). */

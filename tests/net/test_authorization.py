@@ -83,19 +83,19 @@ def test_a_caller_cannot_hide_its_user(mesh):
         assert b"caller example.org/ns/default/sa/agent" in s.recv(4096)
 
 
-def test_a_caller_that_leaves_counts_for_its_limits(mesh):
+def test_a_caller_that_leaves_avoids_no_limit(mesh):
     """The node finds no user for a socket that is closed."""
     app = mesh.app("tools")
     a, b = mesh.node([service("tools", v1=app)], **MESH), mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
     for i, limit in enumerate(({"caller": "agent", "per": {"caller": True}}, {"match": [{"sourceLabels": {"version": "v1"}}]},
-                               {"caller": "agent", "per": {"caller": True}, "reset": "monthly"})):
+                               {"per": {"caller": True}, "reset": "monthly"})):
         mesh.apply(a, manifest("RateLimit", "tools", {"host": "tools", "scope": "mesh" if "reset" in limit else "node", "limits": [
             {"name": f"l{i}", "requests": 1, **({} if "reset" in limit else {"period": "1h"}), **limit}]}))
         assert b.ask().status == 200
         with socket.create_connection(b.outbound) as s:
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the request goes out with the FIN
             s.sendall(b"GET / HTTP/1.1\r\nHost: tools\r\n\r\n")
-        wait_for("the refusal", lambda: b.stat("tools").get("429") == i + 1)
+        wait_for("the refusal", lambda: b.stat("tools").get("403") == i + 1)
     assert len(app.requests) == 3
 
 

@@ -207,10 +207,9 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
              const char **details)
 {
     struct worker *w = x->worker;
-    struct caller from = caller_for_limits(p.from, &x->route.source);
     struct host_target called = find_called(w, p);
     struct head h = *x->asked;
-    struct rate_request q = { .from = &from,
+    struct rate_request q = { .from = p.from,
                               .routes = called.routes,
                               .head = &h,
                               .now_ns = w->loop->now_ns,
@@ -228,6 +227,12 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
     struct gs_arena arena;
     struct mcp_call call;
 
+    h.mcp = NULL;
+    if (source_may_hide(&x->route.source) && (rate_depends_on_caller(called, p.from, &h) ||
+                                              rate_depends_on_caller(q.destination, p.from, &h))) {
+        *details = RATE_UNKNOWN_CALLER;
+        return REASON_DENIED;
+    }
     gs_arena_init(&arena, NULL, 0, 512);
     /* The Realtime API names its model in the query. */
     call = mcp_hold_read_head(&h, READS_MODEL, &arena);

@@ -122,8 +122,7 @@ static struct gs_slice
 key_of_value(const struct rate_limit *l, struct spending_window w, const char *caller,
              const char *value, char out[static KEY_BYTES_MAX])
 {
-    struct gs_slice key =
-        accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", out);
+    struct gs_slice key = accounts_key(l->id, w, l->per_caller ? caller : "", out);
     size_t len = value ? strlen(value) : 0;
 
     if (len == 0 || key.len + 1 + len > KEY_BYTES_MAX)
@@ -178,7 +177,7 @@ account_for(struct spending *s, const struct spending_request *r, uint32_t index
 
     if (a)
         return a;
-    key = accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, r->caller) : "", bytes);
+    key = accounts_key(l->id, w, l->per_caller ? r->caller : "", bytes);
     a = accounts_find(s, key);
     if (l->per_caller && must_pool(s, a, key, l->allowance)) {
         s->pooled++;
@@ -297,7 +296,7 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
     pthread_mutex_lock(&s->lock);
     if (key.len == 0 || !(accounts_find_share(accounts_find(s, key), s->node_source) ||
                           accounts_have_room(s, key, s->node_source)))
-        key = accounts_key(l->id, w, l->per_caller ? rate_limit_caller(l, caller) : "", bytes);
+        key = accounts_key(l->id, w, l->per_caller ? caller : "", bytes);
     a = accounts_find(s, key);
     if (a && accounts_used(a) >= l->allowance)
         state =

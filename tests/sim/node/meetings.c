@@ -265,6 +265,30 @@ a_conversation_meets_a_split_and_a_budget(struct mesh *m)
     end();
 }
 
+/* Given  a budget for each caller, at the called service or at that of a mirror
+ * When   the node cannot find the user of a caller's socket, as when it is closed at once
+ * Then   the request is not charged to the node, but refused */
+static void
+an_unknown_caller_meets_a_budget(struct mesh *m)
+{
+    begin(m,
+          "external: [{ name: copy, targets: ['http://0.test:9002'] }]\n"
+          "services: [{ name: agent, identity: { uid: 1000 } }, " INSTANCE("llm", "9001") "]\n",
+          BUDGET("llm", "tokens: 30000, per: { caller: true }"));
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{}")) == 403 && a.requests == 0);
+    expect(m, apply(&m->nodes[0], BUDGET("llm", "tokens: 30000")
+                                      BUDGET("copy", "tokens: 30000, per: { caller: true }") RULE(
+                                          "llm", TO("llm") ", mirror: { host: copy }")) == 200);
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{}")) == 200);
+    mesh_run(m, SECOND);
+    expect(m, a.requests == 1 && b.requests == 0);
+    machines.at[0].client_uid = 1000;
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{}")) == 200);
+    mesh_until(m, b.requests == 1);
+    m->nodes[0].raw_requests++; /* the copy */
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -281,5 +305,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(lists_of_models_meet_the_memory_budget),
     SCENARIO(a_fallback_meets_claims_and_an_edited_body),
     SCENARIO(a_conversation_meets_a_split_and_a_budget),
+    SCENARIO(an_unknown_caller_meets_a_budget),
     { NULL },
 };
