@@ -6,6 +6,7 @@
 #include "proxy/agents/calls/mcp_hold.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/prompt_read.h"
+#include "proxy/exchange/request.h"
 #include "proxy/route/rate.h"
 
 /* ---- admitting a call ---- */
@@ -62,21 +63,43 @@ chooses_format(const struct head *h)
            head_find(h, GS_SLICE("x-goog-fieldmask"));
 }
 
-/* Might the response be compressed, so that the node cannot read its usage? That happens with a
- * signed request, whose Accept-Encoding the node cannot change. Bedrock's paths are admitted
- * anyway, because Anthropic's client for Bedrock signs "gzip" by default. If such a response is
- * compressed, its tokens are estimated. */
 static bool
-may_get_compressed(const struct head *h)
+accepts_compression(const struct head *h)
 {
-    if (!llm_is_signed(h) || gs_slice_starts(h->path, GS_SLICE("/model/")))
-        return false;
     for (size_t i = 0; i < h->count; i++) {
         if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")) &&
             !gs_slice_eq_nocase(h->fields[i].value, GS_SLICE("identity")))
             return true;
     }
     return false;
+}
+
+#define SIGNED_ENCODING "a signed request without Accept-Encoding: identity"
+
+/* Might a provider's response be compressed, so that the node cannot read its usage? That happens
+ * with a signed request, whose Accept-Encoding the node cannot change. Bedrock's paths are admitted
+ * anyway, because Anthropic's client for Bedrock signs "gzip" by default. If such a response is
+ * compressed, its tokens are estimated. */
+static bool
+may_get_compressed(const struct head *h)
+{
+    return llm_is_signed(h) && !gs_slice_starts(h->path, GS_SLICE("/model/")) &&
+           accepts_compression(h);
+}
+
+/* A provider verifies a signature, but a service in the mesh may ignore it. So any caller could add
+ * "Signature: x" to get a response that the node cannot read. Therefore the node asks for an
+ * uncompressed one all the same, unless that would break the signature. In that case it returns a
+ * description for the error message, and otherwise NULL. */
+static const char *
+keep_readable_in_mesh(struct exchange *x)
+{
+    if (x->head.is_connect || (x->head.idempotent && !head_has_body(&x->head)))
+        return NULL;
+    if (llm_signs_encoding(&x->head))
+        return accepts_compression(&x->head) ? SIGNED_ENCODING : NULL;
+    request_wish(x, REQUEST_UNCOMPRESSED_IF_SIGNED);
+    return NULL;
 }
 
 /* If the node cannot count this call, returns a description for the error message, and sets *kind
@@ -99,11 +122,11 @@ find_uncounted(const struct exchange *x, const struct prompt_facts *facts, unsig
     if (facts->asked.len > 0 && !x->prompt)
         return "a signed stream without stream_options.include_usage";
     if (may_get_compressed(&x->head))
-        return "a signed request without Accept-Encoding: identity";
+        return SIGNED_ENCODING;
     return chooses_format(&x->head) ? "a request that selects the fields of its response" : NULL;
 }
 
-/* If the node cannot count the tokens of a call, the budget refuses the call only if it leaves the
+/* If the node cannot count the tokens of a call, the budget refuses the call if it leaves the
  * mesh. A CONNECT tunnel is admitted even then, because the node adds no API key to it. `gossamer
  * analyze` warns about a budget on a port with such tunnels. */
 enum reason
@@ -111,7 +134,7 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
 {
     bool leaves = x->route.service->kind != SERVICE_MESH && !x->head.is_connect;
     unsigned kind = UNCOUNTED_OTHER;
-    const char *what = leaves ? find_uncounted(x, facts, &kind) : NULL;
+    const char *what = leaves ? find_uncounted(x, facts, &kind) : keep_readable_in_mesh(x);
     const char *budget = what ? spending_forbids(x->route.charge, kind) : NULL;
 
     if (budget) {

@@ -103,7 +103,9 @@ llm_on_request(struct exchange *x)
         request_wish(x, REQUEST_UNCOMPRESSED);
     if (path == LLM_PATH_OTHER)
         return;
-    if (path != LLM_PATH_MODEL &&
+    /* In the mesh, a path that only resembles a provider's is usually that of another application.
+     * But a service with a budget of tokens may well be a gateway that has a provider's paths. */
+    if (path != LLM_PATH_MODEL && !(path == LLM_PATH_PROVIDER && x->route.counts_tokens) &&
         (x->route.egress || (x->route.service->kind == SERVICE_MESH && !x->route.is_inner)))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));

@@ -69,6 +69,19 @@ llm_is_signed(const struct head *h)
            head_find(h, GS_SLICE("signature"));
 }
 
+/* Amazon lists the signed headers in Authorization, RFC 9421 in Signature-Input, and the drafts of
+ * that RFC in Signature. All write their names in lower case. */
+bool
+llm_signs_encoding(const struct head *h)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        if (gs_slice_among_nocase(h->fields[i].name, "authorization signature-input signature") &&
+            gs_slice_contains(h->fields[i].value, "accept-encoding"))
+            return true;
+    }
+    return false;
+}
+
 /* ---- how a call is billed ---- */
 
 /* How a POST is billed, by the end of its path. A path that is neither here nor in paths[] is

@@ -22,6 +22,7 @@ enum llm_path llm_path_of(struct gs_slice path); /* `path` may include a query *
 /* Is the request signed? Then the node must not change it, because the signature may cover any
  * header. */
 bool llm_is_signed(const struct head *h);
+bool llm_signs_encoding(const struct head *h); /* Does a signature cover Accept-Encoding? */
 
 enum billing {
     /* The values below BILLING_COUNTED are those of enum uncounted: calls whose cost the node

@@ -289,6 +289,27 @@ an_unknown_caller_meets_a_budget(struct mesh *m)
     end();
 }
 
+/* Given  a budget of tokens at a service in the mesh
+ * When   a caller claims to sign its requests, or uses Gemini's API
+ * Then   the node can read each response that it admits, and counts its tokens */
+static void
+a_signature_meets_a_budget_in_the_mesh(struct mesh *m)
+{
+#define GZIP JSON "accept-encoding: gzip\r\nsignature: x\r\n"
+    static const char gemini[] = "POST /v1beta/models/m:generateContent";
+
+    begin(m, "services: [" INSTANCE("llm", "9001") "]\n", BUDGET("llm", "tokens: 20000"));
+    a.response.body = "{" USAGE "}";
+    expect(m, finish(m, send_to_llm(m, CHAT, GZIP, "{}")) == 200);
+    expect(m, gs_slice_eq(message_field(&a.last, "accept-encoding"), GS_SLICE("identity")));
+    expect(m, finish(m, send_to_llm(m, CHAT, GZIP "signature-input: s=(\"accept-encoding\")\r\n",
+                                    "{}")) == 403);
+    a.response.body = "{\"candidates\":[],\"usageMetadata\":{\"promptTokenCount\":10000}}";
+    expect(m, finish(m, send_to_llm(m, gemini, JSON, "{}")) == 200);
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{}")) == 429 && a.requests == 2);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -306,5 +327,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_fallback_meets_claims_and_an_edited_body),
     SCENARIO(a_conversation_meets_a_split_and_a_budget),
     SCENARIO(an_unknown_caller_meets_a_budget),
+    SCENARIO(a_signature_meets_a_budget_in_the_mesh),
     { NULL },
 };
