@@ -203,6 +203,9 @@ void server_conn_resume(struct server_conn *c, const char *tunnel);
  * returns the connection's descriptor. Returns -1 if an earlier response is still being sent. */
 int server_detach(struct side *response);
 
+/* In a reply to another node, this header has the name of the reason, as in reasons.def. */
+#define LOCAL_REPLY_REASON "gossamer-reason"
+
 struct local_reply {
     enum reason reason;
     unsigned status;     /* 0: the status that reasons.def has for the reason */
@@ -223,7 +226,7 @@ struct local_reply {
 struct local_response {
     struct head head; /* its array of fields has room for one more */
     struct gs_buf body;
-    struct field fields[10];
+    struct field fields[11];
     struct gs_buf proxy_status;
     char retry_after[12];
 };

@@ -233,6 +233,7 @@ reset_connection(struct exchange *x)
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->held_for = WAIT_NONE;
     a->held_ns = 0;
+    a->node_reason = REASON_NONE;
     a->is_corporate = a->is_charged = a->is_inner = a->needs_new_connection = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
@@ -710,14 +711,6 @@ outcome_of(const struct exchange *x, const struct head *h)
     return outcome == OUTCOME_NOT_PROCESSED && x->attempt.got_interim ? OUTCOME_UNKNOWN : outcome;
 }
 
-static bool
-reports_error(const struct head *h, const char *start)
-{
-    const struct field *f = head_find(h, GS_SLICE("proxy-status"));
-
-    return f && gs_slice_starts(f->value, gs_slice_str(start));
-}
-
 /* Handles the response of a node whose instance had no slot for the request. Returns true if the
  * request is sent again. One that has waited there is not, because a second wait would only make
  * its caller give up before it gets the Retry-After. */
@@ -741,18 +734,17 @@ static bool
 node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcome)
 {
     bool stale = outcome == OUTCOME_STALE;
-    bool timed_out = reports_error(h, "gossamer; error=connection_timeout");
     enum reason r;
 
-    x->result.details = details_of_node(x, h);
-    r = details_node_reason(x->result.details);
+    details_from_node(x, h);
+    r = x->attempt.node_reason;
     switch (outcome) {
     case OUTCOME_NOT_PROCESSED:
         if (r == REASON_NO_SLOT || r == REASON_SLOT_TAKEN)
             return slot_refused(x, r);
-        if (timed_out && reconnect(x))
+        if (r == REASON_CONNECT_TIMEOUT && reconnect(x))
             return true;
-        result_failure(x, timed_out || reports_error(h, "gossamer; error=connection_refused")
+        result_failure(x, r == REASON_CONNECT_TIMEOUT || r == REASON_CONNECT_REFUSED
                               ? REASON_CONNECT_REFUSED
                               : REASON_PEER_REFUSED);
         return retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
@@ -822,7 +814,7 @@ attempt_judge_status(struct exchange *x, const struct head *h)
     x->result.reason = grpc;
     if ((h->status == 401 || h->status == 403) && x->attempt.mesh &&
         head_find(h, GS_SLICE("gossamer-outcome"))) {
-        x->result.details = details_of_node(x, h);
+        details_from_node(x, h);
         x->result.is_refused_by_node = true;
     }
     return false;

@@ -76,8 +76,9 @@ struct attempt {
     bool is_inner;     /* the target is a service of the mesh (inner.h) */
     /* The attempt goes through another node, which reports whether the request was processed. */
     bool mesh;
-    uint8_t held_for;   /* enum wait: why that other node has held the request */
-    uint8_t reset_code; /* the code with which a gRPC call was reset; see h2_reset_code() */
+    uint8_t held_for;    /* enum wait: why that other node has held the request */
+    uint8_t node_reason; /* enum reason: why that node has responded in place of the endpoint */
+    uint8_t reset_code;  /* the code with which a gRPC call was reset; see h2_reset_code() */
 };
 
 struct exchange_body {  /* The request's body, which body.c buffers. */

@@ -461,7 +461,7 @@ result_count(struct exchange *x)
     if (x->retries.used_up) /* this is counted in addition to x->result.reason */
         stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
     if (x->result.details && r == REASON_NONE) { /* another node made the response */
-        r = details_node_reason(x->result.details);
+        r = x->attempt.node_reason;
         stat_add(&x->cell->reasons[r], 1);
     }
     count_http(x->cell, x, r, x->retries.used_up);

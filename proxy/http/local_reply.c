@@ -193,6 +193,7 @@ local_reply_build(const struct local_reply *r, struct local_response *out)
     add_field(h, "content-type", GS_SLICE("text/plain; charset=utf-8"));
     add_field(h, "x-request-id", r->id);
     add_field(h, "gossamer-outcome", gs_slice_str(r->outcome));
+    add_field(h, LOCAL_REPLY_REASON, gs_slice_str(r->outcome ? info->name : NULL));
     if (r->retry_after_s > 0) {
         (void)snprintf(out->retry_after, sizeof(out->retry_after), "%u", r->retry_after_s);
         add_field(h, "retry-after", gs_slice_str(out->retry_after));

@@ -371,7 +371,8 @@ explain(struct access_entry *e)
     const char *blank = e->details ? strchr(e->details, ' ') : NULL;
 
     if (e->reason == REASON_NONE && blank) {
-        /* The details are from another node, and have the form "FLAG text" (details_of_node()). */
+        /* The details are from another node, and have the form "FLAG text"
+         * (details_from_node()). */
         flag = gs_slice(e->details, (size_t)(blank - e->details));
         e->details = blank + 1;
     } else if (e->reason != REASON_NONE && !e->details) {

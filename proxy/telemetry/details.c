@@ -110,13 +110,40 @@ read_details(const struct head *response, char text[static DETAILS_NODE_MAX])
     return gs_slice(text, len);
 }
 
-const char *
-details_of_node(struct exchange *x, const struct head *response)
+/* Version 0.4.0 does not send the reason's name. Its details are a flag, a blank, and the reason's
+ * text. Remove this function once upgrades no longer begin at that version. */
+static bool
+is_in_details(const struct reason_info *info, struct gs_slice details)
+{
+    struct gs_slice flag = GS_SLICE("");
+
+    (void)gs_slice_cut(&details, ' ', &flag);
+    return info->status > 0 && gs_slice_eq(flag, gs_slice_str(info->flag)) &&
+           gs_slice_starts(details, gs_slice_str(info->text));
+}
+
+/* Returns REASON_NONE for a name that this version does not have. */
+static enum reason
+read_reason(const struct head *response, struct gs_slice details)
+{
+    const struct field *name = head_find(response, GS_SLICE(LOCAL_REPLY_REASON));
+
+    for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++) {
+        if (name ? gs_slice_eq(name->value, gs_slice_str(reason_info(r)->name))
+                 : is_in_details(reason_info(r), details))
+            return r;
+    }
+    return REASON_NONE;
+}
+
+void
+details_from_node(struct exchange *x, const struct head *response)
 {
     char text[DETAILS_NODE_MAX];
     struct gs_slice details = read_details(response, text);
 
-    return details.len > 0 ? gs_arena_strdup(&x->arena, details) : NULL;
+    x->result.details = details.len > 0 ? gs_arena_strdup(&x->arena, details) : NULL;
+    x->attempt.node_reason = (uint8_t)read_reason(response, details);
 }
 
 enum reason
@@ -128,7 +155,7 @@ details_of_refusal(const struct head *response, char out[static DETAILS_NODE_MAX
     enum reason r;
 
     text[read_details(response, text).len] = '\0';
-    r = details_node_reason(text);
+    r = read_reason(response, gs_slice_str(text));
     blank = strchr(text, ' ');
     /* Cut off the endpoint, because this node adds it again. */
     if ((endpoint = strstr(text, ", endpoint ")))
@@ -141,27 +168,9 @@ details_of_refusal(const struct head *response, char out[static DETAILS_NODE_MAX
     return response->status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED;
 }
 
-/* The details are a flag, a blank, and the text of the reason. */
-enum reason
-details_node_reason(const char *details)
-{
-    struct gs_slice rest = gs_slice_str(details), flag = GS_SLICE("");
-
-    (void)gs_slice_cut(&rest, ' ', &flag);
-    for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++) {
-        const struct reason_info *info = reason_info(r);
-
-        if (info->status == 0 || !gs_slice_eq(flag, gs_slice_str(info->flag)))
-            continue;
-        if (gs_slice_starts(rest, gs_slice_str(info->text)))
-            return r;
-    }
-    return REASON_NONE;
-}
-
 /* ---- attempts ---- */
 
-/* Describes the current attempt. of_node is the result of details_of_node() if another node has
+/* Describes the current attempt. of_node is the text from details_from_node() if another node has
  * responded in place of the endpoint, and otherwise NULL. */
 static struct access_try
 current_try(const struct exchange *x, enum reason r, const char *of_node)
@@ -175,7 +184,7 @@ current_try(const struct exchange *x, enum reason r, const char *of_node)
     const char *blank = of_node ? strchr(of_node, ' ') : NULL;
 
     if (blank) {
-        t.reason = details_node_reason(of_node);
+        t.reason = x->attempt.node_reason;
         t.flag = gs_slice(of_node, (size_t)(blank - of_node));
         t.text = blank + 1;
     } else if (r != REASON_NONE) {

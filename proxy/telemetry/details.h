@@ -10,9 +10,9 @@ const char *details_of_reason(struct exchange *x, enum reason r);
 bool details_has_spoken_http(const struct stat_cell *c);
 /* Explains why the exchange's subset has no endpoint to choose from. */
 const char *details_of_subset(struct exchange *x);
-/* Returns the details from an error response that another node has made, as a response flag, a
- * blank and a text. Returns NULL if the response has none. */
-const char *details_of_node(struct exchange *x, const struct head *response);
+/* Reads an error response that another node has made. It sets x->attempt.node_reason, and sets
+ * x->result.details to a response flag, a blank and a text, or to NULL if the response has none. */
+void details_from_node(struct exchange *x, const struct head *response);
 /* Records the current attempt, which is about to be retried, and returns it. r is REASON_NONE if
  * the status of its response has caused the retry. */
 struct access_try details_on_retry(struct exchange *x, enum reason r);
@@ -20,8 +20,6 @@ struct access_try details_on_retry(struct exchange *x, enum reason r);
  * attempt, or if the last one was already recorded by details_on_retry() and no further attempt
  * began. */
 bool details_last_try(const struct exchange *x, struct access_try *out);
-/* The reason in a text of details_of_node(); REASON_NONE: unknown. */
-enum reason details_node_reason(const char *details);
 /* Like details_of_reason(), and names the host. */
 const char *details_of_egress(struct exchange *x, enum reason r);
 #define DETAILS_NODE_MAX 400

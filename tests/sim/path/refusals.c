@@ -5,6 +5,8 @@
  *
  * In each row, the peer fails one request. A POST that was sent to it must not be retried, unless
  * the peer reports that it was not processed. */
+#include <gossamer/http.h>
+
 #include "tests/sim/path/peer.h"
 #include "tests/sim/path/scenarios.h"
 
@@ -156,6 +158,31 @@ in_the_middle_of_a_body(struct mesh *m)
          &(struct outcome){ 200, 1 });
 }
 
+#define EXPLAINED(fields, details)                                                                 \
+    "say:HTTP/1.1 503 S\r\n$gossamer-outcome: unknown\r\n" fields                                  \
+    "proxy-status: gossamer; details=\"" details "\"\r\ncontent-length: 0\r\n\r\n"
+
+/* The name of the reason decides, whatever the text says. Version 0.4.0 sends only the text. */
+static void
+the_reason_has_a_name(struct mesh *m)
+{
+    static const char *const scripts[] = {
+        EXPLAINED("gossamer-reason: upstream_reset\r\n", "UC upstream closed before responding"),
+        EXPLAINED("", "UR upstream reset the stream before responding"),
+    };
+    struct local_response own;
+
+    for (size_t i = 0; i < GS_COUNT(scripts); i++) {
+        meet(m, &(struct peer_script){ .at_request = scripts[i] }, true,
+             &(struct outcome){ 503, 0 });
+        expect(m, node_stat(&m->nodes[0]).reasons[REASON_UPSTREAM_RESET] == i + 1);
+    }
+    local_reply_build(&(struct local_reply){ REASON_NO_SLOT, .via = "v", .outcome = "unknown" },
+                      &own);
+    expect(m, gs_slice_eq(head_value(&own.head, GS_SLICE("gossamer-reason")), GS_SLICE("no_slot")));
+    local_reply_fini(&own);
+}
+
 /* One node's address is not known: the instance of the other one responds. */
 static void
 without_an_address(struct mesh *m)
@@ -193,6 +220,8 @@ const struct scenario_of_path refusal_scenarios[] = {
     { "refusal.after_the_request_was_sent", after_the_request_was_sent, .where = ONLY_THERE,
       .setup = { NO_EJECTION } },
     { "refusal.in_words", in_words, .where = ONLY_THERE, .setup = { NO_EJECTION } },
+    { "refusal.the_reason_has_a_name", the_reason_has_a_name, .where = ONLY_THERE,
+      .setup = { NO_EJECTION } },
     { "refusal.in_the_middle_of_a_body", in_the_middle_of_a_body, .where = ONLY_THERE,
       .setup = { NO_EJECTION } },
     { NULL },
