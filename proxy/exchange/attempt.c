@@ -167,7 +167,7 @@ open_with_own_head(struct exchange *x, struct upstream *conn)
     struct side *upstream;
 
     gs_arena_init(&scratch, bytes, sizeof(bytes), 2 * sizeof(bytes));
-    if (x->placement && x->attempt.mesh)
+    if (x->placement)
         claim = placement_on_send(x, &scratch);
     r = request_for_attempt(x, claim, &scratch);
     upstream = open_upstream(x, conn, &r.head);

@@ -589,9 +589,10 @@ response_head(struct side *to, struct head *h)
             side_resume(x->downstream);
     }
     gs_fsm_move(&x->fsm, X_RESPONDING);
-    if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes, without a timeout */
+    if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes */
         x->request_ended = false;
-        gs_loop_disarm(w->loop, &x->time.timer);
+        if (!wait_has_slot(x))
+            gs_loop_disarm(w->loop, &x->time.timer);
     }
     refused_bytes = x->body.unsent;
     record_response(x, h->status);
@@ -795,17 +796,35 @@ time_left_ms(const struct exchange *x, uint64_t rule_ms)
     return rule_ms > 0 && rule_ms < left_ms ? rule_ms : left_ms;
 }
 
+/* The rule's timeout has ended a request in a slot. Is that the caller's doing? It is for a
+ * WebSocket, and if the upload has left the instance less than half of that time to respond. */
+static bool
+has_caller_used_up_slot(const struct exchange *x)
+{
+    uint64_t quiet_ms = (x->worker->loop->now_ns - x->time.uploaded_ns) / 1000000;
+
+    return x->result.status == 101 || result_waits_for_caller(x) ||
+           (x->time.uploaded_ns > 0 && 2 * quiet_ms < x->time.timeout_ms);
+}
+
+/* A slow upload or a WebSocket usually harms nobody, so the rule's timeout does not end it. But in
+ * one of an instance's `slots`, it keeps other callers waiting. */
 static void
 on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, time.timer);
     uint64_t more_ms = exchange_extension_ms(x, x->time.uploaded_ns, x->time.timeout_ms);
+    bool has_slot = x->time.timeout_ms > 0 && wait_has_slot(x);
 
+    if (has_slot)
+        more_ms = wait_limit_extension(x, more_ms);
     if (grpc_call_is_overdue(x)) {
         result_abandoned(x);
         exchange_cut(x, REASON_DEADLINE, NULL);
     } else if (more_ms > 0) {
         gs_loop_arm(x->worker->loop, t, time_left_ms(x, more_ms));
+    } else if (has_slot && has_caller_used_up_slot(x)) {
+        exchange_cut(x, REASON_SLOT_TIMEOUT, NULL);
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         exchange_cut(x, REASON_RESPONSE_TIMEOUT, NULL);
     } else {

@@ -475,7 +475,7 @@ is_unrelated_to_version(enum reason r)
     return r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
            r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
            r == REASON_OWN_FAULT || r == REASON_TASK_UNKNOWN || r == REASON_NO_SLOT ||
-           r == REASON_SLOT_TAKEN;
+           r == REASON_SLOT_TAKEN || r == REASON_SLOT_TIMEOUT;
 }
 
 static bool

@@ -159,6 +159,10 @@ placement_on_send(struct exchange *x, struct gs_arena *arena)
     /* The claim must not take the head over a limit that the request itself has kept. */
     bool has_room = h->count < HEAD_FIELDS_USUAL && head_list_bytes(h) < HEAD_BYTES_MAX / 2;
 
+    x->placement->takes_slot =
+        x->attempt.endpoint->serving.slots > 0 && wait_needs_slot(x, x->attempt.endpoint);
+    if (!x->attempt.mesh)
+        return (struct field){ .id = FIELD_OTHER };
     c->is_movable = c->is_movable && has_room && can_keep_body(x);
     x->body.is_needed = (x->prompt && x->body.is_needed) || c->is_movable;
     c->id = has_room ? c->id : 0;

@@ -24,6 +24,7 @@ struct placement { /* in the arena of the exchange */
 
     /* The rest is about the current attempt. */
     struct stay stay;
+    bool takes_slot;    /* it has been sent to an instance with `slots`, and needs one there */
     bool has_responded; /* the body of the response has begun */
     /* If the response may be the stream of MCP's old transport: the part of the line that proves it
      * which has not arrived yet. Otherwise NULL. */
@@ -48,7 +49,7 @@ bool wait_needs_slot(const struct exchange *x, const struct endpoint *e);
 struct step_result placement_read(struct exchange *x); /* STEP_MODEL */
 void placement_on_pick(struct exchange *x); /* call it each time before an endpoint is picked */
 /* Returns the header with the claim, for a request that goes to another node. Its name is empty if
- * the request needs none. */
+ * the request needs none, or stays on this node. */
 struct field placement_on_send(struct exchange *x, struct gs_arena *arena);
 void placement_on_attempt_end(struct exchange *x, enum reason r); /* may be called twice */
 
@@ -82,6 +83,9 @@ bool wait_on_request(struct exchange *x, const struct head *h);
 struct step_result wait_for_slot(struct exchange *x);
 /* Call it when a report of the instance's node has set x->wait. */
 void wait_on_report(struct exchange *x);
+/* An upload extends a rule's timeout by more_ms. This limits that extension, so that the request
+ * has its slot no longer than the timeout. Returns 0 if that time is over. */
+uint64_t wait_limit_extension(const struct exchange *x, uint64_t more_ms);
 /* Call it when the body is complete during a wait here. It may show that no slot is needed. */
 void wait_on_body_end(struct exchange *x);
 /* Ends a wait, here or at another node, that has held up the body for timeouts.body_idle. */
@@ -100,6 +104,13 @@ wait_is_open(const struct exchange *x)
     if (!x->placement || !x->attempt.slot || gs_fsm_is(&x->fsm, X_RESPONDING))
         return false;
     return x->placement->queued_ns != 0 && x->placement->dequeued_ns == 0;
+}
+
+/* Does the request have one of an instance's `slots` now, here or at another node? */
+static inline bool
+wait_has_slot(const struct exchange *x)
+{
+    return x->placement && x->placement->takes_slot && x->attempt.upstream && !wait_is_open(x);
 }
 
 /* Has the attempt waited for a slot, and then failed before the instance got it? That happens to

@@ -213,6 +213,18 @@ wait_on_stalled_upload(struct exchange *x)
     fail(x, refuse(x, "the request's body has waited for timeouts.body_idle"));
 }
 
+uint64_t
+wait_limit_extension(const struct exchange *x, uint64_t more_ms)
+{
+    uint64_t dequeued_ns = x->placement->dequeued_ns, sent_ns = x->attempt.connected_ns;
+    uint64_t since_ns = dequeued_ns > sent_ns ? dequeued_ns : sent_ns;
+    uint64_t used_ms = (x->worker->loop->now_ns - since_ns) / 1000000;
+
+    if (used_ms >= x->time.timeout_ms)
+        return 0;
+    return more_ms < x->time.timeout_ms - used_ms ? more_ms : x->time.timeout_ms - used_ms;
+}
+
 static void
 resume_uploads(struct worker *w)
 {

@@ -267,6 +267,42 @@ a_timeout_extends_the_wait(struct mesh *m)
     expect(m, has_succeeded(c));
 }
 
+/* Given  a route with a timeout of 2 s
+ * When   uploads trickle for much longer, and a WebSocket stays open
+ * Then   each loses its slot after 2 s, and the instance is not blamed; without slots, they last */
+static void
+a_timeout_limits_the_time_in_a_slot(struct mesh *m)
+{
+    static const struct ask slow = { POST, .pauses_ms = 500, .trickles = true };
+    struct line *socket;
+    char head[200];
+
+    use_slots(m, 1);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 2s")) == 200);
+    for (uint32_t i = 0; i < 8; i++) {
+        const struct call *c = ask(m, &slow);
+
+        expect(m, c->status == 408 && c->over_ns - c->asked_ns < 3 * SECOND);
+    }
+    expect(m, blames_nobody(m) && node_stat(&m->nodes[0]).failed == 0);
+    expect(m, ask(m, &(struct ask){ POST, .how = "hang" })->status == 504);
+    for (uint32_t slots = 2; slots-- > 0;) {
+        use_slots(m, slots);
+        (void)snprintf(head, sizeof(head),
+                       "GET / HTTP/1.1\r\nhost: tools\r\nconnection: upgrade\r\n"
+                       "upgrade: echo\r\nx-call: %llu\r\n\r\n",
+                       (unsigned long long)call_new(m, &(struct ask){ .how = "switch" })->id);
+        socket = line_open(m, &m->nodes[0]);
+        line_say(socket, head);
+        mesh_run(m, SECOND);
+        expect(m, socket->answer.status == 101 && !socket->ended);
+        mesh_run(m, 2 * SECOND);
+        expect(m, socket->ended == (slots > 0));
+        line_close(socket);
+    }
+    expect(m, has_succeeded(ask(m, &slow)));
+}
+
 /* The limit for a response is 2 s. It begins when the request has its slot. */
 static void
 expect_only_the_response_is_timed(struct mesh *m)
@@ -679,6 +715,8 @@ const struct scenario_of_path slot_scenarios[] = {
       .setup = { WHOLE, .nodes = 3, .instances = 1 } },
     { "slots.a_wait_ends", a_wait_ends, .setup = { WHOLE, .clients = MIXED_CLIENTS } },
     { "slots.a_timeout_extends_the_wait", a_timeout_extends_the_wait,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.a_timeout_limits_the_time_in_a_slot", a_timeout_limits_the_time_in_a_slot,
       .setup = { WHOLE, .instances = 1 } },
     { "slots.a_wait_is_no_slow_response", a_wait_is_no_slow_response,
       .setup = { WHOLE, .instances = 1, .timeouts.response_ms = 2000 } },
