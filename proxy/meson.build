@@ -173,6 +173,7 @@ proxy_sources = files(
     'telemetry/access.c',
     'telemetry/access_format.c',
     'telemetry/details.c',
+    'telemetry/open.c',
     'telemetry/tap.c',
     'telemetry/trace.c',
     'telemetry/trace_context.c',

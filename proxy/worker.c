@@ -31,6 +31,7 @@
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/telemetry/access.h"
+#include "proxy/telemetry/open.h"
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/inference/placement.h"
@@ -193,6 +194,7 @@ worker_stop(struct worker *w)
     gs_wake_close(w->wake);
     w->wake = NULL;
     pthread_mutex_unlock(&w->wake_lock);
+    open_answer(w); /* no further question can arrive now */
     if (!w->opts->shared)
         gs_loop_stop(w->loop);
     snapshot_leave(w->opts->hub, w->index);
@@ -439,6 +441,7 @@ on_wake(void *arg)
         return;
     adopt_newer(w);
     wait_on_wake(w);
+    open_answer(w);
     budget_update(w);
     if (atomic_exchange(&w->trim_requested, false))
         shed_spare(w);
@@ -547,6 +550,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->peers.stream_conns);
     gs_list_init(&w->upstream.lingering);
     gs_list_init(&w->upstream.sessions);
+    gs_list_init(&w->exchanges.open);
     gs_list_init(&w->exchanges.mirrors);
     gs_list_init(&w->exchanges.admitted);
     gs_list_init(&w->exchanges.keyless);

@@ -217,12 +217,22 @@ struct totals proxy_take_spent(struct proxy *p);
 
 struct tap_filter { /* which requests a tap shows; an empty member matches any */
     char service[256], ns[64], caller[CALLER_NAME_MAX + 1], method[32];
-    char path[256]; /* a prefix of the path */
-    char status[4]; /* "503", "5xx" */
-    bool headers;   /* the output includes the request's headers */
+    char path[256];                    /* a prefix of the path */
+    char status[4];                    /* "503", "5xx" */
+    char id[PROXY_REQUEST_ID_MAX + 1]; /* the beginning of a request id or a trace id */
+    bool headers;                      /* the output includes the request's headers */
 };
 /* A tap shows live requests (`gossamer tap`). This starts one, or keeps it for another
  * TAP_LEASE_MS, and writes the requests that have ended since the last call as JSON objects. The
  * reader chooses the id. Returns GS_E_LIMIT if TAPS_MAX other taps are running. */
 gs_err proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint64_t now_ms,
                  struct json_out *j) GS_MUST_CHECK;
+
+/* Asks all workers for their open requests that match the filter (`gossamer why --open`). They
+ * answer between two events, so poll proxy_open_is_ready() for at most OPEN_WAIT_MS. p may be NULL.
+ * The result does not refer to p, and must be passed to proxy_open_finish(). */
+struct proxy_open *proxy_open_ask(struct proxy *p, const struct tap_filter *f);
+bool proxy_open_is_ready(const struct proxy_open *q);
+/* Writes the requests as JSON objects, and frees q. A worker that has more than it may list adds
+ * {"left_out": COUNT}, and one that has not answered is named as {"silent_worker": INDEX}. */
+void proxy_open_finish(struct proxy_open *q, struct json_out *j);

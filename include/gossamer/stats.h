@@ -325,6 +325,7 @@ typedef void (*stat_caller_cb)(void *arg, const struct stat_caller *c);
 void stat_each_caller(struct stat_cell *const *first, size_t count, stat_caller_cb each, void *arg);
 
 #define PROXY_REQUEST_ID_MAX 47
+#define TRACE_PREFIX_MIN 8 /* a shorter beginning of an id would find unrelated traces */
 /* A request that the history keeps as an example, usually because its first attempt did not
  * succeed. All texts are borrowed. */
 struct proxy_request {

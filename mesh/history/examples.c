@@ -15,7 +15,6 @@
 /* Thinning keeps only requests that are more than age / 2^shift apart in time. It begins with this
  * shift, and lowers it until enough requests are dropped. */
 #define AGE_SHIFT_MAX 16
-#define TRACE_PREFIX_MIN 8 /* a shorter beginning of an id would find unrelated traces */
 /* Requests that did not fail are thinned out more: those that stay are four times as far apart. */
 #define MINOR_SHIFT 2
 

@@ -122,6 +122,7 @@ exchange_done(struct exchange *x)
         gs_loop_disarm(w->loop, &x->time.stall);
     exchange_release_root(x);
     retries_end(x);
+    gs_list_remove(&x->open);
     counter_sub(&w->counters.exchanges_open, 1);
     if (x->alike)
         (*x->alike)--;
@@ -884,6 +885,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     gs_fsm_init(&x->fsm, &exchange_fsm, X_WAITING);
     gs_arena_init(&x->arena, x->arena_bytes, x->arena_size,
                   x->arena_size == EXCHANGE_ARENA_BYTES ? 4096 : ARENA_MORE_BYTES);
+    gs_list_push_back(&w->exchanges.open, &x->open);
     counter_add(&w->counters.exchanges_open, 1);
     return x;
 }

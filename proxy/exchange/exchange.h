@@ -226,6 +226,7 @@ struct exchange {
     /* A counter of this caller's requests in flight to the subset, or NULL. budget_admits() has
      * incremented it, and it is decremented when the request ends. */
     uint32_t *alike;
+    struct gs_list open; /* in worker.exchanges.open */
     struct exchange *next_free;
     struct gs_defer deferred_free;
 

@@ -61,7 +61,8 @@ enum wait_cause {
     DUE_TO_ISSUER,
     DUE_TO_NODE,
     DUE_TO_NETWORK,
-    DUE_TO_ENDPOINT
+    DUE_TO_ENDPOINT,
+    DUE_TO_NOBODY /* the request only listens, so to wait is its purpose */
 };
 
 struct wait_info { /* a WAIT row of steps.def */

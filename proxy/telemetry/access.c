@@ -294,10 +294,10 @@ answered_ns(const struct exchange *x)
     return x->time.answered_ns ?: x->worker->loop->now_ns;
 }
 
-/* Does the request only open a stream of events? Its latency means nothing, because some servers
- * send the headers of such a stream only with its first event. */
-static bool
-only_listens(const struct head *h)
+/* The latency of such a request means nothing, because some servers send the headers of its stream
+ * only with the first event. */
+bool
+access_only_listens(const struct head *h)
 {
     return gs_slice_eq(h->method, GS_SLICE("GET")) &&
            gs_slice_starts(head_value(h, GS_SLICE("accept")), GS_SLICE("text/event-stream"));
@@ -312,7 +312,7 @@ is_among_slowest(struct access_log *l, const struct exchange *x, uint64_t latenc
     pthread_mutex_lock(&l->lock);
     has_place = !l->kept || slow_place(l->kept, kind, latency_ns / 1000);
     pthread_mutex_unlock(&l->lock);
-    return has_place && !only_listens(&x->head);
+    return has_place && !access_only_listens(&x->head);
 }
 
 /* Until a request is sent, all its time passes in named waits, whose sums the exchange has. What is
@@ -406,6 +406,20 @@ keep_without_content(struct access_log *l, struct access_entry e)
     keep(l, &e, gs_buf_slice(&l->json));
 }
 
+/* Sets the members that follow from the time and the node. */
+static void
+stamp(struct access_log *l, struct access_entry *e)
+{
+    struct worker *w = l->worker;
+
+    e->total_us = (w->loop->now_ns - e->started_ns) / 1000;
+    e->first_us = e->responded_ns > 0 ? (e->responded_ns - e->started_ns) / 1000 : 0;
+    e->time = time_text(l, gs_clock_wall_ms() - e->total_us / 1000);
+    e->node = w->opts->node;
+    e->node_ns = w->root->workloads->listeners[0].caller.ns;
+    e->flag[0] = '-';
+}
+
 static void
 put_entry(struct access_log *l, struct access_entry *e)
 {
@@ -414,11 +428,7 @@ put_entry(struct access_log *l, struct access_entry *e)
     bool notable = e->state == ACCESS_ENDED && !e->is_expected &&
                    is_notable(e->reason, e->status, e->attempts);
 
-    e->total_us = (w->loop->now_ns - e->started_ns) / 1000;
-    e->first_us = e->responded_ns > 0 ? (e->responded_ns - e->started_ns) / 1000 : 0;
-    e->time = time_text(l, gs_clock_wall_ms() - e->total_us / 1000);
-    e->node = w->opts->node;
-    e->flag[0] = '-';
+    stamp(l, e);
     if (notable)
         explain(e);
     if (e->spent_ns) {
@@ -434,10 +444,8 @@ put_entry(struct access_log *l, struct access_entry *e)
         if (is_sampled)
             put_line(l, s->access_format, e);
     }
-    if (taps_are_open(&w->proxy->taps, w->loop->now_ms)) {
-        e->node_ns = w->root->workloads->listeners[0].caller.ns;
+    if (taps_are_open(&w->proxy->taps, w->loop->now_ms))
         taps_put(&w->proxy->taps, e, w->loop->now_ms);
-    }
 }
 
 static void
@@ -461,45 +469,72 @@ put_request(struct access_log *l, struct access_entry *e)
         put_entry(l, e);
 }
 
-static void
-put_exchange(struct access_log *l, const struct exchange *x, enum access_state state,
-             const uint64_t *spent_ns)
+/* The entry may point to *last. */
+static struct access_entry
+entry_of(const struct exchange *x, enum access_state state, struct access_try *last)
 {
     static const char *const retry_limits[] = {
         [RETRY_TOO_LARGE] = "the request body was too large to send again",
         [RETRY_NO_MEMORY] = "proxy.buffer_mb had no room to keep the request body",
         [RETRY_OVER_BUDGET] = "the retry budget or maxRetries was used up",
     };
-    struct access_try last;
 
-    put_request(l, &(struct access_entry){ .started_ns = x->time.started_ns,
-                                           .responded_ns = x->time.responded_ns,
-                                           .received = x->result.received,
-                                           .sent = x->result.sent,
-                                           .head = &x->head,
-                                           .id = exchange_id(x),
-                                           .caller = x->caller,
-                                           .direction = x->route.inbound  ? "inbound"
-                                                        : x->route.egress ? "egress"
-                                                                          : "outbound",
-                                           .status = x->result.status,
-                                           .reason = x->result.reason,
-                                           .details = x->result.details,
-                                           .retried = x->retries.first_failure,
-                                           .retries_used = x->retries.used_up,
-                                           .not_retried = retry_limits[x->retries.limit],
-                                           .state = state,
-                                           .is_expected = x->result.is_expected,
-                                           .spent_ns = spent_ns,
-                                           .stat = x->stat,
-                                           .attempts = x->retries.attempts,
-                                           .to = x->retries.attempts > 0 ? &x->to : NULL,
-                                           .tries = x->retries.tries,
-                                           .last_try = details_last_try(x, &last) ? &last : NULL,
-                                           .usage = x->usage,
-                                           .account = x->route.account,
-                                           .placement = x->placement,
-                                           .tool = tools_name(x) });
+    return (struct access_entry){ .started_ns = x->time.started_ns,
+                                  .responded_ns = x->time.responded_ns,
+                                  .received = x->result.received,
+                                  .sent = x->result.sent,
+                                  .head = &x->head,
+                                  .id = exchange_id(x),
+                                  .caller = x->caller,
+                                  .direction = x->route.inbound  ? "inbound"
+                                               : x->route.egress ? "egress"
+                                                                 : "outbound",
+                                  .status = x->result.status,
+                                  .reason = x->result.reason,
+                                  .details = x->result.details,
+                                  .retried = x->retries.first_failure,
+                                  .retries_used = x->retries.used_up,
+                                  .not_retried = retry_limits[x->retries.limit],
+                                  .state = state,
+                                  .is_expected = x->result.is_expected,
+                                  .stat = x->stat,
+                                  .attempts = x->retries.attempts,
+                                  .to = x->retries.attempts > 0 ? &x->to : NULL,
+                                  .tries = x->retries.tries,
+                                  .last_try = details_last_try(x, last) ? last : NULL,
+                                  .usage = x->usage,
+                                  .account = x->route.account,
+                                  .placement = x->placement,
+                                  .tool = tools_name(x) };
+}
+
+static void
+put_exchange(struct access_log *l, const struct exchange *x, enum access_state state,
+             const uint64_t *spent_ns)
+{
+    struct access_try last;
+    struct access_entry e = entry_of(x, state, &last);
+
+    e.spent_ns = spent_ns;
+    put_request(l, &e);
+}
+
+void
+access_log_view(struct access_log *l, const struct exchange *x, struct access_view *out)
+{
+    const struct service *s = x->root && !x->route.egress ? x->route.service : NULL;
+    struct access_entry *e = &out->entry;
+
+    *e = entry_of(x, ACCESS_STILL_OPEN, &out->last_try);
+    stamp(l, e);
+    out->head = x->head;
+    out->head.path = access_masked_path(x->head.path, out->path);
+    e->head = &out->head;
+    if (e->to || !s)
+        return;
+    (void)snprintf(out->service, sizeof(out->service), "%.*s/%.*s:%u", GS_SLICE_FMT(s->ns),
+                   GS_SLICE_FMT(s->name), s->port);
+    e->service = out->service;
 }
 
 void

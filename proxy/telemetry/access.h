@@ -13,6 +13,7 @@ struct access_log; /* of one worker */
 #define ACCESS_NODE_MAX 39 /* these three limits cut off the texts in struct access_target */
 #define ACCESS_VERSION_MAX 63
 #define ACCESS_NAME_MAX 95
+#define ACCESS_TEXT_MAX 512 /* bytes of a path or other text from a client */
 
 struct access_target { /* an endpoint; the texts are in the arena of the exchange */
     struct gs_addr addr;
@@ -47,12 +48,11 @@ access_target_text(const struct access_target *t, char out[GS_ADDR_TEXT])
 }
 
 /* The state of a request when it is reported. Only a TCP connection is also reported while it is
- * open. */
+ * open, unless an operator asks for the open requests. */
 enum access_state {
     ACCESS_ENDED,
     ACCESS_OPEN,
-    /* The connection is open, but this report goes only to `gossamer tap`, not to
-                     * the log. */
+    /* It is open, but this report goes only to an operator, not to the log. */
     ACCESS_STILL_OPEN,
 };
 
@@ -74,6 +74,7 @@ struct access_entry {
     enum access_state state;
     uint32_t attempts;
     const struct access_target *to; /* of the last attempt; NULL: none */
+    const char *service; /* "NS/NAME:PORT" for an open request that has no `to` yet; else NULL */
     /* `tries` has the attempts that were retried. `last_try` is the last attempt, or NULL. */
     const struct access_try *tries, *last_try;
     /* The token usage of a call to a model; NULL for any other request. */
@@ -110,6 +111,16 @@ access_latency_us(const struct access_entry *e)
     return ns / 1000;
 }
 
+/* Returns the request's service as "NS/NAME:PORT", or NULL if that is unknown. */
+static inline const char *
+access_service_of(const struct access_entry *e)
+{
+    return e->to ? e->to->service : e->service;
+}
+
+/* Does the request only open a stream of events? */
+bool access_only_listens(const struct head *h);
+
 struct access_log *access_log_new(struct worker *w);
 void access_log_close(struct access_log *l); /* passes the remaining lines to the log queue */
 void access_log_free(struct access_log *l);
@@ -125,12 +136,21 @@ void access_log_refused(struct access_log *l, enum reason r, const char *details
 void access_log_silent(struct access_log *l, const struct service *to, const char *destination,
                        uint64_t waited_ms);
 
+struct access_view { /* The entry points into this struct, so do not copy it. */
+    struct access_entry entry;
+    struct access_try last_try;
+    struct head head;
+    char path[ACCESS_TEXT_MAX], service[ACCESS_NAME_MAX + 1];
+};
+/* Describes an exchange that is still open, masked as for a tap. It logs nothing. The result is
+ * valid until the worker's next event, or the next call. */
+void access_log_view(struct access_log *l, const struct exchange *x, struct access_view *out);
+
 /* Passes the kept requests to `each`, for proxy_take_requests(). Call it on the control thread. */
 void access_log_take(struct access_log *l, proxy_request_cb each, void *arg);
 
 /* ---- access_format.c ---- */
 
-#define ACCESS_TEXT_MAX 512   /* bytes of a path or other text from a client */
 #define ACCESS_LINE_MAX 65536 /* enough for all texts, even if each byte is escaped */
 
 /* Does the name of this header or query parameter suggest a secret? */
@@ -141,6 +161,7 @@ struct gs_slice access_masked_path(struct gs_slice path, char out[static ACCESS_
 /* Like access_masked_path(), but masks the values of all parameters, because they may be
  * prompts. */
 struct gs_slice access_bare_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX]);
+struct gs_slice access_trace_of(const struct head *h); /* its trace id; empty if it has none */
 void access_format_line(struct gs_buf *out, enum access_format f, const struct access_entry *e);
 /* Adds the entry's members to a JSON object that is open. */
 void access_format_members(struct json_out *j, const struct access_entry *e);

@@ -106,9 +106,9 @@ head_of(const struct access_entry *e)
     return e->head ? e->head : &none;
 }
 
-/* The trace id of a traceparent header: VERSION-TRACE-SPAN-FLAGS (W3C Trace Context). */
-static struct gs_slice
-trace_of(const struct head *h)
+/* A traceparent header is VERSION-TRACE-SPAN-FLAGS (W3C Trace Context). */
+struct gs_slice
+access_trace_of(const struct head *h)
 {
     struct gs_slice value = head_value(h, GS_SLICE("traceparent"));
 
@@ -233,7 +233,7 @@ write_text(struct gs_buf *out, const struct access_entry *e)
     put_text(out, " node=", gs_slice_str(e->to ? e->to->node : NULL));
     put_text(out, " from=", gs_slice_str(e->caller));
     put_text(out, " id=", e->id);
-    put_text(out, " trace=", trace_of(h));
+    put_text(out, " trace=", access_trace_of(h));
     put_text(out, " service=", gs_slice_str(e->to ? e->to->service : NULL));
     put_text(out, " direction=", gs_slice_str(e->direction));
     if (e->responded_ns > 0)
@@ -369,7 +369,7 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
     put_member(out, KEY("at"), gs_slice_str(e->node));
     put_member(out, KEY("direction"), gs_slice_str(e->direction));
     put_member(out, KEY("id"), e->id);
-    put_member(out, KEY("trace"), trace_of(h));
+    put_member(out, KEY("trace"), access_trace_of(h));
     put_member(out, KEY("caller"), gs_slice_str(e->caller));
     put_member(out, KEY("method"), h->method);
     put_member(out, KEY("host"), h->authority);
@@ -388,6 +388,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         put_member(out, KEY("service"), gs_slice_str(e->to->service));
         put_member(out, KEY("version"), gs_slice_str(e->to->version));
         put_tries(out, e);
+    } else if (e->service) {
+        put_member(out, KEY("service"), gs_slice_str(e->service));
     }
     put_number(out, KEY("ms"), e->total_us, 3);
     if (e->responded_ns > 0)

@@ -41,14 +41,15 @@ is_service(const char *service, const char *name)
 static struct gs_slice
 namespace_of(const struct access_entry *e, struct gs_slice authority)
 {
-    struct gs_slice owner = gs_slice_str(e->to ? e->to->service : e->caller);
+    const char *service = access_service_of(e);
+    struct gs_slice owner = gs_slice_str(service ?: e->caller);
     struct gs_slice host = GS_SLICE_NONE, ns = GS_SLICE_NONE;
 
-    if (!e->to && gs_slice_cut(&authority, ':', &host) && gs_slice_cut(&host, '.', &ns) &&
+    if (!service && gs_slice_cut(&authority, ':', &host) && gs_slice_cut(&host, '.', &ns) &&
         gs_slice_cut(&host, '.', &ns) && !gs_slice_eq(ns, GS_SLICE("mesh")))
         return ns;
     (void)gs_slice_cut(&owner, '/', &ns);
-    return !e->to && gs_slice_eq(ns, GS_SLICE("node")) ? e->node_ns : ns;
+    return !service && gs_slice_eq(ns, GS_SLICE("node")) ? e->node_ns : ns;
 }
 
 static bool
@@ -61,12 +62,22 @@ has_status(unsigned status, const char *pattern)
     return true;
 }
 
+/* As for requests that have ended, a short beginning is not taken for that of a trace id. */
 static bool
-matches(const struct tap_filter *f, const struct access_entry *e)
+has_id(const struct access_entry *e, const struct head *h, struct gs_slice id)
+{
+    return gs_slice_starts(e->id, id) ||
+           (id.len >= TRACE_PREFIX_MIN && gs_slice_starts(access_trace_of(h), id));
+}
+
+bool
+tap_matches(const struct tap_filter *f, const struct access_entry *e)
 {
     static const struct head none;
     const struct head *h = e->head ? e->head : &none;
 
+    if (f->id[0] && !has_id(e, h, gs_slice_str(f->id)))
+        return false;
     if (f->status[0] && !has_status(e->status, f->status))
         return false;
     if (f->method[0] && !gs_slice_eq_nocase(h->method, gs_slice_str(f->method)))
@@ -78,7 +89,7 @@ matches(const struct tap_filter *f, const struct access_entry *e)
     if (f->caller[0] && !is_service(e->caller, f->caller))
         return false;
     return !f->service[0] || is_host(h->authority, gs_slice_str(f->service)) ||
-           (e->to && is_service(e->to->service, f->service));
+           is_service(access_service_of(e), f->service);
 }
 
 /* ---- writing and reading ---- */
@@ -165,7 +176,7 @@ taps_put(struct taps *t, const struct access_entry *e, uint64_t now_ms)
         return;
     pthread_mutex_lock(&t->lock);
     for (size_t i = 0; i < TAPS_MAX; i++) {
-        if (t->items[i].until_ms > now_ms && matches(&t->items[i].filter, e))
+        if (t->items[i].until_ms > now_ms && tap_matches(&t->items[i].filter, e))
             add(&t->items[i], e);
     }
     pthread_mutex_unlock(&t->lock);

@@ -23,6 +23,7 @@ struct taps {
 
 void taps_init(struct taps *t); /* t: all zero */
 void taps_fini(struct taps *t);
+bool tap_matches(const struct tap_filter *f, const struct access_entry *e);
 void taps_put(struct taps *t, const struct access_entry *e, uint64_t now_ms);
 
 static inline bool

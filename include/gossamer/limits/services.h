@@ -83,3 +83,10 @@
 #define TAP_LEASE_MS 5000      /* a tap that is not read for this long ends */
 /* Bytes of requests that a tap buffers between two reads. Further requests are only counted. */
 #define TAP_BYTES_MAX (128 * 1024)
+/* `gossamer why --open` gets this many of a worker's oldest requests that have no response yet, and
+ * as many whose response has begun. Further ones are only counted. */
+#define OPEN_REQUESTS_MAX 200
+#define OPEN_LISTENERS_MAX 50 /* the same for streams and connections that only listen */
+/* After this time, `gossamer why --open` reports a worker as missing. It is half of the time for
+ * which another node waits for this one. */
+#define OPEN_WAIT_MS 500

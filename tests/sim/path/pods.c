@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include <gossamer/base/file.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/limits/http.h>
 
@@ -133,6 +134,33 @@ avoids_a_forbidden_endpoint(struct mesh *m, enum denial how)
     expect(m, slow <= 1 && netns_sim.knocks < 40);
     expect(m, !node_ejects(&m->nodes[0], &m->instances[0]));
     expect(m, node_counters(&m->nodes[0]).retries[RETRY_CONNECT] == 0);
+}
+
+/* ../node/waits.c tests the other waits. */
+static void
+an_open_request_waits_for_a_knock(struct mesh *m)
+{
+    struct proxy_open *q;
+    struct json_out j;
+    struct gs_buf list;
+    struct line *l;
+
+    begin(m);
+    forbid(m, 0, DROPPED);
+    l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[0].address);
+    line_say(l, "GET / HTTP/1.1\r\nhost: any\r\n\r\n");
+    mesh_run(m, 100 * MS);
+    gs_buf_init(&list, 1 << 16);
+    json_init(&j, &list);
+    json_arr(&j);
+    proxy_open_finish(proxy_open_ask(m->nodes[0].proxy, &(struct tap_filter){ 0 }), &j);
+    expect(m, strstr(gs_buf_cstr(&list), "{\"silent_worker\":0}")); /* it has had no turn yet */
+    q = proxy_open_ask(m->nodes[0].proxy, &(struct tap_filter){ 0 });
+    mesh_until(m, proxy_open_is_ready(q));
+    proxy_open_finish(q, &j);
+    expect(m, strstr(gs_buf_cstr(&list), "\"wait\":\"knock\""));
+    gs_buf_fini(&list);
+    line_close(l);
 }
 
 /* The forbidden pod is always idle, so its bid would win, and draw requests out of their queues. */
@@ -448,6 +476,7 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.the_application_sees_the_caller", the_application_sees_the_caller, IN_PODS },
     { "pods.an_address_reaches_only_its_pod", an_address_reaches_only_its_pod, IN_PODS },
     { "pods.a_forbidden_endpoint_does_not_bid", a_forbidden_endpoint_does_not_bid, IN_PODS },
+    { "pods.an_open_request_waits_for_a_knock", an_open_request_waits_for_a_knock, IN_PODS },
     { "pods.a_forbidden_model_is_not_replaced", a_forbidden_model_is_not_replaced, IN_PODS },
     { "pods.a_rejected_endpoint_is_avoided", a_rejected_endpoint_is_avoided, IN_PODS },
     { "pods.a_dropped_endpoint_is_avoided", a_dropped_endpoint_is_avoided, IN_PODS },

@@ -1,0 +1,6 @@
+/* open.h - the workers' half of proxy_open_ask(), which lists the requests that are open now. */
+#pragma once
+
+#include "proxy/state/local.h"
+
+void open_answer(struct worker *w); /* answers the questions that wait for this worker */
