@@ -23,7 +23,8 @@ struct item {
     /* `number` is the order in which the items were read. `cost` is roughly the item's size in
      * bytes; see tree_next_item(). */
     size_t number, cost;
-    bool is_limited; /* the item comes from a limited node */
+    bool is_limited;            /* the item comes from a limited node */
+    bool is_minor, prefers_old; /* see gather.minor_key */
     char time[32];
     char text[];
 };
@@ -60,7 +61,11 @@ compare_worth(const void *x, const void *y)
 {
     const struct item *a = *(struct item *const *)x, *b = *(struct item *const *)y;
 
-    return a->is_limited != b->is_limited ? a->is_limited - b->is_limited : compare_times(y, x);
+    if (a->is_limited != b->is_limited)
+        return a->is_limited - b->is_limited;
+    if (a->is_minor != b->is_minor)
+        return a->is_minor - b->is_minor;
+    return a->prefers_old ? compare_times(x, y) : compare_times(y, x);
 }
 
 static void
@@ -91,6 +96,8 @@ keep(struct gathering *g, const struct tree *tree, size_t cost, const struct sur
     item->number = g->items.count + g->left_out;
     item->cost = cost > text.len ? cost : text.len;
     item->is_limited = from->is_limited;
+    item->prefers_old = g->o.minor_key != NULL;
+    item->is_minor = g->o.minor_key && tree_find(tree, g->o.minor_key);
     (void)snprintf(item->time, sizeof(item->time), "%s", tree_text_or(tree, "time", ""));
     memcpy(item->text, gs_buf_cstr(&text), text.len);
     gs_buf_fini(&text);

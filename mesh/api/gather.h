@@ -30,6 +30,9 @@ struct gather {
      * key. The gathering node sets this value itself, so that no node can put items under the name
      * of another. */
     const char *node_key;
+    /* If this is set, a list that is too long keeps its oldest items instead of the newest, and
+     * first loses those that have this key. */
+    const char *minor_key;
     size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
     bool only_own_site; /* for questions about policy and budgets (site.h) */
     /* Selects the nodes to ask. If it is NULL, all nodes are asked. */

@@ -1,17 +1,19 @@
-/* why.c - reports what happened to requests that failed, were retried or were slow, and serves
- * `gossamer tap`. Each node keeps its own records, and the node that is asked gathers them from all
- * nodes.
+/* why.c - reports what happened to requests that failed, were retried or were slow, lists those
+ * that are still open, and serves `gossamer tap`. Each node keeps its own records, and the node
+ * that is asked gathers them from all nodes.
  *
  *     GET /api/v1/why[?id=&since=&until=&service=&namespace=]  {"why": [...], "missing"}
  *     GET /api/v1/requests[?...]                               {"why": [...]}: of this node
  *     GET /api/v1/why?slow=true&..., requests?slow=true&...    the same for the slowest requests
+ *     GET /api/v1/why?open=true&..., open-requests?...         the same for those that are open
  *
- * id: a request id or a trace id, or its beginning. It finds slow requests, too.
+ * id: a request id or a trace id, or its beginning. It finds slow and open requests, too.
  *
  *     GET /api/v1/tap?id=N[&service=&namespace=&caller=&method=&path=&status=&headers=]
  *                                  {"tap": [...], "missing"}: all requests since the last call
  *     GET /api/v1/tapped?...       the same of this node */
 #include <gossamer/base/json_out.h>
+#include <gossamer/limits/services.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/gather.h"
@@ -28,47 +30,144 @@ asked_id(const struct admin_request *r)
     return admin_query(r, "id", &id) ? id : GS_SLICE("");
 }
 
+/* Copies a parameter into `out`, if it is given. Returns false if it is too long. */
 static bool
-read_filter(struct admin_call *c, const struct admin_request *r, struct examples_filter *f)
+read_text(const struct admin_request *r, const char *name, char *out, size_t size)
 {
-    struct period p = { 0, UINT64_MAX };
+    struct gs_slice value;
 
-    if (!params_period(c, r, &p))
-        return false;
-    *f = (struct examples_filter){ p.since_ms, p.until_ms, asked_id(r) };
-    (void)admin_query(r, "namespace", &f->ns);
-    (void)admin_query(r, "service", &f->service);
-    return params_switch(c, r, "slow", &f->is_slow);
+    return !admin_query(r, name, &value) ||
+           (size_t)snprintf(out, size, "%.*s", GS_SLICE_FMT(value)) < size;
+}
+
+/* ---- why ---- */
+
+struct question { /* in the arena of its call */
+    struct node *node;
+    struct admin_call *call;
+    struct examples_filter filter;
+    bool is_only_open;
+    const char *path; /* what the other nodes are asked; NULL if another node asks this one */
+    /* The workers' lists of open requests, or NULL if those are not wanted. */
+    struct proxy_open *open;
+    struct gs_timer poll;
+    uint64_t until_ms;
+};
+
+static void
+write_requests(struct node *n, void *arg, struct json_out *j)
+{
+    struct question *q = arg;
+
+    if (!q->is_only_open)
+        examples_write(recorder_examples(n->recorder), &q->filter, j);
+    if (q->open)
+        proxy_open_finish(q->open, j);
 }
 
 static void
-write_requests(struct node *n, void *filter, struct json_out *j)
+respond(struct question *q)
 {
-    examples_write(recorder_examples(n->recorder), filter, j);
+    const struct gather g = {
+        "why",    q->path,          write_requests,
+        .arg = q, .node_key = "at", .minor_key = q->is_only_open ? "only_listens" : NULL
+    };
+
+    admin_on_left(q->call, NULL, NULL);
+    if (q->path)
+        gather_start(q->node, q->call, &g);
+    else
+        gather_reply(q->node, q->call, &g);
+}
+
+static void
+on_poll(struct gs_timer *t)
+{
+    struct question *q = GS_CONTAINER(t, struct question, poll);
+
+    if (proxy_open_is_ready(q->open) || q->node->loop->now_ms >= q->until_ms)
+        respond(q);
+    else
+        gs_loop_arm(q->node->loop, t, 1);
+}
+
+static void
+on_left(void *arg)
+{
+    struct question *q = arg;
+
+    gs_loop_disarm(q->node->loop, &q->poll);
+    q->path = NULL;
+    respond(q);
+}
+
+static void
+ask_workers(struct question *q, const struct admin_request *r)
+{
+    struct tap_filter f = { .headers = false };
+
+    (void)read_text(r, "id", f.id, sizeof(f.id)); /* its beginning is enough */
+    if (!read_text(r, "service", f.service, sizeof(f.service)) ||
+        !read_text(r, "namespace", f.ns, sizeof(f.ns))) {
+        admin_error(q->call, 400, "GS0400", NULL, "a filter is too long");
+        return;
+    }
+    q->open = proxy_open_ask(q->node->proxy, &f);
+    q->until_ms = q->node->loop->now_ms + OPEN_WAIT_MS;
+    gs_timer_init(&q->poll, on_poll);
+    gs_loop_arm(q->node->loop, &q->poll, 1);
+    admin_on_left(q->call, on_left, q);
+}
+
+/* `route` is the one that the other nodes are asked, or NULL to respond for this node alone. */
+static void
+ask(struct node *n, struct admin_call *c, const struct admin_request *r, const char *route,
+    bool is_only_open)
+{
+    struct question *q = gs_arena_alloc(r->arena, sizeof(*q));
+    struct period p = { 0, UINT64_MAX };
+    bool is_slow = false, is_about_past;
+
+    if (!params_period(c, r, &p) || !params_switch(c, r, "slow", &is_slow))
+        return;
+    is_about_past = is_slow || p.since_ms > 0 || p.until_ms < UINT64_MAX;
+    *q = (struct question){ n,
+                            c,
+                            { p.since_ms, p.until_ms, asked_id(r), .is_slow = is_slow },
+                            is_only_open,
+                            route ? gather_path(r, route) : NULL };
+    (void)admin_query(r, "namespace", &q->filter.ns);
+    (void)admin_query(r, "service", &q->filter.service);
+    if (is_only_open && is_about_past)
+        admin_error(c, 400, "GS0400", "remove slow, since and until",
+                    "open requests are those of this moment");
+    else if (is_only_open || (q->filter.id.len > 0 && !is_about_past))
+        ask_workers(q, r);
+    else
+        respond(q);
 }
 
 void
 api_requests(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct examples_filter f;
+    ask(n, c, r, NULL, false);
+}
 
-    if (read_filter(c, r, &f))
-        gather_reply(n, c, &(struct gather){ .list = "why", .local = write_requests, .arg = &f });
+/* This is a route of its own, because a node of version 0.4.0 would ignore open=true, and list its
+ * failures. It lacks this route, and so is reported as missing. */
+void
+api_open_requests(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    ask(n, c, r, NULL, true);
 }
 
 void
 api_why(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct examples_filter f;
+    bool is_open = false;
 
-    if (!read_filter(c, r, &f))
-        return;
-    gather_start(n, c,
-                 &(struct gather){ .list = "why",
-                                   .path = gather_path(r, "requests?"),
-                                   .local = write_requests,
-                                   .arg = &f,
-                                   .node_key = "at" });
+    if (params_switch(c, r, "open", &is_open))
+        ask(n, c, r, is_open ? "open-requests?" : "requests?", is_open);
 }
 
 /* Nodes of version 0.4.0 ask for the slowest requests under this route, with slow=true. */
@@ -84,16 +183,6 @@ struct tap_request {
     uint64_t id;
     struct tap_filter filter;
 };
-
-/* Copies a parameter into `out`, if it is given. Returns false if it is too long. */
-static bool
-read_text(const struct admin_request *r, const char *name, char *out, size_t size)
-{
-    struct gs_slice value;
-
-    return !admin_query(r, name, &value) ||
-           (size_t)snprintf(out, size, "%.*s", GS_SLICE_FMT(value)) < size;
-}
 
 /* Reads the parameters of a tap. Returns false after it has sent an error. */
 static bool

@@ -99,7 +99,7 @@ def examples(mesh):
     yield from get(a, "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
                    "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
                    "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
-                   "rollout-counts limits usage cost analyze explain?method=GET&url=http://web/ why requests slowest authz "
+                   "rollout-counts limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests slowest authz "
                    f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}")
     yield from get(b, "failed-checks own-load decisions")
     yield a, "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"), None
