@@ -15,7 +15,7 @@ export function levelOf(item) {
 }
 
 export function outcome(item) {
-  return [item.status, hasFlag(item) && item.flag].filter(Boolean).join(' ') || 'no response';
+  return [item.status, hasFlag(item) && item.flag].filter(Boolean).join(' ') || (item.open ? 'open' : 'no response');
 }
 
 // Each attempt gets `why`, its reason as text. A request for which no instance was chosen has no `tries`.
@@ -26,7 +26,7 @@ export function attemptsOf(request) {
   return all.map((attempt, i) => {
     const own = attempt.reason ?? (attempt.status >= 400 ? 'the service sent this status' : undefined);
     const isFinal = i === all.length - 1 && levelOf(request) !== 'ok';
-    return { ...attempt, number: i + 1, why: own ?? (isFinal ? request.why : undefined) };
+    return { ...attempt, open: request.open && i === all.length - 1, number: i + 1, why: own ?? (isFinal ? request.why : undefined) };
   });
 }
 
@@ -40,11 +40,23 @@ function timing(attempt, totalMs) {
     { class: levelOf(attempt), style: `margin-left: ${part(attempt.start_ms)}; width: ${part(attempt.duration_ms)}` }));
 }
 
+const hop = (r) => `${r.id} ${r.service}`;
+
 // Both nodes of a call may have kept it. The caller's record has all attempts.
 export function callsOf(requests) {
-  const hop = (r) => `${r.id} ${r.service}`;
   const sent = new Set(requests.filter((r) => r.direction === 'outbound').map(hop));
   return requests.filter((r) => r.direction !== 'inbound' || !sent.has(hop(r)));
+}
+
+// The open requests, oldest first, but those that only listen last. The caller's node sees only that no response has come,
+// so if the instance's node has not sent a request on yet, that node's wait is the more exact one.
+export function openCalls(requests) {
+  const held = new Map(requests.filter((r) => r.direction === 'inbound' && r.step !== 'SEND').map((r) => [hop(r), r]));
+  const calls = callsOf(requests.filter((r) => r.time)).map((r) => {
+    const { waits_for: waitsFor, waited_ms: waitedMs } = (r.step === 'SEND' && held.get(hop(r))) || r;
+    return { ...r, waits_for: waitsFor, waited_ms: waitedMs };
+  });
+  return [...calls.filter((r) => !r.only_listens), ...calls.filter((r) => r.only_listens)];
 }
 
 // The members of `spent_ms`, as in include/gossamer/phases.def. Only nodes of version 0.4.0 report the first one.

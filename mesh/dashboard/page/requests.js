@@ -1,7 +1,7 @@
-// Failed and slow requests (`why`), and live ones (`tap`).
+// Failed, slow and open requests (`why`), and live ones (`tap`).
 
 import { Feed, api, redraw } from './api.js';
-import { attemptsOf, callsOf, levelOf, outcome, requestDetails, target, timeOf } from './attempts.js';
+import { attemptsOf, callsOf, levelOf, openCalls, outcome, requestDetails, target, timeOf } from './attempts.js';
 import { h, patch } from './dom.js';
 import { NONE, clock, command, count, duration, list } from './format.js';
 import { NO_PERIOD, link, period, route, setParams } from './route.js';
@@ -14,11 +14,12 @@ const ROWS_MAX = 100;
 const HEADINGS = ['Time', 'Result', 'Caller', 'Request', 'Instance', 'Attempts', 'Duration'];
 
 // Applications pass a request id on, so the id alone does not identify a record.
-const keyOf = (r) => [r.time, r.at, r.direction, r.host, r.id].join(' ');
+// The time of an open request is derived from its age, so it may differ between two responses.
+const keyOf = (r) => [!r.waits_for && r.time, r.at, r.direction, r.host, r.id].join(' ');
 
 function matches(r) {
   const attempts = attemptsOf(r).flatMap((a) => [a.endpoint, a.why]);
-  return matchesSearch(r.id, r.trace, r.caller, r.method, r.tool, target(r), outcome(r), ...attempts);
+  return matchesSearch(r.id, r.trace, r.caller, r.method, r.tool, r.waits_for, target(r), outcome(r), ...attempts);
 }
 
 function rowsOf(r, sameTrace) {
@@ -26,7 +27,8 @@ function rowsOf(r, sameTrace) {
   const isOpen = route.params.open === key;
   const level = levelOf(r);
   const toggle = () => getSelection().isCollapsed && setParams({ open: isOpen ? null : key });
-  const reason = level === 'ok' ? r.retried && `retried after ${r.retried}` : r.why;
+  const wait = r.waits_for && `has waited ${duration(r.waited_ms)} for ${r.waits_for}`;
+  const reason = wait || (level === 'ok' ? r.retried && `retried after ${r.retried}` : r.why);
   return [
     h('tr.request', { 'data-key': key, class: isOpen && 'open', onclick: toggle },
       h('td.tight', h('button.plain.disclose', { 'aria-expanded': String(isOpen) }, clock(timeOf(r)))),
@@ -49,6 +51,7 @@ function serviceChoice() {
 export function requestsView(mode) {
   const isLive = mode === 'live';
   const isSlow = mode === 'slow';
+  const isNow = mode === 'open';
   const filter = () => ({ namespace: route.params.ns, service: route.params.service });
   const tap = { id: 0, filter: null, requests: [], notes: [], paused: false };
   const isPaused = () => tap.paused || tap.requests.some((r) => keyOf(r) === route.params.open);
@@ -69,8 +72,16 @@ export function requestsView(mode) {
     tap.requests = [...data.tap.filter((r) => r.time && matches(r)).reverse(), ...tap.requests].slice(0, ROWS_MAX);
   }
 
+  const when = () => (isNow ? { open: true } : period() ?? { since: rangeStart() });
   const feed = isLive ? new Feed(700, tapUrl, onTapped)
-    : new Feed(2000, () => api('why', { ...period() ?? { since: rangeStart() }, ...filter(), ...isSlow && { slow: true } }));
+    : new Feed(2000, () => api('why', { ...when(), ...filter(), ...isSlow && { slow: true } }));
+
+  function openNotes() {
+    const nodesWith = (field) => list([...new Set(feed.data.why.filter((r) => field in r).map((r) => r.at))]);
+    return [
+      nodesWith('left_out') && `Newer requests of ${nodesWith('left_out')} were left out. Select a service.`,
+      nodesWith('silent_worker') && `A worker of ${nodesWith('silent_worker')} has not responded.`];
+  }
 
   // The nodes are also asked for an id in the search box, because it may belong to a request of the other tab.
   const searchedId = () => !isLive && /^[\da-f][\da-f-]{7,35}$/.test(route.params.q ?? '') && route.params.q;
@@ -79,6 +90,7 @@ export function requestsView(mode) {
   function listed() {
     if (isLive) return tap.requests;
     const all = searchedId() && found.current ? found.data.why : feed.data?.why ?? [];
+    if (isNow) return openCalls(all);
     return isSlow ? callsOf(all).sort((a, b) => (b.latency_ms ?? b.ms) - (a.latency_ms ?? a.ms)) : [...all].reverse();
   }
 
@@ -89,6 +101,7 @@ export function requestsView(mode) {
     if (route.params.q) {
       return empty('No request matches the search', 'It covers ids, callers, paths, results and instances.');
     }
+    if (isNow) return empty('No request is open', 'A request is listed here from its first byte until it has ended.');
     if (isSlow) {
       return empty(`No slow requests ${period() ? 'in this period' : `in ${rangeText()}`}`,
         'Nodes keep examples of the slowest requests of each service, if they took 100 ms or more.');
@@ -99,11 +112,11 @@ export function requestsView(mode) {
   }
 
   function draw(root) {
-    if (isLive && period()) location.replace(link(['requests'], route.params)); // only failures are kept
+    if ((isLive || isNow) && period()) location.replace(link(['requests'], route.params)); // only failures are kept
     const all = listed().filter(matches);
     const { ns, service, q } = route.params;
     const tab = (title, path, current) => h('a',
-      { href: link(path, { ns, service, q, ...path[1] === 'live' && NO_PERIOD }), 'aria-current': current && 'page' }, title);
+      { href: link(path, { ns, service, q, ...['open', 'live'].includes(path[1]) && NO_PERIOD }), 'aria-current': current && 'page' }, title);
     const pause = () => {
       tap.paused = !isPaused();
       setParams({ open: null });
@@ -111,10 +124,11 @@ export function requestsView(mode) {
     };
     patch(root,
       h('div.toolbar', h('h1', 'Requests'),
-        h('nav.group', tab('Failed or retried', ['requests'], !isLive && !isSlow),
-          tab('Slowest', ['requests', 'slow'], isSlow), tab('Live', ['requests', 'live'], isLive)),
+        h('nav.group', tab('Failed or retried', ['requests'], !isLive && !isSlow && !isNow),
+          tab('Slowest', ['requests', 'slow'], isSlow), tab('Open', ['requests', 'open'], isNow),
+          tab('Live', ['requests', 'live'], isLive)),
         isLive && h('button', { onclick: pause }, isPaused() ? 'Resume' : 'Pause'),
-        h('span.note', tap.notes.filter(Boolean).join(' ')),
+        h('span.note', (isNow && feed.data ? openNotes() : tap.notes).filter(Boolean).join(' ')),
         searchBox('Find a request'), serviceChoice(), namespaceChoice()),
       h('section.panel', !feed.data ? loading() : all.length === 0 ? nothing() : h('div.table', h('table',
         h('thead', h('tr', HEADINGS.map((title, i) => h('th', { scope: 'col', class: i >= 5 && 'number' }, title)))),
@@ -126,8 +140,9 @@ export function requestsView(mode) {
     const { ns, service } = route.params;
     if (isLive) return command('tap', service, ns && ['-n', ns], '--headers');
     if (opened()?.id) return command('why', opened().id);
-    return command('why', isSlow && '--slow', service && ['--service', service], ns && ['-n', ns], rangeOptions());
+    const where = [service && ['--service', service], ns && ['-n', ns]];
+    return isNow ? command('why', '--open', ...where) : command('why', isSlow && '--slow', ...where, rangeOptions());
   }
 
-  return { draw, command: commandLine, covers: () => (isLive ? 'Now' : `In ${rangeText()}`) };
+  return { draw, command: commandLine, covers: () => (isLive || isNow ? 'Now' : `In ${rangeText()}`) };
 }
