@@ -1,6 +1,6 @@
 /* why.c - `gossamer why` prints the failed and slow requests that the nodes have kept. By default,
- * causes.c groups the failures by cause. With --slow it lists the slowest requests, and with an id
- * it shows what happened to one request or trace. */
+ * causes.c groups the failures by cause. With --slow it lists the slowest requests, with --open
+ * those that are still open, and with an id it shows what happened to one request or trace. */
 #include <stdlib.h>
 #include <time.h>
 
@@ -17,6 +17,7 @@
 /* The most rows for one service with --slow, so that the slow calls to a model do not hide all
  * others. */
 #define ROWS_OF_A_SERVICE 5
+#define ROWS_OF_LISTENERS 10 /* the most rows with --open for streams that only listen */
 #define OUTPUT_BYTES_MAX (64u << 20)
 
 /* ---- slow requests and traces ---- */
@@ -133,17 +134,18 @@ table_row(struct cli_table *t, const char *first, const struct tree *r, bool is_
     const char *node = is_wide ? tree_text(r, "node") : NULL;
     const char *what = tree_text_or(r, "tool", tree_text_or(r, "path", ""));
 
-    cli_table_row(t,
-                  (const char *[]){
-                      first, gs_arena_printf(a, "%.0f ms", latency_ms(r)),
-                      causes_short_name(a, tree_text_or(r, "caller", "-")), causes_service_of(a, r),
-                      is_wide ? gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"), what)
-                              : gs_arena_printf(a, "%.20s", what),
-                      gs_arena_printf(a, "%s%s%s", tree_text_or(r, "status", "?"), flag ? " " : "",
-                                      flag ? flag : ""),
-                      gs_arena_printf(a, "%s%s%s", tree_text_or(r, "endpoint", "-"),
-                                      node ? " on " : "", node ? node : ""),
-                      causes_short_id(a, tree_text_or(r, "id", "-")), largest_part(r) });
+    cli_table_row(
+        t, (const char *[]){
+               first, gs_arena_printf(a, "%.0f ms", latency_ms(r)),
+               causes_short_name(a, tree_text_or(r, "caller", "-")), causes_service_of(a, r),
+               is_wide ? gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"), what)
+                       : gs_arena_printf(a, "%.20s", what),
+               gs_arena_printf(a, "%s%s%s",
+                               tree_text(r, "open") ? "open" : tree_text_or(r, "status", "?"),
+                               flag ? " " : "", flag ? flag : ""),
+               gs_arena_printf(a, "%s%s%s", tree_text_or(r, "endpoint", "-"), node ? " on " : "",
+                               node ? node : ""),
+               causes_short_id(a, tree_text_or(r, "id", "-")), largest_part(r) });
 }
 
 static void
@@ -208,6 +210,96 @@ print_trace(struct gs_arena *a, const struct tree *requests, const char *trace)
     table_print(&t);
 }
 
+/* ---- open requests ---- */
+
+/* Beside requests, the list has notes of the nodes, which have no time. This prints them, and
+ * removes them from the list. */
+static void
+take_notes(struct tree *list)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < list->count; i++) {
+        const struct tree *r = list->items[i];
+
+        if (tree_text(r, "silent_worker"))
+            (void)fprintf(
+                stderr, "node %s: worker %s has not responded, so its open requests are missing\n",
+                tree_text_or(r, "at", "?"), tree_text(r, "silent_worker"));
+        else if (tree_text(r, "left_out"))
+            (void)fprintf(stderr,
+                          "node %s has left out %s newer %s; choose a service with --service\n",
+                          tree_text_or(r, "at", "?"), tree_text(r, "left_out"),
+                          tree_text(r, "only_listens") ? "streams that only listen" : "requests");
+        else
+            list->items[kept++] = list->items[i];
+    }
+    list->count = kept;
+}
+
+static const char *
+span_text(struct gs_arena *a, double ms)
+{
+    return ms < 1000 ? gs_arena_printf(a, "%.0fms", ms) : list_age_text(a, ms / 1000);
+}
+
+/* `held` has the requests that their instance's node has not sent on yet. The caller's node sees of
+ * those only that no response has come, so the other node's wait is the more exact one. */
+static void
+add_open_row(struct cli_table *t, const struct tree *r, const struct gs_map *held)
+{
+    struct gs_arena *a = &t->arena;
+    const struct tree *inbound = gs_map_find(held, hop_key(a, r));
+    const struct tree *waiting = inbound && tree_is(r, "step", "SEND") ? inbound : r;
+
+    cli_table_row(t, (const char *[]){
+                         span_text(a, tree_number(r, "ms")),
+                         causes_short_name(a, tree_text_or(r, "caller", "-")),
+                         causes_service_of(a, r), tree_text_or(r, "endpoint", "-"),
+                         causes_short_id(a, tree_text_or(r, "id", "-")),
+                         gs_arena_printf(a, "%s (%s)", tree_text_or(waiting, "waits_for", "?"),
+                                         span_text(a, tree_number(waiting, "waited_ms"))),
+                         tree_text_or(waiting, "due_to", "?"), tree_text_or(r, "at", "?"),
+                         gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"),
+                                         tree_text_or(r, "tool", tree_text_or(r, "path", ""))) });
+}
+
+/* The list is sorted by time already. Streams that only listen are the oldest of all, and the least
+ * interesting, so they come last. */
+static void
+print_open(struct gs_arena *a, const struct tree *list, bool is_wide)
+{
+    static const char *const headers[] = { "AGE",       "CALLER", "SERVICE", "ENDPOINT", "ID",
+                                           "WAITS FOR", "DUE TO", "AT",      "REQUEST" };
+    struct calls c = calls_of(a, list, NULL);
+    size_t listeners = 0;
+    struct cli_table t;
+    struct gs_map held;
+
+    gs_map_init(&held, gs_clock_ns());
+    for (size_t i = 0; i < list->count; i++) {
+        struct tree *r = list->items[i];
+
+        if (tree_is(r, "direction", "inbound") && !tree_is(r, "step", "SEND"))
+            (void)gs_map_put(&held, hop_key(a, r), r);
+    }
+    cli_table_init(&t, headers, GS_COUNT(headers) - (is_wide ? 0 : 3));
+    for (size_t i = 0; i < c.count; i++) {
+        if (!tree_text(c.items[i], "only_listens"))
+            add_open_row(&t, c.items[i], &held);
+    }
+    for (size_t i = 0; i < c.count; i++) {
+        if (tree_text(c.items[i], "only_listens") && (++listeners <= ROWS_OF_LISTENERS || is_wide))
+            add_open_row(&t, c.items[i], &held);
+    }
+    table_print(&t);
+    gs_map_fini(&held);
+    (void)fflush(stdout);
+    if (listeners > ROWS_OF_LISTENERS && !is_wide)
+        (void)fprintf(stderr, "\n%zu more streams only listen; -o wide lists them.\n",
+                      listeners - ROWS_OF_LISTENERS);
+}
+
 /* ---- one request ---- */
 
 static const char *
@@ -251,12 +343,17 @@ print_request(struct ask *a, const struct tree *r)
 {
     const char *why = tree_text(r, "why"), *endpoint = tree_text(r, "endpoint");
     bool has_flag = tree_text(r, "flag") && !tree_is(r, "flag", "-");
+    bool is_open = tree_text(r, "waits_for");
 
     cli_printf("%s  node %s  %s %s  %s%s%s", tree_text_or(r, "time", "?"),
                tree_text_or(r, "at", "?"), tree_text_or(r, "method", "?"), url_of(&a->arena, r),
-               tree_text_or(r, "status", "?"), has_flag ? " " : "",
-               has_flag ? tree_text(r, "flag") : "");
+               is_open && tree_is(r, "status", "0") ? "no response yet"
+                                                    : tree_text_or(r, "status", "?"),
+               has_flag ? " " : "", has_flag ? tree_text(r, "flag") : "");
     cli_printf("%s%s\n", why ? ": " : "", why ? why : "");
+    if (is_open)
+        cli_printf("    still open: it has waited %s for %s\n",
+                   span_text(&a->arena, tree_number(r, "waited_ms")), tree_text(r, "waits_for"));
     if (tree_text(r, "tool"))
         cli_printf("    MCP tool: %s\n", tree_text(r, "tool"));
     if (tree_text(r, "queued_ms"))
@@ -277,7 +374,7 @@ print_request(struct ask *a, const struct tree *r)
                    tree_text_or(r, "node", "?"));
     for (size_t i = 0; i < tree_list(r, "tries")->count; i++)
         print_try(tree_list(r, "tries")->items[i]);
-    cli_printf("    took %.1f ms%s%s%s%s\n", tree_number(r, "ms"),
+    cli_printf("    %s %.1f ms%s%s%s%s\n", is_open ? "open for" : "took", tree_number(r, "ms"),
                tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
                tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
     print_parts(r);
@@ -309,11 +406,12 @@ print_requests(const struct tree *list)
 static struct {
     struct list_period period;
     const char *service, *ns;
-    bool slow;
+    bool slow, open;
 } given;
 
 static const struct cli_option options[] = {
     { 0, "slow", CLI_SWITCH, &given.slow, NULL, "list the slowest requests instead of failures" },
+    { 0, "open", CLI_SWITCH, &given.open, NULL, "list open requests, and what each one waits for" },
     LIST_PERIOD_OPTIONS(given.period),
     { 0, "service", CLI_TEXT, &given.service, "NAME", "only requests to this service" },
     { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only requests to this namespace" },
@@ -325,7 +423,9 @@ static const struct cli_option options[] = {
 static int
 fetch(struct ask *a, const char *id, const struct list_period *period)
 {
-    const char *list = given.slow ? "/api/v1/why?slow=true" : "/api/v1/why";
+    const char *list = given.slow   ? "/api/v1/why?slow=true"
+                       : given.open ? "/api/v1/why?open=true"
+                                    : "/api/v1/why";
     const char *path = ask_param(a, list_period_path(a, list, period), "id", id);
     const char *service = given.service, *ns = given.ns;
     int code = list_get(a, path, service, ns);
@@ -384,13 +484,15 @@ run(struct invocation *in)
     struct ask *a = &in->ask;
     const char *id = in->operands[0];
     bool has_period = given.period.since || given.period.until;
-    bool is_recent = !id && !has_period && a->format == CLI_TABLE;
+    bool is_recent = !id && !has_period && !given.open && a->format == CLI_TABLE;
     const struct tree *list;
     const char *period;
     int code;
 
     if (id && given.slow)
         return cli_refuse_both("why", "--slow", "an id");
+    if (given.open && (given.slow || has_period))
+        return cli_refuse_both("why", "--open", given.slow ? "--slow" : "a period");
     code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
     if (code == CLI_GO_ON && is_recent && tree_list(a->root, "why")->count == 0) {
         is_recent = false;
@@ -400,14 +502,21 @@ run(struct invocation *in)
         return code;
     list = tree_list(a->root, "why");
     list_print_missing(a->root);
+    if (list->count > 0)
+        take_notes(tree_find(a->root, "why"));
     period = is_recent ? "the last 5 minutes" : has_period ? "this period" : "the last day";
-    if (list->count == 0 && id)
+    if (list->count == 0 && id && !given.open)
         return cli_fail(CLI_REFUSED,
                         "nodes keep the last 256 failures, and examples of older ones and of the "
                         "slowest requests",
                         "no node knows the request or trace %s", id);
     if (given.slow) {
         print_slowest(a, list, period);
+    } else if (given.open && list->count == 0) {
+        (void)printf(id || given.service || given.ns ? "no open request matches these options\n"
+                                                     : "no request is open\n");
+    } else if (given.open) {
+        print_open(&a->arena, list, a->format == CLI_WIDE);
     } else if (list->count == 0) {
         (void)printf(has_period || given.service || given.ns
                          ? "no failed or retried request matches these options\n"
@@ -427,7 +536,7 @@ run(struct invocation *in)
 
 const struct command cmd_why = {
     .name = "why",
-    .summary = "show why requests fail or are slow, or what happened to one",
+    .summary = "show why requests fail, are slow or hang, or what happened to one",
     .help =
         "Group the failures of the whole mesh by service, instance and cause, the likeliest\n"
         "first. That covers the last 5 minutes, or the last day if they had no failures.\n"
@@ -436,10 +545,14 @@ const struct command cmd_why = {
         "each kind of failure for a day.\n\n"
         "--slow lists the five slowest requests of each service, and -o wide all that are kept.\n"
         "A request can be kept if its latency is 100 ms or more.\n\n"
+        "--open lists the requests that are open now, oldest first, and what each one waits for.\n"
+        "Streams and connections that only listen come last.\n\n"
         "With an id, show what happened to that request on all nodes that it passed. The id is\n"
         "in the x-request-id header of requests to services, and of responses that the proxy\n"
         "makes itself. Its beginning is enough. A trace id also works. For a slow request, this\n"
-        "shows where its time went, and the other calls of its trace that nodes have kept.",
+        "shows where its time went, and the other calls of its trace that nodes have kept. It "
+        "also\n"
+        "finds a request that is still open.",
     .operands = { "[ID]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,

@@ -99,7 +99,25 @@ def test_any_node_knows_why_a_request_was_slow(clean, nodes):
     wait_for("both calls", lambda: calls("--slow") == calls(trace) == ["first", "second"])
     assert calls() == ["second"] and "first" in n2.cli("why", "--slow", "-o", "wide")[0]
     details, _, others = n2.cli("why", "first")[0].partition("The calls of trace")
-    assert "waiting before the first attempt" in details and "second" in others
+    assert "in a delay that a rule has injected" in details and "second" in others
+
+
+def test_any_node_shows_what_an_open_request_waits_for(mesh):
+    app = mesh.app("v1")
+    n1, n2 = mesh.node([service("tools", v1=app)]), mesh.node()
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    assert n1.cli("why", "--open")[0] == "no request is open\n"
+    with n2.client() as listening, n2.client() as hanging:
+        listening.send(request(target="/hold", fields=[("Accept", "text/event-stream")]))
+        wait_for("the stream", lambda: app.requests)
+        hanging.send(request(target="/hold", fields=[("X-Request-Id", "hangs")]))
+        wait_for("the request", lambda: len(app.requests) == 2)
+        _, first, last = n1.cli("why", "--open")[0].splitlines()  # one row for each call, although two nodes have it
+        assert re.search(rf"n2\S* +tools +{app.address} +hangs +the response \(", first) and "only listens" in last
+        assert len(re.findall(r"still open: it has waited \S+ for the response\n", n2.cli("why", "hangs")[0])) == 2
+        assert "--slow" in n1.cli("why", "--open", "--slow", code=2)[1]
+        app.release()
+        assert hanging.response().status == 200
 
 
 def test_bodies_between_nodes(nodes):

@@ -24,8 +24,9 @@ def test_a_retry_between_nodes_is_one_trace(mesh):
     far = mesh.node([service("tools", v1=app)], tracing=tracing)
     near = mesh.node(tracing=tracing)
     mesh.wait_endpoints("tools", {app.address: "healthy"})
+    delay = {"delay": {"fixedDelay": "5ms", "percentage": {"value": 100}}}
     mesh.apply(near, subsets("tools", "v1"),
-               routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, **route("tools", v1=1)}))
+               routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, "fault": delay, **route("tools", v1=1)}))
     near.ask()
     near.ask(fields=parent("2", "00"))
     assert [r.get("traceparent") for r in app.requests] == [None, parent("2", "00")[0][1]]
@@ -39,6 +40,7 @@ def test_a_retry_between_nodes_is_one_trace(mesh):
         assert client.attributes.get("http.request.resend_count") == resent
         assert client.attributes["url.full"] == "http://tools/status/502"
         assert by_id[client.parent].parent == CALLER and request.get("tracestate") == "a=b"
+        assert "gossamer.wait.delay_ms" in by_id[client.parent].attributes
 
     # B3 stays B3. An instance on the caller's node has a server span, too.
     far.ask(fields=[("X-B3-TraceId", "3" * 16), ("X-B3-SpanId", CALLER), ("X-B3-Sampled", "1")])
