@@ -114,6 +114,7 @@ check_ready(struct running *r)
     if (!can_become_ready(r) || r->becoming_ready.done)
         return;
     r->becoming_ready.done = on_ready;
+    model_on_ready(r->node.model);
     (void)node_records_flush(r->node.records);
     node_when_adopted(&r->node, &r->becoming_ready);
 }
@@ -460,6 +461,8 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
         gossip_open(r->core, n->loop->now_ms);
     /* Handle the pending events. If this node has just created a new mesh, they make it ready. */
     drain_restored(r);
+    if (gs_fsm_is(&n->phase, NODE_READY))
+        model_on_ready(n->model);
     n->policy_lost = gossip_is_policy_lost(r->core);
     if (n->policy_lost)
         LOG_ERROR("node.not_ready",

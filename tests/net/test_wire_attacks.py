@@ -146,6 +146,25 @@ def test_an_object_at_the_highest_generation_can_be_corrected_and_deleted(t, sha
     wait_for("the deletion", lambda: texts(shared, name) == {None})
 
 
+def test_a_starting_node_does_not_wait_for_the_rest_of_a_transaction(mesh):
+    """The same happens without a lie, when the other object was deleted and its tombstone has expired."""
+    old = mesh.node()
+    mesh.apply(old, note("sample", "text"))
+    with joined(with_key(mesh), old) as x:
+        sample = next(r for r in x.fetch(old.gossip)[1] if r.key == b"Note/default/sample")
+        whole = wire.unpack(wire.policy(sample.kind, b"Note/default/half", 1, x.id, sample.value))
+        x.deliver(old.gossip, {RECORDS: [wire.pack({**whole, 11: 77, 12: 2})]})  # one of two objects
+
+    def state(node):
+        return {o["name"]: o["state"] for o in node.api("GET", "objects")["objects"]}.get("half")
+
+    wait_for("the running node to hold the Note back", lambda: state(old) == "pending")
+    new = mesh.node(start=False).start()
+    assert state(new) == "active"
+    new.take_over()
+    assert state(new) == "active"
+
+
 @pytest.mark.parametrize("key", [b"node", b"default/tools"], ids=["address", "offer"])
 def test_only_a_full_member_is_believed_about_the_records_of_another_node(t, shared, key):
     settled(t, shared)

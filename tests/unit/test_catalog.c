@@ -2,6 +2,8 @@
  * references between objects, and restarts. */
 #include "tests/unit/models.h"
 
+#include <gossamer/limits/policy.h>
+
 #define VS POLICY_VIRTUAL_SERVICE
 #define DR POLICY_DESTINATION_RULE
 
@@ -240,6 +242,78 @@ a_transaction_may_contain_a_deletion(void **state)
     assert_null(find_routes(w, "web", 80));
     assert_int_equal(find_service(w, "web", 80)->subset_count, 1);
     assert_false(model_find_object(w->model, VS, GS_SLICE("default"), GS_SLICE("web"), &o));
+}
+
+static void
+an_incomplete_transaction_is_held_for_a_limited_time(void **state)
+{
+    struct world *w = *state;
+    const uint64_t end_ms = 2000 + TRANSACTION_HOLD_MS;
+    struct deed d = { .generation = 2, .transaction = 2, .transaction_count = 2 };
+
+    set_web(w);
+    put_text(w, WEB_DR, once);
+    put_text(w, WEB_VS("90", "10"), once);
+    (void)model_flush(w->model, 1000);
+    put_text(w, WEB_VS("80", "20"), d);
+    (void)model_flush(w->model, 2000);
+    /* A second incomplete transaction does not prolong the wait. */
+    d.transaction = d.generation = 3;
+    put_text(w, WEB_VS("70", "30"), d);
+    (void)model_flush(w->model, end_ms - 1);
+    assert_int_equal(first_weight(w), 90);
+    assert_int_equal(model_due_ms(w->model), end_ms);
+    (void)model_flush(w->model, end_ms);
+    assert_int_equal(first_weight(w), 70);
+    assert_int_equal(model_due_ms(w->model), UINT64_MAX);
+    /* The next one gets the full time again. It is a deletion. */
+    d.transaction = d.generation = 4;
+    d.deleted = true;
+    put_text(w, WEB_VS("70", "30"), d);
+    (void)model_flush(w->model, end_ms);
+    assert_int_equal(first_weight(w), 70);
+    (void)model_flush(w->model, end_ms + TRANSACTION_HOLD_MS);
+    assert_null(find_routes(w, "web", 80));
+}
+
+#define AUTHZ(name, action)                                                                        \
+    "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: { name: " name " }\n"  \
+    "spec: { action: " action ", rules: [{}] }\n"
+
+static void
+only_a_new_deny_is_never_held(void **state)
+{
+    struct world *w = *state;
+    const struct deed d = { .generation = 2, .transaction = 9, .transaction_count = 4 };
+
+    put_text(w, AUTHZ("changed", "DENY"), once);
+    (void)model_flush(w->model, 1000);
+    put_text(w, AUTHZ("changed", "DENY"), d);
+    put_text(w, AUTHZ("new", "DENY"), d);
+    put_text(w, AUTHZ("allow", "ALLOW"), d);
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, POLICY_AUTHORIZATION, "new"), MODEL_ACTIVE);
+    assert_int_equal(state_of(w, POLICY_AUTHORIZATION, "changed"), MODEL_PENDING);
+    assert_int_equal(state_of(w, POLICY_AUTHORIZATION, "allow"), MODEL_PENDING);
+    put_text(w, WEB_DR, d);
+    assert_int_equal(model_flush(w->model, 1000).activated, 3);
+}
+
+static void
+a_node_that_becomes_ready_holds_only_what_has_a_former_version(void **state)
+{
+    struct world *w = *state;
+    const struct deed d = { .generation = 2, .transaction = 9, .transaction_count = 3 };
+
+    put_text(w, WEB_DR, once);
+    (void)model_flush(w->model, 1000);
+    put_text(w, WEB_DR, d);
+    put_text(w, AUTHZ("allow", "ALLOW"), d);
+    (void)model_flush(w->model, 1000);
+    model_on_ready(w->model);
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, POLICY_AUTHORIZATION, "allow"), MODEL_ACTIVE);
+    assert_int_equal(state_of(w, DR, "web"), MODEL_PENDING);
 }
 
 /* ---- invalid objects ---- */
@@ -656,6 +730,9 @@ main(void)
         TEST(a_transaction_list_may_arrive_first_or_last),
         TEST(a_pending_member_does_not_delay_the_others),
         TEST(a_transaction_may_contain_a_deletion),
+        TEST(an_incomplete_transaction_is_held_for_a_limited_time),
+        TEST(only_a_new_deny_is_never_held),
+        TEST(a_node_that_becomes_ready_holds_only_what_has_a_former_version),
         TEST(an_invalid_record_is_ignored),
         TEST(a_subset_removed_by_force_is_empty),
         TEST(the_list_is_kept_until_its_objects_arrive),

@@ -459,6 +459,7 @@ struct object_version {
     uint64_t born_hlc;
     uint64_t transaction;
     uint32_t transaction_count;
+    bool is_released; /* it no longer waits for the rest of its transaction */
     struct gs_digest hash;
     /* A hash of `value`, from gs_subject_content(), which identifies this version if it crashes the
      * node. */
@@ -508,6 +509,9 @@ struct object {
     /* The version that was active before the node restarted could not be restored, because it is
      * quarantined for crashing the node. */
     bool lacks_former;
+    /* When `latest` stops waiting for the rest of its transaction; 0: it does not wait. A newer
+     * version inherits this time, so a series of edits cannot prolong the wait. */
+    uint64_t release_ms;
     enum model_state state;
     char why[256];
     char key_bytes[];
@@ -544,6 +548,7 @@ struct objects {
     struct object **items; /* sorted by key; includes some deleted ones */
     size_t count, cap;
     GS_VEC(struct transaction) transactions;
+    uint64_t release_ms; /* the earliest of the objects' release_ms; UINT64_MAX: none waits */
     /* The active objects by host. VirtualServices with http rules are in virtual_services, and
      * those with tls or tcp rules in connection_routes. */
     struct object_index virtual_services, connection_routes, destination_rules;
@@ -604,7 +609,7 @@ void overrides_set_weights(struct vs_rule *r, struct vs_target like,
 
 void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */
-uint32_t objects_activate(struct objects *s);
+uint32_t objects_activate(struct objects *s, uint64_t now_ms);
 struct object *objects_find(const struct objects *s, struct gs_slice key);
 /* The position of the first object whose key is not lower. */
 size_t objects_lower_bound(const struct objects *s, struct gs_slice key);

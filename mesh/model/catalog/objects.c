@@ -11,7 +11,11 @@
  * While an object is pending or rejected, its former version stays active. An active object stays
  * active even if a subset that it names is removed, by a forced or a concurrent write. That subset
  * then has no endpoints. DestinationRules are activated before the objects that use their subsets,
- * so objects that arrived together become active together, in whatever order they arrived. */
+ * so objects that arrived together become active together, in whatever order they arrived.
+ *
+ * Some transactions can never be complete, for example because one of their objects was deleted,
+ * and its tombstone has expired before this node joined. So the wait for one is short: see
+ * update_holds(). */
 #include "mesh/model/catalog/catalog.h"
 
 #include <stdio.h>
@@ -341,6 +345,65 @@ is_complete(const struct objects *s, const struct object_version *v, size_t *arr
     return *arrived >= (t ? t->count : v->transaction_count);
 }
 
+static bool
+is_current(const struct object *o)
+{
+    if (!o->latest)
+        /* The object was restored from mesh.state, and its gossip record has not arrived yet. */
+        return true;
+    return o->latest->deleted ? !o->active : o->active == o->latest;
+}
+
+/* A DENY without a former version can only close something, so it is safe without the rest of its
+ * transaction. A changed one may also open something. */
+static bool
+is_new_deny(const struct object *o)
+{
+    return o->kind == POLICY_AUTHORIZATION && !o->active && o->latest->object &&
+           gs_slice_eq(o->latest->object->authz.action.text, GS_SLICE("DENY"));
+}
+
+/* Decides which objects wait for the rest of their transactions, and until when. */
+static void
+update_holds(struct objects *s, uint64_t now_ms)
+{
+    size_t arrived;
+
+    s->release_ms = UINT64_MAX;
+    for (size_t i = 0; i < s->count; i++) {
+        struct object *o = s->items[i];
+
+        if (o->release_ms != 0 && now_ms >= o->release_ms)
+            o->latest->is_released = true;
+        if (is_current(o) || o->latest->is_released || is_complete(s, o->latest, &arrived)) {
+            o->release_ms = 0;
+            continue;
+        }
+        if (o->release_ms == 0)
+            o->release_ms = now_ms + TRANSACTION_HOLD_MS;
+        if (o->release_ms < s->release_ms)
+            s->release_ms = o->release_ms;
+    }
+}
+
+static bool
+is_held(const struct object *o)
+{
+    return o->release_ms != 0 && !is_new_deny(o);
+}
+
+void
+model_on_ready(struct model *m)
+{
+    for (size_t i = 0; i < m->objects.count; i++) {
+        struct object *o = m->objects.items[i];
+
+        if (!o->active)
+            o->latest->is_released = true;
+    }
+    m->objects.changed = true;
+}
+
 /* Forgets transactions whose objects have all arrived and were all replaced since. */
 static void
 forget_transactions(struct objects *s)
@@ -399,15 +462,6 @@ activate(struct objects *s, struct object *o)
                  gs_version_text(&o->latest->version, version), o->active ? "" : " deleted=1");
 }
 
-static bool
-is_current(const struct object *o)
-{
-    if (!o->latest)
-        /* The object was restored from mesh.state, and its gossip record has not arrived yet. */
-        return true;
-    return o->latest->deleted ? !o->active : o->active == o->latest;
-}
-
 /* The first destination whose subset no DestinationRule defines. NULL: none. */
 static const struct vs_destination *
 undefined_subset(const struct objects *s, const struct object_version *v)
@@ -431,15 +485,15 @@ undefined_subset(const struct objects *s, const struct object_version *v)
     return NULL;
 }
 
-/* Can the newest version of o become active? It can if all objects of its transaction have arrived,
- * and the version is not rejected. If not, this sets the object's state and the reason. */
+/* Can the newest version of o become active? It can if it does not wait for the rest of its
+ * transaction, and is not rejected. If not, this sets the object's state and the reason. */
 static bool
 is_ready(const struct objects *s, struct object *o)
 {
     char why[128];
     size_t arrived = 0;
 
-    if (!is_complete(s, o->latest, &arrived)) {
+    if (is_held(o) && !is_complete(s, o->latest, &arrived)) {
         (void)snprintf(why, sizeof(why),
                        "waits for the rest of its transaction (%zu of %u objects arrived)", arrived,
                        o->latest->transaction_count);
@@ -504,14 +558,12 @@ admit_latest(struct objects *s)
 {
     struct capacity_claims claims = { .catalog = s->catalog };
     uint32_t changed = 0;
-    size_t arrived;
 
     for (size_t i = 0; i < s->count; i++) {
         struct object *o = s->items[i];
 
         if (o->latest && o->latest->cost.bytes > 0)
-            capacity_add(&claims, o, o->latest,
-                         !is_current(o) && !is_complete(s, o->latest, &arrived));
+            capacity_add(&claims, o, o->latest, is_held(o));
     }
     s->decoded_bytes = capacity_decide(&claims);
     for (size_t i = 0; i < claims.count; i++) {
@@ -587,13 +639,14 @@ activate_stage(struct objects *s, enum kind_stage stage)
 }
 
 uint32_t
-objects_activate(struct objects *s)
+objects_activate(struct objects *s, uint64_t now_ms)
 {
     uint32_t changed;
 
-    if (!s->changed)
+    if (!s->changed && now_ms < s->release_ms)
         return 0;
     s->changed = false;
+    update_holds(s, now_ms);
     changed = admit_latest(s);
     changed += activate_stage(s, STAGE_SUBSETS);
     if (changed > 0)

@@ -24,6 +24,7 @@ model_new(const struct model_options *o)
     m->o.root_ns = gs_arena_copy(&m->arena, o->root_ns);
     catalog_init(&m->catalog, o);
     m->objects.catalog = &m->catalog;
+    m->objects.release_ms = UINT64_MAX;
     external_init(&m->external);
     return m;
 }
@@ -168,13 +169,13 @@ follow_services(struct model *m)
 
     m->objects.changed |= hash != m->objects.catalog_hash;
     m->objects.catalog_hash = hash;
-    return objects_activate(&m->objects);
+    return objects_activate(&m->objects, m->now_ms);
 }
 
 struct model_flush_result
 model_flush(struct model *m, uint64_t now_ms)
 {
-    struct model_flush_result f = { .activated = objects_activate(&m->objects) };
+    struct model_flush_result f = { .activated = objects_activate(&m->objects, now_ms) };
     bool lacked_entry = m->lacks_entry;
     struct price_table *prices = NULL;
     struct unlisted *unlisted;
@@ -213,8 +214,9 @@ uint64_t
 model_due_ms(const struct model *m)
 {
     const struct catalog *c = &m->catalog;
+    uint64_t due_ms = c->retry_ms < c->withdraw_ms ? c->retry_ms : c->withdraw_ms;
 
-    return c->retry_ms < c->withdraw_ms ? c->retry_ms : c->withdraw_ms;
+    return m->objects.release_ms < due_ms ? m->objects.release_ms : due_ms;
 }
 
 void
