@@ -33,30 +33,30 @@ gossip_set_invites(struct gossip *g, const struct invite_rules *rules)
     invite_rules_copy(&g->invites.rules, rules);
 }
 
-/* An existing member is never refused here as long as the name of its invite stays the same. So a
- * member may install a newer invite with that name at any time, for example to add a service. */
+/* A member that shows other terms than it has, for example to add a service, is judged like a new
+ * node. */
 bool
 invites_refuse_new(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
                    const struct grant *grant)
 {
-    const struct invite_rule *rule =
-        grant->kind == GRANT_INVITED ? invite_rules_find(&g->invites.rules, grant->invite_key, id)
-                                     : NULL;
     const struct member *m = members_find(&g->members, id);
+    struct gs_digest terms = crypto_digest(grant->terms.text);
+    struct gs_digest held = crypto_digest(m ? m->terms.text : GS_SLICE(""));
+    enum invite_verdict verdict =
+        invite_rules_judge(&g->invites.rules, id, grant->invite_key, &terms, &held);
 
-    if (m && gs_slice_eq(m->terms.name, grant->terms.name))
-        return false;
     /* While this node accepts no policy (holds_policy), it may have missed that a node was banned,
      * so its rules for invites may be out of date. It therefore refuses new limited nodes, which
      * will try again later. */
-    if (g->revocation.holds_policy && terms_are_limited(&grant->terms))
+    if (g->revocation.holds_policy && terms_are_limited(&grant->terms) &&
+        !gs_digest_eq(&held, &terms))
         return true;
-    if (!rule && grant->kind == GRANT_INVITED && g->invites.rules.is_partial &&
+    if (verdict == INVITE_UNKNOWN && grant->kind == GRANT_INVITED && g->invites.rules.is_partial &&
         g->invites.alone_ms == 0) {
         g->invites.has_deferred = true; /* the refused machine will try again later */
         return true;
     }
-    if (!rule || rule->admits)
+    if (verdict != INVITE_REFUSES)
         return false;
     invites_deny(g, now_ms, GOSSIP_DENIAL_EXPIRED, *id, grant->terms.name);
     return true;

@@ -26,9 +26,9 @@ struct invites {
 void invites_deny(struct gossip *g, uint64_t now_ms, enum gossip_denial denial, struct gs_id sender,
                   struct gs_slice key);
 /* Returns true if the node must be refused although its grant is valid. That happens to a node that
- * is not a member yet, in two cases. Either its invite has expired or ended, which is reported as a
- * denial. Or this node cannot judge the invite, because its own table of invites may be incomplete
- * or out of date. */
+ * is not a member with these terms yet, in two cases. Either its invite has expired or ended, which
+ * is reported as a denial. Or this node cannot judge the invite, because its own table of invites
+ * may be incomplete or out of date. */
 bool invites_refuse_new(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
                         const struct grant *grant);
 /* Call this when this node has found no ready peer, and is about to become ready by itself. Returns

@@ -125,10 +125,21 @@ struct invite_rules { /* an array as in base/vec.h, sorted by key and then by no
 
 /* Replaces the content of `to` with a copy of `from`. */
 void invite_rules_copy(struct invite_rules *to, const struct invite_rules *from);
-/* Finds the rule for this invite and node. Returns NULL if the mesh has no record of the invite. */
-const struct invite_rule *invite_rules_find(const struct invite_rules *r,
-                                            const uint8_t key[CRYPTO_PUBLIC_BYTES],
-                                            const struct gs_id *node);
+
+enum invite_verdict {
+    INVITE_ADMITS,
+    INVITE_REFUSES, /* it has ended, or has expired before this node joined with it */
+    INVITE_UNKNOWN, /* the mesh has no record of it, for example because it was made offline */
+};
+/* May `node` show a grant from the invite with this key now? Gossip, the key door and port 4143 all
+ * ask this function. A renewed grant names no invite, so its key is zero, and unknown.
+ *
+ * `terms` is the crypto_digest() of the grant's terms. If the node is a member, `held` is that of
+ * the terms that it has already, and otherwise NULL. A member keeps exactly those terms when their
+ * invite closes. The name of an invite decides nothing, because other invites can have it too. */
+enum invite_verdict invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,
+                                       const uint8_t key[CRYPTO_PUBLIC_BYTES],
+                                       const struct gs_digest *terms, const struct gs_digest *held);
 
 /* ---- what a limited node has instead of a mesh key ---- */
 

@@ -170,8 +170,8 @@ bool trust_has_place(const struct trust *t, const struct gs_id *node, const stru
 /* Returns how many more nodes the invite of g admits. Only live members count against its limit, as
  * in the gossip layer, so a new node can replace a dead one. */
 size_t trust_free_places(const struct trust *t, const struct trust_grant *g);
-/* Is the peer a new machine whose invite no longer admits new machines? */
-bool trust_invite_has_ended(const struct trust *t, const struct trust_peer *p);
+/* Does the peer show an invite that does not admit it (invite_rules_judge())? */
+bool trust_refuses_invite(const struct trust *t, const struct trust_peer *p);
 /* Decides whether a connection may stay, should drain, or must close. A new connection is accepted
  * only with TRUST_KEEP. */
 enum trust_verdict trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms);

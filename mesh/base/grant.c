@@ -280,13 +280,19 @@ find_rule(const struct invite_rules *r, const uint8_t *key, const struct gs_id *
     return at < r->count && memcmp(&r->items[at], &wanted, len) == 0 ? &r->items[at] : NULL;
 }
 
-const struct invite_rule *
-invite_rules_find(const struct invite_rules *r, const uint8_t key[CRYPTO_PUBLIC_BYTES],
-                  const struct gs_id *node)
+enum invite_verdict
+invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,
+                   const uint8_t key[CRYPTO_PUBLIC_BYTES], const struct gs_digest *terms,
+                   const struct gs_digest *held)
 {
-    const struct invite_rule *own = find_rule(r, key, node);
+    const struct invite_rule *rule =
+        find_rule(r, key, node) ?: find_rule(r, key, &(struct gs_id){ { 0 } });
 
-    return own ? own : find_rule(r, key, &(struct gs_id){ { 0 } });
+    if (held && gs_digest_eq(held, terms))
+        return INVITE_ADMITS;
+    if (!rule)
+        return INVITE_UNKNOWN;
+    return rule->admits && gs_digest_eq(&rule->terms, terms) ? INVITE_ADMITS : INVITE_REFUSES;
 }
 
 /* ---- invites ---- */

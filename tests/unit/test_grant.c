@@ -221,6 +221,51 @@ under_a_former_key_the_key_record_decides(void **state)
     trust_unref(t);
 }
 
+/* The member has "a4 2 shop/web,shop/db". Its certificate has other terms, from an invite that has
+ * ended, or under a former key. */
+static void
+a_member_gains_nothing_from_a_closed_invite_or_a_former_key(void **state)
+{
+    static const struct {
+        const char *terms, *id;
+        enum trust_verdict verdict;
+    } cases[] = {
+        { "a4 2 shop/web,shop/db", "spiffe://x/ns/shop/sa/web", TRUST_KEEP },
+        { "a4 2 shop/web", "spiffe://x/ns/shop/sa/web", TRUST_KEEP },
+        { "a4 2 shop/admin", "spiffe://x/ns/shop/sa/admin", TRUST_CLOSE },
+        { "a4@east 2 shop/web", "spiffe://x/ns/shop/sa/web", TRUST_CLOSE },
+        { "a4 3 shop/web", "spiffe://x/ns/shop/sa/web", TRUST_CLOSE },
+        { "b4 2 shop/web", "spiffe://x/ns/shop/sa/web", TRUST_CLOSE },
+    };
+    struct trust *t = trust_new(1);
+    struct terms held = terms_of(cases[0].terms);
+
+    (void)state;
+    t->level = t->floor = TRUST_MESH;
+    t->credentials[TRUST_MESH] = full_credentials(mesh_key);
+    t->items[0] = (struct trust_member){ .level = TRUST_MESH,
+                                         .listing = TRUST_LISTED,
+                                         .limited = true,
+                                         .terms = held,
+                                         .terms_hash = crypto_digest(held.text) };
+    *GS_VEC_PUSH(&t->invites) = (struct invite_rule){ .key = { 1 } };
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        struct grant g = { GRANT_INVITED, .invite_key = { 1 }, .terms = terms_of(cases[i].terms) };
+        struct trust_peer p = { TRUST_MESH, .principal = gs_slice_str(cases[i].id),
+                                .root = t->credentials[TRUST_MESH]->fingerprints[0],
+                                .limited = true, .grant = trust_grant_of(&g) };
+
+        t->invites.items[0].terms = p.grant.terms;
+        t->invites.items[0].admits = false;
+        assert_int_equal(trust_judge(t, &p, 1), cases[i].verdict);
+        t->invites.items[0].admits = true;
+        assert_int_equal(trust_judge(t, &p, 1), TRUST_KEEP);
+        p.root = (struct gs_digest){ { 0 } };
+        assert_int_equal(trust_judge(t, &p, 1), cases[i].verdict);
+    }
+    trust_unref(t);
+}
+
 int
 main(void)
 {
@@ -231,6 +276,7 @@ main(void)
         cmocka_unit_test(a_renewed_grant_signs_no_other_node),
         cmocka_unit_test(a_limited_node_has_the_same_root),
         cmocka_unit_test(under_a_former_key_the_key_record_decides),
+        cmocka_unit_test(a_member_gains_nothing_from_a_closed_invite_or_a_former_key),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

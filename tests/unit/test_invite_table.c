@@ -63,12 +63,12 @@ static bool
 admits(const struct invite_table *t, uint64_t wall_ms, uint8_t key, uint8_t node)
 {
     struct invite_rules rules = { NULL };
-    const struct invite_rule *rule;
+    const struct invite_entry *e = invite_table_find(t, KEY(key));
     bool result;
 
     invite_table_rules(t, wall_ms, &rules);
-    rule = invite_rules_find(&rules, KEY(key), ID(node));
-    result = rule && rule->admits;
+    result =
+        e && invite_rules_judge(&rules, ID(node), e->key, &e->terms_hash, NULL) == INVITE_ADMITS;
     gs_free(rules.items);
     return result;
 }

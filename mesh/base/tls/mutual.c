@@ -92,7 +92,8 @@ read_invite(struct tls *t, X509 *leaf)
         !grant_read(ca_find_grant(leaf), &grant))
         return false;
     t->peer.grant = trust_grant_of(&grant);
-    t->peer.limited = invite_rules_find(&t->trust->invites, grant.invite_key, &t->peer.node) &&
+    t->peer.limited = invite_rules_judge(&t->trust->invites, &t->peer.node, grant.invite_key,
+                                         &t->peer.grant.terms, NULL) != INVITE_UNKNOWN &&
                       svid_public_key(leaf, key) && grant_verify_node(&grant, key);
     return true;
 }
@@ -117,8 +118,8 @@ check_peer(struct tls *t, X509_STORE_CTX *chain)
     has_invite = t->peer.door && read_invite(t, s.leaf);
     if (trust_judge(t->trust, &t->peer, gs_clock_wall_ms()) == TRUST_KEEP)
         return REASON_NONE;
-    return has_invite || trust_invite_has_ended(t->trust, &t->peer) ? REASON_TLS_INVITE_ENDED
-                                                                    : REASON_TLS_NOT_MEMBER;
+    return has_invite || trust_refuses_invite(t->trust, &t->peer) ? REASON_TLS_INVITE_ENDED
+                                                                  : REASON_TLS_NOT_MEMBER;
 }
 
 /* OpenSSL calls this to verify the peer's certificate. The X509 error that we set selects the TLS

@@ -269,14 +269,6 @@ trust_peer_share(const struct trust *t, const struct trust_peer *p)
     return gs_id_eq(&m->id, &p->node) ? trust_member_share(m) : m->principal | 1;
 }
 
-static bool
-is_of_invite(const struct trust_member *m, const struct trust_grant *g)
-{
-    return m && m->limited &&
-           (gs_slice_eq(m->terms.name, gs_slice_str(g->name)) ||
-            gs_digest_eq(&m->terms_hash, &g->terms));
-}
-
 /* An invite admits a certain number of nodes, and each of them takes one place. A member that is
  * dead or has left no longer has its place, because trust_free_places() counts that place as
  * free. */
@@ -285,7 +277,9 @@ trust_has_place(const struct trust *t, const struct gs_id *node, const struct tr
 {
     const struct trust_member *m = trust_find(t, node);
 
-    return is_of_invite(m, g) && m->live;
+    return m && m->limited && m->live &&
+           (gs_slice_eq(m->terms.name, gs_slice_str(g->name)) ||
+            gs_digest_eq(&m->terms_hash, &g->terms));
 }
 
 /* Several invites can have the same name, for example after a group was enlarged from 3 to 5 nodes.
@@ -308,6 +302,39 @@ trust_free_places(const struct trust *t, const struct trust_grant *g)
     if (count >= most || as_small >= g->nodes)
         return 0;
     return most - count < g->nodes - as_small ? most - count : g->nodes - as_small;
+}
+
+/* Returns true if the peer's certificate claims nothing beyond the terms that the member m has now.
+ * Besides the service, a grant claims a site, a share (by its name) and a number of places. */
+static bool
+is_within_terms(const struct trust_peer *p, const struct trust_member *m)
+{
+    if (!m || !terms_allow_principal(&m->terms, &m->id, p->principal))
+        return false;
+    return !p->limited || (gs_slice_eq(m->terms.name, gs_slice_str(p->grant.name)) &&
+                           p->grant.nodes <= m->terms.nodes &&
+                           strcmp(p->grant.place.site, site_place_of(m->terms.site, 0).site) == 0);
+}
+
+/* A member that has installed a newer invite, for example to add a service, still has connections
+ * with the former one. They may stay even if that invite has ended, as long as they claim nothing
+ * more than the newer one allows. */
+static enum invite_verdict
+judge_invite(const struct trust *t, const struct trust_peer *p)
+{
+    static const uint8_t renewed[CRYPTO_PUBLIC_BYTES];
+    const struct trust_member *m = trust_find(t, &p->node);
+
+    if (!p->limited || memcmp(p->grant.key, renewed, sizeof(renewed)) == 0 || is_within_terms(p, m))
+        return INVITE_ADMITS;
+    return invite_rules_judge(&t->invites, &p->node, p->grant.key, &p->grant.terms,
+                              m && m->limited ? &m->terms_hash : NULL);
+}
+
+bool
+trust_refuses_invite(const struct trust *t, const struct trust_peer *p)
+{
+    return judge_invite(t, p) == INVITE_REFUSES;
 }
 
 /* ---- verdicts ---- */
@@ -342,7 +369,7 @@ judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust
 {
     int root = credentials_find_root(t->credentials[TRUST_MESH], &p->root);
 
-    if (is_bound_by_record(t, p, m) && !terms_allow_principal(&m->terms, &m->id, p->principal))
+    if (is_bound_by_record(t, p, m) && !is_within_terms(p, m))
         return TRUST_CLOSE;
     if (t->level != TRUST_MESH && (!m || m->level < TRUST_MESH || m->level > at_most))
         return m && m->listing == TRUST_LISTED ? TRUST_DRAIN : TRUST_CLOSE;
@@ -363,23 +390,12 @@ judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust
 static bool
 may_use_door(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
 {
-    const struct invite_rule *rule;
-
     if (m && m->listing == TRUST_LISTED)
         return !(m->limited && t->limited);
     if (t->limited)
         return p->is_called && (!m || (!m->limited && m->listing != TRUST_BANNED));
-    rule = p->limited ? invite_rules_find(&t->invites, p->grant.key, &p->node) : NULL;
-    return rule && rule->admits && gs_digest_eq(&rule->terms, &p->grant.terms);
-}
-
-bool
-trust_invite_has_ended(const struct trust *t, const struct trust_peer *p)
-{
-    const struct invite_rule *rule =
-        p->limited ? invite_rules_find(&t->invites, p->grant.key, &p->node) : NULL;
-
-    return rule && !rule->admits && !is_of_invite(trust_find(t, &p->node), &p->grant);
+    return p->limited && invite_rules_judge(&t->invites, &p->node, p->grant.key, &p->grant.terms,
+                                            NULL) == INVITE_ADMITS;
 }
 
 /* Judges a connection below the lowest level that we accept. For a short time after that level has
@@ -406,7 +422,7 @@ trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
         return may_use_door(t, p, m) ? TRUST_KEEP : TRUST_CLOSE;
     if (p->level < t->floor)
         return judge_below_floor(t, wall_ms);
-    if ((m && (m->listing == TRUST_BANNED || m->misstated)) || trust_invite_has_ended(t, p))
+    if ((m && (m->listing == TRUST_BANNED || m->misstated)) || trust_refuses_invite(t, p))
         return TRUST_CLOSE;
     if (p->level == TRUST_PLAINTEXT)
         return judge_plaintext(t, p, m, highest_level(t, p, wall_ms));

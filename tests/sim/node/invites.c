@@ -208,6 +208,35 @@ an_expired_invite_admits_only_known_machines(struct mesh *m)
     }
 }
 
+/* Restarts a machine with another file, and returns how many nodes its terms allow on node 0. */
+static uint32_t
+nodes_after_showing(struct mesh *m, uint32_t node, const struct file *f)
+{
+    struct gossip_node n;
+
+    disk_put(m->nodes[node].machine, WHOLE_KEY_FILE, gs_slice_str(f->text));
+    restart(m, node);
+    mesh_run(m, 20 * SECOND);
+    expect(m, gossip_find_node(core_of(m, 0), &keys_of(m, node)->self->id, &n));
+    return n.terms.nodes;
+}
+
+static void
+an_open_invite_does_not_revive_an_expired_one_of_its_name(struct mesh *m)
+{
+    struct file expired, open, larger;
+
+    converge_within(m, 10 * SECOND);
+    expired = invite(m, 0, "agents&nodes=20&expires=1s");
+    open = invite(m, 0, AGENTS);
+    larger = invite(m, 0, "agents&nodes=10");
+    mesh_run(m, 2 * SECOND);
+    expect(m, joins(m, 2, &open));
+    expect(m, nodes_after_showing(m, 2, &expired) == 9 &&
+                  !intruder_holds_links(m, 2, INTRUDER_OWN_ID, 1, NULL));
+    expect(m, nodes_after_showing(m, 2, &larger) == 10 && serves(m, 2));
+}
+
 /* The new node 1 hears from the latecomer before it gets the table of invites from node 0. */
 static void
 a_new_full_node_admits_no_expired_invite(struct mesh *m)
@@ -416,6 +445,7 @@ const struct scenario_of_path invite_scenarios[] = {
     SCENARIO(a_ban_needs_no_member),
     SCENARIO(a_name_must_be_one_word_and_no_full_node),
     SCENARIO(an_expired_invite_admits_only_known_machines),
+    SCENARIO(an_open_invite_does_not_revive_an_expired_one_of_its_name),
     SCENARIO(a_new_full_node_admits_no_expired_invite),
     SCENARIO(a_node_that_missed_the_ban_admits_nobody),
     SCENARIO(strangers_count_only_if_no_member_responds),
