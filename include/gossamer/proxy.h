@@ -67,7 +67,11 @@ struct proxy_options {
      * callback runs on a worker's thread, and borrows its arguments. NULL: the inbound port has no
      * TLS and no key door. */
     void (*on_handout)(void *arg, const struct gs_id *from, struct gs_slice handout);
-    void *handout_arg;
+    /* Called in the same way when a peer shows a valid grant from an invite that the mesh has not
+     * recorded. If it returns false, the node cannot record the invite now, and refuses the
+     * peer. */
+    bool (*on_invite)(void *arg, struct gs_slice grant);
+    void *identity_arg; /* of these two */
     const char *node;
     const struct corporate_proxies *corporate; /* must outlive the proxy; NULL: none */
     const char *access_file;                   /* of the access log; NULL: standard error */

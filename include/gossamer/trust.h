@@ -170,8 +170,11 @@ bool trust_has_place(const struct trust *t, const struct gs_id *node, const stru
 /* Returns how many more nodes the invite of g admits. Only live members count against its limit, as
  * in the gossip layer, so a new node can replace a dead one. */
 size_t trust_free_places(const struct trust *t, const struct trust_grant *g);
-/* Does the peer show an invite that does not admit it (invite_rules_judge())? */
+/* Does the peer show an invite that does not admit it (invite_rules_judge())? An invite of which
+ * the mesh has no record is refused too, unless this node can record it. */
 bool trust_refuses_invite(const struct trust *t, const struct trust_peer *p);
+/* Does the peer depend on an invite of which the mesh has no record yet? */
+bool trust_lacks_invite(const struct trust *t, const struct trust_peer *p);
 /* Decides whether a connection may stay, should drain, or must close. A new connection is accepted
  * only with TRUST_KEEP. */
 enum trust_verdict trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms);
@@ -196,6 +199,8 @@ struct stream *mutual_accept(struct stream *lower, struct trust *t, struct gs_sl
 /* The verified peer of a stream, valid as long as the stream. NULL if no peer is verified, or if
  * this is another kind of stream. */
 const struct trust_peer *mutual_peer(struct stream *s);
+/* The encoded grant of a stream's verified, limited peer; valid as long as the stream. */
+struct gs_slice mutual_grant(struct stream *s);
 /* Why the TLS handshake was refused. REASON_NONE if it was not, or if this is another kind of
  * stream. */
 enum reason mutual_refusal(struct stream *s);

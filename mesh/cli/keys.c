@@ -177,7 +177,7 @@ const struct command cmd_invites = {
     .help =
         "List the invites of the mesh. An open invite admits new machines, up to NODES at a time.\n"
         "An expired one admits only machines that have joined before, and an ended one admits\n"
-        "none. An invite that was made with --key appears when its first machine joins.",
+        "none. An invite that was made with --key appears when a machine first uses it.",
     .run = list_invites,
 };
 

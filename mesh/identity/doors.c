@@ -112,6 +112,9 @@ struct doors {
     pthread_mutex_t inbox_lock;
     struct letter inbox[INBOX_MAX];
     size_t inbox_count;
+    /* A grant whose invite is to be recorded; owned; empty: none. It has a place of its own under
+     * inbox_lock, so that limited nodes cannot crowd out a handout. */
+    struct gs_slice inbox_grant;
 };
 
 static bool
@@ -657,19 +660,57 @@ doors_on_handout(void *doors, const struct gs_id *from, struct gs_slice handout)
     gs_wake_send(d->wake);
 }
 
+bool
+doors_on_invite(void *doors, struct gs_slice grant)
+{
+    struct doors *d = doors;
+    bool is_waiting;
+
+    (void)pthread_mutex_lock(&d->inbox_lock);
+    if (d->inbox_grant.len == 0)
+        d->inbox_grant = gs_slice(gs_slice_dup(grant), grant.len);
+    is_waiting = gs_slice_eq(d->inbox_grant, grant);
+    (void)pthread_mutex_unlock(&d->inbox_lock);
+    gs_wake_send(d->wake);
+    return is_waiting;
+}
+
+/* Records an invite that was made offline. A worker has verified the grant, but the key may have
+ * been rotated since. The machine does not count as having joined until it appears in gossip. */
+static void
+record_invite(struct doors *d, struct gs_slice bytes)
+{
+    struct keychain *k = d->o.keychain;
+    struct grant grant;
+    bool fits;
+
+    if (!grant_read(bytes, &grant) || grant.key != keychain_key_id(&k->keys[0]))
+        return;
+    fits = invite_table_note(&k->invites, gs_clock_wall_ms(), &grant, k->keys[0].share.ca, NULL);
+    LOG_INFO("invite.used", "name=%.*s why=\"a machine has connected with an invite from --key%s\"",
+             GS_SLICE_FMT(grant.terms.name),
+             fits ? "" : ", but the mesh has too many to record it");
+    d->o.changed(d->o.arg);
+}
+
 static void
 on_inbox(void *arg)
 {
     struct doors *d = arg;
     struct letter letters[INBOX_MAX];
     struct key_handout o;
+    struct gs_slice grant;
     size_t count;
 
     (void)pthread_mutex_lock(&d->inbox_lock);
     count = d->inbox_count;
     memcpy(letters, d->inbox, sizeof(letters));
     d->inbox_count = 0;
+    grant = d->inbox_grant;
+    d->inbox_grant = GS_SLICE_NONE;
     (void)pthread_mutex_unlock(&d->inbox_lock);
+    record_invite(d, grant);
+    gs_free((void *)(uintptr_t)grant.ptr);
     for (size_t i = 0; i < count; i++) {
         if (on_handout(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
             start_vote(d, &letters[i]);

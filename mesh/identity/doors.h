@@ -41,6 +41,8 @@ void doors_tick(struct doors *d);
  * has sent its handout: its newest key with the record of that rotation. Any thread may call this
  * function. */
 void doors_on_handout(void *doors, const struct gs_id *from, struct gs_slice handout);
+/* The callback for proxy_options.on_invite. Any thread may call it. */
+bool doors_on_invite(void *doors, struct gs_slice grant);
 /* Returns true while this node is asking members for their keys, and some have yet to respond. */
 bool doors_are_asking(const struct doors *d);
 /* Returns true if, when this node last asked the members for their keys, it got only refusals and

@@ -899,6 +899,7 @@ identity_prepare(struct identity *i, struct gossip *core)
 {
     identity_update(i);
     i->keychain.rules.is_partial = true;
+    i->keychain.changed |= KEYCHAIN_INVITES; /* for the workers */
     i->partial_ms = loop_of(i)->now_ms + PARTIAL_MS;
     gossip_set_invites(core, &i->keychain.rules);
     doors_start(i->doors);

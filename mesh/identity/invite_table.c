@@ -202,7 +202,7 @@ invite_table_note(struct invite_table *t, uint64_t wall_ms, const struct grant *
     if (g->kind == GRANT_INVITED && !invite_table_find(t, first.key) &&
         !invite_table_put(t, &first))
         return false;
-    for (size_t i = 0; i < t->entries.count; i++) {
+    for (size_t i = 0; node && i < t->entries.count; i++) {
         if (lacks_node(&t->entries.items[i], g, node))
             add_joined(t, &t->entries.items[i], node);
     }

@@ -66,7 +66,8 @@ struct invite_entry *invite_table_find(const struct invite_table *t,
 bool invite_table_put(struct invite_table *t, const struct invite_entry *e) GS_MUST_CHECK;
 /* Records that `node` has joined with the invite of the grant g. Call it when a member has shown a
  * valid grant that the newest authority has signed. An invite that was made offline may not be in
- * the table yet, and is then added. Returns false if the table has no room for the invite. */
+ * the table yet, and is then added. If `node` is NULL, only that is done. Returns false if the
+ * table has no room for the invite. */
 bool invite_table_note(struct invite_table *t, uint64_t wall_ms, const struct grant *g,
                        const uint8_t *ca, const struct gs_id *node) GS_MUST_CHECK;
 /* Returns true if invite_table_note() would change nothing, because the table already has this node

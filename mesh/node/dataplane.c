@@ -88,7 +88,8 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .observations = evidence_wake(n->evidence),
                                .trust = n->identity->trust,
                                .on_handout = doors_on_handout,
-                               .handout_arg = n->identity->doors,
+                               .on_invite = doors_on_invite,
+                               .identity_arg = n->identity->doors,
                                .node = c->node,
                                .corporate = c->corporate.http.host || c->corporate.https.host
                                                 ? &c->corporate

@@ -271,7 +271,7 @@ on_door_closed(struct door *d, struct gs_slice received)
         LOG_INFO("invite.used", "id=%s why=\"a new machine has got a grant at the key door\"",
                  gs_id_text(&d->peer, id));
     if (received.len > 0 && !d->limited)
-        o->on_handout(o->handout_arg, &d->peer, received);
+        o->on_handout(o->identity_arg, &d->peer, received);
     else if (received.len > CRYPTO_KEY_BYTES)
         /* A limited node normally sends only flags, so anything longer is worth a warning. */
         LOG_WARN("peer.denied",
@@ -301,15 +301,19 @@ static void
 on_connected(void *sink)
 {
     struct arrival *a = sink;
+    struct worker *w = a->gate->worker;
     const struct trust_peer *peer = mutual_peer(a->stream);
 
-    counter_add(&a->gate->worker->counters.tls_handshakes, 1);
+    counter_add(&w->counters.tls_handshakes, 1);
     if (!is_trusted(a, peer)) { /* the peer was banned during the handshake */
         refuse(a, REASON_TLS_NOT_MEMBER);
     } else if (peer->door) {
         open_door(a, peer);
+    } else if (trust_lacks_invite(w->secure.trust, peer) &&
+               !w->opts->on_invite(w->opts->identity_arg, mutual_grant(a->stream))) {
+        refuse(a, REASON_TLS_BUSY);
     } else {
-        inbound_open(a->gate->worker->peers.inbound, a->stream, peer);
+        inbound_open(w->peers.inbound, a->stream, peer);
         arrival_free(a);
     }
 }

@@ -266,6 +266,28 @@ a_member_gains_nothing_from_a_closed_invite_or_a_former_key(void **state)
     trust_unref(t);
 }
 
+static void
+an_unknown_invite_is_accepted_only_where_it_is_recorded(void **state)
+{
+    struct grant g = { GRANT_INVITED, .invite_key = { 1 }, .terms = terms_of("a4 1 shop/web") };
+    struct trust_peer p = { TRUST_MESH, .limited = true, .grant = trust_grant_of(&g) };
+    struct trust *t = trust_new(0);
+
+    (void)state;
+    t->credentials[TRUST_MESH] = full_credentials(mesh_key);
+    assert_true(trust_refuses_invite(t, &p)); /* under a former key */
+    p.root = t->credentials[TRUST_MESH]->fingerprints[0];
+    assert_true(!trust_refuses_invite(t, &p) && trust_lacks_invite(t, &p));
+    t->invites.is_partial = true;
+    assert_true(trust_refuses_invite(t, &p));
+    t->invites.is_partial = false;
+    t->limited = true;
+    assert_true(trust_refuses_invite(t, &p));
+    p.grant.key[0] = 0; /* a renewed grant */
+    assert_true(!trust_refuses_invite(t, &p) && !trust_lacks_invite(t, &p));
+    trust_unref(t);
+}
+
 int
 main(void)
 {
@@ -277,6 +299,7 @@ main(void)
         cmocka_unit_test(a_limited_node_has_the_same_root),
         cmocka_unit_test(under_a_former_key_the_key_record_decides),
         cmocka_unit_test(a_member_gains_nothing_from_a_closed_invite_or_a_former_key),
+        cmocka_unit_test(an_unknown_invite_is_accepted_only_where_it_is_recorded),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -302,6 +302,12 @@ mutual_peer(struct stream *s)
     return t && t->mutual && !t->trust ? &t->peer : NULL;
 }
 
+struct gs_slice
+mutual_grant(struct stream *s)
+{
+    return ca_find_grant(SSL_get0_peer_certificate(tls_find(s)->ssl));
+}
+
 enum reason
 mutual_refusal(struct stream *s)
 {

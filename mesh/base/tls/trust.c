@@ -204,6 +204,13 @@ trust_is_node(const struct trust *t, const struct trust_peer *p)
     return p->level != TRUST_ISSUED || trust_member_of(t, p);
 }
 
+static bool
+has_newest_root(const struct trust *t, const struct trust_peer *p)
+{
+    return t->credentials[TRUST_MESH] &&
+           credentials_find_root(t->credentials[TRUST_MESH], &p->root) == 0;
+}
+
 /* Returns true if the peer is a limited member whose certificate is not from the newest mesh key.
  * We do not trust such a certificate, because a banned full node still has the former keys, and can
  * sign anything with their CAs. Instead, the peer may do only what its terms allow according to the
@@ -211,9 +218,7 @@ trust_is_node(const struct trust *t, const struct trust_peer *p)
 static bool
 is_bound_by_record(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
 {
-    return m && m->limited &&
-           (!t->credentials[TRUST_MESH] ||
-            credentials_find_root(t->credentials[TRUST_MESH], &p->root) != 0);
+    return m && m->limited && !has_newest_root(t, p);
 }
 
 bool
@@ -332,9 +337,21 @@ judge_invite(const struct trust *t, const struct trust_peer *p)
 }
 
 bool
+trust_lacks_invite(const struct trust *t, const struct trust_peer *p)
+{
+    return judge_invite(t, p) == INVITE_UNKNOWN;
+}
+
+/* An invite without a record could neither expire nor be banned. Only a full node with the whole
+ * table records one, and only under the newest key, because a rotation ends unrecorded invites. */
+bool
 trust_refuses_invite(const struct trust *t, const struct trust_peer *p)
 {
-    return judge_invite(t, p) == INVITE_REFUSES;
+    enum invite_verdict verdict = judge_invite(t, p);
+
+    if (verdict != INVITE_UNKNOWN)
+        return verdict == INVITE_REFUSES;
+    return t->limited || t->invites.is_partial || !has_newest_root(t, p);
 }
 
 /* ---- verdicts ---- */

@@ -321,6 +321,23 @@ an_offline_invite_survives_once_it_was_used(struct mesh *m)
     expect(m, joins(m, 3, &used) && !joins(m, 3, &unused));
 }
 
+/* The thief's machine runs no node, so it never appears in gossip. */
+static void
+a_call_records_an_offline_invite(struct mesh *m)
+{
+    struct file spare;
+
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, 5 * SECOND);
+    spare = invite_offline(m, "spare 1 default/tools");
+    disk_put(m->nodes[2].machine, WHOLE_KEY_FILE, gs_slice_str(spare.text));
+    expect(m, intruder_holds_links(m, 2, INTRUDER_NEW_IDS, 1, NULL) == 1);
+    mesh_run(m, 5 * SECOND);
+    expect(m, has_state(m, "spare", "open"));
+    post(m, 1, BAN "spare");
+    expect(m, has_state(m, "spare", "ended"));
+}
+
 static void
 end_all(struct mesh *m, void (*end)(struct mesh *m))
 {
@@ -450,6 +467,7 @@ const struct scenario_of_path invite_scenarios[] = {
     SCENARIO(a_node_that_missed_the_ban_admits_nobody),
     SCENARIO(strangers_count_only_if_no_member_responds),
     SCENARIO(an_offline_invite_survives_once_it_was_used),
+    SCENARIO(a_call_records_an_offline_invite),
     SCENARIO(an_ejection_names_the_invite),
     SCENARIO(all_end_on_request),
     SCENARIO(all_end_with_a_new_key_file),
