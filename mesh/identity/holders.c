@@ -229,7 +229,8 @@ shows_newest_key(const struct keychain *k, struct holder *h)
  *
  * But having the newest key proves nothing if the key has not been rotated since the ban. So the
  * ban stays if the current key record still admits the node, or while two concurrent bans are being
- * merged. */
+ * merged. During that merge no limited node is listed either, because its grant may come from an
+ * invite that the other ban has ended. If its invite is open, it gets the next key at the door. */
 static void
 update_listing(struct keychain *k, struct holder *h)
 {
@@ -239,8 +240,9 @@ update_listing(struct keychain *k, struct holder *h)
     bool is_current = was.listing == TRUST_LISTED && was.limited == limited && !was.misstated;
     bool stays_banned =
         was.listing == TRUST_BANNED && (k->merging || key_record_admits(&k->record, &was.id));
+    bool must_wait = k->unconfirmed || (k->merging && limited);
 
-    if (!is_current && !k->unconfirmed && !stays_banned && shows_newest_key(k, h)) {
+    if (!is_current && !must_wait && !stays_banned && shows_newest_key(k, h)) {
         if (limited)
             note_loss(k, &was);
         h->member.listing = TRUST_LISTED;

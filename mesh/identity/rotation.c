@@ -276,6 +276,29 @@ intersect(struct keychain *k, const struct key_record *theirs)
     k->changed |= KEYCHAIN_MEMBERS | KEYCHAIN_STATE;
 }
 
+/* Call after invite_table_intersect(). A ban names an invite, but its record lists only the ids
+ * that its writer knew. Others may have joined with that invite on our side of the partition. So
+ * this bans each limited member whose invite has ended, unless `theirs` admits it with the same
+ * terms. The record has only the hash of those terms, so any invite with that hash counts. */
+static void
+ban_latecomers(struct keychain *k, const struct key_record *theirs)
+{
+    for (size_t i = 0; i < k->holders.count; i++) {
+        struct trust_member *m = &k->holders.items[i].member;
+        const struct key_limited *admitted = key_record_find_limited(theirs, &m->id);
+        bool stays = !m->limited || m->listing != TRUST_LISTED ||
+                     (admitted && gs_digest_eq(&admitted->terms, &m->terms_hash));
+
+        for (size_t n = 0; !stays && n < k->invites.entries.count; n++) {
+            const struct invite_entry *e = &k->invites.entries.items[n];
+
+            stays = e->ended_ms == 0 && gs_digest_eq(&e->terms_hash, &m->terms_hash);
+        }
+        if (!stays)
+            m->listing = TRUST_BANNED;
+    }
+}
+
 static enum trust_listing
 listing_by(const struct keychain *k, const struct trust_member *m, const struct key_record *r)
 {
@@ -447,6 +470,8 @@ rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struc
     case ROTATION_CROSSED:
         intersect(k, &o->record);
         invite_table_intersect(&k->invites, wall_ms, &theirs);
+        if (!k->limited) /* a limited node writes no record, and its table may be behind */
+            ban_latecomers(k, &o->record);
         break;
     case ROTATION_CONFLICT:
         k->rival = *from;

@@ -144,6 +144,90 @@ a_retired_key_never_returns(void **state)
     assert_false(handout(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
 }
 
+/* ---- concurrent bans of invites ---- */
+
+static struct invite_entry
+entry_of(uint8_t number, const char *terms)
+{
+    struct invite_entry e = { .key = { number } };
+
+    memcpy(e.ca, chain.keys[0].share.ca, sizeof(e.ca));
+    assert_int_equal(terms_read(gs_slice_str(terms), &e.terms, NULL), GS_E_OK);
+    return e;
+}
+
+/* A new limited node shows a grant under our newest key. Returns its id. */
+static struct gs_id
+join(uint8_t number, const struct terms *terms)
+{
+    struct crypto_node_key key = { .seed = { number } }, ca;
+    struct grant g = { GRANT_RENEWED, keychain_key_id(&chain.keys[0]), .terms = *terms };
+    struct gs_digest hash = crypto_digest(terms->text);
+    struct gs_buf bytes;
+
+    crypto_node_key_derive(&key);
+    crypto_ca_key(chain.keys[0].bytes, &ca);
+    grant_sign(&ca, GRANT_RENEWED, key.public_key, &hash, g.signature);
+    gs_buf_init(&bytes, GRANT_BYTES_MAX);
+    grant_write(&g, &bytes);
+    holders_on_node(&chain, &(struct gossip_node){ .id = key.id,
+                                                   .state = GOSSIP_ALIVE,
+                                                   .public_key = key.public_key,
+                                                   .grant = gs_buf_slice(&bytes),
+                                                   .terms = *terms });
+    gs_buf_fini(&bytes);
+    return key.id;
+}
+
+static void
+ban_invite(struct keychain *k, const struct invite_entry *e, const uint8_t *key)
+{
+    invite_table_end(&k->invites, invite_table_find(&k->invites, e->key), 1);
+    k->must_revoke = true;
+    rotation_write(k, 1, 1, key);
+}
+
+/* FRIEND bans a4, of which it knows no member. We ban b4, and then merge both bans. */
+static void
+a_ban_holds_for_machines_that_its_writer_has_not_seen(void **state)
+{
+    struct invite_entry invites[] = { entry_of(1, "a4 9 a/a"), entry_of(2, "b4 9 a/b"),
+                                      entry_of(3, "c4 9 a/c") };
+    struct keychain other = { .self = &nodes[FRIEND] };
+    struct gs_id thief, late_thief, honest;
+    struct key_handout o;
+    struct gs_buf bytes;
+
+    (void)state;
+    keychain_set_file(&other, 1, 1, &(struct crypto_keyring){ .count = 1 });
+    holders_put(&other, &nodes[SELF].id)->member.listing = TRUST_LISTED;
+    other.holders.items[0].in_gossip = true;
+    for (size_t i = 0; i < GS_COUNT(invites); i++)
+        assert_true(invite_table_put(&chain.invites, &invites[i]));
+    invite_table_merge(&other.invites, &chain.invites);
+    ban_invite(&other, &invites[0], KEY(1));
+    thief = join(10, &invites[0].terms);
+    honest = join(11, &invites[2].terms);
+    ban_invite(&chain, &invites[1], KEY(2));
+    assert_true(key_record_admits(&chain.record, &thief));
+
+    gs_buf_init(&bytes, DOOR_HANDOUT_MAX);
+    rotation_handout(&other, &bytes);
+    rotation_appendix(&other, &bytes);
+    assert_int_equal(key_handout_read(gs_buf_slice(&bytes), &o), GS_E_OK);
+    rotation_take(&chain, 1, 1, &nodes[FRIEND].id, &o);
+    late_thief = join(12, &invites[0].terms);
+    assert_true(rotation_is_needed(&chain));
+    rotation_write(&chain, 1, 1, KEY(3));
+    assert_true(key_record_lists(chain.record.banned, &thief));
+    assert_false(key_record_admits(&chain.record, &late_thief));
+    assert_true(key_record_admits(&chain.record, &honest));
+    gs_buf_fini(&bytes);
+    keychain_fini(&other);
+}
+
+/* ---- key files and full tables ---- */
+
 /* Otherwise a restart would bring that key back, although a banned node may have it. */
 static void
 the_key_in_the_file_stays_retired_when_the_list_is_full(void **state)
@@ -335,6 +419,7 @@ main(void)
         TEST(a_member_cannot_prepare_for_its_ban),
         TEST(a_ban_wins_against_a_rotation_that_does_not_list_its_writer),
         TEST(a_retired_key_never_returns),
+        TEST(a_ban_holds_for_machines_that_its_writer_has_not_seen),
         TEST(a_member_that_a_plain_rotation_does_not_list_gets_no_key_here),
         TEST(the_key_in_the_file_stays_retired_when_the_list_is_full),
         TEST(a_full_key_ring_drops_its_oldest_key),
