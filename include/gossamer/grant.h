@@ -43,6 +43,8 @@ struct terms terms_moved(const struct terms *t, const char *text);
 size_t terms_record_bytes(const struct terms *t);
 /* Do the terms list this service? */
 bool terms_list(const struct terms *t, struct gs_slice ns, struct gs_slice name);
+/* Do the terms list any service of this namespace? */
+bool terms_list_namespace(const struct terms *t, struct gs_slice ns);
 /* May a limited node write a record about itself under this key? */
 bool terms_allow_record(const struct terms *t, struct gs_slice key);
 /* May this limited node use the SPIFFE ID `id`? The ID's trust domain is not checked. */

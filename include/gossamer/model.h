@@ -349,6 +349,14 @@ struct model_flush_result model_flush(struct model *m, uint64_t now_ms);
  * for a limited time. And an object stops waiting for the rest of its transaction. */
 uint64_t model_due_ms(const struct model *m);
 
+struct model_budgets { /* an array as in base/vec.h, sorted by id */
+    struct rate_limit *items;
+    size_t count, cap;
+};
+/* Replaces *out with the budgets of all active RateLimits, also for hosts that this node does not
+ * know. Their texts are in the arena. Their matches have only the caller's namespace. */
+void model_budgets(const struct model *m, struct gs_arena *a, struct model_budgets *out);
+
 /* ---- changes by operators ---- */
 
 struct model_key {

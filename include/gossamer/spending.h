@@ -183,6 +183,9 @@ void spending_write_own(struct spending *s, const struct terms *terms, struct gs
 /* Merges a record of spending_write_own() or spending_write_kept(). Returns false, and changes
  * nothing, if the record is malformed. */
 bool spending_merge(struct spending *s, struct gs_slice record);
+/* Like spending_merge(), but it skips the shares of each budget for whose id counts() is false. */
+bool spending_merge_if(struct spending *s, struct gs_slice record,
+                       bool (*counts)(void *arg, uint64_t budget), void *arg);
 /* Returns true if this limited node is allowed to write the gossip record. The record consists of
  * shares, each of which is one process's usage of one account. Each share must come from a node of
  * the invite that this limited node joined with. Each must also be in the account of one of the

@@ -111,6 +111,18 @@ terms_list(const struct terms *t, struct gs_slice ns, struct gs_slice name)
 }
 
 bool
+terms_list_namespace(const struct terms *t, struct gs_slice ns)
+{
+    struct gs_slice rest = t->services, one;
+
+    while (gs_slice_cut(&rest, ',', &one)) {
+        if (gs_slice_eq(gs_slice_before(one, '/'), ns))
+            return true;
+    }
+    return false;
+}
+
+bool
 terms_allow_record(const struct terms *t, struct gs_slice key)
 {
     struct gs_slice name = key, ns;

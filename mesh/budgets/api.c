@@ -541,6 +541,7 @@ const struct feature budgets_feature = {
     .stage = FEATURE_HAS_MODEL,
     .create = budgets_new,
     .start = budgets_start,
+    .on_flush = budgets_on_flush,
     .on_event = budgets_on_event,
     .save = budgets_save,
     .load = budgets_load,

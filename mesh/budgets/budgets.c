@@ -108,6 +108,45 @@ announced_terms(const struct budgets *b, const struct gossip_node *g)
     return !place.site[0] || strcmp(place.site, b->node->config->site) == 0 ? &g->terms : NULL;
 }
 
+/* ---- what a limited node may charge ---- */
+
+struct claimant {
+    const struct budgets *budgets;
+    const struct terms *terms;
+    const struct gs_id *id;
+};
+
+/* Can the budget with this id apply to a caller on the limited node? Of a budget's conditions, only
+ * the caller and its namespace depend on the invite. The node chooses labels and headers freely.
+ * A budget that is not in effect gets no share, or a node could plant one before the policy. */
+static bool
+may_charge(void *claimant, uint64_t id)
+{
+    const struct claimant *c = claimant;
+    const struct model_budgets *all = &c->budgets->in_effect;
+    size_t at = GS_VEC_LOWER_BOUND(all, item, item->id < id);
+    const struct rate_limit *l =
+        at < all->count && all->items[at].id == id ? &all->items[at] : NULL;
+    bool may_match = l && l->match_count == 0;
+
+    for (uint32_t i = 0; l && !may_match && i < l->match_count; i++)
+        may_match = l->matches[i].source_ns.len == 0 ||
+                    terms_list_namespace(c->terms, l->matches[i].source_ns);
+    return may_match && (l->caller.len == 0 || terms_allow_caller(c->terms, c->id, l->caller));
+}
+
+/* Merges a record that fits() its writer's terms. An honest limited node may have charged a budget
+ * of other callers too, for a client that it could not identify. So such a share is skipped, and
+ * the rest of the record still counts. */
+static bool
+merge(struct budgets *b, const struct terms *terms, const struct gossip_record *r)
+{
+    bool is_claim = terms_are_limited(terms) && !gs_id_eq(&r->version.writer, &b->node->id);
+
+    return spending_merge_if(b->node->spending, r->value, is_claim ? may_charge : NULL,
+                             &(struct claimant){ b, terms, &r->version.writer });
+}
+
 /* ---- this node's records ---- */
 
 /* Publishes the record with this index, unless it is empty and was empty before. Frees the
@@ -342,8 +381,8 @@ merge_writer(struct budgets *b, struct writer *w, const struct terms *terms)
 {
     w->has_unfit = false;
     for (unsigned k = 0; k < RECORDS; k++) {
-        if (w->records[k].source && !(fits(terms, k, &w->records[k]) &&
-                                      spending_merge(b->node->spending, w->records[k].value)))
+        if (w->records[k].source &&
+            !(fits(terms, k, &w->records[k]) && merge(b, terms, &w->records[k])))
             w->has_unfit = true;
     }
     arm_once(b, &b->sweep, SWEEP_MS);
@@ -360,7 +399,7 @@ on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
         defer_record(b, index, r, terms);
         return;
     }
-    if (!spending_merge(b->node->spending, r->value)) {
+    if (!merge(b, terms, r)) {
         b->malformed++;
         return;
     }
@@ -427,6 +466,25 @@ on_clock(struct mesh_clock *c)
     arm_once(b, &b->sweep, SWEEP_MS);
 }
 
+/* If the budgets may have changed, the records of limited nodes are merged again, because shares
+ * that were skipped may count now. A node that starts gets its records before its first flush. */
+void
+budgets_on_flush(void *self, const struct model_flush_result *f)
+{
+    struct budgets *b = self;
+
+    if (f->activated == 0 && b->in_effect.count > 0)
+        return;
+    gs_arena_reset(&b->arena);
+    model_budgets(b->node->model, &b->arena, &b->in_effect);
+    for (size_t i = 0; b->in_effect.count > 0 && i < b->writers.count; i++) {
+        const struct terms *terms = terms_of(b, &b->writers.items[i]->id);
+
+        if (terms && terms_are_limited(terms))
+            merge_writer(b, b->writers.items[i], terms);
+    }
+}
+
 /* ---- start and end ---- */
 
 void *
@@ -435,6 +493,7 @@ budgets_new(struct node *n)
     struct budgets *b = gs_zalloc(sizeof(*b));
 
     b->node = n;
+    gs_arena_init(&b->arena, NULL, 0, 4096);
     n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
     spending_set_node(n->spending,
                       spending_source(&n->config->invite, gs_hash(&n->id, sizeof(n->id), 0)));
@@ -531,5 +590,7 @@ budgets_free(void *self)
         remove_writer(b, b->writers.count - 1);
     spending_free(b->node->spending);
     gs_free(b->writers.items);
+    gs_free(b->in_effect.items);
+    gs_arena_fini(&b->arena);
     gs_free(b);
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
+#include <gossamer/model.h>
 #include <gossamer/spending.h>
 
 #include "mesh/budgets/mesh_clock.h"
@@ -14,7 +15,9 @@ struct budgets {
     struct node *node;
     struct mesh_clock clock;
     GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
-    struct gs_wake *wake; /* NULL before budgets_start(), and again once the process has stopped */
+    struct model_budgets in_effect;
+    struct gs_arena arena; /* has the texts and matches of in_effect */
+    struct gs_wake *wake;  /* NULL before budgets_start(), and again once the process has stopped */
     struct gs_timer publish, keep, save, sweep;
     /* When this process last wrote the gossip record "usage", which has its own spending. */
     uint64_t published_ms;
@@ -35,6 +38,7 @@ extern const struct feature budgets_feature;
 /* The callbacks in budgets_feature. */
 void *budgets_new(struct node *n);
 void budgets_start(void *self);
+void budgets_on_flush(void *self, const struct model_flush_result *f);
 bool budgets_on_event(void *self, const struct gossip_event *e);
 void budgets_save(void *self, bool is_whole, struct gs_buf *out);
 void budgets_load(void *self, struct gs_slice bytes, bool is_saved);

@@ -2,6 +2,8 @@
  * budget. It gets an id, by which its state is found again in later snapshots. */
 #include "mesh/model/compile/build.h"
 
+#include <stdlib.h>
+
 #include <gossamer/base/scalar.h>
 #include <gossamer/mcp_call.h>
 #include <gossamer/prices.h>
@@ -93,8 +95,9 @@ build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *
     out->id = gs_hash(id, strlen(id), 0);
 }
 
+/* With is_brief, the matches get only the caller's namespace, which saves compiling the rest. */
 static struct rate_limit
-build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t port)
+build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t port, bool is_brief)
 {
     const struct rl_limit *from = &o->active->object->rate.limits.items[index];
     struct route_match *matches = gs_arena_alloc(a, (from->matches.count + 1) * sizeof(*matches));
@@ -115,8 +118,12 @@ build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t p
     if (out.caller.len > 0 && gs_slice_find(out.caller, '/') < 0)
         out.caller =
             gs_slice_str(gs_arena_printf(a, "%.*s/%s", GS_SLICE_FMT(o->ns), out.caller.ptr));
-    for (size_t i = 0; i < from->matches.count; i++)
-        matches[i] = build_match(a, port, &from->matches.items[i]);
+    for (size_t i = 0; i < from->matches.count; i++) {
+        const struct vs_match *m = &from->matches.items[i];
+
+        matches[i] =
+            build_match(a, port, is_brief ? &(struct vs_match){ .source_ns = m->source_ns } : m);
+    }
     return out;
 }
 
@@ -167,7 +174,7 @@ rates_build(const struct object_list *objects, const struct catalog_service *s, 
 
         GS_WORK_ON(object_subject(o));
         for (size_t k = 0; k < o->active->object->rate.limits.count; k++) {
-            struct rate_limit l = build_limit(a, o, k, out->port);
+            struct rate_limit l = build_limit(a, o, k, out->port, false);
 
             if (object_is_confined(o, s))
                 confine(&l, o->ns, a, out->port);
@@ -176,4 +183,46 @@ rates_build(const struct object_list *objects, const struct catalog_service *s, 
             limits[out->limit_count++] = l;
         }
     }
+}
+
+/* A tenant's budget is open to other namespaces only for its own services. This node may not know
+ * the service, so the host's name decides. */
+static bool
+is_for_own_callers(const struct object_host *h, struct gs_arena *a)
+{
+    const char *suffix = gs_arena_printf(a, ".%.*s", GS_SLICE_FMT(h->o->ns));
+
+    return object_is_of_tenant(h->o) && h->host.ptr[0] != '*' &&
+           !gs_slice_ends(h->host, gs_slice_str(suffix));
+}
+
+static int
+compare_ids(const void *left, const void *right)
+{
+    const struct rate_limit *a = left, *b = right;
+
+    return (a->id > b->id) - (a->id < b->id);
+}
+
+void
+model_budgets(const struct model *m, struct gs_arena *a, struct model_budgets *out)
+{
+    out->count = 0;
+    for (size_t i = 0; i < m->objects.rate_limits.count; i++) {
+        const struct object_host *h = &m->objects.rate_limits.items[i];
+
+        GS_WORK_ON(object_subject(h->o));
+        for (size_t k = 0; k < h->o->active->object->rate.limits.count; k++) {
+            struct rate_limit l;
+
+            if (!h->o->active->object->rate.limits.items[k].reset.place.given)
+                continue;
+            l = build_limit(a, h->o, k, 0, true);
+            if (is_for_own_callers(h, a))
+                confine(&l, h->o->ns, a, 0);
+            *GS_VEC_PUSH(out) = l;
+        }
+    }
+    if (out->count > 0)
+        qsort(out->items, out->count, sizeof(*out->items), compare_ids);
 }

@@ -149,6 +149,13 @@ merge_entry(struct spending *s, struct entry *e)
 bool
 spending_merge(struct spending *s, struct gs_slice record)
 {
+    return spending_merge_if(s, record, NULL, NULL);
+}
+
+bool
+spending_merge_if(struct spending *s, struct gs_slice record,
+                  bool (*counts)(void *arg, uint64_t budget), void *arg)
+{
     struct cursor c = { record };
     struct entry e;
 
@@ -158,6 +165,8 @@ spending_merge(struct spending *s, struct gs_slice record)
         return false;
     /* Lock for each share, so that workers never wait for a whole record. */
     for (c.rest = record; next_entry(&c, &e);) {
+        if (counts && !counts(arg, gs_get_be(e.key.ptr, 8)))
+            continue;
         pthread_mutex_lock(&s->lock);
         merge_entry(s, &e);
         pthread_mutex_unlock(&s->lock);

@@ -4,9 +4,10 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/spending.h>
 #include <gossamer/limits/spending.h>
 
-#include "tests/sim/node/gossip_sim.h"
+#include "tests/sim/node/limited.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/server.h"
@@ -673,6 +674,66 @@ totals_outlive_processes(struct mesh *m)
     end(m);
 }
 
+/* ---- limited nodes ---- */
+
+/* The limited node 2 claims to have used so many tokens of BUDGET() today. */
+static void
+claim(struct mesh *m, uint64_t tokens)
+{
+    const char *id = "default/llm all token 0";
+    const struct rate_limit l = { .id = gs_hash(id, strlen(id), 0),
+                                  .allowance = tokens,
+                                  .reset = BUDGET_DAILY,
+                                  .counts_tokens = true };
+    const struct rate_limit *budgets[] = { &l };
+    const struct terms *terms = &process_identity(m->nodes[2].process)->o.config->invite;
+    struct spending *s = spending_new(spending_source(terms, tokens));
+    struct spending_charge *c;
+    struct gs_buf record;
+
+    (void)spending_take(s,
+                        &(struct spending_request){
+                            budgets, 1, "",
+                            .now_ms = spending_wall_ms(process_spending(m->nodes[0].process),
+                                                       m->nodes[0].loop->now_ms) },
+                        &c);
+    spending_settle(c, (struct spending_cost){ 1, { tokens } });
+    gs_buf_init(&record, 4096);
+    spending_write_own(s, terms, &record);
+    process_put_own(m->nodes[2].process, GOSSIP_KIND_SAVED, "usage", gs_buf_slice(&record));
+    gs_buf_fini(&record);
+    spending_free(s);
+    mesh_run(m, 5 * SECOND);
+}
+
+static bool
+full_nodes_show(struct mesh *m, uint64_t used)
+{
+    return number_on(m, 0, "\"used\":") == used && number_on(m, 1, "\"used\":") == used;
+}
+
+/* The invite is for default/tools. The claim comes before the budget does. */
+static void
+a_limited_node_charges_only_budgets_of_its_callers(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("requests: 1, reset: daily"));
+    claim(m, 5000);
+    expect(m, apply(&m->nodes[0], BUDGET("tokens: 3000, reset: daily, caller: hr/counsel")) == 200);
+    expect(m, full_nodes_show(m, 0));
+    expect(m, apply(&m->nodes[0],
+                    BUDGET("tokens: 3000, reset: daily, match: [{ sourceNamespace: hr }]")) == 200);
+    claim(m, 6000);
+    expect(m, full_nodes_show(m, 0));
+    expect(m, apply(&m->nodes[0], BUDGET("tokens: 3000, reset: daily, caller: tools, match: [{ "
+                                         "sourceNamespace: default }]")) == 200);
+    expect(m, full_nodes_show(m, 6000));
+    end(m);
+}
+
+#define WITH_INVITE                                                                                \
+    .where = ONLY_EVERYWHERE, .seeds = 1,                                                          \
+    .setup = { WHOLE, .nodes = 3, .instances = 1, .identity = "mode: mesh",                        \
+               .invites = (const char *const[]){ NULL, NULL, "n2 1 default/tools" } }
 #define ON(count)                                                                                  \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = count, .instances = 1, .identity = "mode: off" }
@@ -689,6 +750,8 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.a_user_outlives_processes", a_user_outlives_processes, ON(2) },
     { "spending.totals_outlive_processes", totals_outlive_processes, ON(2) },
     { "spending.totals_outlive_nodes", totals_outlive_nodes, ON(3) },
+    { "spending.a_limited_node_charges_only_budgets_of_its_callers",
+      a_limited_node_charges_only_budgets_of_its_callers, WITH_INVITE },
     { NULL },
 };
 
