@@ -147,6 +147,58 @@ merge(struct budgets *b, const struct terms *terms, const struct gossip_record *
                              &(struct claimant){ b, terms, &r->version.writer });
 }
 
+/* A sorted set with spending_source() for each name of an invite. An odd number is that source plus
+ * 1, and stands for an invite of that name that has ended. */
+struct invite_marks {
+    uint64_t *items;
+    size_t count, cap;
+};
+
+static void
+add_mark(struct invite_marks *marks, const struct terms *t, bool has_ended)
+{
+    uint64_t mark = spending_source(t, 0) + has_ended;
+    size_t at = GS_VEC_LOWER_BOUND(marks, item, *item < mark);
+
+    if (at == marks->count || marks->items[at] != mark)
+        *GS_VEC_INSERT(marks, at) = mark;
+}
+
+static bool
+is_banned(void *arg, uint64_t invite)
+{
+    const struct invite_marks *marks = arg;
+    size_t at = GS_VEC_LOWER_BOUND(marks, item, *item < invite);
+
+    return at < marks->count && marks->items[at] == invite + 1;
+}
+
+/* A ban removes what an invite has claimed. A share names only the invite's name, so this voids the
+ * shares of a name once all its invites have ended, and it has no member left. That cannot be
+ * undone, so a node waits until it is ready, and knows the members. Returns whether any changed. */
+static bool
+void_banned(struct budgets *b, bool with_values)
+{
+    const struct keychain *k = &b->node->identity->keychain;
+    struct invite_marks marks = { NULL };
+    bool has_changed;
+
+    if (k->invites.entries.count == 0 || !gs_fsm_is(&b->node->phase, NODE_READY))
+        return false;
+    add_mark(&marks, &b->node->config->invite, false);
+    for (size_t i = 0; i < k->invites.entries.count; i++)
+        add_mark(&marks, &k->invites.entries.items[i].terms,
+                 k->invites.entries.items[i].ended_ms != 0);
+    for (const struct holder *h = k->holders.items; h && h < k->holders.items + k->holders.count;
+         h++) {
+        if (h->member.listing == TRUST_LISTED || holder_is_up(h))
+            add_mark(&marks, &h->announced, false);
+    }
+    has_changed = spending_void(b->node->spending, with_values, is_banned, &marks);
+    gs_free(marks.items);
+    return has_changed;
+}
+
 /* ---- this node's records ---- */
 
 /* Publishes the record with this index, unless it is empty and was empty before. Frees the
@@ -220,6 +272,7 @@ write_kept(struct budgets *b)
     struct spending *s = b->node->spending;
     struct gs_buf values[SPENDING_KEPT_RECORDS];
 
+    (void)void_banned(b, false); /* another node may have passed on shares after the ban */
     if (is_limited(b)) {
         publish(b);
         return;
@@ -264,6 +317,19 @@ keep_later(struct budgets *b)
          spread_ms < KEEP_SPREAD_MAX_MS && roster_next(b->node->peers.members, &at, &r);)
         spread_ms += KEEP_SPREAD_MS;
     arm_once(b, &b->keep, KEEP_AFTER_MS + gs_rng_below(&b->node->loop->rng, spread_ms));
+}
+
+/* Voids shares at the moment of a ban, because the operator may invite the name again at once. */
+static void
+on_identity(struct identity_watch *w)
+{
+    struct budgets *b = GS_CONTAINER(w, struct budgets, identity);
+    const struct keychain *k = &b->node->identity->keychain;
+    uint64_t digest = k->invites_digest ^ keychain_key_id(&k->keys[0]);
+
+    if (digest != b->keys_digest && void_banned(b, true))
+        keep_later(b);
+    b->keys_digest = digest;
 }
 
 static void
@@ -493,6 +559,8 @@ budgets_new(struct node *n)
     struct budgets *b = gs_zalloc(sizeof(*b));
 
     b->node = n;
+    b->identity.changed = on_identity;
+    gs_list_init(&b->identity.link);
     gs_arena_init(&b->arena, NULL, 0, 4096);
     n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
     spending_set_node(n->spending,
@@ -533,6 +601,7 @@ budgets_start(void *self)
     GS_ASSERT(!b->wake);
     b->wake = gs_wake_new(b->node->loop, on_news, b);
     spending_set_wake(b->node->spending, b->wake);
+    gs_list_push_back(&b->node->identity->watches, &b->identity.link);
     if (spending_counters(b->node->spending).accounts == 0)
         return;
     budgets_keep(b);
@@ -553,6 +622,7 @@ budgets_stop(void *self)
     struct budgets *b = self;
 
     b->is_stopping = true;
+    gs_list_remove(&b->identity.link);
     mesh_clock_stop(&b->clock);
     gs_loop_disarm(b->node->loop, &b->save);
     if (b->wake)

@@ -7,6 +7,7 @@
 #include <gossamer/spending.h>
 
 #include "mesh/budgets/mesh_clock.h"
+#include "mesh/identity/identity.h"
 #include "mesh/node/feature.h"
 
 #define BUDGETS_RECORD_KIND GOSSIP_KIND_SAVED
@@ -17,7 +18,9 @@ struct budgets {
     GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
     struct model_budgets in_effect;
     struct gs_arena arena; /* has the texts and matches of in_effect */
-    struct gs_wake *wake;  /* NULL before budgets_start(), and again once the process has stopped */
+    struct identity_watch identity;
+    uint64_t keys_digest; /* of the newest key and its invites, when `identity` last saw them */
+    struct gs_wake *wake; /* NULL before budgets_start(), and again once the process has stopped */
     struct gs_timer publish, keep, save, sweep;
     /* When this process last wrote the gossip record "usage", which has its own spending. */
     uint64_t published_ms;

@@ -374,6 +374,42 @@ spend_for(struct spending *s, unsigned user, uint64_t counted)
     return c != NULL;
 }
 
+static bool
+is_invite(void *source, uint64_t invite)
+{
+    return invite == *(uint64_t *)source;
+}
+
+static void
+a_void_share_counts_only_for_a_distrustful_node(void **state)
+{
+    struct terms terms = { 1, GS_SLICE("a4") };
+    uint64_t invite = spending_source(&terms, 0), other = invite ^ UINT64_C(1) << 32;
+    struct spending *limited = spending_new(spending_source(&terms, 7)), *late = spending_new(1);
+
+    (void)state;
+    assert_true(spend_for(limited, 1, 5000));
+    settle(take(limited, "a", 0), 7);
+    for (int distrusts = 0; distrusts < 2; distrusts++) {
+        struct spending *s = spending_new(1);
+
+        if (distrusts)
+            spending_distrust(s);
+        pass_on(limited, s);
+        assert_false(spending_void(s, true, is_invite, &other));
+        assert_int_equal(spending_void(s, true, is_invite, &invite), !distrusts);
+        pass_on(limited, s);
+        assert_int_equal(row_of(s, "a").used + row_of(s, "a=000001").used, distrusts ? 5007 : 0);
+        spending_free(s);
+    }
+    assert_true(spending_void(limited, true, is_invite, &invite));
+    spending_distrust(late);
+    pass_on(limited, late); /* with the mark */
+    assert_int_equal(row_of(late, "a").used, 7);
+    spending_free(late);
+    spending_free(limited);
+}
+
 static void
 values_are_limited_and_only_the_largest_are_sent(void **state)
 {
@@ -464,6 +500,7 @@ main(void)
         cmocka_unit_test(windows_follow_the_calendar),
         cmocka_unit_test(values_are_limited_and_only_the_largest_are_sent),
         cmocka_unit_test(old_values_of_other_nodes_give_way),
+        cmocka_unit_test(a_void_share_counts_only_for_a_distrustful_node),
         cmocka_unit_test(a_value_is_safe_to_show),
         cmocka_unit_test(a_reservation_is_replaced),
         cmocka_unit_test(a_reset_gives_no_credit),

@@ -169,6 +169,18 @@ accounts_get_share(struct spending *s, struct account *a, uint64_t source)
     return &a->shares.items[at];
 }
 
+/* Adds the share to the sums of its account (sign is 1), or takes it out (sign is -1). */
+static void
+sum_share(struct account *a, const struct share *share, int sign)
+{
+    if (share->n[REFUSED] == NUMBER_MAX && accounts_tag_of(share->source) != 0) {
+        a->voided += (uint64_t)sign * share->n[CHARGED];
+        return;
+    }
+    for (unsigned i = 0; i < NUMBERS && share->source != RESET; i++)
+        a->sums[i] += (uint64_t)sign * share->n[i];
+}
+
 void
 accounts_raise(struct account *a, struct share *share, unsigned which, uint64_t n)
 {
@@ -177,16 +189,21 @@ accounts_raise(struct account *a, struct share *share, unsigned which, uint64_t 
     n = n < NUMBER_MAX ? n : NUMBER_MAX;
     if (n <= share->n[which])
         return;
-    a->sums[which] += share->source == RESET ? 0 : n - share->n[which];
+    sum_share(a, share, -1);
     share->n[which] = n;
+    sum_share(a, share, 1);
 }
 
+/* A reset may include shares that have become void since. That part must not be subtracted from the
+ * other shares, or a false claim, a reset and a ban would leave the budget without a limit. This is
+ * why void shares are kept. */
 uint64_t
 accounts_since_reset(const struct account *a, unsigned which)
 {
     const struct share *reset = accounts_find_share(a, RESET);
 
-    return minus(a->sums[which], reset ? reset->n[which] : 0);
+    return minus(a->sums[which],
+                 minus(reset ? reset->n[which] : 0, which == CHARGED ? a->voided : 0));
 }
 
 uint64_t
@@ -296,10 +313,7 @@ forget_shares(struct spending *s, struct account *a)
             (s->foreign_values <= SPENDING_SHARES_MAX / 4 * 3 &&
              count_in_group(s, a->key, share->source, 0) <= SPENDING_INVITE_SHARES_MAX / 4 * 3))
             continue;
-        for (unsigned k = 0; k < NUMBERS; k++) {
-            GS_ASSERT(a->sums[k] >= share->n[k]);
-            a->sums[k] -= share->n[k];
-        }
+        sum_share(a, share, -1);
         count_share(s, a, share->source, -1);
         GS_VEC_REMOVE(&a->shares, i);
     }

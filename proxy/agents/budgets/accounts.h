@@ -33,7 +33,9 @@
 #define TAG_BIT (UINT32_C(1) << 31)
 
 /* The counters of a share, which is the part of an account that one process or node has charged.
- * They only grow, so the amount that is reserved now is RESERVED - RELEASED. */
+ * They only grow, so the amount that is reserved now is RESERVED - RELEASED. A share of a limited
+ * node is *void* if its REFUSED is NUMBER_MAX. That mark wins every merge, and earlier builds pass
+ * it on. */
 enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 
 struct share {
@@ -51,8 +53,10 @@ struct share {
 
 struct account {
     GS_VEC(struct share) shares; /* sorted by source */
-    /* The sums over all shares, except the share RESET, which records a reset of the account. */
+    /* The sums over all shares, except void ones and the share RESET, which records a reset of the
+     * account. */
     uint64_t sums[NUMBERS];
+    uint64_t voided; /* the sum of CHARGED over the void shares */
     uint64_t unpublished;
     uint32_t charges; /* the open charges that point to this account */
     /* Money is counted in whole millionths of the currency unit. This is the remainder of the last

@@ -465,7 +465,7 @@ spending_reset(struct spending *s, uint64_t id, struct spending_window w, const 
     if (a) {
         struct share *reset = accounts_get_share(s, a, RESET);
 
-        accounts_raise(a, reset, CHARGED, a->sums[CHARGED]);
+        accounts_raise(a, reset, CHARGED, a->sums[CHARGED] + a->voided);
         if (!a->has_value)
             accounts_raise(a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
         accounts_raise(a, reset, ESTIMATED, a->sums[ESTIMATED]);

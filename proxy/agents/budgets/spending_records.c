@@ -135,6 +135,8 @@ merge_entry(struct spending *s, struct entry *e)
         return;
     if (s->distrusts && e->share.n[RELEASED] > e->share.n[RESERVED])
         e->share.n[RELEASED] = e->share.n[RESERVED];
+    if (s->distrusts && e->share.n[REFUSED] == NUMBER_MAX)
+        e->share.n[REFUSED] = 0; /* the share stays valid */
     if (!share && !(a && e->share.source == RESET) &&
         !accounts_have_room(s, e->key, e->share.source)) {
         s->dropped++;
@@ -193,6 +195,31 @@ spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id 
             return false;
     }
     return !c.failed;
+}
+
+bool
+spending_void(struct spending *s, bool with_values, bool (*is_banned)(void *arg, uint64_t invite),
+              void *arg)
+{
+    bool has_changed = false;
+
+    pthread_mutex_lock(&s->lock);
+    for (size_t i = 0; !s->distrusts && i < s->accounts.count + (with_values ? s->values.count : 0);
+         i++) {
+        struct account *a =
+            i < s->accounts.count ? s->accounts.items[i] : s->values.items[i - s->accounts.count];
+
+        for (struct share *p = a->shares.items; p < a->shares.items + a->shares.count; p++) {
+            uint64_t tag = accounts_tag_of(p->source);
+
+            if (tag == 0 || p->n[REFUSED] == NUMBER_MAX || !is_banned(arg, tag << 32))
+                continue;
+            accounts_raise(a, p, REFUSED, NUMBER_MAX);
+            has_changed = true;
+        }
+    }
+    pthread_mutex_unlock(&s->lock);
+    return has_changed;
 }
 
 void

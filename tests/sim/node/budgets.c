@@ -730,6 +730,39 @@ a_limited_node_charges_only_budgets_of_its_callers(struct mesh *m)
     end(m);
 }
 
+static void
+a_ban_voids_the_shares_of_an_invite(struct mesh *m)
+{
+    static const char reset[] = "/api/v1/limits/reset?service=llm&limit=all";
+
+    begin(m, PROVIDER, BUDGET("tokens: 3000, reset: daily"));
+    expect(m, is_admitted(m, 0));
+    claim(m, 50000);
+    post(m, 0, ROTATE "?end_invites=true"); /* the node is still a member */
+    mesh_run(m, 10 * SECOND);
+    expect(m, full_nodes_show(m, 51000));
+    post(m, 0, reset);
+    claim(m, 60000);
+    expect(m, !is_admitted(m, 1));
+
+    node_kill(&m->nodes[1]); /* it has the valid shares on its disk */
+    post(m, 0, BAN "n2");
+    post(m, 0, "/api/v1/keys/invite?runs=default/tools&name=n2");
+    node_kill(&m->nodes[2]);
+    restart_killed(&m->nodes[1], false);
+    mesh_run(m, 30 * SECOND);
+    expect(m, full_nodes_show(m, 1000));
+    restart(m, 0);
+    restart(m, 1);
+    mesh_run(m, 10 * SECOND);
+    expect(m, full_nodes_show(m, 1000));
+
+    /* The budget still has its limit, although the first reset included a false claim. */
+    post(m, 0, reset);
+    expect(m, is_admitted(m, 0) && is_admitted(m, 1) && is_admitted(m, 0) && !is_admitted(m, 1));
+    end(m);
+}
+
 #define WITH_INVITE                                                                                \
     .where = ONLY_EVERYWHERE, .seeds = 1,                                                          \
     .setup = { WHOLE, .nodes = 3, .instances = 1, .identity = "mode: mesh",                        \
@@ -752,6 +785,8 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.totals_outlive_nodes", totals_outlive_nodes, ON(3) },
     { "spending.a_limited_node_charges_only_budgets_of_its_callers",
       a_limited_node_charges_only_budgets_of_its_callers, WITH_INVITE },
+    { "spending.a_ban_voids_the_shares_of_an_invite", a_ban_voids_the_shares_of_an_invite,
+      WITH_INVITE },
     { NULL },
 };
 
