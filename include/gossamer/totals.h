@@ -39,7 +39,7 @@ struct totals {
  * the names. */
 void totals_init(struct totals *t, size_t rows_max, uint64_t seed);
 void totals_clear(struct totals *t); /* frees all memory; the table stays usable */
-/* Adds the numbers of `row` to the table's row with the same names. Sums stop at UINT64_MAX. A full
+/* Adds the numbers of `row` to the table's row with the same names. Sums stop at INT64_MAX. A full
  * table makes room by merging its smallest users into TOTALS_OTHERS, then its smallest models,
  * services and callers. So no amount is lost. */
 void totals_add(struct totals *t, const struct totals_row *row);

@@ -127,6 +127,18 @@ a_full_day_loses_users_before_calls(void **state)
 }
 
 static void
+no_sum_exceeds_a_signed_integer(void **state)
+{
+    static const uint64_t claims[] = { UINT64_C(1) << 63, UINT64_MAX, INT64_MAX, 1 };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(claims); i++) {
+        totals_add(&result, &(struct totals_row){ .n = { claims[i] } });
+        assert_int_equal(result.rows.items[0]->n[TOTAL_CALLS], INT64_MAX);
+    }
+}
+
+static void
 a_damaged_day_is_fetched_again(void **state)
 {
     struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX }, digests = blocks, differing = blocks;
@@ -156,6 +168,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_node_keeps_its_largest_users, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_full_day_loses_users_before_calls, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(no_sum_exceeds_a_signed_integer, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_damaged_day_is_fetched_again, set_up, tear_down),
     };
 

@@ -33,10 +33,11 @@ totals_clear(struct totals *t)
 
 /* ---- rows ---- */
 
+/* A limited node can report any number, but readers of JSON accept only signed 64-bit integers. */
 static uint64_t
 plus(uint64_t a, uint64_t b)
 {
-    return a + b < a ? UINT64_MAX : a + b;
+    return a + b < a || a + b > INT64_MAX ? INT64_MAX : a + b;
 }
 
 void
