@@ -12,6 +12,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -73,7 +74,7 @@ put_labels(struct json_out *j, struct gs_arena *a)
  * instance that receives requests there. If `address` is NULL, it registers the command as a caller
  * of other services. */
 static struct gs_slice
-registration_of(struct gs_arena *a, uint64_t lease, struct gs_owner self, const char *address)
+registration_of(struct gs_arena *a, const struct lease *l, const char *address)
 {
     struct gs_slice text;
     struct json_out j;
@@ -86,11 +87,12 @@ registration_of(struct gs_arena *a, uint64_t lease, struct gs_owner self, const 
     if (given.ns)
         json_kstr(&j, "namespace", given.ns);
     json_kobj(&j, "identity");
-    json_ku64(&j, "uid", self.uid);
+    json_ku64(&j, "uid", l->uid);
     json_obj_end(&j);
     json_kobj(&j, "exec");
-    json_kstr(&j, "lease", gs_arena_printf(a, "%llu", (unsigned long long)lease));
-    json_kstr(&j, "cgroup", gs_arena_printf(a, "%llu", (unsigned long long)self.cgroup));
+    json_kstr(&j, "lease", gs_arena_printf(a, "%llu", (unsigned long long)l->id));
+    json_ku64(&j, "port", l->port);
+    json_kstr(&j, "cgroup", gs_arena_printf(a, "%llu", (unsigned long long)l->cgroup));
     put_labels(&j, a);
     json_obj_end(&j);
     if (address) {
@@ -113,18 +115,21 @@ registration_of(struct gs_arena *a, uint64_t lease, struct gs_owner self, const 
     return text;
 }
 
-/* The user and the cgroup of this process, as the node will find them for the command's sockets. */
-static struct gs_owner
-find_self(struct gs_addr loopback)
+/* Sets the lease's port, and the user and the cgroup of this process as the node will find them for
+ * the command's sockets. Returns false if they are not known. */
+static bool
+find_self(struct gs_addr loopback, struct lease *l)
 {
     struct gs_owner self = GS_OWNER_NONE;
     int fd = gs_listen_tcp(&loopback, false, &(struct gs_why){ "" });
 
-    if (fd >= 0 && gs_listen_addr(fd, &loopback) == GS_E_OK)
+    /* The socket stays open as a part of the lease. Nothing accepts there, so it has no backlog. */
+    if (fd >= 0 && listen(fd, 0) == 0 && gs_listen_addr(fd, &loopback) == GS_E_OK)
         self = gs_listen_owner(&loopback, gs_listen_device(&loopback));
-    if (fd >= 0)
-        gs_fd_close(fd);
-    return self;
+    l->uid = self.uid;
+    l->cgroup = self.cgroup;
+    l->port = loopback.port;
+    return self.uid != GS_UID_NONE;
 }
 
 static gs_err
@@ -391,27 +396,25 @@ prepare(struct wrapper *w)
 {
     char secret[SECRET_BYTES], password[BASE64_TEXT(SECRET_BYTES)], address[GS_ADDR_TEXT];
     struct gs_arena *a = &w->ask->arena;
-    struct gs_owner self;
-    uint64_t lease;
+    struct lease lease = { 0 };
 
     gs_random_bytes(secret, sizeof(secret));
-    lease =
+    lease.id =
         workload_lease_of(base64_encode(gs_slice(secret, sizeof(secret)), BASE64_URL, password));
     (void)gs_addr_parse_ip(&w->address, GS_SLICE("127.0.0.1"));
-    self = find_self(w->address);
-    if (self.uid == GS_UID_NONE || !lease_hold(lease)) {
+    if (!find_self(w->address, &lease) || !lease_hold(lease.id)) {
         (void)cli_fail(CLI_REFUSED, NULL, "exec: cannot open a socket, or find its owner: %s",
                        strerror(errno));
         return false;
     }
-    w->caller = registration_of(a, lease, self, NULL);
+    w->caller = registration_of(a, &lease, NULL);
     if (!add(w, w->caller))
         return false;
     set_environment(a, tree_text_or(w->ask->root, "proxy", ":"), password);
     if (given.port == 0)
         return true;
     w->address.port = (uint16_t)given.port;
-    w->instance = registration_of(a, lease, self, gs_addr_text(&w->address, address));
+    w->instance = registration_of(a, &lease, gs_addr_text(&w->address, address));
     w->state = INSTANCE_STARTING;
     return add(w, w->instance);
 }

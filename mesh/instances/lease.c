@@ -10,13 +10,19 @@
 
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/label.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/limits/policy.h>
 
 #include "mesh/config/json.h"
 
 static bool
-read_ids(const struct tree *exec, struct lease *l)
+read_ids(const struct tree *root, const struct tree *exec, struct lease *l)
 {
+    const char *uid = tree_text(tree_find(root, "identity"), "uid");
+
+    if (!uid || !gs_slice_to_u64(gs_slice_str(uid), &l->uid) ||
+        !gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "port", "0")), &l->port))
+        return false;
     return gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "lease", "")), &l->id) && l->id != 0 &&
            gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "cgroup", "")), &l->cgroup);
 }
@@ -66,8 +72,7 @@ lease_read(struct gs_slice *text, struct gs_arena *a, struct lease *out, struct 
     bool has_labels = labels && labels->kind == TREE_MAP;
     struct lease l = { 0 };
 
-    if (exec &&
-        (!read_ids(exec, &l) || !has_labels || !tree_text(tree_find(root, "identity"), "uid")))
+    if (exec && (!read_ids(root, exec, &l) || !has_labels))
         return gs_refuse(why, GS_E_INVALID, "\"exec\" is only for the command gossamer exec");
     if (exec && read_labels(labels, a, &l, why) != GS_E_OK)
         return GS_E_INVALID;
@@ -115,6 +120,16 @@ lease_is_held(uint64_t id)
     return !is_free;
 }
 
+/* Without a free descriptor, the owner cannot be looked up, and the lease then counts as held. */
+static bool
+has_lost_port(const struct lease *l)
+{
+    struct gs_addr at = { .family = 4, .ip = { 127, 0, 0, 1 }, .port = (uint16_t)l->port };
+
+    errno = 0;
+    return l->port != 0 && gs_listen_owner(&at, gs_listen_device(&at)).uid != l->uid && errno == 0;
+}
+
 bool
 lease_has_ended(struct gs_slice text)
 {
@@ -124,7 +139,8 @@ lease_has_ended(struct gs_slice text)
     bool has_ended;
 
     gs_arena_init(&a, NULL, 0, 4096);
-    has_ended = lease_read(&text, &a, &l, &why) == GS_E_OK && l.id != 0 && !lease_is_held(l.id);
+    has_ended = lease_read(&text, &a, &l, &why) == GS_E_OK && l.id != 0 &&
+                (!lease_is_held(l.id) || has_lost_port(&l));
     gs_arena_fini(&a);
     return has_ended;
 }

@@ -3,12 +3,16 @@
  * Such a registration has one more member than the others:
  *
  *     {"name": "triage", "identity": {"uid": 1000},
- *      "exec": {"lease": 1234, "cgroup": 56, "labels": {"version": "v2"}}}
+ *      "exec": {"lease": 1234, "port": 40000, "cgroup": 56, "labels": {"version": "v2"}}}
  *
  * The lease is the hash of the command's credential. `gossamer exec` *holds* it, by binding an
  * abstract unix socket that has this number in its name. The kernel frees the name however the
  * process ends, and the node then deletes the file. Until then the file is an ordinary
- * registration, so it lasts over reloads and restarts of the node. */
+ * registration, so it lasts over reloads and restarts of the node.
+ *
+ * Any user can take that name once it is free, and the kernel does not always show who has it. So
+ * `gossamer exec` also listens on a TCP port of 127.0.0.1, whose owner the node can look up. The
+ * lease has ended unless the name is bound, and the registration's user has that port. */
 #pragma once
 
 #include <gossamer/base/arena.h>
@@ -20,6 +24,8 @@ struct lease {
      * lease. */
     uint64_t id;
     uint64_t cgroup; /* of the command; 0: not known */
+    uint64_t uid;
+    uint64_t port; /* 0: the command is of an earlier build, which has no such listener */
     struct label *labels;
     uint32_t label_count;
 };
@@ -35,5 +41,5 @@ bool lease_hold(uint64_t id) GS_MUST_CHECK;
 /* Whether a process holds the lease. Also returns true if that cannot be found out, for example
  * without a free descriptor. */
 bool lease_is_held(uint64_t id);
-/* Does the registration have a lease that nobody holds? */
+/* Does the registration have a lease that its user no longer holds? */
 bool lease_has_ended(struct gs_slice text);

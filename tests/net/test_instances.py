@@ -2,6 +2,7 @@
 import base64
 import concurrent.futures
 import contextlib
+import json
 import os
 import signal
 import socket
@@ -291,6 +292,24 @@ def test_exec_runs_a_command_as_env_does(mesh):
     assert "job.service" in run("job", "true", code=125)[1]
     assert run("a", "printenv", "HTTPS_PROXY", "NO_PROXY", HTTPS_PROXY="http://corporate:3128", no_proxy="*, .corp",
                NO_PROXY="localhost")[0].split() == ["http://corporate:3128", ".corp,localhost,127.0.0.1"]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_another_user_cannot_keep_the_registration_of_exec(mesh):
+    n = mesh.node()
+    with command(n, "triage") as p:
+        file, = (n.state / "registered").iterdir()
+        lease = json.loads(file.read_text())["exec"]
+        n.stop()
+        p.kill()
+        assert p.stdout.read() == ""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as name, socket.socket() as port:
+        os.fchown(port.fileno(), 65534, 65534)
+        name.bind(f"\0gossamer-exec-{lease['lease']}")
+        port.bind(("127.0.0.1", lease.get("port", 0)))
+        port.listen()
+        n.start()
+        wait_for("the end of the registration", lambda: not file.exists())
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
