@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/spending.h>
+#include <gossamer/limits/spending.h>
 
 #include "mesh/history/tally.h"
 
@@ -65,6 +66,21 @@ block_of(struct block_id id, const struct totals *t, size_t users, struct gs_buf
     }
     totals_clear(&copy);
     return (struct block){ id, sums[TOTAL_CALLS], gs_buf_slice(rows) };
+}
+
+void
+block_fold(struct block *b, unsigned step, uint64_t seed, struct gs_buf *rows)
+{
+    static const size_t kept[BLOCK_FOLDS] = { SIZE_MAX, 256, 16, 0 };
+    struct totals t;
+
+    totals_init(&t, COST_ROWS_MAX, seed);
+    block_add_rows(b, &t);
+    totals_fold(&t, BY_MODEL, kept[step]);
+    totals_fold(&t, BY_SERVICE, kept[step]);
+    gs_buf_clear(rows);
+    b->rows = block_of(b->id, &t, 0, rows).rows;
+    totals_clear(&t);
 }
 
 void

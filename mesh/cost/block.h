@@ -39,6 +39,11 @@ int block_compare_ids(const struct block_id *a, const struct block_id *b); /* by
  * other users are added together. The result points into `rows`, which must be initialised. */
 struct block block_of(struct block_id id, const struct totals *t, size_t users,
                       struct gs_buf *rows);
+#define BLOCK_FOLDS 4
+/* Makes a block smaller, and keeps the sums of each caller. Step 0 joins its users. The further
+ * steps, up to BLOCK_FOLDS - 1, also join more and more of its models and services, whose names a
+ * caller can invent. The new rows replace the content of `rows`, into which b may point. */
+void block_fold(struct block *b, unsigned step, uint64_t seed, struct gs_buf *rows);
 void block_put(const struct block *b, struct gs_buf *out);
 /* These consume the beginning of *rest. False: it is empty or malformed. */
 bool block_next(struct gs_slice *rest, struct block *out) GS_MUST_CHECK;

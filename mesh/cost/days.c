@@ -87,40 +87,32 @@ digest_of(const struct blocks *all)
 
 /* ---- the limits of a day ---- */
 
-static void
-remove_users(const struct days *d, struct block *b, struct gs_arena *arena)
-{
-    struct totals t;
-    struct gs_buf rows;
-
-    totals_init(&t, COST_ROWS_MAX, d->seed);
-    gs_buf_init(&rows, BLOCKS_BYTES_MAX);
-    block_add_rows(b, &t);
-    b->rows = gs_arena_copy(arena, block_of(b->id, &t, 0, &rows).rows);
-    gs_buf_fini(&rows);
-    totals_clear(&t);
-}
-
-/* Makes the blocks from `first` up to `end` fit into bytes_max. It first drops the breakdown by
- * user from one block after another, which leaves all totals correct. If that is not enough, it
- * marks the last blocks for removal by setting their `calls` to 0, and returns false. */
+/* Makes the blocks from `first` up to `end` fit into bytes_max. It folds those that exceed their
+ * even share of the room, step by step, which leaves the totals of all callers correct. If all that
+ * is not enough, this function marks the last blocks for removal by setting their `calls` to 0, and
+ * returns false. */
 static bool
 limit(const struct days *d, struct block *first, struct block *end, size_t bytes_max,
       struct gs_arena *arena)
 {
+    struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
     size_t bytes = 0;
     bool fits = true;
 
     for (const struct block *b = first; b < end; b++)
         bytes += b->calls > 0 ? HEADER_BYTES + b->rows.len : 0;
-    for (struct block *b = first; b < end && bytes > bytes_max; b++) {
-        if (b->calls == 0)
-            continue;
-        GS_ASSERT(bytes >= b->rows.len);
-        bytes -= b->rows.len;
-        remove_users(d, b, arena);
-        bytes += b->rows.len;
+    for (unsigned step = 0; step < BLOCK_FOLDS; step++) {
+        for (struct block *b = first; b < end && bytes > bytes_max; b++) {
+            if (b->calls == 0 || HEADER_BYTES + b->rows.len <= bytes_max / (size_t)(end - first))
+                continue;
+            GS_ASSERT(bytes >= b->rows.len);
+            bytes -= b->rows.len;
+            block_fold(b, step, d->seed, &rows);
+            b->rows = gs_arena_copy(arena, b->rows);
+            bytes += b->rows.len;
+        }
     }
+    gs_buf_fini(&rows);
     for (struct block *b = end; bytes > bytes_max; fits = false) {
         GS_ASSERT(b > first); /* `bytes` reaches 0 before the blocks run out */
         b--;

@@ -129,12 +129,11 @@ put_totals(struct block_id id, const struct totals *t, size_t users, struct gs_b
 
     gs_buf_init(&rows, BLOCKS_BYTES_MAX);
     b = block_of(id, t, users, &rows);
-    if (id.invite != 0 && users == COST_USERS_MAX && rows.len > COST_INVITE_BYTES) {
-        /* Full nodes would refuse so large a block, so build it again without the breakdown by
-         * user. */
-        gs_buf_clear(&rows);
-        b = block_of(id, t, 0, &rows);
-    }
+    /* Full nodes would refuse a larger block from a limited node. */
+    for (unsigned step = 0; id.invite != 0 && users == COST_USERS_MAX &&
+                            rows.len > COST_INVITE_BYTES && step < BLOCK_FOLDS;
+         step++)
+        block_fold(&b, step, t->index.seed, &rows);
     if (b.calls > 0)
         block_put(&b, out);
     gs_buf_fini(&rows);

@@ -122,8 +122,24 @@ a_full_day_loses_users_before_calls(void **state)
     assert_string_equal(result.rows.items[0]->names[BY_USER].ptr, TOTALS_OTHERS);
     for (uint64_t node = 0; node < 200; node++)
         put_node((struct block_id){ TODAY, 1 + node % 8, node }, BY_MODEL, 100, &blocks);
-    assert_in_range(calls_after(&blocks, "limited", TODAY), 5000, 7000);
+    assert_int_equal(calls_after(&blocks, "limited", 0), 20000);
+    for (uint64_t node = 0; node < 200; node++) /* callers are never joined */
+        put_node((struct block_id){ TODAY, 9 + node % 8, node }, BY_CALLER, 100, &blocks);
+    assert_in_range(calls_after(&blocks, "", TODAY), 45000, 47000);
     assert_int_equal(calls_after(&blocks, "full", 0), 20000);
+}
+
+static void
+invented_models_erase_no_money(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+
+    (void)state;
+    put_node((struct block_id){ TODAY, 0, 1 }, BY_USER, 5, &blocks);
+    for (uint64_t node = 2; node < 4; node++)
+        put_node((struct block_id){ TODAY, 0, node }, BY_MODEL, 8000, &blocks);
+    assert_int_equal(calls_after(&blocks, "full", 0), 16005);
+    assert_int_equal(result.rows.count, 1 + 5); /* the small block still has its users */
 }
 
 static void
@@ -168,6 +184,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_node_keeps_its_largest_users, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_full_day_loses_users_before_calls, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(invented_models_erase_no_money, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_sum_exceeds_a_signed_integer, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_damaged_day_is_fetched_again, set_up, tear_down),
     };
