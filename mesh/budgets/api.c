@@ -486,8 +486,7 @@ put_findings(struct check_lines *lines, const struct node *n)
             "budgets have too many callers and restarts, so some usage is pooled or not counted");
     if (now.pooled_values > b->swept.pooled_values)
         check_put(lines, GROUP, "budget-values", CHECK_WARNING, "use a shorter window",
-                  "a budget has more than %d values on this node, so new ones share one account",
-                  SPENDING_VALUES_MAX);
+                  "a budget has too many values on this node, so new ones share one account");
     if (now.accounts > 0 && b->clock.is_compared && llabs(error_ms) > CLOCK_ERROR_MAX_MS)
         check_put(lines, GROUP, "budget-clock", CHECK_WARNING, "timedatectl",
                   "this node's clock is %" PRId64 " s %s; its budgets use the time of other nodes",

@@ -440,6 +440,37 @@ values_are_limited_and_only_the_largest_are_sent(void **state)
     spending_free(restarted);
 }
 
+/* Returns how many of these new users of the caller have got an account. */
+static uint64_t
+add_users(struct spending *s, const char *caller, unsigned count)
+{
+    uint64_t pooled = spending_counters(s).pooled_values;
+
+    for (unsigned user = 0; user < count; user++) {
+        struct spending_value value;
+        struct spending_charge *c;
+
+        (void)snprintf(value.text, sizeof(value.text), "%06u", user);
+        (void)spending_take(s, &(struct spending_request){ budgets, 1, caller, .values = &value },
+                            &c);
+        settle(c, 0);
+    }
+    return count - (spending_counters(s).pooled_values - pooled);
+}
+
+static void
+callers_that_invent_values_leave_room_for_others(void **state)
+{
+    struct spending *s = spending_new(1);
+
+    (void)state;
+    for (char caller[] = "a"; caller[0] <= 'c'; caller[0]++)
+        assert_int_equal(add_users(s, caller, SPENDING_VALUES_MAX + 1), SPENDING_VALUES_MAX);
+    assert_int_equal(add_users(s, "d", SPENDING_VALUES_MAX), SPENDING_VALUES_MAX / 2);
+    assert_int_equal(add_users(s, "honest", 100), 100);
+    spending_free(s);
+}
+
 static void
 old_values_of_other_nodes_give_way(void **state)
 {
@@ -501,6 +532,7 @@ main(void)
         cmocka_unit_test(values_are_limited_and_only_the_largest_are_sent),
         cmocka_unit_test(old_values_of_other_nodes_give_way),
         cmocka_unit_test(a_void_share_counts_only_for_a_distrustful_node),
+        cmocka_unit_test(callers_that_invent_values_leave_room_for_others),
         cmocka_unit_test(a_value_is_safe_to_show),
         cmocka_unit_test(a_reservation_is_replaced),
         cmocka_unit_test(a_reset_gives_no_credit),

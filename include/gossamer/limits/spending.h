@@ -37,7 +37,8 @@
 #define SPENDING_SHARES_MAX 65536
 #define SPENDING_INVITE_SHARES_MAX 4096 /* how many shares the nodes of one invite may have */
 /* A budget can have an account for each value of a header, such as a user's id. This is how many of
- * those one budget may have on one node; further values share one account. */
+ * those one budget may have on one node, or with per.caller each of its callers. Further values
+ * share one account. */
 #define SPENDING_VALUES_MAX 65536
 /* Accounts of header values on one node, for all budgets together. Each takes about 250 bytes. */
 #define SPENDING_ALL_VALUES_MAX 262144

@@ -41,17 +41,19 @@ accounts_own_source(const struct spending *s, struct gs_slice key)
 /* Adds `by` to the size of the group that has the share with this key and source. Returns the
  * group's new size, or 0 if the share is in no group. Groups exist to limit the number of shares
  * (see accounts.h for the terms). This node's shares in the accounts of header values form one
- * group for each budget. The limited nodes that joined with one invite have two groups, one for
- * accounts of callers and one for accounts of values, so that values cannot displace callers. */
+ * group for each budget and caller. The limited nodes that joined with one invite have two groups,
+ * one for accounts of callers and one for accounts of values, so that values cannot displace
+ * callers. */
 static uint32_t
 count_in_group(struct spending *s, struct gs_slice key, uint64_t source, int by)
 {
     uint64_t id = accounts_tag_of(source);
+    size_t owner_len = PREFIX_BYTES + gs_slice_before(gs_slice_from(key, PREFIX_BYTES), '=').len;
     uint32_t count;
     size_t at;
 
     if (accounts_key_has_value(key))
-        id = source == s->node_source ? gs_hash(key.ptr, PREFIX_BYTES, 0) : id << 32;
+        id = source == s->node_source ? gs_hash(key.ptr, owner_len, 0) : id << 32;
     if (id == 0)
         return 0;
     at = GS_VEC_LOWER_BOUND(&s->groups, g, g->id < id);
@@ -90,8 +92,9 @@ accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source)
     if (!accounts_key_has_value(key))
         return in_group < SPENDING_INVITE_SHARES_MAX && s->shares < SPENDING_SHARES_MAX &&
                (s->accounts.count < SPENDING_ACCOUNTS_MAX || accounts_find(s, key));
+    /* A caller can invent values, so a group takes at most half of the room that it finds. */
     if (source == s->node_source)
-        return in_group < SPENDING_VALUES_MAX && s->own_values < SPENDING_ALL_VALUES_MAX;
+        return in_group < SPENDING_VALUES_MAX && s->own_values + in_group < SPENDING_ALL_VALUES_MAX;
     return in_group < SPENDING_INVITE_SHARES_MAX && s->foreign_values < SPENDING_SHARES_MAX;
 }
 
