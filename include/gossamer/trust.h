@@ -150,8 +150,8 @@ bool trust_is_node(const struct trust *t, const struct trust_peer *p);
 bool trust_is_full(const struct trust *t, const struct trust_peer *p);
 /* Is the peer a node of another site or cluster? The invite decides that for a limited node, and
  * gossip for a full one. A full node that gossip has not reported yet counts as near, so that its
- * first calls do not fail. With TRUST_ISSUED, a peer that has not proven the id of a member counts
- * as far if any member is. */
+ * first calls do not fail, but one with unreadable metadata is far. With TRUST_ISSUED, a peer that
+ * has not proven the id of a member counts as far if any member is. */
 bool trust_is_far(const struct trust *t, const struct trust_peer *p);
 /* Returns the member that the peer has proven to be, or NULL. With TRUST_ISSUED, several machines
  * can have one SPIFFE ID, so the peer's proof of its node key decides. If the peer has sent no

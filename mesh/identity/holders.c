@@ -333,6 +333,10 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     if (has_meta)
         read_meta(k, h, &meta);
     h->member.place = codec_place(has_meta ? &meta : NULL, &n->terms);
+    /* A node that has published nothing yet counts as near. One whose metadata we cannot read may
+     * be in any site, so it gets a name that no site has. */
+    if (!h->member.place.site[0] && n->meta.len > 0)
+        h->member.place = site_place_of(GS_SLICE("?"), 0);
     gs_arena_fini(&arena);
     note_removal(k, h, n->state);
     update_listing(k, h);

@@ -144,6 +144,24 @@ a_retired_key_never_returns(void **state)
     assert_false(handout(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
 }
 
+static void
+a_member_with_unreadable_metadata_is_far(void **state)
+{
+    struct gossip_node n = { .id = nodes[FRIEND].id, .state = GOSSIP_ALIVE };
+    struct trust *t = trust_new(1);
+
+    (void)state;
+    t->place = site_place_of(GS_SLICE(""), 0);
+    for (int is_damaged = 0; is_damaged < 2; is_damaged++) {
+        n.meta = is_damaged ? GS_SLICE("\xc1") : GS_SLICE_NONE;
+        holders_on_node(&chain, &n);
+        t->items[0] = holders_find(&chain, &n.id)->member;
+        assert_int_equal(trust_is_far(t, &(struct trust_peer){ TRUST_MESH, .node = n.id }),
+                         is_damaged);
+    }
+    trust_unref(t);
+}
+
 /* ---- concurrent bans of invites ---- */
 
 static struct invite_entry
@@ -419,6 +437,7 @@ main(void)
         TEST(a_member_cannot_prepare_for_its_ban),
         TEST(a_ban_wins_against_a_rotation_that_does_not_list_its_writer),
         TEST(a_retired_key_never_returns),
+        TEST(a_member_with_unreadable_metadata_is_far),
         TEST(a_ban_holds_for_machines_that_its_writer_has_not_seen),
         TEST(a_member_that_a_plain_rotation_does_not_list_gets_no_key_here),
         TEST(the_key_in_the_file_stays_retired_when_the_list_is_full),
