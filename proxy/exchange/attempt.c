@@ -560,7 +560,7 @@ retry(struct exchange *x, const struct failure *why)
             x->affinity.session = 0;
         if (x->failover)
             failover_on_retry(x, r);
-        failed = details_on_retry(x, r);
+        failed = retries_record(x, r);
         exchange_charge(x);
         if (x->trace)
             trace_on_retry(x, &failed);

@@ -420,6 +420,8 @@ enum request_progress retries_progress(const struct exchange *x, enum reason r);
  * the request. But if the endpoint has sent an interim (1xx) response, it has read the request, so
  * such a reason is replaced with REASON_UPSTREAM_RESET. */
 enum reason retries_credible_reason(const struct exchange *x, enum reason r);
+/* Adds the attempt that is about to be retried to x->retries, for the log, and returns it. */
+struct access_try retries_record(struct exchange *x, enum reason r);
 void retries_end(struct exchange *x); /* stops counting the exchange as a retry in flight */
 /* Is there an endpoint that was not tried yet? */
 bool retries_have_endpoint(const struct exchange *x);
@@ -454,7 +456,8 @@ void result_read_score(struct exchange *x, const struct head *h);
 void result_count(struct exchange *x); /* counts the exchange when it has ended */
 /* Sets x->cell, the request's counters, although no endpoint may have been chosen. */
 void result_use_cell(struct exchange *x);
-void result_begin(struct exchange *x); /* call it when the attempt's endpoint is chosen */
+void result_ignore(struct exchange *x); /* neither counters nor `gossamer why` show the request */
+void result_begin(struct exchange *x);  /* call it when the attempt's endpoint is chosen */
 /* Records the endpoint's final response headers. `hidden` is a failure that the status alone does
  * not show, such as a refused key or an account without credit, or else REASON_NONE. */
 void result_response(struct exchange *x, unsigned status, enum reason hidden);

@@ -439,6 +439,17 @@ result_use_cell(struct exchange *x)
 }
 
 void
+result_ignore(struct exchange *x)
+{
+    if (x->cell)
+        stat_active(x->cell, -1);
+    stat_table_use(x->worker->stats, x->stat, -1);
+    x->cell = NULL;
+    x->stat = NO_ID;
+    x->result.is_expected = true;
+}
+
+void
 result_count(struct exchange *x)
 {
     struct worker *w = x->worker;

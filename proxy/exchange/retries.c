@@ -7,6 +7,7 @@
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/request.h"
 #include "proxy/route/rate.h"
+#include "proxy/telemetry/details.h"
 
 /* Returns the exchange's subset in the newest snapshot, and sets *service. Returns NULL if the
  * exchange should keep the subset that it has. A retry changes to another subset in one case only:
@@ -169,6 +170,23 @@ retries_may_resend(const struct exchange *x)
 {
     return x->retries.resent == 0 ||
            (x->retries.resent + x->retries.attempts < ATTEMPTS_MAX && !retries_have_endpoint(x));
+}
+
+struct access_try
+retries_record(struct exchange *x, enum reason r)
+{
+    struct access_try t = details_retried_try(x, r), **end = &x->retries.tries;
+
+    if (x->retries.tries_ended++ < ACCESS_TRIES_MAX) {
+        while (*end)
+            end = &(*end)->next;
+        *end = memcpy(gs_arena_alloc(&x->arena, sizeof(t)), &t, sizeof(t));
+        (*end)->to = memcpy(gs_arena_alloc(&x->arena, sizeof(x->to)), &x->to, sizeof(x->to));
+    }
+    if (!x->retries.first_failure)
+        x->retries.first_failure = details_of_failure(x, r);
+    x->result.details = NULL;
+    return t;
 }
 
 void

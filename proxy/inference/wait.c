@@ -19,13 +19,8 @@
 static struct step_result
 hand_back(struct exchange *x, const char *details)
 {
-    if (x->cell)
-        stat_active(x->cell, -1);
-    stat_table_use(x->worker->stats, x->stat, -1);
-    x->cell = NULL;
-    x->stat = NO_ID;
+    result_ignore(x);
     x->trace = NULL;
-    x->result.is_expected = true;
     return step_refuse(REASON_SLOT_TAKEN, details);
 }
 

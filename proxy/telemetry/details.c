@@ -209,40 +209,30 @@ details_last_try(const struct exchange *x, struct access_try *out)
     return true;
 }
 
-static void
-keep_try(struct exchange *x, const struct access_try *t)
-{
-    struct access_try **end = &x->retries.tries;
-
-    while (*end)
-        end = &(*end)->next;
-    *end = memcpy(gs_arena_alloc(&x->arena, sizeof(*t)), t, sizeof(*t));
-    (*end)->to = memcpy(gs_arena_alloc(&x->arena, sizeof(x->to)), &x->to, sizeof(x->to));
-}
-
 struct access_try
-details_on_retry(struct exchange *x, enum reason r)
+details_retried_try(struct exchange *x, enum reason r)
 {
     /* With REASON_NONE, the response's status has caused the retry. Any details then describe a
      * gRPC status, and are not from another node. */
     bool is_status = r == REASON_NONE;
     struct access_try t =
         current_try(x, is_status ? x->attempt.grpc : r, is_status ? NULL : x->result.details);
-    char addr[GS_ADDR_TEXT];
 
     if (!is_status && !x->result.details)
         t.text = details_of_reason(x, r);
-    if (x->retries.tries_ended++ < ACCESS_TRIES_MAX)
-        keep_try(x, &t);
-    if (!x->retries.first_failure)
-        x->retries.first_failure = x->result.details;
-    x->result.details = NULL;
-    if (x->retries.first_failure)
-        return t;
-    x->retries.first_failure =
-        gs_arena_printf(&x->arena, "%s, endpoint %s",
-                        r == REASON_NONE ? gs_arena_printf(&x->arena, "status %u", x->result.status)
-                                         : details_of_reason(x, r),
-                        access_target_text(&x->to, addr));
     return t;
+}
+
+const char *
+details_of_failure(struct exchange *x, enum reason r)
+{
+    char addr[GS_ADDR_TEXT];
+
+    if (x->result.details)
+        return x->result.details;
+    return gs_arena_printf(&x->arena, "%s, endpoint %s",
+                           r == REASON_NONE
+                               ? gs_arena_printf(&x->arena, "status %u", x->result.status)
+                               : details_of_reason(x, r),
+                           access_target_text(&x->to, addr));
 }

@@ -13,11 +13,12 @@ const char *details_of_subset(struct exchange *x);
 /* Reads an error response that another node has made. It sets x->attempt.node_reason, and sets
  * x->result.details to a response flag, a blank and a text, or to NULL if the response has none. */
 void details_from_node(struct exchange *x, const struct head *response);
-/* Records the current attempt, which is about to be retried, and returns it. r is REASON_NONE if
- * the status of its response has caused the retry. */
-struct access_try details_on_retry(struct exchange *x, enum reason r);
+/* These two describe the current attempt, which is about to be retried. r is REASON_NONE if the
+ * status of its response has caused the retry. */
+struct access_try details_retried_try(struct exchange *x, enum reason r);
+const char *details_of_failure(struct exchange *x, enum reason r);
 /* Once the exchange has ended, describes its last attempt in *out. Returns false if there was no
- * attempt, or if the last one was already recorded by details_on_retry() and no further attempt
+ * attempt, or if the last one was already recorded by retries_record() and no further attempt
  * began. */
 bool details_last_try(const struct exchange *x, struct access_try *out);
 /* Like details_of_reason(), and names the host. */
