@@ -215,7 +215,7 @@ print_trace(struct gs_arena *a, const struct tree *requests, const char *trace)
 /* Beside requests, the list has notes of the nodes, which have no time. This prints them, and
  * removes them from the list. */
 static void
-take_notes(struct tree *list)
+take_notes(struct tree *list, bool has_service)
 {
     size_t kept = 0;
 
@@ -227,10 +227,10 @@ take_notes(struct tree *list)
                 stderr, "node %s: worker %s has not responded, so its open requests are missing\n",
                 tree_text_or(r, "at", "?"), tree_text(r, "silent_worker"));
         else if (tree_text(r, "left_out"))
-            (void)fprintf(stderr,
-                          "node %s has left out %s newer %s; choose a service with --service\n",
+            (void)fprintf(stderr, "node %s has left out %s newer %s%s\n",
                           tree_text_or(r, "at", "?"), tree_text(r, "left_out"),
-                          tree_text(r, "only_listens") ? "streams that only listen" : "requests");
+                          tree_text(r, "only_listens") ? "streams that only listen" : "requests",
+                          has_service ? "" : "; choose a service with --service");
         else
             list->items[kept++] = list->items[i];
     }
@@ -251,17 +251,25 @@ add_open_row(struct cli_table *t, const struct tree *r, const struct gs_map *hel
     struct gs_arena *a = &t->arena;
     const struct tree *inbound = gs_map_find(held, hop_key(a, r));
     const struct tree *waiting = inbound && tree_is(r, "step", "SEND") ? inbound : r;
+    const char *cells[] = {
+        span_text(a, tree_number(r, "ms")),
+        causes_short_name(a, tree_text_or(r, "caller", "-")),
+        gs_arena_printf(a, "%s%s", causes_service_of(a, r),
+                        tree_text(r, "mirror") ? " (mirror)" : ""),
+        tree_text_or(r, "endpoint", "-"),
+        causes_short_id(a, tree_text_or(r, "id", "-")),
+        gs_arena_printf(a, "%s (%s)", tree_text_or(waiting, "waits_for", "?"),
+                        span_text(a, tree_number(waiting, "waited_ms"))),
+        tree_text_or(waiting, "due_to", "?"),
+        tree_text_or(r, "at", "?"),
+        tree_text_or(r, "node", "-"),
+        tree_is(r, "method", "CONNECT")
+            ? "TCP"
+            : gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"),
+                              tree_text_or(r, "tool", tree_text_or(r, "path", ""))),
+    };
 
-    cli_table_row(t, (const char *[]){
-                         span_text(a, tree_number(r, "ms")),
-                         causes_short_name(a, tree_text_or(r, "caller", "-")),
-                         causes_service_of(a, r), tree_text_or(r, "endpoint", "-"),
-                         causes_short_id(a, tree_text_or(r, "id", "-")),
-                         gs_arena_printf(a, "%s (%s)", tree_text_or(waiting, "waits_for", "?"),
-                                         span_text(a, tree_number(waiting, "waited_ms"))),
-                         tree_text_or(waiting, "due_to", "?"), tree_text_or(r, "at", "?"),
-                         gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"),
-                                         tree_text_or(r, "tool", tree_text_or(r, "path", ""))) });
+    cli_table_row(t, cells);
 }
 
 /* The list is sorted by time already. Streams that only listen are the oldest of all, and the least
@@ -269,8 +277,10 @@ add_open_row(struct cli_table *t, const struct tree *r, const struct gs_map *hel
 static void
 print_open(struct gs_arena *a, const struct tree *list, bool is_wide)
 {
-    static const char *const headers[] = { "AGE",       "CALLER", "SERVICE", "ENDPOINT", "ID",
-                                           "WAITS FOR", "DUE TO", "AT",      "REQUEST" };
+    static const char *const headers[] = {
+        "AGE",       "CALLER", "SERVICE",   "ENDPOINT", "ID",
+        "WAITS FOR", "DUE TO", "FROM NODE", "TO NODE",  "REQUEST"
+    };
     struct calls c = calls_of(a, list, NULL);
     size_t listeners = 0;
     struct cli_table t;
@@ -283,7 +293,7 @@ print_open(struct gs_arena *a, const struct tree *list, bool is_wide)
         if (tree_is(r, "direction", "inbound") && !tree_is(r, "step", "SEND"))
             (void)gs_map_put(&held, hop_key(a, r), r);
     }
-    cli_table_init(&t, headers, GS_COUNT(headers) - (is_wide ? 0 : 3));
+    cli_table_init(&t, headers, GS_COUNT(headers) - (is_wide ? 0 : 4));
     for (size_t i = 0; i < c.count; i++) {
         if (!tree_text(c.items[i], "only_listens"))
             add_open_row(&t, c.items[i], &held);
@@ -324,13 +334,15 @@ print_hint(struct gs_arena *a, const struct tree *r)
 }
 
 static void
-print_try(const struct tree *t)
+print_try(const struct tree *t, bool is_running)
 {
     const char *version = tree_text(t, "version"), *node = tree_text(t, "node");
 
     cli_printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", tree_number(t, "start_ms"),
                tree_text_or(t, "endpoint", "?"), version ? " version " : "", version ? version : "",
                node ? " on node " : "", node ? node : "", tree_number(t, "duration_ms"));
+    if (is_running)
+        cli_printf(" still running%s", tree_number(t, "status") > 0 ? "," : "");
     if (tree_number(t, "status") > 0)
         cli_printf(" status %s", tree_text(t, "status"));
     if (!tree_is(t, "flag", "-"))
@@ -352,11 +364,13 @@ print_request(struct ask *a, const struct tree *r)
                has_flag ? " " : "", has_flag ? tree_text(r, "flag") : "");
     cli_printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (is_open)
-        cli_printf("    still open: it has waited %s for %s\n",
+        cli_printf("    %s %s is still open: it has waited %s for %s\n",
+                   tree_text(r, "mirror") ? "a mirror's copy of" : "request",
+                   causes_short_id(&a->arena, tree_text_or(r, "id", "-")),
                    span_text(&a->arena, tree_number(r, "waited_ms")), tree_text(r, "waits_for"));
     if (tree_text(r, "tool"))
         cli_printf("    MCP tool: %s\n", tree_text(r, "tool"));
-    if (tree_text(r, "queued_ms"))
+    if (tree_text(r, "queued_ms") && !tree_is(r, "wait", "slot"))
         cli_printf("    waited %.1f ms for a slot of the instance\n", tree_number(r, "queued_ms"));
     if (tree_text(r, "cached_percent"))
         cli_printf("    the instance had seen %.0f%% of the prompt before\n",
@@ -373,7 +387,8 @@ print_request(struct ask *a, const struct tree *r)
                    tree_text_or(r, "attempts", "?"), endpoint, tree_text_or(r, "service", "?"),
                    tree_text_or(r, "node", "?"));
     for (size_t i = 0; i < tree_list(r, "tries")->count; i++)
-        print_try(tree_list(r, "tries")->items[i]);
+        print_try(tree_list(r, "tries")->items[i],
+                  is_open && i + 1 == tree_list(r, "tries")->count && !tree_is(r, "wait", "pause"));
     cli_printf("    %s %.1f ms%s%s%s%s\n", is_open ? "open for" : "took", tree_number(r, "ms"),
                tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
                tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
@@ -503,7 +518,7 @@ run(struct invocation *in)
     list = tree_list(a->root, "why");
     list_print_missing(a->root);
     if (list->count > 0)
-        take_notes(tree_find(a->root, "why"));
+        take_notes(tree_find(a->root, "why"), given.service);
     period = is_recent ? "the last 5 minutes" : has_period ? "this period" : "the last day";
     if (list->count == 0 && id && !given.open)
         return cli_fail(CLI_REFUSED,

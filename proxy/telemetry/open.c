@@ -31,7 +31,15 @@ struct proxy_open {
 
 /* Each of these has a limit of its own. Otherwise a thousand clients that have listened for hours
  * would fill the list, and hide the one call that has hung for a minute. */
-enum open_kind { KIND_UNANSWERED, KIND_RESPONDING, KIND_LISTENING, KINDS };
+enum open_kind {
+    KIND_UNANSWERED,
+    KIND_RESPONDING,
+    /* It asks for a stream of events, and has no response yet. It may hang, but some servers send
+     * the headers of such a stream only with its first event. */
+    KIND_OPENING,
+    KIND_LISTENING,
+    KINDS
+};
 
 static void
 part_free(struct open_part *part)
@@ -42,6 +50,15 @@ part_free(struct open_part *part)
 
 /* ---- what a request waits for ---- */
 
+/* A stream that is resumed with Last-Event-ID may still owe the result of a call. */
+static bool
+only_listens(const struct exchange *x)
+{
+    return call_only_listens(x) ||
+           (x->result.is_event_stream && gs_slice_eq(x->head.method, GS_SLICE("GET")) &&
+            !head_find(&x->head, GS_SLICE("last-event-id")));
+}
+
 static enum wait
 wait_of(const struct exchange *x)
 {
@@ -49,11 +66,13 @@ wait_of(const struct exchange *x)
 
     if (x->wait != WAIT_NONE)
         return x->wait;
-    if (is_responding && !x->response_ended && side_room(x->downstream) == 0)
+    if (is_responding && !x->response_ended &&
+        (x->time.blocked_since_ms > 0 || side_room(x->downstream) == 0))
         return WAIT_CALLER_READ;
     if (x->tunnel || x->result.status == 101)
-        return WAIT_BYTES;
-    if (access_only_listens(&x->head) || call_only_listens(x))
+        return x->attempt.upstream && side_room(x->attempt.upstream) == 0 ? WAIT_ENDPOINT_READ
+                                                                          : WAIT_BYTES;
+    if (only_listens(x))
         return WAIT_EVENTS;
     if (is_responding && !x->response_ended)
         return WAIT_RESPONSE_BODY;
@@ -112,6 +131,8 @@ write_request(struct open_part *part, const struct exchange *x, const struct acc
     json_kstr(&j, "waits_for", wait->text);
     json_kstr(&j, "due_to", causes[wait->due_to]);
     json_ku64(&j, "waited_ms", waited_us(x) / 1000);
+    if (x->route.is_mirror)
+        json_kbool(&j, "mirror", true);
     if (wait->due_to == DUE_TO_NOBODY)
         json_kbool(&j, "only_listens", true);
     json_obj_end(&j);
@@ -122,7 +143,17 @@ kind_of(const struct exchange *x)
 {
     if (hold_waits[wait_of(x)].due_to == DUE_TO_NOBODY)
         return KIND_LISTENING;
-    return x->result.status == 0 ? KIND_UNANSWERED : KIND_RESPONDING;
+    if (x->result.status != 0)
+        return KIND_RESPONDING;
+    return access_only_listens(&x->head) ? KIND_OPENING : KIND_UNANSWERED;
+}
+
+/* Kubelet's probes are in no log either. And a TCP connection has another id on each node, so an
+ * operator could not see that two rows are one connection. Only its caller's node lists it. */
+static bool
+is_listed(const struct exchange *x)
+{
+    return !x->route.to_own_pod && !(x->tunnel && x->route.inbound && x->route.source.node);
 }
 
 static void
@@ -136,12 +167,12 @@ write_list(struct worker *w, struct open_part *part)
         const struct exchange *x = GS_LIST_ENTRY(n, struct exchange, open);
         enum open_kind kind = kind_of(x);
 
-        if (x->route.to_own_pod) /* kubelet's probes are in no log either */
+        if (!is_listed(x))
             continue;
         access_log_view(w->access, x, &view);
         if (!tap_matches(&part->filter, &view.entry))
             continue;
-        if (counts[kind]++ < (kind == KIND_LISTENING ? OPEN_LISTENERS_MAX : OPEN_REQUESTS_MAX))
+        if (counts[kind]++ < (kind >= KIND_OPENING ? OPEN_LISTENERS_MAX : OPEN_REQUESTS_MAX))
             write_request(part, x, &view.entry);
         else
             left_out[kind]++;
@@ -151,7 +182,7 @@ write_list(struct worker *w, struct open_part *part)
             continue;
         begin_item(part, &j);
         json_ku64(&j, "left_out", left_out[kind]);
-        if (kind == KIND_LISTENING)
+        if (kind >= KIND_OPENING)
             json_kbool(&j, "only_listens", true);
         json_obj_end(&j);
     }

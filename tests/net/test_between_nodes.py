@@ -14,6 +14,7 @@ import pytest
 from lib.gossamer import manifest, route, routes, service, subsets
 from lib.http1 import Client, Cut, request
 from lib.issuer import Issuer, secure
+from lib.tcp import Echo
 from lib.wait import wait_for
 
 RULE = subsets("tools", "v1", "v2")
@@ -103,18 +104,21 @@ def test_any_node_knows_why_a_request_was_slow(clean, nodes):
 
 
 def test_any_node_shows_what_an_open_request_waits_for(mesh):
-    app = mesh.app("v1")
-    n1, n2 = mesh.node([service("tools", v1=app)]), mesh.node()
+    app, db = mesh.app("v1"), Echo()
+    n1 = mesh.node([service("tools", v1=app), {"name": "db", "port": 5432, "protocol": "tcp", "instances": [{"address": db.address}]}])
+    n2 = mesh.node()
     mesh.wait_endpoints("tools", {app.address: "healthy"})
+    mesh.wait_endpoints("db", {db.address: "healthy"})
     assert n1.cli("why", "--open")[0] == "no request is open\n"
     with n2.client() as listening, n2.client() as hanging:
-        listening.send(request(target="/hold", fields=[("Accept", "text/event-stream")]))
-        wait_for("the stream", lambda: app.requests)
+        listening.send(request("CONNECT", "db:5432", "db:5432") + b"hello")
+        wait_for("the connection", lambda: "bytes on an open connection" in n1.cli("why", "--open")[0])
         hanging.send(request(target="/hold", fields=[("X-Request-Id", "hangs")]))
-        wait_for("the request", lambda: len(app.requests) == 2)
+        wait_for("the request", lambda: app.requests)
         _, first, last = n1.cli("why", "--open")[0].splitlines()  # one row for each call, although two nodes have it
-        assert re.search(rf"n2\S* +tools +{app.address} +hangs +the response \(", first) and "only listens" in last
+        assert re.search(rf"n2\S* +tools +{app.address} +hangs +the response \(", first) and " db " in last
         assert len(re.findall(r"still open: it has waited \S+ for the response\n", n2.cli("why", "hangs")[0])) == 2
+        assert re.search(r" nobody +n2 +n1 +TCP\n", n1.cli("why", "--open", "-o", "wide")[0])
         assert "--slow" in n1.cli("why", "--open", "--slow", code=2)[1]
         app.release()
         assert hanging.response().status == 200

@@ -27,7 +27,7 @@ function rowsOf(r, sameTrace) {
   const isOpen = route.params.open === key;
   const level = levelOf(r);
   const toggle = () => getSelection().isCollapsed && setParams({ open: isOpen ? null : key });
-  const wait = r.waits_for && `has waited ${duration(r.waited_ms)} for ${r.waits_for}`;
+  const wait = r.waits_for && `${r.mirror ? "a mirror's copy; " : ''}has waited ${duration(r.waited_ms)} for ${r.waits_for}`;
   const reason = wait || (level === 'ok' ? r.retried && `retried after ${r.retried}` : r.why);
   return [
     h('tr.request', { 'data-key': key, class: isOpen && 'open', onclick: toggle },

@@ -97,6 +97,10 @@ hold_after_sending(struct mesh *m)
     expect_wait(m, WAIT_RESPONSE_BODY, (struct ask){ POST, .how = "dribble:200" });
     expect_wait(m, WAIT_EVENTS,
                 (struct ask){ .how = "open_events", .fields = "accept: text/event-stream\r\n" });
+    expect_wait(m, WAIT_RESPONSE,
+                (struct ask){ .how = "hang", .fields = "accept: text/event-stream\r\n" });
+    expect_wait(m, WAIT_RESPONSE_BODY,
+                (struct ask){ .how = "open_events", .fields = "last-event-id: 1\r\n" });
     l = open_line(m, "switch", "connection: upgrade\r\nupgrade: echo\r\n");
     mesh_run(m, SECOND);
     expect(m, names(&m->nodes[1], "/api/v1/why?open=true", WAIT_BYTES));
@@ -105,7 +109,8 @@ hold_after_sending(struct mesh *m)
     mesh_until(m, l->heard > 0);
     line_stops_reading(l);
     mesh_run(m, SECOND);
-    expect(m, names(&m->nodes[0], "/api/v1/open-requests", WAIT_CALLER_READ));
+    expect(m, names(&m->nodes[0], "/api/v1/why?open=true", WAIT_CALLER_READ));
+    expect(m, count_in(operator_response(), "caller_read") == 2); /* on both nodes */
     line_close(l);
 }
 
