@@ -65,8 +65,10 @@ access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
             struct gs_slice key =
                 path_decode(gs_slice(path.ptr + name, i - name), PATH_OF_NAME, plain);
 
-            /* "code" is the authorization code of OAuth, and the key of an Azure function. */
-            if (access_is_secret(key) || gs_slice_eq(key, GS_SLICE("code")))
+            /* "code" is the authorization code of OAuth, and the key of an Azure function. A JWT
+             * begins with "eyJ", and `fromParams` lets it have a parameter of any name. */
+            if (access_is_secret(key) || gs_slice_eq(key, GS_SLICE("code")) ||
+                gs_slice_starts(gs_slice_from(path, i + equals), GS_SLICE("eyJ")))
                 secret = i + equals;
             name = i + 1;
         }

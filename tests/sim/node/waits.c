@@ -78,9 +78,10 @@ open_line(struct mesh *m, const char *how, const char *fields)
     struct line *l = line_open(m, &m->nodes[0]);
     char head[300];
 
-    (void)snprintf(head, sizeof(head),
-                   "GET /?token=secret HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s\r\n",
-                   (unsigned long long)call_new(m, &(struct ask){ .how = how })->id, fields);
+    (void)snprintf(
+        head, sizeof(head),
+        "GET /?token=secret&t=eyJsecret HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s\r\n",
+        (unsigned long long)call_new(m, &(struct ask){ .how = how })->id, fields);
     line_say(l, head);
     return l;
 }
