@@ -12,6 +12,7 @@
 #include "proxy/exchange/upgrade.h"
 #include "proxy/route/match.h"
 #include "proxy/route/rate.h"
+#include "proxy/route/rule.h"
 
 static bool
 rewrites_path(const struct route_rule *rule)
@@ -171,6 +172,10 @@ limits_on_route(struct worker *w, const struct route_query *q, struct head *h,
 
     if ((d->action != ROUTE_FORWARD && d->action != ROUTE_RESPOND) ||
         !(awaits_task || has_limits(q, d, route)))
+        return;
+    /* A preflight costs the service nothing. It also has no key by which a limit could distinguish
+     * users, so all of them would share one allowance. */
+    if (d->action == ROUTE_RESPOND && rule_answers_preflight(d->rule, h))
         return;
     /* Remove an upgrade that the request does not need, because after an upgrade the limits would
      * not see the later requests on this connection. */

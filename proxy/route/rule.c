@@ -354,9 +354,15 @@ rule_edit_response(const struct exchange_route *r, const struct head *request, s
 }
 
 bool
+rule_answers_preflight(const struct route_rule *r, const struct head *request)
+{
+    return r->actions && is_preflight(r->actions->cors, request);
+}
+
+bool
 rule_responds(const struct route_rule *r, const struct head *request)
 {
-    return r->actions && (r->actions->status > 0 || is_preflight(r->actions->cors, request));
+    return r->actions && (r->actions->status > 0 || rule_answers_preflight(r, request));
 }
 
 unsigned

@@ -310,6 +310,25 @@ a_signature_meets_a_budget_in_the_mesh(struct mesh *m)
     end();
 }
 
+/* Given  a CORS policy, and a budget of one request
+ * When   a browser sends preflights
+ * Then   the budget is still there for its real request */
+static void
+a_preflight_meets_a_budget(struct mesh *m)
+{
+    begin(m, "services: [" INSTANCE("llm", "9001") "]\n",
+          RULE("llm", TO("llm") ", corsPolicy: { allowOrigins: [{ exact: 'http://a' }] }")
+              BUDGET("llm", "requests: 1"));
+    for (int i = 0; i < 2; i++)
+        expect(m,
+               finish(m, send_to_llm(m, "OPTIONS /",
+                                     "origin: http://a\r\naccess-control-request-method: PUT\r\n",
+                                     "")) == 200);
+    expect(m, finish(m, send_to_llm(m, "PUT /", "", "")) == 200 && a.requests == 1);
+    expect(m, finish(m, send_to_llm(m, "PUT /", "", "")) == 429);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -328,5 +347,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_conversation_meets_a_split_and_a_budget),
     SCENARIO(an_unknown_caller_meets_a_budget),
     SCENARIO(a_signature_meets_a_budget_in_the_mesh),
+    SCENARIO(a_preflight_meets_a_budget),
     { NULL },
 };
