@@ -668,6 +668,10 @@ response_end(struct side *to)
         agents_on_end(x);
     x->response_ended = true;
     gs_loop_disarm(x->worker->loop, &x->time.timer);
+    /* The instance is done. No timeout limits the rest of an upload, so that must not keep the
+     * slot. */
+    if (x->placement && !x->request_ended)
+        placement_on_attempt_end(x, x->result.reason);
     if (x->request_ended && x->body.unsent == 0)
         x->attempt.upstream = NULL; /* the upstream connection returns to the pool */
     side_end(x->downstream);

@@ -303,6 +303,25 @@ a_timeout_limits_the_time_in_a_slot(struct mesh *m)
     expect(m, has_succeeded(ask(m, &slow)));
 }
 
+static void
+an_early_response_frees_its_slot(struct mesh *m)
+{
+    struct line *l;
+    char start[200];
+
+    use_slots(m, 1);
+    (void)snprintf(start, sizeof(start),
+                   "POST / HTTP/1.1\r\nhost: tools\r\ncontent-length: 100\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)call_new(m, &(struct ask){ POST, .how = "refuse:404" })->id);
+    l = line_open(m, &m->nodes[0]);
+    line_say(l, start);
+    mesh_until(m, l->answers == 1);
+    mesh_run(m, 100 * MS);
+    expect(m, node_counters(&m->nodes[0]).exchanges_open == 1); /* it waits for the body */
+    expect(m, load_at(&m->instances[0]).in_flight == 0);
+    line_close(l);
+}
+
 /* The limit for a response is 2 s. It begins when the request has its slot. */
 static void
 expect_only_the_response_is_timed(struct mesh *m)
@@ -717,6 +736,8 @@ const struct scenario_of_path slot_scenarios[] = {
     { "slots.a_timeout_extends_the_wait", a_timeout_extends_the_wait,
       .setup = { WHOLE, .instances = 1 } },
     { "slots.a_timeout_limits_the_time_in_a_slot", a_timeout_limits_the_time_in_a_slot,
+      .setup = { WHOLE, .instances = 1 } },
+    { "slots.an_early_response_frees_its_slot", an_early_response_frees_its_slot,
       .setup = { WHOLE, .instances = 1 } },
     { "slots.a_wait_is_no_slow_response", a_wait_is_no_slow_response,
       .setup = { WHOLE, .instances = 1, .timeouts.response_ms = 2000 } },
