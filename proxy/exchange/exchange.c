@@ -243,7 +243,7 @@ exchange_need_id(struct exchange *x)
 static void
 respond_with_error(struct exchange *x, enum reason r, const char *details)
 {
-    struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
+    struct gs_slice grpc = GS_SLICE_NONE;
     unsigned status = r == REASON_FAULT ? x->result.fault : reason_info(r)->status;
     bool is_refusal = r == REASON_DENIED || r == REASON_RATE_LIMITED || r == REASON_BUDGET;
     struct local_response made;
@@ -251,6 +251,8 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
     if (r == REASON_MEMORY || r == REASON_LIMIT)
         counter_add(&x->worker->counters.requests_limited, 1);
     x->result.details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
+    if (r == REASON_FAULT) /* copy it, because the rule's snapshot is released before it is sent */
+        grpc = gs_arena_copy(&x->arena, x->route.rule->actions->abort_grpc);
     if (grpc.len > 0 && reason_grpc_equivalent(grpc_status_reason(grpc)) > 0)
         status = reason_grpc_equivalent(grpc_status_reason(grpc));
     else if (grpc.len == 0 && x->head.is_grpc)
