@@ -237,7 +237,8 @@ start_copy(struct exchange *x, const struct child_destination *to)
     x->mirrors = m;
     gs_list_init(&m->link);
     gs_list_push_back(&w->exchanges.mirrors, &m->link);
-    gs_buf_init(&m->backlog, MIRROR_BACKLOG_BYTES);
+    /* What an earlier step has held arrives at once, so the mirror cannot be blamed for it. */
+    gs_buf_init(&m->backlog, MIRROR_BACKLOG_BYTES + x->body.kept.len);
     gs_arena_init(&m->arena, NULL, 0, 1024);
     gs_defer_init(&m->later, send_backlog);
     gs_timer_init(&m->timer, on_timer);
@@ -309,7 +310,7 @@ mirror_start(struct exchange *x)
         else
             counter_add(&w->counters.mirrors_dropped, 1);
     }
-    if (x->body.kept.len > 0) /* a part of the body has arrived during an injected delay */
+    if (x->body.kept.len > 0) /* a part of the body has arrived while an earlier step waited */
         mirror_data(x, gs_buf_slice(&x->body.kept));
     if (x->request_ended)
         mirror_end(x);

@@ -252,12 +252,20 @@ struct step_result
 follow_up_route(struct exchange *x)
 {
     size_t bytes = x->head.length > MCP_BODY_BYTES_MAX ? START_BYTES : MCP_BODY_BYTES_MAX;
+    uint64_t limit_ms = BODY_MS;
     /* Wait for the body even if the path names the task, because the whole request may have to be
      * sent to further instances to find the task. */
     bool needs_body = (!call_method(x) || x->call->request.task != 0) && head_has_body(&x->head) &&
                       may_name_handle(x);
 
-    return hold_for_body(x, &(struct body_wait){ WAIT_TASK_BODY, needs_body ? bytes : 0, BODY_MS,
+    /* A budget or a limit will wait for the whole prompt anyway. So the id is found even behind an
+     * image, at no further cost. */
+    if (x->llm && (x->route.counts_tokens || x->limits) &&
+        x->head.length <= REPLAY_LARGE_BYTES_MAX) {
+        bytes = REPLAY_LARGE_BYTES_MAX;
+        limit_ms = MCP_HOLD_MS;
+    }
+    return hold_for_body(x, &(struct body_wait){ WAIT_TASK_BODY, needs_body ? bytes : 0, limit_ms,
                                                  is_no_call, on_body });
 }
 

@@ -18,6 +18,9 @@
 #define PROVIDERS                                                                                  \
     "external: [{ name: llm, targets: ['http://0.test:9001', 'http://0.test:9002'] }]\n"
 #define INSTANCE(name, port) "{ name: " name ", instances: [{ address: '10.0.0.1:" port "' }] }"
+#define TWO_INSTANCES                                                                              \
+    "services: [{ name: llm, instances: [{ address: '10.0.0.1:9001' }, "                           \
+    "{ address: '10.0.0.1:9002' }] }]\n"
 #define CHAT "POST /v1/chat/completions"
 #define JSON "content-type: application/json\r\n"
 #define EVENTS "content-type: text/event-stream\r\n"
@@ -329,6 +332,44 @@ a_preflight_meets_a_budget(struct mesh *m)
     end();
 }
 
+/* Given  a conversation at one of two instances, under a budget
+ * When   it goes on with a prompt of 5 MB, behind which its id comes
+ * Then   each call finds that instance */
+static void
+a_large_prompt_meets_a_conversation(struct mesh *m)
+{
+    static const char id[] = "\",\"previous_response_id\":\"resp_1\"}";
+    char *prompt = padded("\"model\":\"m\"", 5000000);
+
+    memcpy(prompt + strlen(prompt) - strlen(id), id, sizeof(id));
+    begin(m, TWO_INSTANCES, BUDGET("llm", "tokens: 100000000"));
+    a.response.body = b.response.body = "{\"id\":\"resp_1\"," USAGE "}";
+    expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, "{\"model\":\"m\"}")) == 200);
+    (a.requests == 1 ? &b : &a)->response = (struct response){ 404, JSON, "{}" };
+    for (int i = 0; i < 4; i++)
+        expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, prompt)) == 200);
+    expect(m, a.requests == 0 || b.requests == 0);
+    gs_free(prompt);
+    end();
+}
+
+/* Given  a call of 2 MB, which waits for its body because it may name a task
+ * When   the mirror starts afterwards
+ * Then   it gets the whole call */
+static void
+a_mirror_meets_a_body_that_was_held(struct mesh *m)
+{
+    char *call = padded("\"id\":1,\"method\":\"SendMessage\"", 2000000);
+
+    begin(m, TWO_INSTANCES, RULE("llm", TO("llm") ", mirror: { host: llm }"));
+    expect(m, finish(m, send_to_llm(m, "POST /", JSON "a2a-version: 1.0\r\n", call)) == 200);
+    mesh_run(m, SECOND);
+    expect(m, a.requests + b.requests == 2 && node_counters(&m->nodes[0]).mirrors_dropped == 0);
+    m->nodes[0].raw_requests++; /* the copy */
+    gs_free(call);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -348,5 +389,7 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(an_unknown_caller_meets_a_budget),
     SCENARIO(a_signature_meets_a_budget_in_the_mesh),
     SCENARIO(a_preflight_meets_a_budget),
+    SCENARIO(a_large_prompt_meets_a_conversation),
+    SCENARIO(a_mirror_meets_a_body_that_was_held),
     { NULL },
 };
