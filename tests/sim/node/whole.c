@@ -6,6 +6,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/identity/identity.h"
 #include "tests/sim/node/operator.h"
@@ -110,21 +111,19 @@ write_key_file(const struct node *n)
 
 /* An invite sets the name of a group's node. */
 static void
-write_config(const struct node *n)
+put_usual_config(const struct node *n, struct gs_buf *out)
 {
     const struct snapshot_settings *t = &n->mesh->setup.timeouts;
     char text[4][GS_ADDR_TEXT], forward[128] = "", budget[32] = "";
-    struct gs_buf out;
 
     if (n->mesh->setup.forwards)
         (void)snprintf(forward, sizeof(forward), "{ listen: '%s', to: 'tools:80', remote: true }",
                        at_port(n, 4141, text[0]));
     if (t->buffer_mb > 0)
         (void)snprintf(budget, sizeof(budget), ", buffer_mb: %u", (unsigned)t->buffer_mb);
-    gs_buf_init(&out, 65536);
     if (!n->terms)
-        gs_buf_printf(&out, "node: n%u\n", n->machine->index);
-    gs_buf_printf(&out,
+        gs_buf_printf(out, "node: n%u\n", n->machine->index);
+    gs_buf_printf(out,
                   "state_dir: /var/lib/gossamer\n"
                   "proxy: { outbound: '%s', inbound: '%s', forward: [%s]%s }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
@@ -136,28 +135,37 @@ write_config(const struct node *n)
                   n->mesh->keeps_key ? "" : "  key_file: " WHOLE_KEY_FILE "\n",
                   at_port(n, 4190, text[3]));
     for (uint32_t i = 0; i < n->mesh->lost_seeds; i++)
-        gs_buf_printf(&out, "  - '10.0.0.%u:4190'\n", 200 + i);
+        gs_buf_printf(out, "  - '10.0.0.%u:4190'\n", 200 + i);
     if (n->mesh->setup.join)
-        gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
+        gs_buf_printf(out, "  - %s\n", n->mesh->setup.join);
     for (uint32_t i = 0; !n->mesh->setup.join && i < full_nodes(n->mesh) && i < SEEDS_MAX; i++) {
         if (!n->mesh->setup.invites || !n->mesh->setup.invites[i])
-            gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
+            gs_buf_printf(out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
     }
-    gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
+    gs_buf_printf(out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)
-        gs_buf_printf(&out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
+        gs_buf_printf(out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
     if (n->mesh->setup.sites)
-        gs_buf_printf(&out, "site: %s\n", n->mesh->setup.sites[n->machine->index]);
+        gs_buf_printf(out, "site: %s\n", n->mesh->setup.sites[n->machine->index]);
     if (n->mesh->more_config)
-        gs_buf_put_str(&out, n->mesh->more_config);
+        gs_buf_put_str(out, n->mesh->more_config);
     if (hosts_any(n) || n->mesh->setup.sites) {
-        gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  protocol: %s\n%s%s",
+        gs_buf_printf(out, "services:\n- name: tools\n  port: 80\n  protocol: %s\n%s%s",
                       workload_protocol_text(n->mesh->setup.protocol),
                       n->mesh->setup.sites ? "  export: true\n" : "",
                       hosts_any(n) ? "  instances:\n" : "");
-        put_instances(n, &out);
-        gs_buf_put_str(&out, n->mesh->more_services ? n->mesh->more_services : "");
+        put_instances(n, out);
+        gs_buf_put_str(out, n->mesh->more_services ? n->mesh->more_services : "");
     }
+}
+
+static void
+write_config(const struct node *n)
+{
+    struct gs_buf out;
+
+    gs_buf_init(&out, 65536);
+    (n->mesh->setup.put_config ?: put_usual_config)(n, &out);
     disk_put(n->machine, PROCESS_CONFIG, gs_buf_slice(&out));
     if (disk_get(n->machine, WHOLE_KEY_FILE).len == 0)
         write_key_file(n);
@@ -204,6 +212,7 @@ start(struct node *n)
     p = process_start(n->machine, &why);
     if (!p) { /* start again, like systemd */
         machine_trace(n->machine, NULL, "refuses", 0, 0);
+        LOG_ERROR("node.refuses", "%s", why.text);
         machines_at(machines.now_ns + SECOND, start_again, n, n->starts);
         return;
     }

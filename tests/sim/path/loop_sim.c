@@ -102,6 +102,7 @@ on_turn(void *subject, uint64_t unused)
 {
     struct loop_sim *s = subject;
     struct machine *here = machines.here;
+    struct gs_loop *loop = machines.loop;
     bool killed = machines.killed;
 
     (void)unused;
@@ -111,9 +112,11 @@ on_turn(void *subject, uint64_t unused)
     if (s->frozen)
         return;
     machines.here = s->machine;
+    machines.loop = &s->loop;
     machines.killed = s->killed;
     run_turn(s);
     machines.here = here;
+    machines.loop = loop;
     machines.killed = killed;
 }
 

@@ -58,6 +58,7 @@ struct machines {
     struct machine at[MACHINES_MAX];
     uint32_t count;
     struct gs_list connections, loops, listeners, sockets;
+    bool obeys_overrun;      /* like real ones, streams are not read while memory is overrun */
     bool hides_peers;        /* connections have no peer address, as after a reset by the peer */
     struct gs_addr peer;     /* if set, gs_fd_peer() reports this for all connections */
     const char *slow_name;   /* its lookups take 3 s longer; may be NULL */
@@ -67,6 +68,7 @@ struct machines {
     } aliases[4]; /* likewise */
     /* The machine whose code is running now; its files and clock are used. */
     struct machine *here;
+    struct gs_loop *loop; /* whose turn is running now; NULL: none */
     bool killed; /* the running process was killed: it has no effect on disks or the network */
 };
 

@@ -188,6 +188,8 @@ struct setup {
     const char *terms; /* replace those; may be NULL */
     const char *const *invites; /* instead, the terms of each node, or NULL; may be NULL */
     const char *join; /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
+    /* Writes the whole configuration of a whole node, instead of the usual one; may be NULL. */
+    void (*put_config)(const struct node *n, struct gs_buf *out);
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };
@@ -320,7 +322,7 @@ void node_stop(struct node *n); /* drains it, checks that nothing is left, and f
 struct proxy_counters node_counters(const struct node *n);
 /* Simulates another worker on each node. That worker fills the budget, or frees it again. */
 void nodes_set_full(struct mesh *m, bool is_full);
-/* Sets `overrun` on the last node. Unlike real sockets, simulated ones are still read. */
+/* Sets `overrun` on the last node. Its sockets are still read, unless machines.obeys_overrun. */
 void node_set_overrun(struct mesh *m, bool is_overrun);
 struct stat_sum node_stat(const struct node *n); /* outbound, of the service */
 void cell_add(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* of all workers */

@@ -167,6 +167,10 @@ read_some(struct tcp_stream *t)
         read_end(t);
         return;
     }
+    if (machines.obeys_overrun && s->loop->blocks.overrun) { /* as in stream_uv.c */
+        look_again(t);
+        return;
+    }
     room = s->sink_ops->room(s->sink);
     t->reads = room > 0;
     if (room == 0) {

@@ -575,11 +575,20 @@ void
 translator_serve(struct instance *i, int fd,
                  void (*on_stream)(struct instance *i, struct stream *s))
 {
+    translator_adopt(i, stream_tcp_accept(i->loop, fd, &below_ops, NULL), GS_SLICE(""), on_stream);
+}
+
+void
+translator_adopt(struct instance *i, struct stream *below, struct gs_slice input,
+                 void (*on_stream)(struct instance *i, struct stream *s))
+{
     struct session *s = session_new(i->mesh, i->loop, i);
 
     s->on_stream = on_stream;
-    s->below = stream_tcp_accept(i->loop, fd, &below_ops, s);
+    s->below = below;
+    stream_attach(below, &below_ops, s);
     below_ready(s);
+    below_data(s, input);
 }
 
 void

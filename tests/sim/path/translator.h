@@ -18,6 +18,9 @@ struct stream *translator_open(struct mesh *m, struct gs_loop *loop, const struc
 /* Serve a connection of the instance. on_stream() must attach a sink. */
 void translator_serve(struct instance *i, int fd,
                       void (*on_stream)(struct instance *i, struct stream *s));
+/* The same for a connection from which the instance has already read `input`. */
+void translator_adopt(struct instance *i, struct stream *below, struct gs_slice input,
+                      void (*on_stream)(struct instance *i, struct stream *s));
 enum translator_setting { /* RFC 9113 6.5.2 */
                           SETTING_TABLE_BYTES = 1,
                           SETTING_STREAMS = 3,
