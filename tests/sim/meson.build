@@ -2,6 +2,7 @@
 # a test is one line: sim_NAME.c, and the arguments of each run of it.
 subdir('path')
 subdir('node')
+subdir('generator')
 
 simulator_lib = static_library('simulator',
     files(

@@ -1,0 +1,55 @@
+# Whole nodes with a configuration, a policy and traffic that are drawn from grammar/.
+generator_dir = '-DGENERATOR_DIR="@0@"'.format(meson.current_source_dir())
+generator_lib = static_library('generator',
+    files(
+        'changes.c',
+        'clients.c',
+        'grammar.c',
+        'memory.c',
+        'oracles.c',
+        'party.c',
+        'run.c',
+        'servers.c',
+    ),
+    c_args: generator_dir,
+    dependencies: node_dep)
+generator_dep = declare_dependency(
+    link_whole: generator_lib,
+    link_args: [
+        '-Wl,--wrap=malloc,--wrap=calloc,--wrap=aligned_alloc,--wrap=realloc,--wrap=free', # memory.c
+        '-Wl,--wrap=end_write', # memory.c
+        '-Wl,--wrap=gs_log_queue_append', # run.c
+    ],
+    dependencies: node_dep)
+
+# CI also runs these seeds with sanitizers, and the following ones without.
+test('sim_generator',
+    executable('sim_generator', 'sim_generator.c', dependencies: generator_dep),
+    args: ['--seeds', '6'],
+    suite: 'sim',
+    timeout: 600)
+
+test('sim_generator_fields',
+    executable('sim_generator_fields', 'sim_generator_fields.c',
+        c_args: generator_dir,
+        dependencies: generator_dep),
+    suite: 'sim')
+
+if cmocka_dep.found()
+    wraps = []
+    foreach name : [
+        'authz_decide',
+        'end_read',
+        'proxy_counters',
+        'secrets_remove',
+        'spending_settle',
+    ]
+        wraps += '-Wl,--wrap=' + name
+    endforeach
+    test('sim_generator_bites',
+        executable('sim_generator_bites', 'sim_generator_bites.c',
+            dependencies: [generator_dep, cmocka_dep],
+            link_args: wraps),
+        suite: ['sim', 'oracles'],
+        timeout: 600)
+endif

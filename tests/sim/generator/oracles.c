@@ -1,0 +1,264 @@
+/* oracles.c - what must hold for every configuration. None of these checks knows the right response
+ * to a request. They rely on marks that the grammar puts into messages and policies: a key names
+ * its target, for example, and a policy that denies something names it "forbidden". */
+#include <stdlib.h>
+
+#include "tests/sim/generator/generator.h"
+#include "tests/sim/node/operator.h"
+
+/* If no server fails, a call reaches one server, and those of two mirrors. Each of up to three
+ * targets may be asked for its models, or lead to a service with mirrors of its own. */
+#define GOOD_DELIVERIES_MAX 12
+#define MIRROR_MARK GS_SLICE("x-gossamer-mirror")
+
+/* ---- body: each body arrives whole, with its declared length ---- */
+
+/* The parts of a body that a node may edit, by their beginning and their end. */
+static const struct {
+    const char *from, *to;
+} edits[] = {
+    { "\"stream_options\":{", "}," },     /* it asks for the usage of a stream */
+    { "data: {\"choices\":[],", "\n\n" }, /* and hides the event with that usage */
+    { "\"model\":\"", "," },              /* a target has other names for its models */
+    { "\"tools\":[", "]" },               /* a policy hides tools */
+    { "\"cacheScope\":\"private\"", "," },
+    { "\"data\":[", "]" },  /* or models */
+    { "\"the key ", "\"" }, /* it masks its key in an error */
+    { "\"url\":\"", "\"" }, /* an agent's card leads to the service, not to the instance */
+};
+
+uint64_t
+body_digest(struct gs_buf *body)
+{
+    for (size_t i = 0; i < GS_COUNT(edits); i++) {
+        char *from = strstr(gs_buf_cstr(body), edits[i].from);
+        char *to = from ? strstr(from + strlen(edits[i].from), edits[i].to) : NULL;
+
+        if (!to)
+            continue;
+        to += strlen(edits[i].to);
+        memmove(from, to, (size_t)(body->ptr + body->len - to));
+        body->len -= (size_t)(to - from);
+    }
+    /* A node that renames a model makes room for the longest name, and fills the rest with
+     * blanks. */
+    while (body->len > 0 && body->ptr[body->len - 1] == ' ')
+        body->len--;
+    return body->len << 32 | gs_crc32c(0, body->ptr, body->len);
+}
+
+/* HTTP/2 has its own framing, so translator.c renames the header, and nghttp2 compares it. */
+void
+judge_unfinished_request(struct party *server)
+{
+    if (server->in.state == MESSAGE_BODY && has_field(&server->in, "content-length") &&
+        body_digest(&server->body) == server->request->digest)
+        run_fail(ORACLE_BODY, "call %llu: %u got the whole body, but its length is %llu too large",
+                 server->request->id, server->delivery->port, (unsigned long long)server->in.left);
+}
+
+static bool
+only_listens(const struct party *client)
+{
+    return gs_slice_eq(message_word(&client->plan, 0), GS_SLICE("GET")) &&
+           has_field(&client->plan, "accept") &&
+           gs_slice_eq(message_field(&client->in, "content-type"), GS_SLICE("text/event-stream"));
+}
+
+void
+judge_response(struct party *client)
+{
+    const struct message *m = &client->in;
+    struct request *r = client->request;
+    uint64_t number = message_number(m, "x-delivery");
+    const char *body = gs_buf_cstr(&client->body);
+    const struct delivery *d;
+    bool is_sent;
+
+    request_observe(r, gs_slice(body, strnlen(body, START_BYTES)));
+    if (strstr(body, "secret-key-of-"))
+        run_fail(ORACLE_KEY, "call %llu: the client got a target's key", r->id);
+    if (client->is_websocket) /* the client does not keep the head of the 101 */
+        number = number_after(body, "\"delivery\":");
+    /* The node has made this response, or has reported in it that the server's has failed. */
+    if (number == 0 || m->grpc_status != 0 || strstr(body, "\"gossamer: "))
+        return;
+    if ((!client->is_websocket && message_number(m, "x-call") != r->id) || number > r->delivered) {
+        run_fail(ORACLE_BODY, "call %llu got the response to another call", r->id);
+        return;
+    }
+    d = &r->deliveries[number - 1];
+    /* A node ends a stream that only listens when its instance leaves, so that the client connects
+     * again. And it takes an error inside a 200 as the end of the response. */
+    if (only_listens(client))
+        return;
+    is_sent = d->is_sent || gs_slice_eq(message_field(m, "x-fails"), GS_SLICE("inside"));
+    if (!is_sent || (body_digest(&client->body) != d->digest && !m->to_head)) {
+        run_trace(gs_buf_slice(&client->body), "call %llu: without the edits, the body is", r->id);
+        run_fail(ORACLE_BODY, "call %llu: the response looks complete, but %u has sent %s", r->id,
+                 d->port, d->is_sent ? "another body" : "only a part");
+    }
+    r->served_by = d;
+}
+
+/* ---- key: a key reaches only its own target ---- */
+
+static void
+judge_keys(const struct party *server, unsigned port)
+{
+    const struct request *r = server->request;
+    const char *key = text_find(head_of(&server->in), GS_SLICE("secret-key-of-"));
+
+    key = key ? key + strlen("secret-key-of-") : NULL;
+    /* The key of a target in the mesh names a service, and any other key names a port. */
+    if (key && (key[0] == 's' ? strtoul(key + 1, NULL, 10) != service_at(port)
+                              : strtoul(key, NULL, 10) != port))
+        run_fail(ORACLE_KEY, "call %llu: %u got the key of %.*s", r->id, port,
+                 (int)strcspn(key, "\r"), key);
+    /* If a host has only a route, its destination counts as the service that the client has
+     * called. */
+    if (is_provider(port) && service_at(port) != r->service && changes_have_kept_service(r) &&
+        text_find(head_of(&server->in), GS_SLICE("secret-of-the-caller")))
+        run_fail(ORACLE_KEY, "call %llu to s%u: %u got the caller's key", r->id, r->service, port);
+}
+
+/* ---- denied: a denied request reaches no instance ---- */
+
+/* A policy contains one of these words only if it denies every request with that word. A node reads
+ * a model's name only on a model's path. */
+static const struct {
+    const char *word, *path;
+} forbidden[] = {
+    { "forbidden-path", "" }, { "forbidden-header", "" },    { "forbidden-signature", "" },
+    { "forbidden-tool", "" }, { "forbidden-model", "/v1/" },
+};
+
+static void
+judge_denied(const struct party *server, unsigned port, struct gs_slice text)
+{
+    for (size_t i = 0; i < GS_COUNT(forbidden); i++) {
+        if (text_find(text, gs_slice_str(forbidden[i].word)) &&
+            gs_slice_contains(message_word(&server->in, 1), forbidden[i].path) &&
+            changes_have_kept(service_at(port), forbidden[i].word, server->request->started_ns))
+            run_fail(ORACLE_DENIED, "call %llu: %u got %s", server->request->id, port,
+                     forbidden[i].word);
+    }
+}
+
+/* ---- what a server gets ---- */
+
+void
+judge_head(struct party *server, unsigned port)
+{
+    struct gs_slice head = head_of(&server->in);
+    const char *mark = text_find(head, MIRROR_MARK);
+
+    if (!server->request) { /* health checks, spans, and requests for keys and lists of models */
+        if (!gs_slice_among(message_word(&server->in, 1), "/healthz /v1/traces /keys /v1/models"))
+            run_fail(ORACLE_BODY, "%u got a request that nobody has sent: %.60s", port, head.ptr);
+        return;
+    }
+    judge_keys(server, port);
+    judge_denied(server, port, head);
+    if (server->request->delivered == DELIVERIES_MAX)
+        run_fail(ORACLE_FAN_OUT, "call %llu has reached servers more than %u times",
+                 server->request->id, DELIVERIES_MAX);
+    if (mark && text_find(gs_slice_from(head, (size_t)(mark - head.ptr) + 1), MIRROR_MARK))
+        run_fail(ORACLE_FAN_OUT, "call %llu: %u got a mirror's copy of a copy", server->request->id,
+                 port);
+}
+
+void
+judge_request(struct party *server)
+{
+    struct request *r = server->request;
+    const char *body = gs_buf_cstr(&server->body);
+    struct gs_slice start = gs_slice(body, strnlen(body, START_BYTES));
+
+    run_trace(start, "call %llu: %u has the whole body", r->id, server->delivery->port);
+    request_observe(r, start);
+    judge_denied(server, server->delivery->port, start);
+    /* The frame of a WebSocket is sent only to a server that has accepted the upgrade. */
+    if (r->is_upgrade && !server->is_websocket ? start.len > 0
+                                               : body_digest(&server->body) != r->digest)
+        run_fail(ORACLE_BODY, "call %llu: %u got another body than the client has sent", r->id,
+                 server->delivery->port);
+}
+
+/* ---- budget: a service has served what its budget was charged ---- */
+
+/* The budget "audit" has an account for each call, so one call's charge cannot hide another's. The
+ * account must have at least the tokens of the response that the client got from this service.
+ * Apart from estimates, it must not have more than all servers have reported. A call that passes
+ * the same host twice counts twice. */
+static void
+judge_budget(const struct request *r, unsigned service)
+{
+    const struct delivery *d = r->served_by;
+    uint64_t served = d && service_at(d->port) == service ? d->tokens : 0, reported = 0;
+    uint64_t used, estimated;
+    const char *account;
+    char path[96], name[64];
+
+    if (!changes_have_kept(service, "name: audit", r->started_ns))
+        return;
+    for (d = r->deliveries; d < r->deliveries + r->delivered; d++)
+        reported += d->tokens;
+    (void)snprintf(path, sizeof(path), "/api/v1/limits?service=s%u%s&value=%llu", service,
+                   service == 5 ? ".example.com" : "", r->id);
+    (void)snprintf(name, sizeof(name), "\"audit\",\"caller\":\"(all)\",\"value\":\"%llu\"", r->id);
+    account = strstr(operator_get(&run.mesh->nodes[r->node], path), name);
+    run_trace(gs_slice_str(strchr(operator_response(), '{')), "call %llu: the budget of s%u has",
+              r->id, service);
+    if (strstr(operator_response(), "\"limits\":[]"))
+        return; /* a reload has removed the service, so the API no longer shows its budgets */
+    used = number_after(account, "\"used\":");
+    estimated = number_after(account, "\"estimated\":");
+    if (used < served || used > estimated + 2 * reported)
+        run_fail(ORACLE_BUDGET,
+                 "call %llu: s%u has served %llu tokens and all servers %llu, but its budget was "
+                 "charged %llu, of which %llu are estimated",
+                 r->id, service, (unsigned long long)served, (unsigned long long)reported,
+                 (unsigned long long)used, (unsigned long long)estimated);
+}
+
+void
+judge_call(const struct request *r)
+{
+    unsigned good = 0;
+
+    if (!r->is_over)
+        run_fail(ORACLE_REST, "call %llu has no end", r->id);
+    for (unsigned i = 0; i < r->delivered; i++)
+        good += r->deliveries[i].is_good;
+    if (good > GOOD_DELIVERIES_MAX)
+        run_fail(ORACLE_FAN_OUT, "call %llu was served %u times", r->id, good);
+    judge_budget(r, r->service);
+    if (r->served_by && service_at(r->served_by->port) != r->service)
+        judge_budget(r, service_at(r->served_by->port));
+}
+
+/* ---- rest: all counts are 0 ---- */
+
+/* This runs while the node still does, so that stopping cannot clean up for it. ../path/oracle.c
+ * checks more once the node has stopped. */
+void
+judge_rest(struct node *n)
+{
+    struct proxy_counters c = node_counters(n);
+    const struct {
+        const char *name;
+        uint64_t value;
+    } counts[] = {
+        { "requests", c.exchanges_open },
+        { "copies for mirrors", c.mirrors_open },
+        { "requests that leave the mesh", c.egress_open },
+        { "queued bytes", c.queued_bytes },
+    };
+
+    for (size_t i = 0; i < GS_COUNT(counts); i++) {
+        if (counts[i].value != 0)
+            run_fail(ORACLE_REST, "n%u is at rest, but counts %llu %s", n->machine->index,
+                     (unsigned long long)counts[i].value, counts[i].name);
+    }
+}

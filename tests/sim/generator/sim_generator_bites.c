@@ -1,0 +1,170 @@
+/* sim_generator_bites.c - breaks the program on purpose, and each oracle must detect that. Most
+ * mutations change the bytes that a node, a client or a server reads, so they do not depend on how
+ * the proxy is built. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <gossamer/authz.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/spending.h>
+
+#include "proxy/route/secrets.h"
+#include "tests/sim/generator/generator.h"
+#include "tests/sim/path/end.h"
+
+#define SEEDS 30 /* one of them must detect the mutation */
+
+enum mutation {
+    SOUND,
+    REPLACES,       /* see `from` and `to` */
+    ASSERTS,        /* when a node reads a call */
+    LEAKS,          /* a block for each read of a node */
+    KEEPS_SECRETS,  /* of the caller */
+    ALLOWS_ALL,     /* ignores AuthorizationPolicy */
+    CHARGES_LESS,   /* nothing, in fact */
+    CHARGES_MORE,   /* three times */
+    KEEPS_COUNTING, /* one request too many */
+};
+
+static const struct bite {
+    const char *name;
+    enum oracle oracle;
+    const char *says; /* a part of the failure */
+    enum mutation mutation;
+    /* For REPLACES: whoever reads the first text gets the second. A ? stands for any byte. */
+    const char *from, *to;
+} bites[] = {
+    { "assertion", ORACLE_ASSERTION, "sim_generator_bites.c", ASSERTS },
+    { "request", ORACLE_BODY, "another body than the client", REPLACES, "\"input\"", "\"inpvt\"" },
+    { "response", ORACLE_BODY, "has sent another body", REPLACES, "\"usage\"", "\"vsage\"" },
+    { "too short", ORACLE_BODY, "bytes after", REPLACES, "length: 1??\r\n\r\ngossamer",
+      "length: 100" },
+    { "too long", ORACLE_BODY, "too large", REPLACES, "length: 22\r\n\r\n{ \"pad", "length: 23" },
+    { "crossed", ORACLE_BODY, "to another call", REPLACES, "x-call: 1??\r\nx-del", "x-call: 2" },
+    { "target's key", ORACLE_KEY, "got the key of", REPLACES, "key-of-90", "key-of-91" },
+    { "unmasked key", ORACLE_KEY, "the client got", REPLACES, "\"the key **************",
+      "\"the key secret-key-of-" },
+    { "caller's key", ORACLE_KEY, "the caller's key", KEEPS_SECRETS },
+    { "denied", ORACLE_DENIED, "forbidden-", ALLOWS_ALL },
+    { "charged less", ORACLE_BUDGET, "was charged 0", CHARGES_LESS },
+    { "charged more", ORACLE_BUDGET, "was charged 30000", CHARGES_MORE },
+    { "copied twice", ORACLE_FAN_OUT, "copy of a copy", REPLACES, "x-request-id: call",
+      "x-gossamer-mirror:" },
+    { "served often", ORACLE_FAN_OUT, "was served", REPLACES, "x-call: 1??\r\nx-req",
+      "x-call: 100" },
+    { "memory", ORACLE_MEMORY, "has allocated", LEAKS },
+    { "open request", ORACLE_REST, "counts 1 requests", KEEPS_COUNTING },
+    { "refused policy", ORACLE_GRAMMAR, "apply", REPLACES, "spec: {", "spek: {" },
+};
+
+static struct bite sound;
+static const struct bite *bite = &sound;
+
+/* ---- the mutations ---- */
+
+static void
+edit(char *bytes, size_t len)
+{
+    size_t from_len = strlen(bite->from), k;
+
+    for (size_t at = 0; at + from_len <= len; at++) {
+        for (k = 0; k < from_len && (bite->from[k] == '?' || bite->from[k] == bytes[at + k]);)
+            k++;
+        if (k == from_len)
+            memcpy(bytes + at, bite->to, strlen(bite->to));
+    }
+}
+
+WRAP(size_t, end_read, struct tcp_end *e, char *out, size_t max)
+{
+    size_t len = __real_end_read(e, out, max);
+    bool is_outside = run.mesh && machines.loop == run.mesh->outside[e->machine->index];
+
+    if (bite->mutation == REPLACES && (is_outside || bite->oracle == ORACLE_GRAMMAR))
+        edit(out, len);
+    if (bite->mutation == LEAKS && !is_outside)
+        (void)gs_alloc(65536);
+    GS_ASSERT(bite->mutation != ASSERTS || run.outcome->calls == 0);
+    return len;
+}
+
+WRAP(void, secrets_remove, struct head *h, struct gs_arena *arena)
+{
+    if (bite->mutation != KEEPS_SECRETS)
+        __real_secrets_remove(h, arena);
+}
+
+WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
+     const struct authz_source *from, struct gs_slice domain, const struct head *h)
+{
+    struct authz_decision d = __real_authz_decide(g, from, domain, h);
+
+    if (bite->mutation == ALLOWS_ALL)
+        d.enforced.result = AUTHZ_ALLOWED;
+    return d;
+}
+
+WRAP(void, spending_settle, struct spending_charge *c, struct spending_cost cost)
+{
+    cost.counted.tokens *= bite->mutation == CHARGES_LESS   ? 0
+                           : bite->mutation == CHARGES_MORE ? 3
+                                                            : 1;
+    __real_spending_settle(c, cost);
+}
+
+WRAP(void, proxy_counters, const struct proxy *p, struct proxy_counters *out)
+{
+    __real_proxy_counters(p, out);
+    out->exchanges_open += bite->mutation == KEEPS_COUNTING;
+}
+
+/* ---- the cases ---- */
+
+static struct outcome outcome;
+
+static bool
+fails(const struct bite *b, uint64_t seed)
+{
+    generator_run(&(struct options){ seed, grammar_feature(GS_SLICE("large_bodies")) }, &outcome);
+    return strstr(outcome.failures[b->oracle], b->says) != NULL;
+}
+
+static void
+bites_and_only_then(void **state)
+{
+    uint64_t seed = 1;
+
+    for (bite = *state; seed <= SEEDS && !fails(bite, seed);)
+        seed++;
+    bite = &sound;
+    assert_true(seed <= SEEDS);
+    assert_false(fails(*state, seed));
+}
+
+static void
+a_seed_replays(void **state)
+{
+    static struct outcome again;
+
+    (void)state;
+    for (uint64_t seed = 1; seed <= 3; seed++) {
+        generator_run(&(struct options){ seed }, &outcome);
+        generator_run(&(struct options){ seed }, &again);
+        assert_memory_equal(&outcome, &again, sizeof(again));
+    }
+}
+
+int
+main(void)
+{
+    struct CMUnitTest tests[1 + GS_COUNT(bites)] = { cmocka_unit_test(a_seed_replays) };
+
+    grammar_load();
+    for (size_t i = 0; i < GS_COUNT(bites); i++)
+        tests[1 + i] = (struct CMUnitTest){ bites[i].name, bites_and_only_then,
+                                            .initial_state = (void *)(uintptr_t)&bites[i] };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
