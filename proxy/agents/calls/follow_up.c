@@ -47,6 +47,10 @@ struct search { /* in the arena of the exchange */
     struct exchange *exchange;
     uint64_t asked[SEARCH_MAX]; /* the endpoint.hash of each instance asked so far */
     uint32_t count;
+    uint64_t chosen; /* the instance that is to be asked now; 0: the balancer's first pick */
+    /* A chosen instance was not reached, for example because it was ejected. It is in `asked` all
+     * the same, so that it is not chosen again and again. */
+    bool has_gap;
     /* While a response is held, x->response uses the callbacks in `ops`, and `passing` saves its
      * usual callbacks. The two sets differ only in what they do with the response's body. */
     enum { SEARCH_IDLE, SEARCH_HOLDING, SEARCH_RELEASING } state;
@@ -282,6 +286,13 @@ was_asked(const struct search *s, uint64_t endpoint)
     return false;
 }
 
+static void
+note_asked(struct search *s, uint64_t endpoint)
+{
+    if (s->count < SEARCH_MAX && !was_asked(s, endpoint))
+        s->asked[s->count++] = endpoint;
+}
+
 static bool
 may_ask(const struct exchange *x, const struct search *s, const struct endpoint *e)
 {
@@ -367,8 +378,11 @@ search_on(struct exchange *x, struct search *s)
     struct place next;
     bool has_next, is_left_out = has_closed_service(x);
 
-    if (s->count < SEARCH_MAX)
-        s->asked[s->count++] = x->attempt.endpoint->hash;
+    note_asked(s, x->attempt.endpoint->hash);
+    if (s->chosen != 0 && s->chosen != x->attempt.endpoint->hash) {
+        note_asked(s, s->chosen);
+        s->has_gap = true;
+    }
     x->call->has_missed = true;
     has_next = find_next(x, s, &next);
     /* A node that is short of memory may have dropped the body while it held the response. */
@@ -378,12 +392,13 @@ search_on(struct exchange *x, struct search *s)
         retries_undo_attempt(x);
         exchange_actions(x)->cancel(x, REASON_MOVED);
         x->route.is_unjudged = true;
+        s->chosen = next.endpoint->hash;
         go_to(x, &next);
         exchange_actions(x)->restart(x, STEP_PICK);
         return true;
     }
-    if (x->call->request.is_doubtful ||
-        (!has_next && !is_left_out && x->retries.attempts == 1 && !is_home_away(x, s)))
+    if (x->call->request.is_doubtful || (!has_next && !is_left_out && !s->has_gap &&
+                                         x->retries.attempts == 1 && !is_home_away(x, s)))
         return false;
     exchange_actions(x)->fail(
         x, REASON_NO_ENDPOINT,

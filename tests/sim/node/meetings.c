@@ -370,6 +370,26 @@ a_mirror_meets_a_body_that_was_held(struct mesh *m)
     end();
 }
 
+/* Given  two targets, of which one does not serve the call's model
+ * When   the other one does not have the task that the call names
+ * Then   that one is not asked again and again in place of the first */
+static void
+a_search_meets_a_target_that_is_skipped(struct mesh *m)
+{
+    static const char call[] =
+        "{\"id\":1,\"method\":\"GetTask\",\"params\":{\"id\":\"t\"},\"model\":\"m\"}";
+
+    begin(m,
+          "metrics: { llm: false }\n"
+          "external: [{ name: llm, targets: ['http://0.test:9001', "
+          "{ url: 'http://0.test:9002', serves: [other] }] }]\n",
+          NULL);
+    a.response.body = "{\"jsonrpc\":\"2.0\",\"id\":1,\"error\":{\"code\":-32001}}";
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON "a2a-version: 1.0\r\n", call)) == 503);
+    expect(m, a.requests <= 2 && b.requests == 0);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -391,5 +411,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_preflight_meets_a_budget),
     SCENARIO(a_large_prompt_meets_a_conversation),
     SCENARIO(a_mirror_meets_a_body_that_was_held),
+    SCENARIO(a_search_meets_a_target_that_is_skipped),
     { NULL },
 };
