@@ -186,7 +186,8 @@ outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum ou
     uint64_t was = atomic_load_explicit(&s->faults, memory_order_relaxed);
     uint64_t now;
 
-    GS_ASSERT(p->subset->count > 0);
+    /* The subset may have no endpoints, because a session or a task also reaches an instance with
+     * the weight 0. Then may_eject() refuses. */
     do {
         now = count_fault(was, f, policy->split);
     } while (!atomic_compare_exchange_weak_explicit(&s->faults, &was, now, memory_order_relaxed,

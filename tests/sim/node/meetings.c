@@ -370,24 +370,51 @@ a_mirror_meets_a_body_that_was_held(struct mesh *m)
     end();
 }
 
-/* Given  two targets, of which one does not serve the call's model
- * When   the other one does not have the task that the call names
+/* Given  two targets, of which one has been silent, so that this caller's calls skip it
+ * When   the other one does not have the task that a call names
  * Then   that one is not asked again and again in place of the first */
 static void
-a_search_meets_a_target_that_is_skipped(struct mesh *m)
+a_search_meets_a_silent_target(struct mesh *m)
 {
-    static const char call[] =
-        "{\"id\":1,\"method\":\"GetTask\",\"params\":{\"id\":\"t\"},\"model\":\"m\"}";
+    static const char call[] = "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"GetTask\","
+                               "\"params\":{\"id\":\"t\"},\"model\":\"m\",\"stream\":true}";
 
     begin(m,
           "metrics: { llm: false }\n"
-          "external: [{ name: llm, targets: ['http://0.test:9001', "
-          "{ url: 'http://0.test:9002', serves: [other] }] }]\n",
+          "external: [{ name: llm, first_token: 300ms, "
+          "targets: ['http://0.test:9002', 'http://0.test:9001'] }]\n",
           NULL);
     a.response.body = "{\"jsonrpc\":\"2.0\",\"id\":1,\"error\":{\"code\":-32001}}";
-    expect(m, finish(m, send_to_llm(m, CHAT, JSON "a2a-version: 1.0\r\n", call)) == 503);
-    expect(m, a.requests <= 2 && b.requests == 0);
+    b.response.status = 0;
+    for (int i = 0; i < 6; i++) {
+        a.requests = 0;
+        (void)finish(m, send_to_llm(m, CHAT, JSON "a2a-version: 1.0\r\n", call));
+        expect(m, a.requests == 1 || a.requests == 2);
+    }
     end();
+}
+
+/* Given  a conversation on the only instance of a subset, which gets the weight 0
+ * When   that instance refuses the connection for the next call
+ * Then   the node goes on, although the subset has no endpoint among which to eject */
+static void
+a_failure_meets_an_empty_subset(struct mesh *m)
+{
+    begin(m,
+          "services: [{ name: llm, instances: [{ address: '10.0.0.1:9002' }, "
+          "{ address: '10.0.0.1:9001', labels: { version: v1 } }] }]\n",
+          OBJECT("networking.istio.io", "DestinationRule", "llm",
+                 "host: llm, subsets: [{ name: v1, labels: { version: v1 } }]")
+              RULE("llm", "route: [{ destination: { host: llm, subset: v1 } }]"));
+    a.response.body = "{\"id\":\"resp_1\"," USAGE "}";
+    expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, "{\"model\":\"m\"}")) == 200);
+    expect(m, apply(&m->nodes[0],
+                    OBJECT("gossamer.dev", "Maintenance", "one",
+                           "service: { name: llm }, instance: '10.0.0.1:9001', weight: 0")) == 200);
+    expect(m, go_on_with(m, "resp_1") == 200 && a.requests == 2);
+    end();
+    mesh_run(m, 10 * MS);
+    expect(m, go_on_with(m, "resp_1") == 503);
 }
 
 #define SCENARIO(run)                                                                              \
@@ -411,6 +438,7 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_preflight_meets_a_budget),
     SCENARIO(a_large_prompt_meets_a_conversation),
     SCENARIO(a_mirror_meets_a_body_that_was_held),
-    SCENARIO(a_search_meets_a_target_that_is_skipped),
+    SCENARIO(a_search_meets_a_silent_target),
+    SCENARIO(a_failure_meets_an_empty_subset),
     { NULL },
 };
