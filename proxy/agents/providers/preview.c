@@ -390,10 +390,12 @@ preview_blames_caller(const struct preview *p)
 bool
 preview_complete_error(struct preview *p)
 {
+    struct gs_slice held = gs_slice(p->body, p->len);
+
     if (p->has_ended || !p->tokens.has_error)
         return p->has_ended;
-    if (p->tokens.events && !gs_slice_ends(gs_slice(p->body, p->len), GS_SLICE("\n\n")))
-        (void)hold(p, GS_SLICE("\n\n"));
+    if (p->tokens.events && !gs_slice_ends(held, GS_SLICE("\n\n")))
+        (void)hold(p, gs_slice_str(gs_slice_ends(held, GS_SLICE("\n")) ? "\n" : "\n\n"));
     return p->len < HELD_BYTES_MAX;
 }
 

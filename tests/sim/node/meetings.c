@@ -140,6 +140,19 @@ a_filter_meets_a_kept_error(struct mesh *m)
     end();
 }
 
+/* The first provider has sent only one of the two line ends behind its error. */
+static void
+a_fallback_meets_half_the_end_of_an_event(struct mesh *m)
+{
+    begin(m, PROVIDERS, NULL);
+    a.response =
+        (struct response){ 200, EVENTS, "data: {\"error\":{\"type\":\"overloaded_error\"}}\n" };
+    server_stop(&b.server);
+    expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{\"model\":\"m\"}")) == 200);
+    expect(m, m->last_response.length == strlen(a.response.body) + 1);
+    end();
+}
+
 /* Given  a request to an instance, and a reload that makes its service an external one
  * When   the instance closes the connection
  * Then   the retry does not take the caller's credentials to the provider */
@@ -428,6 +441,7 @@ a_failure_meets_an_empty_subset(struct mesh *m)
 
 const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_filter_meets_a_kept_error),
+    SCENARIO(a_fallback_meets_half_the_end_of_an_event),
     SCENARIO(a_retry_meets_a_new_kind_of_service),
     SCENARIO(a_mirror_meets_a_target_that_leads_back),
     SCENARIO(lists_of_models_meet_the_memory_budget),
