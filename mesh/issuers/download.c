@@ -96,7 +96,8 @@ on_head(void *arg, const struct head *h)
         d->location = gs_arena_strdup(&d->arena, location);
         fetch_cancel(d->fetch);
     } else if (h->status != 200) {
-        details = gs_slice_from(details, gs_slice_before(details, '"').len);
+        if (details.len > 0) /* only an error of the proxy has them */
+            details = gs_slice_from(details, gs_slice_before(details, '"').len);
         fail(d, gs_arena_printf(&d->arena, "status %u%s%.*s", h->status, details.len > 0 ? " " : "",
                                 (int)details.len, details.len > 0 ? details.ptr : ""));
     }

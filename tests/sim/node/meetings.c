@@ -430,6 +430,19 @@ a_failure_meets_an_empty_subset(struct mesh *m)
     expect(m, go_on_with(m, "resp_1") == 503);
 }
 
+/* The issuer's own error has no Proxy-Status. Only UBSan sees what went wrong with that. */
+static void
+a_download_of_keys_meets_an_error(struct mesh *m)
+{
+    begin(m, "services: [" INSTANCE("llm", "9002") "]\n", NULL);
+    a.response.status = 404;
+    expect(m, apply(&m->nodes[0],
+                    OBJECT("security.istio.io", "RequestAuthentication", "users",
+                           "jwtRules: [{ issuer: i, jwksUri: 'http://0.test:9001/' }]")) == 200);
+    mesh_until(m, strstr(operator_get(&m->nodes[0], "/api/v1/check"), "status 404"));
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -454,5 +467,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_mirror_meets_a_body_that_was_held),
     SCENARIO(a_search_meets_a_silent_target),
     SCENARIO(a_failure_meets_an_empty_subset),
+    SCENARIO(a_download_of_keys_meets_an_error),
     { NULL },
 };
