@@ -565,9 +565,8 @@ const struct command cmd_why = {
         "With an id, show what happened to that request on all nodes that it passed. The id is\n"
         "in the x-request-id header of requests to services, and of responses that the proxy\n"
         "makes itself. Its beginning is enough. A trace id also works. For a slow request, this\n"
-        "shows where its time went, and the other calls of its trace that nodes have kept. It "
-        "also\n"
-        "finds a request that is still open.",
+        "shows where its time went, and the other calls of its trace that nodes have kept.\n"
+        "An id also finds a request that is still open.",
     .operands = { "[ID]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,

@@ -1,5 +1,5 @@
 /* servers.c - the instances and providers, which respond by grammar/responses.txt. Each belongs to
- * one service for the whole run, so its port tells the oracles where a request has gone. */
+ * one service for the whole run, so its port shows the oracles where a request has gone. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/stream.h>
