@@ -238,5 +238,7 @@ changes_make(uint64_t number)
         replace(&objects[d.key % object_count], number);
     else if (strcmp(what.ptr, "server") == 0)
         servers_change(number);
+    else
+        judge_report(gs_slice_str(operator_get(&run.mesh->nodes[d.key % NODES], OPEN_REQUESTS)));
     gs_buf_fini(&what);
 }

@@ -8,6 +8,7 @@
 #define SERVICES 7 /* s1 to s7; see grammar/config.txt */
 #define DELIVERIES_MAX 64
 #define START_BYTES 400 /* of a body, in which the grammar and the oracles look for words */
+#define OPEN_REQUESTS "/api/v1/why?open=true"
 #define TEXT_MAX (64u << 20)
 #define BUFFER ((struct gs_buf){ .max = TEXT_MAX })
 
@@ -85,6 +86,7 @@ struct request {
     uint64_t digest;        /* of its body */
     uint64_t evidence;      /* features */
     bool is_upgrade, is_over;
+    bool is_answered_preflight;       /* a node has responded to it by a CORS policy */
     const struct delivery *served_by; /* whose whole response the client got; NULL: none */
     struct delivery deliveries[DELIVERIES_MAX];
     unsigned delivered;
@@ -162,6 +164,12 @@ void servers_start(void);
 void servers_change(uint64_t number); /* one server gets another mood, goes down, or comes back */
 void servers_stop(void);
 
+struct slot_counts { /* of all instances of one node */
+    uint64_t taken;
+    uint64_t answered; /* requests that have their whole response, but are still uploading */
+};
+struct slot_counts servers_count_slots(const struct node *n);
+
 static inline unsigned
 service_at(unsigned port)
 {
@@ -198,6 +206,8 @@ void judge_request(struct party *server);
 void judge_unfinished_request(struct party *server);
 void judge_response(struct party *client);
 void judge_call(const struct request *r); /* when all calls have ended */
+void judge_report(struct gs_slice text);  /* a line of a log, or a response of the admin API */
+void judge_slots(void);                   /* every 100 ms */
 void judge_rest(struct node *n);
 
 void memory_start(void); /* from now on, count what each node allocates */

@@ -78,6 +78,7 @@ judge_response(struct party *client)
     request_observe(r, gs_slice(body, strnlen(body, START_BYTES)));
     if (strstr(body, "secret-key-of-"))
         run_fail(ORACLE_KEY, "call %llu: the client got a target's key", r->id);
+    r->is_answered_preflight = number == 0 && has_field(m, "access-control-allow-methods");
     if (client->is_websocket) /* the client does not keep the head of the 101 */
         number = number_after(body, "\"delivery\":");
     /* The node has made this response, or has reported in it that the server's has failed. */
@@ -122,22 +123,40 @@ judge_keys(const struct party *server, unsigned port)
         run_fail(ORACLE_KEY, "call %llu to s%u: %u got the caller's key", r->id, r->service, port);
 }
 
+void
+judge_report(struct gs_slice text)
+{
+    /* The last one is the end of the valid token in grammar/requests.txt. */
+    static const char *const secrets[] = { "secret-key-of-", "secret-of-the-caller", "FmNZ3IFBg" };
+
+    for (size_t i = 0; i < GS_COUNT(secrets); i++) {
+        if (text_find(text, gs_slice_str(secrets[i])))
+            run_fail(ORACLE_KEY, "a node shows an operator the secret %s", secrets[i]);
+    }
+}
+
 /* ---- denied: a denied request reaches no instance ---- */
 
 /* A policy contains one of these words only if it denies every request with that word. A node reads
- * a model's name only on a model's path. */
+ * a model's name only on a model's path, and a token only in its header. A route may have copied the token to another header, where it means nothing. */
 static const struct {
-    const char *word, *path;
+    const char *word, *path, *header;
 } forbidden[] = {
-    { "forbidden-path", "" }, { "forbidden-header", "" },    { "forbidden-signature", "" },
-    { "forbidden-tool", "" }, { "forbidden-model", "/v1/" },
+    { "forbidden-path", "" },
+    { "forbidden-header", "" },
+    { "forbidden-signature", "", "authorization" },
+    { "forbidden-tool", "" },
+    { "forbidden-model", "/v1/" },
 };
 
 static void
 judge_denied(const struct party *server, unsigned port, struct gs_slice text)
 {
     for (size_t i = 0; i < GS_COUNT(forbidden); i++) {
-        if (text_find(text, gs_slice_str(forbidden[i].word)) &&
+        const char *header = forbidden[i].header;
+
+        if (text_find(header ? message_field(&server->in, header) : text,
+                      gs_slice_str(forbidden[i].word)) &&
             gs_slice_contains(message_word(&server->in, 1), forbidden[i].path) &&
             changes_have_kept(service_at(port), forbidden[i].word, server->request->started_ns))
             run_fail(ORACLE_DENIED, "call %llu: %u got %s", server->request->id, port,
@@ -212,6 +231,12 @@ judge_budget(const struct request *r, unsigned service)
               r->id, service);
     if (strstr(operator_response(), "\"limits\":[]"))
         return; /* a reload has removed the service, so the API no longer shows its budgets */
+    /* A preflight may pass one host on its way to a target in the mesh, whose rule answers it. */
+    (void)snprintf(name, sizeof(name), "\"calls\",\"caller\":\"(all)\",\"value\":\"%llu\"", r->id);
+    if (r->is_answered_preflight && !(run_has("external") && run_has("inner")) &&
+        number_after(strstr(operator_response(), name), "\"used\":") > 0)
+        run_fail(ORACLE_BUDGET, "call %llu: s%u was charged a preflight that it never got", r->id,
+                 service);
     used = number_after(account, "\"used\":");
     estimated = number_after(account, "\"estimated\":");
     if (used < served || used > estimated + 2 * reported)
@@ -240,6 +265,24 @@ judge_call(const struct request *r)
 
 /* ---- rest: all counts are 0 ---- */
 
+/* A slot is for a request on which its instance still works. A server learns a little later than
+ * its node that a request has ended, so only a difference that lasts for a second counts. */
+void
+judge_slots(void)
+{
+    static unsigned times[NODES];
+
+    for (unsigned i = 0; i < NODES; i++) {
+        const struct node *n = &run.mesh->nodes[i];
+        struct slot_counts c = servers_count_slots(n);
+        bool has_too_many = c.taken > 0 && c.taken + c.answered > node_counters(n).exchanges_open;
+
+        times[i] = has_too_many ? times[i] + 1 : 0;
+        if (times[i] == 10)
+            run_fail(ORACLE_REST, "n%u keeps a slot for a request that has its response", i);
+    }
+}
+
 /* This runs while the node still does, so that stopping cannot clean up for it. ../path/oracle.c
  * checks more once the node has stopped. */
 void
@@ -254,6 +297,7 @@ judge_rest(struct node *n)
         { "copies for mirrors", c.mirrors_open },
         { "requests that leave the mesh", c.egress_open },
         { "queued bytes", c.queued_bytes },
+        { "slots", servers_count_slots(n).taken },
     };
 
     for (size_t i = 0; i < GS_COUNT(counts); i++) {
@@ -261,4 +305,6 @@ judge_rest(struct node *n)
             run_fail(ORACLE_REST, "n%u is at rest, but counts %llu %s", n->machine->index,
                      (unsigned long long)counts[i].value, counts[i].name);
     }
+    if (strstr(operator_get(n, OPEN_REQUESTS), "\"waits_for\""))
+        run_fail(ORACLE_REST, "n%u is at rest, but lists an open request", n->machine->index);
 }

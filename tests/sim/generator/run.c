@@ -126,6 +126,7 @@ WRAP(bool, gs_log_queue_append, const struct gs_log_file *f, struct gs_slice lin
         const char *id = text_find(line, GS_SLICE("call-"));
         struct request *r = id ? request_find(strtoull(id + strlen("call-"), NULL, 10)) : NULL;
 
+        judge_report(line);
         if (r) {
             run_trace(line, "call %llu: n%u logs", r->id, machines.here->index);
             request_observe(r, line);
@@ -169,8 +170,10 @@ make_calls_and_changes(struct mesh *m)
         mesh_run(m, at_ns > machines.now_ns ? at_ns - machines.now_ns : 0);
         changes_make(i);
     }
-    while (run.open > 0 && machines.now_ns < end_ns + CALLS_END_NS)
+    while (run.open > 0 && machines.now_ns < end_ns + CALLS_END_NS) {
         mesh_run(m, 100 * MS);
+        judge_slots();
+    }
     clients_stop();
     for (end_ns = machines.now_ns + MIRRORS_END_NS; are_nodes_busy(m) && machines.now_ns < end_ns;)
         mesh_run(m, 100 * MS);

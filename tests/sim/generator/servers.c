@@ -240,6 +240,25 @@ servers_change(uint64_t number)
     run_trace(GS_SLICE_NONE, "%u is %s", s->at.address.port, s->at.listener ? "up" : "down");
 }
 
+struct slot_counts
+servers_count_slots(const struct node *n)
+{
+    struct slot_counts c = { 0 };
+
+    for (struct server *s = servers; s < servers + GS_COUNT(servers); s++) {
+        if (s->at.machine != n->machine || is_provider(s->at.address.port))
+            continue;
+        c.taken += proxy_instance_load(n->proxy, &s->at.address).in_flight;
+        GS_LIST_EACH(l, &s->at.conns) {
+            const struct party *p = GS_LIST_ENTRY(l, struct party, link);
+
+            c.answered +=
+                p->request && p->step == SEND_DONE && !p->is_websocket && !p->stream->closing;
+        }
+    }
+    return c;
+}
+
 void
 servers_start(void)
 {
