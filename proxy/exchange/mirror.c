@@ -22,8 +22,8 @@ struct mirror {
     struct gs_list link;     /* in worker.exchanges.mirrors, until the mirror is closed */
     struct exchange *source; /* the original exchange; NULL once its request is complete */
     struct mirror *next;     /* the next mirror of the same original exchange */
-    struct gs_buf backlog;
-    uint32_t charged;     /* bytes of `backlog` that are charged to the memory budget */
+    struct gs_blocks backlog;
+    size_t backlog_max;
     struct head trailers; /* in `arena`; without fields if there are no trailers */
     struct gs_arena arena;
     struct gs_timer timer;
@@ -57,8 +57,7 @@ do_free(struct gs_defer *d)
 {
     struct mirror *m = GS_CONTAINER(d, struct mirror, later);
 
-    gs_buf_fini(&m->backlog);
-    gs_block_pool_charge(&m->worker->loop->blocks, &m->charged, 0);
+    gs_blocks_clear(&m->backlog, &m->worker->loop->blocks);
     gs_arena_fini(&m->arena);
     gs_free(m);
 }
@@ -72,8 +71,8 @@ close_if_done(struct mirror *m)
         return;
     detach(m);
     gs_list_remove(&m->link);
-    GS_ASSERT(w->exchanges.mirror_backlog_bytes >= m->backlog.len);
-    w->exchanges.mirror_backlog_bytes -= m->backlog.len;
+    GS_ASSERT(w->exchanges.mirror_backlog_bytes >= m->backlog.bytes);
+    w->exchanges.mirror_backlog_bytes -= m->backlog.bytes;
     counter_sub(&w->counters.mirrors_open, 1);
     gs_loop_disarm(w->loop, &m->timer);
     gs_defer_cancel(&m->later);
@@ -115,29 +114,34 @@ static void
 send_backlog(struct gs_defer *d)
 {
     struct mirror *m = GS_CONTAINER(d, struct mirror, later);
+    struct iovec piece;
     size_t len;
 
-    while (!m->request_ended && m->backlog.len > 0 && (len = side_room(m->request)) > 0) {
-        len = len < m->backlog.len ? len : m->backlog.len;
-        side_data(m->request, gs_slice(m->backlog.ptr, len));
+    while (!m->request_ended && gs_blocks_iov(&m->backlog, &piece, 1) > 0 &&
+           (len = side_room(m->request)) > 0) {
+        len = len < piece.iov_len ? len : piece.iov_len;
+        side_data(m->request, gs_slice(piece.iov_base, len));
         /* side_data() may have closed the mirror. In that case, closing has already subtracted the
          * whole backlog from mirror_backlog_bytes. */
         if (!gs_list_linked(&m->link))
             return;
-        gs_buf_consume(&m->backlog, len);
+        gs_blocks_consume(&m->backlog, &m->worker->loop->blocks, len);
         m->worker->exchanges.mirror_backlog_bytes -= len;
     }
-    if (m->backlog.len > 0)
-        return;
-    gs_buf_fini(&m->backlog);
-    gs_block_pool_charge(&m->worker->loop->blocks, &m->charged, 0);
-    if (m->request_ended || m->source)
+    if (m->backlog.bytes > 0 || m->request_ended || m->source)
         return;
     m->request_ended = true;
     if (m->trailers.count > 0)
         side_trailers(m->request, &m->trailers);
     side_end(m->request);
     close_if_done(m);
+}
+
+static bool
+has_room_for_bytes(const struct worker *w, size_t bytes)
+{
+    return w->loop->blocks.pressure == GS_PRESSURE_NONE &&
+           w->exchanges.mirror_backlog_bytes + bytes <= MIRRORS_BACKLOG_BYTES;
 }
 
 void
@@ -147,14 +151,12 @@ mirror_data(struct exchange *x, struct gs_slice bytes)
 
     /* drop() frees a mirror only at the end of the turn, so m->next stays valid. */
     for (struct mirror *m = x->mirrors; m; m = m->next) {
-        if (w->loop->blocks.pressure != GS_PRESSURE_NONE ||
-            w->exchanges.mirror_backlog_bytes + bytes.len > MIRRORS_BACKLOG_BYTES ||
-            gs_block_pool_append(&w->loop->blocks, &m->backlog, bytes) != GS_E_OK) {
+        if (!has_room_for_bytes(w, bytes.len) || m->backlog.bytes + bytes.len > m->backlog_max) {
             drop(m, REASON_LIMIT);
             continue;
         }
         w->exchanges.mirror_backlog_bytes += bytes.len;
-        gs_block_pool_charge(&w->loop->blocks, &m->charged, m->backlog.cap);
+        gs_blocks_put(&m->backlog, &w->loop->blocks, bytes.ptr, bytes.len);
         gs_loop_defer(w->loop, &m->later);
     }
 }
@@ -238,7 +240,8 @@ start_copy(struct exchange *x, const struct child_destination *to)
     gs_list_init(&m->link);
     gs_list_push_back(&w->exchanges.mirrors, &m->link);
     /* What an earlier step has held arrives at once, so the mirror cannot be blamed for it. */
-    gs_buf_init(&m->backlog, MIRROR_BACKLOG_BYTES + x->body.kept.len);
+    m->backlog_max = MIRROR_BACKLOG_BYTES + x->body.kept.len;
+    gs_blocks_init(&m->backlog);
     gs_arena_init(&m->arena, NULL, 0, 1024);
     gs_defer_init(&m->later, send_backlog);
     gs_timer_init(&m->timer, on_timer);
@@ -285,9 +288,11 @@ charge_copy(struct exchange *x, struct child_destination *copy)
 }
 
 static bool
-has_room_for_copy(const struct worker *w)
+has_room_for_copy(const struct exchange *x)
 {
-    return !w->draining && w->loop->blocks.pressure == GS_PRESSURE_NONE &&
+    const struct worker *w = x->worker;
+
+    return !w->draining && has_room_for_bytes(w, x->body.kept.len) &&
            atomic_load_explicit(&w->counters.mirrors_open, memory_order_relaxed) < MIRRORS_MAX;
 }
 
@@ -305,7 +310,7 @@ mirror_start(struct exchange *x)
     for (uint32_t i = 0; i < a->mirror_count; i++) {
         if (!rule_is_hit(&w->loop->rng, a->mirrors[i].share))
             continue;
-        if (has_room_for_copy(w) && find_destination(x, &a->mirrors[i], &to) && charge_copy(x, &to))
+        if (has_room_for_copy(x) && find_destination(x, &a->mirrors[i], &to) && charge_copy(x, &to))
             start_copy(x, &to);
         else
             counter_add(&w->counters.mirrors_dropped, 1);

@@ -112,7 +112,7 @@
 /* ---- mirrors: beyond these limits, copies of requests are dropped ---- */
 #define MIRRORS_MAX 1024 /* copies in flight per worker; each holds a connection */
 /* Bytes of a request's body that are buffered for one mirror that has not read them yet; as in
- * Envoy. */
+ * Envoy. A part of the body that the node has held before the mirror began does not count. */
 #define MIRROR_BACKLOG_BYTES (1u << 20)
 /* Like MIRROR_BACKLOG_BYTES, for all mirrored requests of a worker together. */
 #define MIRRORS_BACKLOG_BYTES (16u << 20)

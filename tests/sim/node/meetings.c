@@ -443,6 +443,26 @@ a_download_of_keys_meets_an_error(struct mesh *m)
     end();
 }
 
+/* Given  a prompt that was held for its task, and is larger than all mirrors may buffer
+ * When   the mirror would start
+ * Then   no copy is begun, because it could only be broken off */
+static void
+a_mirror_meets_a_body_that_is_too_large(struct mesh *m)
+{
+    char *prompt = padded("\"model\":\"m\"", MIRRORS_BACKLOG_BYTES);
+
+    begin(m, TWO_INSTANCES,
+          RULE("llm", TO("llm") ", mirror: { host: llm }") BUDGET("llm", "tokens: 100000000"));
+    a.response.body = b.response.body = "{\"id\":\"resp_1\"," USAGE "}";
+    expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, "{\"model\":\"m\"}")) == 200);
+    m->nodes[0].raw_requests++; /* its copy */
+    expect(m, finish(m, send_to_llm(m, "POST /v1/responses", JSON, prompt)) == 200);
+    expect(m, node_counters(&m->nodes[0]).mirrors_dropped == 1);
+    expect(m, node_counters(&m->nodes[0]).mirrors_total == 1);
+    gs_free(prompt);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -468,5 +488,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_search_meets_a_silent_target),
     SCENARIO(a_failure_meets_an_empty_subset),
     SCENARIO(a_download_of_keys_meets_an_error),
+    SCENARIO(a_mirror_meets_a_body_that_is_too_large),
     { NULL },
 };
