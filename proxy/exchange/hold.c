@@ -144,9 +144,14 @@ lacks_body(const struct exchange *x, size_t bytes, hold_check_cb has_seen_enough
 struct step_result
 hold_for_body(struct exchange *x, const struct body_wait *h)
 {
+    /* Several steps may wait for one body. They share the time, or a caller could make the node
+     * keep that body once for each of them. */
+    uint64_t waited_ms = x->time.waited_ns[PHASE_UPLOAD] / 1000000;
+    uint64_t left_ms = waited_ms < h->limit_ms ? h->limit_ms - waited_ms : 1;
+
     if (!lacks_body(x, h->bytes, h->has_seen_enough))
         return h->on_over(x, HOLD_RELEASED, NULL);
-    (void)hold_start(x, h->wait, h->limit_ms, h->on_over, NULL);
+    (void)hold_start(x, h->wait, left_ms, h->on_over, NULL);
     x->hold->body_bytes = h->bytes;
     x->hold->has_seen_enough = h->has_seen_enough;
     hold_read_ahead(x, h->bytes);

@@ -32,7 +32,7 @@ struct step_result hold_start(struct exchange *x, enum wait wait, uint64_t limit
 struct body_wait {
     enum wait wait;
     size_t bytes;
-    uint64_t limit_ms;
+    uint64_t limit_ms; /* includes the time for which earlier steps have waited for the body */
     /* May be NULL. It is called after each part of the body, and ends the hold early by returning
      * true. */
     hold_check_cb has_seen_enough;

@@ -2,6 +2,7 @@
  * a and b, run beside the only node. Each scenario decides what they are: providers, or
  * instances. */
 #include <gossamer/base/alloc.h>
+#include <gossamer/limits/agents.h>
 #include <gossamer/limits/requests.h>
 
 #include "tests/sim/node/operator.h"
@@ -463,6 +464,27 @@ a_mirror_meets_a_body_that_is_too_large(struct mesh *m)
     end();
 }
 
+/* Given  a prompt for which two steps wait: that for its task, and that for its budget
+ * When   the caller sends a byte now and then
+ * Then   the node gives up after the time of one wait */
+static void
+a_slow_prompt_meets_two_waits(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m, TWO_INSTANCES, BUDGET("llm", "tokens: 100000000"));
+    l = line_open(m, &m->nodes[0]);
+    line_say(l, "POST /v1/responses HTTP/1.1\r\nhost: llm\r\ncontent-length: 999\r\n" JSON
+                "\r\n{\"model\":\"m\",\"input\":\"");
+    for (uint64_t ms = 0; ms <= MCP_HOLD_MS && l->answers == 0; ms += 7000) {
+        line_say(l, "a");
+        mesh_run(m, 7 * SECOND);
+    }
+    expect(m, l->answers == 1 && l->answer.status == 408);
+    line_close(l);
+    end();
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "meetings." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -489,5 +511,6 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_failure_meets_an_empty_subset),
     SCENARIO(a_download_of_keys_meets_an_error),
     SCENARIO(a_mirror_meets_a_body_that_is_too_large),
+    SCENARIO(a_slow_prompt_meets_two_waits),
     { NULL },
 };
