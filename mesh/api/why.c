@@ -18,6 +18,7 @@
 
 #include "mesh/api/gather.h"
 #include "mesh/api/params.h"
+#include "mesh/api/server_peers.h"
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
@@ -52,6 +53,7 @@ struct question { /* in the arena of its call */
     struct proxy_open *open;
     struct gs_timer poll;
     uint64_t until_ms;
+    struct admin_turn turn;
 };
 
 static void
@@ -73,6 +75,7 @@ respond(struct question *q)
         .arg = q, .node_key = "at", .minor_key = q->is_only_open ? "only_listens" : NULL
     };
 
+    q->node->open_questions -= q->open != NULL;
     admin_on_left(q->call, NULL, NULL);
     if (q->path)
         gather_start(q->node, q->call, &g);
@@ -81,14 +84,24 @@ respond(struct question *q)
 }
 
 static void
+on_turn(struct admin_turn *t)
+{
+    gs_list_remove(&t->link);
+    respond(GS_CONTAINER(t, struct question, turn));
+}
+
+/* The response for another node is written in that node's turn, so that its time is counted. */
+static void
 on_poll(struct gs_timer *t)
 {
     struct question *q = GS_CONTAINER(t, struct question, poll);
 
-    if (proxy_open_is_ready(q->open) || q->node->loop->now_ms >= q->until_ms)
+    if (!proxy_open_is_ready(q->open) && q->node->loop->now_ms < q->until_ms)
+        gs_loop_arm(q->node->loop, t, 1);
+    else if (q->path)
         respond(q);
     else
-        gs_loop_arm(q->node->loop, t, 1);
+        admin_continue(q->call, &q->turn);
 }
 
 static void
@@ -98,7 +111,8 @@ on_left(void *arg)
 
     gs_loop_disarm(q->node->loop, &q->poll);
     q->path = NULL;
-    respond(q);
+    q->is_only_open = true; /* nobody reads the response, so skip the history */
+    on_turn(&q->turn);
 }
 
 static void
@@ -112,6 +126,14 @@ ask_workers(struct question *q, const struct admin_request *r)
         admin_error(q->call, 400, "GS0400", NULL, "a filter is too long");
         return;
     }
+    if (q->node->open_questions >= OPEN_QUESTIONS_MAX) {
+        admin_error(q->call, 503, "GS0503", "try again",
+                    "too many clients ask for the open requests at once");
+        return;
+    }
+    q->node->open_questions++;
+    q->turn.run = on_turn;
+    gs_list_init(&q->turn.link);
     q->open = proxy_open_ask(q->node->proxy, &f);
     q->until_ms = q->node->loop->now_ms + OPEN_WAIT_MS;
     gs_timer_init(&q->poll, on_poll);

@@ -116,6 +116,7 @@ struct node {
     void (*on_flushed)(struct node *n); /* called after each flush of the model */
     /* How many port tests this node is running for other nodes (api/check_network.c). */
     unsigned port_tests;
+    unsigned open_questions; /* lists of open requests that are being made (api/why.c) */
     struct log_level *log;
     enum node_duty duty;
     uint32_t old_processes;     /* how many replaced processes still finish their requests */

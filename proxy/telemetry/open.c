@@ -21,6 +21,7 @@ struct open_part {
     struct open_part *next; /* in worker.exchanges.questions */
     _Atomic enum part_state state;
     struct tap_filter filter;
+    size_t kind_bytes;  /* the rows of one kind end when they have this size */
     struct gs_buf json; /* objects with commas between them */
 };
 
@@ -159,23 +160,26 @@ is_listed(const struct exchange *x)
 static void
 write_list(struct worker *w, struct open_part *part)
 {
-    uint64_t counts[KINDS] = { 0 }, left_out[KINDS] = { 0 };
+    uint64_t counts[KINDS] = { 0 }, bytes[KINDS] = { 0 }, left_out[KINDS] = { 0 };
     struct access_view view;
     struct json_out j;
 
     GS_LIST_EACH(n, &w->exchanges.open) {
         const struct exchange *x = GS_LIST_ENTRY(n, struct exchange, open);
         enum open_kind kind = kind_of(x);
+        size_t before = part->json.len;
 
         if (!is_listed(x))
             continue;
         access_log_view(w->access, x, &view);
         if (!tap_matches(&part->filter, &view.entry))
             continue;
-        if (counts[kind]++ < (kind >= KIND_OPENING ? OPEN_LISTENERS_MAX : OPEN_REQUESTS_MAX))
+        if (counts[kind]++ < (kind >= KIND_OPENING ? OPEN_LISTENERS_MAX : OPEN_REQUESTS_MAX) &&
+            bytes[kind] < part->kind_bytes)
             write_request(part, x, &view.entry);
         else
             left_out[kind]++;
+        bytes[kind] += part->json.len - before;
     }
     for (enum open_kind kind = 0; kind < KINDS; kind++) {
         if (left_out[kind] == 0)
@@ -206,7 +210,7 @@ open_answer(struct worker *w)
 
 /* The lock keeps the worker from stopping in between, and so from leaving the part unanswered. */
 static struct open_part *
-ask_worker(struct worker *w, const struct tap_filter *f)
+ask_worker(struct worker *w, const struct tap_filter *f, size_t bytes)
 {
     struct open_part *part = NULL;
 
@@ -214,6 +218,7 @@ ask_worker(struct worker *w, const struct tap_filter *f)
     if (w->wake) {
         part = gs_zalloc(sizeof(*part));
         part->filter = *f;
+        part->kind_bytes = bytes / KINDS;
         gs_buf_init(&part->json, (size_t)KINDS * OPEN_REQUESTS_MAX * ACCESS_LINE_MAX);
         while (!atomic_compare_exchange_weak(&w->exchanges.questions, &part->next, part))
             ;
@@ -231,7 +236,7 @@ proxy_open_ask(struct proxy *p, const struct tap_filter *f)
 
     q->workers = workers;
     for (uint32_t i = 0; i < workers; i++)
-        q->parts[i] = ask_worker(p->workers[i], f);
+        q->parts[i] = ask_worker(p->workers[i], f, OPEN_BYTES_MAX / workers);
     return q;
 }
 

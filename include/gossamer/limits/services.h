@@ -87,6 +87,11 @@
  * as many whose response has begun. Further ones are only counted. */
 #define OPEN_REQUESTS_MAX 200
 #define OPEN_LISTENERS_MAX 50 /* the same for streams and connections that only listen */
+/* The bytes of one node's list of open requests, which its workers share equally. It is well below
+ * PEER_QUERY_BYTES_MAX, so that requests with long paths cannot make the list too large to send. */
+#define OPEN_BYTES_MAX (2u << 20)
+/* The lists of open requests that a node makes at once. Further questions get 503. */
+#define OPEN_QUESTIONS_MAX 4
 /* After this time, `gossamer why --open` reports a worker as missing. It is half of the time for
  * which another node waits for this one. */
 #define OPEN_WAIT_MS 500

@@ -10,7 +10,7 @@
 #include "tests/sim/node/process.h"
 #include "tests/sim/path/listener_sim.h"
 
-static char last_response[65536];
+static char last_response[1 << 20];
 
 static size_t
 on_room(void *sink)
@@ -139,6 +139,12 @@ void
 operator_post(struct apply *a, struct node *n, const char *path, const char *body)
 {
     send_request(a, n, "POST", path, body);
+}
+
+void
+operator_ask(struct apply *a, struct node *n, const char *path)
+{
+    send_request(a, n, "GET", path, "");
 }
 
 const char *

@@ -19,6 +19,7 @@ struct apply { /* embedded by the caller; must stay valid until `over` */
 void apply_start(struct apply *a, struct node *n, const char *yaml);
 /* POST to any path of the admin API. */
 void operator_post(struct apply *a, struct node *n, const char *path, const char *body);
+void operator_ask(struct apply *a, struct node *n, const char *path); /* the same with GET */
 /* The latest response with its head, until the next one is over. */
 const char *operator_response(void);
 /* Runs time until there is a response, which is valid until the next call. */

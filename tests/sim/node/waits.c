@@ -217,6 +217,49 @@ listeners_hide_no_request(struct mesh *m)
         line_close(lines[i]);
 }
 
+/* Each of these bytes takes three in JSON, so the rows are as large as a caller can make them. */
+static void
+long_rows_are_limited(struct mesh *m)
+{
+    struct line *lines[OPEN_REQUESTS_MAX];
+    char text[501] = "", head[1200];
+    const char *list;
+
+    converge_within(m, 10 * SECOND);
+    memset(text, 0xff, sizeof(text) - 1);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        (void)snprintf(
+            head, sizeof(head),
+            "GET /%s HTTP/1.1\r\nhost: tools\r\nx-request-id: %s\r\nx-call: %llu\r\n\r\n", text,
+            text, (unsigned long long)call_new(m, &(struct ask){ .how = "hang" })->id);
+        line_say(lines[i] = line_open(m, &m->nodes[0]), head);
+    }
+    mesh_run(m, SECOND);
+    list = operator_get(&m->nodes[0], "/api/v1/open-requests");
+    expect(m, strlen(list) < OPEN_BYTES_MAX / 4 + 8192 && strstr(list, "{\"left_out\":"));
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+}
+
+static void
+questions_at_once_are_limited(struct mesh *m)
+{
+    struct apply questions[OPEN_QUESTIONS_MAX + 2] = { { NULL } };
+    size_t refused = 0;
+
+    converge_within(m, 10 * SECOND);
+    loop_freeze(m->nodes[0].loop, true); /* so that the node finds all of them in one turn */
+    for (size_t i = 0; i < GS_COUNT(questions); i++)
+        operator_ask(&questions[i], &m->nodes[0], "/api/v1/open-requests");
+    mesh_run(m, 10 * MS);
+    loop_freeze(m->nodes[0].loop, false);
+    mesh_run(m, SECOND);
+    for (size_t i = 0; i < GS_COUNT(questions); i++)
+        refused += questions[i].status == 503;
+    expect(m, refused == 2);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/open-requests"), "200 OK"));
+}
+
 /* A client that pauses its body was once shown as waiting for a connection. */
 static void
 an_ended_request_has_its_waits(struct mesh *m)
@@ -243,6 +286,8 @@ an_ended_request_has_its_waits(struct mesh *m)
 const struct scenario_of_path wait_scenarios[] = {
     SCENARIO(each_wait_is_named),
     SCENARIO(listeners_hide_no_request),
+    SCENARIO(long_rows_are_limited),
+    SCENARIO(questions_at_once_are_limited),
     SCENARIO(an_ended_request_has_its_waits),
     { NULL },
 };
