@@ -300,7 +300,7 @@ struct model_member {
 void model_on_transaction(struct model *m, uint64_t id, const struct model_member *members,
                           size_t count);
 /* Call this when the node becomes ready, before the flush. It then has all records of its peer, so
- * the objects that have no active version stop waiting for the rest of their transactions. */
+ * the objects that have no active version stop waiting for other objects. */
 void model_on_ready(struct model *m);
 
 /* Passes in the current version of a record of kind MODEL_KIND_ENDPOINTS. version.writer is the
@@ -346,7 +346,7 @@ struct model_flush_result model_flush(struct model *m, uint64_t now_ms);
 /* Returns the time at which model_flush() must be called even if nothing has changed, or UINT64_MAX
  * for never. There are three such deadlines. The endpoints of a dead node are withdrawn after a
  * while. A successful request to an endpoint overrides the report that its node is dead, but only
- * for a limited time. And an object stops waiting for the rest of its transaction. */
+ * for a limited time. And a pending object stops waiting for others. */
 uint64_t model_due_ms(const struct model *m);
 
 struct model_budgets { /* an array as in base/vec.h, sorted by id */

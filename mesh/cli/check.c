@@ -333,11 +333,11 @@ check_members(struct check *c)
 }
 
 static void
-put_finding(struct check *c, const struct tree *f)
+put_finding(struct check *c, const struct tree *f, enum check_result result)
 {
     const char *field = tree_text(f, "field");
 
-    check_put(&c->lines, "policy", tree_text_or(f, "code", "?"), CHECK_WARNING,
+    check_put(&c->lines, "policy", tree_text_or(f, "code", "?"), result,
               tree_text_or(f, "hint", "gossamer get -A -o yaml prints the objects"), "%s%s%s",
               field ? field : "", field ? ": " : "", tree_text_or(f, "message", "?"));
 }
@@ -355,7 +355,7 @@ check_policy(struct check *c)
     for (size_t k = 0; k < GS_COUNT(lists); k++) {
         for (size_t i = 0; i < lists[k]->count; i++) {
             if (!tree_is(lists[k]->items[i], "code", CODE_POLICY_PENDING) && count++ < FINDINGS_MAX)
-                put_finding(c, lists[k]->items[i]);
+                put_finding(c, lists[k]->items[i], k == 0 ? CHECK_ERROR : CHECK_WARNING);
         }
     }
     if (count > FINDINGS_MAX)

@@ -18,12 +18,13 @@ history_hint(const struct rollback *r, const char *more)
         r->name, r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "", more);
 }
 
-/* Would this version be pending, because it names a subset that nothing defines? */
+/* Does this version name a subset that nothing defines? */
 static bool
-would_be_pending(const struct rollback *r, const char *path, const char *version)
+lacks_subset(const struct rollback *r, const char *path, const char *version)
 {
     struct ask *a = r->change.ask;
-    const char *trial = ask_param(a, "/api/v1/apply?dry_run=true", "namespace", r->change.ns);
+    const char *trial =
+        ask_param(a, "/api/v1/apply?dry_run=true&force=true", "namespace", r->change.ns);
     const struct tree *list;
     struct gs_why why;
 
@@ -58,7 +59,7 @@ choose(struct rollback *r, const char *path, const struct tree *list)
 
         if (!version || tree_is(at, "state", "deleted") ||
             (r->to ? strncmp(version, r->to, strlen(r->to)) != 0
-                   : tree_is(at, "conflict", "true") || would_be_pending(r, path, version)))
+                   : tree_is(at, "conflict", "true") || lacks_subset(r, path, version)))
             continue;
         if (found) {
             (void)cli_fail(CLI_USAGE, "type more of the version",
@@ -114,14 +115,7 @@ roll_back(struct rollback *r)
     }
     a->format = format;
     path = ask_param(a, "/api/v1/apply?settle=true", "namespace", r->change.ns);
-    code = change_request(&r->change, "POST", path, a->body);
-    list = tree_list(a->root, "applied");
-    if (list->count > 0 && tree_is(list->items[0], "state", "pending")) {
-        (void)fflush(stdout);
-        (void)fprintf(stderr, "that version cannot take effect now\n  hint: %s\n",
-                      cli_hint(&a->arena, history_hint(r, "; choose one with --to")));
-    }
-    return code;
+    return change_request(&r->change, "POST", path, a->body);
 }
 
 static struct rollback given;

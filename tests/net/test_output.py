@@ -137,12 +137,12 @@ def test_rollback_names_the_next_step_when_it_cannot_help(mesh):
     mesh.wait_endpoints("tools", {app.address: "healthy" for app in mesh.apps})
     n.cli("split", "tools", "v1=90", "v2=10")
     assert "gossamer split" in n.cli("rollback", "vs", "tools", code=1)[1]
-    mesh.apply(n, routes("tools", v1=90, typo=10))
+    n.api("POST", "apply?force=true", json.dumps(routes("tools", v1=90, typo=10)).encode())
     mesh.apply(n, routes("tools", v1=50, v2=50))
     typo = n.json("get", "vs", "tools", "--history")["history"][1]["version"]
     out, err = n.cli("rollback", "vs", "tools")
     assert "v1=90 v2=10" in out and "skipping version" in err and "typo" in err
-    assert "choose one with --to" in n.cli("rollback", "vs", "tools", "--to", typo)[1]
+    assert "needs --force" in n.cli("rollback", "vs", "tools", "--to", typo, code=1)[1]
 
 
 def test_a_misspelled_host_does_not_end_a_split(mesh):

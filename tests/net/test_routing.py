@@ -94,12 +94,14 @@ def test_split_changes_only_the_weighted_rule(routed):
     assert versions(routed) == {"v2"}
 
 
-def test_a_rule_waits_for_its_subset(node, one):
-    """The former version stays in effect until a DestinationRule defines the subset."""
+def test_an_undefined_subset_needs_force_and_gets_503(node, one):
     one.apply(node, RULE, routes("tools", v1=1))
-    assert one.apply(node, routes("tools", v3=1))["applied"][0]["state"] == "pending"
+    typo = json.dumps(routes("tools", v3=1))
+    assert "GS0107" in node.cli("apply", "-f", "-", stdin=typo, code=1)[1]
     assert versions(node) == {"v1"}
-    assert "GS0107" in node.cli("analyze")[0]
+    assert "so its requests get 503" in node.cli("apply", "-f", "-", "--force", stdin=typo)[0]
+    assert node.ask().status == 503
+    assert [f["result"] for f in node.json("check", code=1)["check"] if f["name"] == "GS0107"] == ["error"]
     rule = subsets("tools", "v1")
     rule["spec"]["subsets"].append({"name": "v3", "labels": {"version": "v2"}})
     one.apply(node, rule)

@@ -28,6 +28,21 @@ first_weight(const struct world *w)
     return t->rules[0].backends[0].weight;
 }
 
+/* The name of an object from Kubernetes. */
+#define KUBE(name) name ", annotations: { " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " }"
+#define KUBE_DR(second) DR_HEAD(KUBE("web")) "  host: web\n  subsets:\n" SUBSET("v1") SUBSET(second)
+#define KUBE_VS(weight, second)                                                                    \
+    VS_HEAD(KUBE("web"))                                                                           \
+    "  hosts: [web]\n  http:\n  - route:\n"                                                        \
+    "    - { destination: { host: web, subset: v1 }, weight: " weight " }\n"                       \
+    "    - { destination: { host: web, subset: " second " }, weight: 10 }\n"
+
+static bool
+second_share_fails(const struct world *w)
+{
+    return find_routes(w, "web", 80)->rules[0].backends[1].subset == UINT32_MAX;
+}
+
 /* ---- objects in any order ---- */
 
 static void
@@ -54,7 +69,7 @@ service_then_rule(void **state)
     struct model_object o;
 
     set_web(w);
-    put_text(w, WEB_VS("90", "10"), once);
+    put_text(w, KUBE_VS("90", "v2"), once);
     (void)model_flush(w->model, 1000);
     o = view(w, VS, "web");
     assert_int_equal(o.state, MODEL_PENDING);
@@ -81,8 +96,8 @@ a_pending_version_does_not_replace_the_active_one(void **state)
     put_text(w, WEB_VS("90", "10"), once);
     (void)model_flush(w->model, 1000);
     put_text(w,
-             VS_HEAD("web") "  hosts: [web]\n  http:\n  - route:\n"
-                            "    - { destination: { host: web, subset: v3 }, weight: 7 }\n",
+             VS_HEAD(KUBE("web")) "  hosts: [web]\n  http:\n  - route:\n"
+                                  "    - { destination: { host: web, subset: v3 }, weight: 7 }\n",
              (struct deed){ .generation = 2 });
     (void)model_flush(w->model, 1000);
     o = view(w, VS, "web");
@@ -95,6 +110,114 @@ a_pending_version_does_not_replace_the_active_one(void **state)
     (void)model_flush(w->model, 1000);
     assert_int_equal(state_of(w, VS, "web"), MODEL_ACTIVE);
     assert_int_equal(find_routes(w, "web", 80)->rules[0].backends[0].subset, 3);
+}
+
+static void
+a_renamed_subset_becomes_active_with_its_route(void **state)
+{
+    static const char *const pairs[][2] = {
+        { KUBE_VS("80", "v3"), KUBE_DR("v3") },
+        { KUBE_DR("v4"), KUBE_VS("70", "v4") },
+    };
+    struct world *w = *state;
+    uint64_t now_ms = 1000;
+
+    set_web(w);
+    put_text(w, KUBE_DR("v2") "---\n" KUBE_VS("90", "v2"), once);
+    (void)model_flush(w->model, now_ms);
+    for (size_t i = 0; i < GS_COUNT(pairs); i++) {
+        put_text(w, pairs[i][0], once);
+        assert_int_equal(model_flush(w->model, now_ms).activated, 0);
+        assert_int_equal(model_flush(w->model, now_ms += POLICY_HOLD_MS - 1).activated, 0);
+        put_text(w, pairs[i][1], once);
+        assert_int_equal(model_flush(w->model, now_ms).activated, 2);
+        assert_false(second_share_fails(w));
+        assert_int_equal(model_due_ms(w->model), UINT64_MAX);
+    }
+}
+
+#define DB_DR(subset) DR_HEAD(KUBE("db")) "  host: db\n  subsets:\n" SUBSET(subset)
+#define VS_OF_TWO_HOSTS(subset)                                                                    \
+    KUBE_VS("80", subset) "    - { destination: { host: db, subset: " subset " }, weight: 10 }\n"
+
+static void
+a_rule_waits_as_long_as_its_route(void **state)
+{
+    struct world *w = *state;
+
+    set_web(w);
+    put_text(w, KUBE_DR("v2") "---\n" DB_DR("v2") "---\n" VS_OF_TWO_HOSTS("v2"), once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 3);
+    put_text(w, KUBE_DR("v3") "---\n" VS_OF_TWO_HOSTS("v3"), once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 0);
+    put_text(w, DB_DR("v3"), once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 3);
+}
+
+static void
+a_tenants_route_delays_no_other_rule_and_fails_no_check(void **state)
+{
+    struct world *w = *state;
+    struct gs_problems problems;
+
+    set_web(w);
+    put_text(w,
+             KUBE_DR("v2") "---\n" VS_HEAD(
+                 KUBE("own, namespace: evil")) "  hosts: [own]\n  http:\n"
+                                               "  - route: [{ destination: { host: "
+                                               "web.default.svc.cluster.local, subset: v2 } }]\n",
+             once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 2);
+    put_text(w, KUBE_DR("v3"), once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 1);
+    gs_problems_init(&problems);
+    model_analyze(w->model, &problems);
+    assert_true(problems.count > 0 && problems.errors == 0);
+    gs_problems_fini(&problems);
+}
+
+static void
+a_mistake_on_kubernetes_is_held_for_a_limited_time(void **state)
+{
+    static const struct {
+        const char *text;
+        struct deed deed;
+    } mistakes[] = {
+        { KUBE_VS("90", "v22") },
+        { KUBE_DR("v22") },
+        { KUBE_DR("v2"), { .deleted = true } },
+    };
+    struct world *w = *state;
+    uint64_t now_ms = 1000;
+
+    set_web(w);
+    for (size_t i = 0; i < GS_COUNT(mistakes); i++) {
+        put_text(w, KUBE_DR("v2") "---\n" KUBE_VS("90", "v2"), once);
+        (void)model_flush(w->model, now_ms);
+        put_text(w, mistakes[i].text, mistakes[i].deed);
+        (void)model_flush(w->model, now_ms);
+        assert_false(second_share_fails(w));
+        assert_int_equal(model_due_ms(w->model), now_ms += POLICY_HOLD_MS);
+        (void)model_flush(w->model, now_ms);
+        assert_true(second_share_fails(w));
+    }
+    /* A change of the weights does not wait for the same subsets again. */
+    put_text(w, KUBE_VS("50", "v2"), once);
+    (void)model_flush(w->model, now_ms);
+    assert_int_equal(first_weight(w), 50);
+}
+
+static void
+a_new_node_does_not_route_without_the_route(void **state)
+{
+    struct world *w = *state;
+
+    set_web(w);
+    put_text(w, KUBE_DR("v2") "---\n" KUBE_VS("90", "v22"), once);
+    (void)model_flush(w->model, 1000);
+    model_on_ready(w->model);
+    (void)model_flush(w->model, 1000);
+    assert_true(second_share_fails(w));
 }
 
 /* Only policy objects decide, so that all nodes agree. Services do not. */
@@ -205,9 +328,8 @@ the_list_is_kept_until_its_objects_arrive(void **state)
     assert_int_equal(state_of(w, VS, "web"), MODEL_ACTIVE);
 }
 
-/* A member that waits for a subset does not delay the others. */
 static void
-a_pending_member_does_not_delay_the_others(void **state)
+an_operators_route_waits_for_no_subset(void **state)
 {
     struct world *w = *state;
 
@@ -216,7 +338,7 @@ a_pending_member_does_not_delay_the_others(void **state)
     put_text(w, WEB_VS("90", "10"), pair);
     (void)model_flush(w->model, 1000);
     assert_int_equal(state_of(w, DR, "web"), MODEL_ACTIVE);
-    assert_int_equal(state_of(w, VS, "web"), MODEL_PENDING);
+    assert_true(second_share_fails(w));
 }
 
 static void
@@ -248,7 +370,7 @@ static void
 an_incomplete_transaction_is_held_for_a_limited_time(void **state)
 {
     struct world *w = *state;
-    const uint64_t end_ms = 2000 + TRANSACTION_HOLD_MS;
+    const uint64_t end_ms = 2000 + POLICY_HOLD_MS;
     struct deed d = { .generation = 2, .transaction = 2, .transaction_count = 2 };
 
     set_web(w);
@@ -272,7 +394,7 @@ an_incomplete_transaction_is_held_for_a_limited_time(void **state)
     put_text(w, WEB_VS("70", "30"), d);
     (void)model_flush(w->model, end_ms);
     assert_int_equal(first_weight(w), 70);
-    (void)model_flush(w->model, end_ms + TRANSACTION_HOLD_MS);
+    (void)model_flush(w->model, end_ms + POLICY_HOLD_MS);
     assert_null(find_routes(w, "web", 80));
 }
 
@@ -385,9 +507,8 @@ a_subset_removed_by_force_is_empty(void **state)
     (void)model_flush(w->model, 1000);
     assert_int_equal(state_of(w, VS, "web"), MODEL_ACTIVE);
     assert_int_equal(find_routes(w, "web", 80)->rules[0].backends[0].subset, UINT32_MAX);
-    /* The same after a restart, although the rules alone would make it pending. */
     world_init(&again);
-    restart(w, &again, NULL, once);
+    restart(w, &again, WEB_VS("90", "10"), once);
     assert_int_equal(find_routes(&again, "web", 80)->rules[0].backends[0].subset, UINT32_MAX);
     world_fini(&again);
 }
@@ -395,8 +516,8 @@ a_subset_removed_by_force_is_empty(void **state)
 static void
 the_former_version_survives_a_restart(void **state)
 {
-    static const char next[] = VS_HEAD(
-        "web") "  hosts: [web]\n  http:\n  - route: [{ destination: { host: web, subset: v3 } }]\n";
+    static const char next[] = VS_HEAD(KUBE("web")) "  hosts: [web]\n  http:\n  - route: [{ "
+                                                    "destination: { host: web, subset: v3 } }]\n";
     struct world *w = *state;
     struct world again;
 
@@ -543,7 +664,7 @@ subsets_are_checked_against_the_result_of_the_change(void **state)
                            VS_HEAD("web") "  hosts: [web]\n  http:\n"
                                           "  - route: [{ destination: { host: web, subset: v22 } "
                                           "}]\n",
-                           NULL, 0, false, "w 7:49 GS0107 did you mean \"v2\"?\n"),
+                           NULL, 0, true, "w 7:49 GS0107 did you mean \"v2\"?\n"),
                      GS_E_OK);
     assert_int_equal(
         check(w, DR_HEAD("web") "  host: web\n  subsets:\n" SUBSET("v1") SUBSET("v2") SUBSET("v9"),
@@ -643,7 +764,7 @@ the_analysis_of_a_node_names_its_objects(void **state)
     struct gs_problems problems;
 
     set_web(w);
-    put_text(w, WEB_VS("90", "10"), once);
+    put_text(w, KUBE_VS("90", "v2"), once);
     (void)model_flush(w->model, 1000);
     gs_problems_init(&problems);
     model_analyze(w->model, &problems);
@@ -701,7 +822,7 @@ lists_show_state_and_reason(void **state)
     struct json_out j;
 
     set_web(w);
-    put_text(w, WEB_VS("90", "10"), once);
+    put_text(w, KUBE_VS("90", "v2"), once);
     (void)model_flush(w->model, 1000);
     gs_buf_init(&out, 65536);
     json_init(&j, &out);
@@ -724,11 +845,16 @@ main(void)
         TEST(rule_then_service),
         TEST(service_then_rule),
         TEST(a_pending_version_does_not_replace_the_active_one),
+        TEST(a_renamed_subset_becomes_active_with_its_route),
+        TEST(a_rule_waits_as_long_as_its_route),
+        TEST(a_tenants_route_delays_no_other_rule_and_fails_no_check),
+        TEST(a_mistake_on_kubernetes_is_held_for_a_limited_time),
+        TEST(a_new_node_does_not_route_without_the_route),
         TEST(services_do_not_matter_for_pending),
         TEST(a_transaction_becomes_active_together),
         TEST(a_later_version_completes_a_transaction),
         TEST(a_transaction_list_may_arrive_first_or_last),
-        TEST(a_pending_member_does_not_delay_the_others),
+        TEST(an_operators_route_waits_for_no_subset),
         TEST(a_transaction_may_contain_a_deletion),
         TEST(an_incomplete_transaction_is_held_for_a_limited_time),
         TEST(only_a_new_deny_is_never_held),

@@ -133,7 +133,7 @@ rules_without_effect_are_reported(void **state)
     static const char *const rows[][3] = {
         { "http", WEB("tcp: " ALL("v1")), "this is an HTTP service" },
         { "tcp", WEB("http: " ALL("v1")), "this service has the protocol tcp" },
-        { "tcp", WEB("tcp: " ALL("v9")), "is pending" },
+        { "tcp", WEB("tcp: " ALL("v9")), "requests for it get 503" },
         { "tcp", WEB("tcp: [{ " TO("v1") " }, { " TO("v2") " }]"), "tcp[0] matches the same" },
         { "tcp", NAMED("z", "web", SNI("web")) WEB("tcp: " ALL("v1")), "already has this host" },
         { "auto", WEB("http: " ALL("v1") ", " SNI("web") ", tcp: " ALL("v2")), NULL },

@@ -40,8 +40,9 @@
 /* A transaction is a set of objects that were written together. This limits the transactions that
  * the model tracks while some of their objects have not arrived yet. */
 #define TRANSACTIONS_MAX 1024
-/* The longest time for which an object waits for the rest of its transaction. */
-#define TRANSACTION_HOLD_MS 60000
+/* The longest time for which an object waits for the rest of its transaction, or on
+ * Kubernetes for the route or DestinationRule that changes with it. */
+#define POLICY_HOLD_MS 60000
 
 /* ---- state files ---- */
 /* Bytes of a state file. There is room for all records, and for the overhead of the frames that

@@ -341,7 +341,7 @@ check_policy_put(struct check_lines *l, const struct node *n, const struct check
     size_t unknown = 0;
 
     put_objects(l, n, MODEL_PENDING, CHECK_WARNING, "gossamer analyze",
-                "not used yet, so the previous version applies");
+                "not used yet, so the previous version applies for up to a minute");
     put_objects(l, n, MODEL_REJECTED, CHECK_ERROR, "gossamer version",
                 "this node cannot use them, but others may");
     check_quarantine_put(l, n);

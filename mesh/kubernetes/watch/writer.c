@@ -30,6 +30,7 @@
 /* If a policy object is pending, its Event is sent only after this time. kubectl applies a route
  * and the subsets that it needs one after the other, so a route is often pending for a moment. */
 #define PENDING_MS 3000
+#define PENDING_EFFECT "It takes effect within a minute, and requests for that subset then get 503."
 /* How often an Event is sent again, because the server drops it after an hour. */
 #define EVENT_AGAIN_MS 600000
 #define EVENT_RETRY_MS 15000
@@ -257,12 +258,20 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
     enum policy_kind kind = kube_resources[p->kind].policy;
     const char *confined = model_why_confined(m, kind, p->ns, p->name, a);
     const char *left_out = effect_why_left_out(m, kind, p->ns, p->name, a);
+    const char *undefined = effect_why_undefined(m, kind, p->ns, p->name, a);
     struct model_object o;
 
     if (p->refusal)
         return (struct event){ "Refused", p->refusal, outcome_of(p) };
     if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
-        return (struct event){ "Pending", o.why, outcome_of(p), .is_pending = true };
+        return (struct event){ "Pending", o.why,
+                               o.state == MODEL_PENDING ? PENDING_EFFECT
+                               : o.active               ? outcome_of(p)
+                                                        : "The object has no effect.",
+                               .is_pending = true };
+    if (undefined)
+        return (struct event){ "UndefinedSubset", undefined,
+                               "Correct the route, or define the subset.", .is_pending = true };
     if (left_out)
         return (struct event){ "LeftOut", left_out, "What exceeds the limit has no effect there.",
                                .is_pending = true };

@@ -459,7 +459,7 @@ struct object_version {
     uint64_t born_hlc;
     uint64_t transaction;
     uint32_t transaction_count;
-    bool is_released; /* it no longer waits for the rest of its transaction */
+    bool is_released; /* it no longer waits for other objects */
     struct gs_digest hash;
     /* A hash of `value`, from gs_subject_content(), which identifies this version if it crashes the
      * node. */
@@ -509,9 +509,12 @@ struct object {
     /* The version that was active before the node restarted could not be restored, because it is
      * quarantined for crashing the node. */
     bool lacks_former;
-    /* When `latest` stops waiting for the rest of its transaction; 0: it does not wait. A newer
+    /* When `latest` stops waiting for other objects; 0: it does not wait. A newer
      * version inherits this time, so a series of edits cannot prolong the wait. */
     uint64_t release_ms;
+    /* A route that names a subset which `latest` removes, or NULL. It is valid only during
+     * objects_activate(). */
+    const struct object *needed_by;
     enum model_state state;
     char why[256];
     char key_bytes[];
@@ -567,6 +570,15 @@ struct objects {
     struct names_shards touched;
     bool touched_instances, touched_entries;
 };
+
+/* subsets.c. Is v a route that names a subset which no active rule defines? If so, `why` is set.
+ * Subsets that `former` names too are skipped. Both versions may be NULL. */
+bool subsets_find_undefined(const struct objects *s, const struct object_version *v,
+                            const struct object_version *former, struct gs_why *why);
+void subsets_mark_needed(struct objects *s); /* sets needed_by of all objects */
+/* Would a route lack a subset if the newest version of o, from Kubernetes, became active now? If so,
+ * `why` is set. Call subsets_mark_needed() first. */
+bool subsets_hold_back(const struct objects *s, const struct object *o, struct gs_why *why);
 
 /* versions.c. A new version has one reference. */
 struct object_version *object_version_new(const struct model_record *r);
@@ -631,11 +643,11 @@ struct object_range {
 };
 /* Returns the active objects in the index that name this host, in order of precedence. */
 struct object_range objects_of_host(const struct object_index *i, struct gs_slice host);
-/* Does an active DestinationRule define the subset of a canonical host, for a route in the
- * namespace ns? Rules of all namespaces count, but a tenant's rule counts only if the route or the
+/* Returns the active DestinationRule that defines the subset of a canonical host, for a route in the
+ * namespace ns, or NULL. Rules of all namespaces count, but a tenant's rule counts only if the route or the
  * host is in that tenant's namespace. */
-bool objects_define(const struct objects *s, struct gs_slice ns, struct gs_slice host,
-                    struct gs_slice subset);
+const struct object *objects_defining(const struct objects *s, struct gs_slice ns,
+                                      struct gs_slice host, struct gs_slice subset);
 /* This annotation marks a DestinationRule that `gossamer split` or a rollout has generated, for a
  * service without subsets. Such a rule has a subset for each value of the label "version". It
  * applies in addition to the service's other DestinationRules, and never replaces one. */

@@ -141,16 +141,16 @@ defines(const struct object *rule, struct gs_slice ns, struct gs_slice host, str
     return counts(rule, ns, host) && object_has_subset(&rule->active->object->dr, subset);
 }
 
-bool
-objects_define(const struct objects *s, struct gs_slice ns, struct gs_slice host,
-               struct gs_slice subset)
+const struct object *
+objects_defining(const struct objects *s, struct gs_slice ns, struct gs_slice host,
+                 struct gs_slice subset)
 {
     struct object_range range = objects_of_host(&s->destination_rules, host);
     bool is_named = false;
 
     for (size_t i = 0; i < range.count; i++) {
         if (defines(range.items[i].o, ns, host, subset))
-            return true;
+            return range.items[i].o;
         is_named = is_named || counts(range.items[i].o, ns, host);
     }
     /* Now try the rules with a wildcard host, which come first in the index. They apply only if no
@@ -161,7 +161,7 @@ objects_define(const struct objects *s, struct gs_slice ns, struct gs_slice host
         if (h->host.ptr[0] != '*')
             break;
         if (host_includes(h->host, host) && defines(h->o, ns, host, subset))
-            return true;
+            return h->o;
     }
-    return false;
+    return NULL;
 }

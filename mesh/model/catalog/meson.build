@@ -4,6 +4,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'catalog.c',
     'sites.c',
     'slices.c',
+    'subsets.c',
     'tenants.c',
     'cluster_services.c',
     'external.c',

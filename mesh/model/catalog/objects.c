@@ -5,17 +5,19 @@
  *                         ├─ this version of gossamer cannot use it ────────────────────▶ rejected
  *                         ├─ it is quarantined, because it has crashed the node ────────▶ rejected
  *                         ├─ it exceeds a limit together with older objects ────────────▶ rejected
- *                         ├─ it names a subset that no DestinationRule defines ─────────▶ pending
+ *                         ├─ it is from Kubernetes, and a route would lack a subset ────▶ pending
  *                         └─ otherwise ─────────────────────────────────────────────────▶ active
  *
- * While an object is pending or rejected, its former version stays active. An active object stays
- * active even if a subset that it names is removed, by a forced or a concurrent write. That subset
- * then has no endpoints. DestinationRules are activated before the objects that use their subsets,
- * so objects that arrived together become active together, in whatever order they arrived.
+ * While an object is pending, its former version stays active. But a new node has no former
+ * version, and must route like all others. So an object is pending for at most POLICY_HOLD_MS, and
+ * then becomes active as it is. A subset that nothing defines has no endpoints.
+ *
+ * `gossamer apply` writes a route and its subsets in one transaction. Kubernetes has no
+ * transactions, so there each of the two waits for the other. DestinationRules are activated before
+ * the objects that use their subsets, so both become active together, in either order of arrival.
  *
  * Some transactions can never be complete, for example because one of their objects was deleted,
- * and its tombstone has expired before this node joined. So the wait for one is short: see
- * update_holds(). */
+ * and its tombstone has expired before this node joined. */
 #include "mesh/model/catalog/catalog.h"
 
 #include <stdio.h>
@@ -363,33 +365,11 @@ is_new_deny(const struct object *o)
            gs_slice_eq(o->latest->object->authz.action.text, GS_SLICE("DENY"));
 }
 
-/* Decides which objects wait for the rest of their transactions, and until when. */
-static void
-update_holds(struct objects *s, uint64_t now_ms)
-{
-    size_t arrived;
-
-    s->release_ms = UINT64_MAX;
-    for (size_t i = 0; i < s->count; i++) {
-        struct object *o = s->items[i];
-
-        if (o->release_ms != 0 && now_ms >= o->release_ms)
-            o->latest->is_released = true;
-        if (is_current(o) || o->latest->is_released || is_complete(s, o->latest, &arrived)) {
-            o->release_ms = 0;
-            continue;
-        }
-        if (o->release_ms == 0)
-            o->release_ms = now_ms + TRANSACTION_HOLD_MS;
-        if (o->release_ms < s->release_ms)
-            s->release_ms = o->release_ms;
-    }
-}
-
 static bool
-is_held(const struct object *o)
+awaits_transaction(const struct objects *s, const struct object *o, size_t *arrived)
 {
-    return o->release_ms != 0 && !is_new_deny(o);
+    return !is_current(o) && !o->latest->is_released && !is_new_deny(o) &&
+           !is_complete(s, o->latest, arrived);
 }
 
 void
@@ -462,82 +442,64 @@ activate(struct objects *s, struct object *o)
                  gs_version_text(&o->latest->version, version), o->active ? "" : " deleted=1");
 }
 
-/* The first destination whose subset no DestinationRule defines. NULL: none. */
-static const struct vs_destination *
-undefined_subset(const struct objects *s, const struct object_version *v)
-{
-    const struct virtual_service *vs = &v->object->vs;
-    size_t at = vs->hosts.count;
-
-    GS_ASSERT(v->object->kind == POLICY_VIRTUAL_SERVICE);
-    if (!vs_is_for_mesh(vs))
-        return NULL;
-    for (size_t i = 0; vs_rule_at(vs, i); i++) {
-        for (size_t k = 0; k < vs_rule_at(vs, i)->destinations.count; k++, at++) {
-            const struct vs_destination *d = &vs_rule_at(vs, i)->destinations.items[k];
-
-            if (d->to.subset.text.len > 0 &&
-                !objects_define(s, v->object->ns, v->hosts[at], d->to.subset.text))
-                return d;
-        }
-    }
-    GS_ASSERT(at == v->host_count);
-    return NULL;
-}
-
-/* Can the newest version of o become active? It can if it does not wait for the rest of its
- * transaction, and is not rejected. If not, this sets the object's state and the reason. */
+/* Must the newest version of o wait for another object? If so, `why` is set. */
 static bool
-is_ready(const struct objects *s, struct object *o)
+must_wait(const struct objects *s, const struct object *o, struct gs_why *why)
 {
-    char why[128];
     size_t arrived = 0;
 
-    if (is_held(o) && !is_complete(s, o->latest, &arrived)) {
-        (void)snprintf(why, sizeof(why),
+    if (awaits_transaction(s, o, &arrived)) {
+        (void)snprintf(why->text, sizeof(why->text),
                        "waits for the rest of its transaction (%zu of %u objects arrived)", arrived,
                        o->latest->transaction_count);
-        set_pending(o, why);
-        return false;
+        return true;
     }
-    if (o->latest->rejected) {
-        reject(o);
-        return false;
-    }
-    return true;
+    return !o->latest->is_released && !o->latest->rejected && subsets_hold_back(s, o, why);
 }
 
 static uint32_t
-activate_kind(struct objects *s, enum policy_kind kind)
+activate_kind(struct objects *s, enum policy_kind kind, uint64_t now_ms)
 {
     uint32_t changed = 0;
 
     for (size_t i = 0; i < s->count; i++) {
         struct object *o = s->items[i];
-        const struct vs_destination *missing = NULL;
-        char why[192];
+        struct gs_why why;
 
-        if (o->kind != kind || is_current(o)) {
-            if (o->kind == kind && o->latest && o->active == o->latest)
-                o->state = MODEL_ACTIVE;
-            continue;
-        }
-        if (!is_ready(s, o))
+        if (o->kind != kind || !o->latest)
             continue;
         GS_WORK_ON({ o->key, NULL, o->latest->content });
-        if (kind == POLICY_VIRTUAL_SERVICE && !o->latest->deleted)
-            missing = undefined_subset(s, o->latest);
-        if (missing) {
-            (void)snprintf(why, sizeof(why), "no DestinationRule defines subset \"%.*s\" of %.*s",
-                           GS_SLICE_FMT(missing->to.subset.text),
-                           GS_SLICE_FMT(missing->to.host.text));
-            set_pending(o, why);
+        if (!is_current(o) && must_wait(s, o, &why)) {
+            o->release_ms = o->release_ms ?: now_ms + POLICY_HOLD_MS;
+            s->release_ms = o->release_ms < s->release_ms ? o->release_ms : s->release_ms;
+            set_pending(o, why.text);
             continue;
         }
-        activate(s, o);
-        changed++;
+        o->release_ms = 0;
+        if (o->latest->rejected) {
+            reject(o);
+        } else if (!is_current(o)) {
+            activate(s, o);
+            changed++;
+        } else {
+            o->state = MODEL_ACTIVE;
+        }
     }
     return changed;
+}
+
+/* Releases the objects that have waited long enough. activate_kind() then finds those that go on
+ * waiting, and sets s->release_ms again. */
+static void
+end_holds(struct objects *s, uint64_t now_ms)
+{
+    s->release_ms = UINT64_MAX;
+    for (size_t i = 0; i < s->count; i++) {
+        struct object *o = s->items[i];
+
+        if (o->release_ms != 0 && now_ms >= o->release_ms)
+            o->latest->is_released = true;
+    }
 }
 
 /* ---- limits for all objects together ---- */
@@ -552,7 +514,8 @@ deactivate(struct objects *s, struct object *o, const char *why)
 }
 
 /* Rejects the newest versions that exceed the limits of capacity.c, and re-admits those that fit
- * again. Returns how many active versions it has deactivated. */
+ * again. The former version of a rejected one does not stay active, because a new node would not
+ * have it. Returns how many active versions it has deactivated. */
 static uint32_t
 admit_latest(struct objects *s)
 {
@@ -561,15 +524,16 @@ admit_latest(struct objects *s)
 
     for (size_t i = 0; i < s->count; i++) {
         struct object *o = s->items[i];
+        size_t arrived;
 
         if (o->latest && o->latest->cost.bytes > 0)
-            capacity_add(&claims, o, o->latest, is_held(o));
+            capacity_add(&claims, o, o->latest, awaits_transaction(s, o, &arrived));
     }
     s->decoded_bytes = capacity_decide(&claims);
     for (size_t i = 0; i < claims.count; i++) {
         struct object *o = claims.items[i].o;
 
-        if (claims.items[i].refused && o->active == o->latest) {
+        if (claims.items[i].refused && o->active && !claims.items[i].last) {
             deactivate(s, o, claims.items[i].refused);
             changed++;
         }
@@ -581,7 +545,7 @@ admit_latest(struct objects *s)
     return changed;
 }
 
-/* While the newest version of an object is pending or rejected, its former version stays active.
+/* While the newest version of an object is pending or unreadable, its former version stays active.
  * But former versions get only the capacity that the up-to-date objects leave over. This function
  * deactivates the versions that do not fit, and returns how many. */
 static uint32_t
@@ -629,12 +593,12 @@ prune_deleted(struct objects *s)
 }
 
 static uint32_t
-activate_stage(struct objects *s, enum kind_stage stage)
+activate_stage(struct objects *s, enum kind_stage stage, uint64_t now_ms)
 {
     uint32_t changed = 0;
 
     for (size_t i = 0; i < KINDS; i++)
-        changed += kind_at(i)->stage == stage ? activate_kind(s, kind_at(i)->kind) : 0;
+        changed += kind_at(i)->stage == stage ? activate_kind(s, kind_at(i)->kind, now_ms) : 0;
     return changed;
 }
 
@@ -646,19 +610,20 @@ objects_activate(struct objects *s, uint64_t now_ms)
     if (!s->changed && now_ms < s->release_ms)
         return 0;
     s->changed = false;
-    update_holds(s, now_ms);
+    end_holds(s, now_ms);
+    subsets_mark_needed(s);
     changed = admit_latest(s);
-    changed += activate_stage(s, STAGE_SUBSETS);
+    changed += activate_stage(s, STAGE_SUBSETS, now_ms);
     if (changed > 0)
         objects_index(s);
-    changed += activate_stage(s, STAGE_MAIN);
+    changed += activate_stage(s, STAGE_MAIN, now_ms);
     changed += admit_former(s);
     if (changed > 0) {
         objects_index(s);
         s->activity = true;
     }
-    changed += activate_stage(s, STAGE_OVERRIDES);
-    changed += activate_stage(s, STAGE_STORED);
+    changed += activate_stage(s, STAGE_OVERRIDES, now_ms);
+    changed += activate_stage(s, STAGE_STORED, now_ms);
     forget_transactions(s);
     prune_deleted(s);
     return changed;
@@ -719,18 +684,6 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
     return GS_E_OK;
 }
 
-/* Must mesh.state keep the object's active version? It must if the object's record alone would not
- * make that version active again after a restart. */
-static bool
-needs_frame(const struct objects *s, const struct object *o)
-{
-    if (!o->active)
-        return false;
-    if (o->latest != o->active)
-        return true;
-    return o->kind == POLICY_VIRTUAL_SERVICE && undefined_subset(s, o->active) != NULL;
-}
-
 bool
 model_next_frame(const struct model *m, size_t *at, struct gs_buf *out)
 {
@@ -741,7 +694,7 @@ model_next_frame(const struct model *m, size_t *at, struct gs_buf *out)
         char key[SITE_KEY_TEXT];
         struct codec_active a;
 
-        if (!needs_frame(s, o))
+        if (!o->active || o->active == o->latest) /* its record alone will restore it */
             continue;
         a = (struct codec_active){ .key = site_key(m->catalog.self->place.site, o->key, key),
                                    .value = o->active->value,

@@ -389,10 +389,33 @@ check_rule_applies(const struct analyze_set *s, struct reader *r, const struct v
                              GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(other->ns));
 }
 
-static void
-check_subset(const struct analyze_set *s, struct reader *r, const struct vs_destination *d,
-             struct gs_slice host)
+static bool
+has_endpoints(const struct analyze_set *s, struct gs_slice host, struct gs_slice ns)
 {
+    struct service_range range = catalog_host(&s->m->catalog, host, ns);
+    size_t count = 0;
+
+    for (size_t i = 0; i < range.count; i++)
+        count += catalog_count(range.items[i]);
+    return count > 0;
+}
+
+/* An error in a stored object makes `gossamer check` fail on every node. A tenant must not have that power. */
+static enum gs_severity
+severity_of_mistake(const struct analyze_set *s, const struct analyze_object *a)
+{
+    return s->is_stored && policy_is_of_tenant(a->o, s->m->o.root_ns) ? GS_SEV_WARNING
+                                                                      : GS_SEV_ERROR;
+}
+
+/* An undefined subset is an error if it fails requests that could be served. Without a weight it is
+ * only a warning, so that `split` can move the requests away from it. */
+static void
+check_subset(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
+             const struct vs_rule *rule, const struct vs_destination *d, struct gs_slice host)
+{
+    bool has_share = rule->destinations.count == 1 || d->weight.n > 0;
+    bool is_error;
     struct gs_problem *item;
 
     if (d->to.subset.text.len == 0)
@@ -401,10 +424,13 @@ check_subset(const struct analyze_set *s, struct reader *r, const struct vs_dest
         check_rule_applies(s, r, d, host);
         return;
     }
-    item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SUBSET, d->to.subset.place,
-                          "no DestinationRule defines subset \"%.*s\" of %.*s; until one does, the "
-                          "previous version stays active",
-                          GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(d->to.host.text));
+    is_error = has_share && !s->is_forced && s->m && has_endpoints(s, host, a->o->ns);
+    item = reader_problem(r, is_error ? severity_of_mistake(s, a) : GS_SEV_WARNING,
+                          CODE_POLICY_SUBSET, d->to.subset.place,
+                          "no DestinationRule defines subset \"%.*s\" of %.*s: requests for it %s",
+                          GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(d->to.host.text),
+                          is_error && !s->is_stored ? "would get 503, so this needs --force"
+                                                    : "get 503");
     analyze_hint_subset(s, r->problems, item, host, d->to.subset.text);
 }
 
@@ -438,9 +464,9 @@ check_port(const struct analyze_set *s, struct reader *r, const struct analyze_o
     if (range.count == 0)
         return;
     if (d->to.port.number.n != 0 && !catalog_port(range, d->to.port.number.n, 0)) {
-        item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_PORT, d->to.port.number.place,
-                              "service %.*s has no port %u", GS_SLICE_FMT(d->to.host.text),
-                              d->to.port.number.n);
+        item = reader_problem(r, severity_of_mistake(s, a), CODE_POLICY_PORT,
+                              d->to.port.number.place, "service %.*s has no port %u",
+                              GS_SLICE_FMT(d->to.host.text), d->to.port.number.n);
         hint_ports(r, item, range);
     }
     for (size_t h = 0; d->to.port.number.n == 0 && h < a->o->vs.hosts.count; h++) {
@@ -461,7 +487,7 @@ check_port(const struct analyze_set *s, struct reader *r, const struct analyze_o
 
 static void
 check_destination(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
-                  const struct vs_destination *d, struct gs_slice host)
+                  const struct vs_rule *rule, const struct vs_destination *d, struct gs_slice host)
 {
     size_t mark = reader_enter(r, GS_SLICE("destination"));
     size_t inner = reader_enter(r, GS_SLICE("host"));
@@ -469,7 +495,7 @@ check_destination(const struct analyze_set *s, struct reader *r, const struct an
     analyze_host(s, r, a->o, &d->to.host, host, ": requests for it get 503", true);
     reader_leave(r, inner);
     inner = reader_enter(r, GS_SLICE("subset"));
-    check_subset(s, r, d, host);
+    check_subset(s, r, a, rule, d, host);
     reader_leave(r, inner);
     inner = reader_enter(r, GS_SLICE("port"));
     if (s->m)
@@ -488,7 +514,7 @@ check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_o
         const struct vs_destination *d = &rule->destinations.items[k];
         size_t inner = reader_enter_index(r, k);
 
-        check_destination(s, r, a, d, hosts[k]);
+        check_destination(s, r, a, rule, d, hosts[k]);
         if (rule->destinations.count > 1 && !d->weight.place.given && !d->weight.place.reported)
             gs_problem_hint(r->problems,
                             reader_warning(r, NULL, CODE_POLICY_UNREACHED, d->to.host.place,
@@ -543,8 +569,7 @@ analyze_split_by_source(const struct analyze_set *s, struct reader *r, const cha
 }
 
 /* Warns about mirrors whose host, port or subset does not exist. A broken mirror makes no request
- * fail. So unlike in a destination, an undefined subset in a mirror does not keep the object
- * pending. */
+ * fail. So unlike in a destination, an undefined subset in a mirror is only a warning. */
 static void
 check_mirrors(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
               const struct vs_rule *rule)

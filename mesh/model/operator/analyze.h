@@ -27,6 +27,7 @@ struct analyze_set {
     const struct model *m; /* has the services and namespaces; NULL: there is no node */
     /* The set is the node's stored policy, with no proposed change applied to it. */
     bool is_stored;
+    bool is_forced; /* the proposed change has --force */
 };
 
 void analyze_init(struct analyze_set *s, const struct model *m);

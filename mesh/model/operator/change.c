@@ -505,6 +505,7 @@ model_check_change(const struct model *m, const struct model_change *c,
     rollout_check_change(m, c, problems);
     analyze_init(&before, m);
     analyze_init(&after, m);
+    after.is_forced = c->force;
     analyze_add_stored(&before);
     fill_after(m, c, &after);
     check_needed(c, &before, &after, problems);

@@ -397,6 +397,18 @@ is_rolling_out(const struct model *m, const struct object *route)
     return false;
 }
 
+const char *
+effect_why_undefined(const struct model *m, enum policy_kind kind, struct gs_slice ns,
+                     struct gs_slice name, struct gs_arena *a)
+{
+    const struct object *o = objects_named(&m->objects, kind, ns, name);
+    struct gs_why why;
+
+    if (!o || !subsets_find_undefined(&m->objects, o->active, NULL, &why))
+        return NULL;
+    return gs_arena_printf(a, "%s, so its requests get 503", why.text);
+}
+
 struct effect
 effect_of(const struct model *m, const struct model_object *o)
 {
@@ -420,6 +432,8 @@ effect_of(const struct model *m, const struct model_object *o)
          * limit. */
         if (!why)
             why = effect_why_left_out(m, o->kind, o->ns, o->name, &arena);
+        if (!why)
+            why = effect_why_undefined(m, o->kind, o->ns, o->name, &arena);
         if (!why && is_rolling_out(m, stored))
             why = "a Rollout overrides its weights";
     }

@@ -16,6 +16,10 @@ struct effect effect_of(const struct model *m, const struct model_object *o);
  * a limit on such objects or on subsets. Returns NULL if nothing is left out. */
 const char *effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,
                                 struct gs_slice name, struct gs_arena *a);
+/* If the object is an active route that names an undefined subset, returns a text about that, and
+ * otherwise NULL. */
+const char *effect_why_undefined(const struct model *m, enum policy_kind kind, struct gs_slice ns,
+                                 struct gs_slice name, struct gs_arena *a);
 /* Is the service with this id configured without any instance? Such a service only gives a name to
  * a workload that calls others. */
 bool effect_only_calls(const struct model *m, uint32_t service);
