@@ -129,6 +129,14 @@ groups:
           summary: '{{ $labels.caller }} has used {{ $value | humanizePercentage }} of the budget {{ $labels.limit }}.'
           description: Run `gossamer limits {{ $labels.service }} -n {{ $labels.namespace }}`.
 
+      - alert: GossamerSecurityPolicyConflict
+        expr: max(gossamer_policy_security_conflicts) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: An edit of a security policy has lost against a concurrent one.
+          description: Run `gossamer analyze` in each site, and choose one of the versions.
+
       - alert: GossamerCertificateExpiring
         expr: gossamer_identity_expiry_timestamp_seconds - time() < 15 * 60
         for: 1m

@@ -169,6 +169,22 @@ tests:
               summary: default/triage has used 90% of the budget each.
               description: Run `gossamer limits llm -n default`.
 
+  - name: two edits of a security policy conflict
+    interval: 1m
+    input_series:
+      - series: gossamer_policy_security_conflicts{instance="a1"}
+        values: 0 1 1
+    alert_rule_test:
+      - alertname: GossamerSecurityPolicyConflict
+        eval_time: 1m
+      - alertname: GossamerSecurityPolicyConflict
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: An edit of a security policy has lost against a concurrent one.
+              description: Run `gossamer analyze` in each site, and choose one of the versions.
+
   - name: the job is missing
     interval: 30s
     input_series:

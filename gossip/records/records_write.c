@@ -104,9 +104,13 @@ draft_all(struct records *g, const struct gossip_op *ops, size_t n, struct draft
     return GS_E_OK;
 }
 
+/* The generation is the time of the edit, so that the later of two concurrent edits wins. With a
+ * counter, a node that was cut off would win by having made more edits. But an edit must always
+ * replace the version that its node has, even if that one came from a clock that is ahead. We use
+ * the wall clock and not `hlc`, because that stays ahead after a wrong clock was corrected. */
 static void
-write_op(struct records *g, uint64_t now_ms, const struct gossip_op *op, uint64_t hlc,
-         uint64_t transaction, uint32_t count, struct gossip_member *member)
+write_op(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct gossip_op *op,
+         uint64_t hlc, uint64_t transaction, uint32_t count, struct gossip_member *member)
 {
     struct store_key k = { .class = GOSSIP_OPERATOR, .key = op->key };
     /* Look the record up again instead of using the one that draft_all() found, because draft_all()
@@ -135,6 +139,8 @@ write_op(struct records *g, uint64_t now_ms, const struct gossip_op *op, uint64_
         if (!former->r.tombstone)
             w.r.born_hlc = former->r.born_hlc;
     }
+    if (w.r.version.generation < wall_ms)
+        w.r.version.generation = wall_ms;
     GS_ASSERT(version_make(&w, &v) == GS_E_OK); /* draft_op() has checked the limits */
     *member = (struct gossip_member){ .key = op->key, .version = v->r.version, .hash = v->r.hash };
     GS_ASSERT(records_install(g, now_ms, v, RECORD_FROM_HERE, &g->self, NULL).outcome ==
@@ -185,7 +191,7 @@ write_all(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct gos
             results[i].tag = version_tag(&drafts[i].former->current->r.hash);
             continue;
         }
-        write_op(g, now_ms, &ops[i], hlc, id, id != 0 ? changes : 0, &members[written]);
+        write_op(g, now_ms, wall_ms, &ops[i], hlc, id, id != 0 ? changes : 0, &members[written]);
         results[i].tag = version_tag(&members[written].hash);
         results[i].version = members[written++].version;
     }

@@ -127,6 +127,10 @@ on_view(struct core_view *v)
         put_members(a->out, v);
         put_packets(a->out, &v->counters);
         put_records(a->out, &v->counters);
+        metrics_value(a->out, "gossamer_policy_security_conflicts", "gauge",
+                      "Edits of a security policy that have lost against a concurrent one, until "
+                      "an operator chooses.",
+                      (double)v->security_conflicts);
         put_plain(a->out, &v->counters);
         if (a->node->peers.gossip)
             put_drops(a->out, a->node, &v->counters);

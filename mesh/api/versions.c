@@ -14,6 +14,7 @@
 #include "mesh/api/object_key.h"
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/peers/core_view.h"
 #include "mesh/peers/roster.h"
 
 #define VERSIONS_MAX (RECORD_HISTORY_MAX + 1)
@@ -27,9 +28,8 @@ struct history {
     struct model_key object;
     char key[POLICY_KEY_TEXT];
     struct site_place own; /* where this node is */
-    /* The version to send. If its generation is 0, the request asks for the list of all
-     * versions. */
-    struct gs_version wanted;
+    /* The version to send, in its full or short form; empty: the list of all versions. */
+    struct gs_slice wanted;
     struct gossip_former versions[VERSIONS_MAX]; /* holds references */
     size_t count;
 };
@@ -151,7 +151,11 @@ static void
 reply_version(struct history *h)
 {
     for (size_t i = 0; i < h->count; i++) {
-        if (gs_version_cmp(&h->versions[i].record.version, &h->wanted) == 0) {
+        const struct gs_version *v = &h->versions[i].record.version;
+        char text[GS_VERSION_TEXT];
+
+        if (gs_slice_eq(h->wanted, gs_slice_str(gs_version_text(v, text))) ||
+            gs_slice_eq(h->wanted, gs_slice_str(gs_version_short(v, text)))) {
             reply_manifest(h, &h->versions[i].record);
             return;
         }
@@ -172,7 +176,7 @@ on_done(struct gossip_call *c)
     if (h->count == 0 &&
         !model_find_object(h->node->model, h->object.kind, h->object.ns, h->object.name, &o))
         object_missing(h->node, h->admin, &h->object, h->arena);
-    else if (h->wanted.generation > 0)
+    else if (h->wanted.len > 0)
         reply_version(h);
     else
         reply_list(h);
@@ -184,25 +188,19 @@ on_done(struct gossip_call *c)
 bool
 history_asked(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_version wanted = { 0 };
-    struct gs_slice text;
+    struct gs_slice wanted = GS_SLICE_NONE, text;
     struct model_key k;
     struct history *h;
 
-    if (!admin_query(r, "version", &text)) {
-        if (!admin_query(r, "history", &text) || gs_slice_eq(text, GS_SLICE("false")))
-            return false;
-    } else if (gs_version_parse(&wanted, text) != GS_E_OK) {
-        admin_error(c, 400, "GS0400", "gossamer get KIND NAME --history lists the versions",
-                    "%.*s is not a version", GS_SLICE_FMT(text));
-        return true;
-    }
+    if (!admin_query(r, "version", &wanted) &&
+        (!admin_query(r, "history", &text) || gs_slice_eq(text, GS_SLICE("false"))))
+        return false;
     if (!object_key(n, c, r, &k))
         return true;
     h = gs_zalloc(sizeof(*h));
     h->node = n;
     h->admin = c;
-    h->wanted = wanted;
+    h->wanted = gs_arena_copy(r->arena, wanted);
     h->arena = r->arena;
     h->object = k;
     (void)policy_key(k.kind, k.ns, k.name, h->key);
@@ -227,15 +225,17 @@ struct analysis {
 };
 
 static void
-report_conflict(struct gs_problems *problems, const struct gossip_record *lost)
+report_conflict(struct gs_problems *problems, const struct gossip_record *current,
+                const struct gossip_record *lost)
 {
     char version[GS_VERSION_TEXT];
     enum policy_kind kind;
     struct gs_slice ns, name;
-    struct gs_problem *p =
-        gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_CONFLICT, NULL, 0, 0, NULL,
-                        "%.*s: version %s lost against another one written at the same time",
-                        GS_SLICE_FMT(lost->key), gs_version_text(&lost->version, version));
+    struct gs_problem *p = gs_problems_add(
+        problems, core_view_is_security_conflict(current, lost) ? GS_SEV_ERROR : GS_SEV_WARNING,
+        CODE_POLICY_CONFLICT, NULL, 0, 0, NULL,
+        "%.*s: version %s lost against another one written at the same time",
+        GS_SLICE_FMT(lost->key), gs_version_short(&lost->version, version));
 
     if (policy_key_parse(lost->key, &kind, &ns, &name) == GS_E_OK)
         gs_problem_hint(problems, p,
@@ -245,7 +245,7 @@ report_conflict(struct gs_problems *problems, const struct gossip_record *lost)
                         policy_kind_name(kind), GS_SLICE_FMT(name), GS_SLICE_FMT(ns));
 }
 
-/* Adds a warning for each stored version that has lost a conflict. Runs on the gossip thread. */
+/* Adds a finding for each stored version that has lost a conflict. Runs on the gossip thread. */
 static void
 find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
@@ -262,7 +262,7 @@ find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_
 
         for (size_t i = 0; i < count; i++) {
             if (former[i].conflict && site_strip(a->own.site, &former[i].record.key))
-                report_conflict(&a->problems, &former[i].record);
+                report_conflict(&a->problems, &r, &former[i].record);
         }
     }
 }

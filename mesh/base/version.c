@@ -77,6 +77,15 @@ gs_version_text(const struct gs_version *v, char out[GS_VERSION_TEXT])
     return out;
 }
 
+const char *
+gs_version_short(const struct gs_version *v, char out[GS_VERSION_TEXT])
+{
+    size_t len = strlen(gs_version_text(v, out));
+
+    (void)snprintf(out, GS_VERSION_TEXT, "%08" PRIx32, gs_crc32c(0, out, len));
+    return out;
+}
+
 static int
 hex_value(char c) /* only lower case, so that an id has one spelling */
 {

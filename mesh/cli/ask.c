@@ -206,13 +206,11 @@ ask_object(struct ask *a, const char *kind, const char *ns, const char *name)
 const char *
 ask_short_version(struct gs_arena *arena, const char *version)
 {
-    struct gs_slice rest = gs_slice_str(version);
-    struct gs_slice generation, clock;
+    struct gs_version v;
 
-    if (!version || !gs_slice_cut(&rest, '.', &generation) || !gs_slice_cut(&rest, '.', &clock))
+    if (!version || gs_version_parse(&v, gs_slice_str(version)) != GS_E_OK)
         return version;
-    return gs_arena_printf(arena, "%.*s.%.*s...", GS_SLICE_FMT(generation),
-                           (int)(clock.len < 5 ? clock.len : 5), clock.ptr);
+    return gs_version_short(&v, gs_arena_bytes(arena, GS_VERSION_TEXT));
 }
 
 size_t

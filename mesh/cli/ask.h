@@ -63,7 +63,7 @@ const char *ask_object(struct ask *a, const char *kind, const char *ns, const ch
 
 /* ---- parts of a response ---- */
 
-/* Shortens the version of an object to a form like "3.0192f...", for people to read. */
+/* Shortens the version of an object for people to read: see gs_version_short(). */
 const char *ask_short_version(struct gs_arena *arena, const char *version);
 
 /* Prints the findings under "errors", "warnings" or "notes", each as gs_problem_print does. Returns

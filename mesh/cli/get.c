@@ -17,9 +17,11 @@ static const struct list_column columns[] = {
 };
 
 static const struct list_column history_columns[] = {
-    { "VERSION", "version" }, /* not shortened, so that it can be given to rollback --to */
-    { "STATE", "state" },     { "WRITTEN", "written_ms", LIST_AGE_MS },
-    { "BY", "writer" },       { "CONFLICT", "conflict" },
+    { "VERSION", "version", LIST_VERSION },
+    { "STATE", "state" },
+    { "WRITTEN", "written_ms", LIST_AGE_MS },
+    { "BY", "writer" },
+    { "CONFLICT", "conflict" },
     { "WEIGHTS", "weights" },
 };
 

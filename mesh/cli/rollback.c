@@ -45,7 +45,14 @@ lacks_subset(const struct rollback *r, const char *path, const char *version)
     return false;
 }
 
-/* Chooses the version to restore. With --to, that is the version which begins with the given text.
+static bool
+is_wanted(const struct rollback *r, const char *version)
+{
+    return strcmp(version, r->to) == 0 ||
+           strncmp(ask_short_version(&r->change.ask->arena, version), r->to, strlen(r->to)) == 0;
+}
+
+/* Chooses the version to restore. With --to, that is the given one, in full or as the beginning of its short form.
  * Otherwise it is the latest earlier version that has not lost a conflict and can take effect.
  * Returns NULL after it has printed an error. */
 static const char *
@@ -58,7 +65,7 @@ choose(struct rollback *r, const char *path, const struct tree *list)
         const char *version = tree_text(at, "version");
 
         if (!version || tree_is(at, "state", "deleted") ||
-            (r->to ? strncmp(version, r->to, strlen(r->to)) != 0
+            (r->to ? !is_wanted(r, version)
                    : tree_is(at, "conflict", "true") || lacks_subset(r, path, version)))
             continue;
         if (found) {
@@ -121,7 +128,7 @@ roll_back(struct rollback *r)
 static struct rollback given;
 
 static const struct cli_option options[] = {
-    { 0, "to", CLI_TEXT, &given.to, "VERSION", "version, or its beginning (the previous)" },
+    { 0, "to", CLI_TEXT, &given.to, "VERSION", "version, as get shows it (the previous)" },
     CHANGE_OPTIONS(given.change),
 };
 

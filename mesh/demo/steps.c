@@ -506,7 +506,8 @@ settle(struct tour *t, struct result *r)
     if (query(&a, &t->cluster, EDITOR, "GET", "/api/v1/objects/VirtualService/default/specialist",
               GS_SLICE_NONE, &why)) {
         tour_command(t, EDITOR, "rollback vs specialist --to %s",
-                     tree_text_or(tree_find(a.root, "metadata"), "resourceVersion", "?"));
+                     ask_short_version(&a.arena, tree_text_or(tree_find(a.root, "metadata"),
+                                                              "resourceVersion", "?")));
         post(t, EDITOR, "/api/v1/apply?settle=true", gs_arena_strdup(&a.arena, a.body), r, &change);
     }
     (void)ask_close(&a, CLI_GOOD);

@@ -8,8 +8,41 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>
+#include <gossamer/limits/gossip.h>
+#include <gossamer/policy.h>
 
+#include "mesh/model/records/codec.h"
 #include "mesh/peers/peers.h"
+
+static bool
+is_from_kubernetes(const struct gossip_record *r)
+{
+    struct gs_buf unused = { .max = 0 };
+
+    return codec_read_copy(r->value, &unused) != 0;
+}
+
+bool
+core_view_is_security_conflict(const struct gossip_record *current,
+                               const struct gossip_record *lost)
+{
+    return policy_kind_guards(lost->kind) && !gs_slice_eq(current->value, lost->value) &&
+           !is_from_kubernetes(current) && !is_from_kubernetes(lost);
+}
+
+static uint64_t
+count_security_conflicts(const struct gossip *g)
+{
+    struct gossip_former former[RECORD_HISTORY_MAX];
+    struct gossip_record r;
+    uint64_t count = 0;
+
+    for (size_t at = 0; gossip_next_record(g, &at, &r) && r.class == GOSSIP_OPERATOR;) {
+        for (size_t i = gossip_history(g, r.key, former, GS_COUNT(former)); i-- > 0;)
+            count += former[i].conflict && core_view_is_security_conflict(&r, &former[i].record);
+    }
+    return count;
+}
 
 static void
 run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
@@ -20,6 +53,7 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 
     gossip_counters(g, &v->counters);
     gossip_fill(g, &v->fill);
+    v->security_conflicts = count_security_conflicts(g);
     v->ready = gossip_is_ready(g);
     v->mesh = gossip_mesh(g);
     v->other_seeds = gossip_other_seeds(g);

@@ -20,6 +20,7 @@ struct core_view {
     /* The fields below are valid when `done` is called, unless `stopped` is set. */
     struct gossip_counters counters;
     struct gossip_fill fill;
+    uint64_t security_conflicts; /* in all sites; see core_view_is_security_conflict() */
     bool ready;
     uint32_t mesh; /* the mesh id; 0: none yet */
     size_t other_seeds;
@@ -39,5 +40,10 @@ struct core_view {
 
 /* Calls done once, possibly before this returns. */
 void core_view_get(struct peers *peers, struct core_view *v, void (*done)(struct core_view *v));
+/* `lost` has lost against a concurrent edit. Must an operator look at that? For a security policy
+ * the later edit may be the careless one, so it matters unless both edits are equal, or are
+ * only copies of an object that the Kubernetes API decides. */
+bool core_view_is_security_conflict(const struct gossip_record *current,
+                                    const struct gossip_record *lost);
 void core_view_fini(struct core_view *v);
 const struct core_view_node *core_view_find(const struct core_view *v, const struct gs_id *id);

@@ -144,6 +144,30 @@ def test_both_sides_of_a_partition_go_on(three):
     wait_for("n3 to be served", lambda: n3.ask().status == 200)
 
 
+def test_the_later_edit_of_a_security_policy_wins_and_is_reported(three):
+    n1, _, n3 = three.nodes
+    policy = ("AuthorizationPolicy", "closed")
+
+    def deny(node, path):
+        node.api("POST", "apply?wait=10ms", documents({
+            "apiVersion": "security.istio.io/v1", "kind": policy[0], "metadata": {"name": policy[1]},
+            "spec": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": [path]}}]}]}}))
+
+    block(three, "block")
+    deny(n3, "/a"), deny(n3, "/b"), deny(n1, "/admin")
+    block(three, "unblock")
+    wait_for("the conflict", lambda: all(n.counter("gossamer_policy_security_conflicts") == 1 for n in three.nodes))
+    three.wait_members()
+    assert n1.ask("GET", "/admin").status == 403
+    assert [e["code"] for e in n1.api("GET", "analyze")["errors"]] == ["GS0210"]
+    current = n1.cli("get", *policy, "--history")[0].splitlines()[1].split()[0]
+    assert len(current) == 8 and "/admin" in n1.cli("get", *policy, "--version", current, "-o", "yaml")[0]
+    n1.cli("rollback", *policy, "--to", current)
+    assert n3.counter("gossamer_policy_security_conflicts") == 0
+    n1.cli("delete", *policy)
+    wait_for("n3 to be served", lambda: n3.ask().status == 200)
+
+
 def lost(n):
     """Versions of the note "both" that lost against another one."""
     rows = n.api("GET", "objects/Note/default/both?history=1")["history"]

@@ -202,7 +202,7 @@ def test_history_and_rollback(routed):
     assert versions(routed) == {"v1"}
     rows = routed.json("get", "vs", "tools", "--history")["history"]
     assert [r["state"] for r in rows[:3]] == ["current", "former", "former"]
-    routed.cli("rollback", "vs", "tools", "--to", rows[1]["version"][:6])
+    routed.cli("rollback", "vs", "tools", "--to", rows[1]["version"])
     assert versions(routed) == {"v2"}
     routed.cli("delete", "vs", "tools")
     routed.cli("rollback", "vs", "tools")  # brings it back

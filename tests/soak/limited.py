@@ -415,7 +415,7 @@ async def lies(a, node):
     state = a.pick(gossip.SUSPECT, gossip.DEAD, gossip.LEFT)
     bodies = ({CLAIMS: b"".join(gossip.claim(id, state, gossip.now_ms(), gossip.INCARNATION_MAX, me.id) for id in ids)},
               {RECORDS: [me.owned(KIND_ENDPOINTS, b"default/good-http", pack({}))]},
-              {RECORDS: [gossip.policy(a.rng.randrange(1, 32), b"default/good-http", 2**40, me.id, None)]})
+              {RECORDS: [gossip.policy(a.rng.randrange(1, 32), b"default/good-http", 2**45, me.id, None)]})
     return any([await me.deliver(node.gossip, body) for body in bodies])
 
 

@@ -266,7 +266,8 @@ rules_match_the_manifest(void **state)
     (void)model_flush(w->model, 1000);
     t = find_routes(w, "web", 80);
     assert_non_null(t);
-    assert_true(gs_slice_starts(t->policy, GS_SLICE("VirtualService default/web 1.")));
+    assert_true(gs_slice_starts(t->policy, GS_SLICE("VirtualService default/web ")));
+    assert_int_equal(t->policy.len, strlen("VirtualService default/web 0123abcd"));
     assert_int_equal(t->rule_count, 2);
     r = &t->rules[0];
     assert_true(gs_slice_eq(r->name, GS_SLICE("canary")));
@@ -495,7 +496,7 @@ explanations_name_shares_and_problems(void **state)
     gs_buf_init(&out, 65536);
     json_init(&j, &out);
     explain_host(w, "web", 0, &(struct model_runtime){ .now_ms = 1000 }, &j);
-    assert_non_null(strstr(gs_buf_cstr(&out), "\"policy\":\"VirtualService default/web 1."));
+    assert_non_null(strstr(gs_buf_cstr(&out), "\"policy\":\"VirtualService default/web "));
     assert_non_null(strstr(gs_buf_cstr(&out), "\"subset\":\"v1\",\"weight\":90,\"percent\":75"));
     assert_non_null(strstr(gs_buf_cstr(&out), "\"address\":\"127.0.0.1:9002\""));
     gs_buf_clear(&out);

@@ -117,7 +117,7 @@ versions_are_printed_in_short_form(void **state)
 
     (void)state;
     gs_arena_init(&arena, NULL, 0, 1024);
-    assert_string_equal(ask_short_version(&arena, whole), "3.0192f...");
+    assert_string_equal(ask_short_version(&arena, whole), "f4dba8a3");
     assert_string_equal(ask_short_version(&arena, "odd"), "odd");
     assert_null(ask_short_version(&arena, NULL));
     gs_arena_fini(&arena);

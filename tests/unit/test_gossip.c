@@ -12,10 +12,10 @@ a_write_increments_the_generation(void **state)
     struct gossip_record r;
 
     (void)state;
-    assert_int_equal(first.generation, 1);
+    assert_int_equal(first.generation, WALL);
     assert_int_equal(first.hlc, WALL << 16);
     assert_true(gs_id_eq(&first.writer, &(struct gs_id){ { 0xa0 } }));
-    assert_int_equal(second.generation, 2);
+    assert_int_equal(second.generation, WALL + 1);
     r = get(g, "a");
     assert_int_equal(r.born_hlc, first.hlc);
     assert_int_equal(r.transaction, 0);
@@ -36,7 +36,7 @@ writing_the_same_value_creates_no_version(void **state)
     assert_int_equal(drain(g, GOSSIP_EVENT_RECORD), 1);
     assert_int_equal(gossip_put(g, 0, WALL + 1, &op, 1, &result, NULL), GS_E_OK);
     assert_true(result.unchanged);
-    assert_int_equal(result.version.generation, 1);
+    assert_int_equal(result.version.generation, WALL);
     assert_int_equal(drain(g, GOSSIP_EVENT_RECORD), 0);
     gossip_free(g);
 }
@@ -51,9 +51,9 @@ a_deleted_object_can_be_created_again(void **state)
     (void)put(g, WALL, "a", "1");
     (void)put(g, WALL + 1, "a", NULL);
     assert_value(g, "a", NULL);
-    again = put(g, WALL + 2, "a", "1");
-    /* Above its tombstone's generation, otherwise the tombstone would win. */
-    assert_int_equal(again.generation, 3);
+    again = put(g, WALL - 1000, "a", "1");
+    /* Above its tombstone's generation, although the clock has gone back. */
+    assert_int_equal(again.generation, WALL + 2);
     assert_int_equal(get(g, "a").born_hlc, again.hlc);
     gossip_free(g);
 }
@@ -205,7 +205,7 @@ a_changed_key_is_queued_once(void **state)
         (void)put(g, WALL, "k", value);
     }
     assert_true(gossip_next_event(g, &ev));
-    assert_int_equal(ev.record.version.generation, 1000);
+    assert_int_equal(ev.record.version.generation, WALL + 999);
     assert_false(gossip_next_event(g, &ev));
     gossip_free(g);
 }

@@ -404,7 +404,7 @@ a_clock_ahead_is_reported_and_limited_to_a_minute(void **state)
     assert_int_equal(ev.type, GOSSIP_EVENT_CLOCK_AHEAD);
     assert_int_equal(ev.ahead_ms, 3600000);
     assert_int_equal(gs_hlc_ms(gossip_hlc(g)), WALL + HLC_AHEAD_MS);
-    assert_int_equal(put(g, WALL, "k", "mine").generation, 2); /* the next edit wins */
+    assert_int_equal(put(g, WALL, "k", "mine").generation, WALL); /* the next edit wins */
     assert_value(g, "k", "mine");
     gossip_free(g);
 }

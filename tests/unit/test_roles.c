@@ -20,7 +20,8 @@ forged(const struct attack *a, enum gossip_class class, unsigned writer, const c
                                    !value,
                                    gs_slice_str(key),
                                    gs_slice_str(value),
-                                   { 500, hlc, a->c->at[writer].id },
+                                   { class == GOSSIP_OWNER ? 500 : cores_wall(a->c), hlc,
+                                     a->c->at[writer].id },
                                    hlc };
 }
 

@@ -23,8 +23,8 @@ struct gs_digest { /* SHA-256, truncated */
 };
 
 /* Versions are compared by generation, then by hlc, then by writer.
- * In a record that an operator writes, the generation is that of the replaced version plus 1. The
- * hybrid logical clock (hlc) orders concurrent writes, and the writer breaks ties.
+ * In a record that an operator writes, the generation is the wall clock in ms, but at least that of
+ * the replaced version plus 1. The hybrid logical clock (hlc) and the writer break ties.
  * In a record that a node writes about itself, the generation is the node's boot number, and hlc is
  * a sequence number. */
 struct gs_version {
@@ -37,6 +37,9 @@ int gs_version_cmp(const struct gs_version *a, const struct gs_version *b);
 /* Formats a version as generation.hlc.writer, for example
  * "3.0192f3a1b2c40001.9f8e7d6c5b4a39281706f5e4d3c2b1a0". Returns out. */
 const char *gs_version_text(const struct gs_version *v, char out[GS_VERSION_TEXT]);
+/* Formats a version for people, as 8 hex digits of its hash, like the short id of a commit in Git.
+ * Returns out. */
+const char *gs_version_short(const struct gs_version *v, char out[GS_VERSION_TEXT]);
 /* Parse the output of gs_version_text(). GS_E_MALFORMED for any other spelling. */
 gs_err gs_version_parse(struct gs_version *v, struct gs_slice text) GS_MUST_CHECK;
 

@@ -308,8 +308,15 @@ model_on_transaction(struct model *m, uint64_t id, const struct model_member *me
     s->changed = true;
 }
 
+static bool
+is_from_api(const struct gs_version *v)
+{
+    return gs_id_eq(&v->writer, &(struct gs_id){ { 0 } });
+}
+
 /* Counts the objects of the transaction that have arrived, either in the version that the
- * transaction wrote or in a later one. */
+ * transaction wrote or in a later one. An object of the Kubernetes API always counts: it hides the
+ * record, and has a generation of its own. */
 static size_t
 count_arrived(const struct objects *s, const struct transaction *t)
 {
@@ -318,7 +325,9 @@ count_arrived(const struct objects *s, const struct transaction *t)
     for (size_t i = 0; i < t->count; i++) {
         const struct object *o = objects_find(s, t->members[i].key);
 
-        n += o && o->latest && gs_version_cmp(&o->latest->version, &t->members[i].version) >= 0;
+        n += o && o->latest &&
+             (is_from_api(&o->latest->version) ||
+              gs_version_cmp(&o->latest->version, &t->members[i].version) >= 0);
     }
     return n;
 }
@@ -645,7 +654,7 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
         return gs_refuse(why, e, "a stored active object (%zu bytes) cannot be read", bytes.len);
     /* With api_policy_only, policy comes only from Kubernetes. So ignore a version that came from
      * gossip and was saved before that option was set. */
-    if (m->o.api_policy_only && !gs_id_eq(&a.version.writer, &(struct gs_id){ { 0 } }))
+    if (m->o.api_policy_only && !is_from_api(&a.version))
         return GS_E_OK;
     if (!site_strip(m->catalog.self->place.site, &a.key))
         return GS_E_OK; /* this node was in another site when it saved the version */

@@ -331,7 +331,7 @@ build_table(const struct model *m, const struct catalog_service *s,
         .policy = gs_slice_str(gs_arena_printf(
             a, "%s %.*s/%.*s%s %s", policy_kind_name(first->kind), GS_SLICE_FMT(first->ns),
             GS_SLICE_FMT(first->name), merged > 1 ? " and others" : "",
-            gs_version_text(&first->active->version, version))),
+            gs_version_short(&first->active->version, version))),
         .rules = rules,
         .rule_count = (uint32_t)all.count,
         .namespaces = ns,

@@ -176,7 +176,7 @@ build_table(const struct model *m, const struct object *o, size_t first, size_t 
     GS_ASSERT(hosts <= o->active->hosts + o->active->host_count);
     out.policy = gs_slice_str(gs_arena_printf(a, "%s %.*s/%.*s %s", policy_kind_name(o->kind),
                                               GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
-                                              gs_version_text(&o->active->version, version)));
+                                              gs_version_short(&o->active->version, version)));
     return out;
 }
 
