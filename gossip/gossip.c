@@ -133,6 +133,9 @@ gossip_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size
     probes_start(g, now_ms);
     gossip_set_seeds(g, now_ms, seeds, count);
     readiness_join(g, now_ms);
+    /* Peers drop the tombstones of this node's former process, so a list must replace them. */
+    if (g->readiness.had_members)
+        self_plan_list(g, now_ms);
     seeds_retry(g, now_ms);
     seeds_tick(g, now_ms);
 }
@@ -156,7 +159,8 @@ withdraw_all(struct gossip *g, uint64_t now_ms)
         struct gossip_put_result ignored;
         struct gs_why why;
 
-        if (records_is_own(&g->records, &r) && !r.tombstone && r.kind >= GOSSIP_KIND_USER) {
+        if (records_is_own(&g->records, &r) && !r.tombstone && r.kind >= GOSSIP_KIND_USER &&
+            !key_list_is(&r)) {
             /* Keep r, because replacing the record would otherwise free r.key. */
             gossip_record_keep(&r);
             (void)!records_put_own(
@@ -176,6 +180,7 @@ gossip_leave(struct gossip *g, uint64_t now_ms)
     if (g->members.leaving)
         return;
     withdraw_all(g, now_ms);
+    (void)self_write_list(g, now_ms); /* or the tombstones would stay as long as the member */
     g->members.root -= member_digest(&g->self, g->records.boot, former, GOSSIP_ALIVE);
     g->members.incarnation++;
     g->members.leaving = true;

@@ -16,7 +16,7 @@ is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, st
     if (r->version.generation > records_ceiling(wall_ms))
         return false;
     if (!is_node)
-        return r->kind >= GOSSIP_KIND_USER;
+        return r->kind >= GOSSIP_KIND_USER && (!key_list_is(r) || key_list_is_valid(r->value));
     if (r->kind != GOSSIP_KIND_NODE || r->tombstone || wire_read_node(r->value, n) != GS_E_OK)
         return false;
     if (n->grant.len > 0 && !grant_read(n->grant, grant))

@@ -19,6 +19,7 @@ gossip_sources = files(
         'members/shares.c',
     'records/frozen.c',
     'records/hlc.c',
+    'records/key_list.c',
     'records/quota.c',
     'records/record.c',
     'records/records.c',

@@ -3,7 +3,9 @@
  *
  * If a record in this node's name was not written by this process, it comes from an earlier run, a
  * clone or a lying member. In all three cases, this node continues with a higher boot number,
- * writes all its records again, and withdraws those that it did not write. */
+ * writes all its records again, and withdraws those that it did not write.
+ *
+ * This file also decides when this node replaces its tombstones with a key list (key_list.h). */
 #include "gossip/members/self.h"
 
 #include "gossip/core.h"
@@ -16,13 +18,54 @@
  * tombstones, so that those have time to spread. */
 #define SWEEP_AFTER_MS 5000
 
+/* ---- key lists ---- */
+
+/* An older node does not understand key lists, so it would keep what a list deletes. If such a node is limited or away, it counts only while the store has few tombstones. Otherwise one hostile or
+ * vanished machine could let them fill every store. */
+static bool
+has_older_node(const struct gossip *g)
+{
+    bool has_room = g->records.store.use[GOSSIP_OWNER].tombstones < KEY_LIST_TOMBSTONES_MAX;
+
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member_hot *h = &g->members.items[i];
+        bool is_gone = h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT;
+
+        if (h->has_record && !h->cold->has_key_lists && (has_room || (!is_gone && !h->limited)))
+            return true;
+    }
+    return false;
+}
+
+void
+self_plan_list(struct gossip *g, uint64_t now_ms)
+{
+    g->own.sweep_ms = g->own.sweep_ms ?: now_ms + SWEEP_AFTER_MS;
+    g->own.list_ms = g->own.list_ms ?: now_ms + KEY_LIST_AFTER_MS;
+}
+
+/* A process that is not ready may not have written all its records yet, so its list could delete
+ * endpoints that the former process has published. */
+bool
+self_write_list(struct gossip *g, uint64_t now_ms)
+{
+    if (!g->readiness.ready || g->clone.state >= CLONE_YIELDING || has_older_node(g))
+        return false;
+    g->own.list_ms = 0;
+    records_put_key_list(&g->records, now_ms);
+    return true;
+}
+
+/* ---- this node's records ---- */
+
 void
 self_publish(struct gossip *g, uint64_t now_ms)
 {
     struct wire_node n = { .name = g->name,
                            .address = g->address,
                            .meta = g->meta,
-                           .grant = gs_buf_slice(&g->senders.grant) };
+                           .grant = gs_buf_slice(&g->senders.grant),
+                           .has_key_lists = true };
     struct gossip_op op = { .kind = GOSSIP_KIND_NODE, .key = GS_SLICE("node") };
     struct gossip_put_result ignored;
     struct gs_buf value;
@@ -78,8 +121,8 @@ gossip_put_own(struct gossip *g, uint64_t now_ms, const struct gossip_op *op,
                          GS_SLICE_FMT(op->key));
     if (g->sessions && !op->remove && quota_check_own(g, op, why) != GS_E_OK)
         return GS_E_LIMIT;
-    if (op->remove && g->own.sweep_ms == 0)
-        g->own.sweep_ms = now_ms + SWEEP_AFTER_MS;
+    if (op->remove)
+        self_plan_list(g, now_ms);
     return records_put_own(&g->records, now_ms, op, result, why);
 }
 
@@ -112,8 +155,7 @@ withdraw(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
     struct gossip_op op = { .kind = r->kind, .key = r->key, .remove = true };
     struct gossip_put_result ignored;
 
-    if (g->own.sweep_ms == 0)
-        g->own.sweep_ms = now_ms + SWEEP_AFTER_MS;
+    self_plan_list(g, now_ms);
     if (store_use_of(&g->records.store, &g->self).records < OWNER_RECORDS_MAX)
         (void)!records_put_own(&g->records, now_ms, &op, &ignored, NULL);
 }
@@ -125,12 +167,15 @@ self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
     const struct gs_version *v = &w->r.version;
     struct gossip_record current;
     bool have = records_find(&g->records, GOSSIP_OWNER, &g->self, w->r.key, &current);
+    bool is_higher;
 
     if (g->members.leaving || g->clone.state >= CLONE_YIELDING ||
         (have && gs_slice_eq(bytes, current.bytes)))
         return;
     have = have && current.version.generation == g->records.boot;
-    if (have ? gs_version_cmp(v, &current.version) >= 0 : v->generation >= g->records.boot) {
+    is_higher = have ? gs_version_cmp(v, &current.version) >= 0 : v->generation >= g->records.boot;
+    /* This process may well have written an obsolete record, and has only dropped its tombstone. */
+    if (is_higher && !key_list_is_obsolete(&g->records.store, &w->r)) {
         self_exceed(g, now_ms, v->generation);
         /* Start a digest exchange with the sender. The wrong record may have made the sender lose
          * this node's address or session, and the sender could then no longer reach this node. */
@@ -141,6 +186,8 @@ self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
     }
     if (w->r.kind == GOSSIP_KIND_NODE)
         clone_on_record(g, now_ms, &w->r);
+    else if (!have && key_list_is(&w->r) && !has_older_node(g))
+        g->own.list_ms = 1; /* the former list must stay in effect until a new one replaces it */
     else if (!have && !w->r.tombstone)
         withdraw(g, now_ms, &w->r);
 }
@@ -152,14 +199,18 @@ self_tick(struct gossip *g, uint64_t now_ms)
 
     if (s->sweep_ms != 0 && now_ms >= s->sweep_ms) {
         s->sweep_ms = 0;
-        if (store_use_of(&g->records.store, &g->self).tombstones > OWN_TOMBSTONES_MAX)
+        if (store_use_of(&g->records.store, &g->self).tombstones > OWN_TOMBSTONES_MAX &&
+            !self_write_list(g, now_ms))
             self_exceed(g, now_ms, g->records.boot);
     }
+    if (s->list_ms != 0 && now_ms >= s->list_ms && g->readiness.ready &&
+        !self_write_list(g, now_ms))
+        s->list_ms = now_ms + KEY_LIST_AFTER_MS;
     if (s->exceed != 0)
         self_exceed(g, now_ms, s->exceed);
 }
 
-/* This deadline does not include sweep_ms, the time at which this node may drop its own tombstones.
+/* This deadline does not include sweep_ms and list_ms, at which this node may drop its own tombstones.
  * That work is done anyway, because probing makes the core tick in every probe period. */
 uint64_t
 self_deadline_ms(const struct gossip *g)

@@ -11,6 +11,7 @@ struct self {
     uint64_t exceed;
     uint64_t boot_ms;  /* The earliest time at which this node may raise its boot number again. */
     uint64_t sweep_ms; /* when to drop this node's tombstones if there are many; 0: not planned */
+    uint64_t list_ms;  /* when to write this node's key list; 0: not planned */
     /* When a peer sends a record in this node's name that this node did not write, a digest
      * exchange starts. To limit their rate, no such exchange starts before this time. */
     uint64_t sync_ms;
@@ -26,5 +27,9 @@ void self_exceed(struct gossip *g, uint64_t now_ms, uint64_t boot);
 /* A peer sent a record about this node. w: decoded from the bytes. */
 void self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
                 const struct wire_record *w, struct gs_slice bytes);
+/* Plans to replace this node's tombstones with a key list. */
+void self_plan_list(struct gossip *g, uint64_t now_ms);
+/* Writes that list now. Returns false if it is too early, or if the mesh has an older node. */
+bool self_write_list(struct gossip *g, uint64_t now_ms);
 void self_tick(struct gossip *g, uint64_t now_ms);
 uint64_t self_deadline_ms(const struct gossip *g);

@@ -167,7 +167,11 @@ quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
     struct member *m = members_find(&g->members, &r->version.writer);
     struct share *of = m && r->class == GOSSIP_OWNER ? m->share : NULL;
 
-    if (needs_no_room(former, r, bytes))
+    if (needs_no_room(former, r, bytes) || key_list_is_obsolete(s, r))
+        return true;
+    /* If tombstones have used up a quota, only a key list can free it again. */
+    if (key_list_is(r) &&
+        bytes.len <= key_list_frees(s, r) + (former ? former->current->r.bytes.len : 0))
         return true;
     if (r->class == GOSSIP_OWNER && r->kind != GOSSIP_KIND_NODE &&
         !fits_owner(s, k.owner, former, bytes.len,

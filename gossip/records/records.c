@@ -157,22 +157,40 @@ is_of_former_boot(const struct records *g, const struct gossip_record *r)
     return node && r->version.generation < node->current->r.version.generation;
 }
 
-/* Call this when a node has a new boot. It removes the tombstones that the node wrote in former
- * boots. A tombstone whose event is not delivered yet is only taken out of the digests, and is
- * removed later. */
+/* Replaces a live record with a tombstone, whose event reports the deletion. This node has missed
+ * the real one, or the owner has replaced that with its list before it was sent. */
 static void
-drop_older_boots(struct records *g, const struct gs_version *node)
+delete_unlisted(struct records *g, uint64_t now_ms, struct record *r, const struct gs_version *list)
 {
-    size_t at = store_end_of(&g->store, &node->writer);
+    struct wire_record w = { .r = { .class = GOSSIP_OWNER,
+                                    .kind = r->current->r.kind,
+                                    .tombstone = true,
+                                    .key = r->current->r.key,
+                                    .version = *list } };
+    struct version *v;
 
-    while (at-- > 0) {
+    GS_ASSERT(version_make(&w, &v) == GS_E_OK);
+    GS_ASSERT(store_merge(&g->store, v, RECORD_FROM_HERE, now_ms, &r).outcome == GOSSIP_NEWS);
+    enqueue(g, r);
+}
+
+/* Call this when a node has a new boot or a new key list. It removes the tombstones of the node's
+ * former boots, and the records that the list makes obsolete. A tombstone whose event is not
+ * delivered yet is only taken out of the digests, and is removed later. */
+static void
+drop_obsolete(struct records *g, uint64_t now_ms, const struct gs_id *owner)
+{
+    const struct gossip_record *list = key_list_find(&g->store, owner);
+    size_t start = store_start_of(&g->store, owner);
+
+    for (size_t at = store_end_of(&g->store, owner); at-- > start;) {
         struct record *r = g->store.items[at];
+        bool is_unlisted = list && key_list_excludes(list, &r->current->r, r->key_hash);
 
-        if (r->current->r.class != GOSSIP_OWNER ||
-            !gs_id_eq(&r->current->r.version.writer, &node->writer))
-            break;
-        if (!is_of_former_boot(g, &r->current->r))
+        if (!is_unlisted && !is_of_former_boot(g, &r->current->r))
             continue;
+        if (is_unlisted && !r->current->r.tombstone)
+            delete_unlisted(g, now_ms, r, &list->version);
         store_leave_digests(&g->store, r);
         if (gs_list_linked(&r->changed))
             g->has_old_tombstones = true;
@@ -223,8 +241,8 @@ records_install(struct records *g, uint64_t now_ms, struct version *v, enum reco
     if (m.outcome != GOSSIP_NEWS)
         return m;
     enqueue(g, r);
-    if (r->current->r.class == GOSSIP_OWNER && r->current->r.kind == GOSSIP_KIND_NODE)
-        drop_older_boots(g, &r->current->r.version);
+    if (k.class == GOSSIP_OWNER && (v->r.kind == GOSSIP_KIND_NODE || key_list_is(&v->r)))
+        drop_obsolete(g, now_ms, k.owner);
     if (former_transaction != 0)
         drop_list(g, former_transaction, r);
     if (r->current->r.class == GOSSIP_OPERATOR)
@@ -294,7 +312,8 @@ merge_version(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct versi
             notices_put(&g->notices, GOSSIP_EVENT_BELOW_FLOOR, v->r.key, &v->r.version, sender, 0);
         }
         version_free(v);
-    } else if (is_obsolete_list(g, v) || is_of_former_boot(g, &v->r)) {
+    } else if (is_obsolete_list(g, v) || is_of_former_boot(g, &v->r) ||
+               key_list_is_obsolete(&g->store, &v->r)) {
         version_free(v);
     } else {
         observe_clock(g, wall_ms, v, sender);
@@ -321,7 +340,8 @@ records_merge(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct
     }
     k = store_key_of(&v->r);
     if (!store_make_room(&g->store, k.class, store_room_of(&v->r), !store_find(&g->store, &k),
-                         version_bytes(v))) {
+                         version_bytes(v)) &&
+        !(key_list_is(&v->r) && key_list_frees(&g->store, &v->r) >= bytes.len)) {
         g->refused++;
         e = gs_refuse(why, GS_E_LIMIT, "there is no room for %.*s", GS_SLICE_FMT(v->r.key));
         version_free(v);
@@ -383,6 +403,10 @@ records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct gs_
     }
     if (records_is_own(g, &v->r)) {
         restore_own(g, now_ms, v);
+        return GS_E_OK;
+    }
+    if (key_list_is_obsolete(&g->store, &v->r)) { /* it was saved before its event was delivered */
+        version_free(v);
         return GS_E_OK;
     }
     /* If this node wrote the version, its clock continues from there, however far ahead that is.
@@ -447,7 +471,7 @@ records_next_event(struct records *g, struct gossip_event *out)
 
         GS_ASSERT(r->current);
         *out = (struct gossip_event){ .type = GOSSIP_EVENT_RECORD, .record = r->current->r };
-        if (out->record.kind >= GOSSIP_KIND_USER)
+        if (out->record.kind >= GOSSIP_KIND_USER && !key_list_is(&out->record))
             return true;
         if (out->record.kind == GOSSIP_KIND_TRANSACTION && out->record.class == GOSSIP_OPERATOR &&
             transaction_event(g, r, out))
@@ -493,15 +517,10 @@ records_counters(const struct records *g, struct gossip_counters *out)
 void
 records_forget(struct records *g, const struct gs_id *owner)
 {
-    size_t at = store_end_of(&g->store, owner);
+    size_t start = store_start_of(&g->store, owner);
 
-    while (at-- > 0) {
-        struct record *r = g->store.items[at];
-
-        if (r->current->r.class != GOSSIP_OWNER || !gs_id_eq(&r->current->r.version.writer, owner))
-            break;
-        forget(g, r);
-    }
+    for (size_t at = store_end_of(&g->store, owner); at-- > start;)
+        forget(g, g->store.items[at]);
 }
 
 void

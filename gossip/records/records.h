@@ -3,11 +3,13 @@
 #pragma once
 
 #include "gossip/records/hlc.h"
+#include "gossip/records/key_list.h"
 #include "gossip/notice.h"
 #include "gossip/records/store.h"
 
-/* If this node has more tombstones of its own records than this, it raises its boot number, as if
- * it had restarted. That removes them all, because tombstones from an earlier boot are not kept. */
+/* If this node has more tombstones of its own records than this, it writes its key list early. In a
+ * mesh with older nodes it raises its boot number instead, as if it had restarted. That removes
+ * them too, because tombstones from an earlier boot are not kept. */
 #define OWN_TOMBSTONES_MAX 256
 
 struct records {
@@ -34,7 +36,7 @@ struct records {
     size_t lists_at;
     /* When to check the next transaction lists for being obsolete; UINT64_MAX: all are checked. */
     uint64_t lists_ms;
-    /* A node has restarted, and some of the tombstones that it wrote before could not be removed
+    /* Some tombstones of nodes are no longer needed, but could not be removed
      * yet, because their events are still queued. They are removed once those are delivered. */
     bool has_old_tombstones;
     uint64_t news, stale, conflicts, refused, malformed, below_floor, clock_ahead, dropped;
@@ -48,6 +50,8 @@ gs_err records_put(struct records *g, uint64_t now_ms, uint64_t wall_ms,
                    struct gs_why *why) GS_MUST_CHECK;
 gs_err records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
                        struct gossip_put_result *result, struct gs_why *why) GS_MUST_CHECK;
+/* Replaces the tombstones of this node with a new key list. */
+void records_put_key_list(struct records *g, uint64_t now_ms);
 /* Merges a version into the store, and queues its event and its rumor. Every change goes through
  * this function. Takes ownership of v. Unless `out` is NULL, *out is set to the record of v's
  * key. */

@@ -275,6 +275,21 @@ records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
 }
 
 void
+records_put_key_list(struct records *g, uint64_t now_ms)
+{
+    struct gossip_op op = { .kind = GOSSIP_KIND_KEY_LIST, .key = KEY_LIST_KEY };
+    struct gs_version ignored;
+    struct gs_buf value;
+
+    gs_buf_init(&value, RECORD_VALUE_MAX);
+    key_list_write(&g->store, &g->self, &value);
+    op.value = gs_buf_slice(&value);
+    if (!value.failed) /* peers accept only a quarter of the records that fit */
+        write_own(g, now_ms, &op, &ignored);
+    gs_buf_fini(&value);
+}
+
+void
 records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot)
 {
     bool sweep = store_use_of(&g->store, &g->self).tombstones > OWN_TOMBSTONES_MAX;
@@ -290,7 +305,7 @@ records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot)
     for (size_t i = 0; i < g->store.count; i++) {
         struct version *v = g->store.items[i]->current;
 
-        if (!records_is_own(g, &v->r) ||
+        if (!records_is_own(g, &v->r) || key_list_is(&v->r) ||
             (v->r.tombstone && (sweep || !g->store.items[i]->in_digests)))
             continue;
         version_ref(v); /* replacing the record would free it */
@@ -306,4 +321,8 @@ records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot)
         version_free(kept[i]);
     }
     gs_free(kept);
+    /* The former list lacks the keys that were added since, so with a new version it would delete
+     * those records. */
+    if (key_list_find(&g->store, &g->self))
+        records_put_key_list(g, now_ms);
 }

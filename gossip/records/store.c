@@ -74,6 +74,12 @@ store_find(const struct store *s, const struct store_key *k)
 }
 
 size_t
+store_start_of(const struct store *s, const struct gs_id *owner)
+{
+    return place(s, &(struct store_key){ GOSSIP_OWNER, owner, GS_SLICE("") });
+}
+
+size_t
 store_end_of(const struct store *s, const struct gs_id *owner)
 {
     char last[RECORD_KEY_MAX + 1]; /* greater than every valid key */
@@ -88,7 +94,7 @@ store_end_of(const struct store *s, const struct gs_id *owner)
 struct store_use
 store_use_of(const struct store *s, const struct gs_id *owner)
 {
-    size_t at = place(s, &(struct store_key){ GOSSIP_OWNER, owner, GS_SLICE("") });
+    size_t at = store_start_of(s, owner);
     size_t end = store_end_of(s, owner);
     struct store_use use = { .records = end - at };
 
@@ -190,8 +196,8 @@ insert(struct store *s, struct record *r)
 /* Is r a tombstone that expires by age? That is true only for the tombstones of operators' records.
  * After one expires, store.floor_hlc rejects records up to its time, so that the deleted record
  * cannot come back. That does not work for a record that a node wrote about itself, which has a
- * sequence number instead of a time. The tombstone of such a record is removed when the node has a
- * new boot or leaves. */
+ * sequence number instead of a time. The tombstone of such a record is removed when the node
+ * writes its key list (key_list.h), or has a new boot. */
 static bool
 expires(const struct record *r)
 {
@@ -286,6 +292,8 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
     struct record *r = store_find(s, &k);
     struct record_merged m = { .outcome = GOSSIP_NEWS, .bytes_added = version_bytes(v) };
     bool was = r && r->current->r.tombstone;
+    /* Such a tombstone is about to be dropped. No peer would accept it, so it stays out of the digests. */
+    bool is_leaving = r && k.class == GOSSIP_OWNER && !r->in_digests;
 
     if (r) {
         digest_remove(s, r);
@@ -295,7 +303,8 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
         r = record_new(v);
         insert(s, r);
     }
-    digest_add(s, r, now_ms);
+    if (!is_leaving || m.outcome == GOSSIP_NEWS)
+        digest_add(s, r, now_ms);
     if (m.outcome == GOSSIP_NEWS)
         note_tombstone(s, r, was, now_ms);
     s->use[k.class].bytes += m.bytes_added;

@@ -48,7 +48,8 @@ void store_fini(struct store *s); /* no record may have an undelivered event */
 struct store_key store_key_of(const struct gossip_record *r);
 struct record *store_find(const struct store *s, const struct store_key *k); /* NULL when absent */
 struct record *store_find_hash(const struct store *s, uint64_t key_hash);    /* NULL when absent */
-/* Index after the last record of this owner. */
+/* The index of the first record of this owner, and the index after its last one. */
+size_t store_start_of(const struct store *s, const struct gs_id *owner);
 size_t store_end_of(const struct store *s, const struct gs_id *owner);
 struct store_use store_use_of(const struct store *s, const struct gs_id *owner);
 /* Takes a tombstone out of the digests. Call this for a tombstone that will soon be removed from

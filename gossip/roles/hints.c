@@ -191,7 +191,7 @@ is_news(struct gossip *g, const struct gossip_record *r)
         rumor_heard(&known->rumor);
         return false;
     }
-    return true;
+    return !key_list_is_obsolete(&g->records.store, r);
 }
 
 static void

@@ -212,7 +212,7 @@ is_last_word(const struct host_own *said, const struct gossip_record *r)
            (r->tombstone || gs_slice_eq(r->value, gs_slice_str(said->value)));
 }
 
-/* Each owner's latest records must be in its own store. All stores are compared above. */
+/* Each owner's latest records must be in its own store, unless a key list has replaced a deletion. All stores are compared above. */
 static bool
 owners_agree(const struct world *w, char why[256])
 {
@@ -225,8 +225,9 @@ owners_agree(const struct world *w, char why[256])
             int len = snprintf(key, sizeof(key), "s/ep%u", k);
 
             if (!h->own[k].said ||
-                (gossip_find(h->core, GOSSIP_OWNER, &h->id, gs_slice(key, (size_t)len), &r) &&
-                 is_last_word(&h->own[k], &r)))
+                (gossip_find(h->core, GOSSIP_OWNER, &h->id, gs_slice(key, (size_t)len), &r)
+                     ? is_last_word(&h->own[k], &r)
+                     : h->own[k].removed))
                 continue;
             (void)snprintf(why, 256,
                            "%s: its own %s is at %" PRIu64 ".%" PRIu64 ", it last said %" PRIu64

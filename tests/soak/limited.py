@@ -419,6 +419,18 @@ async def lies(a, node):
     return any([await me.deliver(node.gossip, body) for body in bodies])
 
 
+@kind("node", "gossip")
+async def key_lists(a, node):
+    """Lists of its own keys that are empty, random or malformed, and empty ones in the names of the full nodes."""
+    me = a.first
+    hashes = [a.rng.randbytes(8) for _ in range(a.pick(0, 1, 100))]
+    value = a.pick(b"".join(sorted(hashes)), b"".join(hashes), b"".join(hashes)[:-1])
+    ids = [gossip.digest(first.body[gossip.PUBLIC_KEY]) for first in me.known.values()]
+    bodies = ({RECORDS: [me.owned(gossip.KIND_KEY_LIST, b"keys", value)]},
+              {RECORDS: [gossip.key_list(id, gossip.now_ms(), 1, []) for id in ids]})
+    return any([await me.deliver(node.gossip, body) for body in bodies])
+
+
 # ---- responses ----
 
 

@@ -89,6 +89,7 @@ unit_tests = {
     'entries': [config_dep, model_dep],
     'forget': [gossip_dep, live_memory_dep],
     'forgotten': gossip_dep,
+    'key_list': gossip_dep,
     'frames': base_dep,
     'frozen': gossip_dep,
     'endpoints': [config_dep, model_dep],

@@ -80,7 +80,7 @@ own_is(const struct cores *c, unsigned owner, const char *key, bool gone)
 
         if (c->at[i].g &&
             (!gossip_find(c->at[i].g, GOSSIP_OWNER, &c->at[owner].id, gs_slice_str(key), &r) ||
-             r.tombstone != gone))
+             r.tombstone) != gone)
             return false;
     }
     return true;

@@ -34,6 +34,7 @@ READY, POLICY, DONE, BUSY = 1, 2, 4, 8
 ALIVE, SUSPECT, DEAD, LEFT = 1, 2, 3, 4
 OPERATOR, OWNER = 1, 2
 KIND_NODE = 2
+KIND_KEY_LIST = 63
 INCARNATION_MAX = (1 << 31) - 1
 NO_PROOF = bytes(16)
 CLAIM = struct.Struct(">16sBQI16s")
@@ -104,6 +105,12 @@ def record(cls, kind, key, generation, hlc, writer, value):
 
 def policy(kind, key, generation, writer, value):
     return record(OPERATOR, kind, key, generation, now_ms() << 16, writer, value)
+
+
+def key_list(owner, boot, sequence, keys):
+    """The record that deletes all older records of the owner, apart from those with these keys."""
+    hashes = sorted(digest(bytes([OWNER]) + owner + key)[:8] for key in keys)
+    return record(OWNER, KIND_KEY_LIST, b"keys", boot, sequence, owner, b"".join(hashes))
 
 
 def pack_address(address):

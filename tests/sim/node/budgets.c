@@ -507,7 +507,7 @@ a_reset_or_a_new_window_clears_it(struct mesh *m)
     expect(m, is_admitted(m, 2) && all_show(m, 1000) && !is_admitted(m, 0));
     for (uint32_t i = 0; i < m->node_count; i++)
         machines.at[i].clock_ns = DAY;
-    mesh_run(m, 130 * SECOND);
+    mesh_run(m, 200 * SECOND); /* the records are deleted, and later their tombstones */
     news = records_received(m);
     mesh_run(m, 130 * SECOND);
     expect(m, records_received(m) == news); /* no node passes on the shares of past windows */

@@ -112,6 +112,9 @@ run(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_m
         forge_address(l);
         forge_claim(l, GOSSIP_ALIVE);
         break;
+    case 5: /* it deletes all older records */
+        forge_record(l, GOSSIP_KIND_KEY_LIST, KEY_LIST_KEY, GS_SLICE("8 bytes!"));
+        break;
     default:
         forge_claim(l, GOSSIP_ALIVE + gs_rng_below(&l->rng, 4));
     }
