@@ -29,6 +29,8 @@
 /* After a member has been dead for DEAD_LONG_MS, only one in this many attempts to contact it is
  * made: one every 30 s instead of every 2 s. */
 #define DEAD_LONG_FACTOR 15
+/* With so many members that have left, this node records no further removals of unknown ones. */
+#define DISMISSED_MAX (MEMBERS_MAX / 8)
 
 const char *
 gossip_state_name(enum gossip_state s)
@@ -584,6 +586,27 @@ is_own_denial(const struct gossip *g, const struct member *m, const struct wire_
     return gossip_is_limited(g) && from->sender == short_id(&m->id) && repeats_alive && is_accused;
 }
 
+static bool
+is_dismissal(const struct wire_claim *c)
+{
+    return c->state == GOSSIP_LEFT && c->incarnation == INCARNATION_MAX;
+}
+
+void
+member_add_dismissed(struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
+{
+    struct member *m;
+
+    /* The other nodes drop the entry at slightly different times, and must not give it back to each
+     * other then. */
+    if (c->age_s * UINT64_C(1000) + 2 * REAP_EVERY_MS >= DEAD_KEPT_MS ||
+        g->members.by_state[GOSSIP_LEFT] >= DISMISSED_MAX ||
+        !(m = admission_add(g, now_ms, NULL, &c->id)))
+        return;
+    set_state(g, now_ms, m, c->boot, INCARNATION_MAX, GOSSIP_LEFT);
+    backdate(g, now_ms, m, c);
+}
+
 /* May a claim add a new member? */
 static bool
 may_add(const struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
@@ -615,6 +638,9 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
     if (!(m && m->record) && *invites_refusal_of(g, &c.id) == short_id(&c.id))
         return MEMBER_STALE;
     if (!m) {
+        /* Only a digest exchange carries the age of a claim. */
+        if (is_dismissal(&c) && from->kind != SOURCE_DATAGRAM)
+            member_add_dismissed(g, now_ms, &c);
         if (!may_add(g, now_ms, &c))
             return MEMBER_STALE;
         m = admission_add(g, now_ms, from, &c.id);
@@ -625,8 +651,7 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
     /* The claim is that an operator has removed the member, but this node lists the member as
      * alive. The operator was probably on the other side of a partition. So only suspect the
      * member, which gives it a chance to refute the claim. */
-    if (c.state == GOSSIP_LEFT && c.incarnation == INCARNATION_MAX &&
-        member_hot(t, m)->state == GOSSIP_ALIVE)
+    if (is_dismissal(&c) && member_hot(t, m)->state == GOSSIP_ALIVE)
         c.state = GOSSIP_SUSPECT;
     if (is_in_grace(g, m, &c))
         return MEMBER_STALE;

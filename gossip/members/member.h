@@ -220,6 +220,9 @@ enum member_merged {
  * over a stream (in a digest exchange), the member is only suspected. */
 enum member_merged member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *c,
                                 const struct source *from);
+/* Records that an operator has removed a member that is not in the table. A new or restarted node
+ * needs that too, because a peer that was away would otherwise bring the member back as dead. */
+void member_add_dismissed(struct gossip *g, uint64_t now_ms, const struct wire_claim *c);
 /* These change a member's state because of what this node has observed itself. */
 void member_suspect(struct gossip *g, uint64_t now_ms, struct member *m);
 /* A member from the state file has not responded: it becomes DEAD, or LEFT if it had left. */

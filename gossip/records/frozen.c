@@ -7,6 +7,7 @@
  *     GOSSIP_FRAME_MESH     the mesh id, 4 bytes big endian
  *     GOSSIP_FRAME_DEAD     id of a member, and since when it is dead: wall clock, big endian
  *     GOSSIP_FRAME_LEFT     the same for a member that has left
+ *     GOSSIP_FRAME_REMOVED  the same for one that an operator has removed, and then its boot
  *     GOSSIP_FRAME_LOST     empty: an earlier file was damaged, and no peer has replaced it yet
  *     GOSSIP_FRAME_NEW      empty: this node has never been ready, so the state may be incomplete
  *
@@ -24,10 +25,11 @@
 #define FLOOR_BYTES 8
 #define MESH_BYTES 4
 #define DEAD_BYTES (GS_ID_BYTES + 8)
+#define REMOVED_BYTES (DEAD_BYTES + 8)
 
 struct small_frame { /* a frame of any kind other than GOSSIP_FRAME_RECORD */
     uint16_t kind, len;
-    char bytes[DEAD_BYTES];
+    char bytes[REMOVED_BYTES];
 };
 
 struct gossip_frozen {
@@ -72,6 +74,11 @@ add_gone(struct gossip_frozen *f, const struct member_hot *h, uint64_t wall_ahea
                                    .len = DEAD_BYTES };
     memcpy(frame->bytes, h->cold->id.bytes, GS_ID_BYTES);
     gs_put_be(frame->bytes + GS_ID_BYTES, h->since_ms + wall_ahead_ms, 8);
+    if (!h->has_record) {
+        frame->kind = GOSSIP_FRAME_REMOVED;
+        frame->len = REMOVED_BYTES;
+        gs_put_be(frame->bytes + DEAD_BYTES, h->boot, 8);
+    }
 }
 
 struct gossip_frozen *
@@ -100,7 +107,7 @@ gossip_freeze(const struct gossip *g)
     for (size_t i = 0; s->wall_ahead_ms > 0 && i < g->members.count; i++) {
         const struct member_hot *h = &g->members.items[i];
 
-        if (h->has_record && !member_is_presumed_alive(h))
+        if (h->has_record ? !member_is_presumed_alive(h) : member_is_dismissed(h))
             add_gone(f, h, s->wall_ahead_ms);
     }
     return f;
@@ -174,6 +181,25 @@ restore_gone(struct members *t, uint64_t now_ms, uint64_t wall_ms, bool has_left
 }
 
 static gs_err
+restore_removed(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct gs_slice bytes,
+                struct gs_why *why)
+{
+    struct wire_claim c = { .state = GOSSIP_LEFT };
+    struct cursor at = { bytes };
+    uint64_t since_ms;
+
+    cursor_copy(&at, c.id.bytes, GS_ID_BYTES);
+    since_ms = cursor_be(&at, 8);
+    c.boot = cursor_be(&at, 8);
+    if (at.failed || c.boot > BOOT_MAX)
+        return gs_refuse(why, GS_E_MALFORMED, "a frame about a removed member is malformed");
+    c.age_s = wall_ms > since_ms ? (uint32_t)((wall_ms - since_ms) / 1000) : 0;
+    if (g->sessions)
+        member_add_dismissed(g, now_ms, &c);
+    return GS_E_OK;
+}
+
+static gs_err
 restore_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct gs_slice bytes,
                struct gs_why *why)
 {
@@ -211,6 +237,8 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
     case GOSSIP_FRAME_DEAD:
     case GOSSIP_FRAME_LEFT:
         return restore_gone(&g->members, now_ms, wall_ms, kind == GOSSIP_FRAME_LEFT, bytes, why);
+    case GOSSIP_FRAME_REMOVED:
+        return restore_removed(g, now_ms, wall_ms, bytes, why);
     case GOSSIP_FRAME_LOST:
         gossip_set_policy_lost(g);
         return GS_E_OK;
@@ -248,5 +276,5 @@ gossip_frame_is_of_member(uint16_t kind, struct gs_slice bytes)
 
     if (kind == GOSSIP_FRAME_RECORD)
         return wire_read_record(bytes, &w) == GS_E_OK && w.r.class == GOSSIP_OWNER;
-    return kind == GOSSIP_FRAME_DEAD || kind == GOSSIP_FRAME_LEFT;
+    return kind == GOSSIP_FRAME_DEAD || kind == GOSSIP_FRAME_LEFT || kind == GOSSIP_FRAME_REMOVED;
 }

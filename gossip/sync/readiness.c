@@ -133,7 +133,8 @@ readiness_join(struct gossip *g, uint64_t now_ms)
     g->records.filling = !s->had_policy || s->lost;
     if (s->lost || (s->is_new && gossip_is_limited(g)))
         return;
-    if (g->members.count == 0 && (s->is_new ? g->seeds.count : gossip_other_seeds(g)) == 0)
+    if (g->members.count == g->members.by_state[GOSSIP_LEFT] &&
+        (s->is_new ? g->seeds.count : gossip_other_seeds(g)) == 0)
         gossip_open(g, now_ms);
 }
 

@@ -553,9 +553,9 @@ enum gossip_frame_kind {
     GOSSIP_FRAME_MESH = 4, /* the mesh id, 4 bytes big endian */
     /* Empty; marks that this node's disk has lost policy. See gossip_set_policy_lost(). */
     GOSSIP_FRAME_LOST = 5,
-    GOSSIP_FRAME_LEFT = 6, /* when a member left */
-    GOSSIP_FRAME_NEW = 7,  /* empty; marks that this node has never been ready */
-    /* 8 is retired. */
+    GOSSIP_FRAME_LEFT = 6,    /* when a member left */
+    GOSSIP_FRAME_NEW = 7,     /* empty; marks that this node has never been ready */
+    GOSSIP_FRAME_REMOVED = 8, /* when an operator removed a member */
 };
 
 struct gossip_frame {

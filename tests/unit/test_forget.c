@@ -192,6 +192,39 @@ test_restarts_do_not_turn_left_into_dead(void **state)
     cores_free(c);
 }
 
+/* Given  a member that an operator has removed while node 1 was down
+ * When   node 1 returns, and meets only a node that has joined and restarted since
+ * Then   the member does not come back, and its entry ends after a day */
+static void
+test_a_removal_outlives_the_nodes_that_saw_it(void **state)
+{
+    struct cores *c = slow_cores(4);
+
+    (void)state;
+    for (unsigned i = 1; i < 4; i++)
+        core_kill(c, i, false);
+    assert_until(c, all_say_dead, 3, 3600000);
+    assert_int_equal(gossip_forget(c->at[0].g, c->now_ms, &c->at[3].id), GS_E_OK);
+    core_drain(c, 0);
+    cores_run(c, DEAD_KEPT_MS / 2);
+    core_new(c, 2, 101);
+    core_join(c, 2, 0);
+    cores_run(c, 60000);
+    core_kill(c, 0, false);
+    core_kill(c, 2, false);
+    for (unsigned i = 1; i <= 2; i++) {
+        core_new(c, i, 102);
+        core_restore(c, i);
+        core_join(c, i, 3 - i);
+    }
+    cores_run(c, 600000);
+    assert_true(all_have_forgotten(c, 3));
+    cores_run(c, DEAD_KEPT_MS / 2);
+    for (unsigned i = 1; i <= 2; i++)
+        assert_null(members_find(&c->at[i].g->members, &c->at[3].id));
+    cores_free(c);
+}
+
 /* The state file lists dead members. Invalid data in it does no harm. */
 static void
 test_state_file_lists_dead_members(void **state)
@@ -376,6 +409,7 @@ main(void)
         cmocka_unit_test(test_late_joiner_removes_dead_member_on_time),
         cmocka_unit_test(test_restarts_do_not_delay_removal),
         cmocka_unit_test(test_restarts_do_not_turn_left_into_dead),
+        cmocka_unit_test(test_a_removal_outlives_the_nodes_that_saw_it),
         cmocka_unit_test(test_state_file_lists_dead_members),
         cmocka_unit_test(test_short_lived_members_leak_nothing),
         cmocka_unit_test(test_removed_members_are_not_added_again),
