@@ -114,11 +114,14 @@ find_uncounted(const struct exchange *x, const struct prompt_facts *facts, unsig
 
     if ((*kind = billing_of(&x->head)) != BILLING_COUNTED)
         return *kind < UNCOUNTED_KINDS ? texts[*kind] : NULL;
-    *kind = facts->is_background ? UNCOUNTED_BACKGROUND : UNCOUNTED_OTHER;
+    /* A budget that admits calls in the background must not admit the ones below with them. Many
+     * servers ignore that field, so any call could have it. */
+    *kind = UNCOUNTED_BACKGROUND;
+    if (facts->is_background && spending_forbids(x->route.charge, *kind))
+        return "a call in the background";
+    *kind = UNCOUNTED_OTHER;
     if (!facts->is_readable)
         return "a body that is compressed, too large, or not plain JSON";
-    if (facts->is_background)
-        return "a call in the background";
     if (facts->asked.len > 0 && !x->prompt)
         return "a signed stream without stream_options.include_usage";
     if (may_get_compressed(&x->head))

@@ -327,6 +327,21 @@ a_signature_meets_a_budget_in_the_mesh(struct mesh *m)
     end();
 }
 
+/* Given  a budget that admits calls in the background, but no other uncounted ones
+ * When   such a call also has a signature, or an ambiguous body
+ * Then   it is refused for that */
+static void
+a_signature_meets_a_call_in_the_background(struct mesh *m)
+{
+    static const char path[] = "POST /v1/responses";
+
+    begin(m, PROVIDERS, BUDGET("llm", "tokens: 20000, allowUncounted: [background]"));
+    expect(m, finish(m, send_to_llm(m, path, JSON, "{\"background\":true}")) == 200);
+    expect(m, finish(m, send_to_llm(m, path, GZIP, "{\"background\":true}")) == 403);
+    expect(m, finish(m, send_to_llm(m, path, JSON, "{\"background\":true,\"stream\":1}")) == 403);
+    end();
+}
+
 /* Given  a CORS policy, and a budget of one request
  * When   a browser sends preflights
  * Then   the budget is still there for its real request */
@@ -504,6 +519,7 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_conversation_meets_a_split_and_a_budget),
     SCENARIO(an_unknown_caller_meets_a_budget),
     SCENARIO(a_signature_meets_a_budget_in_the_mesh),
+    SCENARIO(a_signature_meets_a_call_in_the_background),
     SCENARIO(a_preflight_meets_a_budget),
     SCENARIO(a_large_prompt_meets_a_conversation),
     SCENARIO(a_mirror_meets_a_body_that_was_held),
