@@ -10,6 +10,9 @@
 
 #define DAY_MS (UINT64_C(24) * 3600 * 1000)
 #define ENTRY_BYTES 128 /* size of an encoded entry, without its terms and its list of machines */
+/* The chain keeps its newest links even if no invite needs them, because a node on the other side
+ * of a partition may have made one that does. */
+#define RECENT_LINKS 8
 #define LINK_LABEL "gossamer next authority 1"
 
 _Static_assert(sizeof(struct invite_link) == 96, "a link has no padding");
@@ -363,7 +366,7 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
         t->chain.count = 0;
     t->has_lost_full_node = false;
     drop_old_entries(t, wall_ms, former_ca->public_key);
-    needed = t->chain.count;
+    needed = t->chain.count > RECENT_LINKS ? t->chain.count - RECENT_LINKS : 0;
     for (size_t i = 0; i < t->entries.count; i++) {
         struct invite_entry *e = &t->entries.items[i];
         size_t at = find_link(t, e->ca);
@@ -378,13 +381,44 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
     t->is_changed = true;
 }
 
+/* Suppose that an operator invites a machine on one side of a partition, while another one bans
+ * someone else on the other side. `theirs` is the table after that rotation. Returns true if it
+ * lacks our entry e only for that reason, so that the invite should go on. If in doubt, it ends:
+ *
+ * - An old entry, or one of a crowded table, may have been ended and then dropped.
+ * - An offline invite is recorded by whoever uses it, and a rotation is meant to end unused ones.
+ * - Without a link for its authority, the rotation has ended all invites.
+ * - A ban names an invite by its name, so it also means a renewal that it has not seen.
+ * - A banned full node could plant an entry that names an authority from after its ban. No chain
+ *   leads from there to ours. */
+static bool
+was_made_meanwhile(const struct invite_table *t, const struct invite_entry *e, uint64_t wall_ms,
+                   const uint8_t *ca, const struct invite_table *theirs)
+{
+    bool may_be_dropped = e->made_ms + INVITE_KEPT_DAYS / 2 * DAY_MS < wall_ms ||
+                          theirs->bytes > INVITES_BYTES_MAX / 4;
+
+    if (may_be_dropped || e->is_offline || invite_table_find(theirs, e->key) ||
+        find_link(theirs, e->ca) == theirs->chain.count)
+        return false;
+    for (size_t i = 0; i < theirs->entries.count; i++) {
+        const struct invite_entry *other = &theirs->entries.items[i];
+
+        if (other->ended_ms != 0 && gs_slice_eq(other->terms.name, e->terms.name))
+            return false;
+    }
+    return invite_table_leads(t, e->ca, ca);
+}
+
 void
-invite_table_follow(struct invite_table *t, uint64_t wall_ms)
+invite_table_follow(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
+                    const struct invite_table *theirs)
 {
     for (size_t at = t->entries.count; at-- > 0;) {
-        uint64_t ended_ms = t->entries.items[at].ended_ms;
+        const struct invite_entry *e = &t->entries.items[at];
 
-        if (ended_ms == 0 || (ended_ms < wall_ms && wall_ms - ended_ms > DAY_MS))
+        if (e->ended_ms == 0 ? !was_made_meanwhile(t, e, wall_ms, ca, theirs)
+                             : e->ended_ms < wall_ms && wall_ms - e->ended_ms > DAY_MS)
             remove_entry(t, at);
     }
     t->chain.count = 0;
@@ -393,12 +427,14 @@ invite_table_follow(struct invite_table *t, uint64_t wall_ms)
 }
 
 void
-invite_table_intersect(struct invite_table *t, uint64_t wall_ms, const struct invite_table *theirs)
+invite_table_intersect(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
+                       const struct invite_table *theirs)
 {
     for (size_t i = 0; i < t->entries.count; i++) {
         const struct invite_entry *other = invite_table_find(theirs, t->entries.items[i].key);
 
-        if (!other || other->ended_ms != 0)
+        if (other ? other->ended_ms != 0
+                  : !was_made_meanwhile(t, &t->entries.items[i], wall_ms, ca, theirs))
             invite_table_end(t, &t->entries.items[i], wall_ms);
     }
 }

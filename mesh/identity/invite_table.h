@@ -90,13 +90,14 @@ void invite_table_lose_full_node(struct invite_table *t);
  * the chain. But if has_lost_full_node is set, all invites end instead. */
 void invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
                          const struct crypto_node_key *former_ca, const uint8_t *next_ca);
-/* Call when this node adopts a mesh key from a rotation by another node. That node's table replaces
- * this one, so the entries of t are dropped. The exception is invites that have ended within the
- * last day. They are kept, because the other node may have missed their end. */
-void invite_table_follow(struct invite_table *t, uint64_t wall_ms);
+/* Call when this node adopts a mesh key from a rotation by another node. That node's table, `theirs`, replaces
+ * this one, so the entries of t are dropped. The exception is what the other node may have missed: invites that have ended within the
+ * last day, and those that were made at the same time as the rotation. `ca` is the authority of the newest key that this node had before. */
+void invite_table_follow(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
+                         const struct invite_table *theirs);
 /* Call when two nodes have each written a ban without having seen the other's. Ends the invites
- * that `theirs` has ended or does not have. */
-void invite_table_intersect(struct invite_table *t, uint64_t wall_ms,
+ * that `theirs` has ended or does not have, apart from those that were made at the same time. */
+void invite_table_intersect(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
                             const struct invite_table *theirs);
 
 /* ---- between nodes, and on disk ---- */

@@ -254,7 +254,7 @@ add_holders(struct keychain *k, struct gs_slice ids, size_t each)
 
 /* Two nodes have each written a ban without having seen the other's: one ban is in our key record,
  * and one in `theirs`. This function prepares the next record, which merges both bans and succeeds
- * both keys. If their record bans a node that ours does not, only the members that both records
+ * both keys. If their record bans a node that ours does not, only the full nodes that both records
  * admit stay listed. */
 static void
 intersect(struct keychain *k, const struct key_record *theirs)
@@ -266,8 +266,10 @@ intersect(struct keychain *k, const struct key_record *theirs)
             !key_record_lists(k->record.banned, (const struct gs_id *)(theirs->banned.ptr + at));
     for (size_t i = 0; bans_more && i < k->holders.count; i++) {
         struct trust_member *m = &k->holders.items[i].member;
+        /* For a limited node that they have never seen, its invite decides: ban_latecomers(). */
+        bool is_latecomer = !k->limited && m->limited && !key_record_lists(theirs->banned, &m->id);
 
-        if (m->listing == TRUST_LISTED && !key_record_admits(theirs, &m->id))
+        if (m->listing == TRUST_LISTED && !key_record_admits(theirs, &m->id) && !is_latecomer)
             m->listing = TRUST_BANNED;
     }
     keychain_retire(k, &theirs->ban_key);
@@ -355,7 +357,8 @@ rotation_can_use(const struct keychain *k, const struct key_handout *o)
 }
 
 static void
-adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_handout *o)
+adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_handout *o,
+      const struct invite_table *theirs)
 {
     const struct key_record *r = &o->record;
     bool bans = !key_record_knows_ban(&k->record, r);
@@ -375,7 +378,7 @@ adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_ha
         keychain_retire(k, (const struct gs_digest *)(r->ancestors.ptr + at));
     rotation_set_record(k, r->bytes);
     if (!gs_digest_eq(&r->key, &k->keys[0].hash))
-        invite_table_follow(&k->invites, wall_ms);
+        invite_table_follow(&k->invites, wall_ms, k->keys[0].share.ca, theirs);
     if (gs_digest_eq(&r->key, &k->keys[0].hash))
         holders_on_keys(k);
     else if (k->limited)
@@ -465,11 +468,11 @@ rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struc
         break;
     case ROTATION_SAME_KEY:
     case ROTATION_SUCCESSOR:
-        adopt(k, now_ms, wall_ms, o);
+        adopt(k, now_ms, wall_ms, o, &theirs);
         break;
     case ROTATION_CROSSED:
         intersect(k, &o->record);
-        invite_table_intersect(&k->invites, wall_ms, &theirs);
+        invite_table_intersect(&k->invites, wall_ms, k->keys[0].share.ca, &theirs);
         if (!k->limited) /* a limited node writes no record, and its table may be behind */
             ban_latecomers(k, &o->record);
         break;

@@ -22,9 +22,9 @@ use(struct invite_table *t)
     GS_ASSERT(invite_table_digest(&copy) == digest && invite_table_digest(t) == digest);
 
     crypto_node_key_derive(&ca);
-    invite_table_intersect(t, NOW_MS, &copy);
+    invite_table_intersect(t, NOW_MS, ca.public_key, &copy);
     invite_table_rotate(t, NOW_MS, &ca, ca.public_key);
-    invite_table_follow(&copy, NOW_MS);
+    invite_table_follow(&copy, NOW_MS, ca.public_key, t);
     if (copy.chain.count > 0)
         (void)invite_table_leads(&copy, copy.chain.items[0].ca, ca.public_key);
     invite_table_clear(&copy);

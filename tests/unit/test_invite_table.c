@@ -173,18 +173,19 @@ the_chain_leads_from_each_living_invite(void **state)
     assert_true(leads(&t, 1, 3) && leads(&t, 2, 3) && leads(&t, 3, 3));
     assert_false(leads(&t, 1, 4) || leads(&t, 9, 3));
     invite_table_end(&t, invite_table_find(&t, KEY(1)), NOW);
-    rotate(&t, NOW, 3);
+    for (uint8_t from = 3; from < 12; from++) /* recent links stay in any case */
+        rotate(&t, NOW, from);
     send_to(&t, &follower);
-    assert_true(leads(&follower, 2, 4) && !leads(&follower, 1, 4));
+    assert_true(leads(&follower, 2, 12) && !leads(&follower, 1, 12));
     assert_true(admits(&follower, NOW, 2, 7) && !admits(&follower, NOW, 1, 7));
     follower.chain.items[0].signature[0] ^= 1;
-    assert_false(leads(&follower, 2, 4));
+    assert_false(leads(&follower, 2, 12));
     t.has_lost_full_node = true;
     send_to(&t, &follower); /* either node may write the next rotation */
     assert_true(follower.has_lost_full_node);
-    rotate(&t, NOW, 4);
-    assert_false(admits(&t, NOW, 2, 7) || leads(&t, 4, 5) || t.has_lost_full_node);
-    rotate(&t, NOW + (INVITE_KEPT_DAYS + 1) * DAY, 5);
+    rotate(&t, NOW, 12);
+    assert_false(admits(&t, NOW, 2, 7) || leads(&t, 12, 13) || t.has_lost_full_node);
+    rotate(&t, NOW + (INVITE_KEPT_DAYS + 1) * DAY, 13);
     assert_int_equal(t.entries.count + t.bytes, 0);
     invite_table_clear(&t);
     invite_table_clear(&follower);
@@ -221,16 +222,57 @@ no_table_brings_an_ended_invite_back(void **state)
     send_to(&before, &b);
     invite_table_end(&a, invite_table_find(&a, KEY(1)), NOW);
     invite_table_end(&b, invite_table_find(&b, KEY(2)), NOW);
-    invite_table_intersect(&a, NOW, &b);
+    invite_table_intersect(&a, NOW, authority(1).public_key, &b);
     send_to(&before, &a);
     assert_true(!admits(&a, NOW, 1, 7) && !admits(&a, NOW, 2, 7) && admits(&a, NOW, 3, 7));
-    invite_table_follow(&b, NOW + HOUR);
+    invite_table_follow(&b, NOW + HOUR, authority(1).public_key, &before);
     assert_false(admits(&b, NOW, 3, 7));
     send_to(&before, &b);
     assert_true(!admits(&b, NOW, 2, 7) && admits(&b, NOW, 3, 7));
     invite_table_clear(&a);
     invite_table_clear(&b);
     invite_table_clear(&before);
+}
+
+/* While another node bans the invite "bad", this one makes an invite. */
+static void
+an_invite_survives_the_concurrent_ban_of_another(void **state)
+{
+    static const struct {
+        const char *terms;
+        uint64_t healed_ms;
+        bool survives, is_offline, ends_all, is_planted;
+    } rows[] = {
+        { "good 9 a/b", NOW + HOUR, .survives = true },
+        { "bad 9 a/c", NOW + HOUR },
+        { "good 9 a/b", NOW + INVITE_KEPT_DAYS * DAY },
+        { "good 9 a/b", NOW + HOUR, .is_offline = true },
+        { "good 9 a/b", NOW + HOUR, .ends_all = true },
+        { "good 9 a/b", NOW + HOUR, .ends_all = true, .is_planted = true },
+    };
+
+    (void)state;
+    for (size_t n = 0; n < 2 * GS_COUNT(rows); n++) {
+        struct invite_table ours = { 0 }, theirs = { 0 };
+        size_t i = n / 2;
+
+        make(&ours, 1, 1, "bad 9 a/b", 0);
+        send_to(&ours, &theirs);
+        invite_table_end(&theirs, invite_table_find(&theirs, KEY(1)), NOW);
+        theirs.has_lost_full_node = rows[i].ends_all;
+        rotate(&theirs, NOW, 1);
+        rotate(&theirs, NOW, 2);
+        if (rows[i].is_offline)
+            join(&ours, NOW, 2, rows[i].terms, 7);
+        else
+            make(&ours, 2, rows[i].is_planted ? 2 : 1, rows[i].terms, 0);
+        (n % 2 ? invite_table_intersect : invite_table_follow)(&ours, rows[i].healed_ms,
+                                                               authority(1).public_key, &theirs);
+        assert_int_equal(admits(&ours, rows[i].healed_ms, 2, 7), rows[i].survives);
+        assert_false(admits(&ours, rows[i].healed_ms, 1, 7));
+        invite_table_clear(&ours);
+        invite_table_clear(&theirs);
+    }
 }
 
 static void
@@ -318,6 +360,7 @@ main(void)
         cmocka_unit_test(the_chain_leads_from_each_living_invite),
         cmocka_unit_test(an_invite_ends_when_its_link_leaves_the_chain),
         cmocka_unit_test(no_table_brings_an_ended_invite_back),
+        cmocka_unit_test(an_invite_survives_the_concurrent_ban_of_another),
         cmocka_unit_test(a_rotation_makes_room_in_a_full_table),
         cmocka_unit_test(a_ban_finds_a_member_that_hides_its_invite),
         cmocka_unit_test(a_member_has_a_place_or_leaves_it_free),

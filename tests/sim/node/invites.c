@@ -18,15 +18,24 @@ struct file { /* the key file of a limited node */
 
 /* how: the invite's name, and further parameters. */
 static struct file
-invite(struct mesh *m, uint32_t at, const char *how)
+try_invite(struct mesh *m, uint32_t at, const char *how)
 {
     struct file f = { .terms = "any 2 default/tools" };
     const char *line;
 
     expect(m, status_of(m, at, "/api/v1/keys/invite?runs=default/tools&name=", how) == 200);
-    expect(m, strstr(operator_response(), "\"missing\":[]"));
     line = strstr(operator_response(), "secret.\\n") + strlen("secret.\\n");
     (void)snprintf(f.text, sizeof(f.text), "%.*s\n", (int)strcspn(line, "\\"), line);
+    return f;
+}
+
+/* Expects that the invite reaches all nodes. */
+static struct file
+invite(struct mesh *m, uint32_t at, const char *how)
+{
+    struct file f = try_invite(m, at, how);
+
+    expect(m, strstr(operator_response(), "\"missing\":[]"));
     return f;
 }
 
@@ -276,6 +285,43 @@ a_node_that_missed_the_ban_admits_nobody(struct mesh *m)
     expect(m, !serves(m, 2));
 }
 
+/* Node 0 is cut off and bans one invite. On the other side, a machine joins with a new one. */
+static void
+invite_during_ban(struct mesh *m, bool both_sides_ban)
+{
+    struct file stolen, lost, agents;
+
+    converge_within(m, 10 * SECOND);
+    stolen = invite(m, 0, "stolen");
+    lost = invite(m, 0, "lost");
+    trouble_cut_off(m, 0, true);
+    mesh_run(m, 30 * SECOND);
+    post(m, 0, BAN "stolen");
+    agents = try_invite(m, 1, AGENTS);
+    install(m, 2, &agents);
+    mesh_run(m, 30 * SECOND);
+    expect(m, is_member(m, 1, 2));
+    if (both_sides_ban)
+        post(m, 1, BAN "lost");
+    mesh_run(m, 30 * SECOND);
+    trouble_cut_off(m, 0, false);
+    mesh_run(m, 700 * SECOND);
+    expect(m, serves(m, 2) && has_state(m, "agents", "open") && joins(m, 3, &agents));
+    expect(m, !joins(m, 3, &stolen) && joins(m, 3, &lost) == !both_sides_ban);
+}
+
+static void
+one_survives_a_concurrent_ban(struct mesh *m)
+{
+    invite_during_ban(m, false);
+}
+
+static void
+one_survives_two_concurrent_bans(struct mesh *m)
+{
+    invite_during_ban(m, true);
+}
+
 /* A banned full node could prove any number of new ids, and outvote the others at the key door. The
  * test makes node 1 such a stranger to the limited node 2. */
 static void
@@ -465,6 +511,8 @@ const struct scenario_of_path invite_scenarios[] = {
     SCENARIO(an_open_invite_does_not_revive_an_expired_one_of_its_name),
     SCENARIO(a_new_full_node_admits_no_expired_invite),
     SCENARIO(a_node_that_missed_the_ban_admits_nobody),
+    SCENARIO(one_survives_a_concurrent_ban),
+    SCENARIO(one_survives_two_concurrent_bans),
     SCENARIO(strangers_count_only_if_no_member_responds),
     SCENARIO(an_offline_invite_survives_once_it_was_used),
     SCENARIO(a_call_records_an_offline_invite),
