@@ -220,6 +220,19 @@ a_new_node_does_not_route_without_the_route(void **state)
     assert_true(second_share_fails(w));
 }
 
+static void
+a_node_becomes_ready_despite_a_record_of_the_wrong_kind(void **state)
+{
+    struct world *w = *state;
+    char key[POLICY_KEY_TEXT];
+    struct model_record r = { .kind = DR };
+
+    r.key = gs_slice_str(policy_key(VS, GS_SLICE("default"), GS_SLICE("web"), key));
+    assert_int_equal(model_on_record(w->model, &r, NULL), GS_E_MALFORMED);
+    model_on_ready(w->model);
+    assert_int_equal(model_flush(w->model, 1000).activated, 0);
+}
+
 /* Only policy objects decide, so that all nodes agree. Services do not. */
 static void
 services_do_not_matter_for_pending(void **state)
@@ -850,6 +863,7 @@ main(void)
         TEST(a_tenants_route_delays_no_other_rule_and_fails_no_check),
         TEST(a_mistake_on_kubernetes_is_held_for_a_limited_time),
         TEST(a_new_node_does_not_route_without_the_route),
+        TEST(a_node_becomes_ready_despite_a_record_of_the_wrong_kind),
         TEST(services_do_not_matter_for_pending),
         TEST(a_transaction_becomes_active_together),
         TEST(a_later_version_completes_a_transaction),

@@ -223,13 +223,16 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
     struct model_record r = *from;
     struct gs_arena arena;
     struct object *o, *route = NULL;
-    gs_err e = object_get(m, r.key, &o, why);
+    enum policy_kind kind;
+    struct gs_slice ns, name;
+    gs_err e;
 
-    if (e != GS_E_OK)
-        return e;
-    if ((uint16_t)o->kind != r.kind)
+    /* This comes first, because object_get() would leave an object without a version. */
+    if (policy_key_parse(r.key, &kind, &ns, &name) == GS_E_OK && (uint16_t)kind != r.kind)
         return gs_refuse(why, GS_E_MALFORMED, "%.*s has another kind than its key",
                          GS_SLICE_FMT(r.key));
+    if ((e = object_get(m, r.key, &o, why)) != GS_E_OK)
+        return e;
     gs_arena_init(&arena, NULL, 0, 4096);
     if (o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind))
         overrides_apply(m, find_override(s, o), o, &r, &arena);
