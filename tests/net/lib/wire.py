@@ -45,7 +45,8 @@ Packet = collections.namedtuple("Packet", "mesh sender session sequence body")
 
 # ---- the part of canonical msgpack that packets use ----
 
-SHORT = {int: (0x00, 128), dict: (0x80, 16), list: (0x90, 16), bytes: (0, 0)}  # first byte, and values that it holds
+# The first byte, and how many values it holds.
+SHORT = {int: (0x00, 128), dict: (0x80, 16), list: (0x90, 16), str: (0xa0, 32), bytes: (0, 0)}
 LONG = {0xcc: (int, 1), 0xcd: (int, 2), 0xce: (int, 4), 0xcf: (int, 8), 0xc4: (bytes, 1), 0xc5: (bytes, 2),
         0xc6: (bytes, 4), 0xdc: (list, 2), 0xdd: (list, 4), 0xde: (dict, 2)}  # the type, and bytes of its length
 
@@ -60,6 +61,8 @@ def pack_head(kind, n):
 def pack(v):
     kind = type(v)
     head = pack_head(kind, v if kind is int else len(v))
+    if kind is str:
+        return head + v.encode("ascii")
     if kind is dict:
         return head + b"".join(pack(k) + pack(v[k]) for k in sorted(v))
     return head + (b"".join(map(pack, v)) if kind is list else v if kind is bytes else b"")
@@ -76,7 +79,7 @@ def unpack(data):
             kind, n = next((t, b - first) for t, (first, limit) in SHORT.items() if first <= b < first + limit)
         if kind is dict:
             return dict((read(), read()) for _ in range(n))
-        return [read() for _ in range(n)] if kind is list else source.read(n) if kind is bytes else n
+        return [read() for _ in range(n)] if kind is list else n if kind is int else source.read(n)
 
     return read()
 
@@ -118,6 +121,14 @@ def pack_address(address):
 
 
 # ---- keys ----
+
+
+@functools.lru_cache(8192)
+def pair_key(key, public):
+    """The secret of the nodes with this private key and this public key."""
+    shared = crypto_scalarmult(bytes(key.to_curve25519_private_key()),
+                               bytes(VerifyKey(public).to_curve25519_public_key()))
+    return derive(shared, b"gossamer pair 1\0" + b"".join(sorted([bytes(key.verify_key), public])))[:16]
 
 
 def digest(data):
@@ -194,11 +205,8 @@ class Peer:
 
     def proof(self, public, packet, chain=None):
         """For or from the node with this key. chain: the previous proof in the same direction of a stream."""
-        shared = crypto_scalarmult(bytes(self.key.to_curve25519_private_key()),
-                                   bytes(VerifyKey(public).to_curve25519_public_key()))
         head = b"\0" + NO_PROOF if chain is None else b"\1" + chain
-        info = b"gossamer pair 1\0" + b"".join(sorted([bytes(self.key.verify_key), public]))
-        return nacl.hash.siphashx24(head + packet, derive(shared, info)[:16], RawEncoder)
+        return nacl.hash.siphashx24(head + packet, pair_key(self.key, public), RawEncoder)
 
     def send(self, to, body):
         packet = self.encrypt(body)
