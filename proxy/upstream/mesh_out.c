@@ -2,8 +2,8 @@
  * one service account, node and address of that node. A second link to the same node is opened only
  * if the first one is full or congested.
  *
- *   mesh_out_open ─▶ peer of (account, node, address) ─▶ a link with room ─▶ mux_open
- *                                                     └▶ a new link: TCP, TLS, mux
+ *   mesh_out_open ─▶ peer ─▶ a link of (account, address) with room ─▶ mux_open
+ *                         └▶ a new link: TCP, TLS, mux
  *
  * One timer checks all links: it drains idle ones (GOAWAY) and aborts those without progress.
  * Another one runs while requests wait for responses, and detects links whose packets vanish. */
@@ -17,21 +17,17 @@
 #include "proxy/state/secure.h"
 #include "proxy/upstream/pool.h"
 
-#define PEER_KEY_BYTES (4 + sizeof(struct gs_id) + 19)
-
-struct peer {
+struct peer { /* another node, for as long as there is a link to it */
     struct gs_list links;
-    uint32_t link_count;
-    uint32_t caller;
     struct gs_id node;
-    struct gs_addr mesh;
-    char key[PEER_KEY_BYTES];
 };
 
 struct link { /* one connection to another node */
     struct gs_list in_peer, in_all;
     struct mesh_out *out;
     struct peer *peer;
+    uint32_t caller; /* the caller whose identity this node presents */
+    struct gs_addr mesh;
     struct h2 *mux;
     /* The peer has joined with an invite (a "limited" node), so this connection counts among the
      * connections of that invite. */
@@ -46,13 +42,19 @@ struct link { /* one connection to another node */
 struct mesh_out {
     struct worker *worker;
     mesh_silent_cb on_silent;
-    struct gs_map peers; /* key -> struct peer */
+    struct gs_map peers; /* node id -> struct peer */
     struct gs_list links;
     /* The remote endpoints for which requests may be waiting, linked by endpoint_state.watched. */
     struct gs_list watched;
     struct gs_timer sweep, watch;
     bool closing;
 };
+
+static struct peer *
+find_peer(const struct mesh_out *o, const struct gs_id *node)
+{
+    return gs_map_find(&o->peers, gs_slice(node, sizeof(*node)));
+}
 
 static void
 sweep_later(struct mesh_out *o)
@@ -64,7 +66,7 @@ sweep_later(struct mesh_out *o)
 static uint64_t
 principal_of(const struct link *l)
 {
-    struct gs_slice id = secure_principal(l->out->worker, l->peer->caller);
+    struct gs_slice id = secure_principal(l->out->worker, l->caller);
 
     return gs_hash(id.ptr, id.len, 0);
 }
@@ -301,37 +303,17 @@ mesh_out_list_holders(struct mesh_out *o, struct holders *to)
 
 /* ---- peers ---- */
 
-static void
-make_key(const struct mesh_target *to, uint32_t identity, char key[PEER_KEY_BYTES])
-{
-    char *p = key;
-
-    memset(key, 0, PEER_KEY_BYTES);
-    memcpy(p, &identity, 4);
-    memcpy(p += 4, &to->node, sizeof(to->node));
-    *(p += sizeof(to->node)) = (char)to->mesh.family;
-    memcpy(p + 1, &to->mesh.port, 2);
-    memcpy(p + 3, to->mesh.ip, 16);
-}
-
 static struct peer *
 peer_of(struct mesh_out *o, const struct mesh_target *to)
 {
-    uint32_t identity = worker_caller(o->worker, to->caller)->identity;
-    char key[PEER_KEY_BYTES];
-    struct peer *p;
+    struct peer *p = find_peer(o, &to->node);
 
-    make_key(to, identity, key);
-    p = gs_map_find(&o->peers, gs_slice(key, sizeof(key)));
     if (p)
         return p;
     p = gs_zalloc(sizeof(*p));
-    memcpy(p->key, key, sizeof(key));
     p->node = to->node;
-    p->caller = identity;
-    p->mesh = to->mesh;
     gs_list_init(&p->links);
-    gs_map_put(&o->peers, gs_slice(p->key, sizeof(p->key)), p);
+    gs_map_put(&o->peers, gs_slice(&p->node, sizeof(p->node)), p);
     return p;
 }
 
@@ -340,8 +322,7 @@ peer_drop_empty(struct mesh_out *o, struct peer *p)
 {
     if (!gs_list_empty(&p->links))
         return;
-    GS_ASSERT(p->link_count == 0);
-    gs_map_remove(&o->peers, gs_slice(p->key, sizeof(p->key)));
+    gs_map_remove(&o->peers, gs_slice(&p->node, sizeof(p->node)));
     gs_free(p);
 }
 
@@ -368,7 +349,7 @@ on_refused(void *arg, enum reason why)
     const char *failure = h2_tls_failure(l->mux);
 
     if (failure)
-        secure_refused(l->out->worker, &l->peer->mesh, why, failure);
+        secure_refused(l->out->worker, &l->mesh, why, failure);
     else
         worker_count_refusal(l->out->worker, why);
 }
@@ -400,8 +381,6 @@ on_closed(void *arg, enum reason why)
         proxy_suspect_hint(w->proxy, &l->peer->node);
     gs_list_remove(&l->in_all);
     gs_list_remove(&l->in_peer);
-    GS_ASSERT(l->peer->link_count > 0);
-    l->peer->link_count--;
     peer_drop_empty(o, l->peer);
     release_connection(l);
     counter_sub(&w->counters.mesh_open, 1);
@@ -434,7 +413,7 @@ reserve_connection(struct mesh_out *o)
 }
 
 static struct link *
-link_new(struct mesh_out *o, struct peer *p)
+link_new(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
 {
     struct worker *w = o->worker;
     uint64_t invite = trust_member_share(trust_find(w->secure.trust, &p->node));
@@ -447,9 +426,11 @@ link_new(struct mesh_out *o, struct peer *p)
     l->is_limited = invite != 0;
     l->out = o;
     l->peer = p;
+    l->caller = worker_caller(w, to->caller)->identity;
+    l->mesh = to->mesh;
     l->mux = mux_new(&(struct mux_options){
         .loop = w->loop, .role = H2_CLIENT, .events = &link_events, .arg = l });
-    below = stream_tcp_connect(w->loop, &p->mesh, &h2_sink_ops, l->mux);
+    below = stream_tcp_connect(w->loop, &l->mesh, &h2_sink_ops, l->mux);
     if (!below) {
         mux_free(l->mux);
         release_connection(l);
@@ -462,14 +443,13 @@ link_new(struct mesh_out *o, struct peer *p)
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {
         below =
-            mutual_connect(below, w->secure.trust, &p->node, worker_caller(w, p->caller)->account);
+            mutual_connect(below, w->secure.trust, &p->node, worker_caller(w, l->caller)->account);
         stream_attach(below, &h2_sink_ops, l->mux);
     }
     h2_start(l->mux, below);
     GS_ASSERT(!o->closing || o->worker->draining);
     gs_list_push_back(&o->links, &l->in_all);
     gs_list_push_back(&p->links, &l->in_peer);
-    p->link_count++;
     counter_add(&w->counters.mesh_connects, 1);
     counter_add(&w->counters.mesh_open, 1);
     sweep_later(o);
@@ -477,11 +457,18 @@ link_new(struct mesh_out *o, struct peer *p)
     return l;
 }
 
+static bool
+suits(const struct link *l, const struct mesh_target *to)
+{
+    return l->caller == worker_caller(l->out->worker, to->caller)->identity &&
+           gs_addr_eq(&l->mesh, &to->mesh);
+}
+
 /* Returns a link for one more stream. It prefers a link that has room and is not congested, and
  * otherwise opens a new one. But if several links have room and all of them are congested, it
  * returns the one with the fewest streams. */
 static struct h2 *
-pick(struct mesh_out *o, struct peer *p)
+pick(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
 {
     struct link *least_loaded = NULL;
     uint32_t usable = 0;
@@ -489,7 +476,7 @@ pick(struct mesh_out *o, struct peer *p)
 
     GS_LIST_EACH(n, &p->links) {
         l = GS_LIST_ENTRY(n, struct link, in_peer);
-        if (h2_open_room(l->mux) == 0)
+        if (!suits(l, to) || h2_open_room(l->mux) == 0)
             continue;
         if (!h2_congested(l->mux))
             return l->mux;
@@ -500,7 +487,7 @@ pick(struct mesh_out *o, struct peer *p)
     GS_ASSERT(usable == 0 || least_loaded);
     if (usable > 1)
         return least_loaded->mux;
-    l = link_new(o, p);
+    l = link_new(o, p, to);
     if (!l)
         l = least_loaded;
     return l ? l->mux : NULL;
@@ -515,7 +502,7 @@ mux_to(struct mesh_out *o, const struct mesh_target *to)
     if (to->mesh.family == 0)
         return NULL;
     p = peer_of(o, to);
-    m = pick(o, p);
+    m = pick(o, p, to);
     if (!m)
         peer_drop_empty(o, p);
     return m;
@@ -530,10 +517,12 @@ mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
         return false;
     p = peer_of(o, to);
     GS_LIST_EACH(n, &p->links) {
-        if (h2_heard_ms(GS_LIST_ENTRY(n, struct link, in_peer)->mux) == 0)
+        const struct link *l = GS_LIST_ENTRY(n, struct link, in_peer);
+
+        if (suits(l, to) && h2_heard_ms(l->mux) == 0)
             return true;
     }
-    if (link_new(o, p))
+    if (link_new(o, p, to))
         return true;
     peer_drop_empty(o, p);
     return false;
@@ -542,12 +531,15 @@ mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
 uint64_t
 mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node)
 {
+    const struct peer *p = find_peer(o, node);
     uint64_t heard_ms = 0;
 
-    GS_LIST_EACH(n, &o->links) {
-        const struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+    if (!p)
+        return 0;
+    GS_LIST_EACH(n, &p->links) {
+        const struct link *l = GS_LIST_ENTRY(n, struct link, in_peer);
 
-        if (gs_id_eq(&l->peer->node, node) && h2_heard_ms(l->mux) > heard_ms)
+        if (h2_heard_ms(l->mux) > heard_ms)
             heard_ms = h2_heard_ms(l->mux);
     }
     return heard_ms;
