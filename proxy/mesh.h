@@ -41,7 +41,7 @@ struct side *mesh_out_ask_bid(struct mesh_out *o, const struct mesh_target *to,
 bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);
 /* Call this when a request begins to wait for an endpoint of another node, unless at->watched is
  * linked already. While requests wait there, the node counts as unreachable if it ignores a
- * PING. */
+ * PING, or if its machine acknowledges nothing. */
 void mesh_out_watch(struct mesh_out *o, struct endpoint_state *at);
 /* When anything last arrived from the node; 0: there is no connection. */
 uint64_t mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node);

@@ -171,7 +171,7 @@ CEILINGS = {
     'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,
     'mesh/identity': 5100, 'mesh/install': 300, 'mesh/instances': 4800, 'mesh/kubernetes': 9900,
     'mesh/model': 23600, 'mesh/node': 4900, 'mesh/peers': 2200, 'mesh/rollout': 2600,
-    'mesh/issuers': 1000, 'mesh/takeover': 1600, 'proxy': 42600,
+    'mesh/issuers': 1000, 'mesh/takeover': 1600, 'proxy': 42800,
 }
 
 FILE_MAX = 800

@@ -141,6 +141,7 @@ void h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms);
 struct conn_usage h2_own_usage(const struct h2 *m);
 /* Like h2_own_usage(), but includes the memory of all streams except open tunnels. */
 struct conn_usage h2_usage(const struct h2 *m);
+bool h2_running(const struct h2 *m); /* it has started, and has not begun to close */
 uint32_t h2_streams(const struct h2 *m);
 uint64_t h2_heard_ms(const struct h2 *m); /* when the peer last sent something; 0: never */
 /* Why the connection failed. REASON_NONE: it is open, or ended normally. */

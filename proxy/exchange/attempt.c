@@ -336,6 +336,7 @@ await_response(struct exchange *x)
     at = worker_endpoint(w, a->endpoint);
     if (gs_list_empty(&at->awaiting))
         at->waiting_since_ns = a->started_ns;
+    at->asked_ns = a->started_ns;
     gs_list_push_back(&at->awaiting, &a->link);
     if (at->remote && !gs_list_linked(&at->watched))
         mesh_out_watch(w->upstream.mesh_out, at);

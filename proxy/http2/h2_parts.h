@@ -178,7 +178,6 @@ h2_refused(struct h2 *m, enum reason why)
 /* ---- h2_life.c ---- */
 
 void h2_life_init(struct h2 *m, const struct h2_options *o);
-bool h2_running(const struct h2 *m);
 bool h2_has_large_frames(const struct h2 *m);
 void h2_flush_later(struct h2 *m);
 void h2_charge(struct h2 *m); /* charges nghttp2's current memory to the budget */

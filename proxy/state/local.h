@@ -86,6 +86,7 @@ struct endpoint_state {
     uint64_t ewma_at_ns;
     uint64_t success_ns;       /* latency of the last successful response */
     uint64_t waiting_since_ns; /* When `awaiting` last changed from empty to not empty. */
+    uint64_t asked_ns;         /* When `awaiting` last got an attempt. */
     /* When a caller last gave up waiting for this endpoint, and that counted as a failure of the
      * endpoint. */
     uint64_t abandoned_ms;

@@ -20,6 +20,14 @@
 struct peer { /* another node, for as long as there is a link to it */
     struct gs_list links;
     struct gs_id node;
+    struct gs_list in_tested;
+    /* When the newest request began to wait for this node, or 0 if none waits. It is valid only
+     * during on_watch(). */
+    uint64_t asked_ms;
+    /* How often missing acknowledgements have recently made the node unreachable, and when that
+     * last happened. */
+    uint32_t alarms;
+    uint64_t alarm_ms;
 };
 
 struct link { /* one connection to another node */
@@ -29,6 +37,7 @@ struct link { /* one connection to another node */
     uint32_t caller; /* the caller whose identity this node presents */
     struct gs_addr mesh;
     struct h2 *mux;
+    struct stream *tcp; /* below TLS; valid only while h2_running() */
     /* The peer has joined with an invite (a "limited" node), so this connection counts among the
      * connections of that invite. */
     bool is_limited;
@@ -36,7 +45,10 @@ struct link { /* one connection to another node */
     enum trust_level level;
     uint64_t principal; /* hash of the SPIFFE ID that this node has presented on the link */
     uint64_t pinged_ms; /* when the PING was sent that has no response yet; 0: there is none */
-    uint32_t missed;    /* how often the watch timer has fired since that PING */
+    uint64_t waited_ms; /* since that PING, without the pauses of this process */
+    bool is_given_up;   /* give_up() was called while that PING had no response */
+    uint64_t owed_ms;   /* since when the peer's kernel owes an acknowledgement; 0: it owes none */
+    uint64_t acked_bytes; /* tcp->sent when it last owed none */
 };
 
 struct mesh_out {
@@ -46,7 +58,10 @@ struct mesh_out {
     struct gs_list links;
     /* The remote endpoints for which requests may be waiting, linked by endpoint_state.watched. */
     struct gs_list watched;
+    struct gs_list
+        tested; /* the peers that requests wait for, or that owe the response to a PING */
     struct gs_timer sweep, watch;
+    uint64_t watched_ms; /* when `watch` last fired */
     bool closing;
 };
 
@@ -119,100 +134,184 @@ on_sweep(struct gs_timer *t)
 }
 
 /* Marks the node as unreachable, and makes gossip probe it. The hint to gossip is given only the
- * first time, not for each failed connection. */
-static void
+ * first time, not for each failed connection. Returns false if the node was already marked. */
+static bool
 node_unreachable(struct mesh_out *o, const struct gs_id *node)
 {
-    if (reach_set_unreachable(o->worker->upstream.reach, node))
-        proxy_suspect_hint(o->worker->proxy, node);
+    if (!reach_set_unreachable(o->worker->upstream.reach, node))
+        return false;
+    proxy_suspect_hint(o->worker->proxy, node);
+    return true;
 }
 
 /* ---- links whose packets vanish ----
  *
  * TCP needs STREAM_DEAD_MS to detect lost packets, and never detects a process that hangs. A PING
  * distinguishes both cases from an instance that is only slow, because the other node responds to
- * the PING itself. */
+ * the PING itself. A busy node may need most of a second for that. But its kernel acknowledges the
+ * bytes within 40 ms, whereas a machine that is gone acknowledges nothing. So a link gets a short
+ * time for the acknowledgement, and a long one for the response. */
+
+static void
+start_testing(struct mesh_out *o, struct peer *p)
+{
+    if (!gs_list_linked(&p->in_tested))
+        gs_list_push_back(&o->tested, &p->in_tested);
+}
 
 static void
 ping(struct link *l)
 {
     /* A link that has received nothing yet needs no PING, because the connect timeout covers it. */
-    if (l->pinged_ms != 0 || h2_heard_ms(l->mux) == 0)
+    if (l->pinged_ms > h2_heard_ms(l->mux) || h2_heard_ms(l->mux) == 0)
         return;
     l->pinged_ms = l->out->worker->loop->now_ms;
-    l->missed = 0;
+    l->waited_ms = 0;
+    l->is_given_up = false;
     h2_ping(l->mux);
+    start_testing(l->out, l->peer);
 }
 
-/* Fill the map with the ids of the nodes from which requests expect a response. */
 static void
-find_awaited_nodes(struct mesh_out *o, struct gs_map *nodes)
+find_awaited_peers(struct mesh_out *o)
 {
     GS_LIST_EACH_SAFE(n, &o->watched) {
         struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
+        struct peer *p;
 
-        if (gs_list_empty(&at->awaiting))
+        if (gs_list_empty(&at->awaiting)) {
             gs_list_remove(n);
-        else
-            (void)gs_map_put(nodes, gs_slice((const char *)&at->owner, sizeof(at->owner)), at);
+        } else if ((p = find_peer(o, &at->owner)) && p->asked_ms < at->asked_ns / 1000000) {
+            p->asked_ms = at->asked_ns / 1000000;
+            start_testing(o, p);
+        }
     }
 }
 
-static void
+/* Returns true if the node had counted as reachable until now. */
+static bool
 give_up(struct link *l)
 {
     struct mesh_out *o = l->out;
+    bool was_reachable = node_unreachable(o, &l->peer->node);
 
+    l->is_given_up = true;
     /* Drain the link instead of aborting it, because requests that cannot be retried may still get
      * a response. */
     h2_drain(l->mux);
-    node_unreachable(o, &l->peer->node);
     GS_LIST_EACH(n, &o->watched) {
         struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
 
         if (gs_id_eq(&at->owner, &l->peer->node))
             o->on_silent(at);
     }
+    return was_reachable;
 }
 
-/* Pings the nodes that requests wait for, and gives up a link whose PING stays unanswered. It
- * counts runs of the timer instead of time, so that a pause of this process is not blamed on
- * another node. */
+/* Has the peer's kernel owed an acknowledgement for too long? This counts real time, because our
+ * kernel receives acknowledgements even while this process is paused. A pause may also fall into
+ * this function, so a wait ends before the kernel is asked, and begins after that. */
+static bool
+lacks_ack(struct link *l)
+{
+    uint64_t now_ms = l->out->worker->loop->now_ms, limit_ms;
+    struct stream_acks acks;
+
+    if (l->pinged_ms == 0 && l->tcp->sent == l->acked_bytes)
+        return false;
+    acks = stream_tcp_acks(l->tcp);
+    if (!acks.is_owed) {
+        l->acked_bytes = l->tcp->sent;
+        l->owed_ms = 0;
+        return false;
+    }
+    if (l->owed_ms == 0 || l->owed_ms + acks.quiet_ms < now_ms)
+        l->owed_ms = gs_clock_ns() / 1000000;
+    if (now_ms - l->peer->alarm_ms >= REACH_ALARMS_MS)
+        l->peer->alarms = 0;
+    limit_ms = (REACH_ACK_MS + 2 * acks.rtt_ms) << (l->peer->alarms / REACH_ALARMS);
+    return now_ms >= l->owed_ms + limit_ms;
+}
+
+/* Is it time for a PING on a link to a node that requests wait for? The pause is as long as the
+ * newest request had waited when the node was last heard, so it doubles with each PING. One link is
+ * enough to test the machine, so the node's other links always get the longest pause. */
+static bool
+needs_ping(const struct link *l, uint64_t node_heard_ms)
+{
+    uint64_t heard_ms = h2_heard_ms(l->mux), quiet_ms = l->out->worker->loop->now_ms - heard_ms;
+
+    return quiet_ms >= REACH_WATCH_MS || (heard_ms == node_heard_ms && quiet_ms >= REACH_QUIET_MS &&
+                                          l->peer->asked_ms + quiet_ms >= heard_ms);
+}
+
+enum link_test { LINK_SETTLED, LINK_PINGED, LINK_OVERDUE };
+
+/* Returns LINK_OVERDUE once for a link that has become suspect, and otherwise whether the link
+ * still waits for the response to a PING. */
+static enum link_test
+test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
+{
+    const struct worker *w = l->out->worker;
+    uint64_t connect_ms = w->root->settings.connect_ms, heard_ms = h2_heard_ms(l->mux);
+    uint64_t limit_ms = connect_ms > REACH_SILENT_MS ? connect_ms : REACH_SILENT_MS;
+    bool is_awaited = l->peer->asked_ms != 0, was_early = l->waited_ms < limit_ms / 2;
+
+    if (heard_ms >= l->pinged_ms)
+        l->pinged_ms = 0;
+    if (heard_ms == 0 || !h2_running(l->mux) || (l->pinged_ms != 0 && l->is_given_up))
+        return LINK_SETTLED;
+    if (is_awaited && w->loop->now_ms - heard_ms >= REACH_TICK_MS && lacks_ack(l)) {
+        ping(l); /* its response shows when the link works again */
+        /* If the node is reachable at each alarm, the alarms before have proved false. */
+        l->peer->alarms += give_up(l);
+        l->peer->alarm_ms = w->loop->now_ms;
+        return LINK_OVERDUE;
+    }
+    if (l->pinged_ms == 0) {
+        if (is_awaited && needs_ping(l, node_heard_ms))
+            ping(l);
+        return l->pinged_ms != 0 ? LINK_PINGED : LINK_SETTLED;
+    }
+    l->waited_ms += passed_ms;
+    if (l->waited_ms >= limit_ms)
+        give_up(l);
+    return was_early && l->waited_ms >= limit_ms / 2 ? LINK_OVERDUE : LINK_PINGED;
+}
+
 static void
 on_watch(struct gs_timer *t)
 {
     struct mesh_out *o = GS_CONTAINER(t, struct mesh_out, watch);
-    struct worker *w = o->worker;
-    uint64_t connect_ms = w->root->settings.connect_ms;
-    uint64_t limit = (connect_ms > REACH_SILENT_MS ? connect_ms : REACH_SILENT_MS) / REACH_WATCH_MS;
-    bool pending = false, overdue = false;
-    struct gs_map awaited;
+    uint64_t passed_ms = o->worker->loop->now_ms - o->watched_ms;
+    bool overdue = false;
 
-    gs_map_init(&awaited, o->peers.seed);
-    find_awaited_nodes(o, &awaited);
-    GS_LIST_EACH(n, &o->links) {
-        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
-        const struct gs_id *node = &l->peer->node;
+    o->watched_ms += passed_ms;
+    if (passed_ms > REACH_WATCH_MS) /* do not blame a pause of this process on another node */
+        passed_ms = REACH_WATCH_MS;
+    find_awaited_peers(o);
+    GS_LIST_EACH_SAFE(n, &o->tested) {
+        struct peer *p = GS_LIST_ENTRY(n, struct peer, in_tested);
+        uint64_t heard_ms = mesh_out_heard_ms(o, &p->node);
+        bool pending = false;
 
-        if (h2_heard_ms(l->mux) >= l->pinged_ms)
-            l->pinged_ms = 0;
-        if (l->pinged_ms != 0 && l->missed < limit) {
-            pending = true;
-            overdue |= ++l->missed == limit / 2;
-            if (l->missed == limit)
-                give_up(l);
-        } else if (w->loop->now_ms - h2_heard_ms(l->mux) >= REACH_WATCH_MS &&
-                   gs_map_find(&awaited, gs_slice((const char *)node, sizeof(*node)))) {
-            ping(l);
+        GS_LIST_EACH(k, &p->links) {
+            struct link *l = GS_LIST_ENTRY(k, struct link, in_peer);
+            enum link_test result = test_link(l, passed_ms, heard_ms);
+
+            pending |= result != LINK_SETTLED;
+            overdue |= result == LINK_OVERDUE;
         }
+        p->asked_ms = 0;
+        if (!pending)
+            gs_list_remove(n);
     }
-    gs_map_fini(&awaited);
-    /* If a PING is overdue, it may be this node that is cut off from the network. So ping all links
+    /* If a link is overdue, it may be this node that is cut off from the network. So ping all links
      * now, before requests run into their failures. */
     for (struct gs_list *n = o->links.next; overdue && n != &o->links; n = n->next)
         ping(GS_LIST_ENTRY(n, struct link, in_all));
-    if (!gs_list_empty(&o->links) && (pending || !gs_list_empty(&o->watched)))
-        gs_loop_arm(w->loop, t, REACH_WATCH_MS);
+    if (!gs_list_empty(&o->links) && !(gs_list_empty(&o->tested) && gs_list_empty(&o->watched)))
+        gs_loop_arm(o->worker->loop, t, REACH_TICK_MS);
 }
 
 /* Arms the watch timer, unless there is no link. Then there is nothing to test, and the timer would
@@ -221,7 +320,7 @@ static void
 watch_later(struct mesh_out *o)
 {
     if (!gs_list_empty(&o->links) && !gs_timer_armed(&o->watch))
-        gs_loop_arm(o->worker->loop, &o->watch, REACH_WATCH_MS);
+        gs_loop_arm(o->worker->loop, &o->watch, REACH_TICK_MS);
 }
 
 void
@@ -244,6 +343,7 @@ mesh_out_new(struct worker *w, mesh_silent_cb on_silent)
     gs_map_init(&o->peers, gs_rng_next(&w->loop->rng));
     gs_list_init(&o->links);
     gs_list_init(&o->watched);
+    gs_list_init(&o->tested);
     gs_timer_init(&o->sweep, on_sweep);
     gs_timer_init(&o->watch, on_watch);
     return o;
@@ -313,6 +413,7 @@ peer_of(struct mesh_out *o, const struct mesh_target *to)
     p = gs_zalloc(sizeof(*p));
     p->node = to->node;
     gs_list_init(&p->links);
+    gs_list_init(&p->in_tested);
     gs_map_put(&o->peers, gs_slice(&p->node, sizeof(p->node)), p);
     return p;
 }
@@ -323,6 +424,7 @@ peer_drop_empty(struct mesh_out *o, struct peer *p)
     if (!gs_list_empty(&p->links))
         return;
     gs_map_remove(&o->peers, gs_slice(&p->node, sizeof(p->node)));
+    gs_list_remove(&p->in_tested);
     gs_free(p);
 }
 
@@ -439,6 +541,7 @@ link_new(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
     if (l->is_limited)
         invited_add(w, &l->invited, invite, l->mux);
     stream_tcp_watch_peer(below);
+    l->tcp = below;
     l->level = trust_level_to(w->secure.trust, &p->node);
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {

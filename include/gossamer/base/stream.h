@@ -215,3 +215,12 @@ struct stream *stream_unix_connect(struct gs_loop *loop, const char *path,
  * being sent. Use it only for long-lived connections whose input is always read, that is, whose
  * sink always has room. */
 void stream_tcp_watch_peer(struct stream *s);
+
+struct stream_acks {   /* what the kernel has recorded about the peer's acknowledgements */
+    bool is_owed;      /* output is on its way, and the peer has not reacted to it */
+    uint64_t quiet_ms; /* since the last acknowledgement */
+    uint64_t rtt_ms;
+};
+/* Asks the kernel about an open TCP stream, with one system call. A peer that does not read owes
+ * nothing, because no output is sent into its closed window. */
+struct stream_acks stream_tcp_acks(struct stream *s);

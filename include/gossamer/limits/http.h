@@ -115,9 +115,18 @@
 /* Like H2_RESETS_SENT_MAX, for a connection to another node. */
 #define MUX_RESETS_SENT_MAX (H2_RESETS_BURST / 2)
 #define REACH_PROBE_MS 500 /* between attempts to connect to an unreachable node */
-/* If requests are waiting for another node, and that node has sent nothing for this long, it gets a
- * PING to test whether it is still reachable. */
+#define REACH_TICK_MS 20   /* between checks of the connections to nodes that requests wait for */
+/* If a new request is waiting for another node, and that node has sent nothing for this long, it
+ * gets a PING to test whether it is still reachable. */
+#define REACH_QUIET_MS 50
+/* While no further request is sent to that node, the pause between PINGs doubles up to this. */
 #define REACH_WATCH_MS 250
+/* A node gives up a connection that requests wait for if the other machine has acknowledged nothing
+ * for this long, plus two round trips. Linux delays an acknowledgement by 40 ms. */
+#define REACH_ACK_MS 100
+/* That time doubles after so many false alarms about one node, because each costs a handshake. */
+#define REACH_ALARMS 3
+#define REACH_ALARMS_MS 60000 /* false alarms are forgotten after this time without one */
 /* How long a node waits for the response to its PING (see REACH_WATCH_MS) before it gives up the
  * connection. If timeouts.connect is longer, that applies instead. */
 #define REACH_SILENT_MS 1000

@@ -23,15 +23,19 @@ struct silence {
     struct gs_timer timer;
 };
 
+bool
+silence_owes_ack(const struct tcp_info *i)
+{
+    return i->tcpi_unacked > 0 && i->tcpi_last_data_sent < i->tcpi_last_ack_recv;
+}
+
 /* Silence alone is not suspect. A live peer that does not read has a closed window, and the
  * kernel's probes and retransmissions to it may be minutes apart. So the peer is suspect only if it
  * has not acknowledged the last data, or more than one probe (a single probe may get lost). */
 bool
 silence_is_suspect(const struct tcp_info *i)
 {
-    return i->tcpi_last_ack_recv >= CHECK_MS &&
-           (i->tcpi_probes > 1 ||
-            (i->tcpi_unacked > 0 && i->tcpi_last_data_sent < i->tcpi_last_ack_recv));
+    return i->tcpi_last_ack_recv >= CHECK_MS && (i->tcpi_probes > 1 || silence_owes_ack(i));
 }
 
 void

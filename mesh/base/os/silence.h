@@ -14,5 +14,7 @@ struct tcp_info;
 void silence_watch(struct silence **slot, const struct stream *s, int fd);
 /* Stops watching. Call it before the socket is closed. *slot may be NULL. */
 void silence_stop(struct silence **slot);
+/* Is output unacknowledged, and has no acknowledgement arrived since the last of it was sent? */
+bool silence_owes_ack(const struct tcp_info *i);
 /* Has the peer acknowledged nothing since the last check, although it owes an acknowledgement? */
 bool silence_is_suspect(const struct tcp_info *i);

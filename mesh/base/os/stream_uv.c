@@ -824,3 +824,12 @@ stream_tcp_watch_peer(struct stream *s)
     keep_alive(fd, STREAM_DEAD_MS / 2000, STREAM_DEAD_MS / 8000, 4);
     setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){ STREAM_DEAD_MS }, sizeof(int));
 }
+
+struct stream_acks
+stream_tcp_acks(struct stream *s)
+{
+    struct tcp_info i = { 0 };
+
+    (void)getsockopt(tcp_of(s)->poll.fd, IPPROTO_TCP, TCP_INFO, &i, &(socklen_t){ sizeof(i) });
+    return (struct stream_acks){ silence_owes_ack(&i), i.tcpi_last_ack_recv, i.tcpi_rtt / 1000 };
+}

@@ -208,6 +208,15 @@ on_syn(struct tcp_end *e)
     }
 }
 
+void
+end_take_acks(struct tcp_end *e)
+{
+    if (e->acked == e->peer->came || e->peer->stranded || is_cut(e->peer->machine, e->machine))
+        return;
+    e->acked = e->peer->came;
+    e->acked_ns = machines.now_ns;
+}
+
 static void
 on_data(struct tcp_end *e, struct packet *p)
 {
@@ -220,6 +229,7 @@ on_data(struct tcp_end *e, struct packet *p)
     e->coming -= p->len;
     e->unread += p->len;
     e->came += p->len;
+    end_take_acks(e->peer);
     tell(e);
 }
 

@@ -26,6 +26,7 @@ struct tcp_end {
     size_t window;               /* limit of unread + coming */
     uint64_t came, written;      /* bytes received and sent in total */
     uint64_t acknowledged;       /* bytes that the peer had received when it sent its FIN */
+    uint64_t acked, acked_ns; /* bytes that the peer's kernel has acknowledged so far, and when */
     uint64_t arrives_ns; /* of the last packet that it sent; the next one must not arrive earlier */
     struct packet *held, *held_last; /* packets that it sent, held back by a cut */
     uint32_t syn;                    /* number of SYNs sent */
@@ -49,6 +50,8 @@ void end_shutdown(struct tcp_end *e);
 bool end_close(struct tcp_end *e, bool reset);
 struct tcp_end *end_at(struct gs_list *connection, int side); /* of machines.connections */
 void end_watch(struct tcp_end *e);
+/* Updates e->acked. Acknowledgements take no time here, but a cut stops them. */
+void end_take_acks(struct tcp_end *e);
 
 /* From now on, the packets of all open connections from this machine to others vanish, as when a
  * firewall has lost its state. New connections work. */

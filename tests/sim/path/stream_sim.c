@@ -454,6 +454,17 @@ stream_tcp_watch_peer(struct stream *s)
     end_watch(tcp_of(s)->end);
 }
 
+struct stream_acks
+stream_tcp_acks(struct stream *s)
+{
+    struct tcp_end *e = tcp_of(s)->end;
+
+    end_take_acks(e);
+    return (struct stream_acks){ .is_owed = e->acked < e->written,
+                                 .quiet_ms = (machines.now_ns - e->acked_ns) / 1000000,
+                                 .rtt_ms = (2 * machines.delay_ns + machines.jitter_ns) / 1000000 };
+}
+
 /* No effect: use machines_cut() instead. */
 void
 gs_blocked_set(const struct gs_addr *addresses, size_t count)

@@ -1,0 +1,224 @@
+/* gray.c - nodes and instances that are only partly broken, or that fail without an error. Node 0
+ * calls, and each other node has one instance. */
+#include <gossamer/limits/http.h>
+#include <gossamer/limits/io.h>
+
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/end.h"
+#include "tests/sim/path/flow.h"
+#include "tests/sim/path/trouble.h"
+
+#define NOTICED_NS (250 * MS) /* what a vanished machine may cost a GET */
+
+static void
+begin(struct mesh *m)
+{
+    converge_within(m, 20 * SECOND);
+    mesh_run(m, SECOND);
+    if (m->setup.protocol != WORKLOAD_TCP)
+        expect(m, count_of(m, 30, 200) == 30);
+}
+
+static uint64_t
+connects(const struct mesh *m)
+{
+    return node_counters(&m->nodes[0]).mesh_connects;
+}
+
+static struct call *
+start_at_instance(struct mesh *m, const char *method, const char *how)
+{
+    struct call *c = ask_start(m, &(struct ask){ .method = method, .how = how });
+
+    mesh_until(m, c->arrived == 1);
+    return c;
+}
+
+/* Sends GETs for two seconds, which must all succeed. Returns the time of the longest. */
+static uint64_t
+longest_get_ns(struct mesh *m)
+{
+    struct gs_list *before = m->calls.prev;
+    uint64_t longest_ns = 0;
+
+    expect(m, ask_for(m, &m->nodes[0], 2 * SECOND) == 0);
+    for (struct gs_list *n = before->next; n != &m->calls; n = n->next) {
+        const struct call *c = GS_LIST_ENTRY(n, struct call, link);
+
+        if (c->over_ns - c->asked_ns > longest_ns)
+            longest_ns = c->over_ns - c->asked_ns;
+    }
+    return longest_ns;
+}
+
+/* ---- machines that vanish ---- */
+
+/* The packets to node 1 vanish, then those from it, and then both. */
+static void
+a_vanished_machine_is_noticed(struct mesh *m)
+{
+    for (unsigned ways = 1; ways <= 3; ways++) {
+        uint64_t longest_ns;
+
+        begin(m);
+        machines_cut(&machines.at[0], &machines.at[1], ways & 1);
+        machines_cut(&machines.at[1], &machines.at[0], ways & 2);
+        longest_ns = longest_get_ns(m);
+        expect(m, longest_ns >= REACH_ACK_MS * MS && longest_ns <= NOTICED_NS);
+        trouble_cut_both(m, 0, false);
+    }
+}
+
+/* The request was acknowledged, so only a PING can find the loss. */
+static void
+it_vanishes_with_the_request(struct mesh *m)
+{
+    for (uint64_t waited_ns = 0; waited_ns <= 10 * SECOND; waited_ns += 10 * SECOND) {
+        struct call *c;
+
+        begin(m);
+        c = start_at_instance(m, "GET", "hold");
+        mesh_run(m, waited_ns);
+        trouble_cut_off(m, c->arrivals[0].at->machine->index, true);
+        mesh_run(m, NOTICED_NS + (waited_ns > 0 ? REACH_WATCH_MS * MS : 0));
+        expect(m, c->status == 200 && c->arrived == 2);
+        trouble_cut_off(m, c->arrivals[0].at->machine->index, false);
+    }
+}
+
+static void
+a_new_tcp_connection_moves(struct mesh *m)
+{
+    begin(m);
+    for (int i = 0; i < 60; i++) {
+        const struct flow *f;
+
+        if (i == 30)
+            trouble_cut_off(m, 1, true);
+        f = flow_run(m, &(struct flow_plan){ .server.bytes = 1 });
+        expect(m, flow_is_complete(f) && f->heard_ns - f->started_ns <= NOTICED_NS);
+    }
+    expect(m, slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+    trouble_cut_off(m, 1, false);
+}
+
+static void
+an_old_process_notices_it(struct mesh *m)
+{
+    struct call *c;
+
+    begin(m);
+    c = start_at_instance(m, "GET", "hold");
+    (void)whole_take_over(&m->nodes[0]);
+    mesh_run(m, 2 * SECOND);
+    trouble_cut_off(m, c->arrivals[0].at->machine->index, true);
+    mesh_run(m, NOTICED_NS + REACH_WATCH_MS * MS);
+    expect(m, c->status == 200 && c->arrived == 2);
+    trouble_cut_off(m, c->arrivals[0].at->machine->index, false);
+}
+
+static void
+a_long_round_trip_is_no_loss(struct mesh *m)
+{
+    uint64_t before;
+
+    begin(m);
+    before = connects(m);
+    machines.delay_ns = 200 * MS;
+    for (int i = 0; i < 10; i++)
+        expect(m, ask(m, &(struct ask){ .how = "late:700" })->arrived == 1);
+    expect(m, connects(m) == before);
+}
+
+/* Each of the two nodes in turn runs for only 20 ms of every 700. The uploads fill the window. */
+static void
+a_busy_node_is_no_loss(struct mesh *m)
+{
+    begin(m);
+    for (uint32_t i = 0; i < 12; i++) {
+        struct call *c = ask_start(
+            m, &(struct ask){ .method = "PUT", .how = "late:100", .body = i % 3 ? 1 : 2000000 });
+
+        mesh_run(m, i % 3 == 2 ? 70 * MS : 0);
+        while (!c->over) {
+            trouble_hang(m, i % 2, true);
+            mesh_run(m, 680 * MS);
+            expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+            trouble_hang(m, i % 2, false);
+            mesh_run(m, 20 * MS);
+        }
+        expect(m, c->status == 200);
+    }
+    expect(m, connects(m) == 1);
+}
+
+/* Returns the bytes that node 0 has sent on its open links. */
+static uint64_t
+link_bytes(void)
+{
+    uint64_t bytes = 0;
+
+    GS_LIST_EACH(n, &machines.connections) {
+        const struct tcp_end *e = end_at(n, 0);
+
+        bytes += e->machine->index == 0 && e->address.port == 4143 ? e->written : 0;
+    }
+    return bytes;
+}
+
+static void
+a_long_wait_needs_few_pings(struct mesh *m)
+{
+    const uint64_t ping_bytes = 17;
+    uint64_t before;
+
+    begin(m);
+    (void)start_at_instance(m, "POST", "late:20000");
+    before = link_bytes();
+    mesh_until(m, m->calls_open == 0);
+    expect(m, link_bytes() - before <= (20000 / REACH_WATCH_MS + 5) * ping_bytes);
+}
+
+/* Returns how many new links it has cost that the network stalls ten times for a moment. */
+static uint64_t
+stall_often(struct mesh *m)
+{
+    uint64_t before = connects(m);
+
+    for (int i = 0; i < 10; i++) {
+        struct call *c = ask_start(m, &(struct ask){ .method = "POST" });
+
+        trouble_cut_both(m, 0, true);
+        mesh_run(m, 160 * MS);
+        trouble_cut_both(m, 0, false);
+        mesh_run(m, 2 * SECOND);
+        expect(m, c->status == 200);
+    }
+    return connects(m) - before;
+}
+
+static void
+false_alarms_raise_the_limit(struct mesh *m)
+{
+    begin(m);
+    expect(m, stall_often(m) == REACH_ALARMS);
+    mesh_run(m, REACH_ALARMS_MS * MS);
+    expect(m, stall_often(m) == REACH_ALARMS);
+}
+
+/* clang-format off */
+#define SCENARIO(run, ...)                                                                         \
+    { "gray." #run, run, .where = ONLY_THERE, .seeds = 4, .setup = { WHOLE, __VA_ARGS__ } }
+/* clang-format on */
+
+const struct scenario_of_path gray_scenarios[] = {
+    SCENARIO(a_vanished_machine_is_noticed, .instances = 3),
+    SCENARIO(it_vanishes_with_the_request, .instances = 2),
+    SCENARIO(a_new_tcp_connection_moves, .instances = 2, .protocol = WORKLOAD_TCP),
+    SCENARIO(an_old_process_notices_it, .instances = 2),
+    SCENARIO(a_long_round_trip_is_no_loss, .instances = 2),
+    SCENARIO(a_busy_node_is_no_loss, .instances = 1),
+    SCENARIO(a_long_wait_needs_few_pings, .instances = 1, .identity = "mode: off"),
+    SCENARIO(false_alarms_raise_the_limit, .instances = 1),
+    { NULL },
+};
