@@ -135,6 +135,10 @@ void h2_abort(struct h2 *m, enum reason why); /* closes at once; streams are res
  * connection that is stalled, has sent no SETTINGS within hello_ms, or has had no stream for
  * idle_ms. */
 void h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms);
+/* Call this every MESH_SWEEP_MS while gossip does not list the peer's node as live. It aborts a
+ * connection with streams if a PING gets no response for STREAM_DEAD_MS. Gossip alone is not enough
+ * for that, because a node whose gossip port is blocked may still serve requests. */
+void h2_sweep_dead(struct h2 *m);
 /* Returns the memory that the connection holds, without that of its streams, and how long it has
  * been stalled. Waiting for the flow control window does not count as a stall of the connection,
  * because the applications that use its streams can cause such a wait. */

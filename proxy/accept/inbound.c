@@ -749,6 +749,8 @@ on_sweep(struct gs_timer *t)
         /* Nodes in gossip may meanwhile have taken all places that the peer's invite allows. */
         check_guest(l);
         h2_sweep(l->mux, in->state == IN_DRAINING ? 0 : MUX_SERVER_IDLE_MS, head_ms);
+        if (!secure_is_live(in->worker, &l->peer.node, &l->peer.address))
+            h2_sweep_dead(l->mux);
     }
     send_goaway(in);
     inbound_on_trust(in); /* certificates may have expired meanwhile */

@@ -537,6 +537,21 @@ h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms)
         sweep_streams(m);
 }
 
+/* Counts calls instead of time, so that a pause of this process is not blamed on the peer. */
+void
+h2_sweep_dead(struct h2 *m)
+{
+    if (m->stream_count == 0 || m->loop->now_ms - m->heard_ms < MESH_SWEEP_MS)
+        return;
+    if (m->heard_ms >= m->tested_ms) {
+        m->tested_ms = m->loop->now_ms;
+        m->silent_sweeps = 0;
+        h2_wire_probe(m);
+    } else if (++m->silent_sweeps == STREAM_DEAD_MS / MESH_SWEEP_MS) {
+        h2_abort(m, REASON_UPSTREAM_CLOSED);
+    }
+}
+
 void
 h2_check(const struct h2 *m)
 {

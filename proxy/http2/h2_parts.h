@@ -119,6 +119,9 @@ struct h2 {
     /* When a PING from this peer was last passed on to other connections, and when we last sent
      * this peer a keep-alive probe. */
     uint64_t pinged_ms, probed_ms;
+    /* When h2_sweep_dead() last sent a PING, and how often it has been called since. */
+    uint64_t tested_ms;
+    uint32_t silent_sweeps;
     struct gs_defer flush;
     struct gs_defer changed; /* A deferred call of the owner's callback events->changed. */
     struct gs_defer deferred_free;

@@ -76,3 +76,12 @@ secure_refused(struct worker *w, const struct gs_addr *peer, enum reason why, co
                    reason_info(why)->name, atomic_load(&w->counters.refused[why]),
                    details ? details : reason_info(why)->text);
 }
+
+bool
+secure_is_live(const struct worker *w, const struct gs_id *node, const struct gs_addr *a)
+{
+    const struct trust_member *m = trust_find(w->secure.trust, node);
+
+    return w->end == PROXY_RUN &&
+           (m ? m->live : trust_has_address(w->secure.trust, a, TRUST_ISSUED));
+}

@@ -19,3 +19,7 @@ struct gs_slice secure_trust_domain(struct worker *w);
 /* Count and log a connection that was refused. peer: its address. details: may be NULL. */
 void secure_refused(struct worker *w, const struct gs_addr *peer, enum reason why,
                     const char *details);
+/* Does gossip list this node as alive or suspect? A plaintext peer proves no id, so the address
+ * decides if `node` is not a member. After a take-over, the old process no longer learns who is
+ * alive, so a worker that is ending gets false. */
+bool secure_is_live(const struct worker *w, const struct gs_id *node, const struct gs_addr *a);

@@ -128,6 +128,8 @@ on_sweep(struct gs_timer *t)
 
         GS_DEBUG_ASSERT((h2_check(l->mux), true));
         h2_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, o->worker->root->settings.connect_ms);
+        if (!secure_is_live(o->worker, &l->peer->node, &l->mesh))
+            h2_sweep_dead(l->mux);
     }
     mesh_out_on_trust(o); /* check the links again, because certificates expire */
     sweep_later(o);

@@ -1,8 +1,11 @@
 /* gray.c - nodes and instances that are only partly broken, or that fail without an error. Node 0
  * calls, and each other node has one instance. */
+#include <gossamer/gossip.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
 
+#include "tests/sim/node/gossip_sim.h"
+#include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/end.h"
 #include "tests/sim/path/flow.h"
@@ -206,6 +209,102 @@ false_alarms_raise_the_limit(struct mesh *m)
     expect(m, stall_often(m) == REACH_ALARMS);
 }
 
+/* ---- frozen nodes ---- */
+
+#define ENDED_NS ((STREAM_DEAD_MS + 2 * MESH_SWEEP_MS) * MS) /* after the node is declared dead */
+
+/* Does the other one of the two nodes list this node as dead? */
+static bool
+is_dead(const struct mesh *m, uint32_t node)
+{
+    struct gs_id id = process_id(m->nodes[node].process);
+    struct gossip_node n;
+
+    return gossip_find_node(gossip_sim_core(process_gossip(m->nodes[!node].process)), &id, &n) &&
+           n.state == GOSSIP_DEAD;
+}
+
+static void
+nothing_waits_for_a_frozen_node(struct mesh *m)
+{
+    for (int takes_over = 0; takes_over < 2; takes_over++) {
+        struct call *post, *stream;
+
+        begin(m);
+        post = start_at_instance(m, "POST", "hang");
+        stream = start_at_instance(m, "GET", "dribble:500");
+        if (takes_over)
+            (void)whole_take_over(&m->nodes[0]);
+        mesh_run(m, SECOND);
+        trouble_hang(m, 1, true);
+        mesh_run(m, STREAM_DEAD_MS * MS);
+        expect(m, !post->over && !stream->over);
+        mesh_until(m, is_dead(m, 1));
+        mesh_run(m, ENDED_NS);
+        expect(m, post->status == 503 && stream->over && stream->cut);
+        trouble_hang(m, 1, false);
+    }
+}
+
+static void
+a_frozen_caller_frees_the_instance(struct mesh *m)
+{
+    begin(m);
+    (void)start_at_instance(m, "POST", "hang");
+    trouble_hang(m, 0, true);
+    expect(m, node_slot(&m->nodes[1], &m->instances[0])->active == 1);
+    mesh_until(m, is_dead(m, 0));
+    mesh_run(m, ENDED_NS);
+    expect(m, node_slot(&m->nodes[1], &m->instances[0])->active == 0);
+    trouble_hang(m, 0, false);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+tcp_is_reset_at_either_end(struct mesh *m)
+{
+    for (uint32_t frozen = 0; frozen < 2; frozen++) {
+        struct flow *f;
+
+        begin(m);
+        f = flow_hold(m, (struct flow_plan){ NULL });
+        trouble_hang(m, frozen, true);
+        mesh_until(m, is_dead(m, frozen));
+        mesh_run(m, ENDED_NS);
+        expect(m, f->server && (frozen == 0 ? f->server : &f->client)->reset);
+        trouble_hang(m, frozen, false);
+    }
+}
+
+static void
+a_blocked_gossip_port_ends_nothing(struct mesh *m)
+{
+    struct flow *f;
+
+    begin(m);
+    f = flow_hold(m, (struct flow_plan){ NULL });
+    for (uint32_t i = 0; i < 2; i++)
+        machines.at[i].dropped_tcp = machines.at[i].dropped_udp = 4190;
+    mesh_until(m, is_dead(m, 0) && is_dead(m, 1));
+    mesh_run(m, 2 * ENDED_NS);
+    expect(m, flow_works(m, f));
+    flow_finish(m, f);
+}
+
+static void
+a_post_survives_a_short_death(struct mesh *m)
+{
+    struct call *c;
+
+    begin(m);
+    c = start_at_instance(m, "POST", "late:1000");
+    trouble_cut_off(m, 1, true);
+    mesh_run(m, STREAM_DEAD_MS * MS - SECOND / 2);
+    trouble_cut_off(m, 1, false);
+    mesh_until(m, c->over);
+    expect(m, c->status == 200);
+}
+
 /* clang-format off */
 #define SCENARIO(run, ...)                                                                         \
     { "gray." #run, run, .where = ONLY_THERE, .seeds = 4, .setup = { WHOLE, __VA_ARGS__ } }
@@ -220,5 +319,10 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_busy_node_is_no_loss, .instances = 1),
     SCENARIO(a_long_wait_needs_few_pings, .instances = 1, .identity = "mode: off"),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
+    SCENARIO(nothing_waits_for_a_frozen_node, .instances = 1),
+    SCENARIO(a_frozen_caller_frees_the_instance, .instances = 1, .identity = "mode: mesh"),
+    SCENARIO(tcp_is_reset_at_either_end, .instances = 1, .protocol = WORKLOAD_TCP),
+    SCENARIO(a_blocked_gossip_port_ends_nothing, .instances = 1, .protocol = WORKLOAD_TCP),
+    SCENARIO(a_post_survives_a_short_death, .instances = 1),
     { NULL },
 };
