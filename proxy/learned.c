@@ -86,7 +86,8 @@ export_service(struct proxy *p, const struct slots *slots, const struct service 
         put(out, (struct item){ RATES,
                                 more->id,
                                 { (uint64_t)(rates.errors * RATE_UNITS),
-                                  (uint64_t)(rates.failures * RATE_UNITS) } });
+                                  (uint64_t)(rates.failures * RATE_UNITS),
+                                  (uint64_t)(rates.lasting * RATE_UNITS) } });
     }
 }
 
@@ -241,7 +242,8 @@ import_endpoint(struct proxy *p, const struct slots *slots, const struct endpoin
         import_balance(p, e, i);
     } else if (i->kind == RATES) {
         struct balance_rates rates = { (double)i->values[0] / RATE_UNITS,
-                                       (double)i->values[1] / RATE_UNITS };
+                                       (double)i->values[1] / RATE_UNITS,
+                                       (double)i->values[2] / RATE_UNITS };
 
         for (uint32_t k = 0; k < p->opts.workers; k++)
             balance_set_rates(p->workers[k], e, rates);

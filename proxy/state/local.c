@@ -48,7 +48,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     memset((char *)at + offsetof(struct endpoint_state, slot), 0,
            sizeof(*at) - offsetof(struct endpoint_state, slot));
     at->ewma_us = at->good_ms = at->fruitless_ms = at->counted_ms = 0;
-    at->error_rate = at->failure_rate = 0;
+    at->error_rate = at->failure_rate = at->lasting_rate = 0;
     at->client_errors = at->cancelled = 0;
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
     at->slot = e->slot;

@@ -61,10 +61,11 @@ struct endpoint_state {
      * cancellations since the last good response. */
     _Atomic uint64_t good_ms, fruitless_ms;
     _Atomic uint32_t client_errors, cancelled, last_status;
-    /* The two error rates are fractions of the recent attempts, from 0 to 1; see balance_count().
+    /* The error rates are fractions of the recent attempts, from 0 to 1; see balance_count().
      * They are atomic because they are read for a take-over by a new process. */
     _Atomic double error_rate;   /* attempts without a successful response */
     _Atomic double failure_rate; /* like error_rate, but 4xx responses do not count */
+    _Atomic double lasting_rate; /* like failure_rate, but over many more attempts */
     _Atomic uint64_t counted_ms; /* the time of the last attempt that the rates include */
     /* The connections and waiters of caller 0. queue.more links the queues of the other callers. */
     struct pool_queue queue;
@@ -82,7 +83,9 @@ struct endpoint_state {
     /* In its last response that reported tokens, the endpoint only passed on a model's response,
      * whose tokens were already counted. See agents/models/relayed.h. */
     bool relays;
-    double ewma_ns; /* peak EWMA of the time to the response headers */
+    bool has_errors;      /* one of the error rates may be above 0 */
+    bool has_just_failed; /* the last attempt was a failure */
+    double ewma_ns;       /* peak EWMA of the time to the response headers */
     uint64_t ewma_at_ns;
     uint64_t success_ns;       /* latency of the last successful response */
     uint64_t waiting_since_ns; /* When `awaiting` last changed from empty to not empty. */

@@ -11,6 +11,9 @@
  * chosen over a first one that has fewer errors. So an endpoint with more errors than the others
  * gets less than an equal share of the requests.
  *
+ * That success rate covers about 8 attempts, so it hardly shows an endpoint that fails one request
+ * in 20. A second average, the lasting rate, covers 128 attempts; see balance_reliability().
+ *
  * If endpoints have different weights, the first one is drawn by weight. If the second one has the
  * same weight, costs decide as usual. If not, the second is chosen only if the first has been
  * failing, or has far more requests in flight than its weight justifies. Comparing costs there
@@ -35,6 +38,12 @@
 #define RATE_KEPT_MS 120000  /* an error rate expires after this time without an attempt */
 #define SCORE_MIN (1.0 / 64) /* a broken endpoint gets a few requests, which detect its repair */
 #define SIMILAR_SCORE 0.9    /* scores within this ratio count as equal */
+#define LASTING_STEP (1.0 / 128) /* the weight of the last attempt in the lasting rate */
+#define LASTING_MIN 0.001        /* a lower lasting rate counts as none */
+#define LASTING_MAX (1.0 / 16) /* a higher one would only delay the return of a repaired endpoint */
+#define LASTING_POWER 96       /* each recent failure about halves the reliability */
+#define RELIABILITY_MIN (1.0 / 8)
+#define COMPARED_MAX 16 /* endpoints with which a lasting rate is compared */
 /* A failure rate of up to 28 % does not lower an endpoint's health. pick.c uses the same factor. */
 #define OVERPROVISIONED 1.4
 /* draw_first() gives up after this many draws, which happens if most endpoints have errors. It then
@@ -58,8 +67,10 @@ rates_of(struct worker *w, const struct endpoint *e)
 {
     struct endpoint_state *at = worker_endpoint(w, e);
 
-    if (at->error_rate > 0 && is_outdated(worker_slot(w, e), e, at->counted_ms, w->loop->now_ms))
-        at->error_rate = at->failure_rate = 0;
+    if (at->has_errors && is_outdated(worker_slot(w, e), e, at->counted_ms, w->loop->now_ms)) {
+        at->error_rate = at->failure_rate = at->lasting_rate = 0;
+        at->has_errors = at->has_just_failed = false;
+    }
     return at;
 }
 
@@ -79,10 +90,43 @@ unless_disabled(const struct subset *s, double chance)
     return chance < 1 && outlier_is_disabled(outlier_policy_of(s)) ? 1 : chance;
 }
 
+/* A fault that all endpoints share must move no traffic. So only the part of the lasting rate
+ * counts that is above the best rate of the others, plus their mean as a margin for chance.
+ * Endpoints that get no requests, such as those of another zone, are not compared. */
+double
+balance_reliability(struct worker *w, const struct subset *s, const struct endpoint *e)
+{
+    double rate = rates_of(w, e)->lasting_rate, best = rate, sum = 0, count = 0;
+    uint32_t step = s->count / COMPARED_MAX + 1;
+
+    if (rate == 0 || (e->origin && e->origin->is_target))
+        return 1;
+    for (uint32_t i = e->slot % step; i < s->count; i += step) {
+        const struct endpoint_state *other = rates_of(w, s->endpoints[i]);
+
+        if (s->endpoints[i] != e && other->good_ms != 0 &&
+            other->good_ms + RATE_KEPT_MS >= w->loop->now_ms) {
+            best = fmin(best, other->lasting_rate);
+            sum += other->lasting_rate;
+            count++;
+        }
+    }
+    rate = fmax(rate - best - sum / fmax(count, 1), 0);
+    return unless_disabled(s, fmax(pow(1 - rate, LASTING_POWER), RELIABILITY_MIN));
+}
+
+double
+balance_recent_score(struct worker *w, const struct subset *s, const struct endpoint *e)
+{
+    return unless_disabled(s, score_of(w, e));
+}
+
 double
 balance_score(struct worker *w, const struct subset *s, const struct endpoint *e)
 {
-    return unless_disabled(s, score_of(w, e));
+    if (!worker_endpoint(w, e)->has_errors)
+        return 1;
+    return fmax(balance_recent_score(w, s, e) * balance_reliability(w, s, e), SCORE_MIN);
 }
 
 double
@@ -116,13 +160,28 @@ next_rate(double rate, double sample)
     return rate < RATE_MIN ? 0 : rate;
 }
 
+/* Failures in a row count as one. They are an outage, such as a restart, which the other rates and
+ * ejection handle, and which should not be held against the endpoint once it is over. */
+static void
+count_lasting(struct endpoint_state *at, enum balance_result result)
+{
+    bool has_failed = result == BALANCE_FAILURE;
+    double rate = at->lasting_rate + LASTING_STEP * (has_failed - at->lasting_rate);
+
+    if (!has_failed || !at->has_just_failed)
+        at->lasting_rate = rate < LASTING_MIN ? 0 : fmin(rate, LASTING_MAX);
+    at->has_just_failed = has_failed;
+}
+
 void
 balance_count(struct worker *w, struct endpoint_state *at, enum balance_result result)
 {
-    if (result == BALANCE_SUCCESS && at->error_rate == 0)
+    if (result == BALANCE_SUCCESS && !at->has_errors)
         return;
     at->error_rate = next_rate(at->error_rate, result != BALANCE_SUCCESS);
     at->failure_rate = next_rate(at->failure_rate, result == BALANCE_FAILURE);
+    count_lasting(at, result);
+    at->has_errors = at->error_rate > 0 || at->lasting_rate > 0;
     at->counted_ms = w->loop->now_ms;
     GS_ASSERT(at->failure_rate <= at->error_rate);
 }
@@ -140,6 +199,7 @@ balance_rates(const struct proxy *p, const struct slot *s, const struct endpoint
             continue;
         highest.errors = fmax(highest.errors, at->error_rate);
         highest.failures = fmax(highest.failures, at->failure_rate);
+        highest.lasting = fmax(highest.lasting, at->lasting_rate);
     }
     return highest;
 }
@@ -151,6 +211,8 @@ balance_set_rates(struct worker *w, const struct endpoint *e, struct balance_rat
 
     at->error_rate = fmin(rates.errors, 1);
     at->failure_rate = fmin(rates.failures, at->error_rate);
+    at->lasting_rate = fmin(rates.lasting, LASTING_MAX);
+    at->has_errors = true;
     at->counted_ms = w->loop->now_ms;
 }
 
@@ -310,6 +372,13 @@ balance_better(struct worker *w, const struct subset *s, const struct endpoint *
                                                                                      : first;
     load_first = load_of(w, first);
     load_other = load_of(w, other);
+    if (!costs_less(&load_other, &load_first))
+        return first;
+    if (!worker_endpoint(w, other)->has_errors)
+        return other;
+    /* An unreliable endpoint has little load because it is rarely drawn first. That must not win it
+     * the requests back, but it may still replace an endpoint that is far slower. */
+    load_other.requests /= balance_reliability(w, s, other);
     return costs_less(&load_other, &load_first) && balance_may_replace(w, first, other) ? other
                                                                                         : first;
 }
@@ -446,6 +515,7 @@ balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns
         return;
     if (started_ms < at->good_ms || started_ms < at->abandoned_ms) {
         at->error_rate = next_rate(at->error_rate, 1);
+        at->has_errors = true;
         at->counted_ms = w->loop->now_ms;
         return;
     }

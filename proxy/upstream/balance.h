@@ -80,6 +80,11 @@ void balance_count_panic(struct worker *w, const struct endpoint *e);
  * including 4xx responses. The health falls only with failures, and ignores rare ones. */
 double balance_score(struct worker *w, const struct subset *s, const struct endpoint *e);
 double balance_health(struct worker *w, const struct subset *s, const struct endpoint *e);
+/* The two factors of the score. The first covers about 8 attempts. The reliability, from 1/8 to 1,
+ * falls if the endpoint has failed more often than the subset's others in about 128 attempts. It is
+ * 1 for a provider, because the operator chooses between those. */
+double balance_recent_score(struct worker *w, const struct subset *s, const struct endpoint *e);
+double balance_reliability(struct worker *w, const struct subset *s, const struct endpoint *e);
 /* May `other` get the request instead of `first`? Not if it has more errors: failures are fast, so
  * its lower load must not attract requests. */
 bool balance_may_replace(struct worker *w, const struct endpoint *first,
@@ -110,7 +115,7 @@ void balance_succeeded(struct worker *w, const struct endpoint *e);
 
 /* The error rates of an endpoint_state, as they are passed to a new process in a take-over. */
 struct balance_rates {
-    double errors, failures;
+    double errors, failures, lasting;
 };
 /* Returns the highest rates that any worker has for the endpoint, whose slot is `s`. Call it on the
  * control thread. */

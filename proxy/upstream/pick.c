@@ -233,7 +233,8 @@ better_of_two(const struct picking *p, const struct endpoint_group *g)
         return first;
     if (p->subset->balance->kind == BALANCE_LATENCY || first->weight != other->weight)
         return balance_better(p->worker, p->subset, first, other);
-    if (active_on(p, other) >= active_on(p, first))
+    if (active_on(p, other) + 1 >=
+        (active_on(p, first) + 1) * balance_reliability(p->worker, p->subset, other))
         return first;
     return balance_may_replace(p->worker, first, other) ? other : first;
 }
@@ -337,7 +338,7 @@ double
 pick_chance(struct worker *w, const struct subset *s, const struct endpoint *e)
 {
     double warmth = s->balance ? warmth_of(&(struct picking){ w, s }, e) : 1;
-    double score = balance_score(w, s, e);
+    double score = balance_recent_score(w, s, e);
 
     /* An auction has no element of chance, so the smallest difference would lose every tie. */
     return fmax(warmth, 0.001) *

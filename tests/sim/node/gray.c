@@ -4,6 +4,8 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
 
+#include "proxy/mesh.h"
+#include "proxy/upstream/balance.h"
 #include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
@@ -305,6 +307,75 @@ a_post_survives_a_short_death(struct mesh *m)
     expect(m, c->status == 200);
 }
 
+/* ---- instances that fail now and then ---- */
+
+/* Sends requests, several at a time. The first `bad` instances respond to one in 20 with `status`.
+ * Returns the percentage that the first instance has got. */
+static uint32_t
+share_of_first(struct mesh *m, uint32_t requests, uint32_t bad, const char *status)
+{
+    uint32_t before = m->instances[0].asked;
+
+    for (uint32_t i = 0; i < requests; i++) {
+        for (uint32_t k = 0; k < m->instance_count; k++)
+            instance_mood(&m->instances[k],
+                          k < bad && m->instances[k].asked % 20 == 5 * k ? status : "late:30");
+        (void)ask_start(m, &(struct ask){ NULL });
+        mesh_run(m, 10 * MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+    return 100 * (m->instances[0].asked - before) / requests;
+}
+
+static void
+rare_failures_cost_traffic(struct mesh *m)
+{
+    begin(m);
+    (void)share_of_first(m, 600, 1, "500");
+    expect(m, share_of_first(m, 600, 1, "500") <= 15);
+    (void)whole_take_over(&m->nodes[0]);
+    mesh_run(m, 2 * SECOND);
+    expect(m, share_of_first(m, 200, 0, NULL) <= 18);
+    (void)share_of_first(m, 2000, 0, NULL);
+    expect(m, share_of_first(m, 400, 0, NULL) >= 25);
+}
+
+static void
+the_same_with_least_request(struct mesh *m)
+{
+    whole_use_policy(m, "loadBalancer: { simple: LEAST_REQUEST }");
+    (void)share_of_first(m, 600, 2, "500");
+    expect(m, share_of_first(m, 600, 2, "500") <= 20); /* even if most instances are bad */
+    mesh_run(m, 121 * SECOND);                         /* the rate expires */
+    expect(m, share_of_first(m, 300, 0, NULL) >= 25);
+}
+
+static void
+other_errors_move_nothing(struct mesh *m)
+{
+    const struct subset *all;
+    uint32_t share;
+
+    begin(m);
+    expect(m, share_of_first(m, 600, 1, "404") >= 25);
+    share = share_of_first(m, 900, 3, "500");
+    expect(m, share >= 27 && share <= 40);
+    all = &snapshot_current(m->nodes[0].hub)->services[0]->subsets[0];
+    expect(m, all->count == 3 &&
+                  balance_reliability(m->nodes[0].proxy->workers[0], all, all->endpoints[0]) == 1);
+}
+
+static void
+an_unreliable_instance_beats_a_very_slow_one(struct mesh *m)
+{
+    begin(m);
+    (void)share_of_first(m, 600, 1, "500");
+    instance_mood(&m->instances[0], "ok");
+    instance_mood(&m->instances[1], "late:2000");
+    m->instances[1].asked = 0;
+    expect(m, count_of(m, 100, 200) == 100 && m->instances[1].asked < 50);
+}
+
 /* clang-format off */
 #define SCENARIO(run, ...)                                                                         \
     { "gray." #run, run, .where = ONLY_THERE, .seeds = 4, .setup = { WHOLE, __VA_ARGS__ } }
@@ -324,5 +395,9 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(tcp_is_reset_at_either_end, .instances = 1, .protocol = WORKLOAD_TCP),
     SCENARIO(a_blocked_gossip_port_ends_nothing, .instances = 1, .protocol = WORKLOAD_TCP),
     SCENARIO(a_post_survives_a_short_death, .instances = 1),
+    SCENARIO(rare_failures_cost_traffic, .instances = 3),
+    SCENARIO(the_same_with_least_request, .instances = 3),
+    SCENARIO(other_errors_move_nothing, .instances = 3),
+    SCENARIO(an_unreliable_instance_beats_a_very_slow_one, .instances = 2),
     { NULL },
 };
