@@ -45,6 +45,8 @@ bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);
 void mesh_out_watch(struct mesh_out *o, struct endpoint_state *at);
 /* When anything last arrived from the node; 0: there is no connection. */
 uint64_t mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node);
+/* Is there an established connection to the node that takes new streams? */
+bool mesh_out_is_connected(const struct mesh_out *o, const struct gs_id *node);
 /* Call this when the node has not accepted a stream in time. It drains all connections to that node
  * on which nothing was received after since_ms. */
 void mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_ms);
@@ -69,6 +71,11 @@ bool reach_set_unreachable(struct reach *r, const struct gs_id *node);
 /* Reports that a connection to the node last received input at heard_ms, or never if that is 0. The
  * node then counts as reachable again, unless this input came before the node failed. */
 void reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms);
+/* Reports why a connection to an unreachable node has failed. heard_ms is as above. */
+void reach_on_failure(struct reach *r, const struct gs_id *node, enum reason why,
+                      uint64_t heard_ms);
+/* Has this unreachable endpoint been so for so long that a request should not wait for it? */
+bool reach_is_lost(const struct reach *r, const struct endpoint *e);
 
 /* ---- gate.c: connections that are not authenticated yet ---- */
 

@@ -98,6 +98,7 @@ struct h2_refusal {
     const struct head *response; /* valid as long as the stream; NULL: there was none */
     const char *tls_failure;     /* why TLS was refused, or NULL; see h2_tls_failure() */
     bool unprocessed;            /* REFUSED_STREAM: the peer has not looked at the request */
+    bool timed_out;              /* the connection was not established in time */
     bool may_reopen;             /* the connection drains; another one may accept the stream */
 };
 struct h2_refusal h2_stream_refusal(const struct stream *s);

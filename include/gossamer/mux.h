@@ -48,6 +48,7 @@ struct mux_refusal {
     const struct head *response; /* the response that refused the stream; may be NULL */
     const char *tls_failure;     /* why TLS was refused, or NULL; see h2_tls_failure() */
     bool may_reopen;             /* the connection drains; another one may accept the stream */
+    bool timed_out;              /* the connection to the node was not established in time */
 };
 
 /* Called from the loop. */

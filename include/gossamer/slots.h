@@ -43,6 +43,8 @@ struct slot_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
     /* When the last pause ends that the endpoint has asked for with Retry-After. */
     _Atomic uint64_t cooling_until_ms;
+    /* Until when requests fail at once if the endpoint is unreachable (proxy/upstream/reach.c). */
+    _Atomic uint64_t lost_until_ms;
     _Atomic uint64_t work_failed_ms; /* when a task or tool call last failed; 0: never */
     _Atomic uint32_t work_successes; /* successful tasks and tool calls, of all callers; it wraps */
     /* If other nodes report that an ejected endpoint works again, this node allows a trial request

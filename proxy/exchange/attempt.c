@@ -274,6 +274,10 @@ attempt_connect(struct exchange *x)
     if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && !x->head.is_connect &&
         (found = inner_find(x)) != INNER_NONE)
         return use_service(x, found);
+    if (slot_is_unreachable(a->slot) && reach_is_lost(x->worker->upstream.reach, a->endpoint)) {
+        x->worker->upstream.failure = "its node has not responded for several seconds";
+        return fail_attempt(x, REASON_CONNECT_REFUSED);
+    }
     if (x->root->cluster && !pod_path_prepare(x)) {
         hold_set_wait(x, WAIT_KNOCK);
         return step_then(THEN_WAIT);
@@ -602,16 +606,6 @@ reconnect(struct exchange *x)
     return true;
 }
 
-/* If the TCP connect to another node times out, the stream that waits for it is reported as
- * refused. So during a reconnect, such a refusal counts as a timeout too. */
-static bool
-has_connect_timed_out(const struct exchange *x, enum reason r)
-{
-    return r == REASON_CONNECT_TIMEOUT ||
-           (r == REASON_CONNECT_REFUSED && x->retries.reconnects > 0 &&
-            slot_is_unreachable(x->attempt.slot));
-}
-
 void
 attempt_failed(struct exchange *x, enum reason reported)
 {
@@ -635,7 +629,7 @@ attempt_failed(struct exchange *x, enum reason reported)
         fail_exchange(x, REASON_DEADLINE);
         return;
     }
-    if (has_connect_timed_out(x, r) && reconnect(x))
+    if (r == REASON_CONNECT_TIMEOUT && reconnect(x))
         return;
     if (!hold_may_cause(x, r) &&
         (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x))))

@@ -105,6 +105,7 @@ h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s))
         GS_ASSERT(m->stream_count > 0);
         m->stream_count--;
         hs->refusal.tls_failure = m->tls_failure;
+        hs->refusal.timed_out = why == REASON_CONNECT_TIMEOUT;
         h2_stream_left_session(hs);
     }
     GS_ASSERT(m->stream_count == 0);

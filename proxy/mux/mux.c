@@ -95,6 +95,7 @@ mux_stream_refusal(const struct stream *s)
 {
     struct h2_refusal from = h2_stream_refusal(s);
     struct mux_refusal r = { .response = from.response,
+                             .timed_out = from.timed_out,
                              .tls_failure = from.tls_failure,
                              .may_reopen = from.may_reopen };
 

@@ -479,10 +479,12 @@ on_closed(void *arg, enum reason why)
     GS_ASSERT(h2_streams(l->mux) == 0);
     GS_ASSERT(gs_list_linked(&l->in_all));
     GS_ASSERT(gs_list_linked(&l->in_peer));
-    if (!o->closing && why != REASON_NONE)
+    if (!o->closing && why != REASON_NONE) {
         node_unreachable(l->out, &l->peer->node);
-    else if (!o->closing)
+        reach_on_failure(w->upstream.reach, &l->peer->node, why, h2_heard_ms(l->mux));
+    } else if (!o->closing) {
         proxy_suspect_hint(w->proxy, &l->peer->node);
+    }
     gs_list_remove(&l->in_all);
     gs_list_remove(&l->in_peer);
     peer_drop_empty(o, l->peer);
@@ -648,6 +650,20 @@ mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node)
             heard_ms = h2_heard_ms(l->mux);
     }
     return heard_ms;
+}
+
+bool
+mesh_out_is_connected(const struct mesh_out *o, const struct gs_id *node)
+{
+    const struct peer *p = find_peer(o, node);
+
+    for (struct gs_list *n = p ? p->links.next : NULL; n && n != &p->links; n = n->next) {
+        struct h2 *m = GS_LIST_ENTRY(n, struct link, in_peer)->mux;
+
+        if (h2_heard_ms(m) > 0 && h2_open_room(m) > 0)
+            return true;
+    }
+    return false;
 }
 
 void

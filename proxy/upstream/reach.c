@@ -5,9 +5,12 @@
  *   a connection fails, or the node does not respond ─▶ its endpoints are `unreachable`
  *        every REACH_PROBE_MS a new connection is tried ─▶ the node responds ─▶ usable again
  *
- * Unreachable endpoints are picked only if there is no other. */
+ * Unreachable endpoints are picked only if there is no other. A request then waits for several
+ * connect timeouts, which gets it through a short partition. But once the node has been silent for
+ * REACH_LOST_MS, its endpoints count as lost, and requests to them fail at once. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
+#include <gossamer/limits/io.h>
 
 #include "proxy/mesh.h"
 
@@ -15,6 +18,7 @@ struct unreachable_node {
     struct gs_list link;
     struct gs_id node;
     uint64_t since_ms;
+    bool was_silent; /* a connection has broken after a long silence */
     /* The slots that were marked for this node. They are remembered because a slot may leave the
      * snapshot and return with its mark still set. */
     GS_VEC(uint32_t) slots;
@@ -43,6 +47,8 @@ set_mark(const struct reach *r, uint32_t slot, bool unreachable)
 {
     atomic_store_explicit(&slots_at(r->worker->root->slots, slot)->unreachable, unreachable,
                           memory_order_relaxed);
+    if (!unreachable)
+        slots_evidence(r->worker->root->slots, slot)->lost_until_ms = 0;
 }
 
 static void
@@ -170,4 +176,34 @@ reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms)
 
     if (u && heard_ms >= u->since_ms)
         remove_node(r, u);
+}
+
+/* Only connects that time out make a node lost. If it refuses connections or certificates, requests
+ * fail quickly anyway, and with the exact reason. So the mark lapses unless a timeout renews it. */
+void
+reach_on_failure(struct reach *r, const struct gs_id *node, enum reason why, uint64_t heard_ms)
+{
+    const struct snapshot *root = r->worker->root;
+    struct unreachable_node *u = find_node(r, node);
+    uint64_t now_ms = r->worker->loop->now_ms;
+
+    if (!u)
+        return;
+    /* When TCP's keep-alive ends an idle connection, the node has been gone for a while. */
+    u->was_silent |= heard_ms != 0 && now_ms - heard_ms >= STREAM_DEAD_MS / 2;
+    if (why != REASON_CONNECT_TIMEOUT || (!u->was_silent && now_ms - u->since_ms < REACH_LOST_MS))
+        return;
+    for (size_t i = 0; i < u->slots.count; i++)
+        slots_evidence(root->slots, u->slots.items[i])->lost_until_ms =
+            now_ms + root->settings.connect_ms + REACH_LOST_MS;
+}
+
+/* A firewall may drop new connections and let an established one work, so that is checked too. */
+bool
+reach_is_lost(const struct reach *r, const struct endpoint *e)
+{
+    const struct worker *w = r->worker;
+
+    return slots_evidence(w->root->slots, e->slot)->lost_until_ms > w->loop->now_ms &&
+           !mesh_out_is_connected(w->upstream.mesh_out, &e->owner);
 }

@@ -216,6 +216,8 @@ on_refused(void *sink, enum stream_end how)
         upstream_failed(u, details_of_refusal(r.response, details), details);
     else if (r.status > 0)
         upstream_failed(u, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
+    else if (r.timed_out)
+        upstream_failed(u, REASON_CONNECT_TIMEOUT, NULL);
     else
         upstream_failed(u, r.tls_failure ? REASON_TLS : REASON_CONNECT_REFUSED, r.tls_failure);
 }

@@ -5,7 +5,6 @@
 #include <gossamer/limits/io.h>
 
 #include "proxy/mesh.h"
-#include "proxy/upstream/balance.h"
 #include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
@@ -376,6 +375,87 @@ an_unreliable_instance_beats_a_very_slow_one(struct mesh *m)
     expect(m, count_of(m, 100, 200) == 100 && m->instances[1].asked < 50);
 }
 
+/* ---- losses that are known ---- */
+
+static bool
+fails_at_once(struct mesh *m)
+{
+    uint64_t began_ns = machines.now_ns;
+    bool has_failed = m->setup.protocol == WORKLOAD_TCP
+                          ? flow_run(m, &(struct flow_plan){ NULL })->client.reset
+                          : strstr(get(m)->proxy_status, "its node has not responded") != NULL;
+
+    return has_failed && machines.now_ns - began_ns < 10 * MS;
+}
+
+/* The link to the only instance is lost, and later its node is frozen. */
+static void
+a_known_loss_fails_at_once(struct mesh *m)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        begin(m);
+        (i == 0 ? trouble_cut_off : trouble_hang)(m, 1, true);
+        expect(m, !fails_at_once(m));
+        mesh_run(m, REACH_LOST_MS * MS + 3 * SECOND);
+        for (int k = 0; k < 30; k++) {
+            expect(m, fails_at_once(m));
+            mesh_run(m, 700 * MS);
+        }
+        (i == 0 ? trouble_cut_off : trouble_hang)(m, 1, false);
+        mesh_run(m, SECOND);
+        expect(m, !fails_at_once(m));
+    }
+}
+
+static void
+the_same_for_tcp(struct mesh *m)
+{
+    a_known_loss_fails_at_once(m);
+}
+
+static void
+an_idle_link_finds_the_loss(struct mesh *m)
+{
+    begin(m);
+    trouble_cut_off(m, 1, true);
+    mesh_run(m, STREAM_DEAD_MS * MS + 3 * SECOND);
+    expect(m, fails_at_once(m));
+    trouble_cut_off(m, 1, false);
+}
+
+static void
+a_short_loss_only_delays(struct mesh *m)
+{
+    struct call *calls[6];
+
+    begin(m);
+    mesh_run(m, 20 * SECOND);
+    trouble_cut_off(m, 1, true);
+    for (size_t i = 0; i < GS_COUNT(calls); i++) {
+        calls[i] = ask_start(m, &(struct ask){ NULL });
+        mesh_run(m, 450 * MS);
+    }
+    trouble_cut_off(m, 1, false);
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == 200);
+}
+
+/* A firewall drops only new connections, so all probes time out. */
+static void
+a_working_link_is_not_lost(struct mesh *m)
+{
+    struct gs_id id;
+
+    begin(m);
+    id = process_id(m->nodes[1].process);
+    machines.at[1].dropped_tcp = 4143;
+    loop_touch(m->nodes[0].loop);
+    reach_set_unreachable(m->nodes[0].proxy->workers[0]->upstream.reach, &id);
+    mesh_run(m, 2 * REACH_LOST_MS * MS);
+    expect(m, get(m)->status == 200);
+}
+
 /* clang-format off */
 #define SCENARIO(run, ...)                                                                         \
     { "gray." #run, run, .where = ONLY_THERE, .seeds = 4, .setup = { WHOLE, __VA_ARGS__ } }
@@ -399,5 +479,10 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(the_same_with_least_request, .instances = 3),
     SCENARIO(other_errors_move_nothing, .instances = 3),
     SCENARIO(an_unreliable_instance_beats_a_very_slow_one, .instances = 2),
+    SCENARIO(a_known_loss_fails_at_once, .instances = 1),
+    SCENARIO(the_same_for_tcp, .instances = 1, .protocol = WORKLOAD_TCP),
+    SCENARIO(an_idle_link_finds_the_loss, .instances = 1),
+    SCENARIO(a_short_loss_only_delays, .instances = 1),
+    SCENARIO(a_working_link_is_not_lost, .instances = 1),
     { NULL },
 };
