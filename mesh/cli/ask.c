@@ -114,7 +114,7 @@ ask_node(struct ask *a, const char *method, const char *path, struct gs_slice bo
 int
 ask_get(struct ask *a, const char *path)
 {
-    return ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    return ask_node(a, "GET", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS);
 }
 
 int

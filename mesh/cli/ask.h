@@ -31,7 +31,8 @@ int ask_close(struct ask *a, int code);
  * exit code. */
 int ask_node(struct ask *a, const char *method, const char *path, struct gs_slice body,
              uint64_t timeout_ms);
-/* Calls ask_node() for a GET, with a timeout of ASK_MS. */
+/* Calls ask_node() for a GET, which the node may pass on to all others. So the timeout is
+ * ASK_MS longer than such a survey can take. */
 int ask_get(struct ask *a, const char *path);
 /* Like ask_node(), but prints nothing. Returns GS_E_OK for a response with any status, and
  * otherwise the error of cli_http(). */

@@ -4,6 +4,7 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/map.h>
 #include <gossamer/model.h>
+#include <gossamer/limits/http.h>
 
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
@@ -130,7 +131,7 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
     if (wanted == 0)
         return;
     gs_map_init(&by_key, gs_clock_ns());
-    if (ask_try(a, "GET", path, GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK) {
+    if (ask_try(a, "GET", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why) == GS_E_OK) {
         list = tree_list(a->root, g->list);
         for (size_t i = 0; i < list->count; i++)
             (void)gs_map_put(&by_key, instance_key(a, list->items[i]), list->items[i]);

@@ -14,6 +14,7 @@
 #include "mesh/peers/confirm.h"
 #include "mesh/instances/health.h"
 #include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
 
 /* WRITING ──records are in the store──▶ CONFIRMING ──all nodes have──▶ DRAINING ──▶ DONE
  *    │ │                                   └────────────timeout────────────────────▲ │
@@ -176,6 +177,11 @@ confirm_all(struct announce *a)
     uint64_t now_ms = a->node->loop->now_ms;
 
     a->state = ANNOUNCE_CONFIRMING;
+    /* In a large mesh, pods stop all the time. If each one made its node ask all others, the
+     * requests would grow with the square of the nodes. So we only wait for the deadline. */
+    if (!a->o.asks_all && a->items.count > 0 &&
+        roster_count_live(a->node->peers.members) > ANNOUNCE_NODES_MAX)
+        return;
     a->batch_count = (a->items.count + APPLY_OBJECTS_MAX - 1) / APPLY_OBJECTS_MAX;
     a->batches = gs_calloc(a->batch_count + 1, sizeof(*a->batches));
     for (size_t i = 0; i < a->batch_count; i++) {

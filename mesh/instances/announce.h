@@ -37,6 +37,8 @@ struct announce_options {
      * Otherwise it is the record with this key, or all records if the key is "", even if they were
      * written earlier. The key is copied. */
     const char *key;
+    /* A command reports the result, so ask even if there are more than ANNOUNCE_NODES_MAX nodes. */
+    bool asks_all;
 };
 
 struct announce *announce_start(struct node *n, const struct announce_options *o);

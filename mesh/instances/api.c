@@ -238,7 +238,8 @@ announce(struct request *q)
                                              .until = q->adds ? ANNOUNCE_NAMED : ANNOUNCE_WORKERS,
                                              .done = on_announced,
                                              .arg = q,
-                                             .key = record });
+                                             .key = record,
+                                             .asks_all = true });
 }
 
 /* ---- waiting until it is healthy ---- */

@@ -19,6 +19,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/pulse.h>
 #include <gossamer/proxy.h>
+#include <gossamer/limits/http.h>
 
 #include "mesh/config/config.h"
 #include "mesh/host/state.h"
@@ -35,6 +36,7 @@
 /* How long to wait for the peers' responses. SLOW_MS and this together are less than JWT_WAIT_MS,
  * which is how long a request waits for keys. */
 #define PEERS_MS 2000
+#define PEERS_MAX SURVEY_WINDOW /* more would take longer, and one response is enough */
 
 /* ---- one source ---- */
 
@@ -280,6 +282,7 @@ ask_peers(struct issuer *i)
     i->survey =
         survey_start(&i->all->node->peers, &(struct survey_options){ .path = path,
                                                                      .wait_ms = PEERS_MS,
+                                                                     .nodes_max = PEERS_MAX,
                                                                      .done = on_peers,
                                                                      .arg = i,
                                                                      .asks = SURVEY_FULL,

@@ -6,6 +6,7 @@
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
+#include <gossamer/limits/http.h>
 
 #include "mesh/cli/command.h"
 #include "mesh/host/watchdog.h"
@@ -142,7 +143,7 @@ await_uninstall(struct ask *a, const char *method, const char *path)
     uint64_t until_ns = gs_clock_ns() + UNINSTALL_NS;
     int code;
 
-    while ((code = ask_node(a, method, path, GS_SLICE_NONE, ASK_MS)) == CLI_GO_ON &&
+    while ((code = ask_node(a, method, path, GS_SLICE_NONE, SURVEY_MS + ASK_MS)) == CLI_GO_ON &&
            list_pending(a, NULL) > 0) {
         if (gs_clock_ns() >= until_ns)
             return cli_fail(CLI_REFUSED,

@@ -232,6 +232,7 @@ list_members(struct confirm *c, const struct confirm_options *o)
             continue;
         m = &c->members[i++];
         m->call.done = on_response;
+        m->call.is_slow = true;
         m->confirm = c;
         m->id = r->id;
         m->is_limited = terms_are_limited(&r->terms);

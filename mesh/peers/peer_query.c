@@ -1,8 +1,8 @@
 /* peer_query.c - sends a request to another node, and reports the result once. All requests share
  * one HTTP/2 connection to a worker, which forwards them. While no stream of that connection is
  * free, requests wait in queues, called *lanes*. Requests to full nodes have one lane, which is
- * served first. Requests to limited nodes have one lane for each invite with which such nodes have
- * joined. */
+ * served first, and a second one if they are slow. Requests to limited nodes have one lane for each
+ * invite with which such nodes have joined. */
 #include "mesh/peers/peer_query.h"
 
 #include <stdio.h>
@@ -26,7 +26,7 @@ struct peer_queries {
     struct h2 *mux; /* NULL: the worker has closed its end */
     /* All requests that are in progress, or whose result is not reported yet. */
     struct gs_list calls;
-    struct lane full;
+    struct lane full, slow;
     /* The queues (lanes) of those invites that have requests. The first one gets the next
      * stream. */
     struct gs_list invites;
@@ -66,6 +66,7 @@ peer_queries_new(struct gs_loop *loop, int fd)
     m->loop = loop;
     gs_list_init(&m->calls);
     gs_list_init(&m->full.waiting);
+    gs_list_init(&m->slow.waiting);
     gs_list_init(&m->invites);
     gs_map_init(&m->by_invite, 0);
     gs_defer_init(&m->send, send_waiting);
@@ -127,19 +128,24 @@ lane_of(struct peer_queries *m, uint64_t invite)
 static bool
 may_send(const struct peer_queries *m, const struct lane *l)
 {
-    bool invite_has_room =
-        l->open < PEER_QUERY_INVITE_MAX && m->limited_open < PEER_QUERY_LIMITED_MAX;
+    bool has_room = l == &m->slow
+                        ? l->open < PEER_QUERY_SLOW_MAX &&
+                              m->limited_open + l->open < PEER_QUERY_LIMITED_MAX + SURVEY_WINDOW / 2
+                        : l->open < PEER_QUERY_INVITE_MAX &&
+                              m->limited_open + m->slow.open < PEER_QUERY_LIMITED_MAX;
 
-    return !gs_list_empty(&l->waiting) && (!m->mux || l->invite == 0 || invite_has_room);
+    return !gs_list_empty(&l->waiting) && (!m->mux || l == &m->full || has_room);
 }
 
-/* Returns the lane whose request is sent next, or NULL if no lane can send now. The lane for full
- * nodes goes first, and the lanes for limited nodes take turns. */
+/* Returns the lane whose request is sent next, or NULL if no lane can send now. The lanes for full
+ * nodes go first, and the lanes for limited nodes take turns. */
 static struct lane *
 next_lane(struct peer_queries *m)
 {
     if (may_send(m, &m->full))
         return &m->full;
+    if (may_send(m, &m->slow))
+        return &m->slow;
     GS_LIST_EACH(n, &m->invites) {
         struct lane *l = GS_LIST_ENTRY(n, struct lane, link);
 
@@ -378,7 +384,7 @@ peer_query_ask(struct peer_queries *m, struct peer_query *c, const struct gs_id 
     c->node = *node;
     c->mesh = *mesh;
     c->path = path;
-    c->lane = lane_of(m, c->invite);
+    c->lane = c->is_slow && c->invite == 0 ? &m->slow : lane_of(m, c->invite);
     gs_list_push_back(&m->calls, &c->link);
     gs_list_push_back(&c->lane->waiting, &c->in_lane);
     gs_loop_arm(m->loop, &c->deadline, wait_ms > 0 ? wait_ms : 1);

@@ -34,6 +34,7 @@ struct peer_query {
     /* Identifies the invite with which the other node has joined, or is 0 for a full node. It is
      * the terms_share() of that node. */
     uint64_t invite;
+    bool is_slow; /* the other node may hold the request back; see PEER_QUERY_SLOW_MAX */
 
     /* HTTP status of the response; 0 if there was none, and then `why` has the reason. */
     unsigned status;

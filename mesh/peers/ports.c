@@ -208,7 +208,7 @@ add_target(struct ports *p, const struct gossip *g, const struct gs_addr *addres
         n.is_dead = member->state == GOSSIP_DEAD;
         (void)snprintf(n.name, sizeof(n.name), "%.*s", GS_SLICE_FMT(name));
     }
-    if (p->targets.count < SURVEY_NODES_MAX && address->family != 0)
+    if (p->targets.count < SURVEY_AT_ONCE_MAX && address->family != 0)
         *GS_VEC_PUSH(&p->targets) = (struct target){ .node = n };
 }
 
@@ -273,7 +273,7 @@ static void
 list_targets(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
     struct ports *p = GS_CONTAINER(c, struct ports, call);
-    size_t left = SURVEY_NODES_MAX;
+    size_t left = SURVEY_AT_ONCE_MAX;
     struct gs_addr seed;
 
     add_members(p, g, is_full, &left);

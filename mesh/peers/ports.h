@@ -32,7 +32,7 @@ struct ports_node {
 
 struct ports_options {
     /* Test only this member; copied. If it is NULL, all members and seeds are tested, up to
-     * SURVEY_NODES_MAX. */
+     * SURVEY_AT_ONCE_MAX. */
     const struct gs_id *only;
     /* If this is set, TCP connections are opened only to this host. The address is copied. Without
      * this restriction, a limited node could announce any address as its own, and so make this node

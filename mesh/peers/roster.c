@@ -85,6 +85,16 @@ roster_count(const struct roster *r)
     return r->count;
 }
 
+size_t
+roster_count_live(const struct roster *r)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < r->count; i++)
+        count += gossip_is_live(r->items[i]->n.state);
+    return count;
+}
+
 bool
 roster_next(const struct roster *r, size_t *at, const struct roster_node **out)
 {

@@ -1,6 +1,11 @@
-/* survey.c - sends a request to all nodes, and waits until each has responded or timed out. The
- * responses are then parsed piece by piece, over several turns of the event loop. Start reading at
- * survey_start(). */
+/* survey.c - sends a request to all nodes, a window of them at a time. Start reading at advance().
+ *
+ *     waiting ──▶ asked ──▶ arrived ──▶ parsed piece by piece, and freed
+ *        ▲          │
+ *        └──────────┘ a full node's response does not fit now
+ *
+ * A full node keeps its place in the window until its response is parsed. The responses of limited
+ * nodes have a budget of their own, and are parsed only when all others are. */
 #include "mesh/peers/survey.h"
 
 #include <stdlib.h>
@@ -14,8 +19,8 @@
 #include "mesh/peers/peers.h"
 #include "mesh/peers/roster.h"
 
-/* Responses of up to this size in total are parsed at once, without waiting for a turn. */
-#define AT_ONCE_BYTES (SURVEY_TURN_BYTES / 8)
+#define FULL_BYTES (SURVEY_BYTES_MAX - SURVEY_LIMITED_BYTES)
+#define TOO_LATE "was left out, because the other nodes took too long"
 #define TOO_MUCH "has sent more than fits into one response; ask for less, such as one service"
 
 /* The part of the survey's memory budget that one group of nodes uses. The limited nodes that
@@ -23,9 +28,9 @@
 struct share {
     /* Identifies the group's invite, or is 0 for the full nodes. It comes from terms_share(). */
     uint64_t invite;
-    size_t members;
-    /* The bytes of the group's responses that have arrived. Once parsing begins, it is instead the
-     * memory that the parsed data takes. */
+    size_t members, open; /* `open`: those that are being asked */
+    /* The bytes of the group's responses that have arrived. Once the parsing of limited nodes
+     * begins, it is instead the memory that their parsed data takes. */
     size_t bytes;
 };
 
@@ -36,6 +41,9 @@ struct asked {
     size_t bytes; /* how much this response adds to share->bytes, until parsing begins */
     const char *name;
     struct gs_id id;
+    struct gs_addr mesh;
+    struct gs_list link; /* in survey.waiting or survey.arrived */
+    enum { ASKED_OPEN, ASKED_POSTPONED, ASKED_DONE } state;
 };
 
 struct survey {
@@ -43,16 +51,17 @@ struct survey {
     struct survey_options o;
     struct gs_arena arena;
     struct asked *nodes;
-    size_t count, open, unasked;
-    /* The bytes of the memory budget that all nodes use, and the part of them that limited nodes
-     * use. */
-    size_t bytes, limited_bytes;
-    struct gs_defer arrived;
-    /* The fields below are used while the responses are parsed. */
-    struct gs_list link;  /* in peers->reading */
-    struct asked **order; /* all `count` nodes, in the order of parsing */
-    /* The index in `order` of the current response, and the position in its body. */
-    size_t next, at;
+    size_t count, unasked;
+    /* The nodes that are still to be asked, and those whose responses are to be parsed. */
+    struct gs_list waiting, arrived;
+    size_t open, window;       /* how many nodes are in the window, and how many may be */
+    size_t limited_bytes;      /* of the shares of all invites */
+    uint64_t limited_until_ms; /* when the asking of limited nodes ends; 0: it has not begun */
+    bool reads_limited;        /* all requests have ended, and all full nodes are parsed */
+    struct gs_defer step;
+    struct gs_timer deadline;
+    struct gs_list link; /* in peers->reading */
+    size_t at, cost;     /* the position in the first response of `arrived`, and its cost so far */
 };
 
 /* ---- the budget ---- */
@@ -69,36 +78,36 @@ static void
 charge(struct asked *a, size_t by)
 {
     a->share->bytes += by;
-    a->survey->bytes += by;
     a->survey->limited_bytes += is_limited(a) ? by : 0;
 }
 
 static bool
 is_over_budget(const struct asked *a)
 {
-    return a->survey->bytes > SURVEY_BYTES_MAX || a->survey->limited_bytes > SURVEY_LIMITED_BYTES ||
-           (is_limited(a) && a->share->bytes > SURVEY_INVITE_BYTES);
+    if (!is_limited(a))
+        return a->share->bytes > FULL_BYTES;
+    return a->survey->limited_bytes > SURVEY_LIMITED_BYTES || a->share->bytes > SURVEY_INVITE_BYTES;
 }
 
 static void
 recount(struct asked *a)
 {
-    charge(a, a->call.body.len - a->bytes);
-    a->bytes = a->call.body.len;
+    size_t bytes = is_limited(a) ? a->call.body.len : a->call.body.cap;
+
+    charge(a, bytes - a->bytes);
+    a->bytes = bytes;
 }
 
 static bool
 goes_before(const struct asked *a, const struct asked *b)
 {
-    if (is_limited(a) != is_limited(b))
-        return is_limited(a);
     return a->share == b->share ? a->bytes > b->bytes : a->share->bytes > b->share->bytes;
 }
 
 /* Called when more of a response has arrived. While the survey is over its memory budget, this
  * drops responses. Limited nodes are grouped by the invite with which they joined, and the largest
- * response of the group with the most bytes goes first. A full node's response is dropped only if
- * no limited node's response is left. */
+ * response of the group with the most bytes goes first. A full node is asked again later, and the
+ * window shrinks. That ends, because a window of a few nodes always fits. */
 static void
 on_grown(struct peer_query *c)
 {
@@ -106,13 +115,17 @@ on_grown(struct peer_query *c)
     struct survey *s = grown->survey;
 
     for (recount(grown); is_over_budget(grown);) {
-        struct asked *victim = NULL;
+        struct asked *victim = grown;
 
-        for (struct asked *a = s->nodes; a < s->nodes + s->count; a++) {
-            if (a->bytes > 0 && (!victim || goes_before(a, victim)))
+        for (struct asked *a = s->nodes; is_limited(grown) && a < s->nodes + s->count; a++) {
+            if (is_limited(a) && goes_before(a, victim))
                 victim = a;
         }
-        GS_ASSERT(victim);
+        GS_ASSERT(victim->bytes > 0);
+        if (!is_limited(victim) && s->o.read) {
+            victim->state = ASKED_POSTPONED;
+            s->window--;
+        }
         peer_query_drop(&victim->call, TOO_MUCH);
         recount(victim);
     }
@@ -137,93 +150,84 @@ answer_of(const struct asked *a)
 static size_t
 read_piece(struct survey *s)
 {
-    struct asked *a = s->order[s->next];
+    struct asked *a = GS_LIST_ENTRY(s->arrived.next, struct asked, link);
     struct survey_answer answer = answer_of(a);
-    enum survey_piece piece = SURVEY_END;
     size_t cost = 0;
+    enum survey_piece piece = s->o.read(s->o.arg, &answer, &s->at, &cost);
 
-    if (answer.status == 200)
-        piece = s->o.read(s->o.arg, &answer, &s->at, &cost);
-    charge(a, cost);
-    if (piece == SURVEY_PIECE && !is_over_budget(a))
+    s->cost += cost;
+    charge(a, is_limited(a) ? cost : 0);
+    if (piece == SURVEY_PIECE && !is_over_budget(a) && s->cost <= SURVEY_BYTES_MAX)
         return cost;
     if (piece != SURVEY_END)
         peer_query_drop(&a->call,
                         piece == SURVEY_PIECE ? TOO_MUCH : "has sent an invalid response");
     gs_buf_fini(&a->call.body);
-    s->next++;
-    s->at = 0;
+    recount(a);
+    a->state = ASKED_DONE;
+    gs_list_remove(&a->link);
+    s->open -= !is_limited(a);
+    s->at = s->cost = 0;
     return cost;
 }
 
-/* Parses as much as one turn of the loop allows. Returns true when all responses are parsed. */
-static bool
-read_some(struct survey *s)
-{
-    for (size_t work = 0; s->next < s->count && work < SURVEY_TURN_BYTES;)
-        work += read_piece(s);
-    return s->next == s->count;
-}
-
-/* Parses a part of the responses of the first waiting survey. If some are left, it moves that
- * survey to the end of the queue. Only one survey runs in each turn of the loop, so that many
+/* Parses a part of the responses of the first waiting survey. If some are left, advance() puts that
+ * survey at the end of the queue. Only one survey runs in each turn of the loop, so that many
  * surveys at once do not add up to one long turn. */
 static void
 on_turn(struct gs_timer *t)
 {
     struct peers *peers = GS_CONTAINER(t, struct peers, read_turn);
     struct survey *s = GS_LIST_ENTRY(gs_list_pop_front(&peers->reading), struct survey, link);
-    bool is_complete = read_some(s);
 
-    if (!is_complete)
-        gs_list_push_back(&peers->reading, &s->link);
+    for (size_t work = 0; !gs_list_empty(&s->arrived) && work < SURVEY_TURN_BYTES;)
+        work += read_piece(s);
     if (!gs_list_empty(&peers->reading))
         gs_loop_arm(peers->loop, t, 1);
-    if (is_complete)
-        s->o.done(s->o.arg);
+    gs_loop_defer(peers->loop, &s->step);
 }
 
-/* Orders the responses for parsing. Those of full nodes come first. Limited nodes follow, grouped
- * by the invite with which they joined, and the groups that have sent the fewest bytes come first.
- * So if a table of the caller fills up, the missing rows are those of the group that has sent the
- * most. */
+static void
+read_later(struct survey *s)
+{
+    if (gs_list_empty(&s->peers->reading)) {
+        gs_timer_init(&s->peers->read_turn, on_turn);
+        gs_loop_arm(s->peers->loop, &s->peers->read_turn, 1);
+    }
+    if (!gs_list_linked(&s->link))
+        gs_list_push_back(&s->peers->reading, &s->link);
+}
+
 static int
 compare_order(const void *x, const void *y)
 {
     const struct asked *a = *(struct asked *const *)x, *b = *(struct asked *const *)y;
 
-    if (is_limited(a) != is_limited(b))
-        return is_limited(a) ? 1 : -1;
     if (a->share->bytes != b->share->bytes)
         return a->share->bytes > b->share->bytes ? 1 : -1;
     return (a > b) - (a < b);
 }
 
+/* Queues the responses of limited nodes for parsing. They are grouped by the invite with which the
+ * nodes joined, and the groups that have sent the fewest bytes come first. So if a table of the
+ * caller fills up, the missing rows are those of the group that has sent the most. */
 static void
-on_arrived(struct gs_defer *d)
+queue_limited(struct survey *s)
 {
-    struct survey *s = GS_CONTAINER(d, struct survey, arrived);
-    bool is_small = s->bytes <= AT_ONCE_BYTES;
+    struct asked **order = gs_arena_alloc(&s->arena, (s->count + 1) * sizeof(struct asked *));
+    size_t count = 0;
 
-    if (!s->o.read || s->count == 0) {
-        s->o.done(s->o.arg);
-        return;
+    s->reads_limited = true;
+    for (struct asked *a = s->nodes; a < s->nodes + s->count; a++) {
+        if (a->state == ASKED_OPEN && a->call.status == 200)
+            order[count++] = a;
     }
-    s->order = gs_arena_alloc(&s->arena, s->count * sizeof(struct asked *));
-    for (size_t i = 0; i < s->count; i++)
-        s->order[i] = &s->nodes[i];
-    qsort(s->order, s->count, sizeof(struct asked *), compare_order);
-    for (size_t i = 0; i < s->count; i++)
-        charge(&s->nodes[i], -s->nodes[i].bytes);
-    if (is_small && read_some(s)) {
-        s->o.done(s->o.arg);
-        return;
+    qsort(order, count, sizeof(struct asked *), compare_order);
+    for (size_t i = 0; i < count; i++) {
+        charge(order[i], -order[i]->bytes);
+        order[i]->bytes = 0;
+        gs_list_push_back(&s->arrived, &order[i]->link);
     }
-    if (gs_list_empty(&s->peers->reading)) {
-        gs_timer_init(&s->peers->read_turn, on_turn);
-        gs_loop_arm(s->peers->loop, &s->peers->read_turn, 1);
-    }
-    gs_list_push_back(&s->peers->reading, &s->link);
 }
 
 /* ---- asking ---- */
@@ -303,15 +307,99 @@ list_candidates(struct survey *s, struct candidates *out)
 static void
 on_response(struct peer_query *c)
 {
-    struct survey *s = GS_CONTAINER(c, struct asked, call)->survey;
+    struct asked *a = GS_CONTAINER(c, struct asked, call);
+    struct survey *s = a->survey;
 
     GS_ASSERT(s->open > 0);
-    if (--s->open == 0)
-        gs_loop_defer(s->peers->loop, &s->arrived);
+    a->share->open--;
+    if (c->status != 200)
+        gs_buf_fini(&c->body);
+    recount(a);
+    if (a->state == ASKED_POSTPONED)
+        gs_list_push_front(&s->waiting, &a->link);
+    else if (c->status != 200 || !s->o.read)
+        a->state = ASKED_DONE;
+    if (a->state == ASKED_OPEN && !is_limited(a))
+        gs_list_push_back(&s->arrived, &a->link);
+    else
+        s->open--;
+    gs_loop_defer(s->peers->loop, &s->step);
+}
+
+/* Ends all work. The nodes that are left count as not having responded. */
+static void
+stop(struct survey *s)
+{
+    for (struct asked *a = s->nodes; a < s->nodes + s->count; a++) {
+        peer_query_cancel(&a->call);
+        if (a->state != ASKED_DONE && (a->state == ASKED_POSTPONED || !a->call.why[0]))
+            peer_query_drop(&a->call, TOO_LATE);
+    }
+    gs_defer_cancel(&s->step);
+    gs_loop_disarm(s->peers->loop, &s->deadline);
+    if (gs_list_linked(&s->link)) {
+        gs_list_remove(&s->link);
+        if (gs_list_empty(&s->peers->reading))
+            gs_loop_disarm(s->peers->loop, &s->peers->read_turn);
+    }
 }
 
 static void
-ask(struct survey *s, struct asked *a, const struct candidate *c)
+on_end(struct gs_timer *t)
+{
+    struct survey *s = GS_CONTAINER(t, struct survey, deadline);
+
+    stop(s);
+    s->o.done(s->o.arg);
+}
+
+/* Of the limited nodes, the next one is from the invite with the fewest open requests. Otherwise the silent nodes of one invite would soon hold the whole window. */
+static struct asked *
+take_next(struct survey *s)
+{
+    struct asked *next = GS_LIST_ENTRY(s->waiting.next, struct asked, link);
+
+    for (struct gs_list *n = next->link.next;
+         is_limited(next) && next->share->open > 0 && n != &s->waiting; n = n->next) {
+        struct asked *a = GS_LIST_ENTRY(n, struct asked, link);
+
+        if (a->share->open < next->share->open)
+            next = a;
+    }
+    gs_list_remove(&next->link);
+    return next;
+}
+
+/* Fills the window, has the responses parsed, and ends the survey when nothing is left. */
+static void
+advance(struct gs_defer *d)
+{
+    struct survey *s = GS_CONTAINER(d, struct survey, step);
+    uint64_t now_ms = s->peers->loop->now_ms;
+
+    while (s->open < s->window && !gs_list_empty(&s->waiting)) {
+        struct asked *a = take_next(s);
+
+        if (is_limited(a) && s->limited_until_ms == 0)
+            s->limited_until_ms = now_ms + SURVEY_LIMITED_MS;
+        if (is_limited(a) && now_ms >= s->limited_until_ms)
+            continue;
+        a->state = ASKED_OPEN;
+        s->open++;
+        a->share->open++;
+        peer_query_ask(s->peers->calls, &a->call, &a->id, &a->mesh, gs_slice_str(s->o.path),
+                       s->o.wait_ms);
+    }
+    if (s->open == 0 && !s->reads_limited)
+        queue_limited(s);
+    if (!gs_list_empty(&s->arrived))
+        read_later(s);
+    else if (s->open == 0)
+        on_end(&s->deadline);
+}
+
+static void
+add_node(struct survey *s, struct asked *a, const struct candidate *c)
 {
     *a = (struct asked){ .call = { .done = on_response,
                                    .grown = on_grown,
@@ -320,15 +408,16 @@ ask(struct survey *s, struct asked *a, const struct candidate *c)
                          .survey = s,
                          .share = c->share,
                          .name = gs_arena_strdup(&s->arena, c->node->name),
-                         .id = c->node->id };
-    peer_query_ask(s->peers->calls, &a->call, &a->id, &c->mesh, gs_slice_str(s->o.path),
-                   s->o.wait_ms);
+                         .id = c->node->id,
+                         .mesh = c->mesh };
+    gs_list_push_back(&s->waiting, &a->link);
 }
 
 struct survey *
 survey_start(struct peers *peers, const struct survey_options *o)
 {
-    size_t nodes_max = o->nodes_max > 0 ? o->nodes_max : SURVEY_NODES_MAX;
+    size_t usual_max = o->read ? SURVEY_NODES_MAX : SURVEY_AT_ONCE_MAX;
+    size_t nodes_max = o->nodes_max > 0 ? o->nodes_max : usual_max;
     struct survey *s = gs_zalloc(sizeof(*s));
     struct candidates all = { NULL };
 
@@ -337,17 +426,21 @@ survey_start(struct peers *peers, const struct survey_options *o)
     gs_arena_init(&s->arena, NULL, 0, 1024);
     s->o.path = gs_arena_strdup(&s->arena, gs_slice_str(o->path));
     gs_list_init(&s->link);
-    gs_defer_init(&s->arrived, on_arrived);
+    gs_list_init(&s->waiting);
+    gs_list_init(&s->arrived);
+    gs_defer_init(&s->step, advance);
+    gs_timer_init(&s->deadline, on_end);
+    s->window = o->read ? SURVEY_WINDOW : SURVEY_AT_ONCE_MAX;
     if (peers->calls && o->asks != SURVEY_NOBODY)
         list_candidates(s, &all);
-    s->open = s->count = all.count < nodes_max ? all.count : nodes_max;
+    s->count = all.count < nodes_max ? all.count : nodes_max;
     s->unasked = all.count - s->count;
     s->nodes = gs_calloc(s->count + 1, sizeof(*s->nodes));
     for (size_t i = 0; i < s->count; i++)
-        ask(s, &s->nodes[i], &all.items[i]);
+        add_node(s, &s->nodes[i], &all.items[i]);
     gs_free(all.items);
-    if (s->count == 0)
-        gs_loop_defer(peers->loop, &s->arrived);
+    gs_loop_arm(peers->loop, &s->deadline, SURVEY_MS);
+    gs_loop_defer(peers->loop, &s->step);
     return s;
 }
 
@@ -356,14 +449,9 @@ survey_free(struct survey *s)
 {
     if (!s)
         return;
+    stop(s);
     for (size_t i = 0; i < s->count; i++)
         peer_query_fini(&s->nodes[i].call);
-    gs_defer_cancel(&s->arrived);
-    if (gs_list_linked(&s->link)) {
-        gs_list_remove(&s->link);
-        if (gs_list_empty(&s->peers->reading))
-            gs_loop_disarm(s->peers->loop, &s->peers->read_turn);
-    }
     gs_arena_fini(&s->arena);
     gs_free(s->nodes);
     gs_free(s);

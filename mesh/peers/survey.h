@@ -3,12 +3,14 @@
  *
  *     survey_start ─▶ peer_query_ask for each node ─▶ read(), piece by piece ─▶ done()
  *
- * The other nodes choose how much they send, so each survey has a memory budget of
- * SURVEY_BYTES_MAX. It applies twice: to the bytes that arrive, and to the memory of what is parsed
- * from them. Nodes that have joined with an invite are called limited. All nodes of one invite
- * together may use only SURVEY_INVITE_BYTES, and their responses are dropped to make room for those
- * of full nodes, which have no invite. A node whose response does not fit is reported as not having
- * responded, with the size as the reason. */
+ * The other nodes choose how much they send, so a survey holds at most SURVEY_BYTES_MAX of their
+ * responses. It asks SURVEY_WINDOW nodes at a time, and frees each response once it is parsed. The
+ * caller must limit what it keeps of the responses of full nodes.
+ *
+ * Nodes that have joined with an invite are called limited. All nodes of one invite together may
+ * use only SURVEY_INVITE_BYTES. That applies twice: to the bytes that arrive, and to the memory of
+ * what is parsed from them. A node whose response does not fit is reported as not having responded,
+ * with the size as the reason. So are the nodes that are left after SURVEY_MS. */
 #pragma once
 
 #include <gossamer/base/slice.h>
@@ -31,8 +33,8 @@ enum survey_piece { SURVEY_PIECE, SURVEY_END, SURVEY_INVALID };
 
 struct survey_options {
     const char *path;        /* a route for other nodes in api/routes.def; copied */
-    uint64_t wait_ms;        /* timeout for each node */
-    size_t nodes_max;        /* 0: SURVEY_NODES_MAX */
+    uint64_t wait_ms;        /* timeout for each node, from when it is asked */
+    size_t nodes_max;        /* 0: SURVEY_NODES_MAX, or SURVEY_AT_ONCE_MAX without read() */
     void (*done)(void *arg); /* called once from the loop; may free the survey */
     void *arg;
     /* Which nodes are asked. Full nodes are always asked before limited ones. */
@@ -45,6 +47,7 @@ struct survey_options {
      * over several turns of the loop.
      *
      * read() is called repeatedly for each response with status 200, one response after the other.
+     * Full nodes come first, in the order in which their responses arrive.
      * It parses the piece at *at, which is 0 at first, and advances *at. It sets *cost to the bytes
      * of the budget that the piece takes. It must not free the survey. */
     enum survey_piece (*read)(void *arg, const struct survey_answer *a, size_t *at, size_t *cost);

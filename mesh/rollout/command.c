@@ -6,6 +6,7 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits/api.h>
 #include <gossamer/policy_rollout.h>
+#include <gossamer/limits/http.h>
 
 #include "mesh/cli/change.h"
 #include "mesh/cli/command.h"
@@ -160,7 +161,7 @@ watch_to_the_end(const struct ask *like, const char *service, const char *ns)
         gs_err e;
 
         ask_open(w.ask = &a);
-        e = ask_try(&a, "GET", status_path(&w), GS_SLICE_NONE, ASK_MS, &why);
+        e = ask_try(&a, "GET", status_path(&w), GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why);
         failures = e == GS_E_OK ? 0 : failures + 1;
         if (e == GS_E_OK && (code = ask_result(&a)) == CLI_GO_ON)
             code = a.root ? report_progress(&w) : CLI_UNREACHABLE;

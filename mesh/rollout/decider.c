@@ -1,12 +1,14 @@
 /* decider.c - gathers the counts of all nodes, and records decisions. Start reading at decide(). */
 #include "mesh/rollout/decider.h"
 
+#include <math.h>
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/gossip_loop.h>
 #include <gossamer/limits/api.h>
+#include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
 
 #include "mesh/config/config.h"
@@ -18,11 +20,9 @@
 #include "mesh/history/journal.h"
 
 #define TICK_MS 2000
+#define TICK_MEMBER_MS 5 /* in a large mesh, the tick is this long for each member instead */
+#define TICK_MAX_MS (JUDGE_RECENT_S * 1000) /* otherwise some counts would never be recent */
 #define ASK_MS 1000
-/* The deciding node regularly asks the other nodes for their counts. If no such request has come
- * for this long, the node with the second lowest id takes over. Each further node, in the order of
- * ids, waits one tick longer. */
-#define SILENCE_MS 5000
 #define RANKS_MAX 30
 /* A rollout ends if someone else changes the weights of its route. The weights must differ from the
  * rollout's for this long, because gossip may deliver the rollout's own change of the route later
@@ -165,7 +165,7 @@ update_watched(struct decider *d)
 /* Updates how long each watched rollout has had a version without healthy instances, or a route
  * with unexpected weights. Returns whether any rollout may need a decision. */
 static bool
-observe(struct decider *d)
+observe(struct decider *d, uint64_t tick_ms)
 {
     uint64_t passed_ms = lasted_ms(d, d->observed_ms);
     bool has_work = false;
@@ -181,7 +181,7 @@ observe(struct decider *d)
         f = rollout_facts(d->node->model, &r);
         if (f.health[ROLLOUT_CANARY] == VERSION_DOWN &&
             f.health[ROLLOUT_STABLE] == VERSION_HEALTHY && gs_fsm_is(&d->node->phase, NODE_READY))
-            w->down_ms += passed_ms < TICK_MS ? passed_ms : TICK_MS;
+            w->down_ms += passed_ms < tick_ms ? passed_ms : tick_ms;
         track(d, &w->gone_ms, f.health[ROLLOUT_STABLE] != VERSION_HEALTHY);
         track(d, &w->changed_ms, r.state == ROLLOUT_RUNNING && f.has_service && !f.is_in_effect);
         has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling;
@@ -560,22 +560,28 @@ sweep_orphans(struct decider *d)
     return count > 0;
 }
 
+/* The deciding node asks the other nodes for their counts in each tick. If no such request has come
+ * for two ticks and the longest time that a survey can take, the node with the second lowest id
+ * takes over. That is 5 s in a small mesh. Each further node waits one tick longer. */
 static void
 on_tick(struct gs_timer *t)
 {
     struct decider *d = GS_CONTAINER(t, struct decider, timer);
     unsigned rank = rank_of(d->node);
-    bool has_work;
+    double members =
+        fmin(decider_members(d->node), (double)roster_count_live(d->node->peers.members));
+    uint64_t tick_ms = (uint64_t)fmin(fmax(members * TICK_MEMBER_MS, TICK_MS), TICK_MAX_MS);
+    uint64_t survey_ms = (uint64_t)fmin(ceil(members / SURVEY_WINDOW) * ASK_MS, SURVEY_MS);
+    bool has_work = observe(d, tick_ms);
 
-    has_work = observe(d);
     track(d, &d->asked_ms, has_work);
     d->is_deciding = has_work && may_decide(d->node) &&
-                     (rank == 0 || lasted_ms(d, d->asked_ms) >= SILENCE_MS + (rank - 1) * TICK_MS);
+                     (rank == 0 || lasted_ms(d, d->asked_ms) >= survey_ms + (rank + 1) * tick_ms);
     if (d->is_deciding && !d->survey)
         ask_all(d);
     gs_loop_disarm(d->node->loop, t);
     if (sweep_orphans(d) || has_work)
-        gs_loop_arm(d->node->loop, t, TICK_MS);
+        gs_loop_arm(d->node->loop, t, tick_ms);
 }
 
 void

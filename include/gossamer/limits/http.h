@@ -145,6 +145,9 @@
 /* Requests in flight to all limited nodes together. The connection's remaining streams are left for
  * requests to full nodes. */
 #define PEER_QUERY_LIMITED_MAX 192
+/* Requests in flight that wait for full nodes to confirm a write. They may last for seconds, so
+ * they leave streams for other requests. */
+#define PEER_QUERY_SLOW_MAX 128
 #define PEER_QUERY_GRACE_MS 300 /* for network latency, added to the timeout of a response */
 /* When a node asks the members to confirm a write, it waits this long before it asks an unreachable
  * one again. That member may be restarting. */
@@ -152,12 +155,21 @@
 /* After a change of this node's services, how long it waits for all members to confirm that they
  * use the change. */
 #define ANNOUNCE_MS 2000
+/* With more live members, a draining instance or node asks none of them, and waits ANNOUNCE_MS. */
+#define ANNOUNCE_NODES_MAX 256
 #define CONFIRM_RESTART_MS 1500 /* how long to wait for a restarting node to confirm */
 /* How many nodes are queried to answer one command of an operator. Further nodes are not asked, and
  * the answer only gives their number. */
-#define SURVEY_NODES_MAX 256
-/* A survey sends one request to all nodes. This limits the bytes of all responses together, and
- * also the memory of what is parsed from them. */
+#define SURVEY_NODES_MAX 2048
+/* Like SURVEY_NODES_MAX, for the questions of `check` and others with small responses. These nodes
+ * are all asked at once, so that the answer comes soon even if none of them responds. */
+#define SURVEY_AT_ONCE_MAX 256
+#define SURVEY_WINDOW 64 /* nodes whose lists one command receives or parses at the same time */
+#define SURVEY_MS 30000  /* after this time, a command names the nodes that are left as missing */
+/* Limited nodes are asked last, and only during this time, so that the silent nodes of an invite
+ * cannot delay every command by SURVEY_MS. */
+#define SURVEY_LIMITED_MS 5000
+/* A survey sends one request to all nodes. This limits the bytes of the responses that it holds. */
 #define SURVEY_BYTES_MAX (64u << 20)
 /* The part of SURVEY_BYTES_MAX that the nodes of one invite may use. */
 #define SURVEY_INVITE_BYTES (8u << 20)

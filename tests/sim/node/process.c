@@ -574,6 +574,12 @@ __wrap_model_next_endpoints_record(const struct model *m, const struct gs_id *ow
     return __real_model_next_endpoints_record(m, owner, at, out);
 }
 
+struct peers *
+process_peers(const struct process *p)
+{
+    return &p->running->node.peers;
+}
+
 struct gs_id
 process_id(const struct process *p)
 {

@@ -66,6 +66,7 @@ const struct view *process_view(const struct process *p);
 struct kube_watch *process_watch(const struct process *p, unsigned kind);
 struct kube_request *process_untaint(const struct process *p);
 struct gossip_loop *process_gossip(const struct process *p);
+struct peers *process_peers(const struct process *p);
 struct spending *process_spending(const struct process *p);
 void *process_feature(const struct process *p, const char *name); /* its state */
 bool process_saw_clone(const struct process *p);
