@@ -35,7 +35,8 @@ folder = None  # holds the configurations, state and logs of this run
 
 def parse(doc, **options):
     """Parses the arguments. Each option is a pair: default and help."""
-    parser = argparse.ArgumentParser(prog=f"./run bench {pathlib.Path(sys.argv[0]).stem}", description=doc,
+    script = pathlib.Path(sys.argv[0]).resolve()
+    parser = argparse.ArgumentParser(prog=f"./run {script.parent.name} {script.stem}", description=doc,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     for name, (default, text) in options.items():
         kind = {"action": "store_true"} if default is False else {"type": type(default), "default": default}
@@ -293,13 +294,18 @@ class Node(Process):
         new.write_text(json.dumps(self.config))
         new.rename(self.file)
 
-    def get(self, path):
+    def request(self, method, path, body=None, timeout=60):
+        """Calls the admin API. Returns the status and the text of the response."""
         connection = http.client.HTTPConnection("localhost")
         with socket.socket(socket.AF_UNIX) as connection.sock:
-            connection.sock.settimeout(60)
+            connection.sock.settimeout(timeout)
             connection.sock.connect(self.socket)
-            connection.request("GET", path)
-            return connection.getresponse().read().decode()
+            connection.request(method, path, body)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def get(self, path):
+        return self.request("GET", path)[1]
 
     def metrics(self, pattern):
         """The series that match and are not zero, without the prefix gossamer_."""

@@ -249,5 +249,5 @@ func main() {
 	first := ms[0]
 	sort.Float64s(ms)
 	json.NewEncoder(os.Stdout).Encode(map[string]any{"results": results, "failed": len(ms) - results["ok"],
-		"first": first, "min": ms[0], "p50": ms[len(ms)/2], "p99": ms[len(ms)*99/100]})
+		"first": first, "min": ms[0], "p50": ms[len(ms)/2], "p99": ms[len(ms)*99/100], "max": ms[len(ms)-1]})
 }

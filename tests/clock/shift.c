@@ -1,7 +1,10 @@
 /* shift.c - preloaded into a program, it makes the wall clock wrong for it: CLOCK_SHIFT_MS in the
  * environment is added to what CLOCK_REALTIME, gettimeofday() and time() tell. CLOCK_MONOTONIC, by
  * which every timer runs, stays. The kernel is asked directly: nothing below us can be preloaded,
- * too, nor be a sanitizer's. */
+ * too, nor be a sanitizer's.
+ *
+ * To change the shift while the program runs, let CLOCK_SHIFT_LINK name a symbolic link whose
+ * target is the number. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -14,8 +17,11 @@
 static int64_t
 shift_ns(void)
 {
-    const char *text = getenv("CLOCK_SHIFT_MS");
+    const char *text = getenv("CLOCK_SHIFT_MS"), *path = getenv("CLOCK_SHIFT_LINK");
+    char target[24] = "";
 
+    if (path && readlink(path, target, sizeof(target) - 1) > 0)
+        text = target;
     return text ? strtoll(text, NULL, 10) * (NS_PER_S / 1000) : 0;
 }
 
