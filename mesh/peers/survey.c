@@ -42,6 +42,7 @@ struct asked {
     const char *name;
     struct gs_id id;
     struct gs_addr mesh;
+    size_t rank;         /* 0 for a full node, and otherwise its number within its invite, from 1 */
     struct gs_list link; /* in survey.waiting or survey.arrived */
     enum { ASKED_OPEN, ASKED_POSTPONED, ASKED_DONE } state;
 };
@@ -232,31 +233,17 @@ queue_limited(struct survey *s)
 
 /* ---- asking ---- */
 
-struct candidate {
-    const struct roster_node *node;
-    struct gs_addr mesh;
-    struct share *share;
-    /* `rank` is 0 for a full node, and otherwise the node's number within its invite, from 1.
-     * `index` is its position in the roster. */
-    size_t rank, index;
-};
-
-struct candidates { /* a vector, as in vec.h */
-    struct candidate *items;
-    size_t count, cap;
-};
-
 /* Orders the nodes that could be asked. Full nodes come first. Limited nodes are grouped by the
  * invite with which they joined, and the first node of each group comes next, then the second, and
  * so on. So if not all nodes can be asked, each group gets the same number of places. */
 static int
 compare_ranks(const void *x, const void *y)
 {
-    const struct candidate *a = x, *b = y;
+    const struct asked *a = x, *b = y;
 
     if (a->rank != b->rank)
         return a->rank > b->rank ? 1 : -1;
-    return (a->index > b->index) - (a->index < b->index);
+    return memcmp(&a->id, &b->id, sizeof(a->id));
 }
 
 static struct share *
@@ -280,28 +267,6 @@ is_wanted(const struct survey_options *o, const struct roster_node *r)
     if (o->only_own_site && r->is_in_other_site)
         return false;
     return !o->is_asked || o->is_asked(o->arg, r);
-}
-
-static void
-list_candidates(struct survey *s, struct candidates *out)
-{
-    const struct roster_node *r;
-    struct gs_map shares;
-
-    gs_map_init(&shares, 0);
-    for (size_t at = 0; roster_next(s->peers->members, &at, &r);) {
-        struct candidate c = { r, .index = at };
-
-        if (!gossip_is_live(r->state) || r->inbound.len == 0 || !is_wanted(&s->o, r) ||
-            gs_addr_parse(&c.mesh, r->inbound, NULL) != GS_E_OK)
-            continue;
-        c.share = share_of(s, &shares, terms_share(&r->terms));
-        c.rank = c.share->invite != 0 ? ++c.share->members : 0;
-        *GS_VEC_PUSH(out) = c;
-    }
-    gs_map_fini(&shares);
-    if (out->count > 0)
-        qsort(out->items, out->count, sizeof(*out->items), compare_ranks);
 }
 
 static void
@@ -399,18 +364,33 @@ advance(struct gs_defer *d)
 }
 
 static void
-add_node(struct survey *s, struct asked *a, const struct candidate *c)
+list_nodes(struct survey *s)
 {
-    *a = (struct asked){ .call = { .done = on_response,
-                                   .grown = on_grown,
-                                   .bytes_max = s->o.read ? PEER_QUERY_BYTES_MAX : 0,
-                                   .invite = c->share->invite },
-                         .survey = s,
-                         .share = c->share,
-                         .name = gs_arena_strdup(&s->arena, c->node->name),
-                         .id = c->node->id,
-                         .mesh = c->mesh };
-    gs_list_push_back(&s->waiting, &a->link);
+    bool asks = s->peers->calls && s->o.asks != SURVEY_NOBODY;
+    const struct roster_node *r;
+    struct gs_map shares;
+
+    s->nodes = gs_calloc(asks ? roster_count_live(s->peers->members) + 1 : 1, sizeof(*s->nodes));
+    gs_map_init(&shares, 0);
+    for (size_t at = 0; asks && roster_next(s->peers->members, &at, &r);) {
+        struct asked *a = &s->nodes[s->count];
+
+        if (!gossip_is_live(r->state) || r->inbound.len == 0 || !is_wanted(&s->o, r) ||
+            gs_addr_parse(&a->mesh, r->inbound, NULL) != GS_E_OK)
+            continue;
+        a->call = (struct peer_query){ .done = on_response,
+                                       .grown = on_grown,
+                                       .bytes_max = s->o.read ? PEER_QUERY_BYTES_MAX : 0,
+                                       .invite = terms_share(&r->terms) };
+        a->survey = s;
+        a->share = share_of(s, &shares, a->call.invite);
+        a->name = gs_arena_strdup(&s->arena, r->name);
+        a->id = r->id;
+        a->rank = is_limited(a) ? ++a->share->members : 0;
+        s->count++;
+    }
+    gs_map_fini(&shares);
+    qsort(s->nodes, s->count, sizeof(*s->nodes), compare_ranks);
 }
 
 struct survey *
@@ -419,7 +399,6 @@ survey_start(struct peers *peers, const struct survey_options *o)
     size_t usual_max = o->read ? SURVEY_NODES_MAX : SURVEY_AT_ONCE_MAX;
     size_t nodes_max = o->nodes_max > 0 ? o->nodes_max : usual_max;
     struct survey *s = gs_zalloc(sizeof(*s));
-    struct candidates all = { NULL };
 
     s->peers = peers;
     s->o = *o;
@@ -431,14 +410,11 @@ survey_start(struct peers *peers, const struct survey_options *o)
     gs_defer_init(&s->step, advance);
     gs_timer_init(&s->deadline, on_end);
     s->window = o->read ? SURVEY_WINDOW : SURVEY_AT_ONCE_MAX;
-    if (peers->calls && o->asks != SURVEY_NOBODY)
-        list_candidates(s, &all);
-    s->count = all.count < nodes_max ? all.count : nodes_max;
-    s->unasked = all.count - s->count;
-    s->nodes = gs_calloc(s->count + 1, sizeof(*s->nodes));
+    list_nodes(s);
+    s->unasked = s->count > nodes_max ? s->count - nodes_max : 0;
+    s->count -= s->unasked;
     for (size_t i = 0; i < s->count; i++)
-        add_node(s, &s->nodes[i], &all.items[i]);
-    gs_free(all.items);
+        gs_list_push_back(&s->waiting, &s->nodes[i].link);
     gs_loop_arm(peers->loop, &s->deadline, SURVEY_MS);
     gs_loop_defer(peers->loop, &s->step);
     return s;

@@ -71,6 +71,16 @@ find_peer(const struct mesh_out *o, const struct gs_id *node)
     return gs_map_find(&o->peers, gs_slice(node, sizeof(*node)));
 }
 
+/* Returns the links to the node, which are linked by link.in_peer. */
+static struct gs_list *
+links_to(const struct mesh_out *o, const struct gs_id *node)
+{
+    static struct gs_list none = { &none, &none };
+    struct peer *p = find_peer(o, node);
+
+    return p ? &p->links : &none;
+}
+
 static void
 sweep_later(struct mesh_out *o)
 {
@@ -420,16 +430,6 @@ peer_of(struct mesh_out *o, const struct mesh_target *to)
     return p;
 }
 
-static void
-peer_drop_empty(struct mesh_out *o, struct peer *p)
-{
-    if (!gs_list_empty(&p->links))
-        return;
-    gs_map_remove(&o->peers, gs_slice(&p->node, sizeof(p->node)));
-    gs_list_remove(&p->in_tested);
-    gs_free(p);
-}
-
 /* ---- links ---- */
 
 static void
@@ -487,7 +487,11 @@ on_closed(void *arg, enum reason why)
     }
     gs_list_remove(&l->in_all);
     gs_list_remove(&l->in_peer);
-    peer_drop_empty(o, l->peer);
+    if (gs_list_empty(&l->peer->links)) {
+        gs_map_remove(&o->peers, gs_slice(&l->peer->node, sizeof(l->peer->node)));
+        gs_list_remove(&l->peer->in_tested);
+        gs_free(l->peer);
+    }
     release_connection(l);
     counter_sub(&w->counters.mesh_open, 1);
     if (gs_list_empty(&o->links)) {
@@ -519,19 +523,20 @@ reserve_connection(struct mesh_out *o)
 }
 
 static struct link *
-link_new(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
+link_new(struct mesh_out *o, const struct mesh_target *to)
 {
     struct worker *w = o->worker;
-    uint64_t invite = trust_member_share(trust_find(w->secure.trust, &p->node));
+    uint64_t invite = trust_member_share(trust_find(w->secure.trust, &to->node));
     struct link *l;
     struct stream *below;
 
+    if (to->mesh.family == 0)
+        return NULL;
     if (invite != 0 ? !invited_make_room(w, invite) : !reserve_connection(o))
         return NULL;
     l = gs_zalloc(sizeof(*l));
     l->is_limited = invite != 0;
     l->out = o;
-    l->peer = p;
     l->caller = worker_caller(w, to->caller)->identity;
     l->mesh = to->mesh;
     l->mux = mux_new(&(struct mux_options){
@@ -546,17 +551,18 @@ link_new(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
         invited_add(w, &l->invited, invite, l->mux);
     stream_tcp_watch_peer(below);
     l->tcp = below;
-    l->level = trust_level_to(w->secure.trust, &p->node);
+    l->peer = peer_of(o, to);
+    l->level = trust_level_to(w->secure.trust, &to->node);
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {
         below =
-            mutual_connect(below, w->secure.trust, &p->node, worker_caller(w, l->caller)->account);
+            mutual_connect(below, w->secure.trust, &to->node, worker_caller(w, l->caller)->account);
         stream_attach(below, &h2_sink_ops, l->mux);
     }
     h2_start(l->mux, below);
     GS_ASSERT(!o->closing || o->worker->draining);
     gs_list_push_back(&o->links, &l->in_all);
-    gs_list_push_back(&p->links, &l->in_peer);
+    gs_list_push_back(&l->peer->links, &l->in_peer);
     counter_add(&w->counters.mesh_connects, 1);
     counter_add(&w->counters.mesh_open, 1);
     sweep_later(o);
@@ -575,13 +581,14 @@ suits(const struct link *l, const struct mesh_target *to)
  * otherwise opens a new one. But if several links have room and all of them are congested, it
  * returns the one with the fewest streams. */
 static struct h2 *
-pick(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
+mux_to(struct mesh_out *o, const struct mesh_target *to)
 {
+    struct gs_list *links = links_to(o, &to->node);
     struct link *least_loaded = NULL;
     uint32_t usable = 0;
     struct link *l;
 
-    GS_LIST_EACH(n, &p->links) {
+    GS_LIST_EACH(n, links) {
         l = GS_LIST_ENTRY(n, struct link, in_peer);
         if (!suits(l, to) || h2_open_room(l->mux) == 0)
             continue;
@@ -594,56 +601,33 @@ pick(struct mesh_out *o, struct peer *p, const struct mesh_target *to)
     GS_ASSERT(usable == 0 || least_loaded);
     if (usable > 1)
         return least_loaded->mux;
-    l = link_new(o, p, to);
+    l = link_new(o, to);
     if (!l)
         l = least_loaded;
     return l ? l->mux : NULL;
 }
 
-static struct h2 *
-mux_to(struct mesh_out *o, const struct mesh_target *to)
-{
-    struct peer *p;
-    struct h2 *m;
-
-    if (to->mesh.family == 0)
-        return NULL;
-    p = peer_of(o, to);
-    m = pick(o, p, to);
-    if (!m)
-        peer_drop_empty(o, p);
-    return m;
-}
-
 bool
 mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
 {
-    struct peer *p;
+    struct gs_list *links = links_to(o, &to->node);
 
-    if (to->mesh.family == 0)
-        return false;
-    p = peer_of(o, to);
-    GS_LIST_EACH(n, &p->links) {
+    GS_LIST_EACH(n, links) {
         const struct link *l = GS_LIST_ENTRY(n, struct link, in_peer);
 
         if (suits(l, to) && h2_heard_ms(l->mux) == 0)
             return true;
     }
-    if (link_new(o, p, to))
-        return true;
-    peer_drop_empty(o, p);
-    return false;
+    return link_new(o, to) != NULL;
 }
 
 uint64_t
 mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node)
 {
-    const struct peer *p = find_peer(o, node);
+    struct gs_list *links = links_to(o, node);
     uint64_t heard_ms = 0;
 
-    if (!p)
-        return 0;
-    GS_LIST_EACH(n, &p->links) {
+    GS_LIST_EACH(n, links) {
         const struct link *l = GS_LIST_ENTRY(n, struct link, in_peer);
 
         if (h2_heard_ms(l->mux) > heard_ms)
@@ -655,9 +639,9 @@ mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node)
 bool
 mesh_out_is_connected(const struct mesh_out *o, const struct gs_id *node)
 {
-    const struct peer *p = find_peer(o, node);
+    struct gs_list *links = links_to(o, node);
 
-    for (struct gs_list *n = p ? p->links.next : NULL; n && n != &p->links; n = n->next) {
+    GS_LIST_EACH(n, links) {
         struct h2 *m = GS_LIST_ENTRY(n, struct link, in_peer)->mux;
 
         if (h2_heard_ms(m) > 0 && h2_open_room(m) > 0)
