@@ -29,11 +29,11 @@ void mesh_out_free(struct mesh_out *o);
  * limit is reached, or the node's address is not known. */
 struct stream *mesh_out_open(struct mesh_out *o, const struct mesh_target *to,
                              const struct stream_sink_ops *ops, void *sink);
-/* Sends a GET to the admin API of the other node (mux_get). `response` receives the response.
+/* Sends a request to the admin API of the other node (mux_call). `response` receives the response.
  * Returns NULL if there is no connection. */
-struct side *mesh_out_get(struct mesh_out *o, const struct mesh_target *to, struct gs_slice path,
-                          struct side *response);
-/* Like mesh_out_get(), to ask for the bid of the instance that `to` names (mux_ask_bid). */
+struct side *mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct head *h,
+                           struct side *response);
+/* Like mesh_out_call(), to ask for the bid of the instance that `to` names (mux_ask_bid). */
 struct side *mesh_out_ask_bid(struct mesh_out *o, const struct mesh_target *to,
                               struct gs_slice hashes, struct side *response);
 /* Test whether a node can be reached: connect without a request, unless a connect is in progress.

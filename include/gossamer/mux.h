@@ -2,7 +2,7 @@
  * endpoints, GET requests between admin APIs, and bids (proxy/inference/bid.h).
  *
  *     pool ─▶ mux_open ─▶ CONNECT stream ═╗                     ╔═ opened ─▶ mux_accept ─▶ server.c
- *     mux_get ─▶ request stream ══════════╬═ one struct stream ═╬═ begin ─▶ http_handler
+ *     mux_call ─▶ request stream ═════════╬═ one struct stream ═╬═ begin ─▶ http_handler
  *                                         ╝  (TLS or TCP)       ╚
  *
  * A CONNECT stream is an ordinary struct stream, so HTTP/1 runs on it unchanged. */
@@ -90,14 +90,14 @@ struct mux_refusal mux_stream_refusal(const struct stream *s);
 void mux_accept(struct stream *s);
 void mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome);
 
-/* Sends a GET request for `path` to `authority`; for clients. `reply` gets the response through its
- * callbacks head, data, end and reset. With the returned side, the caller can cancel (reset) or
- * resume the response, until `reply` gets end or reset. Returns NULL if the session cannot open
- * more streams. */
-struct side *mux_get(struct h2 *m, struct gs_slice authority, struct gs_slice path,
-                     struct side *reply);
+/* Sends a GET or a POST for `path` to `authority`; for clients. `reply` gets the response through
+ * its callbacks head, data, end and reset. With the returned side, the caller sends the body of a
+ * POST and its end. It can also cancel (reset) or resume the response, until `reply` gets end or
+ * reset. Returns NULL if the session cannot open more streams. */
+struct side *mux_call(struct h2 *m, struct gs_slice method, struct gs_slice authority,
+                      struct gs_slice path, struct side *reply);
 
-/* Asks for the bid of the instance that r names; for clients. The rest is as for mux_get(). A
+/* Asks for the bid of the instance that r names; for clients. The rest is as for mux_call(). A
  * response of 200 has the bid in MUX_BID_FIELD. Nodes that know no bids respond with 501. */
 #define MUX_BID_FIELD "gossamer-bid"
 struct side *mux_ask_bid(struct h2 *m, const struct mux_request *r, struct gs_slice hashes,

@@ -33,6 +33,7 @@ struct door {
     struct admin *admin;
     struct gs_listener *listener;
     uint32_t conn_count; /* limited for each door, so that TCP clients cannot lock out operators */
+    size_t body_bytes;   /* the total size of the request bodies that are held now */
     enum door_kind kind;
     bool is_loopback; /* it is the TCP door, and listens on a loopback address */
 };
@@ -45,7 +46,6 @@ struct admin {
     struct gs_list conns;
     struct gs_list streams; /* streamed responses */
     uint32_t calls;         /* calls that are not freed yet; some have outlived their connection */
-    size_t body_bytes;      /* the total size of the request bodies that are held now */
     /* The number of streamed responses. Streams on TCP are not counted, because the limit on
      * connections already bounds them. */
     uint32_t stream_count;
@@ -109,7 +109,7 @@ do_free(struct gs_defer *g)
     struct admin *a = c->door->admin;
 
     a->calls--;
-    a->body_bytes -= c->body.len;
+    c->door->body_bytes -= c->body.len;
     if (a->closed)
         gs_loop_defer(a->loop, &a->finish);
     gs_buf_fini(&c->body);
@@ -563,15 +563,16 @@ static void
 on_data(struct side *to, struct gs_slice bytes)
 {
     struct admin_call *c = call_of(to);
-    struct admin *a = c->door->admin;
 
     if (c->early)
         return;
-    if (c->body.len + bytes.len > BUDGET_SMALL_BYTES &&
-        a->body_bytes + bytes.len > ADMIN_HELD_BYTES)
+    /* The workers already limit the number and the size of the bodies of other nodes. A common
+     * limit here would let limited nodes lock out full ones. */
+    if (c->door->kind != DOOR_PEERS && c->body.len + bytes.len > BUDGET_SMALL_BYTES &&
+        c->door->body_bytes + bytes.len > ADMIN_HELD_BYTES)
         refuse_body(c, 503, "GS0503", "too many large requests are in flight; try again");
     else if (gs_buf_put_slice(&c->body, bytes) == GS_E_OK)
-        a->body_bytes += bytes.len;
+        c->door->body_bytes += bytes.len;
     else
         refuse_body(c, 413, "GS0413",
                     gs_arena_printf(&c->arena, "the body is larger than %u bytes", ADMIN_BODY_MAX));

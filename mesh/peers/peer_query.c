@@ -354,9 +354,14 @@ send_first(struct peer_queries *m, struct lane *l)
     }
     (void)snprintf(authority, sizeof(authority), "%s+%s", gs_id_text(&c->node, id),
                    gs_addr_text(&c->mesh, addr));
-    c->request = mux_get(m->mux, gs_slice_str(authority), c->path, &c->reply);
+    c->request = mux_call(m->mux, gs_slice_str(c->post.len > 0 ? "POST" : "GET"),
+                          gs_slice_str(authority), c->path, &c->reply);
     if (!c->request)
         return false;
+    if (c->post.len > 0) {
+        side_data(c->request, c->post);
+        side_end(c->request);
+    }
     gs_list_remove(&c->in_lane);
     l->open++;
     m->limited_open += l->invite != 0;

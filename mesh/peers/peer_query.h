@@ -1,6 +1,5 @@
-/* peer_query.h - a request to another node: a GET over the mesh transport, handled by the read-only
- * part of its admin API (the routes that are marked FULL or PEER in api/routes.def). Control
- * thread.
+/* peer_query.h - a request to another node: a GET or POST over the mesh transport, to a route of
+ * its admin API that is marked FULL or PEER in api/routes.def. Control thread.
  *
  *     peer_query_ask ─▶ mux over a socket pair ─▶ a worker ─▶ mesh_out ─▶ the other node
  *       done(c) ◀──── head, data, end; or a reset, a timeout, too many bytes
@@ -35,6 +34,9 @@ struct peer_query {
      * the terms_share() of that node. */
     uint64_t invite;
     bool is_slow; /* the other node may hold the request back; see PEER_QUERY_SLOW_MAX */
+    /* If this is not empty, the request is a POST with this body of at most CALL_BODY_MAX bytes. It
+     * must stay valid until the request has ended. */
+    struct gs_slice post;
 
     /* HTTP status of the response; 0 if there was none, and then `why` has the reason. */
     unsigned status;
@@ -67,9 +69,9 @@ void peer_queries_close(struct peer_queries *m);
 void peer_queries_free(struct peer_queries *m);       /* after the loop has ended */
 bool peer_queries_open(const struct peer_queries *m); /* are requests still possible? */
 
-/* Send a GET for `path` to a node at address `mesh`, and wait at most wait_ms. m must not be NULL,
- * so a node without a proxy cannot ask. `path` must stay valid until the request has ended. The
- * fields of c from `status` on must be zero, unless it was used before. */
+/* Send a request for `path` to a node at address `mesh`, and wait at most wait_ms. m must not be
+ * NULL, so a node without a proxy cannot ask. `path` must stay valid until the request has ended.
+ * The fields of c from `status` on must be zero, unless it was used before. */
 void peer_query_ask(struct peer_queries *m, struct peer_query *c, const struct gs_id *node,
                     const struct gs_addr *mesh, struct gs_slice path, uint64_t wait_ms);
 /* Frees the body, also of a complete response, and makes the request count as failed. If it is in

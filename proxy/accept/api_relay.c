@@ -41,6 +41,7 @@ struct relay {
     /* Cancels the request if the other node does not read the response in time, because an unread
      * response holds memory of the control thread. */
     struct gs_timer unread;
+    size_t body_bytes; /* of the request, so far */
     bool response_started;
     bool request_ended;
 };
@@ -67,6 +68,21 @@ check_done(struct relay *r)
 
 /* ---- the request ---- */
 
+static void cancel(struct relay *r);
+
+/* A body is small, so it is passed on without backpressure. */
+static void
+request_data(struct side *to, struct gs_slice bytes)
+{
+    struct relay *r = GS_CONTAINER(to, struct relay, request);
+
+    r->body_bytes += bytes.len;
+    if (r->places && r->body_bytes > CALL_BODY_MAX)
+        cancel(r);
+    else if (r->upstream)
+        side_data(r->upstream, bytes);
+}
+
 static void
 request_end(struct side *to)
 {
@@ -74,6 +90,8 @@ request_end(struct side *to)
 
     GS_ASSERT(!r->request_ended);
     r->request_ended = true;
+    if (r->upstream)
+        side_end(r->upstream);
     check_done(r);
 }
 
@@ -103,7 +121,7 @@ request_resume(struct side *to)
 }
 
 static const struct side_ops request_ops = {
-    .data = side_ignore_data,
+    .data = request_data,
     .end = request_end,
     .reset = request_reset,
     .room = side_always_room,
@@ -298,18 +316,23 @@ api_relay_begin(struct api_relay *c, struct call_places *places, struct side *do
                 struct head *h)
 {
     struct relay *r = relay_new(c->worker->loop, downstream);
+    bool is_post = gs_slice_eq(h->method, GS_SLICE("POST"));
     char authority[256];
 
     if (h->authority.len == 0)
         return relay_fail(r, REASON_BAD_HEAD);
     (void)snprintf(authority, sizeof(authority), "%u+%s+%.*s", places->origin, places->role,
                    GS_SLICE_FMT(h->authority));
-    if (c->to_control && find_place(c, places))
-        r->upstream = mux_get(c->to_control, gs_slice_str(authority), h->path, &r->response);
+    /* A POST changes this node's state, so only members may send one. */
+    if (c->to_control && (places->member || !is_post) && find_place(c, places))
+        r->upstream =
+            mux_call(c->to_control, h->method, gs_slice_str(authority), h->path, &r->response);
     if (!r->upstream) {
         counter_add(&c->worker->counters.calls_refused, 1);
         return relay_fail(r, REASON_LIMIT);
     }
+    if (is_post)
+        gs_loop_arm(r->loop, &r->unread, CALL_READ_MS);
     r->places = places;
     places->open++;
     gs_list_push_back(&c->incoming, &r->link);
@@ -336,7 +359,7 @@ begin_outgoing(struct http_handler *handler, struct side *downstream, struct hea
     if (!read_target(h->authority, &to))
         return relay_fail(r, REASON_MISDIRECTED);
     if (c->worker->end == PROXY_RUN)
-        r->upstream = mesh_out_get(c->worker->upstream.mesh_out, &to, h->path, &r->response);
+        r->upstream = mesh_out_call(c->worker->upstream.mesh_out, &to, h, &r->response);
     return r->upstream ? &r->request : relay_fail(r, REASON_LIMIT);
 }
 

@@ -110,10 +110,12 @@ mux_stream_refusal(const struct stream *s)
 }
 
 struct side *
-mux_get(struct h2 *m, struct gs_slice authority, struct gs_slice path, struct side *reply)
+mux_call(struct h2 *m, struct gs_slice method, struct gs_slice authority, struct gs_slice path,
+         struct side *reply)
 {
-    const struct head h = { .method = GS_SLICE("GET"), .authority = authority, .path = path };
+    struct head h = { .method = method, .authority = authority, .path = path };
 
+    h.framing = gs_slice_eq(method, GS_SLICE("POST")) ? FRAMING_CHUNKED : FRAMING_NONE;
     return h2_request(m, &h, reply);
 }
 
@@ -193,12 +195,12 @@ static void
 on_request(void *arg, struct stream *s, struct head *h)
 {
     struct mux_options *o = arg;
-    bool is_bid =
-        gs_slice_eq(h->method, GS_SLICE("POST")) && gs_slice_eq(h->path, GS_SLICE("/bid"));
+    bool is_post = gs_slice_eq(h->method, GS_SLICE("POST"));
+    bool is_bid = is_post && gs_slice_eq(h->path, GS_SLICE("/bid"));
 
     if (h->is_connect || is_bid)
         on_instance(o, s, h);
-    else if (o->calls && gs_slice_eq(h->method, GS_SLICE("GET")) && h->path.len > 0)
+    else if (o->calls && (is_post || gs_slice_eq(h->method, GS_SLICE("GET"))) && h->path.len > 0)
         h2_serve(s, h, o->calls);
     else
         mux_refuse(s, 501, OUTCOME_NOT_PROCESSED);

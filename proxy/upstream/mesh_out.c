@@ -701,11 +701,12 @@ mesh_out_ask_bid(struct mesh_out *o, const struct mesh_target *to, struct gs_sli
 }
 
 struct side *
-mesh_out_get(struct mesh_out *o, const struct mesh_target *to, struct gs_slice path,
-             struct side *reply)
+mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct head *h,
+              struct side *reply)
 {
     struct h2 *m = mux_to(o, to);
     char id[GS_ID_TEXT];
 
-    return m ? mux_get(m, gs_slice_str(gs_id_text(&to->node, id)), path, reply) : NULL;
+    return m ? mux_call(m, h->method, gs_slice_str(gs_id_text(&to->node, id)), h->path, reply)
+             : NULL;
 }

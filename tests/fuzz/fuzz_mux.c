@@ -180,7 +180,7 @@ open_some(void)
         stream_write_slice(k->s, GS_SLICE("GET / HTTP/1.1\r\n\r\n"));
     }
     reply.ops = &side_ops;
-    GS_ASSERT(mux_get(f.mux, GS_SLICE("n"), GS_SLICE("/x"), &reply));
+    GS_ASSERT(mux_call(f.mux, GS_SLICE("GET"), GS_SLICE("n"), GS_SLICE("/x"), &reply));
 }
 
 /* What is written goes nowhere, but not all of it at once. */

@@ -295,12 +295,12 @@ def as_member(n, terms=None):
     return c
 
 
-def answer(node, terms=None, **fields):
+def answer(node, terms=None, ends=True, **fields):
     """One HTTP/2 request, as nodes send them. Returns the header block of the response."""
     block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode())
                      for k, v in fields.items())
     with as_member(node, terms) as c:
-        c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(1, 5, 1, block))
+        c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(1, 4 + ends, 1, block))
         while True:
             header = c.take(9)
             payload = c.take(int.from_bytes(header[:3], "big"))
@@ -353,6 +353,12 @@ def test_a_limited_node_may_not_read_other_nodes(nodes):
     for authority in "full+node", "1+full+node":
         assert forbidden in get("/api/v1/journal", "stranger 1 ", authority)
     wait_for("a line in the log", lambda: nodes[0].logged("peer.denied"))
+
+
+def test_a_post_of_a_node_changes_no_policy_and_must_end(nodes):
+    post = {":method": "POST", ":scheme": "http", ":path": "/api/v1/apply", ":authority": "node.gossamer.internal"}
+    assert b"403" in answer(nodes[0], **post)
+    assert b"503" in answer(nodes[0], ends=False, **post)
 
 
 def test_it_speaks_nothing_but_http_2(nodes):

@@ -121,8 +121,8 @@ test_call(void **state)
     oracle.handler.begin = oracle_begin;
     p = pair_new(&oracle.handler);
     caller_init(&c);
-    assert_non_null(mux_get(p->client.mux, GS_SLICE("node.gossamer.internal"),
-                            GS_SLICE("/api/v1/stat?x=1"), &c.side));
+    assert_non_null(mux_call(p->client.mux, GS_SLICE("GET"), GS_SLICE("node.gossamer.internal"),
+                             GS_SLICE("/api/v1/stat?x=1"), &c.side));
     pair_run(p);
     assert_string_equal(oracle.path, "/api/v1/stat?x=1");
     assert_string_equal(oracle.authority, "node.gossamer.internal");
@@ -152,14 +152,15 @@ test_call_ends(void **state)
     oracle.cut = true;
     p = pair_new(&oracle.handler);
     caller_init(&c);
-    assert_non_null(mux_get(p->client.mux, GS_SLICE("n"), GS_SLICE("/"), &c.side));
+    assert_non_null(
+        mux_call(p->client.mux, GS_SLICE("GET"), GS_SLICE("n"), GS_SLICE("/"), &c.side));
     pair_run(p);
     assert_int_equal(oracle.ended, 1);
     side_reset(oracle.answer, REASON_OWN_FAULT);
     pair_run(p);
     assert_int_equal(c.ended, 0);
     assert_int_equal(c.reset, 1);
-    asked = mux_get(p->client.mux, GS_SLICE("n"), GS_SLICE("/"), &c.side);
+    asked = mux_call(p->client.mux, GS_SLICE("GET"), GS_SLICE("n"), GS_SLICE("/"), &c.side);
     pair_run(p);
     side_reset(asked, REASON_NONE);
     pair_run(p);
@@ -169,7 +170,8 @@ test_call_ends(void **state)
     pair_free(p);
     p = pair_new(NULL);
     gs_buf_clear(&c.got);
-    assert_non_null(mux_get(p->client.mux, GS_SLICE("n"), GS_SLICE("/"), &c.side));
+    assert_non_null(
+        mux_call(p->client.mux, GS_SLICE("GET"), GS_SLICE("n"), GS_SLICE("/"), &c.side));
     pair_run(p);
     assert_int_equal(c.status, 501);
     assert_int_equal(h2_streams(p->client.mux), 0);

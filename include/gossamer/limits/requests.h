@@ -103,7 +103,9 @@
 /* Requests to the admin API that all nodes that joined with one invite may have in flight, per
  * worker. */
 #define CALLS_PER_INVITE_MAX 32
-/* How long another node has to read the response to its request to the admin API. */
+#define CALL_BODY_MAX (128 * 1024) /* bytes of the body of such a request */
+/* How long another node has to read the response to its request to the admin API. A POST must also
+ * get its response within this time, so that an unfinished body does not hold memory. */
 #define CALL_READ_MS 3000
 /* Bytes of admin API responses that clients have not read yet. Request bodies have a separate limit
  * of the same size. */

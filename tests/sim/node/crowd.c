@@ -76,6 +76,12 @@ respond(struct gs_timer *t)
 }
 
 static void
+on_end(struct side *to)
+{
+    (void)to;
+}
+
+static void
 on_reset(struct side *to, enum reason why)
 {
     struct responder *r = GS_CONTAINER(to, struct responder, request);
@@ -94,32 +100,32 @@ on_resume(struct side *to)
         gs_loop_arm(r->loop, &r->timer, 1);
 }
 
-struct side *__real_mesh_out_get(struct mesh_out *o, const struct mesh_target *to,
-                                 struct gs_slice path, struct side *response);
-struct side *__wrap_mesh_out_get(struct mesh_out *o, const struct mesh_target *to,
-                                 struct gs_slice path, struct side *response);
+struct side *__real_mesh_out_call(struct mesh_out *o, const struct mesh_target *to,
+                                  const struct head *h, struct side *response);
+struct side *__wrap_mesh_out_call(struct mesh_out *o, const struct mesh_target *to,
+                                  const struct head *h, struct side *response);
 
 struct side *
-__wrap_mesh_out_get(struct mesh_out *o, const struct mesh_target *to, struct gs_slice path,
-                    struct side *response)
+__wrap_mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct head *h,
+                     struct side *response)
 {
-    static const struct side_ops ops = { .reset = on_reset, .resume = on_resume };
+    static const struct side_ops ops = { .end = on_end, .reset = on_reset, .resume = on_resume };
     uint32_t number = to->node.bytes[4] * 256u + to->node.bytes[5];
     struct responder *r;
 
     if (memcmp(to->node.bytes, MARK, strlen(MARK)) != 0)
-        return __real_mesh_out_get(o, to, path, response);
+        return __real_mesh_out_call(o, to, h, response);
     r = gs_alloc(sizeof(*r));
     *r = (struct responder){ { &ops }, response, machines.loop, .padding = crowd.padding };
     gs_timer_init(&r->timer, respond);
-    if (gs_slice_starts(path, GS_SLICE("/api/v1/rollout-counts"))) {
+    if (gs_slice_starts(h->path, GS_SLICE("/api/v1/rollout-counts"))) {
         crowd.counts[machines.here->index]++;
         (void)snprintf(r->json, sizeof(r->json), "{\"counts\":[{%s}]}", crowd.run);
     } else {
         (void)snprintf(r->json, sizeof(r->json),
                        "{\"authz\":[{\"service\":\"crowd\",\"requests\":%u}]}", number);
     }
-    if (gs_slice_starts(path, GS_SLICE("/api/v1/confirm")))
+    if (gs_slice_starts(h->path, GS_SLICE("/api/v1/confirm")))
         crowd.confirms++;
     else if (!is_silent(number))
         gs_loop_arm(r->loop, &r->timer, crowd.delay_ms);
