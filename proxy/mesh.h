@@ -146,6 +146,7 @@ struct call_places {
 struct side *api_relay_begin(struct api_relay *c, struct call_places *places,
                              struct side *downstream, struct head *h);
 struct side *api_relay_refuse(struct api_relay *c, struct side *downstream, enum reason why);
+bool api_relay_has_outgoing(const struct api_relay *c); /* can the control thread still ask? */
 void api_relay_stop_outgoing(struct api_relay *c);
 void api_relay_close(struct api_relay *c);
 bool api_relay_empty(const struct api_relay *c);

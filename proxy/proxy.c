@@ -265,6 +265,10 @@ on_leaving(void *arg)
 
     for (struct inbox_item *c; (c = inbox_take(&p->leaving)); gs_free(c))
         p->drain.hand_over(p->drain.arg, c->fd, c->tunnel);
+    if (p->drain.idle && !p->has_reported_idle && atomic_load(&p->idle) == p->opts.workers) {
+        p->has_reported_idle = true;
+        p->drain.idle(p->drain.arg);
+    }
 }
 
 /* ---- ending ---- */

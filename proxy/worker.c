@@ -252,9 +252,16 @@ on_drain_step(struct gs_defer *d)
     if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->peers.inbound))
         return; /* other nodes may still send requests */
     pool_close(w->upstream.pool);
-    if (!pool_empty(w->upstream.pool) || !dial_cache_close(w->upstream.dial_cache) ||
+    if (!pool_empty(w->upstream.pool))
+        return;
+    if (!w->is_idle && atomic_fetch_add(&w->proxy->idle, 1) + 1 == w->opts->workers)
+        gs_wake_send(w->proxy->leaving_wake);
+    w->is_idle = true;
+    if (api_relay_has_outgoing(w->peers.api_relay) || !dial_cache_close(w->upstream.dial_cache) ||
         !knock_close(w))
         return;
+    if (w->end == PROXY_ABORT) /* the control thread may have opened connections since the abort */
+        mesh_out_abort(w->upstream.mesh_out);
     mesh_out_close(w->upstream.mesh_out);
     if (!mesh_out_empty(w->upstream.mesh_out) || !inbound_empty(w->peers.inbound))
         return;
@@ -341,7 +348,8 @@ close_inbound(struct worker *w)
     /* The other workers can drain now, because this one passes them no more connections. */
     for (uint32_t i = 1; i < w->opts->workers; i++)
         worker_drain(w->proxy->workers[i]);
-    api_relay_stop_outgoing(w->peers.api_relay);
+    if (!w->proxy->drain.idle)
+        api_relay_stop_outgoing(w->peers.api_relay);
 }
 
 static void

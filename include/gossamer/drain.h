@@ -25,4 +25,8 @@ struct proxy_drain_events {
     /* With PROXY_RETIRE, takes a connection that the new process should pass to proxy_adopt(). */
     void (*hand_over)(void *arg, int fd, const char *tunnel);
     void *arg;
+    /* Called when the last request has ended; may be NULL. If it is set, the control thread can
+     * still reach other nodes, and the drain ends only when that thread has closed its connection
+     * for such requests (proxy_options.control_fds). */
+    void (*idle)(void *arg);
 };

@@ -7,6 +7,7 @@
 #include "mesh/config/config.h"
 #include "mesh/history/frames.h"
 #include "mesh/node/node.h"
+#include "mesh/peers/peer_query.h"
 
 #define SAVED_BYTES_MAX (256u << 20)
 
@@ -70,6 +71,24 @@ features_stop(struct node *n)
         if (n->features.states[i] && n->features.list[i]->stop)
             n->features.list[i]->stop(n->features.states[i]);
     }
+}
+
+void
+features_hand_over(struct node *n)
+{
+    n->features.handing_over = 1;
+    EACH_WITH(n, hand_over, i) {
+        n->features.handing_over++;
+        n->features.list[i]->hand_over(n->features.states[i]);
+    }
+    features_handed_over(n);
+}
+
+void
+features_handed_over(struct node *n)
+{
+    if (--n->features.handing_over == 0)
+        peer_queries_close(n->peers.calls);
 }
 
 uint64_t

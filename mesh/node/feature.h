@@ -40,7 +40,11 @@ struct feature {
     bool (*on_event)(void *self, const struct gossip_event *e);
     /* Called when the node stops, even if its start has failed. */
     void (*stop)(void *self);
-    /* Called when the stopping node has ended its last request. Returns how many milliseconds the
+    /* Called when the stopping node has ended its last request, but can still reach other nodes.
+     * The feature must then call features_handed_over() once, within a few seconds. A replaced
+     * process skips this step, because the new process gets its counts. */
+    void (*hand_over)(void *self);
+    /* Called when the proxy of the stopping node has stopped. Returns how many milliseconds the
      * feature's last records need to reach other nodes. */
     uint64_t (*on_drained)(void *self);
     void (*free)(void *self); /* after the loop has ended */
@@ -84,6 +88,7 @@ struct feature {
 struct features {
     const struct feature *const *list; /* ends with NULL */
     void *states[FEATURES_MAX];        /* NULL: off, or not created yet */
+    unsigned handing_over;             /* how many calls of features_handed_over() are awaited */
 };
 
 /* The state of the feature with this name, or NULL if it is off or not created yet. */
@@ -98,6 +103,9 @@ void features_start(struct node *n);
 void features_on_flush(struct node *n, const struct model_flush_result *f);
 bool features_on_event(struct node *n, const struct gossip_event *e);
 void features_stop(struct node *n);
+/* Once all features have handed over, requests to other nodes end, which lets the proxy stop. */
+void features_hand_over(struct node *n);
+void features_handed_over(struct node *n);
 /* Returns the longest of the times that the features' on_drained() return. */
 uint64_t features_on_drained(struct node *n);
 void features_free(struct node *n);

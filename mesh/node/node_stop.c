@@ -2,7 +2,7 @@
  *
  *     1. Publish the node's services as draining.
  *     2. Wait until all nodes have applied that change, but at most ANNOUNCE_MS.
- *     3. Drain the proxy.
+ *     3. Drain the proxy. After its last request, the features hand their counts to other nodes.
  *     4. Only if the node leaves the mesh: withdraw its records, and announce the state LEFT.
  *     5. Save mesh.state and the history, and close the admin API.
  *     6. Only after SIGTERM: announce that the node restarts.
@@ -278,6 +278,12 @@ on_hand_over(void *arg, int fd, const char *tunnel)
 }
 
 static void
+on_idle(void *arg)
+{
+    features_hand_over(&((struct running *)arg)->node);
+}
+
+static void
 drain(struct running *r)
 {
     struct proxy_drain_events events = { r->node.loop, on_drained, on_hand_over, r };
@@ -288,6 +294,7 @@ drain(struct running *r)
         how = PROXY_RETIRE;
     else if (kept || listeners_are_stored(&r->listeners))
         how = PROXY_RELEASE;
+    events.idle = how == PROXY_RETIRE ? NULL : on_idle;
     gs_fsm_move(&r->stop.fsm, STOP_DRAINING);
     listeners_close(&r->listeners, kept);
     node_proxy_drain(&r->node, how, &events);
@@ -446,6 +453,7 @@ force_stop(struct running *r, int signum)
         drain(r);
     }
     cut_requests(r);
+    peer_queries_close(r->node.peers.calls);
 }
 
 void

@@ -358,8 +358,7 @@ begin_outgoing(struct http_handler *handler, struct side *downstream, struct hea
 
     if (!read_target(h->authority, &to))
         return relay_fail(r, REASON_MISDIRECTED);
-    if (c->worker->end == PROXY_RUN)
-        r->upstream = mesh_out_call(c->worker->upstream.mesh_out, &to, h, &r->response);
+    r->upstream = mesh_out_call(c->worker->upstream.mesh_out, &to, h, &r->response);
     return r->upstream ? &r->request : relay_fail(r, REASON_LIMIT);
 }
 
@@ -424,6 +423,12 @@ api_relay_new(struct worker *w, int incoming_fd, int outgoing_fd)
     if (outgoing_fd >= 0)
         c->from_control = open_mux(c, outgoing_fd, H2_SERVER, &from_control_events);
     return c;
+}
+
+bool
+api_relay_has_outgoing(const struct api_relay *c)
+{
+    return c->from_control != NULL;
 }
 
 void

@@ -308,6 +308,7 @@ struct worker {
     struct gs_timer drain_timer, sample_timer, retire_timer;
     enum proxy_end end;
     bool draining, stopped; /* draining: the listeners of applications are closed */
+    bool is_idle;           /* it is counted in proxy.idle */
 };
 
 static inline void

@@ -75,6 +75,8 @@ struct proxy {
     struct worker *workers[WORKERS_MAX];
     pthread_t threads[WORKERS_MAX];
     _Atomic uint32_t running;
+    _Atomic uint32_t idle;  /* how many workers have ended their last request */
+    bool has_reported_idle; /* only for the control thread */
     struct gs_wake *done_wake;
     struct proxy_drain_events drain;
     enum proxy_end first_end;
