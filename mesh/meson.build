@@ -46,6 +46,7 @@ mesh_sources = files(
     'budgets/api.c',
     'budgets/budgets.c',
     'budgets/command.c',
+    'budgets/keepers.c',
     'budgets/mesh_clock.c',
     'cost/api.c',
     'cost/block.c',

@@ -11,9 +11,8 @@
  *     spending_take ─▶ own share ─▶ spending_write_own ─▶ gossip ─▶ spending_merge on other nodes
  *
  * A budget may also have an account for each value of a header, such as the id of a user. There are
- * too many of those to gossip. So a node saves its own counts on disk, and sends other nodes only
- * the accounts with the highest usage. That is enough, because other nodes need a user's count only
- * once the user has used much of the allowance.
+ * too many of those to gossip. Their names are also private. So a node reports those shares to a
+ * few keepers (mesh/budgets/keepers.h), which respond with the sums of all other processes.
  *
  * The merging follows Shapiro et al., "A comprehensive study of Convergent and Commutative
  * Replicated Data Types" (2011), 3.1.3. */
@@ -40,9 +39,8 @@ uint64_t spending_source(const struct terms *own, uint64_t random);
 /* `source` is the number under which this process's usage is recorded in each account
  * (spending_source()). It must not be 0. */
 struct spending *spending_new(uint64_t source);
-/* Sets the source (the number that names a share of the usage) for the accounts that are kept for
- * each value of a header, such as for each user. Those shares belong to the node instead of one
- * process, so all processes of the node set the same number. */
+/* Sets the source under which version 0.4.0 has saved this node's counts for header values. It was
+ * the same for all processes of the node. */
 void spending_set_node(struct spending *s, uint64_t source);
 void spending_free(struct spending *s); /* accepts NULL */
 /* Makes spending_merge() trust the records of other nodes less (for kubernetes.api_policy_only). A
@@ -167,9 +165,8 @@ void spending_settle(struct spending_charge *c, struct spending_cost cost);
 enum spending_news {
     SPENDING_NO_NEWS,
     SPENDING_SMALL_NEWS,
-    /* An account's usage has grown by a thousandth of its allowance (by a fiftieth, for the account
-     * of one header value). Once less than a fifth of the allowance is left, any growth counts as
-     * large. */
+    /* An account's usage has grown by a thousandth of its allowance. Once less than a fifth of
+     * the allowance is left, any growth counts as large. */
     SPENDING_LARGE_NEWS,
 };
 
@@ -225,12 +222,41 @@ void spending_cover(struct spending *s, struct gs_slice record, enum spending_co
 void spending_write_kept(struct spending *s, uint64_t now_ms,
                          struct gs_buf out[static SPENDING_KEPT_RECORDS]);
 
-/* A budget may have an account for each value of a header, such as for each user. This writes what
- * this node has charged to those accounts: everything if is_whole, and otherwise the part since the
+/* ---- the accounts of header values, such as users ---- */
+
+/* Returns true if this process has changed such an account since the last call. The first change
+ * after a call wakes the control thread. */
+bool spending_take_value_news(struct spending *s);
+/* Writes a report for a keeper, with the shares that have changed after *position, and advances
+ * that. Returns true if more are left than fit into KEEPERS_REPORT_BYTES. */
+bool spending_write_report(struct spending *s, uint64_t *position, struct gs_buf *out);
+
+struct spending_reporter {
+    const struct terms *terms; /* NULL for a full node */
+    const struct gs_id *id;
+    bool (*may_charge)(void *arg, uint64_t budget);    /* only asked for a limited node */
+    uint64_t (*allowance)(void *arg, uint64_t budget); /* UINT64_MAX if it is not in effect */
+    void *arg;
+};
+
+/* Merges a report on a keeper, and writes the response. That has the sums for the accounts that the
+ * sender has charged, and for those that were used up, reset or lowered by a ban after *heard,
+ * which is advanced. A limited node gets only the accounts of its callers, and those that its
+ * invite has charged. Returns false if a part of the report was skipped as malformed or not
+ * allowed. */
+bool spending_take_report(struct spending *s, struct gs_slice report,
+                          const struct spending_reporter *from, uint64_t *heard,
+                          struct gs_buf *out);
+/* Writes the sums of one account, as in the response to a report of the process `source`. */
+void spending_write_sums(struct spending *s, uint64_t id, struct spending_window w,
+                         const char *caller, uint64_t source, struct gs_buf *out);
+/* Merges up to KEEPERS_REPORT_BYTES of a keeper's sums, and returns how many bytes it has read. */
+size_t spending_merge_sums(struct spending *s, struct gs_slice sums);
+/* Writes the shares for the disk: all if is_whole, and otherwise those that have changed since the
  * last call. */
 void spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out);
-/* Adds the output of spending_save_values() to this node's counts. With is_saved, those amounts are
- * on disk already, so the next save need not repeat them. */
+/* Merges the output of spending_save_values(). With is_saved, those shares are on disk already, so
+ * the next save need not repeat them. */
 void spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved,
                           uint64_t now_ms);
 
@@ -256,7 +282,7 @@ struct spending_row {
 bool spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of_values,
                    struct spending_row *row, size_t *at);
 /* Clears a caller's account. The reset is stored in the account like the usage of a process (a
- * share), so it reaches other nodes in the records of spending_write_kept(). */
+ * share), so it reaches other nodes in the records of spending_write_kept(), or in reports. */
 void spending_reset(struct spending *s, uint64_t id, struct spending_window w, const char *caller);
 
 struct spending_counters {
@@ -270,5 +296,6 @@ struct spending_counters {
     /* Requests whose header value, such as the id of a user, got no account of its own for lack of
      * room. */
     uint64_t pooled_values;
+    uint64_t value_changes; /* how often a share of such a value has changed */
 };
 struct spending_counters spending_counters(struct spending *s);

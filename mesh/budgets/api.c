@@ -1,16 +1,20 @@
 /* api.c - what operators see of budgets: the list of accounts, the reset, the findings of `check`,
- * and the metrics. All of it comes from this node's copy of the accounts. Only a reset asks the
- * other nodes, to confirm that they have received it.
+ * and the metrics. All of it comes from this node's copy of the accounts. The sums of users are
+ * first fetched from the keepers. A reset also asks all nodes, to confirm that they have received
+ * it.
  *
  *     GET  /api/v1/limits[?service=&namespace=&value=]         {"limits": [...]}
  *     POST /api/v1/limits/reset?service=&limit=[&caller=...]   {"reset": [...], "asked", "missing"}
- *     GET  /api/v1/usage[?budget=&reset=]                      clocks and "cleared", for peers */
+ *     GET  /api/v1/usage[?budget=&reset=]                      clocks and "cleared", for peers
+ *     POST /api/v1/user-report                                 see keepers.h
+ *     GET  /api/v1/user-sums?source=&reset=[&value=&caller=]   the sums of users, for peers */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/prices.h>
+#include <gossamer/limits/http.h>
 #include <gossamer/limits/spending.h>
 
 #include "mesh/api/check/check_lines.h"
@@ -76,8 +80,8 @@ compare_listed(const void *left, const void *right)
  * lists the accounts of out->value, or the largest accounts if out->value is empty.
  *
  * For a reset, it lists the accounts of out->value, the largest accounts, and every account that
- * has used half of its allowance. Most smaller accounts are not reset, because each reset has to
- * fit into a gossip record. */
+ * has used half of its allowance. Most smaller accounts are not reset, because each reset goes to
+ * every node. */
 static void
 list_values(const struct node *n, struct listed l, struct listing *out)
 {
@@ -225,8 +229,102 @@ put_row(const struct listed *l, struct json_out *j)
     json_obj_end(j);
 }
 
+/* ---- the sums of users, from the keepers ---- */
+
+static bool
+read_number(const struct admin_request *r, const char *name, uint64_t *out)
+{
+    struct gs_slice text;
+
+    return admin_query(r, name, &text) && gs_slice_to_u64(text, out);
+}
+
 void
-api_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_user_report(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    keepers_serve(&((struct budgets *)feature_state(n, GROUP))->keepers, c, r);
+}
+
+void
+api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    const struct budgets *b = feature_state(n, GROUP);
+    struct listing all = { .wall_ms = spending_wall_ms(n->spending, n->loop->now_ms) };
+    struct gs_buf out = { .max = PEER_QUERY_BYTES_MAX };
+    uint64_t source = 0, reset;
+
+    (void)read_number(r, "source", &source);
+    all.is_for_reset = read_number(r, "reset", &reset) && reset;
+    (void)admin_query(r, all.is_for_reset ? "caller" : "value", &all.value);
+    for (size_t i = 0; i < b->in_effect.count; i++) {
+        const struct rate_limit *l = &b->in_effect.items[i];
+
+        list_values(n, (struct listed){ l, .window = spending_window(l->reset, all.wall_ms) },
+                    &all);
+    }
+    for (const struct listed *l = all.rows.items; l && l < all.rows.items + all.rows.count; l++)
+        spending_write_sums(n->spending, l->budget->id, l->window, l->row.caller, source, &out);
+    gs_free(all.rows.items);
+    admin_reply(c, 200, "application/octet-stream", &out);
+}
+
+struct fetching { /* in the arena of the request */
+    struct budgets *budgets;
+    struct admin_call *admin;
+    struct admin_request request;
+    admin_fn then;
+    struct survey *survey;
+};
+
+static bool
+is_keeper(void *fetching, const struct roster_node *r)
+{
+    return keepers_find(&((struct fetching *)fetching)->budgets->keepers, &r->id);
+}
+
+static enum survey_piece
+read_sums(void *fetching, const struct survey_answer *a, size_t *at, size_t *cost)
+{
+    struct fetching *f = fetching;
+
+    if (*at == a->body.len)
+        return SURVEY_END;
+    *cost = spending_merge_sums(f->budgets->node->spending, gs_slice_from(a->body, *at));
+    *at += *cost;
+    return *cost > 0 ? SURVEY_PIECE : SURVEY_END;
+}
+
+static void
+on_sums(void *fetching)
+{
+    struct fetching *f = fetching;
+
+    survey_free(f->survey);
+    f->then(f->budgets->node, f->admin, &f->request);
+}
+
+/* Runs the handler `then` once this node has the keepers' sums of the users in question. */
+static void
+with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, admin_fn then)
+{
+    struct budgets *b = feature_state(n, GROUP);
+    struct fetching *f = gs_arena_alloc(r->arena, sizeof(*f));
+    const char *path =
+        gs_arena_printf(r->arena, "/api/v1/user-sums?source=%" PRIu64 "&reset=%d&%.*s", b->source,
+                        gs_slice_eq(r->method, GS_SLICE("POST")), GS_SLICE_FMT(r->query));
+
+    *f = (struct fetching){ b, c, *r, then };
+    keepers_choose(&b->keepers);
+    if (!b->has_users || b->keepers.is_keeper || terms_are_limited(&n->config->invite))
+        then(n, c, r);
+    else
+        f->survey = survey_start(
+            &n->peers, &(struct survey_options){ path, CONFIRM_WAIT_MS, .done = on_sums, .arg = f,
+                                                 .is_asked = is_keeper, .read = read_sums });
+}
+
+static void
+send_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct gs_slice value = GS_SLICE("");
     struct json_out *j = admin_json(c);
@@ -242,18 +340,24 @@ api_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
     gs_free(all.rows.items);
 }
 
+void
+api_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    with_sums(n, c, r, send_limits);
+}
+
 /* ---- the reset ---- */
 
 /* Returns the total usage that resets have cleared from this budget in its present window. The
  * total only grows, so if another node reports at least our total, it has received our reset. */
 static uint64_t
-cleared_of(const struct node *n, uint64_t id, enum budget_reset reset)
+cleared_of(const struct node *n, uint64_t id, enum budget_reset reset, bool with_values)
 {
     struct spending_window w =
         spending_window(reset, spending_wall_ms(n->spending, n->loop->now_ms));
     uint64_t sum = 0;
 
-    for (int of_values = 0; of_values <= 1; of_values++) {
+    for (int of_values = 0; of_values <= with_values; of_values++) {
         struct spending_row row = { "" };
 
         for (size_t at = 0; spending_next(n->spending, id, w, of_values, &row, &at);)
@@ -262,24 +366,19 @@ cleared_of(const struct node *n, uint64_t id, enum budget_reset reset)
     return sum;
 }
 
-static bool
-read_number(const struct admin_request *r, const char *name, uint64_t *out)
-{
-    struct gs_slice text;
-
-    return admin_query(r, name, &text) && gs_slice_to_u64(text, out);
-}
-
 void
 api_usage(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    const struct budgets *b = feature_state(n, GROUP);
+    struct budgets *b = feature_state(n, GROUP);
     struct json_out *j = admin_json(c);
     uint64_t id, reset;
 
     mesh_clock_put(&b->clock, j);
-    if (read_number(r, "budget", &id) && read_number(r, "reset", &reset) && reset <= BUDGET_MONTHLY)
-        json_ku64(j, "cleared", cleared_of(n, id, (enum budget_reset)reset));
+    if (read_number(r, "budget", &id) && read_number(r, "reset", &reset) &&
+        reset <= BUDGET_MONTHLY) {
+        json_ku64(j, "cleared", cleared_of(n, id, (enum budget_reset)reset, !r->limited));
+        keepers_hurry(&b->keepers); /* the resets of users come from there */
+    }
     admin_json_send(c);
 }
 
@@ -289,7 +388,9 @@ struct resetting { /* in the arena of the request */
     struct gs_arena *arena;
     struct json_out *response;
     const char *path;
-    uint64_t cleared, until_ms;
+    /* The cleared_of() that a full node must reach, and a limited one, which gets only the resets
+     * of its own users. */
+    uint64_t cleared[2], until_ms;
     struct survey *survey;
     struct gs_timer pause;
 };
@@ -301,8 +402,8 @@ has_reset(const struct resetting *t, const struct survey_answer *a)
     bool has;
 
     gs_arena_init(&arena, NULL, 0, 256);
-    has = a->status == 200 &&
-          tree_number(tree_parse_response(a->body, &arena), "cleared") >= (double)t->cleared;
+    has = a->status == 200 && tree_number(tree_parse_response(a->body, &arena), "cleared") >=
+                                  (double)t->cleared[a->is_limited];
     gs_arena_fini(&arena);
     return has;
 }
@@ -405,7 +506,8 @@ find_meant(struct admin_call *c, const struct listing *all, struct gs_slice limi
 static void
 confirm_reset(struct resetting *t, const struct rate_limit *budget)
 {
-    t->cleared = cleared_of(t->node, budget->id, budget->reset);
+    for (int is_limited = 0; is_limited <= 1; is_limited++)
+        t->cleared[is_limited] = cleared_of(t->node, budget->id, budget->reset, !is_limited);
     t->until_ms = t->node->loop->now_ms + CONFIRM_MS;
     t->path = gs_arena_printf(t->arena, MESH_CLOCK_PATH "?budget=%" PRIu64 "&reset=%u", budget->id,
                               budget->reset);
@@ -413,8 +515,8 @@ confirm_reset(struct resetting *t, const struct rate_limit *budget)
     on_pause(&t->pause);
 }
 
-void
-api_limits_reset(struct node *n, struct admin_call *c, const struct admin_request *r)
+static void
+reset_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     static const char *const names[] = { "service", "namespace", "limit", "caller" };
     struct gs_slice limit = GS_SLICE(""), caller = GS_SLICE("");
@@ -451,10 +553,17 @@ api_limits_reset(struct node *n, struct admin_call *c, const struct admin_reques
         }
         json_arr_end(t->response);
         budgets_keep(feature_state(n, GROUP));
+        keepers_hurry(&((struct budgets *)feature_state(n, GROUP))->keepers);
         persist_save(n->persist, NULL);
         confirm_reset(t, first->budget);
     }
     gs_free(all.rows.items);
+}
+
+void
+api_limits_reset(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    with_sums(n, c, r, reset_limits);
 }
 
 /* ---- findings and metrics ---- */
@@ -480,10 +589,10 @@ put_findings(struct check_lines *lines, const struct node *n)
         check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
                   "at least 80 %% of these budgets is used: %s", check_names_text(&names));
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
-        check_put(
-            lines, GROUP, "budget-room", CHECK_WARNING,
-            "use fewer budgets with per: caller, or a shorter window",
-            "budgets have too many callers and restarts, so some usage is pooled or not counted");
+        check_put(lines, GROUP, "budget-room", CHECK_WARNING,
+                  "use fewer budgets with per: caller, or a shorter window",
+                  "budgets have too many callers, users and restarts, so some usage is pooled or "
+                  "not counted");
     if (now.pooled_values > b->swept.pooled_values)
         check_put(lines, GROUP, "budget-values", CHECK_WARNING, "use a shorter window",
                   "a budget has too many values on this node, so new ones share one account");
@@ -533,6 +642,9 @@ put_metrics(const struct node *n, struct gs_buf *o)
     metrics_value(o, "gossamer_budget_records_malformed_total", "counter",
                   "Records of usage from other nodes that are malformed, or exceed their invite.",
                   (double)b->malformed);
+    metrics_value(o, "gossamer_budget_reports_failed_total", "counter",
+                  "Reports of the usage of users that a keeper has not acknowledged.",
+                  (double)b->keepers.failed);
 }
 
 const struct feature budgets_feature = {
@@ -545,6 +657,7 @@ const struct feature budgets_feature = {
     .save = budgets_save,
     .load = budgets_load,
     .stop = budgets_stop,
+    .hand_over = budgets_hand_over,
     .on_drained = budgets_on_drained,
     .free = budgets_free,
     .put_findings = put_findings,

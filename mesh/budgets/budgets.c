@@ -14,7 +14,9 @@
  * Each site (site.h) has its own budgets, so the records of other sites are never merged.
  *
  * A limited node has only the record "usage". There, it also keeps the shares of its own former
- * processes. */
+ * processes.
+ *
+ * The accounts of users are not in records. They go to the keepers: see take_report(). */
 #include "mesh/budgets/budgets.h"
 
 #include <stdio.h>
@@ -41,6 +43,7 @@
 #define KEEP_SPREAD_MAX_MS 10000
 #define SAVE_MS 10000
 #define SWEEP_MS 60000
+#define FAST_FOR_MS 60000 /* how long a node reports at the fast pace after it has charged a user */
 /* When a node leaves the mesh, its gossip record with its usage of the budgets is withdrawn. If the
  * node has just updated that record, it first waits this long, so that the update can reach the
  * other nodes. */
@@ -116,6 +119,15 @@ struct claimant {
     const struct gs_id *id;
 };
 
+static const struct rate_limit *
+find_budget(const struct claimant *c, uint64_t id)
+{
+    const struct model_budgets *all = &c->budgets->in_effect;
+    size_t at = GS_VEC_LOWER_BOUND(all, item, item->id < id);
+
+    return at < all->count && all->items[at].id == id ? &all->items[at] : NULL;
+}
+
 /* Can the budget with this id apply to a caller on the limited node? Of a budget's conditions, only
  * the caller and its namespace depend on the invite. The node chooses labels and headers freely.
  * A budget that is not in effect gets no share, or a node could plant one before the policy. */
@@ -123,10 +135,7 @@ static bool
 may_charge(void *claimant, uint64_t id)
 {
     const struct claimant *c = claimant;
-    const struct model_budgets *all = &c->budgets->in_effect;
-    size_t at = GS_VEC_LOWER_BOUND(all, item, item->id < id);
-    const struct rate_limit *l =
-        at < all->count && all->items[at].id == id ? &all->items[at] : NULL;
+    const struct rate_limit *l = find_budget(c, id);
     bool may_match = l && l->match_count == 0;
 
     for (uint32_t i = 0; l && !may_match && i < l->match_count; i++)
@@ -199,6 +208,68 @@ void_banned(struct budgets *b, bool with_values)
     return has_changed;
 }
 
+/* ---- users ---- */
+
+/* A node that has charged nobody still reports, because the responses have the users who are
+ * finished. */
+static enum keepers_pace
+prepare_reports(struct keepers *k)
+{
+    struct budgets *b = GS_CONTAINER(k, struct budgets, keepers);
+
+    if (spending_take_value_news(b->node->spending)) {
+        b->fast_until_ms = b->node->loop->now_ms + FAST_FOR_MS;
+        mesh_clock_on_use(&b->clock);
+        arm_once(b, &b->sweep, SWEEP_MS);
+    }
+    if (b->node->loop->now_ms < b->fast_until_ms)
+        return KEEPERS_FAST;
+    return b->has_users ? KEEPERS_SLOW : KEEPERS_OFF;
+}
+
+static bool
+write_report(struct keepers *k, uint64_t *position, struct gs_buf *out)
+{
+    return spending_write_report(k->node->spending, position, out);
+}
+
+static uint64_t
+allowance_of(void *claimant, uint64_t id)
+{
+    const struct rate_limit *l = find_budget(claimant, id);
+
+    return l ? l->allowance : UINT64_MAX;
+}
+
+static bool
+take_report(struct keepers *k, struct keepers_report *r)
+{
+    struct budgets *b = GS_CONTAINER(k, struct budgets, keepers);
+    struct claimant c = { b, r->limited ? &r->limited->terms : NULL,
+                          r->limited ? &r->limited->id : NULL };
+    struct spending_reporter from = { c.terms, c.id, may_charge, allowance_of, &c };
+
+    b->malformed +=
+        !spending_take_report(k->node->spending, r->bytes, &from, &r->heard, &r->response);
+    mesh_clock_check(&b->clock);
+    arm_once(b, &b->sweep, SWEEP_MS);
+    return true;
+}
+
+static void
+hear_sums(struct keepers *k, struct gs_slice sums)
+{
+    struct budgets *b = GS_CONTAINER(k, struct budgets, keepers);
+
+    if (spending_merge_sums(k->node->spending, sums) > 0) {
+        mesh_clock_check(&b->clock);
+        arm_once(b, &b->sweep, SWEEP_MS);
+    }
+}
+
+static const struct keepers_topic users = { "/api/v1/user-report", prepare_reports, write_report,
+                                            take_report, hear_sums };
+
 /* ---- this node's records ---- */
 
 /* Publishes the record with this index, unless it is empty and was empty before. Frees the
@@ -243,6 +314,8 @@ on_news(void *arg)
     uint64_t due_ms =
         b->published_ms + (news == SPENDING_LARGE_NEWS || b->is_stopping ? SOON_MS : LATER_MS);
 
+    if (b->has_users)
+        keepers_hurry(&b->keepers);
     if (news == SPENDING_NO_NEWS || !b->wake)
         return;
     if (b->published_ms == 0 || due_ms <= loop->now_ms)
@@ -344,6 +417,8 @@ on_sweep(struct gs_timer *t)
     struct budgets *b = GS_CONTAINER(t, struct budgets, sweep);
 
     mesh_clock_check(&b->clock);
+    if (void_banned(b, true)) /* a node that has missed the ban may have reported more shares */
+        keep_later(b);
     if (spending_sweep(b->node->spending, b->node->loop->now_ms)) {
         publish(b);
         budgets_keep(b);
@@ -491,6 +566,7 @@ budgets_on_event(void *self, const struct gossip_event *e)
     const struct gossip_record *r = &e->record;
     char key[KEY_BYTES];
 
+    keepers_on_event(&b->keepers, e);
     if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN) {
         struct writer *w = find_writer(b, &e->node.id);
 
@@ -517,12 +593,15 @@ budgets_on_event(void *self, const struct gossip_event *e)
 
 /* Called when the clock that budgets use has jumped, or was confirmed by other nodes. While the
  * clock was wrong, a sweep may have dropped accounts whose window has not really ended. To restore
- * them, all records are merged again. */
+ * them, all records are merged again, and all reports are repeated. */
 static void
 on_clock(struct mesh_clock *c)
 {
     struct budgets *b = GS_CONTAINER(c, struct budgets, clock);
 
+    b->keepers.epoch++;
+    for (size_t i = 0; i < KEEPERS; i++)
+        b->keepers.items[i].heard = 0;
     for (size_t i = 0; i < b->writers.count; i++) {
         struct writer *w = b->writers.items[i];
 
@@ -543,6 +622,11 @@ budgets_on_flush(void *self, const struct model_flush_result *f)
         return;
     gs_arena_reset(&b->arena);
     model_budgets(b->node->model, &b->arena, &b->in_effect);
+    b->has_users = false;
+    for (size_t i = 0; i < b->in_effect.count; i++)
+        b->has_users |= b->in_effect.items[i].per_header.len > 0;
+    if (b->has_users)
+        keepers_hurry(&b->keepers);
     for (size_t i = 0; b->in_effect.count > 0 && i < b->writers.count; i++) {
         const struct terms *terms = terms_of(b, &b->writers.items[i]->id);
 
@@ -562,7 +646,8 @@ budgets_new(struct node *n)
     b->identity.changed = on_identity;
     gs_list_init(&b->identity.link);
     gs_arena_init(&b->arena, NULL, 0, 4096);
-    n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
+    b->source = spending_source(&n->config->invite, gs_rng_seed_from_system());
+    n->spending = spending_new(b->source);
     spending_set_node(n->spending,
                       spending_source(&n->config->invite, gs_hash(&n->id, sizeof(n->id), 0)));
     if (n->config->kubernetes.api_policy_only)
@@ -587,6 +672,7 @@ budgets_load(void *self, struct gs_slice bytes, bool is_saved)
     struct budgets *b = self;
 
     spending_load_values(b->node->spending, bytes, is_saved, b->node->loop->now_ms);
+    keepers_hurry(&b->keepers);
     arm_once(b, &b->sweep, SWEEP_MS);
 }
 
@@ -601,6 +687,7 @@ budgets_start(void *self)
     GS_ASSERT(!b->wake);
     b->wake = gs_wake_new(b->node->loop, on_news, b);
     spending_set_wake(b->node->spending, b->wake);
+    keepers_open(&b->keepers, b->node, &users);
     gs_list_push_back(&b->node->identity->watches, &b->identity.link);
     if (spending_counters(b->node->spending).accounts == 0)
         return;
@@ -632,6 +719,12 @@ budgets_stop(void *self)
         write_kept(b);
 }
 
+void
+budgets_hand_over(void *self)
+{
+    keepers_hand_over(&((struct budgets *)self)->keepers);
+}
+
 uint64_t
 budgets_on_drained(void *self)
 {
@@ -643,6 +736,7 @@ budgets_on_drained(void *self)
     publish(b);
     if (gs_timer_armed(&b->keep))
         budgets_keep(b);
+    keepers_close(&b->keepers);
     spending_set_wake(b->node->spending, NULL);
     gs_wake_close(b->wake);
     b->wake = NULL;

@@ -6,6 +6,7 @@
 #include <gossamer/model.h>
 #include <gossamer/spending.h>
 
+#include "mesh/budgets/keepers.h"
 #include "mesh/budgets/mesh_clock.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/feature.h"
@@ -15,6 +16,10 @@
 struct budgets {
     struct node *node;
     struct mesh_clock clock;
+    uint64_t source;        /* of this process's shares */
+    struct keepers keepers; /* for the accounts of header values, which are called users here */
+    bool has_users;         /* a budget that is in effect has such accounts */
+    uint64_t fast_until_ms; /* this node has recently charged a user */
     GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
     struct model_budgets in_effect;
     struct gs_arena arena; /* has the texts and matches of in_effect */
@@ -46,6 +51,7 @@ bool budgets_on_event(void *self, const struct gossip_event *e);
 void budgets_save(void *self, bool is_whole, struct gs_buf *out);
 void budgets_load(void *self, struct gs_slice bytes, bool is_saved);
 void budgets_stop(void *self);
+void budgets_hand_over(void *self);
 uint64_t budgets_on_drained(void *self);
 void budgets_free(void *self);
 

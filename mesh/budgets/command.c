@@ -104,7 +104,7 @@ const struct command cmd_limits = {
     .help = "Show how much of each budget the whole mesh has used, by caller. A budget is a\n"
             "RateLimit with scope: mesh. USED includes what is reserved for requests in flight,\n"
             "and what is ESTIMATED for responses without a count. A budget per user lists\n"
-            "its largest ones, as far as this node knows them.\n\n"
+            "its largest ones.\n\n"
             "gossamer limits reset SERVICE LIMIT [CALLER] clears the usage.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),

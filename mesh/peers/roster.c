@@ -205,6 +205,7 @@ read_meta(const struct roster *r, struct entry *e, const struct gossip_node *g)
         terms_are_limited(&g->terms) ? GS_SLICE_NONE : a.cluster;
     e->n.inbound = a.inbound;
     e->n.services = a.services;
+    e->n.features = a.features;
     place = codec_place(e->n.has_meta ? &a : NULL, &g->terms);
     (void)snprintf(e->n.site, sizeof(e->n.site), "%s", place.site[0] ? place.site : r->o.site.ptr);
     e->n.predates_sites = e->n.has_meta && a.site.len == 0;
@@ -235,7 +236,8 @@ roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, s
                             .zone = zone,
                             .cluster = gs_slice_str(cluster),
                             .site = gs_slice_str(c->site),
-                            .services = (uint32_t)services };
+                            .services = (uint32_t)services,
+                            .features = META_KEEPS };
 
     memcpy(a.identity, identity, sizeof(a.identity));
     if (gs_addr_is_any(&mesh)) { /* a wildcard: use an address that others can reach */

@@ -16,6 +16,7 @@ fuzz_targets = {
     'confirm': mesh_dep,
     'corporate': proxy_dep,
     'cost': mesh_dep,
+    'report': proxy_dep,
     'delegated': [mesh_dep, crypto_dep],
     'detect': proxy_dep,
     'endpoints': model_dep,

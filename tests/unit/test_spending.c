@@ -375,6 +375,39 @@ spend_for(struct spending *s, unsigned user, uint64_t counted)
 }
 
 static bool
+may_charge(void *arg, uint64_t budget)
+{
+    (void)arg;
+    return budget == tokens.id;
+}
+
+static uint64_t
+allowance_of(void *arg, uint64_t budget)
+{
+    return may_charge(arg, budget) ? tokens.allowance : UINT64_MAX;
+}
+
+/* Reports all users to the keeper, and merges its responses. Returns false if it has objected. */
+static bool
+report(struct spending *from, const struct terms *terms, struct spending *keeper)
+{
+    struct spending_reporter who = { terms, &(struct gs_id){ { 1 } }, may_charge, allowance_of };
+    uint64_t position = 0, heard = 0;
+    bool is_valid = true;
+
+    for (bool has_more = true; has_more;) {
+        struct gs_buf request = { .max = KEEPERS_REPORT_BYTES }, response = request;
+
+        has_more = spending_write_report(from, &position, &request);
+        is_valid &= spending_take_report(keeper, gs_buf_slice(&request), &who, &heard, &response);
+        assert_int_equal(spending_merge_sums(from, gs_buf_slice(&response)), response.len);
+        gs_buf_fini(&request);
+        gs_buf_fini(&response);
+    }
+    return is_valid;
+}
+
+static bool
 is_invite(void *source, uint64_t invite)
 {
     return invite == *(uint64_t *)source;
@@ -396,9 +429,11 @@ a_void_share_counts_only_for_a_distrustful_node(void **state)
         if (distrusts)
             spending_distrust(s);
         pass_on(limited, s);
+        report(limited, NULL, s);
         assert_false(spending_void(s, true, is_invite, &other));
         assert_int_equal(spending_void(s, true, is_invite, &invite), !distrusts);
         pass_on(limited, s);
+        report(limited, NULL, s);
         assert_int_equal(row_of(s, "a").used + row_of(s, "a=000001").used, distrusts ? 5007 : 0);
         spending_free(s);
     }
@@ -411,9 +446,9 @@ a_void_share_counts_only_for_a_distrustful_node(void **state)
 }
 
 static void
-values_are_limited_and_only_the_largest_are_sent(void **state)
+values_are_limited_and_never_gossiped(void **state)
 {
-    struct spending *s = spending_new(1), *other = spending_new(3), *restarted = spending_new(1);
+    struct spending *s = spending_new(1), *other = spending_new(3), *restarted = spending_new(5);
     struct gs_buf saved;
 
     (void)state;
@@ -424,11 +459,15 @@ values_are_limited_and_only_the_largest_are_sent(void **state)
     assert_int_equal(spending_counters(s).pooled_values, 2);
     assert_int_equal(row_of(s, "a").used, 20);
     pass_on(s, other);
-    assert_int_equal(spending_counters(other).accounts, SPENDING_VALUES_SENT + 1);
+    assert_int_equal(spending_counters(other).accounts, 1);
+    assert_true(report(s, NULL, other));
+    assert_int_equal(spending_counters(other).accounts, SPENDING_VALUES_MAX + 1);
     assert_false(spend_for(other, 40000, 1));
 
     gs_buf_init(&saved, 16u << 20);
     spending_save_values(s, false, &saved);
+    spending_load_values(restarted, gs_buf_slice(&saved), true, 0);
+    gs_buf_clear(&saved);
     assert_true(spend_for(s, 7, 5));
     spending_save_values(s, false, &saved);
     spending_load_values(restarted, gs_buf_slice(&saved), true, 0);
@@ -471,29 +510,145 @@ callers_that_invent_values_leave_room_for_others(void **state)
     spending_free(s);
 }
 
+/* Appends a share of budget 1 on the first day. */
 static void
-old_values_of_other_nodes_give_way(void **state)
+put_share(const char *name, uint64_t source, uint64_t charged, uint64_t reserved,
+          struct gs_buf *out)
 {
-    struct spending *s = spending_new(1), *other;
+    cursor_put_be(out, 14 + strlen(name), 2);
+    cursor_put_be(out, 1, 8);
+    cursor_put_be(out, 24, 6);
+    (void)gs_buf_put_str(out, name);
+    cursor_put_be(out, source, 8);
+    for (unsigned i = 0; i < 5; i++)
+        cursor_put_be(out, i == 0 ? charged : i == 1 ? reserved : 0, 6);
+}
+
+static void
+claim(struct spending *keeper, const struct terms *terms, const char *name, uint64_t source,
+      uint64_t reserved)
+{
+    struct spending_reporter who = { terms, &(struct gs_id){ { 1 } }, may_charge, allowance_of };
+    struct gs_buf request = { .max = KEEPERS_REPORT_BYTES }, response = request;
+
+    cursor_put_be(&request, source, 8);
+    put_share(name, source, tokens.allowance, reserved, &request);
+    (void)spending_take_report(keeper, gs_buf_slice(&request), &who, &(uint64_t){ UINT64_MAX },
+                               &response);
+    gs_buf_fini(&request);
+    gs_buf_fini(&response);
+}
+
+static void
+a_limited_node_reports_and_hears_only_its_own_users(void **state)
+{
+    const struct terms own = terms_of("a4 1 shop/web"), other = terms_of("a5 1 shop/web");
+    const uint64_t source = spending_source(&own, 7);
+    const struct {
+        const char *name;
+        uint64_t source, reserved;
+        bool counts, is_heard;
+    } rows[] = {
+        { "shop/web=u", source, 0, true, true },
+        { "=u", source, 0, true, true },
+        { "shop/db=u", source, 0, false, false },
+        { "shop/web=u", source, 1, false, true },
+        { "=u", 0, 0, false, false }, /* a reset */
+        { "=u", 2, 0, false, false }, /* a keeper's sums */
+        { "=u", source | 1, 0, false, false },
+        { "=u", spending_source(&other, 7), 0, false, false },
+    };
 
     (void)state;
-    for (unsigned node = 0; node <= SPENDING_SHARES_MAX / SPENDING_VALUES_SENT; node++) {
-        other = spending_new(3 + 2 * node);
-        for (unsigned i = 0; i < SPENDING_VALUES_SENT; i++)
-            assert_true(spend_for(other, node * SPENDING_VALUES_SENT + i, 100000));
-        pass_on(other, s);
-        if (node == 0)
-            assert_false(spend_for(s, 1, 1));
-        if (node < SPENDING_SHARES_MAX / SPENDING_VALUES_SENT)
-            spending_free(other);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct spending *keeper = spending_new(1), *s = spending_new(spending_source(&own, 8));
+
+        claim(keeper, NULL, rows[i].name, 3, 0);
+        claim(keeper, &own, rows[i].name, rows[i].source, rows[i].reserved);
+        report(s, &own, keeper);
+        if (row_of(keeper, rows[i].name).used != (1 + rows[i].counts) * tokens.allowance ||
+            spending_counters(s).accounts != rows[i].is_heard)
+            fail_msg("row %zu", i);
+        spending_free(keeper);
+        spending_free(s);
     }
-    assert_int_equal(spending_counters(s).dropped, SPENDING_VALUES_SENT);
-    (void)spending_sweep(s, 0);
-    pass_on(other, s);
-    assert_false(spend_for(s, SPENDING_SHARES_MAX, 1));
-    assert_false(spend_for(s, 1, 1)); /* this node has refused that user before */
-    spending_free(other);
+}
+
+static void
+nobody_fills_a_keeper(void **state)
+{
+    const struct terms terms = terms_of("a4 1 shop/web");
+    struct spending *s = spending_new(1);
+    char name[32];
+
+    (void)state;
+    for (unsigned i = 0; i <= SPENDING_KEPT_VALUES_MAX / 2; i++) {
+        (void)snprintf(name, sizeof(name), "a=%u", i % 16);
+        claim(s, NULL, name, 3 + 2 * i, 0);
+    }
+    assert_int_equal(spending_counters(s).dropped, 1);
+    for (unsigned i = 0; i <= SPENDING_VALUES_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "=%u", i % 16);
+        claim(s, &terms, name, spending_source(&terms, i), 0);
+    }
+    claim(s, NULL, "=1", 3, 0);
+    claim(s, NULL, "b=1", 3, 0);
+    assert_int_equal(spending_counters(s).dropped, 2);
     spending_free(s);
+}
+
+static void
+only_a_ban_lowers_the_sum_from_a_keeper(void **state)
+{
+    const struct terms terms = terms_of("a4 1 shop/web");
+    uint64_t invite = spending_source(&terms, 0);
+
+    (void)state;
+    for (int distrusts = 0; distrusts < 2; distrusts++) {
+        struct spending *s = spending_new(1), *keeper = spending_new(3), *behind = spending_new(5);
+
+        if (distrusts)
+            spending_distrust(s);
+        assert_true(spend_for(s, 1, 1) && spend_for(keeper, 1, 20) && report(keeper, NULL, behind));
+        claim(keeper, NULL, "a=000001", invite, 0);
+        assert_true(report(s, NULL, keeper) && report(s, NULL, behind));
+        assert_int_equal(row_of(s, "a=000001").used, 100021);
+        assert_true(report(keeper, NULL, behind) &&
+                    spending_void(keeper, true, is_invite, &invite));
+        assert_true(report(s, NULL, keeper) && report(s, NULL, behind));
+        assert_int_equal(row_of(s, "a=000001").used, distrusts ? 100021 : 21);
+        spending_reset(keeper, 1, spending_window(BUDGET_DAILY, 0), "a=000001");
+        assert_true(report(s, NULL, keeper));
+        assert_int_equal(row_of(s, "a=000001").used, distrusts ? 100021 : 0);
+        spending_free(s);
+        spending_free(keeper);
+        spending_free(behind);
+    }
+}
+
+static void
+the_increments_of_the_former_version_count_once(void **state)
+{
+    struct gs_buf former = { .max = 4096 }, saved = former;
+
+    (void)state;
+    put_share("a=u", 9, 10, 0, &former);
+    put_share("a=u", 9, 5, 0, &former);
+    put_share("a=u", 11, 100, 0, &former); /* of another node */
+    for (uint64_t source = 1; source <= 5; source += 2) {
+        struct spending *s = spending_new(source);
+
+        spending_set_node(s, 9);
+        assert_true(spending_merge(s, gs_buf_slice(&former))); /* as a gossip record */
+        spending_load_values(s, gs_buf_slice(&former), true, 0);
+        spending_load_values(s, gs_buf_slice(&saved), true, 0);
+        assert_int_equal(row_of(s, "a=u").used, 15);
+        gs_buf_clear(&saved);
+        spending_save_values(s, true, &saved);
+        spending_free(s);
+    }
+    gs_buf_fini(&former);
+    gs_buf_fini(&saved);
 }
 
 static void
@@ -529,8 +684,11 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(windows_follow_the_calendar),
-        cmocka_unit_test(values_are_limited_and_only_the_largest_are_sent),
-        cmocka_unit_test(old_values_of_other_nodes_give_way),
+        cmocka_unit_test(values_are_limited_and_never_gossiped),
+        cmocka_unit_test(a_limited_node_reports_and_hears_only_its_own_users),
+        cmocka_unit_test(nobody_fills_a_keeper),
+        cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
+        cmocka_unit_test(the_increments_of_the_former_version_count_once),
         cmocka_unit_test(a_void_share_counts_only_for_a_distrustful_node),
         cmocka_unit_test(callers_that_invent_values_leave_room_for_others),
         cmocka_unit_test(a_value_is_safe_to_show),

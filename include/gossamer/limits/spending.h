@@ -42,9 +42,14 @@
 #define SPENDING_VALUES_MAX 65536
 /* Accounts of header values on one node, for all budgets together. Each takes about 250 bytes. */
 #define SPENDING_ALL_VALUES_MAX 262144
-/* Accounts of header values that a node gossips. It chooses those that have used the most of their
- * allowance. */
-#define SPENDING_VALUES_SENT 128
+/* Shares of other processes in the accounts of header values, which mostly keepers have. Each takes
+ * about 100 bytes, apart from its account. */
+#define SPENDING_KEPT_VALUES_MAX 524288
+/* Shares in the account of one header value. With more, their sum could overflow. */
+#define SPENDING_VALUE_SHARES_MAX 32768
+/* Bytes of entries in a report to a keeper, or in its response. CALL_BODY_MAX also has room for the
+ * header. */
+#define KEEPERS_REPORT_BYTES (120 * 1024)
 /* Accounts of header values that `gossamer limits` lists for one budget. It chooses the largest. */
 #define SPENDING_VALUES_LISTED 20
 

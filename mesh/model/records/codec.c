@@ -480,7 +480,7 @@ policy_copy(const struct policy_object *o, struct gs_arena *arena)
 gs_err
 codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
 {
-    size_t count = (a->version.len > 0) + (a->commit.len > 0);
+    size_t count = (a->version.len > 0) + (a->commit.len > 0) + (a->features > 0);
     msgpack_packer p;
 
     for (unsigned i = 0; i < META_IDENTITY_FIELDS; i++)
@@ -500,6 +500,8 @@ codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
     put_text_field(&p, CODEC_ABOUT_COMMIT, a->commit);
     put_text_field(&p, CODEC_ABOUT_CLUSTER, a->cluster);
     put_text_field(&p, CODEC_ABOUT_SITE, a->site);
+    if (a->features > 0)
+        put_uint_field(&p, CODEC_ABOUT_FEATURES, a->features);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -543,6 +545,7 @@ codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta
         a.zone = get_word_field(&d, &u.data, CODEC_ABOUT_ZONE);
         a.inbound = get_word_field(&d, &u.data, CODEC_ABOUT_INBOUND);
         a.services = (uint32_t)get_uint_field(&d, &u.data, CODEC_ABOUT_SERVICES, UINT32_MAX);
+        a.features = get_uint_field(&d, &u.data, CODEC_ABOUT_FEATURES, UINT64_MAX);
         for (unsigned i = 0; i < META_IDENTITY_FIELDS; i++)
             a.identity[i] = get_uint_field(&d, &u.data, CODEC_ABOUT_IDENTITY + i, UINT64_MAX);
     }

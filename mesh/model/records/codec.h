@@ -58,10 +58,16 @@ enum meta_identity {
     META_IDENTITY_FIELDS,
 };
 
+/* What a node's build can do that version 0.4.0 could not. Never change or reuse a bit. */
+enum meta_feature {
+    META_KEEPS = 1 << 0, /* it takes reports as a keeper (mesh/budgets/keepers.h) */
+};
+
 struct codec_meta {
     struct gs_slice version, commit, zone, inbound, cluster, site; /* empty: not published */
     uint32_t services;
     uint64_t identity[META_IDENTITY_FIELDS];
+    uint64_t features; /* the bits of enum meta_feature */
 };
 
 gs_err codec_put_meta(const struct codec_meta *a, struct gs_buf *out) GS_MUST_CHECK;

@@ -22,9 +22,10 @@ enum {
      * meta_identity. */
     CODEC_ABOUT_IDENTITY = 5,
     /* 15 is retired. */
-    CODEC_ABOUT_COMMIT = 16,  /* from which its program was built */
-    CODEC_ABOUT_CLUSTER = 17, /* the id of its cluster, if it is a Node of Kubernetes */
-    CODEC_ABOUT_SITE = 18,    /* absent: SITE_DEFAULT */
+    CODEC_ABOUT_COMMIT = 16,   /* from which its program was built */
+    CODEC_ABOUT_CLUSTER = 17,  /* the id of its cluster, if it is a Node of Kubernetes */
+    CODEC_ABOUT_SITE = 18,     /* absent: SITE_DEFAULT */
+    CODEC_ABOUT_FEATURES = 19, /* the bits of enum meta_feature */
 
     /* In mesh.state: the active version of a policy object. */
     CODEC_ACTIVE_KEY = 1,

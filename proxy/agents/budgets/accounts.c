@@ -32,18 +32,12 @@ accounts_key_has_value(struct gs_slice key)
     return gs_slice_find(gs_slice_from(key, PREFIX_BYTES), '=') >= 0;
 }
 
-uint64_t
-accounts_own_source(const struct spending *s, struct gs_slice key)
-{
-    return accounts_key_has_value(key) ? s->node_source : s->source;
-}
-
 /* Adds `by` to the size of the group that has the share with this key and source. Returns the
  * group's new size, or 0 if the share is in no group. Groups exist to limit the number of shares
- * (see accounts.h for the terms). This node's shares in the accounts of header values form one
- * group for each budget and caller. The limited nodes that joined with one invite have two groups,
- * one for accounts of callers and one for accounts of values, so that values cannot displace
- * callers. */
+ * (see accounts.h for the terms). In the accounts of header values, each budget and caller has one
+ * group for this process, and one for all other processes of full nodes. The limited nodes that
+ * joined with one invite have two groups, one for accounts of callers and one for accounts of
+ * values, so that values cannot displace callers. */
 static uint32_t
 count_in_group(struct spending *s, struct gs_slice key, uint64_t source, int by)
 {
@@ -53,7 +47,8 @@ count_in_group(struct spending *s, struct gs_slice key, uint64_t source, int by)
     size_t at;
 
     if (accounts_key_has_value(key))
-        id = source == s->node_source ? gs_hash(key.ptr, owner_len, 0) : id << 32;
+        id = source == s->source || id == 0 ? gs_hash(key.ptr, owner_len, source == s->source)
+                                            : id << 32;
     if (id == 0)
         return 0;
     at = GS_VEC_LOWER_BOUND(&s->groups, g, g->id < id);
@@ -73,9 +68,8 @@ count_share(struct spending *s, const struct account *a, uint64_t source, int by
     GS_ASSERT(by == 1 || by == -1);
     (void)count_in_group(s, a->key, source, by);
     if (a->has_value) {
-        GS_ASSERT(by > 0 || (source == s->node_source ? s->own_values : s->foreign_values) > 0);
-        *(source == s->node_source ? &s->own_values : &s->foreign_values) += (size_t)by;
-        s->has_reset_values |= source == RESET;
+        GS_ASSERT(by > 0 || (source == s->source ? s->own_values : s->foreign_values) > 0);
+        *(source == s->source ? &s->own_values : &s->foreign_values) += (size_t)by;
         return;
     }
     GS_ASSERT(by > 0 || s->shares > 0);
@@ -88,14 +82,54 @@ bool
 accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source)
 {
     uint32_t in_group = count_in_group(s, key, source, 0);
+    const struct account *a = accounts_find(s, key);
+    bool is_limited = accounts_tag_of(source) != 0;
 
     if (!accounts_key_has_value(key))
         return in_group < SPENDING_INVITE_SHARES_MAX && s->shares < SPENDING_SHARES_MAX &&
-               (s->accounts.count < SPENDING_ACCOUNTS_MAX || accounts_find(s, key));
+               (s->accounts.count < SPENDING_ACCOUNTS_MAX || a);
     /* A caller can invent values, so a group takes at most half of the room that it finds. */
-    if (source == s->node_source)
+    if (source == s->source)
         return in_group < SPENDING_VALUES_MAX && s->own_values + in_group < SPENDING_ALL_VALUES_MAX;
-    return in_group < SPENDING_INVITE_SHARES_MAX && s->foreign_values < SPENDING_SHARES_MAX;
+    if (a && a->shares.count >= SPENDING_VALUE_SHARES_MAX / (is_limited ? 2 : 1))
+        return false;
+    return (!is_limited || in_group < SPENDING_VALUES_MAX) &&
+           s->foreign_values + in_group < SPENDING_KEPT_VALUES_MAX;
+}
+
+/* ---- the order of changes ---- */
+
+void
+accounts_log(struct change_log *log, uint64_t *position, struct account *a, uint64_t source)
+{
+    size_t kept = 0;
+
+    if (*position != 0) {
+        log->items[GS_VEC_LOWER_BOUND(log, c, c->position < *position)].account = NULL;
+        log->holes++;
+    }
+    *position = a ? ++log->last : 0;
+    if (a)
+        *GS_VEC_PUSH(log) = (struct change){ *position, source, a };
+    if (log->holes <= log->count / 2)
+        return;
+    for (size_t i = 0; i < log->count; i++) {
+        if (log->items[i].account)
+            log->items[kept++] = log->items[i];
+    }
+    log->count = kept;
+    log->holes = 0;
+}
+
+const struct change *
+accounts_next_change(const struct change_log *log, uint64_t *position)
+{
+    size_t at = GS_VEC_LOWER_BOUND(log, c, c->position <= *position);
+
+    while (at < log->count && !log->items[at].account)
+        at++;
+    *position = at < log->count ? log->items[at].position : log->last;
+    return at < log->count ? &log->items[at] : NULL;
 }
 
 /* ---- accounts and shares ---- */
@@ -146,6 +180,7 @@ accounts_add(struct spending *s, struct gs_slice key)
     GS_ASSERT(at == list->count || !gs_slice_eq(list->items[at]->key, key));
     a->key = gs_slice(memcpy(a->bytes, key.ptr, key.len), key.len);
     a->has_value = list == &s->values;
+    a->own_source = s->source;
     a->shares.items = gs_alloc(sizeof(struct share));
     a->shares.cap = 1;
     return *GS_VEC_INSERT(list, at) = a;
@@ -185,7 +220,8 @@ sum_share(struct account *a, const struct share *share, int sign)
 }
 
 void
-accounts_raise(struct account *a, struct share *share, unsigned which, uint64_t n)
+accounts_raise(struct spending *s, struct account *a, struct share *share, unsigned which,
+               uint64_t n)
 {
     GS_ASSERT(which < NUMBERS);
     GS_ASSERT(share >= a->shares.items && share < a->shares.items + a->shares.count);
@@ -195,6 +231,23 @@ accounts_raise(struct account *a, struct share *share, unsigned which, uint64_t 
     sum_share(a, share, -1);
     share->n[which] = n;
     sum_share(a, share, 1);
+    if (a->has_value && which != RESERVED && which != RELEASED) /* reservations are not reported */
+        accounts_log(&s->changes, &share->position, a, share->source);
+}
+
+uint64_t
+accounts_sum(const struct account *a, unsigned which)
+{
+    const struct share *own = a->heard[which] > 0 ? accounts_find_share(a, a->own_source) : NULL;
+    uint64_t sum = a->heard[which] + (own ? own->n[which] : 0);
+
+    return sum > a->sums[which] ? sum : a->sums[which];
+}
+
+uint64_t
+accounts_voided(const struct account *a)
+{
+    return a->heard[VOIDED] > a->voided ? a->heard[VOIDED] : a->voided;
 }
 
 /* A reset may include shares that have become void since. That part must not be subtracted from the
@@ -205,8 +258,8 @@ accounts_since_reset(const struct account *a, unsigned which)
 {
     const struct share *reset = accounts_find_share(a, RESET);
 
-    return minus(a->sums[which],
-                 minus(reset ? reset->n[which] : 0, which == CHARGED ? a->voided : 0));
+    return minus(accounts_sum(a, which),
+                 minus(reset ? reset->n[which] : 0, which == CHARGED ? accounts_voided(a) : 0));
 }
 
 uint64_t
@@ -233,8 +286,11 @@ accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_
 static void
 free_account(struct spending *s, struct account *a)
 {
-    for (size_t i = 0; i < a->shares.count; i++)
+    for (size_t i = 0; i < a->shares.count; i++) {
         count_share(s, a, a->shares.items[i].source, -1);
+        accounts_log(&s->changes, &a->shares.items[i].position, NULL, 0);
+    }
+    accounts_log(&s->announced, &a->position, NULL, 0);
     gs_free(a->shares.items);
     gs_free(a);
 }
@@ -245,7 +301,7 @@ free_account(struct spending *s, struct account *a)
 static bool
 is_unused(const struct account *a)
 {
-    return a->has_value && a->sums[CHARGED] + a->sums[REFUSED] == 0 &&
+    return a->has_value && accounts_sum(a, CHARGED) + a->sums[REFUSED] + a->voided == 0 &&
            !accounts_find_share(a, RESET);
 }
 
@@ -257,87 +313,13 @@ accounts_drop(struct spending *s, struct account_list *list, uint64_t now_ms, ui
     for (size_t i = 0; i < before; i++) {
         struct account *a = list->items[i];
 
-        if (a->charges > 0 || a->is_sent ||
-            (accounts_is_current(s, a->key, now_ms, margin_ms) && !is_unused(a)))
+        if (a->charges > 0 || (accounts_is_current(s, a->key, now_ms, margin_ms) && !is_unused(a)))
             list->items[kept++] = a;
         else
             free_account(s, a);
     }
     list->count = kept;
     return kept < before;
-}
-
-/* ---- the values that a node sends ----
- *
- * A node gossips only its largest accounts of values. Suppose that one user loops on all nodes, but
- * spends no more on each than an ordinary user does. As soon as one node sends its share, the
- * account grows on all other nodes, so they send their shares too. Nodes keep the shares that they
- * have received, so an idle account can safely lose its place among those that are sent. */
-
-bool
-accounts_rank(struct spending *s, struct account *a, uint64_t allowance)
-{
-    uint64_t used = accounts_since_reset(a, CHARGED);
-    uint32_t score = used < allowance ? (uint32_t)(1e4 * (double)used / (double)allowance) : 10000;
-    struct sent_account *place = NULL;
-
-    GS_ASSERT(a->has_value && s->sent.count <= SPENDING_VALUES_SENT);
-    for (size_t i = 0; i < s->sent.count; i++) {
-        struct sent_account *other = &s->sent.items[i];
-
-        if (a->is_sent ? other->account == a : !place || other->score < place->score)
-            place = other;
-    }
-    GS_ASSERT(place || !a->is_sent); /* an account with is_sent is in s->sent */
-    if (!a->is_sent && s->sent.count < SPENDING_VALUES_SENT && score > 0)
-        place = GS_VEC_PUSH(&s->sent);
-    else if (place && (a->is_sent || score > place->score))
-        place->account->is_sent = false;
-    else
-        return false;
-    *place = (struct sent_account){ a, score };
-    return a->is_sent = true;
-}
-
-/* A budget's window can last a month, and in that time other nodes may send more shares (their
- * counts for an account) than this node may store. When the number of shares nears its limit, this
- * drops the other nodes' shares in the account `a`, unless the account has refused a request or was
- * reset. The dropped shares matter least, and their nodes can send them again when the account is
- * next used. */
-static void
-forget_shares(struct spending *s, struct account *a)
-{
-    if (a->sums[REFUSED] > 0 || accounts_find_share(a, RESET))
-        return;
-    for (size_t i = a->shares.count; i-- > 0;) {
-        const struct share *share = &a->shares.items[i];
-
-        if (share->source == s->node_source ||
-            (s->foreign_values <= SPENDING_SHARES_MAX / 4 * 3 &&
-             count_in_group(s, a->key, share->source, 0) <= SPENDING_INVITE_SHARES_MAX / 4 * 3))
-            continue;
-        sum_share(a, share, -1);
-        count_share(s, a, share->source, -1);
-        GS_VEC_REMOVE(&a->shares, i);
-    }
-}
-
-void
-accounts_age_values(struct spending *s, uint64_t now_ms)
-{
-    for (size_t i = s->sent.count; i-- > 0;) {
-        struct sent_account *item = &s->sent.items[i];
-
-        GS_ASSERT(item->account->is_sent); /* otherwise accounts_drop() could have freed it */
-        item->score /= 2;
-        item->account->is_sent =
-            item->score > 0 && accounts_is_current(s, item->account->key, now_ms, 0);
-        if (!item->account->is_sent)
-            GS_VEC_REMOVE(&s->sent, i);
-    }
-    for (size_t i = 0; s->foreign_values > SPENDING_INVITE_SHARES_MAX / 2 && i < s->values.count;
-         i++)
-        forget_shares(s, s->values.items[i]);
 }
 
 /* ---- start and end ---- */
@@ -388,6 +370,7 @@ spending_free(struct spending *s)
     gs_free(s->accounts.items);
     gs_free(s->values.items);
     gs_free(s->groups.items);
-    gs_free(s->sent.items);
+    gs_free(s->changes.items);
+    gs_free(s->announced.items);
     gs_free(s);
 }

@@ -4,7 +4,7 @@
  * number that identifies the process is the share's *source*.
  *
  * A budget can also have an account for each *value* of a header, such as the id of a user. Those
- * accounts are in a list of their own, and their shares belong to nodes instead of processes.
+ * accounts are in a list of their own, and their shares go to keepers instead of into gossip.
  *
  * The caller of each function must hold spending.lock. */
 #pragma once
@@ -24,6 +24,10 @@
 /* A reset of an account is stored as a share with this source. Its numbers are subtracted from the
  * sums of the other shares. */
 #define RESET 0
+/* In the response of a keeper, the entry with this source has the sums of all processes but the
+ * receiver. Its number VOIDED is the account's `voided`. */
+#define SUMS 2
+#define VOIDED RELEASED
 /* How long an account is kept after its time window has ended. The margin is needed because the
  * clocks of nodes differ, and because a stream may end after the window. */
 #define MARGIN_MS 300000
@@ -41,6 +45,7 @@ enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 struct share {
     uint64_t source;
     uint64_t n[NUMBERS];
+    uint64_t position; /* in spending.changes; 0: it is not there */
     /* Whether the gossip record of another node has this share (enum spending_cover). */
     uint8_t cover;
     /* This node keeps the share for another process: the last spending_write_kept() has written
@@ -65,11 +70,15 @@ struct account {
     /* The account is for one value of a header, such as one user id. Its key then has a '=' after
      * the prefix. */
     bool has_value;
-    bool is_sent; /* This node gossips the account, so it is in spending.sent. */
     struct gs_slice key;
-    /* In the account for one value of a header (has_value), this is the part of this node's share
-     * that is already saved on disk. */
-    uint64_t saved[NUMBERS];
+    /* The rest is only for the accounts of header values. `heard` has the entry SUMS from the
+     * keepers. It may include shares that this node has too, so the larger of the two counts, not
+     * their sum. */
+    uint64_t heard[NUMBERS];
+    uint64_t own_source; /* that of this process, whose share `heard` does not include */
+    /* Its position in spending.announced, and a number that changes with each reason to announce
+     * it. */
+    uint64_t position, announced;
     char bytes[];
 };
 
@@ -78,11 +87,15 @@ struct account_list { /* an array of vec.h, sorted by key */
     size_t count, cap;
 };
 
-struct sent_account {
-    struct account *account;
-    /* How much of its allowance the account had used at its last charge, from 0 to 10,000.
-     * accounts_age_values() halves the score once a minute. */
-    uint32_t score;
+/* Shares or accounts in the order of their last change. A reader remembers the position that it has
+ * reached. When one changes again, its former item becomes a hole. */
+struct change_log {
+    struct change {
+        uint64_t position, source;
+        struct account *account; /* NULL: a hole */
+    } * items;
+    size_t count, cap, holes;
+    uint64_t last; /* the newest position */
 };
 
 /* The number of shares of accounts in one group. The size of each group is limited;
@@ -104,14 +117,15 @@ struct spending {
     /* `shares` is the number of shares in `accounts`. `own_bytes` is how many bytes this process's
      * own shares take in the gossip record that it publishes. */
     size_t shares, own_bytes;
-    size_t own_values, foreign_values; /* shares in `values`: this node's, and all others */
+    size_t own_values, foreign_values; /* shares in `values`: this process's, and all others */
     /* The size of each group of shares that has a limit (see count_in_group()). It is sorted by id,
      * and has no empty groups. */
     GS_VEC(struct group_count) groups;
-    /* The accounts for values of a header, such as user ids, that this node gossips; at most
-     * SPENDING_VALUES_SENT. */
-    GS_VEC(struct sent_account) sent;
-    bool has_unsaved_values, has_reset_values;
+    /* `changes` has the shares in `values`. `announced` has the accounts that a keeper sends to all
+     * nodes, because they were used up, reset, or lowered by a ban. */
+    struct change_log changes, announced;
+    uint64_t saved, judged; /* positions in `changes`: on disk, and examined for `announced` */
+    bool has_value_news;
     /* The hour in which make_room() last dropped the accounts whose time window had ended. */
     uint64_t cleared_hour;
     enum spending_news news;
@@ -129,7 +143,6 @@ minus(uint64_t a, uint64_t b)
  * That hash is called the *tag*. Returns the tag, or 0 for any other source. */
 uint32_t accounts_tag_of(uint64_t source);
 bool accounts_key_has_value(struct gs_slice key);
-uint64_t accounts_own_source(const struct spending *s, struct gs_slice key);
 /* May `source`, which identifies a process or a node, get a share in the account with this key?
  * Returns false if a limit on the number of shares is reached. */
 bool accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source);
@@ -142,7 +155,11 @@ struct account *accounts_add(struct spending *s, struct gs_slice key);
 struct share *accounts_find_share(const struct account *a, uint64_t source);
 /* Adds the share if it is missing. */
 struct share *accounts_get_share(struct spending *s, struct account *a, uint64_t source);
-void accounts_raise(struct account *a, struct share *share, unsigned which, uint64_t n);
+void accounts_raise(struct spending *s, struct account *a, struct share *share, unsigned which,
+                    uint64_t n);
+/* The sum of one number over all processes, as far as this node or its keepers have them. */
+uint64_t accounts_sum(const struct account *a, unsigned which);
+uint64_t accounts_voided(const struct account *a); /* the same for account.voided */
 uint64_t accounts_since_reset(const struct account *a, unsigned which);
 uint64_t accounts_used(const struct account *a);
 /* Should the account with this key be kept? Returns false if its window has ended more than
@@ -154,9 +171,8 @@ bool accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t
  * that were never charged. Accounts that are in use stay. Returns whether it has freed any. */
 bool accounts_drop(struct spending *s, struct account_list *list, uint64_t now_ms,
                    uint64_t margin_ms);
-/* Call it when the account for one value of a header, such as a user id, was used. Returns true if
- * the account is now among the largest ones, which this node sends to other nodes. */
-bool accounts_rank(struct spending *s, struct account *a, uint64_t allowance);
-/* Call it once a minute. It halves the scores by which accounts_rank() chooses the accounts to
- * gossip, and drops the shares of other nodes if there are too many. */
-void accounts_age_values(struct spending *s, uint64_t now_ms);
+/* Removes the item at *position from the log. Unless `a` is NULL, it then appends a new item, and
+ * sets *position to that. */
+void accounts_log(struct change_log *log, uint64_t *position, struct account *a, uint64_t source);
+/* Returns the first item after *position, and advances that. Returns NULL at the end. */
+const struct change *accounts_next_change(const struct change_log *log, uint64_t *position);

@@ -69,10 +69,9 @@ spending_wall_ms(const struct spending *s, uint64_t now_ms)
 static void
 add(struct spending *s, struct account *a, unsigned which, uint64_t amount)
 {
-    struct share *own = accounts_get_share(s, a, a->has_value ? s->node_source : s->source);
+    struct share *own = accounts_get_share(s, a, s->source);
 
-    s->has_unsaved_values |= a->has_value;
-    accounts_raise(a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
+    accounts_raise(s, a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
 }
 
 /* Records that the account's usage has risen or fallen by `change`. The control thread publishes
@@ -84,11 +83,15 @@ note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allow
 {
     enum spending_news news = SPENDING_SMALL_NEWS;
 
-    a->unpublished += change;
-    if (a->has_value && !accounts_rank(s, a, allowance))
+    if (a->has_value) {
+        if (!s->has_value_news && s->wake)
+            gs_wake_send(s->wake);
+        s->has_value_news = true;
         return;
-    if (change > 0 && (a->unpublished >= allowance / (a->has_value ? 50 : 1000) ||
-                       accounts_used(a) >= allowance - allowance / 5))
+    }
+    a->unpublished += change;
+    if (change > 0 &&
+        (a->unpublished >= allowance / 1000 || accounts_used(a) >= allowance - allowance / 5))
         news = SPENDING_LARGE_NEWS;
     if (news > s->news && s->wake)
         gs_wake_send(s->wake);
@@ -139,11 +142,11 @@ account_of_value(struct spending *s, struct gs_slice key)
 {
     struct account *a = key.len > 0 ? accounts_find(s, key) : NULL;
 
-    if (accounts_find_share(a, s->node_source))
+    if (accounts_find_share(a, s->source))
         return a;
-    if (key.len > 0 && accounts_have_room(s, key, s->node_source)) {
+    if (key.len > 0 && accounts_have_room(s, key, s->source)) {
         a = a ?: accounts_add(s, key);
-        (void)accounts_get_share(s, a, s->node_source);
+        (void)accounts_get_share(s, a, s->source);
         return a;
     }
     s->pooled_values++;
@@ -217,9 +220,7 @@ reserve(struct spending *s, struct reservation *r, uint64_t amount)
     if (amount <= r->amount)
         return;
     add(s, r->account, RESERVED, amount - r->amount);
-    /* Reservations in the account for a header value, such as a user id, are not gossiped. */
-    if (!r->account->has_value)
-        note_news(s, r->account, amount - r->amount, r->allowance);
+    note_news(s, r->account, amount - r->amount, r->allowance);
     r->amount = amount;
 }
 
@@ -294,8 +295,8 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
     const struct account *a;
 
     pthread_mutex_lock(&s->lock);
-    if (key.len == 0 || !(accounts_find_share(accounts_find(s, key), s->node_source) ||
-                          accounts_have_room(s, key, s->node_source)))
+    if (key.len == 0 || !(accounts_find_share(accounts_find(s, key), s->source) ||
+                          accounts_have_room(s, key, s->source)))
         key = accounts_key(l->id, w, l->per_caller ? caller : "", bytes);
     a = accounts_find(s, key);
     if (a && accounts_used(a) >= l->allowance)
@@ -389,9 +390,7 @@ charge_cost(struct spending *s, const struct reservation *r, struct spending_cos
     add(s, r->account, CHARGED, amount);
     add(s, r->account, RELEASED, released);
     add(s, r->account, ESTIMATED, estimated);
-    if (r->account->has_value)
-        note_news(s, r->account, amount, r->allowance);
-    else if (amount + released > 0)
+    if (amount + released > 0)
         note_news(s, r->account, minus(amount, released) + minus(released, amount), r->allowance);
 }
 
@@ -465,11 +464,11 @@ spending_reset(struct spending *s, uint64_t id, struct spending_window w, const 
     if (a) {
         struct share *reset = accounts_get_share(s, a, RESET);
 
-        accounts_raise(a, reset, CHARGED, a->sums[CHARGED] + a->voided);
+        accounts_raise(s, a, reset, CHARGED, accounts_sum(a, CHARGED) + accounts_voided(a));
         if (!a->has_value)
-            accounts_raise(a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
-        accounts_raise(a, reset, ESTIMATED, a->sums[ESTIMATED]);
-        accounts_raise(a, reset, REFUSED, a->sums[REFUSED]);
+            accounts_raise(s, a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
+        accounts_raise(s, a, reset, ESTIMATED, accounts_sum(a, ESTIMATED));
+        accounts_raise(s, a, reset, REFUSED, accounts_sum(a, REFUSED));
     }
     pthread_mutex_unlock(&s->lock);
 }
@@ -481,7 +480,7 @@ spending_counters(struct spending *s)
 
     pthread_mutex_lock(&s->lock);
     c = (struct spending_counters){ s->accounts.count + s->values.count, s->dropped, s->pooled,
-                                    s->pooled_values };
+                                    s->pooled_values, s->changes.last };
     pthread_mutex_unlock(&s->lock);
     return c;
 }

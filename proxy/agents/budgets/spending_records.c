@@ -9,8 +9,8 @@
  *     key:  budget:u64 | start of the window:u32 | its length:u16 | caller       (times in hours)
  *
  * If an account is for one value of a header, such as a user id, the caller in its key is
- * "CALLER=VALUE". A node also saves its charges to those accounts on disk, in the same format. On
- * disk the counters are increments, so loading adds them up.
+ * "CALLER=VALUE". Those shares are not gossiped. They have the same format in reports to keepers,
+ * which begin with the sender's source:u64, in the keepers' responses, and on disk.
  *
  * A reset of an account is stored as a share with the source 0, whose counters are subtracted from
  * the sums of the other shares. Its counter RESERVED holds the reservations that were open at the
@@ -22,8 +22,13 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/grant.h>
 #include <gossamer/limits/gossip.h>
+#include <gossamer/limits/spending.h>
 
 #include "proxy/agents/budgets/accounts.h"
+
+/* The most bytes that put_sums() writes. */
+#define SUMS_BYTES (2 * accounts_entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)))
+#define SCANNED_MAX 4096 /* how many items of each log a keeper examines for one report */
 
 struct entry { /* of a record */
     struct gs_slice key;
@@ -77,19 +82,6 @@ spending_news(struct spending *s)
     return news;
 }
 
-/* Returns a copy of this node's share in `a`, without its reservations. `a` must be the account for
- * one value of a header, such as one user id. */
-static struct share
-own_value(const struct spending *s, const struct account *a)
-{
-    const struct share *own = accounts_find_share(a, s->node_source);
-    struct share copy = own ? *own : (struct share){ s->node_source };
-
-    GS_ASSERT(a->has_value);
-    copy.n[RESERVED] = copy.n[RELEASED] = 0;
-    return copy;
-}
-
 void
 spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out)
 {
@@ -111,13 +103,6 @@ spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf 
             s->dropped +=
                 a->shares.items[k].is_inherited && !put_entry(out, max, a, &a->shares.items[k]);
     }
-    for (size_t i = 0; i < s->sent.count; i++) {
-        struct account *a = s->sent.items[i].account;
-        struct share own = own_value(s, a);
-
-        s->dropped += !put_entry(out, max, a, &own);
-        a->unpublished = 0;
-    }
     s->news = SPENDING_NO_NEWS;
     pthread_mutex_unlock(&s->lock);
 }
@@ -129,7 +114,7 @@ merge_entry(struct spending *s, struct entry *e)
     struct share *share = accounts_find_share(a, e->share.source);
 
     /* This is our own share, of which another node has kept a copy. */
-    if (e->share.source == accounts_own_source(s, e->key))
+    if (e->share.source == s->source)
         return;
     if (s->distrusts && e->share.source == RESET)
         return;
@@ -145,7 +130,7 @@ merge_entry(struct spending *s, struct entry *e)
     a = a ? a : accounts_add(s, e->key);
     share = accounts_get_share(s, a, e->share.source);
     for (unsigned i = 0; i < NUMBERS; i++)
-        accounts_raise(a, share, i, e->share.n[i]);
+        accounts_raise(s, a, share, i, e->share.n[i]);
 }
 
 bool
@@ -167,6 +152,10 @@ spending_merge_if(struct spending *s, struct gs_slice record,
         return false;
     /* Lock for each share, so that workers never wait for a whole record. */
     for (c.rest = record; next_entry(&c, &e);) {
+        /* Version 0.4.0 has gossiped the shares of values. A node of that version reports them
+         * after its upgrade, but it has their resets only in its records. */
+        if (accounts_key_has_value(e.key) && e.share.source != RESET)
+            continue;
         if (counts && !counts(arg, gs_get_be(e.key.ptr, 8)))
             continue;
         pthread_mutex_lock(&s->lock);
@@ -178,22 +167,25 @@ spending_merge_if(struct spending *s, struct gs_slice record,
 
 /* Besides the checks that spending.h describes, this refuses a share that releases more than it has
  * reserved, because that would cancel the reservations of other processes. */
+static bool
+entry_fits(const struct entry *e, const struct terms *t, const struct gs_id *node)
+{
+    struct gs_slice caller = gs_slice_before(gs_slice_from(e->key, PREFIX_BYTES), '=');
+
+    return accounts_tag_of(e->share.source) == accounts_tag_of(spending_source(t, 0)) &&
+           e->share.n[RELEASED] <= e->share.n[RESERVED] &&
+           (caller.len == 0 || gs_slice_eq(caller, GS_SLICE(SPENDING_OTHERS)) ||
+            terms_allow_caller(t, node, caller));
+}
+
 bool
 spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node)
 {
-    uint32_t tag = accounts_tag_of(spending_source(t, 0));
     struct cursor c = { record };
     struct entry e;
 
-    while (next_entry(&c, &e)) {
-        struct gs_slice caller = gs_slice_before(gs_slice_from(e.key, PREFIX_BYTES), '=');
-
-        if (accounts_tag_of(e.share.source) != tag || e.share.n[RELEASED] > e.share.n[RESERVED])
-            return false;
-        if (caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(SPENDING_OTHERS)) &&
-            !terms_allow_caller(t, node, caller))
-            return false;
-    }
+    while (next_entry(&c, &e))
+        c.failed = !entry_fits(&e, t, node);
     return !c.failed;
 }
 
@@ -214,7 +206,8 @@ spending_void(struct spending *s, bool with_values, bool (*is_banned)(void *arg,
 
             if (tag == 0 || p->n[REFUSED] == NUMBER_MAX || !is_banned(arg, tag << 32))
                 continue;
-            accounts_raise(a, p, REFUSED, NUMBER_MAX);
+            accounts_raise(s, a, p, REFUSED, NUMBER_MAX);
+            a->heard[CHARGED] = 0; /* it has included this share */
             has_changed = true;
         }
     }
@@ -238,26 +231,13 @@ spending_inherit(struct spending *s, struct gs_slice record)
     }
 }
 
-/* Iterates over the accounts whose counts this node may have to keep in its records. Returns the
- * i-th of them, or NULL after the last one. The accounts for single values of a header (s->values)
- * come last. Records keep only the resets of such accounts, because each node saves its own counts
- * for them on disk. So they are skipped unless one of them was ever reset. */
-static struct account *
-keepable(const struct spending *s, size_t i)
-{
-    if (i < s->accounts.count)
-        return s->accounts.items[i];
-    i -= s->accounts.count;
-    return s->has_reset_values && i < s->values.count ? s->values.items[i] : NULL;
-}
-
 void
 spending_uncover(struct spending *s)
 {
-    struct account *a;
-
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; (a = keepable(s, i)); i++) {
+    for (size_t i = 0; i < s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i];
+
         for (size_t k = 0; k < a->shares.count; k++)
             a->shares.items[k].cover = SPENDING_UNCOVERED;
     }
@@ -287,13 +267,14 @@ void
 spending_write_kept(struct spending *s, uint64_t now_ms,
                     struct gs_buf out[static SPENDING_KEPT_RECORDS])
 {
-    const struct account *a;
     size_t at = 0;
 
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; (a = keepable(s, i)); i++) {
+    for (size_t i = 0; i < s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i];
+
         for (struct share *p = a->shares.items; p && p < a->shares.items + a->shares.count; p++) {
-            bool may_keep = a->has_value ? p->source == RESET : p->source != s->source;
+            bool may_keep = p->source != s->source;
             bool lacks_record = p->cover == SPENDING_UNCOVERED ||
                                 (p->cover == SPENDING_COVERED_FOR_NOW && p->is_kept);
             bool is_needed = may_keep && lacks_record && accounts_is_current(s, a->key, now_ms, 0);
@@ -314,82 +295,239 @@ spending_sweep(struct spending *s, uint64_t now_ms)
     bool has_dropped;
 
     pthread_mutex_lock(&s->lock);
-    accounts_age_values(s, now_ms);
     has_dropped = accounts_drop(s, &s->accounts, now_ms, MARGIN_MS);
     has_dropped |= accounts_drop(s, &s->values, now_ms, MARGIN_MS);
     pthread_mutex_unlock(&s->lock);
     return has_dropped;
 }
-/* ---- the counts of values, on disk ---- */
 
-static void
-save_value(const struct spending *s, struct account *a, bool is_whole, struct gs_buf *out)
+/* ---- the accounts of values: reports ----
+ *
+ * These functions take the lock for each entry, so that workers never wait for a whole report. */
+
+bool
+spending_take_value_news(struct spending *s)
 {
-    struct share own = own_value(s, a), more = own;
-
-    for (unsigned i = 0; i < NUMBERS; i++) {
-        more.n[i] = minus(own.n[i], is_whole ? 0 : a->saved[i]);
-        a->saved[i] = own.n[i];
-    }
-    if (more.n[CHARGED] + more.n[REFUSED] > 0)
-        (void)put_entry(out, SIZE_MAX, a, &more);
-}
-
-/* The lock is released after every 256 accounts, so that workers need not wait for all of them.
- * Workers may insert accounts meanwhile, but only this thread drops those of values. So the loop
- * finds its place again by the key of the last account. */
-void
-spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out)
-{
-    bool is_needed;
+    bool has_news;
 
     pthread_mutex_lock(&s->lock);
-    is_needed = is_whole || s->has_unsaved_values;
-    s->has_unsaved_values = false;
-    for (size_t i = 0; is_needed && i < s->values.count; i++) {
-        struct account *a = s->values.items[i];
+    has_news = s->has_value_news;
+    s->has_value_news = false;
+    pthread_mutex_unlock(&s->lock);
+    return has_news;
+}
 
-        save_value(s, a, is_whole, out);
-        if (i % 256 != 255)
-            continue;
-        pthread_mutex_unlock(&s->lock);
+/* Like next_entry(), for the account of a value. Such an entry has no reservations. */
+static bool
+next_value(struct cursor *c, struct entry *e)
+{
+    if (!next_entry(c, e))
+        return false;
+    c->failed = !accounts_key_has_value(e->key) || e->share.n[RESERVED] > 0 ||
+                (e->share.n[RELEASED] > 0 && e->share.source != SUMS);
+    return !c->failed;
+}
+
+/* Writes the shares that have changed after *position. Returns true if not all of them fit. Changes
+ * that workers make meanwhile wait for the next call, so that this one ends. */
+static bool
+put_changes(struct spending *s, uint64_t *position, size_t max, struct gs_buf *out)
+{
+    uint64_t last = spending_counters(s).value_changes;
+    const struct change *c;
+
+    while (*position < last && out->len + SUMS_BYTES <= max) {
         pthread_mutex_lock(&s->lock);
-        i = accounts_index(&s->values, a->key);
-        GS_ASSERT(i < s->values.count && s->values.items[i] == a);
+        if ((c = accounts_next_change(&s->changes, position))) {
+            struct share copy = *accounts_find_share(c->account, c->source);
+
+            copy.n[RESERVED] = copy.n[RELEASED] = 0;
+            (void)put_entry(out, max, c->account, &copy);
+        }
+        pthread_mutex_unlock(&s->lock);
     }
+    return *position < last;
+}
+
+/* A report uses only a third of the room. Its response may have two entries for each of its own,
+ * and must still have room for announcements. */
+bool
+spending_write_report(struct spending *s, uint64_t *position, struct gs_buf *out)
+{
+    cursor_put_be(out, s->source, 8);
+    return put_changes(s, position, KEEPERS_REPORT_BYTES / 3, out);
+}
+
+/* Writes the sums without the share of `source`, and the account's reset. It leaves out what this
+ * node has only heard, because that might include a newer copy of that share. `a` may be NULL. */
+static void
+put_sums(const struct account *a, uint64_t source, size_t max, struct gs_buf *out)
+{
+    const struct share *own = accounts_find_share(a, source),
+                       *reset = accounts_find_share(a, RESET);
+    struct share sums = { SUMS };
+
+    for (unsigned i = 0; a && i < NUMBERS; i++) {
+        uint64_t n = i == VOIDED ? a->voided : minus(a->sums[i], own ? own->n[i] : 0);
+
+        sums.n[i] = i == RESERVED ? 0 : n < NUMBER_MAX ? n : NUMBER_MAX;
+    }
+    if (sums.n[CHARGED] + sums.n[REFUSED] + sums.n[VOIDED] > 0)
+        (void)put_entry(out, max, a, &sums);
+    if (reset)
+        (void)put_entry(out, max, a, reset);
+}
+
+void
+spending_write_sums(struct spending *s, uint64_t id, struct spending_window w, const char *caller,
+                    uint64_t source, struct gs_buf *out)
+{
+    char key[KEY_BYTES_MAX];
+
+    pthread_mutex_lock(&s->lock);
+    put_sums(accounts_find(s, accounts_key(id, w, caller, key)), source, out->max, out);
     pthread_mutex_unlock(&s->lock);
 }
 
-/* Adds counts that were saved on disk to this node's share of an account. Saved counts that name
- * another node as their source are ignored. They come from a copy of that node's state directory,
- * and that node counts them itself. */
+/* Announces the account if it was used up, reset or lowered by a ban since its last announcement.
+ * Further calls of a user who is finished are no news for other nodes. */
 static void
-load_value(struct spending *s, const struct entry *e, bool is_saved)
+judge(struct spending *s, struct account *a, uint64_t allowance)
 {
-    struct account *a = accounts_find(s, e->key);
-    struct share *own;
+    const struct share *reset = accounts_find_share(a, RESET);
+    uint64_t used = minus(a->sums[CHARGED], minus(reset ? reset->n[CHARGED] : 0, a->voided));
+    uint64_t facts[] = { used >= allowance ? allowance : 0, reset ? reset->position : 0,
+                         a->voided };
+    uint64_t state = facts[0] || facts[1] || facts[2] ? gs_hash(facts, sizeof(facts), 0) : 0;
 
-    if (!accounts_key_has_value(e->key) || e->share.source != s->node_source ||
-        !(accounts_find_share(a, s->node_source) || accounts_have_room(s, e->key, s->node_source)))
-        return;
-    a = a ?: accounts_add(s, e->key);
-    own = accounts_get_share(s, a, s->node_source);
-    for (unsigned i = 0; i < NUMBERS; i++) {
-        accounts_raise(a, own, i, own->n[i] + e->share.n[i]);
-        a->saved[i] += is_saved ? e->share.n[i] : 0;
-    }
-    s->has_unsaved_values |= !is_saved;
+    if (state != a->announced)
+        accounts_log(&s->announced, &a->position, a, 0);
+    a->announced = state;
 }
 
+static bool
+may_hear(const struct account *a, const struct spending_reporter *r)
+{
+    uint64_t invite = r->terms ? spending_source(r->terms, 0) : 0;
+    size_t at = GS_VEC_LOWER_BOUND(&a->shares, item, item->source < invite);
+
+    return !r->terms ||
+           (at < a->shares.count && accounts_tag_of(a->shares.items[at].source) == invite >> 32) ||
+           terms_allow_caller(r->terms, r->id,
+                              gs_slice_before(gs_slice_from(a->key, PREFIX_BYTES), '='));
+}
+
+bool
+spending_take_report(struct spending *s, struct gs_slice report,
+                     const struct spending_reporter *from, uint64_t *heard, struct gs_buf *out)
+{
+    struct cursor c = { report };
+    uint64_t source = cursor_be(&c, 8);
+    bool is_valid = true, has_more = true;
+    struct entry e;
+
+    while (next_value(&c, &e)) {
+        if (e.share.source == SUMS || (from->terms && !entry_fits(&e, from->terms, from->id))) {
+            is_valid &= e.share.source == RESET; /* every node passes on the resets that it hears */
+        } else if (!from->terms || from->may_charge(from->arg, gs_get_be(e.key.ptr, 8))) {
+            pthread_mutex_lock(&s->lock);
+            merge_entry(s, &e);
+            if (e.share.source == source)
+                put_sums(accounts_find(s, e.key), source, KEEPERS_REPORT_BYTES, out);
+            pthread_mutex_unlock(&s->lock);
+        }
+    }
+    for (unsigned i = 0; has_more && i < SCANNED_MAX; i++) {
+        const struct change *changed, *news = NULL;
+
+        pthread_mutex_lock(&s->lock);
+        if ((changed = accounts_next_change(&s->changes, &s->judged)))
+            judge(s, changed->account,
+                  from->allowance(from->arg, gs_get_be(changed->account->bytes, 8)));
+        if (out->len + SUMS_BYTES <= KEEPERS_REPORT_BYTES)
+            news = accounts_next_change(&s->announced, heard);
+        if (news && may_hear(news->account, from))
+            put_sums(news->account, source, KEEPERS_REPORT_BYTES, out);
+        has_more = changed || news;
+        pthread_mutex_unlock(&s->lock);
+    }
+    return is_valid && !c.failed;
+}
+
+/* A new keeper may not have all shares yet, so the highest sum counts. Only a ban lowers a sum, and
+ * a keeper that has not seen that ban cannot raise it again. */
+static void
+merge_sums(struct spending *s, const struct entry *e)
+{
+    struct account *a = accounts_find(s, e->key);
+    bool has_ban = e->share.n[VOIDED] > 0 && !s->distrusts;
+
+    if (!a && s->values.count >= SPENDING_ALL_VALUES_MAX + SPENDING_KEPT_VALUES_MAX) {
+        s->dropped++;
+        return;
+    }
+    a = a ?: accounts_add(s, e->key);
+    for (unsigned i = 0; i < NUMBERS; i++) {
+        if (has_ban || (i != VOIDED && accounts_voided(a) == 0 && e->share.n[i] > a->heard[i]))
+            a->heard[i] = e->share.n[i];
+    }
+}
+
+size_t
+spending_merge_sums(struct spending *s, struct gs_slice sums)
+{
+    struct entry e;
+    size_t len = 0;
+
+    for (struct cursor c = { sums }; len < KEEPERS_REPORT_BYTES && next_value(&c, &e);) {
+        pthread_mutex_lock(&s->lock);
+        if (e.share.source == SUMS)
+            merge_sums(s, &e);
+        else if (e.share.source == RESET)
+            merge_entry(s, &e);
+        pthread_mutex_unlock(&s->lock);
+        len = sums.len - c.rest.len;
+    }
+    return len;
+}
+
+/* ---- the accounts of values: on disk ----
+ *
+ * Version 0.4.0 has saved increments of one share for the whole node. To tell the two apart, shares
+ * now follow two zero bytes, at which that version stops reading. */
+
+void
+spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out)
+{
+    s->saved = is_whole ? 0 : s->saved;
+    if (s->saved < spending_counters(s).value_changes) {
+        cursor_put_be(out, 0, 2);
+        (void)put_changes(s, &s->saved, out->max, out);
+    }
+}
+
+/* Increments of another node are ignored. They come from a copy of that node's state directory. */
 void
 spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved, uint64_t now_ms)
 {
+    bool has_increments = !gs_slice_starts(bytes, gs_slice("\0", 2));
     struct entry e;
 
-    for (struct cursor c = { bytes }; next_entry(&c, &e);) {
+    for (struct cursor c = { has_increments ? bytes : gs_slice_from(bytes, 2) };
+         next_value(&c, &e);) {
+        const struct share *former;
+        bool is_all_saved;
+
         pthread_mutex_lock(&s->lock);
-        if (accounts_is_current(s, e.key, now_ms, 0))
-            load_value(s, &e, is_saved);
+        is_all_saved = is_saved && s->saved == s->changes.last;
+        former =
+            has_increments ? accounts_find_share(accounts_find(s, e.key), e.share.source) : NULL;
+        for (unsigned i = 0; former && i < NUMBERS; i++)
+            e.share.n[i] += former->n[i];
+        if (accounts_is_current(s, e.key, now_ms, 0) &&
+            (!has_increments || e.share.source == s->node_source))
+            merge_entry(s, &e);
+        s->saved = is_all_saved ? s->changes.last : s->saved;
         pthread_mutex_unlock(&s->lock);
     }
 }
