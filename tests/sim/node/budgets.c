@@ -3,30 +3,19 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include <gossamer/base/alloc.h>
 #include <gossamer/spending.h>
 #include <gossamer/limits/spending.h>
 
 #include "tests/sim/node/limited.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
-#include "tests/sim/node/server.h"
+#include "tests/sim/node/spenders.h"
 #include "tests/sim/node/whole.h"
 
-#define PORT 9100
-#define PROVIDER "external: [{ name: llm, first_token: 0s, targets: ['http://0.test:9100'] }]\n"
-#define BUDGET(limit)                                                                              \
-    "apiVersion: gossamer.dev/v1\nkind: RateLimit\nmetadata: { name: llm }\n"                      \
-    "spec: { host: llm, scope: mesh, limits: [{ name: all, " limit " }] }\n"
 #define ALLOWANCE 2000000
 /* The last call overshoots by up to its own size, so no bound holds for prompts without a limit. */
 #define CONTEXT_TOKENS 200000
 #define DEMAND_PER_S (3.0 * ALLOWANCE / 240)
-#define DAY (24 * 3600 * (int64_t)SECOND)
-#define TEXT_EVENT "data: {\"model\":\"m\",\"choices\":[{\"delta\":{\"content\":\"a\"}}]}\n\n"
-#define USERS 10021
-#define LOOPING 20 /* users 1 to 20 */
-#define HANG_UP ": hang up\n\n"
 
 enum spread { ON_THREE, ON_ALL, MOVING, SKEWED };
 
@@ -45,189 +34,6 @@ static const struct workload_row {
     { "long prompts on all nodes", ON_ALL, 50000, false, 0.15 },
     { "every caller hangs up", ON_THREE, 1500, true, 0.25 },
 };
-
-struct agent_call { /* what the provider does is in the headers */
-    struct stream *stream;
-    struct gs_buf request;
-    struct message response;
-    struct gs_defer deferred_free;
-    uint32_t user;
-};
-
-static struct {
-    struct server server;
-    uint64_t used; /* by the provider's count */
-    uint32_t open, admitted, refused;
-    uint64_t least_refused; /* what was used at the first refusal */
-    char refusal[320];
-    uint32_t user;             /* of the next calls; 0: none */
-    uint32_t used_by[USERS];   /* by the provider's count */
-    uint32_t refused_users[2]; /* calls of those who loop, and of the others */
-} world;
-
-/* ---- the provider ---- */
-
-static void
-on_request(struct server_conn *c)
-{
-    uint64_t output = message_number(&c->request, "x-output");
-
-    world.used += message_number(&c->request, "x-prompt") + output;
-    world.used_by[message_number(&c->request, "x-user")] +=
-        (uint32_t)(message_number(&c->request, "x-prompt") + output);
-    server_head(c, 200, "content-type: text/event-stream\r\n");
-    server_chunk(c, GS_SLICE(TEXT_EVENT));
-    c->ends_ns = machines.now_ns + SECOND + output * SECOND / 30;
-}
-
-/* An event has more than one token, on average. */
-static void
-end_stream(struct server_conn *c)
-{
-    uint64_t output = message_number(&c->request, "x-output");
-    struct gs_buf text;
-
-    c->ends_ns = 0;
-    gs_buf_init(&text, 8u << 20);
-    if (message_number(&c->request, "x-hangs-up")) {
-        for (uint64_t i = 1; i < output * 4 / 5; i++)
-            (void)gs_buf_put_str(&text, TEXT_EVENT);
-        (void)gs_buf_put_str(&text, HANG_UP);
-        server_chunk(c, gs_buf_slice(&text));
-    } else {
-        (void)gs_buf_printf(&text,
-                            "data: {\"model\":\"m\",\"usage\":{\"prompt_tokens\":%llu,"
-                            "\"completion_tokens\":%llu}}\n\ndata: [DONE]\n\n",
-                            (unsigned long long)message_number(&c->request, "x-prompt"),
-                            (unsigned long long)output);
-        server_chunk(c, gs_buf_slice(&text));
-        server_end(c);
-        message_init(&c->request, false, false); /* the node reuses the connection */
-    }
-    gs_buf_fini(&text);
-}
-
-static void
-run_for(struct mesh *m, uint64_t ns)
-{
-    for (uint64_t end_ns = machines.now_ns + ns; machines.now_ns < end_ns;) {
-        mesh_run(m, end_ns - machines.now_ns < 100 * MS ? end_ns - machines.now_ns : 100 * MS);
-        GS_LIST_EACH_SAFE(l, &world.server.conns) {
-            struct server_conn *c = GS_LIST_ENTRY(l, struct server_conn, link);
-
-            if (c->ends_ns > 0 && c->ends_ns <= machines.now_ns)
-                end_stream(c);
-        }
-    }
-}
-
-/* ---- agents ---- */
-
-static void
-on_connected(void *sink)
-{
-    struct agent_call *a = sink;
-
-    stream_write_slice(a->stream, gs_buf_slice(&a->request));
-}
-
-static void
-on_data(void *sink, struct gs_slice bytes)
-{
-    struct agent_call *a = sink;
-
-    (void)message_feed(&a->response, bytes);
-    if (a->response.state == MESSAGE_WHOLE || gs_slice_contains(bytes, HANG_UP))
-        stream_abort(a->stream);
-}
-
-static void
-on_ended(void *sink, enum stream_end how)
-{
-    (void)how;
-    stream_abort(((struct agent_call *)sink)->stream);
-}
-
-static void
-free_call(struct gs_defer *d)
-{
-    struct agent_call *a = GS_CONTAINER(d, struct agent_call, deferred_free);
-
-    world.open--;
-    world.admitted += a->response.status == 200;
-    world.refused_users[a->user > LOOPING] += a->response.status != 200;
-    if (a->response.status == 429 && world.refused++ == 0)
-        world.least_refused = world.used;
-    if (a->response.status == 429)
-        (void)snprintf(world.refusal, sizeof(world.refusal), "%.*s",
-                       GS_SLICE_FMT(message_field(&a->response, "proxy-status")));
-    gs_buf_fini(&a->request);
-    gs_free(a);
-}
-
-static void
-on_closed(void *sink)
-{
-    struct agent_call *a = sink;
-
-    gs_loop_free_later(a->stream->loop, &a->deferred_free, free_call);
-}
-
-static void
-start_call(struct node *n, uint64_t prompt, uint64_t bytes, uint64_t output, bool hangs_up)
-{
-    static const struct stream_sink_ops ops = { stream_sink_any_bytes, on_data,      on_ended,
-                                                stream_sink_ignore,    on_connected, on_closed };
-    struct gs_loop *loop = n->mesh->outside[n->machine->index];
-    struct agent_call *a = gs_zalloc(sizeof(*a));
-
-    message_init(&a->response, true, false);
-    gs_buf_init(&a->request, 64u << 20);
-    (void)gs_buf_put_str(&a->request, "POST /v1/chat/completions HTTP/1.1\r\n");
-    if ((a->user = world.user) != 0)
-        (void)gs_buf_printf(&a->request, "x-user: %u\r\nbaggage: a=b, user.id=u%u;c\r\n", a->user,
-                            a->user);
-    (void)gs_buf_printf(&a->request,
-                        "host: llm\r\nx-prompt: %llu\r\n"
-                        "x-output: %llu\r\nx-hangs-up: %d\r\ncontent-length: %llu\r\n\r\n{%*s",
-                        (unsigned long long)prompt, (unsigned long long)output, hangs_up,
-                        (unsigned long long)bytes, (int)bytes - 1, "}");
-    world.open++;
-    n->raw_requests++;
-    loop_touch(loop);
-    a->stream = stream_tcp_connect(loop, &n->outbounds[0], &ops, a);
-}
-
-/* One call of 1,000 tokens. True: it was admitted. */
-static bool
-is_admitted(struct mesh *m, uint32_t node)
-{
-    uint32_t admitted = world.admitted, refused = world.refused;
-
-    start_call(&m->nodes[node], 990, 4000, 10, false);
-    run_for(m, 2 * SECOND);
-    expect(m, world.admitted + world.refused == admitted + refused + 1);
-    return world.admitted > admitted;
-}
-
-static void
-begin(struct mesh *m, const char *more_config, const char *budget)
-{
-    memset(&world, 0, sizeof(world));
-    server_start(&world.server, m, 0, PORT, on_request);
-    converge_within(m, 30 * SECOND);
-    m->more_config = more_config;
-    mesh_publish(m);
-    mesh_run(m, 2 * SECOND);
-    expect(m, apply(&m->nodes[0], budget) == 200);
-}
-
-static void
-end(struct mesh *m)
-{
-    server_stop(&world.server);
-    mesh_until(m, world.open == 0);
-}
 
 /* As `gossamer limits` shows it; UINT64_MAX: no response. */
 static uint64_t
@@ -594,17 +400,6 @@ a_user_outlives_processes(struct mesh *m)
 }
 
 /* ---- what was spent ---- */
-
-static uint64_t
-spent(struct mesh *m, uint32_t node, const char *query)
-{
-    char path[100];
-    const char *at;
-
-    (void)snprintf(path, sizeof(path), "/api/v1/cost?since=2000-01&%s", query);
-    at = strstr(operator_get(&m->nodes[node], path), "\"total\":{\"calls\":");
-    return at ? strtoull(at + strlen("\"total\":{\"calls\":"), NULL, 10) : UINT64_MAX;
-}
 
 /* Each node then has a round, because its hour has changed. */
 static void
