@@ -53,6 +53,7 @@ mesh_sources = files(
     'cost/command.c',
     'cost/days.c',
     'cost/ledger.c',
+    'cost/recent.c',
     'capture/address_book.c',
     'capture/api.c',
     'capture/capture.c',

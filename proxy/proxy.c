@@ -332,12 +332,13 @@ proxy_free(struct proxy *p)
 /* ---- statistics ---- */
 
 struct totals
-proxy_take_spent(struct proxy *p)
+proxy_take_spent(struct proxy *p, struct gs_wake *next)
 {
     struct totals spent;
 
     (void)pthread_mutex_lock(&p->spent_lock);
     spent = p->spent;
+    p->spent_wake = next;
     totals_init(&p->spent, COST_ROWS_MAX, p->opts.seed);
     (void)pthread_mutex_unlock(&p->spent_lock);
     return spent;

@@ -166,7 +166,7 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 PRODUCT_MAX = 171300
 CEILINGS = {
     'gossip': 12900, 'include': 6300, 'mesh': 100, 'mesh/api': 9800, 'mesh/base': 14700,
-    'mesh/budgets': 1300, 'mesh/capture': 4700, 'mesh/cli': 6900, 'mesh/config': 5100, 'mesh/cost': 1400,
+    'mesh/budgets': 1800, 'mesh/capture': 4700, 'mesh/cli': 6900, 'mesh/config': 5100, 'mesh/cost': 1800,
     'mesh/dashboard': 700,
     'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,
     'mesh/identity': 5100, 'mesh/install': 300, 'mesh/instances': 4800, 'mesh/kubernetes': 9900,

@@ -216,8 +216,8 @@ struct json_out;
  * kind and the newest requests are kept. */
 void proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg);
 /* Takes the totals of the calls to models since the last call. The caller must free the result with
- * totals_clear(). */
-struct totals proxy_take_spent(struct proxy *p);
+ * totals_clear(). The next call to a model wakes `next`, unless that is NULL. */
+struct totals proxy_take_spent(struct proxy *p, struct gs_wake *next);
 
 struct tap_filter { /* which requests a tap shows; an empty member matches any */
     char service[256], ns[64], caller[CALLER_NAME_MAX + 1], method[32];

@@ -1,14 +1,18 @@
 /* api.c - the routes that report what the mesh has spent, and the findings of `check`. The first
- * route is for operators, and the other two are for other nodes (see ledger.c).
+ * route is for operators, and the others are for other nodes (see ledger.c).
  *
  *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost": [...], "total": {...}, "missing"}
  *     GET /api/v1/cost-totals                           the blocks of this node
- *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day */
+ *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day
+ *     POST /api/v1/cost-report                          see mesh/budgets/keepers.h */
+#include <stdio.h>
+
 #include <gossamer/prices.h>
 #include <gossamer/spending.h>
 #include <gossamer/limits/spending.h>
 
 #include "mesh/api/check/check_lines.h"
+#include "mesh/api/metrics.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/cost/ledger.h"
@@ -27,9 +31,10 @@ static const char *const names[] = { "caller", "service", "model", "user", "day"
 /* Reads the parameter "since" or "until" as a day. "7d" means the last seven days, including today.
  * Without the parameter, *out keeps its value. Returns false if it has sent an error. */
 static bool
-read_bound(struct admin_call *c, const struct admin_request *r, const char *name, uint64_t *out)
+read_bound(struct admin_call *c, const struct admin_request *r, const char *name, uint64_t today,
+           uint64_t *out)
 {
-    uint64_t today = gs_clock_wall_ms() / DAY_MS, first, last, count;
+    uint64_t first, last, count;
     struct gs_slice text;
 
     if (!admin_query(r, name, &text))
@@ -48,13 +53,14 @@ read_bound(struct admin_call *c, const struct admin_request *r, const char *name
 }
 
 static bool
-read_period(struct admin_call *c, const struct admin_request *r, struct days_question *q)
+read_period(struct admin_call *c, const struct admin_request *r, uint64_t today,
+            struct days_question *q)
 {
-    q->last = gs_clock_wall_ms() / DAY_MS;
-    if (!read_bound(c, r, "until", &q->last))
+    q->last = today;
+    if (!read_bound(c, r, "until", today, &q->last))
         return false;
     q->first = spending_window(BUDGET_MONTHLY, q->last * DAY_MS).start_ms / DAY_MS;
-    if (!read_bound(c, r, "since", &q->first))
+    if (!read_bound(c, r, "since", today, &q->first))
         return false;
     if (q->first > q->last)
         admin_error(c, 400, "GS0400", "days are in UTC", "the period begins after its end");
@@ -126,20 +132,37 @@ write_rows(struct ledger_job *job)
 }
 
 static void
+put_node(struct json_out *j, struct gs_slice node, const char *why)
+{
+    json_obj(j);
+    json_kslice(j, "node", node);
+    json_kstr(j, "why", why);
+    json_obj_end(j);
+}
+
+static void
 put_missing(const struct ledger_job *job, struct json_out *j)
 {
     const struct config *config = job->ledger->node->config;
     struct survey_answer a;
+    char why[128];
 
     json_karr(j, "missing");
     for (size_t at = 0; job->survey && survey_next(job->survey, &at, &a);) {
-        if (a.status == 200)
-            continue;
-        json_obj(j);
-        json_kslice(j, "node", a.node);
-        json_kstr(j, "why", a.why);
-        json_obj_end(j);
+        if (a.status != 200)
+            put_node(j, a.node, a.why);
     }
+    for (size_t i = 0; i < job->gaps.rows.count; i++) {
+        const struct totals_row *gap = job->gaps.rows.items[i];
+
+        (void)snprintf(why, sizeof(why),
+                       "has sent no final report for %s, so its last calls may be missing",
+                       gap->names[BY_DATE].ptr);
+        put_node(j, gap->names[BY_CALLER], why);
+    }
+    if (job->is_early)
+        put_node(j, gs_slice_str(config->node),
+                 "is still copying the totals of other nodes; try again");
     json_arr_end(j);
     if (job->survey && survey_unasked(job->survey) > 0)
         json_ku64(j, "unasked", survey_unasked(job->survey));
@@ -180,7 +203,7 @@ api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
     bool is_stored = false;
 
     if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "stored", &is_stored) ||
-        !read_period(c, r, &q) || !read_grouping(c, r, &q))
+        !read_period(c, r, ledger_today(n), &q) || !read_grouping(c, r, &q))
         return;
     for (enum totals_name i = 0; i < BY_DATE; i++)
         (void)admin_query(r, names[i], &q.only[i]);
@@ -188,10 +211,19 @@ api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
     job->admin = c;
     q.result = &job->results[1];
     job->questions[1] = q;
-    ledger_job_refresh(job, !is_stored);
+    if (is_stored)
+        ledger_job_refresh(job, false);
+    else
+        ledger_job_ask_all(job);
 }
 
 /* ---- for other nodes ---- */
+
+void
+api_cost_report(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    keepers_serve(&((struct ledger *)feature_state(n, GROUP))->keepers, c, r);
+}
 
 void
 api_cost_totals(struct node *n, struct admin_call *c, const struct admin_request *r)
@@ -283,10 +315,22 @@ put_findings(struct check_lines *lines, const struct node *n)
     if (l->error.text[0])
         check_put(lines, GROUP, "cost-disk", CHECK_WARNING, "df -h",
                   "the totals of gossamer cost are not being saved: %s", l->error.text);
-    if (l->cut_day + 1 >= gs_clock_wall_ms() / DAY_MS)
+    if (l->cut_day + 1 >= ledger_today(n))
         check_put(lines, GROUP, "cost-room", CHECK_WARNING, "gossamer cost --by caller,model",
                   "the totals of %s have too many callers and models, so some nodes are left out",
                   block_day_text(l->cut_day, day).ptr);
+}
+
+static void
+put_metrics(const struct node *n, struct gs_buf *o)
+{
+    const struct ledger *l = feature_state(n, GROUP);
+
+    metrics_value(o, "gossamer_cost_reports_failed_total", "counter",
+                  "Reports of cost that a keeper has not acknowledged.", (double)l->keepers.failed);
+    metrics_value(o, "gossamer_cost_totals_refused_total", "counter",
+                  "Totals in the reports of other nodes that were malformed, or found no room.",
+                  (double)l->refused);
 }
 
 const struct feature cost_feature = {
@@ -296,7 +340,11 @@ const struct feature cost_feature = {
     .start = ledger_start_rounds,
     .save = ledger_save,
     .load = ledger_load,
+    .on_event = ledger_on_event,
     .stop = ledger_stop,
+    .hand_over = ledger_hand_over,
+    .on_drained = ledger_on_drained,
     .free = ledger_free,
     .put_findings = put_findings,
+    .put_metrics = put_metrics,
 };

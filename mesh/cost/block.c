@@ -10,6 +10,8 @@
 #include "mesh/history/tally.h"
 
 #define DAY_MAX 65535 /* the last valid day, which is in the year 2149 */
+#define MARK '\xff'
+#define MARK_NAME_MAX 127 /* so that its length is one byte */
 
 static int
 compare(uint64_t a, uint64_t b)
@@ -25,6 +27,19 @@ block_compare_ids(const struct block_id *a, const struct block_id *b)
     order = order ?: compare(a->invite, b->invite);
     order = order ?: compare(a->node, b->node);
     return order ?: compare(a->nonce, b->nonce);
+}
+
+/* Of two copies with equal calls, the closed one wins, and then the longer one, which still has its
+ * breakdown by user. */
+int
+block_compare(const void *left, const void *right)
+{
+    const struct block *a = left, *b = right;
+    int order = block_compare_ids(&a->id, &b->id);
+
+    order = order ?: compare(b->calls, a->calls);
+    order = order ?: compare(a->open_on.len > 0, b->open_on.len > 0);
+    return order ?: compare(b->rows.len, a->rows.len);
 }
 
 static uint32_t
@@ -71,13 +86,15 @@ block_of(struct block_id id, const struct totals *t, size_t users, struct gs_buf
 void
 block_fold(struct block *b, unsigned step, uint64_t seed, struct gs_buf *rows)
 {
-    static const size_t kept[BLOCK_FOLDS] = { SIZE_MAX, 256, 16, 0 };
+    static const size_t kept[BLOCK_FOLDS] = { SIZE_MAX, 256, 16, 0, 0 };
     struct totals t;
 
     totals_init(&t, COST_ROWS_MAX, seed);
     block_add_rows(b, &t);
     totals_fold(&t, BY_MODEL, kept[step]);
     totals_fold(&t, BY_SERVICE, kept[step]);
+    if (step == BLOCK_FOLDS - 1 && b->id.invite == 0)
+        totals_fold(&t, BY_CALLER, 0);
     gs_buf_clear(rows);
     b->rows = block_of(b->id, &t, 0, rows).rows;
     totals_clear(&t);
@@ -87,12 +104,17 @@ void
 block_put(const struct block *b, struct gs_buf *out)
 {
     const uint64_t numbers[] = { b->id.day, b->id.invite, b->id.node, b->id.nonce, b->calls };
+    size_t len = b->open_on.len < MARK_NAME_MAX ? b->open_on.len : MARK_NAME_MAX;
     struct gs_buf bytes;
 
     gs_buf_init(&bytes, BLOCKS_BYTES_MAX);
     for (size_t i = 0; i < GS_COUNT(numbers); i++)
         tally_put_number(&bytes, numbers[i]);
     (void)gs_buf_put_slice(&bytes, b->rows);
+    if (len > 0) {
+        tally_put_bytes(&bytes, gs_slice_head(b->open_on, len));
+        (void)gs_buf_put(&bytes, (char[]){ (char)len, MARK }, 2);
+    }
     tally_put_bytes(out, gs_buf_slice(&bytes));
     tally_put_number(out, checksum(gs_buf_slice(&bytes)));
     gs_buf_fini(&bytes);
@@ -106,6 +128,7 @@ block_next(struct gs_slice *rest, struct block *out)
     uint64_t *const numbers[] = { &out->id.day, &out->id.invite, &out->id.node, &out->id.nonce,
                                   &out->calls };
     uint64_t sum;
+    size_t len;
 
     if (!tally_take_bytes(rest, &out->rows) || !tally_take_number(rest, &sum) ||
         sum != checksum(out->rows))
@@ -113,6 +136,14 @@ block_next(struct gs_slice *rest, struct block *out)
     for (size_t i = 0; i < GS_COUNT(numbers); i++) {
         if (!tally_take_number(&out->rows, numbers[i]))
             return false;
+    }
+    out->open_on = GS_SLICE_NONE;
+    if (out->rows.len > 2 && out->rows.ptr[out->rows.len - 1] == MARK) {
+        len = (uint8_t)out->rows.ptr[out->rows.len - 2];
+        if (len + 3 > out->rows.len)
+            return false;
+        out->rows.len -= len + 3;
+        out->open_on = gs_slice(out->rows.ptr + out->rows.len + 1, len);
     }
     return out->id.day <= DAY_MAX;
 }

@@ -1,10 +1,12 @@
-/* block.h - the totals of one node on one day, as bytes. Responses between nodes and the files in
- * state_dir/costs are both a sequence of such blocks. Pure functions.
+/* block.h - the totals of one process on one day, as bytes. Responses between nodes and the files
+ * in state_dir/costs are both a sequence of such blocks. Pure functions.
  *
- *     block:  length | day | invite | node | nonce | calls | rows | checksum
+ *     block:  length | day | invite | node | nonce | calls | rows | mark | checksum
  *     row:    caller | service | model | user | the numbers of enum total
+ *     mark:   the name of the node | its length again | 0xff        (only in an open block)
  *
- * Numbers are LEB128. Names, and the list of a row's numbers, come after their length. */
+ * Numbers are LEB128. Names, and the list of a row's numbers, come after their length. No row
+ * ends with 0xff, and version 0.4.0 skips the mark as an incomplete row. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -20,8 +22,7 @@ struct block_id {
     uint64_t day;    /* since 1970, in UTC */
     uint64_t invite; /* identifies the invite of a limited node (terms_share()); 0: a full node */
     uint64_t node;   /* a hash of the node's id */
-    /* A random number. A node that has lost its counts gets a new nonce, so that its new totals do
-     * not share an id with those that it has reported before. */
+    /* A random number. Each process takes new ones, so that no two processes add to one block. */
     uint64_t nonce;
 };
 
@@ -31,18 +32,24 @@ struct block {
      * newer. */
     uint64_t calls;
     struct gs_slice rows; /* borrowed */
+    /* A block is *open* until its day or its process has ended in good order, and this is then the
+     * name of its node. It is empty in a closed block. Borrowed. */
+    struct gs_slice open_on;
 };
 
 int block_compare_ids(const struct block_id *a, const struct block_id *b); /* by day first */
+/* For qsort(). Orders blocks by their ids, and the copies of one block with the newest first. */
+int block_compare(const void *left, const void *right);
 
 /* Makes a block from the table t. `users` is how many of the largest users keep their own rows; all
  * other users are added together. The result points into `rows`, which must be initialised. */
 struct block block_of(struct block_id id, const struct totals *t, size_t users,
                       struct gs_buf *rows);
-#define BLOCK_FOLDS 4
-/* Makes a block smaller, and keeps the sums of each caller. Step 0 joins its users. The further
+#define BLOCK_FOLDS 5
+/* Makes a block smaller, and keeps its sums. Step 0 joins its users. The further
  * steps, up to BLOCK_FOLDS - 1, also join more and more of its models and services, whose names a
- * caller can invent. The new rows replace the content of `rows`, into which b may point. */
+ * caller can invent. The last one joins the callers of a full node. The new rows replace the
+ * content of `rows`, into which b may point. */
 void block_fold(struct block *b, unsigned step, uint64_t seed, struct gs_buf *rows);
 void block_put(const struct block *b, struct gs_buf *out);
 /* These consume the beginning of *rest. False: it is empty or malformed. */

@@ -48,18 +48,6 @@ read_blocks(struct gs_slice bytes, uint64_t first_day, uint64_t last_day, struct
     }
 }
 
-static int
-compare_blocks(const void *left, const void *right)
-{
-    const struct block *a = left, *b = right;
-    int order = block_compare_ids(&a->id, &b->id);
-
-    order = order ?: (a->calls < b->calls) - (a->calls > b->calls);
-    /* Of two copies with equal calls, prefer the longer one, which still has its breakdown by
-     * user. */
-    return order ?: (a->rows.len < b->rows.len) - (a->rows.len > b->rows.len);
-}
-
 /* Sorts the blocks by id, and keeps only the newest copy of each. */
 static void
 keep_newest(struct blocks *all)
@@ -67,7 +55,7 @@ keep_newest(struct blocks *all)
     size_t kept = 0;
 
     if (all->count > 0)
-        qsort(all->items, all->count, sizeof(*all->items), compare_blocks);
+        qsort(all->items, all->count, sizeof(*all->items), block_compare);
     for (size_t i = 0; i < all->count; i++) {
         if (kept == 0 || block_compare_ids(&all->items[kept - 1].id, &all->items[i].id) != 0)
             all->items[kept++] = all->items[i];
@@ -81,14 +69,15 @@ digest_of(const struct blocks *all)
     uint64_t digest = 0;
 
     for (size_t i = 0; i < all->count; i++)
-        digest = gs_hash(&all->items[i].id, sizeof(struct block_id), digest + all->items[i].calls);
+        digest = gs_hash(&all->items[i].id, sizeof(struct block_id), digest + all->items[i].calls) +
+                 (all->items[i].open_on.len > 0);
     return digest;
 }
 
 /* ---- the limits of a day ---- */
 
 /* Makes the blocks from `first` up to `end` fit into bytes_max. It folds those that exceed their
- * even share of the room, step by step, which leaves the totals of all callers correct. If all that
+ * even share of the room, step by step, which leaves the sums correct. If all that
  * is not enough, this function marks the last blocks for removal by setting their `calls` to 0, and
  * returns false. */
 static bool
@@ -100,10 +89,11 @@ limit(const struct days *d, struct block *first, struct block *end, size_t bytes
     bool fits = true;
 
     for (const struct block *b = first; b < end; b++)
-        bytes += b->calls > 0 ? HEADER_BYTES + b->rows.len : 0;
+        bytes += b->calls > 0 ? HEADER_BYTES + b->open_on.len + b->rows.len : 0;
     for (unsigned step = 0; step < BLOCK_FOLDS; step++) {
         for (struct block *b = first; b < end && bytes > bytes_max; b++) {
-            if (b->calls == 0 || HEADER_BYTES + b->rows.len <= bytes_max / (size_t)(end - first))
+            if (b->calls == 0 ||
+                HEADER_BYTES + b->open_on.len + b->rows.len <= bytes_max / (size_t)(end - first))
                 continue;
             GS_ASSERT(bytes >= b->rows.len);
             bytes -= b->rows.len;
@@ -116,7 +106,7 @@ limit(const struct days *d, struct block *first, struct block *end, size_t bytes
     for (struct block *b = end; bytes > bytes_max; fits = false) {
         GS_ASSERT(b > first); /* `bytes` reaches 0 before the blocks run out */
         b--;
-        bytes -= b->calls > 0 ? HEADER_BYTES + b->rows.len : 0;
+        bytes -= b->calls > 0 ? HEADER_BYTES + b->open_on.len + b->rows.len : 0;
         b->calls = 0;
     }
     return fits;
@@ -281,13 +271,19 @@ is_asked(const struct days_question *q, const struct totals_row *row)
 }
 
 static void
-answer(const struct days_question *q, const struct block *b)
+answer(const struct days_question *q, const struct block *b, const struct blocks *fresh)
 {
+    size_t at = GS_VEC_LOWER_BOUND(fresh, item, block_compare_ids(&item->id, &b->id) < 0);
+    bool is_fresh = at < fresh->count && block_compare_ids(&fresh->items[at].id, &b->id) == 0;
     char text[GS_TIME_TEXT];
     struct gs_slice date = block_day_text(b->id.day, text), rest = b->rows;
     struct totals_row row;
 
-    while (b->id.day >= q->first && b->id.day <= q->last && block_next_row(&rest, &row)) {
+    if (b->id.day < q->first || b->id.day > q->last)
+        return;
+    if (q->gaps && b->open_on.len > 0 && !is_fresh)
+        totals_add(q->gaps, &(struct totals_row){ { [BY_CALLER] = b->open_on, [BY_DATE] = date } });
+    while (block_next_row(&rest, &row)) {
         if (!is_asked(q, &row))
             continue;
         row.names[BY_DATE] = q->by_month ? gs_slice_head(date, strlen("2026-01")) : date;
@@ -310,7 +306,8 @@ is_in_question(const struct days_update *u, uint64_t day)
 /* Merges one day, writes its file if that has changed, and adds it to the results of the questions.
  * `all` has the day's new blocks, and the stored ones are added to it. */
 static void
-update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *all)
+update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *all,
+           const struct blocks *fresh)
 {
     bool has_news = all->count > 0, is_readable, may_write;
     struct gs_arena arena;
@@ -327,7 +324,7 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
         write_day(d, day, all, &u->error);
     for (size_t i = 0; i < all->count; i++) {
         for (size_t k = 0; k < u->question_count; k++)
-            answer(&u->questions[k], &all->items[i]);
+            answer(&u->questions[k], &all->items[i], fresh);
     }
     gs_buf_fini(&bytes);
     gs_arena_fini(&arena);
@@ -352,7 +349,7 @@ days_update(struct days *d, struct days_update *u)
         for (all.count = 0; at < fresh.count && fresh.items[at].id.day == day; at++)
             *GS_VEC_PUSH(&all) = fresh.items[at];
         if ((all.count > 0 || is_in_question(u, day)) && !is_too_old(d, day))
-            update_day(d, u, day, &all);
+            update_day(d, u, day, &all, &fresh);
     }
     u->has_days = d->stored.count > 0;
     gs_free(fresh.items);

@@ -21,6 +21,9 @@ struct days_question {
      * given without its namespace. */
     struct gs_slice only[BY_DATE];
     struct totals *result; /* gets the rows */
+    /* If this is not NULL, it gets a row for each open block that is stored, but is not among the
+     * new ones in days_update.blocks. BY_CALLER has the name of the node, and BY_DATE the day. */
+    struct totals *gaps;
 };
 
 struct days_update {
@@ -43,8 +46,8 @@ struct days_update {
 void days_update(struct days *d, struct days_update *u);
 
 /* Writes the number of each stored day and its *digest*, both in LEB128. The digest is a hash of
- * the id and the number of calls of each block that is stored for that day. So two nodes have the
- * same digest if they have stored the same totals. */
+ * the id, the number of calls and the mark of each block that is stored for that day. So two nodes
+ * have the same digest if they have stored the same totals. */
 void days_put_digests(struct days *d, struct gs_buf *out);
 /* `digests` is the output of days_put_digests() on another node. Writes the number of each day in
  * it for which this node has a different digest, or none. Days that are too old to be kept are left

@@ -5,18 +5,20 @@
 #include <gossamer/base/version.h>
 #include <gossamer/base/work.h>
 
+#include "mesh/budgets/budgets.h"
 #include "mesh/cost/days.h"
+#include "mesh/cost/recent.h"
 #include "mesh/node/feature.h"
 
 #define LEDGER_OWN_PATH "/api/v1/cost-totals"
 #define LEDGER_DAYS_PATH "/api/v1/cost-days"
 
-struct own_day { /* what this node has counted on one day */
+struct own_day { /* what one process of this node has counted on one day */
     struct block_id id;
     struct totals all, unsaved;
-    /* The monotonic time at which another node first fetched these totals since their last change,
-     * or 0 if none has. */
-    uint64_t served_ms;
+    bool is_closed;
+    bool is_saved,
+        is_reported; /* it has not changed since it went to the history, or to `recent` */
 };
 
 struct ledger {
@@ -24,20 +26,35 @@ struct ledger {
     uint64_t seed;
     /* This node's totals for each recent day, in the order in which the days were added. */
     GS_VEC(struct own_day) own;
+    struct block_id current;  /* the open block of this process; its nonce is 0 if there is none */
+    struct mesh_clock *clock; /* that of the budgets */
+    struct gs_wake *first_call;
+    struct recent recent;
+    struct keepers keepers;
+    /* Monotonic times: until when a first call may wait for the clock, and when `own` is due to be
+     * reported again. */
+    uint64_t clock_until_ms, report_ms;
+    bool has_kept,
+        has_unwritten;     /* blocks of other nodes have arrived: ever, and since the last job */
+    bool has_failed;       /* the last job could not write the blocks of `recent` */
+    uint64_t refused;      /* blocks that were malformed, or did not fit into `recent` */
     uint64_t collected_ms; /* when ledger_collect() last ran, since 1970 */
     struct gs_timer timer;
-    /* `ticks` counts the runs of the timer. Once an hour, a node fetches the cost totals of the
+    /* `ticks` counts the runs of the timer. Once an hour, a node compares its days with a few
      * other nodes, which is called a round. `hour` is the hour in which the last round began, by a
      * clock that is shifted by offset_ms. The offset differs between nodes, so that they begin
      * their rounds at different times. */
     uint64_t ticks, hour, offset_ms;
-    struct days *days;     /* only jobs may use this */
-    struct gs_list jobs;   /* a queue, of which only the first job is running */
-    struct gs_list asking; /* jobs that wait for other nodes */
+    struct days *days;      /* only jobs may use this */
+    struct gs_list jobs;    /* a queue, of which only the first job is running */
+    struct gs_list asking;  /* jobs that wait for other nodes */
+    struct gs_list waiting; /* questions that wait for the round, until `patience` fires */
+    struct gs_timer patience;
     bool is_stopped, is_in_round, has_days;
-    /* Once an hour, this node compares its stored cost totals with those of one other node, the
-     * partner. `differing` has the numbers of the days whose totals differ, and that we have yet to
-     * fetch from the partner. */
+    bool is_for_past; /* the round leaves out today, whose files always differ under traffic */
+    /* A round compares the stored days with each of the `partners` in turn. `differing` has the
+     * numbers of the days that we have yet to fetch from the current one. */
+    GS_VEC(struct gs_id) partners;
     struct gs_id partner;
     struct gs_buf differing;
     /* The results of the last days_update(), which `gossamer check` reports. */
@@ -50,10 +67,12 @@ struct ledger_job { /* all work on the disk is such a job */
     struct gs_work work;
     struct gs_list link;
     struct ledger *ledger;
-    /* Runs on a thread of the pool. Of the ledger, it may use only ledger->days. */
+    /* Runs on a thread of the pool. Of the ledger, it may use only ledger->days. Both run and done
+     * may be NULL. */
     void (*run)(struct ledger_job *j);
     void (*done)(struct ledger_job *j); /* called after run(); then the job is freed */
     struct gs_buf in, out;
+    struct gs_buf unwritten; /* blocks from ledger.recent, which are stored before run() */
     /* The request to other nodes whose responses are in `in`, or NULL if no node was asked. */
     struct survey *survey;
     struct days_update update;
@@ -61,6 +80,8 @@ struct ledger_job { /* all work on the disk is such a job */
      * query of the API request in `admin`, if there is one. */
     struct days_question questions[2];
     struct totals results[2];
+    struct totals gaps; /* of questions[1] */
+    bool is_early;      /* the question did not wait for the end of the round */
     struct admin_call *admin;
 };
 
@@ -73,12 +94,15 @@ void ledger_start_rounds(void *self);
 void ledger_save(void *self, bool is_whole, struct gs_buf *out);
 void ledger_load(void *self, struct gs_slice bytes, bool is_saved);
 void ledger_stop(void *self);
+bool ledger_on_event(void *self, const struct gossip_event *e);
+void ledger_hand_over(void *self);
+uint64_t ledger_on_drained(void *self);
 void ledger_free(void *self);
 
-void ledger_collect(struct ledger *l); /* adds the workers' latest counts to l->own */
-/* Appends this node's own cost totals to `out`, as one encoded block for each day, for another node
- * that has asked. It includes today, and the earlier days that other nodes may not have fetched
- * yet. */
+uint64_t ledger_today(const struct node *n); /* since 1970, by the clock of the budgets */
+void ledger_collect(struct ledger *l);       /* adds the workers' latest counts to l->own */
+/* Appends this node's blocks of today and yesterday to `out`, for a question. It leaves out the
+ * open blocks of processes that have crashed, which is how the node that asks detects a gap. */
 void ledger_serve_own(struct ledger *l, struct gs_buf *out);
 
 struct ledger_job *ledger_job_new(struct ledger *l, void (*run)(struct ledger_job *j),
@@ -87,5 +111,7 @@ void ledger_job_start(struct ledger_job *j);
 /* Fills j->in with this node's newest cost totals. If asks_others is set, it also fetches those of
  * all other nodes. Then it starts the job, whose run() must call ledger_job_update(). */
 void ledger_job_refresh(struct ledger_job *j, bool asks_others);
+/* Like ledger_job_refresh() with asks_others, but first fetches what the keepers have stored. */
+void ledger_job_ask_all(struct ledger_job *j);
 /* Merges the cost totals in j->in into the stored days, and answers j->questions. */
 void ledger_job_update(struct ledger_job *j);

@@ -230,7 +230,7 @@ node_proxy_free(struct node_proxy *p)
 }
 
 struct totals
-node_take_spent(struct node *n)
+node_take_spent(struct node *n, struct gs_wake *next)
 {
-    return proxy_take_spent(n->proxy);
+    return proxy_take_spent(n->proxy, next);
 }

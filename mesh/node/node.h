@@ -149,7 +149,7 @@ void node_give_up(struct node *n, const char *why);
 void node_on_feature_ready(struct node *n);
 /* Takes the totals of the calls to models since the last call, with proxy_take_spent(). The node
  * must have a proxy. */
-struct totals node_take_spent(struct node *n);
+struct totals node_take_spent(struct node *n, struct gs_wake *next);
 
 /* ---- records.c ---- */
 

@@ -104,7 +104,8 @@ struct proxy {
     struct mcp_names *_Atomic mcp_names;
     struct relayed relayed;
     pthread_mutex_t spent_lock;
-    struct totals spent; /* what was spent on models since the last proxy_take_spent() */
+    struct totals spent;        /* what was spent on models since the last proxy_take_spent() */
+    struct gs_wake *spent_wake; /* see proxy_take_spent() */
     /* The pairs of endpoint and model that reject a request in which the node asks for token usage
      * (agents/models/prompt.c). Each item packs the upper half of the pair's hash, and the second
      * at which the item expires. */

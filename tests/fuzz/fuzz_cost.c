@@ -2,7 +2,7 @@
  * that table reads back with the same sums. */
 #include <gossamer/base/check.h>
 
-#include "mesh/cost/block.h"
+#include "mesh/cost/recent.h"
 #include "tests/fuzz/fuzz.h"
 
 static void
@@ -12,6 +12,26 @@ add_up(struct gs_slice rows, uint64_t sums[static TOTALS])
 
     while (block_next_row(&rows, &row))
         totals_add_numbers(sums, row.n);
+}
+
+/* Gives the bytes a valid checksum, so that the decoder reaches the mark of an open block. */
+static void
+check_marked(struct gs_slice rows)
+{
+    struct gs_buf bytes = { .max = BLOCKS_BYTES_MAX };
+    struct recent r = { .last = 0 };
+    struct gs_slice rest;
+    struct block b;
+
+    block_put(&(struct block){ .rows = rows }, &bytes);
+    rest = gs_buf_slice(&bytes);
+    if (block_next(&rest, &b) && recent_put(&r, &b)) {
+        GS_ASSERT(b.rows.len + b.open_on.len <= rows.len);
+        GS_ASSERT(recent_put(&r, &b) && r.last == 1);
+        GS_ASSERT(!recent_write(&r, &(uint64_t){ 0 }, SIZE_MAX, &bytes));
+    }
+    recent_fini(&r);
+    gs_buf_fini(&bytes);
 }
 
 int
@@ -26,6 +46,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (block_next(&rest, &again))
         b = again;
     GS_ASSERT(!block_read_days(gs_slice(data, size), &first, &last) || last - first < 31);
+    check_marked(gs_slice(data, size));
     totals_init(&t, 64, 1);
     gs_buf_init(&rows, BLOCKS_BYTES_MAX);
     gs_buf_init(&bytes, BLOCKS_BYTES_MAX);

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "mesh/cost/days.h"
+#include "mesh/cost/recent.h"
 
 #define TODAY 20000 /* 2024-10-04 */
 #define TODAY_FILE "/costs/2024-10-04"
@@ -116,17 +117,17 @@ a_full_day_loses_users_before_calls(void **state)
     struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
 
     (void)state;
-    for (uint64_t node = 0; node < 200; node++)
+    for (uint64_t node = 0; node < 600; node++)
         put_node((struct block_id){ TODAY, 0, node }, BY_USER, 100, &blocks);
-    assert_int_equal(calls_after(&blocks, "a/full", 0), 20000);
+    assert_int_equal(calls_after(&blocks, "a/full", 0), 60000);
     assert_string_equal(result.rows.items[0]->names[BY_USER].ptr, TOTALS_OTHERS);
     for (uint64_t node = 0; node < 200; node++)
         put_node((struct block_id){ TODAY, 1 + node % 8, node }, BY_MODEL, 100, &blocks);
     assert_int_equal(calls_after(&blocks, "limited", 0), 20000);
-    for (uint64_t node = 0; node < 200; node++) /* callers are never joined */
+    for (uint64_t node = 0; node < 200; node++) /* their callers are never joined */
         put_node((struct block_id){ TODAY, 9 + node % 8, node }, BY_CALLER, 100, &blocks);
-    assert_in_range(calls_after(&blocks, "", TODAY), 45000, 47000);
-    assert_int_equal(calls_after(&blocks, "full", 0), 20000);
+    assert_in_range(calls_after(&blocks, "", TODAY), 85000, 87000);
+    assert_int_equal(calls_after(&blocks, "full", 0), 60000);
 }
 
 static void
@@ -136,9 +137,9 @@ invented_models_erase_no_money(void **state)
 
     (void)state;
     put_node((struct block_id){ TODAY, 0, 1 }, BY_USER, 5, &blocks);
-    for (uint64_t node = 2; node < 4; node++)
+    for (uint64_t node = 2; node < 8; node++)
         put_node((struct block_id){ TODAY, 0, node }, BY_MODEL, 8000, &blocks);
-    assert_int_equal(calls_after(&blocks, "full", 0), 16005);
+    assert_int_equal(calls_after(&blocks, "full", 0), 48005);
     assert_int_equal(result.rows.count, 1 + 5); /* the small block still has its users */
 }
 
@@ -178,10 +179,90 @@ a_damaged_day_is_fetched_again(void **state)
     gs_buf_fini(&differing);
 }
 
+static void
+a_full_node_is_never_dropped(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+
+    (void)state;
+    for (uint64_t node = 0; node < 50; node++)
+        put_node((struct block_id){ TODAY, 0, node }, BY_CALLER, 1000, &blocks);
+    assert_int_equal(calls_after(&blocks, "", 0), 50000);
+}
+
+static void
+only_a_newer_copy_is_taken(void **state)
+{
+    static const struct {
+        uint64_t calls;
+        const char *open_on;
+        bool is_newer;
+    } rows[] = {
+        { 2, "n1", true }, { 2, "n1", false }, { 1, "", false },
+        { 3, "n1", true }, { 3, "", true },    { 3, "n1", false },
+    };
+    struct recent r = { .last = 0 };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct block b = {
+            { TODAY, 0, 1 }, rows[i].calls, GS_SLICE(""), gs_slice_str(rows[i].open_on)
+        };
+        struct gs_buf out = { .max = 4096 };
+        struct gs_slice rest;
+
+        assert_true(recent_put(&r, &b));
+        recent_save(&r, false, &out);
+        rest = gs_buf_slice(&out);
+        assert_int_equal(block_next(&rest, &b), rows[i].is_newer);
+        assert_true(gs_slice_eq(b.open_on, gs_slice_str(rows[i].open_on)));
+        gs_buf_fini(&out);
+    }
+    assert_int_equal(r.last, 2); /* only the first and the closed copy go to other keepers */
+    recent_fini(&r);
+}
+
+/* Returns how many new blocks of the invite have found room. */
+static size_t
+flood(struct recent *r, uint64_t invite)
+{
+    static const char rows[COST_BLOCK_BYTES - COST_BLOCK_EXTRA_BYTES];
+    size_t count = 0;
+
+    while (recent_put(r, &(struct block){ { TODAY, invite, r->last }, 1, { rows, sizeof(rows) } }))
+        count++;
+    return count;
+}
+
+static void
+an_invite_leaves_room_in_memory(void **state)
+{
+    const size_t limited = COST_RECENT_LIMITED_BYTES / COST_BLOCK_BYTES,
+                 full = COST_RECENT_FULL_BYTES / COST_BLOCK_BYTES;
+    struct recent r = { .last = 0 };
+
+    (void)state;
+    for (int pass = 0; pass < 3; pass++) {
+        assert_int_equal(flood(&r, 1), limited / 2);
+        assert_int_equal(flood(&r, 3), limited / 4);
+        assert_int_equal(flood(&r, 0), full);
+        recent_save(&r, false, &(struct gs_buf){ .max = 0 });
+        recent_drop(&r, TODAY);
+    }
+    assert_int_equal(r.blocks.count, limited + full);
+    assert_true(recent_put(&r, &(struct block){ { TODAY, 5 }, 1 })); /* it is not written */
+    recent_drop(&r, TODAY + 1);
+    assert_int_equal(r.blocks.count, 1);
+    recent_fini(&r);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_a_newer_copy_is_taken),
+        cmocka_unit_test(an_invite_leaves_room_in_memory),
+        cmocka_unit_test_setup_teardown(a_full_node_is_never_dropped, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_node_keeps_its_largest_users, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_full_day_loses_users_before_calls, set_up, tear_down),
         cmocka_unit_test_setup_teardown(invented_models_erase_no_money, set_up, tear_down),

@@ -62,10 +62,20 @@
 #define COST_ROWS_MAX 8192
 #define COST_RESULT_ROWS_MAX 32768 /* Like COST_ROWS_MAX, for the result of one query. */
 /* Bytes that the stored totals of one day may take, for all full nodes (grant.h) together. */
-#define COST_FULL_BYTES (1024 * 1024)
+#define COST_FULL_BYTES (3 * 1024 * 1024)
 #define COST_LIMITED_BYTES (512 * 1024) /* Like COST_FULL_BYTES, for all limited nodes together. */
 /* The part of COST_LIMITED_BYTES that the nodes that joined with one invite may use. */
 #define COST_INVITE_BYTES (128 * 1024)
+/* Bytes of the rows of a block, which has the totals of one process on one day. A node joins rows
+ * until they fit, so that the block fits into a report to a keeper. */
+#define COST_BLOCK_BYTES (64 * 1024)
+/* Bytes of recent blocks that a keeper holds in memory, from full nodes. As much
+ * again may wait to be written. */
+#define COST_RECENT_FULL_BYTES (16u << 20)
+#define COST_RECENT_LIMITED_BYTES (4u << 20) /* The same for limited nodes. */
+/* What a block counts beyond its rows, there and in a report. So tiny blocks cannot be numerous. */
+#define COST_BLOCK_EXTRA_BYTES 2048
+#define COST_GAPS_MAX 256 /* lines in which `cost` names a node whose last calls may be missing */
 /* Token buckets of rate limits per node, of 24 bytes each. Limits per header value have a second
  * table of the same size. */
 #define RATE_BUCKETS 65536

@@ -148,6 +148,9 @@ add_to_totals(struct exchange *x, const struct model_use *u, const struct price 
 
     (void)pthread_mutex_lock(&proxy->spent_lock);
     totals_add(&proxy->spent, &row);
+    if (proxy->spent_wake)
+        gs_wake_send(proxy->spent_wake);
+    proxy->spent_wake = NULL;
     (void)pthread_mutex_unlock(&proxy->spent_lock);
 }
 

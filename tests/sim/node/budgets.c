@@ -418,8 +418,8 @@ call_everywhere(struct mesh *m)
     run_for(m, 12 * SECOND); /* until the node has added it to this day */
 }
 
-/* A node that is replaced loses its disk, and the call of its last hour. Nobody asks in between,
- * because a question would fetch that call. */
+/* A node that is replaced loses its disk. Nobody asks in between, because a question would fetch
+ * its calls. */
 static void
 totals_outlive_nodes(struct mesh *m)
 {
@@ -432,7 +432,7 @@ totals_outlive_nodes(struct mesh *m)
 
         skip_hours(m, replaces ? 23 : 24);
         call_everywhere(m);
-        kept += is_kept * (replaces ? 2 * m->node_count - 1 : m->node_count);
+        kept += is_kept * (replaces ? 2 * m->node_count : m->node_count);
         if (!replaces)
             continue;
         skip_hours(m, 1);
@@ -443,7 +443,7 @@ totals_outlive_nodes(struct mesh *m)
     }
     expect(m, world.refused == 0);
     for (uint32_t i = 0; i < m->node_count; i++) {
-        if (spent(m, i, "") - kept > m->node_count) /* an hour may also begin by itself */
+        if (spent(m, i, "") != kept)
             mesh_fail(m, PATH_EXPECTED, "node %u has %llu calls instead of %llu", i,
                       (unsigned long long)spent(m, i, ""), (unsigned long long)kept);
     }
