@@ -33,7 +33,8 @@ ENDPOINTS_INSTANCES, INSTANCE_ADDRESS, INSTANCE_SLOTS = 2, 1, 8
 ALLOWED = ("digest", "usage", "usage?budget=1&reset=1", "ports?node={id}", "issuer-keys?source=1",
            "confirm?wait=0&owner={id}&list={versions}")
 FORBIDDEN = ("requests", "open-requests", "slowest", "journal", "traffic/stat", "decisions", "tapped?id=1", "failed-checks", "members",
-             "load", "own-load", "rollout-counts", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why")
+             "load", "own-load", "rollout-counts", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why",
+             "user-sums", "cost-totals", "cost-days")
 
 REQUEST = {"time": "2099-01-01T00:00:00.000Z", "at": "n1", "direction": "outbound", "id": "#", "caller": "node/n1",
            "method": "GET", "host": MARK, "path": "/#", "status": 503, "flag": "UF", "why": f"{MARK} #", "attempts": 1,
@@ -266,6 +267,29 @@ async def forbidden_routes(a, node):
         if status == "200":
             fault("invite", f"{node.name} has responded to a forbidden question", route)
     return any(found)
+
+
+@kind("node", "questions")
+async def false_reports(a, node):
+    """It reports users and cost as to a keeper. The bodies have false shares or random bytes, are too large, or never end."""
+    def share():
+        key = a.rng.randbytes(8) + int(time.time() // 3600).to_bytes(4, "big") + b"\0\1" + f"{a.pick(SERVICE, '', 'a/b')}={MARK}".encode()
+        return len(key).to_bytes(2, "big") + key + a.pick(bytes(8), a.rng.randbytes(8)) + (2**46 - 1).to_bytes(6, "big") + bytes(24)
+
+    async def report(session):
+        stream = session.open()
+        stream.send_head({":method": "POST", ":authority": "0.0.0.0", ":path": f"/api/v1/{a.pick('user', 'cost')}-report"})
+        body = a.pick(b"", bytes(8) + share() * a.pick(1, 1500, 3000), a.rng.randbytes(a.pick(5, 5000)))
+        with contextlib.suppress(*ENDED):
+            await stream.send(a.pick(*a.members, a.first, a.first).id + a.rng.randbytes(16) + body)
+            if a.rng.random() < 0.1:
+                return stream.reset()
+            if a.rng.random() < 0.9:
+                await stream.finish()
+            return (await stream.head())[":status"]
+
+    async with a.sessions(node, [a.tls] * 2) as sessions:
+        return "200" in await asyncio.gather(*(report(s) for s in sessions for _ in range(20)))
 
 
 @kind("node", "questions")

@@ -369,16 +369,19 @@ peer_routes(struct mesh *m)
 
     for (size_t i = 0; i < 2 * GS_COUNT(routes); i++) {
         const char *path = routes[i / 2].path, *access = routes[i / 2].access;
-        bool is_open = role == FULL
-                           ? !strcmp(access, "FULL") || !strcmp(access, "PEER")
-                           : strlen(path) > strlen("/api/v1/") &&
-                                 is_among(path, " confirm ports digest usage issuer-keys ");
+        bool is_open = role == FULL ? !strcmp(access, "FULL") || !strcmp(access, "PEER")
+                                    : strlen(path) > strlen("/api/v1/") &&
+                                          is_among(path, " confirm ports digest usage issuer-keys "
+                                                         "user-report cost-report ");
+        bool is_post = strcmp(routes[i / 2].method, "POST") == 0;
+        struct gs_id id = process_id(at(m, 2)); /* a report begins with it */
         unsigned status;
 
-        if (strcmp(routes[i / 2].method, "GET") != 0)
+        if (!is_post && strcmp(routes[i / 2].method, "GET") != 0)
             continue;
-        status = process_ask(at(m, 2), at(m, i % 2),
-                             TEXT("%s%s", path, path[strlen(path) - 1] == '/' ? "x" : ""), NULL);
+        status = process_post(at(m, 2), at(m, i % 2),
+                              TEXT("%s%s", path, path[strlen(path) - 1] == '/' ? "x" : ""),
+                              gs_slice(&id, is_post ? sizeof(id) : 0), NULL);
         if (status == 0 || (status != 403) != is_open)
             mesh_fail(m, PATH_EXPECTED, "%s has status %u", path, status);
     }

@@ -522,8 +522,15 @@ on_response(struct peer_query *q)
 unsigned
 process_ask(struct process *p, const struct process *to, const char *path, struct gs_buf *body)
 {
+    return process_post(p, to, path, GS_SLICE_NONE, body);
+}
+
+unsigned
+process_post(struct process *p, const struct process *to, const char *path, struct gs_slice post,
+             struct gs_buf *body)
+{
     const struct node *n = &to->running->node;
-    struct peer_query q = { on_response };
+    struct peer_query q = { on_response, .post = post };
 
     loop_touch(p->loop);
     peer_query_ask(p->running->node.peers.calls, &q, &n->id, &n->config->proxy.inbound,

@@ -48,7 +48,10 @@ uint32_t process_false_responses(const struct process *p);
 /* Sends a GET to a peer route, and runs time. Returns the status. body: may be NULL. */
 unsigned process_ask(struct process *p, const struct process *to, const char *path,
                      struct gs_buf *body);
-/* The same for `count` requests at the same time. Returns how many got status 200. */
+/* The same with a POST, unless `post` is empty. */
+unsigned process_post(struct process *p, const struct process *to, const char *path,
+                      struct gs_slice post, struct gs_buf *body);
+/* Sends `count` GETs at the same time. Returns how many got status 200. */
 uint32_t process_ask_at_once(struct process *p, const struct process *to, const char *path,
                              uint32_t count);
 extern uint64_t

@@ -121,4 +121,5 @@ static const struct scenario_of_path scenarios[] = {
       .setup = { WHOLE, .nodes = 3, .instances = 3, .identity = "mode: off" } },
     { NULL },
 };
-const struct scenario_of_path *const long_scenarios[] = { scenarios, long_budget_scenarios, NULL };
+const struct scenario_of_path *const long_scenarios[] = { scenarios, long_budget_scenarios,
+                                                          long_keeper_scenarios, NULL };

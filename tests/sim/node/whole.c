@@ -384,6 +384,20 @@ whole_leave(struct node *n)
     operator_post(a, n, "/api/v1/leave", "");
 }
 
+static void
+on_replaced(void *node)
+{
+    disk_lose(((struct node *)node)->machine);
+    on_restart(node);
+}
+
+void
+whole_replace(struct node *n)
+{
+    whole_leave(n);
+    process_on_end(n->process, on_replaced, n);
+}
+
 void
 whole_signal(struct node *n, int signum)
 {

@@ -1,0 +1,488 @@
+/* keepers.c - money and the usage of users outlive the machines that have counted them. The
+ * provider's bill is the truth: no node ever shows more, and after orderly changes all show exactly
+ * that. Each call has 1,000 tokens. Ids are random, so the scenarios find nodes by their rank. */
+#include <gossamer/model.h>
+#include <gossamer/spending.h>
+#include <gossamer/limits/requests.h>
+#include <gossamer/limits/spending.h>
+
+#include "mesh/cost/block.h"
+#include "tests/sim/node/limited.h"
+#include "tests/sim/node/spenders.h"
+#include "tests/sim/node/wiretap.h"
+
+#define EACH_USER(tokens) BUDGET("tokens: " #tokens ", reset: monthly, per: { baggage: user.id }")
+#define HISTORY "/var/lib/gossamer/history/log"
+#define GAP "has sent no final report for 2024-11-19"
+
+/* The running node with this many lower ids. Ranks 0 to 2 are the keepers. */
+static uint32_t
+ranked(const struct mesh *m, uint32_t rank)
+{
+    for (uint32_t i = 0;; i++) {
+        uint32_t lower = 0;
+
+        GS_ASSERT(i < m->node_count);
+        for (uint32_t k = 0; m->nodes[i].process && k < m->node_count; k++)
+            lower += m->nodes[k].process &&
+                     memcmp(&keys_of(m, k)->self->id, &keys_of(m, i)->self->id, GS_ID_BYTES) < 0;
+        if (m->nodes[i].process && lower == rank)
+            return i;
+    }
+}
+
+static void
+begin_with(struct mesh *m, const char *budget)
+{
+    begin(m, PROVIDER, budget);
+    world.user = 1;
+}
+
+static uint64_t
+used_on(struct mesh *m, uint32_t node, uint32_t user)
+{
+    char path[64];
+    const char *at;
+
+    (void)snprintf(path, sizeof(path), "/api/v1/limits?value=u%u", user);
+    at = strstr(operator_get(&m->nodes[node], path), "\"value\":\"u");
+    return at ? strtoull(strstr(at, "\"used\":") + strlen("\"used\":"), NULL, 10) : 0;
+}
+
+/* The nodes with high ids are asked first, because a question repairs what a keeper lacks. */
+static void
+expect_the_bill(struct mesh *m)
+{
+    for (uint32_t rank = m->node_count - !m->nodes[0].process; rank-- > 0;) {
+        uint32_t i = ranked(m, rank);
+        unsigned long long used = used_on(m, i, 1), calls = spent(m, i, "");
+
+        if (used != world.used_by[1] || calls != world.used / 1000 ||
+            !strstr(operator_response(), "\"missing\":[]"))
+            mesh_fail(m, PATH_EXPECTED,
+                      "node %u has %llu tokens and %llu calls, but the bill is %u: %s", i, used,
+                      calls, world.used_by[1], strstr(operator_response(), "\"missing"));
+    }
+}
+
+static void
+call_on_all(struct mesh *m)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        if (m->nodes[i].process)
+            start_call(&m->nodes[i], 990, 100, 10, false);
+    }
+    run_for(m, 2 * SECOND);
+}
+
+/* The call is still in flight when the node begins to stop, so no earlier report has it. */
+static void
+replace_during_a_call(struct mesh *m, uint32_t node)
+{
+    start_call(&m->nodes[node], 900, 100, 100, false);
+    run_for(m, 100 * MS);
+    whole_replace(&m->nodes[node]);
+}
+
+static void
+all_machines_are_replaced(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    call_on_all(m);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        replace_during_a_call(m, i);
+        run_for(m, 8 * SECOND);
+    }
+    converge_within(m, 30 * SECOND);
+    expect(m, world.admitted == 2 * m->node_count);
+    expect_the_bill(m);
+    end(m);
+}
+
+/* Only the keepers have the calls of the first node. They then stop together with two others. */
+static void
+most_machines_stop_at_once(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    m->setup.join =
+        "10.0.0.1\n  - 10.0.0.2\n  - 10.0.0.3\n  - 10.0.0.4\n  - 10.0.0.5\n  - 10.0.0.6";
+    replace_during_a_call(m, ranked(m, 5));
+    run_for(m, 8 * SECOND);
+    for (uint32_t rank = 0; rank < 5; rank++)
+        replace_during_a_call(m, ranked(m, rank));
+    run_for(m, 25 * SECOND);
+    expect(m, world.admitted == 6);
+    expect_the_bill(m);
+    end(m);
+}
+
+static void
+all_machines_restart(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    call_on_all(m);
+    run_for(m, gs_rng_below(&m->rng, 10) * SECOND);
+    replace_during_a_call(m, ranked(m, 4));
+    run_for(m, 6 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        if (m->setup.seed % 2)
+            whole_restart(&m->nodes[i]);
+        else
+            (void)whole_take_over(&m->nodes[i]);
+    }
+    run_for(m, 15 * SECOND);
+    expect_the_bill(m);
+    end(m);
+}
+
+static void
+a_restored_disk_hides_no_calls(struct mesh *m)
+{
+    struct gs_buf backup = { .max = 1u << 24 };
+    uint32_t i;
+
+    begin_with(m, EACH_USER(100000));
+    i = ranked(m, m->setup.seed % m->node_count);
+    expect(m, is_admitted(m, i));
+    run_for(m, 11 * SECOND);
+    (void)gs_buf_put_slice(&backup, disk_get(m->nodes[i].machine, HISTORY));
+    expect(m, backup.len > 0 && is_admitted(m, i) && is_admitted(m, i));
+    restart(m, i);
+    node_kill(&m->nodes[i]);
+    disk_put(m->nodes[i].machine, HISTORY, gs_buf_slice(&backup));
+    gs_buf_fini(&backup);
+    node_start(&m->nodes[i]);
+    converge_within(m, 30 * SECOND);
+    expect(m, is_admitted(m, i));
+    expect_the_bill(m);
+    end(m);
+}
+
+/* No budget applies, so the cost alone must make the node compare its clock. */
+static void
+a_wrong_clock_books_today(struct mesh *m)
+{
+    begin_with(m, BUDGET("tokens: 1, reset: daily, caller: nobody"));
+    m->nodes[1].machine->clock_ns = (m->setup.seed % 2 ? 40 : -40) * DAY;
+    if (m->setup.seed % 4 < 2)
+        restart(m, 1);
+    run_for(m, 5 * SECOND);
+    call_on_all(m);
+    run_for(m, 12 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        expect(m, strstr(operator_get(&m->nodes[i], "/api/v1/cost?by=day"),
+                         "\"2024-11-19\",\"calls\":5,"));
+    end(m);
+}
+
+static void
+a_crash_names_a_gap(struct mesh *m)
+{
+    char gap[128];
+    uint32_t i;
+
+    begin_with(m, EACH_USER(100000));
+    i = ranked(m, m->setup.seed % m->node_count);
+    (void)snprintf(gap, sizeof(gap), "\"missing\":[{\"node\":\"n%u\",\"why\":\"" GAP, i);
+    expect(m, is_admitted(m, i) && is_admitted(m, i));
+    node_kill(&m->nodes[i]);
+    if (m->setup.seed % 2)
+        disk_lose(m->nodes[i].machine);
+    node_start(&m->nodes[i]);
+    run_for(m, 30 * SECOND);
+    expect(m, is_admitted(m, i));
+    for (uint32_t k = 0; k < m->node_count; k++) {
+        expect(m, used_on(m, k, 1) == 3000);
+        expect(m, spent(m, k, "") - 2 <= 1 && strstr(operator_response(), gap));
+    }
+    expect(m, spent(m, 0, "until=2024-11-18") == 0 && !strstr(operator_response(), GAP));
+    end(m);
+}
+
+static void
+a_day_that_has_ended_is_no_gap(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    call_on_all(m);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        m->nodes[i].machine->clock_ns = DAY;
+    run_for(m, 35 * SECOND);
+    node_kill(&m->nodes[4]);
+    disk_lose(m->nodes[4].machine);
+    node_start(&m->nodes[4]);
+    run_for(m, 30 * SECOND);
+    expect_the_bill(m);
+    end(m);
+}
+
+static void
+a_take_over_counts_once(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    call_on_all(m);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        start_call(&m->nodes[i], 400, 100, 600, false); /* it ends in the old process */
+        run_for(m, SECOND);
+        (void)whole_take_over(&m->nodes[i]);
+    }
+    run_for(m, 2 * SECOND);
+    call_on_all(m);
+    expect(m, spent(m, 0, "") == 2 * m->node_count && !strstr(operator_response(), GAP));
+    run_for(m, 35 * SECOND);
+    replace_during_a_call(m, ranked(m, 4));
+    run_for(m, 10 * SECOND);
+    expect_the_bill(m);
+    end(m);
+}
+
+/* Cuts the two nodes with the highest ids off from the three keepers, or connects all again. */
+static void
+set_cut(struct mesh *m, bool is_cut)
+{
+    for (uint32_t i = 0; i < 5; i++) {
+        for (uint32_t k = 0; k < 5; k++)
+            machines_cut(m->nodes[ranked(m, i)].machine, m->nodes[ranked(m, k)].machine,
+                         is_cut && (i < 3) != (k < 3));
+    }
+}
+
+static void
+a_partition_adds_up(struct mesh *m)
+{
+    uint32_t last;
+
+    begin_with(m, EACH_USER(12000));
+    node_kill(&m->nodes[0]); /* its machine has the provider, which both sides must reach */
+    run_for(m, 20 * SECOND);
+    last = ranked(m, 4);
+    call_on_all(m);
+    set_cut(m, true);
+    call_on_all(m);
+    expect(m, world.admitted == 10); /* no request waits for a keeper */
+    run_for(m, 40 * SECOND);
+    replace_during_a_call(m, last);
+    run_for(m, 10 * SECOND);
+    set_cut(m, false);
+    converge_within(m, 90 * SECOND);
+    run_for(m, 25 * SECOND);
+    expect_the_bill(m);
+    expect(m, is_admitted(m, last) && !is_admitted(m, last));
+    end(m);
+}
+
+/* The long scenario has so many users that neither a report nor a response holds them all. */
+static void
+finished_users_are_refused_everywhere(struct mesh *m)
+{
+    const uint32_t users = m->node_count > 5 ? 10000 : 300;
+    uint32_t last;
+
+    begin_with(m, EACH_USER(1000));
+    last = ranked(m, m->node_count - 1);
+    for (uint32_t pass = 0; pass < 2; pass++) {
+        for (world.user = 1; world.user <= users; world.user++) {
+            start_call(&m->nodes[(world.user + pass) % m->node_count], 990, 100, 10, false);
+            run_for(m, 5 * MS);
+        }
+        run_for(m, 2 * SECOND);
+        whole_replace(&m->nodes[pass == 0 ? last : ranked(m, 0)]);
+        run_for(m, 15 * SECOND);
+    }
+    expect(m, world.admitted == users && world.refused == users);
+    run_for(m, 70 * SECOND); /* the reset must also reach idle nodes */
+    post(m, ranked(m, 4), "/api/v1/limits/reset?service=llm&limit=all&caller=u7");
+    expect(m, strstr(operator_response(), "\"missing\":[]"));
+    world.user = 7;
+    expect(m, is_admitted(m, ranked(m, 3)) && !is_admitted(m, ranked(m, 3)));
+    end(m);
+}
+
+static void
+sites_share_cost_but_no_users(struct mesh *m)
+{
+    memset(&world, 0, sizeof(world));
+    server_start(&world.server, m, 0, PORT, on_request);
+    mesh_run(m, 15 * SECOND);
+    m->more_config = PROVIDER;
+    mesh_publish(m);
+    mesh_run(m, 2 * SECOND);
+    expect(m, apply(&m->nodes[0], EACH_USER(1000)) == 200 &&
+                  apply(&m->nodes[3], EACH_USER(1000)) == 200);
+    world.user = 1;
+    replace_during_a_call(m, 4);
+    run_for(m, 15 * SECOND);
+    expect(m, spent(m, 0, "") == 1 && used_on(m, 0, 1) == 0 && used_on(m, 3, 1) == 1000);
+    end(m);
+}
+
+/* ---- limited nodes ---- */
+
+#define LIMITED 4 /* the index of that node; its invite is for default/tools */
+
+static void
+a_limited_node_hears_only_of_its_users(struct mesh *m)
+{
+    wiretap_start();
+    begin_with(m, EACH_USER(2000));
+    world.user = 10001;
+    expect(m, is_admitted(m, 0) && is_admitted(m, 1));
+    post(m, 0, "/api/v1/limits/reset?service=llm&limit=all");
+    expect(m, strstr(operator_response(), "\"missing\":[]"));
+    world.user = 10002;
+    expect(m, is_admitted(m, LIMITED) && is_admitted(m, 0));
+    run_for(m, 11 * SECOND);
+    expect(m, !is_admitted(m, LIMITED) && !is_admitted(m, 2) && spent(m, LIMITED, "") == 1);
+    expect(m, wiretap_has(LIMITED, "u10002", 6) && !wiretap_has(LIMITED, "u10001", 6));
+    wiretap_stop();
+    end(m);
+}
+
+/* Sends the bytes from the limited node to node 0, in the name of the node `as`. Frees them. */
+static unsigned
+report(struct mesh *m, uint32_t as, const char *path, struct gs_buf *bytes)
+{
+    struct gs_buf all = { .max = 1u << 20 };
+    unsigned status;
+
+    (void)gs_buf_put(&all, &keys_of(m, as)->self->id, GS_ID_BYTES);
+    (void)gs_buf_put(&all, (char[16]){ 0 }, 16);
+    (void)gs_buf_put_slice(&all, gs_buf_slice(bytes));
+    status = process_post(m->nodes[LIMITED].process, m->nodes[0].process, path, gs_buf_slice(&all),
+                          NULL);
+    gs_buf_fini(&all);
+    gs_buf_fini(bytes);
+    return status;
+}
+
+static uint64_t
+wall_ms(const struct mesh *m)
+{
+    return spending_wall_ms(process_spending(m->nodes[0].process), m->nodes[0].loop->now_ms);
+}
+
+/* Claims that user 1 has used 50,000 tokens of EACH_USER(). */
+static void
+claim_tokens(struct mesh *m, uint64_t source)
+{
+    struct model_budgets all = { NULL };
+    struct spending *s = spending_new(source);
+    struct gs_buf bytes = { .max = 4096 };
+    struct spending_charge *c;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    model_budgets(process_model(m->nodes[0].process), &arena, &all);
+    (void)spending_take(s,
+                        &(struct spending_request){ (const struct rate_limit *[]){ all.items }, 1,
+                                                    "", .now_ms = wall_ms(m),
+                                                    .values = &(struct spending_value){ "u1" } },
+                        &c);
+    spending_settle(c, (struct spending_cost){ 1, { 50000 } });
+    (void)spending_write_report(s, &(uint64_t){ 0 }, &bytes);
+    spending_free(s);
+    gs_free(all.items);
+    gs_arena_fini(&arena);
+    expect(m, report(m, LIMITED, "/api/v1/user-report", &bytes) == 200);
+    run_for(m, 21 * SECOND);
+}
+
+static void
+a_ban_voids_the_users_of_an_invite(struct mesh *m)
+{
+    uint64_t source =
+        spending_source(&process_identity(m->nodes[LIMITED].process)->o.config->invite, 7);
+
+    begin_with(m,
+               BUDGET("tokens: 9, reset: monthly, caller: hr/counsel, per: { baggage: user.id }"));
+    claim_tokens(m, source);
+    expect(m, used_on(m, 0, 1) == 0 && apply(&m->nodes[0], EACH_USER(5000)) == 200);
+    claim_tokens(m, 7); /* as a full node */
+    expect(m, is_admitted(m, 0));
+    claim_tokens(m, source);
+    for (uint32_t i = 0; i < LIMITED; i++)
+        expect(m, !is_admitted(m, i));
+    node_kill(&m->nodes[3]); /* it may have the valid share on its disk */
+    post(m, 0, BAN "n4");
+    node_kill(&m->nodes[LIMITED]);
+    node_start(&m->nodes[3]);
+    run_for(m, 30 * SECOND);
+    for (uint32_t i = 0; i < LIMITED; i++)
+        expect(m, is_admitted(m, i));
+    for (uint32_t i = 0; i < LIMITED; i++)
+        expect(m, used_on(m, i, 1) == 5000);
+    end(m);
+}
+
+/* Claims `count` open blocks of a full node, each with so many calls of this caller. */
+static unsigned
+claim_calls(struct mesh *m, uint32_t as, const char *caller, uint64_t calls, unsigned count)
+{
+    struct gs_buf bytes = { .max = 1u << 20 }, rows = bytes;
+    struct totals t;
+    struct block b;
+
+    totals_init(&t, COST_ROWS_MAX, 1);
+    totals_add(&t, &(struct totals_row){ { gs_slice_str(caller) }, { calls } });
+    b = block_of((struct block_id){ wall_ms(m) / DAY_MS }, &t, 1, &rows);
+    b.open_on = GS_SLICE("forged");
+    while (count-- > 0) {
+        b.id.nonce = gs_rng_next(&m->rng);
+        block_put(&b, &bytes);
+    }
+    gs_buf_fini(&rows);
+    totals_clear(&t);
+    return report(m, as, "/api/v1/cost-report", &bytes);
+}
+
+static void
+a_limited_node_reports_only_its_own_cost(struct mesh *m)
+{
+    unsigned taken = 0;
+
+    begin_with(m, EACH_USER(100000));
+    expect(m, claim_calls(m, 1, "default/tools", 1, 1) == 403);
+    expect(m, claim_calls(m, LIMITED, "hr/counsel", 1, 1) == 200);
+    expect(m, claim_calls(m, LIMITED, "default/tools", 1, CALL_BODY_MAX / 40) == 503);
+    expect(m, spent(m, 0, "") == 0);
+    expect(m, claim_calls(m, LIMITED, "default/tools", (UINT64_C(1) << 63) + 1, 1) == 200);
+    expect(m, spent(m, 0, "") == INT64_MAX && !strstr(operator_response(), "forged"));
+    while (taken < 100 && claim_calls(m, LIMITED, "default/tools", 1, 50) == 200)
+        taken++;
+    expect(m, taken > 0 && taken < 100);
+    replace_during_a_call(m, 3);
+    run_for(m, 10 * SECOND);
+    expect(m, spent(m, 1, "user=u1") == 1);
+    end(m);
+}
+
+#define ON(count, ...)                                                                             \
+    .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = count, .instances = 1, __VA_ARGS__ }
+#define WITH_INVITE .seeds = 2, ON(5, .limited = 1)
+
+const struct scenario_of_path keeper_scenarios[] = {
+    { "keepers.all_machines_are_replaced", all_machines_are_replaced, ON(5) },
+    { "keepers.most_machines_stop_at_once", most_machines_stop_at_once, ON(6) },
+    { "keepers.all_machines_restart", all_machines_restart, .seeds = 16, ON(5) },
+    { "keepers.a_restored_disk_hides_no_calls", a_restored_disk_hides_no_calls, ON(5) },
+    { "keepers.a_wrong_clock_books_today", a_wrong_clock_books_today, ON(5) },
+    { "keepers.a_crash_names_a_gap", a_crash_names_a_gap, ON(5) },
+    { "keepers.a_day_that_has_ended_is_no_gap", a_day_that_has_ended_is_no_gap, ON(5) },
+    { "keepers.a_take_over_counts_once", a_take_over_counts_once, ON(5) },
+    { "keepers.a_partition_adds_up", a_partition_adds_up, ON(6) },
+    { "keepers.finished_users_are_refused_everywhere", finished_users_are_refused_everywhere,
+      ON(5) },
+    { "keepers.sites_share_cost_but_no_users", sites_share_cost_but_no_users,
+      ON(5, .sites = (const char *const[]){ "a", "a", "a", "b", "b" }) },
+    { "keepers.a_limited_node_hears_only_of_its_users", a_limited_node_hears_only_of_its_users,
+      WITH_INVITE },
+    { "keepers.a_ban_voids_the_users_of_an_invite", a_ban_voids_the_users_of_an_invite,
+      WITH_INVITE },
+    { "keepers.a_limited_node_reports_only_its_own_cost", a_limited_node_reports_only_its_own_cost,
+      WITH_INVITE },
+    { NULL },
+};
+
+const struct scenario_of_path long_keeper_scenarios[] = {
+    { "keepers.ten_thousand_finished_users", finished_users_are_refused_everywhere, ON(10) },
+    { NULL },
+};
