@@ -46,17 +46,14 @@ const struct scenario_of_path basic_scenarios[] = {
 };
 
 const struct scenario_of_path *const whole_scenarios[] = {
-    basic_scenarios,         external_scenarios,     meeting_scenarios,
-    wait_scenarios,          provider_scenarios,     model_scenarios,
-    slot_scenarios,          bid_scenarios,          balancing_scenarios,
-    broken_scenarios,        fault_scenarios,        partition_scenarios,
-    trust_scenarios,         limited_scenarios,      invite_scenarios,
-    authorization_scenarios, regression_scenarios,   evidence_scenarios,
-    diagnosis_scenarios,     membership_scenarios,   pause_scenarios,
-    takeover_scenarios,      whole_tunnel_scenarios, instance_scenarios,
-    container_scenarios,     rollout_scenarios,      site_scenarios,
-    kubernetes_scenarios,    trace_scenarios,        budget_scenarios,
-    keeper_scenarios,        tool_rule_scenarios,    token_scenarios,
-    contained_scenarios,     api_only_scenarios,     gray_scenarios,
-    crowd_scenarios,         whole_chaos_scenarios,  NULL,
+    basic_scenarios,      external_scenarios,    meeting_scenarios,      wait_scenarios,
+    provider_scenarios,   model_scenarios,       slot_scenarios,         bid_scenarios,
+    balancing_scenarios,  broken_scenarios,      fault_scenarios,        partition_scenarios,
+    trust_scenarios,      limited_scenarios,     invite_scenarios,       authorization_scenarios,
+    regression_scenarios, evidence_scenarios,    diagnosis_scenarios,    membership_scenarios,
+    pause_scenarios,      takeover_scenarios,    whole_tunnel_scenarios, instance_scenarios,
+    container_scenarios,  rollout_scenarios,     site_scenarios,         kubernetes_scenarios,
+    trace_scenarios,      budget_scenarios,      keeper_scenarios,       tool_rule_scenarios,
+    token_scenarios,      contained_scenarios,   api_only_scenarios,     gray_scenarios,
+    crowd_scenarios,      whole_chaos_scenarios, churn_scenarios,        NULL,
 };

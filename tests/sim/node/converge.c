@@ -51,7 +51,7 @@ tier_at(const struct node *n, const struct instance *at)
     for (uint32_t i = 0; i < s->service_count; i++) {
         const struct service *service = s->services[i];
 
-        for (uint32_t k = 0; k < service->endpoint_count; k++) {
+        for (uint32_t k = 0; service && k < service->endpoint_count; k++) {
             if (gs_addr_eq(&service->endpoints[k].addr, &at->address) &&
                 service->endpoints[k].tier < best)
                 best = service->endpoints[k].tier;

@@ -11,6 +11,7 @@ node_lib = static_library('node',
         'budgets.c',
         'channel_sim.c',
         'chaos.c',
+        'churn.c',
         'cluster.c',
         'contained.c',
         'containers.c',
@@ -108,5 +109,5 @@ if cmocka_dep.found()
         executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep]),
         suite: 'sim',
         priority: 3,
-        timeout: 600)
+        timeout: 900)
 endif

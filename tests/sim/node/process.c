@@ -374,6 +374,8 @@ process_policy(const struct process *p)
     for (size_t at = 0; model_next_object_status(p->running->node.model, &at, &s);) {
         uint64_t words[] = { s.state, s.deleted, s.version.generation, s.version.hlc };
 
+        if (s.deleted && s.state == MODEL_ACTIVE) /* a new node never gets an old deletion */
+            continue;
         hash = gs_hash(s.key.ptr, s.key.len, hash);
         hash = gs_hash(words, sizeof(words), hash);
         hash = gs_hash(s.version.writer.bytes, sizeof(s.version.writer.bytes), hash);
@@ -593,12 +595,26 @@ process_id(const struct process *p)
     return p->running->node.id;
 }
 
+static bool
+find_record(const struct process *p, const struct process *owner, const char *key,
+            struct gossip_record *out)
+{
+    return gossip_find(gossip_sim_core(process_gossip(p)), GOSSIP_OWNER, &owner->running->node.id,
+                       gs_slice_str(key), out);
+}
+
 bool
 process_has_record(const struct process *p, const struct process *owner, const char *key)
 {
     struct gossip_record r;
 
-    return gossip_find(gossip_sim_core(process_gossip(p)), GOSSIP_OWNER, &owner->running->node.id,
-                       gs_slice_str(key), &r) &&
-           !r.tombstone;
+    return find_record(p, owner, key, &r) && !r.tombstone;
+}
+
+bool
+process_has_tombstone(const struct process *p, const struct process *owner, const char *key)
+{
+    struct gossip_record r;
+
+    return find_record(p, owner, key, &r) && r.tombstone;
 }

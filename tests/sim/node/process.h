@@ -59,6 +59,7 @@ extern uint64_t
 struct gs_id process_id(const struct process *p);
 /* Does it have a record of that node under this key? */
 bool process_has_record(const struct process *p, const struct process *owner, const char *key);
+bool process_has_tombstone(const struct process *p, const struct process *owner, const char *key);
 
 /* ---- state ---- */
 

@@ -411,15 +411,28 @@ on_stopped(void *arg)
 }
 
 static void
-stop(struct node *n)
+await_end(struct node *n)
 {
     process_on_end(n->process, on_stopped, n);
-    process_signal(n->process, SIGTERM);
     mesh_until(n->mesh, n->drained);
     GS_ASSERT(n->drained);
     mesh_judge_rest(n->mesh, n);
     process_free(n->process);
     forget(n);
+}
+
+static void
+stop(struct node *n)
+{
+    process_signal(n->process, SIGTERM);
+    await_end(n);
+}
+
+void
+whole_leave_for_good(struct node *n)
+{
+    whole_leave(n);
+    await_end(n);
 }
 
 const struct program whole_program = { start, publish, kill_it, stop };

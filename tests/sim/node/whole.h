@@ -36,8 +36,9 @@ void whole_publish(struct mesh *m);
 
 /* Stop the node with SIGTERM, and start it again. */
 void whole_restart(struct node *n);
-void whole_leave(struct node *n);   /* the same with `gossamer node leave` */
-void whole_replace(struct node *n); /* it leaves, and a node with an empty disk follows */
+void whole_leave(struct node *n);          /* the same with `gossamer node leave` */
+void whole_replace(struct node *n);        /* it leaves, and a node with an empty disk follows */
+void whole_leave_for_good(struct node *n); /* returns when it has ended */
 void whole_signal(struct node *n, int signum);
 /* Start `run --take-over`. The result becomes n->process if that succeeds, and is freed if not. */
 struct process *whole_take_over(struct node *n);
@@ -51,6 +52,7 @@ extern const struct scenario_of_path basic_scenarios[], external_scenarios[], ba
     budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[], token_scenarios[],
     contained_scenarios[], api_only_scenarios[], pause_scenarios[], slot_scenarios[],
     bid_scenarios[], meeting_scenarios[], wait_scenarios[], model_scenarios[], gray_scenarios[],
-    crowd_scenarios[], keeper_scenarios[], long_keeper_scenarios[], whole_chaos_scenarios[];
+    crowd_scenarios[], keeper_scenarios[], long_keeper_scenarios[], whole_chaos_scenarios[],
+    churn_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

@@ -74,6 +74,17 @@ disk_lose(struct machine *m)
         file_free(GS_LIST_ENTRY(n, struct file, link));
 }
 
+void
+disk_clone(struct machine *to, struct machine *from)
+{
+    disk_lose(to);
+    GS_LIST_EACH(n, &from->files) {
+        const struct file *f = GS_LIST_ENTRY(n, struct file, link);
+
+        disk_put(to, f->path, f->bytes);
+    }
+}
+
 /* ---- file.h ---- */
 
 gs_err

@@ -96,6 +96,7 @@ void machines_cut(struct machine *from, struct machine *to, bool cut);
 void disk_put(struct machine *m, const char *path, struct gs_slice bytes);
 struct gs_slice disk_get(struct machine *m, const char *path); /* empty: not found */
 void disk_lose(struct machine *m);                             /* delete all files */
+void disk_clone(struct machine *to, struct machine *from);     /* replace all files */
 void disk_unlock(struct machine *m); /* release the locks of killed processes */
 
 /* ---- loops (loop_sim.c) ---- */
