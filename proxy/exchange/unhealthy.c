@@ -48,8 +48,17 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
     }
 }
 
+/* Would a retry do no harm if the node turned out to be healthy? A session would be lost. And a
+ * route that retries a POST after a reset does not mean that a few lost packets should run it twice. */
+static bool
+is_harmless_to_move(const struct exchange *x)
+{
+    return x->affinity.session == 0 &&
+           (x->head.idempotent || retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED);
+}
+
 void
-attempt_on_silent_node(struct endpoint_state *at)
+attempt_on_silent_node(struct endpoint_state *at, bool is_certain)
 {
     struct gs_list waiting;
     struct exchange *x;
@@ -60,7 +69,8 @@ attempt_on_silent_node(struct endpoint_state *at)
         const struct service *service;
         const struct subset *newest = retries_newest_subset(x, &service);
 
-        if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
+        if ((is_certain || is_harmless_to_move(x)) &&
+            ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
             attempt_retry_elsewhere(x);
     }
 }

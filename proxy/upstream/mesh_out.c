@@ -46,8 +46,10 @@ struct link { /* one connection to another node */
     uint64_t principal; /* hash of the SPIFFE ID that this node has presented on the link */
     uint64_t pinged_ms; /* when the PING was sent that has no response yet; 0: there is none */
     uint64_t waited_ms; /* since that PING, without the pauses of this process */
-    bool is_given_up;   /* give_up() was called while that PING had no response */
-    uint64_t owed_ms;   /* since when the peer's kernel owes an acknowledgement; 0: it owes none */
+    /* While that PING had no response, give_up() was called at all, and with is_certain. */
+    bool is_alarmed, is_given_up;
+    bool has_asked_twice; /* for the acknowledgement that is owed */
+    uint64_t owed_ms; /* since when the peer's kernel owes an acknowledgement; 0: it owes none */
     uint64_t acked_bytes; /* tcp->sent when it last owed none */
 };
 
@@ -179,7 +181,7 @@ ping(struct link *l)
         return;
     l->pinged_ms = l->out->worker->loop->now_ms;
     l->waited_ms = 0;
-    l->is_given_up = false;
+    l->is_alarmed = l->is_given_up = false;
     h2_ping(l->mux);
     start_testing(l->out, l->peer);
 }
@@ -202,12 +204,13 @@ find_awaited_peers(struct mesh_out *o)
 
 /* Returns true if the node had counted as reachable until now. */
 static bool
-give_up(struct link *l)
+give_up(struct link *l, bool is_certain)
 {
     struct mesh_out *o = l->out;
     bool was_reachable = node_unreachable(o, &l->peer->node);
 
-    l->is_given_up = true;
+    l->is_alarmed = true;
+    l->is_given_up = is_certain;
     /* Drain the link instead of aborting it, because requests that cannot be retried may still get
      * a response. */
     h2_drain(l->mux);
@@ -215,7 +218,7 @@ give_up(struct link *l)
         struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
 
         if (gs_id_eq(&at->owner, &l->peer->node))
-            o->on_silent(at);
+            o->on_silent(at, is_certain);
     }
     return was_reachable;
 }
@@ -237,11 +240,20 @@ lacks_ack(struct link *l)
         l->owed_ms = 0;
         return false;
     }
-    if (l->owed_ms == 0 || l->owed_ms + acks.quiet_ms < now_ms)
+    if (l->owed_ms == 0 || l->owed_ms + acks.quiet_ms < now_ms) {
         l->owed_ms = gs_clock_ns() / 1000000;
+        l->has_asked_twice = false;
+    }
     if (now_ms - l->peer->alarm_ms >= REACH_ALARMS_MS)
         l->peer->alarms = 0;
     limit_ms = (REACH_ACK_MS + 2 * acks.rtt_ms) << (l->peer->alarms / REACH_ALARMS);
+    /* Linux repeats a single lost packet only after 200 ms. A second packet gets an acknowledgement
+     * sooner, so that one loss raises no alarm. */
+    if (!l->has_asked_twice && now_ms >= l->owed_ms + limit_ms / 2) {
+        l->has_asked_twice = true;
+        h2_ping(l->mux);
+        return false;
+    }
     return now_ms >= l->owed_ms + limit_ms;
 }
 
@@ -273,10 +285,11 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
         l->pinged_ms = 0;
     if (heard_ms == 0 || !h2_running(l->mux) || (l->pinged_ms != 0 && l->is_given_up))
         return LINK_SETTLED;
-    if (is_awaited && w->loop->now_ms - heard_ms >= REACH_TICK_MS && lacks_ack(l)) {
+    if (is_awaited && !(l->pinged_ms != 0 && l->is_alarmed) &&
+        w->loop->now_ms - heard_ms >= REACH_TICK_MS && lacks_ack(l)) {
         ping(l); /* its response shows when the link works again */
         /* If the node is reachable at each alarm, the alarms before have proved false. */
-        l->peer->alarms += give_up(l);
+        l->peer->alarms += give_up(l, false);
         l->peer->alarm_ms = w->loop->now_ms;
         return LINK_OVERDUE;
     }
@@ -287,7 +300,7 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
     }
     l->waited_ms += passed_ms;
     if (l->waited_ms >= limit_ms)
-        give_up(l);
+        give_up(l, true);
     return was_early && l->waited_ms >= limit_ms / 2 ? LINK_OVERDUE : LINK_PINGED;
 }
 

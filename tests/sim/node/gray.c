@@ -5,7 +5,9 @@
 #include <gossamer/limits/io.h>
 
 #include "proxy/mesh.h"
+#include "proxy/upstream/balance.h"
 #include "tests/sim/node/gossip_sim.h"
+#include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/end.h"
@@ -181,6 +183,46 @@ a_long_wait_needs_few_pings(struct mesh *m)
     before = link_bytes();
     mesh_until(m, m->calls_open == 0);
     expect(m, link_bytes() - before <= (20000 / REACH_WATCH_MS + 5) * ping_bytes);
+}
+
+static void
+one_lost_packet_is_no_alarm(struct mesh *m)
+{
+    uint64_t before;
+
+    begin(m);
+    (void)start_at_instance(m, "POST", "late:5000");
+    mesh_run(m, SECOND);
+    trouble_cut_both(m, 0, true);
+    for (int pings = 0; pings < 2; pings++) {
+        before = link_bytes();
+        mesh_until(m, link_bytes() > before);
+    }
+    expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+    trouble_cut_both(m, 0, false);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+a_false_alarm_repeats_no_post(struct mesh *m)
+{
+    static const struct retry_policy any_method; /* tells the oracle that a POST may run twice */
+
+    begin(m);
+    expect(m, apply(&m->nodes[0], "{ apiVersion: networking.istio.io/v1, kind: VirtualService, "
+                                  "metadata: { name: tools }, spec: { hosts: [tools], http: [{ "
+                                  "route: [{ destination: { host: tools } }], retries: { attempts: "
+                                  "2, retryOn: reset } }] } }") == 200);
+    for (uint32_t is_long = 0; is_long < 2; is_long++) {
+        struct call *c = start_at_instance(m, "POST", "late:3000");
+
+        m->setup.retries = is_long ? &any_method : NULL;
+        trouble_cut_off(m, c->arrivals[0].at->machine->index, true);
+        mesh_run(m, is_long ? 2 * SECOND : 2 * NOTICED_NS);
+        trouble_cut_off(m, c->arrivals[0].at->machine->index, false);
+        mesh_until(m, c->over);
+        expect(m, c->status == 200 && c->arrived == 1 + is_long);
+    }
 }
 
 /* Returns how many new links it has cost that the network stalls ten times for a moment. */
@@ -469,6 +511,8 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_long_round_trip_is_no_loss, .instances = 2),
     SCENARIO(a_busy_node_is_no_loss, .instances = 1),
     SCENARIO(a_long_wait_needs_few_pings, .instances = 1, .identity = "mode: off"),
+    SCENARIO(one_lost_packet_is_no_alarm, .instances = 1, .identity = "mode: off"),
+    SCENARIO(a_false_alarm_repeats_no_post, .instances = 2),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
     SCENARIO(nothing_waits_for_a_frozen_node, .instances = 1),
     SCENARIO(a_frozen_caller_frees_the_instance, .instances = 1, .identity = "mode: mesh"),
