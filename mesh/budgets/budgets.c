@@ -24,6 +24,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 #include <gossamer/limits/gossip.h>
+#include <gossamer/limits/spending.h>
 
 #include "mesh/model/records/codec.h"
 #include "mesh/node/node.h"
@@ -241,6 +242,19 @@ allowance_of(void *claimant, uint64_t id)
     return l ? l->allowance : UINT64_MAX;
 }
 
+/* This node passes on what a limited node reports, in one queue with its own shares. So that a flood
+ * cannot delay those, it counts the changes of each invite that no keeper has got yet. Invites with
+ * the same hash share a count. */
+static struct backlog *
+backlog_of(struct budgets *b, const struct terms *terms)
+{
+    struct backlog *l = &b->backlogs[terms_share(terms) % GS_COUNT(b->backlogs)];
+
+    if (l->count == 0 || keepers_have_passed(&b->keepers, l->first))
+        *l = (struct backlog){ spending_counters(b->node->spending).value_changes + 1 };
+    return l;
+}
+
 static bool
 take_report(struct keepers *k, struct keepers_report *r)
 {
@@ -248,9 +262,16 @@ take_report(struct keepers *k, struct keepers_report *r)
     struct claimant c = { b, r->limited ? &r->limited->terms : NULL,
                           r->limited ? &r->limited->id : NULL };
     struct spending_reporter from = { c.terms, c.id, may_charge, allowance_of, &c };
+    struct backlog *backlog = c.terms ? backlog_of(b, c.terms) : &(struct backlog){ 0 };
+    uint64_t before = spending_counters(k->node->spending).value_changes;
 
+    if (backlog->count > KEEPERS_INVITE_BACKLOG_MAX) {
+        keepers_hurry(k);
+        return false;
+    }
     b->malformed +=
         !spending_take_report(k->node->spending, r->bytes, &from, &r->heard, &r->response);
+    backlog->count += spending_counters(k->node->spending).value_changes - before;
     mesh_clock_check(&b->clock);
     arm_once(b, &b->sweep, SWEEP_MS);
     return true;

@@ -97,6 +97,19 @@ keepers_choose(struct keepers *k)
 
 /* ---- reporting ---- */
 
+bool
+keepers_have_passed(const struct keepers *k, uint64_t position)
+{
+    bool is_alone = true;
+
+    for (const struct keeper *p = k->items; p < k->items + KEEPERS; p++) {
+        if (p->of && p->acknowledged >= position)
+            return true;
+        is_alone &= !p->of;
+    }
+    return is_alone;
+}
+
 static void on_response(struct peer_query *q);
 
 static void
@@ -121,14 +134,20 @@ send_report(struct keeper *p)
                    gs_slice_str(k->topic->path), WAIT_MS);
 }
 
+/* The machines of one invite share a few places for requests, and a scale-in stops many at once. So
+ * if all full nodes have refused, a limited node tries again. */
 static void
-close_if_handed_over(struct keepers *k)
+close_if_handed_over(struct keepers *k, bool has_failed)
 {
     for (struct keeper *p = k->items; p < k->items + KEEPERS; p++) {
         if (p->report.len > 0 || k->state != KEEPERS_HANDING_OVER)
             return;
+        has_failed &= !p->of;
     }
-    keepers_close(k);
+    if (has_failed && terms_are_limited(&k->node->config->invite))
+        gs_loop_arm(k->node->loop, &k->timer, 1 + gs_rng_below(&k->node->loop->rng, FAST_MS));
+    else
+        keepers_close(k);
 }
 
 /* Many machines may stop at once, and the keepers among them. So if a keeper fails to take a last
@@ -159,7 +178,7 @@ on_response(struct peer_query *q)
         replace(p, next_candidate(k));
         send_report(p);
     }
-    close_if_handed_over(k);
+    close_if_handed_over(k, c.failed);
 }
 
 static uint64_t
@@ -189,7 +208,15 @@ on_timer(struct gs_timer *t)
 {
     struct keepers *k = GS_CONTAINER(t, struct keepers, timer);
 
-    (k->state == KEEPERS_OPEN ? start_round : keepers_close)(k);
+    if (k->state == KEEPERS_OPEN) {
+        start_round(k);
+    } else if (k->node->loop->now_ms < k->close_ms) {
+        start_round(k);
+        gs_loop_arm(k->node->loop, t, k->close_ms - k->node->loop->now_ms);
+        close_if_handed_over(k, false);
+    } else {
+        keepers_close(k);
+    }
 }
 
 void
@@ -261,9 +288,8 @@ keepers_hand_over(struct keepers *k)
 {
     GS_ASSERT(k->state == KEEPERS_OPEN);
     k->state = KEEPERS_HANDING_OVER;
-    start_round(k);
-    gs_loop_arm(k->node->loop, &k->timer, HAND_OVER_MS);
-    close_if_handed_over(k);
+    k->close_ms = k->node->loop->now_ms + HAND_OVER_MS;
+    on_timer(&k->timer);
 }
 
 void

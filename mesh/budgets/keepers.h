@@ -68,6 +68,7 @@ struct keepers {
     struct keeper items[KEEPERS];
     struct gs_id highest; /* no node with a higher id is a keeper */
     bool is_keeper;       /* this node is one itself */
+    uint64_t close_ms;    /* when the hand-over ends at the latest */
     struct gs_timer timer;
     uint64_t round_ms; /* when the last round of reports began */
     /* A topic that may have lost entries changes this, so that all nodes send theirs again. */
@@ -87,3 +88,5 @@ void keepers_serve(struct keepers *k, struct admin_call *c, const struct admin_r
 /* Sends the last reports, closes k, and then calls features_handed_over(). */
 void keepers_hand_over(struct keepers *k);
 void keepers_close(struct keepers *k); /* may be called twice */
+/* Has a keeper acknowledged the entries up to this position? True if there is no other keeper. */
+bool keepers_have_passed(const struct keepers *k, uint64_t position);

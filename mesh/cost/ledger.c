@@ -185,6 +185,21 @@ report_own(struct ledger *l)
     }
 }
 
+/* A replaced process may write no files, but it has acknowledged the blocks of other nodes. So those go to the new process, together with its own counts. */
+static void
+save_foreign(struct ledger *l, struct gs_buf *out)
+{
+    struct gs_buf unwritten = { .max = BLOCKS_BYTES_MAX };
+    struct block b;
+
+    recent_save(&l->recent, false, &unwritten);
+    for (struct gs_slice rest = gs_buf_slice(&unwritten); block_next(&rest, &b);) {
+        if (b.id.node != l->recent.node)
+            block_put(&b, out);
+    }
+    gs_buf_fini(&unwritten);
+}
+
 void
 ledger_save(void *self, bool is_whole, struct gs_buf *out)
 {
@@ -203,6 +218,8 @@ ledger_save(void *self, bool is_whole, struct gs_buf *out)
         gs_buf_fini(&rows);
         totals_clear(&o->unsaved);
     }
+    if (l->node->duty == NODE_RETIRED)
+        save_foreign(l, out);
 }
 
 /* Restores this node's cost totals from the blocks that ledger_save() has written. A block with
@@ -220,6 +237,8 @@ ledger_load(void *self, struct gs_slice bytes, bool is_saved)
             add_row(own_day(l, b.id.day, b.id.nonce), &row, is_saved);
         if (b.id.node == node_number(&l->node->id) && b.open_on.len == 0)
             close_block(l, b.id);
+        if (b.id.node != node_number(&l->node->id) && !is_saved) /* from save_foreign() */
+            l->has_unwritten |= recent_put(&l->recent, &b);
     }
     l->report_ms = 0;
     keepers_hurry(&l->keepers);

@@ -575,6 +575,22 @@ a_limited_node_reports_and_hears_only_its_own_users(void **state)
 }
 
 static void
+a_limited_node_voids_no_share(void **state)
+{
+    const struct terms terms = terms_of("a4 1 shop/web");
+    uint64_t invite = spending_source(&terms, 0);
+    struct spending *s = spending_new(spending_source(&terms, 8)), *keeper = spending_new(1);
+
+    (void)state;
+    claim(s, NULL, "=u", spending_source(&terms, 7), 0);
+    assert_true(spending_void(s, true, is_invite, &invite));
+    assert_false(report(s, &terms, keeper));
+    assert_int_equal(spending_counters(keeper).accounts, 0);
+    spending_free(keeper);
+    spending_free(s);
+}
+
+static void
 nobody_fills_a_keeper(void **state)
 {
     const struct terms terms = terms_of("a4 1 shop/web");
@@ -686,6 +702,7 @@ main(void)
         cmocka_unit_test(windows_follow_the_calendar),
         cmocka_unit_test(values_are_limited_and_never_gossiped),
         cmocka_unit_test(a_limited_node_reports_and_hears_only_its_own_users),
+        cmocka_unit_test(a_limited_node_voids_no_share),
         cmocka_unit_test(nobody_fills_a_keeper),
         cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
         cmocka_unit_test(the_increments_of_the_former_version_count_once),

@@ -427,13 +427,18 @@ spending_take_report(struct spending *s, struct gs_slice report,
     struct entry e;
 
     while (next_value(&c, &e)) {
-        if (e.share.source == SUMS || (from->terms && !entry_fits(&e, from->terms, from->id))) {
+        /* Only a ban voids a share. A node with a void share ignores the sums of keepers that lack it. */
+        bool is_void = e.share.n[REFUSED] == NUMBER_MAX;
+        const struct account *a;
+
+        if (e.share.source == SUMS ||
+            (from->terms && (is_void || !entry_fits(&e, from->terms, from->id)))) {
             is_valid &= e.share.source == RESET; /* every node passes on the resets that it hears */
         } else if (!from->terms || from->may_charge(from->arg, gs_get_be(e.key.ptr, 8))) {
             pthread_mutex_lock(&s->lock);
             merge_entry(s, &e);
-            if (e.share.source == source)
-                put_sums(accounts_find(s, e.key), source, KEEPERS_REPORT_BYTES, out);
+            if (e.share.source == source && (a = accounts_find(s, e.key)) && may_hear(a, from))
+                put_sums(a, source, KEEPERS_REPORT_BYTES, out);
             pthread_mutex_unlock(&s->lock);
         }
     }

@@ -6,7 +6,7 @@
 #include <gossamer/limits/requests.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/cost/block.h"
+#include "mesh/cost/ledger.h"
 #include "tests/sim/node/limited.h"
 #include "tests/sim/node/spenders.h"
 #include "tests/sim/node/wiretap.h"
@@ -360,9 +360,9 @@ wall_ms(const struct mesh *m)
     return spending_wall_ms(process_spending(m->nodes[0].process), m->nodes[0].loop->now_ms);
 }
 
-/* Claims that user 1 has used 50,000 tokens of EACH_USER(). */
-static void
-claim_tokens(struct mesh *m, uint64_t source)
+/* Writes the report of a process that has charged user 1 with 50,000 tokens of EACH_USER(). */
+static struct gs_buf
+invent_tokens(struct mesh *m, uint64_t source)
 {
     struct model_budgets all = { NULL };
     struct spending *s = spending_new(source);
@@ -382,8 +382,61 @@ claim_tokens(struct mesh *m, uint64_t source)
     spending_free(s);
     gs_free(all.items);
     gs_arena_fini(&arena);
+    return bytes;
+}
+
+static void
+claim_tokens(struct mesh *m, uint64_t source)
+{
+    struct gs_buf bytes = invent_tokens(m, source);
+
     expect(m, report(m, LIMITED, "/api/v1/user-report", &bytes) == 200);
     run_for(m, 21 * SECOND);
+}
+
+static void
+a_flood_waits_until_it_is_passed_on(struct mesh *m)
+{
+    const struct terms *terms = &process_identity(m->nodes[LIMITED].process)->o.config->invite;
+    unsigned status = 200;
+
+    begin_with(m, EACH_USER(5000));
+    run_for(m, SECOND);
+    for (uint32_t n = 0; status == 200 && n < 2 * KEEPERS_INVITE_BACKLOG_MAX;) {
+        struct gs_buf bytes = { .max = CALL_BODY_MAX };
+
+        while (bytes.len < KEEPERS_REPORT_BYTES) {
+            struct gs_buf one = invent_tokens(m, spending_source(terms, ++n));
+
+            (void)gs_buf_put_slice(&bytes,
+                                   gs_slice_from(gs_buf_slice(&one), bytes.len > 0 ? 8 : 0));
+            gs_buf_fini(&one);
+        }
+        status = report(m, LIMITED, "/api/v1/user-report", &bytes);
+    }
+    expect(m, status == 503);
+    run_for(m, SECOND);
+    claim_tokens(m, spending_source(terms, 1));
+    end(m);
+}
+
+/* The only full node at first refuses the last report, and reloads as soon as it has taken it. */
+static void
+a_last_report_reaches_the_only_keeper(struct mesh *m)
+{
+    struct ledger *l = process_feature(m->nodes[0].process, "cost");
+
+    begin_with(m, EACH_USER(5000));
+    l->keepers.state = KEEPERS_CLOSED;
+    expect(m, is_admitted(m, 1));
+    whole_replace(&m->nodes[1]);
+    run_for(m, 1500 * MS);
+    l->keepers.state = KEEPERS_OPEN;
+    mesh_until(m, l->has_unwritten);
+    (void)whole_take_over(&m->nodes[0]);
+    run_for(m, 25 * SECOND);
+    expect(m, spent(m, 0, "") == 1 && !strstr(operator_response(), GAP));
+    end(m);
 }
 
 static void
@@ -477,6 +530,10 @@ const struct scenario_of_path keeper_scenarios[] = {
       WITH_INVITE },
     { "keepers.a_ban_voids_the_users_of_an_invite", a_ban_voids_the_users_of_an_invite,
       WITH_INVITE },
+    { "keepers.a_flood_waits_until_it_is_passed_on", a_flood_waits_until_it_is_passed_on,
+      WITH_INVITE },
+    { "keepers.a_last_report_reaches_the_only_keeper", a_last_report_reaches_the_only_keeper,
+      ON(2, .limited = 1) },
     { "keepers.a_limited_node_reports_only_its_own_cost", a_limited_node_reports_only_its_own_cost,
       WITH_INVITE },
     { NULL },
