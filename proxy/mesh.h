@@ -21,7 +21,8 @@ struct mesh_target { /* destination of a stream; borrowed */
 };
 
 /* Called when the node of this endpoint has stopped responding. It should retry the requests that
- * wait for the endpoint. Without is_certain, a few lost packets may be the only cause, and a second call follows if the silence lasts. */
+ * wait for the endpoint. Without is_certain, a few lost packets may be the only cause, and a second
+ * call follows if the silence lasts. */
 typedef void (*mesh_silent_cb)(struct endpoint_state *at, bool is_certain);
 struct mesh_out *mesh_out_new(struct worker *w, mesh_silent_cb on_silent);
 void mesh_out_free(struct mesh_out *o);

@@ -20,7 +20,8 @@
 
 /* ---- key lists ---- */
 
-/* An older node does not understand key lists, so it would keep what a list deletes. If such a node is limited or away, it counts only while the store has few tombstones. Otherwise one hostile or
+/* An older node does not understand key lists, so it would keep what a list deletes. If such a node
+ * is limited or away, it counts only while the store has few tombstones. Otherwise one hostile or
  * vanished machine could let them fill every store. */
 static bool
 has_older_node(const struct gossip *g)
@@ -210,8 +211,9 @@ self_tick(struct gossip *g, uint64_t now_ms)
         self_exceed(g, now_ms, s->exceed);
 }
 
-/* This deadline does not include sweep_ms and list_ms, at which this node may drop its own tombstones.
- * That work is done anyway, because probing makes the core tick in every probe period. */
+/* This deadline does not include sweep_ms and list_ms, at which this node may drop its own
+ * tombstones. That work is done anyway, because probing makes the core tick in every probe
+ * period. */
 uint64_t
 self_deadline_ms(const struct gossip *g)
 {

@@ -292,7 +292,8 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
     struct record *r = store_find(s, &k);
     struct record_merged m = { .outcome = GOSSIP_NEWS, .bytes_added = version_bytes(v) };
     bool was = r && r->current->r.tombstone;
-    /* Such a tombstone is about to be dropped. No peer would accept it, so it stays out of the digests. */
+    /* Such a tombstone is about to be dropped. No peer would accept it, so it stays out of the
+     * digests. */
     bool is_leaving = r && k.class == GOSSIP_OWNER && !r->in_digests;
 
     if (r) {

@@ -242,9 +242,9 @@ allowance_of(void *claimant, uint64_t id)
     return l ? l->allowance : UINT64_MAX;
 }
 
-/* This node passes on what a limited node reports, in one queue with its own shares. So that a flood
- * cannot delay those, it counts the changes of each invite that no keeper has got yet. Invites with
- * the same hash share a count. */
+/* This node passes on what a limited node reports, in one queue with its own shares. So that a
+ * flood cannot delay those, it counts the changes of each invite that no keeper has got yet.
+ * Invites with the same hash share a count. */
 static struct backlog *
 backlog_of(struct budgets *b, const struct terms *terms)
 {

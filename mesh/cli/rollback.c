@@ -52,9 +52,9 @@ is_wanted(const struct rollback *r, const char *version)
            strncmp(ask_short_version(&r->change.ask->arena, version), r->to, strlen(r->to)) == 0;
 }
 
-/* Chooses the version to restore. With --to, that is the given one, in full or as the beginning of its short form.
- * Otherwise it is the latest earlier version that has not lost a conflict and can take effect.
- * Returns NULL after it has printed an error. */
+/* Chooses the version to restore. With --to, that is the given one, in full or as the beginning of
+ * its short form. Otherwise it is the latest earlier version that has not lost a conflict and can
+ * take effect. Returns NULL after it has printed an error. */
 static const char *
 choose(struct rollback *r, const char *path, const struct tree *list)
 {

@@ -185,7 +185,8 @@ report_own(struct ledger *l)
     }
 }
 
-/* A replaced process may write no files, but it has acknowledged the blocks of other nodes. So those go to the new process, together with its own counts. */
+/* A replaced process may write no files, but it has acknowledged the blocks of other nodes. So
+ * those go to the new process, together with its own counts. */
 static void
 save_foreign(struct ledger *l, struct gs_buf *out)
 {

@@ -318,7 +318,8 @@ on_end(struct gs_timer *t)
     s->o.done(s->o.arg);
 }
 
-/* Of the limited nodes, the next one is from the invite with the fewest open requests. Otherwise the silent nodes of one invite would soon hold the whole window. */
+/* Of the limited nodes, the next one is from the invite with the fewest open requests. Otherwise
+ * the silent nodes of one invite would soon hold the whole window. */
 static struct asked *
 take_next(struct survey *s)
 {

@@ -49,7 +49,8 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
 }
 
 /* Would a retry do no harm if the node turned out to be healthy? A session would be lost. And a
- * route that retries a POST after a reset does not mean that a few lost packets should run it twice. */
+ * route that retries a POST after a reset does not mean that a few lost packets should run it
+ * twice. */
 static bool
 is_harmless_to_move(const struct exchange *x)
 {

@@ -212,7 +212,8 @@ is_last_word(const struct host_own *said, const struct gossip_record *r)
            (r->tombstone || gs_slice_eq(r->value, gs_slice_str(said->value)));
 }
 
-/* Each owner's latest records must be in its own store, unless a key list has replaced a deletion. All stores are compared above. */
+/* Each owner's latest records must be in its own store, unless a key list has replaced a deletion.
+ * All stores are compared above. */
 static bool
 owners_agree(const struct world *w, char why[256])
 {

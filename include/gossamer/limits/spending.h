@@ -50,7 +50,8 @@
 /* Bytes of entries in a report to a keeper, or in its response. CALL_BODY_MAX also has room for the
  * header. */
 #define KEEPERS_REPORT_BYTES (120 * 1024)
-/* Changes to the usage of users that a node has taken from one invite, and not yet passed on to a keeper. Further reports are refused, and their senders repeat them. */
+/* Changes to the usage of users that a node has taken from one invite, and not yet passed on to a
+ * keeper. Further reports are refused, and their senders repeat them. */
 #define KEEPERS_INVITE_BACKLOG_MAX 8192
 /* Accounts of header values that `gossamer limits` lists for one budget. It chooses the largest. */
 #define SPENDING_VALUES_LISTED 20

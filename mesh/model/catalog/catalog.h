@@ -576,8 +576,8 @@ struct objects {
 bool subsets_find_undefined(const struct objects *s, const struct object_version *v,
                             const struct object_version *former, struct gs_why *why);
 void subsets_mark_needed(struct objects *s); /* sets needed_by of all objects */
-/* Would a route lack a subset if the newest version of o, from Kubernetes, became active now? If so,
- * `why` is set. Call subsets_mark_needed() first. */
+/* Would a route lack a subset if the newest version of o, from Kubernetes, became active now? If
+ * so, `why` is set. Call subsets_mark_needed() first. */
 bool subsets_hold_back(const struct objects *s, const struct object *o, struct gs_why *why);
 
 /* versions.c. A new version has one reference. */
@@ -643,9 +643,9 @@ struct object_range {
 };
 /* Returns the active objects in the index that name this host, in order of precedence. */
 struct object_range objects_of_host(const struct object_index *i, struct gs_slice host);
-/* Returns the active DestinationRule that defines the subset of a canonical host, for a route in the
- * namespace ns, or NULL. Rules of all namespaces count, but a tenant's rule counts only if the route or the
- * host is in that tenant's namespace. */
+/* Returns the active DestinationRule that defines the subset of a canonical host, for a route in
+ * the namespace ns, or NULL. Rules of all namespaces count, but a tenant's rule counts only if the
+ * route or the host is in that tenant's namespace. */
 const struct object *objects_defining(const struct objects *s, struct gs_slice ns,
                                       struct gs_slice host, struct gs_slice subset);
 /* This annotation marks a DestinationRule that `gossamer split` or a rollout has generated, for a

@@ -400,7 +400,8 @@ has_endpoints(const struct analyze_set *s, struct gs_slice host, struct gs_slice
     return count > 0;
 }
 
-/* An error in a stored object makes `gossamer check` fail on every node. A tenant must not have that power. */
+/* An error in a stored object makes `gossamer check` fail on every node. A tenant must not have
+ * that power. */
 static enum gs_severity
 severity_of_mistake(const struct analyze_set *s, const struct analyze_object *a)
 {

@@ -427,7 +427,8 @@ spending_take_report(struct spending *s, struct gs_slice report,
     struct entry e;
 
     while (next_value(&c, &e)) {
-        /* Only a ban voids a share. A node with a void share ignores the sums of keepers that lack it. */
+        /* Only a ban voids a share. A node with a void share ignores the sums of keepers that lack
+         * it. */
         bool is_void = e.share.n[REFUSED] == NUMBER_MAX;
         const struct account *a;
 

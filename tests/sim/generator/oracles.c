@@ -138,7 +138,8 @@ judge_report(struct gs_slice text)
 /* ---- denied: a denied request reaches no instance ---- */
 
 /* A policy contains one of these words only if it denies every request with that word. A node reads
- * a model's name only on a model's path, and a token only in its header. A route may have copied the token to another header, where it means nothing. */
+ * a model's name only on a model's path, and a token only in its header. A route may have copied
+ * the token to another header, where it means nothing. */
 static const struct {
     const char *word, *path, *header;
 } forbidden[] = {
