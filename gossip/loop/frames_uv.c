@@ -447,9 +447,7 @@ on_accepted(void *arg, int fd)
 static struct frame_stream *
 find(struct frames *f, uint32_t number)
 {
-    GS_LIST_EACH(n, &f->streams) {
-        struct frame_stream *s = GS_LIST_ENTRY(n, struct frame_stream, link);
-
+    GS_LIST_EACH_ENTRY(struct frame_stream, s, &f->streams, link) {
         if (s->number == number && (gs_fsm_is(&s->fsm, OPEN) || gs_fsm_is(&s->fsm, CONNECTING)))
             return s;
     }

@@ -105,9 +105,7 @@ void
 forgotten_tick(struct forgotten *f, uint64_t now_ms)
 {
     for (size_t i = 0; i < FORGOTTEN_LISTS; i++) {
-        GS_LIST_EACH_SAFE(at, &f->lists[i].oldest) {
-            struct entry *e = GS_LIST_ENTRY(at, struct entry, link);
-
+        GS_LIST_EACH_ENTRY_SAFE(struct entry, e, &f->lists[i].oldest, link) {
             if (e->until_ms > now_ms)
                 break; /* all entries are kept for the same time, so the rest is newer */
             end(f, e);
@@ -123,9 +121,7 @@ forgotten_check(const struct forgotten *f)
     for (size_t i = 0; i < FORGOTTEN_LISTS; i++) {
         uint64_t until_ms = 0;
 
-        GS_LIST_EACH(at, &f->lists[i].oldest) {
-            const struct entry *e = GS_LIST_ENTRY(at, struct entry, link);
-
+        GS_LIST_EACH_ENTRY(const struct entry, e, &f->lists[i].oldest, link) {
             GS_ASSERT(e->until_ms >= until_ms);
             GS_ASSERT(find(f, &e->id) == e);
             until_ms = e->until_ms;

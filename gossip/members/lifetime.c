@@ -117,16 +117,12 @@ end_suspicion(struct gossip *g, uint64_t now_ms, struct member *m)
 void
 members_tick(struct gossip *g, uint64_t now_ms)
 {
-    GS_LIST_EACH_SAFE(at, &g->members.suspects) {
-        struct member *m = GS_LIST_ENTRY(at, struct member, suspect);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct member, m, &g->members.suspects, suspect) {
         GS_ASSERT(m->suspicion);
         if (now_ms >= m->suspicion->deadline_ms)
             end_suspicion(g, now_ms, m);
     }
-    GS_LIST_EACH_SAFE(at, &g->members.restarts) {
-        struct member *m = GS_LIST_ENTRY(at, struct member, restart);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct member, m, &g->members.restarts, restart) {
         if (now_ms >= m->grace_ms)
             member_end_grace(g, now_ms, m);
     }
@@ -141,15 +137,11 @@ members_deadline_ms(const struct gossip *g)
 {
     uint64_t due = g->members.reap_ms;
 
-    GS_LIST_EACH(at, &g->members.suspects) {
-        const struct member *m = GS_LIST_ENTRY(at, struct member, suspect);
-
+    GS_LIST_EACH_ENTRY(const struct member, m, &g->members.suspects, suspect) {
         if (m->suspicion->deadline_ms < due)
             due = m->suspicion->deadline_ms;
     }
-    GS_LIST_EACH(at, &g->members.restarts) {
-        const struct member *m = GS_LIST_ENTRY(at, struct member, restart);
-
+    GS_LIST_EACH_ENTRY(const struct member, m, &g->members.restarts, restart) {
         if (m->grace_ms < due)
             due = m->grace_ms;
     }

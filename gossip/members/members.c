@@ -121,9 +121,7 @@ members_live_shares(const struct members *t)
 void
 members_draw(struct members *t, struct gs_rng *rng)
 {
-    GS_LIST_EACH(at, &t->shares.all) {
-        struct share *s = GS_LIST_ENTRY(at, struct share, link);
-
+    GS_LIST_EACH_ENTRY(struct share, s, &t->shares.all, link) {
         s->skip = s->live <= 1 ? 0
                   : rng        ? gs_rng_below(rng, (uint32_t)s->live)
                                : s->turn++ % s->live;

@@ -115,9 +115,7 @@ shares_largest(const struct shares *s)
 {
     struct share *largest = NULL;
 
-    GS_LIST_EACH(at, &s->all) {
-        struct share *of = GS_LIST_ENTRY(at, struct share, link);
-
+    GS_LIST_EACH_ENTRY(struct share, of, &s->all, link) {
         if (!largest || of->members > largest->members)
             largest = of;
     }

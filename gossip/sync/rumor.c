@@ -347,9 +347,7 @@ rumors_check(const struct rumors *r)
 {
     GS_ASSERT(r->flush_ms != UINT64_MAX || is_empty(r));
     for (int line = 0; line < 2; line++) {
-        GS_LIST_EACH(at, line ? &r->records : &r->claims) {
-            const struct rumor *one = GS_LIST_ENTRY(at, struct rumor, link);
-
+        GS_LIST_EACH_ENTRY(const struct rumor, one, line ? &r->records : &r->claims, link) {
             GS_ASSERT(one->sends > 0);
             GS_ASSERT(one->duplicates <= RUMOR_DUPLICATES);
         }

@@ -142,8 +142,7 @@ check_list(const struct sessions *ss, enum peer_list list)
     size_t count = 0;
     uint64_t heard_ms = 0;
 
-    GS_LIST_EACH(at, &ss->lists[list]) {
-        const struct peer *p = GS_LIST_ENTRY(at, struct peer, link);
+    GS_LIST_EACH_ENTRY(const struct peer, p, &ss->lists[list], link) {
         bool verified = peer_is_verified(p);
 
         GS_ASSERT(sessions_find(ss, p->short_id) == p);

@@ -303,9 +303,7 @@ on_turn(struct admin_turn *t)
 void
 confirm_answer(struct node *n)
 {
-    GS_LIST_EACH_SAFE(l, &n->confirms) {
-        struct waiting *w = GS_LIST_ENTRY(l, struct waiting, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct waiting, w, &n->confirms, link) {
         if (w->state != WAIT_ADOPTING && !refuse_stopping(w) && w->state == WAIT_WAITING)
             admin_continue(w->call, &w->turn);
     }

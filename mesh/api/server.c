@@ -817,11 +817,8 @@ admin_release(struct admin *a)
     gs_listener_close(a->unix_door.listener);
     gs_listener_close(a->tcp_door.listener);
     a->unix_door.listener = a->tcp_door.listener = NULL;
-    GS_LIST_EACH_SAFE(n, &a->streams) {
-        struct admin_stream *s = GS_LIST_ENTRY(n, struct admin_stream, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct admin_stream, s, &a->streams, link)
         s->stop(s);
-    }
     GS_LIST_EACH_SAFE(n, &a->conns)
         conn_drain(n);
 }

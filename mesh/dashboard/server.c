@@ -348,9 +348,7 @@ begin(struct http_handler *handler, struct side *client, struct head *h)
 static bool
 waits_for_node(struct server *s, const struct conn *conn)
 {
-    GS_LIST_EACH_SAFE(n, &s->calls) {
-        struct call *c = GS_LIST_ENTRY(n, struct call, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct call, c, &s->calls, link) {
         if (c->client && side_conn(c->client) == conn)
             return true;
     }

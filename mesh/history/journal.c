@@ -219,11 +219,8 @@ drop_line(struct journal *j, uint64_t invite)
     while (!is_same(j->lines.items[at]->kind, most.kind))
         at++;
     line = j->lines.items[at];
-    GS_LIST_EACH(n, &j->followers) {
-        struct journal_follower *f = GS_LIST_ENTRY(n, struct journal_follower, link);
-
+    GS_LIST_EACH_ENTRY(struct journal_follower, f, &j->followers, link)
         f->lost += line->number >= f->at;
-    }
     (void)count_line(j, line, -1);
     GS_VEC_REMOVE(&j->lines, at);
     gs_free(line);
@@ -256,11 +253,8 @@ put_line(struct journal *j, uint64_t time_ms, struct gs_slice json, bool is_save
         drop_line(j, line->kind.invite);
     else if (j->limited > JOURNAL_LIMITED_MAX)
         drop_line(j, largest_invite(j));
-    GS_LIST_EACH_SAFE(n, &j->followers) {
-        struct journal_follower *f = GS_LIST_ENTRY(n, struct journal_follower, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct journal_follower, f, &j->followers, link)
         f->on_line(f);
-    }
 }
 
 void

@@ -441,11 +441,8 @@ identity_update(struct identity *i)
 {
     if (i->trust) /* a certificate may arrive before identity_load() */
         pass_on(i);
-    GS_LIST_EACH_SAFE(n, &i->watches) {
-        struct identity_watch *w = GS_LIST_ENTRY(n, struct identity_watch, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct identity_watch, w, &i->watches, link)
         w->changed(w);
-    }
 }
 
 static void

@@ -128,9 +128,7 @@ find(const struct health *h, const struct health_check *check)
 {
     const struct gs_list *bucket = &h->buckets[bucket_of(&check->address)];
 
-    GS_LIST_EACH(n, bucket) {
-        struct probe *p = GS_LIST_ENTRY(n, struct probe, in_bucket);
-
+    GS_LIST_EACH_ENTRY(struct probe, p, bucket, in_bucket) {
         if (!p->removed && same_instance(&p->check, check))
             return p;
     }
@@ -572,8 +570,7 @@ health_failure(const struct health *h, struct gs_slice service, const struct gs_
 {
     const struct gs_list *bucket = &h->buckets[bucket_of(address)];
 
-    GS_LIST_EACH(n, bucket) {
-        const struct probe *p = GS_LIST_ENTRY(n, struct probe, in_bucket);
+    GS_LIST_EACH_ENTRY(const struct probe, p, bucket, in_bucket) {
         struct endpoints_key key = { gs_slice_str(p->check.ns), gs_slice_str(p->check.service),
                                      p->check.port };
         char name[ENDPOINTS_KEY_TEXT];
@@ -590,9 +587,7 @@ void
 health_close(struct health *h, void (*closed)(void *arg))
 {
     h->closed = closed;
-    GS_LIST_EACH_SAFE(n, &h->probes) {
-        struct probe *p = GS_LIST_ENTRY(n, struct probe, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct probe, p, &h->probes, link) {
         if (!gs_fsm_is(&p->fsm, PROBE_WAITING)) {
             abandon(p);
             continue;

@@ -243,9 +243,7 @@ node_instances_stop(struct node *n)
     host_names_stop(n->workloads->host_names);
     served_stop(n->workloads->served);
     gs_list_remove(&n->instances->watch.link);
-    GS_LIST_EACH_SAFE(l, &n->instance_watches) {
-        struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct instance_watch, w, &n->instance_watches, link) {
         if (w->stopped)
             w->stopped(w);
     }

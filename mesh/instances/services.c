@@ -71,9 +71,7 @@ on_checked(void *arg, const struct health_check *check, bool passed)
     bool stranger =
         !node_workloads_learn(n->workloads, &check->address, health_get(n->health, check), &owner);
 
-    GS_LIST_EACH_SAFE(l, &n->instance_watches) {
-        struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct instance_watch, w, &n->instance_watches, link) {
         if (w->checked)
             w->checked(w, check, passed && !stranger, owner);
     }

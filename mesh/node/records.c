@@ -124,9 +124,7 @@ own_done(struct gossip_call *c)
 {
     struct own_put *p = GS_CONTAINER(c, struct own_put, call);
 
-    GS_LIST_EACH_SAFE(l, &p->records->watches) {
-        struct own_watch *w = GS_LIST_ENTRY(l, struct own_watch, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct own_watch, w, &p->records->watches, link) {
         if (p->e == GS_E_OK && p->op.kind == MODEL_KIND_ENDPOINTS)
             w->written(w, p->op.key, &p->result.version, p->op.remove);
     }
@@ -686,9 +684,7 @@ commits_check(struct node_records *r)
 {
     uint64_t adopted = features_applied_seq(r->node);
 
-    GS_LIST_EACH_SAFE(n, &r->commits) {
-        struct node_commit *c = GS_LIST_ENTRY(n, struct node_commit, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct node_commit, c, &r->commits, link) {
         if (adopted < c->seq)
             continue;
         gs_list_remove(&c->link);
@@ -705,9 +701,7 @@ is_drained(const struct node *n, const struct gs_id *owner)
 static void
 drains_check(struct node_records *r)
 {
-    GS_LIST_EACH_SAFE(n, &r->drains) {
-        struct node_commit *c = GS_LIST_ENTRY(n, struct node_commit, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct node_commit, c, &r->drains, link) {
         if (!is_drained(r->node, &c->owner))
             continue;
         gs_list_remove(&c->link);
@@ -718,9 +712,7 @@ drains_check(struct node_records *r)
 void
 node_use_changed(struct node *n)
 {
-    GS_LIST_EACH_SAFE(l, &n->instance_watches) {
-        struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct instance_watch, w, &n->instance_watches, link) {
         if (w->use_changed)
             w->use_changed(w);
     }

@@ -179,8 +179,7 @@ why_never(const struct confirm *c, const struct gossip_node *g)
 void
 confirm_on_member(struct peers *peers, const struct gossip_node *g)
 {
-    GS_LIST_EACH(l, &peers->confirming) {
-        struct confirm *c = GS_LIST_ENTRY(l, struct confirm, link);
+    GS_LIST_EACH_ENTRY(struct confirm, c, &peers->confirming, link) {
         const char *why = why_never(c, g);
 
         for (size_t i = 0; why && i < c->count; i++) {

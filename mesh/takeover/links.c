@@ -225,9 +225,7 @@ link_close(struct link *l)
 static void
 send_to_older(struct takeover *t, const struct message *m)
 {
-    GS_LIST_EACH(n, &t->links) {
-        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
-
+    GS_LIST_EACH_ENTRY(struct link, l, &t->links, in_all) {
         if (l->to_older)
             link_send(l, m, -1);
     }

@@ -69,9 +69,7 @@ resume(struct takeover *t)
     n->duty = NODE_ACTIVE;
     identity_save(n->identity);
     persist_resume(n->persist);
-    GS_LIST_EACH(at, &t->links) {
-        struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
-
+    GS_LIST_EACH_ENTRY(struct link, l, &t->links, in_all) {
         if (l->follow_fd >= 0)
             gs_fd_close(l->follow_fd);
         l->follow_fd = -1;
@@ -115,9 +113,7 @@ retire(struct takeover *t, uint64_t limit_ms)
     if (t->reload_ms != 0)
         link_send(t->other, &(struct message){ MESSAGE_RELOAD, .reload_ms = t->reload_ms }, -1);
     t->other->ops = &newer_ops;
-    GS_LIST_EACH(at, &t->links) {
-        struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
-
+    GS_LIST_EACH_ENTRY(struct link, l, &t->links, in_all) {
         if (l->to_older)
             link_send(l, &(struct message){ MESSAGE_FOLLOW, .limit_ms = limit_ms }, l->follow_fd);
         l->follow_fd = -1;
@@ -168,8 +164,7 @@ list_ejections(const struct node *n, struct gs_arena *arena, struct handed_state
 static gs_err
 connect_older(struct takeover *t, struct gs_why *why)
 {
-    GS_LIST_EACH(at, &t->links) {
-        struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
+    GS_LIST_EACH_ENTRY(struct link, l, &t->links, in_all) {
         int ends[2];
 
         if (!l->to_older)

@@ -291,9 +291,7 @@ find_place(struct api_relay *c, const struct call_places *places)
      * count includes the streams that were cancelled in this turn of the loop. */
     if (!places->member)
         return h2_streams(c->to_control) < CALLS_MAX / 2;
-    GS_LIST_EACH(n, &c->incoming) {
-        struct relay *r = GS_LIST_ENTRY(n, struct relay, link);
-
+    GS_LIST_EACH_ENTRY(struct relay, r, &c->incoming, link) {
         if (count++ == 0 || rank_of(r->places) > rank_of(victim->places))
             victim = r;
         of_invite += places->invite != 0 && r->places->invite == places->invite;

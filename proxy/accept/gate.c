@@ -148,9 +148,7 @@ pick_victim(struct gate *g, enum arrival_state from, enum arrival_state to)
     struct arrival *victim = NULL;
 
     for (enum arrival_state s = from; s <= to; s++) {
-        GS_LIST_EACH(n, &g->lists[s]) {
-            struct arrival *a = GS_LIST_ENTRY(n, struct arrival, link);
-
+        GS_LIST_EACH_ENTRY(struct arrival, a, &g->lists[s], link) {
             if (!victim || rank(a) > rank(victim) ||
                 (rank(a) == rank(victim) && a->state_ms < victim->state_ms))
                 victim = a;
@@ -167,9 +165,7 @@ pick_next(struct gate *g)
 {
     struct arrival *next = NULL;
 
-    GS_LIST_EACH(n, &g->lists[QUEUED]) {
-        struct arrival *a = GS_LIST_ENTRY(n, struct arrival, link);
-
+    GS_LIST_EACH_ENTRY(struct arrival, a, &g->lists[QUEUED], link) {
         if (!next || rank(a) <= rank(next))
             next = a;
     }
@@ -212,9 +208,7 @@ static void
 refuse_older(struct gate *g, uint64_t age_ms, enum reason why)
 {
     for (enum arrival_state s = SILENT; s < CLOSING; s++) {
-        GS_LIST_EACH_SAFE(n, &g->lists[s]) {
-            struct arrival *a = GS_LIST_ENTRY(n, struct arrival, link);
-
+        GS_LIST_EACH_ENTRY_SAFE(struct arrival, a, &g->lists[s], link) {
             if (g->worker->loop->now_ms - a->accepted_ms >= age_ms)
                 refuse(a, why);
         }

@@ -639,9 +639,7 @@ limit_links(struct inbound *in, struct in_link *added)
                                             : STRANGER_LINKS_MAX / in->worker->opts->workers;
     struct in_link *victim = NULL;
 
-    GS_LIST_EACH(n, &in->links) {
-        struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
-
+    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
         if (l->member != added->member || l->has_moved || h2_failure(l->mux) != REASON_NONE)
             continue;
         if (l->member &&
@@ -718,8 +716,7 @@ inbound_on_trust(struct inbound *in)
 {
     uint64_t wall_ms = gs_clock_wall_ms();
 
-    GS_LIST_EACH_SAFE(n, &in->links) {
-        struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
+    GS_LIST_EACH_ENTRY_SAFE(struct in_link, l, &in->links, link) {
         enum trust_verdict verdict = trust_judge(in->worker->secure.trust, &l->peer, wall_ms);
 
         update_role(l);
@@ -741,9 +738,7 @@ on_sweep(struct gs_timer *t)
     struct inbound *in = GS_CONTAINER(t, struct inbound, sweep);
     uint64_t head_ms = in->worker->root->settings.head_ms;
 
-    GS_LIST_EACH_SAFE(n, &in->links) {
-        struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct in_link, l, &in->links, link) {
         GS_DEBUG_ASSERT((h2_check(l->mux), true));
         l->places.cancelled = 0;
         /* Nodes in gossip may meanwhile have taken all places that the peer's invite allows. */
@@ -894,9 +889,7 @@ inbound_load(const struct inbound *in)
 static bool
 evict_idle(struct inbound *in)
 {
-    GS_LIST_EACH(n, &in->links) {
-        struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
-
+    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
         if (!l->has_moved && h2_idle(l->mux)) {
             h2_abort(l->mux, REASON_LIMIT);
             return true;

@@ -384,9 +384,7 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
         return 0;
     }
     m->sent_id = frame->hd.stream_id;
-    GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
         if (hs->id == frame->hd.stream_id && hs->in_session) {
             hs->refusal.may_reopen = m->draining;
             leave_session(hs);
@@ -401,9 +399,7 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
 void
 h2_wire_withdraw(struct h2 *m)
 {
-    GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
         if (!hs->in_session || hs->id <= m->sent_id)
             continue;
         (void)nghttp2_session_set_stream_user_data(m->session, hs->id, NULL);

@@ -97,9 +97,7 @@ h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s))
     /* Defer this event first, so that the owner learns of the end before the sinks of the streams
      * do. */
     gs_loop_defer(m->loop, &m->changed);
-    GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
         if (!hs->in_session)
             continue;
         GS_ASSERT(m->stream_count > 0);
@@ -458,9 +456,7 @@ sweep_streams(struct h2 *m)
 {
     uint64_t now = m->loop->now_ms;
 
-    GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
         /* A stream that we have closed gets more time if it still has output that waits for flow
          * control. If the peer has ended its side, our END_STREAM must still be waiting, because
          * otherwise the stream would have left the session. So that stream gets more time too. */

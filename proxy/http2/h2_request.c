@@ -267,9 +267,7 @@ h2_request_on_silence(struct gs_timer *t)
 
     if (m->heard_ms >= m->probed_ms)
         return;
-    GS_LIST_EACH(n, &m->streams) {
-        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY(struct h2_stream, hs, &m->streams, link) {
         if (hs->is_probed && hs->in_session &&
             (gs_fsm_is(&hs->fsm, HS_OPENING) || gs_fsm_is(&hs->fsm, HS_OPEN))) {
             hs->failure = REASON_UPSTREAM_RESET;
@@ -293,9 +291,7 @@ h2_request_on_ping(struct h2 *m)
     if (!m->to_node && stream_quiet_ms(m->below, 0) < H2_PROBE_QUIET_MS)
         return;
     m->pinged_ms = now_ms;
-    GS_LIST_EACH(n, &m->streams) {
-        const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY(const struct h2_stream, hs, &m->streams, link) {
         if (hs->request && stream_quiet_ms(&hs->base, hs->opened_ns / 1000000) >= H2_PROBE_QUIET_MS)
             side_probe(hs->request->peer);
     }

@@ -131,9 +131,7 @@ queue_withdraw(struct queue *q, uint64_t caller, uint32_t id)
 
     if (!l)
         return NULL;
-    GS_LIST_EACH(n, &l->tickets) {
-        struct ticket *t = GS_LIST_ENTRY(n, struct ticket, link);
-
+    GS_LIST_EACH_ENTRY(struct ticket, t, &l->tickets, link) {
         if (t->id == id) {
             stop_waiting(q, t, TICKET_WITHDRAWN);
             return t;

@@ -137,9 +137,7 @@ configure(struct pod_port *p, struct outbound_port *port, struct worker *w)
 static struct pod_port *
 find(struct worker *w, uint64_t netns)
 {
-    GS_LIST_EACH(n, &w->pods) {
-        struct pod_port *p = GS_LIST_ENTRY(n, struct pod_port, link);
-
+    GS_LIST_EACH_ENTRY(struct pod_port, p, &w->pods, link) {
         if (p->netns == netns && !p->removed)
             return p;
     }
@@ -153,9 +151,7 @@ port_new(struct worker *w, uint64_t netns)
 
     /* An earlier port for this network namespace may have been removed but still be listening.
      * Close it now, because a removed port applies no policy. */
-    GS_LIST_EACH_SAFE(n, &w->pods) {
-        struct pod_port *former = GS_LIST_ENTRY(n, struct pod_port, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct pod_port, former, &w->pods, link) {
         if (former->netns == netns)
             on_lingered(&former->timer);
     }

@@ -113,9 +113,7 @@ invited_make_room(struct worker *w, uint64_t invite)
     if (t->count < places(w))
         return true;
     counter_add(&w->counters.mesh_refused, 1);
-    GS_LIST_EACH(n, &t->shares) {
-        const struct invited_share *s = GS_LIST_ENTRY(n, struct invited_share, link);
-
+    GS_LIST_EACH_ENTRY(const struct invited_share, s, &t->shares, link) {
         if (!largest || s->count > largest->count)
             largest = s;
     }

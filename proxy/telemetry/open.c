@@ -164,8 +164,7 @@ write_list(struct worker *w, struct open_part *part)
     struct access_view view;
     struct json_out j;
 
-    GS_LIST_EACH(n, &w->exchanges.open) {
-        const struct exchange *x = GS_LIST_ENTRY(n, struct exchange, open);
+    GS_LIST_EACH_ENTRY(const struct exchange, x, &w->exchanges.open, open) {
         enum open_kind kind = kind_of(x);
         size_t before = part->json.len;
 

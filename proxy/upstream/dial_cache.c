@@ -30,9 +30,7 @@ struct dial_cache {
 static void
 evict(struct dial_cache *c, size_t keep)
 {
-    GS_LIST_EACH_SAFE(n, &c->entries) {
-        struct cache_entry *e = GS_LIST_ENTRY(n, struct cache_entry, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct cache_entry, e, &c->entries, link) {
         if (c->by_key.count <= keep)
             return;
         if (e->refs > 0)

@@ -150,9 +150,7 @@ on_sweep(struct gs_timer *t)
     struct knocks *all = GS_CONTAINER(t, struct knocks, sweep);
     struct gs_loop *loop = all->worker->loop;
 
-    GS_LIST_EACH_SAFE(n, &all->by_start) {
-        struct knock *k = GS_LIST_ENTRY(n, struct knock, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct knock, k, &all->by_start, link) {
         if (loop->now_ms - k->started_ms < KNOCK_VALID_MS || gs_timer_armed(&k->timer)) {
             gs_loop_arm(loop, t, KNOCK_VALID_MS);
             return;
@@ -222,9 +220,7 @@ knock_forget(struct worker *w, uint64_t netns)
 {
     if (!w->upstream.knocks)
         return;
-    GS_LIST_EACH(n, &w->upstream.knocks->by_start) {
-        struct knock *k = GS_LIST_ENTRY(n, struct knock, link);
-
+    GS_LIST_EACH_ENTRY(struct knock, k, &w->upstream.knocks->by_start, link) {
         if (k->key.netns == netns)
             k->verdict = KNOCK_UNKNOWN;
     }

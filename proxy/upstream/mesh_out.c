@@ -119,8 +119,7 @@ mesh_out_on_trust(struct mesh_out *o)
 {
     uint64_t wall_ms = gs_clock_wall_ms();
 
-    GS_LIST_EACH_SAFE(n, &o->links) {
-        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+    GS_LIST_EACH_ENTRY_SAFE(struct link, l, &o->links, in_all) {
         enum trust_verdict verdict = judge(l, wall_ms);
 
         if (verdict == TRUST_CLOSE)
@@ -135,9 +134,7 @@ on_sweep(struct gs_timer *t)
 {
     struct mesh_out *o = GS_CONTAINER(t, struct mesh_out, sweep);
 
-    GS_LIST_EACH_SAFE(n, &o->links) {
-        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct link, l, &o->links, in_all) {
         GS_DEBUG_ASSERT((h2_check(l->mux), true));
         h2_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, o->worker->root->settings.connect_ms);
         if (!secure_is_live(o->worker, &l->peer->node, &l->mesh))
@@ -214,9 +211,7 @@ give_up(struct link *l, bool is_certain)
     /* Drain the link instead of aborting it, because requests that cannot be retried may still get
      * a response. */
     h2_drain(l->mux);
-    GS_LIST_EACH(n, &o->watched) {
-        struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
-
+    GS_LIST_EACH_ENTRY(struct endpoint_state, at, &o->watched, watched) {
         if (gs_id_eq(&at->owner, &l->peer->node))
             o->on_silent(at, is_certain);
     }
@@ -522,9 +517,7 @@ reserve_connection(struct mesh_out *o)
 {
     if (proxy_mesh_reserve(o->worker->proxy))
         return true;
-    GS_LIST_EACH(n, &o->links) {
-        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
-
+    GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all) {
         if (!l->is_limited && h2_idle(l->mux)) {
             h2_drain(l->mux);
             proxy_mesh_add(o->worker->proxy);
@@ -625,9 +618,7 @@ mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
 {
     struct gs_list *links = links_to(o, &to->node);
 
-    GS_LIST_EACH(n, links) {
-        const struct link *l = GS_LIST_ENTRY(n, struct link, in_peer);
-
+    GS_LIST_EACH_ENTRY(const struct link, l, links, in_peer) {
         if (suits(l, to) && h2_heard_ms(l->mux) == 0)
             return true;
     }
@@ -640,9 +631,7 @@ mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node)
     struct gs_list *links = links_to(o, node);
     uint64_t heard_ms = 0;
 
-    GS_LIST_EACH(n, links) {
-        const struct link *l = GS_LIST_ENTRY(n, struct link, in_peer);
-
+    GS_LIST_EACH_ENTRY(const struct link, l, links, in_peer) {
         if (h2_heard_ms(l->mux) > heard_ms)
             heard_ms = h2_heard_ms(l->mux);
     }
@@ -668,9 +657,7 @@ mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_
 {
     bool silent = false;
 
-    GS_LIST_EACH(n, &o->links) {
-        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
-
+    GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all) {
         if (!gs_id_eq(&l->peer->node, node) || h2_heard_ms(l->mux) > since_ms)
             continue;
         silent = true;

@@ -56,9 +56,7 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
         caller = 0;
     if (at->queue.caller == caller && dial_key == 0)
         return &at->queue;
-    GS_LIST_EACH(n, &at->queue.more) {
-        struct pool_queue *q = GS_LIST_ENTRY(n, struct pool_queue, more);
-
+    GS_LIST_EACH_ENTRY(struct pool_queue, q, &at->queue.more, more) {
         if (q->caller == caller && q->dial_key == dial_key)
             return q;
         if (q->caller == caller && q->open == 0 && q->waiting == 0)
@@ -470,9 +468,7 @@ find_quiet(const struct pool_queue *q)
 {
     unsigned seen = 0;
 
-    GS_LIST_EACH(n, &q->available) {
-        struct upstream *c = GS_LIST_ENTRY(n, struct upstream, available);
-
+    GS_LIST_EACH_ENTRY(struct upstream, c, &q->available, available) {
         if (seen++ == POOL_QUIET_SEARCH || !is_recent(c) || c->streams_max > 1)
             break;
         if (stream_was_quiet(c->stream))
@@ -593,8 +589,7 @@ find_waiter(struct pool_queue *q, bool reused)
 {
     struct pool_waiter *best = NULL;
 
-    GS_LIST_EACH(n, &q->waiters) {
-        struct pool_waiter *w = GS_LIST_ENTRY(n, struct pool_waiter, link);
+    GS_LIST_EACH_ENTRY(struct pool_waiter, w, &q->waiters, link) {
         const struct subset_usage *u = w->options.usage;
 
         GS_ASSERT(w->queue == q);

@@ -33,9 +33,7 @@ struct reach {
 static struct unreachable_node *
 find_node(const struct reach *r, const struct gs_id *node)
 {
-    GS_LIST_EACH(n, &r->nodes) {
-        struct unreachable_node *u = GS_LIST_ENTRY(n, struct unreachable_node, link);
-
+    GS_LIST_EACH_ENTRY(struct unreachable_node, u, &r->nodes, link) {
         if (gs_id_eq(&u->node, node))
             return u;
     }

@@ -82,3 +82,21 @@ gs_list_splice(struct gs_list *to, struct gs_list *from)
 #define GS_LIST_EACH_SAFE(pos, list)                                                               \
     for (struct gs_list *pos = (list)->next, *pos##_next = pos->next; pos != (list);               \
          pos = pos##_next, pos##_next = pos->next)
+
+/* The structure that has `node` at this offset, or NULL if `node` is the list's head. */
+static inline void *
+gs_list_item(const struct gs_list *list, struct gs_list *node, size_t offset)
+{
+    return node == list ? NULL : (char *)node - offset;
+}
+
+/* Like GS_LIST_EACH, but `item` points to the `type` whose `member` is in the list. */
+#define GS_LIST_EACH_ENTRY(type, item, list, member)                                               \
+    for (type *item = gs_list_item(list, (list)->next, offsetof(type, member)); item;              \
+         item = gs_list_item(list, item->member.next, offsetof(type, member)))
+/* The body may remove `item`, but no other one. */
+#define GS_LIST_EACH_ENTRY_SAFE(type, item, list, member)                                          \
+    for (type *item = gs_list_item(list, (list)->next, offsetof(type, member)), *item##_next;      \
+         item &&                                                                                   \
+         (item##_next = gs_list_item(list, item->member.next, offsetof(type, member)), true);      \
+         item = item##_next)

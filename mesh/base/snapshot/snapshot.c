@@ -448,9 +448,7 @@ snapshot_reap(struct snapshot_hub *h)
 {
     uint64_t moved_past = snapshot_adopted_by_all(h);
 
-    GS_LIST_EACH_SAFE(n, &h->roots) {
-        struct root *r = GS_LIST_ENTRY(n, struct root, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct root, r, &h->roots, link) {
         if (r->snapshot->seq < moved_past && !root_pinned(r->snapshot))
             root_free(h, r);
     }

@@ -335,9 +335,7 @@ retire(struct parent *p)
     gs_fsm_move(&p->fsm, RETIRED);
     p->has_retired = true;
     table_set_duty(&p->table, TABLE_RETIRED);
-    GS_LIST_EACH_SAFE(at, &p->clients) {
-        struct client *c = GS_LIST_ENTRY(at, struct client, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct client, c, &p->clients, link) {
         if (table_plugin_left(&p->table, c->channel))
             close_client(c);
     }

@@ -517,9 +517,7 @@ external_update(struct model *m)
     if (all.count > 0)
         qsort(all.items, all.count, sizeof(*all.items), compare_drafts);
     put_offers(m, &all);
-    GS_LIST_EACH_SAFE(l, &m->catalog.outside->offers) {
-        struct catalog_offer *offer = GS_LIST_ENTRY(l, struct catalog_offer, link);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct catalog_offer, offer, &m->catalog.outside->offers, link) {
         if (offer->seq != x->revision)
             offers_remove(&m->catalog, offer);
     }

@@ -202,9 +202,7 @@ set_boot(struct catalog *c, struct catalog_owner *o, uint64_t boot)
     o->boot = boot;
     if (!restarted)
         return;
-    GS_LIST_EACH(l, &o->offers) {
-        struct catalog_offer *offer = GS_LIST_ENTRY(l, struct catalog_offer, link);
-
+    GS_LIST_EACH_ENTRY(struct catalog_offer, offer, &o->offers, link) {
         for (size_t i = 0; i < offer->count; i++)
             offer->instances[i].recovered = offer->instances[i].reported == TIER_HEALTHY;
     }

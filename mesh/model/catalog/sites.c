@@ -14,8 +14,7 @@
 static void
 update_owner(struct catalog *c, struct catalog_owner *o)
 {
-    GS_LIST_EACH(l, &o->offers) {
-        struct catalog_offer *offer = GS_LIST_ENTRY(l, struct catalog_offer, link);
+    GS_LIST_EACH_ENTRY(struct catalog_offer, offer, &o->offers, link) {
         const struct catalog_service *s = offer->service;
         const struct endpoints_key k = { s->ns, s->name, s->port };
 
@@ -29,9 +28,7 @@ update_owner(struct catalog *c, struct catalog_owner *o)
 static void
 update_maintenance(struct model *m)
 {
-    GS_LIST_EACH(l, &m->catalog.self->offers) {
-        struct catalog_offer *offer = GS_LIST_ENTRY(l, struct catalog_offer, link);
-
+    GS_LIST_EACH_ENTRY(struct catalog_offer, offer, &m->catalog.self->offers, link) {
         for (size_t k = 0; offer_is_exported(offer) && k < offer->count; k++) {
             struct catalog_instance *i = &offer->instances[k];
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
