@@ -184,8 +184,7 @@ import_traits(struct proxy *p, const struct snapshot *root, struct gs_slice byte
         if (i.kind == TRAITS)
             *GS_VEC_PUSH(&words) = (uint32_t)i.values[0];
     }
-    if (words.count > 0)
-        qsort(words.items, words.count, sizeof(*words.items), compare_words);
+    GS_VEC_SORT(&words, compare_words);
     for (uint32_t id = 0; words.count > 0 && id < root->service_count; id++) {
         uint32_t tag = call_traits_tag(root, id);
         size_t at = GS_VEC_LOWER_BOUND(&words, word, *word < tag);
@@ -271,8 +270,7 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
         for (uint32_t k = 0; root->services[s] && k < root->services[s]->endpoint_count; k++)
             *GS_VEC_PUSH(&all) = &root->services[s]->endpoints[k];
     }
-    if (all.count > 0)
-        qsort(all.items, all.count, sizeof(*all.items), compare_endpoints);
+    GS_VEC_SORT(&all, compare_endpoints);
     for (; bytes.len >= sizeof(i); bytes = gs_slice_from(bytes, sizeof(i))) {
         size_t at;
 

@@ -91,8 +91,7 @@ reply(struct waiting *w, const char *state, const char *why)
     json_kstr(j, "state", state);
     if (w->superseded)
         json_kbool(j, "superseded", true);
-    if (why)
-        json_kstr(j, "why", why);
+    json_kstr_optional(j, "why", why);
     admin_json_send(c);
 }
 

@@ -4,6 +4,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
+#include "mesh/peers/survey.h"
 
 #define NOT_SAVED_HINT                                                                             \
     "free some space in state_dir, and repeat the change: a restart would lose it"
@@ -114,21 +115,11 @@ skipped_json(struct json_out *j, const struct manifest *m)
         json_kstr(j, "apiVersion", s->api_version);
         json_kstr(j, "kind", s->kind);
         json_kstr(j, "name", s->name);
-        if (s->file)
-            json_kstr(j, "file", s->file);
+        json_kstr_optional(j, "file", s->file);
         json_ku64(j, "line", s->line);
         json_obj_end(j);
     }
     json_arr_end(j);
-}
-
-static void
-laggard_json(struct json_out *j, struct gs_slice node, const char *why)
-{
-    json_obj(j);
-    json_kslice(j, "node", node);
-    json_kstr(j, "why", why);
-    json_obj_end(j);
 }
 
 static void
@@ -143,9 +134,9 @@ confirmation_json(struct json_out *j, const struct edit *e, const struct edit_co
     json_kdouble(j, "ms", c->ms);
     json_karr(j, "laggards");
     if (!c->confirmed)
-        laggard_json(j, gs_slice_str(e->node->config->node), c->why);
+        survey_put_missing(j, gs_slice_str(e->node->config->node), c->why);
     for (size_t at = 0; confirm_next_lagging(c->others, &at, &name, &why);)
-        laggard_json(j, name, why);
+        survey_put_missing(j, name, why);
     json_arr_end(j);
 }
 

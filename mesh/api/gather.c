@@ -112,8 +112,7 @@ write_items(struct gathering *g, struct json_out *j)
 {
     if (g->cost > GATHER_LIST_BYTES)
         shorten(g);
-    if (g->items.count > 0)
-        qsort(g->items.items, g->items.count, sizeof(struct item *), compare_times);
+    GS_VEC_SORT(&g->items, compare_times);
     if (g->left_out > 0)
         json_ku64(j, "left_out", g->left_out);
     json_karr(j, g->o.list);
@@ -169,15 +168,6 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
 }
 
 static void
-put_missing(struct json_out *j, struct gs_slice node, const char *why)
-{
-    json_obj(j);
-    json_kslice(j, "node", node);
-    json_kstr(j, "why", why);
-    json_obj_end(j);
-}
-
-static void
 write_part(struct gs_timer *t)
 {
     struct gathering *g = GS_CONTAINER(t, struct gathering, turn);
@@ -203,10 +193,10 @@ on_answers(void *arg)
 
     json_karr(j, "missing");
     if (g->is_local_cut)
-        put_missing(j, gs_slice_str(g->node->config->node), "has too many items");
+        survey_put_missing(j, gs_slice_str(g->node->config->node), "has too many items");
     for (size_t at = 0; survey_next(g->survey, &at, &a);) {
         if (a.status != 200)
-            put_missing(j, a.node, a.why);
+            survey_put_missing(j, a.node, a.why);
     }
     json_arr_end(j);
     if (survey_unasked(g->survey) > 0)

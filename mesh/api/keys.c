@@ -240,8 +240,7 @@ put_terms(struct json_out *j, const struct invite_entry *e)
     struct gs_slice rest = e->terms.services, service;
 
     json_kslice(j, "name", e->terms.name);
-    if (e->terms.site.len > 0)
-        json_kslice(j, "site", e->terms.site);
+    json_kslice_optional(j, "site", e->terms.site);
     json_karr(j, "runs");
     while (e->terms.services.len > 0 && gs_slice_cut(&rest, ',', &service))
         json_slice(j, service);

@@ -198,12 +198,10 @@ member_json(struct json_out *j, const struct asking *a, const struct row *r)
     json_ku64(j, "incarnation", r->v ? r->v->incarnation : n->incarnation);
     if (n->has_meta) {
         json_kslice(j, "version", n->version);
-        if (n->commit.len > 0)
-            json_kslice(j, "commit", n->commit);
+        json_kslice_optional(j, "commit", n->commit);
         json_ku64(j, "services", n->services);
         json_kslice(j, "zone", n->zone);
-        if (n->inbound.len > 0)
-            json_kslice(j, "inbound", n->inbound);
+        json_kslice_optional(j, "inbound", n->inbound);
     }
     if (a->has_sites)
         json_kstr(j, "site", n->site);

@@ -262,6 +262,20 @@ json_kslice(struct json_out *j, const char *key, struct gs_slice v)
 }
 
 void
+json_kstr_optional(struct json_out *j, const char *key, const char *v)
+{
+    if (v)
+        json_kstr(j, key, v);
+}
+
+void
+json_kslice_optional(struct json_out *j, const char *key, struct gs_slice v)
+{
+    if (v.len > 0)
+        json_kslice(j, key, v);
+}
+
+void
 json_ku64(struct json_out *j, const char *key, uint64_t v)
 {
     json_key(j, key);

@@ -198,15 +198,12 @@ gs_problem_json(struct json_out *j, const struct gs_problem *p)
     json_obj(j);
     json_kstr(j, "code", p->code);
     json_kstr(j, "message", p->message);
-    if (p->file)
-        json_kstr(j, "file", p->file);
+    json_kstr_optional(j, "file", p->file);
     if (p->line > 0) {
         json_ku64(j, "line", p->line);
         json_ku64(j, "column", p->column);
     }
-    if (p->field)
-        json_kstr(j, "field", p->field);
-    if (p->hint)
-        json_kstr(j, "hint", p->hint);
+    json_kstr_optional(j, "field", p->field);
+    json_kstr_optional(j, "hint", p->hint);
     json_obj_end(j);
 }

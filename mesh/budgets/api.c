@@ -150,8 +150,7 @@ list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, stru
                 list_budget(n, l, &out);
         }
     }
-    if (out.rows.count > 0)
-        qsort(out.rows.items, out.rows.count, sizeof(struct listed), compare_listed);
+    GS_VEC_SORT(&out.rows, compare_listed);
     /* Remove duplicate rows. They arise because each port of a host has the same budgets. */
     for (size_t i = 0; i < out.rows.count; i++) {
         if (kept == 0 || compare_listed(&out.rows.items[kept - 1], &out.rows.items[i]) != 0)

@@ -191,8 +191,7 @@ unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_sco
         add_virtual(&z, root->addresses);
     if (u->count > REFUSED_MAX)
         shorten(u);
-    if (u->count > 1)
-        qsort(u->items, u->count, sizeof(*u->items), by_address);
+    GS_VEC_SORT(u, by_address);
     gs_map_fini(&z.callers);
     gs_map_fini(&z.by_host);
 }

@@ -281,8 +281,7 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
         r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm] &&
                      newest_ms[r->harm] + OVER_MS > gs_clock_wall_ms();
     }
-    if (c.all.count > 0)
-        qsort(c.all.items, c.all.count, sizeof(*c.all.items), compare_causes);
+    GS_VEC_SORT(&c.all, compare_causes);
     print_table(&c);
     gs_map_fini(&c.callers);
     gs_map_fini(&c.sent);

@@ -55,12 +55,10 @@ maintain(struct invocation *in)
     json_init(&j, &body);
     json_obj(&j);
     json_kstr(&j, "target", in->operands[0]);
-    if (change.ns)
-        json_kstr(&j, "namespace", change.ns);
+    json_kstr_optional(&j, "namespace", change.ns);
     if (percent)
         json_ku64(&j, "weight", weight);
-    if (reason)
-        json_kstr(&j, "reason", reason);
+    json_kstr_optional(&j, "reason", reason);
     if (strcmp(command, "undrain") != 0 && operator_name(by))
         json_kstr(&j, "by", by);
     json_obj_end(&j);

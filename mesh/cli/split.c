@@ -18,8 +18,7 @@ write_request(const struct change *c, char **operands, struct gs_buf *out)
     json_init(&j, out);
     json_obj(&j);
     json_kstr(&j, "service", operands[0]);
-    if (c->ns)
-        json_kstr(&j, "namespace", c->ns);
+    json_kstr_optional(&j, "namespace", c->ns);
     json_karr(&j, "weights");
     for (int i = 1; operands[i]; i++) {
         if (split_weight_parse(gs_slice_str(operands[i]), &w, &why) != GS_E_OK)

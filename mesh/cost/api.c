@@ -132,15 +132,6 @@ write_rows(struct ledger_job *job)
 }
 
 static void
-put_node(struct json_out *j, struct gs_slice node, const char *why)
-{
-    json_obj(j);
-    json_kslice(j, "node", node);
-    json_kstr(j, "why", why);
-    json_obj_end(j);
-}
-
-static void
 put_missing(const struct ledger_job *job, struct json_out *j)
 {
     const struct config *config = job->ledger->node->config;
@@ -150,7 +141,7 @@ put_missing(const struct ledger_job *job, struct json_out *j)
     json_karr(j, "missing");
     for (size_t at = 0; job->survey && survey_next(job->survey, &at, &a);) {
         if (a.status != 200)
-            put_node(j, a.node, a.why);
+            survey_put_missing(j, a.node, a.why);
     }
     for (size_t i = 0; i < job->gaps.rows.count; i++) {
         const struct totals_row *gap = job->gaps.rows.items[i];
@@ -158,11 +149,11 @@ put_missing(const struct ledger_job *job, struct json_out *j)
         (void)snprintf(why, sizeof(why),
                        "has sent no final report for %s, so its last calls may be missing",
                        gap->names[BY_DATE].ptr);
-        put_node(j, gap->names[BY_CALLER], why);
+        survey_put_missing(j, gap->names[BY_CALLER], why);
     }
     if (job->is_early)
-        put_node(j, gs_slice_str(config->node),
-                 "is still copying the totals of other nodes; try again");
+        survey_put_missing(j, gs_slice_str(config->node),
+                           "is still copying the totals of other nodes; try again");
     json_arr_end(j);
     if (job->survey && survey_unasked(job->survey) > 0)
         json_ku64(j, "unasked", survey_unasked(job->survey));

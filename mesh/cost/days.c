@@ -54,8 +54,7 @@ keep_newest(struct blocks *all)
 {
     size_t kept = 0;
 
-    if (all->count > 0)
-        qsort(all->items, all->count, sizeof(*all->items), block_compare);
+    GS_VEC_SORT(all, block_compare);
     for (size_t i = 0; i < all->count; i++) {
         if (kept == 0 || block_compare_ids(&all->items[kept - 1].id, &all->items[i].id) != 0)
             all->items[kept++] = all->items[i];

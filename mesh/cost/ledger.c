@@ -592,8 +592,7 @@ ledger_job_ask_all(struct ledger_job *j)
 
     j->questions[1].gaps = &j->gaps;
     gs_list_push_back(&l->waiting, &j->link);
-    if (!gs_timer_armed(&l->patience))
-        gs_loop_arm(l->node->loop, &l->patience, PATIENCE_MS);
+    gs_loop_arm_once(l->node->loop, &l->patience, PATIENCE_MS);
     start_round(l);
 }
 

@@ -84,8 +84,7 @@ write_result(const struct call *c, struct gs_buf *out)
     json_obj(&j);
     json_kstr(&j, "service", s->name);
     json_kstr(&j, "version", s->version);
-    if (s->node)
-        json_kstr(&j, "node", s->node);
+    json_kstr_optional(&j, "node", s->node);
     json_kstr(&j, "path", c->path);
     json_ku64(&j, "requests", s->requests);
     if (c->calls.failure[0])

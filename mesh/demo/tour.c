@@ -100,8 +100,7 @@ print_json(struct tour *t, const char *error)
     json_obj_end(&j);
     json_kdouble(&j, "ready_ms", t->ready_ms);
     json_ku64(&j, "seed", t->o->seed);
-    if (error)
-        json_kstr(&j, "error", error);
+    json_kstr_optional(&j, "error", error);
     json_obj_end(&j);
     GS_ASSERT(!out.failed);
     cli_print_json(t->o->yaml ? CLI_YAML : CLI_JSON, gs_buf_slice(&out));

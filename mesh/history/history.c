@@ -204,8 +204,7 @@ compact(struct history *h, struct step *step)
     gs_buf_init(&out, STEP_BYTES_MAX);
     for (struct entry e; next_entry(&rest, &e);)
         *GS_VEC_PUSH(&all) = (struct entry){ h->series.items[e.number]->merged_into, e.tally };
-    if (all.count > 0)
-        qsort(all.items, all.count, sizeof(*all.items), compare_entries);
+    GS_VEC_SORT(&all, compare_entries);
     for (size_t i = 0; i < all.count; i++) {
         const struct entry *e = &all.items[i];
         bool is_last = i + 1 == all.count || e[1].number != e->number;
@@ -422,8 +421,7 @@ merge_quietest(struct history *h, uint64_t until_s, size_t wanted_bytes)
         if (h->series.items[i] && h->series.items[i]->entry_bytes > 0)
             *GS_VEC_PUSH(&all) = h->series.items[i];
     }
-    if (all.count > 0)
-        qsort(all.items, all.count, sizeof(struct series *), compare_weights);
+    GS_VEC_SORT(&all, compare_weights);
     for (size_t i = 0; i < all.count && freed < wanted_bytes; i++) {
         struct series *s = all.items[i];
         struct history_key other = merged_key(&s->key);

@@ -69,8 +69,7 @@ registration_reserve(struct gs_arena *a, struct gs_slice text, uint32_t uid, con
     }
     if (uid != GS_UID_NONE)
         json_ku64(&j, "listener_uid", uid);
-    if (cgroup)
-        json_kstr(&j, "listener_cgroup", cgroup);
+    json_kstr_optional(&j, "listener_cgroup", cgroup);
     json_obj_end(&j);
     text = gs_arena_copy(a, gs_buf_slice(&out));
     gs_buf_fini(&out);

@@ -201,8 +201,7 @@ on_batch(struct gs_timer *t)
 static void
 pass_on_soon(struct delegated *d)
 {
-    if (!gs_timer_armed(&d->batch))
-        gs_loop_arm(d->o->loop, &d->batch, BATCH_MS);
+    gs_loop_arm_once(d->o->loop, &d->batch, BATCH_MS);
 }
 
 /* ---- one pod ---- */

@@ -131,24 +131,19 @@ put_body(struct instance *in, struct gs_buf *out)
     json_init(&j, out);
     json_obj(&j);
     json_kstr(&j, "name", in->service);
-    if (in->ns)
-        json_kstr(&j, "namespace", in->ns);
+    json_kstr_optional(&j, "namespace", in->ns);
     if (in->port != 0)
         json_ku64(&j, "port", in->port);
-    if (in->protocol)
-        json_kstr(&j, "protocol", in->protocol);
-    if (in->when_unhealthy)
-        json_kstr(&j, "when_unhealthy", in->when_unhealthy);
+    json_kstr_optional(&j, "protocol", in->protocol);
+    json_kstr_optional(&j, "when_unhealthy", in->when_unhealthy);
     if (in->is_exported)
         json_kbool(&j, "export", true);
     put_listener(in, &j);
     json_kobj(&j, "identity");
-    if (in->cgroup)
-        json_kstr(&j, "cgroup", in->cgroup);
+    json_kstr_optional(&j, "cgroup", in->cgroup);
     if (in->uid != CONFIG_UINT_NONE)
         json_ku64(&j, "uid", in->uid);
-    if (in->account)
-        json_kstr(&j, "service_account", in->account);
+    json_kstr_optional(&j, "service_account", in->account);
     json_obj_end(&j);
     json_karr(&j, "instances");
     if (in->address)
@@ -252,8 +247,7 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
     json_obj(&j);
     json_kstr(&j, "service", s->name);
     json_kstr(&j, "namespace", s->ns);
-    if (in->address)
-        json_kstr(&j, "address", in->address);
+    json_kstr_optional(&j, "address", in->address);
     json_kstr(&j, "state", "saved");
     json_obj_end(&j);
     in->ask->body = gs_buf_slice(&out);

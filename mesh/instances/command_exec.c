@@ -84,8 +84,7 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
     json_init(&j, &out);
     json_obj(&j);
     json_kstr(&j, "name", given.service);
-    if (given.ns)
-        json_kstr(&j, "namespace", given.ns);
+    json_kstr_optional(&j, "namespace", given.ns);
     json_kobj(&j, "identity");
     json_ku64(&j, "uid", l->uid);
     json_obj_end(&j);
@@ -103,8 +102,7 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
         json_kstr(&j, "address", address);
         put_labels(&j, a);
         json_kobj(&j, "health");
-        if (given.health)
-            json_kstr(&j, "http", given.health);
+        json_kstr_optional(&j, "http", given.health);
         json_obj_end(&j);
         json_obj_end(&j);
         json_arr_end(&j);

@@ -273,8 +273,7 @@ on_interfaces(void *arg)
 {
     struct location *l = arg;
 
-    if (!gs_timer_armed(&l->settle))
-        gs_loop_arm(l->node->loop, &l->settle, SETTLE_MS);
+    gs_loop_arm_once(l->node->loop, &l->settle, SETTLE_MS);
 }
 
 static void

@@ -69,8 +69,7 @@ struct node_records {
 static void
 reap_later(struct node_records *r)
 {
-    if (!gs_timer_armed(&r->reap))
-        gs_loop_arm(r->node->loop, &r->reap, REAP_MS);
+    gs_loop_arm_once(r->node->loop, &r->reap, REAP_MS);
 }
 
 static void

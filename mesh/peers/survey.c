@@ -448,3 +448,12 @@ survey_unasked(const struct survey *s)
 {
     return s->unasked;
 }
+
+void
+survey_put_missing(struct json_out *j, struct gs_slice node, const char *why)
+{
+    json_obj(j);
+    json_kslice(j, "node", node);
+    json_kstr(j, "why", why);
+    json_obj_end(j);
+}

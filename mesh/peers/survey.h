@@ -13,7 +13,7 @@
  * with the size as the reason. So are the nodes that are left after SURVEY_MS. */
 #pragma once
 
-#include <gossamer/base/slice.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/base/version.h>
 
 struct peers;
@@ -60,3 +60,5 @@ void survey_free(struct survey *s); /* at any time; accepts NULL */
 bool survey_next(const struct survey *s, size_t *at, struct survey_answer *out);
 /* How many nodes were not asked because of nodes_max. */
 size_t survey_unasked(const struct survey *s);
+/* Writes an item of the list in which a response names the nodes that it lacks. */
+void survey_put_missing(struct json_out *j, struct gs_slice node, const char *why);

@@ -218,8 +218,7 @@ write_manifest(struct start *s, const char *service, struct json_out *j)
     json_kobj(j, "spec");
     json_kstr(j, "host", service);
     json_kstr(j, "to", s->to);
-    if (s->from)
-        json_kstr(j, "from", s->from);
+    json_kstr_optional(j, "from", s->from);
     if (s->step_ms > 0)
         json_kstr(j, "stepTime", gs_arena_printf(a, "%llums", (unsigned long long)s->step_ms));
     if (s->latency_ms > 0)
@@ -372,8 +371,7 @@ send_order(struct invocation *in)
     json_init(&j, &body);
     json_obj(&j);
     json_kstr(&j, "service", in->operands[0]);
-    if (change.ns)
-        json_kstr(&j, "namespace", change.ns);
+    json_kstr_optional(&j, "namespace", change.ns);
     json_obj_end(&j);
     code = change_request(&change, "POST", gs_arena_printf(arena, "/api/v1/rollouts/%s", order),
                           gs_buf_slice(&body));

@@ -485,8 +485,7 @@ takeover_close(struct takeover *t, void (*closed)(struct running *r))
 {
     t->closed = closed;
     gs_loop_disarm(t->node->loop, &t->report);
-    if (!gs_timer_armed(&t->closing))
-        gs_loop_arm(t->node->loop, &t->closing, t->node->config->timeouts.drain_ms + CLOSE_MS);
+    gs_loop_arm_once(t->node->loop, &t->closing, t->node->config->timeouts.drain_ms + CLOSE_MS);
     check_closed(t);
 }
 

@@ -20,8 +20,7 @@ admit_count(struct worker *w)
 {
     counter_add(&w->counters.connections_total, 1);
     counter_add(&w->counters.connections_open, 1);
-    if (!gs_timer_armed(&w->sample_timer))
-        gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
+    gs_loop_arm_once(w->loop, &w->sample_timer, SAMPLE_MS);
 }
 
 void

@@ -371,8 +371,7 @@ gate_accept(struct gate *g, struct stream *s)
     enter(a, SILENT);
     if (count_open(g) > ARRIVALS_MAX / w->opts->workers)
         refuse(pick_victim(g, SILENT, DOOR), REASON_TLS_BUSY);
-    if (!gs_timer_armed(&g->tick))
-        gs_loop_arm(w->loop, &g->tick, TICK_MS);
+    gs_loop_arm_once(w->loop, &g->tick, TICK_MS);
 }
 
 void

@@ -822,8 +822,7 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
         limit_links(in, l);
     if (in->state == IN_RETIRING)
         h2_retire(l->mux);
-    if (!gs_timer_armed(&in->sweep))
-        gs_loop_arm(w->loop, &in->sweep, MESH_SWEEP_MS);
+    gs_loop_arm_once(w->loop, &in->sweep, MESH_SWEEP_MS);
 }
 
 static void

@@ -113,8 +113,7 @@ put_line(struct access_log *l, enum access_format f, const struct access_entry *
     access_format_line(&l->lines, f, e);
     (void)gs_buf_put(&l->lines, "\n", 1);
     l->line_count++;
-    if (!gs_timer_armed(&l->timer))
-        gs_loop_arm(l->worker->loop, &l->timer, FLUSH_MS);
+    gs_loop_arm_once(l->worker->loop, &l->timer, FLUSH_MS);
 }
 
 /* ---- requests that are kept ---- */

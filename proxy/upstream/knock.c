@@ -130,8 +130,7 @@ start(struct knock *k)
     k->stream = stream_tcp_connect_by(loop, &path, &k->to, &ops, k);
     all->streams += k->stream != NULL;
     gs_loop_arm(loop, &k->timer, k->stream ? KNOCK_TIMEOUT_MS : 1);
-    if (!gs_timer_armed(&all->sweep))
-        gs_loop_arm(loop, &all->sweep, KNOCK_VALID_MS);
+    gs_loop_arm_once(loop, &all->sweep, KNOCK_VALID_MS);
 }
 
 static void

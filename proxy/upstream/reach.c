@@ -162,8 +162,7 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
         return true;
     }
     /* Probe at once, because the failure may have been brief. */
-    if (!gs_timer_armed(&r->probe_timer))
-        gs_loop_arm(r->worker->loop, &r->probe_timer, 1);
+    gs_loop_arm_once(r->worker->loop, &r->probe_timer, 1);
     return true;
 }
 

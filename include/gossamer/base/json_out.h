@@ -36,6 +36,9 @@ void json_kslice(struct json_out *j, const char *key, struct gs_slice v);
 void json_ku64(struct json_out *j, const char *key, uint64_t v);
 void json_kdouble(struct json_out *j, const char *key, double v);
 void json_kbool(struct json_out *j, const char *key, bool v);
+/* These leave out the member if the string is NULL, or if the slice is empty. */
+void json_kstr_optional(struct json_out *j, const char *key, const char *v);
+void json_kslice_optional(struct json_out *j, const char *key, struct gs_slice v);
 /* Write a key, and open an object or an array as its value. */
 void json_kobj(struct json_out *j, const char *key);
 void json_karr(struct json_out *j, const char *key);

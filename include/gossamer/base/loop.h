@@ -93,4 +93,12 @@ void gs_loop_free_later(struct gs_loop *l, struct gs_defer *d, void (*run)(struc
 
 /* Arms the timer. It fires after_ms from now, or up to LOOP_TICK_MS later, but never earlier. */
 void gs_loop_arm(struct gs_loop *l, struct gs_timer *t, uint64_t after_ms);
+/* The same, but a timer that is armed already keeps its time. */
+static inline void
+gs_loop_arm_once(struct gs_loop *l, struct gs_timer *t, uint64_t after_ms)
+{
+    if (!gs_timer_armed(t))
+        gs_loop_arm(l, t, after_ms);
+}
+
 void gs_loop_disarm(struct gs_loop *l, struct gs_timer *t);

@@ -3,7 +3,7 @@
  * gs_free(v->items). Adding an item may move the others in memory. */
 #pragma once
 
-#include <stddef.h>
+#include <stdlib.h>
 
 #define GS_VEC(type)                                                                               \
     struct {                                                                                       \
@@ -21,6 +21,9 @@
      (v)->count++, &(v)->items[at])
 #define GS_VEC_REMOVE(v, at)                                                                       \
     (gs_vec_close((v)->items, (v)->count, (at), sizeof(*(v)->items)), (void)(v)->count--)
+/* An empty array may have no memory, and qsort() must not get a null pointer. */
+#define GS_VEC_SORT(v, compare)                                                                    \
+    ((v)->count > 0 ? qsort((v)->items, (v)->count, sizeof(*(v)->items), compare) : (void)0)
 
 /* Binary search in a sorted array: the index of the first item that does not come before the wanted
  * one, or `count`. `before` is an expression about the item that the pointer `item` points to. */

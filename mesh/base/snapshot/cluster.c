@@ -39,9 +39,7 @@ cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host)
 void
 cluster_seal(struct cluster_table *t)
 {
-    if (t->addresses.count > 1)
-        qsort(t->addresses.items, t->addresses.count, sizeof(*t->addresses.items),
-              compare_addresses);
+    GS_VEC_SORT(&t->addresses, compare_addresses);
 }
 
 struct cluster_table *

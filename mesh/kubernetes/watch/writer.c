@@ -173,8 +173,7 @@ write_copies(struct kube *k, uint64_t wait_ms)
         if (needs_copy(k, k->policies.items[i], cluster, wait_ms))
             *GS_VEC_PUSH(&due) = k->policies.items[i];
     }
-    if (due.count > 1)
-        qsort(due.items, due.count, sizeof(struct kube_policy *), compare_ages);
+    GS_VEC_SORT(&due, compare_ages);
     for (size_t i = 0; i < due.count; i++) {
         struct kube_policy *p = due.items[i];
         struct gs_buf copy;

@@ -514,8 +514,7 @@ external_update(struct model *m)
                   "why=\"the names of ServiceEntries have more than %d further addresses, so some "
                   "use only their first\"",
                   FURTHER_ADDRESSES_MAX);
-    if (all.count > 0)
-        qsort(all.items, all.count, sizeof(*all.items), compare_drafts);
+    GS_VEC_SORT(&all, compare_drafts);
     put_offers(m, &all);
     GS_LIST_EACH_ENTRY_SAFE(struct catalog_offer, offer, &m->catalog.outside->offers, link) {
         if (offer->seq != x->revision)

@@ -40,8 +40,7 @@ index_add(struct object_index *i, struct gs_slice host, const struct object *o)
 static void
 index_sort(struct object_index *i)
 {
-    if (i->count > 0)
-        qsort(i->items, i->count, sizeof(struct object_host), compare_hosts);
+    GS_VEC_SORT(i, compare_hosts);
 }
 
 /* Rebuilds the index of one kind. An object gets an entry for each of its hosts. */

@@ -73,8 +73,7 @@ compare(const void *a, const void *b)
 void
 maint_sort(struct maint_set *s)
 {
-    if (s->count > 1)
-        qsort(s->items, s->count, sizeof(*s->items), compare);
+    GS_VEC_SORT(s, compare);
     s->sorted = true;
 }
 

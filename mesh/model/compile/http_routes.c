@@ -292,8 +292,7 @@ http_routes_order(const struct http_route *route, struct gs_arena *a, size_t *co
             all.items[all.count - 1].index = i;
         }
     }
-    if (all.count > 0)
-        qsort(all.items, all.count, sizeof(*all.items), compare_ranks);
+    GS_VEC_SORT(&all, compare_ranks);
     out = gs_arena_alloc(a, all.count * sizeof(*out));
     for (size_t i = 0; i < all.count; i++)
         out[i] = (struct ordered_match){ all.items[i].rule.matches, all.items[i].index };

@@ -223,6 +223,5 @@ model_budgets(const struct model *m, struct gs_arena *a, struct model_budgets *o
             *GS_VEC_PUSH(out) = l;
         }
     }
-    if (out->count > 0)
-        qsort(out->items, out->count, sizeof(*out->items), compare_ids);
+    GS_VEC_SORT(out, compare_ids);
 }

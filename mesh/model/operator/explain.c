@@ -14,8 +14,7 @@ write_match_text(const char *key, const struct text_match *m, struct json_out *j
     GS_ASSERT((size_t)m->kind < GS_COUNT(kinds));
     json_kobj(j, key);
     json_kstr(j, "kind", kinds[m->kind]);
-    if (m->text.len > 0)
-        json_kslice(j, "text", m->text);
+    json_kslice_optional(j, "text", m->text);
     json_obj_end(j);
 }
 
@@ -27,8 +26,7 @@ write_matches(const struct route_rule *r, struct json_out *j)
         const struct route_match *m = &r->matches[i];
 
         json_obj(j);
-        if (m->name.len > 0)
-            json_kslice(j, "name", m->name);
+        json_kslice_optional(j, "name", m->name);
         if (m->uri.kind != MATCH_ANY && m->uri.kind != MATCH_PRESENT)
             write_match_text("uri", &m->uri, j);
         json_kobj(j, "headers");
@@ -88,8 +86,7 @@ write_picked(const struct snapshot *s, const struct subset *sub, const struct mo
         json_ku64(j, "weight", e->weight);
         if (sub->cumulative_weight)
             json_kdouble(j, "percent", 100.0 * e->weight / sub->cumulative_weight[sub->count - 1]);
-        if (why)
-            json_kstr(j, "why", why);
+        json_kstr_optional(j, "why", why);
         json_obj_end(j);
     }
     json_arr_end(j);
@@ -241,8 +238,7 @@ write_target(const struct snapshot *s, uint32_t service, uint32_t subset,
         json_kslice(j, "namespace", to->ns);
         json_ku64(j, "port", to->port);
     }
-    if (problem)
-        json_kstr(j, "problem", problem);
+    json_kstr_optional(j, "problem", problem);
     if (!sub)
         return;
     if (sub->connections)
@@ -293,10 +289,8 @@ write_rule(const struct snapshot *s, const struct route_rule *r, uint32_t index,
 {
     json_kobj(j, "rule");
     json_ku64(j, "index", index);
-    if (r->name.len > 0)
-        json_kslice(j, "name", r->name);
-    if (r->origin.len > 0)
-        json_kslice(j, "origin", r->origin);
+    json_kslice_optional(j, "name", r->name);
+    json_kslice_optional(j, "origin", r->origin);
     if (r->rollout)
         json_kbool(j, "rollout", true);
     write_matches(r, j);

@@ -156,8 +156,7 @@ write_why(const struct catalog_offer *offer, const struct catalog_instance *i,
                           .service = gs_slice_str(endpoints_key_text(&key, name)) };
     const char *why = endpoint_why(&e, r);
 
-    if (why)
-        json_kstr(j, "why", why);
+    json_kstr_optional(j, "why", why);
 }
 
 /* Writes how many seconds are left of the endpoint's last cool-down. A cool-down is a time in which

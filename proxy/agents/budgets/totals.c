@@ -117,8 +117,7 @@ compare_rows(const void *left, const void *right)
 void
 totals_sort(struct totals *t)
 {
-    if (t->rows.count > 0)
-        qsort(t->rows.items, t->rows.count, sizeof(*t->rows.items), compare_rows);
+    GS_VEC_SORT(&t->rows, compare_rows);
 }
 
 /* ---- joining rows ---- */
