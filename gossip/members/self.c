@@ -69,12 +69,11 @@ self_publish(struct gossip *g, uint64_t now_ms)
                            .has_key_lists = true };
     struct gossip_op op = { .kind = GOSSIP_KIND_NODE, .key = GS_SLICE("node") };
     struct gossip_put_result ignored;
-    struct gs_buf value;
+    struct gs_buf value = { .max = NODE_RECORD_BYTES_MAX + INVITE_BYTES_MAX };
 
     if (g->members.leaving)
         return;
     clone_describe(&g->clone, &n);
-    gs_buf_init(&value, NODE_RECORD_BYTES_MAX + INVITE_BYTES_MAX);
     GS_ASSERT(wire_put_node(&value, &n) == GS_E_OK);
     op.value = gs_buf_slice(&value);
     /* There is room for this record even in a full store. */

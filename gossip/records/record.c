@@ -65,10 +65,9 @@ version_read(struct gs_slice bytes, struct version **out)
 gs_err
 version_make(const struct wire_record *w, struct version **out)
 {
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = RECORD_BYTES_MAX };
     gs_err e;
 
-    gs_buf_init(&bytes, RECORD_BYTES_MAX);
     e = wire_put_record(&bytes, w);
     if (e == GS_E_OK)
         e = version_read(gs_buf_slice(&bytes), out);

@@ -279,9 +279,8 @@ records_put_key_list(struct records *g, uint64_t now_ms)
 {
     struct gossip_op op = { .kind = GOSSIP_KIND_KEY_LIST, .key = KEY_LIST_KEY };
     struct gs_version ignored;
-    struct gs_buf value;
+    struct gs_buf value = { .max = RECORD_VALUE_MAX };
 
-    gs_buf_init(&value, RECORD_VALUE_MAX);
     key_list_write(&g->store, &g->self, &value);
     op.value = gs_buf_slice(&value);
     if (!value.failed) /* peers accept only a quarter of the records that fit */

@@ -61,11 +61,10 @@ transaction_make(uint64_t id, const struct gs_version *when, const struct gossip
 {
     char key[TRANSACTION_KEY_BYTES + 1];
     struct wire_record w = { 0 };
-    struct gs_buf value;
+    struct gs_buf value = { .max = RECORD_LIST_MAX };
     gs_err e;
 
     GS_ASSERT(count >= 2 && count <= APPLY_OBJECTS_MAX);
-    gs_buf_init(&value, RECORD_LIST_MAX);
     e = wire_put_members(&value, members, count);
     if (e == GS_E_OK) {
         w.r.class = GOSSIP_OPERATOR;

@@ -247,13 +247,12 @@ on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source 
 {
     struct wire_claims claims;
     struct wire_packet out = { .flags = p->flags & WIRE_MORE };
-    struct gs_buf pull;
+    struct gs_buf pull = { .max = SYNC_ENTRIES_MAX * WIRE_NOTE_BYTES };
 
     if (!s->has_entries)
         s->peer_was_ready = (p->flags & WIRE_READY) && (from->role == ROLE_FULL || from->is_donor);
     s->has_entries = true;
     put_claims(g, now_ms, p->masks[0], &claims, &out);
-    gs_buf_init(&pull, SYNC_ENTRIES_MAX * WIRE_NOTE_BYTES);
     for (enum gossip_class c = GOSSIP_OPERATOR; c <= GOSSIP_OWNER; c++) {
         digest_request_records(g, p, c, &pull);
         if (from->role != ROLE_STRANGER)

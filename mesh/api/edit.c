@@ -92,11 +92,10 @@ static void
 answer(struct edit *e, unsigned status, bool confirmed, const char *why)
 {
     struct edit_confirmation c = { .confirmed = confirmed, .why = why, .others = e->others };
-    struct gs_buf out;
+    struct gs_buf out = { .max = 16u << 20 };
 
     gs_loop_clock(e->node->loop);
     c.ms = (double)(e->node->loop->now_ns - e->started_ns) / 1e6;
-    gs_buf_init(&out, 16u << 20);
     edit_answer_json(e, &c, &out);
     if (out.failed) {
         gs_buf_fini(&out);
@@ -195,9 +194,8 @@ make_ops(struct edit *e)
     size_t count = e->object_count + e->delete_count;
     struct gossip_op *ops = gs_arena_zalloc(&e->arena, (count + 1) * sizeof(*ops));
     char key[POLICY_KEY_TEXT];
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     for (size_t i = 0; i < count; i++) {
         const struct model_key *k = &e->outcomes[i].key;
 
@@ -599,9 +597,8 @@ static void
 reserve(struct edit *e)
 {
     size_t bytes = (e->object_count + e->delete_count) * RECORD_HEAD_BYTES;
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     for (size_t i = 0; i < e->object_count; i++) {
         if (policy_encode(e->objects[i], &value) == GS_E_OK)
             bytes += value.len;

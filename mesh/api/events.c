@@ -42,9 +42,8 @@ static void
 end(struct follower *f, const char *event, const char *why)
 {
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 512 };
 
-    gs_buf_init(&out, 512);
     json_init(&j, &out);
     json_obj(&j);
     json_kdouble(&j, "time", (double)gs_clock_wall_ms() / 1000);

@@ -608,9 +608,8 @@ static void
 explain_scopes(struct report *t, const struct authz_guard *g, const struct authz_source *from,
                const struct head *h)
 {
-    struct gs_buf scopes;
+    struct gs_buf scopes = { .max = LOGIN_SCOPES_BYTES_MAX };
 
-    gs_buf_init(&scopes, LOGIN_SCOPES_BYTES_MAX);
     if (!t->has_shown_scopes && authz_needed_scopes(g, from, t->domain, h, &scopes))
         step(t, "token",
              gs_arena_printf(
@@ -802,7 +801,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
                         .a = &a };
     struct model_runtime runtime = node_runtime(n);
     const struct route_decision *d = &t.decision;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 16u << 20 };
     bool has_claims;
 
     if (!read_asked(c, r, &a))
@@ -822,7 +821,6 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     t.routes = a.head.is_connect && d->action == ROUTE_FORWARD
                    ? snapshot_connection_routes(d->to.vhost, t.from->ns)
                    : d->to.routes;
-    gs_buf_init(&out, 16u << 20);
     json_init(&t.j, &out);
     json_obj(&t.j);
     asked_json(&t);

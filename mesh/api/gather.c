@@ -86,10 +86,9 @@ static void
 keep(struct gathering *g, const struct tree *tree, size_t cost, const struct survey_answer *from)
 {
     struct item *item;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_RESPONSE_MAX };
     struct json_out j;
 
-    gs_buf_init(&text, TREE_RESPONSE_MAX);
     json_init(&j, &text);
     json_tree(&j, tree);
     item = gs_zalloc(sizeof(*item) + text.len + 1);

@@ -351,13 +351,12 @@ void
 api_keys_export(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     char text[CONFIG_KEY_TEXT];
-    struct gs_buf out;
+    struct gs_buf out = { .max = 256 };
 
     (void)r;
     if (!has_mesh_key(n, c))
         return;
     config_key_text(n->identity->keychain.keys[0].bytes, text);
-    gs_buf_init(&out, 256);
     gs_buf_printf(&out, "{\"key\":\"%s\"}", text);
     explicit_bzero(text, sizeof(text));
     admin_reply_json(c, 200, &out);

@@ -206,9 +206,8 @@ api_metrics_istio(struct node *n, struct admin_call *c, const struct admin_reque
           STAT_TCP_SENT },
     };
     static const struct metrics_view view = { families, GS_COUNT(families), put_labels };
-    struct gs_buf nothing;
+    struct gs_buf nothing = { .max = METRICS_BYTES_ANY };
 
     (void)r;
-    gs_buf_init(&nothing, METRICS_BYTES_ANY);
     metrics_stream(n, c, &nothing, &view);
 }

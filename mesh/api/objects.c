@@ -73,11 +73,10 @@ api_object(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct model_object o;
     struct model_key key;
-    struct gs_buf out;
+    struct gs_buf out = { .max = ANSWER_BYTES_MAX };
 
     if (history_asked(n, c, r) || !object_find_or_refuse(n, c, r, &key, &o))
         return;
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
     manifest_json(&out, n->model, &o);
     admin_reply_json(c, 200, &out);
 }
@@ -110,14 +109,13 @@ api_objects(struct node *n, struct admin_call *c, const struct admin_request *r)
     struct gs_slice kind_text, manifests, ns = GS_SLICE("");
     enum policy_kind kind = POLICY_NONE;
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = ANSWER_BYTES_MAX };
 
     if (admin_query(r, "kind", &kind_text) && kind_text.len > 0 &&
         !object_kind(c, kind_text, &kind))
         return;
     (void)admin_query(r, "namespace", &ns);
     ns = object_in_namespace(n, ns);
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
     json_init(&j, &out);
     if (admin_query(r, "manifests", &manifests) && !gs_slice_eq(manifests, GS_SLICE("false")))
         list_manifests(n, kind, ns, &out);

@@ -356,10 +356,9 @@ admin_problems_json(struct json_out *j, const struct gs_problems *p)
 void
 admin_error_problems(struct admin_call *c, unsigned status, const struct gs_problems *p)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = ADMIN_BODY_MAX };
     struct json_out j;
 
-    gs_buf_init(&out, ADMIN_BODY_MAX);
     json_init(&j, &out);
     json_obj(&j);
     admin_problems_json(&j, p);
@@ -373,14 +372,13 @@ admin_error(struct admin_call *c, unsigned status, const char *code, const char 
 {
     char text[512];
     struct gs_problem p = { .severity = GS_SEV_ERROR, .code = code, .message = text, .hint = hint };
-    struct gs_buf out;
+    struct gs_buf out = { .max = 8192 };
     struct json_out j;
     va_list ap;
 
     va_start(ap, fmt);
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
-    gs_buf_init(&out, 8192);
     json_init(&j, &out);
     json_obj(&j);
     json_karr(&j, "errors");

@@ -15,9 +15,8 @@
 static void
 reply_text(struct admin_call *c, unsigned status, const char *text)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = 256 };
 
-    gs_buf_init(&out, 256);
     gs_buf_put_str(&out, text);
     admin_reply(c, status, "text/plain; charset=utf-8", &out);
 }
@@ -69,12 +68,11 @@ api_ready(struct node *n, struct admin_call *c, const struct admin_request *r)
 void
 api_version(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = 4096 };
     struct json_out j;
 
     (void)n;
     (void)r;
-    gs_buf_init(&out, 4096);
     json_init(&j, &out);
     build_json(&j);
     admin_reply_json(c, 200, &out);

@@ -69,12 +69,11 @@ static void
 weights_json(const struct history *h, const struct gossip_record *r, struct json_out *j)
 {
     struct policy_object *o;
-    struct gs_buf text;
+    struct gs_buf text = { .max = 1024 };
     struct gs_why why;
 
     if (r->tombstone || policy_decode(r->key, r->value, h->arena, &o, &why) != GS_E_OK)
         return;
-    gs_buf_init(&text, 1024);
     for (size_t i = 0; o->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&o->vs, i); i++) {
         const struct vs_rule *rule = vs_rule_at(&o->vs, i);
 

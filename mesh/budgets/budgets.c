@@ -311,11 +311,10 @@ write_record(struct budgets *b, unsigned index, struct gs_buf *value)
 static void
 publish(struct budgets *b)
 {
-    struct gs_buf value;
+    struct gs_buf value = { .max = 2 * RECORD_VALUE_MAX };
 
     gs_loop_disarm(b->node->loop, &b->publish);
     b->published_ms = b->node->loop->now_ms;
-    gs_buf_init(&value, 2 * RECORD_VALUE_MAX);
     spending_write_own(b->node->spending, &b->node->config->invite, &value);
     write_record(b, 0, &value);
 }

@@ -149,10 +149,9 @@ address_book_write(const struct address_book *b, struct gs_buf *out)
 {
     struct state_writer w;
     struct gs_slice bytes;
-    struct gs_buf frame;
+    struct gs_buf frame = { .max = 1024 };
 
     state_writer_init(&w, STATE_ADDRESSES);
-    gs_buf_init(&frame, 1024);
     for (size_t i = 0; i < b->all.count; i++) {
         const struct booking *k = b->all.items[i];
 

@@ -44,9 +44,8 @@ publish_addresses(struct capture *c)
 static void
 recover_and_publish(struct capture *c)
 {
-    struct gs_buf hosts;
+    struct gs_buf hosts = { .max = HOSTS_FILE_BYTES_MAX };
 
-    gs_buf_init(&hosts, HOSTS_FILE_BYTES_MAX);
     if (c->book.all.count == 0 &&
         gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &hosts, NULL) == GS_E_OK)
         address_book_recover(&c->book, gs_buf_slice(&hosts));
@@ -282,10 +281,9 @@ capture_when_named(void *self, struct node_commit *w)
 static void
 send_plan(struct capture *c, const struct plan *p, bool complete)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = CHANNEL_BYTES_MAX };
     uint64_t hash;
 
-    gs_buf_init(&text, CHANNEL_BYTES_MAX);
     plan_write(p, &text);
     hash = gs_hash(text.ptr, text.len, complete);
     c->complete = complete;

@@ -30,10 +30,9 @@ static bool
 files_contain(const char *pattern, const char *text)
 {
     glob_t files = { 0 };
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
     bool found = false;
 
-    gs_buf_init(&bytes, FILE_BYTES_MAX);
     (void)glob(pattern, GLOB_BRACE, NULL, &files);
     for (size_t i = 0; i < files.gl_pathc && !found; i++) {
         struct gs_slice rest = GS_SLICE_NONE, line;
@@ -54,10 +53,9 @@ static bool
 has_our_names(void)
 {
     struct gs_slice rest = GS_SLICE_NONE, line, names;
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = HOSTS_FILE_BYTES_MAX };
     bool found = false;
 
-    gs_buf_init(&bytes, HOSTS_FILE_BYTES_MAX);
     if (gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &bytes, NULL) == GS_E_OK)
         rest = gs_buf_slice(&bytes);
     while (!found && gs_slice_cut(&rest, '\n', &line))

@@ -45,9 +45,8 @@ static void
 read_domains(struct real_names *r, const char *path)
 {
     struct gs_slice rest = GS_SLICE_NONE, line, word;
-    struct gs_buf text;
+    struct gs_buf text = { .max = FILE_BYTES_MAX };
 
-    gs_buf_init(&text, FILE_BYTES_MAX);
     if (gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK)
         rest = gs_buf_slice(&text);
     for (size_t i = 0; i < rest.len; i++)

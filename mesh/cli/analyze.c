@@ -32,9 +32,8 @@ static void
 print_findings(const struct manifest *m, const struct gs_problems *problems, enum cli_format format)
 {
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     if (format == CLI_JSON || format == CLI_YAML) {
         json_init(&j, &out);
         json_obj(&j);

@@ -218,10 +218,9 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
 {
     const struct tree *list = tree_list(object, key);
     struct gs_arena arena;
-    struct gs_buf out;
+    struct gs_buf out = { .max = TEXT_BYTES_MAX };
 
     gs_arena_init(&arena, NULL, 0, 1024);
-    gs_buf_init(&out, TEXT_BYTES_MAX);
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *f = list->items[i];
         struct gs_problem p = {

@@ -237,7 +237,7 @@ print_table(const struct causes *c)
     static const char *const headers[] = { "SERVICE", "INSTANCE", "NODE", "COUNT",
                                            "LAST",    "EXAMPLE",  "CAUSE" };
     struct cli_table t;
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
     cli_table_init(&t, headers, GS_COUNT(headers));
     for (size_t i = 0; i < c->all.count; i++) {
@@ -249,7 +249,6 @@ print_table(const struct causes *c)
                     list_age_text(c->arena, (double)time(NULL) - (double)r->last_ms / 1000),
                     causes_short_id(c->arena, r->id), r->text });
     }
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     cli_table_render(&t, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);

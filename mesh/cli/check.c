@@ -560,12 +560,11 @@ static void
 print(struct check *c)
 {
     struct tree *list = NULL;
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
     if (tree_parse_json(gs_buf_slice(&c->list), NULL, &c->ask.arena, &list, &c->problems) !=
         GS_E_OK)
         GS_UNREACHABLE("our own JSON");
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     if (c->format == CLI_JSON || c->format == CLI_YAML) {
         write_json(c, list, &out);
         cli_print_json(c->format, gs_buf_slice(&out));

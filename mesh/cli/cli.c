@@ -14,11 +14,10 @@ int
 cli_fail(enum cli_exit code, const char *next, const char *fmt, ...)
 {
     struct gs_arena arena;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TEXT_BYTES_MAX };
     va_list ap;
 
     gs_arena_init(&arena, NULL, 0, 1024);
-    gs_buf_init(&text, TEXT_BYTES_MAX);
     (void)gs_buf_put_str(&text, "gossamer: ");
     va_start(ap, fmt);
     (void)gs_buf_vprintf(&text, fmt, ap);

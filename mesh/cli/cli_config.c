@@ -72,10 +72,9 @@ cli_config_need(const struct cli_config *o, struct config **out)
 {
     struct gs_problems problems;
     struct config *c;
-    struct gs_buf text;
+    struct gs_buf text = { .max = FINDINGS_BYTES_MAX };
 
     gs_problems_init(&problems);
-    gs_buf_init(&text, FINDINGS_BYTES_MAX);
     c = cli_config_load(o, &problems);
     /* Notes are left out here; `gossamer check -o json` has them. */
     for (size_t i = 0; i < problems.count; i++) {
@@ -100,10 +99,9 @@ cli_config_peek(const char *file, const char *key, struct gs_arena *arena)
     const struct tree *value = NULL;
     struct gs_problems ignored;
     struct tree_docs docs;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
 
     gs_problems_init(&ignored);
-    gs_buf_init(&text, TREE_TEXT_MAX);
     if (gs_file_read(file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK &&
         tree_parse_yaml(gs_buf_slice(&text), file, arena, &docs, &ignored) == GS_E_OK &&
         docs.count > 0)

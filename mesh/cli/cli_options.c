@@ -54,10 +54,9 @@ static int
 help(const struct command *cmd)
 {
     char usage[USAGE_BYTES];
-    struct gs_buf out;
+    struct gs_buf out = { .max = HELP_BYTES_MAX };
 
     put_usage(cmd, usage);
-    gs_buf_init(&out, HELP_BYTES_MAX);
     (void)gs_buf_printf(&out, "%s\n\n%s\n\n", usage, cmd->help);
     for (size_t i = 0; i < cmd->option_count; i++)
         option_help(&cmd->options[i], &out);

@@ -127,12 +127,11 @@ static bool
 print_as_yaml(struct gs_slice json)
 {
     struct gs_arena arena;
-    struct gs_buf out;
+    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
     struct tree *root;
     bool good;
 
     gs_arena_init(&arena, NULL, 0, 65536);
-    gs_buf_init(&out, TREE_RESPONSE_MAX);
     root = tree_parse_response(json, &arena);
     good = root != NULL;
     if (good) {
@@ -235,9 +234,8 @@ cli_wrap(struct gs_buf *out, const char *text, size_t indent)
 void
 cli_print_wrapped(const char *label, const char *text)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
 
-    gs_buf_init(&out, TREE_RESPONSE_MAX);
     (void)gs_buf_put_str(&out, label);
     cli_wrap(&out, text, width_of(gs_slice_str(label)));
     cli_print(gs_buf_slice(&out));
@@ -248,9 +246,8 @@ void
 cli_print_lines(FILE *to, const char *text)
 {
     size_t width = isatty(fileno(to)) ? cli_width() : SIZE_MAX;
-    struct gs_buf out;
+    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
 
-    gs_buf_init(&out, TREE_RESPONSE_MAX);
     while (*text) {
         size_t indent = strspn(text, " ") + HANGING_INDENT;
         bool is_hint = strncmp(text, "  hint: ", strlen("  hint: ")) == 0;

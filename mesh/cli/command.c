@@ -19,9 +19,8 @@ last_word(const struct command *c)
 static void
 print_help(const struct command *group, const char *prefix, FILE *to)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = HELP_BYTES_MAX };
 
-    gs_buf_init(&text, HELP_BYTES_MAX);
     (void)gs_buf_printf(&text, "usage: %s COMMAND [OPTION...]\n\n", prefix);
     for (const struct command *const *c = group->commands; *c && (*c)->summary; c++) {
         if ((*c)->name)

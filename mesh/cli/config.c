@@ -20,7 +20,7 @@ static int
 show(struct invocation *in)
 {
     struct config *c;
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
     int code = cli_config_need(&config_options, &c);
 
     (void)in;
@@ -28,7 +28,6 @@ show(struct invocation *in)
         return code;
     if (!c->file && gs_file_exists(CONFIG_SYSTEM_FILE))
         (void)fputs("note: these are your user's defaults; for the service, use sudo\n", stderr);
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     config_show(c,
                 format == CLI_JSON              ? CONFIG_SHOW_JSON
                 : format == CLI_YAML && !origin ? CONFIG_SHOW_YAML

@@ -21,7 +21,7 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
 {
     static const char *const headers[] = { "CERTIFICATE", "NAME", "EXPIRES" };
     struct cli_table table;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 16u << 20 };
 
     cli_table_init(&table, headers, GS_COUNT(headers));
     for (size_t i = 0; i < list->count; i++) {
@@ -31,7 +31,6 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
 
         cli_table_row(&table, cells);
     }
-    gs_buf_init(&out, 16u << 20);
     gs_buf_put_str(&out, "\n");
     cli_table_render(&table, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));

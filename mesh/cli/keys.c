@@ -268,9 +268,8 @@ invite_names(struct ask *a, const char *ends)
 {
     const struct tree *list = tree_list(a->root, "invites");
     const char *last = "";
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_RESPONSE_MAX };
 
-    gs_buf_init(&text, TREE_RESPONSE_MAX);
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *row = list->items[i];
 

@@ -198,7 +198,7 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
     const char **headers = gs_alloc(2 * count * sizeof(*headers)), **cells = headers + count;
     bool wide = format == CLI_WIDE;
     struct cli_table t;
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
     size_t n = 0;
 
     for (size_t i = 0; i < count; i++) {
@@ -213,7 +213,6 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
             cells[i] = cell(&t.arena, shown[i], rows[r], wide);
         cli_table_row(&t, cells);
     }
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     cli_table_render(&t, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);

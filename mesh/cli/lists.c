@@ -122,7 +122,7 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
     const struct tree *list;
     struct gs_map by_key;
     struct json_out j;
-    struct gs_buf text;
+    struct gs_buf text = { .max = JSON_BYTES_MAX };
     struct gs_why why;
     size_t wanted = 0;
 
@@ -143,7 +143,6 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
             copy_facts(g, found, rows->items[i]);
     }
     gs_map_fini(&by_key);
-    gs_buf_init(&text, JSON_BYTES_MAX);
     json_init(&j, &text);
     json_tree(&j, root);
     a->body = gs_arena_copy(&a->arena, gs_buf_slice(&text));

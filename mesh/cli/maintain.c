@@ -42,7 +42,7 @@ maintain(struct invocation *in)
 {
     const char *command = in->command->name, *percent = in->operands[1];
     char by[MAINT_TEXT_MAX];
-    struct gs_buf body;
+    struct gs_buf body = { .max = ADMIN_BODY_MAX };
     struct json_out j;
     uint64_t weight = 0;
     int code;
@@ -51,7 +51,6 @@ maintain(struct invocation *in)
         return cli_fail(CLI_USAGE, "100 is normal, 0 stops requests",
                         "weight: \"%s\" is not a percentage from 0 to %d", percent,
                         MAINT_WEIGHT_MAX);
-    gs_buf_init(&body, ADMIN_BODY_MAX);
     json_init(&j, &body);
     json_obj(&j);
     json_kstr(&j, "target", in->operands[0]);

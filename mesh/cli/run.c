@@ -169,14 +169,13 @@ report_bad_config(const struct cli_config *options)
     struct gs_problems problems;
     struct cli_answer answer;
     struct gs_slice rest, line;
-    struct gs_buf text;
+    struct gs_buf text = { .max = 8192 };
     struct gs_why why;
     char path[128];
 
     if (!dir || !node_dir_socket(dir, path, sizeof(path)))
         return;
     gs_problems_init(&problems);
-    gs_buf_init(&text, 8192);
     config_free(cli_config_load(options, &problems));
     for (size_t i = 0; i < problems.count && text.len == 0; i++) {
         if (problems.items[i].severity == GS_SEV_ERROR)

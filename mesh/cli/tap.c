@@ -54,14 +54,13 @@ print_text(const struct tree *r)
 static void
 print_request(const struct tree *r, enum cli_format format)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = 1u << 20 };
     struct json_out j;
 
     if (format == CLI_TABLE || format == CLI_WIDE) {
         print_text(r);
         return;
     }
-    gs_buf_init(&out, 1u << 20);
     json_init(&j, &out);
     json_tree(&j, r);
     (void)printf("%s%s\n", format == CLI_YAML ? "- " : "", gs_buf_cstr(&out));

@@ -25,7 +25,7 @@ version(struct invocation *in)
     };
     struct cli_table t;
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 4096 };
 
     (void)in;
     if (licenses && format != CLI_TABLE)
@@ -34,7 +34,6 @@ version(struct invocation *in)
         cli_print(gs_slice_str(install_license));
         return CLI_GOOD;
     }
-    gs_buf_init(&out, 4096);
     if (format == CLI_JSON || format == CLI_YAML) {
         json_init(&j, &out);
         build_json(&j);

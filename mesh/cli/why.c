@@ -151,9 +151,8 @@ table_row(struct cli_table *t, const char *first, const struct tree *r, bool is_
 static void
 table_print(struct cli_table *t)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     cli_table_render(t, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);

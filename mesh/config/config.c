@@ -55,11 +55,10 @@ hash_of(const struct gs_buf *text)
 bool
 config_file_changed(const struct config *c)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
     struct gs_why why;
     bool changed;
 
-    gs_buf_init(&text, TREE_TEXT_MAX);
     changed = c->file && gs_file_read(c->file, GS_FILE_REGULAR, &text, &why) == GS_E_OK &&
               hash_of(&text) != c->file_hash;
     gs_buf_fini(&text);
@@ -71,13 +70,12 @@ config_file_changed(const struct config *c)
 static void
 read_file(struct config_apply *a, struct config *c, const char *path, const char *named)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
     struct gs_why why;
     gs_err e;
 
     if (!path)
         return;
-    gs_buf_init(&text, TREE_TEXT_MAX);
     a->file = gs_arena_strdup(a->arena, gs_slice_str(path));
     e = gs_file_read(path, a->reload ? GS_FILE_REGULAR : GS_FILE_ANY, &text, &why);
     if (e == GS_E_OK) {

@@ -182,10 +182,9 @@ config_load_keys(const char *path, struct config_keys *out, struct gs_problems *
 {
     size_t errors_before = problems->errors;
     struct config_keys k = { NULL };
-    struct gs_buf text;
+    struct gs_buf text = { .max = CONFIG_KEY_FILE_BYTES_MAX };
     struct gs_why why;
 
-    gs_buf_init(&text, CONFIG_KEY_FILE_BYTES_MAX);
     /* Reserve all memory now, because growing the buffer would leave copies of keys behind. */
     GS_ASSERT(gs_buf_reserve(&text, CONFIG_KEY_FILE_BYTES_MAX));
     if (gs_file_read(path, GS_FILE_ANY, &text, &why) != GS_E_OK) {

@@ -150,14 +150,13 @@ check_file(void *arg, const char *name)
 {
     const struct dir_check *d = arg;
     struct config *c = NULL;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
     struct gs_why why;
     const char *path;
 
     if (!config_is_services_file(name))
         return;
     path = gs_arena_printf(&d->problems->arena, "%s/%s", d->dir, name);
-    gs_buf_init(&text, TREE_TEXT_MAX);
     if (gs_file_read(path, GS_FILE_REGULAR, &text, &why) != GS_E_OK)
         (void)gs_problems_add(d->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, path, 1, 1, NULL, "%s",
                               why.text);

@@ -90,7 +90,7 @@ parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena 
     char copy[WORDS_BYTES];
     const char *list[WORDS_MAX];
     size_t count = split_words(type->words, copy, list);
-    struct gs_buf all;
+    struct gs_buf all = { .max = 2 * WORDS_BYTES };
 
     (void)arena;
     _Static_assert(sizeof(enum config_protocol) == sizeof(uint32_t), "an enum is a number");
@@ -100,7 +100,6 @@ parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena 
             return GS_E_OK;
         }
     }
-    gs_buf_init(&all, 2 * WORDS_BYTES);
     for (size_t i = 0; i < count; i++)
         (void)gs_buf_printf(&all, "%s%s", i == 0 ? "" : i + 1 < count ? ", " : " or ", list[i]);
     (void)fail(error, CODE_CONFIG_VALUE, "\"%.*s\" is not allowed, expected %s", GS_SLICE_FMT(text),
@@ -133,11 +132,10 @@ static gs_err
 check_range(const struct value_type *type, struct gs_slice text, uint64_t v,
             struct value_error *error)
 {
-    struct gs_buf allowed;
+    struct gs_buf allowed = { .max = 256 };
 
     if (v >= type->min && v <= type->max)
         return GS_E_OK;
-    gs_buf_init(&allowed, 256);
     value_describe(type, &allowed);
     (void)fail(error, CODE_CONFIG_RANGE, "%.*s is out of range, expected %s", GS_SLICE_FMT(text),
                gs_buf_cstr(&allowed));

@@ -219,10 +219,9 @@ api_cost_report(struct node *n, struct admin_call *c, const struct admin_request
 void
 api_cost_totals(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = BLOCKS_BYTES_MAX };
 
     (void)r;
-    gs_buf_init(&out, BLOCKS_BYTES_MAX);
     ledger_serve_own(feature_state(n, GROUP), &out);
     admin_reply(c, 200, OCTETS, &out);
 }

@@ -53,11 +53,10 @@ checksum(struct gs_slice bytes)
 static void
 put_row(const struct totals_row *row, struct gs_buf *out)
 {
-    struct gs_buf numbers;
+    struct gs_buf numbers = { .max = 16 * TOTALS };
 
     for (enum totals_name i = 0; i < BY_DATE; i++)
         tally_put_bytes(out, row->names[i]);
-    gs_buf_init(&numbers, 16 * TOTALS);
     for (enum total i = 0; i < TOTALS; i++)
         tally_put_number(&numbers, row->n[i]);
     tally_put_bytes(out, gs_buf_slice(&numbers));
@@ -105,9 +104,8 @@ block_put(const struct block *b, struct gs_buf *out)
 {
     const uint64_t numbers[] = { b->id.day, b->id.invite, b->id.node, b->id.nonce, b->calls };
     size_t len = b->open_on.len < MARK_NAME_MAX ? b->open_on.len : MARK_NAME_MAX;
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = BLOCKS_BYTES_MAX };
 
-    gs_buf_init(&bytes, BLOCKS_BYTES_MAX);
     for (size_t i = 0; i < GS_COUNT(numbers); i++)
         tally_put_number(&bytes, numbers[i]);
     (void)gs_buf_put_slice(&bytes, b->rows);

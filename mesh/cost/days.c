@@ -234,10 +234,9 @@ static void
 write_day(struct days *d, uint64_t day, const struct blocks *all, struct gs_why *error)
 {
     char path[PATH_BYTES_MAX];
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
     struct gs_why why;
 
-    gs_buf_init(&bytes, FILE_BYTES_MAX);
     for (size_t i = 0; i < all->count; i++)
         block_put(&all->items[i], &bytes);
     GS_ASSERT(!bytes.failed); /* limit_day() has made the blocks fit */

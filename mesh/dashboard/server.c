@@ -122,10 +122,9 @@ respond(struct call *c, unsigned status, const char *type, struct gs_slice body)
 static void
 refuse(struct call *c, struct access_refusal r)
 {
-    struct gs_buf body;
+    struct gs_buf body = { .max = BODY_BYTES_MAX };
     struct json_out j;
 
-    gs_buf_init(&body, BODY_BYTES_MAX);
     json_init(&j, &body);
     json_obj(&j);
     json_karr(&j, "errors");

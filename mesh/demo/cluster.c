@@ -160,10 +160,9 @@ put_services(const struct cluster *c, unsigned node, struct gs_buf *out)
 static gs_err
 write_config(const struct cluster *c, unsigned node, struct gs_why *why)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = 65536 };
     gs_err e;
 
-    gs_buf_init(&out, 65536);
     (void)gs_buf_printf(&out, "node: n%u\nstate_dir: \"%s/n%u\"\n", node, c->dir, node);
     put_address(c, &out, "proxy: { workers: 1, outbound: ", node, PORT_OUTBOUND);
     put_address(c, &out, ", inbound: ", node, PORT_INBOUND);

@@ -75,11 +75,10 @@ print_json(struct tour *t, const char *error)
 {
     const struct load_count *total = &t->load.total;
     struct gs_hist_sum latency = { 0 };
-    struct gs_buf out;
+    struct gs_buf out = { .max = 1u << 20 };
     struct json_out j;
 
     gs_hist_sum_add(&latency, &t->load.latency);
-    gs_buf_init(&out, 1u << 20);
     json_init(&j, &out);
     json_obj(&j);
     json_karr(&j, "demo");

@@ -29,9 +29,8 @@ checksum(uint64_t type, struct gs_slice payload)
 static struct gs_buf
 begin_payload(uint64_t time)
 {
-    struct gs_buf payload;
+    struct gs_buf payload = { .max = PAYLOAD_BYTES_MAX };
 
-    gs_buf_init(&payload, PAYLOAD_BYTES_MAX);
     tally_put_number(&payload, time);
     return payload;
 }

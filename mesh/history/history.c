@@ -199,9 +199,8 @@ compact(struct history *h, struct step *step)
     GS_VEC(struct entry) all = { 0 };
     struct tally sum = { 0 }, part = { 0 };
     struct gs_slice rest = gs_buf_slice(&step->entries);
-    struct gs_buf out;
+    struct gs_buf out = { .max = STEP_BYTES_MAX };
 
-    gs_buf_init(&out, STEP_BYTES_MAX);
     for (struct entry e; next_entry(&rest, &e);)
         *GS_VEC_PUSH(&all) = (struct entry){ h->series.items[e.number]->merged_into, e.tally };
     GS_VEC_SORT(&all, compare_entries);

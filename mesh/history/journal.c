@@ -98,9 +98,8 @@ static void
 log_line(enum gs_log_level level, const char *event, const struct journal_field *fields,
          size_t count)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = LINE_BYTES_MAX };
 
-    gs_buf_init(&out, LINE_BYTES_MAX);
     for (size_t i = 0; i < count; i++) {
         (void)gs_buf_printf(&out, "%s%s=", i > 0 ? " " : "", fields[i].key);
         if (fields[i].text.ptr)
@@ -116,11 +115,10 @@ log_line(enum gs_log_level level, const char *event, const struct journal_field 
 static char *
 json_line(uint64_t wall_ms, const char *event, const struct journal_field *fields, size_t count)
 {
-    struct gs_buf out;
+    struct gs_buf out = { .max = LINE_BYTES_MAX };
     struct json_out j;
     char *line;
 
-    gs_buf_init(&out, LINE_BYTES_MAX);
     json_init(&j, &out);
     json_obj(&j);
     json_kdouble(&j, "time", (double)wall_ms / 1000);

@@ -197,13 +197,12 @@ take_late_file(void *arg, const char *name)
 {
     struct job *job = arg;
     char path[PATH_BYTES_MAX];
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
     struct gs_why why;
 
     if (!gs_slice_starts(gs_slice_str(name), GS_SLICE(LATE_PREFIX)) ||
         gs_slice_ends(gs_slice_str(name), GS_SLICE(".tmp")))
         return;
-    gs_buf_init(&bytes, FILE_BYTES_MAX);
     if (gs_file_read(path_of(job->dir, name, path), GS_FILE_REGULAR, &bytes, &why) == GS_E_OK &&
         gs_file_delete(path, &why) == GS_E_OK) {
         tally_put_number(&job->in, gs_slice_starts(gs_slice_str(name), GS_SLICE(UNSEEN_PREFIX)));
@@ -394,10 +393,9 @@ static void
 load(struct recorder *r)
 {
     char path[PATH_BYTES_MAX];
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
     struct gs_why why;
 
-    gs_buf_init(&bytes, FILE_BYTES_MAX);
     r->is_loading = true;
     r->must_rewrite =
         gs_file_read(path_of(r->dir, "log", path), GS_FILE_REGULAR, &bytes, &why) != GS_E_OK ||

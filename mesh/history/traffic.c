@@ -469,9 +469,8 @@ traffic_merge(struct traffic *t, const struct tree *row)
 static void
 write_histograms(const struct row *r, struct json_out *j)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = HIST_BUCKETS * 32 };
 
-    gs_buf_init(&text, HIST_BUCKETS * 32);
     for (size_t k = 0; k < GS_COUNT(times); k++) {
         gs_buf_clear(&text);
         for (size_t i = 0; i < r->recent.count; i++) {

@@ -38,10 +38,9 @@ static uint64_t
 read_limit(const char *root, const char *mount, struct gs_slice cgroup, const char *name)
 {
     struct gs_slice value;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TEXT_BYTES_MAX };
     uint64_t bytes;
 
-    gs_buf_init(&text, TEXT_BYTES_MAX);
     if ((value = read_text(&text, root, mount, cgroup, name)).len == 0)
         value = read_text(&text, root, mount, GS_SLICE(""), name);
     bytes = first_number(value, '\n');
@@ -53,10 +52,9 @@ uint64_t
 container_memory_bytes(const char *root)
 {
     struct gs_slice rest, line, id, controllers;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TEXT_BYTES_MAX };
     uint64_t bytes = 0;
 
-    gs_buf_init(&text, TEXT_BYTES_MAX);
     rest = read_text(&text, root, "/proc/self", GS_SLICE(""), "cgroup");
     while (bytes == 0 && gs_slice_cut(&rest, '\n', &line)) {
         if (!gs_slice_cut(&line, ':', &id) || !gs_slice_cut(&line, ':', &controllers) ||
@@ -80,9 +78,8 @@ container_ends_with(const char *root, int pid)
                                          "podman-init" };
     bool has_init = false;
     struct gs_slice name;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TEXT_BYTES_MAX };
 
-    gs_buf_init(&text, TEXT_BYTES_MAX);
     name = read_text(&text, root, "/proc/1", GS_SLICE(""), "comm");
     for (size_t i = 0; i < GS_COUNT(inits); i++)
         has_init = has_init || gs_slice_starts(name, gs_slice_str(inits[i]));

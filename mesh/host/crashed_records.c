@@ -76,9 +76,8 @@ static void
 count_lines(const char *path, struct crashed *c)
 {
     struct gs_slice rest, line, program;
-    struct gs_buf text;
+    struct gs_buf text = { .max = FILE_BYTES_MAX };
 
-    gs_buf_init(&text, FILE_BYTES_MAX);
     if (gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK) {
         for (rest = gs_buf_slice(&text); gs_slice_cut(&rest, '\n', &line) && line.len > 0;) {
             c->deaths++;

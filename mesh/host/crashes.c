@@ -192,9 +192,8 @@ read_head(char out[HEAD_BYTES + 1])
 {
     char boot[BOOT_ID_BYTES + 1] = "";
     const char *kills = NULL;
-    struct gs_buf text;
+    struct gs_buf text = { .max = 65536 };
 
-    gs_buf_init(&text, 65536);
     if (gs_file_read("/proc/sys/kernel/random/boot_id", GS_FILE_ANY, &text, NULL) == GS_E_OK)
         (void)snprintf(boot, sizeof(boot), "%s", gs_buf_cstr(&text));
     gs_buf_clear(&text);

@@ -99,11 +99,10 @@ node_dir_socket(const char *dir, char *out, size_t size)
 {
     struct gs_slice rest, line = GS_SLICE("");
     char path[FILE_PATH_MAX];
-    struct gs_buf text;
+    struct gs_buf text = { .max = DIR_PATH_MAX };
     bool found;
 
     (void)snprintf(path, sizeof(path), "%s/lock", dir);
-    gs_buf_init(&text, DIR_PATH_MAX);
     found = gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK;
     rest = gs_buf_slice(&text);
     found = found && gs_slice_cut(&rest, '\n', &line) && gs_slice_cut(&rest, '\n', &line) &&
@@ -241,7 +240,7 @@ node_dir_new_mesh(const char *dir, uint32_t *mesh, struct gs_why *why)
     static const char *const removed[] = { "node.key", "node.renewed", "keys.state" };
     struct state_file file = { 0 };
     char path[FILE_PATH_MAX];
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = STATE_BYTES_MAX };
     int lock;
     gs_err e;
 
@@ -250,7 +249,6 @@ node_dir_new_mesh(const char *dir, uint32_t *mesh, struct gs_why *why)
                          dir);
     if ((e = node_dir_open(dir, &lock, why)) != GS_E_OK)
         return e;
-    gs_buf_init(&bytes, STATE_BYTES_MAX);
     e = gs_file_read(path, GS_FILE_REGULAR, &bytes, why);
     if (e == GS_E_OK)
         e = state_parse(gs_buf_slice(&bytes), STATE_MESH, &file, why);

@@ -54,11 +54,10 @@ registration_reserve(struct gs_arena *a, struct gs_slice text, uint32_t uid, con
 {
     const struct tree *root = parse(text, a);
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 2 * TREE_TEXT_MAX };
 
     if (!root)
         return text;
-    gs_buf_init(&out, 2 * TREE_TEXT_MAX);
     json_init(&j, &out);
     json_obj(&j);
     for (const struct tree_pair *p = root->pairs; p < root->pairs + root->count; p++) {
@@ -89,11 +88,10 @@ registration_save(const char *dir, const char *name, struct gs_slice text, struc
     const struct tree *former, *uid, *cgroup;
     uint64_t number = GS_UID_NONE;
     struct gs_arena a;
-    struct gs_buf old;
+    struct gs_buf old = { .max = TREE_TEXT_MAX };
     gs_err e;
 
     gs_arena_init(&a, NULL, 0, 4096);
-    gs_buf_init(&old, TREE_TEXT_MAX);
     e = gs_file_read(gs_arena_printf(&a, "%s/%s", dir, name), GS_FILE_REGULAR, &old, NULL);
     former = e == GS_E_OK && old.len > 0 ? parse(gs_buf_slice(&old), &a) : NULL;
     if (former && !names_owner(parse(text, &a))) {

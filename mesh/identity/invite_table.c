@@ -526,11 +526,10 @@ uint64_t
 invite_table_digest(const struct invite_table *t)
 {
     struct gs_digest digest;
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = 2 * INVITES_BYTES_MAX };
 
     if (t->entries.count == 0)
         return 1;
-    gs_buf_init(&bytes, 2 * INVITES_BYTES_MAX);
     invite_table_write(t, &bytes);
     digest = crypto_digest(gs_buf_slice(&bytes));
     gs_buf_fini(&bytes);

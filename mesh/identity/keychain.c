@@ -50,9 +50,8 @@ static struct gs_slice
 copy_grant(const struct grant *grant)
 {
     struct gs_slice copy;
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = GRANT_BYTES_MAX };
 
-    gs_buf_init(&bytes, GRANT_BYTES_MAX);
     grant_write(grant, &bytes);
     copy = gs_slice(gs_slice_dup(gs_buf_slice(&bytes)), bytes.len);
     gs_buf_fini(&bytes);

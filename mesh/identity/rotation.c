@@ -44,9 +44,8 @@ rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
 {
     struct key_handout o = { .flags = flags_of(k) };
     struct key_share share;
-    struct gs_buf masked;
+    struct gs_buf masked = { .max = DOOR_HANDOUT_MAX };
 
-    gs_buf_init(&masked, DOOR_HANDOUT_MAX);
     if (keychain_number(k) > 0) {
         key_record_write_masked(&k->record, &masked);
         key_share_complete(k->keys[0].bytes, &share);
@@ -61,11 +60,10 @@ rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
 void
 rotation_appendix(const struct keychain *k, struct gs_buf *out)
 {
-    struct gs_buf invites;
+    struct gs_buf invites = { .max = DOOR_HANDOUT_MAX };
     struct grant own;
 
     GS_ASSERT(grant_read(k->keys[0].grant, &own));
-    gs_buf_init(&invites, DOOR_HANDOUT_MAX);
     invite_table_write(&k->invites, &invites);
     key_appendix_write(
         &(struct key_appendix){ k->keys[0].share.name, own.signature, gs_buf_slice(&invites) },

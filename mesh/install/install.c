@@ -119,11 +119,10 @@ static bool
 read_keys(const char *path, struct config_keys *out)
 {
     struct gs_problems problems;
-    struct gs_buf text;
+    struct gs_buf text = { .max = 65536 };
     gs_err e;
 
     gs_problems_init(&problems);
-    gs_buf_init(&text, 65536);
     e = config_load_keys(path, out, &problems);
     if (e != GS_E_OK) {
         cli_problems_print(&problems, &text);

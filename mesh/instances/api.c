@@ -314,7 +314,7 @@ on_use_changed(struct instance_watch *w)
 {
     struct request *q = GS_CONTAINER(w, struct request, watch);
     const struct workload *found = NULL;
-    struct gs_buf in_use;
+    struct gs_buf in_use = { .max = IN_USE_BYTES_MAX };
 
     if (q->step != DRAINING && q->step != CLOSING)
         return;
@@ -323,7 +323,6 @@ on_use_changed(struct instance_watch *w)
             fail(q, 409, NULL, gs_arena_printf(q->arena, "%s was added again meanwhile", q->label));
         return;
     }
-    gs_buf_init(&in_use, IN_USE_BYTES_MAX);
     if (node_instances_in_use(q->node, &in_use) &&
         !instance_is_in_use(&q->key, gs_buf_cstr(&in_use)))
         announce(q);

@@ -98,9 +98,8 @@ static const char *
 own_unit(struct gs_arena *a)
 {
     const char *line = NULL, *end, *unit = NULL;
-    struct gs_buf text;
+    struct gs_buf text = { .max = 65536 };
 
-    gs_buf_init(&text, 65536);
     if (config_env(environ, "MAINPID") &&
         gs_file_read("/proc/self/cgroup", GS_FILE_ANY, &text, NULL) == GS_E_OK)
         line = strstr(gs_buf_cstr(&text), "0::/");
@@ -233,7 +232,7 @@ static void
 print_saved(struct instance *in, const struct config_service *s, const char *reason)
 {
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 4096 };
 
     (void)fprintf(
         stderr,
@@ -242,7 +241,6 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
         in->ask->socket, reason);
     if (in->last_refusal)
         (void)ask_print_findings(in->last_refusal, "warnings", stderr);
-    gs_buf_init(&out, 4096);
     json_init(&j, &out);
     json_obj(&j);
     json_kstr(&j, "service", s->name);
@@ -335,7 +333,7 @@ static int
 send_change(struct instance *in)
 {
     struct gs_why why = { "" };
-    struct gs_buf body;
+    struct gs_buf body = { .max = ADMIN_BODY_MAX };
     int code;
     gs_err e;
 
@@ -345,7 +343,6 @@ send_change(struct instance *in)
     /* Without a socket, ask_get() prints the usual error and returns its exit code. */
     if (!in->ask->socket)
         return ask_get(in->ask, "/live");
-    gs_buf_init(&body, ADMIN_BODY_MAX);
     put_body(in, &body);
     e = ask_until_taken(in, gs_buf_slice(&body), &why);
     code = e == GS_E_OK ? ask_result(in->ask) : save_for_later(in, gs_buf_slice(&body), e, &why);

@@ -78,9 +78,8 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
 {
     struct gs_slice text;
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = ADMIN_BODY_MAX };
 
-    gs_buf_init(&out, ADMIN_BODY_MAX);
     json_init(&j, &out);
     json_obj(&j);
     json_kstr(&j, "name", given.service);

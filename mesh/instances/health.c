@@ -406,7 +406,7 @@ probe_start(struct probe *p)
     struct health *h = p->health;
     char service[HOST_BYTES_MAX + 8];
     struct gs_addr address = check->address;
-    struct gs_buf body;
+    struct gs_buf body = { .max = HEALTH_GRPC_BYTES_MAX };
 
     /* A check that is turned off always passes. Let the timer report that result, because callbacks
      * must come from the loop. */
@@ -416,7 +416,6 @@ probe_start(struct probe *p)
     }
     if (check->other_port != 0)
         address.port = check->other_port;
-    gs_buf_init(&body, HEALTH_GRPC_BYTES_MAX);
     if (check->grpc)
         health_grpc_request(check->grpc, &body);
     (void)snprintf(service, sizeof(service), "%s:%u", check->service, check->port);

@@ -102,11 +102,10 @@ static void
 drop_finished(struct instance_watch *watch)
 {
     struct node *n = GS_CONTAINER(watch, struct node_instances, watch)->node;
-    struct gs_buf in_use;
+    struct gs_buf in_use = { .max = IN_USE_BYTES_MAX };
 
     if (!has_any(n->workloads->table, WORKLOAD_WITHDRAWN))
         return;
-    gs_buf_init(&in_use, IN_USE_BYTES_MAX);
     if (node_instances_in_use(n, &in_use) &&
         any_has_finished(n->workloads->table, gs_buf_cstr(&in_use)))
         node_workloads_publish(n->workloads, gs_buf_cstr(&in_use));

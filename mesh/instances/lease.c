@@ -45,9 +45,8 @@ without(const struct tree *root, const struct tree *member, struct gs_arena *a)
 {
     struct gs_slice text;
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = 2 * TREE_TEXT_MAX };
 
-    gs_buf_init(&out, 2 * TREE_TEXT_MAX);
     json_init(&j, &out);
     json_obj(&j);
     for (const struct tree_pair *p = root->pairs; p < root->pairs + root->count; p++) {

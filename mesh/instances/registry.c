@@ -138,10 +138,9 @@ read_file(struct folder *f, const char *dir, const char *name, uint64_t known, s
 {
     const char *path = gs_arena_printf(a, "%s/%s", dir, name);
     struct gs_why why = { "" };
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
     struct reading r;
 
-    gs_buf_init(&text, TREE_TEXT_MAX);
     r.e = gs_file_read(path, GS_FILE_REGULAR, &text, &why);
     if (r.e == GS_E_OK && f->kind == SOURCE_REGISTRATION && text.len > 0 &&
         lease_has_ended(gs_buf_slice(&text))) {
@@ -541,9 +540,8 @@ write_note(struct registry *r)
     const struct config *c = r->node->config;
     const char *name = strrchr(c->admin.socket, '/') + 1;
     struct json_out j;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
 
-    gs_buf_init(&text, TREE_TEXT_MAX);
     json_init(&j, &text);
     json_obj(&j);
     json_kstr(&j, "state_dir", c->state_dir);

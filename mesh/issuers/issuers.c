@@ -193,13 +193,12 @@ save(struct issuers *all)
         return;
     state_writer_init(&w, STATE_ISSUERS);
     for (size_t k = 0; k < all->sorted.count; k++) {
-        struct gs_buf text;
+        struct gs_buf text = { .max = TREE_TEXT_MAX };
         struct json_out j;
 
         if (!issuers_saved(all->sorted.items[k], &s))
             continue;
         all->sorted.items[k]->saved_ms = all->sorted.items[k]->fetched_ms;
-        gs_buf_init(&text, TREE_TEXT_MAX);
         json_init(&j, &text);
         json_obj(&j);
         saved_write(&s, &j);

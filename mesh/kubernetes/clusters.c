@@ -85,12 +85,11 @@ static void
 put_clusters(struct check_lines *l, const struct node *n)
 {
     struct clusters all;
-    struct gs_buf text;
+    struct gs_buf text = { .max = 4096 };
 
     find_clusters(n, &all);
     if (all.count <= 1)
         return;
-    gs_buf_init(&text, 4096);
     for (size_t i = 0; i < all.count; i++)
         (void)gs_buf_printf(&text, "%s%.*s (%s)", i > 0 ? " and " : "",
                             GS_SLICE_FMT(all.items[i].id), check_names_text(&all.items[i].nodes));

@@ -283,9 +283,8 @@ static void
 print(struct gs_slice json, struct gs_arena *arena)
 {
     const struct tree *findings = tree_from_json(json, arena);
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     for (size_t i = 0; findings && i < findings->count; i++)
         cli_put_finding(&out, findings->items[i], arena);
     cli_print(gs_buf_slice(&out));
@@ -299,7 +298,7 @@ run(struct invocation *in)
     struct parent_status status = { .lacks = 0 };
     struct json_out j;
     struct check_lines l = { .j = &j };
-    struct gs_buf json;
+    struct gs_buf json = { .max = OUTPUT_BYTES_MAX };
 
     if (given.responds)
         return respond();
@@ -312,7 +311,6 @@ run(struct invocation *in)
         sandbox_prove(&status);
         status.is_balanced_at_connect = sandbox_is_balanced_at_connect();
     }
-    gs_buf_init(&json, OUTPUT_BYTES_MAX);
     json_init(&j, &json);
     json_arr(&j);
     node_pods_put_kernel(&l, &status);

@@ -211,9 +211,8 @@ set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
 static void
 set_namespaces(struct node_pods *p, const struct pod_list *list)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = NAMESPACES_BYTES_MAX };
 
-    gs_buf_init(&text, NAMESPACES_BYTES_MAX);
     for (size_t i = 0; i < list->namespace_count && !p->status.is_uninstalled; i++)
         (void)gs_buf_printf(&text, "%s\n", list->namespaces[i]);
     if (!gs_slice_eq(gs_buf_slice(&text), gs_buf_slice(&p->namespaces)))

@@ -180,9 +180,8 @@ static void
 publish(struct evidence *e)
 {
     int64_t full_ms = now_ms(e) - EVIDENCE_BURST * EVIDENCE_PAUSE_MS;
-    struct gs_buf value;
+    struct gs_buf value = { .max = EVIDENCE_ITEMS_MAX * EVIDENCE_ITEM_BYTES };
 
-    gs_buf_init(&value, EVIDENCE_ITEMS_MAX * EVIDENCE_ITEM_BYTES);
     for (size_t i = 0; i < e->own.count; i++) {
         struct own_item *item = &e->own.items[i];
 

@@ -378,10 +378,9 @@ make_core(struct running *r, const struct state_node *former)
     uint32_t mesh_id = features_mesh_id(&r->node);
     struct grant grant = keychain_grant(&r->node.identity->keychain);
     struct crypto_keyring keys;
-    struct gs_buf meta;
+    struct gs_buf meta = { .max = GOSSIP_META_MAX };
 
     keychain_ring(&r->node.identity->keychain, &keys);
-    gs_buf_init(&meta, GOSSIP_META_MAX);
     node_meta(&r->node, &meta);
     r->core = gossip_new(&(struct gossip_options){ .self = r->node.id,
                                                    .key = &r->key,

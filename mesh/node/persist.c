@@ -195,10 +195,9 @@ static void
 on_frozen(struct gossip_call *c)
 {
     struct persist *p = GS_CONTAINER(c, struct persist, freeze);
-    struct gs_buf buf;
+    struct gs_buf buf = { .max = OBJECT_BYTES_MAX * 2 };
 
     gs_arena_init(&p->arena, NULL, 0, 4096);
-    gs_buf_init(&buf, OBJECT_BYTES_MAX * 2);
     for (size_t at = 0; model_next_frame(p->o.node->model, &at, &buf);)
         copy_frame(p, MODEL_FRAME_ACTIVE, &buf);
     for (size_t at = 0; model_next_former_frame(p->o.node->model, &at, &buf);)

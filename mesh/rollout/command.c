@@ -237,11 +237,10 @@ send_manifest(struct start *s, const char *service)
 {
     struct ask *a = s->change.ask;
     const char *path = ask_param(a, "/api/v1/apply?wait=2s", "namespace", s->change.ns);
-    struct gs_buf body;
+    struct gs_buf body = { .max = ADMIN_BODY_MAX };
     struct json_out j;
     int code;
 
-    gs_buf_init(&body, ADMIN_BODY_MAX);
     json_init(&j, &body);
     code =
         write_manifest(s, service, &j)
@@ -360,14 +359,13 @@ send_order(struct invocation *in)
 {
     const char *order = strchr(in->command->name, ' ') + 1;
     struct gs_arena *arena = &in->ask.arena;
-    struct gs_buf body;
+    struct gs_buf body = { .max = ADMIN_BODY_MAX };
     struct json_out j;
     int code;
 
     change.ask = &in->ask;
     change.decision =
         gs_arena_printf(arena, "%s%s", order, strcmp(order, "abort") == 0 ? "ed" : "d");
-    gs_buf_init(&body, ADMIN_BODY_MAX);
     json_init(&j, &body);
     json_obj(&j);
     json_kstr(&j, "service", in->operands[0]);

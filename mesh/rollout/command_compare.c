@@ -376,9 +376,8 @@ static void
 print(struct asking *s)
 {
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
-    gs_buf_init(&out, OUTPUT_BYTES_MAX);
     if (s->ask->format >= CLI_JSON) {
         json_init(&j, &out);
         write_json(s, &j);

@@ -333,12 +333,11 @@ write_change(struct decider *d, const struct model_change *c)
 {
     struct writing *w = gs_zalloc(sizeof(*w));
     bool fits = true;
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
     w->call = (struct gossip_call){ .run = run_writing, .done = free_writing };
     w->site = d->node->config->site;
     gs_arena_init(&w->arena, NULL, 0, 4096);
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     for (size_t i = 0; i < c->delete_count; i++)
         add_op(w, c->deletes[i], GS_SLICE(""));
     for (size_t i = 0; i < c->object_count && fits; i++) {

@@ -380,10 +380,9 @@ report_use(struct instance_watch *w)
 {
     struct takeover *t = GS_CONTAINER(w, struct takeover, use);
     uint64_t former = t->use_hash;
-    struct gs_buf text;
+    struct gs_buf text = { .max = IN_USE_BYTES_MAX };
 
     report_learned(t);
-    gs_buf_init(&text, IN_USE_BYTES_MAX);
     if (t->other && node_instances_in_use_here(t->node, &text)) {
         t->use_hash = gs_hash(gs_buf_cstr(&text), text.len, 0) | 1;
         if (t->use_hash != former)

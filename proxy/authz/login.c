@@ -69,10 +69,9 @@ login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
                      const struct authz_source *from, struct gs_slice domain)
 {
     struct mcp_call *call;
-    struct gs_buf scopes;
+    struct gs_buf scopes = { .max = LOGIN_SCOPES_BYTES_MAX };
 
     GS_ASSERT(x->user && from->token_count > 0);
-    gs_buf_init(&scopes, LOGIN_SCOPES_BYTES_MAX);
     if (authz_needed_scopes(g, from, domain, &x->head, &scopes))
         x->user->scopes = gs_arena_strdup(&x->arena, gs_buf_slice(&scopes));
     gs_buf_fini(&scopes);

@@ -53,13 +53,12 @@ grpc_call_read_status(struct exchange *x, const struct head *h)
 {
     const struct field *status = head_find(h, GS_SLICE("grpc-status")), *message;
     enum reason r = status ? grpc_status_reason(status->value) : REASON_NONE;
-    struct gs_buf text;
+    struct gs_buf text = { .max = MESSAGE_BYTES_MAX + 64 };
 
     x->result.has_grpc_status = status != NULL;
     if (r == REASON_NONE)
         return r;
     message = head_find(h, GS_SLICE("grpc-message"));
-    gs_buf_init(&text, MESSAGE_BYTES_MAX + 64);
     (void)gs_buf_put_str(&text, reason_info(r)->text);
     if (message && message->value.len > 0) {
         (void)gs_buf_put_str(&text, ": ");
@@ -159,11 +158,10 @@ grpc_call_end_with(struct exchange *x, enum reason r)
                               { .name = GS_SLICE("gossamer-outcome"),
                                 .value = gs_slice_str(mux_outcome_text(outcome)),
                                 .dropped = !exchange_is_for_node(x) } };
-    struct gs_buf text;
+    struct gs_buf text = { .max = 2048 };
 
     if (!x->head.http2 || x->result.status != 200 || x->result.has_grpc_status || x->response_ended)
         return false;
-    gs_buf_init(&text, 2048);
     (void)gs_buf_put_str(&text, "gossamer: ");
     grpc_message_encode(&text,
                         gs_slice_str(x->result.details ? x->result.details : reason_info(r)->text));

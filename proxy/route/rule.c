@@ -63,9 +63,8 @@ static struct gs_slice
 expand(struct editing *e, const struct header_value *v)
 {
     struct gs_slice value = GS_SLICE_NONE;
-    struct gs_buf b;
+    struct gs_buf b = { .max = HEAD_BYTES_MAX };
 
-    gs_buf_init(&b, HEAD_BYTES_MAX);
     for (const struct value_part *p = v->parts; p < v->parts + v->part_count; p++) {
         if (p->source == VALUE_LITERAL)
             (void)gs_buf_put_slice(&b, p->text);
@@ -163,7 +162,7 @@ changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_are
 {
     const struct route_actions *a = r->rule->actions;
     struct gs_slice query;
-    struct gs_buf b;
+    struct gs_buf b = { .max = HEAD_LINE_MAX };
     ptrdiff_t mark;
 
     if (a->path_change == PATH_KEPT)
@@ -175,7 +174,6 @@ changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_are
         return join_path(a->path, gs_slice_from(path, matched_bytes(r->match, path)), arena);
     if (a->path_change == PATH_WHOLE)
         return join_path(a->path, gs_slice_find(a->path, '?') < 0 ? query : GS_SLICE(""), arena);
-    gs_buf_init(&b, HEAD_LINE_MAX);
     (void)gs_replace_all(a->replace,
                          mark == 0 ? GS_SLICE("/") : gs_slice_head(path, path.len - query.len), &b);
     path = b.failed ? GS_SLICE_NONE

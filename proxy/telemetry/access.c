@@ -244,9 +244,8 @@ pass_on(const struct access_log *l, const struct kept *k, proxy_request_cb each,
                                .service = label ? label->service : GS_SLICE(""),
                                .json = gs_slice_str(k->json),
                                .latency_us = k->latency_us };
-    struct gs_buf json;
+    struct gs_buf json = { .max = 2 * ACCESS_LINE_MAX };
 
-    gs_buf_init(&json, 2 * ACCESS_LINE_MAX);
     if (label && !k->has_service && stat_is_label(label->service)) {
         (void)gs_buf_printf(&json, "{\"service\":\"%.*s/%.*s:%u\",%s", GS_SLICE_FMT(r.ns),
                             GS_SLICE_FMT(r.service), label->port, k->json + 1);

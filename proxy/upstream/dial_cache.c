@@ -280,9 +280,8 @@ dial_cache_tls(struct dial_cache *c, const struct tls_policy *p)
 {
     static const struct cache_kind kind = { sizeof(struct cached_tls), refresh_tls, fini_tls };
     struct cached_tls *t;
-    struct gs_buf key;
+    struct gs_buf key = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&key, OBJECT_BYTES_MAX);
     for (enum tls_file i = 0; i < TLS_FILES; i++) {
         (void)gs_buf_put_slice(&key, p->files[i]);
         (void)gs_buf_put(&key, "", 1);

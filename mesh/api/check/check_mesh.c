@@ -252,9 +252,8 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
 {
     struct model_object_status s;
     struct gs_digest digest;
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = DIGEST_BYTES_MAX };
 
-    gs_buf_init(&bytes, DIGEST_BYTES_MAX);
     for (size_t at = 0; model_next_object_status(n->model, &at, &s);) {
         char version[GS_VERSION_TEXT];
 

@@ -177,7 +177,7 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
     char fields[LOG_FIELDS_MAX];
     char time[48];
     uint64_t now_ns = gs_clock_wall_ns();
-    struct gs_buf line;
+    struct gs_buf line = { .max = LOG_LINE_MAX };
     unsigned suppressed;
     va_list ap;
     int n;
@@ -192,7 +192,6 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
     GS_ASSERT(n >= 0);
     if ((size_t)n >= sizeof(fields))
         n = sizeof(fields) - 1;
-    gs_buf_init(&line, LOG_LINE_MAX);
     render(&line, time, level, event, gs_slice(fields, (size_t)n), suppressed);
     /* If escapes have made the line too long, format it again with shorter fields. Cutting the line
      * instead would leave invalid JSON. */

@@ -197,7 +197,7 @@ static gs_err
 read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
 {
     struct gs_why reason;
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = SEED_BYTES };
     gs_err e;
 
     if (gs_file_mode(path) & 077)
@@ -205,7 +205,6 @@ read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
                          "other users can access %s (mode %03o): run chmod 600 on it, or delete it "
                          "to get a new identity if someone may have copied it",
                          path, gs_file_mode(path));
-    gs_buf_init(&bytes, SEED_BYTES);
     e = gs_file_read(path, GS_FILE_REGULAR, &bytes, &reason);
     if (e == GS_E_TOO_LARGE || (e == GS_E_OK && bytes.len != SEED_BYTES))
         e = gs_refuse(why, GS_E_CORRUPT,

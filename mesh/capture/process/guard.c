@@ -399,11 +399,10 @@ scan_process(void *arg, const char *pid)
     const struct ssh_search *s = arg;
     struct guard_ports named;
     struct gs_slice status;
-    struct gs_buf text;
+    struct gs_buf text = { .max = SSH_FILE_BYTES_MAX };
 
     if (!isdigit((unsigned char)pid[0]))
         return;
-    gs_buf_init(&text, SSH_FILE_BYTES_MAX);
     status = read_of_process(pid, "status", &text);
     if (gs_slice_starts(status, GS_SLICE("Name:\tsshd\n")) &&
         strstr(gs_buf_cstr(&text), "\nUid:\t0\t")) {
@@ -427,12 +426,11 @@ scan_process(void *arg, const char *pid)
 void
 guard_read_ssh(const struct guard_host *h, struct guard_ports *out)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = SSH_FILE_BYTES_MAX };
     glob_t files = { 0 };
 
     *out = (struct guard_ports){ { 0 } };
     add_port(out, GS_SLICE("22"));
-    gs_buf_init(&text, SSH_FILE_BYTES_MAX);
     (void)glob("{/etc/ssh/sshd_config{,.d/*},/etc/systemd/system/ssh{,d}.socket{,.d/*}}",
                GLOB_BRACE, NULL, &files);
     for (size_t i = 0; i < files.gl_pathc; i++)

@@ -284,11 +284,10 @@ gs_err
 hosts_file_update(const char *path, const struct hosts_edit *e, struct gs_why *why)
 {
     struct original o = { .fd = -1 };
-    struct gs_buf new;
+    struct gs_buf new = { .max = HOSTS_FILE_BYTES_MAX + 2 * PLAN_BYTES_MAX };
     int error;
 
     gs_buf_init(&o.bytes, HOSTS_FILE_BYTES_MAX);
-    gs_buf_init(&new, HOSTS_FILE_BYTES_MAX + 2 * PLAN_BYTES_MAX);
     error = read_original(path, &o);
     if (!error)
         hosts_file_edit(gs_buf_slice(&o.bytes), e, &new);

@@ -95,9 +95,8 @@ report_ready(struct process *p)
 static void
 send_status(struct process *p)
 {
-    struct gs_buf now;
+    struct gs_buf now = { .max = CHANNEL_BYTES_MAX };
 
-    gs_buf_init(&now, CHANNEL_BYTES_MAX);
     setup_status(&p->setup, &now);
     if (p->heard && !gs_slice_eq(gs_buf_slice(&now), gs_buf_slice(&p->status))) {
         gs_channel_send(p->node,
@@ -166,12 +165,11 @@ static void
 load_plan(struct process *p)
 {
     const char *dir = getenv("STATE_DIRECTORY");
-    struct gs_buf text;
+    struct gs_buf text = { .max = PLAN_BYTES_MAX };
 
     if (!dir)
         return;
     (void)snprintf(p->plan_file, sizeof(p->plan_file), "%s/plan", dir);
-    gs_buf_init(&text, PLAN_BYTES_MAX);
     if (gs_file_read(p->plan_file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK)
         (void)setup_set_plan(&p->setup, gs_buf_slice(&text));
     gs_buf_fini(&text);

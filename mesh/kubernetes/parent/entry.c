@@ -93,13 +93,12 @@ static gs_err
 install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
 {
     char self[PATH_MAX] = "", path[PATH_MAX];
-    struct gs_buf program;
+    struct gs_buf program = { .max = PROGRAM_BYTES_MAX };
     gs_err e;
 
     if ((e = find_other_plugins(bin_dir, list, why)) != GS_E_OK)
         return e;
     (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
-    gs_buf_init(&program, PROGRAM_BYTES_MAX);
     e = read_file(dirname(self), CNI_PLUGIN, &program, why);
     if (e == GS_E_OK && !gs_file_has(join(path, bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
         e = replace(bin_dir, CNI_PLUGIN, gs_buf_slice(&program), 0755, NULL, why);
@@ -134,13 +133,12 @@ read_and_edit(const char *dir, const char *name, struct gs_slice entry, struct g
               struct gs_buf *edited, struct gs_why *why)
 {
     bool is_list = ends(name, ".conflist");
-    struct gs_buf wrapped;
+    struct gs_buf wrapped = { .max = CNI_BYTES_MAX };
     struct gs_why reason;
     gs_err e = read_file(dir, name, text, why);
 
     if (e != GS_E_OK)
         return e;
-    gs_buf_init(&wrapped, CNI_BYTES_MAX);
     if (!is_list)
         cni_wrap(gs_buf_slice(text), &wrapped);
     e = cni_edit_list(gs_buf_slice(is_list ? text : &wrapped), entry, edited, &reason);
@@ -236,11 +234,10 @@ entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
 {
     struct folder f = { .dir = o->conf_dir, .kept = "" };
     char derived[NAME_MAX + 1];
-    struct gs_buf entry;
+    struct gs_buf entry = { .max = CNI_BYTES_MAX };
     gs_err e;
 
     *changed = false;
-    gs_buf_init(&entry, CNI_BYTES_MAX);
     put_entry(o, &entry);
     gs_dir_list(o->conf_dir, find_first, &f);
     if (f.first[0]) {

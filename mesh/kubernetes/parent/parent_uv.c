@@ -623,10 +623,9 @@ on_signal(void *arg, int signum)
 static bool
 is_noted_as_retired(const struct parent *p)
 {
-    struct gs_buf uid;
+    struct gs_buf uid = { .max = POD_UID_TEXT };
     bool is;
 
-    gs_buf_init(&uid, POD_UID_TEXT);
     is = p->o->pod_uid && gs_file_read(p->paths.retired, GS_FILE_REGULAR, &uid, NULL) == GS_E_OK &&
          gs_slice_eq(gs_buf_slice(&uid), gs_slice_str(p->o->pod_uid));
     gs_buf_fini(&uid);

@@ -155,9 +155,8 @@ static int
 fail(struct gs_slice config, unsigned code, const char *message, const char *details)
 {
     struct json_out j;
-    struct gs_buf out;
+    struct gs_buf out = { .max = CNI_BYTES_MAX };
 
-    gs_buf_init(&out, CNI_BYTES_MAX);
     json_init(&j, &out);
     json_obj(&j);
     json_kslice(&j, "cniVersion", version_of(config));

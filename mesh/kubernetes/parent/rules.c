@@ -452,10 +452,9 @@ put_forwards(struct nft *t)
 gs_err
 rules_write(int fd, const struct rules *rules, struct gs_why *why)
 {
-    struct gs_buf no_text;
+    struct gs_buf no_text = { .max = 0 };
     struct nft t;
 
-    gs_buf_init(&no_text, 0);
     nft_begin_update(&t, &no_text);
     nft_table(&t, RULES_GUARD_TABLE, NFT_LASTING);
     put_guard(&t, rules);
@@ -474,10 +473,9 @@ rules_write(int fd, const struct rules *rules, struct gs_why *why)
 static bool
 is_supported(int fd, void (*match)(struct nft *t))
 {
-    struct gs_buf no_text;
+    struct gs_buf no_text = { .max = 0 };
     struct nft t;
 
-    gs_buf_init(&no_text, 0);
     nft_begin_update(&t, &no_text);
     nft_table(&t, RULES_TABLE "_test", NFT_OWNED);
     chain(&t, "test", "filter", NF_INET_PRE_ROUTING, 0);

@@ -95,10 +95,9 @@ load_roots(struct kube_client *c, struct gs_why *why)
     struct gs_slice pem[TLS_FILES] = { { NULL } };
     struct tls_context *context;
     enum tls_file wrong;
-    struct gs_buf text;
+    struct gs_buf text = { .max = PEM_FILE_BYTES_MAX };
     gs_err e;
 
-    gs_buf_init(&text, PEM_FILE_BYTES_MAX);
     e = read_file(c, "ca.crt", &text, why);
     pem[TLS_ROOTS] = gs_slice(gs_buf_cstr(&text), text.len);
     if (e == GS_E_OK && c->roots_hash != gs_hash(text.ptr, text.len, 0) &&
@@ -114,7 +113,7 @@ load_roots(struct kube_client *c, struct gs_why *why)
 void
 kube_client_init(struct kube_client *c, struct gs_loop *loop, const struct config *config)
 {
-    struct gs_buf ns;
+    struct gs_buf ns = { .max = 256 };
 
     *c = (struct kube_client){ .loop = loop, .config = config, .pool = h1_pool_new() };
     gs_arena_init(&c->arena, NULL, 0, 512);
@@ -123,7 +122,6 @@ kube_client_init(struct kube_client *c, struct gs_loop *loop, const struct confi
     c->authority = gs_arena_printf(&c->arena, strchr(c->server.host, ':') ? "[%s]:%u" : "%s:%u",
                                    c->server.host, c->server.port);
     c->tls.name = c->server.host;
-    gs_buf_init(&ns, 256);
     c->ns = read_file(c, "namespace", &ns, NULL) == GS_E_OK
                 ? gs_arena_strdup(&c->arena, gs_buf_slice(&ns))
                 : "";

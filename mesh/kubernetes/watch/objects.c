@@ -712,10 +712,9 @@ kube_object_shortened(enum kube_kind kind, const struct tree *t)
     struct kube_object *o;
     struct gs_arena arena;
     struct json_out j;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    gs_buf_init(&text, TREE_TEXT_MAX);
     json_init(&j, &text);
     json_obj(&j);
     json_key(&j, "metadata");

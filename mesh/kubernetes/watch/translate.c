@@ -192,9 +192,8 @@ encode_closed(enum policy_kind kind, const struct tree *t, unsigned with, struct
                                          "rules",    "action",    NULL };
     const struct tree *spec = tree_find(t, "spec");
     struct json_out j;
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
 
-    gs_buf_init(&text, TREE_TEXT_MAX);
     json_init(&j, &text);
     begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL,
                    with & WITH_ANNOTATIONS ? tree_at(t, "metadata.annotations") : NULL);

@@ -47,14 +47,13 @@ put_parameter(struct gs_buf *url, const char *name, const char *value)
 static void
 request(struct kube_watch *w)
 {
-    struct gs_buf url;
+    struct gs_buf url = { .max = HEAD_LINE_MAX };
 
     w->is_watching = w->resource_version[0];
     w->epoch += !w->is_watching && !w->next_page;
     w->sent_ms = loop_of(w)->now_ms;
     if (w->is_watching || w->version == 0)
         w->started_ms = w->sent_ms;
-    gs_buf_init(&url, HEAD_LINE_MAX);
     if (w->is_watching)
         (void)gs_buf_printf(&url, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%u",
                             w->paths[w->version],

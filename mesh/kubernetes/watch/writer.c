@@ -325,7 +325,7 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
 {
     struct gs_slice ns = p->ns.len > 0 ? p->ns : GS_SLICE("default");
     const char *why = e.why;
-    struct gs_buf body;
+    struct gs_buf body = { .max = 16384 };
     struct json_out j;
     char path[128];
     uint64_t hash;
@@ -341,7 +341,6 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
         return;
     p->report->due_ms = kube_now_ms(k) + EVENT_RETRY_MS;
     k->reported = p->report;
-    gs_buf_init(&body, 16384);
     json_init(&j, &body);
     write_event(&j, k, p, e);
     (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(ns));

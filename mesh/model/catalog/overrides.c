@@ -213,9 +213,8 @@ overrides_apply(const struct model *m, struct object *by, struct object *o, stru
         by && by->latest && !by->has_ended ? by->latest->object : NULL;
     struct overridden *was = o->overridden, *is = NULL;
     struct policy_object *route;
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     if (with && !r->deleted && policy_decode(r->key, r->value, a, &route, NULL) == GS_E_OK) {
         GS_WORK_ON({ by->key, NULL, by->latest->content });
         is = gs_zalloc(sizeof(*is) + r->value.len);

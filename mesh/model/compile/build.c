@@ -96,9 +96,8 @@ end_hash(struct gs_buf *b, uint64_t hash[2])
 void
 build_rules_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2])
 {
-    struct gs_buf b;
+    struct gs_buf b = { .max = INPUT_BYTES_MAX };
 
-    gs_buf_init(&b, INPUT_BYTES_MAX);
     resolve_rules(m, s, &b);
     put_u64(&b, b.len); /* so that the input is never empty */
     end_hash(&b, hash);
@@ -107,9 +106,8 @@ build_rules_hash(const struct model *m, const struct catalog_service *s, uint64_
 void
 build_input_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2])
 {
-    struct gs_buf b;
+    struct gs_buf b = { .max = INPUT_BYTES_MAX };
 
-    gs_buf_init(&b, INPUT_BYTES_MAX);
     put_u64(&b, (uint64_t)s->id << 1 | s->is_over_budget);
     put_text(&b, m->o.zone);
     /* If the service consists of servers outside the mesh, add the hash of their list (the offer)
@@ -175,7 +173,7 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
         const struct catalog_instance *i, uint32_t *slot)
 {
     size_t ip = i->addr.family == 4 ? 4 : sizeof(i->addr.ip);
-    struct gs_buf key;
+    struct gs_buf key = { .max = 1024 };
     gs_err e;
 
     /* The instance already has a slot, which the current blob uses. */
@@ -183,7 +181,6 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
         *slot = i->slot;
         return GS_E_OK;
     }
-    gs_buf_init(&key, 1024);
     (void)gs_buf_printf(&key, "%.*s/%.*s:%u/", GS_SLICE_FMT(s->ns), GS_SLICE_FMT(s->name), s->port);
     (void)gs_buf_put(&key, &offer->owner->id, sizeof(offer->owner->id));
     (void)gs_buf_put(&key, i->addr.ip, ip);

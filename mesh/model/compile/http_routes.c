@@ -149,9 +149,8 @@ build_retry(struct gs_arena *a, const struct hr_rule *rule)
 {
     const struct hr_retry *from = &rule->retry;
     struct retry_policy *out = gs_arena_zalloc(a, sizeof(*out));
-    struct gs_buf text;
+    struct gs_buf text = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&text, OBJECT_BYTES_MAX);
     (void)gs_buf_put_str(&text, "reset");
     out->on.failures = RETRY_ON_CONNECT | RETRY_ON_REFUSED | RETRY_ON_RESET;
     for (size_t i = 0; i < from->codes.count; i++) {

@@ -76,7 +76,7 @@ build_tls(const struct dr_tls *from, const struct service_entry *se, struct gs_a
     bool mutual = gs_slice_eq(from->mode.text, GS_SLICE("MUTUAL"));
     struct tls_policy p = { .sni = from->sni.text, .insecure = from->insecure.yes };
     const struct tls_policy *out;
-    struct gs_buf names;
+    struct gs_buf names = { .max = OBJECT_BYTES_MAX };
 
     if (!mutual && !gs_slice_eq(from->mode.text, GS_SLICE("SIMPLE")))
         return NULL;
@@ -87,7 +87,6 @@ build_tls(const struct dr_tls *from, const struct service_entry *se, struct gs_a
         p.files[TLS_CERTIFICATE] = from->certificate.text;
         p.files[TLS_KEY] = from->key.text;
     }
-    gs_buf_init(&names, OBJECT_BYTES_MAX);
     join_names(from->names.items, from->names.count, &names);
     if (se && names.len == 0)
         join_names(se->names.items, se->names.count, &names);

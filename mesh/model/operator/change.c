@@ -398,11 +398,10 @@ preview(const struct model *m, const struct policy_object *p)
     struct object o = { .kind = p->kind, .ns = p->ns, .name = p->name };
     char key[POLICY_KEY_TEXT];
     struct model_object stored;
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
     if (model_find_object(m, p->kind, p->ns, p->name, &stored))
         r.born_hlc = stored.born_hlc;
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     /* If the object is too large to encode, treat it as deleted here. That error is reported when
      * the object is stored. */
     r.deleted = policy_encode(p, &value) != GS_E_OK;

@@ -595,9 +595,8 @@ add_decision(const struct rollout *r, struct policy_object *o, struct gs_arena *
              struct model_change *c)
 {
     const struct policy_object **list = gs_arena_alloc(a, (c->object_count + 1) * sizeof(*list));
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     GS_ASSERT(policy_encode(o, &value) == GS_E_OK);
     o->name = gs_slice_str(
         gs_arena_printf(a, "%s-%08" PRIx32, r->run, (uint32_t)gs_hash(value.ptr, value.len, 0)));

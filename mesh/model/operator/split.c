@@ -136,10 +136,9 @@ refuse_undefined(struct splitting *s)
         GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET,
                    "no DestinationRule defines the subsets of %.*s", GS_SLICE_FMT(s->typed));
     struct gs_slice name, ns;
-    struct gs_buf rule;
+    struct gs_buf rule = { .max = RULE_BYTES_MAX };
 
     name_service(s, &name, &ns);
-    gs_buf_init(&rule, RULE_BYTES_MAX);
     (void)gs_buf_printf(&rule,
                         "label the instances with version, or apply a rule with their labels:\n"
                         "    apiVersion: networking.istio.io/v1\n"

@@ -465,9 +465,8 @@ policy_copy(const struct policy_object *o, struct gs_arena *arena)
 {
     char key[POLICY_KEY_TEXT];
     struct policy_object *copy = NULL;
-    struct gs_buf value;
+    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
     GS_ASSERT(policy_encode(o, &value) == GS_E_OK); /* valid objects fit */
     GS_ASSERT(policy_decode(gs_slice_str(policy_key(o->kind, o->ns, o->name, key)),
                             gs_buf_slice(&value), arena, &copy, NULL) == GS_E_OK);

@@ -275,9 +275,8 @@ is_twice(struct loading *l, const struct policy_object *o, const struct tree *do
 static void
 check_size(struct loading *l, const struct policy_object *o, const struct tree *doc)
 {
-    struct gs_buf bytes;
+    struct gs_buf bytes = { .max = OBJECT_BYTES_MAX };
 
-    gs_buf_init(&bytes, OBJECT_BYTES_MAX);
     if (policy_encode(o, &bytes) != GS_E_OK)
         (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
                              "the object is larger than %d bytes", OBJECT_BYTES_MAX);
