@@ -3,8 +3,6 @@
  * one slot for each type, and are delivered once the ring is empty. */
 #include "gossip/notice.h"
 
-#include <string.h>
-
 #include <gossamer/base/alloc.h>
 
 void

@@ -10,8 +10,6 @@
  * so a change of meaning needs a new kind. */
 #include <gossamer/proxy.h>
 
-#include <stdlib.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/limits/services.h>

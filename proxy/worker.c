@@ -15,7 +15,6 @@
 #include "proxy/worker.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #include <gossamer/authn.h>
 #include <gossamer/base/alloc.h>

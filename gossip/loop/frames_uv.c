@@ -30,7 +30,6 @@
 #include <gossamer/limits/gossip.h>
 #include <gossamer/limits/io.h>
 
-#include "gossip/wire/session.h"
 #include "gossip/loop/gossip_uv.h"
 
 enum {

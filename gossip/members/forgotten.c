@@ -5,7 +5,6 @@
 #include "gossip/members/forgotten.h"
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/check.h>
 #include <gossamer/limits/gossip.h>
 
 struct entry {

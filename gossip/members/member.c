@@ -14,7 +14,6 @@
 #include "gossip/members/member.h"
 
 #include <math.h>
-#include <string.h>
 
 #include <gossamer/base/alloc.h>
 

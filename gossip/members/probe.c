@@ -14,8 +14,6 @@
  * If a whole host is down, there is no such error, and the suspicion has to time out. */
 #include "gossip/members/probe.h"
 
-#include <string.h>
-
 #include <gossamer/base/alloc.h>
 
 #include "gossip/core.h"

@@ -10,11 +10,7 @@
  * current version. */
 #include "gossip/records/records.h"
 
-#include <stdio.h>
-#include <string.h>
-
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/buf.h>
 #include <gossamer/base/pulse.h>
 
 #include "gossip/records/transaction.h"

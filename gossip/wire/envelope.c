@@ -6,8 +6,6 @@
 
 #include <gossamer/base/cursor.h>
 
-#include "gossip/wire/wire.h"
-
 #define MAGIC 0xc3
 #define SEQUENCE_BYTES 6
 #define HASH_BYTES 6

@@ -8,7 +8,6 @@
  *     POST /api/v1/debug/log?level=debug[&for=10m] or ?reset=true
  *                                                     {"log": [{level, configured, left_s}]}
  *     GET  /api/v1/debug/log                                  the same */
-#include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/problem.h>
 

@@ -20,7 +20,6 @@
 #include "mesh/api/metrics.h"
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
-#include "mesh/peers/roster.h"
 
 /* The most rows in a response, because the command-line client parses at most 1 MiB. */
 #define ROWS_MAX 4096

@@ -10,7 +10,6 @@
  * If the journal drops an event before a follower has read it, the stream ends with the line
  * {"event": "events.cut", "lost": N, ...}. If the stream ends with "events.moved", a new process
  * has taken over, and the client should repeat its request. */
-#include <inttypes.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>

@@ -10,9 +10,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/config/json.h"
-#include "mesh/config/value.h"
 #include "mesh/api/edit.h"
-#include "mesh/model/records/codes.h"
 
 static const char *
 fields_of(enum model_maintain_command command)

@@ -10,8 +10,6 @@
 
 #include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
-#include "mesh/model/records/codes.h"
-#include "mesh/model/records/host.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)
 

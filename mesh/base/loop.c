@@ -7,7 +7,6 @@
 #include <gossamer/base/loop.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/check.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/stream.h>
 

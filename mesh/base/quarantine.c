@@ -5,7 +5,6 @@
 
 #include <stdatomic.h>
 
-#include <gossamer/base/check.h>
 #include <gossamer/limits/policy.h>
 
 static _Thread_local const struct gs_subject_scope *innermost;

@@ -4,8 +4,6 @@
 
 #include <stdlib.h>
 
-#include <gossamer/base/check.h>
-
 static struct tree *
 find(const struct tree *map, struct gs_slice key)
 {

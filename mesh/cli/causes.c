@@ -3,7 +3,6 @@
  * much they have harmed callers, so that the likeliest root cause comes first. */
 #include "mesh/cli/causes.h"
 
-#include <stdlib.h>
 #include <time.h>
 
 #include <gossamer/base/alloc.h>

@@ -2,7 +2,6 @@
  * checks all values together. All errors are reported at once. */
 #include "mesh/config/config.h"
 
-#include <stdio.h>
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>

@@ -6,7 +6,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <gossamer/base/json_out.h>
 #include <gossamer/base/label.h>
 #include <gossamer/base/scalar.h>
 #include <gossamer/limits/shared.h>

@@ -4,7 +4,6 @@
 #include "mesh/cost/days.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>

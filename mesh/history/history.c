@@ -4,8 +4,6 @@
  * and compact() later adds up those of the same series. */
 #include "mesh/history/history.h"
 
-#include <stdlib.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/base/buf.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/rng.h>

@@ -5,7 +5,6 @@
 #include <dirent.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #define PIDS_MAX 100000 /* limits the search */

@@ -4,8 +4,6 @@
  * SPIRE agent. */
 #include "mesh/identity/delegated.h"
 
-#include <stdio.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 

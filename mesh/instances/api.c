@@ -28,7 +28,6 @@
 #include "mesh/api/params.h"
 #include "mesh/config/json.h"
 #include "mesh/host/registration.h"
-#include "mesh/model/records/codes.h"
 #include "mesh/instances/announce.h"
 #include "mesh/instances/health.h"
 #include "mesh/instances/instances.h"

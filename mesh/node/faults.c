@@ -2,8 +2,6 @@
  * addresses to gs_blocked_set() after each change. */
 #include "mesh/node/faults.h"
 
-#include <string.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/blocked.h>
 #include <gossamer/base/clock.h>

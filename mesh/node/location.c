@@ -19,7 +19,6 @@
 #include "mesh/identity/identity.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/node.h"
-#include "mesh/node/reload.h"
 #include "mesh/peers/roster.h"
 #include "mesh/history/journal.h"
 

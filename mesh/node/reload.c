@@ -27,7 +27,6 @@
 #include "mesh/node/running.h"
 #include "mesh/instances/services.h"
 #include "mesh/instances/workloads.h"
-#include "mesh/peers/roster.h"
 
 #define PROBLEMS_LOGGED_MAX 20 /* limits only the log; the API returns all problems */
 

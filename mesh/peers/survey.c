@@ -12,7 +12,6 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
-#include <gossamer/base/vec.h>
 #include <gossamer/limits/http.h>
 
 #include "mesh/peers/peer_query.h"

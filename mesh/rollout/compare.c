@@ -3,7 +3,6 @@
 #include "mesh/rollout/compare.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
 

@@ -12,7 +12,6 @@
 #include <gossamer/limits/io.h>
 
 #include "mesh/config/config.h"
-#include "mesh/config/json.h"
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"

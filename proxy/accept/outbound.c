@@ -7,7 +7,6 @@
 
 #include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/clock.h>
 #include <gossamer/base/listener.h>
 
 #include "proxy/accept/callers.h"

@@ -12,7 +12,6 @@
  *
  * A reused connection that the instance had already closed does not count as an attempt, nor as a
  * failure of the endpoint. The request is sent to the same endpoint again, on a new connection. */
-#include <gossamer/limits/services.h>
 
 #include "proxy/exchange/exchange.h"
 

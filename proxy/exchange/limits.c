@@ -5,12 +5,10 @@
 #include <stdio.h>
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/calls/mcp_hold.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
-#include "proxy/route/match.h"
 #include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
 

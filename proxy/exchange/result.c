@@ -23,7 +23,6 @@
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/inference/placement.h"
-#include "proxy/telemetry/details.h"
 
 /* How long shows_success() remembers a failed task. That is longer than any ejection. */
 #define WORK_FAILED_MS (OUTLIER_MAX_MS + 60000)

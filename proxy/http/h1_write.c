@@ -1,8 +1,6 @@
 /* h1_write.c - writes heads and chunk lines. Framing fields are generated, never copied. */
 #include <gossamer/h1.h>
 
-#include <stdio.h>
-
 #include <gossamer/base/check.h>
 
 static char *

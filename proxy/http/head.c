@@ -4,7 +4,6 @@
 
 #include <stdio.h>
 
-#include <gossamer/base/alloc.h>
 #include <gossamer/base/contain.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/requests.h>

@@ -22,8 +22,6 @@
  * ends with a FIN. */
 #include <gossamer/http.h>
 
-#include <stdio.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/h2.h>
 #include <gossamer/limits/io.h>

@@ -7,7 +7,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include <gossamer/base/alloc.h>
 #include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 

@@ -10,7 +10,6 @@
 #include <gossamer/limits/services.h>
 
 #include "proxy/exchange/origin.h"
-#include "proxy/route/match.h"
 
 #define TAG_PREFIX ".gs"
 #define TAG_BYTES (sizeof(TAG_PREFIX) - 1 + AFFINITY_DIGITS)

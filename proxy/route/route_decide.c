@@ -3,7 +3,6 @@
  * so `gossamer explain` can make it too. Start reading at route_decide(). */
 #include <stdio.h>
 
-#include <gossamer/authz.h>
 #include <gossamer/base/netns.h>
 #include <gossamer/route.h>
 #include <gossamer/limits/requests.h>

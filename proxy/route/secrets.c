@@ -4,7 +4,6 @@
 #include <ctype.h>
 
 #include <gossamer/base/path.h>
-#include <gossamer/base/vec.h>
 
 /* ---- where credentials may go ---- */
 

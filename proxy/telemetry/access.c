@@ -13,7 +13,6 @@
 #include <gossamer/base/log_queue.h>
 
 #include "proxy/agents/calls/tools.h"
-#include "proxy/agents/models/llm.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"

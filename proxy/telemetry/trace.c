@@ -8,7 +8,6 @@
 
 #include "proxy/agents/calls/tools.h"
 #include "proxy/agents/models/llm.h"
-#include "proxy/agents/read/tokens.h"
 #include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace_context.h"

@@ -6,7 +6,6 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#include <gossamer/base/vec.h>
 #include <gossamer/limits/http.h>
 
 static bool

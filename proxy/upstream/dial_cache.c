@@ -1,7 +1,6 @@
 /* dial_cache.c - caches and refreshes a worker's resolved names and TLS contexts. */
 #include "proxy/upstream/dial_cache.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>

@@ -4,7 +4,6 @@
 #include "mesh/api/check/check_parts.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/clock.h>

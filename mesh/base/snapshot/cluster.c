@@ -3,8 +3,6 @@
  * cluster. */
 #include <gossamer/cluster.h>
 
-#include <stdlib.h>
-
 #include <gossamer/base/alloc.h>
 
 static int

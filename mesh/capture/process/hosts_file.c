@@ -14,7 +14,6 @@
 #include <unistd.h>
 
 #include <gossamer/addresses.h>
-#include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
 

@@ -17,7 +17,6 @@
 #include <unistd.h>
 
 #include <gossamer/base/channel.h>
-#include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/trim.h>

@@ -3,7 +3,6 @@
  * ClusterIP. */
 #include <stdio.h>
 
-#include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
 #include "mesh/kubernetes/watch/parts.h"

@@ -8,7 +8,6 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/config/json.h"
-#include "mesh/kubernetes/watch/client.h"
 
 /* The size of a buffer for a key, or for the start of one: a namespace, a name and two slashes. */
 #define KEY_TEXT 400

@@ -6,7 +6,6 @@
  * after a few seconds. It is safe to repeat each action. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>

@@ -7,7 +7,6 @@
  * An endpoint with a host name needs no address here, because workers look the name up when they
  * connect. But if its ServiceEntry has `resolution: DNS`, it becomes one endpoint per address, once
  * the addresses are known. */
-#include <stdio.h>
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>

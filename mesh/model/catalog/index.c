@@ -2,8 +2,6 @@
  * objects of one host are in order of precedence. */
 #include "mesh/model/catalog/catalog.h"
 
-#include <stdlib.h>
-
 #include "mesh/model/records/host.h"
 
 int

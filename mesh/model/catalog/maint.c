@@ -7,9 +7,6 @@
  *     weight 0                                        ─▶ no new requests; keeps its tier */
 #include "mesh/model/catalog/maint.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/limits/policy.h>

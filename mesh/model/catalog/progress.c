@@ -11,8 +11,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include <gossamer/base/map.h>
-
 #include "mesh/model/catalog/catalog.h"
 
 #define STEP_MS 180000

@@ -6,7 +6,6 @@
 #include <inttypes.h>
 
 #include <gossamer/base/base64.h>
-#include <gossamer/base/buf.h>
 
 #include "mesh/model/records/texts.h"
 

@@ -7,10 +7,8 @@
  * causes a rebuild. */
 #include "mesh/model/compile/build.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/pulse.h>

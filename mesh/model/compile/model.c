@@ -4,7 +4,6 @@
 #include <gossamer/model.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/buf.h>
 #include <gossamer/base/pulse.h>
 
 #include "mesh/model/compile/build.h"

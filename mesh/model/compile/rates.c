@@ -2,8 +2,6 @@
  * budget. It gets an id, by which its state is found again in later snapshots. */
 #include "mesh/model/compile/build.h"
 
-#include <stdlib.h>
-
 #include <gossamer/base/scalar.h>
 #include <gossamer/mcp_call.h>
 #include <gossamer/prices.h>

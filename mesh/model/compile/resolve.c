@@ -4,8 +4,6 @@
  * A service can be named "NAME.NS" and, if NAME contains a dot, "NAME" alone. */
 #include "mesh/model/compile/build.h"
 
-#include <stdio.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/requests.h>
 

@@ -2,7 +2,6 @@
  * matches no instance, or one that an older rule already defines. */
 #include "mesh/model/operator/analyze.h"
 
-#include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"

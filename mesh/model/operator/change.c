@@ -1,7 +1,6 @@
 /* change.c - checks an `apply` or `delete` before it takes effect. It builds two sets of objects,
  * as they are and as they would be, and compares them. So it can refuse what the change would
  * break, and tolerate what was broken before. Start reading at model_check_change(). */
-#include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>

@@ -4,7 +4,6 @@
 #include <gossamer/reason.h>
 #include <gossamer/model.h>
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "mesh/model/compile/build.h"

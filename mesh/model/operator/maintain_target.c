@@ -12,10 +12,6 @@
  * the same target text, even if the target no longer exists. */
 #include "mesh/model/operator/maintain.h"
 
-#include <stdio.h>
-
-#include <gossamer/base/alloc.h>
-
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 

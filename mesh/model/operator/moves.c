@@ -10,7 +10,6 @@
 #include <gossamer/base/regex_sets.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/records/checks.h"
 
 #define STEPS_MAX 50000000 /* the work allowed for one route: a few tenths of a second */
 /* The most conditions on one value that are checked together. Further ones are ignored. At worst,

@@ -7,7 +7,6 @@
 #include <gossamer/base/pulse.h>
 
 #include "mesh/model/operator/moves.h"
-#include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/model/records/http_route.h"

@@ -3,7 +3,6 @@
  * value. */
 #include <string.h>
 
-#include <gossamer/base/check.h>
 #include <gossamer/base/cursor.h>
 
 #include "mesh/model/records/codec.h"

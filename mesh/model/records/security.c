@@ -6,7 +6,6 @@
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
-#include "mesh/model/records/host.h"
 
 #define DRY_RUN "istio.io/dry-run"
 #define TRUE_WORDS "true True TRUE t T 1" /* as Istio reads the annotation */

@@ -3,8 +3,6 @@
  * joined into one, so its size is bounded and no sum is lost. */
 #include <gossamer/totals.h>
 
-#include <stdlib.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
 #include <gossamer/limits/shared.h>

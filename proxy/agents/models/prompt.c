@@ -6,7 +6,6 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/agents/budgets/billing.h"
-#include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/read/model_read.h"

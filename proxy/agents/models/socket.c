@@ -18,7 +18,6 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/request.h"
-#include "proxy/route/rate.h"
 
 struct model_socket { /* in the arena of the exchange */
     struct direction {
