@@ -302,7 +302,8 @@ on_sums(void *fetching)
     f->then(f->budgets->node, f->admin, &f->request);
 }
 
-/* Runs the handler `then` once this node has the keepers' sums of the users in question. */
+/* Runs the handler `then` once this node has the keepers' sums of the users in question. A
+ * keeper asks too, because it may have joined a moment ago. */
 static void
 with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, admin_fn then)
 {
@@ -314,7 +315,7 @@ with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, a
 
     *f = (struct fetching){ b, c, *r, then };
     keepers_choose(&b->keepers);
-    if (!b->has_users || b->keepers.is_keeper || terms_are_limited(&n->config->invite))
+    if (!b->has_users || terms_are_limited(&n->config->invite))
         then(n, c, r);
     else
         f->survey = survey_start(

@@ -99,6 +99,21 @@ all_machines_are_replaced(struct mesh *m)
     end(m);
 }
 
+/* With three nodes, the new one is certain to be a keeper. */
+static void
+a_new_keeper_shows_the_usage_at_once(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    call_on_all(m);
+    whole_leave_for_good(&m->nodes[2]);
+    disk_lose(m->nodes[2].machine);
+    m->nodes[2].machine->dropped_tcp = 4143; /* so that the question comes before any report */
+    node_start(&m->nodes[2]);
+    converge_within(m, 30 * SECOND);
+    expect(m, used_on(m, 2, 1) == 3000);
+    end(m);
+}
+
 /* Only the keepers have the calls of the first node. They then stop together with two others. */
 static void
 most_machines_stop_at_once(struct mesh *m)
@@ -514,6 +529,7 @@ a_limited_node_reports_only_its_own_cost(struct mesh *m)
 
 const struct scenario_of_path keeper_scenarios[] = {
     { "keepers.all_machines_are_replaced", all_machines_are_replaced, ON(5) },
+    { "keepers.a_new_keeper_shows_the_usage_at_once", a_new_keeper_shows_the_usage_at_once, ON(3) },
     { "keepers.most_machines_stop_at_once", most_machines_stop_at_once, ON(6) },
     { "keepers.all_machines_restart", all_machines_restart, .seeds = 16, ON(5) },
     { "keepers.a_restored_disk_hides_no_calls", a_restored_disk_hides_no_calls, ON(5) },
