@@ -263,7 +263,10 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
     const struct service *now = snapshot_service(x->worker->root, to->service);
     uint32_t subset;
 
-    if (!then || !now || to->subset >= then->subset_count || !same_service(now, then))
+    /* A reload may have turned the service into a provider while the request waited. It has the
+     * same name then, but the caller's credentials are not meant for it. */
+    if (!then || !now || to->subset >= then->subset_count || !same_service(now, then) ||
+        now->kind != then->kind)
         return false;
     subset = service_subset(now, then->subsets[to->subset].name);
     if (subset >= now->subset_count ||

@@ -173,6 +173,23 @@ a_retry_meets_a_new_kind_of_service(struct mesh *m)
     end();
 }
 
+static void
+a_mirror_meets_a_new_kind_of_service(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m, "services: [" INSTANCE("llm", "9001") "]\n",
+          RULE("llm",
+               TO("llm") ", mirror: { host: llm }, "
+                         "fault: { delay: { fixedDelay: 4s, percentage: { value: 100 } } }"));
+    l = send_to_llm(m, "GET /status", "authorization: mine\r\n", "");
+    mesh_run(m, SECOND);
+    configure(m, "external: [{ name: llm, targets: ['http://0.test:9002'] }]\n");
+    (void)finish(m, l);
+    expect(m, b.requests == 0 && node_counters(&m->nodes[0]).mirrors_dropped == 1);
+    end();
+}
+
 /* Given  a mirror to an external service, whose target is the mirrored service itself
  * When   a caller sends one request
  * Then   the instance gets it twice: the original, and one copy */
@@ -513,6 +530,7 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_filter_meets_a_kept_error),
     SCENARIO(a_fallback_meets_half_the_end_of_an_event),
     SCENARIO(a_retry_meets_a_new_kind_of_service),
+    SCENARIO(a_mirror_meets_a_new_kind_of_service),
     SCENARIO(a_mirror_meets_a_target_that_leads_back),
     SCENARIO(lists_of_models_meet_the_memory_budget),
     SCENARIO(a_fallback_meets_claims_and_an_edited_body),
