@@ -194,7 +194,7 @@ spec:
               memory: 512Mi
             requests:
               cpu: 100m
-              memory: 64Mi
+              memory: 128Mi
           securityContext:
             runAsUser: 0
             readOnlyRootFilesystem: true

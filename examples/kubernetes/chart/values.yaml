@@ -80,8 +80,9 @@ metrics:
   serviceMonitorLabels: {}
   istio: false # the ServiceMonitor also scrapes /metrics/istio, as Flagger needs
 
+# Enough for about 10,000 pods in the cluster. For more, see examples/concepts/sizing.md.
 resources:
-  requests: { cpu: 100m, memory: 64Mi }
+  requests: { cpu: 100m, memory: 128Mi }
   limits: { memory: 512Mi }
 
 # After an update, the old pod has this long to finish its streams.
