@@ -135,19 +135,26 @@ class Browser:
     def theme(self, name):
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": name}])
 
-    def click(self, selector, text=""):
-        """Clicks the middle of the first match with the mouse, so a covered element gets no click."""
+    def click(self, selector, text="", tries=3):
+        """Clicks the middle of the first match with the mouse, so a covered element gets no click.
+
+        New data can move the element while the mouse is on its way. Only then is a missed click repeated."""
         self.wait(selector, text)
         x, y = self.evaluate(f"""{{
             const e = [...document.querySelectorAll({json.dumps(selector)})]
                 .find((e) => e.textContent.includes({json.dumps(text)}));
             e.scrollIntoView({{ block: 'nearest' }});
             const r = e.getBoundingClientRect();
+            let isHit = false;
+            e.addEventListener('click', () => {{ isHit = true; }}, {{ once: true }});
+            window.hasMovedAway = () => !isHit && e.isConnected && e.getBoundingClientRect().y !== r.y;
             [r.x + r.width / 2, r.y + r.height / 2];
         }}""")
         for kind in ("mousePressed", "mouseReleased"):
             self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
         self.next_frame()
+        if tries > 1 and self.evaluate("Boolean(window.hasMovedAway?.())"):
+            self.click(selector, text, tries - 1)
 
     def press(self, key, on=None):
         if on:
