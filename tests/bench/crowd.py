@@ -238,7 +238,7 @@ def with_api(args, pods):
     print(f"ready: CPU {node.cpu_ms() / 1000:.1f} s, {node.mib()} MiB, peak {node.mib('VmHWM')}")
     time.sleep(8)
     pods.move_in_real_time(node, replace, time.sleep)
-    harness.until("a node that knows all pods", lambda: pods.percent_unknown(node) == 0, 120, 1)
+    harness.until("a node that knows all pods", lambda: pods.percent_unknown(node) == 0, 10, 1)
     return True
 
 
