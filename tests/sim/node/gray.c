@@ -206,7 +206,7 @@ one_lost_packet_is_no_alarm(struct mesh *m)
 static void
 a_false_alarm_repeats_no_post(struct mesh *m)
 {
-    static const struct retry_policy any_method; /* tells the oracle that a POST may run twice */
+    static const struct retry_policy any_method; /* with it, a POST may run twice */
 
     begin(m);
     expect(m, apply(&m->nodes[0], "{ apiVersion: networking.istio.io/v1, kind: VirtualService, "
