@@ -149,8 +149,7 @@ start_accepting(struct worker *w, enum proxy_accept whose)
     if (whose < PROXY_ACCEPT_ALL)
         return;
     gs_loop_disarm(w->loop, &w->clients.accept_timer);
-    for (size_t i = 0; i < w->clients.sockets.count; i++) {
-        struct outbound_socket *s = &w->clients.sockets.items[i];
+    GS_VEC_EACH(struct outbound_socket, s, &w->clients.sockets) {
         struct gs_listener_events events = { on_accepted, admit_out_of_descriptors,
                                              &w->clients.ports[s->caller], DESCRIPTORS_KEPT };
 

@@ -135,8 +135,7 @@ admission_tick(struct gossip *g, uint64_t now_ms)
     if (now_ms < a->audit_ms)
         return;
     a->audit_ms = UINT64_MAX;
-    for (size_t i = 0; i < g->members.count; i++) {
-        struct member_hot *h = &g->members.items[i];
+    GS_VEC_EACH(struct member_hot, h, &g->members) {
         struct member *m = h->cold;
 
         if (m->account == 0 ||

@@ -65,8 +65,7 @@ reap(struct gossip *g, uint64_t now_ms)
 
     t->reaped_ms = now_ms;
     forgotten_tick(&t->forgotten, now_ms);
-    for (size_t i = 0; i < t->count; i++) {
-        struct member_hot *h = &t->items[i];
+    GS_VEC_EACH(struct member_hot, h, t) {
         struct member *m = h->cold;
         uint64_t kept = kept_ms(g, h);
 

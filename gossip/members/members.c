@@ -86,9 +86,7 @@ members_at_address(const struct members *t, const struct gs_addr *address)
 {
     struct member *limited = NULL;
 
-    for (size_t i = 0; i < t->count; i++) {
-        const struct member_hot *h = &t->items[i];
-
+    GS_VEC_EACH(const struct member_hot, h, t) {
         if (!hot_is_live(h) || !gs_addr_eq(&h->cold->address, address))
             continue;
         if (!h->limited)
@@ -207,9 +205,7 @@ members_pick_full(struct gossip *g)
     struct member *picked = NULL;
     uint32_t seen = 0;
 
-    for (size_t i = 0; i < g->members.count; i++) {
-        const struct member_hot *h = &g->members.items[i];
-
+    GS_VEC_EACH(const struct member_hot, h, &g->members) {
         if (is_full(h) && gs_rng_below(&g->rng, ++seen) == 0)
             picked = h->cold;
     }
@@ -219,9 +215,7 @@ members_pick_full(struct gossip *g)
 bool
 members_full_at(const struct members *t, const struct gs_addr *address)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        const struct member_hot *h = &t->items[i];
-
+    GS_VEC_EACH(const struct member_hot, h, t) {
         if (h->has_record && !h->limited && gs_addr_eq(&h->cold->address, address))
             return true;
     }

@@ -653,9 +653,7 @@ gossip_unreachable(struct gossip *g, uint64_t now_ms, const struct gs_addr *addr
 {
     struct member *m = members_at_address(&g->members, address);
 
-    for (size_t i = 0; i < g->probes.relays_end; i++) {
-        struct probe_relay *r = &g->probes.relays[i];
-
+    GS_EACH(struct probe_relay, r, g->probes.relays, g->probes.relays_end) {
         if (r->used && gs_addr_eq(&r->address, address))
             relay_reply(g, now_ms, r, WIRE_UNREACHABLE);
     }
@@ -808,9 +806,7 @@ probes_check(const struct probes *p)
         GS_ASSERT(!p->relays[i].used);
     GS_ASSERT(o->phase == PROBE_INDIRECT || o->asked == 0);
     GS_ASSERT(o->phase == PROBE_INDIRECT || o->stream == 0);
-    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
-        const struct death_check *gone = &p->death_checks[i];
-
+    GS_EACH(const struct death_check, gone, p->death_checks, DEATH_CHECKS_MAX) {
         GS_ASSERT(gone->count <= gone->asked);
         GS_ASSERT(gone->asked <= GS_COUNT(gone->helpers));
         /* A death check ends as soon as TCP is refused and all helpers have reported "port

@@ -87,9 +87,7 @@ gossip_freeze(const struct gossip *g)
     const struct store *s = &g->records.store;
     struct gossip_frozen *f = gs_zalloc(sizeof(*f));
 
-    for (size_t i = 0; i < s->count; i++) {
-        const struct record *r = s->items[i];
-
+    GS_VEC_EACH_POINTER(const struct record, r, s) {
         if (records_is_own(&g->records, &r->current->r) && r->current->r.kind < GOSSIP_KIND_SAVED)
             continue; /* this node writes its own records again at each start */
         add_version(f, r->current);

@@ -258,9 +258,7 @@ static void
 refresh_digests(struct store *s, uint64_t now_ms)
 {
     s->digest_due_ms = UINT64_MAX;
-    for (size_t i = 0; i < s->count; i++) {
-        struct record *r = s->items[i];
-
+    GS_VEC_EACH_POINTER(struct record, r, s) {
         if (!r->in_digests || !expires(r))
             continue;
         digest_remove(s, r);

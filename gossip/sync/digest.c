@@ -36,9 +36,7 @@ digest_sums(const struct gossip *g, uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS])
     for (size_t i = 0; i < t->count; i++)
         sums[0][t->items[i].cold->id.bytes[0] >> 2] += member_digest(
             &t->items[i].cold->id, t->items[i].boot, t->items[i].incarnation, t->items[i].state);
-    for (size_t i = 0; i < st->count; i++) {
-        const struct record *r = st->items[i];
-
+    GS_VEC_EACH_POINTER(const struct record, r, st) {
         if (r->in_digests)
             sums[r->current->r.class][r->key_hash >> 58] += record_digest(r);
     }
@@ -77,8 +75,7 @@ digest_entries(const struct gossip *g, enum gossip_class class, uint64_t mask, s
 {
     const struct store *st = &g->records.store;
 
-    for (size_t i = 0; i < st->count; i++) {
-        const struct record *r = st->items[i];
+    GS_VEC_EACH_POINTER(const struct record, r, st) {
         char entry[WIRE_ENTRY_BYTES];
 
         if (r->current->r.class != class || !(mask >> (r->key_hash >> 58) & 1))
@@ -129,8 +126,7 @@ digest_queue_records(const struct gossip *g, const struct wire_packet *p, enum g
 
     GS_ASSERT(class == GOSSIP_OPERATOR || class == GOSSIP_OWNER);
     qsort(sorted, theirs, WIRE_ENTRY_BYTES, by_key);
-    for (size_t i = 0; i < st->count; i++) {
-        const struct record *r = st->items[i];
+    GS_VEC_EACH_POINTER(const struct record, r, st) {
         char key[8];
         const char *at;
 

@@ -151,9 +151,7 @@ mesh_id_reunite(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t the
 static bool
 may_inherit(const struct members *t)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        const struct member_hot *h = &t->items[i];
-
+    GS_VEC_EACH(const struct member_hot, h, t) {
         if (h->state != GOSSIP_LEFT && h->state != GOSSIP_ALIVE)
             return false;
     }

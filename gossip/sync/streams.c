@@ -75,9 +75,7 @@ count(const struct gossip *g, enum sync_purpose purpose)
 bool
 syncs_are_idle(const struct gossip *g)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        const struct sync *s = &g->syncs.all[i];
-
+    GS_EACH(const struct sync, s, g->syncs.all, SYNCS_MAX) {
         if (s->used && (s->state == SYNC_REQUESTED || s->state == SYNC_SENDING))
             return false;
     }
@@ -87,9 +85,7 @@ syncs_are_idle(const struct gossip *g)
 bool
 syncs_are_connected(const struct gossip *g, const struct gs_addr *to)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        const struct sync *s = &g->syncs.all[i];
-
+    GS_EACH(const struct sync, s, g->syncs.all, SYNCS_MAX) {
         if (s->used && s->state != SYNC_CONNECTING && gs_addr_eq(&s->address, to))
             return true;
     }
@@ -120,9 +116,7 @@ frame_timeout_ms(const struct gossip *g, const struct sync *s)
 static struct sync *
 take_slot(struct gossip *g, uint64_t now_ms, enum sync_purpose purpose)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
-
+    GS_EACH(struct sync, s, g->syncs.all, SYNCS_MAX) {
         if (s->used)
             continue;
         *s = (struct sync){ .used = true,
@@ -243,9 +237,7 @@ places_of(const struct gossip *g, const struct sync *s)
 {
     size_t n = 0;
 
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        const struct sync *other = &g->syncs.all[i];
-
+    GS_EACH(const struct sync, other, g->syncs.all, SYNCS_MAX) {
         n += is_accepted(other) && (same_host(&other->address, &s->address) ||
                                     (s->invite != 0 && other->invite == s->invite));
     }
@@ -299,8 +291,7 @@ pick_victim(struct gossip *g, uint64_t now_ms, size_t newcomer)
     struct sync *victim = NULL;
     size_t worst = 0;
 
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
+    GS_EACH(struct sync, s, g->syncs.all, SYNCS_MAX) {
         size_t r = is_accepted(s) ? rank(g, s) : 0;
 
         if (r == 0 || r < (is_stalling(g, s, now_ms) ? newcomer : newcomer + 2))
@@ -361,9 +352,7 @@ streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s)
     struct sync *victim = NULL;
     size_t serving = 0, most = gossip_has_limited(g) ? SYNC_IN_LIMITED_MAX : SYNC_IN_MAX;
 
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *other = &g->syncs.all[i];
-
+    GS_EACH(struct sync, other, g->syncs.all, SYNCS_MAX) {
         if (!is_accepted(other) || other->state != SYNC_SENDING)
             continue;
         serving++;
@@ -441,8 +430,7 @@ make_room(struct gossip *g, const struct gs_addr *to, size_t most)
         return false;
     to_full = members_full_at(&g->members, to);
     invite = invite_at(g, to);
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
+    GS_EACH(struct sync, s, g->syncs.all, SYNCS_MAX) {
         bool may_close = is_exchange(s) && !s->to_full && s->donor == 0 && !s->is_current;
         bool to_other_invite = invite != 0 && invite != s->invite;
 
@@ -478,8 +466,7 @@ sync_now(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
 {
     if (g->members.leaving)
         return;
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
+    GS_EACH(struct sync, s, g->syncs.all, SYNCS_MAX) {
         bool full = count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= SYNC_OUT_MAX + 2;
 
         if (!s->used || s->purpose != SYNC_DIGEST || s->state != SYNC_CONNECTING)
@@ -511,9 +498,7 @@ sync_pull(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, struct 
 void
 sync_with_donor(struct gossip *g, uint64_t now_ms, const struct member *m)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
-
+    GS_EACH(struct sync, s, g->syncs.all, SYNCS_MAX) {
         if (is_exchange(s))
             streams_finish(g, s);
     }
@@ -592,9 +577,7 @@ sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer, const 
 void
 syncs_tick(struct gossip *g, uint64_t now_ms)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
-
+    GS_EACH(struct sync, s, g->syncs.all, SYNCS_MAX) {
         if (!s->used || now_ms < s->deadline_ms)
             continue;
         g->n.streams_timed_out += is_accepted(s);
@@ -617,9 +600,7 @@ syncs_deadline_ms(const struct gossip *g)
 void
 syncs_check(const struct gossip *g)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        const struct sync *s = &g->syncs.all[i];
-
+    GS_EACH(const struct sync, s, g->syncs.all, SYNCS_MAX) {
         GS_ASSERT(s->used == (s->stream != 0));
         GS_ASSERT(s->queued_at <= s->queued.count);
         GS_ASSERT(s->held_count <= SYNC_HELD_MAX);

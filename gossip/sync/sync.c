@@ -67,9 +67,7 @@ put_claims(const struct gossip *g, uint64_t now_ms, uint64_t mask, struct wire_c
 
     wire_claims_init(l, g->members.count + 1);
     wire_claims_put(l, &c);
-    for (size_t i = 0; i < g->members.count; i++) {
-        const struct member_hot *h = &g->members.items[i];
-
+    GS_VEC_EACH(const struct member_hot, h, &g->members) {
         if (h->state == GOSSIP_UNKNOWN ||
             !(mask >> (h->cold->id.bytes[0] >> 2) & 1 || member_is_dismissed(h)))
             continue;

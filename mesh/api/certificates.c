@@ -213,9 +213,7 @@ check_members(struct check_lines *l, const struct identity *i)
     const struct keychain *k = &i->keychain;
     struct check_names refused = { 0 }, weaker = { 0 }, stronger = { 0 }, keyless = { 0 };
 
-    for (size_t n = 0; n < k->holders.count; n++) {
-        const struct holder *h = &k->holders.items[n];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (holder_is_up(h) && h->proofs[0] != 0 && !h->differs && !holder_has(h, KEY_NEWEST))
             check_names_add(&keyless, "%s", h->name);
         if (!holder_has_proxy(h) || h->member.level == i->level)

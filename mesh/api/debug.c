@@ -153,9 +153,7 @@ find_blocked(struct node *n, struct admin_call *c, const struct admin_request *r
         admin_error(c, 400, "GS0400", "?node=NAME, or ?all=true", "no node was named");
         return NULL;
     }
-    for (size_t i = 0; i < n->faults->count; i++) {
-        struct fault *f = &n->faults->items[i];
-
+    GS_VEC_EACH(struct fault, f, n->faults) {
         if (roster_means(n->peers.members, text, gs_slice_str(f->name), &f->id))
             return f;
     }

@@ -128,8 +128,7 @@ write_rows(struct node *unused, void *table, struct json_out *j)
     struct table *t = table;
 
     (void)unused;
-    for (size_t i = 0; i < t->rows.count; i++) {
-        const struct row *r = &t->rows.items[i];
+    GS_VEC_EACH(const struct row, r, &t->rows) {
         uint64_t port;
 
         json_obj(j);

@@ -34,9 +34,7 @@ static void
 warnings_json(struct json_out *j, const struct edit *e, size_t object)
 {
     json_karr(j, "warnings");
-    for (size_t i = 0; i < e->problems.count; i++) {
-        const struct gs_problem *p = &e->problems.items[i];
-
+    GS_VEC_EACH(const struct gs_problem, p, &e->problems) {
         if (p->severity == GS_SEV_WARNING &&
             edit_object_of(e->objects, e->object_count, p) == object)
             gs_problem_json(j, p);
@@ -108,9 +106,7 @@ static void
 skipped_json(struct json_out *j, const struct manifest *m)
 {
     json_karr(j, "skipped");
-    for (size_t i = 0; i < m->skipped_count; i++) {
-        const struct manifest_skipped *s = &m->skipped[i];
-
+    GS_EACH(const struct manifest_skipped, s, m->skipped, m->skipped_count) {
         json_obj(j);
         json_kstr(j, "apiVersion", s->api_version);
         json_kstr(j, "kind", s->kind);

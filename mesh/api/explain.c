@@ -710,8 +710,7 @@ predict(struct report *t, const struct route_decision *d, double percent)
         predict_forward(t, d, percent);
         break;
     case ROUTE_SPLIT:
-        for (uint32_t i = 0; i < d->rule->backend_count; i++) {
-            const struct route_backend *b = &d->rule->backends[i];
+        GS_EACH(const struct route_backend, b, d->rule->backends, d->rule->backend_count) {
             struct route_decision followed = *d;
 
             route_follow(&t->query, b, &followed);

@@ -169,9 +169,7 @@ keeps_site(const struct node *n, struct admin_call *c, const struct admin_reques
     const struct invite_entry *newest = NULL;
     struct site_place place;
 
-    for (size_t i = 0; i < all->entries.count; i++) {
-        const struct invite_entry *e = &all->entries.items[i];
-
+    GS_VEC_EACH(const struct invite_entry, e, &all->entries) {
         if (gs_slice_eq(e->terms.name, typed) && (!newest || e->made_ms > newest->made_ms))
             newest = e;
     }
@@ -408,9 +406,7 @@ find_member(const struct node *n, struct admin_call *c, struct gs_slice word, bo
     size_t self = is_named(n, word, n->config->node, &n->id), found = 0, banned = 0;
 
     *out = NULL;
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (!is_named(n, word, h->name, &h->member.id) &&
             (only || word.len == 0 || !gs_slice_eq(word, h->announced.name)))
             continue;
@@ -528,8 +524,7 @@ put_members(struct json_out *j, const struct node *n, const struct identity_rota
 
     json_karr(j, "keys");
     put_row(j, n->config->node, &n->id, "alive", "yes", NULL);
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         enum trust_listing listing = identity_rotation_listing(n->identity, r, h);
 
         /* Skip a node that was never seen in gossip and appears only in a key record, unless it
@@ -548,9 +543,7 @@ put_missing(struct json_out *j, const struct keychain *k)
     size_t confirmed = 1;
 
     json_karr(j, "missing");
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (h->member.listing != TRUST_LISTED || !h->in_gossip || h->state == GOSSIP_LEFT)
             continue;
         if (holder_has(h, KEY_NEWEST)) {

@@ -155,9 +155,7 @@ write_models(struct metrics_row *r, unsigned which)
     char money[MONEY_TEXT];
     size_t common = r->labels.len;
 
-    for (size_t i = 0; i < r->key->models.count; i++) {
-        const struct stat_model_sum *m = &r->key->models.items[i];
-
+    GS_VEC_EACH(const struct stat_model_sum, m, &r->key->models) {
         r->labels.len = common;
         metrics_label(&r->labels, ",model", gs_slice_str(m->name));
         if (which < TIMINGS && m->times[which].count > 0)
@@ -304,8 +302,7 @@ put_usable(const struct node *n, struct gs_buf *o)
 
         if (!s || effect_only_calls(n->model, i))
             continue;
-        for (uint32_t k = 0; k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
+        GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
             const struct slot *slot = slots_at(root->slots, e->slot);
 
             if (e->tier == TIER_HEALTHY && slot_is_unreachable(slot))
@@ -331,9 +328,7 @@ is_repeated(const struct local_services *all, const struct local_service *s,
     for (const struct local_service *other = all->items; other < s; other++) {
         if (strcmp(other->name, s->name) != 0 || strcmp(other->ns, s->ns) != 0)
             continue;
-        for (size_t i = 0; i < other->instance_count; i++) {
-            const struct local_instance *in = &other->instances[i];
-
+        GS_EACH(const struct local_instance, in, other->instances, other->instance_count) {
             if (gs_addr_eq(&in->address, address) && serving_is_declared(&in->serving))
                 return true;
         }

@@ -114,9 +114,7 @@ address_book_get(struct address_book *b, struct gs_slice host)
 void
 address_book_sweep(struct address_book *b)
 {
-    for (size_t i = 0; i < b->all.count; i++) {
-        struct booking *k = b->all.items[i];
-
+    GS_VEC_EACH_POINTER(struct booking, k, &b->all) {
         if (!k->seen && k->released == 0) {
             k->released = ++b->releases;
             for (struct name_verdict *v = k->verdicts; v < k->verdicts + NAME_KINDS; v++) {
@@ -152,9 +150,7 @@ address_book_write(const struct address_book *b, struct gs_buf *out)
     struct gs_buf frame = { .max = 1024 };
 
     state_writer_init(&w, STATE_ADDRESSES);
-    for (size_t i = 0; i < b->all.count; i++) {
-        const struct booking *k = b->all.items[i];
-
+    GS_VEC_EACH_POINTER(const struct booking, k, &b->all) {
         gs_buf_clear(&frame);
         cursor_put_be(&frame, k->ip, 8);
         cursor_put_be(&frame, k->released, 8);

@@ -401,9 +401,7 @@ capture_attach(struct capture *c, int fd)
     c->process = process;
     LOG_INFO("capture.attached", "pid=%d", gs_channel_peer_pid(process));
     recover_and_publish(c);
-    for (size_t i = 0; i < c->listeners->count; i++) {
-        const struct listener *l = &c->listeners->items[i];
-
+    GS_VEC_EACH(const struct listener, l, c->listeners) {
         if (l->role == LISTENER_OUTBOUND && l->caller == 0)
             gs_channel_send(process,
                             &(struct gs_message){ PLAN_MESSAGE_LISTENER, gs_fd_dup(l->fd) });

@@ -63,9 +63,7 @@ static const struct command clean_command = {
 static void
 print_refused(const struct tree *all)
 {
-    for (size_t i = 0; i < all->count; i++) {
-        const struct tree *r = all->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, r, all) {
         cli_printf("refused: connect() to %s.%s at %s, because %s\n", tree_text(r, "service"),
                    tree_text(r, "namespace"), tree_text(r, "address"), tree_text(r, "why"));
     }

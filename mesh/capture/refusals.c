@@ -21,9 +21,7 @@ log_difference(const struct unserved *u, const struct unserved *other, bool is_r
     char text[GS_ADDR_TEXT];
     bool differs = false;
 
-    for (size_t i = 0; i < u->count; i++) {
-        const struct unserved_port *p = &u->items[i];
-
+    GS_VEC_EACH(const struct unserved_port, p, u) {
         if (unserved_has(other, &p->address))
             continue;
         differs = true;

@@ -221,8 +221,7 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
     struct gs_buf out = { .max = TEXT_BYTES_MAX };
 
     gs_arena_init(&arena, NULL, 0, 1024);
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *f = list->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, f, list) {
         struct gs_problem p = {
             .severity = strcmp(key, "errors") == 0  ? GS_SEV_ERROR
                         : strcmp(key, "notes") == 0 ? GS_SEV_NOTE

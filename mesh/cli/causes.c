@@ -198,18 +198,14 @@ hop_key(struct causes *c, const struct tree *request, bool with_service)
 static void
 add_requests(struct causes *c, const struct tree *requests)
 {
-    for (size_t i = 0; i < requests->count; i++) {
-        const struct tree *r = requests->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, r, requests) {
         if (!tree_is(r, "direction", "outbound"))
             continue;
         add_request(c, r);
         (void)gs_map_put(&c->sent, hop_key(c, r, true), c);
         (void)gs_map_put(&c->sent, hop_key(c, r, false), c);
     }
-    for (size_t i = 0; i < requests->count; i++) {
-        const struct tree *r = requests->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, r, requests) {
         if (!tree_is(r, "direction", "outbound") &&
             !gs_map_find(&c->sent, hop_key(c, r, tree_text(r, "service") != NULL)))
             add_request(c, r);
@@ -239,9 +235,7 @@ print_table(const struct causes *c)
     struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
 
     cli_table_init(&t, headers, GS_COUNT(headers));
-    for (size_t i = 0; i < c->all.count; i++) {
-        const struct cause *r = c->all.items[i];
-
+    GS_VEC_EACH_POINTER(const struct cause, r, &c->all) {
         cli_table_row(
             &t, (const char *[]){
                     r->service, r->instance, r->node, gs_arena_printf(c->arena, "%zu", r->count),
@@ -264,18 +258,14 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
     gs_map_init(&c.sent, gs_clock_ns());
     gs_map_init(&c.callers, gs_clock_ns());
     add_requests(&c, requests);
-    for (size_t i = 0; i < c.all.count; i++) {
-        struct cause *r = c.all.items[i];
-
+    GS_VEC_EACH_POINTER(struct cause, r, &c.all) {
         if (r->harm == HARM_FAILED && r->may_be_relayed &&
             2 * *failed_calls(&c, r->service) >= (double)r->count)
             r->harm = HARM_RELAYED;
         if (r->last_ms > newest_ms[r->harm])
             newest_ms[r->harm] = r->last_ms;
     }
-    for (size_t i = 0; i < c.all.count; i++) {
-        struct cause *r = c.all.items[i];
-
+    GS_VEC_EACH_POINTER(struct cause, r, &c.all) {
         r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm] &&
                      newest_ms[r->harm] + OVER_MS > gs_clock_wall_ms();
     }

@@ -13,8 +13,7 @@ print_objects(struct change *c, const char *list_name)
 {
     const struct tree *list = tree_list(c->ask->root, list_name);
 
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *o = list->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, o, list) {
         const char *version = tree_text(o, "version");
         const char *why = tree_text(o, "why");
         const char *state = tree_text_or(o, "state", list_name);

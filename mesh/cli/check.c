@@ -99,8 +99,7 @@ check_config(struct check *c)
      * --pre. */
     if (c->config && c->pre)
         config_check_services_dir(c->config, &c->problems);
-    for (size_t i = 0; i < c->problems.count; i++) {
-        const struct gs_problem *p = &c->problems.items[i];
+    GS_VEC_EACH(const struct gs_problem, p, &c->problems) {
         char place[300] = "";
 
         /* Skip notes, and the problem of identity.mode: off, which the node reports itself. */
@@ -242,9 +241,7 @@ runs_as_root(const struct check *c)
 static const struct tree *
 find_successor(const struct tree *members, const struct tree *dead)
 {
-    for (size_t i = 0; i < members->count; i++) {
-        const struct tree *m = members->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, m, members) {
         if (tree_is(m, "state", "alive") &&
             (tree_is(m, "address", tree_text_or(dead, "address", "?")) ||
              tree_is(m, "name", tree_text_or(dead, "name", "?"))))
@@ -299,8 +296,7 @@ check_members(struct check *c)
         return e;
     c->has_members = list->count > 0;
     c->open = tree_is(c->ask.root, "standing", "open");
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *m = list->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, m, list) {
         const char *name = tree_text_or(m, "name", "?"), *version = tree_text(m, "version");
 
         for (unsigned k = 0; k < STATES; k++) {

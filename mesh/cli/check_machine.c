@@ -151,9 +151,7 @@ check_machine_owners(struct check_lines *l, const struct config *c)
         return;
     for (size_t i = 0; i < GS_COUNT(paths); i++)
         check_readable(l, paths[i]);
-    for (size_t i = 0; i < c->external.count; i++) {
-        const struct config_external *e = &c->external.items[i];
-
+    GS_VEC_EACH(const struct config_external, e, &c->external) {
         check_readable(l, e->ca_file);
         for (size_t k = 0; k < e->targets.count; k++)
             check_readable(l, e->targets.items[k].headers_file);

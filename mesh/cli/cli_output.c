@@ -87,9 +87,7 @@ yaml_map(struct gs_buf *out, const struct tree *t, unsigned depth, bool first)
 static void
 yaml_list(struct gs_buf *out, const struct tree *t, unsigned depth)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        const struct tree *item = t->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, item, t) {
         bool nested = item->kind == TREE_SEQ && item->count > 0;
 
         (void)gs_buf_printf(out, "%*s-%s", (int)(2 * depth), "", nested ? "\n" : " ");

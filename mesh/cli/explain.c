@@ -8,9 +8,7 @@ print_endpoints(const struct tree *backend)
     const struct tree *used = tree_list(backend, "endpoints"),
                       *unused = tree_list(backend, "unused");
 
-    for (size_t i = 0; i < used->count; i++) {
-        const struct tree *e = used->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, e, used) {
         cli_printf("           %s  node %s  %s", tree_text_or(e, "address", "?"),
                    tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"));
         if (tree_text(e, "why"))
@@ -25,9 +23,7 @@ print_endpoints(const struct tree *backend)
     }
     if (tree_is(backend, "panic", "true"))
         cli_printf("           none is healthy: requests go to unhealthy ones\n");
-    for (size_t i = 0; i < unused->count; i++) {
-        const struct tree *e = unused->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, e, unused) {
         cli_printf("           %s  node %s  %s, not used: %s\n", tree_text_or(e, "address", "?"),
                    tree_text_or(e, "node", "?"), tree_text_or(e, "state", "?"),
                    tree_text_or(e, "why", "?"));
@@ -56,8 +52,7 @@ print_changes(const struct tree *of, const char *key, const char *label)
 static void
 print_backends(const struct tree *list)
 {
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *b = list->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, b, list) {
         const char *service = tree_text(b, "service"), *problem = tree_text(b, "problem");
         const char *subset = tree_text_or(b, "subset", "");
 
@@ -108,9 +103,7 @@ print_text(const struct tree *root)
     if (tree_text(rule, "rollout"))
         cli_printf("rollout  sets these weights: gossamer rollout status\n");
     print_backends(tree_list(rule ? rule : route, "backends"));
-    for (size_t i = 0; i < answers->count; i++) {
-        const struct tree *a = answers->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, a, answers) {
         cli_printf("response %5.1f %%  ", tree_number(a, "percent"));
         if (tree_text(a, "status"))
             cli_printf("%s %s%s%s\n", tree_text(a, "status"), tree_text_or(a, "flag", ""),

@@ -24,8 +24,7 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
     struct gs_buf out = { .max = 16u << 20 };
 
     cli_table_init(&table, headers, GS_COUNT(headers));
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *c = list->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, c, list) {
         const char *cells[] = { tree_text(c, "use"), tree_text(c, "name"),
                                 expiry_text(arena, tree_number(c, "not_after")) };
 

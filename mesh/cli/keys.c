@@ -270,9 +270,7 @@ invite_names(struct ask *a, const char *ends)
     const char *last = "";
     struct gs_buf text = { .max = TREE_RESPONSE_MAX };
 
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *row = list->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, row, list) {
         if (!tree_is(row, "ends", ends) || !tree_is(row, "state", "open") ||
             tree_is(row, "name", last))
             continue;
@@ -379,9 +377,7 @@ print_groups(const struct tree *list, const struct tree *invites)
 static bool
 has_listed_node(const struct tree *list, const char *invite)
 {
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *row = list->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, row, list) {
         if (tree_is(row, "invite", invite) &&
             (tree_is(row, "new_key", "yes") || tree_is(row, "new_key", "banned")))
             return true;

@@ -79,8 +79,7 @@ print(struct tap *t, const struct tree *root)
         list_print_missing(root);
     t->started = true;
     t->missing = tree_list(root, "missing")->count;
-    for (size_t i = 0; i < list->count; i++) {
-        const struct tree *r = list->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, r, list) {
         const char *node = tree_text_or(r, "at", "?");
 
         if (tree_text(r, "refused"))

@@ -246,9 +246,7 @@ has_other_callers(const struct sides *s)
 static void
 remove_field(const struct tree *rows, const char *key)
 {
-    for (size_t r = 0; r < rows->count; r++) {
-        struct tree *row = rows->items[r];
-
+    GS_VEC_EACH_POINTER(struct tree, row, rows) {
         for (size_t i = 0; row->kind == TREE_MAP && i < row->count; i++) {
             if (gs_slice_eq(row->pairs[i].key, gs_slice_str(key)))
                 row->pairs[i] = row->pairs[--row->count];

@@ -87,9 +87,7 @@ calls_of(struct gs_arena *a, const struct tree *requests, const char *trace)
         if (tree_is(requests->items[i], "direction", "outbound"))
             (void)gs_map_put(&sent, hop_key(a, requests->items[i]), &c);
     }
-    for (size_t i = 0; i < requests->count; i++) {
-        const struct tree *r = requests->items[i];
-
+    GS_VEC_EACH_POINTER(const struct tree, r, requests) {
         if ((!trace || tree_is(r, "trace", trace)) &&
             (!tree_is(r, "direction", "inbound") || !gs_map_find(&sent, hop_key(a, r))))
             c.items[c.count++] = r;
@@ -286,9 +284,7 @@ print_open(struct gs_arena *a, const struct tree *list, bool is_wide)
     struct gs_map held;
 
     gs_map_init(&held, gs_clock_ns());
-    for (size_t i = 0; i < list->count; i++) {
-        struct tree *r = list->items[i];
-
+    GS_VEC_EACH_POINTER(struct tree, r, list) {
         if (tree_is(r, "direction", "inbound") && !tree_is(r, "step", "SEND"))
             (void)gs_map_put(&held, hop_key(a, r), r);
     }

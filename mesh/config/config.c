@@ -115,8 +115,7 @@ apply_env(const struct config_apply *a, struct config *c, char *const *env)
     const char **known = gs_arena_alloc(a->arena, schema_count * sizeof(*known));
     size_t count = 0;
 
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         struct config_origin origin = { .source = CONFIG_ENV };
         char name[SCHEMA_PATH_MAX + 16];
         const char *value;
@@ -159,8 +158,7 @@ unknown_flag(const struct config_apply *a, const struct config_flag *flag)
 static void
 apply_flags(const struct config_apply *a, struct config *c, const struct config_opts *opts)
 {
-    for (size_t i = 0; i < opts->flag_count; i++) {
-        const struct config_flag *flag = &opts->flags[i];
+    GS_EACH(const struct config_flag, flag, opts->flags, opts->flag_count) {
         const struct schema_row *row = schema_find(flag->path);
         struct config_origin origin = { .source = CONFIG_FLAG };
 
@@ -236,14 +234,10 @@ config_derive_defaults(struct config *c)
     if (!c->gossip.key_file && c->file && strcmp(c->file, CONFIG_SYSTEM_FILE) == 0 &&
         gs_file_exists(CONFIG_SYSTEM_KEY))
         c->gossip.key_file = CONFIG_SYSTEM_KEY;
-    for (size_t i = 0; i < c->services.count; i++) {
-        struct config_service *s = &c->services.items[i];
-
+    GS_VEC_EACH(struct config_service, s, &c->services) {
         if (!s->ns)
             s->ns = c->ns;
-        for (size_t n = 0; n < s->instances.count; n++) {
-            struct config_instance *in = &s->instances.items[n];
-
+        GS_VEC_EACH(struct config_instance, in, &s->instances) {
             if (!config_is_given(in, tcp))
                 in->health.tcp = in->health.enabled && !in->health.http && !in->health.grpc;
         }

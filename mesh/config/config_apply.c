@@ -88,8 +88,7 @@ config_apply_defaults(const struct config_apply *a, enum schema_object kind, voi
     struct value_error error;
 
     memcpy(object, &origins, sizeof(origins));
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         const char *text = fallback_text(a, row->fallback);
 
         if (row->object != kind || schema_is_required(row))
@@ -395,8 +394,7 @@ apply_labels(const struct config_apply *a, const struct place *at, const struct 
 static void
 check_missing(const struct config_apply *a, const struct place *at, const struct tree *t)
 {
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         const char *key = strrchr(row->path, '.');
 
         if (row->object != at->kind || !schema_is_required(row) || !key)
@@ -498,8 +496,7 @@ enter(const struct place *section, struct gs_slice key, struct place *out)
 static void
 apply_map(const struct config_apply *a, const struct place *at, const struct tree *map)
 {
-    for (size_t i = 0; i < map->count; i++) {
-        const struct tree_pair *pair = &map->pairs[i];
+    GS_EACH(const struct tree_pair, pair, map->pairs, map->count) {
         const struct schema_row *row = NULL;
         struct place below;
         bool known = enter(at, pair->key, &below);

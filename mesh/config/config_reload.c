@@ -48,9 +48,7 @@ same_value(const struct schema_row *row, const void *a, const void *b)
 static bool
 same_object(enum schema_object kind, const void *a, const void *b)
 {
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
-
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         if (row->object == kind && row->value.kind != VALUE_LIST && !same_value(row, a, b))
             return false;
     }
@@ -109,9 +107,7 @@ config_changed_keys(const struct config *a, const struct config *b, struct gs_bu
 const struct config_service *
 config_find_service(const struct config_services *all, const struct config_service *like)
 {
-    for (size_t i = 0; i < all->count; i++) {
-        const struct config_service *s = &all->items[i];
-
+    GS_VEC_EACH(const struct config_service, s, all) {
         if (s->port == like->port && strcmp(s->name, like->name) == 0 &&
             strcmp(s->ns, like->ns) == 0)
             return s;
@@ -163,9 +159,7 @@ refuse(const struct config *fresh, const struct schema_row *row, const void *for
 static bool
 has_file_values(const struct config *c)
 {
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
-
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         if (row->object == SCHEMA_CONFIG && config_origin_of(c, row)->source == CONFIG_FILE)
             return true;
     }
@@ -199,8 +193,7 @@ check_service(const struct config *fresh, const struct config_service *former,
     struct gs_problem *item;
 
     GS_ASSERT(former || present);
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         const char *key = row->path + strlen("services[].");
         char field[CONFIG_FIELD_MAX];
 
@@ -231,14 +224,10 @@ check_service(const struct config *fresh, const struct config_service *former,
 static void
 check_services(const struct config *c, const struct config *fresh, struct gs_problems *problems)
 {
-    for (size_t i = 0; i < fresh->services.count; i++) {
-        const struct config_service *s = &fresh->services.items[i];
-
+    GS_VEC_EACH(const struct config_service, s, &fresh->services) {
         check_service(fresh, config_find_service(&c->services, s), s, problems);
     }
-    for (size_t i = 0; i < c->services.count; i++) {
-        const struct config_service *s = &c->services.items[i];
-
+    GS_VEC_EACH(const struct config_service, s, &c->services) {
         if (!config_find_service(&fresh->services, s))
             check_service(fresh, s, NULL, problems);
     }
@@ -270,9 +259,7 @@ config_check_reload(const struct config *c, const struct config *fresh,
     check_file(c, fresh, problems);
     if (problems->errors > before) /* all other errors would have the same cause */
         return GS_E_INVALID;
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
-
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         if (schema_in_list(row) || !row->restart)
             continue;
         if (!same_value(row, c, fresh))
@@ -289,9 +276,7 @@ config_adopt(struct config *c, struct config *fresh)
     struct config *former = c->adopted;
 
     GS_ASSERT(!fresh->adopted);
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
-
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         if (row->object == SCHEMA_CONFIG && !row->restart)
             memcpy(config_member(c, row), config_member_const(fresh, row), row->bytes);
     }

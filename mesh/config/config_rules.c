@@ -251,9 +251,7 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
     if (listener)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, in, row, at,
                      "this is %s of the node itself, not an application", listener);
-    for (size_t i = 0; i < n; i++) {
-        const struct config_instance *other = &s->instances.items[i];
-
+    GS_EACH(const struct config_instance, other, s->instances.items, n) {
         if (gs_addr_eq(&other->at.address, &in->at.address) &&
             gs_slice_eq(gs_slice_str(other->at.name), gs_slice_str(in->at.name))) {
             (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, in, row, at,
@@ -437,9 +435,7 @@ breaks_tls(const struct config_external *e)
 {
     if (e->protocol == CONFIG_TCP || !e->name || !strchr(e->name, '.'))
         return false;
-    for (size_t i = 0; i < e->targets.count; i++) {
-        const struct config_target *t = &e->targets.items[i];
-
+    GS_VEC_EACH(const struct config_target, t, &e->targets) {
         if (t->tls && (strcmp(t->host, e->name) == 0 || e->port == 443))
             return true;
     }

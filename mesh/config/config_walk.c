@@ -17,8 +17,7 @@ walk_object(const struct walk *w, enum schema_object kind, const void *object, c
 {
     size_t skip = strlen(prefix);
 
-    for (size_t i = 0; i < schema_count; i++) {
-        const struct schema_row *row = &schema_rows[i];
+    GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
         struct config_services list; /* all lists have this layout */
         char at[CONFIG_FIELD_MAX];
         char below[SCHEMA_PATH_MAX];

@@ -111,8 +111,7 @@ stat_json(const struct cluster *c, unsigned node, struct json_out *j)
 
     (void)query(&a, c, node, "GET", "/api/v1/stat", GS_SLICE_NONE, &why);
     rows = tree_list(a.root, "stat");
-    for (size_t i = 0; i < rows->count; i++) {
-        const struct tree *row = rows->items[i];
+    GS_VEC_EACH_POINTER(const struct tree, row, rows) {
         double p99 = tree_number(row, "p99_ms");
 
         if (!tree_is(row, "direction", "inbound"))

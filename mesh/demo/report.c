@@ -82,9 +82,7 @@ report_json(const struct result *r, struct json_out *j)
     json_obj(j);
     json_kstr(j, "step", r->step);
     json_kobj(j, "promised");
-    for (size_t i = 0; i < r->count; i++) {
-        const struct figure *f = &r->figures[i];
-
+    GS_EACH(const struct figure, f, r->figures, r->count) {
         if (f->bound == MEASURED)
             continue;
         json_kobj(j, f->name);

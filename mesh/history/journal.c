@@ -189,9 +189,7 @@ largest_invite(const struct journal *j)
 {
     struct kind_count most = { .lines = 0 };
 
-    for (size_t i = 0; i < j->counts.count; i++) {
-        const struct kind_count *c = &j->counts.items[i];
-
+    GS_VEC_EACH(const struct kind_count, c, &j->counts) {
         if (c->kind.invite != 0 && c->kind.event == 0 && c->lines > most.lines)
             most = *c;
     }
@@ -207,9 +205,7 @@ drop_line(struct journal *j, uint64_t invite)
     struct line *line;
     size_t at = 0;
 
-    for (size_t i = 0; i < j->counts.count; i++) {
-        const struct kind_count *c = &j->counts.items[i];
-
+    GS_VEC_EACH(const struct kind_count, c, &j->counts) {
         if (c->kind.invite == invite && c->kind.event != 0 && c->lines > most.lines)
             most = *c;
     }

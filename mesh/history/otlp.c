@@ -63,9 +63,7 @@ resource_of(struct gs_arena *a, const struct otlp_source *from, const struct spa
         if (own[i][1][0])
             out->attributes[out->n_attributes++] = attribute_of(a, own[i][0], own[i][1], 0);
     }
-    for (size_t i = 0; i < from->resource.count; i++) {
-        const struct label *l = &from->resource.items[i];
-
+    GS_VEC_EACH(const struct label, l, &from->resource) {
         if (!gs_slice_starts(l->name, GS_SLICE("service.")))
             out->attributes[out->n_attributes++] = attribute_of(a, l->name.ptr, l->value.ptr, 0);
     }

@@ -350,8 +350,7 @@ sampler_follow_open(const struct sampler_source *from, struct inheritance *names
     for (size_t i = 0; i < former.count; i++)
         former.items[i].opened = former.items[i].cell->tcp[STAT_TCP_OPENED];
     *all = read_open(from, names, report);
-    for (size_t i = 0; i < former.count; i++) {
-        const struct carried_cell *c = &former.items[i];
+    GS_VEC_EACH(const struct carried_cell, c, &former) {
         uint64_t reported = c->cell->tcp[STAT_TCP_OPENED] - c->opened;
         uint64_t still_open = reported < c->open ? reported : c->open;
 

@@ -43,9 +43,7 @@ tally_add(struct tally *t, const struct tally *more)
 {
     size_t at = 0;
 
-    for (size_t i = 0; i < more->count; i++) {
-        const struct tally_item *item = &more->items[i];
-
+    GS_VEC_EACH(const struct tally_item, item, more) {
         while (at < t->count && t->items[at].id < item->id)
             at++;
         if (at < t->count && t->items[at].id == item->id)

@@ -213,9 +213,7 @@ write_new_mesh(const char *dir, const struct state_file *file, uint32_t *mesh, s
     gs_err e;
 
     state_writer_init(&w, STATE_MESH);
-    for (size_t i = 0; i < file->count; i++) {
-        const struct state_frame *f = &file->frames[i];
-
+    GS_EACH(const struct state_frame, f, file->frames, file->count) {
         if (f->kind == GOSSIP_FRAME_MESH)
             former = f->bytes;
         else if (!gossip_frame_is_of_member(f->kind, f->bytes))

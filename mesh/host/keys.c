@@ -17,9 +17,7 @@ _Static_assert(CONFIG_KEY_BYTES == CRYPTO_KEY_BYTES, "configured keys encrypt pa
 static gs_err
 tell(const struct gs_problems *p, const char *path, struct gs_why *why)
 {
-    for (size_t i = 0; i < p->count; i++) {
-        const struct gs_problem *one = &p->items[i];
-
+    GS_VEC_EACH(const struct gs_problem, one, p) {
         if (one->severity == GS_SEV_ERROR && one->line == 0)
             return gs_refuse(why, GS_E_INVALID, "gossip keys: %s: %s; %s", path, one->message,
                              one->hint ? one->hint : "");

@@ -88,9 +88,7 @@ share_port(const struct listeners *all, const struct gs_addr *addr)
 {
     bool any = false;
 
-    for (size_t i = 0; i < all->count; i++) {
-        const struct listener *l = &all->items[i];
-
+    GS_VEC_EACH(const struct listener, l, all) {
         if (gs_addr_covers(addr, &l->addr) || gs_addr_covers(&l->addr, addr)) {
             gs_listen_share(l->fd);
             any = true;
@@ -246,8 +244,7 @@ spread(struct listeners *all, struct listener like, uint32_t workers)
 gs_err
 listeners_finish(struct listeners *all, uint32_t workers, struct gs_why *why)
 {
-    for (size_t i = 0; i < all->count; i++) {
-        struct listener *l = &all->items[i];
+    GS_VEC_EACH(struct listener, l, all) {
         struct gs_why reason;
 
         if (!l->used && l->role == LISTENER_INBOUND)
@@ -336,9 +333,7 @@ listeners_are_stored(const struct listeners *all)
 void
 listeners_close(struct listeners *all, struct listeners *kept)
 {
-    for (size_t i = 0; i < all->count; i++) {
-        struct listener *l = &all->items[i];
-
+    GS_VEC_EACH(struct listener, l, all) {
         if (kept && l->role == LISTENER_OUTBOUND && l->fd >= 0) {
             l->used = false;
             listeners_add(kept, *l);

@@ -166,9 +166,7 @@ host_names_sweep(struct host_names *all)
 {
     size_t kept = 0;
 
-    for (size_t i = 0; i < all->names.count; i++) {
-        struct host_name *name = all->names.items[i];
-
+    GS_VEC_EACH_POINTER(struct host_name, name, &all->names) {
         if (name->is_used) {
             name->is_used = false;
             all->names.items[kept++] = name;

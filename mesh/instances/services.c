@@ -423,8 +423,7 @@ node_services_check(struct node *n, const struct config *fresh, struct gs_proble
     if (check_room(n, t, "", &why) != GS_E_OK)
         (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, fresh->file, 0, 0,
                               "services", "%s", why.text);
-    for (size_t i = 0; i < t->services.count; i++) {
-        const struct local_service *s = &t->services.items[i];
+    GS_VEC_EACH(const struct local_service, s, &t->services) {
         struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
         struct config_place at;
 
@@ -458,8 +457,7 @@ node_services_change(struct node *n, const struct local_services *former)
     const struct local_services *present = services_of(n);
     struct services_change change = { 0 };
 
-    for (size_t i = 0; i < present->count; i++) {
-        const struct local_service *s = &present->items[i];
+    GS_VEC_EACH(const struct local_service, s, present) {
         const struct local_service *was = local_services_find(former, s);
         bool was_declared = was && was->declared;
 
@@ -473,9 +471,7 @@ node_services_change(struct node *n, const struct local_services *former)
             stop_watching_gone(n->health, s, was);
         watch_service(n->health, s);
     }
-    for (size_t i = 0; i < former->count; i++) {
-        const struct local_service *was = &former->items[i];
-
+    GS_VEC_EACH(const struct local_service, was, former) {
         if (local_services_find(present, was))
             continue;
         change.removed += was->declared;
@@ -520,9 +516,7 @@ restore_verdicts(struct node *n, const struct former_services *f)
 {
     size_t at = 0;
 
-    for (size_t i = 0; i < f->services.count; i++) {
-        const struct local_service *s = &f->services.items[i];
-
+    GS_VEC_EACH(const struct local_service, s, &f->services) {
         for (size_t k = 0; k < s->instance_count && at < f->verdicts.len; k++) {
             struct health_check check = check_of(s, &s->instances[k]);
             enum health_verdict v = (uint8_t)f->verdicts.ptr[at++];

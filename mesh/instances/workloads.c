@@ -225,9 +225,7 @@ node_workloads_leased(const struct node_workloads *w, const struct config *c, co
     struct builder b;
 
     builder_init(&b);
-    for (size_t i = 0; i < c->services.count; i++) {
-        const struct config_service *s = &c->services.items[i];
-
+    GS_VEC_EACH(const struct config_service, s, &c->services) {
         if (s->instances.count == 0)
             *GS_VEC_PUSH(&b.all) = workload_of(s, &only_calls, &b.arena);
         for (size_t k = 0; k < s->instances.count; k++)

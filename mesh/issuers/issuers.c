@@ -135,8 +135,7 @@ publish(struct issuers *all)
     struct jwt_source *s = t->items;
 
     GS_ASSERT(all->used <= JWT_SOURCES_MAX);
-    for (size_t k = 0; k < all->sorted.count; k++) {
-        const struct issuer *i = all->sorted.items[k];
+    GS_VEC_EACH_POINTER(const struct issuer, i, &all->sorted) {
         bool may_fetch = i->is_fetched && all->phase != ISSUERS_STOPPED;
 
         if (i->is_used)
@@ -504,9 +503,7 @@ issuers_update(struct issuers *all)
     if (all->used >= JWT_TENANT_SOURCES_MAX)
         select_all(all, snapshot_current(all->node->hub), ONLY_IN_USE);
     select_all(all, snapshot_current(all->node->hub), ALSO_NEW);
-    for (size_t k = 0; k < all->sorted.count; k++) {
-        struct issuer *i = all->sorted.items[k];
-
+    GS_VEC_EACH_POINTER(struct issuer, i, &all->sorted) {
         if (i->is_used && !i->is_selected) {
             stop_fetching(i);
             i->is_used = false;

@@ -290,12 +290,8 @@ put_ignored(struct check_lines *l, const struct kube *k)
     const char *error = k->discovery.error.text;
     struct check_names restricting = { .count = 0 }, others = { .count = 0 };
 
-    for (size_t i = 0; i < k->discovery.kinds.count; i++) {
-        const struct kube_other *kind = k->discovery.kinds.items[i];
-
-        for (size_t n = 0; n < kind->objects.count; n++) {
-            const struct kube_ignored *o = kind->objects.items[n];
-
+    GS_VEC_EACH_POINTER(const struct kube_other, kind, &k->discovery.kinds) {
+        GS_VEC_EACH_POINTER(const struct kube_ignored, o, &kind->objects) {
             if (kube_ignored_matters(k, kind, o))
                 check_names_add(o->restricts ? &restricting : &others, "%s %s%s%s", kind->name,
                                 o->ns, o->ns[0] ? "/" : "", o->name);

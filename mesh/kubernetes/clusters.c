@@ -140,9 +140,7 @@ note_endpoints(struct census *c, const struct kube *k, const struct kube_object 
     if (!is_own &&
         !(service && service->service.selector.count > 0 && kube_is_labelled(&k->view, slice->ns)))
         return;
-    for (size_t i = 0; i < slice->slice.endpoints.count; i++) {
-        const struct model_cluster_endpoint *e = &slice->slice.endpoints.items[i];
-
+    GS_VEC_EACH(const struct model_cluster_endpoint, e, &slice->slice.endpoints) {
         if (e->is_expected && e->tier == TIER_HEALTHY)
             note(c, gs_slice_str(e->host), is_own ? HAS_GOSSAMER : HAS_PODS);
     }

@@ -297,9 +297,7 @@ is_workload(const struct node_pods *p, uint64_t netns)
 static bool
 needs_listeners(const struct node_pods *p, uint64_t netns)
 {
-    for (size_t i = 0; i < p->pods.count; i++) {
-        const struct pod *pod = p->pods.items[i];
-
+    GS_VEC_EACH_POINTER(const struct pod, pod, &p->pods) {
         if (pod->netns == netns && (pod->capture.netns || pod->plan.mode == POD_DIRECT))
             return pod->capture.netns != 0;
     }

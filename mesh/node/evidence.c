@@ -182,9 +182,7 @@ publish(struct evidence *e)
     int64_t full_ms = now_ms(e) - EVIDENCE_BURST * EVIDENCE_PAUSE_MS;
     struct gs_buf value = { .max = EVIDENCE_ITEMS_MAX * EVIDENCE_ITEM_BYTES };
 
-    for (size_t i = 0; i < e->own.count; i++) {
-        struct own_item *item = &e->own.items[i];
-
+    GS_VEC_EACH(struct own_item, item, &e->own) {
         item->published = is_public(e, &item->seen) ? item->seen : (struct observation){ 0 };
         if (item->published.kind != 0)
             evidence_wire_put(&value, &item->seen, now_ms(e));
@@ -211,9 +209,7 @@ remove_reports(struct evidence *e, const struct gs_id *observer)
 {
     size_t kept = 0;
 
-    for (size_t i = 0; i < e->reports.count; i++) {
-        const struct report *r = &e->reports.items[i];
-
+    GS_VEC_EACH(const struct report, r, &e->reports) {
         if (r->seen.until_ms > now_ms(e) && !(observer && gs_id_eq(&r->observer, observer)))
             e->reports.items[kept++] = *r;
     }

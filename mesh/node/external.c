@@ -67,9 +67,7 @@ external_configure(struct node *n)
     struct gs_arena a;
 
     gs_arena_init(&a, NULL, 0, 1024);
-    for (size_t i = 0; i < n->config->external.count; i++) {
-        const struct config_external *e = &n->config->external.items[i];
-
+    GS_VEC_EACH(const struct config_external, e, &n->config->external) {
         for (size_t k = 0; k < e->targets.count; k++)
             *GS_VEC_PUSH(&all) = (struct model_target_origin){
                 .ns = gs_slice_str(e->ns),

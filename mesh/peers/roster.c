@@ -295,9 +295,7 @@ check_duplicate_name(struct roster *r, struct entry *e, uint64_t wall_ms)
 
     if (other && !e->n.shares_name)
         log_duplicate_name(r, e, other, wall_ms);
-    for (size_t i = 0; i < r->count; i++) {
-        struct entry *one = r->items[i];
-
+    GS_VEC_EACH_POINTER(struct entry, one, r) {
         if (one == e || gs_slice_eq(one->n.name, e->n.name))
             one->n.shares_name = gossip_is_live(one->n.state) && find_same_name(r, one) != NULL;
     }

@@ -117,8 +117,7 @@ ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const c
             find_labelled(all, WORKLOAD_NAME_LABEL, name) == i)
             code = ask_calls(s, ns, name, as);
     }
-    for (size_t i = 0; i < s->c.versions.count; i++) {
-        struct version_figures *v = &s->c.versions.items[i];
+    GS_VEC_EACH(struct version_figures, v, &s->c.versions) {
         bool has_label = v->label && v->label[0];
 
         if (as ? strcmp(v->name, as) == 0 && all->count == 0

@@ -80,9 +80,7 @@ version_named(struct comparison *c, struct gs_slice name, struct gs_slice label,
     struct version_figures new = { text, gs_arena_strdup(c->arena, label) };
     size_t at;
 
-    for (size_t i = 0; i < c->versions.count; i++) {
-        struct version_figures *v = &c->versions.items[i];
-
+    GS_VEC_EACH(struct version_figures, v, &c->versions) {
         if (strcmp(v->name, text) == 0 ||
             (!is_service && label.len == 0 && is_subset_of(c, text, v->name)))
             return v;
@@ -138,9 +136,7 @@ compare_add_calls(struct comparison *c, const struct tree *row, const char *as)
     struct version_figures *found = NULL;
     size_t count = 0;
 
-    for (size_t i = 0; i < c->versions.count; i++) {
-        struct version_figures *v = &c->versions.items[i];
-
+    GS_VEC_EACH(struct version_figures, v, &c->versions) {
         if (as ? strcmp(v->name, as) == 0
                : label.len > 0 && v->label && gs_slice_eq(label, gs_slice_str(v->label))) {
             found = v;

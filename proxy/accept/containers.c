@@ -136,9 +136,7 @@ refresh(struct containers *c, uint64_t oldest_ms, uint64_t patience_ms)
     uint64_t now_ms = c->worker->loop->now_ms;
     bool must_wait = false;
 
-    for (size_t i = 0; i < c->names.count; i++) {
-        struct name *n = c->names.items[i];
-
+    GS_VEC_EACH_POINTER(struct name, n, &c->names) {
         if (n->asked_ms >= oldest_ms)
             continue;
         if (!n->lookup.lookup && now_ms >= n->started_ms + SPACING_MS) {
@@ -186,8 +184,7 @@ match(const struct containers *c, struct client *client, uint64_t oldest_ms)
 static const struct name *
 find_unanswered(const struct containers *c, uint8_t family, uint64_t oldest_ms)
 {
-    for (size_t i = 0; i < c->names.count; i++) {
-        const struct name *n = c->names.items[i];
+    GS_VEC_EACH_POINTER(const struct name, n, &c->names) {
         bool lacks_family = n->count > 0;
 
         for (uint32_t k = 0; k < n->count; k++)
@@ -309,9 +306,7 @@ client_of(struct containers *c, const struct gs_addr *a)
 {
     struct client *spare = NULL;
 
-    for (size_t i = 0; i < c->clients.count; i++) {
-        struct client *client = c->clients.items[i];
-
+    GS_VEC_EACH_POINTER(struct client, client, &c->clients) {
         if (gs_addr_cmp_ip(&client->address, a) == 0)
             return client;
         if (client->until_ms < c->worker->loop->now_ms && gs_list_empty(&client->waiters))

@@ -275,9 +275,7 @@ lists_lines(const struct authz_condition *c, bool blocks, const struct head *h, 
     char joined[AUTHZ_JOINED_MAX];
     size_t lines = 0, len = 0;
 
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
-
+    GS_EACH(const struct field, f, h->fields, h->count) {
         if (f->dropped || !same_name(f->name, c->header))
             continue;
         if (lists_line(c, blocks, f->value, gs_slice_eq) == blocks)

@@ -36,9 +36,7 @@ put_field(char *p, struct gs_slice name, struct gs_slice value)
 static char *
 put_fields(char *p, const struct head *h)
 {
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
-
+    GS_EACH(const struct field, f, h->fields, h->count) {
         if (!f->dropped && f->id != FIELD_HOST)
             p = put_field(p, f->name, f->value);
     }

@@ -729,9 +729,7 @@ head_list_bytes(const struct head *h)
         bytes = LISTED_BYTES(":method", h->method.len) + LISTED_BYTES(":scheme", 5) +
                 LISTED_BYTES(":authority", h->authority.len) + LISTED_BYTES(":path", h->path.len) +
                 (h->te_trailers || h->is_grpc ? LISTED_BYTES("te", 8) : 0);
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
-
+    GS_EACH(const struct field, f, h->fields, h->count) {
         if (!f->dropped && f->id != FIELD_HOST)
             bytes += LISTED_BYTES("", f->name.len + f->value.len);
     }

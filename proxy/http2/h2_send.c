@@ -61,9 +61,7 @@ fields_of(const struct head *h, struct gs_arena *a, size_t pseudo)
 {
     struct fields out = { gs_arena_alloc(a, (pseudo + h->count + 3) * sizeof(nghttp2_nv)), pseudo };
 
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
-
+    GS_EACH(const struct field, f, h->fields, h->count) {
         GS_ASSERT(f->name.len > 0);
         if (f->dropped || f->id == FIELD_HOST)
             continue;

@@ -43,9 +43,7 @@ per_value_find(const struct head *h, struct gs_slice header, struct gs_slice mem
 
     if (key != MCP_KEYS)
         return h->mcp ? h->mcp->values[key] : GS_SLICE_NONE;
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
-
+    GS_EACH(const struct field, f, h->fields, h->count) {
         if (field_names_alike(f->name, header) && !field_is_void(f) &&
             !(member.len > 0 ? members_agree(&found, f->value, member) : agrees(&found, f->value)))
             return GS_SLICE_NONE;

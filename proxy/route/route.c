@@ -370,9 +370,7 @@ bool
 route_table_reads_sni(const struct route_table *t, const struct caller *from)
 {
     for (uint32_t r = 0; t && r < t->rule_count; r++) {
-        for (uint32_t i = 0; i < t->rules[r].match_count; i++) {
-            const struct route_match *m = &t->rules[r].matches[i];
-
+        GS_EACH(const struct route_match, m, t->rules[r].matches, t->rules[r].match_count) {
             if (m->sni_host_count > 0 && m->other.len == 0 && source_matches(m, from))
                 return true;
         }

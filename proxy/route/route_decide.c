@@ -305,9 +305,7 @@ drop_claims_of(const struct service *s, struct head *h)
 
     for (uint32_t i = 0; i < s->claim_header_count; i++) {
         /* Loop with an index, not a pointer, because h->fields is NULL for a TCP connection. */
-        for (uint32_t k = 0; k < h->count; k++) {
-            struct field *f = &h->fields[k];
-
+        GS_EACH(struct field, f, h->fields, h->count) {
             if (!f->dropped && field_names_alike(f->name, s->claim_headers[i]))
                 found = f->dropped = true;
         }

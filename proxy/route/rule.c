@@ -90,8 +90,7 @@ expand(struct editing *e, const struct header_value *v)
 static void
 put_headers(struct head *h, const struct header_value *values, uint32_t count, struct editing *e)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        const struct header_value *v = &values[i];
+    GS_EACH(const struct header_value, v, values, count) {
         struct gs_slice value = v->parts ? expand(e, v) : gs_arena_copy(e->arena, v->value);
 
         if (v->parts && value.len == 0)

@@ -212,8 +212,7 @@ secrets_remove(struct head *h, struct gs_arena *arena)
     struct field *kept = gs_arena_alloc(arena, (h->count + 1) * sizeof(*kept));
     size_t count = 0;
 
-    for (size_t i = 0; i < h->count; i++) {
-        const struct field *f = &h->fields[i];
+    GS_EACH(const struct field, f, h->fields, h->count) {
         /* OpenAI also accepts a key as one of the protocols of a WebSocket. */
         bool in_protocol = gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) &&
                            memmem(f->value.ptr, f->value.len, "api-key", 7);

@@ -25,5 +25,16 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
 
 #define GS_COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
+/* Loops in which `item` points to each `type` in turn: of an array, of a struct with the members
+ * `items` and `count` (vec.h), and of such a struct whose items are pointers. They read the array
+ * and its count again in each round, so the body may add items. The outer loop runs once, and only
+ * declares the index. */
+#define GS_EACH_AT(type, item, value, count)                                                       \
+    for (size_t item##_at = 0; item##_at == 0; item##_at = 1)                                      \
+        for (type *item = NULL; item##_at < (count) && (item = (value), 1); item##_at++)
+#define GS_EACH(type, item, array, count) GS_EACH_AT(type, item, &(array)[item##_at], count)
+#define GS_VEC_EACH(type, item, v) GS_EACH(type, item, (v)->items, (v)->count)
+#define GS_VEC_EACH_POINTER(type, item, v) GS_EACH_AT(type, item, (v)->items[item##_at], (v)->count)
+
 /* The struct that contains `member` at address `ptr`. */
 #define GS_CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))

@@ -91,9 +91,7 @@ put_endangered(struct check_lines *l, const struct node *n)
 
     if (k->limited || !identity_rotation_ends_all(n->identity, &(struct identity_rotation){ 0 }))
         return;
-    for (size_t i = 0; i < k->invites.entries.count; i++) {
-        const struct invite_entry *e = &k->invites.entries.items[i];
-
+    GS_VEC_EACH(const struct invite_entry, e, &k->invites.entries) {
         if (e->terms.nodes > 1 && invite_state(e, gs_clock_wall_ms()) == INVITE_OPEN)
             check_names_add(&groups, "%.*s", GS_SLICE_FMT(e->terms.name));
     }

@@ -118,8 +118,7 @@ check_find_failures(const struct node *n, struct check_names by_result[CHECK_RES
         return;
     history_each(recorder_history(n->recorder), period_recent(now_ms, 60).since_ms / 1000,
                  now_ms / 1000 + 1, add_entry, &t);
-    for (size_t i = 0; i < t.subsets.count; i++) {
-        const struct subset_count *s = &t.subsets.items[i];
+    GS_VEC_EACH(const struct subset_count, s, &t.subsets) {
         const struct gs_slice *texts = s->key->texts;
 
         minute = s->spans[STAT_MINUTE];

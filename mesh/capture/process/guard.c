@@ -135,9 +135,7 @@ find_listener(const struct guard_host *h, const struct gs_addr *instance)
 {
     const struct guard_listener *wildcard = NULL;
 
-    for (size_t i = 0; i < h->listeners.count; i++) {
-        const struct guard_listener *l = &h->listeners.items[i];
-
+    GS_VEC_EACH(const struct guard_listener, l, &h->listeners) {
         if (gs_addr_eq(&l->address, instance))
             return l;
         if (l->address.port == instance->port && gs_addr_is_any(&l->address) &&
@@ -184,8 +182,7 @@ static void
 add_certain(const struct guard_host *h, const struct guard_listener *own,
             struct guard_addresses *out)
 {
-    for (size_t i = 0; i < h->listeners.count; i++) {
-        const struct guard_listener *l = &h->listeners.items[i];
+    GS_VEC_EACH(const struct guard_listener, l, &h->listeners) {
         bool are_wildcards = gs_addr_is_any(&l->address) && gs_addr_is_any(&own->address);
 
         if (is_sibling(l, own) && (l == own || own->uid != 0 || are_wildcards))
@@ -411,8 +408,7 @@ scan_process(void *arg, const char *pid)
 
         named = (struct guard_ports){ { 0 } };
         scan_command_line(pid, &text, &named);
-        for (size_t i = 0; i < s->host->listeners.count; i++) {
-            const struct guard_listener *l = &s->host->listeners.items[i];
+        GS_VEC_EACH(const struct guard_listener, l, &s->host->listeners) {
             bool is_candidate =
                 (takes_all && l->cgroup != 0) || guard_ports_has(&named, l->address.port);
 

@@ -31,9 +31,7 @@ plan_write(const struct plan *p, struct gs_buf *out)
     (void)gs_buf_printf(out, "range %s/%u\n", gs_addr_ip_text(&p->range, text), p->bits);
     if (p->listener.family != 0)
         (void)gs_buf_printf(out, "listener %s\n", gs_addr_text(&p->listener, text));
-    for (size_t i = 0; i < p->hosts.count; i++) {
-        const struct plan_host *h = &p->hosts.items[i];
-
+    GS_VEC_EACH(const struct plan_host, h, &p->hosts) {
         (void)gs_buf_printf(out, "host %s", gs_addr_ip_text(&h->address, text));
         for (size_t k = 0; k < h->name_count; k++)
             (void)gs_buf_printf(out, " %.*s", GS_SLICE_FMT(h->names[k]));

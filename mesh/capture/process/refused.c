@@ -65,8 +65,7 @@ refused_without(const struct refused *all, const struct refused *except)
 {
     struct refused rest = { NULL };
 
-    for (size_t i = 0; i < all->count; i++) {
-        const struct refused_key *k = &all->items[i];
+    GS_VEC_EACH(const struct refused_key, k, all) {
         size_t at = GS_VEC_LOWER_BOUND(except, e, memcmp(e, k, sizeof(*k)) < 0);
 
         if (at == except->count || memcmp(&except->items[at], k, sizeof(*k)) != 0)

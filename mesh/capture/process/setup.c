@@ -156,8 +156,7 @@ hash_listeners(const struct guard_host *h, const struct guard_addresses *on_port
 {
     uint64_t sum = 0;
 
-    for (size_t i = 0; i < h->listeners.count; i++) {
-        const struct guard_listener *l = &h->listeners.items[i];
+    GS_VEC_EACH(const struct guard_listener, l, &h->listeners) {
         size_t at = GS_VEC_LOWER_BOUND(on_ports, a, a->port < l->address.port);
 
         if (at < on_ports->count && on_ports->items[at].port == l->address.port)

@@ -215,9 +215,7 @@ add_routes(const struct sandbox *s, bool *added, struct gs_why *why)
         return judge_routes(s, errno, 0, why);
     error = routes_add_marked(fd, AF_INET, &replies, added);
     error6 = routes_add_marked(fd, AF_INET6, &replies, added);
-    for (uint32_t i = 0; i < s->addresses.count; i++) {
-        const struct pod_address *a = &s->addresses.items[i];
-
+    GS_VEC_EACH(const struct pod_address, a, &s->addresses) {
         /* This fails for a device that is down or gone, which no socket can use anyway. */
         (void)routes_add_device(fd, a->ip.family == 4 ? AF_INET : AF_INET6, &replies, a->device);
     }

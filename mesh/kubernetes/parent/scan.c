@@ -117,9 +117,7 @@ on_process(void *arg, const char *name)
         !scan_read_cgroup(read_file(w, item.pid, "cgroup"), item.uid) ||
         !read_start(read_file(w, item.pid, "stat"), &item.started))
         return;
-    for (size_t i = 0; i < w->scan->found.count; i++) {
-        struct scan_item *known = &w->scan->found.items[i];
-
+    GS_VEC_EACH(struct scan_item, known, &w->scan->found) {
         if (known->netns == item.netns && strcmp(known->uid, item.uid) == 0) {
             if (item.started < known->started)
                 *known = item;
@@ -151,9 +149,7 @@ scan_find(const struct scan *s, const char *uid, uint64_t netns)
 {
     const struct scan_item *oldest = NULL;
 
-    for (size_t i = 0; i < s->found.count; i++) {
-        const struct scan_item *item = &s->found.items[i];
-
+    GS_VEC_EACH(const struct scan_item, item, &s->found) {
         if (strcmp(item->uid, uid) != 0)
             continue;
         if (item->netns == netns)

@@ -325,9 +325,7 @@ end_round(struct kube *k)
 {
     struct kube_discovery *d = &k->discovery;
 
-    for (size_t i = 0; i < d->kinds.count; i++) {
-        struct kube_other *kind = d->kinds.items[i];
-
+    GS_VEC_EACH_POINTER(struct kube_other, kind, &d->kinds) {
         if (kind->round != d->round || (d->has_gap && kind->is_applied))
             continue;
         kind->is_applied = kind->applied_round == d->round;
@@ -398,9 +396,7 @@ kube_ignored_fini(struct kube *k)
 {
     struct kube_discovery *d = &k->discovery;
 
-    for (size_t i = 0; i < d->kinds.count; i++) {
-        struct kube_other *kind = d->kinds.items[i];
-
+    GS_VEC_EACH_POINTER(struct kube_other, kind, &d->kinds) {
         while (kind->objects.count > 0)
             remove_at(kind, kind->objects.count - 1);
         gs_free(kind->objects.items);

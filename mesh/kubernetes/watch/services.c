@@ -197,9 +197,7 @@ add_service(struct cluster_table *t, const struct kube_object *o, const struct c
         cluster_add(t, &o->service.ips[i], host);
     /* As with kube-proxy, a call from inside the cluster to a load balancer's address goes straight
      * to the Service. That does not apply to ipMode Proxy, nor to a node-local Service. */
-    for (size_t i = 0; i < o->service.balancers.count; i++) {
-        const struct kube_balancer *b = &o->service.balancers.items[i];
-
+    GS_VEC_EACH(const struct kube_balancer, b, &o->service.balancers) {
         if (!cluster_contains(taken, &b->ip))
             cluster_add(t, &b->ip, b->is_proxy || o->service.is_node_local ? NULL : host);
     }

@@ -18,8 +18,7 @@ kube_spire_set_pods(const struct kube *k)
     if (!d)
         return;
     pods = gs_calloc(all->count + 1, sizeof(*pods));
-    for (size_t i = 0; i < all->count; i++) {
-        const struct kube_object *o = all->items[i];
+    GS_VEC_EACH_POINTER(const struct kube_object, o, all) {
         const struct kube_pod *p = o->pod;
 
         if (!p->has_ended && (kube_must_be_captured(&k->view, o) ||

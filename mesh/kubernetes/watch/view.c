@@ -96,9 +96,7 @@ has_room(const struct view *v, const struct kube_object *o)
 
     if (o->kind <= KUBE_NODE)
         return true;
-    for (size_t i = 0; i < near.count; i++) {
-        const struct kube_object *other = near.items[i];
-
+    GS_VEC_EACH_POINTER(const struct kube_object, other, &near) {
         if (strcmp(other->name, o->name) != 0)
             bytes += other->text.len;
         else if (!other->is_too_large && o->text.len <= other->text.len)
@@ -118,9 +116,7 @@ view_has_room_again(const struct view *v, enum kube_kind kind)
         near = view_within(v, kind, v->kinds[kind].items[at]->ns, NULL);
         for (size_t i = 0; i < near.count; i++)
             bytes += near.items[i]->text.len;
-        for (size_t i = 0; i < near.count; i++) {
-            const struct kube_object *o = near.items[i];
-
+        GS_VEC_EACH_POINTER(const struct kube_object, o, &near) {
             if (o->wanted_len > 0 && bytes - o->text.len + o->wanted_len <= NAMESPACE_LIMIT(kind))
                 return true;
         }

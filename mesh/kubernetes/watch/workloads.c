@@ -71,8 +71,7 @@ kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machi
         if (spaces->items[i]->namespace.choice == KUBE_ENABLED)
             labelled[list.namespace_count++] = spaces->items[i]->name;
     }
-    for (size_t i = 0; i < all->count; i++) {
-        const struct kube_object *o = all->items[i];
+    GS_VEC_EACH_POINTER(const struct kube_object, o, all) {
         struct kube_pod *p = o->pod;
 
         if (p->has_ended || kube_awaits_namespace(v, o))

@@ -173,8 +173,7 @@ write_copies(struct kube *k, uint64_t wait_ms)
             *GS_VEC_PUSH(&due) = k->policies.items[i];
     }
     GS_VEC_SORT(&due, compare_ages);
-    for (size_t i = 0; i < due.count; i++) {
-        struct kube_policy *p = due.items[i];
+    GS_VEC_EACH_POINTER(struct kube_policy, p, &due) {
         struct gs_buf copy;
 
         gs_buf_init(&copy, p->value.len + CODEC_CLUSTER_BYTES);
@@ -368,9 +367,7 @@ report_ignored(struct kube *k, struct kube_other *kind, struct gs_arena *a, uint
 {
     const char *why = gs_arena_printf(a, "gossamer does not apply %s of %s", kind->name, kind->api);
 
-    for (size_t i = 0; i < kind->objects.count; i++) {
-        struct kube_ignored *o = kind->objects.items[i];
-
+    GS_VEC_EACH_POINTER(struct kube_ignored, o, &kind->objects) {
         report(k,
                &(struct subject){ .api = kind->api,
                                   .kind = kind->name,
@@ -454,9 +451,7 @@ kube_writer_run(struct kube *k)
     write_copies(k, (uint64_t)rank * TURN_MS);
     (void)node_records_flush(k->node->records);
     gs_arena_init(&arena, NULL, 0, 4096);
-    for (size_t i = 0; i < k->policies.count; i++) {
-        struct kube_policy *p = k->policies.items[i];
-
+    GS_VEC_EACH_POINTER(struct kube_policy, p, &k->policies) {
         if (p->exists || !kube_is_foreign(k, p->copy_cluster))
             delete_ended_override(k, p, (uint64_t)rank * TURN_MS);
         if (p->exists)

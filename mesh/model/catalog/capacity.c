@@ -156,9 +156,7 @@ add_entry(struct policy_cost *cost, const struct object_version *v)
     cost->services = se->hosts.count * se->ports.count;
     cost->endpoints = cost->services * (se->endpoints.count > 0 ? se->endpoints.count : 1);
     cost->bytes = v->decoded.total;
-    for (size_t i = 0; i < se->endpoints.count; i++) {
-        const struct se_endpoint *e = &se->endpoints.items[i];
-
+    GS_VEC_EACH(const struct se_endpoint, e, &se->endpoints) {
         for (size_t k = 0; k < e->labels.count; k++)
             cost->bytes += cost->services * (sizeof(struct label) + e->labels.items[k].name.len +
                                              e->labels.items[k].value.len);
@@ -412,8 +410,7 @@ charge_all(struct capacity_claims *c, size_t *bytes)
 
     gs_map_init(&u.groups, gs_rng_seed_from_system());
     gs_arena_init(&u.arena, NULL, 0, 4096);
-    for (size_t i = 0; i < c->count; i++) {
-        struct capacity_claim *claim = &c->items[i];
+    GS_VEC_EACH(struct capacity_claim, claim, c) {
         struct policy_cost cost = claim->v->cost;
 
         if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {

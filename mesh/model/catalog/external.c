@@ -195,9 +195,7 @@ model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r)
 {
     struct external *x = &m->external;
 
-    for (size_t i = 0; i < x->names.count; i++) {
-        struct external_name *n = &x->names.items[i];
-
+    GS_VEC_EACH(struct external_name, n, &x->names) {
         if (strcmp(n->host, r->host) != 0)
             continue;
         n->due_ms = now_ms + r->ttl_ms;

@@ -238,8 +238,7 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
     e->port = s->port;
     e->is_exported = s->is_exported;
     e->instances = gs_arena_zalloc(arena, (s->instance_count + 1) * sizeof(*e->instances));
-    for (size_t i = 0; i < s->instance_count; i++) {
-        const struct model_instance *from = &s->instances[i];
+    GS_EACH(const struct model_instance, from, s->instances, s->instance_count) {
         struct endpoints_instance *to = &e->instances[e->count];
 
         if (find_address(e, &from->addr))

@@ -387,9 +387,7 @@ awaits_transaction(const struct objects *s, const struct object *o, size_t *arri
 void
 model_on_ready(struct model *m)
 {
-    for (size_t i = 0; i < m->objects.count; i++) {
-        struct object *o = m->objects.items[i];
-
+    GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         if (!o->active)
             o->latest->is_released = true;
     }
@@ -474,8 +472,7 @@ activate_kind(struct objects *s, enum policy_kind kind, uint64_t now_ms)
 {
     uint32_t changed = 0;
 
-    for (size_t i = 0; i < s->count; i++) {
-        struct object *o = s->items[i];
+    GS_VEC_EACH_POINTER(struct object, o, s) {
         struct gs_why why;
 
         if (o->kind != kind || !o->latest)
@@ -506,9 +503,7 @@ static void
 end_holds(struct objects *s, uint64_t now_ms)
 {
     s->release_ms = UINT64_MAX;
-    for (size_t i = 0; i < s->count; i++) {
-        struct object *o = s->items[i];
-
+    GS_VEC_EACH_POINTER(struct object, o, s) {
         if (o->release_ms != 0 && now_ms >= o->release_ms)
             o->latest->is_released = true;
     }
@@ -534,8 +529,7 @@ admit_latest(struct objects *s)
     struct capacity_claims claims = { .catalog = s->catalog };
     uint32_t changed = 0;
 
-    for (size_t i = 0; i < s->count; i++) {
-        struct object *o = s->items[i];
+    GS_VEC_EACH_POINTER(struct object, o, s) {
         size_t arrived;
 
         if (o->latest && o->latest->cost.bytes > 0)
@@ -566,9 +560,7 @@ admit_former(struct objects *s)
     struct capacity_claims claims = { .catalog = s->catalog };
     uint32_t changed = 0;
 
-    for (size_t i = 0; i < s->count; i++) {
-        struct object *o = s->items[i];
-
+    GS_VEC_EACH_POINTER(struct object, o, s) {
         if (o->active && o->latest)
             capacity_add(&claims, o, o->active, !is_current(o));
     }

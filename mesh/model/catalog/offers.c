@@ -110,9 +110,7 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
 {
     size_t at = 0;
 
-    for (size_t i = 0; i < o->count; i++) {
-        struct catalog_instance *to = &o->instances[i];
-
+    GS_EACH(struct catalog_instance, to, o->instances, o->count) {
         for (size_t tried = 0; tried < former->count; tried++, at++) {
             const struct catalog_instance *from = &former->instances[at % former->count];
 
@@ -806,9 +804,7 @@ limit_endpoints(struct catalog_service *s)
     size_t room = SERVICE_ENDPOINTS_MAX;
 
     for (int turn = 0; turn <= 2; turn++) {
-        for (size_t k = 0; k < s->offers.count; k++) {
-            struct catalog_offer *o = s->offers.items[k];
-
+        GS_VEC_EACH_POINTER(struct catalog_offer, o, &s->offers) {
             for (size_t i = 0; i < o->count; i++) {
                 int its_turn = o->instances[i].tier == TIER_LOST ? 2 : o->owner->is_far;
 
@@ -831,9 +827,7 @@ offers_update(struct catalog *c, struct catalog_service *s, const struct slots *
     s->retry_ms = UINT64_MAX;
     s->shown = 0;
     slices_match(s, now_ms);
-    for (size_t k = 0; k < s->offers.count; k++) {
-        struct catalog_offer *o = s->offers.items[k];
-
+    GS_VEC_EACH_POINTER(struct catalog_offer, o, &s->offers) {
         for (size_t i = 0; i < o->count; i++) {
             update_instance(c, o, &o->instances[i], slots, now_ms);
             s->shown += o->instances[i].shown;

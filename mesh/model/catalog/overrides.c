@@ -22,9 +22,7 @@ hash_backends(const struct hr_rule *r)
 {
     uint64_t hash = 0;
 
-    for (size_t k = 0; k < r->backends.count; k++) {
-        const struct hr_backend *b = &r->backends.items[k];
-
+    GS_VEC_EACH(const struct hr_backend, b, &r->backends) {
         hash = gs_hash(b->to.name.text.ptr, b->to.name.text.len, hash + http_route_weight(b));
         hash = gs_hash(b->to.ns.text.ptr, b->to.ns.text.len, hash + b->to.port.n);
     }
@@ -34,9 +32,7 @@ hash_backends(const struct hr_rule *r)
 bool
 overrides_selects_callers(const struct vs_rule *r)
 {
-    for (size_t i = 0; i < r->matches.count; i++) {
-        const struct vs_match *m = &r->matches.items[i];
-
+    GS_VEC_EACH(const struct vs_match, m, &r->matches) {
         if (m->headers.count + m->query.count + m->source_labels.count + m->source_ns.text.len > 0)
             return true;
     }
@@ -64,9 +60,7 @@ hash_destinations(const struct virtual_service *vs, size_t i)
                             : overrides_is_pinned(r) ? 1
                                                      : 2);
 
-    for (size_t k = 0; k < r->destinations.count; k++) {
-        const struct vs_destination *d = &r->destinations.items[k];
-
+    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
         hash = gs_hash(d->to.host.text.ptr, d->to.host.text.len, hash + d->weight.n);
         hash = gs_hash(d->to.subset.text.ptr, d->to.subset.text.len, hash + d->to.port.number.n);
     }
@@ -175,9 +169,7 @@ set_backends(const struct override_rule *from, struct hr_rule *r, struct gs_aren
         struct gs_slice key = overrides_backend_key(i, a);
 
         out[i] = r->backends.items[i];
-        for (size_t k = 0; k < from->weights.count; k++) {
-            const struct policy_named_int *w = &from->weights.items[k];
-
+        GS_VEC_EACH(const struct policy_named_int, w, &from->weights) {
             if (gs_slice_eq(w->name, key) && w->value.n <= HTTP_ROUTE_WEIGHT_MAX) {
                 out[i].weight = policy_int(w->value.n);
                 found++;

@@ -110,9 +110,7 @@ owners_find_name(const struct catalog *c, struct gs_slice name)
 {
     const struct catalog_owner *found = has_name(c, c->self, name) ? c->self : NULL;
 
-    for (size_t i = 0; i < c->owners.count; i++) {
-        const struct catalog_owner *o = c->owners.items[i];
-
+    GS_VEC_EACH_POINTER(const struct catalog_owner, o, &c->owners) {
         if (has_name(c, o, name) && (!found || o->state == MODEL_NODE_UP))
             found = o;
     }
@@ -300,9 +298,7 @@ owners_tick(struct catalog *c, uint64_t now_ms)
     if (now_ms < c->withdraw_ms)
         return;
     c->withdraw_ms = UINT64_MAX;
-    for (size_t i = 0; i < c->owners.count; i++) {
-        struct catalog_owner *o = c->owners.items[i];
-
+    GS_VEC_EACH_POINTER(struct catalog_owner, o, &c->owners) {
         if (o->withdraw_ms <= now_ms && !o->withdrawn) {
             o->withdrawn = true;
             mark_services(c, o);

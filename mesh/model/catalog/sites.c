@@ -68,8 +68,7 @@ model_set_own_cluster(struct model *m, uint64_t cluster)
     if (c->self->place.cluster == cluster)
         return false;
     c->self->place.cluster = cluster;
-    for (size_t i = 0; i < c->owners.count; i++) {
-        struct catalog_owner *o = c->owners.items[i];
+    GS_VEC_EACH_POINTER(struct catalog_owner, o, &c->owners) {
         bool was_far = o->is_far;
 
         owners_place(c, o);
@@ -112,9 +111,7 @@ model_node_is_in_site(const struct model *m, const struct gs_id *id)
 bool
 model_has_cluster(const struct model *m, uint64_t cluster)
 {
-    for (size_t i = 0; i < m->catalog.owners.count; i++) {
-        const struct catalog_owner *o = m->catalog.owners.items[i];
-
+    GS_VEC_EACH_POINTER(const struct catalog_owner, o, &m->catalog.owners) {
         if (o->place.cluster == cluster && o->state != MODEL_NODE_GONE &&
             is_in_own_site(&m->catalog, o))
             return true;
@@ -156,9 +153,7 @@ model_next_unshared(const struct model *m, size_t *at, struct gs_slice *ns, stru
 bool
 model_has_sites(const struct model *m)
 {
-    for (size_t i = 0; i < m->catalog.owners.count; i++) {
-        const struct catalog_owner *o = m->catalog.owners.items[i];
-
+    GS_VEC_EACH_POINTER(const struct catalog_owner, o, &m->catalog.owners) {
         if (o->state != MODEL_NODE_GONE && !is_in_own_site(&m->catalog, o))
             return true;
     }

@@ -135,9 +135,7 @@ slices_match(struct catalog_service *s, uint64_t now_ms)
         return;
     for (size_t i = 0; i < listed->count; i++)
         listed->instances[i].use = LISTED_UNKNOWN;
-    for (size_t k = 0; k < s->offers.count; k++) {
-        const struct catalog_offer *o = s->offers.items[k];
-
+    GS_VEC_EACH_POINTER(const struct catalog_offer, o, &s->offers) {
         if (o != listed && !o->owner->outside && has_pods(o->owner))
             match_offer(listed, o);
     }

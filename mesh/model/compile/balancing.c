@@ -254,8 +254,7 @@ cookie_attributes(const struct dr_cookie *c, struct gs_arena *a)
         text = gs_arena_printf(a, "; Max-Age=%" PRIu64, (c->ttl.ms + 999) / 1000);
     if (c->path.text.len > 0)
         text = gs_arena_printf(a, "%s; Path=%s", text, c->path.text.ptr);
-    for (size_t i = 0; i < c->attributes.count; i++) {
-        const struct dr_cookie_attribute *t = &c->attributes.items[i];
+    GS_VEC_EACH(const struct dr_cookie_attribute, t, &c->attributes) {
         bool has_value = t->value.text.len > 0;
 
         text = gs_arena_printf(a, "%s; %s%s%s", text, t->name.text.ptr, has_value ? "=" : "",

@@ -338,9 +338,7 @@ stat_cell(struct model *m, const struct catalog_service *s, struct gs_slice subs
 static void
 forget_slots(struct catalog_service *s)
 {
-    for (size_t k = 0; k < s->offers.count; k++) {
-        struct catalog_offer *o = s->offers.items[k];
-
+    GS_VEC_EACH_POINTER(struct catalog_offer, o, &s->offers) {
         for (size_t i = 0; i < o->count; i++) {
             if (!o->instances[i].shown)
                 o->instances[i].slot = CATALOG_NO_SLOT;
@@ -484,9 +482,7 @@ best_tier(const struct service *s, const struct dr_subset *subset, uint32_t *cou
     enum endpoint_tier best = TIER_PENDING;
 
     *count = *members = 0;
-    for (uint32_t i = 0; i < s->endpoint_count; i++) {
-        const struct endpoint *e = &s->endpoints[i];
-
+    GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
         if (!catalog_selects(subset, e->labels, e->label_count, e->site))
             continue;
         ++*members;
@@ -575,9 +571,7 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
                             .outliers = build_outliers(&traffic, b),
                             .connections = build_connections(&traffic, b),
                             .panic = best == TIER_UNHEALTHY };
-    for (uint32_t i = 0; i < built->endpoint_count; i++) {
-        const struct endpoint *e = &built->endpoints[i];
-
+    GS_EACH(const struct endpoint, e, built->endpoints, built->endpoint_count) {
         if (!catalog_selects(from, e->labels, e->label_count, e->site))
             continue;
         if (e->tier == best && is_open(e))

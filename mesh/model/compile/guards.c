@@ -144,8 +144,7 @@ guards_input(const struct model *m, const struct catalog_service *s, struct gs_b
     each_authentication(m, s->ns, put_claim_input, out);
     if (!offers_find(s, m->catalog.self) && !external_offer(s))
         return;
-    for (size_t i = 0; i < m->objects.count; i++) {
-        const struct object *o = m->objects.items[i];
+    GS_VEC_EACH_POINTER(const struct object, o, &m->objects) {
         const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
 
         if (!may_apply(m, o, s->ns))
@@ -161,8 +160,7 @@ guards_policy_hash(const struct model *m)
 {
     uint64_t hash = 0;
 
-    for (size_t i = 0; i < m->objects.count; i++) {
-        const struct object *o = m->objects.items[i];
+    GS_VEC_EACH_POINTER(const struct object, o, &m->objects) {
         const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
 
         if (may_apply(m, o, o->ns))
@@ -414,9 +412,7 @@ add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g
     unsigned allowing = 0;
 
     g->policies = all;
-    for (size_t i = 0; i < b->candidates.count; i++) {
-        struct candidate *c = &b->candidates.items[i];
-
+    GS_VEC_EACH(struct candidate, c, &b->candidates) {
         GS_WORK_ON(subject_of(c->o));
         if (!authorizes_endpoint(b, c->o, e))
             continue;
@@ -459,9 +455,7 @@ add_jwt_rules(struct building *b, const struct endpoint *e, struct authz_guard *
 {
     GS_VEC(const struct authn_rule *) all = { NULL };
 
-    for (size_t i = 0; i < b->candidates.count; i++) {
-        struct candidate *c = &b->candidates.items[i];
-
+    GS_VEC_EACH(struct candidate, c, &b->candidates) {
         GS_WORK_ON(subject_of(c->o));
         if (c->o->kind != POLICY_REQUEST_AUTHENTICATION || denies_all(c->o) ||
             !guards_select(b->m, c->o->active->object, b->service, e))

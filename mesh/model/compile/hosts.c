@@ -78,9 +78,7 @@ drop_unused(struct hosts *h)
 {
     size_t kept = 0;
 
-    for (size_t i = 0; i < h->count; i++) {
-        struct ruled_host *host = h->items[i];
-
+    GS_VEC_EACH_POINTER(struct ruled_host, host, h) {
         if (host->used) {
             h->items[kept++] = host;
             continue;
@@ -173,8 +171,7 @@ find_hosts(struct model *m)
     m->hosts.full = m->hosts.full && m->hosts.count >= VIRTUAL_HOSTS_MAX;
     for (size_t i = 0; i < m->hosts.count; i++)
         m->hosts.items[i]->used = !touched[m->hosts.items[i]->shard];
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        struct catalog_service *s = m->catalog.items[i];
+    GS_VEC_EACH_POINTER(struct catalog_service, s, &m->catalog) {
         uint32_t before = s->vhost;
         int len;
 
@@ -430,8 +427,7 @@ hosts_update(struct model *m)
         touched[i / 64] |= (uint64_t)m->catalog.touched.has[i] << i % 64;
     left_out_forget(m, touched);
     find_hosts(m);
-    for (size_t i = 0; i < m->hosts.count; i++) {
-        struct ruled_host *h = m->hosts.items[i];
+    GS_VEC_EACH_POINTER(struct ruled_host, h, &m->hosts) {
         uint64_t concerns = m->catalog.touched.has[h->shard];
 
         for (size_t k = 0; k < GS_COUNT(touched); k++)
@@ -448,9 +444,7 @@ hosts_check(const struct model *m)
 {
     struct host_policy p;
 
-    for (size_t i = 0; i < m->hosts.count; i++) {
-        const struct ruled_host *h = m->hosts.items[i];
-
+    GS_VEC_EACH_POINTER(const struct ruled_host, h, &m->hosts) {
         GS_ASSERT(policy_init(&p, m, service_of(m, h), h->name, h->port));
         GS_ASSERT(memcmp(hash_input(m, h, &p).hash, h->input_hash, sizeof(h->input_hash)) == 0);
         policy_fini(&p);

@@ -113,8 +113,7 @@ build_conditions(struct gs_arena *a, const struct hr_match *from)
     struct route_match *out = gs_arena_zalloc(a, sizeof(*out));
     uint32_t count = build_method(a, &from->grpc, fields, 0);
 
-    for (size_t i = 0; i < from->headers.count; i++) {
-        const struct hr_condition *c = &from->headers.items[i];
+    GS_VEC_EACH(const struct hr_condition, c, &from->headers) {
         uint32_t first = 0;
 
         fields[count].name = build_lower(a, c->name.text);
@@ -123,9 +122,7 @@ build_conditions(struct gs_arena *a, const struct hr_match *from)
         if (first == count) /* of names that differ only in case, the first one counts */
             fields[count++].value = build_value(a, c->type.text, c->value.text);
     }
-    for (size_t i = 0; i < from->query.count; i++) {
-        const struct hr_condition *c = &from->query.items[i];
-
+    GS_VEC_EACH(const struct hr_condition, c, &from->query) {
         fields[count].name = gs_slice_str(gs_arena_printf(a, "?%.*s", GS_SLICE_FMT(c->name.text)));
         fields[count++].value = build_value(a, c->type.text, c->value.text);
     }

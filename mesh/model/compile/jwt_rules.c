@@ -74,9 +74,7 @@ build_outputs(const struct ra_rule *r, struct authn_rule *out, struct gs_arena *
     out->outputs = all;
     if (r->payload_header.text.len > 0)
         all[out->output_count++] = (struct authn_output){ build_lower(a, r->payload_header.text) };
-    for (size_t i = 0; i < r->outputs.count; i++) {
-        const struct ra_output *o = &r->outputs.items[i];
-
+    GS_VEC_EACH(const struct ra_output, o, &r->outputs) {
         all[out->output_count++] = (struct authn_output){ build_lower(a, o->header.text),
                                                           split_path(o->claim.text, ".", a),
                                                           gs_arena_strdup(a, o->claim.text) };

@@ -75,8 +75,7 @@ left_out_find_rules(struct model *m, const struct catalog_service *s)
         count = resolve_selective_rules(m, s, used);
         subset_count = resolve_subsets(m, s, subsets);
     }
-    for (size_t i = 0; i < all.count; i++) {
-        const struct object *o = all.items[i];
+    GS_VEC_EACH_POINTER(const struct object, o, &all) {
         size_t k = 0;
 
         while (k < count && used[k] != o)

@@ -65,8 +65,7 @@ rebuild(struct model *m, uint64_t now_ms)
     struct catalog *c = &m->catalog;
     uint32_t rebuilt = 0;
 
-    for (size_t i = 0; i < c->count; i++) {
-        struct catalog_service *s = c->items[i];
+    GS_VEC_EACH_POINTER(struct catalog_service, s, c) {
         bool is_touched = c->touched.has[s->shard];
 
         gs_pulse_beat();
@@ -97,9 +96,7 @@ tick(struct catalog *c, uint64_t now_ms)
     if (now_ms < c->retry_ms)
         return;
     c->retry_ms = UINT64_MAX;
-    for (size_t i = 0; i < c->count; i++) {
-        struct catalog_service *s = c->items[i];
-
+    GS_VEC_EACH_POINTER(struct catalog_service, s, c) {
         if (s->retry_ms <= now_ms)
             catalog_mark(c, s);
         else if (s->retry_ms < c->retry_ms)
@@ -323,9 +320,7 @@ check_blobs(const struct model *m)
 {
     uint64_t hash[2];
 
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        const struct catalog_service *s = m->catalog.items[i];
-
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, &m->catalog) {
         build_rules_hash(m, s, hash);
         GS_ASSERT(memcmp(hash, s->rules_hash, sizeof(hash)) == 0);
         build_input_hash(m, s, hash);

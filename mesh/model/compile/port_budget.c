@@ -120,8 +120,7 @@ charge_host(struct charging *z, struct service_range ports)
     const struct catalog_service *first = NULL;
     size_t uncounted = 0, bytes = 0, count = 0;
 
-    for (size_t i = 0; i < ports.count; i++) {
-        struct catalog_service *s = ports.items[i];
+    GS_VEC_EACH_POINTER(struct catalog_service, s, &ports) {
         bool is_over = false;
 
         gs_pulse_beat();

@@ -167,9 +167,7 @@ rates_build(const struct object_list *objects, const struct catalog_service *s, 
     if (count == 0)
         return;
     out->limits = limits = gs_arena_alloc(a, count * sizeof(*limits));
-    for (size_t i = 0; i < objects->count; i++) {
-        const struct object *o = objects->items[i];
-
+    GS_VEC_EACH_POINTER(const struct object, o, objects) {
         GS_WORK_ON(object_subject(o));
         for (size_t k = 0; k < o->active->object->rate.limits.count; k++) {
             struct rate_limit l = build_limit(a, o, k, out->port, false);
@@ -206,9 +204,7 @@ void
 model_budgets(const struct model *m, struct gs_arena *a, struct model_budgets *out)
 {
     out->count = 0;
-    for (size_t i = 0; i < m->objects.rate_limits.count; i++) {
-        const struct object_host *h = &m->objects.rate_limits.items[i];
-
+    GS_VEC_EACH(const struct object_host, h, &m->objects.rate_limits) {
         GS_WORK_ON(object_subject(h->o));
         for (size_t k = 0; k < h->o->active->object->rate.limits.count; k++) {
             struct rate_limit l;

@@ -457,9 +457,7 @@ sections_of(const struct dr_traffic *t, uint16_t port, struct traffic inherited)
         return inherited;
     if (t->budget.place.given)
         inherited.budget = &t->budget;
-    for (size_t i = 0; i < t->ports.count; i++) {
-        const struct dr_port *p = &t->ports.items[i];
-
+    GS_VEC_EACH(const struct dr_port, p, &t->ports) {
         if (p->port.number.n == port)
             return (struct traffic){ .outliers = p->outliers.place.given ? &p->outliers : NULL,
                                      .pool = p->pool.place.given ? &p->pool : NULL,

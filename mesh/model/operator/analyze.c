@@ -536,8 +536,7 @@ static void
 check_match_ports(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
                   const struct vs_rule *rule)
 {
-    for (size_t i = 0; i < rule->matches.count; i++) {
-        const struct vs_match *m = &rule->matches.items[i];
+    GS_VEC_EACH(const struct vs_match, m, &rule->matches) {
         bool is_possible = m->port.n == 0 || m->gateways.count + a->o->vs.gateways.count > 0;
 
         for (size_t h = 0; !is_possible && h < a->o->vs.hosts.count; h++) {
@@ -638,8 +637,7 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
 void
 analyze_run(const struct analyze_set *s, struct gs_problems *problems)
 {
-    for (size_t i = 0; i < s->count; i++) {
-        const struct analyze_object *a = &s->items[i];
+    GS_VEC_EACH(const struct analyze_object, a, s) {
         struct reader r;
 
         gs_pulse_beat();

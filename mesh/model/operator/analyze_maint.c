@@ -130,9 +130,7 @@ tally(const struct finding *f, struct tally *t)
     const struct catalog *c = &f->s->m->catalog;
 
     gs_pulse_beat();
-    for (size_t i = 0; i < c->count; i++) {
-        const struct catalog_service *s = c->items[i];
-
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, c) {
         if (f->e->service.len > 0) {
             if (!gs_slice_eq(f->e->service, s->name) || !gs_slice_eq(f->e->ns, s->ns))
                 continue;
@@ -215,8 +213,7 @@ check_effect(const struct finding *f, const struct tally *t)
 static void
 check_twice(const struct finding *f)
 {
-    for (size_t i = 0; i < f->all->count; i++) {
-        const struct maint_entry *other = &f->all->items[i];
+    GS_VEC_EACH(const struct maint_entry, other, f->all) {
         struct gs_problem *item;
         int order = gs_slice_cmp(other->o->ns, f->e->o->ns);
 

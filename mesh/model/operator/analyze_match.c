@@ -275,9 +275,7 @@ why_impossible(const struct vs_match *m)
         return "methods are written in capitals";
     if (gs_slice_find(literal_of(&m->authority).text, '/') >= 0)
         return "the authority is only a host and a port";
-    for (size_t i = 0; i < m->headers.count; i++) {
-        const struct vs_named_match *has = &m->headers.items[i];
-
+    GS_VEC_EACH(const struct vs_named_match, has, &m->headers) {
         for (size_t k = 0; k < m->without.count; k++) {
             if (gs_slice_eq_nocase(has->name, m->without.items[k].name) &&
                 text_covers(&m->without.items[k].value, &has->value))

@@ -100,8 +100,7 @@ shares_parent(const struct policy_object *o, struct gs_slice host, uint16_t port
 {
     char text[HOST_TEXT];
 
-    for (size_t i = 0; i < o->route.parents.count; i++) {
-        const struct hr_parent *p = &o->route.parents.items[i];
+    GS_VEC_EACH(const struct hr_parent, p, &o->route.parents) {
         bool shares_port = (port == 0 && !wholly) || p->to.port.n == 0 || port == p->to.port.n;
 
         if (http_route_is_service(p) && gs_slice_eq(http_route_host(&p->to, o->ns, text), host) &&
@@ -235,9 +234,7 @@ precedes(const struct analyze_object *b, const struct analyze_object *a)
 
     if (b->born_hlc >= a->born_hlc || b->o->kind != a->o->kind || !gs_slice_eq(b->o->ns, a->o->ns))
         return false;
-    for (size_t i = 0; i < a->o->route.parents.count; i++) {
-        const struct hr_parent *p = &a->o->route.parents.items[i];
-
+    GS_VEC_EACH(const struct hr_parent, p, &a->o->route.parents) {
         if (http_route_is_service(p) &&
             !shares_parent(b->o, http_route_host(&p->to, a->o->ns, text), p->to.port.n, true))
             return false;
@@ -472,8 +469,7 @@ analyze_pricing(struct reader *r, const struct analyze_object *a)
 
     for (const struct pricing_model *m = l->models.items; m < l->models.items + l->models.count;
          m++) {
-        for (size_t i = 0; i < m->names.count; i++) {
-            const struct policy_text *name = &m->names.items[i];
+        GS_VEC_EACH(const struct policy_text, name, &m->names) {
             const char *wider = find_wider_name(l, m, name->text);
 
             if (wider)

@@ -96,9 +96,7 @@ has_account(const struct model *m, struct gs_slice ns, struct gs_slice name)
             gs_slice_eq(gs_slice_str(own->items[i].account), name))
             return true;
     }
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        const struct catalog_service *s = m->catalog.items[i];
-
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, &m->catalog) {
         for (size_t k = 0; gs_slice_eq(s->ns, ns) && k < s->offers.count; k++) {
             if (may_have(s->offers.items[k], endpoints_account(name)))
                 return true;
@@ -284,8 +282,7 @@ check_tools(const struct analyze_set *s, struct reader *r, const struct policy_o
 {
     bool denies = gs_slice_eq(o->authz.action.text, GS_SLICE("DENY"));
 
-    for (size_t i = 0; i < o->authz.rules.count; i++) {
-        const struct az_rule *rule = &o->authz.rules.items[i];
+    GS_VEC_EACH(const struct az_rule, rule, &o->authz.rules) {
         const struct policy_text *names = find_condition(rule, MCP_NAME, false);
         const struct policy_text *models =
             find_condition(rule, MCP_MODEL, false) ?: find_condition(rule, MCP_MODEL, true);

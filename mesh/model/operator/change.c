@@ -65,9 +65,7 @@ check_deletes(const struct model *m, const struct model_change *c, struct gs_pro
     struct model_object o;
     size_t missing = 0;
 
-    for (size_t i = 0; i < c->delete_count; i++) {
-        const struct model_key *k = &c->deletes[i];
-
+    GS_EACH(const struct model_key, k, c->deletes, c->delete_count) {
         if (model_find_object(m, k->kind, k->ns, k->name, &o))
             continue;
         missing++;
@@ -82,9 +80,7 @@ check_deletes(const struct model *m, const struct model_change *c, struct gs_pro
 static const struct policy_object *
 changed_rule(const struct analyze_set *after, struct gs_slice host)
 {
-    for (size_t i = 0; i < after->count; i++) {
-        const struct analyze_object *a = &after->items[i];
-
+    GS_VEC_EACH(const struct analyze_object, a, after) {
         if (a->report && a->o->kind == POLICY_DESTINATION_RULE && gs_slice_eq(a->hosts[0], host))
             return a->o;
     }
@@ -116,8 +112,7 @@ static void
 check_needed(const struct model_change *c, const struct analyze_set *before,
              const struct analyze_set *after, struct gs_problems *problems)
 {
-    for (size_t i = 0; i < after->count; i++) {
-        const struct analyze_object *a = &after->items[i];
+    GS_VEC_EACH(const struct analyze_object, a, after) {
         size_t at;
 
         gs_pulse_beat();
@@ -364,8 +359,7 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
 
     for (size_t i = 0; i < c->object_count; i++)
         has_subsets = has_subsets || c->objects[i]->kind == POLICY_DESTINATION_RULE;
-    for (size_t i = 0; i < after->count; i++) {
-        const struct analyze_object *a = &after->items[i];
+    GS_VEC_EACH(const struct analyze_object, a, after) {
         const struct vs_destination *failing;
 
         gs_pulse_beat();
@@ -462,8 +456,7 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
     struct gs_arena arena;
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    for (size_t i = 0; i < m->objects.count; i++) {
-        struct object *o = m->objects.items[i];
+    GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         struct model_object name = name_of(o);
 
         if (o->latest && !replacement(c, &name) && !is_deleted(c, &name))

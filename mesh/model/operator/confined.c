@@ -34,8 +34,7 @@ loses_host(const struct model *m, const struct object *o, struct gs_slice host, 
 static bool
 limits_only_own_callers(const struct policy_object *o)
 {
-    for (size_t i = 0; i < o->rate.limits.count; i++) {
-        const struct rl_limit *l = &o->rate.limits.items[i];
+    GS_VEC_EACH(const struct rl_limit, l, &o->rate.limits) {
         bool is_own = l->matches.count > 0;
 
         for (size_t k = 0; k < l->matches.count; k++)

@@ -22,9 +22,7 @@ static void
 write_matches(const struct route_rule *r, struct json_out *j)
 {
     json_karr(j, "match");
-    for (uint32_t i = 0; i < r->match_count; i++) {
-        const struct route_match *m = &r->matches[i];
-
+    GS_EACH(const struct route_match, m, r->matches, r->match_count) {
         json_obj(j);
         json_kslice_optional(j, "name", m->name);
         if (m->uri.kind != MATCH_ANY && m->uri.kind != MATCH_PRESENT)
@@ -254,9 +252,7 @@ write_backends(const struct snapshot *s, const struct route_rule *r,
 {
     GS_ASSERT(r->weight_total > 0 || r->backend_count == 0);
     json_karr(j, "backends");
-    for (uint32_t i = 0; i < r->backend_count; i++) {
-        const struct route_backend *b = &r->backends[i];
-
+    GS_EACH(const struct route_backend, b, r->backends, r->backend_count) {
         json_obj(j);
         json_kslice(j, "host", b->host);
         json_kslice(j, "subset", b->subset_name);

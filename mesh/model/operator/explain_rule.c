@@ -97,9 +97,7 @@ explain_actions(const struct route_actions *a, struct json_out *j)
     if (a->delay_share > 0)
         add(&c, "delays %g %% of the requests by %" PRIu64 " ms",
             100.0 * a->delay_share / SHARE_ALL, a->delay_ms);
-    for (uint32_t i = 0; i < a->mirror_count; i++) {
-        const struct route_mirror *m = &a->mirrors[i];
-
+    GS_EACH(const struct route_mirror, m, a->mirrors, a->mirror_count) {
         add(&c, "mirrors %g %% of the requests to %.*s%s%.*s%s", 100.0 * m->share / SHARE_ALL,
             GS_SLICE_FMT(m->host), m->subset_name.len > 0 ? " subset " : "",
             GS_SLICE_FMT(m->subset_name), m->subset == NO_ID ? ", which does not exist" : "");

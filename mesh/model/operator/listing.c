@@ -82,8 +82,7 @@ model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice n
 {
     json_obj(j);
     json_karr(j, "services");
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        const struct catalog_service *s = m->catalog.items[i];
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, &m->catalog) {
         const struct object *policy = resolve_policy(m, s);
         const struct catalog_offer *offer = NULL;
         const struct catalog_instance *e;
@@ -302,8 +301,7 @@ model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice 
 
     json_obj(j);
     json_karr(j, "endpoints");
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        const struct catalog_service *s = m->catalog.items[i];
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, &m->catalog) {
         const struct catalog_offer *offer = NULL;
         const struct catalog_instance *e;
         struct catalog_cursor at = { 0 };

@@ -188,8 +188,7 @@ check_left(struct maintaining *t)
     for (size_t i = 0; i < t->object_count; i++)
         maint_add(&after, t->objects[i], NULL);
     maint_sort(&after);
-    for (size_t i = 0; i < t->m->catalog.count; i++) {
-        const struct catalog_service *s = t->m->catalog.items[i];
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, &t->m->catalog) {
         struct gs_problem *item;
 
         if (maint_count(now, s).any == 0 || maint_count(&after, s).any > 0)
@@ -211,8 +210,7 @@ related(const struct maintaining *t)
     const char *all = NULL;
     size_t count = 0;
 
-    for (size_t i = 0; i < t->stored.count; i++) {
-        const struct maint_entry *other = &t->stored.items[i];
+    GS_VEC_EACH(const struct maint_entry, other, &t->stored) {
         const struct maintenance *m = &other->o->maint;
         bool node = e->node.len > 0 && gs_slice_eq(e->node, other->node);
         bool service = e->service.len > 0 && gs_slice_eq(e->service, other->service) &&

@@ -156,9 +156,7 @@ pin_node(struct maintaining *t)
     set_node(t, gs_slice_str(gs_id_text(&o->id, id)));
     if (is_stored(t))
         return true;
-    for (size_t i = 0; i < t->stored.count; i++) {
-        const struct maint_entry *e = &t->stored.items[i];
-
+    GS_VEC_EACH(const struct maint_entry, e, &t->stored) {
         if (e->node_id.len == 0 || !owners_is_called(&t->m->catalog, o, e->node_id))
             continue;
         /* The node may have been renamed, so try the name that it had when this Maintenance was

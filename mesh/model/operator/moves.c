@@ -106,9 +106,7 @@ add_match(struct version *v, size_t rule, const struct route_match *from, const 
         to->conditions[0].value = (struct text_match){ MATCH_PREFIX, .text = GS_SLICE("/") };
     for (uint32_t i = 0; i < from->field_count; i++)
         to->conditions[to->count++] = from->fields[i];
-    for (uint32_t i = 0; i < from->source_label_count; i++) {
-        const struct label *l = &from->source_labels[i];
-
+    GS_EACH(const struct label, l, from->source_labels, from->source_label_count) {
         add_condition(to, gs_arena_printf(a, ":label %.*s", GS_SLICE_FMT(l->name)), MATCH_EXACT,
                       gs_slice_str(gs_arena_printf(a, "=%.*s", GS_SLICE_FMT(l->value))));
     }

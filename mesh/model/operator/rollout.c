@@ -93,9 +93,7 @@ health_in(const struct model *m, const struct catalog_service *s, struct gs_slic
 
     for (size_t i = resolve_subsets(m, s, subsets); i-- > 0;)
         subset = gs_slice_eq(subsets[i]->name.text, version) ? subsets[i] : subset;
-    for (size_t k = 0; k < s->offers.count; k++) {
-        const struct catalog_offer *offer = s->offers.items[k];
-
+    GS_VEC_EACH_POINTER(const struct catalog_offer, offer, &s->offers) {
         if (offer->owner->is_far && version.len > 0 && !(subset ? selects_site(subset) : by_site))
             continue;
         for (const struct catalog_instance *i = offer->instances;

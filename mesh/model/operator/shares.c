@@ -33,9 +33,7 @@ shares_add(struct route_shares *out, const struct policy_object *o, struct gs_ar
     for (size_t i = 0; o->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&o->vs, i); i++) {
         const struct vs_rule *r = vs_rule_at(&o->vs, i);
 
-        for (size_t k = 0; k < r->destinations.count; k++) {
-            const struct vs_destination *d = &r->destinations.items[k];
-
+        GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
             *GS_VEC_PUSH(out) = (struct route_share){
                 .rule = i,
                 .host = gs_arena_copy(a, host_canonical(d->to.host.text, o->ns, text)),
@@ -51,9 +49,7 @@ shares_add(struct route_shares *out, const struct policy_object *o, struct gs_ar
     for (size_t i = 0; i < o->route.rules.count; i++) {
         const struct hr_rule *r = &o->route.rules.items[i];
 
-        for (size_t k = 0; k < r->backends.count; k++) {
-            const struct hr_backend *b = &r->backends.items[k];
-
+        GS_VEC_EACH(const struct hr_backend, b, &r->backends) {
             *GS_VEC_PUSH(out) = (struct route_share){
                 .rule = i,
                 .host = gs_arena_copy(a, http_route_host(&b->to, o->ns, text)),
@@ -275,9 +271,7 @@ failing_parts(const struct routing *was, size_t rule_count, struct gs_arena *a)
 
     for (size_t i = 0; i < rule_count; i++)
         parts[i] = was->o && responds_itself(was->o, i) ? 0 : 1;
-    for (size_t i = 0; i < was->shares.count; i++) {
-        const struct route_share *s = &was->shares.items[i];
-
+    GS_VEC_EACH(const struct route_share, s, &was->shares) {
         parts[s->rule] -= health_of(was, s) == HEALTHY ? s->part : 0;
     }
     return parts;

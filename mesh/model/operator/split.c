@@ -366,8 +366,7 @@ drop_former_versions(const struct splitting *s, struct vs_rule *r)
     const struct destination_rule *dr = &s->versions->dr;
     size_t kept = 0;
 
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        const struct vs_destination *d = &r->destinations.items[i];
+    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
         bool is_former = d->weight.n == 0 && !weight_of(s, d->to.subset.text);
 
         for (size_t k = 0; k < dr->subsets.count && is_former; k++)
@@ -597,9 +596,7 @@ change_http_route(struct splitting *s, const struct policy_object *first)
         return NULL;
     }
     copy = policy_copy(found, s->arena);
-    for (size_t i = 0; i < copy->route.rules.count; i++) {
-        struct hr_rule *rule = &copy->route.rules.items[i];
-
+    GS_VEC_EACH(struct hr_rule, rule, &copy->route.rules) {
         if (has_backends(s, rule) && !change_backends(s, rule))
             return NULL;
     }
@@ -670,8 +667,7 @@ static void
 describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_arena *a)
 {
     out->weights.items = gs_arena_zalloc(a, r->destinations.count * sizeof(*out->weights.items));
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        const struct vs_destination *d = &r->destinations.items[i];
+    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
         size_t at = 0;
 
         while (at < out->weights.count &&

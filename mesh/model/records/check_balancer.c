@@ -107,9 +107,7 @@ check_distributes(struct reader *r, const struct dr_locality *l)
         for (size_t k = 0; k < i; k++)
             reader_require(r, !gs_slice_eq(l->distributes.items[k].from.text, d->from.text), "from",
                            d->from.place, "this locality is already in the list");
-        for (size_t k = 0; k < d->to.count; k++) {
-            const struct policy_named_int *to = &d->to.items[k];
-
+        GS_VEC_EACH(const struct policy_named_int, to, &d->to) {
             check_pattern(r, "to", to->name, to->name_place);
             reader_require(r, to->value.n > 0, "to", to->value.place, "a weight must not be 0");
             sum += to->value.n;

@@ -16,9 +16,7 @@ check_outliers(struct reader *r, const struct dr_outliers *o)
                             "has no effect without splitExternalLocalOriginErrors");
         gs_problem_hint(r->problems, item, "add splitExternalLocalOriginErrors: true");
     }
-    for (size_t i = 0; i < o->statuses.count; i++) {
-        const struct policy_int *s = &o->statuses.items[i];
-
+    GS_VEC_EACH(const struct policy_int, s, &o->statuses) {
         if (s->place.given && (s->n < 100 || s->n > 599))
             (void)reader_error(r, "outlierDetectionHttpErrorCodes", CODE_POLICY_VALUE, s->place,
                                "an HTTP status is between 100 and 599");

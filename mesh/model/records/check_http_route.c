@@ -309,9 +309,7 @@ check_rule(struct reader *r, const struct hr_rule *rule)
     if (request_ms > 0 && http_route_ms(&rule->timeouts.backend) > request_ms)
         wrong(r, "timeouts.backendRequest", rule->timeouts.backend.place,
               "must not be longer than request");
-    for (size_t i = 0; i < rule->retry.codes.count; i++) {
-        const struct policy_int *code = &rule->retry.codes.items[i];
-
+    GS_VEC_EACH(const struct policy_int, code, &rule->retry.codes) {
         if (!code->place.reported && (code->n < 400 || code->n > 599))
             wrong(r, "retry.codes", code->place, "must be a status from 400 to 599");
     }

@@ -18,8 +18,7 @@ check_note(struct reader *r, const struct policy_object *o)
 void
 check_weight_override(struct reader *r, const struct policy_object *o)
 {
-    for (size_t i = 0; i < o->override.rules.count; i++) {
-        const struct override_rule *rule = &o->override.rules.items[i];
+    GS_VEC_EACH(const struct override_rule, rule, &o->override.rules) {
         bool are_subsets = true;
         uint64_t total = 0;
 

@@ -119,9 +119,7 @@ check_uncounted(struct reader *r, const struct rl_limit *l)
     if (l->uncounted.count > 0 && l->requests.place.given)
         (void)reader_error(r, "allowUncounted", CODE_POLICY_VALUE, l->uncounted.place,
                            "only a budget of tokens or cost has this field");
-    for (size_t i = 0; i < l->uncounted.count; i++) {
-        const struct policy_text *kind = &l->uncounted.items[i];
-
+    GS_VEC_EACH(const struct policy_text, kind, &l->uncounted) {
         if (kind->place.given && uncounted_of_name(kind->text) == UNCOUNTED_KINDS)
             (void)reader_error(r, "allowUncounted", CODE_POLICY_VALUE, kind->place,
                                "must be background, batches, audio, embeddings or other");

@@ -79,8 +79,7 @@ check_pairs(struct reader *r, const char *field, const struct policy_pair *pairs
 {
     size_t mark = reader_enter(r, gs_slice_str(field));
 
-    for (size_t i = 0; i < count; i++) {
-        const struct policy_pair *p = &pairs[i];
+    GS_EACH(const struct policy_pair, p, pairs, count) {
         struct gs_why why;
 
         if (label_check_key(p->name, &why) != GS_E_OK)
@@ -295,8 +294,7 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
         (void)reader_warning(
             r, "statPrefix", CODE_POLICY_NO_EFFECT, m->stat_prefix.place,
             "only names the match: metrics are by service and subset, not by route");
-    for (size_t i = 0; i < fields.count; i++) {
-        const struct field *f = &fields.items[i];
+    GS_VEC_EACH(const struct field, f, &fields) {
         const struct field_list *list;
         size_t mark;
 

@@ -137,9 +137,7 @@ put_message(msgpack_packer *p, enum field_type m, const void *message)
     for (size_t i = 0; i < fields.count; i++)
         count += is_stored(&fields.items[i], message);
     (void)msgpack_pack_map(p, count);
-    for (size_t i = 0; i < fields.count; i++) {
-        const struct field *f = &fields.items[i];
-
+    GS_VEC_EACH(const struct field, f, &fields) {
         if (!is_stored(f, message))
             continue;
         (void)msgpack_pack_uint64(p, f->number);
@@ -381,8 +379,7 @@ get_message(struct reader *r, const msgpack_object *map, enum field_type m, void
     if (map->type != MSGPACK_OBJECT_MAP)
         return refuse_type(r);
     field_clear(m, out, (struct policy_place){ .line = 0 });
-    for (size_t i = 0; i < fields.count; i++) {
-        const struct field *f = &fields.items[i];
+    GS_VEC_EACH(const struct field, f, &fields) {
         const msgpack_object *o =
             f->status == FIELD_USED && f->number > 0 ? field(map, f->number) : NULL;
         size_t mark;

@@ -79,8 +79,7 @@ write_fields(struct json_out *j, enum field_type m, const void *message)
 {
     struct fields fields = fields_of(m);
 
-    for (size_t i = 0; i < fields.count; i++) {
-        const struct field *f = &fields.items[i];
+    GS_VEC_EACH(const struct field, f, &fields) {
         void *member = f->status == FIELD_USED ? field_member(f, message) : NULL;
 
         if (!member || !field_place(f, member)->given)

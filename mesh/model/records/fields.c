@@ -159,9 +159,7 @@ field_clear(enum field_type message, void *out, struct policy_place place)
         memset(out, 0, bytes[message]);
     place.given = place.reported = false;
     *(struct policy_place *)out = place;
-    for (size_t i = 0; i < fields.count; i++) {
-        const struct field *f = &fields.items[i];
-
+    GS_VEC_EACH(const struct field, f, &fields) {
         if (f->status != FIELD_USED)
             continue;
         if (f->shape == SHAPE_ONE)
@@ -339,8 +337,7 @@ field_check_limits(struct reader *r, enum field_type message, const void *in)
 {
     struct fields fields = fields_of(message);
 
-    for (size_t i = 0; i < fields.count; i++) {
-        const struct field *f = &fields.items[i];
+    GS_VEC_EACH(const struct field, f, &fields) {
         void *member = f->status == FIELD_USED ? field_member(f, in) : NULL;
         size_t mark;
 

@@ -134,8 +134,7 @@ warn_of_linkerd(struct reader *r, const struct policy_metadata *m)
 {
     size_t mark = reader_enter(r, GS_SLICE("annotations"));
 
-    for (size_t i = 0; i < m->annotations.count; i++) {
-        const struct policy_pair *p = &m->annotations.items[i];
+    GS_VEC_EACH(const struct policy_pair, p, &m->annotations) {
         bool is_retry = gs_slice_starts(p->name, GS_SLICE("retry.linkerd.io/"));
 
         if (is_retry || gs_slice_starts(p->name, GS_SLICE("timeout.linkerd.io/")))

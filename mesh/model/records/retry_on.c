@@ -58,9 +58,7 @@ add_item(struct retry_on *out, struct gs_slice item)
 {
     bool known = false;
 
-    for (size_t i = 0; i < GS_COUNT(conditions); i++) {
-        const struct condition *c = &conditions[i];
-
+    GS_EACH(const struct condition, c, conditions, GS_COUNT(conditions)) {
         if (!gs_slice_eq(item, gs_slice_str(c->name)))
             continue;
         known = true;

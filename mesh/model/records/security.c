@@ -112,9 +112,7 @@ security_fields(enum field_type type, const void *message,
 const struct policy_text *
 security_claim_header(const struct request_authentication *a, size_t index)
 {
-    for (size_t i = 0; i < a->rules.count; i++) {
-        const struct ra_rule *r = &a->rules.items[i];
-
+    GS_VEC_EACH(const struct ra_rule, r, &a->rules) {
         if (r->payload_header.text.len > 0 && index-- == 0)
             return &r->payload_header;
         if (index < r->outputs.count)
