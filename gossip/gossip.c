@@ -541,8 +541,7 @@ handle_stall(struct gossip *g, uint64_t now_ms, uint64_t usual_lag_ms)
     uint64_t slack = g->tuning.timeout_ms / 5;
     uint64_t late_ms;
 
-    if (slack < STALL_MS)
-        slack = STALL_MS;
+    slack = GS_MAX(slack, STALL_MS);
     if (due == UINT64_MAX || now_ms <= due + slack + 2 * usual_lag_ms)
         return;
     late_ms = now_ms - due;

@@ -394,8 +394,7 @@ add_counters(struct proxy_counters *out, const struct worker_counters *c)
         out->retries[i] += read_counter(&c->retries[i]);
     for (unsigned i = 0; i < PROXY_EJECTION_CAUSES; i++)
         out->ejections[i] += read_counter(&c->ejections[i]);
-    if (read_counter(&c->loop_lag_us) > out->loop_lag_us)
-        out->loop_lag_us = read_counter(&c->loop_lag_us);
+    out->loop_lag_us = GS_MAX(out->loop_lag_us, read_counter(&c->loop_lag_us));
 }
 
 void
@@ -415,8 +414,7 @@ proxy_ewma_us(const struct proxy *p, uint32_t slot)
         const struct endpoint_state *at = proxy_endpoint(p, i, slot);
         uint64_t us = at ? read_counter(&at->ewma_us) : 0;
 
-        if (us > max_us)
-            max_us = us;
+        max_us = GS_MAX(max_us, us);
     }
     return max_us;
 }

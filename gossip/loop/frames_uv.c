@@ -229,10 +229,8 @@ buffer_bytes(struct frame_stream *s, size_t want, struct gs_slice *bytes)
     size_t n = want - s->in.len;
 
     GS_ASSERT(s->in.len <= want);
-    if (n > bytes->len)
-        n = bytes->len;
-    if (s->in.max < want)
-        s->in.max = want;
+    n = GS_MIN(n, bytes->len);
+    s->in.max = GS_MAX(s->in.max, want);
     /* The buffer grows only with the bytes received, not at once to the announced length. */
     GS_ASSERT(gs_buf_put(&s->in, bytes->ptr, n) == GS_E_OK);
     *bytes = gs_slice_from(*bytes, n);

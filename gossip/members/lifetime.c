@@ -137,12 +137,10 @@ members_deadline_ms(const struct gossip *g)
     uint64_t due = g->members.reap_ms;
 
     GS_LIST_EACH_ENTRY(const struct member, m, &g->members.suspects, suspect) {
-        if (m->suspicion->deadline_ms < due)
-            due = m->suspicion->deadline_ms;
+        due = GS_MIN(due, m->suspicion->deadline_ms);
     }
     GS_LIST_EACH_ENTRY(const struct member, m, &g->members.restarts, restart) {
-        if (m->grace_ms < due)
-            due = m->grace_ms;
+        due = GS_MIN(due, m->grace_ms);
     }
     return due;
 }

@@ -168,8 +168,7 @@ suspicion_ms(const struct gossip *g, const struct member *m, unsigned confirmati
     double shortest = alpha * fmax(1, log10(nodes)) * g->tuning.probe_ms;
     double longest, share;
 
-    if (shortest < g->tuning.suspect_ms)
-        shortest = g->tuning.suspect_ms;
+    shortest = GS_MAX(shortest, g->tuning.suspect_ms);
     longest = shortest * SUSPECT_MAX_FACTOR;
     share = log(confirmations + 1) / log(SUSPECT_CONFIRMATIONS + 1);
     return (uint64_t)fmax(shortest, longest - (longest - shortest) * share);

@@ -345,8 +345,7 @@ members_remove(struct gossip *g, struct member *m)
 void
 members_schedule_reap(struct members *t, uint64_t now_ms)
 {
-    if (now_ms > t->reaped_ms)
-        t->reaped_ms = now_ms;
+    t->reaped_ms = GS_MAX(t->reaped_ms, now_ms);
     if (t->reap_ms == UINT64_MAX)
         t->reap_ms = now_ms + REAP_EVERY_MS;
 }

@@ -54,10 +54,8 @@ timeout_ms(const struct gossip *g, const struct member *m)
     if (m && m->srtt_us > 0) {
         uint64_t likely = (m->srtt_us + 4u * m->rttvar_us) / 1000 + 1;
 
-        if (likely < PROBE_TIMEOUT_MIN_MS)
-            likely = PROBE_TIMEOUT_MIN_MS;
-        if (likely < ms)
-            ms = likely;
+        likely = GS_MAX(likely, PROBE_TIMEOUT_MIN_MS);
+        ms = GS_MIN(ms, likely);
     }
     return lag_extend(&g->lag, ms * (g->probes.health + 1), 4);
 }
@@ -759,12 +757,10 @@ probes_deadline_ms(const struct gossip *g)
     const struct probes *p = &g->probes;
     uint64_t due = p->own.phase == PROBE_IDLE ? p->next_ms : p->own.deadline_ms;
 
-    if (accused_deadline_ms(p) < due)
-        due = accused_deadline_ms(p);
+    due = GS_MIN(due, accused_deadline_ms(p));
     /* The next probe may have been due while the last one was still running. Do not return that
      * past time, because gossip_tick() would take it for a stall of this process. */
-    if (due < p->own.deadline_ms)
-        due = p->own.deadline_ms;
+    due = GS_MAX(due, p->own.deadline_ms);
     for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && p->relays[i].deadline_ms < due)
             due = p->relays[i].deadline_ms;

@@ -151,8 +151,7 @@ restore_floor(struct store *s, struct gs_slice bytes, struct gs_why *why)
     if (bytes.len != FLOOR_BYTES)
         return gs_refuse(why, GS_E_MALFORMED, "a floor must have %d bytes", FLOOR_BYTES);
     floor = gs_get_le(bytes.ptr, FLOOR_BYTES);
-    if (floor > s->floor_hlc)
-        s->floor_hlc = floor;
+    s->floor_hlc = GS_MAX(s->floor_hlc, floor);
     return GS_E_OK;
 }
 

@@ -32,7 +32,6 @@ hlc_observe(struct hlc *c, uint64_t remote, uint64_t wall_ms)
     uint64_t allowed_ms = wall_ms + HLC_AHEAD_MS;
     uint64_t taken = remote_ms > allowed_ms ? from_ms(allowed_ms) : remote;
 
-    if (taken > c->last)
-        c->last = taken;
+    c->last = GS_MAX(c->last, taken);
     return remote_ms > allowed_ms ? remote_ms - wall_ms : 0;
 }

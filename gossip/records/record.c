@@ -121,8 +121,7 @@ version_lineage(const struct version *v, char out[WIRE_TAG_BYTES * RECORD_LINEAG
     }
     memcpy(out, v->r.replaced.bytes, WIRE_TAG_BYTES);
     len += WIRE_TAG_BYTES;
-    if (rest > WIRE_TAG_BYTES * (RECORD_LINEAGE_MAX - 1))
-        rest = WIRE_TAG_BYTES * (RECORD_LINEAGE_MAX - 1);
+    rest = GS_MIN(rest, WIRE_TAG_BYTES * (RECORD_LINEAGE_MAX - 1));
     if (rest > 0)
         memcpy(out + len, v->lineage.ptr, rest);
     return len + rest;

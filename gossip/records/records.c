@@ -92,8 +92,7 @@ drop_lists(struct records *g, uint64_t now_ms)
 {
     size_t left = LISTS_PER_TICK;
 
-    if (g->lists_at > g->store.count)
-        g->lists_at = g->store.count;
+    g->lists_at = GS_MIN(g->lists_at, g->store.count);
     while (g->lists_at > 0 && left > 0) {
         const struct gossip_record *r = &g->store.items[--g->lists_at]->current->r;
         uint64_t id;
@@ -408,8 +407,7 @@ records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct gs_
     /* If this node wrote the version, its clock continues from there, however far ahead that is.
      * The clocks of other writers may have been wrong, so observe_clock() limits their effect. */
     if (gs_id_eq(&v->r.version.writer, &g->self) && v->r.version.hlc <= OWN_HLC_MAX) {
-        if (v->r.version.hlc > g->clock.last)
-            g->clock.last = v->r.version.hlc;
+        g->clock.last = GS_MAX(g->clock.last, v->r.version.hlc);
     } else {
         observe_clock(g, wall_ms, v, NULL);
     }

@@ -139,8 +139,7 @@ write_op(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct goss
         if (!former->r.tombstone)
             w.r.born_hlc = former->r.born_hlc;
     }
-    if (w.r.version.generation < wall_ms)
-        w.r.version.generation = wall_ms;
+    w.r.version.generation = GS_MAX(w.r.version.generation, wall_ms);
     GS_ASSERT(version_make(&w, &v) == GS_E_OK); /* draft_op() has checked the limits */
     *member = (struct gossip_member){ .key = op->key, .version = v->r.version, .hash = v->r.hash };
     GS_ASSERT(records_install(g, now_ms, v, RECORD_FROM_HERE, &g->self, NULL).outcome ==

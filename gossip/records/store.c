@@ -278,8 +278,7 @@ note_tombstone(struct store *s, struct record *r, bool was, uint64_t now_ms)
     if (!is || r->current->r.class != GOSSIP_OPERATOR)
         return;
     r->dead_since_ms = now_ms;
-    if (now_ms < s->oldest_tombstone_ms)
-        s->oldest_tombstone_ms = now_ms;
+    s->oldest_tombstone_ms = GS_MIN(s->oldest_tombstone_ms, now_ms);
 }
 
 struct record_merged
@@ -374,8 +373,7 @@ drop_tombstone(struct store *s, size_t at, uint64_t now_ms)
 
     if (hlc > now)
         hlc = (s->items[at]->dead_since_ms + s->wall_ahead_ms) << 16;
-    if (hlc > s->floor_hlc)
-        s->floor_hlc = hlc;
+    s->floor_hlc = GS_MAX(s->floor_hlc, hlc);
     remove_at(s, at);
 }
 
@@ -429,8 +427,7 @@ store_sweep(struct store *s, uint64_t now_ms)
             }
             since_ms = now_ms - TOMBSTONE_KEPT_MS + SWEEP_AGAIN_MS;
         }
-        if (since_ms < s->oldest_tombstone_ms)
-            s->oldest_tombstone_ms = since_ms;
+        s->oldest_tombstone_ms = GS_MIN(s->oldest_tombstone_ms, since_ms);
     }
     while (store_over_budget(s) && (at = oldest(s)) != SIZE_MAX) {
         uint64_t since_ms = s->items[at]->dead_since_ms;

@@ -80,8 +80,7 @@ pull_announced(struct gossip *g, uint64_t now_ms, const struct source *from, str
     char wanted[PACKET_NOTES_MAX * WIRE_NOTE_BYTES];
     size_t len;
 
-    if (notes.len > sizeof(wanted))
-        notes.len = sizeof(wanted);
+    notes.len = GS_MIN(notes.len, sizeof(wanted));
     len = filter_missing(g, now_ms, from->role, notes, wanted);
     if (len > 0)
         pull_from(g, now_ms, from->sender, &from->address, gs_slice(wanted, len), large);

@@ -60,8 +60,7 @@ begin(struct gossip *g, uint64_t now_ms, struct rumor *r, struct gs_list *line)
     r->duplicates = 0;
     gs_list_remove(&r->link);
     gs_list_push_back(line, &r->link);
-    if (g->rumors.flush_ms > soon_ms)
-        g->rumors.flush_ms = soon_ms;
+    g->rumors.flush_ms = GS_MIN(g->rumors.flush_ms, soon_ms);
 }
 
 void

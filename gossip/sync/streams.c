@@ -25,8 +25,7 @@ sync_compare_soon(struct gossip *g, uint64_t now_ms)
     uint64_t soon_ms = now_ms + 1 + gs_rng_below(&g->rng, COMPARE_AGAIN_MS);
 
     g->hints.policy_ms = 0;
-    if (soon_ms < g->hints.compare_ms)
-        g->hints.compare_ms = soon_ms;
+    g->hints.compare_ms = GS_MIN(g->hints.compare_ms, soon_ms);
 }
 
 void

@@ -33,8 +33,7 @@ window_add(struct window *w, uint64_t sequence)
     for (uint64_t s = w->top + 1; s < sequence && s - w->top < REPLAY_WINDOW_BITS; s++)
         w->seen[s % REPLAY_WINDOW_BITS / 64] &= ~(UINT64_C(1) << s % 64);
     w->seen[bit / 64] |= UINT64_C(1) << bit % 64;
-    if (sequence > w->top)
-        w->top = sequence;
+    w->top = GS_MAX(w->top, sequence);
 }
 
 /* A new session starts with this packet. All earlier sequence numbers count as seen. */

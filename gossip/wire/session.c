@@ -145,8 +145,7 @@ keep_key(struct sessions *ss, struct peer *p, const struct derived *d)
 static void
 update_time(struct sessions *ss, uint64_t now_ms)
 {
-    if (now_ms > ss->now_ms)
-        ss->now_ms = now_ms;
+    ss->now_ms = GS_MAX(ss->now_ms, now_ms);
 }
 
 uint64_t

@@ -184,8 +184,7 @@ gs_blocks_put(struct gs_blocks *q, struct gs_block_pool *p, const void *bytes, s
             q->tail = b;
         }
         n = room_of(b);
-        if (n > len)
-            n = len;
+        n = GS_MIN(n, len);
         memcpy(b->bytes + b->end, from, n);
         b->end += (unsigned short)n;
         from += n;

@@ -91,8 +91,7 @@ gs_buf_reserve(struct gs_buf *b, size_t len)
         cap = b->cap < BUF_FIRST_BYTES / 2 ? BUF_FIRST_BYTES / 2 : b->cap;
         while (cap < b->len + len || cap == b->cap)
             cap = next_cap(cap, b->max);
-        if (cap > b->max)
-            cap = b->max;
+        cap = GS_MIN(cap, b->max);
         b->ptr = b->is_secret && b->ptr ? move_secret(b, cap) : gs_realloc(b->ptr, cap + 1);
         b->cap = cap;
     }

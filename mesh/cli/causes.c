@@ -262,8 +262,7 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
         if (r->harm == HARM_FAILED && r->may_be_relayed &&
             2 * *failed_calls(&c, r->service) >= (double)r->count)
             r->harm = HARM_RELAYED;
-        if (r->last_ms > newest_ms[r->harm])
-            newest_ms[r->harm] = r->last_ms;
+        newest_ms[r->harm] = GS_MAX(newest_ms[r->harm], r->last_ms);
     }
     GS_VEC_EACH_POINTER(struct cause, r, &c.all) {
         r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm] &&

@@ -77,8 +77,7 @@ workers_auto(void)
 
     if (quota > 0 && quota < n)
         n = quota;
-    if (n > WORKERS_AUTO_MAX)
-        n = WORKERS_AUTO_MAX;
+    n = GS_MIN(n, WORKERS_AUTO_MAX);
     return n > 0 ? n : 1;
 }
 

@@ -99,8 +99,7 @@ period_widen(struct period p, uint64_t now_ms, uint64_t *step_s)
      * 5-minute steps. In that case, widen the period again to fit those steps. */
     if (first_s % history_step_s(p.since_ms / 1000, now_ms / 1000) != 0)
         return period_widen(p, now_ms, step_s);
-    if (p.until_ms < p.since_ms)
-        p.until_ms = p.since_ms;
+    p.until_ms = GS_MAX(p.until_ms, p.since_ms);
     if (p.until_ms != UINT64_MAX) {
         last_s = *step_s > 0 ? *step_s : history_step_s(p.until_ms / 1000, now_ms / 1000);
         p.until_ms = round_up(p.until_ms, last_s * 1000);

@@ -337,8 +337,7 @@ count_bad(void *arg, const char *file)
     b->count++;
     if (when > b->above && when < b->oldest)
         b->oldest = when;
-    if (when > b->newest)
-        b->newest = when;
+    b->newest = GS_MAX(b->newest, when);
 }
 
 static struct bad_files

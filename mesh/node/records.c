@@ -217,8 +217,7 @@ on_flush(struct gs_timer *t)
     uint64_t extra_ms = now_ms > due_ms ? 4 * (now_ms - due_ms) : 0;
     uint64_t most_ms = 4 * r->extra_ms + 2 * FLUSH_MS; /* so that one stall changes little */
 
-    if (most_ms > FLUSH_EXTRA_MAX_MS)
-        most_ms = FLUSH_EXTRA_MAX_MS;
+    most_ms = GS_MIN(most_ms, FLUSH_EXTRA_MAX_MS);
     if (extra_ms > r->extra_ms)
         r->extra_ms = extra_ms < most_ms ? extra_ms : most_ms;
     (void)node_records_flush(r);

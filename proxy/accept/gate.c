@@ -222,8 +222,7 @@ on_tick(struct gs_timer *t)
 
     refuse_older(g, ARRIVAL_MS, REASON_TLS_TIMEOUT);
     g->failures = g->failures > FAILURES_PER_TICK ? g->failures - FAILURES_PER_TICK : 0;
-    if (g->failures > HANDSHAKES_MAX)
-        g->failures = HANDSHAKES_MAX;
+    g->failures = GS_MIN(g->failures, HANDSHAKES_MAX);
     on_schedule(&g->schedule);
     if (count_open(g) > 0 || g->failures > 0)
         gs_loop_arm(g->worker->loop, t, TICK_MS);

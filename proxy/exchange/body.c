@@ -119,8 +119,7 @@ allow_size(struct exchange *x, size_t bytes)
     if (!is_wanted || most > REPLAY_LARGE_BYTES_MAX || bytes > most)
         return false;
     /* Only raise the buffer's limit, because a hold may already have set a higher one. */
-    if (x->body.kept.max < most + LOOP_SCRATCH_BYTES)
-        x->body.kept.max = most + LOOP_SCRATCH_BYTES;
+    x->body.kept.max = GS_MAX(x->body.kept.max, most + LOOP_SCRATCH_BYTES);
     return true;
 }
 

@@ -129,8 +129,7 @@ hold_read_ahead(struct exchange *x, size_t bytes)
     x->hold->ahead_bytes = bytes;
     /* Let the buffer exceed `bytes` by two reads from the client. One read passes that size and
      * ends the hold, and another may arrive before the upstream connection can take any bytes. */
-    if (x->body.kept.max < bytes + 2 * LOOP_SCRATCH_BYTES)
-        x->body.kept.max = bytes + 2 * LOOP_SCRATCH_BYTES;
+    x->body.kept.max = GS_MAX(x->body.kept.max, bytes + 2 * LOOP_SCRATCH_BYTES);
     side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
 }
 

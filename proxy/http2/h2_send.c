@@ -114,8 +114,7 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint3
         hs->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
-    if (n > length)
-        n = length;
+    n = GS_MIN(n, length);
     *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
     if (n < hs->base.queue.bytes || !hs->output_ended)
         return (ssize_t)n;
@@ -160,8 +159,7 @@ write_large_frame(struct h2 *m, struct h2_stream *hs, size_t length)
 
     for (size_t left = length; left > 0; left -= iov[used++].iov_len) {
         GS_ASSERT(used < count);
-        if (iov[used].iov_len > left)
-            iov[used].iov_len = left;
+        iov[used].iov_len = GS_MIN(iov[used].iov_len, left);
     }
     stream_write(m->below, iov, used);
     m->output_bytes = 0;

@@ -132,8 +132,7 @@ pass_on(struct h2_stream *hs, struct gs_slice bytes)
 
         if (n == 0)
             break;
-        if (n > bytes.len - done)
-            n = bytes.len - done;
+        n = GS_MIN(n, bytes.len - done);
         s->sink_ops->data(s->sink, gs_slice(bytes.ptr + done, n));
         done += n;
     }
@@ -154,8 +153,7 @@ take_input(struct h2_stream *hs, size_t most)
         size_t n = most - len;
 
         (void)gs_blocks_iov(&hs->in, &iov, 1);
-        if (n > iov.iov_len)
-            n = iov.iov_len;
+        n = GS_MIN(n, iov.iov_len);
         memcpy(hs->base.loop->scratch + len, iov.iov_base, n);
         gs_blocks_consume(&hs->in, pool_of(hs), n);
         len += n;

@@ -24,6 +24,9 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
 #define GS_UNREACHABLE(what) gs_panic(__FILE__, __LINE__, "unreachable: " what)
 
 #define GS_COUNT(a) (sizeof(a) / sizeof((a)[0]))
+/* These evaluate one of their arguments twice. */
+#define GS_MIN(a, b) ((b) < (a) ? (b) : (a))
+#define GS_MAX(a, b) ((b) > (a) ? (b) : (a))
 
 /* Loops in which `item` points to each `type` in turn: of an array, of a struct with the members
  * `items` and `count` (vec.h), and of such a struct whose items are pointers. They read the array

@@ -227,8 +227,7 @@ write_now(struct tcp *t, const struct iovec *iov, int count, size_t total)
         write_failed(t);
         return;
     }
-    if (sent < 0)
-        sent = 0;
+    sent = GS_MAX(sent, 0);
     s->sent += (uint64_t)sent;
     socket_memory_moved(s->loop, &t->memory, (size_t)sent);
     skip = (size_t)sent;
@@ -571,8 +570,7 @@ on_readable(struct tcp *t)
     }
     if (s->loop->blocks.overrun)
         return; /* over the memory budget: the next poll reports the input again */
-    if (room > LOOP_SCRATCH_BYTES)
-        room = LOOP_SCRATCH_BYTES;
+    room = GS_MIN(room, LOOP_SCRATCH_BYTES);
     do {
         n = recv(t->poll.fd, s->loop->scratch, room, 0);
     } while (n < 0 && errno == EINTR);

@@ -427,8 +427,7 @@ snapshot_adopted_by_all(const struct snapshot_hub *h)
     for (uint32_t w = 0; w < h->workers; w++) {
         uint64_t seq = atomic_load_explicit(&h->adopted[w].seq, memory_order_acquire);
 
-        if (seq < least)
-            least = seq;
+        least = GS_MIN(least, seq);
     }
     return least;
 }

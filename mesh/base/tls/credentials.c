@@ -451,8 +451,7 @@ credentials_leaf(const struct credentials *c, size_t index, struct credentials_i
     for (int i = 0; i < sk_X509_num(s->chain); i++) {
         uint64_t not_after_ms = svid_time_ms(X509_get0_notAfter(sk_X509_value(s->chain, i)));
 
-        if (not_after_ms < out->not_after_ms)
-            out->not_after_ms = not_after_ms;
+        out->not_after_ms = GS_MIN(out->not_after_ms, not_after_ms);
     }
     return true;
 }

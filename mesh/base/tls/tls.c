@@ -286,8 +286,7 @@ read_records(struct tls *t)
 
     if (room == 0)
         return false;
-    if (room > sizeof(plain))
-        room = sizeof(plain);
+    room = GS_MIN(room, sizeof(plain));
     while (t->read_error == SSL_ERROR_NONE && total < room && has_input(t)) {
         t->starved = false;
         if (SSL_read_ex(t->ssl, plain + total, room - total, &len))

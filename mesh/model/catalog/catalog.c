@@ -219,8 +219,7 @@ catalog_drop_unoffered(struct catalog *c, struct catalog_service *s)
     GS_ASSERT(c->by_id[s->id] == s);
     /* The next snapshot then no longer has the compiled form of this service. */
     c->by_id[s->id] = NULL;
-    if (s->id < c->id_free)
-        c->id_free = s->id;
+    c->id_free = GS_MIN(c->id_free, s->id);
     if (is_dotted(s))
         GS_VEC_REMOVE(&c->dotted, dotted_lower_bound(c, &k));
     GS_VEC_REMOVE(c, lower_bound(c, &k));

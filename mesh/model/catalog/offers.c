@@ -780,8 +780,7 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
         s->retry_ms = until < s->retry_ms ? until : s->retry_ms;
         /* We ignore only the report that the node is dead. If the node itself has reported a worse
          * tier for the instance, that still applies. */
-        if (i->reported > i->tier)
-            i->tier = i->reported;
+        i->tier = GS_MAX(i->tier, i->reported);
         return;
     }
     i->overridden = false;
@@ -842,8 +841,7 @@ offers_update(struct catalog *c, struct catalog_service *s, const struct slots *
                  SERVICE_ENDPOINTS_MAX);
     s->left_out = left_out;
     s->shown -= left_out;
-    if (s->retry_ms < c->retry_ms)
-        c->retry_ms = s->retry_ms;
+    c->retry_ms = GS_MIN(c->retry_ms, s->retry_ms);
 }
 
 bool

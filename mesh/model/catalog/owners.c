@@ -186,8 +186,7 @@ set_state(struct catalog *c, uint64_t now_ms, struct catalog_owner *o, enum mode
     o->state = state;
     o->withdrawn = state == MODEL_NODE_GONE;
     o->withdraw_ms = state == MODEL_NODE_DOWN ? now_ms + LOST_KEPT_MS : UINT64_MAX;
-    if (o->withdraw_ms < c->withdraw_ms)
-        c->withdraw_ms = o->withdraw_ms;
+    c->withdraw_ms = GS_MIN(c->withdraw_ms, o->withdraw_ms);
 }
 
 /* Stores the node's boot number, which changes when it restarts. If the node has restarted, its

@@ -44,10 +44,8 @@ build_price(const struct pricing_model *m, struct price_table *t)
     set_prices(p->long_context, m->long_context.place.given ? m->long_context : usual);
     p->above = m->long_context.place.given ? m->long_context.above.n : UINT64_MAX;
     for (enum price_kind k = 0; k < PRICE_KINDS; k++) {
-        if (p->usual[k] > t->highest.usual[k])
-            t->highest.usual[k] = p->usual[k];
-        if (p->long_context[k] > t->highest.long_context[k])
-            t->highest.long_context[k] = p->long_context[k];
+        t->highest.usual[k] = GS_MAX(t->highest.usual[k], p->usual[k]);
+        t->highest.long_context[k] = GS_MAX(t->highest.long_context[k], p->long_context[k]);
     }
     t->highest.above = p->above < t->highest.above ? p->above : t->highest.above;
     return p;

@@ -96,10 +96,8 @@ host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
         host.len--;
     /* Cut the host so that it fits in `out`. Only a record that was not validated has a host this
      * long, and the shortened name matches no service. */
-    if (host.len > HOST_MAX)
-        host.len = HOST_MAX;
-    if (ns.len > LABEL_MAX)
-        ns.len = LABEL_MAX;
+    host.len = GS_MIN(host.len, HOST_MAX);
+    ns.len = GS_MIN(ns.len, LABEL_MAX);
     name = gs_slice_lower(host, out);
     if (host.len > 0 && host.ptr[0] == '*') {
         out[name.len] = '\0';
