@@ -143,6 +143,21 @@ enum invite_verdict invite_rules_judge(const struct invite_rules *r, const struc
                                        const uint8_t key[CRYPTO_PUBLIC_BYTES],
                                        const struct gs_digest *terms, const struct gs_digest *held);
 
+/* ---- which invites are banned ----
+ *
+ * A ban removes what the machines of an invite have claimed: their usage of budgets, and their
+ * cost. Those claims carry only a hash of the invite's name. */
+
+struct invite_bans { /* an array as in base/vec.h, sorted by key */
+    struct invite_ban {
+        uint64_t key;
+        char name[TERMS_NODE_TEXT];
+    } * items;
+    size_t count, cap;
+};
+
+struct invite_ban *invite_bans_find(const struct invite_bans *bans, uint64_t key); /* or NULL */
+
 /* ---- what a limited node has instead of a mesh key ---- */
 
 /* What a limited node gets instead of a mesh key: some values that are derived from that key. The

@@ -29,6 +29,7 @@
 #define SPENDING_OTHERS "(others)"
 
 struct spending;
+struct invite_bans;
 struct terms;
 
 /* Makes the "source" of a process: the number that names its shares, which are its parts of the
@@ -189,12 +190,11 @@ bool spending_merge_if(struct spending *s, struct gs_slice record,
  * node's own callers, or in an account that all callers have in common. */
 bool spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id *node);
 /* Makes the shares of some invites *void*: they no longer count, here and on each node that gets
- * them in a record. That is final, even if a later invite has the same name. is_banned() gets the
+ * them in a record. That is final, even if a later invite has the same name. A ban's key is the
  * spending_source() of an invite for random = 0. Returns false if no share has changed. After
  * spending_distrust(), no share ever becomes void, because a stolen node could ban any invite.
  * Without with_values, it skips the many accounts of header values. */
-bool spending_void(struct spending *s, bool with_values,
-                   bool (*is_banned)(void *arg, uint64_t invite), void *arg);
+bool spending_void(struct spending *s, bool with_values, const struct invite_bans *bans);
 /* A limited node has only one gossip record for its usage of budgets. So that record must also
  * carry the usage (the shares) of the node's earlier processes. After this call,
  * spending_write_own() includes the shares in `record`, which an earlier process wrote. Pass the

@@ -307,6 +307,14 @@ invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,
     return rule->admits && gs_digest_eq(&rule->terms, terms) ? INVITE_ADMITS : INVITE_REFUSES;
 }
 
+struct invite_ban *
+invite_bans_find(const struct invite_bans *bans, uint64_t key)
+{
+    size_t at = GS_VEC_LOWER_BOUND(bans, ban, ban->key < key);
+
+    return at < bans->count && bans->items[at].key == key ? &bans->items[at] : NULL;
+}
+
 /* ---- invites ---- */
 
 static struct crypto_node_key

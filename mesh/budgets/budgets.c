@@ -157,55 +157,21 @@ merge(struct budgets *b, const struct terms *terms, const struct gossip_record *
                              &(struct claimant){ b, terms, &r->version.writer });
 }
 
-/* A sorted set with spending_source() for each name of an invite. An odd number is that source plus
- * 1, and stands for an invite of that name that has ended. */
-struct invite_marks {
-    uint64_t *items;
-    size_t count, cap;
-};
-
-static void
-add_mark(struct invite_marks *marks, const struct terms *t, bool has_ended)
+static uint64_t
+source_of_invite(const struct terms *t)
 {
-    uint64_t mark = spending_source(t, 0) + has_ended;
-    size_t at = GS_VEC_LOWER_BOUND(marks, item, *item < mark);
-
-    if (at == marks->count || marks->items[at] != mark)
-        *GS_VEC_INSERT(marks, at) = mark;
+    return spending_source(t, 0);
 }
 
-static bool
-is_banned(void *arg, uint64_t invite)
-{
-    const struct invite_marks *marks = arg;
-    size_t at = GS_VEC_LOWER_BOUND(marks, item, *item < invite);
-
-    return at < marks->count && marks->items[at] == invite + 1;
-}
-
-/* A ban removes what an invite has claimed. A share names only the invite's name, so this voids the
- * shares of a name once all its invites have ended, and it has no member left. That cannot be
- * undone, so a node waits until it is ready, and knows the members. Returns whether any changed. */
+/* A ban removes what an invite has claimed. Returns whether any share has become void. */
 static bool
 void_banned(struct budgets *b, bool with_values)
 {
-    const struct keychain *k = &b->node->identity->keychain;
-    struct invite_marks marks = { NULL };
-    bool has_changed;
+    struct invite_bans bans = invites_banned(b->node->identity, source_of_invite);
+    bool has_changed = bans.count > 0 && gs_fsm_is(&b->node->phase, NODE_READY) &&
+                       spending_void(b->node->spending, with_values, &bans);
 
-    if (k->invites.entries.count == 0 || !gs_fsm_is(&b->node->phase, NODE_READY))
-        return false;
-    add_mark(&marks, &b->node->config->invite, false);
-    for (size_t i = 0; i < k->invites.entries.count; i++)
-        add_mark(&marks, &k->invites.entries.items[i].terms,
-                 k->invites.entries.items[i].ended_ms != 0);
-    for (const struct holder *h = k->holders.items; h && h < k->holders.items + k->holders.count;
-         h++) {
-        if (h->member.listing == TRUST_LISTED || holder_is_up(h))
-            add_mark(&marks, &h->announced, false);
-    }
-    has_changed = spending_void(b->node->spending, with_values, is_banned, &marks);
-    gs_free(marks.items);
+    gs_free(bans.items);
     return has_changed;
 }
 

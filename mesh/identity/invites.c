@@ -230,6 +230,44 @@ invites_ban_hidden(const struct identity *i, const struct identity_rotation *r,
     return false;
 }
 
+static void
+lift_ban(struct invite_bans *bans, uint64_t key)
+{
+    const struct invite_ban *ban = invite_bans_find(bans, key);
+
+    if (ban)
+        GS_VEC_REMOVE(bans, (size_t)(ban - bans->items));
+}
+
+struct invite_bans
+invites_banned(const struct identity *i, uint64_t (*key_of)(const struct terms *t))
+{
+    const struct keychain *k = &i->keychain;
+    const struct invite_entry *entries = k->invites.entries.items;
+    struct invite_bans bans = { NULL };
+
+    for (size_t n = 0; n < k->invites.entries.count; n++) {
+        struct invite_ban ban = { key_of(&entries[n].terms) };
+        size_t at = GS_VEC_LOWER_BOUND(&bans, item, item->key < ban.key);
+
+        memcpy(ban.name, entries[n].terms.name.ptr, entries[n].terms.name.len);
+        if (entries[n].ended_ms != 0 && !invite_bans_find(&bans, ban.key))
+            *GS_VEC_INSERT(&bans, at) = ban;
+    }
+    for (size_t n = 0; n < k->invites.entries.count; n++) {
+        if (entries[n].ended_ms == 0)
+            lift_ban(&bans, key_of(&entries[n].terms));
+    }
+    for (size_t n = 0; bans.count > 0 && n < k->holders.count; n++) {
+        const struct holder *h = &k->holders.items[n];
+
+        if (h->member.listing == TRUST_LISTED || holder_is_up(h))
+            lift_ban(&bans, key_of(&h->announced));
+    }
+    lift_ban(&bans, key_of(&i->o.config->invite));
+    return bans;
+}
+
 /* Returns the name of the invite under which a denial is logged. A forged grant can name any
  * invite, so all denials without a verified name are logged under "?". */
 static struct gs_slice

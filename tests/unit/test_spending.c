@@ -408,9 +408,9 @@ report(struct spending *from, const struct terms *terms, struct spending *keeper
 }
 
 static bool
-is_invite(void *source, uint64_t invite)
+ban(struct spending *s, uint64_t invite)
 {
-    return invite == *(uint64_t *)source;
+    return spending_void(s, true, &(struct invite_bans){ &(struct invite_ban){ invite }, 1 });
 }
 
 static void
@@ -430,14 +430,14 @@ a_void_share_counts_only_for_a_distrustful_node(void **state)
             spending_distrust(s);
         pass_on(limited, s);
         report(limited, NULL, s);
-        assert_false(spending_void(s, true, is_invite, &other));
-        assert_int_equal(spending_void(s, true, is_invite, &invite), !distrusts);
+        assert_false(ban(s, other));
+        assert_int_equal(ban(s, invite), !distrusts);
         pass_on(limited, s);
         report(limited, NULL, s);
         assert_int_equal(row_of(s, "a").used + row_of(s, "a=000001").used, distrusts ? 5007 : 0);
         spending_free(s);
     }
-    assert_true(spending_void(limited, true, is_invite, &invite));
+    assert_true(ban(limited, invite));
     spending_distrust(late);
     pass_on(limited, late); /* with the mark */
     assert_int_equal(row_of(late, "a").used, 7);
@@ -583,7 +583,7 @@ a_limited_node_voids_no_share(void **state)
 
     (void)state;
     claim(s, NULL, "=u", spending_source(&terms, 7), 0);
-    assert_true(spending_void(s, true, is_invite, &invite));
+    assert_true(ban(s, invite));
     assert_false(report(s, &terms, keeper));
     assert_int_equal(spending_counters(keeper).accounts, 0);
     spending_free(keeper);
@@ -629,8 +629,7 @@ only_a_ban_lowers_the_sum_from_a_keeper(void **state)
         claim(keeper, NULL, "a=000001", invite, 0);
         assert_true(report(s, NULL, keeper) && report(s, NULL, behind));
         assert_int_equal(row_of(s, "a=000001").used, 100021);
-        assert_true(report(keeper, NULL, behind) &&
-                    spending_void(keeper, true, is_invite, &invite));
+        assert_true(report(keeper, NULL, behind) && ban(keeper, invite));
         assert_true(report(s, NULL, keeper) && report(s, NULL, behind));
         assert_int_equal(row_of(s, "a=000001").used, distrusts ? 100021 : 21);
         spending_reset(keeper, 1, spending_window(BUDGET_DAILY, 0), "a=000001");

@@ -190,8 +190,7 @@ spending_fits(struct gs_slice record, const struct terms *t, const struct gs_id 
 }
 
 bool
-spending_void(struct spending *s, bool with_values, bool (*is_banned)(void *arg, uint64_t invite),
-              void *arg)
+spending_void(struct spending *s, bool with_values, const struct invite_bans *bans)
 {
     bool has_changed = false;
 
@@ -204,7 +203,7 @@ spending_void(struct spending *s, bool with_values, bool (*is_banned)(void *arg,
         for (struct share *p = a->shares.items; p < a->shares.items + a->shares.count; p++) {
             uint64_t tag = accounts_tag_of(p->source);
 
-            if (tag == 0 || p->n[REFUSED] == NUMBER_MAX || !is_banned(arg, tag << 32))
+            if (tag == 0 || p->n[REFUSED] == NUMBER_MAX || !invite_bans_find(bans, tag << 32))
                 continue;
             accounts_raise(s, a, p, REFUSED, NUMBER_MAX);
             a->heard[CHARGED] = 0; /* it has included this share */
