@@ -378,17 +378,13 @@ keep_later(struct budgets *b)
     arm_once(b, &b->keep, KEEP_AFTER_MS + gs_rng_below(&b->node->loop->rng, spread_ms));
 }
 
-/* Voids shares at the moment of a ban, because the operator may invite the name again at once. */
 static void
 on_identity(struct identity_watch *w)
 {
     struct budgets *b = GS_CONTAINER(w, struct budgets, identity);
-    const struct keychain *k = &b->node->identity->keychain;
-    uint64_t digest = k->invites_digest ^ keychain_key_id(&k->keys[0]);
 
-    if (digest != b->keys_digest && void_banned(b, true))
+    if (invites_have_changed(b->node->identity, w) && void_banned(b, true))
         keep_later(b);
-    b->keys_digest = digest;
 }
 
 static void

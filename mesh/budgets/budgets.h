@@ -27,7 +27,6 @@ struct budgets {
     struct model_budgets in_effect;
     struct gs_arena arena; /* has the texts and matches of in_effect */
     struct identity_watch identity;
-    uint64_t keys_digest; /* of the newest key and its invites, when `identity` last saw them */
     struct gs_wake *wake; /* NULL before budgets_start(), and again once the process has stopped */
     struct gs_timer publish, keep, save, sweep;
     /* When this process last wrote the gossip record "usage", which has its own spending. */

@@ -1,7 +1,7 @@
 /* api.c - the routes that report what the mesh has spent, and the findings of `check`. The first
  * route is for operators, and the others are for other nodes (see ledger.c).
  *
- *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost": [...], "total": {...}, "missing"}
+ *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost", "total", "banned", "missing"}
  *     GET /api/v1/cost-totals                           the blocks of this node
  *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day
  *     POST /api/v1/cost-report                          see mesh/budgets/keepers.h */
@@ -180,6 +180,15 @@ send_rows(struct ledger_job *job)
     json_kobj(j, "total");
     put_numbers(j, sums);
     json_obj_end(j);
+    totals_sort(&job->banned);
+    json_karr(j, "banned");
+    for (size_t i = 0; i < job->banned.rows.count; i++) {
+        json_obj(j);
+        json_kslice(j, "invite", job->banned.rows.items[i]->names[BY_CALLER]);
+        put_numbers(j, job->banned.rows.items[i]->n);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
     put_missing(job, j);
     admin_json_send(job->admin);
 }
@@ -187,8 +196,8 @@ send_rows(struct ledger_job *job)
 void
 api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    static const char *const known[] = { "since",   "until", "by",   "caller",
-                                         "service", "model", "user", "stored" };
+    static const char *const known[] = { "since", "until", "by",     "caller",     "service",
+                                         "model", "user",  "stored", "with-banned" };
     struct days_question q = { 0 };
     struct ledger_job *job;
     bool is_stored = false;
@@ -198,9 +207,11 @@ api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
         return;
     for (enum totals_name i = 0; i < BY_DATE; i++)
         (void)admin_query(r, names[i], &q.only[i]);
+    (void)admin_query(r, "with-banned", &q.with_banned);
     job = ledger_job_new(feature_state(n, GROUP), write_rows, send_rows);
     job->admin = c;
     q.result = &job->results[1];
+    q.banned = &job->banned;
     job->questions[1] = q;
     if (is_stored)
         ledger_job_refresh(job, false);

@@ -30,7 +30,7 @@ block_compare_ids(const struct block_id *a, const struct block_id *b)
 }
 
 /* Of two copies with equal calls, the closed one wins, and then the longer one, which still has its
- * breakdown by user. */
+ * breakdown by user. But of two banned copies, the one with a name wins. */
 int
 block_compare(const void *left, const void *right)
 {
@@ -38,7 +38,9 @@ block_compare(const void *left, const void *right)
     int order = block_compare_ids(&a->id, &b->id);
 
     order = order ?: compare(b->calls, a->calls);
-    order = order ?: compare(a->open_on.len > 0, b->open_on.len > 0);
+    order =
+        order
+            ?: compare(a->open_on.len > 0, b->open_on.len > 0) * (a->calls & BLOCK_BANNED ? -1 : 1);
     return order ?: compare(b->rows.len, a->rows.len);
 }
 
@@ -49,6 +51,19 @@ checksum(struct gs_slice bytes)
 }
 
 /* ---- writing ---- */
+
+/* Version 0.4.0 has let a limited node set the bit itself, but such a block has no name. */
+bool
+block_ban(struct block *b, const struct invite_bans *bans)
+{
+    const struct invite_ban *ban = invite_bans_find(bans, b->id.invite);
+
+    if (!ban || ((b->calls & BLOCK_BANNED) && b->open_on.len > 0))
+        return false;
+    b->calls |= BLOCK_BANNED;
+    b->open_on = gs_slice_str(ban->name);
+    return true;
+}
 
 static void
 put_row(const struct totals_row *row, struct gs_buf *out)

@@ -11,6 +11,7 @@
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/grant.h>
 #include <gossamer/totals.h>
 
 #define DAY_MS UINT64_C(86400000)
@@ -36,6 +37,15 @@ struct block {
      * name of its node. It is empty in a closed block. Borrowed. */
     struct gs_slice open_on;
 };
+
+/* This bit of block.calls marks a block whose invite was banned, and open_on then has the name of
+ * that invite. Such a copy counts as the newest, also in version 0.4.0. So no node brings the
+ * unmarked one back, even if the name is invited again, or the mesh has forgotten the invite. */
+#define BLOCK_BANNED (UINT64_C(1) << 63)
+
+/* Marks b if its invite is among the bans, whose keys are from terms_share(). b then borrows the
+ * name. Returns whether b has changed. */
+bool block_ban(struct block *b, const struct invite_bans *bans);
 
 int block_compare_ids(const struct block_id *a, const struct block_id *b); /* by day first */
 /* For qsort(). Orders blocks by their ids, and the copies of one block with the newest first. */

@@ -8,7 +8,7 @@
 #define NAMES 6
 
 static struct {
-    const char *since, *until, *by, *caller, *service, *model, *user;
+    const char *since, *until, *by, *caller, *service, *model, *user, *with_banned;
     /* The format may also be any value of enum cli_format. */
     enum { TABLE, CSV = CLI_YAML + 1 } format;
 } given;
@@ -23,6 +23,8 @@ static const struct cli_option options[] = {
     { 0, "service", CLI_TEXT, &given.service, "NAME", "only calls to this service" },
     { 0, "model", CLI_TEXT, &given.model, "NAME", "only this model" },
     { 0, "user", CLI_TEXT, &given.user, "ID", "only this user" },
+    { 0, "with-banned", CLI_TEXT, &given.with_banned, "NAMES",
+      "also count these banned invites, or '*' for all" },
     { 'o', "output", CLI_VALUE, &given.format, "FORMAT", "table, wide, json, yaml or csv",
       CLI_WORDS("table|wide|json|yaml|csv") },
 };
@@ -34,6 +36,7 @@ static const struct list_column columns[] = {
     { "SERVICE", "service", LIST_TEXT, LIST_IF_PRESENT },
     { "MODEL", "model", LIST_TEXT, LIST_IF_PRESENT },
     { "USER", "user", LIST_TEXT, LIST_IF_PRESENT },
+    { "BANNED INVITE", "invite", LIST_TEXT, LIST_IF_PRESENT },
     { "CALLS", "calls" },
     { "INPUT", "input_tokens", LIST_TOKENS },
     { "CACHED", "cached_tokens" },
@@ -96,7 +99,7 @@ show(struct invocation *in)
 {
     struct ask *a = &in->ask;
     const char *path = "/api/v1/cost";
-    const struct tree *rows;
+    const struct tree *rows, *banned;
     int code;
 
     a->format = given.format == CSV ? CLI_TABLE : (enum cli_format)given.format;
@@ -108,7 +111,8 @@ show(struct invocation *in)
         ask_print_json(a))
         return code;
     rows = tree_list(a->root, "cost");
-    if (rows->count == 0)
+    banned = tree_list(a->root, "banned");
+    if (rows->count == 0 && banned->count == 0)
         (void)fprintf(stderr, "there are no %s from %s to %s; --since takes an earlier day\n",
                       given.caller || given.service || given.model || given.user
                           ? "calls with these names"
@@ -116,9 +120,17 @@ show(struct invocation *in)
                       tree_text(a->root, "since"), tree_text(a->root, "until"));
     else if (given.format == CSV)
         print_csv(rows);
-    else
+    else if (rows->count > 0)
         print_table(a, rows);
+    if (banned->count > 0 && given.format != CSV) {
+        (void)printf("\n");
+        list_print(columns, GS_COUNT(columns), banned->items, banned->count, a->format);
+    }
     (void)fflush(stdout);
+    if (banned->count > 0)
+        (void)fprintf(
+            stderr, "banned invites are not in the total; if you trust one, add --with-banned %s\n",
+            tree_text(banned->items[0], "invite"));
     list_print_missing(a->root);
     if (tree_text(a->root, "disk_error"))
         (void)fprintf(stderr, "days may be missing: %s\n", tree_text(a->root, "disk_error"));

@@ -23,11 +23,22 @@ struct days {
     char *dir;
     uint64_t seed;
     bool is_listed;
+    uint64_t bans_digest;      /* of the last bans that were written to all files */
     GS_VEC(struct day) stored; /* sorted by the day's number */
 };
 
 struct blocks { /* has the members that the macros of vec.h need */
     struct block *items;
+    size_t count, cap;
+};
+
+/* A full table keeps its dearest names, and a limited node can invent both names and cost. So each
+ * invite has a table of its own for each question, and they are added to the result at the end. */
+struct parts { /* an array of vec.h, sorted by key */
+    struct part {
+        uint64_t key; /* the invite, plus the index of the question */
+        struct totals rows, *result;
+    } * items;
     size_t count, cap;
 };
 
@@ -77,14 +88,14 @@ digest_of(const struct blocks *all)
 /* Makes the blocks from `first` up to `end` fit into bytes_max. It folds those that exceed their
  * even share of the room, step by step, which leaves the sums correct. If all that
  * is not enough, this function marks the last blocks for removal by setting their `calls` to 0, and
- * returns false. */
+ * returns false. Banned blocks go first, so that they leave room for a new invite of their name. */
 static bool
 limit(const struct days *d, struct block *first, struct block *end, size_t bytes_max,
       struct gs_arena *arena)
 {
     struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
     size_t bytes = 0;
-    bool fits = true;
+    bool fits;
 
     for (const struct block *b = first; b < end; b++)
         bytes += b->calls > 0 ? HEADER_BYTES + b->open_on.len + b->rows.len : 0;
@@ -101,11 +112,14 @@ limit(const struct days *d, struct block *first, struct block *end, size_t bytes
         }
     }
     gs_buf_fini(&rows);
-    for (struct block *b = end; bytes > bytes_max; fits = false) {
-        GS_ASSERT(b > first); /* `bytes` reaches 0 before the blocks run out */
-        b--;
-        bytes -= b->calls > 0 ? HEADER_BYTES + b->open_on.len + b->rows.len : 0;
-        b->calls = 0;
+    fits = bytes <= bytes_max;
+    for (uint64_t least = BLOCK_BANNED; bytes > bytes_max; least = 1) {
+        for (struct block *b = end; b > first && bytes > bytes_max;) {
+            if ((--b)->calls < least)
+                continue;
+            bytes -= HEADER_BYTES + b->open_on.len + b->rows.len;
+            b->calls = 0;
+        }
     }
     return fits;
 }
@@ -267,26 +281,66 @@ is_asked(const struct days_question *q, const struct totals_row *row)
     return true;
 }
 
+static bool
+is_left_out(const struct days_question *q, const struct block *b)
+{
+    for (struct gs_slice rest = q->with_banned, name; gs_slice_cut(&rest, ',', &name);) {
+        if (gs_slice_eq(name, b->open_on) || gs_slice_eq(name, GS_SLICE("*")))
+            return false;
+    }
+    return b->calls & BLOCK_BANNED;
+}
+
+static struct totals *
+get_part(struct parts *parts, uint64_t key, struct totals *result)
+{
+    size_t at = GS_VEC_LOWER_BOUND(parts, p, p->key < key);
+
+    if (at == parts->count || parts->items[at].key != key) {
+        *GS_VEC_INSERT(parts, at) = (struct part){ key, .result = result };
+        totals_init(&parts->items[at].rows, result->rows_max / 4, result->index.seed);
+    }
+    return &parts->items[at].rows;
+}
+
+/* The result may grow to twice its size, so that these rows displace none that it has already. */
 static void
-answer(const struct days_question *q, const struct block *b, const struct blocks *fresh)
+add_part(struct part *p)
+{
+    p->result->rows_max *= 2;
+    for (size_t i = 0; i < p->rows.rows.count; i++)
+        totals_add(p->result, p->rows.rows.items[i]);
+    p->result->rows_max /= 2;
+    totals_clear(&p->rows);
+}
+
+/* Adds the rows of b that the question asks for to `out`. */
+static void
+answer(const struct days_question *q, const struct block *b, const struct blocks *fresh,
+       struct totals *out)
 {
     size_t at = GS_VEC_LOWER_BOUND(fresh, item, block_compare_ids(&item->id, &b->id) < 0);
     bool is_fresh = at < fresh->count && block_compare_ids(&fresh->items[at].id, &b->id) == 0;
+    bool is_apart = is_left_out(q, b);
     char text[GS_TIME_TEXT];
     struct gs_slice date = block_day_text(b->id.day, text), rest = b->rows;
     struct totals_row row;
 
-    if (b->id.day < q->first || b->id.day > q->last)
+    if (b->id.day < q->first || b->id.day > q->last || (is_apart && !q->banned))
         return;
-    if (q->gaps && b->open_on.len > 0 && !is_fresh)
-        totals_add(q->gaps, &(struct totals_row){ { [BY_CALLER] = b->open_on, [BY_DATE] = date } });
+    /* The gaps of full nodes get a cost, so that a full table keeps them first. */
+    if (q->gaps && b->open_on.len > 0 && !is_fresh && !(b->calls & BLOCK_BANNED))
+        totals_add(q->gaps, &(struct totals_row){ { [BY_CALLER] = b->open_on, [BY_DATE] = date },
+                                                  { [TOTAL_COST] = b->id.invite == 0 } });
     while (block_next_row(&rest, &row)) {
         if (!is_asked(q, &row))
             continue;
         row.names[BY_DATE] = q->by_month ? gs_slice_head(date, strlen("2026-01")) : date;
         for (enum totals_name i = 0; i < TOTALS_NAMES; i++)
-            row.names[i].len = q->by >> i & 1 ? row.names[i].len : 0;
-        totals_add(q->result, &row);
+            row.names[i].len = (q->by >> i & 1) && !is_apart ? row.names[i].len : 0;
+        if (is_apart)
+            row.names[BY_CALLER] = b->open_on;
+        totals_add(is_apart ? q->banned : out, &row);
     }
 }
 
@@ -304,7 +358,7 @@ is_in_question(const struct days_update *u, uint64_t day)
  * `all` has the day's new blocks, and the stored ones are added to it. */
 static void
 update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *all,
-           const struct blocks *fresh)
+           const struct blocks *fresh, struct parts *parts)
 {
     bool has_news = all->count > 0, is_readable, may_write;
     struct gs_arena arena;
@@ -313,6 +367,8 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
     gs_arena_init(&arena, NULL, 0, 4096);
     is_readable = read_day(d, day, &bytes, &u->error);
     read_blocks(gs_buf_slice(&bytes), day, day, all);
+    for (size_t i = 0; i < all->count; i++)
+        has_news |= block_ban(&all->items[i], &u->bans);
     keep_newest(all);
     if (has_news && !limit_day(d, all, &arena))
         u->cut_day = day;
@@ -320,8 +376,13 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
     if (may_write && all->count > 0 && !has_digest(d, day, digest_of(all)))
         write_day(d, day, all, &u->error);
     for (size_t i = 0; i < all->count; i++) {
-        for (size_t k = 0; k < u->question_count; k++)
-            answer(&u->questions[k], &all->items[i], fresh);
+        for (size_t k = 0; k < u->question_count; k++) {
+            const struct days_question *q = &u->questions[k];
+            const struct block *b = &all->items[i];
+
+            answer(q, b, fresh,
+                   b->id.invite ? get_part(parts, b->id.invite + k, q->result) : q->result);
+        }
     }
     gs_buf_fini(&bytes);
     gs_arena_fini(&arena);
@@ -331,7 +392,13 @@ void
 days_update(struct days *d, struct days_update *u)
 {
     struct blocks fresh = { NULL }, all = { NULL };
+    struct parts parts = { NULL };
+    uint64_t digest = 0;
+    bool has_new_bans;
 
+    for (size_t i = 0; i < u->bans.count; i++)
+        digest += u->bans.items[i].key;
+    has_new_bans = u->bans.count > 0 && digest != d->bans_digest && u->may_write;
     list_once(d);
     read_blocks(u->blocks, 0, u->today + 1, &fresh);
     keep_newest(&fresh);
@@ -345,9 +412,13 @@ days_update(struct days *d, struct days_update *u)
             break;
         for (all.count = 0; at < fresh.count && fresh.items[at].id.day == day; at++)
             *GS_VEC_PUSH(&all) = fresh.items[at];
-        if ((all.count > 0 || is_in_question(u, day)) && !is_too_old(d, day))
-            update_day(d, u, day, &all, &fresh);
+        if ((all.count > 0 || has_new_bans || is_in_question(u, day)) && !is_too_old(d, day))
+            update_day(d, u, day, &all, &fresh, &parts);
     }
+    for (size_t i = 0; i < parts.count; i++)
+        add_part(&parts.items[i]);
+    d->bans_digest = u->may_write && !u->error.text[0] ? digest : 0;
+    gs_free(parts.items);
     u->has_days = d->stored.count > 0;
     gs_free(fresh.items);
     gs_free(all.items);

@@ -24,6 +24,11 @@ struct days_question {
     /* If this is not NULL, it gets a row for each open block that is stored, but is not among the
      * new ones in days_update.blocks. BY_CALLER has the name of the node, and BY_DATE the day. */
     struct totals *gaps;
+    /* What a banned invite has reported is not in `result`, unless this list has the invite's name,
+     * or "*". Its items are separated by commas. */
+    struct gs_slice with_banned;
+    /* If this is not NULL, it gets a row for each invite that is left out, by BY_CALLER. */
+    struct totals *banned;
 };
 
 struct days_update {
@@ -35,6 +40,7 @@ struct days_update {
      * not be written to disk. */
     const struct days_question *questions;
     size_t question_count;
+    struct invite_bans bans; /* the blocks of these invites are marked, on all days */
     /* Set by days_update(). */
     struct gs_why error; /* the error of reading or writing a file; empty if there was none */
     uint64_t cut_day;    /* a day whose blocks were too large, so that some are left out; 0: none */

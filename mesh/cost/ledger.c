@@ -264,7 +264,8 @@ static void
 on_run(struct gs_work *w)
 {
     struct ledger_job *j = GS_CONTAINER(w, struct ledger_job, work);
-    struct days_update u = { gs_buf_slice(&j->unwritten), j->update.today, j->update.may_write };
+    struct days_update u = { gs_buf_slice(&j->unwritten), j->update.today, j->update.may_write,
+                             .bans = j->update.bans };
 
     if (u.blocks.len > 0)
         days_update(j->ledger->days, &u);
@@ -320,6 +321,8 @@ on_done(struct gs_work *w)
     if (j->done)
         j->done(j);
     totals_clear(&j->gaps);
+    totals_clear(&j->banned);
+    gs_free(j->update.bans.items);
     gs_buf_fini(&j->unwritten);
     for (size_t i = 0; i < GS_COUNT(j->results); i++)
         totals_clear(&j->results[i]);
@@ -340,6 +343,7 @@ ledger_job_new(struct ledger *l, void (*run)(struct ledger_job *j),
     gs_buf_init(&j->in, BLOCKS_BYTES_MAX);
     gs_buf_init(&j->unwritten, BLOCKS_BYTES_MAX);
     totals_init(&j->gaps, COST_GAPS_MAX, l->seed);
+    totals_init(&j->banned, COST_ROWS_MAX, l->seed);
     gs_buf_init(&j->out, TREE_RESPONSE_MAX);
     for (size_t i = 0; i < GS_COUNT(j->results); i++) {
         totals_init(&j->results[i], i == 0 ? COST_ROWS_MAX : COST_RESULT_ROWS_MAX, l->seed);
@@ -354,6 +358,9 @@ ledger_job_start(struct ledger_job *j)
 {
     struct ledger *l = j->ledger;
 
+    if (gs_fsm_is(&l->node->phase, NODE_READY))
+        j->update.bans = invites_banned(l->node->identity, terms_share);
+    recent_ban(&l->recent, &j->update.bans);
     gs_list_remove(&j->link); /* the job may be in ledger.asking */
     gs_list_push_back(&l->jobs, &j->link);
     if (l->jobs.next == &j->link)
@@ -677,6 +684,16 @@ ledger_on_event(void *self, const struct gossip_event *e)
     return false;
 }
 
+/* Each job marks the blocks of the invites that are banned when it starts. */
+static void
+on_identity(struct identity_watch *w)
+{
+    struct ledger *l = GS_CONTAINER(w, struct ledger, identity);
+
+    if (invites_have_changed(l->node->identity, w))
+        ledger_job_start(ledger_job_new(l, ledger_job_update, NULL));
+}
+
 /* ---- time ---- */
 
 /* Starts a round every hour, and three early rounds after the process has started. Suppose that all
@@ -723,6 +740,8 @@ ledger_new(struct node *n)
     l->offset_ms = node_number(&n->id) % HOUR_MS;
     l->days = days_new(n->config->state_dir, l->seed);
     totals_init(&l->models, COST_ROWS_MAX, l->seed);
+    l->identity.changed = on_identity;
+    gs_list_init(&l->identity.link);
     gs_list_init(&l->jobs);
     gs_list_init(&l->asking);
     gs_list_init(&l->waiting);
@@ -739,6 +758,7 @@ ledger_start_rounds(void *self)
     l->hour = (gs_clock_wall_ms() + l->offset_ms) / HOUR_MS;
     l->first_call = gs_wake_new(l->node->loop, on_first_call, l);
     keepers_open(&l->keepers, l->node, &topic);
+    gs_list_push_back(&l->node->identity->watches, &l->identity.link);
     on_timer(&l->timer);
 }
 
@@ -750,6 +770,7 @@ ledger_stop(void *self)
     struct ledger *l = self;
 
     l->is_stopped = true;
+    gs_list_remove(&l->identity.link);
     gs_loop_disarm(l->node->loop, &l->timer);
     while (!gs_list_empty(&l->asking)) {
         struct ledger_job *j = GS_LIST_ENTRY(l->asking.next, struct ledger_job, link);

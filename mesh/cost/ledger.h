@@ -31,6 +31,7 @@ struct ledger {
     struct gs_wake *first_call;
     struct recent recent;
     struct keepers keepers;
+    struct identity_watch identity;
     /* Monotonic times: until when a first call may wait for the clock, and when `own` is due to be
      * reported again. */
     uint64_t clock_until_ms, report_ms;
@@ -80,8 +81,8 @@ struct ledger_job { /* all work on the disk is such a job */
      * query of the API request in `admin`, if there is one. */
     struct days_question questions[2];
     struct totals results[2];
-    struct totals gaps; /* of questions[1] */
-    bool is_early;      /* the question did not wait for the end of the round */
+    struct totals gaps, banned; /* of questions[1] */
+    bool is_early;              /* the question did not wait for the end of the round */
     struct admin_call *admin;
 };
 

@@ -10,6 +10,7 @@ struct recent_block {
     bool is_written;
     size_t size; /* what it counts against the limits */
     struct block block;
+    char invite[TERMS_NODE_TEXT]; /* its name, after recent_ban() */
     char bytes[];
 };
 
@@ -47,6 +48,17 @@ recent_put(struct recent *r, const struct block *b)
     p->block.rows.ptr = memcpy(p->bytes, b->rows.ptr ?: "", b->rows.len);
     p->block.open_on.ptr = memcpy(p->bytes + b->rows.len, b->open_on.ptr ?: "", b->open_on.len);
     return true;
+}
+
+void
+recent_ban(struct recent *r, const struct invite_bans *bans)
+{
+    for (size_t i = 0; i < r->blocks.count; i++) {
+        struct recent_block *p = r->blocks.items[i];
+
+        if (block_ban(&p->block, bans))
+            p->block.open_on.ptr = memcpy(p->invite, p->block.open_on.ptr, p->block.open_on.len);
+    }
 }
 
 bool

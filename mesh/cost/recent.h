@@ -23,4 +23,6 @@ void recent_save(struct recent *r, bool is_whole, struct gs_buf *out);
 /* Of the blocks that are written, drops those before this day, and the oldest ones beyond the
  * room. */
 void recent_drop(struct recent *r, uint64_t first_day);
+/* Applies block_ban() to all blocks, so that a new keeper gets them marked. */
+void recent_ban(struct recent *r, const struct invite_bans *bans);
 void recent_fini(struct recent *r);

@@ -31,6 +31,7 @@ struct identity_options { /* everything that these point to must outlive the ide
 struct identity_watch {
     struct gs_list link;
     void (*changed)(struct identity_watch *w);
+    uint64_t seen; /* for invites_have_changed() */
 };
 
 struct former_identity { /* what the process that this one takes over from was using */
@@ -209,6 +210,9 @@ bool invites_ban_hidden(const struct identity *i, const struct identity_rotation
  * Free the result's items. */
 struct invite_bans invites_banned(const struct identity *i,
                                   uint64_t (*key_of)(const struct terms *t));
+/* Returns true if the newest key or its invites have changed since the last call for this watch.
+ * Act on a ban at that moment, because the operator may invite the name again at once. */
+bool invites_have_changed(const struct identity *i, struct identity_watch *w);
 void invites_on_event(struct identity *i, const struct gossip_event *e); /* logs refusals */
 
 /* ---- issued.c ---- */

@@ -268,6 +268,15 @@ invites_banned(const struct identity *i, uint64_t (*key_of)(const struct terms *
     return bans;
 }
 
+bool
+invites_have_changed(const struct identity *i, struct identity_watch *w)
+{
+    uint64_t before = w->seen;
+
+    w->seen = i->keychain.invites_digest ^ keychain_key_id(&i->keychain.keys[0]);
+    return w->seen != before && i->keychain.invites.entries.count > 0;
+}
+
 /* Returns the name of the invite under which a denial is logged. A forged grant can name any
  * invite, so all denials without a verified name are logged under "?". */
 static struct gs_slice

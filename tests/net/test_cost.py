@@ -2,7 +2,7 @@
 import csv
 import json
 
-from lib.gossamer import manifest
+from lib.gossamer import manifest, write_key
 from lib.wait import wait_for
 from test_providers import JSON, response
 from test_usage import external, provider
@@ -92,3 +92,17 @@ def test_what_was_spent_on_all_nodes(mesh):
         ("large", "'=1,2", "800", "0.12"), ("small-2026", "ann", "1600", "0.01")]
     assert first.cli("cost", "--since", "2d")[0].splitlines()[-1].split() == ["total", "3", "3000", "2400", "300", "0.130"]
     assert "a month such as 2026-01" in first.cli("cost", "--since", "2026-02-30", code=1)[1]
+
+
+def test_a_ban_sets_cost_apart(mesh):
+    app = billing(mesh)
+    full = external(mesh, app)
+    limited = external(mesh, app, gossip={"key_file": write_key(mesh.folder / "invite", full.cli("invite", "n2", "--runs", "default/agent")[0])})
+    mesh.apply(full, pricing(SMALL, LARGE))
+    assert ask(full, "small").status == ask(limited, "large").status == 200
+    wait_for("the calls", lambda: full.json("cost", "--since", "2d")["total"]["cost"] == 0.125)
+    full.cli("keys", "ban", "n2")
+    table, remark = full.cli("cost", "--since", "2d")[:2]
+    assert [line.split()[:2] for line in table.splitlines()[3:]] == [["total", "1"], [], ["BANNED", "INVITE"], ["n2", "1"]]
+    assert "--with-banned n2" in remark and "--with-banned n2" in full.cli("cost", "--since", "2d", "-o", "csv")[1]
+    assert full.json("cost", "--since", "2d", "--with-banned", "n2")["total"]["cost"] == 0.125

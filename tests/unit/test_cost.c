@@ -256,10 +256,71 @@ an_invite_leaves_room_in_memory(void **state)
     recent_fini(&r);
 }
 
+static const struct invite_bans bans = { &(struct invite_ban){ 7, "kiosk" }, 1 };
+
+/* The banned invite has filled its room, and its blocks come first. */
+static void
+a_banned_invite_leaves_room_for_its_renewal(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+
+    (void)state;
+    for (uint64_t node = 0; node < 2000; node++)
+        put_node((struct block_id){ TODAY, 7, node }, BY_USER, 1, &blocks);
+    assert_in_range(calls_after(&blocks, "limited", TODAY), 1000, 1999);
+    days_update(days, &(struct days_update){ .today = TODAY, true, .bans = bans });
+    gs_buf_init(&blocks, BLOCKS_BYTES_MAX);
+    put_node((struct block_id){ TODAY, 7, 0 }, BY_USER, 9, &blocks); /* a later, unmarked copy */
+    for (uint64_t node = 5000; node < 5020; node++)
+        put_node((struct block_id){ TODAY, 7, node }, BY_USER, 1, &blocks);
+    assert_int_equal(calls_after(&blocks, "limited", TODAY), 20);
+}
+
+static void
+a_new_keeper_gets_banned_blocks_marked(void **state)
+{
+    struct gs_buf report = { .max = 4096 };
+    struct recent r = { .node = 1 };
+    struct gs_slice rest;
+    struct block b;
+
+    (void)state;
+    assert_true(recent_put(&r, &(struct block){ { TODAY, 7 }, 3 }));
+    recent_ban(&r, &bans);
+    assert_false(recent_write(&r, &(uint64_t){ 0 }, 4096, &report));
+    rest = gs_buf_slice(&report);
+    assert_true(block_next(&rest, &b) && gs_slice_eq(b.open_on, GS_SLICE("kiosk")));
+    assert_int_equal(b.calls, BLOCK_BANNED + 3);
+    gs_buf_fini(&report);
+    recent_fini(&r);
+}
+
+/* Invite 7 has more models than the result has rows, and all are dearer than the honest one. */
+static void
+a_flood_of_names_hides_no_other_team(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+    struct days_question q = { 0, TODAY, 1U << BY_MODEL, .result = &result };
+
+    (void)state;
+    result.rows_max = 256;
+    put_node((struct block_id){ TODAY }, BY_MODEL, 1, &blocks);
+    put_node((struct block_id){ TODAY, 5 }, BY_MODEL, 2, &blocks);
+    put_node((struct block_id){ TODAY, 7 }, BY_MODEL, 1000, &blocks);
+    days_update(days, &(struct days_update){ gs_buf_slice(&blocks), TODAY, true, &q, 1 });
+    assert_true(gs_slice_ends(result.rows.items[0]->names[BY_MODEL], GS_SLICE("00001")));
+    assert_true(gs_slice_ends(result.rows.items[1]->names[BY_MODEL], GS_SLICE("00002")));
+    gs_buf_fini(&blocks);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_banned_invite_leaves_room_for_its_renewal, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(a_flood_of_names_hides_no_other_team, set_up, tear_down),
+        cmocka_unit_test(a_new_keeper_gets_banned_blocks_marked),
         cmocka_unit_test(only_a_newer_copy_is_taken),
         cmocka_unit_test(an_invite_leaves_room_in_memory),
         cmocka_unit_test_setup_teardown(a_full_node_is_never_dropped, set_up, tear_down),

@@ -88,6 +88,14 @@ function question() {
   return { since: days, until: days?.includes('-') ? days : undefined, caller, model, user };
 }
 
+function bannedPanel(rows) {
+  return panel('Banned invites', { note: 'What they have reported is not in the figures above' }, table([
+    { title: 'Invite', cell: (row) => h('strong', row.invite) },
+    { title: 'Tokens', number: true, cell: (row) => short(tokensOf(row)) },
+    { title: 'Cost', number: true, cell: costText },
+  ], rows));
+}
+
 function figureRow({ total, cost: days }) {
   const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
   return h('dl.figures',
@@ -144,6 +152,7 @@ export function costView() {
         agent && h('a.button', { href: serviceLink(agent) }, 'Show the service'),
         filters(), choice('days', 'Period', periods())),
       spentPanels(),
+      days.data?.banned?.length > 0 && bannedPanel(days.data.banned),
       budgets.data?.limits.length > 0 && budgetPanel(budgets.data.limits, { withService: true }));
     const canvas = root.querySelector('canvas');
     const from = [canvas, days.data, document.documentElement.dataset.theme];

@@ -523,6 +523,40 @@ a_limited_node_reports_only_its_own_cost(struct mesh *m)
     end(m);
 }
 
+static void
+expect_the_claim_apart(struct mesh *m, uint32_t node, uint64_t counted)
+{
+    expect(m, spent(m, node, "") == counted && !strstr(operator_response(), GAP));
+    expect(m, strstr(operator_response(), "\"banned\":[{\"invite\":\"n4\",\"calls\":500,"));
+    expect(m, spent(m, node, "with-banned=other") == counted);
+    expect(m, spent(m, node, "with-banned=other,n4") == counted + 500);
+    expect(m, spent(m, node, "with-banned=*") == counted + 500);
+}
+
+/* The name is invited again at once, so a node that has missed the ban never sees it as banned. */
+static void
+a_ban_sets_the_cost_of_an_invite_apart(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    m->setup.join = "10.0.0.1\n  - 10.0.0.2\n  - 10.0.0.3\n  - 10.0.0.4";
+    expect(m, is_admitted(m, 0) && claim_calls(m, LIMITED, "default/tools", 500, 1) == 200);
+    run_for(m, 21 * SECOND);
+    expect(m, spent(m, 3, "") == 501);
+    node_kill(&m->nodes[3]); /* it has the unmarked block on its disk */
+    post(m, 0, BAN "n4");
+    post(m, 0, "/api/v1/keys/invite?runs=default/tools&name=n4");
+    node_kill(&m->nodes[LIMITED]);
+    node_start(&m->nodes[3]);
+    run_for(m, 30 * SECOND);
+    for (uint32_t i = LIMITED; i-- > 0;)
+        expect_the_claim_apart(m, i, 1);
+    for (uint32_t i = 0; i < LIMITED; i++)
+        whole_restart(&m->nodes[i]);
+    run_for(m, 30 * SECOND);
+    expect_the_claim_apart(m, 3, 1);
+    end(m);
+}
+
 #define ON(count, ...)                                                                             \
     .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = count, .instances = 1, __VA_ARGS__ }
 #define WITH_INVITE .seeds = 2, ON(5, .limited = 1)
@@ -545,6 +579,8 @@ const struct scenario_of_path keeper_scenarios[] = {
     { "keepers.a_limited_node_hears_only_of_its_users", a_limited_node_hears_only_of_its_users,
       WITH_INVITE },
     { "keepers.a_ban_voids_the_users_of_an_invite", a_ban_voids_the_users_of_an_invite,
+      WITH_INVITE },
+    { "keepers.a_ban_sets_the_cost_of_an_invite_apart", a_ban_sets_the_cost_of_an_invite_apart,
       WITH_INVITE },
     { "keepers.a_flood_waits_until_it_is_passed_on", a_flood_waits_until_it_is_passed_on,
       WITH_INVITE },
