@@ -642,6 +642,58 @@ only_a_ban_lowers_the_sum_from_a_keeper(void **state)
 }
 
 static void
+merge_claim(struct spending *s, const char *name, uint64_t source, uint64_t amount)
+{
+    struct gs_buf bytes = { .max = 4096 };
+
+    if (strchr(name, '='))
+        cursor_put_be(&bytes, 0, 2);
+    put_share(name, source, amount, strchr(name, '=') ? 0 : amount, &bytes);
+    if (strchr(name, '='))
+        spending_load_values(s, gs_buf_slice(&bytes), true, 0);
+    else
+        assert_true(spending_merge(s, gs_buf_slice(&bytes)));
+    gs_buf_fini(&bytes);
+}
+
+/* Two such claims exceed what a reset can hold. */
+static void
+resets_hold_before_and_after_a_huge_claim(void **state)
+{
+    const struct terms terms = terms_of("a4 1 shop/web");
+    const struct spending_window today = spending_window(BUDGET_DAILY, 0);
+    struct spending *s = spending_new(1), *keeper = spending_new(3), *other = spending_new(5);
+    struct spending *honest =
+        spending_new(spending_source(&(struct terms){ 1, GS_SLICE("b4") }, 1));
+    struct spending_charge *open;
+
+    (void)state;
+    settle(take(keeper, "a", 0), 100);
+    assert_true(spend_for(s, 1, 100) && report(s, NULL, keeper));
+    for (uint64_t i = 0; i < 4; i++)
+        merge_claim(keeper, i % 2 ? "a" : "a=000001", spending_source(&terms, i), (1ULL << 46) - 1);
+    spending_reset(keeper, 1, today, "a");
+    spending_reset(keeper, 1, today, "a=000001");
+    assert_true(ban(keeper, spending_source(&terms, 0)) && report(s, NULL, keeper));
+    open = take(keeper, "a", 0);
+    assert_int_equal(row_of(keeper, "a").used, SPENDING_OUTPUT_TOKENS);
+    settle(open, 7);
+    assert_true(spend_for(s, 1, 20) && report(s, NULL, keeper) && report(other, NULL, keeper));
+    assert_int_equal(row_of(keeper, "a").used + row_of(other, "a=000001").used, 27);
+    settle(take(honest, "a", 0), 50);
+    pass_on(honest, keeper);
+    merge_claim(keeper, "a", 9, 30); /* a full node has crashed with an open reservation */
+    spending_reset(keeper, 1, today, "a");
+    spending_reset(other, 1, today, "a=000001"); /* it has only the keeper's sums */
+    assert_true(report(other, NULL, keeper) && report(s, NULL, keeper));
+    assert_int_equal(row_of(keeper, "a").used + row_of(s, "a=000001").used, 0);
+    spending_free(honest);
+    spending_free(s);
+    spending_free(keeper);
+    spending_free(other);
+}
+
+static void
 the_increments_of_the_former_version_count_once(void **state)
 {
     struct gs_buf former = { .max = 4096 }, saved = former;
@@ -702,6 +754,7 @@ main(void)
         cmocka_unit_test(values_are_limited_and_never_gossiped),
         cmocka_unit_test(a_limited_node_reports_and_hears_only_its_own_users),
         cmocka_unit_test(a_limited_node_voids_no_share),
+        cmocka_unit_test(resets_hold_before_and_after_a_huge_claim),
         cmocka_unit_test(nobody_fills_a_keeper),
         cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
         cmocka_unit_test(the_increments_of_the_former_version_count_once),

@@ -24,6 +24,20 @@ accounts_tag_of(uint64_t source)
     return source % 2 == 0 && (source >> 32 & TAG_BIT) ? (uint32_t)(source >> 32) : 0;
 }
 
+bool
+accounts_is_void(const struct share *share)
+{
+    return share->n[REFUSED] == NUMBER_MAX && accounts_tag_of(share->source) != 0;
+}
+
+uint64_t
+accounts_number(const struct share *share, unsigned which)
+{
+    if (!share || (which == TRUSTED && accounts_tag_of(share->source) != 0))
+        return 0;
+    return share->n[which == TRUSTED ? CHARGED : which];
+}
+
 /* ---- limits ---- */
 
 bool
@@ -211,12 +225,13 @@ accounts_get_share(struct spending *s, struct account *a, uint64_t source)
 static void
 sum_share(struct account *a, const struct share *share, int sign)
 {
-    if (share->n[REFUSED] == NUMBER_MAX && accounts_tag_of(share->source) != 0) {
+    if (accounts_is_void(share)) {
+        a->voided_reserved += (uint64_t)sign * share->n[RESERVED];
         a->voided += (uint64_t)sign * share->n[CHARGED];
         return;
     }
-    for (unsigned i = 0; i < NUMBERS && share->source != RESET; i++)
-        a->sums[i] += (uint64_t)sign * share->n[i];
+    for (unsigned i = 0; i <= TRUSTED && share->source != RESET; i++)
+        a->sums[i] += (uint64_t)sign * accounts_number(share, i);
 }
 
 void
@@ -231,7 +246,8 @@ accounts_raise(struct spending *s, struct account *a, struct share *share, unsig
     sum_share(a, share, -1);
     share->n[which] = n;
     sum_share(a, share, 1);
-    if (a->has_value && which != RESERVED && which != RELEASED) /* reservations are not reported */
+    /* Reservations are not reported. */
+    if (a->has_value && (share->source == RESET || (which != RESERVED && which != RELEASED)))
         accounts_log(&s->changes, &share->position, a, share->source);
 }
 
@@ -239,27 +255,38 @@ uint64_t
 accounts_sum(const struct account *a, unsigned which)
 {
     const struct share *own = a->heard[which] > 0 ? accounts_find_share(a, a->own_source) : NULL;
-    uint64_t sum = a->heard[which] + (own ? own->n[which] : 0);
+    uint64_t sum = a->heard[which] + accounts_number(own, which);
 
     return sum > a->sums[which] ? sum : a->sums[which];
 }
 
+/* A reset holds this and the valid usage in one number, so each gets half of its range. */
 uint64_t
 accounts_voided(const struct account *a)
 {
-    return a->heard[VOIDED] > a->voided ? a->heard[VOIDED] : a->voided;
+    uint64_t voided = a->heard[VOIDED] > a->voided ? a->heard[VOIDED] : a->voided;
+
+    return voided < NUMBER_MAX / 2 ? voided : NUMBER_MAX / 2;
 }
 
-/* A reset may include shares that have become void since. That part must not be subtracted from the
- * other shares, or a false claim, a reset and a ban would leave the budget without a limit. This is
- * why void shares are kept. */
+/* A reset may include a limited node's false claim, which has become void since, or has never
+ * reached this node. That part must not be subtracted from honest usage, or the budget would have no
+ * limit. So the usage of full nodes is reset by itself, whatever limited nodes claim. From the rest
+ * of the reset, we take away the void shares, which is why they are kept. */
 uint64_t
 accounts_since_reset(const struct account *a, unsigned which)
 {
     const struct share *reset = accounts_find_share(a, RESET);
+    uint64_t sum = accounts_sum(a, which), trusted, cleared;
 
-    return minus(accounts_sum(a, which),
-                 minus(reset ? reset->n[which] : 0, which == CHARGED ? accounts_voided(a) : 0));
+    if (reset && which == RESERVED)
+        return minus(sum, minus(reset->n[which], GS_MIN(a->voided_reserved, NUMBER_MAX / 2)));
+    if (!reset || which != CHARGED)
+        return minus(sum, accounts_number(reset, which));
+    trusted = reset->n[RESET_TRUSTED] > 0 ? accounts_sum(a, TRUSTED) : 0;
+    cleared = minus(reset->n[RESET_TRUSTED], 1);
+    return minus(trusted, cleared) +
+           minus(sum, trusted + minus(reset->n[CHARGED], cleared + accounts_voided(a)));
 }
 
 uint64_t

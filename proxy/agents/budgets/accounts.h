@@ -25,9 +25,11 @@
  * sums of the other shares. */
 #define RESET 0
 /* In the response of a keeper, the entry with this source has the sums of all processes but the
- * receiver. Its number VOIDED is the account's `voided`. */
+ * receiver. Its number VOIDED is the account's `voided`, and RESERVED has the sum TRUSTED. */
 #define SUMS 2
 #define VOIDED RELEASED
+/* In a reset, this number is the sum TRUSTED at that time, plus 1. Version 0.4.0 leaves it 0. */
+#define RESET_TRUSTED RELEASED
 /* How long an account is kept after its time window has ended. The margin is needed because the
  * clocks of nodes differ, and because a stream may end after the window. */
 #define MARGIN_MS 300000
@@ -41,6 +43,7 @@
  * node is *void* if its REFUSED is NUMBER_MAX. That mark wins every merge, and earlier builds pass
  * it on. */
 enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
+#define TRUSTED NUMBERS /* one more sum of an account: what full nodes have CHARGED */
 
 struct share {
     uint64_t source;
@@ -60,8 +63,9 @@ struct account {
     GS_VEC(struct share) shares; /* sorted by source */
     /* The sums over all shares, except void ones and the share RESET, which records a reset of the
      * account. */
-    uint64_t sums[NUMBERS];
-    uint64_t voided; /* the sum of CHARGED over the void shares */
+    uint64_t sums[TRUSTED + 1];
+    uint64_t voided;          /* the sum of CHARGED over the void shares */
+    uint64_t voided_reserved; /* the same for RESERVED */
     uint64_t unpublished;
     uint32_t charges; /* the open charges that point to this account */
     /* Money is counted in whole millionths of the currency unit. This is the remainder of the last
@@ -74,7 +78,7 @@ struct account {
     /* The rest is only for the accounts of header values. `heard` has the entry SUMS from the
      * keepers. It may include shares that this node has too, so the larger of the two counts, not
      * their sum. */
-    uint64_t heard[NUMBERS];
+    uint64_t heard[TRUSTED + 1];
     uint64_t own_source; /* that of this process, whose share `heard` does not include */
     /* Its position in spending.announced, and a number that changes with each reason to announce
      * it. */
@@ -142,6 +146,9 @@ minus(uint64_t a, uint64_t b)
 /* For a limited node, the number `source` contains a hash of the invite with which the node joined.
  * That hash is called the *tag*. Returns the tag, or 0 for any other source. */
 uint32_t accounts_tag_of(uint64_t source);
+bool accounts_is_void(const struct share *share);
+/* One number of the share, which may also be TRUSTED. A share that is NULL has only zeros. */
+uint64_t accounts_number(const struct share *share, unsigned which);
 bool accounts_key_has_value(struct gs_slice key);
 /* May `source`, which identifies a process or a node, get a share in the account with this key?
  * Returns false if a limit on the number of shares is reached. */

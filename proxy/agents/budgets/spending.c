@@ -463,10 +463,14 @@ spending_reset(struct spending *s, uint64_t id, struct spending_window w, const 
     a = accounts_find(s, accounts_key(id, w, caller, bytes));
     if (a) {
         struct share *reset = accounts_get_share(s, a, RESET);
+        uint64_t open = minus(a->sums[RESERVED], a->sums[RELEASED]);
 
-        accounts_raise(s, a, reset, CHARGED, accounts_sum(a, CHARGED) + accounts_voided(a));
-        if (!a->has_value)
-            accounts_raise(s, a, reset, RESERVED, minus(a->sums[RESERVED], a->sums[RELEASED]));
+        if (accounts_sum(a, CHARGED) < NUMBER_MAX / 2) /* more is a lie, which only a ban removes */
+            accounts_raise(s, a, reset, CHARGED, accounts_sum(a, CHARGED) + accounts_voided(a));
+        accounts_raise(s, a, reset, RESET_TRUSTED, accounts_sum(a, TRUSTED) + 1);
+        if (!a->has_value && open < NUMBER_MAX / 2)
+            accounts_raise(s, a, reset, RESERVED,
+                           open + GS_MIN(a->voided_reserved, NUMBER_MAX / 2));
         accounts_raise(s, a, reset, ESTIMATED, accounts_sum(a, ESTIMATED));
         accounts_raise(s, a, reset, REFUSED, accounts_sum(a, REFUSED));
     }

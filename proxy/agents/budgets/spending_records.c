@@ -322,8 +322,9 @@ next_value(struct cursor *c, struct entry *e)
 {
     if (!next_entry(c, e))
         return false;
-    c->failed = !accounts_key_has_value(e->key) || e->share.n[RESERVED] > 0 ||
-                (e->share.n[RELEASED] > 0 && e->share.source != SUMS);
+    c->failed =
+        !accounts_key_has_value(e->key) || (e->share.n[RESERVED] + e->share.n[RELEASED] > 0 &&
+                                            e->share.source != SUMS && e->share.source != RESET);
     return !c->failed;
 }
 
@@ -340,7 +341,8 @@ put_changes(struct spending *s, uint64_t *position, size_t max, struct gs_buf *o
         if ((c = accounts_next_change(&s->changes, position))) {
             struct share copy = *accounts_find_share(c->account, c->source);
 
-            copy.n[RESERVED] = copy.n[RELEASED] = 0;
+            if (copy.source != RESET)
+                copy.n[RESERVED] = copy.n[RELEASED] = 0;
             (void)put_entry(out, max, c->account, &copy);
         }
         pthread_mutex_unlock(&s->lock);
@@ -367,9 +369,10 @@ put_sums(const struct account *a, uint64_t source, size_t max, struct gs_buf *ou
     struct share sums = { SUMS };
 
     for (unsigned i = 0; a && i < NUMBERS; i++) {
-        uint64_t n = i == VOIDED ? a->voided : minus(a->sums[i], own ? own->n[i] : 0);
+        unsigned which = i == RESERVED ? TRUSTED : i;
+        uint64_t n = i == VOIDED ? a->voided : minus(a->sums[which], accounts_number(own, which));
 
-        sums.n[i] = i == RESERVED ? 0 : n < NUMBER_MAX ? n : NUMBER_MAX;
+        sums.n[i] = n < NUMBER_MAX ? n : NUMBER_MAX;
     }
     if (sums.n[CHARGED] + sums.n[REFUSED] + sums.n[VOIDED] > 0)
         (void)put_entry(out, max, a, &sums);
@@ -394,7 +397,12 @@ static void
 judge(struct spending *s, struct account *a, uint64_t allowance)
 {
     const struct share *reset = accounts_find_share(a, RESET);
-    uint64_t used = minus(a->sums[CHARGED], minus(reset ? reset->n[CHARGED] : 0, a->voided));
+    /* An announcement leaves out what this node has only heard, and so does this copy. */
+    struct account stored = { .shares = a->shares,
+                              .voided = a->voided,
+                              .sums = {
+                                  [CHARGED] = a->sums[CHARGED], [TRUSTED] = a->sums[TRUSTED] } };
+    uint64_t used = accounts_since_reset(&stored, CHARGED);
     uint64_t facts[] = { used >= allowance ? allowance : 0, reset ? reset->position : 0,
                          a->voided };
     uint64_t state = facts[0] || facts[1] || facts[2] ? gs_hash(facts, sizeof(facts), 0) : 0;
@@ -473,8 +481,10 @@ merge_sums(struct spending *s, const struct entry *e)
     }
     a = a ?: accounts_add(s, e->key);
     for (unsigned i = 0; i < NUMBERS; i++) {
-        if (has_ban || (i != VOIDED && accounts_voided(a) == 0 && e->share.n[i] > a->heard[i]))
-            a->heard[i] = e->share.n[i];
+        uint64_t *heard = &a->heard[i == RESERVED ? TRUSTED : i];
+
+        if (has_ban || (i != VOIDED && accounts_voided(a) == 0 && e->share.n[i] > *heard))
+            *heard = e->share.n[i];
     }
 }
 

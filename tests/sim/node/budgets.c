@@ -546,7 +546,7 @@ a_ban_voids_the_shares_of_an_invite(struct mesh *m)
     node_kill(&m->nodes[2]);
     restart_killed(&m->nodes[1], false);
     mesh_run(m, 30 * SECOND);
-    expect(m, full_nodes_show(m, 1000));
+    expect(m, is_admitted(m, 0) && full_nodes_show(m, 1000)); /* the reset still holds */
     restart(m, 0);
     restart(m, 1);
     mesh_run(m, 10 * SECOND);
