@@ -181,7 +181,8 @@ void spending_write_own(struct spending *s, const struct terms *terms, struct gs
 /* Merges a record of spending_write_own() or spending_write_kept(). Returns false, and changes
  * nothing, if the record is malformed. */
 bool spending_merge(struct spending *s, struct gs_slice record);
-/* Like spending_merge(), but it skips the shares of each budget for whose id counts() is false. */
+/* Like spending_merge(), for the record of a limited node. It skips void shares, and those of each
+ * budget for whose id counts() is false. */
 bool spending_merge_if(struct spending *s, struct gs_slice record,
                        bool (*counts)(void *arg, uint64_t budget), void *arg);
 /* Returns true if this limited node is allowed to write the gossip record. The record consists of

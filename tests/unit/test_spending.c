@@ -580,11 +580,17 @@ a_limited_node_voids_no_share(void **state)
     const struct terms terms = terms_of("a4 1 shop/web");
     uint64_t invite = spending_source(&terms, 0);
     struct spending *s = spending_new(spending_source(&terms, 8)), *keeper = spending_new(1);
+    struct gs_buf record = { .max = RECORD_VALUE_MAX };
 
     (void)state;
     claim(s, NULL, "=u", spending_source(&terms, 7), 0);
+    settle(take(s, "shop/web", 0), 1);
     assert_true(ban(s, invite));
     assert_false(report(s, &terms, keeper));
+    spending_write_own(s, &terms, &record);
+    assert_true(record.len > 0 &&
+                spending_merge_if(keeper, gs_buf_slice(&record), may_charge, NULL));
+    gs_buf_fini(&record);
     assert_int_equal(spending_counters(keeper).accounts, 0);
     spending_free(keeper);
     spending_free(s);
@@ -694,6 +700,39 @@ resets_hold_before_and_after_a_huge_claim(void **state)
 }
 
 static void
+stolen_invites_leave_room_for_honest_usage(void **state)
+{
+    struct spending *s = spending_new(1), *heir = spending_new(5);
+    struct gs_buf kept[SPENDING_KEPT_RECORDS];
+    struct terms terms;
+    char name[16];
+
+    (void)state;
+    for (size_t invite = 5; invite > 0; invite--) {
+        terms = (struct terms){ 1, gs_slice("abcde", invite) };
+        for (unsigned i = 0; i < SPENDING_INVITE_SHARES_MAX; i++) {
+            (void)snprintf(name, sizeof(name), "%zu-%u", invite, i);
+            merge_claim(s, name, spending_source(&terms, 1), 1);
+        }
+        assert_true(ban(s, spending_source(&terms, 0)));
+    }
+    terms.name = GS_SLICE("abcde");
+    merge_claim(s, "renewed", spending_source(&terms, 2), 10);
+    merge_claim(s, "trusted", 3, 100);
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
+        gs_buf_init(&kept[i], 2 * RECORD_VALUE_MAX);
+    spending_write_kept(s, 0, kept);
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++) {
+        assert_true(spending_merge(heir, gs_buf_slice(&kept[i])));
+        gs_buf_fini(&kept[i]);
+    }
+    /* Each claim has reserved as much as it has charged. */
+    assert_int_equal(row_of(heir, "renewed").used + row_of(heir, "trusted").used, 2 * 110);
+    spending_free(s);
+    spending_free(heir);
+}
+
+static void
 the_increments_of_the_former_version_count_once(void **state)
 {
     struct gs_buf former = { .max = 4096 }, saved = former;
@@ -755,6 +794,7 @@ main(void)
         cmocka_unit_test(a_limited_node_reports_and_hears_only_its_own_users),
         cmocka_unit_test(a_limited_node_voids_no_share),
         cmocka_unit_test(resets_hold_before_and_after_a_huge_claim),
+        cmocka_unit_test(stolen_invites_leave_room_for_honest_usage),
         cmocka_unit_test(nobody_fills_a_keeper),
         cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
         cmocka_unit_test(the_increments_of_the_former_version_count_once),

@@ -31,6 +31,12 @@ accounts_is_void(const struct share *share)
 }
 
 uint64_t
+accounts_room_of(const struct share *share)
+{
+    return share->source ^ (uint64_t)accounts_is_void(share) << 32;
+}
+
+uint64_t
 accounts_number(const struct share *share, unsigned which)
 {
     if (!share || (which == TRUSTED && accounts_tag_of(share->source) != 0))
@@ -99,9 +105,11 @@ accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source)
     const struct account *a = accounts_find(s, key);
     bool is_limited = accounts_tag_of(source) != 0;
 
+    /* Limited nodes leave a quarter of the table to full ones. */
     if (!accounts_key_has_value(key))
-        return in_group < SPENDING_INVITE_SHARES_MAX && s->shares < SPENDING_SHARES_MAX &&
-               (s->accounts.count < SPENDING_ACCOUNTS_MAX || a);
+        return in_group < SPENDING_INVITE_SHARES_MAX &&
+               s->shares + in_group < SPENDING_SHARES_MAX / 4 * (4U - is_limited) &&
+               (s->accounts.count + in_group < SPENDING_ACCOUNTS_MAX / 4 * (4U - is_limited) || a);
     /* A caller can invent values, so a group takes at most half of the room that it finds. */
     if (source == s->source)
         return in_group < SPENDING_VALUES_MAX && s->own_values + in_group < SPENDING_ALL_VALUES_MAX;
@@ -245,6 +253,10 @@ accounts_raise(struct spending *s, struct account *a, struct share *share, unsig
         return;
     sum_share(a, share, -1);
     share->n[which] = n;
+    if (which == REFUSED && accounts_is_void(share)) {
+        count_share(s, a, share->source, -1);
+        count_share(s, a, accounts_room_of(share), 1);
+    }
     sum_share(a, share, 1);
     /* Reservations are not reported. */
     if (a->has_value && (share->source == RESET || (which != RESERVED && which != RELEASED)))
@@ -314,7 +326,7 @@ static void
 free_account(struct spending *s, struct account *a)
 {
     for (size_t i = 0; i < a->shares.count; i++) {
-        count_share(s, a, a->shares.items[i].source, -1);
+        count_share(s, a, accounts_room_of(&a->shares.items[i]), -1);
         accounts_log(&s->changes, &a->shares.items[i].position, NULL, 0);
     }
     accounts_log(&s->announced, &a->position, NULL, 0);

@@ -147,6 +147,9 @@ minus(uint64_t a, uint64_t b)
  * That hash is called the *tag*. Returns the tag, or 0 for any other source. */
 uint32_t accounts_tag_of(uint64_t source);
 bool accounts_is_void(const struct share *share);
+/* The source under which a share counts against the limits. A void share gets another tag, so that
+ * a banned invite leaves the room of its name to a new one. */
+uint64_t accounts_room_of(const struct share *share);
 /* One number of the share, which may also be TRUSTED. A share that is NULL has only zeros. */
 uint64_t accounts_number(const struct share *share, unsigned which);
 bool accounts_key_has_value(struct gs_slice key);

@@ -123,7 +123,7 @@ merge_entry(struct spending *s, struct entry *e)
     if (s->distrusts && e->share.n[REFUSED] == NUMBER_MAX)
         e->share.n[REFUSED] = 0; /* the share stays valid */
     if (!share && !(a && e->share.source == RESET) &&
-        !accounts_have_room(s, e->key, e->share.source)) {
+        !accounts_have_room(s, e->key, accounts_room_of(&e->share))) {
         s->dropped++;
         return;
     }
@@ -156,7 +156,8 @@ spending_merge_if(struct spending *s, struct gs_slice record,
          * after its upgrade, but it has their resets only in its records. */
         if (accounts_key_has_value(e.key) && e.share.source != RESET)
             continue;
-        if (counts && !counts(arg, gs_get_be(e.key.ptr, 8)))
+        /* By voiding its own shares, a limited node would make room for more. */
+        if (counts && (accounts_is_void(&e.share) || !counts(arg, gs_get_be(e.key.ptr, 8))))
             continue;
         pthread_mutex_lock(&s->lock);
         merge_entry(s, &e);
@@ -262,6 +263,8 @@ spending_cover(struct spending *s, struct gs_slice record, enum spending_cover h
     }
 }
 
+/* The records may not have room for all shares, so this passes over the accounts three times: for
+ * the shares of full nodes, then for those of limited nodes, and last for void ones. */
 void
 spending_write_kept(struct spending *s, uint64_t now_ms,
                     struct gs_buf out[static SPENDING_KEPT_RECORDS])
@@ -269,15 +272,18 @@ spending_write_kept(struct spending *s, uint64_t now_ms,
     size_t at = 0;
 
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; i < s->accounts.count; i++) {
-        const struct account *a = s->accounts.items[i];
+    for (size_t i = 0; i < 3 * s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i % s->accounts.count];
 
         for (struct share *p = a->shares.items; p && p < a->shares.items + a->shares.count; p++) {
+            size_t pass = accounts_is_void(p) ? 2 : accounts_tag_of(p->source) != 0;
             bool may_keep = p->source != s->source;
             bool lacks_record = p->cover == SPENDING_UNCOVERED ||
                                 (p->cover == SPENDING_COVERED_FOR_NOW && p->is_kept);
             bool is_needed = may_keep && lacks_record && accounts_is_current(s, a->key, now_ms, 0);
 
+            if (pass != i / s->accounts.count)
+                continue;
             while (is_needed && at < SPENDING_KEPT_RECORDS &&
                    !put_entry(&out[at], RECORD_VALUE_MAX, a, p))
                 at++;
