@@ -50,6 +50,11 @@
  * other nodes. */
 #define SPREAD_MS 300
 
+struct backlog {
+    uint64_t invite;       /* terms_share() */
+    uint64_t first, count; /* the position of the first change, and how many have followed */
+};
+
 struct writer {
     struct gs_id id;
     /* The node's gossip records, to which we hold references. An entry whose `source` is NULL is
@@ -209,16 +214,22 @@ allowance_of(void *claimant, uint64_t id)
 }
 
 /* This node passes on what a limited node reports, in one queue with its own shares. So that a
- * flood cannot delay those, it counts the changes of each invite that no keeper has got yet.
- * Invites with the same hash share a count. */
+ * flood cannot delay those, it counts the changes of each invite that no keeper has got yet. */
 static struct backlog *
 backlog_of(struct budgets *b, const struct terms *terms)
 {
-    struct backlog *l = &b->backlogs[terms_share(terms) % GS_COUNT(b->backlogs)];
+    for (size_t i = b->backlogs.count; i-- > 0;) {
+        struct backlog *l = &b->backlogs.items[i];
 
-    if (l->count == 0 || keepers_have_passed(&b->keepers, l->first))
-        *l = (struct backlog){ spending_counters(b->node->spending).value_changes + 1 };
-    return l;
+        if (l->count == 0 || keepers_have_passed(&b->keepers, l->first))
+            GS_VEC_REMOVE(&b->backlogs, i);
+        else if (l->invite == terms_share(terms))
+            return l;
+    }
+    *GS_VEC_PUSH(&b->backlogs) =
+        (struct backlog){ terms_share(terms),
+                          spending_counters(b->node->spending).value_changes + 1 };
+    return &b->backlogs.items[b->backlogs.count - 1];
 }
 
 static bool
@@ -736,6 +747,7 @@ budgets_free(void *self)
         remove_writer(b, b->writers.count - 1);
     spending_free(b->node->spending);
     gs_free(b->writers.items);
+    gs_free(b->backlogs.items);
     gs_free(b->in_effect.items);
     gs_arena_fini(&b->arena);
     gs_free(b);

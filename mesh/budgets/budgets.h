@@ -16,13 +16,11 @@
 struct budgets {
     struct node *node;
     struct mesh_clock clock;
-    uint64_t source;           /* of this process's shares */
-    struct keepers keepers;    /* for the accounts of header values, which are called users here */
-    bool has_users;            /* a budget that is in effect has such accounts */
-    uint64_t fast_until_ms;    /* this node has recently charged a user */
-    struct backlog {           /* see backlog_of() */
-        uint64_t first, count; /* the position of the first change, and how many have followed */
-    } backlogs[64];
+    uint64_t source;        /* of this process's shares */
+    struct keepers keepers; /* for the accounts of header values, which are called users here */
+    bool has_users;         /* a budget that is in effect has such accounts */
+    uint64_t fast_until_ms; /* this node has recently charged a user */
+    GS_VEC(struct backlog) backlogs; /* see backlog_of() */
     GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
     struct model_budgets in_effect;
     struct gs_arena arena; /* has the texts and matches of in_effect */

@@ -105,7 +105,7 @@ keepers_have_passed(const struct keepers *k, uint64_t position)
     for (const struct keeper *p = k->items; p < k->items + KEEPERS; p++) {
         if (p->of && p->acknowledged >= position)
             return true;
-        is_alone &= !p->of;
+        is_alone &= !p->of || p->has_failed;
     }
     return is_alone;
 }
@@ -163,6 +163,7 @@ on_response(struct peer_query *q)
 
     gs_buf_fini(&p->report);
     k->failed += c.failed;
+    p->has_failed = c.failed;
     if (c.failed || starts_over || heard != p->heard)
         keepers_hurry(k);
     if (!c.failed) {

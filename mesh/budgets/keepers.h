@@ -59,6 +59,7 @@ struct keeper {         /* another node, to which this one reports */
     uint64_t epoch, heard;
     uint64_t acknowledged, sent; /* positions */
     bool has_more;               /* another report must follow the one in flight */
+    bool has_failed;             /* the last report got no acknowledgement */
 };
 
 struct keepers {
@@ -88,5 +89,5 @@ void keepers_serve(struct keepers *k, struct admin_call *c, const struct admin_r
 /* Sends the last reports, closes k, and then calls features_handed_over(). */
 void keepers_hand_over(struct keepers *k);
 void keepers_close(struct keepers *k); /* may be called twice */
-/* Has a keeper acknowledged the entries up to this position? True if there is no other keeper. */
+/* Has a keeper acknowledged the entries up to this position? True if no other keeper works. */
 bool keepers_have_passed(const struct keepers *k, uint64_t position);

@@ -409,14 +409,12 @@ claim_tokens(struct mesh *m, uint64_t source)
     run_for(m, 21 * SECOND);
 }
 
-static void
-a_flood_waits_until_it_is_passed_on(struct mesh *m)
+/* Returns the status of the last report. */
+static unsigned
+flood(struct mesh *m, const struct terms *terms)
 {
-    const struct terms *terms = &process_identity(m->nodes[LIMITED].process)->o.config->invite;
     unsigned status = 200;
 
-    begin_with(m, EACH_USER(5000));
-    run_for(m, SECOND);
     for (uint32_t n = 0; status == 200 && n < 2 * KEEPERS_INVITE_BACKLOG_MAX;) {
         struct gs_buf bytes = { .max = CALL_BODY_MAX };
 
@@ -429,9 +427,35 @@ a_flood_waits_until_it_is_passed_on(struct mesh *m)
         }
         status = report(m, LIMITED, "/api/v1/user-report", &bytes);
     }
-    expect(m, status == 503);
+    return status;
+}
+
+/* With an odd seed, no other keeper takes reports, so there is nothing to wait for. */
+static void
+a_flood_waits_until_it_is_passed_on(struct mesh *m)
+{
+    const struct terms *terms = &process_identity(m->nodes[LIMITED].process)->o.config->invite;
+    struct keepers *k =
+        &((struct budgets *)process_feature(m->nodes[0].process, "budgets"))->keepers;
+    struct keepers_report other = { .response = { .max = CALL_BODY_MAX } };
+    char name[8];
+
+    begin_with(m, EACH_USER(5000));
     run_for(m, SECOND);
+    expect(m, flood(m, terms) == 503);
+    loop_touch(m->nodes[0].loop);
+    for (unsigned i = 0; i < 256; i++) { /* no other invite shares that backlog */
+        (void)snprintf(name, sizeof(name), "a%u", i);
+        other.limited = &(struct roster_node){ .terms = { 1, gs_slice_str(name) } };
+        expect(m, k->topic->take(k, &other));
+    }
+    gs_buf_fini(&other.response);
+    for (uint32_t i = 1; i < LIMITED; i++)
+        machines_cut(m->nodes[0].machine, m->nodes[i].machine, m->setup.seed % 2);
+    run_for(m, m->setup.seed % 2 ? 3 * SECOND : SECOND);
     claim_tokens(m, spending_source(terms, 1));
+    for (uint32_t i = 1; i < LIMITED; i++)
+        machines_cut(m->nodes[0].machine, m->nodes[i].machine, false);
     end(m);
 }
 
