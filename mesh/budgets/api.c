@@ -14,6 +14,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/prices.h>
+#include <gossamer/limits/gossip.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/spending.h>
 
@@ -77,7 +78,9 @@ compare_listed(const void *left, const void *right)
 }
 
 /* A budget can have one account for each value of a header, such as each user id. This function
- * lists the accounts of out->value, or the largest accounts if out->value is empty.
+ * lists the accounts of out->value, or the largest accounts if out->value is empty. With
+ * per.caller, each caller has its own largest ones, so that the invented users of one hide nobody
+ * else's.
  *
  * For a reset, it lists the accounts of out->value, the largest accounts, and every account that
  * has used half of its allowance. Most smaller accounts are not reset, because each reset goes to
@@ -86,20 +89,25 @@ static void
 list_values(const struct node *n, struct listed l, struct listing *out)
 {
     struct listed largest[SPENDING_VALUES_LISTED], *least = largest;
-    size_t count = 0;
 
-    for (size_t at = 0; spending_next(n->spending, l.budget->id, l.window, true, &l.row, &at);) {
+    for (size_t at = 0, count = 0;;) {
+        bool has_row = spending_next(n->spending, l.budget->id, l.window, true, &l.row, &at);
+
+        while (count > 0 && (!has_row || strncmp(largest->row.caller, l.row.caller,
+                                                 strcspn(l.row.caller, "=") + 1) != 0))
+            *GS_VEC_PUSH(&out->rows) = *(least = &largest[--count]);
+        if (!has_row)
+            return;
         if (gs_slice_eq(value_of(&l.row), out->value) ||
             (out->is_for_reset && l.row.used >= l.budget->allowance / 2)) {
             *GS_VEC_PUSH(&out->rows) = l;
-        } else if (count < GS_COUNT(largest) || l.row.used > least->row.used) {
+        } else if ((out->value.len == 0 || out->is_for_reset) &&
+                   (count < GS_COUNT(largest) || l.row.used > least->row.used)) {
             *(count < GS_COUNT(largest) ? &largest[count++] : least) = l;
             for (size_t i = 0; i < count; i++)
                 least = largest[i].row.used < least->row.used ? &largest[i] : least;
         }
     }
-    for (size_t i = 0; i < count && (out->value.len == 0 || out->is_for_reset); i++)
-        *GS_VEC_PUSH(&out->rows) = largest[i];
 }
 
 /* Adds a row for each account of the budget, or one empty row if it has no account. */
@@ -429,12 +437,9 @@ on_responses(void *arg)
     json_ku64(j, "asked", asked + 1);
     json_karr(j, "missing");
     for (size_t at = 0; survey_next(t->survey, &at, &a);) {
-        if (has_reset(t, &a))
-            continue;
-        json_obj(j);
-        json_kslice(j, "node", a.node);
-        json_kstr(j, "why", a.status == 200 ? "has not received the reset yet" : a.why);
-        json_obj_end(j);
+        if (!has_reset(t, &a))
+            survey_put_missing(j, a.node,
+                               a.status == 200 ? "has not received the reset yet" : a.why);
     }
     json_arr_end(j);
     survey_free(t->survey);
@@ -449,6 +454,7 @@ on_pause(struct gs_timer *timer)
     survey_free(t->survey);
     t->survey = survey_start(&t->node->peers, &(struct survey_options){ .path = t->path,
                                                                         .wait_ms = CONFIRM_WAIT_MS,
+                                                                        .nodes_max = MEMBERS_MAX,
                                                                         .only_own_site = true,
                                                                         .done = on_responses,
                                                                         .arg = t });

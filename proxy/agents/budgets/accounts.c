@@ -282,9 +282,9 @@ accounts_voided(const struct account *a)
 }
 
 /* A reset may include a limited node's false claim, which has become void since, or has never
- * reached this node. That part must not be subtracted from honest usage, or the budget would have no
- * limit. So the usage of full nodes is reset by itself, whatever limited nodes claim. From the rest
- * of the reset, we take away the void shares, which is why they are kept. */
+ * reached this node. That part must not be subtracted from honest usage, or the budget would have
+ * no limit. So the usage of full nodes is reset by itself, whatever limited nodes claim. From the
+ * rest of the reset, we take away the void shares, which is why they are kept. */
 uint64_t
 accounts_since_reset(const struct account *a, unsigned which)
 {

@@ -312,6 +312,20 @@ finished_users_are_refused_everywhere(struct mesh *m)
     end(m);
 }
 
+/* Each node calls under its own name. */
+static void
+many_users_hide_none_of_another_caller(struct mesh *m)
+{
+    begin_with(m, BUDGET("tokens: 9000, reset: monthly, per: { caller: true, baggage: user.id }"));
+    start_call(&m->nodes[1], 1, 100, 1, false);
+    for (world.user = 2; world.user < 2 * SPENDING_VALUES_LISTED; world.user++)
+        start_call(&m->nodes[2], 100 + world.user, 100, 1, false);
+    run_for(m, 5 * SECOND);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/limits"), "\"u1\""));
+    expect(m, strstr(operator_response(), "\"u20\"") && !strstr(operator_response(), "\"u19\""));
+    end(m);
+}
+
 static void
 sites_share_cost_but_no_users(struct mesh *m)
 {
@@ -598,6 +612,8 @@ const struct scenario_of_path keeper_scenarios[] = {
     { "keepers.a_partition_adds_up", a_partition_adds_up, ON(6) },
     { "keepers.finished_users_are_refused_everywhere", finished_users_are_refused_everywhere,
       ON(5) },
+    { "keepers.many_users_hide_none_of_another_caller", many_users_hide_none_of_another_caller,
+      .seeds = 1, ON(3) },
     { "keepers.sites_share_cost_but_no_users", sites_share_cost_but_no_users,
       ON(5, .sites = (const char *const[]){ "a", "a", "a", "b", "b" }) },
     { "keepers.a_limited_node_hears_only_of_its_users", a_limited_node_hears_only_of_its_users,
