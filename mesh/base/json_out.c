@@ -201,11 +201,13 @@ json_slice(struct json_out *j, struct gs_slice s)
     put_quoted(j, s);
 }
 
+/* A sum can include what another node has invented. Our own parser, like many, refuses a whole
+ * document for one integer that does not fit into 63 bits, so a larger number stops there. */
 void
 json_u64(struct json_out *j, uint64_t v)
 {
     separate(j);
-    (void)gs_buf_printf(j->out, "%" PRIu64, v);
+    (void)gs_buf_printf(j->out, "%" PRIu64, v < INT64_MAX ? v : (uint64_t)INT64_MAX);
 }
 
 void

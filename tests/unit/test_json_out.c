@@ -48,7 +48,7 @@ test_nesting(void **state)
     json_raw(&j, GS_SLICE("[1]"));
     json_obj_end(&j);
     assert_string_equal(gs_buf_cstr(&out),
-                        "{\"a\":\"x\",\"list\":[18446744073709551615,[],{},"
+                        "{\"a\":\"x\",\"list\":[9223372036854775807,[],{},"
                         "null],\"yes\":true,\"no\":false,\"nothing\":null,\"n\":0,\"s\":\"y\","
                         "\"raw\":[1]}");
 }
