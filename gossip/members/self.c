@@ -22,9 +22,11 @@
 
 /* An older node does not understand key lists, so it would keep what a list deletes. If such a node
  * is limited or away, it counts only while the store has few tombstones. Otherwise one hostile or
- * vanished machine could let them fill every store. */
+ * vanished machine could let them fill every store.
+ *
+ * A limited node needs no list, because it has at most one record for each service of its invite. */
 static bool
-has_older_node(const struct gossip *g)
+must_keep_tombstones(const struct gossip *g)
 {
     bool has_room = g->records.store.use[GOSSIP_OWNER].tombstones < KEY_LIST_TOMBSTONES_MAX;
 
@@ -35,7 +37,7 @@ has_older_node(const struct gossip *g)
         if (h->has_record && !h->cold->has_key_lists && (has_room || (!is_gone && !h->limited)))
             return true;
     }
-    return false;
+    return gossip_is_limited(g);
 }
 
 void
@@ -50,7 +52,7 @@ self_plan_list(struct gossip *g, uint64_t now_ms)
 bool
 self_write_list(struct gossip *g, uint64_t now_ms)
 {
-    if (!g->readiness.ready || g->clone.state >= CLONE_YIELDING || has_older_node(g))
+    if (!g->readiness.ready || g->clone.state >= CLONE_YIELDING || must_keep_tombstones(g))
         return false;
     g->own.list_ms = 0;
     records_put_key_list(&g->records, now_ms);
@@ -186,7 +188,7 @@ self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
     }
     if (w->r.kind == GOSSIP_KIND_NODE)
         clone_on_record(g, now_ms, &w->r);
-    else if (!have && key_list_is(&w->r) && !has_older_node(g))
+    else if (!have && key_list_is(&w->r) && !must_keep_tombstones(g))
         g->own.list_ms = 1; /* the former list must stay in effect until a new one replaces it */
     else if (!have && !w->r.tombstone)
         withdraw(g, now_ms, &w->r);

@@ -130,7 +130,7 @@ terms_allow_record(const struct terms *t, struct gs_slice key)
     if (gs_slice_cut(&name, '/', &ns) && name.ptr)
         return terms_list(t, ns, name);
     return gs_slice_eq(key, GS_SLICE("node")) || gs_slice_eq(key, GS_SLICE("evidence")) ||
-           gs_slice_eq(key, GS_SLICE("usage")) || gs_slice_eq(key, GS_SLICE("keys"));
+           gs_slice_eq(key, GS_SLICE("usage"));
 }
 
 const char *
