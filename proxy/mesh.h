@@ -21,9 +21,9 @@ struct mesh_target { /* destination of a stream; borrowed */
 };
 
 /* Called when the node of this endpoint has stopped responding. It should retry the requests that
- * wait for the endpoint. Without is_certain, a few lost packets may be the only cause, and a second
- * call follows if the silence lasts. */
-typedef void (*mesh_silent_cb)(struct endpoint_state *at, bool is_certain);
+ * wait for the endpoint since before_ms or earlier. Without is_certain, a few lost packets may be
+ * the only cause, and a second call follows if the silence lasts. */
+typedef void (*mesh_silent_cb)(struct endpoint_state *at, bool is_certain, uint64_t before_ms);
 struct mesh_out *mesh_out_new(struct worker *w, mesh_silent_cb on_silent);
 void mesh_out_free(struct mesh_out *o);
 /* Open a stream. Like stream_tcp_connect(): the sink gets connected(), or ended(REFUSED). NULL: a

@@ -24,7 +24,8 @@
  * is limited or away, it counts only while the store has few tombstones. Otherwise one hostile or
  * vanished machine could let them fill every store.
  *
- * A limited node needs no list, because it has at most one record for each service of its invite. */
+ * A limited node needs no list, because it has at most one record for each service of its
+ * invite. */
 static bool
 must_keep_tombstones(const struct gossip *g)
 {

@@ -139,4 +139,4 @@ extern const struct exchange_actions exchange_all_actions; /* for worker.exchang
  * response of an endpoint that became unhealthy or unreachable. */
 void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);
 /* Retries the requests that wait for an endpoint whose node has stopped responding. */
-void attempt_on_silent_node(struct endpoint_state *at, bool is_certain);
+void attempt_on_silent_node(struct endpoint_state *at, bool is_certain, uint64_t before_ms);

@@ -59,7 +59,7 @@ is_harmless_to_move(const struct exchange *x)
 }
 
 void
-attempt_on_silent_node(struct endpoint_state *at, bool is_certain)
+attempt_on_silent_node(struct endpoint_state *at, bool is_certain, uint64_t before_ms)
 {
     struct gs_list waiting;
     struct exchange *x;
@@ -70,7 +70,8 @@ attempt_on_silent_node(struct endpoint_state *at, bool is_certain)
         const struct service *service;
         const struct subset *newest = retries_newest_subset(x, &service);
 
-        if ((is_certain || is_harmless_to_move(x)) &&
+        if (x->attempt.started_ns / 1000000 <= before_ms &&
+            (is_certain || is_harmless_to_move(x)) &&
             ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
             attempt_retry_elsewhere(x);
     }

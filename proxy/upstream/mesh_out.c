@@ -43,11 +43,11 @@ struct link { /* one connection to another node */
     bool is_limited;
     struct invited_link invited;
     enum trust_level level;
-    uint64_t principal; /* hash of the SPIFFE ID that this node has presented on the link */
-    uint64_t pinged_ms; /* when the PING was sent that has no response yet; 0: there is none */
-    uint64_t waited_ms; /* since that PING, without the pauses of this process */
-    /* While that PING had no response, give_up() was called at all, and with is_certain. */
-    bool is_alarmed, is_given_up;
+    uint64_t principal;   /* hash of the SPIFFE ID that this node has presented on the link */
+    uint64_t pinged_ms;   /* when the PING was sent that has no response yet; 0: there is none */
+    uint64_t waited_ms;   /* since that PING, without the pauses of this process */
+    uint64_t alarmed_ms;  /* when give_up() was called for that PING; 0: not yet */
+    bool is_given_up;     /* it was called with is_certain */
     bool has_asked_twice; /* for the acknowledgement that is owed */
     uint64_t owed_ms; /* since when the peer's kernel owes an acknowledgement; 0: it owes none */
     uint64_t acked_bytes; /* tcp->sent when it last owed none */
@@ -178,7 +178,8 @@ ping(struct link *l)
         return;
     l->pinged_ms = l->out->worker->loop->now_ms;
     l->waited_ms = 0;
-    l->is_alarmed = l->is_given_up = false;
+    l->alarmed_ms = 0;
+    l->is_given_up = false;
     h2_ping(l->mux);
     start_testing(l->out, l->peer);
 }
@@ -199,21 +200,23 @@ find_awaited_peers(struct mesh_out *o)
     }
 }
 
-/* Returns true if the node had counted as reachable until now. */
+/* Returns true if the node had counted as reachable until now. If it has responded on a new link
+ * since the first alarm, only this link is lost, and so later requests stay where they are. */
 static bool
 give_up(struct link *l, bool is_certain)
 {
     struct mesh_out *o = l->out;
-    bool was_reachable = node_unreachable(o, &l->peer->node);
+    bool is_replaced = l->alarmed_ms != 0 && mesh_out_heard_ms(o, &l->peer->node) > l->alarmed_ms;
+    bool was_reachable = is_replaced || node_unreachable(o, &l->peer->node);
 
-    l->is_alarmed = true;
+    l->alarmed_ms = l->alarmed_ms ?: o->worker->loop->now_ms;
     l->is_given_up = is_certain;
     /* Drain the link instead of aborting it, because requests that cannot be retried may still get
      * a response. */
     h2_drain(l->mux);
     GS_LIST_EACH_ENTRY(struct endpoint_state, at, &o->watched, watched) {
         if (gs_id_eq(&at->owner, &l->peer->node))
-            o->on_silent(at, is_certain);
+            o->on_silent(at, is_certain, is_replaced ? l->alarmed_ms : UINT64_MAX);
     }
     return was_reachable;
 }
@@ -280,7 +283,7 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
         l->pinged_ms = 0;
     if (heard_ms == 0 || !h2_running(l->mux) || (l->pinged_ms != 0 && l->is_given_up))
         return LINK_SETTLED;
-    if (is_awaited && !(l->pinged_ms != 0 && l->is_alarmed) &&
+    if (is_awaited && !(l->pinged_ms != 0 && l->alarmed_ms != 0) &&
         w->loop->now_ms - heard_ms >= REACH_TICK_MS && lacks_ack(l)) {
         ping(l); /* its response shows when the link works again */
         /* If the node is reachable at each alarm, the alarms before have proved false. */

@@ -225,6 +225,23 @@ a_false_alarm_repeats_no_post(struct mesh *m)
     }
 }
 
+/* A firewall forgets the link that carries the first request, and a new link works at once. */
+static void
+a_lost_link_moves_nothing_from_its_successor(struct mesh *m)
+{
+    struct call *later[12];
+
+    begin(m);
+    (void)start_at_instance(m, "POST", "late:3000");
+    ends_strand(&machines.at[0]);
+    mesh_run(m, 3 * NOTICED_NS);
+    for (size_t i = 0; i < GS_COUNT(later); i++)
+        later[i] = ask_start(m, &(struct ask){ .how = "late:2000" });
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(later); i++)
+        expect(m, later[i]->status == 200 && later[i]->arrived == 1);
+}
+
 /* Returns how many new links it has cost that the network stalls ten times for a moment. */
 static uint64_t
 stall_often(struct mesh *m)
@@ -513,6 +530,7 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_long_wait_needs_few_pings, .instances = 1, .identity = "mode: off"),
     SCENARIO(one_lost_packet_is_no_alarm, .instances = 1, .identity = "mode: off"),
     SCENARIO(a_false_alarm_repeats_no_post, .instances = 2),
+    SCENARIO(a_lost_link_moves_nothing_from_its_successor, .instances = 2),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
     SCENARIO(nothing_waits_for_a_frozen_node, .instances = 1),
     SCENARIO(a_frozen_caller_frees_the_instance, .instances = 1, .identity = "mode: mesh"),
