@@ -155,6 +155,45 @@ a_rule_waits_as_long_as_its_route(void **state)
 }
 
 static void
+a_rule_waits_while_another_rule_of_its_route_is_held(void **state)
+{
+    struct world *w = *state;
+
+    set_web(w);
+    put_text(w, KUBE_DR("v2") "---\n" DB_DR("v2") "---\n" VS_OF_TWO_HOSTS("v2"), once);
+    put_text(w,
+             VS_HEAD(KUBE("z")) "  hosts: [db]\n  http: [{ route: [{ destination: { host: db, "
+                                "subset: v2 } }] }]\n",
+             once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 4);
+    put_text(w, KUBE_DR("v3") "---\n" DB_DR("v3") "---\n" VS_OF_TWO_HOSTS("v3"), once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 0);
+}
+
+static void
+only_so_many_routes_of_a_tenant_wait(void **state)
+{
+    struct world *w = *state;
+
+    for (unsigned i = 0; i <= POLICY_HOLD_USES_MAX / 16; i++) {
+        struct gs_buf text = { .max = 4096 };
+
+        gs_buf_printf(&text,
+                      VS_HEAD(KUBE("r%u, namespace: evil")) "  hosts: [h%u]\n  http:\n  - route:\n",
+                      i, i);
+        for (unsigned k = 0; k < 16; k++)
+            gs_buf_printf(&text, "    - { destination: { host: h, subset: s%u }, weight: 1 }\n", k);
+        put_text(w, gs_buf_cstr(&text), once);
+        gs_buf_fini(&text);
+    }
+    put_text(w,
+             VS_HEAD(KUBE("z, namespace: good")) "  hosts: [z]\n  http: [{ route: [{ destination: "
+                                                 "{ host: z, subset: v2 } }] }]\n",
+             once);
+    assert_int_equal(model_flush(w->model, 1000).activated, 1);
+}
+
+static void
 a_tenants_route_delays_no_other_rule_and_fails_no_check(void **state)
 {
     struct world *w = *state;
@@ -858,6 +897,8 @@ main(void)
         TEST(rule_then_service),
         TEST(service_then_rule),
         TEST(a_pending_version_does_not_replace_the_active_one),
+        TEST(a_rule_waits_while_another_rule_of_its_route_is_held),
+        TEST(only_so_many_routes_of_a_tenant_wait),
         TEST(a_renamed_subset_becomes_active_with_its_route),
         TEST(a_rule_waits_as_long_as_its_route),
         TEST(a_tenants_route_delays_no_other_rule_and_fails_no_check),

@@ -43,6 +43,9 @@
 /* The longest time for which an object waits for the rest of its transaction, or on
  * Kubernetes for the route or DestinationRule that changes with it. */
 #define POLICY_HOLD_MS 60000
+/* Destinations with a subset, in the routes of one tenant's namespace, that can cause such a wait.
+ * Each is compared with many rules, so further routes take effect without waiting. */
+#define POLICY_HOLD_USES_MAX 1024
 
 /* ---- state files ---- */
 /* Bytes of a state file. There is room for all records, and for the overhead of the frames that

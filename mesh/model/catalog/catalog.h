@@ -515,6 +515,7 @@ struct object {
     /* A route that names a subset which `latest` removes, or NULL. It is valid only during
      * objects_activate(). */
     const struct object *needed_by;
+    bool may_hold; /* this route is within POLICY_HOLD_USES_MAX; valid like needed_by */
     enum model_state state;
     char why[256];
     char key_bytes[];

@@ -157,7 +157,7 @@ objects_defining(const struct objects *s, struct gs_slice ns, struct gs_slice ho
 
         if (h->host.ptr[0] != '*')
             break;
-        if (host_includes(h->host, host) && defines(h->o, ns, host, subset))
+        if (defines(h->o, ns, host, subset) && host_includes(h->host, host))
             return h->o;
     }
     return NULL;

@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/pulse.h>
+#include <gossamer/limits/policy.h>
 
 struct use { /* of a subset by a route; zeroed before the first call of next_use() */
     const struct vs_destination *destination;
@@ -80,7 +81,8 @@ keeps_subset(const struct object *rule, struct gs_slice subset)
            object_has_subset(&v->object->dr, subset);
 }
 
-/* Would the subset be defined if the newest versions of all rules were active? */
+/* Would the subset be defined if the newest versions of all rules were active, apart from those
+ * that are held back? */
 static bool
 has_arrived(const struct objects *s, const struct object *route, const struct use *u)
 {
@@ -90,8 +92,9 @@ has_arrived(const struct objects *s, const struct object *route, const struct us
     for (size_t i = 0; i < s->count; i++) {
         const struct object_version *v = s->items[i]->latest;
 
-        if (s->items[i]->kind == POLICY_DESTINATION_RULE && v && v->object &&
-            gs_slice_eq(v->hosts[0], u->host) && object_has_subset(&v->object->dr, u->subset))
+        if (s->items[i]->kind == POLICY_DESTINATION_RULE && !s->items[i]->needed_by && v &&
+            v->object && gs_slice_eq(v->hosts[0], u->host) &&
+            object_has_subset(&v->object->dr, u->subset))
             return true;
     }
     return false;
@@ -125,21 +128,41 @@ mark_rules_of(struct objects *s, const struct object *route, const struct object
     }
 }
 
+/* Returns how many destinations of v name a subset, if v is a tenant's route. */
+static size_t
+count_uses(const struct object *route, const struct object_version *v)
+{
+    size_t count = 0;
+
+    for (struct use u = { NULL }; next_use(v, &u);)
+        count++;
+    return count > 0 && policy_is_of_tenant(v->object, route->root_ns) ? count : 0;
+}
+
+/* A rule that is held back for one route can make another route wait, so the waiting routes are
+ * examined last. */
 void
 subsets_mark_needed(struct objects *s)
 {
     bool has_changes = false;
 
-    for (size_t i = 0; i < s->count; i++) {
-        s->items[i]->needed_by = NULL;
-        has_changes |= is_changing_rule(s->items[i]);
+    for (size_t i = 0, uses = 0; i < s->count; i++) {
+        struct object *o = s->items[i];
+        size_t newest = count_uses(o, o->latest), active = count_uses(o, o->active);
+
+        uses = i > 0 && gs_slice_eq(o->ns, s->items[i - 1]->ns) ? uses : 0;
+        uses += newest > active ? newest : active;
+        o->may_hold = uses <= POLICY_HOLD_USES_MAX;
+        o->needed_by = NULL;
+        has_changes |= is_changing_rule(o);
     }
     for (size_t i = 0; has_changes && i < s->count; i++) {
-        const struct object *route = s->items[i];
-
-        mark_rules_of(s, route, route->latest);
-        if (keeps_waiting(s, route))
-            mark_rules_of(s, route, route->active);
+        if (s->items[i]->may_hold)
+            mark_rules_of(s, s->items[i], s->items[i]->latest);
+    }
+    for (size_t i = 0; has_changes && i < s->count; i++) {
+        if (s->items[i]->may_hold && keeps_waiting(s, s->items[i]))
+            mark_rules_of(s, s->items[i], s->items[i]->active);
     }
 }
 
@@ -154,6 +177,6 @@ subsets_hold_back(const struct objects *s, const struct object *o, struct gs_why
                        GS_SLICE_FMT(o->needed_by->ns), GS_SLICE_FMT(o->needed_by->name));
         return true;
     }
-    return o->latest->object && policy_source(o->latest->object).len > 0 &&
+    return o->may_hold && o->latest->object && policy_source(o->latest->object).len > 0 &&
            subsets_find_undefined(s, o->latest, o->active, why);
 }
