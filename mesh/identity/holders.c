@@ -229,8 +229,9 @@ shows_newest_key(const struct keychain *k, struct holder *h)
  *
  * But having the newest key proves nothing if the key has not been rotated since the ban. So the
  * ban stays if the current key record still admits the node, or while two concurrent bans are being
- * merged. During that merge no limited node is listed either, because its grant may come from an
- * invite that the other ban has ended. If its invite is open, it gets the next key at the door. */
+ * merged. During that merge no new member is listed either, because whoever the other side has
+ * banned may have our newest key, or a grant under it. A limited node whose invite is open gets the
+ * next key at the door. */
 static void
 update_listing(struct keychain *k, struct holder *h)
 {
@@ -240,7 +241,7 @@ update_listing(struct keychain *k, struct holder *h)
     bool is_current = was.listing == TRUST_LISTED && was.limited == limited && !was.misstated;
     bool stays_banned =
         was.listing == TRUST_BANNED && (k->merging || key_record_admits(&k->record, &was.id));
-    bool must_wait = k->unconfirmed || (k->merging && limited);
+    bool must_wait = k->unconfirmed || k->merging;
 
     if (!is_current && !must_wait && !stays_banned && shows_newest_key(k, h)) {
         if (limited)

@@ -104,6 +104,8 @@ keychain_write(const struct keychain *k, struct gs_buf *out)
     }
     put_limited(k, out);
     put_invites(k, out);
+    if (k->merging)
+        cursor_put_be(out, true, 1);
 }
 
 void
@@ -221,7 +223,9 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
         if ((h = holders_find(k, &id)))
             h->removed = true;
     }
-    read_limited(k, now_ms, since_wall_ms, c); /* later versions may append more */
+    read_limited(k, now_ms, since_wall_ms, c);
+    /* The frame usually ends here. Later versions may append more. */
+    k->merging = c->rest.len > 0 && cursor_be(c, 1) != 0;
     k->sending = k->keys[0].hash;
     return !c->failed && k->key_count > 0 && (record.len == 0 || valid.is_masked == k->limited);
 }

@@ -205,6 +205,25 @@ ban_invite(struct keychain *k, const struct invite_entry *e, const uint8_t *key)
     rotation_write(k, 1, 1, key);
 }
 
+static bool
+merges_after_restart(void)
+{
+    struct keychain restarted = { .self = chain.self };
+    struct gs_buf bytes = { .max = DOOR_HANDOUT_MAX };
+    struct state_frame frame = { .kind = STATE_FRAME_KEYS };
+    bool is_merging;
+
+    keychain_write(&chain, &bytes);
+    frame.bytes = gs_buf_slice(&bytes);
+    assert_int_equal(
+        keychain_restore(&restarted, 1, &(struct state_file){ .frames = &frame, .count = 1 }),
+        GS_E_OK);
+    is_merging = restarted.merging;
+    keychain_fini(&restarted);
+    gs_buf_fini(&bytes);
+    return is_merging;
+}
+
 /* FRIEND bans a4, of which it knows no member. We ban b4, and then merge both bans. */
 static void
 a_ban_holds_for_machines_that_its_writer_has_not_seen(void **state)
@@ -213,6 +232,7 @@ a_ban_holds_for_machines_that_its_writer_has_not_seen(void **state)
                                       entry_of(3, "c4 9 a/c") };
     struct keychain other = { .self = &nodes[FRIEND] };
     struct gs_id thief, late_thief, honest;
+    struct holder *alias;
     struct key_handout o;
     struct gs_buf bytes;
 
@@ -235,6 +255,12 @@ a_ban_holds_for_machines_that_its_writer_has_not_seen(void **state)
     assert_int_equal(key_handout_read(gs_buf_slice(&bytes), &o), GS_E_OK);
     rotation_take(&chain, 1, 1, &nodes[FRIEND].id, &o);
     late_thief = join(12, &invites[0].terms);
+    /* A full node that FRIEND has banned could start another id with our key. */
+    alias = holders_put(&chain, &nodes[ALIAS].id);
+    alias->proofs[0] = keychain_proof(KEY(2), &nodes[ALIAS].id);
+    holders_on_keys(&chain);
+    assert_true(holder_has(alias, KEY_NEWEST) && alias->member.listing == TRUST_UNLISTED);
+    assert_true(merges_after_restart());
     assert_true(rotation_is_needed(&chain));
     rotation_write(&chain, 1, 1, KEY(3));
     assert_true(key_record_lists(chain.record.banned, &thief));
