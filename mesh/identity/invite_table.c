@@ -330,7 +330,10 @@ find_oldest_closed(const struct invite_table *t, uint64_t wall_ms)
  * Call it only during a rotation. While the key that has signed an invite is current, dropping the
  * entry would reopen the invite, because an invite without an entry counts as a new one that was
  * made offline. For the same reason, entries of the key that is being replaced stay if there is
- * room: nodes accept that key for some more minutes. */
+ * room: nodes accept that key for some more minutes.
+ *
+ * Age alone drops no entry whose authority is still in the chain. Our clock may be wrong, and a
+ * node that has missed the ban would then take its own open entry for a new invite. */
 static void
 drop_old_entries(struct invite_table *t, uint64_t wall_ms, const uint8_t *former_ca)
 {
@@ -341,7 +344,7 @@ drop_old_entries(struct invite_table *t, uint64_t wall_ms, const uint8_t *former
         uint64_t since_ms = unused_since_ms(e, wall_ms);
 
         if (since_ms < wall_ms && wall_ms - since_ms > INVITE_KEPT_DAYS * DAY_MS &&
-            memcmp(e->ca, former_ca, sizeof(e->ca)) != 0)
+            memcmp(e->ca, former_ca, sizeof(e->ca)) != 0 && find_link(t, e->ca) == t->chain.count)
             remove_entry(t, at);
     }
     while (t->bytes > INVITES_BYTES_MAX / 2 &&

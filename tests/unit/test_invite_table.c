@@ -234,6 +234,23 @@ no_table_brings_an_ended_invite_back(void **state)
     invite_table_clear(&before);
 }
 
+static void
+a_wrong_clock_does_not_reopen_a_banned_invite(void **state)
+{
+    struct invite_table banning = { 0 }, away = { 0 };
+
+    (void)state;
+    make(&banning, 1, 1, "bad 9 a/b", 0);
+    send_to(&banning, &away);
+    invite_table_end(&banning, invite_table_find(&banning, KEY(1)), NOW);
+    rotate(&banning, NOW, 1);
+    rotate(&banning, NOW + (INVITE_KEPT_DAYS + 1) * DAY, 2);
+    invite_table_follow(&away, NOW + HOUR, authority(1).public_key, &banning);
+    assert_false(admits(&away, NOW + HOUR, 1, 7));
+    invite_table_clear(&banning);
+    invite_table_clear(&away);
+}
+
 /* While another node bans the invite "bad", this one makes an invite. */
 static void
 an_invite_survives_the_concurrent_ban_of_another(void **state)
@@ -360,6 +377,7 @@ main(void)
         cmocka_unit_test(the_chain_leads_from_each_living_invite),
         cmocka_unit_test(an_invite_ends_when_its_link_leaves_the_chain),
         cmocka_unit_test(no_table_brings_an_ended_invite_back),
+        cmocka_unit_test(a_wrong_clock_does_not_reopen_a_banned_invite),
         cmocka_unit_test(an_invite_survives_the_concurrent_ban_of_another),
         cmocka_unit_test(a_rotation_makes_room_in_a_full_table),
         cmocka_unit_test(a_ban_finds_a_member_that_hides_its_invite),

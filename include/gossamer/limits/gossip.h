@@ -69,8 +69,8 @@
 /* By default, an invite for a single machine can be used to join for this long after it was
  * made. */
 #define INVITE_SINGLE_MS 86400000
-/* How long an invite stays in the list after it has ended, or has expired without any machine
- * having joined. */
+/* How long an invite stays in the list at least, after it has ended, or has expired without any
+ * machine having joined. */
 #define INVITE_KEPT_DAYS 30
 #define INVITE_ROTATIONS_MAX 1000 /* rotations of the mesh key that an invite survives */
 #define INVITE_PORTS_MAX 1024     /* service ports that all nodes of an invite offer together */
