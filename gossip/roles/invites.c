@@ -42,22 +42,23 @@ invites_refuse_new(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
     const struct member *m = members_find(&g->members, id);
     struct gs_digest terms = crypto_digest(grant->terms.text);
     struct gs_digest held = crypto_digest(m ? m->terms.text : GS_SLICE(""));
+    bool is_newest = grant->key == (g->invites.rules.newest_key ?: grant->key);
     enum invite_verdict verdict =
-        invite_rules_judge(&g->invites.rules, id, grant->invite_key, &terms, &held);
+        invite_rules_judge(&g->invites.rules, id, grant->invite_key, &terms, &held, is_newest);
 
+    if (!terms_are_limited(&grant->terms))
+        return false;
     /* While this node accepts no policy (holds_policy), it may have missed that a node was banned,
      * so its rules for invites may be out of date. It therefore refuses new limited nodes, which
      * will try again later. */
-    if (g->revocation.holds_policy && terms_are_limited(&grant->terms) &&
-        !gs_digest_eq(&held, &terms))
+    if (g->revocation.holds_policy && !gs_digest_eq(&held, &terms))
         return true;
-    if (verdict == INVITE_UNKNOWN && grant->kind == GRANT_INVITED && g->invites.rules.is_partial &&
-        g->invites.alone_ms == 0) {
+    if (verdict == INVITE_WAITS && g->invites.alone_ms == 0) {
         g->invites.has_deferred = true; /* the refused machine will try again later */
         return true;
     }
     if (verdict != INVITE_REFUSES)
-        return false;
+        return verdict == INVITE_STALE;
     invites_deny(g, now_ms, GOSSIP_DENIAL_EXPIRED, *id, grant->terms.name);
     return true;
 }

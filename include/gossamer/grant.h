@@ -123,6 +123,7 @@ struct invite_rules { /* an array as in base/vec.h, sorted by key and then by no
     /* Other nodes may have invites that this list lacks. So a machine whose invite has no rule must
      * wait, instead of being admitted. */
     bool is_partial;
+    uint32_t newest_key; /* crypto_keyring_id() of the mesh key that they belong to; 0: any */
 };
 
 /* Replaces the content of `to` with a copy of `from`. */
@@ -131,17 +132,21 @@ void invite_rules_copy(struct invite_rules *to, const struct invite_rules *from)
 enum invite_verdict {
     INVITE_ADMITS,
     INVITE_REFUSES, /* it has ended, or has expired before this node joined with it */
-    INVITE_UNKNOWN, /* the mesh has no record of it, for example because it was made offline */
+    INVITE_UNKNOWN, /* it has no record, so it was made offline; admit the node and record it */
+    INVITE_WAITS,   /* it has no record, but the rules are partial */
+    INVITE_STALE,   /* no record vouches for it, and a rotation has ended such grants */
 };
 /* May `node` show a grant from the invite with this key now? Gossip, the key door and port 4143 all
- * ask this function. A renewed grant names no invite, so its key is zero, and unknown.
+ * ask this function. A renewed grant names no invite, so its key is zero. is_newest says whether
+ * the grant is under the newest mesh key.
  *
  * `terms` is the crypto_digest() of the grant's terms. If the node is a member, `held` is that of
  * the terms that it has already, and otherwise NULL. A member keeps exactly those terms when their
  * invite closes. The name of an invite decides nothing, because other invites can have it too. */
 enum invite_verdict invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,
                                        const uint8_t key[CRYPTO_PUBLIC_BYTES],
-                                       const struct gs_digest *terms, const struct gs_digest *held);
+                                       const struct gs_digest *terms, const struct gs_digest *held,
+                                       bool is_newest);
 
 /* ---- which invites are banned ----
  *

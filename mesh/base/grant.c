@@ -276,7 +276,7 @@ void
 invite_rules_copy(struct invite_rules *to, const struct invite_rules *from)
 {
     gs_free(to->items);
-    *to = (struct invite_rules){ .is_partial = from->is_partial };
+    *to = (struct invite_rules){ .is_partial = from->is_partial, .newest_key = from->newest_key };
     for (size_t i = 0; i < from->count; i++)
         *GS_VEC_PUSH(to) = from->items[i];
 }
@@ -292,18 +292,34 @@ find_rule(const struct invite_rules *r, const uint8_t *key, const struct gs_id *
     return at < r->count && memcmp(&r->items[at], &wanted, len) == 0 ? &r->items[at] : NULL;
 }
 
+static bool
+has_rule_for(const struct invite_rules *r, const struct gs_id *node, const struct gs_digest *terms)
+{
+    for (const struct invite_rule *p = r->items; p && p < r->items + r->count; p++) {
+        if (p->admits && gs_digest_eq(&p->terms, terms) &&
+            (gs_id_eq(&p->node, node) || gs_id_eq(&p->node, &(struct gs_id){ { 0 } })))
+            return true;
+    }
+    return false;
+}
+
+/* The key door has judged the node before it renewed its grant, which holds until the next
+ * rotation. After that, the grant needs an invite with the same terms that admits the node. */
 enum invite_verdict
 invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,
                    const uint8_t key[CRYPTO_PUBLIC_BYTES], const struct gs_digest *terms,
-                   const struct gs_digest *held)
+                   const struct gs_digest *held, bool is_newest)
 {
+    static const uint8_t renewed[CRYPTO_PUBLIC_BYTES];
     const struct invite_rule *rule =
         find_rule(r, key, node) ?: find_rule(r, key, &(struct gs_id){ { 0 } });
 
     if (held && gs_digest_eq(held, terms))
         return INVITE_ADMITS;
+    if (memcmp(key, renewed, sizeof(renewed)) == 0)
+        return is_newest || has_rule_for(r, node, terms) ? INVITE_ADMITS : INVITE_STALE;
     if (!rule)
-        return INVITE_UNKNOWN;
+        return !is_newest ? INVITE_STALE : r->is_partial ? INVITE_WAITS : INVITE_UNKNOWN;
     return rule->admits && gs_digest_eq(&rule->terms, terms) ? INVITE_ADMITS : INVITE_REFUSES;
 }
 

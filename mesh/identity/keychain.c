@@ -374,7 +374,9 @@ tick_invites(struct keychain *k, uint64_t wall_ms)
 {
     size_t expired = invite_table_expired(&k->invites, wall_ms);
 
-    if (k->invites.is_changed || k->invites_digest == 0) {
+    if (k->invites.is_changed || k->invites_digest == 0 ||
+        k->rules.newest_key != keychain_key_id(&k->keys[0])) {
+        k->rules.newest_key = keychain_key_id(&k->keys[0]);
         k->invites_digest = invite_table_digest(&k->invites);
         k->changed |= KEYCHAIN_STATE;
     } else if (expired == k->invites_expired) {

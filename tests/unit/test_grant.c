@@ -285,6 +285,15 @@ an_unknown_invite_is_accepted_only_where_it_is_recorded(void **state)
     assert_true(trust_refuses_invite(t, &p));
     p.grant.key[0] = 0; /* a renewed grant */
     assert_true(!trust_refuses_invite(t, &p) && !trust_lacks_invite(t, &p));
+    p.root = (struct gs_digest){ { 0 } }; /* after a rotation, it needs an open invite */
+    *GS_VEC_PUSH(&t->invites) = (struct invite_rule){ .key = { 1 }, .terms = p.grant.terms };
+    assert_true(trust_refuses_invite(t, &p));
+    t->invites.items[0].admits = true;
+    assert_false(trust_refuses_invite(t, &p));
+    /* At the key door, nobody has checked the CA's signature. */
+    p.door = true;
+    t->limited = false;
+    assert_int_equal(trust_judge(t, &p, 1), TRUST_CLOSE);
     trust_unref(t);
 }
 

@@ -67,8 +67,8 @@ admits(const struct invite_table *t, uint64_t wall_ms, uint8_t key, uint8_t node
     bool result;
 
     invite_table_rules(t, wall_ms, &rules);
-    result =
-        e && invite_rules_judge(&rules, ID(node), e->key, &e->terms_hash, NULL) == INVITE_ADMITS;
+    result = e && invite_rules_judge(&rules, ID(node), e->key, &e->terms_hash, NULL, true) ==
+                      INVITE_ADMITS;
     gs_free(rules.items);
     return result;
 }

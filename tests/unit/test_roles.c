@@ -623,6 +623,22 @@ a_group_can_be_enlarged(void **state)
 }
 
 static void
+a_rotation_ends_grants_that_no_record_vouches_for(void **state)
+{
+    struct cores *c = MESH_OF(FULL);
+    unsigned late;
+
+    (void)state;
+    gossip_set_invites(c->at[F0].g, &(struct invite_rules){ .newest_key = c->keys.keys[0].id + 1 });
+    late = add_node(c, "spare 1 shop/web", F0);
+    cores_run(c, 3000);
+    assert_false(is_ready(c, late));
+    gossip_set_invites(c->at[F0].g, &(struct invite_rules){ .newest_key = c->keys.keys[0].id });
+    assert_until(c, is_ready, late, 40000);
+    cores_free(c);
+}
+
+static void
 a_group_cannot_fill_the_store(void **state)
 {
     static const char group[] = "agents 4096 ai/a,ai/b,ai/c,ai/d,ai/e,ai/f,ai/g,ai/h,ai/i,ai/j,"
@@ -713,6 +729,7 @@ main(void)
         cmocka_unit_test(an_operator_takes_the_policy_of_a_limited_node_once),
         cmocka_unit_test(an_invite_has_only_so_many_nodes),
         cmocka_unit_test(a_group_can_be_enlarged),
+        cmocka_unit_test(a_rotation_ends_grants_that_no_record_vouches_for),
         cmocka_unit_test(a_group_cannot_fill_the_store),
         cmocka_unit_test(new_terms_apply_to_former_offers),
         cmocka_unit_test(during_a_ban_only_the_newest_key_gives_a_role),

@@ -79,8 +79,7 @@ check_svid(struct tls *t, struct svid *s)
 
 /* At the key door, a machine that is not a listed member shows an invite, as a grant in its
  * certificate. Reads that grant into t->peer, and returns whether there is one. The peer counts as
- * limited only if we have a record of the invite, and the invite's key has signed the peer's
- * key. */
+ * limited only if the invite's key has signed the peer's key. */
 static bool
 read_invite(struct tls *t, X509 *leaf)
 {
@@ -92,9 +91,7 @@ read_invite(struct tls *t, X509 *leaf)
         !grant_read(ca_find_grant(leaf), &grant))
         return false;
     t->peer.grant = trust_grant_of(&grant);
-    t->peer.limited = invite_rules_judge(&t->trust->invites, &t->peer.node, grant.invite_key,
-                                         &t->peer.grant.terms, NULL) != INVITE_UNKNOWN &&
-                      svid_public_key(leaf, key) && grant_verify_node(&grant, key);
+    t->peer.limited = svid_public_key(leaf, key) && grant_verify_node(&grant, key);
     return true;
 }
 

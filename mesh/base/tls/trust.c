@@ -327,13 +327,12 @@ is_within_terms(const struct trust_peer *p, const struct trust_member *m)
 static enum invite_verdict
 judge_invite(const struct trust *t, const struct trust_peer *p)
 {
-    static const uint8_t renewed[CRYPTO_PUBLIC_BYTES];
     const struct trust_member *m = trust_find(t, &p->node);
 
-    if (!p->limited || memcmp(p->grant.key, renewed, sizeof(renewed)) == 0 || is_within_terms(p, m))
+    if (!p->limited || is_within_terms(p, m))
         return INVITE_ADMITS;
     return invite_rules_judge(&t->invites, &p->node, p->grant.key, &p->grant.terms,
-                              m && m->limited ? &m->terms_hash : NULL);
+                              m && m->limited ? &m->terms_hash : NULL, has_newest_root(t, p));
 }
 
 bool
@@ -342,16 +341,13 @@ trust_lacks_invite(const struct trust *t, const struct trust_peer *p)
     return judge_invite(t, p) == INVITE_UNKNOWN;
 }
 
-/* An invite without a record could neither expire nor be banned. Only a full node with the whole
- * table records one, and only under the newest key, because a rotation ends unrecorded invites. */
+/* An invite without a record could neither expire nor be banned. Only a full node records one. */
 bool
 trust_refuses_invite(const struct trust *t, const struct trust_peer *p)
 {
     enum invite_verdict verdict = judge_invite(t, p);
 
-    if (verdict != INVITE_UNKNOWN)
-        return verdict == INVITE_REFUSES;
-    return t->limited || t->invites.is_partial || !has_newest_root(t, p);
+    return verdict == INVITE_UNKNOWN ? t->limited : verdict != INVITE_ADMITS;
 }
 
 /* ---- verdicts ---- */
@@ -411,8 +407,11 @@ may_use_door(const struct trust *t, const struct trust_peer *p, const struct tru
         return !(m->limited && t->limited);
     if (t->limited)
         return p->is_called && (!m || (!m->limited && m->listing != TRUST_BANNED));
-    return p->limited && invite_rules_judge(&t->invites, &p->node, p->grant.key, &p->grant.terms,
-                                            NULL) == INVITE_ADMITS;
+    /* The key zero would pass as a renewed grant, and anyone can forge a signature for it. */
+    return p->limited &&
+           memcmp(p->grant.key, (uint8_t[CRYPTO_PUBLIC_BYTES]){ 0 }, CRYPTO_PUBLIC_BYTES) != 0 &&
+           invite_rules_judge(&t->invites, &p->node, p->grant.key, &p->grant.terms, NULL, false) ==
+               INVITE_ADMITS;
 }
 
 /* Judges a connection below the lowest level that we accept. For a short time after that level has
