@@ -86,7 +86,8 @@ older(const struct member_hot *a, const struct member_hot *b)
 }
 
 /* Has the invite with these terms reached the number of nodes that it allows? This node counts too,
- * if it joined with that invite.
+ * if it joined with that invite. The member `mover` does not, because it wants to change to these
+ * terms; it may be NULL.
  *
  * Several invites can have one name, for example one for 3 nodes and a later one for 10. Together
  * they then allow 10 nodes, of which at most 3 may use the smaller invite.
@@ -94,7 +95,8 @@ older(const struct member_hot *a, const struct member_hot *b)
  * *oldest is set to a member whose eviction would make room, or to NULL. Of such members, it is the
  * one that has been dead or gone the longest. */
 static bool
-are_places_taken(const struct gossip *g, const struct terms *t, struct member **oldest)
+are_places_taken(const struct gossip *g, const struct terms *t, const struct member *mover,
+                 struct member **oldest)
 {
     size_t count = gs_slice_eq(g->senders.terms.name, t->name);
     size_t most =
@@ -111,7 +113,7 @@ are_places_taken(const struct gossip *g, const struct terms *t, struct member **
     for (size_t i = 0; i < g->members.count; i++) {
         const struct member_hot *h = &g->members.items[i];
 
-        if (!h->limited || h->cold->share != of || h->cold->removing)
+        if (!h->limited || h->cold->share != of || h->cold->removing || h->cold == mover)
             continue;
         count++;
         as_small += h->cold->terms.nodes <= t->nodes;
@@ -134,7 +136,7 @@ invites_are_full(const struct gossip *g, const struct terms *t)
 {
     struct member *gone;
 
-    return are_places_taken(g, t, &gone) && !gone;
+    return are_places_taken(g, t, NULL, &gone) && !gone;
 }
 
 static bool
@@ -142,7 +144,7 @@ take_place(struct gossip *g, uint64_t now_ms, const struct gs_id *id, const stru
 {
     struct member *gone;
 
-    while (are_places_taken(g, t, &gone)) {
+    while (are_places_taken(g, t, members_find(&g->members, id), &gone)) {
         if (!gone) {
             invites_deny(g, now_ms, GOSSIP_DENIAL_NODES, *id, t->name);
             return false;
@@ -192,7 +194,9 @@ invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_record
         member_evict(g, now_ms, m);
         return false;
     }
-    return (m && !m->removing && gs_slice_eq(m->terms.name, t->name)) ||
+    /* A place of a large invite does not count for a smaller one of the same name. */
+    return (m && !m->removing && gs_slice_eq(m->terms.name, t->name) &&
+            m->terms.nodes <= t->nodes) ||
            take_place(g, now_ms, id, t);
 }
 

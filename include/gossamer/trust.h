@@ -165,8 +165,11 @@ uint64_t trust_member_share(const struct trust_member *m);
 uint64_t trust_peer_share(const struct trust *t, const struct trust_peer *p);
 /* An invite has a number of places, one for each node that it admits. Returns true if `node`
  * already occupies a place of g's invite. For that, it must be a live member whose terms have the
- * invite's name, or whose terms in the key record are those of g. */
+ * invite's name and no more places, or whose terms in the key record are those of g. */
 bool trust_has_place(const struct trust *t, const struct gs_id *node, const struct trust_grant *g);
+/* Does this peer need a free place of the invite that it shows? A live member does not, as long as
+ * it claims no more than its own terms allow. */
+bool trust_is_guest(const struct trust *t, const struct trust_peer *p);
 /* Returns how many more nodes the invite of g admits. Only live members count against its limit, as
  * in the gossip layer, so a new node can replace a dead one. */
 size_t trust_free_places(const struct trust *t, const struct trust_grant *g);

@@ -696,8 +696,7 @@ check_guest(struct in_link *l)
     struct worker *w = l->in->worker;
     char why[160];
 
-    if (!l->peer.limited || trust_has_place(w->secure.trust, &l->peer.node, &l->peer.grant) ||
-        h2_failure(l->mux) != REASON_NONE)
+    if (!trust_is_guest(w->secure.trust, &l->peer) || h2_failure(l->mux) != REASON_NONE)
         return;
     if (!l->is_guest)
         guests_enter(&w->proxy->guests, &l->peer);

@@ -339,6 +339,10 @@ a_member_has_a_place_or_leaves_it_free(void **state)
 {
     struct grant g = { GRANT_INVITED, .terms = entry(1, 1, "a4 1 a/b", 0).terms };
     struct trust_grant shown = trust_grant_of(&g);
+    struct trust_peer peer = { .node = *ID(1),
+                               .principal = GS_SLICE("spiffe://x/ns/a/sa/b"),
+                               .limited = true,
+                               .grant = shown };
     struct trust *t = trust_new(1);
 
     (void)state;
@@ -349,6 +353,10 @@ a_member_has_a_place_or_leaves_it_free(void **state)
         assert_int_equal(trust_has_place(t, ID(1), &shown), is_live);
         assert_int_equal(trust_free_places(t, &shown), !is_live);
     }
+    t->items[0].terms = entry(1, 1, "a4 5 a/c", 0).terms; /* its place is not one for a/b */
+    assert_true(trust_is_guest(t, &peer));
+    t->items[0].terms = entry(1, 1, "a4 5 a/b", 0).terms; /* the group was only enlarged */
+    assert_false(trust_is_guest(t, &peer));
     trust_unref(t);
 }
 

@@ -619,6 +619,12 @@ a_group_can_be_enlarged(void **state)
     third = add_node(c, "agents 2 ai/coder", F0);
     cores_run(c, 3000);
     assert_false(is_ready(c, third));
+    /* Nor can a member of the larger invite change to the smaller one. */
+    core_kill(c, 3, false);
+    give_terms(c, 3, "agents 2 ai/coder");
+    start_again(c, 3, F0);
+    cores_run(c, 1000);
+    assert_int_equal(members_find(&c->at[F0].g->members, &c->at[3].id)->terms.nodes, 4);
     cores_free(c);
 }
 

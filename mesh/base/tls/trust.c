@@ -283,7 +283,7 @@ trust_has_place(const struct trust *t, const struct gs_id *node, const struct tr
     const struct trust_member *m = trust_find(t, node);
 
     return m && m->limited && m->live &&
-           (gs_slice_eq(m->terms.name, gs_slice_str(g->name)) ||
+           ((gs_slice_eq(m->terms.name, gs_slice_str(g->name)) && m->terms.nodes <= g->nodes) ||
             gs_digest_eq(&m->terms_hash, &g->terms));
 }
 
@@ -319,6 +319,15 @@ is_within_terms(const struct trust_peer *p, const struct trust_member *m)
     return !p->limited || (gs_slice_eq(m->terms.name, gs_slice_str(p->grant.name)) &&
                            p->grant.nodes <= m->terms.nodes &&
                            strcmp(p->grant.place.site, site_place_of(m->terms.site, 0).site) == 0);
+}
+
+bool
+trust_is_guest(const struct trust *t, const struct trust_peer *p)
+{
+    const struct trust_member *m = trust_find(t, &p->node);
+
+    return p->limited && !trust_has_place(t, &p->node, &p->grant) &&
+           !(is_within_terms(p, m) && m->live);
 }
 
 /* A member that has installed a newer invite, for example to add a service, still has connections
