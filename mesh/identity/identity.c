@@ -666,9 +666,10 @@ end_invites(struct identity *i, const struct identity_rotation *r, uint64_t wall
     for (size_t n = 0; n < k->invites.entries.count; n++) {
         struct invite_entry *e = &k->invites.entries.items[n];
 
-        if (e->ended_ms != 0 || !invites_is_ended_by(i, r, e))
+        if (!invites_is_ended_by(i, r, e))
             continue;
         invite_table_end(&k->invites, e, wall_ms);
+        e->is_banned |= !r->only || e->terms.nodes == 1;
         k->must_revoke = true;
     }
 }

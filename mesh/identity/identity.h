@@ -204,7 +204,7 @@ bool invites_is_ended_by(const struct identity *i, const struct identity_rotatio
  * invite. */
 bool invites_ban_hidden(const struct identity *i, const struct identity_rotation *r,
                         const struct trust_member *m);
-/* Lists the names whose claims no longer count: all their invites have ended, and none of their
+/* Lists the names whose claims no longer count: all their invites are banned, and none of their
  * machines is a member. What follows from that cannot be undone, so use it only on a ready node,
  * which knows the members. key_of() gives the number under which the caller counts an invite.
  * Free the result's items. */

@@ -158,6 +158,8 @@ invite_table_put(struct invite_table *t, const struct invite_entry *from)
     }
     if (from->ended_ms != 0)
         invite_table_end(t, e, from->ended_ms);
+    t->is_changed |= from->is_banned && !e->is_banned;
+    e->is_banned |= from->is_banned;
     for (size_t i = 0; i < from->joined.count; i++)
         add_joined(t, e, &from->joined.items[i]);
     return fits;
@@ -294,18 +296,25 @@ invite_table_lose_full_node(struct invite_table *t)
     t->has_lost_full_node = true;
 }
 
+void
+invite_table_keep(struct invite_table *t, const struct gs_digest *terms)
+{
+    for (size_t i = 0; i < t->entries.count; i++)
+        t->entries.items[i].is_kept |= gs_digest_eq(&t->entries.items[i].terms_hash, terms);
+}
+
 /* Returns the time since which the entry has admitted nobody, or UINT64_MAX if it still admits
- * somebody. */
+ * somebody or has a member. */
 static uint64_t
 unused_since_ms(const struct invite_entry *e, uint64_t wall_ms)
 {
     if (invite_state(e, wall_ms) == INVITE_EXPIRED && e->joined.count == 0)
         return e->expires_ms;
-    return e->ended_ms != 0 ? e->ended_ms : UINT64_MAX;
+    return e->ended_ms != 0 && !e->is_kept ? e->ended_ms : UINT64_MAX;
 }
 
-/* Returns the index of the entry to drop first when room is needed: one that admits nobody, or else
- * the one that expired first. Returns entries.count if all invites are open. */
+/* Returns the index of the entry to drop first when room is needed: the one that has been unused
+ * longest, or else the one that expired first. Returns entries.count if all invites are open. */
 static size_t
 find_oldest_closed(const struct invite_table *t, uint64_t wall_ms)
 {
@@ -314,7 +323,7 @@ find_oldest_closed(const struct invite_table *t, uint64_t wall_ms)
 
     for (size_t i = 0; i < t->entries.count; i++) {
         const struct invite_entry *e = &t->entries.items[i];
-        uint64_t rank = unused_since_ms(e, wall_ms) != UINT64_MAX ? 0 : e->expires_ms;
+        uint64_t rank = GS_MIN(unused_since_ms(e, wall_ms), wall_ms + 1 + e->expires_ms);
 
         if (invite_state(e, wall_ms) != INVITE_OPEN && rank < lowest) {
             oldest = i;
@@ -374,6 +383,7 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
         struct invite_entry *e = &t->entries.items[i];
         size_t at = find_link(t, e->ca);
 
+        e->is_kept = false;
         if (at == t->chain.count)
             invite_table_end(t, e, wall_ms);
         if (e->ended_ms == 0 && at < needed)
@@ -382,6 +392,17 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
     while (needed-- > 0) /* Drop the oldest links, which no invite that is still in use needs. */
         GS_VEC_REMOVE(&t->chain, 0);
     t->is_changed = true;
+}
+
+/* Has an invite with this name ended, or with must_be_banned, was one banned? */
+static bool
+has_ended(const struct invite_table *t, struct gs_slice name, bool must_be_banned)
+{
+    GS_VEC_EACH(const struct invite_entry, e, &t->entries) {
+        if ((must_be_banned ? e->is_banned : e->ended_ms != 0) && gs_slice_eq(e->terms.name, name))
+            return true;
+    }
+    return false;
 }
 
 /* Suppose that an operator invites a machine on one side of a partition, while another one bans
@@ -404,13 +425,7 @@ was_made_meanwhile(const struct invite_table *t, const struct invite_entry *e, u
     if (may_be_dropped || e->is_offline || invite_table_find(theirs, e->key) ||
         find_link(theirs, e->ca) == theirs->chain.count)
         return false;
-    for (size_t i = 0; i < theirs->entries.count; i++) {
-        const struct invite_entry *other = &theirs->entries.items[i];
-
-        if (other->ended_ms != 0 && gs_slice_eq(other->terms.name, e->terms.name))
-            return false;
-    }
-    return invite_table_leads(t, e->ca, ca);
+    return !has_ended(theirs, e->terms.name, false) && invite_table_leads(t, e->ca, ca);
 }
 
 void
@@ -439,6 +454,8 @@ invite_table_intersect(struct invite_table *t, uint64_t wall_ms, const uint8_t *
         if (other ? other->ended_ms != 0
                   : !was_made_meanwhile(t, &t->entries.items[i], wall_ms, ca, theirs))
             invite_table_end(t, &t->entries.items[i], wall_ms);
+        t->entries.items[i].is_banned |=
+            other ? other->is_banned : has_ended(theirs, t->entries.items[i].terms.name, true);
     }
 }
 
@@ -480,6 +497,9 @@ invite_table_write(const struct invite_table *t, struct gs_buf *out)
         cursor_put_bytes(out, e->terms.text);
         cursor_put_bytes(out, gs_slice(e->joined.items, e->joined.count * sizeof(struct gs_id)));
     }
+    cursor_put_be(out, t->entries.count, 8); /* version 0.4.0 neither writes nor reads the rest */
+    for (size_t i = 0; i < t->entries.count; i++)
+        cursor_put_be(out, t->entries.items[i].is_banned, 1);
 }
 
 static bool
@@ -520,11 +540,15 @@ invite_table_read(struct gs_slice bytes, struct invite_table *out)
         if (!read_entry(&c, out))
             return false;
     }
+    for (size_t i = 0, n = c.rest.len > 0 ? cursor_number(&c, out->entries.count) : 0; i < n; i++)
+        out->entries.items[i].is_banned =
+            cursor_be(&c, 1) != 0 && out->entries.items[i].ended_ms != 0;
     return !c.failed;
 }
 
 /* All tables without entries have the digest 1, whatever their other fields, because nodes without
- * invites have nothing to agree on. */
+ * invites have nothing to agree on. It leaves out is_banned, so that version 0.4.0 gets the same
+ * digest. That flag spreads anyway, because each ban hands out a new key with the table. */
 uint64_t
 invite_table_digest(const struct invite_table *t)
 {
@@ -534,7 +558,7 @@ invite_table_digest(const struct invite_table *t)
     if (t->entries.count == 0)
         return 1;
     invite_table_write(t, &bytes);
-    digest = crypto_digest(gs_buf_slice(&bytes));
+    digest = crypto_digest(gs_slice(bytes.ptr, bytes.len - 8 - t->entries.count));
     gs_buf_fini(&bytes);
     return gs_get_be(digest.bytes, 8) | 2;
 }

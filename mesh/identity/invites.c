@@ -251,11 +251,11 @@ invites_banned(const struct identity *i, uint64_t (*key_of)(const struct terms *
         size_t at = GS_VEC_LOWER_BOUND(&bans, item, item->key < ban.key);
 
         memcpy(ban.name, entries[n].terms.name.ptr, entries[n].terms.name.len);
-        if (entries[n].ended_ms != 0 && !invite_bans_find(&bans, ban.key))
+        if (entries[n].is_banned && !invite_bans_find(&bans, ban.key))
             *GS_VEC_INSERT(&bans, at) = ban;
     }
     for (size_t n = 0; n < k->invites.entries.count; n++) {
-        if (entries[n].ended_ms == 0)
+        if (!entries[n].is_banned)
             lift_ban(&bans, key_of(&entries[n].terms));
     }
     for (size_t n = 0; bans.count > 0 && n < k->holders.count; n++) {

@@ -235,6 +235,23 @@ no_table_brings_an_ended_invite_back(void **state)
 }
 
 static void
+a_ban_also_hits_a_concurrent_renewal(void **state)
+{
+    struct invite_table ours = { 0 }, theirs = { 0 };
+
+    (void)state;
+    make(&ours, 1, 1, "bad 9 a/b", 0);
+    send_to(&ours, &theirs);
+    make(&ours, 2, 1, "bad 9 a/b", 0);
+    invite_table_end(&theirs, theirs.entries.items, NOW);
+    theirs.entries.items[0].is_banned = true;
+    invite_table_intersect(&ours, NOW, authority(1).public_key, &theirs);
+    assert_true(ours.entries.items[0].is_banned && ours.entries.items[1].is_banned);
+    invite_table_clear(&ours);
+    invite_table_clear(&theirs);
+}
+
+static void
 a_wrong_clock_does_not_reopen_a_banned_invite(void **state)
 {
     struct invite_table banning = { 0 }, away = { 0 };
@@ -307,7 +324,9 @@ a_rotation_makes_room_in_a_full_table(void **state)
     assert_in_range(count, 3500, 4000);
     send_to(&t, &copy);
     assert_int_equal(invite_table_digest(&copy), invite_table_digest(&t));
+    invite_table_end(&t, &t.entries.items[0], NOW + DAY); /* the ban that causes the rotation */
     rotate(&t, NOW + DAY, 1);
+    assert_non_null(invite_table_find(&t, KEY(0)));
     assert_true(t.bytes <= INVITES_BYTES_MAX / 2 && admits(&t, NOW + DAY, 255, 7));
     invite_table_clear(&t);
     invite_table_clear(&copy);
@@ -385,6 +404,7 @@ main(void)
         cmocka_unit_test(the_chain_leads_from_each_living_invite),
         cmocka_unit_test(an_invite_ends_when_its_link_leaves_the_chain),
         cmocka_unit_test(no_table_brings_an_ended_invite_back),
+        cmocka_unit_test(a_ban_also_hits_a_concurrent_renewal),
         cmocka_unit_test(a_wrong_clock_does_not_reopen_a_banned_invite),
         cmocka_unit_test(an_invite_survives_the_concurrent_ban_of_another),
         cmocka_unit_test(a_rotation_makes_room_in_a_full_table),

@@ -152,6 +152,8 @@ the_ban_of_one_node_ends_its_group_for_new_machines(struct mesh *m)
     expect(m, joins(m, 2, &agents) && joins(m, 3, &agents));
     (void)snprintf(only, sizeof(only), "%s&only=true", name_of(m, 3));
     expect(m, status_of(m, 0, BAN, only) == 200);
+    GS_VEC_EACH(const struct invite_entry, e, &keys_of(m, 0)->invites.entries)
+        expect(m, !e->is_banned); /* so the group's money goes on counting */
     expect(m, !serves(m, 3) && !joins(m, 3, &agents) && serves(m, 2));
     restart(m, 2);
     expect(m, serves(m, 2));

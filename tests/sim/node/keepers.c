@@ -595,6 +595,29 @@ a_ban_sets_the_cost_of_an_invite_apart(struct mesh *m)
     end(m);
 }
 
+/* With an odd seed, the machine stays for longer than an ended invite is listed. Otherwise it
+ * leaves, like a group that is scaled to zero. */
+static void
+an_ended_invite_counts_until_it_is_banned(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    expect(m, claim_calls(m, LIMITED, "default/tools", 500, 1) == 200);
+    if (m->setup.seed % 2 == 0) {
+        whole_leave_for_good(&m->nodes[LIMITED]);
+        run_for(m, 10 * SECOND);
+        post(m, 0, ROTATE);
+    }
+    post(m, 0, ROTATE "?end_invites=true");
+    for (uint32_t i = 0; i < m->node_count && m->setup.seed % 2; i++)
+        m->nodes[i].machine->clock_ns = 40 * DAY;
+    run_for(m, 21 * SECOND);
+    post(m, 0, ROTATE);
+    expect(m, spent(m, 1, "") == 500);
+    post(m, 0, BAN "n4");
+    expect_the_claim_apart(m, 1, 0);
+    end(m);
+}
+
 #define ON(count, ...)                                                                             \
     .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = count, .instances = 1, __VA_ARGS__ }
 #define WITH_INVITE .seeds = 2, ON(5, .limited = 1)
@@ -622,6 +645,8 @@ const struct scenario_of_path keeper_scenarios[] = {
       WITH_INVITE },
     { "keepers.a_ban_sets_the_cost_of_an_invite_apart", a_ban_sets_the_cost_of_an_invite_apart,
       WITH_INVITE },
+    { "keepers.an_ended_invite_counts_until_it_is_banned",
+      an_ended_invite_counts_until_it_is_banned, WITH_INVITE },
     { "keepers.a_flood_waits_until_it_is_passed_on", a_flood_waits_until_it_is_passed_on,
       WITH_INVITE },
     { "keepers.a_last_report_reaches_the_only_keeper", a_last_report_reaches_the_only_keeper,
