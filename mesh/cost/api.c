@@ -316,7 +316,7 @@ put_findings(struct check_lines *lines, const struct node *n)
     if (l->error.text[0])
         check_put(lines, GROUP, "cost-disk", CHECK_WARNING, "df -h",
                   "the totals of gossamer cost are not being saved: %s", l->error.text);
-    if (l->cut_day + 1 >= ledger_today(n))
+    if (l->cut_day + LIMITED_DAYS >= ledger_today(n))
         check_put(lines, GROUP, "cost-room", CHECK_WARNING, "gossamer cost --by caller,model",
                   "the totals of %s have too many callers and models, so some nodes are left out",
                   block_day_text(l->cut_day, day).ptr);

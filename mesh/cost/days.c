@@ -86,11 +86,11 @@ digest_of(const struct blocks *all)
 /* ---- the limits of a day ---- */
 
 /* Makes the blocks from `first` up to `end` fit into bytes_max. It folds those that exceed their
- * even share of the room, step by step, which leaves the sums correct. If all that
- * is not enough, this function marks the last blocks for removal by setting their `calls` to 0, and
- * returns false. Banned blocks go first, so that they leave room for a new invite of their name. */
+ * even share of the room, step by step, which leaves the sums correct. If all that is not enough,
+ * it returns false. With may_drop, it then marks the last blocks for removal by setting their
+ * `calls` to 0. Banned blocks go first, so that they leave room for a new invite of their name. */
 static bool
-limit(const struct days *d, struct block *first, struct block *end, size_t bytes_max,
+limit(const struct days *d, struct block *first, struct block *end, size_t bytes_max, bool may_drop,
       struct gs_arena *arena)
 {
     struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
@@ -113,7 +113,7 @@ limit(const struct days *d, struct block *first, struct block *end, size_t bytes
     }
     gs_buf_fini(&rows);
     fits = bytes <= bytes_max;
-    for (uint64_t least = BLOCK_BANNED; bytes > bytes_max; least = 1) {
+    for (uint64_t least = BLOCK_BANNED; may_drop && bytes > bytes_max; least = 1) {
         for (struct block *b = end; b > first && bytes > bytes_max;) {
             if ((--b)->calls < least)
                 continue;
@@ -136,14 +136,17 @@ limit_day(const struct days *d, struct blocks *all, struct gs_arena *arena)
     bool fits = true;
 
     GS_ASSERT(all->count > 0);
-    for (struct block *first = all->items; first < end; first = next) {
-        for (next = first; next < end && next->id.invite == first->id.invite;)
-            next++;
-        limited = first->id.invite == 0 ? next : limited;
-        fits &=
-            limit(d, first, next, first->id.invite ? COST_INVITE_BYTES : COST_FULL_BYTES, arena);
+    /* If the invites do not fit together, the room of each shrinks, so only the largest lose. */
+    for (size_t room = COST_INVITE_BYTES;; room = room / 4 * 3) {
+        for (struct block *first = all->items; first < end; first = next) {
+            for (next = first; next < end && next->id.invite == first->id.invite;)
+                next++;
+            limited = first->id.invite == 0 ? next : limited;
+            fits &= limit(d, first, next, first->id.invite ? room : COST_FULL_BYTES, true, arena);
+        }
+        if (limit(d, limited, end, COST_LIMITED_BYTES, false, arena))
+            break;
     }
-    fits &= limit(d, limited, end, COST_LIMITED_BYTES, arena);
     for (size_t i = 0; i < all->count; i++) {
         if (all->items[i].calls > 0)
             all->items[kept++] = all->items[i];

@@ -35,9 +35,6 @@
 #define RECENT_DAYS 8     /* for how long blocks stay in memory, and are reported to a new keeper */
 #define OWN_BLOCKS_MAX 64 /* in memory; each process has one for each day */
 #define PATIENCE_MS 3000  /* how long a question waits for a round */
-/* We ignore the totals that a limited node reports for days that are more than this many days
- * ago. */
-#define LIMITED_DAYS 31
 #define QUESTION_WAIT_MS 1500
 #define ROUND_WAIT_MS 10000
 

@@ -12,6 +12,9 @@
 
 #define LEDGER_OWN_PATH "/api/v1/cost-totals"
 #define LEDGER_DAYS_PATH "/api/v1/cost-days"
+/* We ignore the totals that a limited node reports for days that are more than this many days
+ * ago. */
+#define LIMITED_DAYS 31
 
 struct own_day { /* what one process of this node has counted on one day */
     struct block_id id;

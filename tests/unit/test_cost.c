@@ -277,6 +277,20 @@ a_banned_invite_leaves_room_for_its_renewal(void **state)
 }
 
 static void
+large_invites_drop_no_money_of_a_small_one(void **state)
+{
+    struct gs_buf blocks = { .max = BLOCKS_BYTES_MAX };
+
+    (void)state;
+    for (uint64_t node = 0; node < 10000; node++)
+        put_node((struct block_id){ TODAY, 1 + node % 5 * 2, node }, BY_USER, 1, &blocks);
+    put_node((struct block_id){ TODAY, 99 }, BY_CALLER, 1, &blocks);
+    assert_int_equal(
+        calls_after(&blocks, "000000000000000000000000000000000000000000000000000000000001", TODAY),
+        1);
+}
+
+static void
 a_new_keeper_gets_banned_blocks_marked(void **state)
 {
     struct gs_buf report = { .max = 4096 };
@@ -320,6 +334,8 @@ main(void)
         cmocka_unit_test_setup_teardown(a_banned_invite_leaves_room_for_its_renewal, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(a_flood_of_names_hides_no_other_team, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(large_invites_drop_no_money_of_a_small_one, set_up,
+                                        tear_down),
         cmocka_unit_test(a_new_keeper_gets_banned_blocks_marked),
         cmocka_unit_test(only_a_newer_copy_is_taken),
         cmocka_unit_test(an_invite_leaves_room_in_memory),
