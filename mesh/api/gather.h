@@ -33,7 +33,8 @@ struct gather {
     /* If this is set, a list that is too long keeps its oldest items instead of the newest, and
      * first loses those that have this key. */
     const char *minor_key;
-    size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
+    size_t nodes_max; /* the most nodes to ask; 0: SURVEY_NODES_MAX */
+    bool has_callers; /* items have "direction" and "caller", which a limited node must not forge */
     bool only_own_site; /* for questions about policy and budgets (site.h) */
     /* Selects the nodes to ask. If it is NULL, all nodes are asked. */
     bool (*is_asked)(const struct node *n, const struct roster_node *r);

@@ -453,6 +453,7 @@ reply(struct node *n, struct admin_call *c, const struct admin_request *r, unsig
                                        .finish = finish,
                                        .arg = count(n, &q),
                                        .node_key = "node",
+                                       .has_callers = true,
                                        .write_some = write_some });
     else
         reply_here(c, count(n, &q));

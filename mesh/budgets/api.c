@@ -114,16 +114,24 @@ list_values(const struct node *n, struct listed l, struct listing *out)
 static void
 list_budget(const struct node *n, struct listed l, struct listing *out)
 {
-    size_t at = 0;
+    size_t at = 0, count = 0;
 
     /* A limit without an allowance is only a rate limit, not a budget. */
     GS_ASSERT(l.budget->allowance > 0);
     l.window = spending_window(l.budget->reset, out->wall_ms);
     if (out->value.ptr && l.budget->per_header.len > 0)
         list_values(n, l, out);
-    while (spending_next(n->spending, l.budget->id, l.window, false, &l.row, &at))
-        *GS_VEC_PUSH(&out->rows) = l;
-    if (at == 0)
+    /* A limited node can invent an account that no request uses. It is left out, because it could
+     * have the same labels as a real one. */
+    for (struct listed next = l;
+         spending_next(n->spending, l.budget->id, l.window, false, &next.row, &at);) {
+        if (next.row.caller[0] ? !l.budget->per_caller
+                               : l.budget->per_caller && l.budget->caller.len > 0)
+            continue;
+        *GS_VEC_PUSH(&out->rows) = next;
+        count++;
+    }
+    if (count == 0)
         *GS_VEC_PUSH(&out->rows) = l;
 }
 
@@ -269,8 +277,13 @@ api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *
         list_values(n, (struct listed){ l, .window = spending_window(l->reset, all.wall_ms) },
                     &all);
     }
-    for (const struct listed *l = all.rows.items; l && l < all.rows.items + all.rows.count; l++)
-        spending_write_sums(n->spending, l->budget->id, l->window, l->row.caller, source, &out);
+    /* The user who was asked for comes first, in case that invented ones fill the response. */
+    for (size_t i = 0; i < 2 * all.rows.count; i++) {
+        const struct listed *l = &all.rows.items[i % all.rows.count];
+
+        if (gs_slice_eq(value_of(&l->row), all.value) == (i < all.rows.count))
+            spending_write_sums(n->spending, l->budget->id, l->window, l->row.caller, source, &out);
+    }
     gs_free(all.rows.items);
     admin_reply(c, 200, "application/octet-stream", &out);
 }

@@ -248,7 +248,10 @@ tree_next_item(struct gs_slice text, const char *list, size_t *at, struct gs_are
     if (v && json_object_size(v) <= ITEM_MEMBERS_MAX)
         found = convert(&r, v, 1);
     json_decref(v);
-    *cost = len > VALUE_COST * r.nodes ? len : VALUE_COST * r.nodes;
+    /* We write a control character as an escape of 6 bytes, even if it has arrived as one byte. */
+    for (size_t i = 0; i < len && i < rest.len; i++)
+        *cost += gs_slice_control(gs_slice_from(rest, i)) ? 6 : 1;
+    *cost = *cost > VALUE_COST * r.nodes ? *cost : VALUE_COST * r.nodes;
     *cost = *cost > ITEM_COST_MIN ? *cost : ITEM_COST_MIN;
     if (!found)
         return GS_E_MALFORMED;

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 #include <gossamer/limits/policy.h>
 #include <gossamer/limits/spending.h>
 
@@ -231,6 +232,13 @@ ledger_load(void *self, struct gs_slice bytes, bool is_saved)
     struct block b;
 
     while (block_next(&bytes, &b)) {
+        if (b.id.node == l->recent.node && b.id.invite != terms_share(&l->node->config->invite)) {
+            LOG_WARN("cost.not_repeated",
+                     "calls=%" PRIu64 " why=\"they were made under a former invite, so they count "
+                                      "only if they were reported then\"",
+                     b.calls);
+            continue;
+        }
         while (b.id.node == node_number(&l->node->id) && block_next_row(&b.rows, &row))
             add_row(own_day(l, b.id.day, b.id.nonce), &row, is_saved);
         if (b.id.node == node_number(&l->node->id) && b.open_on.len == 0)

@@ -445,9 +445,11 @@ traffic_merge(struct traffic *t, const struct tree *row)
         key.texts[k] = text_of(tree_find(row, keys[k].name));
     r = row_of(t, key, false);
     /* Implausibly large numbers count as 0. Sums of squares and of money get a higher limit. */
-    for (unsigned k = 0; k < COUNTS; k++)
+    for (unsigned k = 0; k < COUNTS; k++) {
         r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)),
                                   counts[k].shown == AS_SAMPLES || is_money(k) ? INT64_MAX : limit);
+        r->counts[k] = r->counts[k] < INT64_MAX ? r->counts[k] : INT64_MAX; /* it must not wrap */
+    }
     for (enum list k = 0; k < LISTS; k++) {
         const struct tree *map = tree_find(row, list_names[k]);
 

@@ -230,12 +230,27 @@ a_list_of_another_node_has_only_small_objects(void **state)
     assert_int_equal(count_repeated("{\"a\":\"", "x", SURVEY_ITEM_BYTES, "\"}"), -1);
 }
 
+static void
+an_item_costs_what_it_takes_to_write(void **state)
+{
+    char text[1024] = "{\"why\":[{\"a\":\"";
+    struct tree *item;
+    size_t cost;
+
+    (void)state;
+    memcpy((char *)memset(text + strlen(text), 0x7f, 1000) + 1000, "\"}]}", 4);
+    assert_int_equal(
+        tree_next_item(gs_slice_str(text), "why", &(size_t){ 0 }, &arena, &item, &cost), GS_E_OK);
+    assert_in_range(cost, 6000, 6100);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int
 main(void)
 {
     const struct CMUnitTest tests[] = { TEST(test_values), TEST(test_refusals), TEST(test_caps),
+                                        TEST(an_item_costs_what_it_takes_to_write),
                                         TEST(a_list_of_another_node_has_only_small_objects) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -473,12 +473,13 @@ totals_outlive_processes(struct mesh *m)
 
 /* The limited node 2 claims to have used so many tokens of BUDGET() today. */
 static void
-claim(struct mesh *m, uint64_t tokens)
+claim_for(struct mesh *m, const char *caller, uint64_t tokens)
 {
     const char *id = "default/llm all token 0";
     const struct rate_limit l = { .id = gs_hash(id, strlen(id), 0),
                                   .allowance = tokens,
                                   .reset = BUDGET_DAILY,
+                                  .per_caller = true,
                                   .counts_tokens = true };
     const struct rate_limit *budgets[] = { &l };
     const struct terms *terms = &process_identity(m->nodes[2].process)->o.config->invite;
@@ -488,7 +489,7 @@ claim(struct mesh *m, uint64_t tokens)
 
     (void)spending_take(s,
                         &(struct spending_request){
-                            budgets, 1, "",
+                            budgets, 1, caller,
                             .now_ms = spending_wall_ms(process_spending(m->nodes[0].process),
                                                        m->nodes[0].loop->now_ms) },
                         &c);
@@ -499,6 +500,12 @@ claim(struct mesh *m, uint64_t tokens)
     gs_buf_fini(&record);
     spending_free(s);
     mesh_run(m, 5 * SECOND);
+}
+
+static void
+claim(struct mesh *m, uint64_t tokens)
+{
+    claim_for(m, "", tokens);
 }
 
 static bool
@@ -521,7 +528,8 @@ a_limited_node_charges_only_budgets_of_its_callers(struct mesh *m)
     expect(m, full_nodes_show(m, 0));
     expect(m, apply(&m->nodes[0], BUDGET("tokens: 3000, reset: daily, caller: tools, match: [{ "
                                          "sourceNamespace: default }]")) == 200);
-    expect(m, full_nodes_show(m, 6000));
+    claim_for(m, "default/tools", 7000); /* that would be a second row for the same caller */
+    expect(m, full_nodes_show(m, 6000) && !strstr(operator_response(), "\"used\":7000"));
     end(m);
 }
 

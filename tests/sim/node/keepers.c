@@ -316,6 +316,8 @@ finished_users_are_refused_everywhere(struct mesh *m)
 static void
 many_users_hide_none_of_another_caller(struct mesh *m)
 {
+    struct gs_buf sums = { .max = 65536 };
+
     begin_with(m, BUDGET("tokens: 9000, reset: monthly, per: { caller: true, baggage: user.id }"));
     start_call(&m->nodes[1], 1, 100, 1, false);
     for (world.user = 2; world.user < 2 * SPENDING_VALUES_LISTED; world.user++)
@@ -323,6 +325,11 @@ many_users_hide_none_of_another_caller(struct mesh *m)
     run_for(m, 5 * SECOND);
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/limits"), "\"u1\""));
     expect(m, strstr(operator_response(), "\"u20\"") && !strstr(operator_response(), "\"u19\""));
+    /* For a reset, a keeper writes the named user first, so a full response still has that one. */
+    expect(m, process_ask(m->nodes[1].process, m->nodes[0].process,
+                          "/api/v1/user-sums?source=9&reset=1&caller=u39", &sums) == 200);
+    expect(m, sums.len > 40 && memmem(sums.ptr, 40, "=u39", 4));
+    gs_buf_fini(&sums);
     end(m);
 }
 
@@ -618,6 +625,42 @@ an_ended_invite_counts_until_it_is_banned(struct mesh *m)
     end(m);
 }
 
+/* The saved block is from when this machine had another invite. */
+static void
+a_new_invite_repeats_no_cost(struct mesh *m)
+{
+    struct ledger *l = process_feature(m->nodes[LIMITED].process, "cost");
+    struct gs_buf saved = { .max = 4096 };
+
+    begin_with(m, EACH_USER(100000));
+    expect(m, is_admitted(m, LIMITED) && l->own.count == 1);
+    loop_touch(m->nodes[LIMITED].loop);
+    l->own.items[0].id.invite ^= 2;
+    ledger_save(l, true, &saved);
+    l->own.items[0].id.invite ^= 2;
+    ledger_load(l, gs_buf_slice(&saved), true);
+    gs_buf_fini(&saved);
+    expect(m, spent(m, 0, "") == 1);
+    end(m);
+}
+
+#define EDGE(direction, cost)                                                                      \
+    "{\"service\":\"llm\",\"direction\":\"" direction                                              \
+    "\",\"caller\":\"hr/counsel\",\"requests\":1,\"cost\":" cost "}"
+#define HUGE_EDGE EDGE("outbound", "9223372036854775806")
+
+/* Its three amounts add up to 2^64. */
+static void
+a_limited_node_reports_only_its_own_edges(struct mesh *m)
+{
+    converge_within(m, 30 * SECOND);
+    process_respond_with(m->nodes[LIMITED].process,
+                         "{\"edges\":[" HUGE_EDGE "," HUGE_EDGE "," EDGE("outbound", "4") "]}");
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/edges"), "\"caller\":\"node/n4\""));
+    expect(m, !strstr(operator_response(), "counsel") &&
+                  strstr(operator_response(), "\"cost\":922337"));
+}
+
 #define ON(count, ...)                                                                             \
     .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = count, .instances = 1, __VA_ARGS__ }
 #define WITH_INVITE .seeds = 2, ON(5, .limited = 1)
@@ -647,6 +690,9 @@ const struct scenario_of_path keeper_scenarios[] = {
       WITH_INVITE },
     { "keepers.an_ended_invite_counts_until_it_is_banned",
       an_ended_invite_counts_until_it_is_banned, WITH_INVITE },
+    { "keepers.a_new_invite_repeats_no_cost", a_new_invite_repeats_no_cost, WITH_INVITE },
+    { "keepers.a_limited_node_reports_only_its_own_edges",
+      a_limited_node_reports_only_its_own_edges, WITH_INVITE },
     { "keepers.a_flood_waits_until_it_is_passed_on", a_flood_waits_until_it_is_passed_on,
       WITH_INVITE },
     { "keepers.a_last_report_reaches_the_only_keeper", a_last_report_reaches_the_only_keeper,

@@ -62,7 +62,7 @@ node_dep = declare_dependency(
     link_args: [
         '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
-        '-Wl,--wrap=api_decisions,--wrap=api_requests',
+        '-Wl,--wrap=api_decisions,--wrap=api_requests,--wrap=api_traffic',
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
         '-Wl,--wrap=mux_bid,--wrap=hold_report', # bids.c
         '-Wl,--wrap=mesh_out_call', # crowd.c

@@ -40,9 +40,8 @@ void process_flush_later(struct process *p); /* as after a change of a record */
 bool process_is_flushed(const struct process *p);
 void process_name_caller(struct process *p, const char *name); /* of its node, in new streams */
 void process_announce_inbound(struct process *p, const struct gs_addr *inbound);
-/* Respond with this text to `confirm`, `decisions`, `requests` and `rollout-counts`; NULL:
- * honestly.
- * It must stay valid. */
+/* Respond with this text to `confirm`, `decisions`, `requests`, `rollout-counts` and `traffic`;
+ * NULL: honestly. It must stay valid. */
 void process_respond_with(struct process *p, const char *json);
 uint32_t process_false_responses(const struct process *p);
 /* Sends a GET to a peer route, and runs time. Returns the status. body: may be NULL. */
