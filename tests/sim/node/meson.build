@@ -56,6 +56,8 @@ node_lib = static_library('node',
         'whole.c',
         'wiretap.c',
     ),
+    override_options: ['optimization=0'], # scenarios take longer to optimize than to run
+    c_args: '-U_FORTIFY_SOURCE', # it needs an optimizer
     dependencies: [mesh_portable_dep, path_dep])
 node_dep = declare_dependency(
     link_with: [node_lib, path_lib, machines_lib],
