@@ -147,7 +147,7 @@ class Spire(MeshKey):
 
 class Upgrade(MeshKey):
     """After each take-over, every full node changes the policy and reports the traffic of all.
-    The ids of the nodes, a ban and an object must outlive the upgrade. n2 is a limited node."""
+    The ids of the nodes, a ban, an unused invite and an object must outlive the upgrade. n2 is a limited node."""
 
     def prepare(self):
         self.versions, self.count = [gossamer.BIN, self.options.previous], 0
@@ -180,6 +180,13 @@ class Upgrade(MeshKey):
         self.mesh.apply(self.mesh.nodes[0], gossamer.note("kept", "from the previous version"))
         wait_for("the ban", lambda: all(len(ids) == 3 and bans and note[0] == 200 for ids, bans, note in self.kept()))
         self.before = self.kept()
+        self.unused_invite = self.mesh.nodes[0].cli("invite", "late", "--runs", "default/agent")[0]
+
+    def join_with_the_old_invite(self):
+        late = self.mesh.node(name="late", gossip={"key_file": gossamer.write_key(self.mesh.folder / "late.key", self.unused_invite)})
+        wait_for("a call of the new machine", lambda: late.ask("POST", body=b"x").status == 200)
+        late.stop()
+        self.mesh.nodes.remove(late)
 
     def step(self, second):
         left = self.options.seconds - second
@@ -187,6 +194,7 @@ class Upgrade(MeshKey):
             self.ban_a_node()
         if left == 1:
             wait_for("the same ids, bans and policy", lambda: self.kept() == self.before)
+            self.join_with_the_old_invite()
         self.may_restart = left > 30 + self.options.pause or left < 20
         if left == 10:
             self.mesh.nodes[0].cli("keys", "rotate")
