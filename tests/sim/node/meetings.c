@@ -399,18 +399,33 @@ a_large_prompt_meets_a_conversation(struct mesh *m)
     end();
 }
 
+static size_t moved_bytes; /* that gs_buf_consume() has moved to the front of a buffer */
+
+void __real_gs_buf_consume(struct gs_buf *buf, size_t len);
+void __wrap_gs_buf_consume(struct gs_buf *buf, size_t len);
+
+void
+__wrap_gs_buf_consume(struct gs_buf *buf, size_t len)
+{
+    __real_gs_buf_consume(buf, len);
+    moved_bytes += len > 0 ? buf->len : 0;
+}
+
 /* Given  a call of 2 MB, which waits for its body because it may name a task
  * When   the mirror starts afterwards
- * Then   it gets the whole call */
+ * Then   it gets the whole call, and the node does not move the rest after each piece */
 static void
 a_mirror_meets_a_body_that_was_held(struct mesh *m)
 {
     char *call = padded("\"id\":1,\"method\":\"SendMessage\"", 2000000);
 
     begin(m, TWO_INSTANCES, RULE("llm", TO("llm") ", mirror: { host: llm }"));
+    moved_bytes = 0;
     expect(m, finish(m, send_to_llm(m, "POST /", JSON "a2a-version: 1.0\r\n", call)) == 200);
     mesh_run(m, SECOND);
     expect(m, a.requests + b.requests == 2 && node_counters(&m->nodes[0]).mirrors_dropped == 0);
+    if (moved_bytes > strlen(call))
+        mesh_fail(m, PATH_EXPECTED, "%zu bytes were moved within buffers", moved_bytes);
     m->nodes[0].raw_requests++; /* the copy */
     gs_free(call);
     end();

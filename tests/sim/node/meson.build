@@ -68,6 +68,7 @@ node_dep = declare_dependency(
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
         '-Wl,--wrap=mux_bid,--wrap=hold_report', # bids.c
         '-Wl,--wrap=mesh_out_call', # crowd.c
+        '-Wl,--wrap=gs_buf_consume', # meetings.c
         '-Wl,--wrap=SSL_read_ex,--wrap=envelope_decrypt', # wiretap.c
     ],
     dependencies: [mesh_portable_dep, path_dep])
