@@ -56,6 +56,22 @@ the_oldest_routes_win_in_any_order(void **state)
     assert_int_equal(find_routes(w, "web", 80)->rule_count, 4);
 }
 
+/* A node that joins later never gets the former version of r3, so no node may keep using it. */
+static void
+a_rejected_version_drops_the_former_one(void **state)
+{
+    struct world *w = *state;
+
+    set_web(w);
+    for (unsigned i = 1; i <= 2; i++)
+        receive(w, TEXT(COMPLEX, i, "web"), (struct deed){ .born_hlc = i });
+    receive(w, TEXT(ROUTE("{}"), 3u, "web"), (struct deed){ .born_hlc = 3 });
+    assert_int_equal(find_routes(w, "web", 80)->rule_count, 5);
+    receive(w, TEXT(COMPLEX, 3u, "web"), (struct deed){ .generation = 2, .born_hlc = 3 });
+    assert_int_equal(state_of(w, POLICY_HTTP_ROUTE, "r3"), MODEL_REJECTED);
+    assert_int_equal(find_routes(w, "web", 80)->rule_count, 4);
+}
+
 static void
 half_a_transaction_displaces_nothing(void **state)
 {
@@ -134,9 +150,10 @@ main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
     const struct CMUnitTest tests[] = {
-        TEST(the_oldest_routes_win_in_any_order), TEST(half_a_transaction_displaces_nothing),
-        TEST(former_versions_count_too),          TEST(rules_of_a_service_are_limited),
-        TEST(regexes_of_a_node_are_limited),      TEST(rejected_objects_take_little_memory),
+        TEST(the_oldest_routes_win_in_any_order),   TEST(a_rejected_version_drops_the_former_one),
+        TEST(half_a_transaction_displaces_nothing), TEST(former_versions_count_too),
+        TEST(rules_of_a_service_are_limited),       TEST(regexes_of_a_node_are_limited),
+        TEST(rejected_objects_take_little_memory),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
