@@ -137,6 +137,7 @@ struct deed {            /* how records are written */
     uint32_t transaction_count;
     uint64_t born_hlc; /* 0: now */
     bool deleted;
+    bool is_from_api; /* the version comes from Kubernetes, so it has no writer */
 };
 
 static inline struct gs_version
@@ -153,7 +154,8 @@ put_object(struct world *w, const struct policy_object *o, struct deed d)
     assert_int_equal(policy_encode(o, &value), GS_E_OK);
     r.key = gs_slice_str(policy_key(o->kind, o->ns, o->name, key));
     r.value = d.deleted ? GS_SLICE_NONE : gs_buf_slice(&value);
-    r.version = (struct gs_version){ d.generation ? d.generation : 1, w->hlc, { { 1 } } };
+    r.version =
+        (struct gs_version){ d.generation ? d.generation : 1, w->hlc, { { !d.is_from_api } } };
     r.born_hlc = d.born_hlc ? d.born_hlc : w->hlc;
     memcpy(r.hash.bytes, &w->hlc, sizeof(w->hlc));
     w->hlc += 1 << 16;

@@ -339,6 +339,26 @@ a_later_version_completes_a_transaction(void **state)
     assert_int_equal(first_weight(w), 60);
 }
 
+/* An object of the Kubernetes API hides the record with its name, so the model never gets the
+ * transaction's version of that object. The transaction must not wait for that version. */
+static void
+an_object_of_the_api_completes_a_transaction(void **state)
+{
+    struct world *w = *state;
+    struct gs_version v = put_text(
+        w, WEB_DR, (struct deed){ .generation = 9, .transaction = 77, .transaction_count = 2 });
+    struct model_member members[2] = { member("DestinationRule/default/web", v),
+                                       member("VirtualService/default/web", v) };
+
+    model_on_transaction(w->model, 77, members, 2);
+    put_text(w, WEB_VS("90", "10"), once);
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, DR, "web"), MODEL_PENDING);
+    put_text(w, KUBE_VS("90", "v2"), (struct deed){ .generation = 1, .is_from_api = true });
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, DR, "web"), MODEL_ACTIVE);
+}
+
 static void
 a_transaction_list_may_arrive_first_or_last(void **state)
 {
@@ -908,6 +928,7 @@ main(void)
         TEST(services_do_not_matter_for_pending),
         TEST(a_transaction_becomes_active_together),
         TEST(a_later_version_completes_a_transaction),
+        TEST(an_object_of_the_api_completes_a_transaction),
         TEST(a_transaction_list_may_arrive_first_or_last),
         TEST(an_operators_route_waits_for_no_subset),
         TEST(a_transaction_may_contain_a_deletion),
