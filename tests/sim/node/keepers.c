@@ -661,6 +661,28 @@ a_limited_node_reports_only_its_own_edges(struct mesh *m)
                   strstr(operator_response(), "\"cost\":922337"));
 }
 
+/* Without TLS, only the address shows who has sent a report. Here the last node has the key of
+ * another mesh, so it never joins, and it reports in the name of node 1. */
+static void
+a_stranger_cannot_report(struct mesh *m)
+{
+    struct node *stranger = &m->nodes[LIMITED];
+
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        node_kill(&m->nodes[i]);
+        disk_lose(m->nodes[i].machine);
+    }
+    disk_put(stranger->machine, WHOLE_KEY_FILE,
+             GS_SLICE("YW5vdGhlciBtZXNoIGhhcyBhbm90aGVyIGtleS4uLi4=\n"));
+    for (uint32_t i = 0; i < m->node_count; i++)
+        node_start(&m->nodes[i]);
+    mesh_run(m, 20 * SECOND);
+    expect(m, is_member(m, 0, 1) && !is_member(m, 0, LIMITED));
+    expect(m, process_ask(stranger->process, m->nodes[0].process, "/api/v1/digest", NULL) == 200);
+    expect(m, claim_calls(m, 1, "default/tools", 1, 1) == 503);
+    expect(m, node_counters(&m->nodes[0]).calls_refused == 1 && spent(m, 0, "") == 0);
+}
+
 #define ON(count, ...)                                                                             \
     .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = count, .instances = 1, __VA_ARGS__ }
 #define WITH_INVITE .seeds = 2, ON(5, .limited = 1)
@@ -699,6 +721,8 @@ const struct scenario_of_path keeper_scenarios[] = {
       ON(2, .limited = 1) },
     { "keepers.a_limited_node_reports_only_its_own_cost", a_limited_node_reports_only_its_own_cost,
       WITH_INVITE },
+    { "keepers.a_stranger_cannot_report", a_stranger_cannot_report,
+      ON(5, .identity = "mode: off") },
     { NULL },
 };
 
