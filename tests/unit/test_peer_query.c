@@ -523,6 +523,43 @@ silent_invites_leave_streams_for_others(void **state)
     end_all(all, GS_COUNT(all));
 }
 
+/* Confirmations and requests to limited nodes may both get no response for seconds. Whichever come
+ * first, together they must leave streams for a command. */
+static void
+slow_requests_leave_streams_for_others(void **state)
+{
+    static const struct {
+        bool is_slow[2];  /* for two batches of requests; false: they go to limited nodes */
+        unsigned open[2]; /* streams in use after each batch */
+    } rows[] = {
+        { { true, false }, { PEER_QUERY_SLOW_MAX, PEER_QUERY_LIMITED_MAX } },
+        { { false, true }, { PEER_QUERY_LIMITED_MAX, PEER_QUERY_LIMITED_MAX + SURVEY_WINDOW / 2 } },
+    };
+    static struct request all[2 * H2_STREAMS_MAX];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct request *next = all;
+
+        begin_script(SILENT);
+        for (size_t batch = 0; batch < 2; batch++) {
+            bool is_slow = rows[i].is_slow[batch];
+            unsigned open = 0;
+
+            for (size_t k = 0; k < H2_STREAMS_MAX; k++, next++) {
+                *next = (struct request){ .call = { on_done, .is_slow = is_slow,
+                                                    .invite = is_slow ? 0 : 1 + k % 8 } };
+                peer_query_ask(b.calls, &next->call, &b.node, &b.mesh, GS_SLICE("/"), PATIENCE_MS);
+            }
+            until(&b.requests, rows[i].open[batch]);
+            for (const struct request *r = all; r < next; r++)
+                open += r->call.request != NULL;
+            assert_int_equal(open, rows[i].open[batch]);
+        }
+        end_all(all, GS_COUNT(all));
+    }
+}
+
 int
 main(void)
 {
@@ -536,6 +573,7 @@ main(void)
         cmocka_unit_test(invalid_data_ends_all_requests),
         cmocka_unit_test(further_requests_wait_for_a_stream),
         cmocka_unit_test(silent_invites_leave_streams_for_others),
+        cmocka_unit_test(slow_requests_leave_streams_for_others),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
