@@ -70,7 +70,7 @@ unit_tests = {
     'refusals': mesh_dep,
     'catalog': [config_dep, model_dep],
     'cli': mesh_dep,
-    'cli_ask': mesh_dep,
+    'cli_ask': [mesh_dep, declare_dependency(link_args: '-Wl,--wrap=cli_http')],
     'cli_http': mesh_dep,
     'codec': [config_dep, model_dep],
     'config': config_dep,

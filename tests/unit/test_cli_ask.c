@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include <gossamer/limits/http.h>
+
 #include "mesh/cli/files.h"
 #include "mesh/cli/list.h"
 #include "mesh/config/json.h"
@@ -39,6 +41,35 @@ a_path_that_is_too_long_is_not_sent(void **state)
     ask_open(&a);
     path = ask_param(&a, "/api/v1/apply", "name", name);
     assert_int_equal(ask_close(&a, ask_node(&a, "POST", path, GS_SLICE_NONE, 100)), CLI_USAGE);
+}
+
+static uint64_t last_timeout_ms;
+
+gs_err __real_cli_http(const char *socket, const char *method, const char *path,
+                       struct gs_slice body, uint64_t timeout_ms, struct cli_answer *out,
+                       struct gs_why *why);
+gs_err __wrap_cli_http(const char *socket, const char *method, const char *path,
+                       struct gs_slice body, uint64_t timeout_ms, struct cli_answer *out,
+                       struct gs_why *why);
+
+gs_err
+__wrap_cli_http(const char *socket, const char *method, const char *path, struct gs_slice body,
+                uint64_t timeout_ms, struct cli_answer *out, struct gs_why *why)
+{
+    last_timeout_ms = timeout_ms;
+    return __real_cli_http(socket, method, path, body, timeout_ms, out, why);
+}
+
+/* In a large mesh, the node may need SURVEY_MS to ask the others before it responds. */
+static void
+a_command_waits_longer_than_a_survey(void **state)
+{
+    struct ask a = { .socket = "/nonexistent/socket" };
+
+    (void)state;
+    ask_open(&a);
+    assert_int_equal(ask_close(&a, ask_get(&a, "/api/v1/edges")), CLI_UNREACHABLE);
+    assert_true(last_timeout_ms > SURVEY_MS);
 }
 
 /* ---- responses ---- */
@@ -259,6 +290,7 @@ main(void)
         cmocka_unit_test(paths_are_percent_encoded),
         cmocka_unit_test(control_characters_in_responses_are_escaped),
         cmocka_unit_test(a_path_that_is_too_long_is_not_sent),
+        cmocka_unit_test(a_command_waits_longer_than_a_survey),
         cmocka_unit_test(fields_of_responses),
         cmocka_unit_test(versions_are_printed_in_short_form),
         cmocka_unit_test(ages_have_two_units),
