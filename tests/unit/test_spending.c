@@ -524,19 +524,23 @@ put_share(const char *name, uint64_t source, uint64_t charged, uint64_t reserved
         cursor_put_be(out, i == 0 ? charged : i == 1 ? reserved : 0, 6);
 }
 
-static void
+/* Reports one share to the keeper, and returns the size of the response. */
+static size_t
 claim(struct spending *keeper, const struct terms *terms, const char *name, uint64_t source,
       uint64_t reserved)
 {
     struct spending_reporter who = { terms, &(struct gs_id){ { 1 } }, may_charge, allowance_of };
     struct gs_buf request = { .max = KEEPERS_REPORT_BYTES }, response = request;
+    size_t len;
 
     cursor_put_be(&request, source, 8);
     put_share(name, source, tokens.allowance, reserved, &request);
     (void)spending_take_report(keeper, gs_buf_slice(&request), &who, &(uint64_t){ UINT64_MAX },
                                &response);
+    len = response.len;
     gs_buf_fini(&request);
     gs_buf_fini(&response);
+    return len;
 }
 
 static void
@@ -594,6 +598,31 @@ a_limited_node_voids_no_share(void **state)
     assert_int_equal(spending_counters(keeper).accounts, 0);
     spending_free(keeper);
     spending_free(s);
+}
+
+/* Once an invite has used up its room, the keeper drops its new shares. If the keeper still
+ * responded with sums, the invite could test any number of names without leaving a trace. */
+static void
+a_limited_node_cannot_probe_for_users(void **state)
+{
+    const struct terms terms = terms_of("a4 1 shop/web");
+    const uint64_t source = spending_source(&terms, 7);
+    struct spending *keeper = spending_new(1);
+    char name[32];
+
+    (void)state;
+    claim(keeper, NULL, "=own", 3, 0);
+    claim(keeper, NULL, "=secret", 3, 0);
+    claim(keeper, &terms, "=own", source, 0);
+    for (unsigned i = 0; i < SPENDING_VALUES_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "=%u", i % 16);
+        claim(keeper, &terms, name, spending_source(&terms, i), 0);
+    }
+    assert_int_equal(spending_counters(keeper).dropped, 1);
+    assert_int_equal(claim(keeper, &terms, "=nobody", source, 0), 0);
+    assert_int_equal(claim(keeper, &terms, "=secret", source, 0), 0);
+    assert_true(claim(keeper, &terms, "=own", source, 0) > 0);
+    spending_free(keeper);
 }
 
 static void
@@ -795,6 +824,7 @@ main(void)
         cmocka_unit_test(a_limited_node_voids_no_share),
         cmocka_unit_test(resets_hold_before_and_after_a_huge_claim),
         cmocka_unit_test(stolen_invites_leave_room_for_honest_usage),
+        cmocka_unit_test(a_limited_node_cannot_probe_for_users),
         cmocka_unit_test(nobody_fills_a_keeper),
         cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
         cmocka_unit_test(the_increments_of_the_former_version_count_once),
