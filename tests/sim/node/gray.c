@@ -242,6 +242,30 @@ a_lost_link_moves_nothing_from_its_successor(struct mesh *m)
         expect(m, later[i]->status == 200 && later[i]->arrived == 1);
 }
 
+/* A GET is safe to repeat, but the other instance does not have its session. */
+static void
+a_false_alarm_ends_no_session(struct mesh *m)
+{
+    const struct instance *at;
+    char field[128];
+    struct call *c;
+
+    begin(m);
+    m->response_headers = "mcp-session-id: a\r\n";
+    expect(m, count_of(m, 1, 200) == 1);
+    (void)snprintf(field, sizeof(field), "mcp-session-id: %.*s\r\n",
+                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
+    c = ask_start(m, &(struct ask){ .how = "late:3000", .fields = field });
+    mesh_until(m, c->arrived == 1);
+    at = c->arrivals[0].at;
+    trouble_cut_off(m, at->machine->index, true);
+    mesh_run(m, 2 * NOTICED_NS);
+    expect(m, slot_is_unreachable(node_slot(&m->nodes[0], at)));
+    trouble_cut_off(m, at->machine->index, false);
+    mesh_until(m, c->over);
+    expect(m, c->status == 200 && c->arrived == 1);
+}
+
 /* Returns how many new links it has cost that the network stalls ten times for a moment. */
 static uint64_t
 stall_often(struct mesh *m)
@@ -531,6 +555,7 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(one_lost_packet_is_no_alarm, .instances = 1, .identity = "mode: off"),
     SCENARIO(a_false_alarm_repeats_no_post, .instances = 2),
     SCENARIO(a_lost_link_moves_nothing_from_its_successor, .instances = 2),
+    SCENARIO(a_false_alarm_ends_no_session, .instances = 2),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
     SCENARIO(nothing_waits_for_a_frozen_node, .instances = 1),
     SCENARIO(a_frozen_caller_frees_the_instance, .instances = 1, .identity = "mode: mesh"),
