@@ -6,6 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
 
+#include "mesh/cost/block.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/peers.h"
 #include "mesh/peers/roster.h"
@@ -38,7 +39,7 @@ struct responder {
     struct side request, *response;
     struct gs_loop *loop;
     struct gs_timer timer;
-    char json[256]; /* empty once it is sent */
+    struct gs_buf body; /* empty once it is sent */
     size_t padding;
 };
 
@@ -55,10 +56,10 @@ respond(struct gs_timer *t)
     static const char zeros[16384];
     struct responder *r = GS_CONTAINER(t, struct responder, timer);
 
-    if (r->json[0]) {
+    if (r->body.len > 0) {
         side_head(r->response, &(struct head){ .status = 200, .framing = FRAMING_CHUNKED });
-        side_data(r->response, gs_slice_str(r->json));
-        r->json[0] = '\0';
+        side_data(r->response, gs_buf_slice(&r->body));
+        gs_buf_fini(&r->body);
     }
     while (r->padding > 0) {
         size_t len = r->padding < sizeof(zeros) ? r->padding : sizeof(zeros);
@@ -88,6 +89,7 @@ on_reset(struct side *to, enum reason why)
 
     (void)why;
     gs_loop_disarm(r->loop, &r->timer);
+    gs_buf_fini(&r->body);
     gs_free(r);
 }
 
@@ -96,8 +98,44 @@ on_resume(struct side *to)
 {
     struct responder *r = GS_CONTAINER(to, struct responder, request);
 
-    if (!r->json[0])
+    if (r->body.len == 0)
         gs_loop_arm(r->loop, &r->timer, 1);
+}
+
+static void
+put_cost(uint32_t number, struct gs_buf *out)
+{
+    struct gs_buf rows = { .max = 256 };
+    struct totals t;
+    struct block b;
+
+    totals_init(&t, 16, 1);
+    totals_add(&t, &(struct totals_row){ { GS_SLICE("default/agent") }, { number } });
+    b = block_of((struct block_id){ gs_clock_wall_ms() / DAY_MS, .node = number }, &t, 1, &rows);
+    block_put(&b, out);
+    gs_buf_fini(&rows);
+    totals_clear(&t);
+}
+
+/* A member reports its own number as its count of requests, calls or attempts. */
+static void
+put_response(struct gs_slice path, uint32_t number, struct gs_buf *out)
+{
+    if (gs_slice_starts(path, GS_SLICE("/api/v1/rollout-counts"))) {
+        crowd.counts[machines.here->index]++;
+        (void)gs_buf_printf(out, "{\"counts\":[{%s}]}", crowd.run);
+    } else if (gs_slice_starts(path, GS_SLICE("/api/v1/cost-totals"))) {
+        put_cost(number, out);
+    } else if (gs_slice_starts(path, GS_SLICE("/api/v1/requests"))) {
+        (void)gs_buf_printf(out, "{\"why\":[{\"attempts\":%u}]}", number);
+    } else {
+        const char *list = gs_slice_contains(path, "/traffic/stat")    ? "stat"
+                           : gs_slice_contains(path, "/traffic/edges") ? "edges"
+                                                                       : "authz";
+
+        (void)gs_buf_printf(out, "{\"%s\":[{\"service\":\"crowd\",\"requests\":%u}]}", list,
+                            number);
+    }
 }
 
 struct side *__real_mesh_out_call(struct mesh_out *o, const struct mesh_target *to,
@@ -118,13 +156,8 @@ __wrap_mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const str
     r = gs_alloc(sizeof(*r));
     *r = (struct responder){ { &ops }, response, machines.loop, .padding = crowd.padding };
     gs_timer_init(&r->timer, respond);
-    if (gs_slice_starts(h->path, GS_SLICE("/api/v1/rollout-counts"))) {
-        crowd.counts[machines.here->index]++;
-        (void)snprintf(r->json, sizeof(r->json), "{\"counts\":[{%s}]}", crowd.run);
-    } else {
-        (void)snprintf(r->json, sizeof(r->json),
-                       "{\"authz\":[{\"service\":\"crowd\",\"requests\":%u}]}", number);
-    }
+    gs_buf_init(&r->body, 1024);
+    put_response(h->path, number, &r->body);
     if (gs_slice_starts(h->path, GS_SLICE("/api/v1/confirm")))
         crowd.confirms++;
     else if (!is_silent(number))
@@ -167,26 +200,44 @@ begin(struct mesh *m, uint32_t full, struct crowd how)
 
 /* ---- commands ---- */
 
+enum command { AUTHZ, STAT, EDGES, COST, WHY, COMMANDS };
+
+static const struct {
+    const char *path;
+    const char *key; /* the text before each number that the oracle adds up */
+} commands[COMMANDS] = {
+    [AUTHZ] = { "/api/v1/authz", "\"requests\":" },
+    [STAT] = { "/api/v1/stat?mesh=true", "\"requests\":" },
+    [EDGES] = { "/api/v1/edges", "\"requests\":" },
+    [COST] = { "/api/v1/cost", "\"total\":{\"calls\":" },
+    [WHY] = { "/api/v1/why", "\"attempts\":" },
+};
+
 /* The oracle: the result is the sum of exactly those members that it does not name as missing, and
  * it names all silent ones. Returns how many it names. */
 static uint32_t
-count_missing(struct mesh *m, uint32_t members)
+count_missing(struct mesh *m, enum command command, uint32_t members)
 {
-    const char *result = operator_get(&m->nodes[0], "/api/v1/authz");
-    const char *requests = strstr(result, "\"requests\":");
-    uint32_t missing = 0, sum = 0;
+    const char *result = operator_get(&m->nodes[0], commands[command].path);
+    const char *key = commands[command].key, *list = strstr(result, "\"missing\":[");
+    struct gs_slice named = gs_slice_before(gs_slice_str(list ?: ""), ']');
+    uint32_t missing = 0, sum = 0, shown = 0;
     char name[32];
 
     for (uint32_t number = 1; number <= members; number++) {
         bool is_named;
 
         (void)snprintf(name, sizeof(name), "{\"node\":\"m%u\",", number);
-        is_named = strstr(result, name) != NULL;
+        is_named = gs_slice_contains(named, name);
         expect(m, is_named || !is_silent(number));
         missing += is_named;
         sum += is_named ? 0 : number;
     }
-    expect(m, requests && strtoul(requests + strlen("\"requests\":"), NULL, 10) == sum);
+    for (const char *at = strstr(result, key); at; at = strstr(at + 1, key))
+        shown += (uint32_t)strtoul(at + strlen(key), NULL, 10);
+    if (shown != sum)
+        mesh_fail(m, PATH_EXPECTED, "%s shows %u, but the members have reported %u",
+                  commands[command].path, shown, sum);
     expect(m, !strstr(result, "\"why\":\"\""));
     return missing;
 }
@@ -195,7 +246,8 @@ static void
 a_command_adds_up_all_that_respond(struct mesh *m)
 {
     begin(m, MEMBERS, (struct crowd){ .silent_every = 20, .delay_ms = 400 });
-    expect(m, count_missing(m, MEMBERS) == 50);
+    for (enum command c = 0; c < COMMANDS; c++)
+        expect(m, count_missing(m, c, MEMBERS) == 50);
 }
 
 static void
@@ -203,7 +255,8 @@ the_same_with_limited_nodes(struct mesh *m)
 {
     begin(m, 100, (struct crowd){ .silent_every = 20, .delay_ms = 100 });
     add_members(m, 101, MEMBERS, "agents 900 default/agent");
-    expect(m, count_missing(m, MEMBERS) == 50);
+    for (enum command c = 0; c < COMMANDS; c++)
+        expect(m, count_missing(m, c, MEMBERS) == 50);
 }
 
 static void
@@ -215,7 +268,7 @@ a_silent_invite_delays_little(struct mesh *m)
     add_members(m, 51, 500, "honest 450 default/agent");
     add_members(m, 501, MEMBERS, "silent 500 default/agent");
     began_ns = machines.now_ns;
-    expect(m, count_missing(m, MEMBERS) == 500);
+    expect(m, count_missing(m, AUTHZ, MEMBERS) == 500);
     expect(m, machines.now_ns - began_ns <= SURVEY_LIMITED_MS * MS + 1100 * MS);
 }
 
@@ -226,7 +279,7 @@ a_command_ends_in_time(struct mesh *m)
 
     begin(m, SURVEY_NODES_MAX, (struct crowd){ .delay_ms = 960 });
     began_ns = machines.now_ns;
-    expect(m, count_missing(m, SURVEY_NODES_MAX) > 0);
+    expect(m, count_missing(m, AUTHZ, SURVEY_NODES_MAX) > 0);
     expect(m, machines.now_ns - began_ns <= (SURVEY_MS + 100) * MS);
 }
 
@@ -279,7 +332,7 @@ an_apply_leaves_room_for_commands(struct mesh *m)
     begin(m, MEMBERS, (struct crowd){ .delay_ms = 10 });
     apply_start(&a, &m->nodes[0], whole_split(50, 50));
     mesh_run(m, 100 * MS);
-    expect(m, count_missing(m, MEMBERS) == 0 && !a.over);
+    expect(m, count_missing(m, AUTHZ, MEMBERS) == 0 && !a.over);
     mesh_until(m, a.over);
 }
 
