@@ -8,6 +8,7 @@ import json
 import subprocess
 import time
 
+import reports
 from ledger import deck, fault, log, offered, spawn
 from lib.gossamer import documents, note
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
@@ -22,6 +23,7 @@ LISTS = {"why": (["why"], ), "events": (["events", "--all-nodes"], ), "authz": (
 PLANNED = [("operator", name, "mesh") for name in COMMANDS]
 BAN = ("operator", "ban", "mesh")
 FORGED_ITEM = ("operator", "forged_item", "mesh")  # a command has shown an item of the limited node, so responses are read
+FORGED_USAGE, FORGED_COST = (("operator", name, "mesh") for name in ("forged_usage", "forged_cost"))  # see find_reports()
 FAILURES = (AssertionError, OSError, ValueError, subprocess.TimeoutExpired)
 
 
@@ -40,6 +42,14 @@ def run(node, *args, codes=(0, ), stdin=b""):
 def show(rng, node, name):
     if MARK.encode() in run(node, *rng.choice(LISTS[name]), "-o", rng.choice(("table", "wide", "json"))):
         offered[FORGED_ITEM] += 1
+
+
+def find_reports(node):
+    """A node also responds with 200 to a report whose entries it skips. So only its lists prove that it has stored some."""
+    if any(row.get("value") == reports.USER and row["used"] for row in node.api("GET", f"limits?value={reports.USER}")["limits"]):
+        offered[FORGED_USAGE] += 1
+    if any(row["model"] == reports.MODEL for row in node.api("GET", "cost?stored=true&by=model")["cost"]):
+        offered[FORGED_COST] += 1
 
 
 def check(node):
@@ -62,6 +72,8 @@ def command(rng, nodes, name):
     try:
         with node.in_use:
             apply(rng, node, nodes) if name == "apply" else check(node) if name == "check" else show(rng, node, name)
+            if name == "stat":
+                find_reports(node)
         offered["operator", name, "mesh"] += 1
     except FAILURES as e:
         fault("commands", f"{name} has failed on {node.name}", f"{e!s:.600}")

@@ -14,6 +14,7 @@ import json
 import random
 import time
 
+import reports
 from behaviours import KINDS, kind
 from ledger import SERVED, deck, fault, offered, spawn
 from lib import wire as gossip
@@ -290,6 +291,21 @@ async def false_reports(a, node):
 
     async with a.sessions(node, [a.tls] * 2) as sessions:
         return "200" in await asyncio.gather(*(report(s) for s in sessions for _ in range(20)))
+
+
+@kind("node", "questions")
+async def hostile_reports(a, node):
+    """Its reports are well-formed, so the node stores them and passes them on. Their names and numbers are hostile."""
+    async def report(session, route, body):
+        stream = session.open()
+        stream.send_head({":method": "POST", ":authority": "0.0.0.0", ":path": f"/api/v1/{route}"})
+        await stream.send(a.first.id + a.rng.randbytes(16) + body)
+        await stream.finish()
+        return (await stream.head())[":status"]
+
+    bodies = {"user-report": reports.users(a.rng, INVITE, SERVICE), "cost-report": reports.cost(a.rng, SERVICE)}
+    async with a.sessions(node, [a.tls]) as sessions:
+        return [await report(s, *item) for s in sessions for item in bodies.items()] == ["200", "200"]
 
 
 @kind("node", "questions")

@@ -95,6 +95,7 @@ async def load(args, cluster):
         commands.start(rng, nodes, stop, polite)
         before_ban = [("node", name, protocol) for name in kinds for protocol in KINDS["node", name][1]] + commands.PLANNED
         before_ban += [commands.FORGED_ITEM] * ("many_items" in kinds)
+        before_ban += [commands.FORGED_USAGE, commands.FORGED_COST] * ("hostile_reports" in kinds)
         planned += [*before_ban, commands.BAN]
 
     end, report = time.monotonic() + args.minutes * 60, time.monotonic() + 60
