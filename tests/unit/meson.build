@@ -69,6 +69,7 @@ unit_tests = {
     'setup': [mesh_dep, declare_dependency(link_args: setup_wraps)],
     'refusals': mesh_dep,
     'catalog': [config_dep, model_dep],
+    'change': [config_dep, model_dep],
     'cli': mesh_dep,
     'cli_ask': [mesh_dep, declare_dependency(link_args: '-Wl,--wrap=cli_http')],
     'cli_http': mesh_dep,
