@@ -34,7 +34,8 @@ gossip_set_invites(struct gossip *g, const struct invite_rules *rules)
 }
 
 /* A member that shows other terms than it has, for example to add a service, is judged like a new
- * node. */
+ * node. So is one whose last grant is from a key that is no longer accepted, because a ban may have
+ * left it out. If it is still a member, it gets a renewed grant, which needs no invite. */
 bool
 invites_refuse_new(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
                    const struct grant *grant)
@@ -42,9 +43,10 @@ invites_refuse_new(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
     const struct member *m = members_find(&g->members, id);
     struct gs_digest terms = crypto_digest(grant->terms.text);
     struct gs_digest held = crypto_digest(m ? m->terms.text : GS_SLICE(""));
+    bool is_member = m && senders_accept_key(g, m->grant_key);
     bool is_newest = grant->key == (g->invites.rules.newest_key ?: grant->key);
-    enum invite_verdict verdict =
-        invite_rules_judge(&g->invites.rules, id, grant->invite_key, &terms, &held, is_newest);
+    enum invite_verdict verdict = invite_rules_judge(&g->invites.rules, id, grant->invite_key,
+                                                     &terms, is_member ? &held : NULL, is_newest);
 
     if (!terms_are_limited(&grant->terms))
         return false;

@@ -86,6 +86,12 @@ copy_members(const struct keychain *k, struct trust *t)
         struct trust_member *m = &t->items[n];
 
         *m = k->holders.items[n].member;
+        /* Gossip still remembers a node that a ban has left out. That node must not keep its terms,
+         * because port 4143 would then accept any expired invite within those terms. */
+        if (m->listing == TRUST_UNLISTED && !m->live) {
+            m->terms = (struct terms){ 0 };
+            m->terms_hash = (struct gs_digest){ { 0 } };
+        }
         if (!terms_are_limited(&m->terms))
             continue;
         if (!gs_slice_eq(m->terms.text, last.text))

@@ -248,6 +248,50 @@ an_open_invite_does_not_revive_an_expired_one_of_its_name(struct mesh *m)
     expect(m, nodes_after_showing(m, 2, &larger) == 10 && serves(m, 2));
 }
 
+/* The operator has renewed the banned invite with the same terms, and the thief on node 2 gets that
+ * file after it has expired. Gossip still has the thief's record from before the ban. */
+static void
+expect_no_return(struct mesh *m)
+{
+    struct file expired;
+
+    mesh_run(m, 30 * SECOND);
+    expired = invite(m, 0, AGENTS "&expires=1s");
+    mesh_run(m, 2 * SECOND);
+    disk_put(m->nodes[2].machine, WHOLE_KEY_FILE, gs_slice_str(expired.text));
+    expect(m, intruder_holds_links(m, 2, INTRUDER_OWN_ID, 1, NULL) == 0);
+    restart(m, 2);
+    mesh_run(m, 20 * SECOND);
+    expect(m, !is_member(m, 0, 2) && !is_member(m, 1, 2));
+}
+
+static void
+an_expired_invite_lifts_no_ban(struct mesh *m)
+{
+    struct file agents;
+
+    converge_within(m, 10 * SECOND);
+    agents = invite(m, 0, AGENTS);
+    expect(m, joins(m, 2, &agents));
+    post(m, 0, BAN "agents");
+    expect_no_return(m);
+}
+
+static void
+an_expired_invite_admits_no_node_that_a_ban_left_out(struct mesh *m)
+{
+    struct file agents;
+
+    converge_within(m, 10 * SECOND);
+    agents = invite(m, 0, AGENTS);
+    trouble_cut_off(m, 1, true);
+    post(m, 1, BAN "agents");
+    install(m, 2, &agents);
+    mesh_until(m, is_member(m, 0, 2));
+    trouble_cut_off(m, 1, false);
+    expect_no_return(m);
+}
+
 /* The new node 1 hears from the latecomer before it gets the table of invites from node 0. */
 static void
 a_new_full_node_admits_no_expired_invite(struct mesh *m)
@@ -511,6 +555,8 @@ const struct scenario_of_path invite_scenarios[] = {
     SCENARIO(a_name_must_be_one_word_and_no_full_node),
     SCENARIO(an_expired_invite_admits_only_known_machines),
     SCENARIO(an_open_invite_does_not_revive_an_expired_one_of_its_name),
+    SCENARIO(an_expired_invite_lifts_no_ban),
+    SCENARIO(an_expired_invite_admits_no_node_that_a_ban_left_out),
     SCENARIO(a_new_full_node_admits_no_expired_invite),
     SCENARIO(a_node_that_missed_the_ban_admits_nobody),
     SCENARIO(one_survives_a_concurrent_ban),
