@@ -67,15 +67,14 @@ on_nothing(void *sink)
     (void)sink;
 }
 
-/* Connects to node 0 as default/tools. */
 static struct stream *
-open_tls(struct mesh *m, uint32_t from, const uint8_t *seed, const struct grant *grant,
-         bool *has_ended)
+open_tls(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *seed, const struct grant *grant,
+         const char *service, bool *has_ended)
 {
     static const struct stream_sink_ops ops = { on_room,    on_data,    on_ended,
                                                 on_nothing, on_nothing, on_nothing };
-    const uint8_t *key = keys_of(m, 0)->keys[0].bytes;
-    struct trust *t = trust_in(m, 0);
+    const uint8_t *key = keys_of(m, to)->keys[0].bytes;
+    struct trust *t = trust_in(m, to);
     struct key_share share;
     struct credentials_ca ca = { .share = grant ? &share : NULL };
     struct crypto_node_key ca_key;
@@ -87,24 +86,35 @@ open_tls(struct mesh *m, uint32_t from, const uint8_t *seed, const struct grant 
     memcpy(ca.seed, ca_key.seed, sizeof(ca.seed));
     t->credentials[TRUST_MESH] = credentials_derive(
         &(struct credentials_mesh){ seed, "cluster.local", "intruder", &ca, 1, 0, grant });
-    s = mutual_connect(connect_to(m, from, 0), t, &t->items[0].id, "default/tools");
+    s = mutual_connect(connect_to(m, from, to), t, &t->items[0].id, service);
     stream_attach(s, &ops, has_ended);
     trust_unref(t);
     return s;
 }
 
 bool
-intruder_opens_tls(struct mesh *m, uint32_t from, const struct grant *grant)
+intruder_connects_as(struct mesh *m, uint32_t from, uint32_t to, const struct grant *grant,
+                     const char *service)
 {
-    uint64_t before = refusals(m, 0);
     bool has_ended = false;
-    struct stream *s = open_tls(m, from, keys_of(m, from)->self->seed, grant, &has_ended);
+    struct stream *s =
+        open_tls(m, from, to, keys_of(m, from)->self->seed, grant, service, &has_ended);
 
     mesh_run(m, 200 * MS);
-    expect(m, mutual_peer(s) && (!has_ended || refusals(m, 0) > before));
+    expect(m, mutual_peer(s));
     loop_touch(m->nodes[from].loop);
     stream_abort(s);
     return !has_ended;
+}
+
+bool
+intruder_opens_tls(struct mesh *m, uint32_t from, const struct grant *grant)
+{
+    uint64_t before = refusals(m, 0);
+    bool is_accepted = intruder_connects_as(m, from, 0, grant, "default/tools");
+
+    expect(m, is_accepted || refusals(m, 0) > before);
+    return is_accepted;
 }
 
 static struct invite
@@ -140,7 +150,8 @@ intruder_holds_links(struct mesh *m, uint32_t from, enum intruder_ids ids, uint3
             crypto_node_key_derive(&key);
         }
         grant = invite_grant(&invite, key.public_key);
-        links[i].stream = open_tls(m, from, key.seed, &grant, &links[i].has_ended);
+        links[i].stream =
+            open_tls(m, from, 0, key.seed, &grant, "default/tools", &links[i].has_ended);
         mesh_run(m, 10 * MS);
     }
     mesh_run(m, 200 * MS);

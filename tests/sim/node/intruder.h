@@ -9,6 +9,9 @@
 /* Does node 0 accept a certificate for default/tools with this grant? NULL: the intruder has the
  * newest mesh key instead. A refusal must be counted. */
 bool intruder_opens_tls(struct mesh *m, uint32_t from, const struct grant *grant);
+/* Does the full node `to` accept a certificate for this service, such as "default/tools"? */
+bool intruder_connects_as(struct mesh *m, uint32_t from, uint32_t to, const struct grant *grant,
+                          const char *service);
 /* Opens so many connections to node 0 with the invite in the key file of a node, and without
  * gossip.
  * Returns how many are still open after meanwhile(), which may be NULL. */
