@@ -434,7 +434,12 @@ invite_table_follow(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
 {
     for (size_t at = t->entries.count; at-- > 0;) {
         const struct invite_entry *e = &t->entries.items[at];
+        const struct invite_entry *other = invite_table_find(theirs, e->key);
 
+        /* The other node has only seen this invite in use, so it lacks the expiry that the operator
+         * has set. Keep our entry, and let invite_table_merge() combine both. */
+        if (other && other->is_offline && !e->is_offline)
+            continue;
         if (e->ended_ms == 0 ? !was_made_meanwhile(t, e, wall_ms, ca, theirs)
                              : e->ended_ms < wall_ms && wall_ms - e->ended_ms > DAY_MS)
             remove_entry(t, at);

@@ -97,9 +97,9 @@ void invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
                          const struct crypto_node_key *former_ca, const uint8_t *next_ca);
 /* Call when this node adopts a mesh key from a rotation by another node. That node's table,
  * `theirs`, replaces this one, so the entries of t are dropped. The exception is what the other
- * node may have missed: invites that have ended within the last day, and those that were made at
- * the same time as the rotation. `ca` is the authority of the newest key that this node had
- * before. */
+ * node may have missed: invites that have ended within the last day, those that were made at the
+ * same time as the rotation, and those whose expiry it lacks. `ca` is the authority of the newest
+ * key that this node had before. */
 void invite_table_follow(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
                          const struct invite_table *theirs);
 /* Call when two nodes have each written a ban without having seen the other's. Ends the invites

@@ -368,6 +368,24 @@ one_survives_two_concurrent_bans(struct mesh *m)
     invite_during_ban(m, true);
 }
 
+/* Node 1 sees the invite in use before it hears from its maker, and then rotates the key. */
+static void
+the_expiry_survives_a_concurrent_rotation(struct mesh *m)
+{
+    struct file agents;
+
+    converge_within(m, 10 * SECOND);
+    trouble_cut_off(m, 0, true);
+    agents = try_invite(m, 0, AGENTS "&expires=60s");
+    install(m, 2, &agents);
+    mesh_run(m, 20 * SECOND);
+    expect(m, is_member(m, 1, 2));
+    post(m, 1, ROTATE);
+    trouble_cut_off(m, 0, false);
+    mesh_run(m, 100 * SECOND);
+    expect(m, has_state(m, "agents", "expired") && !joins(m, 3, &agents) && serves(m, 2));
+}
+
 /* A banned full node could prove any number of new ids, and outvote the others at the key door. The
  * test makes node 1 such a stranger to the limited node 2. */
 static void
@@ -561,6 +579,7 @@ const struct scenario_of_path invite_scenarios[] = {
     SCENARIO(a_node_that_missed_the_ban_admits_nobody),
     SCENARIO(one_survives_a_concurrent_ban),
     SCENARIO(one_survives_two_concurrent_bans),
+    SCENARIO(the_expiry_survives_a_concurrent_rotation),
     SCENARIO(strangers_count_only_if_no_member_responds),
     SCENARIO(an_offline_invite_survives_once_it_was_used),
     SCENARIO(a_call_records_an_offline_invite),
