@@ -30,6 +30,7 @@
 #define TOKENS 100 /* of each call to the model */
 /* A machine that is lost may take the calls of this time with it. */
 #define UNREPORTED_NS (12 * SECOND)
+#define REPAIR_NS (30 * SECOND)
 
 enum { V1, V2, PROVIDER, SERVERS }; /* on each machine, from port 9001 on */
 enum { ROUTE = DENIALS, RULE, OBJECTS };
@@ -49,6 +50,7 @@ static struct {
         uint64_t spent_ns;
     } hosts[PLACES_MAX];
     uint32_t machines_made;
+    uint64_t lost_ns[2]; /* when the last two processes were lost, the earlier one first */
     /* The latest edit of each object; 0 means that it does not exist. The route sends all requests
      * to the subset vN, the rule defines v1 to vN, and a denial closes its path if N is odd. */
     uint32_t objects[OBJECTS];
@@ -161,6 +163,17 @@ add_machine(struct mesh *m)
     return &m->nodes[i];
 }
 
+/* Three keepers survive two losses at a time. So a third one waits until the mesh has noticed the
+ * first, and has copied its data. */
+static void
+await_repair(struct mesh *m)
+{
+    if (truth.lost_ns[0] != 0 && machines.now_ns < truth.lost_ns[0] + REPAIR_NS)
+        mesh_run(m, truth.lost_ns[0] + REPAIR_NS - machines.now_ns);
+    truth.lost_ns[0] = truth.lost_ns[1];
+    truth.lost_ns[1] = machines.now_ns;
+}
+
 static void
 lose_process(struct node *n)
 {
@@ -196,6 +209,7 @@ scale_in(struct mesh *m, struct node *n)
 static void
 vanish(struct mesh *m, struct node *n)
 {
+    await_repair(m);
     trouble_cut_off(m, n->machine->index, true);
     lose_process(n);
     if (count_running(m) < RUNNING_MIN)
@@ -231,6 +245,7 @@ use_snapshot(struct mesh *m, struct node *n)
         h->snapshot_ns = machines.now_ns;
         return;
     }
+    await_repair(m);
     lose_process(n);
     mesh_run(m, SECOND);
     disk_clone(n->machine, &h->snapshot);
@@ -513,6 +528,7 @@ begin(struct mesh *m)
     memset(truth.objects, 0, sizeof(truth.objects));
     truth.bill = truth.may_lack = (struct bill){ 0 };
     truth.machines_made = PLACES_MAX;
+    truth.lost_ns[0] = truth.lost_ns[1] = 0;
     m->instances[0].listed = false; /* this scenario has servers of its own */
     for (uint32_t i = 0; i < PLACES_MAX; i++) {
         gs_list_init(&truth.hosts[i].snapshot.files);
