@@ -223,6 +223,10 @@ invite_table_rules(const struct invite_table *t, uint64_t wall_ms, struct invite
         enum invite_state state = invite_state(e, wall_ms);
         struct invite_rule rule = { .terms = e->terms_hash, .admits = state == INVITE_OPEN };
 
+        /* A new node records the invites of the members that it sees as made offline. They may have
+         * expired, so they count as unknown until it has the table of the other nodes. */
+        if (out->is_partial && e->is_offline && state == INVITE_OPEN)
+            continue;
         memcpy(rule.key, e->key, sizeof(rule.key));
         *GS_VEC_PUSH(out) = rule;
         rule.admits = true;

@@ -188,6 +188,7 @@ invites_settle(struct identity *i)
     if (may_lack && i->o.peers->loop->now_ms < i->partial_ms)
         return;
     k->rules.is_partial = false;
+    invite_table_rules(&k->invites, gs_clock_wall_ms(), &k->rules);
     k->changed |= KEYCHAIN_INVITES;
 }
 

@@ -310,6 +310,22 @@ a_new_full_node_admits_no_expired_invite(struct mesh *m)
     expect(m, !serves(m, 2) && has_state(m, "late", "expired"));
 }
 
+/* The new node 1 sees a member with the invite before it gets the table. */
+static void
+a_member_does_not_open_its_invite_on_a_new_full_node(struct mesh *m)
+{
+    struct file agents, full = { .terms = NULL };
+
+    converge_within(m, 10 * SECOND);
+    agents = invite(m, 0, AGENTS "&expires=10s");
+    expect(m, joins(m, 2, &agents));
+    config_key_text(keys_of(m, 0)->keys[0].bytes, full.text);
+    node_kill(&m->nodes[3]);
+    install(m, 1, &full);
+    mesh_until(m, is_member(m, 1, 2));
+    expect(m, !joins(m, 3, &agents) && serves(m, 2));
+}
+
 /* On its disk, node 1 still has the former key, under which the invite is open. */
 static void
 a_node_that_missed_the_ban_admits_nobody(struct mesh *m)
@@ -576,6 +592,7 @@ const struct scenario_of_path invite_scenarios[] = {
     SCENARIO(an_expired_invite_lifts_no_ban),
     SCENARIO(an_expired_invite_admits_no_node_that_a_ban_left_out),
     SCENARIO(a_new_full_node_admits_no_expired_invite),
+    SCENARIO(a_member_does_not_open_its_invite_on_a_new_full_node),
     SCENARIO(a_node_that_missed_the_ban_admits_nobody),
     SCENARIO(one_survives_a_concurrent_ban),
     SCENARIO(one_survives_two_concurrent_bans),
