@@ -31,8 +31,7 @@ must_keep_tombstones(const struct gossip *g)
 {
     bool has_room = g->records.store.use[GOSSIP_OWNER].tombstones < KEY_LIST_TOMBSTONES_MAX;
 
-    for (size_t i = 0; i < g->members.count; i++) {
-        const struct member_hot *h = &g->members.items[i];
+    GS_VEC_EACH(const struct member_hot, h, &g->members) {
         bool is_gone = h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT;
 
         if (h->has_record && !h->cold->has_key_lists && (has_room || (!is_gone && !h->limited)))

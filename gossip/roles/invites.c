@@ -112,9 +112,7 @@ are_places_taken(const struct gossip *g, const struct terms *t, const struct mem
      * pass over the table for each new node when many nodes join with one invite. */
     if (count + (of ? of->members : 0) < t->nodes)
         return false;
-    for (size_t i = 0; i < g->members.count; i++) {
-        const struct member_hot *h = &g->members.items[i];
-
+    GS_VEC_EACH(const struct member_hot, h, &g->members) {
         if (!h->limited || h->cold->share != of || h->cold->removing || h->cold == mover)
             continue;
         count++;

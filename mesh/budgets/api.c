@@ -271,9 +271,7 @@ api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *
     (void)read_number(r, "source", &source);
     all.is_for_reset = read_number(r, "reset", &reset) && reset;
     (void)admin_query(r, all.is_for_reset ? "caller" : "value", &all.value);
-    for (size_t i = 0; i < b->in_effect.count; i++) {
-        const struct rate_limit *l = &b->in_effect.items[i];
-
+    GS_VEC_EACH(const struct rate_limit, l, &b->in_effect) {
         list_values(n, (struct listed){ l, .window = spending_window(l->reset, all.wall_ms) },
                     &all);
     }

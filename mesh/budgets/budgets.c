@@ -348,8 +348,7 @@ write_kept(struct budgets *b)
         return;
     }
     spending_uncover(s);
-    for (size_t i = 0; i < b->writers.count; i++) {
-        const struct writer *w = b->writers.items[i];
+    GS_VEC_EACH_POINTER(const struct writer, w, &b->writers) {
         bool is_lower = memcmp(&w->id, &b->node->id, sizeof(w->id)) < 0;
 
         for (unsigned k = 0; k < RECORDS && !w->has_unfit && may_be_live(b, &w->id); k++)
@@ -595,9 +594,7 @@ on_clock(struct mesh_clock *c)
     b->keepers.epoch++;
     for (size_t i = 0; i < KEEPERS; i++)
         b->keepers.items[i].heard = 0;
-    for (size_t i = 0; i < b->writers.count; i++) {
-        struct writer *w = b->writers.items[i];
-
+    GS_VEC_EACH_POINTER(struct writer, w, &b->writers) {
         merge_writer(b, w, terms_of(b, &w->id));
     }
     keep_later(b);

@@ -143,9 +143,7 @@ put_missing(const struct ledger_job *job, struct json_out *j)
         if (a.status != 200)
             survey_put_missing(j, a.node, a.why);
     }
-    for (size_t i = 0; i < job->gaps.rows.count; i++) {
-        const struct totals_row *gap = job->gaps.rows.items[i];
-
+    GS_VEC_EACH_POINTER(const struct totals_row, gap, &job->gaps.rows) {
         (void)snprintf(why, sizeof(why),
                        "has sent no final report for %s, so its last calls may be missing",
                        gap->names[BY_DATE].ptr);
@@ -270,9 +268,7 @@ api_cost_days(struct node *n, struct admin_call *c, const struct admin_request *
 static void
 find_unpriced(const struct totals *in, const struct price_table *prices, struct totals *out)
 {
-    for (size_t i = 0; i < in->rows.count; i++) {
-        const struct totals_row *row = in->rows.items[i];
-
+    GS_VEC_EACH_POINTER(const struct totals_row, row, &in->rows) {
         if (row->n[TOTAL_UNPRICED] > 0 && !prices_find(prices, GS_SLICE(""), row->names[BY_MODEL]))
             totals_add(out, &(struct totals_row){ .names[BY_MODEL] = row->names[BY_MODEL] });
     }

@@ -176,9 +176,7 @@ static void
 report_own(struct ledger *l)
 {
     ledger_collect(l);
-    for (size_t i = 0; i < l->own.count; i++) {
-        struct own_day *o = &l->own.items[i];
-
+    GS_VEC_EACH(struct own_day, o, &l->own) {
         o->is_reported = o->is_reported || put_totals(l, o->id, open_on(l, o), &o->all, NULL);
     }
 }
@@ -205,8 +203,7 @@ ledger_save(void *self, bool is_whole, struct gs_buf *out)
     struct ledger *l = self;
 
     ledger_collect(l);
-    for (size_t i = 0; i < l->own.count; i++) {
-        struct own_day *o = &l->own.items[i];
+    GS_VEC_EACH(struct own_day, o, &l->own) {
         struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
         struct block b = block_of(o->id, is_whole ? &o->all : &o->unsaved, SIZE_MAX, &rows);
 
@@ -235,7 +232,7 @@ ledger_load(void *self, struct gs_slice bytes, bool is_saved)
         if (b.id.node == l->recent.node && b.id.invite != terms_share(&l->node->config->invite)) {
             LOG_WARN("cost.not_repeated",
                      "calls=%" PRIu64 " why=\"they were made under a former invite, so they count "
-                                      "only if they were reported then\"",
+                     "only if they were reported then\"",
                      b.calls);
             continue;
         }
@@ -254,8 +251,7 @@ void
 ledger_serve_own(struct ledger *l, struct gs_buf *out)
 {
     ledger_collect(l);
-    for (size_t i = 0; i < l->own.count; i++) {
-        const struct own_day *o = &l->own.items[i];
+    GS_VEC_EACH(const struct own_day, o, &l->own) {
         bool may_run = o->id.nonce == l->current.nonce || l->node->old_processes > 0;
 
         if (o->id.day + 1 >= ledger_today(l->node) && (o->is_closed || may_run))

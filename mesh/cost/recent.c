@@ -53,9 +53,7 @@ recent_put(struct recent *r, const struct block *b)
 void
 recent_ban(struct recent *r, const struct invite_bans *bans)
 {
-    for (size_t i = 0; i < r->blocks.count; i++) {
-        struct recent_block *p = r->blocks.items[i];
-
+    GS_VEC_EACH_POINTER(struct recent_block, p, &r->blocks) {
         if (block_ban(&p->block, bans))
             p->block.open_on.ptr = memcpy(p->invite, p->block.open_on.ptr, p->block.open_on.len);
     }

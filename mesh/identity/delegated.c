@@ -166,9 +166,7 @@ join(const struct delegated *d, const struct credentials *node)
 static bool
 has_responses(const struct delegated *d)
 {
-    for (size_t i = 0; i < d->pods.count; i++) {
-        const struct pod *p = d->pods.items[i];
-
+    GS_VEC_EACH_POINTER(const struct pod, p, &d->pods) {
         if (!p->has_response && gs_timer_armed(&p->wait))
             return false;
     }

@@ -446,9 +446,7 @@ doors_announce(struct doors *d)
 
     d->unannounced.count = 0;
     for (unsigned urgency = 0; urgency <= 2; urgency++) {
-        for (size_t i = 0; i < k->holders.count; i++) {
-            const struct holder *h = &k->holders.items[i];
-
+        GS_VEC_EACH(const struct holder, h, &k->holders) {
             if (h->in_gossip && urgency == (!holder_is_up(h) ? 0u : h->member.limited ? 1 : 2))
                 *GS_VEC_PUSH(&d->unannounced) = h->member.id;
         }

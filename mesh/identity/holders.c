@@ -79,9 +79,7 @@ remove_longest_absent(struct keychain *k)
     const struct holder *oldest = NULL;
 
     GS_ASSERT(k->holders.items);
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (!h->in_gossip && (!oldest || h->absent_hours > oldest->absent_hours))
             oldest = h;
     }
@@ -149,9 +147,7 @@ trim_invite(struct keychain *k, const struct holder *added)
     const struct holder *oldest = NULL;
     size_t count = 0;
 
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (!h->member.limited || h->member.listing != TRUST_LISTED ||
             (!gs_slice_eq(h->member.terms.name, added->member.terms.name) &&
              !gs_digest_eq(&h->member.terms_hash, &added->member.terms_hash)))

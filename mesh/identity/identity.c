@@ -332,8 +332,7 @@ log_changes(struct identity *i)
     if (k->floor > i->trust->floor)
         log_text(i, GS_LOG_INFO, "identity.enforced", "refused",
                  k->floor == TRUST_MESH ? "plaintext" : "plaintext,mesh");
-    for (size_t n = 0; n < k->holders.count; n++) {
-        const struct holder *h = &k->holders.items[n];
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         const struct trust_member *was =
             h->member.listing == TRUST_BANNED ? trust_find(i->trust, &h->member.id) : NULL;
 
@@ -388,8 +387,7 @@ ask_if_behind(struct identity *i)
 {
     const struct keychain *k = &i->keychain;
 
-    for (size_t n = 0; n < k->holders.count; n++) {
-        const struct holder *h = &k->holders.items[n];
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         bool may_be_ahead = h->differs || (h->number > 0 && keychain_number(k) == 0);
 
         if (holder_is_up(h) && !h->member.limited && may_be_ahead)
@@ -559,9 +557,7 @@ identity_rotation_listing(const struct identity *i, const struct identity_rotati
 bool
 identity_rotation_ends_all(const struct identity *i, const struct identity_rotation *r)
 {
-    for (size_t n = 0; n < i->keychain.holders.count; n++) {
-        const struct holder *h = &i->keychain.holders.items[n];
-
+    GS_VEC_EACH(const struct holder, h, &i->keychain.holders) {
         if (!h->member.limited && identity_rotation_listing(i, r, h) != h->member.listing)
             return true;
     }
@@ -590,8 +586,7 @@ identity_rotation_plan(const struct identity *i, const struct identity_rotation 
 
     memcpy(&rows[0].who, &i->keychain.self->id, GS_ID_BYTES);
     rows[0].listing = identity_rotation_ends_all(i, r);
-    for (size_t n = 0; n < i->keychain.holders.count; n++) {
-        const struct holder *h = &i->keychain.holders.items[n];
+    GS_VEC_EACH(const struct holder, h, &i->keychain.holders) {
         bool by_terms = h->member.limited && !(r->only && shares_invite(i, r, h));
 
         rows[count].listing =
@@ -643,9 +638,7 @@ identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
     const struct keychain *k = &i->keychain;
     bool has_door = i->o.config->proxy.mode == CONFIG_PROXY_ON || holders_alive(k) == 0;
 
-    for (size_t n = 0; n < k->holders.count; n++) {
-        const struct holder *h = &k->holders.items[n];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (!holder_is_up(h) || h->member.limited || bans(i, r, h))
             continue;
         if (k->unconfirmed && h->member.listing != TRUST_LISTED)
@@ -669,9 +662,7 @@ end_invites(struct identity *i, const struct identity_rotation *r, uint64_t wall
     k->must_revoke = r->invite_count > 0 || r->ends_invites;
     if (identity_rotation_ends_all(i, r))
         invite_table_lose_full_node(&k->invites);
-    for (size_t n = 0; n < k->invites.entries.count; n++) {
-        struct invite_entry *e = &k->invites.entries.items[n];
-
+    GS_VEC_EACH(struct invite_entry, e, &k->invites.entries) {
         if (!invites_is_ended_by(i, r, e))
             continue;
         invite_table_end(&k->invites, e, wall_ms);
@@ -689,9 +680,7 @@ identity_rotate(struct identity *i, const struct identity_rotation *r)
     GS_ASSERT(i->phase == IDENTITY_RUNNING);
     GS_ASSERT(!i->keychain.limited);
     end_invites(i, r, wall_ms);
-    for (size_t n = 0; n < i->keychain.holders.count; n++) {
-        struct holder *h = &i->keychain.holders.items[n];
-
+    GS_VEC_EACH(struct holder, h, &i->keychain.holders) {
         h->member.listing = identity_rotation_listing(i, r, h);
     }
     gs_random_bytes(random, sizeof(random));
@@ -732,9 +721,7 @@ rotate_in_turn(struct identity *i, uint64_t now_ms)
     }
     if (i->rotate_ms == 0) {
         i->rotate_ms = now_ms + gs_rng_below(&loop_of(i)->rng, TURN_MS / 2);
-        for (size_t n = 0; n < k->holders.count; n++) {
-            const struct holder *h = &k->holders.items[n];
-
+        GS_VEC_EACH(const struct holder, h, &k->holders) {
             if (holder_is_up(h) && !h->member.limited &&
                 memcmp(&h->member.id, &k->self->id, sizeof(struct gs_id)) < 0)
                 i->rotate_ms += TURN_MS;

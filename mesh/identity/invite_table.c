@@ -218,8 +218,7 @@ void
 invite_table_rules(const struct invite_table *t, uint64_t wall_ms, struct invite_rules *out)
 {
     out->count = 0;
-    for (size_t i = 0; i < t->entries.count; i++) {
-        const struct invite_entry *e = &t->entries.items[i];
+    GS_VEC_EACH(const struct invite_entry, e, &t->entries) {
         enum invite_state state = invite_state(e, wall_ms);
         struct invite_rule rule = { .terms = e->terms_hash, .admits = state == INVITE_OPEN };
 
@@ -383,8 +382,7 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
     t->has_lost_full_node = false;
     drop_old_entries(t, wall_ms, former_ca->public_key);
     needed = t->chain.count > RECENT_LINKS ? t->chain.count - RECENT_LINKS : 0;
-    for (size_t i = 0; i < t->entries.count; i++) {
-        struct invite_entry *e = &t->entries.items[i];
+    GS_VEC_EACH(struct invite_entry, e, &t->entries) {
         size_t at = find_link(t, e->ca);
 
         e->is_kept = false;
@@ -494,9 +492,7 @@ invite_table_write(const struct invite_table *t, struct gs_buf *out)
     cursor_put_be(out, t->has_lost_full_node, 1);
     cursor_put_bytes(out, gs_slice(t->chain.items, t->chain.count * sizeof(*t->chain.items)));
     cursor_put_be(out, t->entries.count, 8);
-    for (size_t i = 0; i < t->entries.count; i++) {
-        const struct invite_entry *e = &t->entries.items[i];
-
+    GS_VEC_EACH(const struct invite_entry, e, &t->entries) {
         gs_buf_put(out, e->key, sizeof(e->key));
         gs_buf_put(out, e->ca, sizeof(e->ca));
         cursor_put_be(out, e->is_offline, 1);

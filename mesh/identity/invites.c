@@ -47,9 +47,7 @@ invites_check(const struct identity *i, const struct terms *t, struct gs_why *wh
         gs_slice_eq(t->name, gs_slice_str(i->o.config->node)) ? i->o.config->node : NULL;
     const char *plaintext = i->level == TRUST_PLAINTEXT ? i->o.config->node : NULL;
 
-    for (size_t n = 0; n < i->keychain.holders.count; n++) {
-        const struct holder *h = &i->keychain.holders.items[n];
-
+    GS_VEC_EACH(const struct holder, h, &i->keychain.holders) {
         if (!h->in_gossip || h->state == GOSSIP_LEFT || h->member.listing == TRUST_BANNED)
             continue;
         if (holder_has_proxy(h) && h->member.level == TRUST_PLAINTEXT)
@@ -141,8 +139,7 @@ invites_log_ended(const struct identity *i)
 {
     const struct invite_table *t = &i->keychain.invites;
 
-    for (size_t n = 0; n < t->entries.count; n++) {
-        const struct invite_entry *e = &t->entries.items[n];
+    GS_VEC_EACH(const struct invite_entry, e, &t->entries) {
         const struct journal_field name = journal_text("name", e->terms.name);
 
         if (invites_has_just_ended(i, e))
@@ -161,9 +158,7 @@ invites_allow_new_id(const struct identity *i)
     const struct terms *own = &i->o.config->invite;
     size_t taken = 1;
 
-    for (size_t n = 0; n < k->holders.count; n++) {
-        const struct holder *h = &k->holders.items[n];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         taken += holder_is_up(h) && gs_slice_eq(h->announced.name, own->name);
     }
     return !k->limited || (taken < own->nodes && gs_digest_eq(&k->file_key, &k->keys[0].hash));

@@ -52,9 +52,7 @@ put_limited(const struct keychain *k, struct gs_buf *out)
 {
     gs_buf_put(out, &(struct gs_id){ { 0 } }, sizeof(struct gs_id));
     cursor_put_be(out, count_holders(k, true), 8);
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (!h->member.limited)
             continue;
         put_holder(h, out);

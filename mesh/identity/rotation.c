@@ -92,9 +92,7 @@ rotation_is_needed(const struct keychain *k)
 static bool
 has_new_ban(const struct keychain *k)
 {
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (h->member.listing == TRUST_BANNED &&
             (holder_has(h, KEY_NEWEST) || !key_record_lists(k->record.banned, &h->member.id)))
             return true;
@@ -108,9 +106,7 @@ has_new_ban(const struct keychain *k)
 static void
 unlist_unseen(struct keychain *k)
 {
-    for (size_t i = 0; i < k->holders.count; i++) {
-        struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(struct holder, h, &k->holders) {
         if (h->member.listing != TRUST_LISTED || !holder_is_unseen(h))
             continue;
         h->member.listing = TRUST_UNLISTED;
@@ -129,9 +125,7 @@ carry_invites(struct keychain *k, uint64_t wall_ms, const uint8_t *key)
 {
     struct crypto_node_key former, next;
 
-    for (size_t i = 0; i < k->holders.count; i++) {
-        const struct holder *h = &k->holders.items[i];
-
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (h->member.listing == TRUST_BANNED && !h->member.limited &&
             (holder_has(h, KEY_NEWEST) || key_record_admits(&k->record, &h->member.id)))
             invite_table_lose_full_node(&k->invites);

@@ -88,9 +88,7 @@ attempt_on_snapshot(struct worker *w, const struct snapshot *previous)
 
         if (!s || (i < previous->service_count && previous->services[i] == s))
             continue;
-        for (uint32_t k = 0; k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
+        GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
             if (e->tier == TIER_UNHEALTHY || e->tier == TIER_LOST)
                 leave_unhealthy(w, s, e);
         }

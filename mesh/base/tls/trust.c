@@ -142,9 +142,7 @@ trust_member_of(const struct trust *t, const struct trust_peer *p)
         return found && found->listing != TRUST_BANNED ? found : NULL;
     }
     principal = trust_principal_hash(p->principal);
-    for (size_t i = 0; i < t->count; i++) {
-        const struct trust_member *m = &t->items[i];
-
+    GS_VEC_EACH(const struct trust_member, m, t) {
         if (m->principal == principal && m->listing != TRUST_BANNED && m->limited)
             found = m;
     }

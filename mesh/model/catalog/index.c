@@ -46,9 +46,7 @@ static void
 index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
 {
     index->count = 0;
-    for (size_t i = 0; i < s->count; i++) {
-        const struct object *o = s->items[i];
-
+    GS_VEC_EACH_POINTER(const struct object, o, s) {
         for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
             index_add(index, o->active->hosts[h], o);
     }
@@ -77,9 +75,7 @@ objects_index(struct objects *s)
     index_kind(s, POLICY_ROLLOUT, &s->rollouts);
     index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
     s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
-    for (size_t i = 0; i < s->count; i++) {
-        const struct object *o = s->items[i];
-
+    GS_VEC_EACH_POINTER(const struct object, o, s) {
         GS_WORK_ON(object_subject(o));
         if (o->active && o->kind == POLICY_MAINTENANCE)
             maint_add(&s->maintenances, o->active->object, &o->active->version);

@@ -89,8 +89,7 @@ spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf 
     size_t max = half < RECORD_VALUE_MAX ? half : RECORD_VALUE_MAX;
 
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; i < s->accounts.count; i++) {
-        struct account *a = s->accounts.items[i];
+    GS_VEC_EACH_POINTER(struct account, a, &s->accounts) {
         const struct share *own = accounts_find_share(a, s->source);
 
         s->dropped += own && !put_entry(out, max, a, own);
@@ -235,9 +234,7 @@ void
 spending_uncover(struct spending *s)
 {
     pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; i < s->accounts.count; i++) {
-        const struct account *a = s->accounts.items[i];
-
+    GS_VEC_EACH_POINTER(const struct account, a, &s->accounts) {
         for (size_t k = 0; k < a->shares.count; k++)
             a->shares.items[k].cover = SPENDING_UNCOVERED;
     }
