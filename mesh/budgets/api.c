@@ -276,11 +276,12 @@ api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *
                     &all);
     }
     /* The user who was asked for comes first, in case that invented ones fill the response. */
-    for (size_t i = 0; i < 2 * all.rows.count; i++) {
-        const struct listed *l = &all.rows.items[i % all.rows.count];
-
-        if (gs_slice_eq(value_of(&l->row), all.value) == (i < all.rows.count))
-            spending_write_sums(n->spending, l->budget->id, l->window, l->row.caller, source, &out);
+    for (int is_asked = 1; is_asked >= 0; is_asked--) {
+        GS_VEC_EACH(const struct listed, l, &all.rows) {
+            if (gs_slice_eq(value_of(&l->row), all.value) == is_asked)
+                spending_write_sums(n->spending, l->budget->id, l->window, l->row.caller, source,
+                                    &out);
+        }
     }
     gs_free(all.rows.items);
     admin_reply(c, 200, "application/octet-stream", &out);
