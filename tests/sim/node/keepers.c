@@ -451,7 +451,6 @@ flood(struct mesh *m, const struct terms *terms)
     return status;
 }
 
-/* With an odd seed, no other keeper takes reports, so there is nothing to wait for. */
 static void
 a_flood_waits_until_it_is_passed_on(struct mesh *m)
 {
@@ -471,12 +470,29 @@ a_flood_waits_until_it_is_passed_on(struct mesh *m)
         expect(m, k->topic->take(k, &other));
     }
     gs_buf_fini(&other.response);
-    for (uint32_t i = 1; i < LIMITED; i++)
-        machines_cut(m->nodes[0].machine, m->nodes[i].machine, m->setup.seed % 2);
-    run_for(m, m->setup.seed % 2 ? 3 * SECOND : SECOND);
+    run_for(m, SECOND);
     claim_tokens(m, spending_source(terms, 1));
-    for (uint32_t i = 1; i < LIMITED; i++)
-        machines_cut(m->nodes[0].machine, m->nodes[i].machine, false);
+    end(m);
+}
+
+static void
+set_other_keepers(struct mesh *m, bool are_open)
+{
+    for (uint32_t i = 1; i < LIMITED; i++) {
+        struct budgets *b = process_feature(m->nodes[i].process, "budgets");
+
+        b->keepers.state = are_open ? KEEPERS_OPEN : KEEPERS_CLOSED;
+    }
+}
+
+static void
+no_report_waits_for_keepers_that_fail(struct mesh *m)
+{
+    begin_with(m, EACH_USER(5000));
+    set_other_keepers(m, false);
+    run_for(m, 11 * SECOND);
+    expect(m, flood(m, &process_identity(m->nodes[LIMITED].process)->o.config->invite) == 200);
+    set_other_keepers(m, true);
     end(m);
 }
 
@@ -715,6 +731,8 @@ const struct scenario_of_path keeper_scenarios[] = {
     { "keepers.a_new_invite_repeats_no_cost", a_new_invite_repeats_no_cost, WITH_INVITE },
     { "keepers.a_limited_node_reports_only_its_own_edges",
       a_limited_node_reports_only_its_own_edges, WITH_INVITE },
+    { "keepers.no_report_waits_for_keepers_that_fail", no_report_waits_for_keepers_that_fail,
+      WITH_INVITE },
     { "keepers.a_flood_waits_until_it_is_passed_on", a_flood_waits_until_it_is_passed_on,
       WITH_INVITE },
     { "keepers.a_last_report_reaches_the_only_keeper", a_last_report_reaches_the_only_keeper,
