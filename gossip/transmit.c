@@ -10,17 +10,15 @@
 static char *
 encrypt(struct gossip *g, const struct session_to *to, struct wire_packet *p, size_t *len)
 {
-    struct gs_buf body;
     char *bytes;
 
     if (p->challenge != 0 || p->echo != 0)
         p->public_key = g->clone.key.public_key;
     lag_announce(&g->lag, p);
-    gs_buf_init(&body, (to->stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) - PACKET_OVERHEAD);
+    GS_BUF_LOCAL(body, (to->stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) - PACKET_OVERHEAD);
     GS_ASSERT(wire_put_packet(&body, p) == GS_E_OK); /* the caller has checked the size */
     bytes = gs_alloc(gs_buf_slice(&body).len + PACKET_OVERHEAD);
     *len = session_encrypt(g->sessions, to, gs_buf_slice(&body), bytes);
-    gs_buf_fini(&body);
     return bytes;
 }
 

@@ -71,7 +71,7 @@ self_publish(struct gossip *g, uint64_t now_ms)
                            .has_key_lists = true };
     struct gossip_op op = { .kind = GOSSIP_KIND_NODE, .key = GS_SLICE("node") };
     struct gossip_put_result ignored;
-    struct gs_buf value = { .max = NODE_RECORD_BYTES_MAX + INVITE_BYTES_MAX };
+    GS_BUF_LOCAL(value, NODE_RECORD_BYTES_MAX + INVITE_BYTES_MAX);
 
     if (g->members.leaving)
         return;
@@ -80,7 +80,6 @@ self_publish(struct gossip *g, uint64_t now_ms)
     op.value = gs_buf_slice(&value);
     /* There is room for this record even in a full store. */
     GS_ASSERT(records_put_own(&g->records, now_ms, &op, &ignored, NULL) == GS_E_OK);
-    gs_buf_fini(&value);
 }
 
 struct gs_slice

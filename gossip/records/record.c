@@ -65,13 +65,12 @@ version_read(struct gs_slice bytes, struct version **out)
 gs_err
 version_make(const struct wire_record *w, struct version **out)
 {
-    struct gs_buf bytes = { .max = RECORD_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, RECORD_BYTES_MAX);
     gs_err e;
 
     e = wire_put_record(&bytes, w);
     if (e == GS_E_OK)
         e = version_read(gs_buf_slice(&bytes), out);
-    gs_buf_fini(&bytes);
     GS_ASSERT(e != GS_E_MALFORMED); /* what we write is always readable */
     return e;
 }

@@ -278,13 +278,12 @@ records_put_key_list(struct records *g, uint64_t now_ms)
 {
     struct gossip_op op = { .kind = GOSSIP_KIND_KEY_LIST, .key = KEY_LIST_KEY };
     struct gs_version ignored;
-    struct gs_buf value = { .max = RECORD_VALUE_MAX };
+    GS_BUF_LOCAL(value, RECORD_VALUE_MAX);
 
     key_list_write(&g->store, &g->self, &value);
     op.value = gs_buf_slice(&value);
     if (!value.failed) /* peers accept only a quarter of the records that fit */
         write_own(g, now_ms, &op, &ignored);
-    gs_buf_fini(&value);
 }
 
 void

@@ -61,7 +61,7 @@ transaction_make(uint64_t id, const struct gs_version *when, const struct gossip
 {
     char key[TRANSACTION_KEY_BYTES + 1];
     struct wire_record w = { 0 };
-    struct gs_buf value = { .max = RECORD_LIST_MAX };
+    GS_BUF_LOCAL(value, RECORD_LIST_MAX);
     gs_err e;
 
     GS_ASSERT(count >= 2 && count <= APPLY_OBJECTS_MAX);
@@ -75,7 +75,6 @@ transaction_make(uint64_t id, const struct gs_version *when, const struct gossip
         w.r.born_hlc = when->hlc;
         e = version_make(&w, out);
     }
-    gs_buf_fini(&value);
     return e;
 }
 

@@ -245,7 +245,7 @@ on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source 
 {
     struct wire_claims claims;
     struct wire_packet out = { .flags = p->flags & WIRE_MORE };
-    struct gs_buf pull = { .max = SYNC_ENTRIES_MAX * WIRE_NOTE_BYTES };
+    GS_BUF_LOCAL(pull, SYNC_ENTRIES_MAX * WIRE_NOTE_BYTES);
 
     if (!s->has_entries)
         s->peer_was_ready = (p->flags & WIRE_READY) && (from->role == ROLE_FULL || from->is_donor);
@@ -258,7 +258,6 @@ on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct source 
     }
     out.pull = gs_buf_slice(&pull);
     send_frame(g, s, &out);
-    gs_buf_fini(&pull);
     wire_claims_fini(&claims);
     if (!(p->flags & WIRE_MORE))
         s->state = SYNC_SENDING;

@@ -84,17 +84,15 @@ read_file(struct edit *e, struct gs_slice name, struct gs_slice bytes, struct gs
                                   .only_ns = e->ns.len > 0,
                                   .allow_unsupported = e->allow_unsupported };
     struct tree_docs docs;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 65536);
 
     if (name.len > 0)
         o.file = gs_arena_strdup(&e->arena, name);
     if (manifest_skip_file(&e->manifest, bytes, &o, &e->problems))
         return;
-    gs_arena_init(&arena, NULL, 0, 65536);
     if (tree_parse_yaml(bytes, o.file, &arena, &docs, &e->problems) == GS_E_OK &&
         manifest_read(&e->manifest, &docs, &o, &e->problems) != GS_E_OK)
         GS_ASSERT(e->problems.errors > 0);
-    gs_arena_fini(&arena);
 }
 
 static void

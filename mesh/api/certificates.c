@@ -107,12 +107,12 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
 {
     const struct identity *i = n->identity;
     const struct credentials *c = identity_credentials(i);
-    struct gs_buf out, bundle;
+    struct gs_buf out;
     char id[GS_ID_TEXT];
     struct json_out j;
 
     gs_buf_init(&out, 16u << 20);
-    gs_buf_init(&bundle, 8u << 20);
+    GS_BUF_LOCAL(bundle, 8u << 20);
     json_init(&j, &out);
     json_obj(&j);
     json_karr(&j, "identity");
@@ -134,7 +134,6 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     put_key(&j, &i->keychain, r->arena);
     json_kstr(&j, "bundle", c ? gs_buf_cstr(&bundle) : NULL);
     json_obj_end(&j);
-    gs_buf_fini(&bundle);
     admin_reply_json(call, 200, &out);
 }
 

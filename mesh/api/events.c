@@ -41,7 +41,7 @@ static void
 end(struct follower *f, const char *event, const char *why)
 {
     struct json_out j;
-    struct gs_buf out = { .max = 512 };
+    GS_BUF_LOCAL(out, 512);
 
     json_init(&j, &out);
     json_obj(&j);
@@ -53,7 +53,6 @@ end(struct follower *f, const char *event, const char *why)
     json_obj_end(&j);
     (void)gs_buf_put(&out, "\n", 1);
     admin_stream_write(&f->stream, gs_buf_slice(&out));
-    gs_buf_fini(&out);
     journal_unfollow(&f->news);
     admin_stream_end(&f->stream);
     gs_free(f);

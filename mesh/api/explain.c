@@ -608,7 +608,7 @@ static void
 explain_scopes(struct report *t, const struct authz_guard *g, const struct authz_source *from,
                const struct head *h)
 {
-    struct gs_buf scopes = { .max = LOGIN_SCOPES_BYTES_MAX };
+    GS_BUF_LOCAL(scopes, LOGIN_SCOPES_BYTES_MAX);
 
     if (!t->has_shown_scopes && authz_needed_scopes(g, from, t->domain, h, &scopes))
         step(t, "token",
@@ -617,7 +617,6 @@ explain_scopes(struct report *t, const struct authz_guard *g, const struct authz
                  "the response is a real 403, which asks the client to log in with the scopes: %s",
                  gs_buf_cstr(&scopes)));
     t->has_shown_scopes |= scopes.len > 0;
-    gs_buf_fini(&scopes);
 }
 
 /* Returns why the instance's node refuses the request, or REASON_NONE. */
@@ -654,9 +653,8 @@ explain_guards(struct report *t, const struct service *s, const struct subset *o
                const struct head *h, double percent)
 {
     uint32_t count = of->count < GUARDS_MAX ? of->count : GUARDS_MAX, ends[REASON_COUNT] = { 0 };
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     for (uint32_t i = 0; i < count; i++, gs_arena_reset(&arena)) {
         const struct authz_guard *g = model_guard(t->node->model, s, of->endpoints[i], &arena);
 
@@ -671,7 +669,6 @@ explain_guards(struct report *t, const struct service *s, const struct subset *o
         }
         ends[g ? explain_guard(t, g, *h) : REASON_NONE]++;
     }
-    gs_arena_fini(&arena);
     for (enum reason r = REASON_NONE; count > 0 && r < REASON_COUNT; r++)
         t->percents[r] += percent * ends[r] / count;
     t->percents[REASON_NO_ENDPOINT] += count == 0 ? percent : 0;

@@ -87,7 +87,7 @@ static void
 keep(struct gathering *g, const struct tree *tree, size_t cost, const struct survey_answer *from)
 {
     struct item *item;
-    struct gs_buf text = { .max = TREE_RESPONSE_MAX };
+    GS_BUF_LOCAL(text, TREE_RESPONSE_MAX);
     struct json_out j;
 
     json_init(&j, &text);
@@ -100,7 +100,6 @@ keep(struct gathering *g, const struct tree *tree, size_t cost, const struct sur
     item->is_minor = g->o.minor_key && tree_find(tree, g->o.minor_key);
     (void)snprintf(item->time, sizeof(item->time), "%s", tree_text_or(tree, "time", ""));
     memcpy(item->text, gs_buf_cstr(&text), text.len);
-    gs_buf_fini(&text);
     *GS_VEC_PUSH(&g->items) = item;
     g->cost += item->cost;
     if (g->cost > GATHER_LIST_BYTES / 2 * 3)
@@ -163,11 +162,10 @@ static enum survey_piece
 read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
 {
     struct gathering *g = arg;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct tree *item;
     gs_err e;
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     e = tree_next_item(from->body, g->o.list, at, &arena, &item, cost);
     if (e == GS_E_OK) {
         if (g->o.node_key)
@@ -181,7 +179,6 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
         else
             keep(g, item, *cost, from);
     }
-    gs_arena_fini(&arena);
     return e == GS_E_OK ? SURVEY_PIECE : e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
 }
 

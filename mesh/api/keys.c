@@ -301,9 +301,8 @@ count_alive(const struct keychain *k, const struct invite_entry **sorted)
 {
     uint32_t *counts = gs_calloc(k->invites.entries.count + 1, sizeof(*counts));
     struct grant grant = keychain_grant(k);
-    struct gs_map newest;
+    GS_MAP_LOCAL(newest, 0);
 
-    gs_map_init(&newest, 0);
     for (size_t i = k->invites.entries.count; i-- > 0;) {
         if (!gs_map_find(&newest, sorted[i]->terms.text))
             (void)gs_map_put(&newest, sorted[i]->terms.text, (void *)(uintptr_t)sorted[i]);
@@ -313,7 +312,6 @@ count_alive(const struct keychain *k, const struct invite_entry **sorted)
         if (holder_is_up(&k->holders.items[i]) && grant_read(k->holders.items[i].grant, &grant))
             count_grant(&k->invites, &newest, &grant, counts);
     }
-    gs_map_fini(&newest);
     return counts;
 }
 

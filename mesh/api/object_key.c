@@ -15,16 +15,14 @@ object_in_namespace(const struct node *n, struct gs_slice ns)
 bool
 object_kind(struct admin_call *c, struct gs_slice name, enum policy_kind *out)
 {
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 4096);
 
     *out = policy_kind_find(name);
     if (*out != POLICY_NONE)
         return true;
-    gs_arena_init(&a, NULL, 0, 4096);
     admin_error(c, 404, CODE_POLICY_KIND,
                 gs_arena_printf(&a, "use one of %s", policy_kind_list(&a, SIZE_MAX)),
                 "there is no kind %.*s", GS_SLICE_FMT(name));
-    gs_arena_fini(&a);
     return false;
 }
 

@@ -69,7 +69,7 @@ static void
 weights_json(const struct history *h, const struct gossip_record *r, struct json_out *j)
 {
     struct policy_object *o;
-    struct gs_buf text = { .max = 1024 };
+    GS_BUF_LOCAL(text, 1024);
     struct gs_why why;
 
     if (r->tombstone || policy_decode(r->key, r->value, h->arena, &o, &why) != GS_E_OK)
@@ -95,7 +95,6 @@ weights_json(const struct history *h, const struct gossip_record *r, struct json
     }
     if (text.len > 0)
         json_kslice(j, "weights", gs_buf_slice(&text));
-    gs_buf_fini(&text);
 }
 
 static void

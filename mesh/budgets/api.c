@@ -418,14 +418,10 @@ struct resetting { /* in the arena of the request */
 static bool
 has_reset(const struct resetting *t, const struct survey_answer *a)
 {
-    struct gs_arena arena;
-    bool has;
+    GS_ARENA_LOCAL(arena, 256);
 
-    gs_arena_init(&arena, NULL, 0, 256);
-    has = a->status == 200 && tree_number(tree_parse_response(a->body, &arena), "cleared") >=
-                                  (double)t->cleared[a->is_limited];
-    gs_arena_fini(&arena);
-    return has;
+    return a->status == 200 && tree_number(tree_parse_response(a->body, &arena), "cleared") >=
+                                   (double)t->cleared[a->is_limited];
 }
 
 static void

@@ -108,12 +108,10 @@ announced_terms(const struct budgets *b, const struct gossip_node *g)
 {
     struct site_place place;
     struct codec_meta meta;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
 
-    gs_arena_init(&arena, NULL, 0, 512);
     place =
         codec_place(codec_read_meta(g->meta, &arena, &meta) == GS_E_OK ? &meta : NULL, &g->terms);
-    gs_arena_fini(&arena);
     return !place.site[0] || strcmp(place.site, b->node->config->site) == 0 ? &g->terms : NULL;
 }
 

@@ -55,10 +55,9 @@ static size_t
 read_differences(const struct mesh_clock *c, const char *key, int64_t out[static ASKED_MAX])
 {
     struct survey_answer a;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     size_t count = 0;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     for (size_t at = 0; survey_next(c->survey, &at, &a);) {
         double ms = a.status == 200 ? tree_number(tree_parse_response(a.body, &arena), key) : 0;
 
@@ -66,7 +65,6 @@ read_differences(const struct mesh_clock *c, const char *key, int64_t out[static
         if (ms > 0 && ms < TIME_MAX_MS)
             out[count++] = (int64_t)ms - (int64_t)gs_clock_wall_ms();
     }
-    gs_arena_fini(&arena);
     return count;
 }
 

@@ -147,7 +147,7 @@ address_book_write(const struct address_book *b, struct gs_buf *out)
 {
     struct state_writer w;
     struct gs_slice bytes;
-    struct gs_buf frame = { .max = 1024 };
+    GS_BUF_LOCAL(frame, 1024);
 
     state_writer_init(&w, STATE_ADDRESSES);
     GS_VEC_EACH_POINTER(const struct booking, k, &b->all) {
@@ -161,7 +161,6 @@ address_book_write(const struct address_book *b, struct gs_buf *out)
         }
         state_put(&w, STATE_FRAME_ADDRESS, gs_buf_slice(&frame));
     }
-    gs_buf_fini(&frame);
     GS_ASSERT(state_end(&w, &bytes) == GS_E_OK);
     *out = w.out;
 }

@@ -70,16 +70,14 @@ static void
 put_hosts(struct json_out *j, const struct capture *c)
 {
     const struct tree *omitted = tree_list(c->status, "omitted");
-    struct gs_map by_process;
+    GS_MAP_LOCAL(by_process, 0);
 
-    gs_map_init(&by_process, 0);
     for (size_t i = 0; i < omitted->count; i++)
         (void)gs_map_put(&by_process, omitted->items[i]->text, omitted->items[i]);
     json_karr(j, "capture");
     for (size_t i = 0; i < c->hosts.count; i++)
         put_host(j, &c->hosts.items[i], &by_process);
     json_arr_end(j);
-    gs_map_fini(&by_process);
 }
 
 /* Lists the instances of this node that have an authorization policy, or whose port capture should
@@ -214,9 +212,8 @@ analyze(const struct node *n, struct gs_problems *problems)
 {
     const struct snapshot *root = snapshot_current(n->hub);
     struct model_object o;
-    struct gs_map noted;
+    GS_MAP_LOCAL(noted, 0);
 
-    gs_map_init(&noted, 0);
     for (uint32_t i = 0; i < root->service_count; i++) {
         if (root->services[i])
             note_host(problems, &noted, root->services[i]->name);
@@ -230,7 +227,6 @@ analyze(const struct node *n, struct gs_problems *problems)
                 note_host(problems, &noted, host);
         }
     }
-    gs_map_fini(&noted);
 }
 
 static void

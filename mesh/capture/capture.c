@@ -44,12 +44,11 @@ publish_addresses(struct capture *c)
 static void
 recover_and_publish(struct capture *c)
 {
-    struct gs_buf hosts = { .max = HOSTS_FILE_BYTES_MAX };
+    GS_BUF_LOCAL(hosts, HOSTS_FILE_BYTES_MAX);
 
     if (c->book.all.count == 0 &&
         gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &hosts, NULL) == GS_E_OK)
         address_book_recover(&c->book, gs_buf_slice(&hosts));
-    gs_buf_fini(&hosts);
     publish_addresses(c);
 }
 
@@ -195,18 +194,16 @@ plan_host(struct capture *c, const struct named_host *named, const struct gs_map
 static bool
 plan_hosts(struct capture *c, const struct snapshot *root, struct plan *p)
 {
-    struct gs_map reasons;
     bool complete = true;
 
     gs_arena_reset(&c->arena);
     c->named.count = c->hosts.count = c->without_address = 0;
     host_names_list(root, gs_slice_str(c->node->config->ns), &c->arena, &c->named);
-    gs_map_init(&reasons, gs_rng_seed_from_system());
+    GS_MAP_LOCAL(reasons, gs_rng_seed_from_system());
     find_machine_names(c->node, &reasons);
     find_server_names(root, &reasons);
     for (size_t i = 0; i < c->named.count; i++)
         complete = plan_host(c, &c->named.items[i], &reasons, p) && complete;
-    gs_map_fini(&reasons);
     address_book_sweep(&c->book);
     return complete;
 }
@@ -281,7 +278,7 @@ capture_when_named(void *self, struct node_commit *w)
 static void
 send_plan(struct capture *c, const struct plan *p, bool complete)
 {
-    struct gs_buf text = { .max = CHANNEL_BYTES_MAX };
+    GS_BUF_LOCAL(text, CHANNEL_BYTES_MAX);
     uint64_t hash;
 
     plan_write(p, &text);
@@ -295,7 +292,6 @@ send_plan(struct capture *c, const struct plan *p, bool complete)
             gs_channel_send(c->process, &(struct gs_message){ PLAN_MESSAGE_COMPLETE, -1 });
     }
     c->sent_hash = hash;
-    gs_buf_fini(&text);
 }
 
 /* Builds the plan and sends it to the capture process. A node that is not ready may still lack

@@ -30,7 +30,7 @@ static bool
 files_contain(const char *pattern, const char *text)
 {
     glob_t files = { 0 };
-    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
     bool found = false;
 
     (void)glob(pattern, GLOB_BRACE, NULL, &files);
@@ -45,7 +45,6 @@ files_contain(const char *pattern, const char *text)
                     memmem(line.ptr, line.len, text, strlen(text));
     }
     globfree(&files);
-    gs_buf_fini(&bytes);
     return found;
 }
 
@@ -53,14 +52,13 @@ static bool
 has_our_names(void)
 {
     struct gs_slice rest = GS_SLICE_NONE, line, names;
-    struct gs_buf bytes = { .max = HOSTS_FILE_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, HOSTS_FILE_BYTES_MAX);
     bool found = false;
 
     if (gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &bytes, NULL) == GS_E_OK)
         rest = gs_buf_slice(&bytes);
     while (!found && gs_slice_cut(&rest, '\n', &line))
         found = hosts_file_read_line(line, &(struct gs_addr){ 0 }, &names);
-    gs_buf_fini(&bytes);
     return found;
 }
 

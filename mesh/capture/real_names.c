@@ -45,7 +45,7 @@ static void
 read_domains(struct real_names *r, const char *path)
 {
     struct gs_slice rest = GS_SLICE_NONE, line, word;
-    struct gs_buf text = { .max = FILE_BYTES_MAX };
+    GS_BUF_LOCAL(text, FILE_BYTES_MAX);
 
     if (gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK)
         rest = gs_buf_slice(&text);
@@ -57,7 +57,6 @@ read_domains(struct real_names *r, const char *path)
         while (gs_slice_cut(&line, ' ', &word))
             add_domain(r, word);
     }
-    gs_buf_fini(&text);
 }
 
 /* Finds the domains in which programs search for a bare name. Without a search list, the C library

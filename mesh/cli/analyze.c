@@ -16,23 +16,21 @@ read_file(struct manifest *m, struct gs_problems *problems, const struct files_i
           struct manifest_options o)
 {
     struct tree_docs docs;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 65536);
 
     o.file = f->name;
     if (manifest_skip_file(m, f->bytes, &o, problems))
         return;
-    gs_arena_init(&arena, NULL, 0, 65536);
     if (tree_parse_yaml(f->bytes, f->name, &arena, &docs, problems) == GS_E_OK &&
         manifest_read(m, &docs, &o, problems) != GS_E_OK)
         GS_ASSERT(problems->errors > 0);
-    gs_arena_fini(&arena);
 }
 
 static void
 print_findings(const struct manifest *m, const struct gs_problems *problems, enum cli_format format)
 {
     struct json_out j;
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     if (format == CLI_JSON || format == CLI_YAML) {
         json_init(&j, &out);
@@ -53,18 +51,16 @@ print_findings(const struct manifest *m, const struct gs_problems *problems, enu
         (void)gs_buf_put_str(&out, "\n");
         cli_print_lines(stdout, gs_buf_cstr(&out));
     }
-    gs_buf_fini(&out);
 }
 
 static int
 analyze_files(const struct files *f, struct manifest_options o, enum cli_format format)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct manifest m;
     int code;
 
     manifest_init(&m);
-    gs_problems_init(&problems);
     for (size_t i = 0; i < f->count; i++)
         read_file(&m, &problems, &f->items[i], o);
     /* Do this even if some documents have errors, because the valid ones may conflict with each
@@ -72,7 +68,6 @@ analyze_files(const struct files *f, struct manifest_options o, enum cli_format 
     model_analyze_files((const struct policy_object *const *)m.objects, m.count, &problems);
     print_findings(&m, &problems, format);
     code = problems.errors > 0 ? CLI_REFUSED : CLI_GOOD;
-    gs_problems_fini(&problems);
     manifest_fini(&m);
     return code;
 }

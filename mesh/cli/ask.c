@@ -217,10 +217,9 @@ size_t
 ask_print_findings(const struct tree *object, const char *key, FILE *to)
 {
     const struct tree *list = tree_list(object, key);
-    struct gs_arena arena;
-    struct gs_buf out = { .max = TEXT_BYTES_MAX };
+    GS_ARENA_LOCAL(arena, 1024);
+    GS_BUF_LOCAL(out, TEXT_BYTES_MAX);
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     GS_VEC_EACH_POINTER(const struct tree, f, list) {
         struct gs_problem p = {
             .severity = strcmp(key, "errors") == 0  ? GS_SEV_ERROR
@@ -238,8 +237,6 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
         gs_problem_print(&p, &out);
     }
     cli_print_lines(to, gs_buf_cstr(&out));
-    gs_buf_fini(&out);
-    gs_arena_fini(&arena);
     return list->count;
 }
 

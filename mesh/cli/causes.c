@@ -232,7 +232,7 @@ print_table(const struct causes *c)
     static const char *const headers[] = { "SERVICE", "INSTANCE", "NODE", "COUNT",
                                            "LAST",    "EXAMPLE",  "CAUSE" };
     struct cli_table t;
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     cli_table_init(&t, headers, GS_COUNT(headers));
     GS_VEC_EACH_POINTER(const struct cause, r, &c->all) {
@@ -244,7 +244,6 @@ print_table(const struct causes *c)
     }
     cli_table_render(&t, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
     cli_table_fini(&t);
 }
 

@@ -556,7 +556,7 @@ static void
 print(struct check *c)
 {
     struct tree *list = NULL;
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     if (tree_parse_json(gs_buf_slice(&c->list), NULL, &c->ask.arena, &list, &c->problems) !=
         GS_E_OK)
@@ -568,7 +568,6 @@ print(struct check *c)
         write_text(c, list, &out);
         cli_print(gs_buf_slice(&out));
     }
-    gs_buf_fini(&out);
 }
 
 /* ---- looking ---- */

@@ -13,11 +13,10 @@
 int
 cli_fail(enum cli_exit code, const char *next, const char *fmt, ...)
 {
-    struct gs_arena arena;
-    struct gs_buf text = { .max = TEXT_BYTES_MAX };
+    GS_ARENA_LOCAL(arena, 1024);
+    GS_BUF_LOCAL(text, TEXT_BYTES_MAX);
     va_list ap;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     (void)gs_buf_put_str(&text, "gossamer: ");
     va_start(ap, fmt);
     (void)gs_buf_vprintf(&text, fmt, ap);
@@ -27,8 +26,6 @@ cli_fail(enum cli_exit code, const char *next, const char *fmt, ...)
     (void)gs_buf_put_str(&text, "\n");
     (void)fflush(stdout); /* so that a terminal shows earlier output before the error */
     (void)fwrite(text.ptr, 1, text.len, stderr);
-    gs_buf_fini(&text);
-    gs_arena_fini(&arena);
     return code;
 }
 

@@ -54,27 +54,24 @@ cli_config_load(const struct cli_config *o, struct gs_problems *problems)
 {
     struct config *c = NULL;
     struct config_opts opts;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     bool good;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     good = cli_config_opts(o, &arena, &opts, problems);
     if (config_load(&opts, &c, problems) != GS_E_OK || !good) {
         config_free(c);
         c = NULL;
     }
-    gs_arena_fini(&arena);
     return c;
 }
 
 int
 cli_config_need(const struct cli_config *o, struct config **out)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct config *c;
-    struct gs_buf text = { .max = FINDINGS_BYTES_MAX };
+    GS_BUF_LOCAL(text, FINDINGS_BYTES_MAX);
 
-    gs_problems_init(&problems);
     c = cli_config_load(o, &problems);
     /* Notes are left out here; `gossamer check -o json` has them. */
     for (size_t i = 0; i < problems.count; i++) {
@@ -83,8 +80,6 @@ cli_config_need(const struct cli_config *o, struct config **out)
     }
     if (text.len > 0)
         (void)fwrite(text.ptr, 1, text.len, stderr);
-    gs_buf_fini(&text);
-    gs_problems_fini(&problems);
     if (!c)
         return CLI_REFUSED;
     *out = c;
@@ -97,17 +92,14 @@ const char *
 cli_config_peek(const char *file, const char *key, struct gs_arena *arena)
 {
     const struct tree *value = NULL;
-    struct gs_problems ignored;
+    GS_PROBLEMS_LOCAL(ignored);
     struct tree_docs docs;
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
 
-    gs_problems_init(&ignored);
     if (gs_file_read(file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK &&
         tree_parse_yaml(gs_buf_slice(&text), file, arena, &docs, &ignored) == GS_E_OK &&
         docs.count > 0)
         value = tree_at(docs.docs[0], key);
-    gs_buf_fini(&text);
-    gs_problems_fini(&ignored);
     return value && value->text.len > 0 ? value->text.ptr : NULL;
 }
 

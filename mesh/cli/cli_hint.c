@@ -33,28 +33,24 @@ cli_quote(struct gs_arena *arena, const char *word)
 void
 cli_hint_typed(int argc, char **argv)
 {
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     size_t len = 0;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     for (int i = 0; i < argc && len < sizeof(typed); i++)
         len += (size_t)snprintf(typed + len, sizeof(typed) - len, "%s%s", i > 0 ? " " : "",
                                 cli_quote(&arena, argv[i]));
     if (len >= sizeof(typed))
         typed[0] = '\0';
-    gs_arena_fini(&arena);
 }
 
 void
 cli_hint_socket(const char *path)
 {
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     if (!path || (size_t)snprintf(socket_text, sizeof(socket_text), " --socket %s",
                                   cli_quote(&arena, path)) >= sizeof(socket_text))
         socket_text[0] = '\0';
-    gs_arena_fini(&arena);
 }
 
 /* If the text begins with a command that asks a node, returns the length of its name. Otherwise

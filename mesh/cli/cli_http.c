@@ -143,10 +143,9 @@ int
 cli_unreachable(gs_err e, const char *socket, const struct gs_why *why)
 {
     const char *hint;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     int code;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     hint = cli_hint_sudo(&arena, e, socket);
     if (e == GS_E_NOT_FOUND)
         code = cli_fail(
@@ -162,6 +161,5 @@ cli_unreachable(gs_err e, const char *socket, const struct gs_why *why)
     else
         code = cli_fail(CLI_UNREACHABLE, NULL, "the request to the node at %s failed: %s", socket,
                         why->text);
-    gs_arena_fini(&arena);
     return code;
 }

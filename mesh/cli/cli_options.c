@@ -43,18 +43,16 @@ put_usage(const struct command *cmd, char out[USAGE_BYTES])
 void
 cli_put_kinds(struct gs_buf *out)
 {
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 4096);
 
-    gs_arena_init(&a, NULL, 0, 4096);
     (void)gs_buf_printf(out, "\nKinds:\n%s\n", policy_kind_list(&a, 85));
-    gs_arena_fini(&a);
 }
 
 static int
 help(const struct command *cmd)
 {
     char usage[USAGE_BYTES];
-    struct gs_buf out = { .max = HELP_BYTES_MAX };
+    GS_BUF_LOCAL(out, HELP_BYTES_MAX);
 
     put_usage(cmd, usage);
     (void)gs_buf_printf(&out, "%s\n\n%s\n\n", usage, cmd->help);
@@ -64,7 +62,6 @@ help(const struct command *cmd)
     if (cmd->put_help)
         cmd->put_help(&out);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
     return CLI_GOOD;
 }
 

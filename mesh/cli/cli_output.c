@@ -124,12 +124,11 @@ yaml_value(struct gs_buf *out, const struct tree *t, unsigned depth)
 static bool
 print_as_yaml(struct gs_slice json)
 {
-    struct gs_arena arena;
-    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
+    GS_ARENA_LOCAL(arena, 65536);
+    GS_BUF_LOCAL(out, TREE_RESPONSE_MAX);
     struct tree *root;
     bool good;
 
-    gs_arena_init(&arena, NULL, 0, 65536);
     root = tree_parse_response(json, &arena);
     good = root != NULL;
     if (good) {
@@ -138,8 +137,6 @@ print_as_yaml(struct gs_slice json)
     }
     if (good)
         cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
-    gs_arena_fini(&arena);
     return good;
 }
 
@@ -232,19 +229,18 @@ cli_wrap(struct gs_buf *out, const char *text, size_t indent)
 void
 cli_print_wrapped(const char *label, const char *text)
 {
-    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
+    GS_BUF_LOCAL(out, TREE_RESPONSE_MAX);
 
     (void)gs_buf_put_str(&out, label);
     cli_wrap(&out, text, width_of(gs_slice_str(label)));
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
 }
 
 void
 cli_print_lines(FILE *to, const char *text)
 {
     size_t width = isatty(fileno(to)) ? cli_width() : SIZE_MAX;
-    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
+    GS_BUF_LOCAL(out, TREE_RESPONSE_MAX);
 
     while (*text) {
         size_t indent = strspn(text, " ") + HANGING_INDENT;
@@ -258,7 +254,6 @@ cli_print_lines(FILE *to, const char *text)
         }
     }
     (void)fputs(gs_buf_cstr(&out), to);
-    gs_buf_fini(&out);
 }
 
 void

@@ -19,7 +19,7 @@ last_word(const struct command *c)
 static void
 print_help(const struct command *group, const char *prefix, FILE *to)
 {
-    struct gs_buf text = { .max = HELP_BYTES_MAX };
+    GS_BUF_LOCAL(text, HELP_BYTES_MAX);
 
     (void)gs_buf_printf(&text, "usage: %s COMMAND [OPTION...]\n\n", prefix);
     for (const struct command *const *c = group->commands; *c && (*c)->summary; c++) {
@@ -34,7 +34,6 @@ print_help(const struct command *group, const char *prefix, FILE *to)
     if (group->put_help && to == stdout)
         group->put_help(&text);
     (void)fwrite(text.ptr, 1, text.len, to);
-    gs_buf_fini(&text);
 }
 
 static const struct command *

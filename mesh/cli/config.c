@@ -20,7 +20,7 @@ static int
 show(struct invocation *in)
 {
     struct config *c;
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
     int code = cli_config_need(&config_options, &c);
 
     (void)in;
@@ -34,7 +34,6 @@ show(struct invocation *in)
                                                 : CONFIG_SHOW_ORIGIN,
                 &out);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
     config_free(c);
     return CLI_GOOD;
 }

@@ -170,13 +170,10 @@ static bool
 print_event(const struct events *e, const struct tree *event)
 {
     double time_s = tree_number(event, "time");
-    struct gs_buf label, text;
-    struct gs_arena arena;
-    bool is_shown;
+    GS_BUF_LOCAL(label, LINE_BYTES_MAX);
+    GS_BUF_LOCAL(text, LINE_BYTES_MAX);
+    GS_ARENA_LOCAL(arena, 256);
 
-    gs_arena_init(&arena, NULL, 0, 256);
-    gs_buf_init(&label, LINE_BYTES_MAX);
-    gs_buf_init(&text, LINE_BYTES_MAX);
     (void)gs_buf_put_str(&label, list_time_text(&arena, time_s, LIST_DATE_TIME));
     if (e->ask->format == CLI_WIDE) {
         put_fields(&text, event);
@@ -192,11 +189,7 @@ print_event(const struct events *e, const struct tree *event)
         if (text.len > 0)
             cli_print_wrapped(gs_buf_cstr(&label), gs_buf_cstr(&text));
     }
-    is_shown = text.len > 0;
-    gs_buf_fini(&text);
-    gs_buf_fini(&label);
-    gs_arena_fini(&arena);
-    return is_shown;
+    return text.len > 0;
 }
 
 /* ---- following ---- */
@@ -228,10 +221,9 @@ static void
 on_line(void *arg, struct gs_slice line)
 {
     struct events *e = arg;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct tree *event;
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     event = tree_from_json(line, &arena);
     if (!event || event->kind != TREE_MAP || !is_last(e, event)) {
         e->last_s = event && event->kind == TREE_MAP ? tree_number(event, "time") : e->last_s;
@@ -245,7 +237,6 @@ on_line(void *arg, struct gs_slice line)
         }
     }
     (void)fflush(stdout);
-    gs_arena_fini(&arena);
 }
 
 static int

@@ -51,14 +51,12 @@ static bool
 will_be_skipped(const struct files *f, struct gs_slice bytes)
 {
     const struct manifest_options o = { .allow_unsupported = f->allow_unsupported };
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct manifest m;
     bool is_skipped;
 
     manifest_init(&m);
-    gs_problems_init(&problems);
     is_skipped = manifest_skip_file(&m, bytes, &o, &problems);
-    gs_problems_fini(&problems);
     manifest_fini(&m);
     return is_skipped;
 }
@@ -66,10 +64,9 @@ will_be_skipped(const struct files *f, struct gs_slice bytes)
 static int
 read_whole(struct files *f, const char *command, const char *name, int fd)
 {
-    struct gs_buf bytes;
     int code = CLI_GO_ON;
 
-    gs_buf_init(&bytes, (f->allow_unsupported ? SKIPPED_BYTES_MAX : ADMIN_BODY_MAX) + 65536);
+    GS_BUF_LOCAL(bytes, (f->allow_unsupported ? SKIPPED_BYTES_MAX : ADMIN_BODY_MAX) + 65536);
     while (code == CLI_GO_ON) {
         char *at = gs_buf_reserve(&bytes, 65536);
         ssize_t n = at ? read(fd, at, 65536) : 0;
@@ -95,7 +92,6 @@ read_whole(struct files *f, const char *command, const char *name, int fd)
         code = too_many_bytes(command);
     else if (code == CLI_GO_ON)
         add(f, name, gs_buf_slice(&bytes));
-    gs_buf_fini(&bytes);
     return code;
 }
 

@@ -21,7 +21,7 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
 {
     static const char *const headers[] = { "CERTIFICATE", "NAME", "EXPIRES" };
     struct cli_table table;
-    struct gs_buf out = { .max = 16u << 20 };
+    GS_BUF_LOCAL(out, 16u << 20);
 
     cli_table_init(&table, headers, GS_COUNT(headers));
     GS_VEC_EACH_POINTER(const struct tree, c, list) {
@@ -33,7 +33,6 @@ print_certificates(struct gs_arena *arena, const struct tree *list)
     gs_buf_put_str(&out, "\n");
     cli_table_render(&table, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
     cli_table_fini(&table);
 }
 

@@ -268,7 +268,7 @@ invite_names(struct ask *a, const char *ends)
 {
     const struct tree *list = tree_list(a->root, "invites");
     const char *last = "";
-    struct gs_buf text = { .max = TREE_RESPONSE_MAX };
+    GS_BUF_LOCAL(text, TREE_RESPONSE_MAX);
 
     GS_VEC_EACH_POINTER(const struct tree, row, list) {
         if (!tree_is(row, "ends", ends) || !tree_is(row, "state", "open") ||
@@ -278,7 +278,6 @@ invite_names(struct ask *a, const char *ends)
         (void)gs_buf_printf(&text, "%s%s", text.len > 0 ? ", " : "", last);
     }
     last = text.len > 0 ? gs_arena_strdup(&a->arena, gs_buf_slice(&text)) : NULL;
-    gs_buf_fini(&text);
     return last;
 }
 

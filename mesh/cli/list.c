@@ -198,7 +198,7 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
     const char **headers = gs_alloc(2 * count * sizeof(*headers)), **cells = headers + count;
     bool wide = format == CLI_WIDE;
     struct cli_table t;
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
     size_t n = 0;
 
     for (size_t i = 0; i < count; i++) {
@@ -215,7 +215,6 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
     }
     cli_table_render(&t, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
     cli_table_fini(&t);
     gs_free(headers);
     gs_free(shown);

@@ -55,9 +55,8 @@ static void
 print_invites(struct ask *a)
 {
     const struct tree *rows = tree_list(a->root, "members");
-    struct gs_map printed;
 
-    gs_map_init(&printed, gs_clock_ns());
+    GS_MAP_LOCAL(printed, gs_clock_ns());
     for (size_t i = 0; i < rows->count; i++) {
         const char *text = invite_text(a, rows->items[i]);
 
@@ -68,7 +67,6 @@ print_invites(struct ask *a)
             (void)printf("\nThese nodes are limited by an invite:\n");
         cli_print_wrapped("  ", text);
     }
-    gs_map_fini(&printed);
 }
 
 static struct gs_slice
@@ -120,9 +118,8 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
     const char *path = gs_arena_printf(&a->arena, "/api/v1/%s", g->list);
     struct tree *root = a->root;
     const struct tree *list;
-    struct gs_map by_key;
     struct json_out j;
-    struct gs_buf text = { .max = JSON_BYTES_MAX };
+    GS_BUF_LOCAL(text, JSON_BYTES_MAX);
     struct gs_why why;
     size_t wanted = 0;
 
@@ -130,7 +127,7 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
         wanted += g->is_wanted(rows->items[i]);
     if (wanted == 0)
         return;
-    gs_map_init(&by_key, gs_clock_ns());
+    GS_MAP_LOCAL(by_key, gs_clock_ns());
     if (ask_try(a, "GET", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why) == GS_E_OK) {
         list = tree_list(a->root, g->list);
         for (size_t i = 0; i < list->count; i++)
@@ -142,11 +139,9 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
         if (found)
             copy_facts(g, found, rows->items[i]);
     }
-    gs_map_fini(&by_key);
     json_init(&j, &text);
     json_tree(&j, root);
     a->body = gs_arena_copy(&a->arena, gs_buf_slice(&text));
-    gs_buf_fini(&text);
     a->root = root;
 }
 

@@ -42,10 +42,9 @@ maintain(struct invocation *in)
 {
     const char *command = in->command->name, *percent = in->operands[1];
     char by[MAINT_TEXT_MAX];
-    struct gs_buf body = { .max = ADMIN_BODY_MAX };
+    GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
     struct json_out j;
     uint64_t weight = 0;
-    int code;
 
     if (percent && (!gs_slice_to_u64(gs_slice_str(percent), &weight) || weight > MAINT_WEIGHT_MAX))
         return cli_fail(CLI_USAGE, "100 is normal, 0 stops requests",
@@ -62,10 +61,8 @@ maintain(struct invocation *in)
         json_kstr(&j, "by", by);
     json_obj_end(&j);
     change.ask = &in->ask;
-    code = change_request(&change, "POST", gs_arena_printf(&in->ask.arena, "/api/v1/%s", command),
+    return change_request(&change, "POST", gs_arena_printf(&in->ask.arena, "/api/v1/%s", command),
                           gs_buf_slice(&body));
-    gs_buf_fini(&body);
-    return code;
 }
 
 const struct command cmd_drain = {

@@ -165,16 +165,15 @@ static void
 report_bad_config(const struct cli_config *options)
 {
     const char *dir = getenv("STATE_DIRECTORY");
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct cli_answer answer;
     struct gs_slice rest, line;
-    struct gs_buf text = { .max = 8192 };
+    GS_BUF_LOCAL(text, 8192);
     struct gs_why why;
     char path[128];
 
     if (!dir || !node_dir_socket(dir, path, sizeof(path)))
         return;
-    gs_problems_init(&problems);
     config_free(cli_config_load(options, &problems));
     for (size_t i = 0; i < problems.count && text.len == 0; i++) {
         if (problems.items[i].severity == GS_SEV_ERROR)
@@ -184,8 +183,6 @@ report_bad_config(const struct cli_config *options)
     if (gs_slice_cut(&rest, '\n', &line) &&
         cli_http(path, "POST", "/api/v1/takeover/failed", line, 2000, &answer, &why) == GS_E_OK)
         gs_buf_fini(&answer.body);
-    gs_buf_fini(&text);
-    gs_problems_fini(&problems);
 }
 
 static int
@@ -194,19 +191,16 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     /* For tests: if this is set, every failed assertion aborts the process. */
     const char *abort_always = getenv("GOSSAMER_ABORT");
     struct listeners sockets = { NULL };
-    struct gs_problems ignored;
+    GS_PROBLEMS_LOCAL(ignored);
     struct config_opts source;
     struct gs_why why = { "" };
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     struct notify notify;
     int code = CLI_GOOD;
     gs_err e;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     /* cli_config_need() has already printed any problems with the options. */
-    gs_problems_init(&ignored);
     (void)cli_config_opts(options, &arena, &source, &ignored);
-    gs_problems_fini(&ignored);
     gs_log_setup(c->log.level, c->log.format);
     listeners_add_activated(&sockets, notify_init(&notify));
     o.features = all_features;
@@ -232,7 +226,6 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
         code = cli_fail(CLI_REFUSED, NULL, "cannot %s node %s: %s",
                         o.take_over ? "take over" : "start", c->node, why.text);
     listeners_fini(&sockets);
-    gs_arena_fini(&arena);
     return code;
 }
 

@@ -40,14 +40,13 @@ static const struct cli_option options[] = { CHANGE_OPTIONS(change) };
 static int
 split(struct invocation *in)
 {
-    struct gs_buf body = { .max = ADMIN_BODY_MAX };
+    GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
     int code;
 
     change.ask = &in->ask;
     code = write_request(&change, in->operands, &body);
     if (code == CLI_GO_ON)
         code = change_request(&change, "POST", "/api/v1/split", gs_buf_slice(&body));
-    gs_buf_fini(&body);
     return code;
 }
 

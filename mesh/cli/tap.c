@@ -54,7 +54,7 @@ print_text(const struct tree *r)
 static void
 print_request(const struct tree *r, enum cli_format format)
 {
-    struct gs_buf out = { .max = 1u << 20 };
+    GS_BUF_LOCAL(out, 1u << 20);
     struct json_out j;
 
     if (format == CLI_TABLE || format == CLI_WIDE) {
@@ -64,7 +64,6 @@ print_request(const struct tree *r, enum cli_format format)
     json_init(&j, &out);
     json_tree(&j, r);
     (void)printf("%s%s\n", format == CLI_YAML ? "- " : "", gs_buf_cstr(&out));
-    gs_buf_fini(&out);
 }
 
 static int

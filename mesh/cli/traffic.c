@@ -262,10 +262,9 @@ static bool
 drop_inbound(struct gs_arena *arena, struct tree *rows)
 {
     bool has_both = false;
-    struct gs_map all;
     size_t kept = 0;
 
-    gs_map_init(&all, gs_clock_ns());
+    GS_MAP_LOCAL(all, gs_clock_ns());
     for (size_t i = 0; i < rows->count; i++)
         add_row(sides_of(&all, arena, rows->items[i]), rows->items[i]);
     for (size_t i = 0; i < rows->count; i++) {
@@ -277,7 +276,6 @@ drop_inbound(struct gs_arena *arena, struct tree *rows)
             rows->items[kept++] = rows->items[i];
     }
     rows->count = kept;
-    gs_map_fini(&all);
     return has_both;
 }
 
@@ -286,16 +284,14 @@ static void
 drop_ports(struct ask *a, const struct tree *rows)
 {
     bool is_needed = a->format == CLI_WIDE;
-    struct gs_map previous;
 
-    gs_map_init(&previous, gs_clock_ns());
+    GS_MAP_LOCAL(previous, gs_clock_ns());
     for (size_t i = 0; i < rows->count && !is_needed; i++) {
         struct tree *row = rows->items[i];
         const struct tree *other = gs_map_put(&previous, key_of(&a->arena, row, ""), row);
 
         is_needed = other && tree_number(other, "port") != tree_number(row, "port");
     }
-    gs_map_fini(&previous);
     if (!is_needed)
         remove_field(rows, "port");
 }

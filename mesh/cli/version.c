@@ -25,7 +25,7 @@ version(struct invocation *in)
     };
     struct cli_table t;
     struct json_out j;
-    struct gs_buf out = { .max = 4096 };
+    GS_BUF_LOCAL(out, 4096);
 
     (void)in;
     if (licenses && format != CLI_TABLE)
@@ -46,7 +46,6 @@ version(struct invocation *in)
         cli_table_fini(&t);
         cli_print(gs_buf_slice(&out));
     }
-    gs_buf_fini(&out);
     return CLI_GOOD;
 }
 

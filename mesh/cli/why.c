@@ -80,9 +80,8 @@ static struct calls
 calls_of(struct gs_arena *a, const struct tree *requests, const char *trace)
 {
     struct calls c = { gs_arena_alloc(a, (requests->count + 1) * sizeof(struct tree *)) };
-    struct gs_map sent;
 
-    gs_map_init(&sent, gs_clock_ns());
+    GS_MAP_LOCAL(sent, gs_clock_ns());
     for (size_t i = 0; i < requests->count; i++) {
         if (tree_is(requests->items[i], "direction", "outbound"))
             (void)gs_map_put(&sent, hop_key(a, requests->items[i]), &c);
@@ -92,7 +91,6 @@ calls_of(struct gs_arena *a, const struct tree *requests, const char *trace)
             (!tree_is(r, "direction", "inbound") || !gs_map_find(&sent, hop_key(a, r))))
             c.items[c.count++] = r;
     }
-    gs_map_fini(&sent);
     return c;
 }
 
@@ -149,11 +147,10 @@ table_row(struct cli_table *t, const char *first, const struct tree *r, bool is_
 static void
 table_print(struct cli_table *t)
 {
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     cli_table_render(t, cli_colour(stdout), &out);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
     cli_table_fini(t);
 }
 
@@ -281,9 +278,8 @@ print_open(struct gs_arena *a, const struct tree *list, bool is_wide)
     struct calls c = calls_of(a, list, NULL);
     size_t listeners = 0;
     struct cli_table t;
-    struct gs_map held;
 
-    gs_map_init(&held, gs_clock_ns());
+    GS_MAP_LOCAL(held, gs_clock_ns());
     GS_VEC_EACH_POINTER(struct tree, r, list) {
         if (tree_is(r, "direction", "inbound") && !tree_is(r, "step", "SEND"))
             (void)gs_map_put(&held, hop_key(a, r), r);
@@ -298,7 +294,6 @@ print_open(struct gs_arena *a, const struct tree *list, bool is_wide)
             add_open_row(&t, c.items[i], &held);
     }
     table_print(&t);
-    gs_map_fini(&held);
     (void)fflush(stdout);
     if (listeners > ROWS_OF_LISTENERS && !is_wide)
         (void)fprintf(stderr, "\n%zu more streams only listen; -o wide lists them.\n",

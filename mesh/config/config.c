@@ -54,14 +54,11 @@ hash_of(const struct gs_buf *text)
 bool
 config_file_changed(const struct config *c)
 {
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
     struct gs_why why;
-    bool changed;
 
-    changed = c->file && gs_file_read(c->file, GS_FILE_REGULAR, &text, &why) == GS_E_OK &&
-              hash_of(&text) != c->file_hash;
-    gs_buf_fini(&text);
-    return changed;
+    return c->file && gs_file_read(c->file, GS_FILE_REGULAR, &text, &why) == GS_E_OK &&
+           hash_of(&text) != c->file_hash;
 }
 
 /* Reads the configuration file. `named` is not NULL if the operator has named the file, and only
@@ -69,7 +66,7 @@ config_file_changed(const struct config *c)
 static void
 read_file(struct config_apply *a, struct config *c, const char *path, const char *named)
 {
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
     struct gs_why why;
     gs_err e;
 
@@ -88,7 +85,6 @@ read_file(struct config_apply *a, struct config *c, const char *path, const char
         if (e == GS_E_NOT_FOUND)
             gs_problem_hint(a->problems, item, "without -c the node starts with defaults");
     }
-    gs_buf_fini(&text);
 }
 
 /* Warns if an environment variable looks like a misspelling of one of ours. Other unknown variables

@@ -67,11 +67,10 @@ parse_file(const struct config_apply *a, struct gs_slice rest, struct config_tar
 bool
 config_reread_headers(struct config_target *t, struct gs_arena *arena, struct gs_why *why)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct gs_buf text;
     bool is_valid = false;
 
-    gs_problems_init(&problems);
     gs_buf_init_secret(&text, FILE_BYTES_MAX);
     t->header_count = 0;
     if (gs_file_read(t->headers_file, GS_FILE_REGULAR, &text, why) == GS_E_OK) {
@@ -81,7 +80,6 @@ config_reread_headers(struct config_target *t, struct gs_arena *arena, struct gs
                         problems.count > 0 ? problems.items[0].message : "it has no headers");
     }
     gs_buf_fini(&text);
-    gs_problems_fini(&problems);
     return is_valid;
 }
 

@@ -182,7 +182,7 @@ config_load_keys(const char *path, struct config_keys *out, struct gs_problems *
 {
     size_t errors_before = problems->errors;
     struct config_keys k = { NULL };
-    struct gs_buf text = { .max = CONFIG_KEY_FILE_BYTES_MAX };
+    GS_BUF_LOCAL(text, CONFIG_KEY_FILE_BYTES_MAX);
     struct gs_why why;
 
     /* Reserve all memory now, because growing the buffer would leave copies of keys behind. */
@@ -194,7 +194,6 @@ config_load_keys(const char *path, struct config_keys *out, struct gs_problems *
         (void)!config_parse_keys(gs_buf_slice(&text), path, &k, problems);
     }
     explicit_bzero(text.ptr, text.cap);
-    gs_buf_fini(&text);
     if (problems->errors > errors_before) {
         config_keys_fini(&k);
         return GS_E_INVALID;

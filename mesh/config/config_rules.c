@@ -666,7 +666,7 @@ check_kubernetes(const struct rules *r)
 {
     const struct config *c = r->c;
     struct config_target server;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
 
     if (!c->kubernetes.enabled && c->kubernetes.api_policy_only)
         refuse_key(r, CODE_CONFIG_MISSING, "kubernetes.api_policy_only",
@@ -675,13 +675,11 @@ check_kubernetes(const struct rules *r)
         refuse_key(r, CODE_CONFIG_MISSING, "identity.admin_socket", "needs kubernetes.enabled");
     if (!c->kubernetes.enabled)
         return;
-    gs_arena_init(&arena, NULL, 0, 512);
     if (!c->kubernetes.api)
         refuse_key(r, CODE_CONFIG_MISSING, "kubernetes.enabled",
                    "needs kubernetes.api, because $KUBERNETES_SERVICE_HOST is not set");
     else if (!config_api_server(c, &arena, &server))
         refuse_key(r, CODE_CONFIG_VALUE, "kubernetes.api", "expected https://HOST[:PORT]");
-    gs_arena_fini(&arena);
     if (c->kubernetes.key_secret && c->gossip.key_file)
         refuse_key(r, CODE_CONFIG_EITHER, "kubernetes.key_secret",
                    "cannot be used together with gossip.key_file");
@@ -697,13 +695,11 @@ static void
 check_tracing(const struct rules *r)
 {
     struct config_collector collector;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
 
-    gs_arena_init(&arena, NULL, 0, 512);
     if (r->c->tracing.endpoint && !config_collector(r->c->tracing.endpoint, &arena, &collector))
         refuse_key(r, CODE_CONFIG_VALUE, "tracing.endpoint",
                    "expected http://HOST[:PORT][/PATH] or https://...");
-    gs_arena_fini(&arena);
     if (config_trace_share(r->c->tracing.sample) == UINT32_MAX)
         refuse_key(r, CODE_CONFIG_VALUE, "tracing.sample", "expected 0% to 100%, or 0 to 1");
 }

@@ -150,7 +150,7 @@ check_file(void *arg, const char *name)
 {
     const struct dir_check *d = arg;
     struct config *c = NULL;
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
     struct gs_why why;
     const char *path;
 
@@ -162,7 +162,6 @@ check_file(void *arg, const char *name)
                               why.text);
     else if (config_load_services(d->node, path, gs_buf_slice(&text), &c, d->problems) == GS_E_OK)
         config_free(c);
-    gs_buf_fini(&text);
 }
 
 void

@@ -191,12 +191,10 @@ tree_parse_json(struct gs_slice text, const char *file, struct gs_arena *arena, 
 static struct tree *
 parse_quietly(struct gs_slice text, size_t text_max, size_t nodes_max, struct gs_arena *arena)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct tree *root = NULL;
 
-    gs_problems_init(&problems);
     (void)parse(text, text_max, nodes_max, NULL, arena, &root, &problems);
-    gs_problems_fini(&problems);
     return root;
 }
 

@@ -89,7 +89,7 @@ parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena 
     char copy[WORDS_BYTES];
     const char *list[WORDS_MAX];
     size_t count = split_words(type->words, copy, list);
-    struct gs_buf all = { .max = 2 * WORDS_BYTES };
+    GS_BUF_LOCAL(all, 2 * WORDS_BYTES);
 
     (void)arena;
     _Static_assert(sizeof(enum config_protocol) == sizeof(uint32_t), "an enum is a number");
@@ -103,7 +103,6 @@ parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena 
         (void)gs_buf_printf(&all, "%s%s", i == 0 ? "" : i + 1 < count ? ", " : " or ", list[i]);
     (void)fail(error, CODE_CONFIG_VALUE, "\"%.*s\" is not allowed, expected %s", GS_SLICE_FMT(text),
                gs_buf_cstr(&all));
-    gs_buf_fini(&all);
     hint_word(error, type->words, text);
     return GS_E_INVALID;
 }
@@ -131,14 +130,13 @@ static gs_err
 check_range(const struct value_type *type, struct gs_slice text, uint64_t v,
             struct value_error *error)
 {
-    struct gs_buf allowed = { .max = 256 };
+    GS_BUF_LOCAL(allowed, 256);
 
     if (v >= type->min && v <= type->max)
         return GS_E_OK;
     value_describe(type, &allowed);
     (void)fail(error, CODE_CONFIG_RANGE, "%.*s is out of range, expected %s", GS_SLICE_FMT(text),
                gs_buf_cstr(&allowed));
-    gs_buf_fini(&allowed);
     return GS_E_INVALID;
 }
 

@@ -402,7 +402,6 @@ finish_map(struct loader *l, struct tree *t, size_t base)
     size_t own = l->stack.count - base;
     const struct entry *merged = NULL;
     size_t more = 0;
-    struct gs_map seen;
 
     for (size_t i = 0; i < own; i++) {
         const struct entry *e = &l->stack.items[base + i];
@@ -423,7 +422,7 @@ finish_map(struct loader *l, struct tree *t, size_t base)
         merged = NULL;
     }
     t->pairs = gs_arena_alloc(l->arena, (own + more) * sizeof(*t->pairs));
-    gs_map_init(&seen, l->seed);
+    GS_MAP_LOCAL(seen, l->seed);
     for (size_t i = 0; i < own; i++) {
         if (!is_merge(l->stack.items[base + i].key))
             add_explicit(l, t, &seen, &l->stack.items[base + i]);
@@ -431,7 +430,6 @@ finish_map(struct loader *l, struct tree *t, size_t base)
     if (merged)
         merge(t, &seen, merged->value);
     GS_ASSERT(t->count <= own + more);
-    gs_map_fini(&seen);
 }
 
 /* Parses one child of a list or a map, that is, an item or a key with its value, and pushes it onto

@@ -68,14 +68,13 @@ block_ban(struct block *b, const struct invite_bans *bans)
 static void
 put_row(const struct totals_row *row, struct gs_buf *out)
 {
-    struct gs_buf numbers = { .max = 16 * TOTALS };
+    GS_BUF_LOCAL(numbers, 16 * TOTALS);
 
     for (enum totals_name i = 0; i < BY_DATE; i++)
         tally_put_bytes(out, row->names[i]);
     for (enum total i = 0; i < TOTALS; i++)
         tally_put_number(&numbers, row->n[i]);
     tally_put_bytes(out, gs_buf_slice(&numbers));
-    gs_buf_fini(&numbers);
 }
 
 struct block
@@ -119,7 +118,7 @@ block_put(const struct block *b, struct gs_buf *out)
 {
     const uint64_t numbers[] = { b->id.day, b->id.invite, b->id.node, b->id.nonce, b->calls };
     size_t len = b->open_on.len < MARK_NAME_MAX ? b->open_on.len : MARK_NAME_MAX;
-    struct gs_buf bytes = { .max = BLOCKS_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, BLOCKS_BYTES_MAX);
 
     for (size_t i = 0; i < GS_COUNT(numbers); i++)
         tally_put_number(&bytes, numbers[i]);
@@ -130,7 +129,6 @@ block_put(const struct block *b, struct gs_buf *out)
     }
     tally_put_bytes(out, gs_buf_slice(&bytes));
     tally_put_number(out, checksum(gs_buf_slice(&bytes)));
-    gs_buf_fini(&bytes);
 }
 
 /* ---- reading ---- */

@@ -93,7 +93,7 @@ static bool
 limit(const struct days *d, struct block *first, struct block *end, size_t bytes_max, bool may_drop,
       struct gs_arena *arena)
 {
-    struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
+    GS_BUF_LOCAL(rows, BLOCKS_BYTES_MAX);
     size_t bytes = 0;
     bool fits;
 
@@ -111,7 +111,6 @@ limit(const struct days *d, struct block *first, struct block *end, size_t bytes
             bytes += b->rows.len;
         }
     }
-    gs_buf_fini(&rows);
     fits = bytes <= bytes_max;
     for (uint64_t least = BLOCK_BANNED; may_drop && bytes > bytes_max; least = 1) {
         for (struct block *b = end; b > first && bytes > bytes_max;) {
@@ -250,7 +249,7 @@ static void
 write_day(struct days *d, uint64_t day, const struct blocks *all, struct gs_why *error)
 {
     char path[PATH_BYTES_MAX];
-    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
     struct gs_why why;
 
     for (size_t i = 0; i < all->count; i++)
@@ -261,7 +260,6 @@ write_day(struct days *d, uint64_t day, const struct blocks *all, struct gs_why 
         set_digest(d, day, digest_of(all));
     else
         *error = why;
-    gs_buf_fini(&bytes);
     while (d->stored.count > COST_DAYS_MAX) {
         gs_file_remove(path_of(d, d->stored.items[0].number, path));
         GS_VEC_REMOVE(&d->stored, 0);
@@ -364,10 +362,9 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
            const struct blocks *fresh, struct parts *parts)
 {
     bool has_news = all->count > 0, is_readable, may_write;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct gs_buf bytes;
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     is_readable = read_day(d, day, &bytes, &u->error);
     read_blocks(gs_buf_slice(&bytes), day, day, all);
     for (size_t i = 0; i < all->count; i++)
@@ -388,7 +385,6 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
         }
     }
     gs_buf_fini(&bytes);
-    gs_arena_fini(&arena);
 }
 
 void

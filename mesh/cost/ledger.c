@@ -150,7 +150,7 @@ static bool
 put_totals(struct ledger *l, struct block_id id, struct gs_slice name, const struct totals *t,
            struct gs_buf *out)
 {
-    struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
+    GS_BUF_LOCAL(rows, BLOCKS_BYTES_MAX);
     struct block b = block_of(id, t, COST_USERS_MAX, &rows);
     bool fits = true;
 
@@ -161,7 +161,6 @@ put_totals(struct ledger *l, struct block_id id, struct gs_slice name, const str
         block_put(&b, out);
     else if (b.calls > 0)
         fits = recent_put(&l->recent, &b);
-    gs_buf_fini(&rows);
     return fits;
 }
 
@@ -186,7 +185,7 @@ report_own(struct ledger *l)
 static void
 save_foreign(struct ledger *l, struct gs_buf *out)
 {
-    struct gs_buf unwritten = { .max = BLOCKS_BYTES_MAX };
+    GS_BUF_LOCAL(unwritten, BLOCKS_BYTES_MAX);
     struct block b;
 
     recent_save(&l->recent, false, &unwritten);
@@ -194,7 +193,6 @@ save_foreign(struct ledger *l, struct gs_buf *out)
         if (b.id.node != l->recent.node)
             block_put(&b, out);
     }
-    gs_buf_fini(&unwritten);
 }
 
 void
@@ -204,14 +202,13 @@ ledger_save(void *self, bool is_whole, struct gs_buf *out)
 
     ledger_collect(l);
     GS_VEC_EACH(struct own_day, o, &l->own) {
-        struct gs_buf rows = { .max = BLOCKS_BYTES_MAX };
+        GS_BUF_LOCAL(rows, BLOCKS_BYTES_MAX);
         struct block b = block_of(o->id, is_whole ? &o->all : &o->unsaved, SIZE_MAX, &rows);
 
         b.open_on = open_on(l, o);
         if (is_whole || !o->is_saved)
             block_put(&b, out);
         o->is_saved = true;
-        gs_buf_fini(&rows);
         totals_clear(&o->unsaved);
     }
     if (l->node->duty == NODE_RETIRED)
@@ -568,12 +565,11 @@ start_round(struct ledger *l)
 {
     bool is_used = l->has_days || l->recent.last > 0 || !gs_list_empty(&l->waiting);
     const struct roster_node *r;
-    struct gs_map sites;
     struct gs_id drawn = { { 0 } };
     uint32_t count = 0;
 
     keepers_choose(&l->keepers);
-    gs_map_init(&sites, l->seed);
+    GS_MAP_LOCAL(sites, l->seed);
     l->partners.count = 0;
     l->is_for_past = false;
     for (size_t at = 0; !terms_are_limited(&l->node->config->invite) &&
@@ -586,7 +582,6 @@ start_round(struct ledger *l)
         else if (gs_rng_below(&l->node->loop->rng, ++count) == 0)
             drawn = r->id;
     }
-    gs_map_fini(&sites);
     if (count > 0)
         *GS_VEC_INSERT(&l->partners, 0) = drawn;
     if (!l->is_in_round)

@@ -108,18 +108,16 @@ access_check_route(const struct access *a, const struct head *h)
 static bool
 has_only_routes(struct gs_slice body, struct gs_arena *arena)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct tree_docs docs;
     bool good;
 
-    gs_problems_init(&problems);
     good = body.len > 0 && tree_parse_yaml(body, NULL, arena, &docs, &problems) == GS_E_OK;
     for (size_t i = 0; good && i < docs.count; i++) {
         const struct tree *kind = tree_find(docs.docs[i], "kind");
 
         good = kind && kind->kind == TREE_SCALAR && is_route_kind(kind->text);
     }
-    gs_problems_fini(&problems);
     return good;
 }
 
@@ -127,7 +125,7 @@ struct access_refusal
 access_check_body(const struct head *h, struct gs_slice body)
 {
     struct gs_slice path = gs_slice_before(h->path, '?'), files;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 16384);
     struct admin_request r = { .arena = &arena };
     bool good;
 
@@ -135,11 +133,9 @@ access_check_body(const struct head *h, struct gs_slice body)
         return ACCEPTED;
     if (path.len < h->path.len)
         r.query = gs_slice_from(h->path, path.len + 1);
-    gs_arena_init(&arena, NULL, 0, 16384);
     /* Refuse the parameter ?files=. With it, the node would split the body into several files,
      * whereas has_only_routes() checks the body as one YAML text. So the node might apply objects
      * that we have not checked. */
     good = !admin_query(&r, "files", &files) && has_only_routes(body, &arena);
-    gs_arena_fini(&arena);
     return good ? ACCEPTED : not_a_route;
 }

@@ -122,7 +122,7 @@ respond(struct call *c, unsigned status, const char *type, struct gs_slice body)
 static void
 refuse(struct call *c, struct access_refusal r)
 {
-    struct gs_buf body = { .max = BODY_BYTES_MAX };
+    GS_BUF_LOCAL(body, BODY_BYTES_MAX);
     struct json_out j;
 
     json_init(&j, &body);
@@ -134,7 +134,6 @@ refuse(struct call *c, struct access_refusal r)
     json_arr_end(&j);
     json_obj_end(&j);
     respond(c, r.status, "application/json", gs_buf_slice(&body));
-    gs_buf_fini(&body);
 }
 
 static void

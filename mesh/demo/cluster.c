@@ -160,8 +160,7 @@ put_services(const struct cluster *c, unsigned node, struct gs_buf *out)
 static gs_err
 write_config(const struct cluster *c, unsigned node, struct gs_why *why)
 {
-    struct gs_buf out = { .max = 65536 };
-    gs_err e;
+    GS_BUF_LOCAL(out, 65536);
 
     (void)gs_buf_printf(&out, "node: n%u\nstate_dir: \"%s/n%u\"\n", node, c->dir, node);
     put_address(c, &out, "proxy: { workers: 1, outbound: ", node, PORT_OUTBOUND);
@@ -178,9 +177,7 @@ write_config(const struct cluster *c, unsigned node, struct gs_why *why)
                         cluster_socket(c, node).text);
     put_services(c, node, &out);
     GS_ASSERT(!out.failed);
-    e = cluster_write(cluster_path(c, "n%u.yaml", node).text, gs_buf_slice(&out), why);
-    gs_buf_fini(&out);
-    return e;
+    return cluster_write(cluster_path(c, "n%u.yaml", node).text, gs_buf_slice(&out), why);
 }
 
 /* ---- processes ---- */

@@ -199,11 +199,10 @@ send_token(struct call *c)
     static const char *const words[] = { "Your", " refund", " is", " on", " its way." };
     struct gs_loop *loop = c->serve->loop;
     bool is_last = c->events == GS_COUNT(words);
-    struct gs_buf event;
+    GS_BUF_LOCAL(event, BODY_BYTES_MAX);
 
     if (c->events == 0)
         begin_stream(c, "text/event-stream");
-    gs_buf_init(&event, BODY_BYTES_MAX);
     (void)gs_buf_printf(&event, "data: {\"object\":\"chat.completion.chunk\",\"model\":\"%s\",",
                         c->serve->version);
     if (is_last)
@@ -216,7 +215,6 @@ send_token(struct call *c)
                             "\"choices\":[{\"index\":0,\"delta\":{\"content\":\"%s\"}}]}\n\n",
                             words[c->events++]);
     side_data(c->client, gs_buf_slice(&event));
-    gs_buf_fini(&event);
     if (!is_last) {
         gs_loop_arm(loop, &c->timer, TOKEN_MS);
         return;

@@ -75,7 +75,7 @@ print_json(struct tour *t, const char *error)
 {
     const struct load_count *total = &t->load.total;
     struct gs_hist_sum latency = { 0 };
-    struct gs_buf out = { .max = 1u << 20 };
+    GS_BUF_LOCAL(out, 1u << 20);
     struct json_out j;
 
     gs_hist_sum_add(&latency, &t->load.latency);
@@ -104,7 +104,6 @@ print_json(struct tour *t, const char *error)
     GS_ASSERT(!out.failed);
     cli_print_json(t->o->yaml ? CLI_YAML : CLI_JSON, gs_buf_slice(&out));
     (void)fflush(stdout);
-    gs_buf_fini(&out);
 }
 
 /* ---- waiting ---- */

@@ -98,7 +98,7 @@ static void
 log_line(enum gs_log_level level, const char *event, const struct journal_field *fields,
          size_t count)
 {
-    struct gs_buf out = { .max = LINE_BYTES_MAX };
+    GS_BUF_LOCAL(out, LINE_BYTES_MAX);
 
     for (size_t i = 0; i < count; i++) {
         (void)gs_buf_printf(&out, "%s%s=", i > 0 ? " " : "", fields[i].key);
@@ -109,15 +109,13 @@ log_line(enum gs_log_level level, const char *event, const struct journal_field 
     }
     /* Allow many log lines, because hundreds of nodes may join within a second. */
     GS_LOG_AT_MOST(GS_LOG_MANY, level, event, "%s", gs_buf_cstr(&out));
-    gs_buf_fini(&out);
 }
 
 static char *
 json_line(uint64_t wall_ms, const char *event, const struct journal_field *fields, size_t count)
 {
-    struct gs_buf out = { .max = LINE_BYTES_MAX };
+    GS_BUF_LOCAL(out, LINE_BYTES_MAX);
     struct json_out j;
-    char *line;
 
     json_init(&j, &out);
     json_obj(&j);
@@ -130,9 +128,7 @@ json_line(uint64_t wall_ms, const char *event, const struct journal_field *field
             json_ku64(&j, fields[i].key, fields[i].number);
     }
     json_obj_end(&j);
-    line = out.failed ? NULL : gs_strdup(gs_buf_cstr(&out));
-    gs_buf_fini(&out);
-    return line;
+    return out.failed ? NULL : gs_strdup(gs_buf_cstr(&out));
 }
 
 /* ---- which line is dropped ---- */

@@ -84,11 +84,10 @@ otlp_encode(const struct otlp_source *from, const struct span *list, size_t coun
     Otlp__Request request = OTLP__REQUEST__INIT;
     Otlp__Scope scope = OTLP__SCOPE__INIT;
     const struct span **left;
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 65536);
     Otlp__Span **next;
     size_t bytes;
 
-    gs_arena_init(&a, NULL, 0, 65536);
     scope.name = BORROW("gossamer");
     scope.version = BORROW(from->version);
     request.resource_spans = gs_arena_alloc(&a, count * sizeof(void *));
@@ -118,5 +117,4 @@ otlp_encode(const struct otlp_source *from, const struct span *list, size_t coun
     bytes = otlp__request__get_packed_size(&request);
     if (gs_buf_reserve(out, bytes))
         out->len += otlp__request__pack(&request, (uint8_t *)out->ptr + out->len);
-    gs_arena_fini(&a);
 }

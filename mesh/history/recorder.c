@@ -197,7 +197,7 @@ take_late_file(void *arg, const char *name)
 {
     struct job *job = arg;
     char path[PATH_BYTES_MAX];
-    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
     struct gs_why why;
 
     if (!gs_slice_starts(gs_slice_str(name), GS_SLICE(LATE_PREFIX)) ||
@@ -208,7 +208,6 @@ take_late_file(void *arg, const char *name)
         tally_put_number(&job->in, gs_slice_starts(gs_slice_str(name), GS_SLICE(UNSEEN_PREFIX)));
         tally_put_bytes(&job->in, gs_buf_slice(&bytes));
     }
-    gs_buf_fini(&bytes);
 }
 
 static void
@@ -393,7 +392,7 @@ static void
 load(struct recorder *r)
 {
     char path[PATH_BYTES_MAX];
-    struct gs_buf bytes = { .max = FILE_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
     struct gs_why why;
 
     r->is_loading = true;
@@ -402,7 +401,6 @@ load(struct recorder *r)
         !read_frames(r, gs_buf_slice(&bytes));
     r->is_loading = false;
     r->log_bytes = bytes.len;
-    gs_buf_fini(&bytes);
     history_tick(r->history, r->sampled_ms / 1000, r->o.state(r->o.arg).max_bytes);
     examples_tick(r->examples, r->sampled_ms);
     r->rewritten_bytes = history_usage(r->history).bytes;

@@ -239,21 +239,17 @@ inherited_cell(const struct sampler_source *from, struct inheritance *names,
                                       .direction = key->direction };
     const char *caller = caller_of(names, texts[HISTORY_CALLER], texts[HISTORY_CALLER_VERSION]);
     struct stat_table *table = proxy_stat_inherited(from->proxy);
-    struct stat_cell *c;
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 512);
 
     if (!table || !caller || key->direction == STAT_ROLLOUT)
         return NULL;
-    gs_arena_init(&a, NULL, 0, 512);
-    c = stat_table_get(
+    return stat_table_get(
         table, stat_names_get(from->names, &label),
         &(struct stat_key){
             caller, caller + strlen(caller) + 1,
             stat_callee_new(&a, &(struct stat_callee){ .version = texts[HISTORY_VERSION],
                                                        .provider = texts[HISTORY_PROVIDER],
                                                        .site = texts[HISTORY_SITE] }) });
-    gs_arena_fini(&a);
-    return c;
 }
 
 void

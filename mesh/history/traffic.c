@@ -471,7 +471,7 @@ traffic_merge(struct traffic *t, const struct tree *row)
 static void
 write_histograms(const struct row *r, struct json_out *j)
 {
-    struct gs_buf text = { .max = HIST_BUCKETS * 32 };
+    GS_BUF_LOCAL(text, HIST_BUCKETS * 32);
 
     for (size_t k = 0; k < GS_COUNT(times); k++) {
         gs_buf_clear(&text);
@@ -484,7 +484,6 @@ write_histograms(const struct row *r, struct json_out *j)
         if (text.len > 0)
             json_kslice(j, times[k].name, gs_buf_slice(&text));
     }
-    gs_buf_fini(&text);
 }
 
 static void

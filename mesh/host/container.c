@@ -38,13 +38,12 @@ static uint64_t
 read_limit(const char *root, const char *mount, struct gs_slice cgroup, const char *name)
 {
     struct gs_slice value;
-    struct gs_buf text = { .max = TEXT_BYTES_MAX };
+    GS_BUF_LOCAL(text, TEXT_BYTES_MAX);
     uint64_t bytes;
 
     if ((value = read_text(&text, root, mount, cgroup, name)).len == 0)
         value = read_text(&text, root, mount, GS_SLICE(""), name);
     bytes = first_number(value, '\n');
-    gs_buf_fini(&text);
     return bytes < UNLIMITED_BYTES ? bytes : 0;
 }
 
@@ -52,7 +51,7 @@ uint64_t
 container_memory_bytes(const char *root)
 {
     struct gs_slice rest, line, id, controllers;
-    struct gs_buf text = { .max = TEXT_BYTES_MAX };
+    GS_BUF_LOCAL(text, TEXT_BYTES_MAX);
     uint64_t bytes = 0;
 
     rest = read_text(&text, root, "/proc/self", GS_SLICE(""), "cgroup");
@@ -65,7 +64,6 @@ container_memory_bytes(const char *root)
         else if (gs_slice_eq(controllers, GS_SLICE("memory")))
             bytes = read_limit(root, "/sys/fs/cgroup/memory", line, "memory.limit_in_bytes");
     }
-    gs_buf_fini(&text);
     return bytes;
 }
 
@@ -78,7 +76,7 @@ container_ends_with(const char *root, int pid)
                                          "podman-init" };
     bool has_init = false;
     struct gs_slice name;
-    struct gs_buf text = { .max = TEXT_BYTES_MAX };
+    GS_BUF_LOCAL(text, TEXT_BYTES_MAX);
 
     name = read_text(&text, root, "/proc/1", GS_SLICE(""), "comm");
     for (size_t i = 0; i < GS_COUNT(inits); i++)
@@ -86,6 +84,5 @@ container_ends_with(const char *root, int pid)
     has_init =
         has_init && first_number(read_text(&text, root, "/proc/1/task/1", GS_SLICE(""), "children"),
                                  ' ') == (uint64_t)pid;
-    gs_buf_fini(&text);
     return pid == 1 || has_init;
 }

@@ -76,7 +76,7 @@ static void
 count_lines(const char *path, struct crashed *c)
 {
     struct gs_slice rest, line, program;
-    struct gs_buf text = { .max = FILE_BYTES_MAX };
+    GS_BUF_LOCAL(text, FILE_BYTES_MAX);
 
     if (gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK) {
         for (rest = gs_buf_slice(&text); gs_slice_cut(&rest, '\n', &line) && line.len > 0;) {
@@ -85,7 +85,6 @@ count_lines(const char *path, struct crashed *c)
                              gs_slice_eq(program, gs_slice_str(own_program));
         }
     }
-    gs_buf_fini(&text);
 }
 
 static void

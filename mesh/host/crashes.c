@@ -192,7 +192,7 @@ read_head(char out[HEAD_BYTES + 1])
 {
     char boot[BOOT_ID_BYTES + 1] = "";
     const char *kills = NULL;
-    struct gs_buf text = { .max = 65536 };
+    GS_BUF_LOCAL(text, 65536);
 
     if (gs_file_read("/proc/sys/kernel/random/boot_id", GS_FILE_ANY, &text, NULL) == GS_E_OK)
         (void)snprintf(boot, sizeof(boot), "%s", gs_buf_cstr(&text));
@@ -201,7 +201,6 @@ read_head(char out[HEAD_BYTES + 1])
         kills = strstr(gs_buf_cstr(&text), "\noom_kill ");
     (void)snprintf(out, HEAD_BYTES + 1, "%-36s %26llu\n", boot,
                    kills ? strtoull(strchr(kills, ' '), NULL, 10) : 0);
-    gs_buf_fini(&text);
 }
 
 /* Guesses why a process died without writing a cause. SIGKILL leaves no trace. But a new boot id

@@ -99,7 +99,7 @@ node_dir_socket(const char *dir, char *out, size_t size)
 {
     struct gs_slice rest, line = GS_SLICE("");
     char path[FILE_PATH_MAX];
-    struct gs_buf text = { .max = DIR_PATH_MAX };
+    GS_BUF_LOCAL(text, DIR_PATH_MAX);
     bool found;
 
     (void)snprintf(path, sizeof(path), "%s/lock", dir);
@@ -109,7 +109,6 @@ node_dir_socket(const char *dir, char *out, size_t size)
             line.len > 0;
     if (found)
         (void)snprintf(out, size, "%.*s", GS_SLICE_FMT(line));
-    gs_buf_fini(&text);
     return found;
 }
 
@@ -182,17 +181,15 @@ gs_err
 node_dir_drop_id(const char *dir, uint64_t wall_ms, struct gs_why *why)
 {
     char path[FILE_PATH_MAX], now[24];
-    struct gs_buf text;
     uint64_t last_ms;
     bool recent;
     gs_err e;
 
-    gs_buf_init(&text, sizeof(now));
+    GS_BUF_LOCAL(text, sizeof(now));
     recent =
         gs_file_read(path_of(dir, "node.renewed", path), GS_FILE_REGULAR, &text, why) == GS_E_OK &&
         gs_slice_to_u64(gs_buf_slice(&text), &last_ms) && last_ms <= wall_ms &&
         wall_ms - last_ms < NEW_ID_EVERY_MS;
-    gs_buf_fini(&text);
     if (recent)
         return gs_refuse(why, GS_E_LIMIT,
                          "this clone got a new id less than an hour ago: wait, or stop it and "
@@ -238,7 +235,7 @@ node_dir_new_mesh(const char *dir, uint32_t *mesh, struct gs_why *why)
     static const char *const removed[] = { "node.key", "node.renewed", "keys.state" };
     struct state_file file = { 0 };
     char path[FILE_PATH_MAX];
-    struct gs_buf bytes = { .max = STATE_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, STATE_BYTES_MAX);
     int lock;
     gs_err e;
 
@@ -255,7 +252,6 @@ node_dir_new_mesh(const char *dir, uint32_t *mesh, struct gs_why *why)
     if (e == GS_E_OK)
         e = write_new_mesh(dir, &file, mesh, why);
     state_file_fini(&file);
-    gs_buf_fini(&bytes);
     gs_fd_close(lock);
     return e;
 }

@@ -32,17 +32,15 @@ tell(const struct gs_problems *p, const char *path, struct gs_why *why)
 static gs_err
 read_file(const char *path, struct config_keys *out, struct gs_why *why)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     gs_err e;
 
-    gs_problems_init(&problems);
     e = config_load_keys(path, out, &problems);
     if (e != GS_E_OK || problems.count > 0) {
         gs_err told = tell(&problems, config_shown_path(path), why);
 
         e = e != GS_E_OK ? told : e;
     }
-    gs_problems_fini(&problems);
     return e;
 }
 
@@ -74,11 +72,10 @@ gs_err
 keys_apply_invite(struct config *c, const struct gs_id *id, struct gs_problems *problems)
 {
     struct config_keys keys = { 0 };
-    struct gs_problems ignored;
+    GS_PROBLEMS_LOCAL(ignored);
     char path[KEYS_PATH_MAX];
     gs_err e = GS_E_OK;
 
-    gs_problems_init(&ignored);
     if (keys_find(c, path) <= KEYS_KEPT && config_load_keys(path, &keys, &ignored) == GS_E_OK &&
         keys.invite) {
         struct terms t = invite_terms(keys.invite);
@@ -86,7 +83,6 @@ keys_apply_invite(struct config *c, const struct gs_id *id, struct gs_problems *
         e = config_set_invite(c, &t, id, problems);
     }
     config_keys_fini(&keys);
-    gs_problems_fini(&ignored);
     return e;
 }
 

@@ -122,9 +122,8 @@ void
 port_owner_explain(const struct gs_addr *addr, const char *key, struct gs_why *why)
 {
     struct gs_why said = *why;
-    struct gs_buf owner;
 
-    gs_buf_init(&owner, sizeof(why->text));
+    GS_BUF_LOCAL(owner, sizeof(why->text));
     if (find_owner(addr, &owner))
         (void)gs_refuse(why, GS_E_IN_USE,
                         "%.160s: the port is used by %s; stop that process, or change %s",
@@ -137,5 +136,4 @@ port_owner_explain(const struct gs_addr *addr, const char *key, struct gs_why *w
             said.text, key);
     else
         (void)gs_refuse(why, GS_E_IN_USE, "%.160s; change %s to another port", said.text, key);
-    gs_buf_fini(&owner);
 }

@@ -54,7 +54,7 @@ registration_reserve(struct gs_arena *a, struct gs_slice text, uint32_t uid, con
 {
     const struct tree *root = parse(text, a);
     struct json_out j;
-    struct gs_buf out = { .max = 2 * TREE_TEXT_MAX };
+    GS_BUF_LOCAL(out, 2 * TREE_TEXT_MAX);
 
     if (!root)
         return text;
@@ -70,9 +70,7 @@ registration_reserve(struct gs_arena *a, struct gs_slice text, uint32_t uid, con
         json_ku64(&j, "listener_uid", uid);
     json_kstr_optional(&j, "listener_cgroup", cgroup);
     json_obj_end(&j);
-    text = gs_arena_copy(a, gs_buf_slice(&out));
-    gs_buf_fini(&out);
-    return text;
+    return gs_arena_copy(a, gs_buf_slice(&out));
 }
 
 static bool
@@ -87,11 +85,10 @@ registration_save(const char *dir, const char *name, struct gs_slice text, struc
 {
     const struct tree *former, *uid, *cgroup;
     uint64_t number = GS_UID_NONE;
-    struct gs_arena a;
-    struct gs_buf old = { .max = TREE_TEXT_MAX };
+    GS_ARENA_LOCAL(a, 4096);
+    GS_BUF_LOCAL(old, TREE_TEXT_MAX);
     gs_err e;
 
-    gs_arena_init(&a, NULL, 0, 4096);
     e = gs_file_read(gs_arena_printf(&a, "%s/%s", dir, name), GS_FILE_REGULAR, &old, NULL);
     former = e == GS_E_OK && old.len > 0 ? parse(gs_buf_slice(&old), &a) : NULL;
     if (former && !names_owner(parse(text, &a))) {
@@ -101,10 +98,7 @@ registration_save(const char *dir, const char *name, struct gs_slice text, struc
             number = GS_UID_NONE;
         text = registration_reserve(&a, text, (uint32_t)number, cgroup ? cgroup->text.ptr : NULL);
     }
-    e = registration_write(dir, name, text, why);
-    gs_buf_fini(&old);
-    gs_arena_fini(&a);
-    return e;
+    return registration_write(dir, name, text, why);
 }
 
 struct search {

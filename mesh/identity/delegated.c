@@ -55,11 +55,10 @@ read_svid(const Workload__PodSvid *s, const char *path, const struct credentials
     const char *domain = credentials_domain(node);
     struct credentials *c = NULL;
     struct credentials_info leaf;
-    struct gs_buf chain, bundle;
+    GS_BUF_LOCAL(chain, CHAIN_BYTES_MAX);
+    GS_BUF_LOCAL(bundle, BUNDLE_BYTES_MAX);
     gs_err e;
 
-    gs_buf_init(&chain, CHAIN_BYTES_MAX);
-    gs_buf_init(&bundle, BUNDLE_BYTES_MAX);
     for (size_t i = 0; i < s->chain->n_certificates; i++)
         (void)gs_buf_put_slice(
             &chain, gs_slice(s->chain->certificates[i].data, s->chain->certificates[i].len));
@@ -70,8 +69,6 @@ read_svid(const Workload__PodSvid *s, const char *path, const struct credentials
                                                             gs_slice(s->key.data, s->key.len),
                                                             gs_buf_slice(&bundle) },
                                 1, domain, "", &c, why);
-    gs_buf_fini(&chain);
-    gs_buf_fini(&bundle);
     if (e != GS_E_OK)
         return e;
     GS_ASSERT(credentials_leaf(c, 0, &leaf));
@@ -356,12 +353,10 @@ put_pod(struct delegated *d, const struct delegated_pod *from, struct gs_arena *
 void
 delegated_set_pods(struct delegated *d, const struct delegated_pod *pods, size_t count)
 {
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     for (size_t i = 0; i < count; i++, gs_arena_reset(&arena))
         put_pod(d, &pods[i], &arena);
-    gs_arena_fini(&arena);
     for (size_t i = d->pods.count; i-- > 0;) {
         struct pod *p = d->pods.items[i];
 

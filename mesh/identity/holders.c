@@ -303,7 +303,7 @@ void
 holders_on_node(struct keychain *k, const struct gossip_node *n)
 {
     struct codec_meta meta;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
     char id[GS_ID_TEXT];
     struct holder *h;
     bool has_meta;
@@ -325,7 +325,6 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     holder_set_grant(h, n->public_key ? n->grant : GS_SLICE_NONE);
     if (n->public_key)
         memcpy(h->public_key, n->public_key, sizeof(h->public_key));
-    gs_arena_init(&arena, NULL, 0, 512);
     has_meta = codec_read_meta(n->meta, &arena, &meta) == GS_E_OK;
     if (has_meta)
         read_meta(k, h, &meta);
@@ -334,7 +333,6 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
      * be in any site, so it gets a name that no site has. */
     if (!h->member.place.site[0] && n->meta.len > 0)
         h->member.place = site_place_of(GS_SLICE("?"), 0);
-    gs_arena_fini(&arena);
     note_removal(k, h, n->state);
     update_listing(k, h);
     if (holder_is_up(h))

@@ -558,12 +558,11 @@ uint64_t
 invite_table_digest(const struct invite_table *t)
 {
     struct gs_digest digest;
-    struct gs_buf bytes = { .max = 2 * INVITES_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, 2 * INVITES_BYTES_MAX);
 
     if (t->entries.count == 0)
         return 1;
     invite_table_write(t, &bytes);
     digest = crypto_digest(gs_slice(bytes.ptr, bytes.len - 8 - t->entries.count));
-    gs_buf_fini(&bytes);
     return gs_get_be(digest.bytes, 8) | 2;
 }

@@ -49,13 +49,10 @@ keychain_fini(struct keychain *k)
 static struct gs_slice
 copy_grant(const struct grant *grant)
 {
-    struct gs_slice copy;
-    struct gs_buf bytes = { .max = GRANT_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, GRANT_BYTES_MAX);
 
     grant_write(grant, &bytes);
-    copy = gs_slice(gs_slice_dup(gs_buf_slice(&bytes)), bytes.len);
-    gs_buf_fini(&bytes);
-    return copy;
+    return gs_slice(gs_slice_dup(gs_buf_slice(&bytes)), bytes.len);
 }
 
 uint32_t

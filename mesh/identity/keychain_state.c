@@ -70,11 +70,10 @@ put_limited(const struct keychain *k, struct gs_buf *out)
 static void
 put_invites(const struct keychain *k, struct gs_buf *out)
 {
-    struct gs_buf invites = { .max = DOOR_HANDOUT_MAX };
+    GS_BUF_LOCAL(invites, DOOR_HANDOUT_MAX);
 
     invite_table_write(&k->invites, &invites);
     cursor_put_bytes(out, gs_buf_slice(&invites));
-    gs_buf_fini(&invites);
 }
 
 void

@@ -44,7 +44,7 @@ rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
 {
     struct key_handout o = { .flags = flags_of(k) };
     struct key_share share;
-    struct gs_buf masked = { .max = DOOR_HANDOUT_MAX };
+    GS_BUF_LOCAL(masked, DOOR_HANDOUT_MAX);
 
     if (keychain_number(k) > 0) {
         key_record_write_masked(&k->record, &masked);
@@ -54,13 +54,12 @@ rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
     }
     key_handout_write(&o, out);
     explicit_bzero(&share, sizeof(share));
-    gs_buf_fini(&masked);
 }
 
 void
 rotation_appendix(const struct keychain *k, struct gs_buf *out)
 {
-    struct gs_buf invites = { .max = DOOR_HANDOUT_MAX };
+    GS_BUF_LOCAL(invites, DOOR_HANDOUT_MAX);
     struct grant own;
 
     GS_ASSERT(grant_read(k->keys[0].grant, &own));
@@ -68,7 +67,6 @@ rotation_appendix(const struct keychain *k, struct gs_buf *out)
     key_appendix_write(
         &(struct key_appendix){ k->keys[0].share.name, own.signature, gs_buf_slice(&invites) },
         out);
-    gs_buf_fini(&invites);
 }
 
 /* ---- writing ---- */

@@ -118,18 +118,15 @@ put_user(struct install *in)
 static bool
 read_keys(const char *path, struct config_keys *out)
 {
-    struct gs_problems problems;
-    struct gs_buf text = { .max = 65536 };
+    GS_PROBLEMS_LOCAL(problems);
+    GS_BUF_LOCAL(text, 65536);
     gs_err e;
 
-    gs_problems_init(&problems);
     e = config_load_keys(path, out, &problems);
     if (e != GS_E_OK) {
         cli_problems_print(&problems, &text);
         (void)fputs(gs_buf_cstr(&text), stderr);
     }
-    gs_buf_fini(&text);
-    gs_problems_fini(&problems);
     return e == GS_E_OK;
 }
 

@@ -313,7 +313,7 @@ on_use_changed(struct instance_watch *w)
 {
     struct request *q = GS_CONTAINER(w, struct request, watch);
     const struct workload *found = NULL;
-    struct gs_buf in_use = { .max = IN_USE_BYTES_MAX };
+    GS_BUF_LOCAL(in_use, IN_USE_BYTES_MAX);
 
     if (q->step != DRAINING && q->step != CLOSING)
         return;
@@ -325,7 +325,6 @@ on_use_changed(struct instance_watch *w)
     if (node_instances_in_use(q->node, &in_use) &&
         !instance_is_in_use(&q->key, gs_buf_cstr(&in_use)))
         announce(q);
-    gs_buf_fini(&in_use);
 }
 
 /* ---- saving ---- */

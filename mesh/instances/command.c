@@ -98,14 +98,13 @@ static const char *
 own_unit(struct gs_arena *a)
 {
     const char *line = NULL, *end, *unit = NULL;
-    struct gs_buf text = { .max = 65536 };
+    GS_BUF_LOCAL(text, 65536);
 
     if (config_env(environ, "MAINPID") &&
         gs_file_read("/proc/self/cgroup", GS_FILE_ANY, &text, NULL) == GS_E_OK)
         line = strstr(gs_buf_cstr(&text), "0::/");
     if (line && ((end = strstr(line, ".service\n")) || (end = strstr(line, ".service/.control\n"))))
         unit = gs_arena_printf(a, "%.*s.service", (int)(end - line - 3), line + 3);
-    gs_buf_fini(&text);
     return unit;
 }
 
@@ -232,7 +231,7 @@ static void
 print_saved(struct instance *in, const struct config_service *s, const char *reason)
 {
     struct json_out j;
-    struct gs_buf out = { .max = 4096 };
+    GS_BUF_LOCAL(out, 4096);
 
     (void)fprintf(
         stderr,
@@ -250,7 +249,6 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
     json_obj_end(&j);
     in->ask->body = gs_buf_slice(&out);
     (void)ask_print_json(in->ask);
-    gs_buf_fini(&out);
 }
 
 /* Changes the node's files directly, because the node could not be asked. e and failure are the
@@ -259,13 +257,12 @@ static int
 save_for_later(struct instance *in, struct gs_slice body, gs_err e, const struct gs_why *failure)
 {
     struct config node = { .file = NULL }, *c = NULL;
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct gs_why why;
     int code = CLI_GOOD;
 
     if (e == GS_E_DENIED || !find_node(in->ask, &node))
         return cli_unreachable(e, in->ask->socket, failure);
-    gs_problems_init(&problems);
     if (config_load_services(&node, NULL, body, &c, &problems) != GS_E_OK)
         code = cli_fail(CLI_REFUSED, problems.items->hint, "%s: %s",
                         problems.items->field ? problems.items->field : in->command,
@@ -277,7 +274,6 @@ save_for_later(struct instance *in, struct gs_slice body, gs_err e, const struct
         print_saved(in, c->services.items,
                     e == GS_E_NOT_FOUND ? "is not running" : "does not respond");
     config_free(c);
-    gs_problems_fini(&problems);
     return code;
 }
 
@@ -333,7 +329,7 @@ static int
 send_change(struct instance *in)
 {
     struct gs_why why = { "" };
-    struct gs_buf body = { .max = ADMIN_BODY_MAX };
+    GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
     int code;
     gs_err e;
 
@@ -350,7 +346,6 @@ send_change(struct instance *in)
         print_result(in->ask);
         (void)ask_print_findings(in->ask->root, "warnings", stderr);
     }
-    gs_buf_fini(&body);
     return code;
 }
 

@@ -76,9 +76,8 @@ put_labels(struct json_out *j, struct gs_arena *a)
 static struct gs_slice
 registration_of(struct gs_arena *a, const struct lease *l, const char *address)
 {
-    struct gs_slice text;
     struct json_out j;
-    struct gs_buf out = { .max = ADMIN_BODY_MAX };
+    GS_BUF_LOCAL(out, ADMIN_BODY_MAX);
 
     json_init(&j, &out);
     json_obj(&j);
@@ -107,9 +106,7 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
         json_arr_end(&j);
     }
     json_obj_end(&j);
-    text = gs_arena_copy(a, gs_buf_slice(&out));
-    gs_buf_fini(&out);
-    return text;
+    return gs_arena_copy(a, gs_buf_slice(&out));
 }
 
 /* Sets the lease's port, and the user and the cgroup of this process as the node will find them for

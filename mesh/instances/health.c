@@ -406,7 +406,7 @@ probe_start(struct probe *p)
     struct health *h = p->health;
     char service[HOST_BYTES_MAX + 8];
     struct gs_addr address = check->address;
-    struct gs_buf body = { .max = HEALTH_GRPC_BYTES_MAX };
+    GS_BUF_LOCAL(body, HEALTH_GRPC_BYTES_MAX);
 
     /* A check that is turned off always passes. Let the timer report that result, because callbacks
      * must come from the loop. */
@@ -439,7 +439,6 @@ probe_start(struct probe *p)
         .timeout_ms = check->timeout_ms,
         .events = check->grpc ? &grpc_events : &events,
         .arg = p });
-    gs_buf_fini(&body);
     if (p->fetch && check->grpc)
         p->grpc = gs_zalloc(sizeof(*p->grpc));
     if (p->fetch)

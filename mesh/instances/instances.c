@@ -102,14 +102,13 @@ static void
 drop_finished(struct instance_watch *watch)
 {
     struct node *n = GS_CONTAINER(watch, struct node_instances, watch)->node;
-    struct gs_buf in_use = { .max = IN_USE_BYTES_MAX };
+    GS_BUF_LOCAL(in_use, IN_USE_BYTES_MAX);
 
     if (!has_any(n->workloads->table, WORKLOAD_WITHDRAWN))
         return;
     if (node_instances_in_use(n, &in_use) &&
         any_has_finished(n->workloads->table, gs_buf_cstr(&in_use)))
         node_workloads_publish(n->workloads, gs_buf_cstr(&in_use));
-    gs_buf_fini(&in_use);
 }
 
 void

@@ -43,9 +43,8 @@ read_labels(const struct tree *map, struct gs_arena *a, struct lease *l, struct 
 static struct gs_slice
 without(const struct tree *root, const struct tree *member, struct gs_arena *a)
 {
-    struct gs_slice text;
     struct json_out j;
-    struct gs_buf out = { .max = 2 * TREE_TEXT_MAX };
+    GS_BUF_LOCAL(out, 2 * TREE_TEXT_MAX);
 
     json_init(&j, &out);
     json_obj(&j);
@@ -56,9 +55,7 @@ without(const struct tree *root, const struct tree *member, struct gs_arena *a)
         json_tree(&j, p->value);
     }
     json_obj_end(&j);
-    text = gs_arena_copy(a, gs_buf_slice(&out));
-    gs_buf_fini(&out);
-    return text;
+    return gs_arena_copy(a, gs_buf_slice(&out));
 }
 
 gs_err
@@ -132,14 +129,10 @@ has_lost_port(const struct lease *l)
 bool
 lease_has_ended(struct gs_slice text)
 {
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 4096);
     struct gs_why why;
     struct lease l = { 0 };
-    bool has_ended;
 
-    gs_arena_init(&a, NULL, 0, 4096);
-    has_ended = lease_read(&text, &a, &l, &why) == GS_E_OK && l.id != 0 &&
-                (!lease_is_held(l.id) || has_lost_port(&l));
-    gs_arena_fini(&a);
-    return has_ended;
+    return lease_read(&text, &a, &l, &why) == GS_E_OK && l.id != 0 &&
+           (!lease_is_held(l.id) || has_lost_port(&l));
 }

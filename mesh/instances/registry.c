@@ -138,7 +138,7 @@ read_file(struct folder *f, const char *dir, const char *name, uint64_t known, s
 {
     const char *path = gs_arena_printf(a, "%s/%s", dir, name);
     struct gs_why why = { "" };
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
     struct reading r;
 
     r.e = gs_file_read(path, GS_FILE_REGULAR, &text, &why);
@@ -156,7 +156,6 @@ read_file(struct folder *f, const char *dir, const char *name, uint64_t known, s
         r.text = gs_arena_copy(a, r.text);
         *GS_VEC_PUSH(&f->readings) = r;
     }
-    gs_buf_fini(&text);
 }
 
 /* Reads the files of a folder. Files that are already known are read by their names, and the
@@ -238,11 +237,10 @@ parse(struct node *n, enum source_kind kind, const char *path, struct gs_slice t
 {
     struct lease lease = { 0 };
     struct workload_table *t = NULL;
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct config *c = NULL;
     struct gs_why why;
 
-    gs_problems_init(&problems);
     if (kind == SOURCE_REGISTRATION && lease_read(&text, a, &lease, &why) != GS_E_OK)
         *error = gs_arena_printf(a, "%s: %s", path, why.text);
     else if (config_load_services(n->config, path, text, &c, &problems) == GS_E_OK)
@@ -255,7 +253,6 @@ parse(struct node *n, enum source_kind kind, const char *path, struct gs_slice t
         t = NULL;
     }
     config_free(c);
-    gs_problems_fini(&problems);
     return t;
 }
 
@@ -437,13 +434,12 @@ on_checked(struct instance_watch *w, const struct health_check *check, bool pass
     const struct document *d;
     char unit[GS_UNIT_TEXT];
     const char *name, *cgroup;
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 1024);
     bool may_reserve;
     size_t at;
 
     if (!passed || owner.uid == GS_UID_NONE || r->node->duty != NODE_ACTIVE)
         return;
-    gs_arena_init(&a, NULL, 0, 1024);
     name = registration_name(&a, check->ns, check->service, &check->address, check->port);
     d = find(&r->registered, name, &at);
     may_reserve = d && d->unreserved && !(d->cgroup && owner.uid == 0);
@@ -454,7 +450,6 @@ on_checked(struct instance_watch *w, const struct health_check *check, bool pass
                            registration_reserve(&a, gs_slice_str(d->unreserved), owner.uid, cgroup),
                            NULL, NULL);
     }
-    gs_arena_fini(&a);
 }
 
 /* ---- reports ---- */
@@ -498,12 +493,10 @@ on_stopped(struct instance_watch *w)
 static void
 load(struct registry *r, struct folder *f, const char *dir)
 {
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 4096);
 
-    gs_arena_init(&a, NULL, 0, 4096);
     read_folder(f, dir, &a);
     (void)apply_folder(r, f, &a);
-    gs_arena_fini(&a);
 }
 
 struct registry *
@@ -540,7 +533,7 @@ write_note(struct registry *r)
     const struct config *c = r->node->config;
     const char *name = strrchr(c->admin.socket, '/') + 1;
     struct json_out j;
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
 
     json_init(&j, &text);
     json_obj(&j);
@@ -551,7 +544,6 @@ write_note(struct registry *r)
         r, JOB_WRITE,
         gs_arena_strdup(&r->arena, gs_slice(c->admin.socket, (size_t)(name - c->admin.socket))),
         gs_arena_printf(&r->arena, "%s" REGISTRATION_NOTE, name), gs_buf_slice(&text));
-    gs_buf_fini(&text);
 }
 
 void

@@ -85,15 +85,13 @@ served_parse(struct gs_slice json, struct gs_buf *out)
 {
     const struct tree *document, *data;
     gs_err e = GS_E_MALFORMED;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     document = tree_from_json(json, &arena);
     data = document ? tree_find(document, "data") : NULL;
     /* An Ollama that has no model yet sends null instead of an empty list. */
     if (data && (data->kind == TREE_SEQ || tree_is_null(data)))
         e = add_names(data, out);
-    gs_arena_fini(&arena);
     return e;
 }
 
@@ -158,7 +156,7 @@ read_response(struct reader *r, const char *error, struct gs_buf *models)
 static void
 on_closed(void *arg, const struct fetch_result *result)
 {
-    struct gs_buf models = { .max = SERVED_MODELS_BYTES_MAX + 1 };
+    GS_BUF_LOCAL(models, SERVED_MODELS_BYTES_MAX + 1);
     struct reader *r = arg;
     struct node *n = r->all->node;
     char address[GS_ADDR_TEXT];
@@ -181,7 +179,6 @@ on_closed(void *arg, const struct fetch_result *result)
                  gs_addr_text(&r->address, address), r->models);
         (void)node_instances_update(n);
     }
-    gs_buf_fini(&models);
 }
 
 static void

@@ -176,9 +176,8 @@ put_service(struct node *n, const struct local_service *s)
 {
     struct gs_why why = { "" };
     struct model_service m;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     m = service_of(s, &arena);
     leave_out_read_models(n, s, &m, (struct model_instance *)(uintptr_t)m.instances);
     if (model_set_service(n->model, &m, &why) != GS_E_OK) {
@@ -197,7 +196,6 @@ put_service(struct node *n, const struct local_service *s)
         if (s->instances[i].check && s->instances[i].check->is_reported)
             put_reported(n, s, &s->instances[i]);
     }
-    gs_arena_fini(&arena);
 }
 
 /* A health_check that only identifies the instance, and has no settings. */
@@ -234,14 +232,12 @@ watch_service(struct health *h, const struct local_service *s)
 static gs_err
 check_config(struct node *n, struct gs_why *why)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     gs_err e;
 
-    gs_problems_init(&problems);
     e = node_services_check(n, n->config, &problems);
     if (e != GS_E_OK)
         (void)gs_refuse(why, e, "%s", problems.items[0].message);
-    gs_problems_fini(&problems);
     return e;
 }
 
@@ -346,14 +342,10 @@ gs_err
 node_services_check_one(const struct node *n, const struct local_service *s, struct gs_why *why)
 {
     struct model_service m;
-    struct gs_arena arena;
-    gs_err e;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     m = service_of(s, &arena);
-    e = model_check_service(n->model, &m, why);
-    gs_arena_fini(&arena);
-    return e;
+    return model_check_service(n->model, &m, why);
 }
 
 /* Validates s together with the instances that other sources have for the same service. */

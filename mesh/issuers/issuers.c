@@ -192,7 +192,7 @@ save(struct issuers *all)
         return;
     state_writer_init(&w, STATE_ISSUERS);
     for (size_t k = 0; k < all->sorted.count; k++) {
-        struct gs_buf text = { .max = TREE_TEXT_MAX };
+        GS_BUF_LOCAL(text, TREE_TEXT_MAX);
         struct json_out j;
 
         if (!issuers_saved(all->sorted.items[k], &s))
@@ -203,7 +203,6 @@ save(struct issuers *all)
         saved_write(&s, &j);
         json_obj_end(&j);
         state_put(&w, STATE_FRAME_ISSUER, gs_buf_slice(&text));
-        gs_buf_fini(&text);
     }
     all->save.has_failed = state_end(&w, &bytes) != GS_E_OK;
     if (all->save.has_failed) {
@@ -224,12 +223,11 @@ static enum survey_piece
 read_from_peer(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
 {
     struct issuer *i = arg;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct saved_keys s;
 
     (void)at;
     *cost = from->body.len;
-    gs_arena_init(&arena, NULL, 0, 4096);
     if (!i->keys && saved_read(from->body, &arena, &s)) {
         if (gs_slice_eq(s.source, i->name) && s.age_ms < i->offer.age_ms) {
             jwt_keys_unref(i->offer.keys);
@@ -238,7 +236,6 @@ read_from_peer(void *arg, const struct survey_answer *from, size_t *at, size_t *
             jwt_keys_unref(s.keys);
         }
     }
-    gs_arena_fini(&arena);
     return SURVEY_END;
 }
 

@@ -33,19 +33,17 @@ void
 saved_load(const char *dir, void (*each)(void *arg, const struct saved_keys *s), void *arg)
 {
     struct state_file file = { NULL };
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct saved_keys s;
     struct gs_why why;
     gs_err e = state_load(dir, SAVED_FILE, STATE_ISSUERS, gs_clock_wall_ms(), &file, &why);
 
     if (e != GS_E_OK && e != GS_E_NOT_FOUND)
         LOG_WARN("issuers.not_loaded", "why=\"%s\"", why.text);
-    gs_arena_init(&arena, NULL, 0, 4096);
     for (size_t i = 0; i < file.count; i++, gs_arena_reset(&arena)) {
         if (file.frames[i].kind == STATE_FRAME_ISSUER &&
             saved_read(file.frames[i].bytes, &arena, &s))
             each(arg, &s);
     }
-    gs_arena_fini(&arena);
     state_file_fini(&file);
 }

@@ -248,13 +248,12 @@ static void
 put_override(struct check_lines *l, const struct model_object *o)
 {
     const struct tree *manifest;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct json_out j;
-    struct gs_buf text, hint;
+    struct gs_buf text;
+    GS_BUF_LOCAL(hint, TREE_TEXT_MAX);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     gs_buf_init(&text, TREE_TEXT_MAX);
-    gs_buf_init(&hint, TREE_TEXT_MAX);
     json_init(&j, &text);
     policy_export(o->object, NULL, 0, &j);
     manifest = tree_from_json(gs_buf_slice(&text), &arena);
@@ -279,8 +278,6 @@ put_override(struct check_lines *l, const struct model_object *o)
               "in Kubernetes. This patch makes that permanent",
               policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
     gs_buf_fini(&text);
-    gs_buf_fini(&hint);
-    gs_arena_fini(&arena);
 }
 
 static void
@@ -318,15 +315,13 @@ put_confined(struct check_lines *l, const struct model *m)
 {
     struct check_names names = { .count = 0 };
     struct model_object o;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     for (size_t at = 0; model_next_object(m, &at, &o);) {
         if (o.from_cluster && model_why_confined(m, o.kind, o.ns, o.name, &arena))
             check_names_add(&names, "%s %.*s/%.*s", policy_kind_name(o.kind), GS_SLICE_FMT(o.ns),
                             GS_SLICE_FMT(o.name));
     }
-    gs_arena_fini(&arena);
     if (names.count > 0)
         check_put(l, GROUP, "confined", CHECK_WARNING,
                   "kubectl get events -A --field-selector reason=Confined",

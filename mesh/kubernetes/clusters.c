@@ -85,7 +85,7 @@ static void
 put_clusters(struct check_lines *l, const struct node *n)
 {
     struct clusters all;
-    struct gs_buf text = { .max = 4096 };
+    GS_BUF_LOCAL(text, 4096);
 
     find_clusters(n, &all);
     if (all.count <= 1)
@@ -106,7 +106,6 @@ put_clusters(struct check_lines *l, const struct node *n)
             "if that cluster is gone, run gossamer node forget for each of its Nodes",
             "VMs still apply the policy of a cluster whose Nodes are all dead. The site has %s",
             gs_buf_cstr(&text));
-    gs_buf_fini(&text);
 }
 
 /* ---- Nodes outside the mesh ---- */

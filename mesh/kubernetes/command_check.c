@@ -283,12 +283,11 @@ static void
 print(struct gs_slice json, struct gs_arena *arena)
 {
     const struct tree *findings = tree_from_json(json, arena);
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     for (size_t i = 0; findings && i < findings->count; i++)
         cli_put_finding(&out, findings->items[i], arena);
     cli_print(gs_buf_slice(&out));
-    gs_buf_fini(&out);
 }
 
 static int
@@ -298,7 +297,7 @@ run(struct invocation *in)
     struct parent_status status = { .lacks = 0 };
     struct json_out j;
     struct check_lines l = { .j = &j };
-    struct gs_buf json = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(json, OUTPUT_BYTES_MAX);
 
     if (given.responds)
         return respond();
@@ -318,7 +317,6 @@ run(struct invocation *in)
     put_folders(&l, &in->ask.arena);
     json_arr_end(&j);
     print(gs_buf_slice(&json), &in->ask.arena);
-    gs_buf_fini(&json);
     return l.errors > 0 ? CLI_REFUSED : CLI_GOOD;
 }
 

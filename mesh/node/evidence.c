@@ -180,7 +180,7 @@ static void
 publish(struct evidence *e)
 {
     int64_t full_ms = now_ms(e) - EVIDENCE_BURST * EVIDENCE_PAUSE_MS;
-    struct gs_buf value = { .max = EVIDENCE_ITEMS_MAX * EVIDENCE_ITEM_BYTES };
+    GS_BUF_LOCAL(value, EVIDENCE_ITEMS_MAX * EVIDENCE_ITEM_BYTES);
 
     GS_VEC_EACH(struct own_item, item, &e->own) {
         item->published = is_public(e, &item->seen) ? item->seen : (struct observation){ 0 };
@@ -189,7 +189,6 @@ publish(struct evidence *e)
     }
     GS_ASSERT(!value.failed);
     e->o.publish(e->o.arg, gs_buf_slice(&value));
-    gs_buf_fini(&value);
     e->withdrawn = false;
     e->published_ms = now_ms(e);
     e->paid_ms = (e->paid_ms > full_ms ? e->paid_ms : full_ms) + EVIDENCE_PAUSE_MS;

@@ -64,9 +64,8 @@ void
 external_configure(struct node *n)
 {
     GS_VEC(struct model_target_origin) all = { NULL };
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 1024);
 
-    gs_arena_init(&a, NULL, 0, 1024);
     GS_VEC_EACH(const struct config_external, e, &n->config->external) {
         for (size_t k = 0; k < e->targets.count; k++)
             *GS_VEC_PUSH(&all) = (struct model_target_origin){
@@ -81,7 +80,6 @@ external_configure(struct node *n)
     }
     model_set_targets(n->model, all.items, all.count);
     gs_free(all.items);
-    gs_arena_fini(&a);
 }
 
 /* ---- lookups ---- */

@@ -336,15 +336,13 @@ start_model(struct running *r, uint32_t workers)
 static gs_err
 apply_invite(struct running *r, struct gs_why *why)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     gs_err e;
 
-    gs_problems_init(&problems);
     e = keys_apply_invite(r->config, &r->key.id, &problems);
     if (e != GS_E_OK)
         (void)gs_refuse(why, e, "%s: %s; %s", problems.items[0].field, problems.items[0].message,
                         problems.items[0].hint);
-    gs_problems_fini(&problems);
     return e;
 }
 
@@ -378,7 +376,7 @@ make_core(struct running *r, const struct state_node *former)
     uint32_t mesh_id = features_mesh_id(&r->node);
     struct grant grant = keychain_grant(&r->node.identity->keychain);
     struct crypto_keyring keys;
-    struct gs_buf meta = { .max = GOSSIP_META_MAX };
+    GS_BUF_LOCAL(meta, GOSSIP_META_MAX);
 
     keychain_ring(&r->node.identity->keychain, &keys);
     node_meta(&r->node, &meta);
@@ -395,7 +393,6 @@ make_core(struct running *r, const struct state_node *former)
                                                    .has_other_source = mesh_id != 0,
                                                    .session = gs_rng_seed_from_system(),
                                                    .seed = gs_rng_seed_from_system() });
-    gs_buf_fini(&meta);
     crypto_keyring_wipe(&keys);
 }
 

@@ -195,14 +195,13 @@ static void
 on_frozen(struct gossip_call *c)
 {
     struct persist *p = GS_CONTAINER(c, struct persist, freeze);
-    struct gs_buf buf = { .max = OBJECT_BYTES_MAX * 2 };
+    GS_BUF_LOCAL(buf, OBJECT_BYTES_MAX * 2);
 
     gs_arena_init(&p->arena, NULL, 0, 4096);
     for (size_t at = 0; model_next_frame(p->o.node->model, &at, &buf);)
         copy_frame(p, MODEL_FRAME_ACTIVE, &buf);
     for (size_t at = 0; model_next_former_frame(p->o.node->model, &at, &buf);)
         copy_frame(p, MODEL_FRAME_FORMER, &buf);
-    gs_buf_fini(&buf);
     for (size_t i = 0; i < p->o.kept_count; i++)
         *GS_VEC_PUSH(&p->frames) = p->o.kept[i];
     p->write_node = !p->reserving && (p->drained || p->now.boot != p->saved_boot);

@@ -490,9 +490,8 @@ on_node(struct node *n, const struct gossip_node *g)
                             .terms = g->terms,
                             .place = codec_place(NULL, &g->terms) };
     struct codec_meta meta = { 0 };
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
 
-    gs_arena_init(&arena, NULL, 0, 512);
     if (codec_read_meta(g->meta, &arena, &meta) == GS_E_OK) {
         m.zone = meta.zone;
         m.place = codec_place(&meta, &g->terms);
@@ -502,7 +501,6 @@ on_node(struct node *n, const struct gossip_node *g)
     if (m.state != MODEL_NODE_UP)
         evidence_put(n->evidence, &g->id, &g->terms, GS_SLICE_NONE);
     model_set_node(n->model, n->loop->now_ms, &m);
-    gs_arena_fini(&arena);
 }
 
 static void

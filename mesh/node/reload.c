@@ -210,9 +210,8 @@ apply(struct node_reload *l)
     struct config *c = r->config;
     struct services_change change;
     struct config *former;
-    struct gs_buf keys;
 
-    gs_buf_init(&keys, schema_count * SCHEMA_PATH_MAX);
+    GS_BUF_LOCAL(keys, schema_count * SCHEMA_PATH_MAX);
     config_changed_keys(c, l->fresh, &keys);
     log_warnings(&l->problems);
     former = config_adopt(c, l->fresh);
@@ -234,7 +233,6 @@ apply(struct node_reload *l)
         record_result(l, RELOAD_APPLIED, &l->problems);
         log_applied(l, &change, gs_buf_slice(&keys));
     }
-    gs_buf_fini(&keys);
     config_free(former);
     finish(l);
 }

@@ -70,7 +70,6 @@ void
 supervisor_update(struct supervisor *s)
 {
     const struct node *n = s->node;
-    struct gs_buf text;
     bool started;
 
     if (s->state == SUPERVISOR_OFF)
@@ -78,13 +77,12 @@ supervisor_update(struct supervisor *s)
     started = s->state == SUPERVISOR_STARTING && has_started(n);
     if (started)
         s->state = SUPERVISOR_RUNNING;
-    gs_buf_init(&text, sizeof(s->status) - 1);
+    GS_BUF_LOCAL(text, sizeof(s->status) - 1);
     describe(n, &text);
     if (started || !gs_slice_eq(gs_buf_slice(&text), gs_slice_str(s->status))) {
         (void)snprintf(s->status, sizeof(s->status), "%.*s", GS_SLICE_FMT(gs_buf_slice(&text)));
         notify_send(n->notify, "%sSTATUS=%s", started ? "READY=1\n" : "", s->status);
     }
-    gs_buf_fini(&text);
 }
 
 void

@@ -104,12 +104,11 @@ on_retry(struct gs_timer *t)
 static void
 read_response(struct member *m)
 {
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     const struct tree *root;
     const char *lost;
     struct confirm *c = m->confirm;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     root = tree_from_json(gs_buf_slice(&m->call.body), &arena);
     gs_buf_fini(&m->call.body);
     lost = tree_text(root, "key");
@@ -124,7 +123,6 @@ read_response(struct member *m)
     } else {
         settle(m, MEMBER_CONFIRMED, "");
     }
-    gs_arena_fini(&arena);
 }
 
 /* Has this member been restarting for so long that the confirmation should stop waiting? That is

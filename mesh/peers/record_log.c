@@ -82,9 +82,8 @@ log_policy(struct line *t, const struct gossip_record *r)
 {
     struct gs_slice ns = GS_SLICE(""), name = r->key;
     enum policy_kind kind = POLICY_NONE;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
 
-    gs_arena_init(&arena, NULL, 0, 512);
     if (policy_key_parse(r->key, &kind, &ns, &name) != GS_E_OK)
         kind = POLICY_NONE; /* unknown kind from a newer version; only its key is known */
     if (kind == POLICY_ROLLOUT_DECISION)
@@ -99,7 +98,6 @@ log_policy(struct line *t, const struct gossip_record *r)
     if (kind == POLICY_NOTE)
         add(t, journal_text("text", note_text(r, &arena)));
     log_event(t, GS_LOG_INFO, kind == POLICY_NOTE ? "note.arrived" : "policy.arrived");
-    gs_arena_fini(&arena);
 }
 
 static void

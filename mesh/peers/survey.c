@@ -368,10 +368,9 @@ list_nodes(struct survey *s)
 {
     bool asks = s->peers->calls && s->o.asks != SURVEY_NOBODY;
     const struct roster_node *r;
-    struct gs_map shares;
+    GS_MAP_LOCAL(shares, 0);
 
     s->nodes = gs_calloc(asks ? roster_count_live(s->peers->members) + 1 : 1, sizeof(*s->nodes));
-    gs_map_init(&shares, 0);
     for (size_t at = 0; asks && roster_next(s->peers->members, &at, &r);) {
         struct asked *a = &s->nodes[s->count];
 
@@ -389,7 +388,6 @@ list_nodes(struct survey *s)
         a->rank = is_limited(a) ? ++a->share->members : 0;
         s->count++;
     }
-    gs_map_fini(&shares);
     qsort(s->nodes, s->count, sizeof(*s->nodes), compare_ranks);
 }
 

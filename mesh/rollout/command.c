@@ -237,7 +237,7 @@ send_manifest(struct start *s, const char *service)
 {
     struct ask *a = s->change.ask;
     const char *path = ask_param(a, "/api/v1/apply?wait=2s", "namespace", s->change.ns);
-    struct gs_buf body = { .max = ADMIN_BODY_MAX };
+    GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
     struct json_out j;
     int code;
 
@@ -249,7 +249,6 @@ send_manifest(struct start *s, const char *service)
             : cli_fail(CLI_USAGE, "--steps 5,25,50", "rollout start: --steps needs percentages");
     for (size_t i = 0; code == CLI_GO_ON && i < tree_list(a->root, "applied")->count; i++)
         (void)ask_print_findings(tree_list(a->root, "applied")->items[i], "warnings", stderr);
-    gs_buf_fini(&body);
     return code;
 }
 
@@ -359,9 +358,8 @@ send_order(struct invocation *in)
 {
     const char *order = strchr(in->command->name, ' ') + 1;
     struct gs_arena *arena = &in->ask.arena;
-    struct gs_buf body = { .max = ADMIN_BODY_MAX };
+    GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
     struct json_out j;
-    int code;
 
     change.ask = &in->ask;
     change.decision =
@@ -371,10 +369,8 @@ send_order(struct invocation *in)
     json_kstr(&j, "service", in->operands[0]);
     json_kstr_optional(&j, "namespace", change.ns);
     json_obj_end(&j);
-    code = change_request(&change, "POST", gs_arena_printf(arena, "/api/v1/rollouts/%s", order),
+    return change_request(&change, "POST", gs_arena_printf(arena, "/api/v1/rollouts/%s", order),
                           gs_buf_slice(&body));
-    gs_buf_fini(&body);
-    return code;
 }
 
 #define ORDER(word, text)                                                                          \

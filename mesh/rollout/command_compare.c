@@ -375,7 +375,7 @@ static void
 print(struct asking *s)
 {
     struct json_out j;
-    struct gs_buf out = { .max = OUTPUT_BYTES_MAX };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     if (s->ask->format >= CLI_JSON) {
         json_init(&j, &out);
@@ -393,7 +393,6 @@ print(struct asking *s)
         cli_print(gs_buf_slice(&out));
         list_print_missing(s->first);
     }
-    gs_buf_fini(&out);
 }
 
 static struct asking given = { .period.since = "1h" };

@@ -332,7 +332,7 @@ write_change(struct decider *d, const struct model_change *c)
 {
     struct writing *w = gs_zalloc(sizeof(*w));
     bool fits = true;
-    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     w->call = (struct gossip_call){ .run = run_writing, .done = free_writing };
     w->site = d->node->config->site;
@@ -346,7 +346,6 @@ write_change(struct decider *d, const struct model_change *c)
         fits = policy_encode(o, &value) == GS_E_OK;
         add_op(w, (struct model_key){ o->kind, o->ns, o->name }, gs_buf_slice(&value));
     }
-    gs_buf_fini(&value);
     GS_ASSERT(w->count > 0); /* run_writing() reads the last op */
     if (fits) {
         gossip_loop_call(d->node->peers.gossip, &w->call);
@@ -376,20 +375,16 @@ static void
 make_move(struct decider *d, const struct rollout *r, struct rollout_move move)
 {
     struct model_change change = { .force = true };
-    struct gs_problems problems;
-    struct gs_arena arena;
+    GS_PROBLEMS_LOCAL(problems);
+    GS_ARENA_LOCAL(arena, 4096);
 
     GS_ASSERT(move.state != ROLLOUT_PENDING);
     move.node = d->node->config->node;
-    gs_arena_init(&arena, NULL, 0, 4096);
-    gs_problems_init(&problems);
     if (rollout_plan(d->node->model, r, &move, &arena, &change, &problems) == GS_E_OK)
         write_apart(d, change, move.state);
     else if (r->state != ROLLOUT_PENDING)
         LOG_WARN("rollout.blocked", "object=%.*s/%.*s why=\"%s\"", GS_SLICE_FMT(r->object->ns),
                  GS_SLICE_FMT(r->object->name), problems.items[0].message);
-    gs_problems_fini(&problems);
-    gs_arena_fini(&arena);
 }
 
 /* ---- deciding ---- */

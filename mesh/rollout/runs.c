@@ -173,11 +173,10 @@ enum survey_piece
 runs_read(struct runs *c, const struct survey_answer *from, size_t *at, size_t *cost)
 {
     struct run_counts *of = NULL;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct tree *item;
     gs_err e;
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     e = tree_next_item(from->body, "counts", at, &arena, &item, cost);
     if (e == GS_E_OK)
         of = find(c, gs_slice_str(tree_text(item, "run")));
@@ -185,7 +184,6 @@ runs_read(struct runs *c, const struct survey_answer *from, size_t *at, size_t *
         of->last = from->id;
         runs_merge(c, item, from->is_limited ? RUNS_FROM_LIMITED : RUNS_FROM_FULL);
     }
-    gs_arena_fini(&arena);
     return e == GS_E_OK ? SURVEY_PIECE : e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
 }
 

@@ -81,18 +81,16 @@ on_received(void *arg, const struct gs_message *raw)
 {
     struct link *l = arg;
     bool kept = raw->type == MESSAGE_GO && gs_fsm_is(&l->of->fsm, TAKEOVER_PREPARED);
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
     struct message m;
     int fd = raw->fd;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     if (message_read(raw->type, raw->bytes, kept ? &l->of->arena : &arena, &m) == GS_E_OK)
         l->ops->received(l, &m, &fd);
     else
         l->ops->ended(l, GS_E_MALFORMED);
     if (fd >= 0)
         gs_fd_close(fd);
-    gs_arena_fini(&arena);
 }
 
 static void
@@ -162,15 +160,13 @@ link_to_older(struct link *l)
 static void
 report_learned(struct takeover *t)
 {
-    struct gs_buf learned;
+    GS_BUF_LOCAL(learned, CHANNEL_BYTES_MAX / 2);
 
-    gs_buf_init(&learned, CHANNEL_BYTES_MAX / 2);
     if (gs_fsm_is(&t->fsm, TAKEOVER_RETIRED) && t->other && t->node->proxy)
         proxy_export_changes(t->node->proxy, &learned);
     if (t->other && learned.len > 0)
         link_send(t->other, &(struct message){ MESSAGE_LEARNED, .learned = gs_buf_slice(&learned) },
                   -1);
-    gs_buf_fini(&learned);
 }
 
 /* Finishes takeover_close() once no older process is left. Until then, we pass on what older
@@ -340,13 +336,11 @@ const struct link_ops older_ops = { on_older_message, on_older_ended };
 static void
 report_open(struct takeover *t)
 {
-    struct gs_buf open;
+    GS_BUF_LOCAL(open, CHANNEL_BYTES_MAX / 2);
 
-    gs_buf_init(&open, CHANNEL_BYTES_MAX / 2);
     sampler_write_open(&(struct sampler_source){ t->node->stat_names, t->node->proxy }, &open);
     if (t->other)
         link_send(t->other, &(struct message){ MESSAGE_OPEN, .open = gs_buf_slice(&open) }, -1);
-    gs_buf_fini(&open);
 }
 
 /* Sends the periodic report of a retired process, and frees its unused memory. That is worthwhile
@@ -380,7 +374,7 @@ report_use(struct instance_watch *w)
 {
     struct takeover *t = GS_CONTAINER(w, struct takeover, use);
     uint64_t former = t->use_hash;
-    struct gs_buf text = { .max = IN_USE_BYTES_MAX };
+    GS_BUF_LOCAL(text, IN_USE_BYTES_MAX);
 
     report_learned(t);
     if (t->other && node_instances_in_use_here(t->node, &text)) {
@@ -389,7 +383,6 @@ report_use(struct instance_watch *w)
             link_send(t->other, &(struct message){ MESSAGE_IN_USE, .text = gs_buf_cstr(&text) },
                       -1);
     }
-    gs_buf_fini(&text);
 }
 
 /* If the link to the newest process breaks, this process no longer gets bans or changes of policy.

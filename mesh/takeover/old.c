@@ -221,8 +221,8 @@ on_saved(void *arg)
     struct takeover *t = arg;
     struct message m = { MESSAGE_GO, .go = t->state };
     const char *error = persist_error(t->node->persist);
-    struct gs_arena arena;
-    struct gs_buf learned;
+    GS_ARENA_LOCAL(arena, 1024);
+    GS_BUF_LOCAL(learned, CHANNEL_BYTES_MAX / 2);
     struct gs_why why;
 
     if (!error && t->node->identity->save_error.text[0])
@@ -231,20 +231,16 @@ on_saved(void *arg)
         old_fail(t, error ? error : why.text);
         return;
     }
-    gs_arena_init(&arena, NULL, 0, 1024);
     m.go.former = node_services_export(t->node, &arena);
     list_ejections(t->node, &arena, &m.go);
     list_names(t->node, &arena, &m.go);
     m.go.identity.sending = t->node->identity->keychain.sending;
     m.go.identity.level = t->node->identity->level;
     m.go.owners = t->node->workloads->owners;
-    gs_buf_init(&learned, CHANNEL_BYTES_MAX / 2);
     node_proxy_export(t->node, &learned);
     m.go.learned = gs_buf_slice(&learned);
     link_send(t->other, &m, -1);
-    gs_buf_fini(&learned);
     takeover_enter(t, TAKEOVER_WAITING, ready_limit_ms(t->node, &arena));
-    gs_arena_fini(&arena);
 }
 
 static void

@@ -550,7 +550,7 @@ decide_again(struct exchange *x, const struct endpoint *e)
     struct authz_guard copy;
     struct authn_result tokens;
     struct head h = x->head;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 2048);
 
     if (e && e->excluded == EXCLUDE_ALL) {
         exchange_cut(x, REASON_EXCLUDED,
@@ -568,7 +568,6 @@ decide_again(struct exchange *x, const struct endpoint *e)
     if (!e || !e->guard || x->step <= STEP_GUARD)
         return;
     g = guard_of(x, e, &copy);
-    gs_arena_init(&arena, NULL, 0, 2048);
     if (!reads_tokens(g, &from) || review_tokens(x, e, &from, &tokens, &h, &arena)) {
         if (g->reads_body && !is_read(x, g)) {
             h.mcp = depends_on_body(x, g, &from, h) ? mcp_hold_read_late(x, g->reads_body)
@@ -577,7 +576,6 @@ decide_again(struct exchange *x, const struct endpoint *e)
         }
         v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;
     }
-    gs_arena_fini(&arena);
     if (v.result != AUTHZ_ALLOWED)
         apply_verdict(x, e, &from, v);
 }

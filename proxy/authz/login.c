@@ -69,12 +69,11 @@ login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
                      const struct authz_source *from, struct gs_slice domain)
 {
     struct mcp_call *call;
-    struct gs_buf scopes = { .max = LOGIN_SCOPES_BYTES_MAX };
+    GS_BUF_LOCAL(scopes, LOGIN_SCOPES_BYTES_MAX);
 
     GS_ASSERT(x->user && from->token_count > 0);
     if (authz_needed_scopes(g, from, domain, &x->head, &scopes))
         x->user->scopes = gs_arena_strdup(&x->arena, gs_buf_slice(&scopes));
-    gs_buf_fini(&scopes);
     if (!x->user->scopes || !x->head.mcp)
         return;
     /* Clients look for the challenge (WWW-Authenticate) only in a 403. So clear the call's JSON-RPC
@@ -124,14 +123,13 @@ struct gs_slice
 login_metadata(struct exchange *x, const struct authz_guard *g)
 {
     struct gs_slice result = GS_SLICE_NONE, rest, scope;
-    struct gs_buf text, scopes;
+    GS_BUF_LOCAL(text, METADATA_BYTES_MAX);
+    GS_BUF_LOCAL(scopes, LOGIN_SCOPES_BYTES_MAX);
     struct json_out j;
     bool has_issuer = false;
 
     if (!gs_slice_starts(x->head.path, GS_SLICE(AUTHN_METADATA_PATH)))
         return result;
-    gs_buf_init(&text, METADATA_BYTES_MAX);
-    gs_buf_init(&scopes, LOGIN_SCOPES_BYTES_MAX);
     authz_known_scopes(g, &scopes);
     json_init(&j, &text);
     json_obj(&j);
@@ -150,8 +148,6 @@ login_metadata(struct exchange *x, const struct authz_guard *g)
     json_obj_end(&j);
     if (has_issuer && !text.failed)
         result = gs_arena_copy(&x->arena, gs_buf_slice(&text));
-    gs_buf_fini(&scopes);
-    gs_buf_fini(&text);
     return result;
 }
 

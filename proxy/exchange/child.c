@@ -51,8 +51,7 @@ child_begin(const struct exchange *parent, enum child_kind kind, const struct ch
 {
     struct exchange_route route = route_of(parent, kind, to);
     struct worker *w = parent->worker;
-    struct gs_arena arena;
-    struct side *request;
+    GS_ARENA_LOCAL(arena, 1024);
     struct head copy;
     struct route_query q = { .root = w->root,
                              .head = &copy,
@@ -64,9 +63,6 @@ child_begin(const struct exchange *parent, enum child_kind kind, const struct ch
                              .is_forwarded = true };
 
     GS_ASSERT(parent->root);
-    gs_arena_init(&arena, NULL, 0, 1024);
     copy = head_of(h, kind, &arena);
-    request = w->exchanges.begin(w, response, &copy, kind == CHILD_INNER ? &q : NULL, &route);
-    gs_arena_fini(&arena);
-    return request;
+    return w->exchanges.begin(w, response, &copy, kind == CHILD_INNER ? &q : NULL, &route);
 }

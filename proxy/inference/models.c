@@ -98,7 +98,7 @@ static struct step_result
 refuse_without_model(struct exchange *x)
 {
     const struct named_model *m = &x->placement->model;
-    struct gs_buf names = { .max = 2 * LISTED_BYTES_MAX };
+    GS_BUF_LOCAL(names, 2 * LISTED_BYTES_MAX);
     bool may_return = may_be_elsewhere(x->route.subset, m);
     const char *details;
 
@@ -106,7 +106,6 @@ refuse_without_model(struct exchange *x)
     details = gs_arena_printf(&x->arena, "no %sinstance has the model %s; available: %s",
                               may_return ? "usable " : "", m->name.ptr,
                               names.len > 0 ? gs_buf_cstr(&names) : "none");
-    gs_buf_fini(&names);
     return step_refuse(may_return ? REASON_NO_ENDPOINT : REASON_NO_MODEL, details);
 }
 

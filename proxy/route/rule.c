@@ -63,7 +63,7 @@ static struct gs_slice
 expand(struct editing *e, const struct header_value *v)
 {
     struct gs_slice value = GS_SLICE_NONE;
-    struct gs_buf b = { .max = HEAD_BYTES_MAX };
+    GS_BUF_LOCAL(b, HEAD_BYTES_MAX);
 
     for (const struct value_part *p = v->parts; p < v->parts + v->part_count; p++) {
         if (p->source == VALUE_LITERAL)
@@ -82,7 +82,6 @@ expand(struct editing *e, const struct header_value *v)
     if (!b.failed && b.len > 0 && b.len <= e->room_bytes)
         value = gs_arena_copy(e->arena, gs_buf_slice(&b));
     e->room_bytes -= value.len;
-    gs_buf_fini(&b);
     return value;
 }
 
@@ -161,7 +160,7 @@ changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_are
 {
     const struct route_actions *a = r->rule->actions;
     struct gs_slice query;
-    struct gs_buf b = { .max = HEAD_LINE_MAX };
+    GS_BUF_LOCAL(b, HEAD_LINE_MAX);
     ptrdiff_t mark;
 
     if (a->path_change == PATH_KEPT)
@@ -177,7 +176,6 @@ changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_are
                          mark == 0 ? GS_SLICE("/") : gs_slice_head(path, path.len - query.len), &b);
     path = b.failed ? GS_SLICE_NONE
                     : join_path(b.len > 0 ? gs_buf_slice(&b) : GS_SLICE("/"), query, arena);
-    gs_buf_fini(&b);
     return path;
 }
 

@@ -243,7 +243,7 @@ pass_on(const struct access_log *l, const struct kept *k, proxy_request_cb each,
                                .service = label ? label->service : GS_SLICE(""),
                                .json = gs_slice_str(k->json),
                                .latency_us = k->latency_us };
-    struct gs_buf json = { .max = 2 * ACCESS_LINE_MAX };
+    GS_BUF_LOCAL(json, 2 * ACCESS_LINE_MAX);
 
     if (label && !k->has_service && stat_is_label(label->service)) {
         (void)gs_buf_printf(&json, "{\"service\":\"%.*s/%.*s:%u\",%s", GS_SLICE_FMT(r.ns),
@@ -251,7 +251,6 @@ pass_on(const struct access_log *l, const struct kept *k, proxy_request_cb each,
         r.json = gs_buf_slice(&json);
     }
     each(arg, &r);
-    gs_buf_fini(&json);
 }
 
 void

@@ -279,7 +279,7 @@ dial_cache_tls(struct dial_cache *c, const struct tls_policy *p)
 {
     static const struct cache_kind kind = { sizeof(struct cached_tls), refresh_tls, fini_tls };
     struct cached_tls *t;
-    struct gs_buf key = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(key, OBJECT_BYTES_MAX);
 
     for (enum tls_file i = 0; i < TLS_FILES; i++) {
         (void)gs_buf_put_slice(&key, p->files[i]);
@@ -291,7 +291,6 @@ dial_cache_tls(struct dial_cache *c, const struct tls_policy *p)
         if (p->files[i].len > 0 && !t->paths[i])
             t->paths[i] = gs_slice_dup(p->files[i]);
     }
-    gs_buf_fini(&key);
     return t;
 }
 

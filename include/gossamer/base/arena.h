@@ -24,6 +24,8 @@ struct gs_arena {
  * 0 if there is none. */
 void gs_arena_init(struct gs_arena *a, void *own, size_t own_bytes, size_t chunk_bytes);
 void gs_arena_fini(struct gs_arena *a);
+/* Declares an empty arena that is freed at the end of the enclosing block. */
+#define GS_ARENA_LOCAL(a, n) struct gs_arena a GS_CLEANUP(gs_arena_fini) = { .chunk_bytes = (n) }
 void gs_arena_reset(struct gs_arena *a); /* frees all pieces; the arena can be used again */
 void *gs_arena_alloc(struct gs_arena *a, size_t bytes);  /* aligned to 16, not cleared */
 void *gs_arena_zalloc(struct gs_arena *a, size_t bytes); /* cleared */

@@ -22,6 +22,8 @@ void gs_buf_init_secret(struct gs_buf *b, size_t max_bytes);
 /* Frees the buffer's memory. It accepts a zeroed buffer, and the buffer may be used again
  * afterwards. */
 void gs_buf_fini(struct gs_buf *b);
+/* Declares an empty buffer that is freed at the end of the enclosing block. */
+#define GS_BUF_LOCAL(b, max_bytes) struct gs_buf b GS_CLEANUP(gs_buf_fini) = { .max = (max_bytes) }
 void gs_buf_clear(struct gs_buf *b); /* keeps the memory */
 /* Like gs_buf_fini(), but first wipes the content, even if the buffer is not marked as secret. A
  * buffer without that mark may have left old copies of its content in freed memory when it grew.

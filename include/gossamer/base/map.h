@@ -3,6 +3,7 @@
  * collide. */
 #pragma once
 
+#include <gossamer/base/check.h>
 #include <gossamer/base/slice.h>
 
 struct gs_map_cell {
@@ -21,6 +22,8 @@ struct gs_map {
 
 void gs_map_init(struct gs_map *m, uint64_t seed);
 void gs_map_fini(struct gs_map *m);
+/* Declares an empty map that is freed at the end of the enclosing block. Its values are not. */
+#define GS_MAP_LOCAL(m, n) struct gs_map m GS_CLEANUP(gs_map_fini) = { .seed = (n) }
 void *gs_map_find(const struct gs_map *m, struct gs_slice key); /* NULL when absent */
 /* Adds or replaces the value for a key. Returns the former value, or NULL. */
 void *gs_map_put(struct gs_map *m, struct gs_slice key, void *value);

@@ -32,6 +32,10 @@ struct gs_problems {
 
 void gs_problems_init(struct gs_problems *p);
 void gs_problems_fini(struct gs_problems *p);
+/* Declares an empty list that is freed at the end of the enclosing block. */
+#define GS_PROBLEMS_LOCAL(p)                                                                       \
+    struct gs_problems p GS_CLEANUP(gs_problems_fini);                                             \
+    gs_problems_init(&p)
 /* Adds a finding, whose message is rendered from fmt. Strings are copied. Returns the new item, for
  * gs_problem_hint(). The result is never NULL: beyond PROBLEMS_MAX it is a dummy. */
 struct gs_problem *gs_problems_add(struct gs_problems *p, enum gs_severity sev, const char *code,

@@ -7,6 +7,7 @@
  * leave out the records that are quarantined. */
 #pragma once
 
+#include <gossamer/base/check.h>
 #include <gossamer/base/slice.h>
 #include <gossamer/base/version.h>
 
@@ -36,7 +37,7 @@ void gs_subject_leave(struct gs_subject_scope *scope);
  * record's key and owner must stay valid that long. If a called function declares another record,
  * the innermost one counts. */
 #define GS_WORK_ON(...)                                                                            \
-    struct gs_subject_scope work_on __attribute__((cleanup(gs_subject_leave))) = { __VA_ARGS__ };  \
+    struct gs_subject_scope work_on GS_CLEANUP(gs_subject_leave) = { __VA_ARGS__ };                \
     gs_subject_enter(&work_on)
 
 /* What this thread works on; NULL: no record. Safe in a signal handler. */

@@ -9,10 +9,8 @@
 void
 check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT])
 {
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     (void)snprintf(out, CHECK_FIELD_TEXT, "%s",
                    tree_text_or(tree_from_json(a->body, &arena), key, ""));
-    gs_arena_fini(&arena);
 }

@@ -174,9 +174,8 @@ put_sites(struct check_lines *l, const struct node *n)
     struct check_names others = { .count = 0 }, old = { .count = 0 };
     bool has_full_node = !terms_are_limited(&n->config->invite);
     const struct roster_node *m;
-    struct gs_map seen;
+    GS_MAP_LOCAL(seen, 0);
 
-    gs_map_init(&seen, 0);
     for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
         if (m->state == GOSSIP_LEFT)
             continue;
@@ -186,7 +185,6 @@ put_sites(struct check_lines *l, const struct node *n)
             check_names_add(&old, "%.*s", GS_SLICE_FMT(m->name));
         has_full_node |= !m->is_in_other_site && !terms_are_limited(&m->terms);
     }
-    gs_map_fini(&seen);
     if (others.count == 0)
         return;
     if (old.count > 0)
@@ -251,7 +249,7 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
 {
     struct model_object_status s;
     struct gs_digest digest;
-    struct gs_buf bytes = { .max = DIGEST_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, DIGEST_BYTES_MAX);
 
     for (size_t at = 0; model_next_object_status(n->model, &at, &s);) {
         char version[GS_VERSION_TEXT];
@@ -268,7 +266,6 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
     digest = crypto_digest(gs_buf_slice(&bytes));
     for (size_t i = 0; i < sizeof(digest.bytes); i++)
         (void)snprintf(out + 2 * i, 3, "%02x", digest.bytes[i]);
-    gs_buf_fini(&bytes);
 }
 
 static void
@@ -315,9 +312,8 @@ put_left_out(struct check_lines *l, const struct model *m)
 {
     struct check_names names = { .count = 0 };
     struct model_object o;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     for (size_t at = 0; model_next_object(m, &at, &o);) {
         const char *why = effect_why_left_out(m, o.kind, o.ns, o.name, &arena);
 
@@ -325,7 +321,6 @@ put_left_out(struct check_lines *l, const struct model *m)
             check_names_add(&names, "%s %.*s/%.*s (%s)", policy_kind_name(o.kind),
                             GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), why);
     }
-    gs_arena_fini(&arena);
     if (names.count > 0)
         check_put(l, "policy", "left-out", CHECK_WARNING, "gossamer analyze",
                   "a service has no room for these objects: %s", check_names_text(&names));

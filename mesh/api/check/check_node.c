@@ -431,11 +431,9 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
     struct host_target t;
     bool external = false;
     size_t failed = put_external(l, root, &external);
-    struct gs_arena arena;
-    struct gs_map seen;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
-    gs_map_init(&seen, gs_rng_next(&n->loop->rng));
+    GS_MAP_LOCAL(seen, gs_rng_next(&n->loop->rng));
     for (uint32_t i = 0; check_next_target(root, gs_slice_str(n->config->ns), &i, &t);) {
         struct check_share at = { .rule = 0 };
 
@@ -455,8 +453,6 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
             check_names_add(&names, "%s", at.text);
         }
     }
-    gs_map_fini(&seen);
-    gs_arena_fini(&arena);
     if (names.count > 0)
         check_put(l, "data plane", "services", CHECK_ERROR, hint, "%s", check_names_text(&names));
     else if (failed == 0)

@@ -76,14 +76,12 @@ check_quarantine_put(struct check_lines *l, const struct node *n)
 {
     const struct quarantined_record *r;
     struct model_object o;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     for (size_t at = 0; model_next_object(n->model, &at, &o);) {
         if (o.quarantined)
             put_object(l, n, &o, &arena);
     }
     for (size_t i = 0; (r = node_records_quarantined(n->records, i)); i++)
         put_record(l, n, r, &arena);
-    gs_arena_fini(&arena);
 }

@@ -177,7 +177,7 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
     char fields[LOG_FIELDS_MAX];
     char time[48];
     uint64_t now_ns = gs_clock_wall_ns();
-    struct gs_buf line = { .max = LOG_LINE_MAX };
+    GS_BUF_LOCAL(line, LOG_LINE_MAX);
     unsigned suppressed;
     va_list ap;
     int n;
@@ -200,5 +200,4 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
                gs_slice(fields, n < LOG_FIELDS_SURE ? (size_t)n : LOG_FIELDS_SURE), suppressed);
     GS_ASSERT(!line.failed);
     gs_log_queue_line(gs_buf_slice(&line));
-    gs_buf_fini(&line);
 }

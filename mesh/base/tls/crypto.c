@@ -197,7 +197,7 @@ static gs_err
 read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
 {
     struct gs_why reason;
-    struct gs_buf bytes = { .max = SEED_BYTES };
+    GS_BUF_LOCAL(bytes, SEED_BYTES);
     gs_err e;
 
     if (gs_file_mode(path) & 077)
@@ -216,7 +216,6 @@ read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
         memcpy(seed, bytes.ptr, SEED_BYTES);
     if (bytes.ptr)
         OPENSSL_cleanse(bytes.ptr, bytes.cap);
-    gs_buf_fini(&bytes);
     return e;
 }
 

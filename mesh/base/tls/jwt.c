@@ -228,9 +228,8 @@ static void
 read_keys(const json_t *list, struct jwt_keys *k, struct gs_why *skipped)
 {
     json_t *usable = json_array();
-    struct gs_arena numbers;
+    GS_ARENA_LOCAL(numbers, 1024);
 
-    gs_arena_init(&numbers, NULL, 0, 1024);
     for (size_t i = 0; i < json_array_size(list) && k->count <= JWT_KEYS_MAX; i++) {
         const json_t *jwk = json_array_get(list, i);
         struct key key = { NULL };
@@ -252,7 +251,6 @@ read_keys(const json_t *list, struct jwt_keys *k, struct gs_why *skipped)
     ERR_clear_error();
     k->text = dump(usable, &k->arena);
     json_decref(usable);
-    gs_arena_fini(&numbers);
 }
 
 gs_err

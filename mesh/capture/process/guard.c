@@ -396,7 +396,7 @@ scan_process(void *arg, const char *pid)
     const struct ssh_search *s = arg;
     struct guard_ports named;
     struct gs_slice status;
-    struct gs_buf text = { .max = SSH_FILE_BYTES_MAX };
+    GS_BUF_LOCAL(text, SSH_FILE_BYTES_MAX);
 
     if (!isdigit((unsigned char)pid[0]))
         return;
@@ -416,13 +416,12 @@ scan_process(void *arg, const char *pid)
                 mark(s->found, l->address.port);
         }
     }
-    gs_buf_fini(&text);
 }
 
 void
 guard_read_ssh(const struct guard_host *h, struct guard_ports *out)
 {
-    struct gs_buf text = { .max = SSH_FILE_BYTES_MAX };
+    GS_BUF_LOCAL(text, SSH_FILE_BYTES_MAX);
     glob_t files = { 0 };
 
     *out = (struct guard_ports){ { 0 } };
@@ -432,6 +431,5 @@ guard_read_ssh(const struct guard_host *h, struct guard_ports *out)
     for (size_t i = 0; i < files.gl_pathc; i++)
         guard_scan_ssh(read_file(files.gl_pathv[i], &text), out);
     globfree(&files);
-    gs_buf_fini(&text);
     gs_dir_list("/proc", scan_process, &(struct ssh_search){ h, out });
 }

@@ -141,10 +141,9 @@ put_host(const struct plan_host *h, const struct gs_map *names, struct gs_buf *o
 void
 hosts_file_edit(struct gs_slice old, const struct hosts_edit *e, struct gs_buf *out)
 {
-    struct gs_map names;
     bool written = false;
 
-    gs_map_init(&names, gs_rng_seed_from_system());
+    GS_MAP_LOCAL(names, gs_rng_seed_from_system());
     find_free_names(&names, old, e);
     while (old.len > 0 || !written) {
         struct gs_slice line = old.len > 0 ? next_line(&old) : GS_SLICE("");
@@ -157,7 +156,6 @@ hosts_file_edit(struct gs_slice old, const struct hosts_edit *e, struct gs_buf *
         if (!is_marked(line))
             (void)gs_buf_put_slice(out, line);
     }
-    gs_map_fini(&names);
 }
 
 /* ---- the file; these functions return a value of errno ---- */
@@ -283,7 +281,7 @@ gs_err
 hosts_file_update(const char *path, const struct hosts_edit *e, struct gs_why *why)
 {
     struct original o = { .fd = -1 };
-    struct gs_buf new = { .max = HOSTS_FILE_BYTES_MAX + 2 * PLAN_BYTES_MAX };
+    GS_BUF_LOCAL(new, HOSTS_FILE_BYTES_MAX + 2 * PLAN_BYTES_MAX);
     int error;
 
     gs_buf_init(&o.bytes, HOSTS_FILE_BYTES_MAX);
@@ -295,7 +293,6 @@ hosts_file_update(const char *path, const struct hosts_edit *e, struct gs_why *w
     if (o.fd >= 0)
         (void)close(o.fd);
     gs_buf_fini(&o.bytes);
-    gs_buf_fini(&new);
     if (error == EAGAIN)
         return gs_refuse(why, GS_E_AGAIN, "another program has %s open for writing", path);
     return error ? gs_refuse(why, GS_E_IO, "cannot write %s: %s", path, strerror(error)) : GS_E_OK;

@@ -94,7 +94,7 @@ report_ready(struct process *p)
 static void
 send_status(struct process *p)
 {
-    struct gs_buf now = { .max = CHANNEL_BYTES_MAX };
+    GS_BUF_LOCAL(now, CHANNEL_BYTES_MAX);
 
     setup_status(&p->setup, &now);
     if (p->heard && !gs_slice_eq(gs_buf_slice(&now), gs_buf_slice(&p->status))) {
@@ -103,7 +103,6 @@ send_status(struct process *p)
         gs_buf_clear(&p->status);
         (void)gs_buf_put_slice(&p->status, gs_buf_slice(&now));
     }
-    gs_buf_fini(&now);
 }
 
 static void
@@ -164,14 +163,13 @@ static void
 load_plan(struct process *p)
 {
     const char *dir = getenv("STATE_DIRECTORY");
-    struct gs_buf text = { .max = PLAN_BYTES_MAX };
+    GS_BUF_LOCAL(text, PLAN_BYTES_MAX);
 
     if (!dir)
         return;
     (void)snprintf(p->plan_file, sizeof(p->plan_file), "%s/plan", dir);
     if (gs_file_read(p->plan_file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK)
         (void)setup_set_plan(&p->setup, gs_buf_slice(&text));
-    gs_buf_fini(&text);
 }
 
 static void

@@ -93,7 +93,7 @@ static gs_err
 install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
 {
     char self[PATH_MAX] = "", path[PATH_MAX];
-    struct gs_buf program = { .max = PROGRAM_BYTES_MAX };
+    GS_BUF_LOCAL(program, PROGRAM_BYTES_MAX);
     gs_err e;
 
     if ((e = find_other_plugins(bin_dir, list, why)) != GS_E_OK)
@@ -102,7 +102,6 @@ install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
     e = read_file(dirname(self), CNI_PLUGIN, &program, why);
     if (e == GS_E_OK && !gs_file_has(join(path, bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
         e = replace(bin_dir, CNI_PLUGIN, gs_buf_slice(&program), 0755, NULL, why);
-    gs_buf_fini(&program);
     return e;
 }
 
@@ -133,7 +132,7 @@ read_and_edit(const char *dir, const char *name, struct gs_slice entry, struct g
               struct gs_buf *edited, struct gs_why *why)
 {
     bool is_list = ends(name, ".conflist");
-    struct gs_buf wrapped = { .max = CNI_BYTES_MAX };
+    GS_BUF_LOCAL(wrapped, CNI_BYTES_MAX);
     struct gs_why reason;
     gs_err e = read_file(dir, name, text, why);
 
@@ -142,7 +141,6 @@ read_and_edit(const char *dir, const char *name, struct gs_slice entry, struct g
     if (!is_list)
         cni_wrap(gs_buf_slice(text), &wrapped);
     e = cni_edit_list(gs_buf_slice(is_list ? text : &wrapped), entry, edited, &reason);
-    gs_buf_fini(&wrapped);
     return e == GS_E_OK ? e : gs_refuse(why, e, "cannot use %s/%s: %s", dir, name, reason.text);
 }
 
@@ -155,19 +153,16 @@ edit(const struct entry_options *o, const char *name, struct gs_slice entry, boo
 {
     char derived[NAME_MAX + 1], path[PATH_MAX];
     const char *dir = o->conf_dir, *list = list_for(name, derived);
-    struct gs_buf text, edited;
+    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
+    GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
     gs_err e;
 
-    gs_buf_init(&text, CNI_BYTES_MAX);
-    gs_buf_init(&edited, CNI_BYTES_MAX);
     e = read_and_edit(dir, name, entry, &text, &edited, why);
     if (e == GS_E_OK && entry.len > 0)
         e = install_program(o->bin_dir, gs_buf_slice(&edited), why);
     *changed = e == GS_E_OK && !gs_file_has(join(path, dir, list), gs_buf_slice(&edited));
     if (*changed)
         e = replace(dir, list, gs_buf_slice(&edited), 0600, list == name ? &text : NULL, why);
-    gs_buf_fini(&text);
-    gs_buf_fini(&edited);
     return e;
 }
 
@@ -234,7 +229,7 @@ entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
 {
     struct folder f = { .dir = o->conf_dir, .kept = "" };
     char derived[NAME_MAX + 1];
-    struct gs_buf entry = { .max = CNI_BYTES_MAX };
+    GS_BUF_LOCAL(entry, CNI_BYTES_MAX);
     gs_err e;
 
     *changed = false;
@@ -247,7 +242,6 @@ entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
         e = gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", o->conf_dir);
     }
     gs_dir_list(o->conf_dir, remove_from, &f);
-    gs_buf_fini(&entry);
     return e;
 }
 
@@ -256,21 +250,18 @@ entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TE
           struct gs_why *why)
 {
     struct folder f = { .dir = conf_dir };
-    struct gs_buf text, edited;
+    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
+    GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
     struct gs_slice type;
     gs_err e;
 
     gs_dir_list(conf_dir, find_first, &f);
     if (!f.first[0])
         return gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", conf_dir);
-    gs_buf_init(&text, CNI_BYTES_MAX);
-    gs_buf_init(&edited, CNI_BYTES_MAX);
     if ((e = read_and_edit(conf_dir, f.first, GS_SLICE("{}"), &text, &edited, why)) == GS_E_OK)
         e = find_other_plugins(bin_dir, gs_buf_slice(&edited), why);
     if (e == GS_E_OK && cni_plugin_type(gs_buf_slice(&edited), 0, &type))
         (void)snprintf(plugin, ENTRY_PLUGIN_TEXT, "%.*s", GS_SLICE_FMT(type));
-    gs_buf_fini(&text);
-    gs_buf_fini(&edited);
     return e;
 }
 

@@ -623,13 +623,11 @@ on_signal(void *arg, int signum)
 static bool
 is_noted_as_retired(const struct parent *p)
 {
-    struct gs_buf uid = { .max = POD_UID_TEXT };
-    bool is;
+    GS_BUF_LOCAL(uid, POD_UID_TEXT);
 
-    is = p->o->pod_uid && gs_file_read(p->paths.retired, GS_FILE_REGULAR, &uid, NULL) == GS_E_OK &&
-         gs_slice_eq(gs_buf_slice(&uid), gs_slice_str(p->o->pod_uid));
-    gs_buf_fini(&uid);
-    return is;
+    return p->o->pod_uid &&
+           gs_file_read(p->paths.retired, GS_FILE_REGULAR, &uid, NULL) == GS_E_OK &&
+           gs_slice_eq(gs_buf_slice(&uid), gs_slice_str(p->o->pod_uid));
 }
 
 /* Keeps the SPIRE agent's admin socket open to the node. The agent creates it anew at each start,

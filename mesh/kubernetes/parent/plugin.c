@@ -155,7 +155,7 @@ static int
 fail(struct gs_slice config, unsigned code, const char *message, const char *details)
 {
     struct json_out j;
-    struct gs_buf out = { .max = CNI_BYTES_MAX };
+    GS_BUF_LOCAL(out, CNI_BYTES_MAX);
 
     json_init(&j, &out);
     json_obj(&j);
@@ -165,7 +165,6 @@ fail(struct gs_slice config, unsigned code, const char *message, const char *det
     json_kstr(&j, "details", details);
     json_obj_end(&j);
     (void)puts(gs_buf_cstr(&out));
-    gs_buf_fini(&out);
     return 1;
 }
 

@@ -452,7 +452,7 @@ put_forwards(struct nft *t)
 gs_err
 rules_write(int fd, const struct rules *rules, struct gs_why *why)
 {
-    struct gs_buf no_text = { .max = 0 };
+    GS_BUF_LOCAL(no_text, 0);
     struct nft t;
 
     nft_begin_update(&t, &no_text);
@@ -466,14 +466,13 @@ rules_write(int fd, const struct rules *rules, struct gs_why *why)
         put_probes(&t, rules);
     put_deliveries(&t);
     put_forwards(&t);
-    gs_buf_fini(&no_text);
     return nft_commit(&t, fd, why);
 }
 
 static bool
 is_supported(int fd, void (*match)(struct nft *t))
 {
-    struct gs_buf no_text = { .max = 0 };
+    GS_BUF_LOCAL(no_text, 0);
     struct nft t;
 
     nft_begin_update(&t, &no_text);
@@ -481,7 +480,6 @@ is_supported(int fd, void (*match)(struct nft *t))
     chain(&t, "test", "filter", NF_INET_PRE_ROUTING, 0);
     nft_rule(&t);
     match(&t);
-    gs_buf_fini(&no_text);
     return nft_commit(&t, fd, NULL) != GS_E_UNSUPPORTED;
 }
 

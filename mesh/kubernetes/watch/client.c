@@ -95,7 +95,7 @@ load_roots(struct kube_client *c, struct gs_why *why)
     struct gs_slice pem[TLS_FILES] = { { NULL } };
     struct tls_context *context;
     enum tls_file wrong;
-    struct gs_buf text = { .max = PEM_FILE_BYTES_MAX };
+    GS_BUF_LOCAL(text, PEM_FILE_BYTES_MAX);
     gs_err e;
 
     e = read_file(c, "ca.crt", &text, why);
@@ -106,14 +106,13 @@ load_roots(struct kube_client *c, struct gs_why *why)
         c->tls.context = context;
         c->roots_hash = gs_hash(text.ptr, text.len, 0);
     }
-    gs_buf_fini(&text);
     return e;
 }
 
 void
 kube_client_init(struct kube_client *c, struct gs_loop *loop, const struct config *config)
 {
-    struct gs_buf ns = { .max = 256 };
+    GS_BUF_LOCAL(ns, 256);
 
     *c = (struct kube_client){ .loop = loop, .config = config, .pool = h1_pool_new() };
     gs_arena_init(&c->arena, NULL, 0, 512);
@@ -125,7 +124,6 @@ kube_client_init(struct kube_client *c, struct gs_loop *loop, const struct confi
     c->ns = read_file(c, "namespace", &ns, NULL) == GS_E_OK
                 ? gs_arena_strdup(&c->arena, gs_buf_slice(&ns))
                 : "";
-    gs_buf_fini(&ns);
 }
 
 void
@@ -190,10 +188,9 @@ on_data(void *arg, struct gs_slice bytes)
 {
     struct kube_request *r = arg;
     enum items_result what;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 16384);
 
     r->heard_ms = r->client->loop->now_ms;
-    gs_arena_init(&arena, NULL, 0, 16384);
     while (!r->error.text[0] && !r->is_stopped &&
            (what = items_feed(&r->items, &bytes)) != ITEMS_MORE) {
         if (what == ITEMS_INVALID || !deliver(r, what, &arena))
@@ -202,7 +199,6 @@ on_data(void *arg, struct gs_slice bytes)
         if (what == ITEMS_INVALID)
             break;
     }
-    gs_arena_fini(&arena);
 }
 
 static void

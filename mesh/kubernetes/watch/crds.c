@@ -187,17 +187,15 @@ key_of(enum kube_kind kind, const struct kube_object *o, char out[POLICY_KEY_TEX
 void
 kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o)
 {
-    struct gs_buf value, refusal;
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
+    GS_BUF_LOCAL(refusal, REFUSAL_BYTES_MAX);
     char key[POLICY_KEY_TEXT];
     const struct tree *t;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 16384);
     const struct gs_subject subject = { key_of(kind, o, key), NULL, gs_subject_content(o->text) };
     uint64_t quarantined = gs_quarantined(subject);
 
     GS_WORK_ON(subject);
-    gs_arena_init(&arena, NULL, 0, 16384);
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
-    gs_buf_init(&refusal, REFUSAL_BYTES_MAX);
     t = quarantined ? NULL : tree_from_json(o->text, &arena);
     /* There is no tree if the object is quarantined because it has crashed or hung the node, or if
      * JSON escapes have made its text too long to parse. In both cases, treat the object as too
@@ -219,9 +217,6 @@ kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o
         update(k, p, t, gs_buf_slice(&value),
                quarantined ? GS_SLICE(QUARANTINE_WHY) : gs_buf_slice(&refusal));
     }
-    gs_buf_fini(&value);
-    gs_buf_fini(&refusal);
-    gs_arena_fini(&arena);
 }
 
 void
@@ -249,14 +244,10 @@ static bool
 was_created_again(const struct kube_policy *p, const struct kube_object *o)
 {
     const struct tree *t;
-    struct gs_arena arena;
-    bool is_newer;
+    GS_ARENA_LOCAL(arena, 16384);
 
-    gs_arena_init(&arena, NULL, 0, 16384);
     t = p->deleted_ms > 0 ? tree_from_json(o->text, &arena) : NULL;
-    is_newer = t && kube_time_ms(t, "metadata.creationTimestamp") + 1000 > p->deleted_ms;
-    gs_arena_fini(&arena);
-    return is_newer;
+    return t && kube_time_ms(t, "metadata.creationTimestamp") + 1000 > p->deleted_ms;
 }
 
 void
@@ -311,14 +302,12 @@ is_copy(const struct model_record *r, enum policy_kind kind, bool *closes)
 {
     struct gs_slice source = GS_SLICE_NONE;
     struct policy_object *o;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     if (!r->deleted && policy_decode(r->key, r->value, &arena, &o, NULL) == GS_E_OK &&
         o->kind == kind)
         source = policy_source(o);
     *closes = gs_slice_eq(source, GS_SLICE(POLICY_SOURCE_CLOSED));
-    gs_arena_fini(&arena);
     return source.len > 0;
 }
 

@@ -550,7 +550,7 @@ read_serving(struct kube_object *o, const struct tree *t)
 {
     struct gs_slice slots = gs_slice_str(metadata(t, "annotations", "gossamer.dev/slots"));
     struct gs_slice rest = gs_slice_str(metadata(t, "annotations", "gossamer.dev/models")), name;
-    struct gs_buf models = { .max = SERVED_MODELS_BYTES_MAX + 1 };
+    GS_BUF_LOCAL(models, SERVED_MODELS_BYTES_MAX + 1);
     struct kube_pod *p = o->pod;
 
     p->serving.slots = port_of(gs_slice_trim(slots)); /* both have the range 1 to 65535 */
@@ -565,7 +565,6 @@ read_serving(struct kube_object *o, const struct tree *t)
         p->serving.models = copy(o, gs_buf_cstr(&models));
     else
         p->spec.has_bad_serving = true;
-    gs_buf_fini(&models);
 }
 
 static void
@@ -675,7 +674,7 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     const char *name = kube_text(t, "metadata.name");
     struct kube_object *o;
     struct json_out j;
-    struct gs_buf text;
+    GS_BUF_LOCAL(text, 8 * TREE_TEXT_MAX);
 
     if (!name_is_subdomain(gs_slice_str(name)) ||
         (kind > KUBE_NODE && !name_is_label(gs_slice_str(ns))))
@@ -695,11 +694,9 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
         kind == KUBE_SLICE ? "/" : "", name));
     o->name = o->key.ptr + o->key.len - strlen(name);
     /* The text can be longer than its input, because writing JSON may escape more characters. */
-    gs_buf_init(&text, 8 * TREE_TEXT_MAX);
     json_init(&j, &text);
     write_fields(&j, t, kube_resources[kind].fields);
     o->text = gs_arena_copy(&o->arena, gs_buf_slice(&text));
-    gs_buf_fini(&text);
     if (kind < KUBE_POLICY)
         readers[kind](o, t);
     return o;
@@ -709,12 +706,10 @@ struct kube_object *
 kube_object_shortened(enum kube_kind kind, const struct tree *t)
 {
     const struct tree *shortened;
-    struct kube_object *o;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct json_out j;
-    struct gs_buf text = { .max = TREE_TEXT_MAX };
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     json_init(&j, &text);
     json_obj(&j);
     json_key(&j, "metadata");
@@ -724,10 +719,7 @@ kube_object_shortened(enum kube_kind kind, const struct tree *t)
     json_kbool(&j, "tooLarge", true);
     json_obj_end(&j);
     shortened = tree_from_json(gs_buf_slice(&text), &arena);
-    o = shortened ? kube_object_new(kind, shortened) : NULL;
-    gs_buf_fini(&text);
-    gs_arena_fini(&arena);
-    return o;
+    return shortened ? kube_object_new(kind, shortened) : NULL;
 }
 
 void

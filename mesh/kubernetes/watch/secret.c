@@ -39,9 +39,8 @@ read_keys(struct kube_secret *s, struct gs_slice encoded)
     char *text = gs_alloc(encoded.len + 1);
     ptrdiff_t len = base64_decode(encoded, BASE64_STANDARD, text);
     struct config_keys keys = { NULL };
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
 
-    gs_problems_init(&problems);
     if (config_parse_keys(gs_slice(text, len > 0 ? (size_t)len : 0), NULL, &keys, &problems) !=
         GS_E_OK)
         (void)gs_refuse(&s->invalid, GS_E_INVALID, "field " FIELD " of Secret %.100s: %s",
@@ -49,7 +48,6 @@ read_keys(struct kube_secret *s, struct gs_slice encoded)
     for (size_t i = 0; i < keys.count; i++)
         (void)!crypto_keyring_add(&s->keys, keys.items[i], NULL);
     config_keys_fini(&keys);
-    gs_problems_fini(&problems);
     explicit_bzero(text, encoded.len);
     gs_free(text);
 }

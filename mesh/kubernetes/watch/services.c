@@ -141,11 +141,10 @@ kube_put_service(const struct view *v, struct model *m, const char *ns, struct g
 {
     struct kube_object *o = view_find(v, KUBE_SERVICE, ns, name);
     struct model_cluster_service out = { gs_slice_str(ns), name };
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     gs_err e;
 
     gs_pulse_beat();
-    gs_arena_init(&arena, NULL, 0, 4096);
     if (o)
         fill(v, o, model_own_name(m), &out, &arena);
     e = model_set_cluster_service(m, &out);
@@ -153,7 +152,6 @@ kube_put_service(const struct view *v, struct model *m, const char *ns, struct g
         o->service.excess = e == GS_E_LIMIT ? KUBE_EXCESS_PORTS
                             : e == GS_E_OK  ? KUBE_EXCESS_NONE
                                             : KUBE_EXCESS_ENDPOINTS;
-    gs_arena_fini(&arena);
 }
 
 /* ---- addresses ---- */

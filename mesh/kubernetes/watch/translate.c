@@ -79,14 +79,13 @@ describe(const struct gs_problems *problems, struct gs_buf *out)
 static bool
 encode(struct json_out *j, struct gs_buf *value, struct gs_buf *refusal)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct manifest m;
     struct tree *doc;
     bool valid;
 
     json_obj_end(j);
     manifest_init(&m);
-    gs_problems_init(&problems);
     valid = tree_parse_json(gs_buf_slice(j->out), NULL, &m.arena, &doc, &problems) == GS_E_OK &&
             manifest_read(&m, &(struct tree_docs){ &doc, 1 },
                           &(struct manifest_options){ .ns = GS_SLICE("default") },
@@ -96,7 +95,6 @@ encode(struct json_out *j, struct gs_buf *value, struct gs_buf *refusal)
         GS_ASSERT(policy_encode(m.objects[0], value) == GS_E_OK); /* its size was checked */
     if (refusal)
         describe(&problems, refusal);
-    gs_problems_fini(&problems);
     manifest_fini(&m);
     gs_buf_fini(j->out);
     return valid;

@@ -201,10 +201,9 @@ view_write(const struct view *v, struct state_writer *w)
 bool
 view_read(struct view *v, const struct state_file *f)
 {
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 16384);
     bool is_whole = true;
 
-    gs_arena_init(&arena, NULL, 0, 16384);
     for (const struct state_frame *at = f->frames; at && at < f->frames + f->count; at++) {
         unsigned kind = (unsigned)at->kind - STATE_FRAME_OBJECT;
         const struct tree *t = tree_from_json(at->bytes, &arena);
@@ -214,6 +213,5 @@ view_read(struct view *v, const struct state_file *f)
         is_whole = is_whole && t;
         gs_arena_reset(&arena);
     }
-    gs_arena_fini(&arena);
     return is_whole;
 }

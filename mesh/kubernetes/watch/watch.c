@@ -47,7 +47,7 @@ put_parameter(struct gs_buf *url, const char *name, const char *value)
 static void
 request(struct kube_watch *w)
 {
-    struct gs_buf url = { .max = HEAD_LINE_MAX };
+    GS_BUF_LOCAL(url, HEAD_LINE_MAX);
 
     w->is_watching = w->resource_version[0];
     w->epoch += !w->is_watching && !w->next_page;
@@ -66,7 +66,6 @@ request(struct kube_watch *w)
     gs_free(w->next_page);
     w->next_page = NULL;
     kube_request_start(&w->request, "GET", gs_buf_cstr(&url), GS_SLICE_NONE);
-    gs_buf_fini(&url);
     gs_loop_arm(loop_of(w), &w->timer, SETTLED_MS);
 }
 

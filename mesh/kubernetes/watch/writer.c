@@ -174,16 +174,14 @@ write_copies(struct kube *k, uint64_t wait_ms)
     }
     GS_VEC_SORT(&due, compare_ages);
     GS_VEC_EACH_POINTER(struct kube_policy, p, &due) {
-        struct gs_buf copy;
+        GS_BUF_LOCAL(copy, p->value.len + CODEC_CLUSTER_BYTES);
 
-        gs_buf_init(&copy, p->value.len + CODEC_CLUSTER_BYTES);
         if (can_name_cluster(p, cluster))
             codec_put_copy(gs_buf_slice(&p->value), cluster, &copy);
         else
             (void)gs_buf_put_slice(&copy, gs_buf_slice(&p->value));
         p->written_ms = kube_now_ms(k);
         write_record(k, kube_resources[p->kind].policy, p->key, gs_buf_slice(&copy));
-        gs_buf_fini(&copy);
     }
     gs_free(due.items);
 }
@@ -323,7 +321,7 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
 {
     struct gs_slice ns = p->ns.len > 0 ? p->ns : GS_SLICE("default");
     const char *why = e.why;
-    struct gs_buf body = { .max = 16384 };
+    GS_BUF_LOCAL(body, 16384);
     struct json_out j;
     char path[128];
     uint64_t hash;
@@ -343,7 +341,6 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
     write_event(&j, k, p, e);
     (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(ns));
     kube_request_start(&k->event, "POST", path, gs_buf_slice(&body));
-    gs_buf_fini(&body);
 }
 
 static void
@@ -438,7 +435,7 @@ void
 kube_writer_run(struct kube *k)
 {
     unsigned rank = rank_of(k);
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
     if (k->node->duty != NODE_ACTIVE || !gs_fsm_is(&k->node->phase, NODE_READY))
         return;
@@ -450,7 +447,6 @@ kube_writer_run(struct kube *k)
     }
     write_copies(k, (uint64_t)rank * TURN_MS);
     (void)node_records_flush(k->node->records);
-    gs_arena_init(&arena, NULL, 0, 4096);
     GS_VEC_EACH_POINTER(struct kube_policy, p, &k->policies) {
         if (p->exists || !kube_is_foreign(k, p->copy_cluster))
             delete_ended_override(k, p, (uint64_t)rank * TURN_MS);
@@ -459,7 +455,6 @@ kube_writer_run(struct kube *k)
     }
     for (size_t i = 0; i < k->discovery.kinds.count; i++)
         report_ignored(k, k->discovery.kinds.items[i], &arena, (uint64_t)rank * TURN_MS);
-    gs_arena_fini(&arena);
 }
 
 void

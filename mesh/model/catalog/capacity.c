@@ -38,11 +38,10 @@ add_regex(struct policy_cost *cost, const struct policy_text *pattern, const str
 {
     const struct gs_replace *replace;
     const struct gs_regex *re;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
     if (!pattern->place.given)
         return;
-    gs_arena_init(&arena, NULL, 0, 4096);
     if (by && gs_replace_compile(pattern->text, by->text, &arena, &replace, NULL) == GS_E_OK) {
         /* The states of this regex are not counted against the limit for a request, because a
          * request passes at most one rewrite. */
@@ -51,7 +50,6 @@ add_regex(struct policy_cost *cost, const struct policy_text *pattern, const str
         cost->regex_bytes += arena.total;
         cost->states += gs_regex_states(re);
     }
-    gs_arena_fini(&arena);
 }
 
 static void

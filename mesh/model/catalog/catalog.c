@@ -475,10 +475,9 @@ catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target
 {
     const char **names = gs_calloc(c->owners.count + 2 * c->count + 1, sizeof(*names));
     const char *near = NULL;
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 4096);
     size_t count = 0;
 
-    gs_arena_init(&a, NULL, 0, 4096);
     if (as != MODEL_TARGET_SERVICE)
         names[count++] = gs_arena_strdup(&a, c->self->name);
     for (size_t i = 0; as != MODEL_TARGET_SERVICE && i < c->owners.count; i++) {
@@ -497,7 +496,6 @@ catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target
     if (!near)
         near = gs_did_you_mean(word.ptr, word.len, names, count);
     gs_problem_hint(p, item, near ? "did you mean %s?" : "%s", near ? near : otherwise);
-    gs_arena_fini(&a);
     gs_free(names);
 }
 

@@ -438,11 +438,10 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
     struct endpoints e = { d->protocol, gs_calloc(count, sizeof(*e.instances)), 0 };
     uint64_t hash = d->entry ? 0 : m->external.config_revision;
     struct catalog_offer *offer;
-    struct gs_map seen;
 
     GS_WORK_ON(object_subject(d->entry));
     gs_pulse_beat();
-    gs_map_init(&seen, seed);
+    GS_MAP_LOCAL(seen, seed);
     for (size_t i = 0; i < count && (d->entry || !d[i].entry); i++) {
         if (d[i].entry &&
             !audience_covers(object_audience(d[i].entry, NULL), object_audience(d->entry, NULL)))
@@ -466,7 +465,6 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
         catalog_touch(&m->catalog, s);
     offer->seq = m->external.revision;
     gs_free(e.instances);
-    gs_map_fini(&seen);
 }
 
 static void

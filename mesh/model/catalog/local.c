@@ -308,13 +308,9 @@ gs_err
 model_check_service(struct model *m, const struct model_service *s, struct gs_why *why)
 {
     struct endpoints e = { .count = 0 };
-    struct gs_arena arena;
-    gs_err failed;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
-    failed = prepare(&m->catalog, s, &arena, &e, why);
-    gs_arena_fini(&arena);
-    return failed;
+    return prepare(&m->catalog, s, &arena, &e, why);
 }
 
 static bool
@@ -336,11 +332,10 @@ model_set_service(struct model *m, const struct model_service *from, struct gs_w
     struct catalog_service *s = NULL;
     char key[ENDPOINTS_KEY_TEXT];
     struct catalog_offer *made;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     gs_err failed;
 
     gs_pulse_beat();
-    gs_arena_init(&arena, NULL, 0, 4096);
     failed = prepare(c, from, &arena, &e, why);
     if (failed == GS_E_OK && !(s = catalog_get(c, &k)))
         failed = gs_refuse(why, GS_E_LIMIT, "there are %d services already", SERVICES_MAX);
@@ -355,7 +350,6 @@ model_set_service(struct model *m, const struct model_service *from, struct gs_w
         (void)get_record(&c->local, gs_slice_str(endpoints_record_key(&k, key)));
         local_mark_stale(&c->local);
     }
-    gs_arena_fini(&arena);
     return failed;
 }
 
@@ -463,11 +457,10 @@ model_follow_own(struct model *m, const struct model_record *r)
 {
     struct endpoints e = { .count = 0 };
     struct endpoints_key k;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
     if (endpoints_record_parse(r->key, &k, NULL) != GS_E_OK)
         return;
-    gs_arena_init(&arena, NULL, 0, 4096);
     if (r->deleted) {
         offers_remove_ports(&m->catalog, &m->catalog.self->id, &k, NULL);
     } else if (codec_read_endpoints(r->value, &arena, &e) == GS_E_OK &&
@@ -476,7 +469,6 @@ model_follow_own(struct model *m, const struct model_record *r)
         for (const struct endpoints *port = &e; port; port = port->next)
             follow_service(m, &k, port, &arena);
     }
-    gs_arena_fini(&arena);
 }
 
 /* ---- publishing ---- */
@@ -526,17 +518,15 @@ static bool
 encode(struct catalog *c, const struct local_record *r, struct service_range ports)
 {
     const struct endpoints *e;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
     gs_pulse_beat();
-    gs_arena_init(&arena, NULL, 0, 4096);
     e = list_ports(c, r, ports, &arena);
     if (!e && c->local.speaks_for_cluster)
         e = list_cluster_ports(&c->local, ports, &arena);
     gs_buf_clear(&c->local.value);
     if (e) /* prepare() checked the size */
         GS_ASSERT(codec_put_endpoints(e, &c->local.value) == GS_E_OK);
-    gs_arena_fini(&arena);
     return e != NULL;
 }
 

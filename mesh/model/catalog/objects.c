@@ -221,7 +221,7 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
 {
     struct objects *s = &m->objects;
     struct model_record r = *from;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct object *o, *route = NULL;
     enum policy_kind kind;
     struct gs_slice ns, name;
@@ -233,7 +233,6 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
                          GS_SLICE_FMT(r.key));
     if ((e = object_get(m, r.key, &o, why)) != GS_E_OK)
         return e;
-    gs_arena_init(&arena, NULL, 0, 4096);
     if (o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind))
         overrides_apply(m, find_override(s, o), o, &r, &arena);
     e = put_version(s, o, &r, why);
@@ -244,7 +243,6 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
         overrides_apply(m, o, route, &r, &arena);
         (void)put_version(s, route, &r, NULL);
     }
-    gs_arena_fini(&arena);
     return e;
 }
 

@@ -433,14 +433,13 @@ use_record(struct model *m, const struct model_record *r, const struct endpoints
            struct gs_why *why)
 {
     struct endpoints content;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     gs_err e;
 
     /* If the code below crashes, the crash must be attributed to this record. We cannot rely on the
      * caller for that: if the record had to wait until its node was known, the caller is handling a
      * different event. */
     GS_WORK_ON({ r->key, &r->version.writer, gs_subject_content(r->value) });
-    gs_arena_init(&arena, NULL, 0, 4096);
     e = codec_read_endpoints(r->value, &arena, &content);
     if (e != GS_E_OK)
         (void)gs_refuse(why, e, "its value cannot be read");
@@ -450,7 +449,6 @@ use_record(struct model *m, const struct model_record *r, const struct endpoints
         e = use_port(m, r, *k, port, why);
     if (e == GS_E_OK)
         offers_remove_ports(&m->catalog, &r->version.writer, k, &content);
-    gs_arena_fini(&arena);
     return e;
 }
 

@@ -205,7 +205,7 @@ overrides_apply(const struct model *m, struct object *by, struct object *o, stru
         by && by->latest && !by->has_ended ? by->latest->object : NULL;
     struct overridden *was = o->overridden, *is = NULL;
     struct policy_object *route;
-    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     if (with && !r->deleted && policy_decode(r->key, r->value, a, &route, NULL) == GS_E_OK) {
         GS_WORK_ON({ by->key, NULL, by->latest->content });
@@ -231,7 +231,6 @@ overrides_apply(const struct model *m, struct object *by, struct object *o, stru
         by->has_ended = true;
     o->overridden = is;
     gs_free(was);
-    gs_buf_fini(&value);
 }
 
 bool

@@ -82,7 +82,7 @@ object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
 static void
 version_decode(struct object_version *v, struct gs_slice key)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct gs_why why;
     gs_err e;
 
@@ -104,7 +104,6 @@ version_decode(struct object_version *v, struct gs_slice key)
         v->rejected = gs_arena_strdup(&v->arena, gs_slice_str(why.text));
         return;
     }
-    gs_problems_init(&problems);
     if (policy_validate(v->object, &problems) != GS_E_OK) {
         GS_ASSERT(problems.count > 0);
         v->rejected = gs_arena_printf(&v->arena, "%s: %s",
@@ -114,7 +113,6 @@ version_decode(struct object_version *v, struct gs_slice key)
     } else {
         v->hosts = object_hosts(v->object, &v->decoded, &v->host_count);
     }
-    gs_problems_fini(&problems);
 }
 
 struct object_version *

@@ -171,7 +171,7 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
         const struct catalog_instance *i, uint32_t *slot)
 {
     size_t ip = i->addr.family == 4 ? 4 : sizeof(i->addr.ip);
-    struct gs_buf key = { .max = 1024 };
+    GS_BUF_LOCAL(key, 1024);
     gs_err e;
 
     /* The instance already has a slot, which the current blob uses. */
@@ -187,7 +187,6 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
         (void)gs_buf_put_str(&key, i->external->key);
     GS_ASSERT(!key.failed);
     e = slots_get(m->o.slots, gs_buf_slice(&key), slot);
-    gs_buf_fini(&key);
     /* If the instance was withdrawn and has come back, it may get its old slot, in which it may
      * still be ejected. It is healthy now, so allow a trial request to it. */
     if (e == GS_E_OK && i->tier == TIER_HEALTHY)

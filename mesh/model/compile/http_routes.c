@@ -146,7 +146,7 @@ build_retry(struct gs_arena *a, const struct hr_rule *rule)
 {
     const struct hr_retry *from = &rule->retry;
     struct retry_policy *out = gs_arena_zalloc(a, sizeof(*out));
-    struct gs_buf text = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(text, OBJECT_BYTES_MAX);
 
     (void)gs_buf_put_str(&text, "reset");
     out->on.failures = RETRY_ON_CONNECT | RETRY_ON_REFUSED | RETRY_ON_RESET;
@@ -158,7 +158,6 @@ build_retry(struct gs_arena *a, const struct hr_rule *rule)
         (void)gs_buf_printf(&text, ",%u", code);
     }
     out->on_text = gs_arena_copy(a, gs_buf_slice(&text));
-    gs_buf_fini(&text);
     out->count = from->count.place.given ? from->count.n : RETRY_COUNT;
     out->attempt_ms = http_route_ms(&rule->timeouts.backend);
     out->waits_backoff = from->backoff.place.given;

@@ -75,8 +75,7 @@ build_tls(const struct dr_tls *from, const struct service_entry *se, struct gs_a
 {
     bool mutual = gs_slice_eq(from->mode.text, GS_SLICE("MUTUAL"));
     struct tls_policy p = { .sni = from->sni.text, .insecure = from->insecure.yes };
-    const struct tls_policy *out;
-    struct gs_buf names = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(names, OBJECT_BYTES_MAX);
 
     if (!mutual && !gs_slice_eq(from->mode.text, GS_SLICE("SIMPLE")))
         return NULL;
@@ -91,9 +90,7 @@ build_tls(const struct dr_tls *from, const struct service_entry *se, struct gs_a
     if (se && names.len == 0)
         join_names(se->names.items, se->names.count, &names);
     p.names = gs_buf_slice(&names);
-    out = external_copy_tls(&p, a);
-    gs_buf_fini(&names);
-    return out;
+    return external_copy_tls(&p, a);
 }
 
 /* Builds the retry policy that fails over between the targets of an `external` service. Each target

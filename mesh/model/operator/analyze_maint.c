@@ -234,9 +234,8 @@ void
 analyze_maintenances(const struct analyze_set *s, struct gs_problems *problems)
 {
     struct maint_set all = { .count = 0 };
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 1024);
 
-    gs_arena_init(&arena, NULL, 0, 1024);
     for (size_t i = 0; i < s->count; i++) {
         if (s->items[i].o->kind == POLICY_MAINTENANCE)
             maint_add(&all, s->items[i].o, NULL);
@@ -262,5 +261,4 @@ analyze_maintenances(const struct analyze_set *s, struct gs_problems *problems)
         check_effect(&f, &t);
     }
     maint_fini(&all);
-    gs_arena_fini(&arena);
 }

@@ -48,15 +48,10 @@ static bool
 regex_matches(struct gs_slice pattern, struct gs_slice value)
 {
     const struct gs_regex *re;
-    struct gs_arena a;
-    bool matches;
+    GS_ARENA_LOCAL(a, 1024);
 
     gs_pulse_beat();
-    gs_arena_init(&a, NULL, 0, 1024);
-    matches =
-        gs_regex_compile(pattern, &a, &re, NULL) == GS_E_OK && gs_regex_match(re, value, NULL);
-    gs_arena_fini(&a);
-    return matches;
+    return gs_regex_compile(pattern, &a, &re, NULL) == GS_E_OK && gs_regex_match(re, value, NULL);
 }
 
 static bool

@@ -391,7 +391,7 @@ preview(const struct model *m, const struct policy_object *p)
     struct object o = { .kind = p->kind, .ns = p->ns, .name = p->name };
     char key[POLICY_KEY_TEXT];
     struct model_object stored;
-    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     if (model_find_object(m, p->kind, p->ns, p->name, &stored))
         r.born_hlc = stored.born_hlc;
@@ -403,7 +403,6 @@ preview(const struct model *m, const struct policy_object *p)
     o.latest = object_version_new(&r);
     if (o.latest->cost.bytes > 0)
         object_version_exclude(o.latest, r.key, "only its cost is needed");
-    gs_buf_fini(&value);
     return o;
 }
 
@@ -453,9 +452,8 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
 {
     struct capacity_claims claims = { .catalog = &m->catalog };
     struct object_version **previews = gs_calloc(c->object_count, sizeof(struct object_version *));
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         struct model_object name = name_of(o);
 
@@ -480,7 +478,6 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
         object_version_unref(previews[i]);
     gs_free(previews);
     gs_free(claims.items);
-    gs_arena_fini(&arena);
 }
 
 gs_err

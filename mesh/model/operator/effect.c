@@ -419,9 +419,8 @@ effect_of(const struct model *m, const struct model_object *o)
                                      ? objects_override_target(&m->objects, o->ns, o->name)
                                      : NULL;
     char key[POLICY_KEY_TEXT];
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
 
-    gs_arena_init(&arena, NULL, 0, 512);
     if (o->state == MODEL_ACTIVE && o->active) {
         const struct object *stored =
             objects_find(&m->objects, gs_slice_str(policy_key(o->kind, o->ns, o->name, key)));
@@ -445,7 +444,6 @@ effect_of(const struct model *m, const struct model_object *o)
     if (o->overridden && !e.why[0])
         (void)snprintf(e.why, sizeof(e.why), "WeightOverride %.*s overrides its weights",
                        GS_SLICE_FMT(name));
-    gs_arena_fini(&arena);
     return e;
 }
 

@@ -344,17 +344,15 @@ write_effect(const struct policy_object *o, struct json_out *j)
 {
     const struct maintenance *t = &o->maint;
     struct maint_entry e = maint_entry(o, NULL);
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
     const char *text;
 
-    gs_arena_init(&arena, NULL, 0, 512);
     text = gs_arena_printf(&arena, "%s:%s", maint_target_text(&e, &arena),
                            t->drain.yes ? " drained" : "");
     if (t->weight.place.given)
         text =
             gs_arena_printf(&arena, "%s%s weight %u", text, t->drain.yes ? "," : "", t->weight.n);
     json_kstr(j, "says", text);
-    gs_arena_fini(&arena);
 }
 
 bool

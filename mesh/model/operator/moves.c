@@ -69,9 +69,8 @@ add_condition(struct match *to, const char *name, enum match_kind kind, struct g
 static void
 add_connection(struct match *to, const struct route_match *from, struct gs_arena *a)
 {
-    struct gs_buf text;
+    GS_BUF_LOCAL(text, SIZE_MAX / 2);
 
-    gs_buf_init(&text, SIZE_MAX / 2);
     for (uint32_t i = 0; i < from->sni_host_count; i++) {
         bool is_wildcard = gs_slice_starts(from->sni_hosts[i], GS_SLICE("*"));
 
@@ -89,7 +88,6 @@ add_connection(struct match *to, const struct route_match *from, struct gs_arena
         (void)gs_buf_put_str(&text, ".*");
     }
     add_condition(to, ":address", MATCH_REGEX, gs_arena_copy(a, gs_buf_slice(&text)));
-    gs_buf_fini(&text);
 }
 
 /* Adds a match to the version. `sort` is "http" or "tcp", and port 0 stands for any port. */
@@ -238,11 +236,10 @@ begin_question(struct question *q, const struct match *const both[2], struct gs_
 static const struct gs_regex *
 regex_of(struct moves *m, struct text_match *t)
 {
-    struct gs_buf pattern;
+    GS_BUF_LOCAL(pattern, SIZE_MAX / 2);
 
     if (t->regex)
         return t->regex;
-    gs_buf_init(&pattern, SIZE_MAX / 2);
     (void)gs_buf_put_str(&pattern, t->ignore_case ? "(?i)" : "");
     if (t->kind == MATCH_REGEX)
         (void)gs_buf_put_slice(&pattern, t->text);
@@ -254,7 +251,6 @@ regex_of(struct moves *m, struct text_match *t)
      * attempt is repeated for each pair of matches. */
     if (gs_regex_compile(gs_buf_slice(&pattern), m->arena, &t->regex, NULL) != GS_E_OK)
         m->steps /= 2;
-    gs_buf_fini(&pattern);
     return t->regex;
 }
 

@@ -141,9 +141,8 @@ health_of(const struct model *m, struct service_range of,
           const struct gs_slice versions[ROLLOUT_ROLES], enum rollout_role role)
 {
     enum version_health best = VERSION_DOWN, worst = VERSION_HEALTHY;
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 512);
 
-    gs_arena_init(&a, NULL, 0, 512);
     for (size_t i = 0; i < of.count; i++) {
         enum version_health health = health_on_port(m, &of.items[i], versions[role], &a);
 
@@ -152,7 +151,6 @@ health_of(const struct model *m, struct service_range of,
             health_on_port(m, &of.items[i], versions[ROLLOUT_STABLE], &a) != VERSION_DOWN)
             worst = health;
     }
-    gs_arena_fini(&a);
     return worst > best ? worst : best;
 }
 
@@ -435,14 +433,10 @@ prepare_start(struct start *s)
 const char *
 rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena *a)
 {
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct start s = { m, r->object, .arena = a, .problems = &problems };
-    const char *why;
 
-    gs_problems_init(&problems);
-    why = prepare_start(&s) ? NULL : gs_arena_strdup(a, gs_slice_str(problems.items[0].message));
-    gs_problems_fini(&problems);
-    return why;
+    return prepare_start(&s) ? NULL : gs_arena_strdup(a, gs_slice_str(problems.items[0].message));
 }
 
 static bool
@@ -531,9 +525,8 @@ void
 rollout_check_change(const struct model *m, const struct model_change *c,
                      struct gs_problems *problems)
 {
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 4096);
 
-    gs_arena_init(&a, NULL, 0, 4096);
     for (size_t i = 0; i < c->object_count; i++) {
         const struct policy_object *o = c->objects[i];
         struct start s = { m, o, .arena = &a, .problems = problems };
@@ -551,7 +544,6 @@ rollout_check_change(const struct model *m, const struct model_change *c,
         else if (prepare_start(&s))
             split_rules_warn(&s.promotion, problems);
     }
-    gs_arena_fini(&a);
 }
 
 /* ---- decisions ---- */
@@ -593,12 +585,11 @@ add_decision(const struct rollout *r, struct policy_object *o, struct gs_arena *
              struct model_change *c)
 {
     const struct policy_object **list = gs_arena_alloc(a, (c->object_count + 1) * sizeof(*list));
-    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     GS_ASSERT(policy_encode(o, &value) == GS_E_OK);
     o->name = gs_slice_str(
         gs_arena_printf(a, "%s-%08" PRIx32, r->run, (uint32_t)gs_hash(value.ptr, value.len, 0)));
-    gs_buf_fini(&value);
     for (size_t i = 0; i < c->object_count; i++)
         list[i] = c->objects[i];
     list[c->object_count++] = o;

@@ -316,9 +316,8 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     struct routing unrouted = was;
     const struct route_share *to = NULL;
     bool is_unsure = false;
-    struct gs_arena a;
+    GS_ARENA_LOCAL(a, 1024);
 
-    gs_arena_init(&a, NULL, 0, 1024);
     shares_add(&is.shares, route->o, &a);
     add_up(&is);
     if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0) {
@@ -348,5 +347,4 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     gs_free(was.shares.items);
     gs_free(unrouted.shares.items);
     gs_free(is.shares.items);
-    gs_arena_fini(&a);
 }

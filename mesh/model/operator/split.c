@@ -136,7 +136,7 @@ refuse_undefined(struct splitting *s)
         GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET,
                    "no DestinationRule defines the subsets of %.*s", GS_SLICE_FMT(s->typed));
     struct gs_slice name, ns;
-    struct gs_buf rule = { .max = RULE_BYTES_MAX };
+    GS_BUF_LOCAL(rule, RULE_BYTES_MAX);
 
     name_service(s, &name, &ns);
     (void)gs_buf_printf(&rule,
@@ -154,7 +154,6 @@ refuse_undefined(struct splitting *s)
     gs_problem_hint(s->problems, item, "%s",
                     rule.failed ? "apply a DestinationRule with these subsets"
                                 : gs_buf_cstr(&rule));
-    gs_buf_fini(&rule);
 }
 
 static void

@@ -22,14 +22,10 @@ static bool
 matches(const char *pattern, struct gs_slice s)
 {
     const struct gs_regex *re;
-    struct gs_arena arena;
-    bool yes;
+    GS_ARENA_LOCAL(arena, 4096);
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     GS_ASSERT(gs_regex_compile(gs_slice_str(pattern), &arena, &re, NULL) == GS_E_OK);
-    yes = gs_regex_match(re, s, NULL);
-    gs_arena_fini(&arena);
-    return yes;
+    return gs_regex_match(re, s, NULL);
 }
 
 static bool

@@ -225,11 +225,10 @@ check_replace(struct reader *r, const struct vs_replace *p)
 {
     size_t mark = reader_enter(r, GS_SLICE("uriRegexRewrite"));
     const struct gs_replace *compiled;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct gs_why why;
     gs_err e;
 
-    gs_arena_init(&arena, NULL, 0, 4096);
     e = gs_replace_compile(p->regex.text, p->by.text, &arena, &compiled, &why);
     if (p->regex.text.len == 0 || p->by.text.len == 0)
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, p->place, "must have match and rewrite");
@@ -238,7 +237,6 @@ check_replace(struct reader *r, const struct vs_replace *p)
     else if (e != GS_E_OK)
         (void)reader_error(r, "match", CODE_POLICY_REGEX, p->regex.place, why.text);
     check_url(r, "rewrite", &p->by);
-    gs_arena_fini(&arena);
     reader_leave(r, mark);
 }
 

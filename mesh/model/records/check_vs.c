@@ -204,13 +204,12 @@ check_regex(struct reader *r, const char *field, const struct policy_text *regex
 {
     const struct gs_regex *compiled = NULL;
     struct gs_problem *item = NULL;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 4096);
     struct gs_why why;
     gs_err e;
 
     if (!regex->place.given)
         return;
-    gs_arena_init(&arena, NULL, 0, 4096);
     e = gs_regex_compile(regex->text, &arena, &compiled, &why);
     *states += compiled ? gs_regex_states(compiled) : 0;
     if (e != GS_E_OK)
@@ -222,7 +221,6 @@ check_regex(struct reader *r, const char *field, const struct policy_text *regex
         gs_problem_hint(r->problems, item, "write {} for any value, or regex: \".*\"");
     else if (item && e != GS_E_INVALID)
         gs_problem_hint(r->problems, item, "remove that part, or use exact or prefix");
-    gs_arena_fini(&arena);
 }
 
 void

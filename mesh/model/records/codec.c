@@ -429,7 +429,7 @@ policy_decode(struct gs_slice key, struct gs_slice value, struct gs_arena *arena
               struct policy_object **out, struct gs_why *why)
 {
     struct policy_object *o = gs_arena_zalloc(arena, sizeof(*o));
-    struct gs_problems problems;
+    GS_PROBLEMS_LOCAL(problems);
     struct reader r = { .problems = &problems, .arena = arena };
     msgpack_unpacked u;
     gs_err e = policy_key_parse(key, &o->kind, &o->ns, &o->name);
@@ -440,7 +440,6 @@ policy_decode(struct gs_slice key, struct gs_slice value, struct gs_arena *arena
         return gs_refuse(why, e, "\"%.*s\" is not the key of a policy object", GS_SLICE_FMT(key));
     if (gs_quarantined(subject))
         return gs_refuse(why, GS_E_MALFORMED, QUARANTINE_WHY);
-    gs_problems_init(&problems);
     e = unpack(value, &u);
     if (e != GS_E_OK)
         e = gs_refuse(why, GS_E_MALFORMED, "the value of %.*s cannot be read", GS_SLICE_FMT(key));
@@ -448,7 +447,6 @@ policy_decode(struct gs_slice key, struct gs_slice value, struct gs_arena *arena
         e = gs_refuse(why, GS_E_MALFORMED, "%s%s%s", r.path, r.path_len > 0 ? ": " : "",
                       problems.items[0].message);
     msgpack_unpacked_destroy(&u);
-    gs_problems_fini(&problems);
     if (e != GS_E_OK)
         return e;
     o->ns = gs_arena_copy(arena, o->ns);
@@ -462,12 +460,11 @@ policy_copy(const struct policy_object *o, struct gs_arena *arena)
 {
     char key[POLICY_KEY_TEXT];
     struct policy_object *copy = NULL;
-    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     GS_ASSERT(policy_encode(o, &value) == GS_E_OK); /* valid objects fit */
     GS_ASSERT(policy_decode(gs_slice_str(policy_key(o->kind, o->ns, o->name, key)),
                             gs_buf_slice(&value), arena, &copy, NULL) == GS_E_OK);
-    gs_buf_fini(&value);
     return copy;
 }
 

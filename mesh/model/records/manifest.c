@@ -274,12 +274,11 @@ is_twice(struct loading *l, const struct policy_object *o, const struct tree *do
 static void
 check_size(struct loading *l, const struct policy_object *o, const struct tree *doc)
 {
-    struct gs_buf bytes = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(bytes, OBJECT_BYTES_MAX);
 
     if (policy_encode(o, &bytes) != GS_E_OK)
         (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
                              "the object is larger than %d bytes", OBJECT_BYTES_MAX);
-    gs_buf_fini(&bytes);
 }
 
 static bool
@@ -319,13 +318,9 @@ skip_errors(struct gs_problems *all, size_t first, size_t error_count)
 static bool
 is_valid_as_record(struct loading *l, const struct policy_object *o)
 {
-    struct gs_problems problems;
-    bool valid;
+    GS_PROBLEMS_LOCAL(problems);
 
-    gs_problems_init(&problems);
-    valid = policy_validate(policy_copy(o, &l->m->arena), &problems) == GS_E_OK;
-    gs_problems_fini(&problems);
-    return valid;
+    return policy_validate(policy_copy(o, &l->m->arena), &problems) == GS_E_OK;
 }
 
 static void

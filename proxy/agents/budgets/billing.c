@@ -250,7 +250,7 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
     char text[ROUTE_DETAILS_BYTES];
     const struct rate_limit *l;
     enum reason r = REASON_NONE;
-    struct gs_arena arena;
+    GS_ARENA_LOCAL(arena, 512);
     struct mcp_call call;
 
     h.mcp = NULL;
@@ -259,7 +259,6 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
         *details = RATE_UNKNOWN_CALLER;
         return REASON_DENIED;
     }
-    gs_arena_init(&arena, NULL, 0, 512);
     /* The Realtime API names its model in the query. */
     call = mcp_hold_read_head(&h, READS_MODEL, &arena);
     h.mcp = &call;
@@ -267,6 +266,5 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
         r = rate_explain(l, &q, text, &wait_s);
         *details = gs_arena_strdup(&x->arena, gs_slice_str(text));
     }
-    gs_arena_fini(&arena);
     return r;
 }

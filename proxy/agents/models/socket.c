@@ -130,10 +130,9 @@ refuse(struct exchange *x)
     enum reason r = x->socket->refusal;
     char head[4] = { '\x81', 126 };
     struct json_out j;
-    struct gs_buf text;
 
     GS_ASSERT(r != REASON_NONE);
-    gs_buf_init(&text, 6 * strlen(x->result.details) + 256);
+    GS_BUF_LOCAL(text, 6 * strlen(x->result.details) + 256);
     json_init(&j, &text);
     json_obj(&j);
     json_kstr(&j, "type", "error");
@@ -151,7 +150,6 @@ refuse(struct exchange *x)
     side_data(x->downstream, gs_slice(head, sizeof(head)));
     side_data(x->downstream, gs_buf_slice(&text));
     side_data(x->downstream, GS_SLICE("\x88\x02\x03\xf0")); /* Close, 1008: policy violation */
-    gs_buf_fini(&text);
     x->result.reason = r;
     return false;
 }

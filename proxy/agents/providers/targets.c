@@ -170,7 +170,7 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
 {
     struct listing *l = listing;
     struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
-    struct gs_buf merged = { .max = 2 * MODEL_LIST_BYTES_MAX };
+    GS_BUF_LOCAL(merged, 2 * MODEL_LIST_BYTES_MAX);
     struct gs_slice path = gs_slice_before(x->head.path, '?');
     size_t count = 0;
     bool has_replied;
@@ -193,7 +193,6 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
     counter_add(&x->worker->counters.model_lists_missed, l->count - count);
     targets_end_list(x);
     has_replied = count > 0 && exchange_actions(x)->reply_json(x, gs_buf_slice(&merged));
-    gs_buf_fini(&merged);
     return step_then(has_replied ? THEN_ENDED : THEN_NEXT);
 }
 
