@@ -22,12 +22,10 @@ struct draft {
 static gs_err
 refuse_version(const struct gossip_op *op, const struct record *r, struct gs_why *why)
 {
-    char text[GS_VERSION_TEXT];
-
     if (!r)
         return gs_refuse(why, GS_E_CONFLICT, "%.*s does not exist any more", GS_SLICE_FMT(op->key));
     return gs_refuse(why, GS_E_CONFLICT, "%.*s has changed, its version is now %s",
-                     GS_SLICE_FMT(op->key), gs_version_text(&r->current->r.version, text));
+                     GS_SLICE_FMT(op->key), GS_VERSION_TEXT_OF(&r->current->r.version));
 }
 
 static bool

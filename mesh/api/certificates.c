@@ -108,7 +108,6 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     const struct identity *i = n->identity;
     const struct credentials *c = identity_credentials(i);
     struct gs_buf out;
-    char id[GS_ID_TEXT];
     struct json_out j;
 
     gs_buf_init(&out, 16u << 20);
@@ -122,7 +121,7 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     }
     json_arr_end(&j);
     json_kstr(&j, "node", n->config->node);
-    json_kstr(&j, "id", gs_id_text(&n->id, id));
+    json_kstr(&j, "id", GS_ID_TEXT_OF(&n->id));
     json_kstr(&j, "mode", config_identity_name(n->config->identity.mode));
     json_kstr(&j, "trust_domain", c ? credentials_domain(c) : NULL);
     json_kstr(&j, "plaintext", plaintext_text(i->trust));

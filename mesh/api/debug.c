@@ -99,11 +99,10 @@ answer_blocks(struct node *n, struct admin_call *c)
     json_karr(j, "blocks");
     for (size_t i = 0; n->faults && i < n->faults->count; i++) {
         const struct fault *f = &n->faults->items[i];
-        char id[GS_ID_TEXT];
 
         json_obj(j);
         json_kstr(j, "node", f->name);
-        json_kstr(j, "id", gs_id_text(&f->id, id));
+        json_kstr(j, "id", GS_ID_TEXT_OF(&f->id));
         json_kdouble(j, "since", (double)f->since_ms / 1000);
         json_obj_end(j);
     }

@@ -45,12 +45,10 @@ warnings_json(struct json_out *j, const struct edit *e, size_t object)
 static void
 key_json(struct json_out *j, const struct edit_outcome *o)
 {
-    char text[GS_VERSION_TEXT];
-
     json_kstr(j, "kind", policy_kind_name(o->key.kind));
     json_kslice(j, "namespace", o->key.ns);
     json_kslice(j, "name", o->key.name);
-    json_kstr(j, "version", o->version.generation > 0 ? gs_version_text(&o->version, text) : NULL);
+    json_kstr(j, "version", o->version.generation > 0 ? GS_VERSION_TEXT_OF(&o->version) : NULL);
 }
 
 /* Writes the state of an applied object. An object that the edit has not changed may still be

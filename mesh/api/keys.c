@@ -364,7 +364,6 @@ static bool
 is_named(const struct node *n, struct gs_slice word, const char *name, const struct gs_id *id)
 {
     const struct keychain *k = &n->identity->keychain;
-    char text[GS_ID_TEXT];
     struct gs_id typed;
 
     for (size_t i = 0; i < k->holders.count && gs_id_parse(&typed, word) == GS_E_OK; i++) {
@@ -374,7 +373,7 @@ is_named(const struct node *n, struct gs_slice word, const char *name, const str
             return gs_id_eq(&typed, id);
     }
     return roster_means(n->peers.members, word, gs_slice_str(name), id) ||
-           (word.len >= ID_PREFIX_MIN && gs_slice_starts(gs_slice_str(gs_id_text(id, text)), word));
+           (word.len >= ID_PREFIX_MIN && gs_slice_starts(gs_slice_str(GS_ID_TEXT_OF(id)), word));
 }
 
 static bool
@@ -495,11 +494,9 @@ static void
 put_row(struct json_out *j, const char *name, const struct gs_id *id, const char *state,
         const char *key, const struct holder *h)
 {
-    char text[GS_ID_TEXT], address[GS_ADDR_TEXT];
-
     json_obj(j);
     json_kstr(j, "node", name);
-    json_kstr(j, "id", gs_id_text(id, text));
+    json_kstr(j, "id", GS_ID_TEXT_OF(id));
     json_kstr(j, "state", state);
     json_kstr(j, "new_key", key);
     if (h && h->member.limited) {
@@ -508,7 +505,7 @@ put_row(struct json_out *j, const char *name, const struct gs_id *id, const char
         json_ku64(j, "nodes", h->announced.nodes);
     }
     if (h && h->member.gossip.family != 0)
-        json_kstr(j, "address", gs_addr_text(&h->member.gossip, address));
+        json_kstr(j, "address", GS_ADDR_TEXT_OF(&h->member.gossip));
     json_obj_end(j);
 }
 

@@ -91,11 +91,9 @@ static void
 identity_json(struct json_out *j, struct gs_slice name, const struct gs_id *id,
               const struct gs_addr *address, enum gossip_state state, uint64_t since_ms)
 {
-    char id_text[GS_ID_TEXT], addr[GS_ADDR_TEXT];
-
     json_kslice(j, "name", name);
-    json_kstr(j, "id", gs_id_text(id, id_text));
-    json_kstr(j, "address", gs_addr_text(address, addr));
+    json_kstr(j, "id", GS_ID_TEXT_OF(id));
+    json_kstr(j, "address", GS_ADDR_TEXT_OF(address));
     json_kstr(j, "state", gossip_state_name(state));
     json_kdouble(j, "since", (double)since_ms / 1000);
 }
@@ -159,7 +157,6 @@ static void
 self_json(struct json_out *j, const struct asking *a)
 {
     const struct node *n = a->node;
-    char inbound[GS_ADDR_TEXT];
 
     json_obj(j);
     identity_json(j, gs_slice_str(n->config->node), &n->id, &n->gossip_addr,
@@ -174,7 +171,7 @@ self_json(struct json_out *j, const struct asking *a)
     json_kslice(j, "zone", model_own_zone(n->model));
     if (a->has_sites)
         json_kstr(j, "site", n->config->site);
-    json_kstr(j, "inbound", n->proxy ? gs_addr_text(&n->config->proxy.inbound, inbound) : NULL);
+    json_kstr(j, "inbound", n->proxy ? GS_ADDR_TEXT_OF(&n->config->proxy.inbound) : NULL);
     json_kbool(j, "restarting", a->view.restarting);
     drain_json(j, n, gs_slice_str(n->config->node), &n->id);
     invite_json(j, &n->config->invite);

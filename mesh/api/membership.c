@@ -37,11 +37,10 @@ static void
 on_adopted(struct node_commit *commit)
 {
     struct change *c = GS_CONTAINER(commit, struct change, commit);
-    char id[GS_ID_TEXT];
     struct json_out *j = admin_json(c->admin);
 
     json_kslice(j, "node", c->name);
-    json_kstr(j, "id", gs_id_text(&c->id, id));
+    json_kstr(j, "id", GS_ID_TEXT_OF(&c->id));
     admin_json_send(c->admin);
     gs_free(c);
 }

@@ -343,7 +343,6 @@ put_instance_gauge(struct node *n, struct gs_buf *o, const char *name, const cha
                    uint32_t (*value)(const struct node *n, const struct local_instance *in))
 {
     const struct local_services *all = &n->workloads->table->services;
-    char addr[GS_ADDR_TEXT];
 
     metrics_family(o, name, "gauge", help);
     for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
@@ -352,7 +351,7 @@ put_instance_gauge(struct node *n, struct gs_buf *o, const char *name, const cha
             if (serving_is_declared(&in->serving) && !is_repeated(all, s, &in->address))
                 gs_buf_printf(
                     o, "%s{service=\"%s\",namespace=\"%s\",port=\"%u\",endpoint=\"%s\"} %u\n", name,
-                    s->name, s->ns, s->port, gs_addr_text(&in->address, addr), value(n, in));
+                    s->name, s->ns, s->port, GS_ADDR_TEXT_OF(&in->address), value(n, in));
         }
     }
 }

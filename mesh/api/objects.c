@@ -17,12 +17,11 @@ static void
 status_json(struct json_out *j, const struct model *m, const struct model_object *o)
 {
     struct effect e = effect_of(m, o);
-    char version[GS_VERSION_TEXT];
 
     json_obj(j);
     json_kstr(j, "state", e.state);
     if (o->state != MODEL_ACTIVE && o->active_version.generation > 0)
-        json_kstr(j, "activeVersion", gs_version_text(&o->active_version, version));
+        json_kstr(j, "activeVersion", GS_VERSION_TEXT_OF(&o->active_version));
     if (e.why[0])
         json_kstr(j, "why", e.why);
     json_obj_end(j);
@@ -33,14 +32,12 @@ status_json(struct json_out *j, const struct model *m, const struct model_object
 static void
 unreadable_json(struct json_out *j, const struct model_object *o)
 {
-    char version[GS_VERSION_TEXT];
-
     json_obj(j);
     json_kstr(j, "kind", policy_kind_name(o->kind));
     json_kobj(j, "metadata");
     json_kslice(j, "name", o->name);
     json_kslice(j, "namespace", o->ns);
-    json_kstr(j, "resourceVersion", gs_version_text(&o->version, version));
+    json_kstr(j, "resourceVersion", GS_VERSION_TEXT_OF(&o->version));
     json_obj_end(j);
     json_obj_end(j);
 }

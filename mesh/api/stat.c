@@ -71,7 +71,6 @@ write_failed_checks(struct node *n, void *unused, struct json_out *j)
 
         for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
-            char addr[GS_ADDR_TEXT];
             const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
 
             if (!why)
@@ -79,7 +78,7 @@ write_failed_checks(struct node *n, void *unused, struct json_out *j)
             json_obj(j);
             json_kslice(j, "service", s->name);
             json_kslice(j, "namespace", s->ns);
-            json_kstr(j, "address", gs_addr_text(&e->addr, addr));
+            json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
             json_kstr(j, "node", n->config->node);
             json_kstr(j, "why", why);
             json_obj_end(j);
@@ -109,7 +108,6 @@ static void
 write_load(struct node *n, void *unused, struct json_out *j)
 {
     const struct local_services *all = &n->workloads->table->services;
-    char addr[GS_ADDR_TEXT];
 
     (void)unused;
     for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
@@ -122,7 +120,7 @@ write_load(struct node *n, void *unused, struct json_out *j)
             json_obj(j);
             json_kstr(j, "service", s->name);
             json_kstr(j, "namespace", s->ns);
-            json_kstr(j, "address", gs_addr_text(&s->instances[i].address, addr));
+            json_kstr(j, "address", GS_ADDR_TEXT_OF(&s->instances[i].address));
             json_kstr(j, "node", n->config->node);
             json_ku64(j, "in_flight", load.in_flight);
             json_ku64(j, "waiting", load.waiting);

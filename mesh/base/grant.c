@@ -136,10 +136,8 @@ terms_allow_record(const struct terms *t, struct gs_slice key)
 const char *
 terms_node_name(const struct terms *t, const struct gs_id *node, char out[TERMS_NODE_TEXT])
 {
-    char id[GS_ID_TEXT];
-
     (void)snprintf(out, TERMS_NODE_TEXT, t->nodes > 1 ? "%.*s-%.8s" : "%.*s", GS_SLICE_FMT(t->name),
-                   gs_id_text(node, id));
+                   GS_ID_TEXT_OF(node));
     return out;
 }
 

@@ -69,9 +69,8 @@ gs_id_text(const struct gs_id *id, char out[GS_ID_TEXT])
 const char *
 gs_version_text(const struct gs_version *v, char out[GS_VERSION_TEXT])
 {
-    char id[GS_ID_TEXT];
     int len = snprintf(out, GS_VERSION_TEXT, "%" PRIu64 ".%016" PRIx64 ".%s", v->generation, v->hlc,
-                       gs_id_text(&v->writer, id));
+                       GS_ID_TEXT_OF(&v->writer));
 
     GS_ASSERT(len > 0 && len < GS_VERSION_TEXT);
     return out;

@@ -44,12 +44,10 @@ why_omitted(const struct capture_host *h, size_t index, const struct gs_map *by_
 static void
 put_host(struct json_out *j, const struct capture_host *h, const struct gs_map *by_process)
 {
-    char address[GS_ADDR_TEXT];
-
     json_obj(j);
     json_kslice(j, "service", h->named->name);
     json_kslice(j, "namespace", h->named->ns);
-    json_kstr(j, "address", h->address.family ? gs_addr_ip_text(&h->address, address) : NULL);
+    json_kstr(j, "address", h->address.family ? GS_ADDR_IP_TEXT_OF(&h->address) : NULL);
     json_kstr(j, "ports", h->named->ports);
     json_karr(j, "names");
     for (size_t i = 0; i < h->named->name_count && h->address.family; i++) {
@@ -85,8 +83,6 @@ put_hosts(struct json_out *j, const struct capture *c)
 static void
 put_instances(struct json_out *j, const struct node *n, const struct snapshot *root)
 {
-    char address[GS_ADDR_TEXT];
-
     json_karr(j, "instances");
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
@@ -98,7 +94,7 @@ put_instances(struct json_out *j, const struct node *n, const struct snapshot *r
                 continue;
             json_obj(j);
             json_kslice(j, "service", s->name);
-            json_kstr(j, "address", gs_addr_text(&e->addr, address));
+            json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
             json_kbool(j, "guard", capture_wants_guard(n, e));
             json_obj_end(j);
         }
@@ -109,8 +105,6 @@ put_instances(struct json_out *j, const struct node *n, const struct snapshot *r
 static void
 put_refused(struct json_out *j, const struct node *n)
 {
-    char address[GS_ADDR_TEXT];
-
     json_karr(j, "refused");
     for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
         const struct refusals *r = refusals_of(n, scope);
@@ -121,7 +115,7 @@ put_refused(struct json_out *j, const struct node *n)
             json_obj(j);
             json_kslice(j, "service", p->name);
             json_kslice(j, "namespace", p->ns);
-            json_kstr(j, "address", gs_addr_text(&p->address, address));
+            json_kstr(j, "address", GS_ADDR_TEXT_OF(&p->address));
             json_kstr(j, "why", p->why);
             json_obj_end(j);
         }
@@ -136,17 +130,15 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
     const struct gs_addr proxy_port = n->proxy && config_has_proxy_port(n->config)
                                           ? proxy_outbound_addr(n->proxy, 0)
                                           : (struct gs_addr){ 0 };
-    char text[GS_ADDR_TEXT];
     struct json_out *j = admin_json(call);
 
     put_hosts(j, c);
     put_refused(j, n);
     put_instances(j, n, snapshot_current(n->hub));
-    json_kstr(
-        j, "range",
-        gs_arena_printf(r->arena, "%s/%u", gs_addr_ip_text(&c->book.range, text), c->book.bits));
-    json_kstr(j, "listener", c->listener.family ? gs_addr_text(&c->listener, text) : NULL);
-    json_kstr(j, "proxy_port", proxy_port.family ? gs_addr_text(&proxy_port, text) : NULL);
+    json_kstr(j, "range",
+              gs_arena_printf(r->arena, "%s/%u", GS_ADDR_IP_TEXT_OF(&c->book.range), c->book.bits));
+    json_kstr(j, "listener", c->listener.family ? GS_ADDR_TEXT_OF(&c->listener) : NULL);
+    json_kstr(j, "proxy_port", proxy_port.family ? GS_ADDR_TEXT_OF(&proxy_port) : NULL);
     json_kbool(j, "used", snapshot_current(n->hub)->addresses != NULL);
     json_ku64(j, "without_address", c->without_address);
     json_ku64(j, "without_guard", c->without_guard);

@@ -291,7 +291,6 @@ put_exposed(struct check_lines *l, const struct tree *instances, const struct tr
         "with the node; the guard does not cover other hosts, containers with "
         "their own address, further sockets of root, or the ports of sshd and the node";
     bool is_known = instances->count > 0 && guard_host_read(&host, NULL) == GS_E_OK;
-    char text[GS_ADDR_TEXT];
 
     for (size_t i = 0; is_known && i < instances->count; i++) {
         const struct tree *in = instances->items[i];
@@ -300,8 +299,7 @@ put_exposed(struct check_lines *l, const struct tree *instances, const struct tr
         if (gs_addr_parse(&a, gs_slice_str(tree_text_or(in, "address", "")), NULL) != GS_E_OK ||
             !find_open(&host, tree_list(process, "guarded"), &a))
             continue;
-        check_names_add(&open, "%s at %s", tree_text_or(in, "service", "?"),
-                        gs_addr_text(&a, text));
+        check_names_add(&open, "%s at %s", tree_text_or(in, "service", "?"), GS_ADDR_TEXT_OF(&a));
         if (guard_is_here(&host, &a) && !tree_is(in, "guard", "true"))
             hint = "let them listen on 127.0.0.1 only, or set capture: { guard: true } and run "
                    "gossamer-capture";

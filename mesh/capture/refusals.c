@@ -18,7 +18,6 @@
 static bool
 log_difference(const struct unserved *u, const struct unserved *other, bool is_refused)
 {
-    char text[GS_ADDR_TEXT];
     bool differs = false;
 
     GS_VEC_EACH(const struct unserved_port, p, u) {
@@ -28,11 +27,11 @@ log_difference(const struct unserved *u, const struct unserved *other, bool is_r
         if (is_refused)
             GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "refusal.started",
                            "service=%.*s/%.*s address=%s why=\"%s\"", GS_SLICE_FMT(p->ns),
-                           GS_SLICE_FMT(p->name), gs_addr_text(&p->address, text), p->why);
+                           GS_SLICE_FMT(p->name), GS_ADDR_TEXT_OF(&p->address), p->why);
         else
             GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "refusal.ended",
                            "service=%.*s/%.*s address=%s", GS_SLICE_FMT(p->ns),
-                           GS_SLICE_FMT(p->name), gs_addr_text(&p->address, text));
+                           GS_SLICE_FMT(p->name), GS_ADDR_TEXT_OF(&p->address));
     }
     return differs;
 }

@@ -75,12 +75,11 @@ check_listeners(const struct rules *r)
             const struct schema_row *other = schema_get(listener_paths[k]);
             const struct schema_row *at = config_is_given(r->c, one) ? one : other;
             const struct gs_addr *b = config_member_const(r->c, other);
-            char text[GS_ADDR_TEXT];
 
             if (collide(a, b))
                 (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, r->c, at, at->path,
                              "%s already uses port %u (%s)", at == one ? other->path : one->path,
-                             a->port, gs_addr_text(at == one ? b : a, text));
+                             a->port, GS_ADDR_TEXT_OF(at == one ? b : a));
         }
     }
 }
@@ -608,7 +607,6 @@ static void
 check_identity(const struct rules *r)
 {
     const struct schema_row *row = schema_get("identity.mode");
-    char outbound[GS_ADDR_TEXT], inbound[GS_ADDR_TEXT];
 
     check_identity_key(r, "identity.certificate", r->c->identity.certificate,
                        CONFIG_IDENTITY_FILES);
@@ -629,8 +627,7 @@ check_identity(const struct rules *r)
             "identity is off: requests between nodes are neither authenticated nor "
             "encrypted. Whoever can reach %s can call every service of the mesh. Whoever can "
             "reach %s can call the services of this node, and read its view of the mesh",
-            gs_addr_text(&r->c->proxy.outbound, outbound),
-            gs_addr_text(&r->c->proxy.inbound, inbound));
+            GS_ADDR_TEXT_OF(&r->c->proxy.outbound), GS_ADDR_TEXT_OF(&r->c->proxy.inbound));
 }
 
 bool

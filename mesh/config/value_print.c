@@ -188,10 +188,8 @@ print_labels(const struct config_labels *list, struct gs_buf *out)
 static void
 print_address(const struct gs_addr *a, struct gs_buf *out)
 {
-    char text[GS_ADDR_TEXT];
-
     /* YAML would read a bracket as the start of a list. */
-    (void)gs_buf_printf(out, a->family == 6 ? "\"%s\"" : "%s", gs_addr_text(a, text));
+    (void)gs_buf_printf(out, a->family == 6 ? "\"%s\"" : "%s", GS_ADDR_TEXT_OF(a));
 }
 
 static void

@@ -127,9 +127,8 @@ put_address(const struct cluster *c, struct gs_buf *out, const char *key, unsign
             uint16_t port)
 {
     struct gs_addr a = addresses_get(&c->addresses, node, port);
-    char text[GS_ADDR_TEXT];
 
-    (void)gs_buf_printf(out, "%s%s", key, gs_addr_text(&a, text));
+    (void)gs_buf_printf(out, "%s%s", key, GS_ADDR_TEXT_OF(&a));
 }
 
 static void
@@ -246,15 +245,14 @@ service_words(const struct cluster *c, const struct cluster_process *p, char lin
 {
     struct gs_addr at = cluster_address(c, p);
     struct gs_addr outbound = addresses_get(&c->addresses, p->node, p->app->outbound);
-    char listen[GS_ADDR_TEXT], via[GS_ADDR_TEXT];
     size_t n = 0;
     int len =
         snprintf(line, LINE_BYTES, "gossamer demo serve --name=%s --version=%s --listen=%s %s",
-                 p->app->service, p->app->version, gs_addr_text(&at, listen), p->app->options);
+                 p->app->service, p->app->version, GS_ADDR_TEXT_OF(&at), p->app->options);
 
     if (p->app->outbound)
         len += snprintf(line + len, LINE_BYTES - (size_t)len, " --node=n%u --via=%s", p->node,
-                        gs_addr_text(&outbound, via));
+                        GS_ADDR_TEXT_OF(&outbound));
     if (c->v2_fails && strcmp(p->app->version, "v2") == 0)
         len += snprintf(line + len, LINE_BYTES - (size_t)len, " --status=500");
     GS_ASSERT(len < LINE_BYTES);

@@ -390,7 +390,6 @@ run(struct serve *s)
     static const int signals[] = { SIGTERM, SIGINT, SIGUSR1, SIGUSR2, SIGALRM };
     struct gs_listener_events events = { on_accepted, NULL, s, 0 };
     struct gs_why why = { "" };
-    char address[GS_ADDR_TEXT];
     int fd = gs_listen_tcp(&s->listen, false, &why);
 
     if (fd < 0)
@@ -411,7 +410,7 @@ run(struct serve *s)
     for (size_t i = 0; i < GS_COUNT(signals); i++)
         (void)gs_signal_watch(s->loop, signals[i], on_signal, s);
     (void)gs_listener_new(s->loop, fd, &events);
-    (void)printf("%s %s listens on %s\n", s->name, s->version, gs_addr_text(&s->listen, address));
+    (void)printf("%s %s listens on %s\n", s->name, s->version, GS_ADDR_TEXT_OF(&s->listen));
     (void)fflush(stdout);
     gs_loop_run(s->loop);
     return CLI_GOOD;

@@ -188,7 +188,6 @@ start(struct tour *t)
     const struct cluster *c = &t->cluster;
     gs_err e = cluster_start(&t->cluster, &t->why);
     struct gs_addr outbound = addresses_get(&c->addresses, 1, PORT_OUTBOUND);
-    char text[GS_ADDR_TEXT];
 
     if (e != GS_E_OK) {
         tour_fail(t, e);
@@ -197,7 +196,7 @@ start(struct tour *t)
     load_init(&t->load, &outbound);
     if (!gs_addr_is_loopback(&c->dashboard_listen))
         (void)fprintf(stderr, "gossamer: warning: the dashboard listens on %s without encryption\n",
-                      gs_addr_text(&c->dashboard_listen, text));
+                      GS_ADDR_TEXT_OF(&c->dashboard_listen));
     tour_print(
         t,
         "%s\n\n"
@@ -216,7 +215,6 @@ stay(struct tour *t)
 {
     struct gs_addr outbound = addresses_get(&t->cluster.addresses, 1, PORT_OUTBOUND);
     struct load_count c;
-    char text[GS_ADDR_TEXT];
 
     tour_print(t, "\nThe mesh and its clients keep running until you press Ctrl-C. Try:\n");
     tour_command(t, 1, "edges");
@@ -225,7 +223,7 @@ stay(struct tour *t)
     tour_command(t, 1, "rollout status specialist");
     tour_command(t, 1, "split specialist v1=50 v2=50");
     tour_print(t, "  $ curl -x http://%s http://triage/\n\nThe dashboard is at %s\n",
-               gs_addr_text(&outbound, text), t->cluster.url);
+               GS_ADDR_TEXT_OF(&outbound), t->cluster.url);
     load_start(&t->load, RATE);
     for (; t->error != GS_E_CLOSED; tour_sleep(t, 1000)) {
         if (t->error != GS_E_OK)

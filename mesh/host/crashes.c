@@ -97,12 +97,11 @@ static void
 blame(void)
 {
     const struct gs_subject *s = gs_subject_current();
-    char owner[GS_ID_TEXT];
 
     if (!s || atomic_flag_test_and_set(&is_blamed))
         return;
     (void)snprintf(culprit, sizeof(culprit), "%.*s%s%s", GS_SLICE_FMT(s->key),
-                   s->owner ? " of node " : "", s->owner ? gs_id_text(s->owner, owner) : "");
+                   s->owner ? " of node " : "", s->owner ? GS_ID_TEXT_OF(s->owner) : "");
     make_printable(culprit);
     crashed_records_count(gs_subject_id(*s), culprit,
                           own_path[0] ? CRASHED_ACTIVE : CRASHED_TAKING_OVER);

@@ -293,20 +293,19 @@ listeners_commit(struct listeners *all, const struct notify *n)
 {
     for (size_t i = all->count; i-- > 0;) {
         struct listener *l = &all->items[i];
-        char name[GS_ADDR_TEXT];
 
         if (l->activated && !l->used)
             LOG_WARN("socket.unused",
                      "address=%s why=\"the configuration does not have it\" "
                      "hint=\"if gossamer.socket listens there, change or disable it\"",
-                     gs_addr_text(&l->addr, name));
+                     GS_ADDR_TEXT_OF(&l->addr));
         if (l->role == LISTENER_OUTBOUND && !(l->used && l->stored)) {
-            notify_store(n, gs_addr_text(&l->addr, name), l->fd);
+            notify_store(n, GS_ADDR_TEXT_OF(&l->addr), l->fd);
             l->stored = n->has_store;
         }
         /* The configuration now uses this port for something else, so remove it from the store. */
         if (l->role != LISTENER_OUTBOUND && l->stored) {
-            notify_store(n, gs_addr_text(&l->addr, name), -1);
+            notify_store(n, GS_ADDR_TEXT_OF(&l->addr), -1);
             l->stored = false;
         }
         close_fd(&l->copy);

@@ -20,13 +20,11 @@ const char *
 registration_name(struct gs_arena *a, const char *ns, const char *service,
                   const struct gs_addr *address, uint16_t port)
 {
-    char text[GS_ADDR_TEXT];
-
     if (strlen(service) > SERVICE_BYTES_MAX)
         service = gs_arena_printf(a, "%.80s+%016llx", service,
                                   (unsigned long long)names_hash(gs_slice_str(service)));
     return gs_arena_printf(a, "%s_%s_%s_%s", ns, service,
-                           address->family != 0 ? gs_addr_text(address, text) : "caller",
+                           address->family != 0 ? GS_ADDR_TEXT_OF(address) : "caller",
                            port != 0 ? gs_arena_printf(a, "%u.json", port) : "");
 }
 

@@ -171,9 +171,7 @@ holder_is_up(const struct holder *h)
 bool
 holder_is_unseen(const struct holder *h)
 {
-    char id[GS_ID_TEXT];
-
-    return !h->in_gossip && strcmp(h->name, gs_id_text(&h->member.id, id)) == 0;
+    return !h->in_gossip && strcmp(h->name, GS_ID_TEXT_OF(&h->member.id)) == 0;
 }
 
 bool

@@ -295,9 +295,8 @@ log_denied(const struct identity *i, const struct gossip_event *e)
         [GOSSIP_DENIAL_EXPIRED] = "its invite has expired or ended",
     };
     const struct holder *h = holders_find(&i->keychain, &e->sender);
-    char id[GS_ID_TEXT];
     const struct journal_field fields[] = {
-        journal_text("name", gs_slice_str(h ? h->name : gs_id_text(&e->sender, id))),
+        journal_text("name", gs_slice_str(h ? h->name : GS_ID_TEXT_OF(&e->sender))),
         journal_text("why", gs_slice_str(reasons[e->denial])),
         journal_text("what", e->key),
         journal_text("invite", invite_of_denial(h, e)),
@@ -314,9 +313,8 @@ report(const struct identity *i, uint64_t *until_ms, const char *event, const st
        const char *why)
 {
     uint64_t now_ms = i->o.peers->loop->now_ms;
-    char address[GS_ADDR_TEXT];
     const struct journal_field fields[] = {
-        journal_text("address", gs_slice_str(gs_addr_text(by, address))),
+        journal_text("address", gs_slice_str(GS_ADDR_TEXT_OF(by))),
         journal_text("why", gs_slice_str(why)),
     };
 

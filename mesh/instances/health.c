@@ -214,14 +214,13 @@ static void
 log_reason(struct probe *p, const char *why)
 {
     uint64_t now_ms = p->health->loop->now_ms;
-    char address[GS_ADDR_TEXT];
 
     if (!p->known || p->healthy || strcmp(p->failure, why) == 0 ||
         now_ms - p->logged_ms < LOG_REASON_MS)
         return;
     p->logged_ms = now_ms;
     LOG_INFO("instance.failing", "service=%s.%s:%u endpoint=%s check=\"%s\"", p->check.service,
-             p->check.ns, p->check.port, gs_addr_text(&p->check.address, address), why);
+             p->check.ns, p->check.port, GS_ADDR_TEXT_OF(&p->check.address), why);
 }
 
 /* Counts the result of a check, and builds the text that describes it. `r` is the result of the
@@ -277,14 +276,12 @@ on_head(void *arg, const struct head *h)
 static void
 cut_body(struct probe *p, const char *why)
 {
-    char address[GS_ADDR_TEXT];
-
     fetch_cancel(p->fetch);
     if (!p->has_logged_cut)
         LOG_INFO("instance.check_cut",
                  "service=%s.%s:%u endpoint=%s reason=\"%s\" hint=\"only the status counts\"",
-                 p->check.service, p->check.ns, p->check.port,
-                 gs_addr_text(&p->check.address, address), why);
+                 p->check.service, p->check.ns, p->check.port, GS_ADDR_TEXT_OF(&p->check.address),
+                 why);
     p->has_logged_cut = true;
 }
 

@@ -123,11 +123,8 @@ on_data(void *arg, struct gs_slice bytes)
 static void
 set_problem(struct reader *r, const char *problem)
 {
-    char address[GS_ADDR_TEXT];
-
     if (problem[0] && strcmp(problem, r->problem) != 0)
-        LOG_WARN("models.unread", "endpoint=%s why=\"%s\"", gs_addr_text(&r->address, address),
-                 problem);
+        LOG_WARN("models.unread", "endpoint=%s why=\"%s\"", GS_ADDR_TEXT_OF(&r->address), problem);
     (void)snprintf(r->problem, sizeof(r->problem), "%s", problem);
 }
 
@@ -159,7 +156,6 @@ on_closed(void *arg, const struct fetch_result *result)
     GS_BUF_LOCAL(models, SERVED_MODELS_BYTES_MAX + 1);
     struct reader *r = arg;
     struct node *n = r->all->node;
-    char address[GS_ADDR_TEXT];
 
     r->fetch = NULL;
     if (r->is_dropped) {
@@ -175,8 +171,8 @@ on_closed(void *arg, const struct fetch_result *result)
     if (models.len > 0 && (!r->models || strcmp(r->models, gs_buf_cstr(&models)) != 0)) {
         gs_free(r->models);
         r->models = gs_strdup(gs_buf_cstr(&models));
-        LOG_INFO("models.changed", "endpoint=%s models=\"%.200s\"",
-                 gs_addr_text(&r->address, address), r->models);
+        LOG_INFO("models.changed", "endpoint=%s models=\"%.200s\"", GS_ADDR_TEXT_OF(&r->address),
+                 r->models);
         (void)node_instances_update(n);
     }
 }

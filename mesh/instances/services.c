@@ -50,11 +50,10 @@ static void
 on_health(void *arg, const struct health_check *check, enum health_verdict verdict, const char *why)
 {
     struct node *n = arg;
-    char addr[GS_ADDR_TEXT];
 
     LOG_INFO(verdict == HEALTH_UP ? "instance.up" : "instance.down",
              "service=%s.%s:%u endpoint=%s check=\"%s\"", check->service, check->ns, check->port,
-             gs_addr_text(&check->address, addr), why);
+             GS_ADDR_TEXT_OF(&check->address), why);
     if (verdict != HEALTH_UP)
         (void)node_workloads_learn(n->workloads, &check->address, verdict, &(struct gs_owner){ 0 });
     if (set_health(n, check, verdict) == GS_E_OK)

@@ -551,12 +551,11 @@ node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
                      enum health_verdict status, struct gs_owner *now)
 {
     struct instance_owner was = owner_of(&w->owners, instance), is = next_owner(was, status, now);
-    char address[GS_ADDR_TEXT];
 
     is.is_stranger = workload_is_stranger(workload_table_reserved(w->table, instance), *now);
     if (was.uid != GS_UID_NONE && is.uid != was.uid)
         LOG_WARN("instance.user_changed", "endpoint=%s uid=%u former_uid=%u",
-                 gs_addr_text(instance, address), is.uid, was.uid);
+                 GS_ADDR_TEXT_OF(instance), is.uid, was.uid);
     if (is.uid != was.uid || is.cgroup != was.cgroup || is.is_current != was.is_current ||
         is.is_stranger != was.is_stranger || is.device != was.device) {
         put_owner(&w->owners, is);

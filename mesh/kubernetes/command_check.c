@@ -255,7 +255,6 @@ put_ports(struct check_lines *l, struct survey *s)
     for (size_t i = 0; i < PORTS; i++) {
         const char *protocol = ports[i].type == SOCK_DGRAM ? "udp" : "tcp";
         struct check_names closed = { .count = 0 };
-        char text[GS_ADDR_TEXT];
 
         if (!s->is_open[i])
             check_put(l, GROUP, "port-in-use", CHECK_ERROR,
@@ -263,7 +262,7 @@ put_ports(struct check_lines *l, struct survey *s)
                       "another program uses port %u/%s on this Node", ports[i].number, protocol);
         for (size_t node = 1; node < s->count; node++) {
             if (!s->is_open[node * PORTS + i])
-                check_names_add(&closed, "%s", gs_addr_ip_text(&s->nodes[node], text));
+                check_names_add(&closed, "%s", GS_ADDR_IP_TEXT_OF(&s->nodes[node]));
         }
         if (closed.count > 0)
             check_put(l, GROUP, "port-closed", CHECK_ERROR,

@@ -23,11 +23,10 @@
 static void
 on_clone(struct node *n, const struct gossip_event *e)
 {
-    char id[GS_ID_TEXT], original[GS_ADDR_TEXT], clone[GS_ADDR_TEXT];
     const struct journal_field fields[] = {
-        journal_text("id", gs_slice_str(gs_id_text(&e->sender, id))),
-        journal_text("address", gs_slice_str(gs_addr_text(&e->address, original))),
-        journal_text("clone", gs_slice_str(gs_addr_text(&e->clone, clone))),
+        journal_text("id", gs_slice_str(GS_ID_TEXT_OF(&e->sender))),
+        journal_text("address", gs_slice_str(GS_ADDR_TEXT_OF(&e->address))),
+        journal_text("clone", gs_slice_str(GS_ADDR_TEXT_OF(&e->clone))),
         journal_text("why",
                      GS_SLICE("two machines have the same node.key; the clone gets a new id")),
     };

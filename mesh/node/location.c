@@ -130,7 +130,6 @@ find_address(struct location *l, struct update *u)
     struct node *n = l->node;
     const struct roster_node *peer = roster_any_alive(n->peers.members);
     struct advertise_hints hints = { l->seen, u->seeds, u->count, l->family };
-    char address[GS_ADDR_TEXT];
     const char *how;
 
     if (peer)
@@ -148,7 +147,7 @@ find_address(struct location *l, struct update *u)
     n->gossip_addr = u->address;
     journal_add(n->journal, gs_clock_wall_ms(), GS_LOG_INFO, "gossip.address",
                 (struct journal_field[]){
-                    journal_text("address", gs_slice_str(gs_addr_text(&u->address, address))),
+                    journal_text("address", gs_slice_str(GS_ADDR_TEXT_OF(&u->address))),
                     journal_text("how", gs_slice_str(how)) },
                 2);
     return true;

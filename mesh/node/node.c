@@ -582,7 +582,6 @@ report_started(struct running *r, uint32_t workers)
     struct node *n = &r->node;
     const struct config *c = n->config;
     char outbound[GS_ADDR_TEXT] = "off", inbound[GS_ADDR_TEXT] = "off";
-    char admin[GS_ADDR_TEXT], gossip[GS_ADDR_TEXT], id[GS_ID_TEXT];
     struct gs_addr a = listeners_get(&r->listeners, LISTENER_ADMIN_TCP)->addr;
     struct gs_addr o;
 
@@ -596,8 +595,8 @@ report_started(struct running *r, uint32_t workers)
     LOG_INFO("node.started",
              "node=%s id=%s outbound=%s inbound=%s admin=%s socket=%s gossip=%s workers=%u "
              "services=%zu",
-             c->node, gs_id_text(&n->id, id), outbound, inbound, gs_addr_text(&a, admin),
-             c->admin.socket, gs_addr_text(&n->gossip_addr, gossip), workers,
+             c->node, GS_ID_TEXT_OF(&n->id), outbound, inbound, GS_ADDR_TEXT_OF(&a),
+             c->admin.socket, GS_ADDR_TEXT_OF(&n->gossip_addr), workers,
              n->workloads->table->services.count);
     if (gs_fsm_is(&n->phase, NODE_READY))
         report_ready(n);
@@ -606,13 +605,11 @@ report_started(struct running *r, uint32_t workers)
 static void
 warn_identity_off(const struct config *c)
 {
-    char inbound[GS_ADDR_TEXT];
-
     if (c->identity.mode == CONFIG_IDENTITY_OFF)
         LOG_WARN(
             "identity.off",
             "inbound=%s why=\"requests between nodes are neither authenticated nor encrypted\"",
-            gs_addr_text(&c->proxy.inbound, inbound));
+            GS_ADDR_TEXT_OF(&c->proxy.inbound));
 }
 
 static void

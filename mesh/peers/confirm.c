@@ -247,13 +247,12 @@ static void
 write_path(struct confirm *c)
 {
     uint64_t wait = c->o.wait_ms;
-    char id[GS_ID_TEXT];
 
     wait = wait > 4 * PEER_QUERY_GRACE_MS ? wait - PEER_QUERY_GRACE_MS : wait - wait / 4;
     gs_buf_init(&c->path, PATH_MAX_BYTES);
     (void)gs_buf_printf(&c->path, "/api/v1/confirm?wait=%llu", (unsigned long long)wait);
     if (c->o.owner)
-        (void)gs_buf_printf(&c->path, "&owner=%s", gs_id_text(c->o.owner, id));
+        (void)gs_buf_printf(&c->path, "&owner=%s", GS_ID_TEXT_OF(c->o.owner));
     if (c->o.answered)
         (void)gs_buf_put_str(&c->path, "&until=answered");
     if (c->o.named)

@@ -273,12 +273,11 @@ static void
 log_duplicate_name(const struct roster *r, const struct entry *e, const struct gs_id *other,
                    uint64_t wall_ms)
 {
-    char id[GS_ID_TEXT], other_id[GS_ID_TEXT], address[GS_ADDR_TEXT];
     const struct journal_field fields[] = {
         journal_text("name", e->n.name),
-        journal_text("id", gs_slice_str(gs_id_text(&e->n.id, id))),
-        journal_text("address", gs_slice_str(gs_addr_text(&e->n.address, address))),
-        journal_text("other", gs_slice_str(gs_id_text(other, other_id))),
+        journal_text("id", gs_slice_str(GS_ID_TEXT_OF(&e->n.id))),
+        journal_text("address", gs_slice_str(GS_ADDR_TEXT_OF(&e->n.address))),
+        journal_text("other", gs_slice_str(GS_ID_TEXT_OF(other))),
         journal_text("hint", GS_SLICE("give each node its own name (node:)")),
         journal_text("invite", e->n.terms.name),
     };

@@ -156,9 +156,7 @@ callers_label(struct worker *w, struct gs_slice name)
 struct gs_slice
 callers_write_client(const struct exchange_source *s, char out[static CALLERS_CLIENT_TEXT])
 {
-    char ip[GS_ADDR_TEXT];
-
-    (void)snprintf(out, CALLERS_CLIENT_TEXT, "%s%s", gs_addr_ip_text(&s->client, ip),
+    (void)snprintf(out, CALLERS_CLIENT_TEXT, "%s%s", GS_ADDR_IP_TEXT_OF(&s->client),
                    s->unidentified ? ";unidentified" : "");
     return gs_slice_str(out);
 }

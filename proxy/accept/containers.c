@@ -157,7 +157,6 @@ static bool
 match(const struct containers *c, struct client *client, uint64_t oldest_ms)
 {
     const struct host_caller *hosts = c->worker->root->workloads->hosts.items, *found = NULL;
-    char address[GS_ADDR_TEXT];
 
     for (size_t i = 0; i < c->names.count; i++) {
         const struct name *n = c->names.items[i];
@@ -172,7 +171,7 @@ match(const struct containers *c, struct client *client, uint64_t oldest_ms)
             client->verdict = CONTAINER_UNKNOWN;
             LOG_WARN("caller.ambiguous",
                      "address=%s hosts=%s,%s hint=\"give both the same identity.service_account\"",
-                     gs_addr_ip_text(&client->address, address), found->name, hosts[i].name);
+                     GS_ADDR_IP_TEXT_OF(&client->address), found->name, hosts[i].name);
         }
     }
     return found != NULL;
@@ -209,7 +208,6 @@ judge(struct containers *c, struct client *client, uint64_t since_ms)
     bool is_overdue = now_ms >= since_ms + CONTAINER_WAIT_MS, is_late;
     struct client next = { .address = client->address };
     const struct name *unanswered;
-    char address[GS_ADDR_TEXT];
 
     if (match(c, &next, fresh_ms)) {
         if (!is_overdue && refresh(c, fresh_ms, PATIENCE_MS))
@@ -226,7 +224,7 @@ judge(struct containers *c, struct client *client, uint64_t since_ms)
     client->until_ms = now_ms + CONTAINER_FRESH_MS;
     if (unanswered)
         LOG_WARN("caller.unknown", "address=%s why=\"the DNS has given no complete answer for %s\"",
-                 gs_addr_ip_text(&client->address, address), unanswered->lookup.host);
+                 GS_ADDR_IP_TEXT_OF(&client->address), unanswered->lookup.host);
     return true;
 }
 

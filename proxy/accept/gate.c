@@ -257,19 +257,18 @@ on_door_closed(struct door *d, struct gs_slice received)
     struct arrival *a = GS_CONTAINER(d, struct arrival, door);
     const struct proxy_options *o = a->gate->worker->opts;
     const struct trust_member *m = trust_find(on_door_trust(d), &d->peer);
-    char id[GS_ID_TEXT];
 
     /* Log the use of the invite here, because the machine may never show up in gossip. */
     if (d->limited && !(m && m->listing == TRUST_LISTED))
         LOG_INFO("invite.used", "id=%s why=\"a new machine has got a grant at the key door\"",
-                 gs_id_text(&d->peer, id));
+                 GS_ID_TEXT_OF(&d->peer));
     if (received.len > 0 && !d->limited)
         o->on_handout(o->identity_arg, &d->peer, received);
     else if (received.len > CRYPTO_KEY_BYTES)
         /* A limited node normally sends only flags, so anything longer is worth a warning. */
         LOG_WARN("peer.denied",
                  "id=%s invite=%.*s why=\"a limited node may not ban nodes or change the key\"",
-                 gs_id_text(&d->peer, id), GS_SLICE_FMT(m ? m->terms.name : GS_SLICE_NONE));
+                 GS_ID_TEXT_OF(&d->peer), GS_SLICE_FMT(m ? m->terms.name : GS_SLICE_NONE));
     on_closed(a);
 }
 

@@ -75,14 +75,12 @@ void
 peer_describe(const struct trust *t, const struct trust_peer *p, struct call_places *out)
 {
     const struct trust_member *m = trust_member_of(t, p);
-    char id[GS_ID_TEXT], ip[GS_ADDR_TEXT];
 
     out->invite = trust_peer_share(t, p);
     if (!trust_is_full(t, p))
-        (void)snprintf(out->role, sizeof(out->role), "%s.%" PRIu64 ".%s",
-                       gs_id_text(m ? &m->id : &p->node, id),
-                       m && p->level == TRUST_ISSUED ? m->principal : 0,
-                       gs_addr_ip_text(&p->address, ip));
+        (void)snprintf(
+            out->role, sizeof(out->role), "%s.%" PRIu64 ".%s", GS_ID_TEXT_OF(m ? &m->id : &p->node),
+            m && p->level == TRUST_ISSUED ? m->principal : 0, GS_ADDR_IP_TEXT_OF(&p->address));
     else
         (void)snprintf(out->role, sizeof(out->role), "full");
 }

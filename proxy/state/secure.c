@@ -65,14 +65,12 @@ secure_trust_domain(struct worker *w)
 void
 secure_refused(struct worker *w, const struct gs_addr *peer, enum reason why, const char *details)
 {
-    char address[GS_ADDR_TEXT];
-
     counter_add(&w->counters.refused[why], 1);
     if (w->loop->now_ms < w->secure.refusal_log_ms[why])
         return;
     w->secure.refusal_log_ms[why] = w->loop->now_ms + REFUSAL_LOG_MS;
     GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_WARN, "tls.refused",
-                   "peer=%s reason=%s count=%" PRIu64 " why=\"%s\"", gs_addr_text(peer, address),
+                   "peer=%s reason=%s count=%" PRIu64 " why=\"%s\"", GS_ADDR_TEXT_OF(peer),
                    reason_info(why)->name, atomic_load(&w->counters.refused[why]),
                    details ? details : reason_info(why)->text);
 }

@@ -708,8 +708,7 @@ mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct hea
               struct side *reply)
 {
     struct h2 *m = mux_to(o, to);
-    char id[GS_ID_TEXT];
 
-    return m ? mux_call(m, h->method, gs_slice_str(gs_id_text(&to->node, id)), h->path, reply)
+    return m ? mux_call(m, h->method, gs_slice_str(GS_ID_TEXT_OF(&to->node)), h->path, reply)
              : NULL;
 }

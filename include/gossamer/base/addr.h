@@ -34,6 +34,10 @@ bool gs_addr_parse_range(struct gs_addr *a, uint8_t *bits, struct gs_slice text)
 bool gs_addr_in_range(const struct gs_addr *a, const struct gs_addr *range, uint8_t bits);
 const char *gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]);    /* returns out */
 const char *gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /* no port */
+/* The same with a buffer of their own, for use as an argument, such as in a log line. The text
+ * lasts until the enclosing block or `if` statement ends. */
+#define GS_ADDR_TEXT_OF(a) gs_addr_text(a, (char[GS_ADDR_TEXT]){ 0 })
+#define GS_ADDR_IP_TEXT_OF(a) gs_addr_ip_text(a, (char[GS_ADDR_TEXT]){ 0 })
 bool gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b);
 /* As for qsort(): by family, then by IP address. gs_addr_cmp() also compares the ports. */
 int gs_addr_cmp_ip(const struct gs_addr *a, const struct gs_addr *b);

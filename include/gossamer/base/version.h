@@ -55,3 +55,7 @@ gs_hlc_ms(uint64_t hlc)
 {
     return hlc >> 16;
 }
+
+/* These bring their own buffer, as GS_ADDR_TEXT_OF() does. */
+#define GS_VERSION_TEXT_OF(v) gs_version_text(v, (char[GS_VERSION_TEXT]){ 0 })
+#define GS_ID_TEXT_OF(id) gs_id_text(id, (char[GS_ID_TEXT]){ 0 })

@@ -132,7 +132,6 @@ put_addresses(struct check_lines *l, const struct node *n)
 {
     const struct gs_addr *translated = location_translated(n->location);
     const char *name = location_unresolved(n->location);
-    char own[GS_ADDR_TEXT], seen[GS_ADDR_TEXT];
 
     if (name)
         check_put(l, "mesh", "join", CHECK_WARNING,
@@ -141,31 +140,30 @@ put_addresses(struct check_lines *l, const struct node *n)
     if (translated)
         check_put(l, "mesh", "address", CHECK_WARNING, "behind NAT, set gossip.advertise",
                   "this node announces %s, but another node sees it at %s",
-                  gs_addr_text(&n->gossip_addr, own), gs_addr_text(translated, seen));
+                  GS_ADDR_TEXT_OF(&n->gossip_addr), GS_ADDR_TEXT_OF(translated));
 }
 
 static void
 put_collisions(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
     const struct collisions *c = &n->collisions;
-    char one[GS_ADDR_TEXT], other[GS_ADDR_TEXT];
 
     if (n->loop->now_ms < c->other_until_ms)
         check_put(l, "mesh", "id", CHECK_ERROR,
                   "correct gossip.join; to merge both meshes, see gossamer node new-mesh --help",
                   "the node at %s belongs to another mesh: its mesh id is %08" PRIx32
                   ", ours is %08" PRIx32,
-                  gs_addr_text(&c->other_node, other), c->other_mesh, v->mesh);
+                  GS_ADDR_TEXT_OF(&c->other_node), c->other_mesh, v->mesh);
     if (c->id_lost)
         check_put(
             l, "mesh", "clone", CHECK_ERROR,
             "stop this node, delete node.key in its state_dir, and start it",
             "this node is a clone of the one at %s, and is out of the mesh until it has a new id",
-            gs_addr_text(&c->original, one));
+            GS_ADDR_TEXT_OF(&c->original));
     else if (n->loop->now_ms < c->clone_until_ms)
         check_put(l, "mesh", "clone", CHECK_WARNING, "leave state_dir out of machine images",
                   "the node at %s was a clone of the one at %s, and had to give up its id",
-                  gs_addr_text(&c->clone, other), gs_addr_text(&c->original, one));
+                  GS_ADDR_TEXT_OF(&c->clone), GS_ADDR_TEXT_OF(&c->original));
 }
 
 static void
@@ -252,8 +250,6 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
     GS_BUF_LOCAL(bytes, DIGEST_BYTES_MAX);
 
     for (size_t at = 0; model_next_object_status(n->model, &at, &s);) {
-        char version[GS_VERSION_TEXT];
-
         /* For an object that Kubernetes owns, hash the content instead of the version. A node
          * outside the cluster, such as a VM, has a copy of the object with the same content but
          * another version. */
@@ -261,7 +257,7 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
             (void)gs_buf_printf(&bytes, "%.*s %" PRIx64 "\n", GS_SLICE_FMT(s.key), s.cluster_hash);
         else if (s.active_version.generation > 0)
             (void)gs_buf_printf(&bytes, "%.*s %s\n", GS_SLICE_FMT(s.key),
-                                gs_version_text(&s.active_version, version));
+                                GS_VERSION_TEXT_OF(&s.active_version));
     }
     digest = crypto_digest(gs_buf_slice(&bytes));
     for (size_t i = 0; i < sizeof(digest.bytes); i++)

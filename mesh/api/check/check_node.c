@@ -265,15 +265,14 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
 
         for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
-            char addr[GS_ADDR_TEXT];
             const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
 
             if (why)
                 check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
-                                gs_addr_text(&e->addr, addr), why);
+                                GS_ADDR_TEXT_OF(&e->addr), why);
             else if (!e->local && !e->origin && e->tier == TIER_UNHEALTHY)
                 check_names_add(&names, "%.*s at %s (on node %.*s)", GS_SLICE_FMT(s->name),
-                                gs_addr_text(&e->addr, addr), GS_SLICE_FMT(e->node));
+                                GS_ADDR_TEXT_OF(&e->addr), GS_SLICE_FMT(e->node));
         }
     }
     if (names.count > 0)
@@ -287,7 +286,6 @@ static void
 put_foreign_listeners(struct check_lines *l, const struct workload_table *t)
 {
     struct check_names names = { .count = 0 };
-    char addr[GS_ADDR_TEXT];
 
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
         for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
@@ -295,10 +293,10 @@ put_foreign_listeners(struct check_lines *l, const struct workload_table *t)
                 continue;
             if (p->reserved_uid != GS_UID_NONE && p->owner != p->reserved_uid)
                 check_names_add(&names, "%s at %s (user %u, not %u)", p->service,
-                                gs_addr_text(&p->address, addr), p->owner, p->reserved_uid);
+                                GS_ADDR_TEXT_OF(&p->address), p->owner, p->reserved_uid);
             else
                 check_names_add(&names, "%s at %s (user %u, but not in %s)", p->service,
-                                gs_addr_text(&p->address, addr), p->owner, p->reserved_cgroup);
+                                GS_ADDR_TEXT_OF(&p->address), p->owner, p->reserved_cgroup);
         }
     }
     if (names.count > 0)
@@ -325,7 +323,6 @@ static void
 put_workloads(struct check_lines *l, const struct workload_table *t)
 {
     struct check_names mixed = { .count = 0 };
-    char addr[GS_ADDR_TEXT];
     struct gs_why why;
 
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
@@ -335,9 +332,9 @@ put_workloads(struct check_lines *l, const struct workload_table *t)
 
             if (w->state == WORKLOAD_DECLARED && p->address.family != 0 &&
                 s->protocol != p->protocol)
-                check_names_add(
-                    &mixed, "%s at %s (%s, not %s)", p->service, gs_addr_text(&p->address, addr),
-                    workload_protocol_text(s->protocol), workload_protocol_text(p->protocol));
+                check_names_add(&mixed, "%s at %s (%s, not %s)", p->service,
+                                GS_ADDR_TEXT_OF(&p->address), workload_protocol_text(s->protocol),
+                                workload_protocol_text(p->protocol));
         }
     }
     if (mixed.count > 0)
@@ -516,7 +513,6 @@ static void
 put_forward(struct check_lines *l, const struct node *n, const struct config_forward *f)
 {
     struct gs_slice port = gs_slice_str(f->to), host;
-    char addr[GS_ADDR_TEXT];
     struct host_target to;
     uint64_t number;
 
@@ -526,12 +522,12 @@ put_forward(struct check_lines *l, const struct node *n, const struct config_for
                        gs_slice_str(n->config->ns));
     if (!to.service && !to.routes)
         check_put(l, "node", "forward", CHECK_WARNING, "gossamer services",
-                  "%s leads to %s, but the mesh has no such service",
-                  gs_addr_text(&f->listen, addr), f->to);
+                  "%s leads to %s, but the mesh has no such service", GS_ADDR_TEXT_OF(&f->listen),
+                  f->to);
     if (!gs_addr_is_loopback(&f->listen))
         check_put(l, "security", "forward", CHECK_WARNING, "gossamer authz",
                   "anyone who reaches %s can call %s, unless a policy denies it",
-                  gs_addr_text(&f->listen, addr), f->to);
+                  GS_ADDR_TEXT_OF(&f->listen), f->to);
 }
 
 void

@@ -57,7 +57,6 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     socklen_t len = gs_addr_to_sockaddr(addr, &sa);
     int fd = socket(sa.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     int one = 1;
-    char text[GS_ADDR_TEXT];
 
     if (fd < 0) {
         (void)gs_refuse(why, GS_E_IO, "socket: %s", strerror(errno));
@@ -73,7 +72,7 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     if (bind(fd, (struct sockaddr *)&sa, len) == 0 && listen(fd, LISTEN_BACKLOG) == 0)
         return fd;
     (void)gs_refuse(why, errno == EADDRINUSE ? GS_E_IN_USE : GS_E_IO, "cannot listen on %s: %s",
-                    gs_addr_text(addr, text), strerror(errno));
+                    GS_ADDR_TEXT_OF(addr), strerror(errno));
     close(fd);
     return -1;
 }

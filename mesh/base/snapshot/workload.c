@@ -76,9 +76,8 @@ static uint64_t
 hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p)
 {
     const struct workload_check *c = &p->check;
-    char address[GS_ADDR_TEXT], outbound[GS_ADDR_TEXT];
-    const char *texts[] = { w->name, w->account, gs_addr_text(&w->outbound, outbound),
-                            gs_addr_text(&p->address, address), c->http ? c->http : "",
+    const char *texts[] = { w->name, w->account, GS_ADDR_TEXT_OF(&w->outbound),
+                            GS_ADDR_TEXT_OF(&p->address), c->http ? c->http : "",
                             /* NULL must hash differently from "". It becomes a blank, which no gRPC
                              * service name has. */
                             c->grpc ? c->grpc : " ", c->host ? c->host : "",

@@ -115,7 +115,6 @@ static void
 put_host(const struct plan_host *h, const struct gs_map *names, struct gs_buf *omitted,
          struct gs_buf *out)
 {
-    char address[GS_ADDR_TEXT];
     size_t start = out->len;
 
     for (size_t k = 0; k < h->name_count; k++) {
@@ -128,7 +127,7 @@ put_host(const struct plan_host *h, const struct gs_map *names, struct gs_buf *o
             start = out->len;
         }
         (void)gs_buf_printf(out, "%s %.*s",
-                            out->len == start ? gs_addr_ip_text(&h->address, address) : "",
+                            out->len == start ? GS_ADDR_IP_TEXT_OF(&h->address) : "",
                             GS_SLICE_FMT(h->names[k]));
     }
     if (out->len > start)

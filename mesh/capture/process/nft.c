@@ -287,7 +287,6 @@ nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits)
     bool v4 = base->family == 4;
     size_t bytes = v4 ? 4 : 16;
     uint8_t prefix[16] = { 0 };
-    char text[GS_ADDR_TEXT];
 
     meta_equals(t, NFT_META_NFPROTO, &(uint8_t){ v4 ? NFPROTO_IPV4 : NFPROTO_IPV6 }, 1);
     if (bits == 0) {
@@ -296,7 +295,7 @@ nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits)
     }
     nft_load(t, NFT_PAYLOAD_NETWORK_HEADER,
              v4 ? offsetof(struct iphdr, daddr) : offsetof(struct ip6_hdr, ip6_dst), bytes);
-    (void)gs_buf_printf(t->text, "%s daddr %s", v4 ? "ip" : "ip6", gs_addr_ip_text(base, text));
+    (void)gs_buf_printf(t->text, "%s daddr %s", v4 ? "ip" : "ip6", GS_ADDR_IP_TEXT_OF(base));
     if (bits < 8 * bytes) {
         for (unsigned i = 0; i < bits; i++)
             prefix[i / 8] |= (uint8_t)(0x80 >> i % 8);
@@ -359,7 +358,6 @@ void
 nft_tproxy(struct nft *t, const struct gs_addr *listener)
 {
     struct netlink_request *r;
-    char text[GS_ADDR_TEXT];
 
     GS_ASSERT(listener->family == 4);
     nft_set_register(t, NFT_REG_1, listener->ip, 4);
@@ -369,7 +367,7 @@ nft_tproxy(struct nft *t, const struct gs_addr *listener)
     netlink_put_be32(r, NFTA_TPROXY_FAMILY, NFPROTO_IPV4);
     netlink_put_be32(r, NFTA_TPROXY_REG_ADDR, NFT_REG_1);
     netlink_put_be32(r, NFTA_TPROXY_REG_PORT, NFT_REG_2);
-    (void)gs_buf_printf(t->text, "tproxy ip to %s ", gs_addr_text(listener, text));
+    (void)gs_buf_printf(t->text, "tproxy ip to %s ", GS_ADDR_TEXT_OF(listener));
 }
 
 static void

@@ -26,19 +26,17 @@ plan_allows_name(struct gs_slice name)
 void
 plan_write(const struct plan *p, struct gs_buf *out)
 {
-    char text[GS_ADDR_TEXT];
-
-    (void)gs_buf_printf(out, "range %s/%u\n", gs_addr_ip_text(&p->range, text), p->bits);
+    (void)gs_buf_printf(out, "range %s/%u\n", GS_ADDR_IP_TEXT_OF(&p->range), p->bits);
     if (p->listener.family != 0)
-        (void)gs_buf_printf(out, "listener %s\n", gs_addr_text(&p->listener, text));
+        (void)gs_buf_printf(out, "listener %s\n", GS_ADDR_TEXT_OF(&p->listener));
     GS_VEC_EACH(const struct plan_host, h, &p->hosts) {
-        (void)gs_buf_printf(out, "host %s", gs_addr_ip_text(&h->address, text));
+        (void)gs_buf_printf(out, "host %s", GS_ADDR_IP_TEXT_OF(&h->address));
         for (size_t k = 0; k < h->name_count; k++)
             (void)gs_buf_printf(out, " %.*s", GS_SLICE_FMT(h->names[k]));
         (void)gs_buf_put_str(out, "\n");
     }
     for (size_t i = 0; i < p->guards.count; i++)
-        (void)gs_buf_printf(out, "guard %s\n", gs_addr_text(&p->guards.items[i], text));
+        (void)gs_buf_printf(out, "guard %s\n", GS_ADDR_TEXT_OF(&p->guards.items[i]));
 }
 
 static bool

@@ -97,14 +97,13 @@ gs_err
 routes_check_free(int fd, const struct route *range, struct gs_why *why)
 {
     struct survey s = { .range = range };
-    char ours[GS_ADDR_TEXT], theirs[GS_ADDR_TEXT];
     gs_err e = survey_routes(fd, &s, why);
 
     if (e != GS_E_OK || s.foreign.bits == 0)
         return e;
     return gs_refuse(why, GS_E_IN_USE, "the range %s/%u is in use: there is a route to %s/%u",
-                     gs_addr_ip_text(&range->to, ours), range->bits,
-                     gs_addr_ip_text(&s.foreign.to, theirs), s.foreign.bits);
+                     GS_ADDR_IP_TEXT_OF(&range->to), range->bits, GS_ADDR_IP_TEXT_OF(&s.foreign.to),
+                     s.foreign.bits);
 }
 
 static int

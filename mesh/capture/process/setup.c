@@ -362,7 +362,6 @@ put_lines(struct json_out *j, const char *key, struct gs_slice rest)
 void
 setup_status(const struct setup *s, struct gs_buf *out)
 {
-    char text[GS_ADDR_TEXT];
     struct json_out j;
 
     json_init(&j, out);
@@ -373,7 +372,7 @@ setup_status(const struct setup *s, struct gs_buf *out)
     put_lines(&j, "omitted", gs_buf_slice(&s->omitted));
     json_karr(&j, "guarded");
     for (size_t i = 0; (s->installed & WITH_GUARD) && i < s->guarded.count; i++)
-        json_str(&j, gs_addr_text(&s->guarded.items[i], text));
+        json_str(&j, GS_ADDR_TEXT_OF(&s->guarded.items[i]));
     json_arr_end(&j);
     json_kobj(&j, "problems");
     for (unsigned i = 0; i < SETUP_PARTS; i++) {

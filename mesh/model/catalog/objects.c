@@ -419,12 +419,10 @@ set_pending(struct object *o, const char *why)
 static void
 reject(struct object *o)
 {
-    char version[GS_VERSION_TEXT];
-
     GS_ASSERT(o->latest->rejected);
     if (o->state != MODEL_REJECTED)
         LOG_WARN("policy.rejected", "object=%.*s version=%s why=\"%s\"", GS_SLICE_FMT(o->key),
-                 gs_version_text(&o->latest->version, version), o->latest->rejected);
+                 GS_VERSION_TEXT_OF(&o->latest->version), o->latest->rejected);
     o->state = MODEL_REJECTED;
     (void)snprintf(o->why, sizeof(o->why), "%s", o->latest->rejected);
 }
@@ -433,8 +431,6 @@ reject(struct object *o)
 static void
 activate(struct objects *s, struct object *o)
 {
-    char version[GS_VERSION_TEXT];
-
     GS_ASSERT(o->latest && !o->latest->rejected);
     GS_ASSERT(o->active != o->latest);
     touch(s, o);
@@ -447,7 +443,7 @@ activate(struct objects *s, struct object *o)
     o->why[0] = '\0';
     if (policy_kind_routes(o->kind)) /* other kinds have no effect on requests */
         LOG_INFO("policy.active", "object=%.*s version=%s%s", GS_SLICE_FMT(o->key),
-                 gs_version_text(&o->latest->version, version), o->active ? "" : " deleted=1");
+                 GS_VERSION_TEXT_OF(&o->latest->version), o->active ? "" : " deleted=1");
 }
 
 /* Must the newest version of o wait for another object? If so, `why` is set. */

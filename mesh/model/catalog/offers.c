@@ -491,12 +491,11 @@ refuse_record(struct catalog *c, const struct model_record *r, gs_err e,
 {
     const struct catalog_owner *o = owners_find(c, &r->version.writer);
     struct gs_slice key = r->key.len <= KEY_SHOWN ? r->key : gs_slice_head(r->key, KEY_SHOWN);
-    char id[GS_ID_TEXT];
 
     c->unusable++;
     return gs_refuse(why, e, "%.*s of node %.*s is ignored: %s", GS_SLICE_FMT(key),
                      o ? (int)o->name.len : GS_ID_TEXT - 1,
-                     o ? o->name.ptr : gs_id_text(&r->version.writer, id), reason->text);
+                     o ? o->name.ptr : GS_ID_TEXT_OF(&r->version.writer), reason->text);
 }
 
 /* A node's records can arrive before we know whether the node is limited. All such nodes share one

@@ -15,7 +15,6 @@ struct catalog_owner *
 owners_new(struct catalog *c, const struct gs_id *id)
 {
     struct catalog_owner *o = gs_zalloc(sizeof(*o));
-    char text[GS_ID_TEXT];
 
     o->id = *id;
     o->revision = ++c->revision;
@@ -23,7 +22,7 @@ owners_new(struct catalog *c, const struct gs_id *id)
     if (c->self)
         o->place = c->self->place;
     gs_list_init(&o->offers);
-    owners_set_name(o, gs_slice_str(gs_id_text(id, text)), GS_SLICE_NONE);
+    owners_set_name(o, gs_slice_str(GS_ID_TEXT_OF(id)), GS_SLICE_NONE);
     return o;
 }
 

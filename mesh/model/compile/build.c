@@ -220,7 +220,6 @@ model_instances_in_use(const struct model *m, struct gs_buf *out)
     const struct snapshot *root = snapshot_current(m->o.hub);
     uint8_t listed[SLOTS_MAX / 8 + 1] = { 0 };
     struct gs_slice key, service, port;
-    char text[GS_ADDR_TEXT];
     struct gs_addr addr;
 
     for (uint32_t i = 0; i < root->service_count; i++) {
@@ -239,7 +238,7 @@ model_instances_in_use(const struct model *m, struct gs_buf *out)
             atomic_store(&slot->watched, true);
         if (is_listed || atomic_load(&slot->active) > 0)
             (void)gs_buf_printf(out, "\n%.*s %s %.*s ", GS_SLICE_FMT(service),
-                                gs_addr_text(&addr, text), GS_SLICE_FMT(port));
+                                GS_ADDR_TEXT_OF(&addr), GS_SLICE_FMT(port));
     }
 }
 

@@ -269,12 +269,10 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
     const struct slot *slot = i->slot != CATALOG_NO_SLOT ? slots_at(m->o.slots, i->slot) : NULL;
     struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
     const char *failure = slot ? endpoint_connect_failure(m->o.slots, i->slot) : NULL;
-    char text[GS_ADDR_TEXT];
 
     write_identity(s, j);
     write_membership(subsets, i, j);
-    json_kstr(j, "address",
-              i->external ? i->external->origin.text.ptr : gs_addr_text(&i->addr, text));
+    json_kstr(j, "address", i->external ? i->external->origin.text.ptr : GS_ADDR_TEXT_OF(&i->addr));
     json_kslice(j, "node", offer->owner->name);
     json_kslice(j, "zone", i->external ? i->external->zone : offer->owner->zone);
     write_slot(slot, maint_tier(&w, i->tier), failure != NULL, r, j);
@@ -380,7 +378,6 @@ model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice
     json_obj(j);
     json_karr(j, "objects");
     for (size_t at = 0; model_next_object(m, &at, &o);) {
-        char version[GS_VERSION_TEXT];
         struct effect e;
 
         if ((kind == POLICY_NONE ? o.kind == POLICY_ROLLOUT_DECISION : o.kind != kind) ||
@@ -392,14 +389,14 @@ model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice
         json_kslice(j, "namespace", o.ns);
         json_kslice(j, "name", o.name);
         json_kstr(j, "state", e.state);
-        json_kstr(j, "version", gs_version_text(&o.version, version));
+        json_kstr(j, "version", GS_VERSION_TEXT_OF(&o.version));
         json_ku64(j, "created_ms", gs_hlc_ms(o.born_hlc));
         if (o.object)
             write_hosts(o.object, j);
         if (o.object && o.kind == POLICY_MAINTENANCE)
             write_effect(o.object, j);
         if (o.state != MODEL_ACTIVE && o.active_version.generation > 0)
-            json_kstr(j, "active_version", gs_version_text(&o.active_version, version));
+            json_kstr(j, "active_version", GS_VERSION_TEXT_OF(&o.active_version));
         if (e.why[0])
             json_kstr(j, "why", e.why);
         json_obj_end(j);

@@ -127,12 +127,10 @@ may_be_unknown(const struct maintaining *t)
 static struct gs_slice
 label_of(const struct maintaining *t, const struct catalog_owner *o)
 {
-    char id[GS_ID_TEXT];
-
     if (owners_is_called(&t->m->catalog, o, o->name) &&
         owners_count_up(&t->m->catalog, o->name) <= (size_t)(o->self || o->state == MODEL_NODE_UP))
         return o->name;
-    return gs_arena_copy(t->arena, gs_slice_str(gs_id_text(&o->id, id)));
+    return gs_arena_copy(t->arena, gs_slice_str(GS_ID_TEXT_OF(&o->id)));
 }
 
 /* Decides whether the target names its node by name or by id. Returns false, after reporting an
@@ -144,7 +142,6 @@ pin_node(struct maintaining *t)
     const struct catalog_owner *o = typed.len > 0 ? owners_find_name(&t->m->catalog, typed) : NULL;
     size_t count = owners_count_up(&t->m->catalog, typed);
     struct gs_problem *item;
-    char id[GS_ID_TEXT];
 
     if (!o || (is_stored(t) && (count <= 1 || t->w->command == MODEL_UNDRAIN)))
         return true;
@@ -153,7 +150,7 @@ pin_node(struct maintaining *t)
         gs_problem_hint(t->problems, item, "use its id from gossamer members -o wide");
         return false;
     }
-    set_node(t, gs_slice_str(gs_id_text(&o->id, id)));
+    set_node(t, gs_slice_str(GS_ID_TEXT_OF(&o->id)));
     if (is_stored(t))
         return true;
     GS_VEC_EACH(const struct maint_entry, e, &t->stored) {

@@ -107,7 +107,6 @@ policy_export(const struct policy_object *o, const struct gs_version *version, u
               struct json_out *j)
 {
     struct policy_metadata metadata = o->metadata;
-    char text[GS_VERSION_TEXT];
 
     GS_ASSERT(o->name.len > 0 && o->ns.len > 0);
     metadata.name = policy_text(o->name);
@@ -119,7 +118,7 @@ policy_export(const struct policy_object *o, const struct gs_version *version, u
     write_fields(j, TYPE_policy_metadata, &metadata);
     if (version) {
         json_ku64(j, "generation", version->generation);
-        json_kstr(j, "resourceVersion", gs_version_text(version, text));
+        json_kstr(j, "resourceVersion", GS_VERSION_TEXT_OF(version));
         write_time(j, "creationTimestamp", gs_hlc_ms(born_hlc));
     }
     json_obj_end(j);
