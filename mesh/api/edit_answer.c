@@ -152,9 +152,7 @@ not_saved_json(struct json_out *j, const struct edit *e)
 void
 edit_answer_json(const struct edit *e, const struct edit_confirmation *c, struct gs_buf *out)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     if (e->commit.saved != GS_E_OK)
         not_saved_json(&j, e);

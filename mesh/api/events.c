@@ -40,10 +40,9 @@ struct follower {
 static void
 end(struct follower *f, const char *event, const char *why)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, 512);
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_kdouble(&j, "time", (double)gs_clock_wall_ms() / 1000);
     json_kstr(&j, "event", event);

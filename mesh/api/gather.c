@@ -88,9 +88,8 @@ keep(struct gathering *g, const struct tree *tree, size_t cost, const struct sur
 {
     struct item *item;
     GS_BUF_LOCAL(text, TREE_RESPONSE_MAX);
-    struct json_out j;
 
-    json_init(&j, &text);
+    struct json_out j = { &text };
     json_tree(&j, tree);
     item = gs_zalloc(sizeof(*item) + text.len + 1);
     item->number = g->items.count + g->left_out;
@@ -229,10 +228,8 @@ on_answers(void *arg)
 static void
 write_local(struct node *n, const struct gather *o, struct gs_buf *out)
 {
-    struct json_out j;
-
     gs_buf_init(out, TREE_RESPONSE_MAX);
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_karr(&j, o->list);
     o->local(n, o->arg, &j);

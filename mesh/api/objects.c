@@ -103,7 +103,6 @@ api_objects(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct gs_slice kind_text, manifests, ns = GS_SLICE("");
     enum policy_kind kind = POLICY_NONE;
-    struct json_out j;
     struct gs_buf out = { .max = ANSWER_BYTES_MAX };
 
     if (admin_query(r, "kind", &kind_text) && kind_text.len > 0 &&
@@ -111,7 +110,7 @@ api_objects(struct node *n, struct admin_call *c, const struct admin_request *r)
         return;
     (void)admin_query(r, "namespace", &ns);
     ns = object_in_namespace(n, ns);
-    json_init(&j, &out);
+    struct json_out j = { &out };
     if (admin_query(r, "manifests", &manifests) && !gs_slice_eq(manifests, GS_SLICE("false")))
         list_manifests(n, kind, ns, &out);
     else

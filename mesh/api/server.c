@@ -357,9 +357,8 @@ void
 admin_error_problems(struct admin_call *c, unsigned status, const struct gs_problems *p)
 {
     struct gs_buf out = { .max = ADMIN_BODY_MAX };
-    struct json_out j;
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     admin_problems_json(&j, p);
     json_obj_end(&j);
@@ -373,13 +372,12 @@ admin_error(struct admin_call *c, unsigned status, const char *code, const char 
     char text[512];
     struct gs_problem p = { .severity = GS_SEV_ERROR, .code = code, .message = text, .hint = hint };
     struct gs_buf out = { .max = 8192 };
-    struct json_out j;
     va_list ap;
 
     va_start(ap, fmt);
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_karr(&j, "errors");
     gs_problem_json(&j, &p);

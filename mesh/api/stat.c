@@ -37,9 +37,8 @@ api_services(struct node *n, struct admin_call *c, const struct admin_request *r
 {
     struct filter f = filter_of(r);
     struct gs_buf out = { .max = TREE_RESPONSE_MAX };
-    struct json_out j;
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     model_services_json(n->model, f.ns, f.service, &j);
     admin_reply_json(c, 200, &out);
 }
@@ -50,9 +49,8 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
     struct filter f = filter_of(r);
     struct model_runtime reading = node_runtime(n);
     struct gs_buf out = { .max = TREE_RESPONSE_MAX };
-    struct json_out j;
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     model_endpoints_json(n->model, f.ns, f.service, &reading, &j);
     admin_reply_json(c, 200, &out);
 }

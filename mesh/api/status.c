@@ -69,11 +69,10 @@ void
 api_version(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct gs_buf out = { .max = 4096 };
-    struct json_out j;
 
     (void)n;
     (void)r;
-    json_init(&j, &out);
+    struct json_out j = { &out };
     build_json(&j);
     admin_reply_json(c, 200, &out);
 }

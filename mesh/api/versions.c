@@ -131,7 +131,6 @@ reply_manifest(struct history *h, const struct gossip_record *r)
     struct gs_why why = { "" };
     struct policy_object *o;
     struct gs_buf out;
-    struct json_out j;
 
     if (r->tombstone) {
         admin_error(h->admin, 404, CODE_POLICY_NOT_FOUND, NULL, "this version deleted %s", h->key);
@@ -139,7 +138,7 @@ reply_manifest(struct history *h, const struct gossip_record *r)
         admin_error(h->admin, 422, CODE_POLICY_VALUE, NULL, "%s: %s", h->key, why.text);
     } else {
         gs_buf_init(&out, ANSWER_BYTES_MAX);
-        json_init(&j, &out);
+        struct json_out j = { &out };
         policy_export(o, &r->version, r->born_hlc, &j);
         admin_reply_json(h->admin, 200, &out);
     }

@@ -29,11 +29,10 @@ read_file(struct manifest *m, struct gs_problems *problems, const struct files_i
 static void
 print_findings(const struct manifest *m, const struct gs_problems *problems, enum cli_format format)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     if (format == CLI_JSON || format == CLI_YAML) {
-        json_init(&j, &out);
+        struct json_out j = { &out };
         json_obj(&j);
         admin_problems_json(&j, problems);
         json_ku64(&j, "objects", m->count);

@@ -444,9 +444,7 @@ summary(struct check *c, const struct tree *list)
 static void
 write_json(struct check *c, const struct tree *list, struct gs_buf *out)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_kstr(&j, "result", result_of(c));
     json_kstr(&j, "summary", summary(c, list));

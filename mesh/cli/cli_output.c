@@ -41,9 +41,7 @@ static void yaml_value(struct gs_buf *out, const struct tree *t, unsigned depth)
 static void
 yaml_string(struct gs_buf *out, struct gs_slice text)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_slice(&j, text); /* quoted, so YAML does not give it another type */
 }
 

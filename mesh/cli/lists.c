@@ -118,7 +118,6 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
     const char *path = gs_arena_printf(&a->arena, "/api/v1/%s", g->list);
     struct tree *root = a->root;
     const struct tree *list;
-    struct json_out j;
     GS_BUF_LOCAL(text, JSON_BYTES_MAX);
     struct gs_why why;
     size_t wanted = 0;
@@ -139,7 +138,7 @@ add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
         if (found)
             copy_facts(g, found, rows->items[i]);
     }
-    json_init(&j, &text);
+    struct json_out j = { &text };
     json_tree(&j, root);
     a->body = gs_arena_copy(&a->arena, gs_buf_slice(&text));
     a->root = root;

@@ -43,14 +43,13 @@ maintain(struct invocation *in)
     const char *command = in->command->name, *percent = in->operands[1];
     char by[MAINT_TEXT_MAX];
     GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
-    struct json_out j;
     uint64_t weight = 0;
 
     if (percent && (!gs_slice_to_u64(gs_slice_str(percent), &weight) || weight > MAINT_WEIGHT_MAX))
         return cli_fail(CLI_USAGE, "100 is normal, 0 stops requests",
                         "weight: \"%s\" is not a percentage from 0 to %d", percent,
                         MAINT_WEIGHT_MAX);
-    json_init(&j, &body);
+    struct json_out j = { &body };
     json_obj(&j);
     json_kstr(&j, "target", in->operands[0]);
     json_kstr_optional(&j, "namespace", change.ns);

@@ -13,9 +13,8 @@ write_request(const struct change *c, char **operands, struct gs_buf *out)
 {
     struct split_weight w;
     struct gs_why why;
-    struct json_out j;
 
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_kstr(&j, "service", operands[0]);
     json_kstr_optional(&j, "namespace", c->ns);

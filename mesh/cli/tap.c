@@ -55,13 +55,12 @@ static void
 print_request(const struct tree *r, enum cli_format format)
 {
     GS_BUF_LOCAL(out, 1u << 20);
-    struct json_out j;
 
     if (format == CLI_TABLE || format == CLI_WIDE) {
         print_text(r);
         return;
     }
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_tree(&j, r);
     (void)printf("%s%s\n", format == CLI_YAML ? "- " : "", gs_buf_cstr(&out));
 }

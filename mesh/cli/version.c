@@ -24,7 +24,6 @@ version(struct invocation *in)
         { "llhttp", build_llhttp() },
     };
     struct cli_table t;
-    struct json_out j;
     GS_BUF_LOCAL(out, 4096);
 
     (void)in;
@@ -35,7 +34,7 @@ version(struct invocation *in)
         return CLI_GOOD;
     }
     if (format == CLI_JSON || format == CLI_YAML) {
-        json_init(&j, &out);
+        struct json_out j = { &out };
         build_json(&j);
         cli_print_json(format, gs_buf_slice(&out));
     } else {

@@ -56,9 +56,7 @@ value_present(const struct value_type *type, const void *value)
 static void
 print_quoted(const char *text, struct gs_buf *out)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_str(&j, text); /* JSON strings are also YAML strings in double quotes */
 }
 

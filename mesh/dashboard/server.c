@@ -123,9 +123,8 @@ static void
 refuse(struct call *c, struct access_refusal r)
 {
     GS_BUF_LOCAL(body, BODY_BYTES_MAX);
-    struct json_out j;
 
-    json_init(&j, &body);
+    struct json_out j = { &body };
     json_obj(&j);
     json_karr(&j, "errors");
     json_obj(&j);

@@ -78,9 +78,8 @@ static void
 write_result(const struct call *c, struct gs_buf *out)
 {
     const struct serve *s = c->serve;
-    struct json_out j;
 
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_kstr(&j, "service", s->name);
     json_kstr(&j, "version", s->version);

@@ -76,10 +76,9 @@ print_json(struct tour *t, const char *error)
     const struct load_count *total = &t->load.total;
     struct gs_hist_sum latency = { 0 };
     GS_BUF_LOCAL(out, 1u << 20);
-    struct json_out j;
 
     gs_hist_sum_add(&latency, &t->load.latency);
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_karr(&j, "demo");
     for (size_t i = 0; i < t->count; i++)

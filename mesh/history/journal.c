@@ -115,9 +115,8 @@ static char *
 json_line(uint64_t wall_ms, const char *event, const struct journal_field *fields, size_t count)
 {
     GS_BUF_LOCAL(out, LINE_BYTES_MAX);
-    struct json_out j;
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_kdouble(&j, "time", (double)wall_ms / 1000);
     json_kstr(&j, "event", event);

@@ -51,12 +51,11 @@ struct gs_slice
 registration_reserve(struct gs_arena *a, struct gs_slice text, uint32_t uid, const char *cgroup)
 {
     const struct tree *root = parse(text, a);
-    struct json_out j;
     GS_BUF_LOCAL(out, 2 * TREE_TEXT_MAX);
 
     if (!root)
         return text;
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     for (const struct tree_pair *p = root->pairs; p < root->pairs + root->count; p++) {
         if (gs_slice_starts(p->key, GS_SLICE("listener_")))

@@ -124,9 +124,7 @@ put_listener(struct instance *in, struct json_out *j)
 static void
 put_body(struct instance *in, struct gs_buf *out)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_kstr(&j, "name", in->service);
     json_kstr_optional(&j, "namespace", in->ns);
@@ -230,7 +228,6 @@ change_files(struct instance *in, const struct config *node, const struct config
 static void
 print_saved(struct instance *in, const struct config_service *s, const char *reason)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, 4096);
 
     (void)fprintf(
@@ -240,7 +237,7 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
         in->ask->socket, reason);
     if (in->last_refusal)
         (void)ask_print_findings(in->last_refusal, "warnings", stderr);
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_kstr(&j, "service", s->name);
     json_kstr(&j, "namespace", s->ns);

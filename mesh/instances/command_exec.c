@@ -76,10 +76,9 @@ put_labels(struct json_out *j, struct gs_arena *a)
 static struct gs_slice
 registration_of(struct gs_arena *a, const struct lease *l, const char *address)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, ADMIN_BODY_MAX);
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_kstr(&j, "name", given.service);
     json_kstr_optional(&j, "namespace", given.ns);

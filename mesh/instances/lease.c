@@ -43,10 +43,9 @@ read_labels(const struct tree *map, struct gs_arena *a, struct lease *l, struct 
 static struct gs_slice
 without(const struct tree *root, const struct tree *member, struct gs_arena *a)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, 2 * TREE_TEXT_MAX);
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     for (const struct tree_pair *p = root->pairs; p < root->pairs + root->count; p++) {
         if (p->value == member)

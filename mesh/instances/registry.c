@@ -532,10 +532,9 @@ write_note(struct registry *r)
 {
     const struct config *c = r->node->config;
     const char *name = strrchr(c->admin.socket, '/') + 1;
-    struct json_out j;
     GS_BUF_LOCAL(text, TREE_TEXT_MAX);
 
-    json_init(&j, &text);
+    struct json_out j = { &text };
     json_obj(&j);
     json_kstr(&j, "state_dir", c->state_dir);
     json_kstr(&j, "namespace", c->ns);

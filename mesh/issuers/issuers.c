@@ -193,12 +193,11 @@ save(struct issuers *all)
     state_writer_init(&w, STATE_ISSUERS);
     for (size_t k = 0; k < all->sorted.count; k++) {
         GS_BUF_LOCAL(text, TREE_TEXT_MAX);
-        struct json_out j;
 
         if (!issuers_saved(all->sorted.items[k], &s))
             continue;
         all->sorted.items[k]->saved_ms = all->sorted.items[k]->fetched_ms;
-        json_init(&j, &text);
+        struct json_out j = { &text };
         json_obj(&j);
         saved_write(&s, &j);
         json_obj_end(&j);

@@ -238,10 +238,9 @@ send_manifest(struct start *s, const char *service)
     struct ask *a = s->change.ask;
     const char *path = ask_param(a, "/api/v1/apply?wait=2s", "namespace", s->change.ns);
     GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
-    struct json_out j;
     int code;
 
-    json_init(&j, &body);
+    struct json_out j = { &body };
     code =
         write_manifest(s, service, &j)
             ? ask_node(a, "POST", ask_param(a, path, "dry_run", s->change.dry_run ? "true" : NULL),
@@ -359,12 +358,11 @@ send_order(struct invocation *in)
     const char *order = strchr(in->command->name, ' ') + 1;
     struct gs_arena *arena = &in->ask.arena;
     GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
-    struct json_out j;
 
     change.ask = &in->ask;
     change.decision =
         gs_arena_printf(arena, "%s%s", order, strcmp(order, "abort") == 0 ? "ed" : "d");
-    json_init(&j, &body);
+    struct json_out j = { &body };
     json_obj(&j);
     json_kstr(&j, "service", in->operands[0]);
     json_kstr_optional(&j, "namespace", change.ns);

@@ -374,11 +374,10 @@ render_table(struct asking *s, size_t other, struct gs_buf *out)
 static void
 print(struct asking *s)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
 
     if (s->ask->format >= CLI_JSON) {
-        json_init(&j, &out);
+        struct json_out j = { &out };
         write_json(s, &j);
         cli_print_json(s->ask->format, gs_buf_slice(&out));
     } else {

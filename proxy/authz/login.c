@@ -125,13 +125,12 @@ login_metadata(struct exchange *x, const struct authz_guard *g)
     struct gs_slice result = GS_SLICE_NONE, rest, scope;
     GS_BUF_LOCAL(text, METADATA_BYTES_MAX);
     GS_BUF_LOCAL(scopes, LOGIN_SCOPES_BYTES_MAX);
-    struct json_out j;
     bool has_issuer = false;
 
     if (!gs_slice_starts(x->head.path, GS_SLICE(AUTHN_METADATA_PATH)))
         return result;
     authz_known_scopes(g, &scopes);
-    json_init(&j, &text);
+    struct json_out j = { &text };
     json_obj(&j);
     json_karr(&j, "authorization_servers");
     for (uint32_t i = 0; i < g->jwt_rule_count; i++) {

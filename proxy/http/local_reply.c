@@ -101,10 +101,9 @@ static void
 make_json(struct head *h, const struct reason_info *info, struct gs_buf *text)
 {
     struct gs_buf line = *text;
-    struct json_out j;
 
     gs_buf_init(text, 6 * line.len + 256);
-    json_init(&j, text);
+    struct json_out j = { text };
     json_obj(&j);
     json_kstr(&j, "type", "error");
     json_kobj(&j, "error");
@@ -125,10 +124,9 @@ static void
 make_rpc(struct head *h, const struct local_reply *r, struct gs_buf *text)
 {
     struct gs_buf line = *text;
-    struct json_out j;
 
     gs_buf_init(text, 6 * line.len + r->rpc_id.len + 256);
-    json_init(&j, text);
+    struct json_out j = { text };
     json_obj(&j);
     json_kstr(&j, "jsonrpc", "2.0");
     json_key(&j, "id");

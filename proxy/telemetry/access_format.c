@@ -298,12 +298,10 @@ write_envoy(struct gs_buf *out, const struct access_entry *e)
 static INLINE void
 put_member(struct gs_buf *out, const char *key, struct gs_slice s)
 {
-    struct json_out value;
-
     s = shortened(s);
     if (!is_plain(s)) {
         (void)gs_buf_put_str(out, key);
-        json_init(&value, out);
+        struct json_out value = { out };
         json_slice(&value, s);
     } else if (s.len > 0) {
         put_both(out, key, GS_SLICE("\""));

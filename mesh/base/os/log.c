@@ -133,9 +133,7 @@ static void
 render_json(struct gs_buf *out, const char *time, enum gs_log_level level, const char *event,
             struct gs_slice fields, unsigned suppressed)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_kstr(&j, "time", time);
     json_kstr(&j, "level", level_json[level]);

@@ -362,9 +362,7 @@ put_lines(struct json_out *j, const char *key, struct gs_slice rest)
 void
 setup_status(const struct setup *s, struct gs_buf *out)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_ku64(&j, "pid", (uint64_t)getpid());
     json_kbool(&j, "capturing", setup_is_capturing(s));

@@ -213,9 +213,7 @@ remove_from(void *arg, const char *name)
 static void
 put_entry(const struct entry_options *o, struct gs_buf *out)
 {
-    struct json_out j;
-
-    json_init(&j, out);
+    struct json_out j = { out };
     json_obj(&j);
     json_kstr(&j, "type", CNI_PLUGIN);
     json_kstr(&j, "socket", o->socket);

@@ -154,10 +154,9 @@ version_of(struct gs_slice config)
 static int
 fail(struct gs_slice config, unsigned code, const char *message, const char *details)
 {
-    struct json_out j;
     GS_BUF_LOCAL(out, CNI_BYTES_MAX);
 
-    json_init(&j, &out);
+    struct json_out j = { &out };
     json_obj(&j);
     json_kslice(&j, "cniVersion", version_of(config));
     json_ku64(&j, "code", code);

@@ -673,7 +673,6 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     const char *ns = kind > KUBE_NODE ? kube_text(t, "metadata.namespace") : "";
     const char *name = kube_text(t, "metadata.name");
     struct kube_object *o;
-    struct json_out j;
     GS_BUF_LOCAL(text, 8 * TREE_TEXT_MAX);
 
     if (!name_is_subdomain(gs_slice_str(name)) ||
@@ -694,7 +693,7 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
         kind == KUBE_SLICE ? "/" : "", name));
     o->name = o->key.ptr + o->key.len - strlen(name);
     /* The text can be longer than its input, because writing JSON may escape more characters. */
-    json_init(&j, &text);
+    struct json_out j = { &text };
     write_fields(&j, t, kube_resources[kind].fields);
     o->text = gs_arena_copy(&o->arena, gs_buf_slice(&text));
     if (kind < KUBE_POLICY)
@@ -707,10 +706,9 @@ kube_object_shortened(enum kube_kind kind, const struct tree *t)
 {
     const struct tree *shortened;
     GS_ARENA_LOCAL(arena, 4096);
-    struct json_out j;
     GS_BUF_LOCAL(text, TREE_TEXT_MAX);
 
-    json_init(&j, &text);
+    struct json_out j = { &text };
     json_obj(&j);
     json_key(&j, "metadata");
     write_fields(

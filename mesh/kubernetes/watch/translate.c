@@ -189,10 +189,9 @@ encode_closed(enum policy_kind kind, const struct tree *t, unsigned with, struct
     static const char *const known[] = { "selector", "targetRef", "targetRefs",
                                          "rules",    "action",    NULL };
     const struct tree *spec = tree_find(t, "spec");
-    struct json_out j;
     struct gs_buf text = { .max = TREE_TEXT_MAX };
 
-    json_init(&j, &text);
+    struct json_out j = { &text };
     begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL,
                    with & WITH_ANNOTATIONS ? tree_at(t, "metadata.annotations") : NULL);
     json_kobj(&j, "spec");
@@ -232,7 +231,6 @@ gs_err
 kube_translate(enum policy_kind kind, const struct tree *t, const struct config_names *trusted,
                struct gs_buf *value, struct gs_buf *refusal)
 {
-    struct json_out j;
     struct gs_buf text;
 
     if (tree_find(t, "tooLarge")) {
@@ -242,7 +240,7 @@ kube_translate(enum policy_kind kind, const struct tree *t, const struct config_
         return GS_E_NOT_FOUND;
     } else {
         gs_buf_init(&text, TREE_TEXT_MAX);
-        json_init(&j, &text);
+        struct json_out j = { &text };
         begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER, trusted,
                        tree_at(t, "metadata.annotations"));
         copy_member(&j, t, "spec");

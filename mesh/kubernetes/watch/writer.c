@@ -322,7 +322,6 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
     struct gs_slice ns = p->ns.len > 0 ? p->ns : GS_SLICE("default");
     const char *why = e.why;
     GS_BUF_LOCAL(body, 16384);
-    struct json_out j;
     char path[128];
     uint64_t hash;
 
@@ -337,7 +336,7 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
         return;
     p->report->due_ms = kube_now_ms(k) + EVENT_RETRY_MS;
     k->reported = p->report;
-    json_init(&j, &body);
+    struct json_out j = { &body };
     write_event(&j, k, p, e);
     (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(ns));
     kube_request_start(&k->event, "POST", path, gs_buf_slice(&body));

@@ -129,11 +129,10 @@ refuse(struct exchange *x)
 {
     enum reason r = x->socket->refusal;
     char head[4] = { '\x81', 126 };
-    struct json_out j;
 
     GS_ASSERT(r != REASON_NONE);
     GS_BUF_LOCAL(text, 6 * strlen(x->result.details) + 256);
-    json_init(&j, &text);
+    struct json_out j = { &text };
     json_obj(&j);
     json_kstr(&j, "type", "error");
     json_ku64(&j, "status", r == REASON_RATE_LIMITED ? 503 : 400);
