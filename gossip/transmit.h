@@ -10,8 +10,6 @@
  * enough for this node's public key, and one more challenge or echo. */
 #define KEY_FIELD_BYTES (CRYPTO_PUBLIC_BYTES + 24)
 
-struct gossip;
-
 /* Call before a packet is sent to this peer or verified. If the peer is a member, this protects its
  * session from eviction. It also derives the secret that authenticates packets between the two
  * nodes, if the member's public key is known and that was not done before. */

@@ -7,8 +7,6 @@
 
 /* ---- mesh_out.c: connections to other nodes ---- */
 
-struct mesh_out;
-
 struct mesh_target { /* destination of a stream; borrowed */
     uint32_t caller; /* caller.id */
     struct gs_id node;
@@ -90,8 +88,6 @@ bool gate_empty(const struct gate *g);
 
 /* ---- inbound.c: connections from other nodes ---- */
 
-struct inbound;
-
 struct inbound *inbound_new(struct worker *w);
 void inbound_free(struct inbound *in);
 /* On the listening worker: pass an accepted connection to the worker with the fewest streams. */
@@ -117,8 +113,6 @@ bool inbound_empty(const struct inbound *in);
 uint64_t inbound_load(const struct inbound *in);
 
 /* ---- api_relay.c: requests between the control threads of nodes ---- */
-
-struct api_relay;
 
 /* Creates the relay that carries admin API requests between this node's control thread and other
  * nodes. The descriptors are this worker's ends of socket pairs to the control thread

@@ -123,8 +123,6 @@ struct members {
     bool restarting; /* a new process will replace this one */
 };
 
-struct wire_claim;
-
 void members_init(struct members *t, uint64_t seed);
 void members_fini(struct members *t);
 struct member *members_find(const struct members *t, const struct gs_id *id); /* or NULL */

@@ -4,7 +4,6 @@
 
 #include "gossip/wire/packet.h"
 
-struct member;
 struct source;
 
 /* A digest comparison is retried after this time, if the full node does not respond or is busy. */

@@ -4,7 +4,6 @@
 #include "gossip/wire/session.h"
 #include "gossip/wire/wire.h"
 
-struct member;
 struct source;
 
 enum role {

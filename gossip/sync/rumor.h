@@ -7,9 +7,7 @@
 
 #include "gossip/records/record.h"
 
-struct gossip;
 struct member;
-struct wire_packet;
 struct packet_builder;
 
 struct rumors { /* initialise with rumors_init() */

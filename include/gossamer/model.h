@@ -17,7 +17,6 @@
 #include <gossamer/site.h>
 #include <gossamer/snapshot.h>
 
-struct stat_names;
 struct caller;
 struct model;
 

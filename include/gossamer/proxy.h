@@ -122,7 +122,6 @@ void proxy_free(struct proxy *p); /* call after the drain's `done`; joins the th
 
 /* Writes what the workers have learned from traffic, for the process that takes over. Control
  * thread. */
-struct gs_buf;
 void proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out);
 /* Loads what proxy_export() has written, and ignores the parts that do not apply in this process.
  * Call it before proxy_start(). */

@@ -28,8 +28,6 @@
 #include <gossamer/tls.h>
 #include <gossamer/base/version.h>
 
-struct stat_names;
-
 /* ---- blobs ---- */
 
 /* The protocol that a service declares. A take-over sends these numbers to the next process, so

@@ -123,7 +123,6 @@ void admin_stream_end(struct admin_stream *s);
 /* Responds with {"errors": [...], "warnings": [...], "notes": [...]}. */
 void admin_error_problems(struct admin_call *c, unsigned status, const struct gs_problems *p);
 /* Writes the lists "errors", "warnings" and "notes" into an open JSON object. */
-struct json_out;
 void admin_problems_json(struct json_out *j, const struct gs_problems *p);
 
 /* The handlers of all routes. */

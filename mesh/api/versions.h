@@ -3,8 +3,6 @@
 
 #include "mesh/api/server.h"
 
-struct node;
-
 /* Handles a request for an object if it has ?history= or ?version=, and returns true. Otherwise it
  * returns false, and the caller must respond. */
 bool history_asked(struct node *n, struct admin_call *c, const struct admin_request *r);

@@ -17,9 +17,6 @@
 #include <gossamer/site.h>
 #include <gossamer/snapshot.h>
 
-struct gs_buf;
-struct json_out;
-
 #define CONFIG_KEY_BYTES 32
 #define CONFIG_UINT_NONE UINT32_MAX /* an optional number that was not given */
 

@@ -6,8 +6,6 @@
 #include <gossamer/base/err.h>
 #include <gossamer/base/tree.h>
 
-struct gs_buf;
-
 /* type         C type                   in YAML */
 enum value_kind {
     VALUE_STRING,    /* const char *     printable ASCII without blanks */

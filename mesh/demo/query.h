@@ -19,5 +19,4 @@ unsigned query_count(const struct cluster *c, unsigned node, const char *path, c
  * none is. */
 void query_version(const struct cluster *c, unsigned node, char out[QUERY_VERSION_BYTES]);
 
-struct json_out;
 void query_node_json(struct cluster *c, unsigned node, struct json_out *j);

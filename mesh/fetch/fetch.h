@@ -13,7 +13,6 @@
 #include <gossamer/tls.h>
 
 struct fetch;
-struct gs_netns_path;
 
 enum fetch_protocol {
     FETCH_TCP,   /* only test the port: see stream_tcp_test() */

@@ -9,7 +9,6 @@
 #include <gossamer/base/slice.h>
 
 struct announce;
-struct gs_id;
 struct node;
 
 /* What an announcement waits for. With each of these values, it also waits for the condition of

@@ -14,7 +14,6 @@
 
 #include "mesh/instances/services.h"
 
-struct gs_buf;
 struct instance_key;
 struct node_instances;
 

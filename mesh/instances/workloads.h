@@ -13,7 +13,6 @@
 #include "mesh/config/config.h"
 #include "mesh/instances/health.h"
 
-struct config;
 struct former_services;
 struct lease;
 struct node;

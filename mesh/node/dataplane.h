@@ -8,7 +8,6 @@
 #include "mesh/node/node.h"
 
 struct admin;
-struct gs_wake;
 struct node_proxy;
 
 struct node_proxy_options {

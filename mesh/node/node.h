@@ -11,10 +11,8 @@
 #include "mesh/node/persist.h"
 #include "mesh/peers/peers.h"
 
-struct config;
 struct faults;
 struct config_target;
-struct gossip_event;
 struct health;
 struct health_check;
 struct instance_key;

@@ -10,7 +10,6 @@
 #include "mesh/node/node.h"
 
 struct suspect_hints;
-struct gs_wake;
 
 struct suspect_hints *suspect_hints_new(struct node *n);
 struct gs_wake *suspect_hints_wake(struct suspect_hints *d); /* for the workers; any thread */

@@ -5,8 +5,6 @@
 
 #include <gossamer/h1.h>
 
-struct field;
-
 struct h1_guard {
     uint8_t state;
     bool responses;

@@ -24,10 +24,8 @@ struct exchange;
 struct api_relay;
 struct inbound;
 struct mesh_out;
-struct mirror;
 struct pool;
 struct reach;
-struct subset_usage;
 struct endpoint_state;
 
 /* Connections to one endpoint for one caller (pool.c). */

@@ -55,7 +55,6 @@ void gs_problem_json(struct json_out *j, const struct gs_problem *p);
 
 /* The candidate closest to `word`, within an edit distance of 2 (1 for words of up to 3 letters),
  * or NULL. */
-struct gs_slice;
 const char *gs_did_you_mean(const char *word, size_t word_len, const char *const *candidates,
                             size_t count);
 /* Sets the hint `did you mean "NAME"?`, or `known WHAT: NAME, NAME, ...` if no name is similar to

@@ -20,8 +20,6 @@
  *
  * A service exists as long as it has an offer. */
 
-struct catalog_service;
-
 /* The totals of what the nodes of one invite offer. Invites with the same name count as one. */
 struct catalog_invite {
     char name[TERMS_NAME_MAX + 1];

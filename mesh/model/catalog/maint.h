@@ -5,10 +5,8 @@
 #include <gossamer/base/addr.h>
 #include <gossamer/model.h>
 
-struct catalog;
 struct catalog_instance;
 struct catalog_offer;
-struct catalog_owner;
 struct catalog_service;
 
 struct maint_entry {
