@@ -59,31 +59,15 @@ on_listener(void *arg, uint16_t type, struct gs_slice payload)
         *GS_VEC_PUSH(&h->listeners) = l;
 }
 
-static int
-list_listeners(int fd, uint8_t family, struct guard_host *h)
-{
-    struct inet_diag_req_v2 question = { .sdiag_family = family,
-                                         .sdiag_protocol = IPPROTO_TCP,
-                                         .idiag_states = 1 << TCP_LISTEN };
-    struct netlink_request r;
-    int error;
-
-    netlink_request_init(&r);
-    netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
-    error = netlink_send(fd, &r, on_listener, h);
-    netlink_request_fini(&r);
-    return error;
-}
-
 gs_err
 guard_host_read(struct guard_host *h, struct gs_why *why)
 {
     struct gs_interface *all = gs_alloc(INTERFACES_MAX * sizeof(*all));
     int fd = netlink_open(NETLINK_SOCK_DIAG);
-    int error = fd < 0 ? errno : list_listeners(fd, AF_INET, h);
+    int error = fd < 0 ? errno : netlink_list_tcp(fd, AF_INET, 1 << TCP_LISTEN, on_listener, h);
 
     if (!error)
-        error = list_listeners(fd, AF_INET6, h);
+        error = netlink_list_tcp(fd, AF_INET6, 1 << TCP_LISTEN, on_listener, h);
     if (fd >= 0)
         (void)close(fd);
     for (size_t i = gs_interfaces_list_all(all, INTERFACES_MAX); i-- > 0;)

@@ -3,6 +3,9 @@
 
 #include <endian.h>
 #include <errno.h>
+#include <linux/inet_diag.h>
+#include <linux/sock_diag.h>
+#include <netinet/in.h>
 #include <sys/socket.h>
 
 #include <gossamer/base/alloc.h>
@@ -205,4 +208,15 @@ netlink_send(int fd, struct netlink_request *r, netlink_reply_cb each, void *arg
     if (send(fd, r->bytes.ptr, r->bytes.len, 0) < 0)
         return errno;
     return receive(fd, r, each, arg);
+}
+
+int
+netlink_list_tcp(int fd, uint8_t family, uint32_t states, netlink_reply_cb each, void *arg)
+{
+    struct inet_diag_req_v2 question = { family, IPPROTO_TCP, .idiag_states = states };
+    struct netlink_request r GS_CLEANUP(netlink_request_fini);
+
+    netlink_request_init(&r);
+    netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
+    return netlink_send(fd, &r, each, arg);
 }

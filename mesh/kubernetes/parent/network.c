@@ -103,22 +103,6 @@ on_listener(void *arg, uint16_t type, struct gs_slice payload)
     closed->count = kept;
 }
 
-static int
-list_listeners(int fd, uint8_t family, struct search *s)
-{
-    struct inet_diag_req_v2 question = { .sdiag_family = family,
-                                         .sdiag_protocol = IPPROTO_TCP,
-                                         .idiag_states = 1u << TCP_LISTEN };
-    struct netlink_request r;
-    int error;
-
-    netlink_request_init(&r);
-    netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
-    error = netlink_send(fd, &r, on_listener, s);
-    netlink_request_fini(&r);
-    return error;
-}
-
 bool
 network_find_closed(const struct gs_addr *ip, const struct port_ranges *ports,
                     struct port_ranges *closed)
@@ -132,7 +116,8 @@ network_find_closed(const struct gs_addr *ip, const struct port_ranges *ports,
         for (uint32_t port = r->first; port <= r->last && closed->count < POD_PORTS_MAX; port++)
             closed->items[closed->count++] = (struct port_range){ (uint16_t)port, (uint16_t)port };
     }
-    is_known = list_listeners(fd, AF_INET, &s) == 0 && list_listeners(fd, AF_INET6, &s) == 0;
+    is_known = netlink_list_tcp(fd, AF_INET, 1 << TCP_LISTEN, on_listener, &s) == 0 &&
+               netlink_list_tcp(fd, AF_INET6, 1 << TCP_LISTEN, on_listener, &s) == 0;
     if (!is_known)
         memset(closed, 0, sizeof(*closed));
     if (fd >= 0)

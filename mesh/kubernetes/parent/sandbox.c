@@ -459,15 +459,8 @@ sandbox_is_in_use(const struct sandbox *s)
     fd = netlink_open(NETLINK_SOCK_DIAG);
     sandbox_leave();
     for (size_t i = 0; i < GS_COUNT(families) && !is_used; i++) {
-        struct inet_diag_req_v2 question = { .sdiag_family = families[i],
-                                             .sdiag_protocol = IPPROTO_TCP,
-                                             .idiag_states = ~(1u << TCP_TIME_WAIT) };
-        struct netlink_request r;
-
-        netlink_request_init(&r);
-        netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
-        is_used = netlink_send(fd, &r, on_socket, &is_used) != 0 || is_used;
-        netlink_request_fini(&r);
+        if (netlink_list_tcp(fd, families[i], ~(1u << TCP_TIME_WAIT), on_socket, &is_used) != 0)
+            is_used = true;
     }
     if (fd >= 0)
         close(fd);
