@@ -665,7 +665,9 @@ end_invites(struct identity *i, const struct identity_rotation *r, uint64_t wall
     GS_VEC_EACH(struct invite_entry, e, &k->invites.entries) {
         if (!invites_is_ended_by(i, r, e))
             continue;
-        invite_table_end(&k->invites, e, wall_ms);
+        /* An invite may have ended long ago. It ends anew, so that its entry stays until all nodes
+         * have seen the ban. */
+        e->ended_ms = wall_ms;
         e->is_banned |= !r->only || e->terms.nodes == 1;
         k->must_revoke = true;
     }

@@ -299,21 +299,14 @@ invite_table_lose_full_node(struct invite_table *t)
     t->has_lost_full_node = true;
 }
 
-void
-invite_table_keep(struct invite_table *t, const struct gs_digest *terms)
-{
-    for (size_t i = 0; i < t->entries.count; i++)
-        t->entries.items[i].is_kept |= gs_digest_eq(&t->entries.items[i].terms_hash, terms);
-}
-
 /* Returns the time since which the entry has admitted nobody, or UINT64_MAX if it still admits
- * somebody or has a member. */
+ * somebody. */
 static uint64_t
 unused_since_ms(const struct invite_entry *e, uint64_t wall_ms)
 {
     if (invite_state(e, wall_ms) == INVITE_EXPIRED && e->joined.count == 0)
         return e->expires_ms;
-    return e->ended_ms != 0 && !e->is_kept ? e->ended_ms : UINT64_MAX;
+    return e->ended_ms != 0 ? e->ended_ms : UINT64_MAX;
 }
 
 /* Returns the index of the entry to drop first when room is needed: the one that has been unused
@@ -345,7 +338,10 @@ find_oldest_closed(const struct invite_table *t, uint64_t wall_ms)
  * room: nodes accept that key for some more minutes.
  *
  * Age alone drops no entry whose authority is still in the chain. Our clock may be wrong, and a
- * node that has missed the ban would then take its own open entry for a new invite. */
+ * node that has missed the ban would then take its own open entry for a new invite. Nor does it
+ * drop one that has ended without a ban, because its machines stay members, and a later ban needs
+ * the entry to remove what they have claimed. Those go only before the table would count as crowded
+ * in was_made_meanwhile(). */
 static void
 drop_old_entries(struct invite_table *t, uint64_t wall_ms, const uint8_t *former_ca)
 {
@@ -356,6 +352,7 @@ drop_old_entries(struct invite_table *t, uint64_t wall_ms, const uint8_t *former
         uint64_t since_ms = unused_since_ms(e, wall_ms);
 
         if (since_ms < wall_ms && wall_ms - since_ms > INVITE_KEPT_DAYS * DAY_MS &&
+            (e->ended_ms == 0 || e->is_banned || t->bytes > INVITES_BYTES_MAX / 5) &&
             memcmp(e->ca, former_ca, sizeof(e->ca)) != 0 && find_link(t, e->ca) == t->chain.count)
             remove_entry(t, at);
     }
@@ -385,7 +382,6 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
     GS_VEC_EACH(struct invite_entry, e, &t->entries) {
         size_t at = find_link(t, e->ca);
 
-        e->is_kept = false;
         if (at == t->chain.count)
             invite_table_end(t, e, wall_ms);
         if (e->ended_ms == 0 && at < needed)
@@ -396,12 +392,12 @@ invite_table_rotate(struct invite_table *t, uint64_t wall_ms,
     t->is_changed = true;
 }
 
-/* Has an invite with this name ended, or with must_be_banned, was one banned? */
+/* Was an invite with this name banned, or has one ended after since_ms? */
 static bool
-has_ended(const struct invite_table *t, struct gs_slice name, bool must_be_banned)
+has_ended(const struct invite_table *t, struct gs_slice name, uint64_t since_ms)
 {
     GS_VEC_EACH(const struct invite_entry, e, &t->entries) {
-        if ((must_be_banned ? e->is_banned : e->ended_ms != 0) && gs_slice_eq(e->terms.name, name))
+        if ((e->is_banned || e->ended_ms > since_ms) && gs_slice_eq(e->terms.name, name))
             return true;
     }
     return false;
@@ -427,7 +423,9 @@ was_made_meanwhile(const struct invite_table *t, const struct invite_entry *e, u
     if (may_be_dropped || e->is_offline || invite_table_find(theirs, e->key) ||
         find_link(theirs, e->ca) == theirs->chain.count)
         return false;
-    return !has_ended(theirs, e->terms.name, false) && invite_table_leads(t, e->ca, ca);
+    return !has_ended(theirs, e->terms.name,
+                      wall_ms - GS_MIN(wall_ms, INVITE_KEPT_DAYS * DAY_MS)) &&
+           invite_table_leads(t, e->ca, ca);
 }
 
 void
@@ -435,9 +433,11 @@ invite_table_follow(struct invite_table *t, uint64_t wall_ms, const uint8_t *ca,
                     const struct invite_table *theirs)
 {
     for (size_t at = t->entries.count; at-- > 0;) {
-        const struct invite_entry *e = &t->entries.items[at];
+        struct invite_entry *e = &t->entries.items[at];
         const struct invite_entry *other = invite_table_find(theirs, e->key);
 
+        /* Their ban of this name also means a renewal that they have not seen. */
+        e->is_banned |= !other && e->ended_ms != 0 && has_ended(theirs, e->terms.name, UINT64_MAX);
         /* The other node has only seen this invite in use, so it lacks the expiry that the operator
          * has set. Keep our entry, and let invite_table_merge() combine both. */
         if (other && other->is_offline && !e->is_offline)
@@ -462,7 +462,8 @@ invite_table_intersect(struct invite_table *t, uint64_t wall_ms, const uint8_t *
                   : !was_made_meanwhile(t, &t->entries.items[i], wall_ms, ca, theirs))
             invite_table_end(t, &t->entries.items[i], wall_ms);
         t->entries.items[i].is_banned |=
-            other ? other->is_banned : has_ended(theirs, t->entries.items[i].terms.name, true);
+            other ? other->is_banned
+                  : has_ended(theirs, t->entries.items[i].terms.name, UINT64_MAX);
     }
 }
 
@@ -553,7 +554,8 @@ invite_table_read(struct gs_slice bytes, struct invite_table *out)
 
 /* All tables without entries have the digest 1, whatever their other fields, because nodes without
  * invites have nothing to agree on. It leaves out is_banned, so that version 0.4.0 gets the same
- * digest. That flag spreads anyway, because each ban hands out a new key with the table. */
+ * digest. Between later versions that flag spreads anyway, because each ban hands out a new key
+ * with the table. */
 uint64_t
 invite_table_digest(const struct invite_table *t)
 {

@@ -33,7 +33,6 @@ struct invite_entry {
     /* expires_ms is 0 if it never expires, and ended_ms is 0 if it has not ended. */
     uint64_t expires_ms, ended_ms;
     bool is_banned; /* a ban has hit all its nodes, so it has not merely ended */
-    bool is_kept;   /* see invite_table_keep() */
     /* The machines that have joined with it, ascending; only kept if the invite expires. */
     GS_VEC(struct gs_id) joined;
 };
@@ -87,9 +86,6 @@ void invite_table_end(struct invite_table *t, struct invite_entry *e, uint64_t w
 /* Records that a full node which has the newest key is no longer a member. The next rotation then
  * ends all invites; see has_lost_full_node. */
 void invite_table_lose_full_node(struct invite_table *t);
-/* Keeps the next rotation from dropping the invites with these terms for their age. Call it for
- * each member, because a later ban needs the entry to remove what that member has claimed. */
-void invite_table_keep(struct invite_table *t, const struct gs_digest *terms);
 /* Updates the table for a new mesh key, and drops old entries. Call it on the node that rotates the
  * key. The authority of the former key signs that of the new key, and this signature is added to
  * the chain. But if has_lost_full_node is set, all invites end instead. */

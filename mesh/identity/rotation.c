@@ -127,8 +127,6 @@ carry_invites(struct keychain *k, uint64_t wall_ms, const uint8_t *key)
         if (h->member.listing == TRUST_BANNED && !h->member.limited &&
             (holder_has(h, KEY_NEWEST) || key_record_admits(&k->record, &h->member.id)))
             invite_table_lose_full_node(&k->invites);
-        if (h->member.listing == TRUST_LISTED || !key_record_lists(k->record.banned, &h->member.id))
-            invite_table_keep(&k->invites, &h->member.terms_hash);
     }
     crypto_ca_key(k->keys[0].bytes, &former);
     crypto_ca_key(key, &next);

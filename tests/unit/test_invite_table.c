@@ -186,6 +186,9 @@ the_chain_leads_from_each_living_invite(void **state)
     rotate(&t, NOW, 12);
     assert_false(admits(&t, NOW, 2, 7) || leads(&t, 12, 13) || t.has_lost_full_node);
     rotate(&t, NOW + (INVITE_KEPT_DAYS + 1) * DAY, 13);
+    assert_int_equal(t.entries.count, 2); /* they can still be banned */
+    t.entries.items[0].is_banned = t.entries.items[1].is_banned = true;
+    rotate(&t, NOW + (INVITE_KEPT_DAYS + 1) * DAY, 14);
     assert_int_equal(t.entries.count + t.bytes, 0);
     invite_table_clear(&t);
     invite_table_clear(&follower);
@@ -247,6 +250,9 @@ a_ban_also_hits_a_concurrent_renewal(void **state)
     theirs.entries.items[0].is_banned = true;
     invite_table_intersect(&ours, NOW, authority(1).public_key, &theirs);
     assert_true(ours.entries.items[0].is_banned && ours.entries.items[1].is_banned);
+    ours.entries.items[1].is_banned = false; /* it has ended here, and another node has merged */
+    invite_table_follow(&ours, NOW, authority(1).public_key, &theirs);
+    assert_true(ours.entries.count == 2 && ours.entries.items[1].is_banned);
     invite_table_clear(&ours);
     invite_table_clear(&theirs);
 }
@@ -260,6 +266,7 @@ a_wrong_clock_does_not_reopen_a_banned_invite(void **state)
     make(&banning, 1, 1, "bad 9 a/b", 0);
     send_to(&banning, &away);
     invite_table_end(&banning, invite_table_find(&banning, KEY(1)), NOW);
+    banning.entries.items[0].is_banned = true;
     rotate(&banning, NOW, 1);
     rotate(&banning, NOW + (INVITE_KEPT_DAYS + 1) * DAY, 2);
     invite_table_follow(&away, NOW + HOUR, authority(1).public_key, &banning);
@@ -307,6 +314,26 @@ an_invite_survives_the_concurrent_ban_of_another(void **state)
         invite_table_clear(&ours);
         invite_table_clear(&theirs);
     }
+}
+
+static void
+invites_that_ended_long_ago_end_no_new_one(void **state)
+{
+    struct invite_entry e = entry(0, 9, "a4 1 shop/web", HOUR);
+    struct invite_table ours = { 0 }, theirs = { 0 };
+
+    (void)state;
+    e.ended_ms = NOW - 365 * DAY;
+    for (uint32_t i = 0; i < 1500; i++) {
+        gs_put_be(e.key, i, 4);
+        assert_true(invite_table_put(&theirs, &e));
+    }
+    rotate(&theirs, NOW, 1);
+    make(&ours, 2, 1, "a4 1 shop/web", 0);
+    invite_table_follow(&ours, NOW, authority(1).public_key, &theirs);
+    assert_true(theirs.entries.count > 500 && admits(&ours, NOW, 2, 7));
+    invite_table_clear(&ours);
+    invite_table_clear(&theirs);
 }
 
 static void
@@ -407,6 +434,7 @@ main(void)
         cmocka_unit_test(a_ban_also_hits_a_concurrent_renewal),
         cmocka_unit_test(a_wrong_clock_does_not_reopen_a_banned_invite),
         cmocka_unit_test(an_invite_survives_the_concurrent_ban_of_another),
+        cmocka_unit_test(invites_that_ended_long_ago_end_no_new_one),
         cmocka_unit_test(a_rotation_makes_room_in_a_full_table),
         cmocka_unit_test(a_ban_finds_a_member_that_hides_its_invite),
         cmocka_unit_test(a_member_has_a_place_or_leaves_it_free),

@@ -6,7 +6,8 @@
 #define GS_PRINTF(n, m) __attribute__((format(printf, n, m)))
 #define GS_NORETURN __attribute__((noreturn))
 /* On a local variable: calls fini(&variable) when its block is left, also by an early return. A
- * returned expression is evaluated before that, so it may use the variable, but not point into it. */
+ * returned expression is evaluated before that, so it may use the variable, but not point into
+ * it. */
 #define GS_CLEANUP(fini) __attribute__((cleanup(fini)))
 
 /* Prints the location, the condition, the last state transitions of this thread and a backtrace,

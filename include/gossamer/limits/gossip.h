@@ -69,7 +69,7 @@
 /* By default, an invite for a single machine can be used to join for this long after it was
  * made. */
 #define INVITE_SINGLE_MS 86400000
-/* How long an invite stays in the list at least, after it has ended, or has expired without any
+/* How long an invite stays in the list at least, after its ban, or after it has expired without any
  * machine having joined. */
 #define INVITE_KEPT_DAYS 30
 #define INVITE_ROTATIONS_MAX 1000 /* rotations of the mesh key that an invite survives */

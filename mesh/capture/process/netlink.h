@@ -41,7 +41,8 @@ typedef void (*netlink_reply_cb)(void *arg, uint16_t type, struct gs_slice paylo
 /* Sends all messages at once, and returns the first error. each may be NULL. */
 int netlink_send(int fd, struct netlink_request *r, netlink_reply_cb each, void *arg) GS_MUST_CHECK;
 /* Lists the TCP sockets of an address family, each as a struct inet_diag_msg (sock_diag(7)). fd is
- * a socket of NETLINK_SOCK_DIAG. states has a bit for each wanted state, such as 1 << TCP_LISTEN. */
+ * a socket of NETLINK_SOCK_DIAG. states has a bit for each wanted state, such as 1 <<
+ * TCP_LISTEN. */
 int netlink_list_tcp(int fd, uint8_t family, uint32_t states, netlink_reply_cb each, void *arg);
 
 /* ---- decoding; pure ---- */

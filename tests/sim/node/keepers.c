@@ -618,8 +618,8 @@ a_ban_sets_the_cost_of_an_invite_apart(struct mesh *m)
     end(m);
 }
 
-/* With an odd seed, the machine stays for longer than an ended invite is listed. Otherwise it
- * leaves, like a group that is scaled to zero. */
+/* The ban comes after 40 days. With an even seed, the machine has left by then,
+ * like a group that is scaled to zero. */
 static void
 an_ended_invite_counts_until_it_is_banned(struct mesh *m)
 {
@@ -631,7 +631,7 @@ an_ended_invite_counts_until_it_is_banned(struct mesh *m)
         post(m, 0, ROTATE);
     }
     post(m, 0, ROTATE "?end_invites=true");
-    for (uint32_t i = 0; i < m->node_count && m->setup.seed % 2; i++)
+    for (uint32_t i = 0; i < m->node_count; i++)
         m->nodes[i].machine->clock_ns = 40 * DAY;
     run_for(m, 21 * SECOND);
     post(m, 0, ROTATE);
