@@ -13,7 +13,6 @@
 
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"
-#include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
 
@@ -141,22 +140,6 @@ set_node(struct tree *item, const char *key, struct gs_slice node, struct gs_are
     *value = (struct tree){ .kind = TREE_SCALAR, .text = gs_arena_copy(arena, node) };
 }
 
-/* A limited node may report who has called its instances, but outgoing calls only for its own
- * callers. Others are shown under the node's name, so that they add nothing to another team's. */
-static void
-check_caller(const struct node *n, struct tree *item, const struct survey_answer *from,
-             struct gs_arena *arena)
-{
-    const struct terms *terms = identity_terms(n->identity, &from->id);
-    const char *caller = tree_text_or(item, "caller", "");
-
-    if (strchr(caller, '/') && !tree_is(item, "direction", "inbound") &&
-        !(terms && terms_allow_caller(terms, &from->id, gs_slice_str(caller))))
-        set_node(item, "caller",
-                 gs_slice_str(gs_arena_printf(arena, "node/%.*s", GS_SLICE_FMT(from->node))),
-                 arena);
-}
-
 static enum survey_piece
 read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
 {
@@ -169,10 +152,8 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
     if (e == GS_E_OK) {
         if (g->o.node_key)
             set_node(item, g->o.node_key, from->node, &arena);
-        if (from->is_limited && g->o.has_callers)
-            check_caller(g->node, item, from, &arena);
         if (from->is_limited && g->o.merge_limited)
-            g->o.merge_limited(g->o.arg, item);
+            g->o.merge_limited(g->o.arg, item, from, cost);
         else if (g->o.merge)
             g->o.merge(g->o.arg, item);
         else

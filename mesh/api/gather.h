@@ -9,6 +9,7 @@
 #include "mesh/api/server.h"
 
 struct roster_node;
+struct survey_answer;
 struct tree;
 
 struct gather {
@@ -24,8 +25,10 @@ struct gather {
     void (*merge)(void *arg, const struct tree *item);
     void (*finish)(void *arg, struct json_out *j);
     void *arg;
-    /* Gets the items of limited nodes. If it is NULL, merge() gets those, too. */
-    void (*merge_limited)(void *arg, const struct tree *item);
+    /* Gets the items of limited nodes. If it is NULL, merge() gets those, too. It may raise *cost,
+     * the bytes of the invite's share that the item takes (survey.h). */
+    void (*merge_limited)(void *arg, struct tree *item, const struct survey_answer *from,
+                          size_t *cost);
     /* The key under which an item names the node that it comes from, or NULL if items have no such
      * key. The gathering node sets this value itself, so that no node can put items under the name
      * of another. */
@@ -33,8 +36,7 @@ struct gather {
     /* If this is set, a list that is too long keeps its oldest items instead of the newest, and
      * first loses those that have this key. */
     const char *minor_key;
-    size_t nodes_max; /* the most nodes to ask; 0: SURVEY_NODES_MAX */
-    bool has_callers; /* items have "direction" and "caller", which a limited node must not forge */
+    size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
     bool only_own_site; /* for questions about policy and budgets (site.h) */
     /* Selects the nodes to ask. If it is NULL, all nodes are asked. */
     bool (*is_asked)(const struct node *n, const struct roster_node *r);

@@ -6,17 +6,22 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/base/tree.h>
 #include <gossamer/proxy.h>
+#include <gossamer/limits/http.h>
 #include <gossamer/limits/policy.h>
+#include <gossamer/limits/services.h>
 
 #include "mesh/api/gather.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
 #include "mesh/history/traffic.h"
+#include "mesh/identity/identity.h"
 #include "mesh/instances/workloads.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
+#include "mesh/peers/survey.h"
 
 struct filter { /* the request's parameters ?namespace= and ?service= */
     struct gs_slice ns, service;
@@ -179,9 +184,9 @@ enum { VIEW_STAT, VIEW_EDGES, VIEW_HISTORY };
 
 struct counting {
     struct view view;
-    /* `filter` and `caller` point into the request, and are used only until count() returns. */
-    struct filter filter;
-    struct gs_slice caller;
+    struct filter filter;   /* points into the request, and is used only until count() returns */
+    struct gs_slice caller; /* in the request's arena */
+    const struct identity *identity;
     /* The question is about a period of time, so the counts come from the recorded history instead
      * of the live counters. */
     bool is_period;
@@ -261,6 +266,7 @@ count(struct node *n, const struct counting *question)
     uint64_t until_ms = question->period.until_ms;
 
     *k = *question;
+    k->identity = n->identity;
     k->node = n->config->node;
     k->site = n->config->site;
     k->began_ms = recorder_began_ms(n->recorder);
@@ -281,6 +287,40 @@ static void
 merge(void *arg, const struct tree *row)
 {
     traffic_merge(((struct counting *)arg)->traffic, row);
+}
+
+static bool
+is_foreign(const struct counting *k, const struct survey_answer *from, struct gs_slice caller)
+{
+    const struct terms *terms = identity_terms(k->identity, &from->id);
+
+    return caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(STAT_OTHER)) &&
+           !(terms && terms_allow_caller(terms, &from->id, caller));
+}
+
+/* A limited node may report who has called its instances, but outgoing calls only for its own
+ * callers. Others are shown under the node's name, so that they add nothing to another team's. The
+ * node may also ignore the question, so its direction and caller are checked here again. A new row
+ * costs so much that one invite can fill only half of the table. */
+static void
+merge_limited(void *arg, struct tree *row, const struct survey_answer *from, size_t *cost)
+{
+    const struct counting *k = arg;
+    struct tree *caller = tree_find(row, "caller"), *callers = tree_find(row, "callers");
+    bool is_inbound = tree_is(row, "direction", "inbound");
+    char own[sizeof("node/") + TERMS_NODE_TEXT];
+
+    if (is_inbound ? !(k->view.directions & 1u << STAT_INBOUND) : is_foreign(k, from, k->caller))
+        return;
+    (void)snprintf(own, sizeof(own), "node/%.*s", GS_SLICE_FMT(from->node));
+    if (!is_inbound && caller && is_foreign(k, from, caller->text))
+        caller->text = gs_slice_str(own);
+    for (size_t i = 0; callers && callers->kind == TREE_MAP && i < callers->count; i++) {
+        if (!is_inbound && is_foreign(k, from, callers->pairs[i].key))
+            callers->pairs[i].key = gs_slice_str(own);
+    }
+    if (traffic_merge(k->traffic, row))
+        *cost = GS_MAX(*cost, SURVEY_INVITE_BYTES / (TRAFFIC_ROWS_MAX / 2));
 }
 
 /* Writes the next rows. Returns true if more rows are left. */
@@ -338,7 +378,8 @@ read_period(struct admin_call *c, const struct admin_request *r, struct counting
         return false;
     k->now_ms = gs_clock_wall_ms();
     k->filter = filter_of(r);
-    (void)admin_query(r, "caller", &k->caller);
+    if (admin_query(r, "caller", &k->caller))
+        k->caller = gs_arena_copy(r->arena, k->caller);
     k->step_s = (step_ms + 999) / 1000;
     if (p.since_ms == 0 && p.until_ms == UINT64_MAX && k->step_s == 0) {
         k->period = period_recent(k->now_ms, k->view.recent_s);
@@ -449,7 +490,7 @@ reply(struct node *n, struct admin_call *c, const struct admin_request *r, unsig
                                        .finish = finish,
                                        .arg = count(n, &q),
                                        .node_key = "node",
-                                       .has_callers = true,
+                                       .merge_limited = merge_limited,
                                        .write_some = write_some });
     else
         reply_here(c, count(n, &q));

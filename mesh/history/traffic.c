@@ -432,12 +432,13 @@ number_of(struct gs_slice text, uint64_t limit)
     return gs_slice_to_u64(text, &n) && n < limit ? n : 0;
 }
 
-void
+bool
 traffic_merge(struct traffic *t, const struct tree *row)
 {
     const uint64_t limit = UINT64_C(1) << 48;
     struct row_key key = { .port = number_of(text_of(tree_find(row, "port")), limit),
                            .time_s = number_of(text_of(tree_find(row, "time")), limit) };
+    size_t rows_before = t->rows.count;
     struct row *r;
 
     settle(t);
@@ -463,6 +464,7 @@ traffic_merge(struct traffic *t, const struct tree *row)
             tally_put(&r->recent, times[k].id + (unsigned)number_of(index, HIST_BUCKETS),
                       number_of(count, limit));
     }
+    return t->rows.count > rows_before;
 }
 
 /* ---- writing ---- */

@@ -54,8 +54,9 @@ struct traffic *traffic_new(unsigned options);
 void traffic_free(struct traffic *t);
 void traffic_add(struct traffic *t,
                  const struct traffic_input *in); /* call it before any traffic_merge() */
-/* Add a row that another node has written. Members that are missing or malformed count as 0. */
-void traffic_merge(struct traffic *t, const struct tree *row);
+/* Add a row that another node has written. Members that are missing or malformed count as 0.
+ * Returns true if t had no row with that key yet. */
+bool traffic_merge(struct traffic *t, const struct tree *row);
 /* Writes the next rows into an open JSON list, and returns true if more are left. It writes only a
  * part in each call, so that many rows do not block the loop. Set *at to 0 at first. Nothing can be
  * added after the first call. */

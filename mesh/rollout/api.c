@@ -200,8 +200,10 @@ merge_counts(void *arg, const struct tree *item)
 }
 
 static void
-merge_limited_counts(void *arg, const struct tree *item)
+merge_limited_counts(void *arg, struct tree *item, const struct survey_answer *from, size_t *cost)
 {
+    (void)from;
+    (void)cost;
     runs_merge(&((struct status *)arg)->counts, item, RUNS_FROM_LIMITED);
 }
 

@@ -22,6 +22,7 @@
 
 static struct crowd {
     uint32_t silent_every, silent_from; /* which members never respond; 0: none */
+    uint32_t flooding; /* the members up to this number invent 1,000 services each */
     uint64_t delay_ms;
     size_t padding;      /* bytes after the JSON of each response */
     char run[128];       /* the member "run" of a rollout's counts */
@@ -133,8 +134,10 @@ put_response(struct gs_slice path, uint32_t number, struct gs_buf *out)
                            : gs_slice_contains(path, "/traffic/edges") ? "edges"
                                                                        : "authz";
 
-        (void)gs_buf_printf(out, "{\"%s\":[{\"service\":\"crowd\",\"requests\":%u}]}", list,
-                            number);
+        (void)gs_buf_printf(out, "{\"%s\":[", list);
+        for (uint32_t i = 0; number <= crowd.flooding && i < 1000; i++)
+            (void)gs_buf_printf(out, "{\"service\":\"s%u-%u\"},", number, i);
+        (void)gs_buf_printf(out, "{\"service\":\"crowd\",\"requests\":%u}]}", number);
     }
 }
 
@@ -156,7 +159,7 @@ __wrap_mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const str
     r = gs_alloc(sizeof(*r));
     *r = (struct responder){ { &ops }, response, machines.loop, .padding = crowd.padding };
     gs_timer_init(&r->timer, respond);
-    gs_buf_init(&r->body, 1024);
+    gs_buf_init(&r->body, 65536);
     put_response(h->path, number, &r->body);
     if (gs_slice_starts(h->path, GS_SLICE("/api/v1/confirm")))
         crowd.confirms++;
@@ -270,6 +273,15 @@ a_silent_invite_delays_little(struct mesh *m)
     began_ns = machines.now_ns;
     expect(m, count_missing(m, AUTHZ, MEMBERS) == 500);
     expect(m, machines.now_ns - began_ns <= SURVEY_LIMITED_MS * MS + 1100 * MS);
+}
+
+static void
+an_invite_leaves_rows_for_others(struct mesh *m)
+{
+    begin(m, 0, (struct crowd){ .flooding = 20, .delay_ms = 10 });
+    add_members(m, 1, 20, "flood 20 default/agent");
+    expect(m,
+           strstr(operator_get(&m->nodes[0], commands[EDGES].path), "\"missing\":[{\"node\":\"m"));
 }
 
 static void
@@ -388,6 +400,7 @@ const struct scenario_of_path crowd_scenarios[] = {
     SCENARIO(a_command_adds_up_all_that_respond, 1),
     SCENARIO(the_same_with_limited_nodes, 1),
     SCENARIO(a_silent_invite_delays_little, 1),
+    SCENARIO(an_invite_leaves_rows_for_others, 1),
     SCENARIO(a_command_ends_in_time, 1),
     SCENARIO(large_responses_all_arrive, 1),
     SCENARIO(an_apply_leaves_room_for_commands, 1),

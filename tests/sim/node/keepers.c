@@ -675,6 +675,15 @@ a_limited_node_reports_only_its_own_edges(struct mesh *m)
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/edges"), "\"caller\":\"node/n4\""));
     expect(m, !strstr(operator_response(), "counsel") &&
                   strstr(operator_response(), "\"cost\":922337"));
+    process_respond_with(m->nodes[LIMITED].process, "{\"edges\":[" EDGE("inbound", "4") "]}");
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/edges"), "counsel"));
+    process_respond_with(m->nodes[LIMITED].process, "{\"period\":[" EDGE("outbound", "4") "]}");
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/history?caller=default/tools"), "llm"));
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/history?caller=hr/counsel"), "llm"));
+    process_respond_with(
+        m->nodes[LIMITED].process,
+        "{\"stat\":[{\"service\":\"llm\",\"requests\":7,\"callers\":{\"hr/counsel\":6,\"x\":1}}]}");
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/stat?mesh=true"), "{\"node/n4\":7}"));
 }
 
 /* Without TLS, only the address shows who has sent a report. Here the last node has the key of
