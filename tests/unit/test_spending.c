@@ -118,15 +118,18 @@ a_reservation_is_replaced(void **state)
 static void
 a_reset_gives_no_credit(void **state)
 {
-    struct spending *s = spending_new(1);
-    struct spending_charge *open = take(s, "a", 0);
+    struct spending *s = spending_new(1), *other = spending_new(3);
+    struct spending_charge *open = take(other, "a", 0);
 
     (void)state;
     assert_null(spending_reserve(open, (struct spending_amount){ 5000 }));
+    pass_on(other, s);
     assert_int_equal(row_of(s, "a").used, 5000 + 1000);
     spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
     assert_int_equal(row_of(s, "a").used, 0); /* its process may have been killed */
     settle(open, 0);
+    pass_on(other, s);
+    spending_free(other);
     spending_settle(
         take(s, "a", 0),
         (struct spending_cost){ .counted = { 5 }, .guessed = { 50000 }, .is_undecided = true });
@@ -344,18 +347,20 @@ a_distrusted_record_lowers_no_usage(void **state)
     (void)state;
     for (int distrusts = 0; distrusts < 2; distrusts++) {
         char release[2 + 15 + 8 + 5 * 6] = { 0, 15, [9] = 1, [15] = 24, 'a', [24] = 7, [38] = 1 };
-        struct spending *s = spending_new(1);
+        struct spending *s = spending_new(1), *other = spending_new(5);
         struct spending_charge *open;
 
         if (distrusts)
             spending_distrust(s);
         assert_true(merge_share(s, 24, 3));
-        open = take(s, "a", 0);
+        open = take(other, "a", 0);
+        pass_on(other, s);
         assert_true(merge_share(s, 24, 0)); /* a reset */
         assert_int_equal(row_of(s, "a").used, SPENDING_OUTPUT_TOKENS + (distrusts ? 9 : 0));
         assert_true(spending_merge(s, gs_slice(release, sizeof(release))));
         assert_int_equal(row_of(s, "a").used, distrusts ? SPENDING_OUTPUT_TOKENS + 9 : 0);
         settle(open, 0);
+        spending_free(other);
         spending_free(s);
     }
 }
@@ -762,6 +767,24 @@ stolen_invites_leave_room_for_honest_usage(void **state)
 }
 
 static void
+a_release_after_a_reset_hides_no_call_in_flight(void **state)
+{
+    struct spending *s = spending_new(1), *other = spending_new(3);
+    struct spending_charge *open = take(other, "a", 0);
+
+    (void)state;
+    pass_on(other, s);
+    spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
+    settle(open, 7);
+    pass_on(other, s);
+    open = take(s, "a", 0);
+    assert_int_equal(row_of(s, "a").used, 7 + SPENDING_OUTPUT_TOKENS);
+    settle(open, 7);
+    spending_free(s);
+    spending_free(other);
+}
+
+static void
 the_increments_of_the_former_version_count_once(void **state)
 {
     struct gs_buf former = { .max = 4096 }, saved = former;
@@ -825,6 +848,7 @@ main(void)
         cmocka_unit_test(resets_hold_before_and_after_a_huge_claim),
         cmocka_unit_test(stolen_invites_leave_room_for_honest_usage),
         cmocka_unit_test(a_limited_node_cannot_probe_for_users),
+        cmocka_unit_test(a_release_after_a_reset_hides_no_call_in_flight),
         cmocka_unit_test(nobody_fills_a_keeper),
         cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
         cmocka_unit_test(the_increments_of_the_former_version_count_once),

@@ -301,11 +301,17 @@ accounts_since_reset(const struct account *a, unsigned which)
            minus(sum, trusted + minus(reset->n[CHARGED], cleared + accounts_voided(a)));
 }
 
+/* A reset clears the open reservations, because those of a crashed process are never released. If
+ * one is released after all, it is subtracted twice, and a limited node can make that any amount.
+ * So the calls that this process has in flight count in any case. */
 uint64_t
 accounts_used(const struct account *a)
 {
-    return accounts_since_reset(a, CHARGED) +
-           minus(accounts_since_reset(a, RESERVED), a->sums[RELEASED]);
+    const struct share *own = accounts_find_share(a, a->own_source);
+    uint64_t open_here = minus(accounts_number(own, RESERVED), accounts_number(own, RELEASED));
+    uint64_t open = minus(accounts_since_reset(a, RESERVED), a->sums[RELEASED]);
+
+    return accounts_since_reset(a, CHARGED) + GS_MAX(open, open_here);
 }
 
 bool
