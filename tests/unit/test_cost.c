@@ -327,6 +327,32 @@ a_flood_of_names_hides_no_other_team(void **state)
     gs_buf_fini(&blocks);
 }
 
+/* A full table would otherwise keep the names that come first in the alphabet. */
+static void
+gaps_of_limited_nodes_hide_none_of_a_full_node(void **state)
+{
+    GS_BUF_LOCAL(blocks, BLOCKS_BYTES_MAX);
+    struct totals gaps;
+    struct days_question q = { 0, TODAY, .result = &result, .gaps = &gaps };
+    char name[16];
+
+    (void)state;
+    totals_init(&gaps, 16, 1);
+    for (unsigned i = 1; i <= 100; i++) {
+        (void)snprintf(name, sizeof(name), "agents-%u", i);
+        block_put(&(struct block){ { TODAY - 1, 7, i }, .calls = 1, .open_on = gs_slice_str(name) },
+                  &blocks);
+    }
+    block_put(&(struct block){ { TODAY - 2 }, .calls = 1, .open_on = GS_SLICE("full") }, &blocks);
+    days_update(days, &(struct days_update){ gs_buf_slice(&blocks), TODAY, true });
+    days_update(days, &(struct days_update){ GS_SLICE_NONE, TODAY, true, &q, 1 });
+    totals_sort(&gaps);
+    assert_true(gs_slice_eq(gaps.rows.items[0]->names[BY_CALLER], GS_SLICE("full")));
+    totals_clear(&gaps);
+    gs_file_remove(path_of("/costs/2024-10-03"));
+    gs_file_remove(path_of("/costs/2024-10-02"));
+}
+
 int
 main(void)
 {
@@ -335,6 +361,8 @@ main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(a_flood_of_names_hides_no_other_team, set_up, tear_down),
         cmocka_unit_test_setup_teardown(large_invites_drop_no_money_of_a_small_one, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(gaps_of_limited_nodes_hide_none_of_a_full_node, set_up,
                                         tear_down),
         cmocka_unit_test(a_new_keeper_gets_banned_blocks_marked),
         cmocka_unit_test(only_a_newer_copy_is_taken),

@@ -127,6 +127,8 @@ put_response(struct gs_slice path, uint32_t number, struct gs_buf *out)
         (void)gs_buf_printf(out, "{\"counts\":[{%s}]}", crowd.run);
     } else if (gs_slice_starts(path, GS_SLICE("/api/v1/cost-totals"))) {
         put_cost(number, out);
+    } else if (gs_slice_contains(path, "&reset=")) {
+        (void)gs_buf_put_str(out, "{\"cleared\":0}");
     } else if (gs_slice_starts(path, GS_SLICE("/api/v1/requests"))) {
         (void)gs_buf_printf(out, "{\"why\":[{\"attempts\":%u}]}", number);
     } else {
@@ -348,6 +350,24 @@ an_apply_leaves_room_for_commands(struct mesh *m)
     mesh_until(m, a.over);
 }
 
+static void
+a_reset_is_confirmed_by_all(struct mesh *m)
+{
+    struct apply a = { NULL };
+
+    converge_within(m, 10 * SECOND);
+    expect(
+        m,
+        apply(&m->nodes[0],
+              "{ apiVersion: gossamer.dev/v1, kind: RateLimit, metadata: { name: tools }, spec: "
+              "{ host: tools, scope: mesh, limits: [{ name: all, tokens: 9, reset: daily }] } }") ==
+            200);
+    begin(m, MEMBERS, (struct crowd){ .silent_from = MEMBERS, .delay_ms = 10 });
+    operator_post(&a, &m->nodes[0], "/api/v1/limits/reset?service=tools&limit=all", "");
+    mesh_until(m, a.over);
+    expect(m, strstr(operator_response(), "\"asked\":1001,\"missing\":[{\"node\":\"m1000\","));
+}
+
 /* ---- what nodes ask by themselves ---- */
 
 static void
@@ -404,6 +424,7 @@ const struct scenario_of_path crowd_scenarios[] = {
     SCENARIO(a_command_ends_in_time, 1),
     SCENARIO(large_responses_all_arrive, 1),
     SCENARIO(an_apply_leaves_room_for_commands, 1),
+    SCENARIO(a_reset_is_confirmed_by_all, 1),
     SCENARIO(one_node_decides_about_a_rollout, 2),
     SCENARIO(draining_asks_nobody, 2),
     { NULL },

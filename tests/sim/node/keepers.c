@@ -641,6 +641,19 @@ an_ended_invite_counts_until_it_is_banned(struct mesh *m)
     end(m);
 }
 
+/* A limited node may report past days, so those can run out of room too. */
+static void
+check_warns_of_a_crowded_past_day(struct mesh *m)
+{
+    struct ledger *l = process_feature(m->nodes[0].process, "cost");
+
+    converge_within(m, 30 * SECOND);
+    l->cut_day = wall_ms(m) / DAY_MS - LIMITED_DAYS;
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/check"), "cost-room"));
+    l->cut_day--;
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/check"), "cost-room"));
+}
+
 /* The saved block is from when this machine had another invite. */
 static void
 a_new_invite_repeats_no_cost(struct mesh *m)
@@ -737,6 +750,7 @@ const struct scenario_of_path keeper_scenarios[] = {
       WITH_INVITE },
     { "keepers.an_ended_invite_counts_until_it_is_banned",
       an_ended_invite_counts_until_it_is_banned, WITH_INVITE },
+    { "keepers.check_warns_of_a_crowded_past_day", check_warns_of_a_crowded_past_day, ON(1) },
     { "keepers.a_new_invite_repeats_no_cost", a_new_invite_repeats_no_cost, WITH_INVITE },
     { "keepers.a_limited_node_reports_only_its_own_edges",
       a_limited_node_reports_only_its_own_edges, WITH_INVITE },
