@@ -7,13 +7,16 @@
  * network, and judge() then compares all full nodes with both bounds. */
 #include <stdarg.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
+#include <gossamer/limits/gossip.h>
 
 #include "tests/sim/node/limited.h"
 #include "tests/sim/node/server.h"
 
 #define FULL 3 /* the first nodes; at each further address, one limited machine follows another */
 #define NODES 7
+#define STOLEN NODES /* one more machine, which is a full node until it is banned */
 #define ROUNDS 2
 #define FILES_MAX 64 /* a set of invites is a uint64_t */
 #define SERVICES 3   /* s0, s1 and s2 */
@@ -49,11 +52,14 @@ static struct {
     uint32_t file_count;
     /* Sets of invites. */
     uint64_t named[GS_COUNT(names)];
+    uint64_t shown_with[GS_COUNT(names)]; /* by an id that has also shown one of this name */
     uint64_t ended;
-    uint64_t doubtful;   /* the manual allows that they have ended */
-    uint64_t unused;     /* made offline, and no machine has started with them */
-    uint64_t unrecorded; /* made offline, and judge() has seen no member with them */
-    struct host hosts[NODES];
+    uint64_t banned, may_be_banned; /* with all their nodes, so that their claims are removed */
+    uint64_t doubtful;              /* the manual allows that they have ended */
+    uint64_t unused;                /* made offline, and no machine has started with them */
+    uint64_t unrecorded;            /* made offline, and judge() has seen no member with them */
+    struct host hosts[STOLEN + 1];
+    bool has_stolen_node;
     struct server servers[FULL];
     struct partition { /* lasts until judge(), because the sides need time to meet */
         bool has_begun;
@@ -171,12 +177,13 @@ put_config(const struct node *n, struct gs_buf *out)
                   "proxy: { outbound: '10.0.0.%u:4140', inbound: '10.0.0.%u:4143' }\n"
                   "admin: { listen: '10.0.0.%u:4191', socket: " PROCESS_SOCKET " }\n"
                   "gossip: { bind: '10.0.0.%u:4190', key_file: %s, join: [",
-                  ip, ip, ip, ip, index < FULL || f ? WHOLE_KEY_FILE : "/no/invite/yet");
+                  ip, ip, ip, ip,
+                  index < FULL || f || truth.has_stolen_node ? WHOLE_KEY_FILE : "/no/invite/yet");
     for (uint32_t i = 1; i <= FULL; i++)
         gs_buf_printf(out, "'10.0.0.%u:4190', ", i);
     gs_buf_put_str(out, "] }\nservices:\n");
     for (uint32_t s = 0; s < SERVICES; s++) {
-        if (f ? f->services & BIT(s) : s == 0)
+        if (f ? f->services & BIT(s) : s == 0 && index < FULL)
             gs_buf_printf(out,
                           "- { name: %s, instances: [{ address: '10.0.0.%u:900%u', "
                           "health: { enabled: false } }] }\n",
@@ -214,6 +221,8 @@ start_with(struct mesh *m, uint32_t node, const struct file *f)
          may_be_open(f) ? "open" : "closed");
     h->file = f;
     h->shown |= bit_of(f);
+    for (size_t i = 0; i < GS_COUNT(names); i++)
+        truth.shown_with[i] |= h->shown & truth.named[i] ? h->shown : 0;
     h->held |= may_be_open(f) || may_pass_as_offline(f) ? bit_of(f) : 0;
     h->has_joined = false;
     truth.unused &= ~bit_of(f);
@@ -301,20 +310,28 @@ restart_any(struct mesh *m)
     node_start(&m->nodes[node]);
 }
 
+/* Starts a new full node with the newest key that the node `from` has. */
+static void
+start_with_key_of(struct mesh *m, uint32_t node, uint32_t from)
+{
+    char key[CONFIG_KEY_TEXT];
+
+    note(node, "is a new full node");
+    config_key_text(keys_of(m, from)->keys[0].bytes, key);
+    stop(m, node);
+    disk_lose(&machines.at[node]);
+    disk_put(&machines.at[node], WHOLE_KEY_FILE, gs_slice_str(key));
+    node_start(&m->nodes[node]);
+}
+
 /* A thief starts at the same time, and may reach the node before the table of invites does. */
 static void
 replace_full_node(struct mesh *m)
 {
     uint32_t node = draw(m, FULL);
-    char key[CONFIG_KEY_TEXT];
 
-    note(node, "is a new full node");
-    config_key_text(keys_of(m, node)->keys[0].bytes, key);
-    stop(m, node);
-    disk_lose(&machines.at[node]);
-    disk_put(&machines.at[node], WHOLE_KEY_FILE, gs_slice_str(key));
+    start_with_key_of(m, node, node);
     join(m);
-    node_start(&m->nodes[node]);
     mesh_until(m, m->nodes[node].process && process_is_ready(m->nodes[node].process));
     mesh_run(m, 5 * SECOND);
 }
@@ -486,15 +503,38 @@ note_end(uint32_t at, uint64_t invites)
     truth.ended |= invites;
 }
 
-static void
-end_invites(struct mesh *m)
+static bool
+end_all_by(struct mesh *m, const char *path, const char *more)
 {
     uint32_t at = draw_rotator(m);
 
-    if (!rotate_at(m, at, ROTATE, "?end_invites=true"))
-        return;
+    if (!rotate_at(m, at, path, more))
+        return false;
     note_end(at, BIT(truth.file_count) - 1);
     truth.partition.has_ended_all[truth.hosts[at].side] = truth.partition.has_begun;
+    return true;
+}
+
+static void
+end_invites(struct mesh *m)
+{
+    (void)end_all_by(m, ROTATE, "?end_invites=true");
+}
+
+/* The node then takes old invites for expired, and may drop their entries. */
+static void
+rotate_in_future(struct mesh *m)
+{
+    const int64_t ahead_ns = (INVITE_KEPT_DAYS + 1) * 86400 * (int64_t)SECOND;
+    uint32_t at = draw_full(m);
+
+    note(at, "has a wrong clock");
+    machines.at[at].clock_ns += ahead_ns;
+    (void)rotate_at(m, at, ROTATE, "");
+    machines.at[at].clock_ns -= ahead_ns;
+    truth.banned = 0;
+    for (uint32_t i = 0; i < truth.file_count; i++)
+        truth.doubtful |= truth.files[i].expires_ns != NEVER ? BIT(i) : 0;
 }
 
 /* only: the one machine that is banned, or NULL for all that have an invite of this name. */
@@ -502,6 +542,8 @@ static void
 note_ban(uint32_t at, uint32_t name, const struct host *only)
 {
     note_end(at, truth.named[name]);
+    truth.banned |= only ? 0 : truth.named[name] & ~truth.unrecorded;
+    truth.may_be_banned |= only && name != SOLO ? 0 : truth.named[name] | truth.shown_with[name];
     for (struct host *h = truth.hosts + FULL; h < truth.hosts + NODES; h++) {
         if ((only && h != only) || !(h->shown & truth.named[name]))
             continue;
@@ -593,6 +635,21 @@ served_by(const struct mesh *m, uint32_t at, uint32_t node)
     return served;
 }
 
+/* Returns how many machines serve under the same terms as this one. */
+static uint32_t
+count_places(const struct mesh *m, uint32_t at, const struct file *f)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = FULL; i < NODES; i++) {
+        const struct file *other = truth.hosts[i].file;
+
+        count += !(truth.hosts[i].shown & ~truth.named[f->name]) && other->nodes == f->nodes &&
+                 served_by(m, at, i) == f->services;
+    }
+    return count;
+}
+
 /* Returns what is wrong with a node, as the full node `at` sees it, or NULL. */
 static const char *
 find_fault(const struct mesh *m, uint32_t at, uint32_t node)
@@ -612,6 +669,8 @@ find_fault(const struct mesh *m, uint32_t at, uint32_t node)
         return "has the newest key without a valid invite";
     if (served_by(m, at, node) & ~allowed_services(h))
         return "is an endpoint without a valid invite";
+    if (count_places(m, at, h->file) > h->file->nodes)
+        return "has an invite with more nodes than it allows";
     return must && served_by(m, at, node) != h->file->services ? "lacks an endpoint" : NULL;
 }
 
@@ -680,6 +739,28 @@ judge_calls(struct mesh *m, uint32_t node)
     }
 }
 
+static uint64_t
+key_of_name(const struct terms *t)
+{
+    return gs_hash(t->name.ptr, t->name.len, 0);
+}
+
+/* Budgets and cost remove the claims of the names that invites_banned() lists. */
+static void
+judge_claims(struct mesh *m, uint32_t at)
+{
+    struct invite_bans bans = invites_banned(process_identity(m->nodes[at].process), key_of_name);
+
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        bool is_listed = invite_bans_find(&bans, gs_hash(names[i], strlen(names[i]), 0));
+
+        if (is_listed ? !(truth.named[i] & truth.may_be_banned) : !(truth.named[i] & ~truth.banned))
+            mesh_fail(m, PATH_EXPECTED, "at n%u, the claims of %s %s", at, names[i],
+                      is_listed ? "are removed without a ban" : "count after its ban");
+    }
+    gs_free(bans.items);
+}
+
 static bool
 accepts_former_key(const struct mesh *m)
 {
@@ -706,6 +787,8 @@ judge(struct mesh *m)
             calm_s = 0;
     }
     note(0, "judged");
+    for (uint32_t at = 0; at < FULL && !m->failed; at++)
+        judge_claims(m, at);
     for (uint32_t node = FULL; node < NODES && !m->failed; node++) {
         if (m->nodes[node].process)
             judge_calls(m, node);
@@ -727,17 +810,18 @@ take_steps(struct mesh *m, enum theme theme, uint32_t count)
         void (*take)(struct mesh *m);
         uint32_t percent[THEMES];
     } steps[] = {
-        { invite,        { 10,  0, 15 } },
-        { renew,         { 55,  0, 13 } },
-        { join,          {  5,  0,  7 } },
-        { steal,         {  0,  0, 10 } },
-        { swap_file,     { 20,  0, 12 } },
-        { restart_any,   {  5,  0,  8 } },
-        { rotate,        {  5,  0,  8 } },
-        { ban_name,      {  0,  5,  8 } },
-        { ban_and_steal, {  0, 90,  5 } },
-        { ban_node,      {  0,  5, 10 } },
-        { end_invites,   {  0,  0,  4 } },
+        { invite,           { 10,  0, 15 } },
+        { renew,            { 55,  0, 13 } },
+        { join,             {  5,  0,  7 } },
+        { steal,            {  0,  0, 10 } },
+        { swap_file,        { 20,  0, 12 } },
+        { restart_any,      {  5,  0,  8 } },
+        { rotate,           {  5,  0,  8 } },
+        { ban_name,         {  0,  5,  8 } },
+        { ban_and_steal,    {  0, 80,  5 } },
+        { rotate_in_future, {  0, 10,  0 } },
+        { ban_node,         {  0,  5, 10 } },
+        { end_invites,      {  0,  0,  4 } },
     };
     /* clang-format on */
 
@@ -754,8 +838,8 @@ take_steps(struct mesh *m, enum theme theme, uint32_t count)
 static void
 cut_sides(bool is_cut)
 {
-    for (uint32_t a = 0; a < NODES; a++) {
-        for (uint32_t b = 0; b < NODES; b++) {
+    for (uint32_t a = 0; a <= STOLEN; a++) {
+        for (uint32_t b = 0; b <= STOLEN; b++) {
             if (truth.hosts[a].side != truth.hosts[b].side)
                 machines_cut(&machines.at[a], &machines.at[b], is_cut);
         }
@@ -767,13 +851,46 @@ split(struct mesh *m)
 {
     uint32_t alone = draw(m, FULL);
 
-    for (uint32_t i = 0; i < NODES; i++) {
+    for (uint32_t i = 0; i <= STOLEN; i++) {
         truth.hosts[i].side = i < FULL ? i == alone : draw(m, 2);
         if (truth.hosts[i].side == 1)
             note(i, "is split off");
     }
     truth.partition.has_begun = true;
     cut_sides(true);
+}
+
+/* Returns once a full node has met a ban that crosses its own, or after 30 s. */
+static void
+run_until_merging(struct mesh *m)
+{
+    for (uint32_t i = 0; i < 3000; i++) {
+        if (m->nodes[i % FULL].process && keys_of(m, i % FULL)->merging)
+            return;
+        mesh_run(m, 10 * MS);
+    }
+}
+
+/* One side bans a stolen full node, and the other side bans an invite. The thief may get that
+ * side's new key, and starts another node with it while the two bans are merged. */
+static void
+play_stolen_node(struct mesh *m)
+{
+    truth.has_stolen_node = true;
+    start_with_key_of(m, STOLEN, 0);
+    mesh_run(m, 10 * SECOND);
+    split(m);
+    expect(m, end_all_by(m, BAN, GS_ID_TEXT_OF(&keys_of(m, STOLEN)->self->id)));
+    ban_name(m);
+    run_a_while(m, 10000);
+    cut_sides(false);
+    run_until_merging(m);
+    start_with_key_of(m, STOLEN, STOLEN);
+    if (draw(m, 2))
+        restart_any(m);
+    judge(m);
+    if (m->nodes[STOLEN].process && has_same_key(m, 0, STOLEN))
+        mesh_fail(m, PATH_EXPECTED, "the banned full node has the newest key");
 }
 
 static void
@@ -791,6 +908,10 @@ play_round(struct mesh *m)
     if (is_split) {
         note(0, "the partition heals");
         cut_sides(false);
+        if (theme == BANS && draw(m, 3) == 0) {
+            run_until_merging(m);
+            restart_any(m);
+        }
         take_steps(m, theme, theme == EVERYTHING ? draw(m, 3) : 0);
     }
     judge(m);
@@ -800,7 +921,7 @@ static void
 invites(struct mesh *m)
 {
     m->instances[0].listed = false; /* this scenario has servers of its own */
-    for (uint32_t i = FULL; i < NODES; i++)
+    for (uint32_t i = FULL; i <= STOLEN; i++)
         stop(m, i);
     for (uint32_t i = 0; i < FULL; i++) {
         machines.at[i].clock_ns = ((int64_t)draw(m, 2 * SKEW_S + 1) - SKEW_S) * (int64_t)SECOND;
@@ -814,7 +935,9 @@ invites(struct mesh *m)
     judge(m);
     for (uint32_t i = 0; i < ROUNDS && !m->failed; i++)
         play_round(m);
-    for (uint32_t i = NODES; i-- > 0;)
+    if (draw(m, 2) && !m->failed)
+        play_stolen_node(m);
+    for (uint32_t i = STOLEN + 1; i-- > 0;)
         stop(m, i);
     for (uint32_t i = 0; i < FULL; i++)
         server_stop(&truth.servers[i]);
@@ -824,6 +947,6 @@ invites(struct mesh *m)
 
 const struct scenario_of_path thief_scenarios[] = {
     { "node.invites", invites, .where = ONLY_EVERYWHERE,
-      .setup = { WHOLE, .nodes = NODES, .instances = 1, .put_config = put_config } },
+      .setup = { WHOLE, .nodes = STOLEN + 1, .instances = 1, .put_config = put_config } },
     { NULL },
 };
