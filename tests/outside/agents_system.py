@@ -520,10 +520,15 @@ async def slow_version(system):
 
 async def crashing_instance(system):
     """one instance of three raises an exception in every task"""
-    with system.third_billing(options=["crashes"]):
+    with system.third_billing(options=["crashes"]) as instance:
         async with system.compared() as customers:
             failed = [state != "completed" for state in await ask_many(customers, 130)]
-            report("after 30 questions, at most 5 of 100 fail", sum(failed[30:]) <= 5, f"{sum(failed[:30])} of 30, then {sum(failed[30:])} of 100")
+            ejections = [len(system.nodes[i].logged("endpoint.ejected", address=instance.address)) for i in PLACES["triage"]]
+            report("each node that calls it ejects it", all(ejections), str(ejections))
+            # A node needs up to 5 failures, while other questions are in flight. Each further ejection follows a failed trial,
+            # and the slower the machine is, the more of those fall into the run.
+            allowed = sum(5 + count - 1 for count in ejections) + 2 * len(customers)
+            report(f"at most {allowed} of 130 questions fail", sum(failed) <= allowed, str(sum(failed)))
 
 
 async def failing_instance(system):
