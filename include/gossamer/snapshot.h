@@ -90,8 +90,7 @@ struct origin {
     struct gs_slice authority; /* sent as Host; empty: that of the request */
     struct gs_slice base_path; /* goes before the path of each request; may be empty */
     struct gs_slice query;     /* is added to each request; without the "?"; may be empty */
-    /* The name under which statistics show the target, instead of its host and port; may be
-     * empty. */
+    /* The name under which users see the target, instead of its host and port; may be empty. */
     struct gs_slice name;
     /* Renames models. Each pair is the name that the caller uses and the name that the target gets.
      * Each name ends with a NUL. */
@@ -175,11 +174,13 @@ bool label_is_among(const struct label *labels, uint32_t count, struct label wan
 /* The value of the label `version`, or of one that Istio reads instead. Empty: none. */
 struct gs_slice label_version(const struct label *labels, uint32_t count);
 
-/* The text that users see for an endpoint: its address, or the name of a server outside the mesh.
- * The result points to `out` or into the snapshot. */
+/* The text that users see for an endpoint: its address, or the name of a target or of another
+ * server outside the mesh. The result points to `out` or into the snapshot. */
 static inline const char *
 endpoint_address(const struct endpoint *e, char out[GS_ADDR_TEXT])
 {
+    if (e->origin && e->origin->name.len > 0)
+        return e->origin->name.ptr;
     return e->origin ? e->origin->text.ptr : gs_addr_text(&e->addr, out);
 }
 

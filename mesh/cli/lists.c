@@ -238,6 +238,7 @@ list_endpoints(struct invocation *in)
         { "NAMESPACE", "namespace" },
         { "PORT", "port" },
         { "SUBSETS", "subsets", LIST_ITEMS },
+        { "NAME", "name", LIST_TEXT, LIST_IF_PRESENT },
         { "ADDRESS", "address" },
         { "NODE", "node" },
         { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },

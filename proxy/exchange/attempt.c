@@ -365,6 +365,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->to.version = copy_text(x, ACCESS_VERSION_MAX, endpoint_version(x->route.subset, e));
     x->to.target =
         e->origin && e->origin->is_target ? copy_text(x, HOST_BYTES_MAX, e->origin->name) : NULL;
+    x->to.name = x->to.target && x->to.target[0] ? x->to.target : x->to.origin;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
     await_response(x);
@@ -921,7 +922,9 @@ attempt_init(struct exchange *x)
     gs_list_init(&x->attempt.link);
     gs_list_init(&x->attempt.admitted);
     x->retries.tried.head = &x->head;
-    x->to = (struct access_target){ .node = "", .service = "", .origin = "", .version = "" };
+    x->to = (struct access_target){
+        .node = "", .service = "", .origin = "", .name = "", .version = ""
+    };
     gs_list_init(&x->attempt.waiter.link);
     x->attempt.waiter.ready = on_ready;
     gs_list_init(&x->attempt.knock.link);

@@ -23,6 +23,7 @@ struct access_target { /* an endpoint; the texts are in the arena of the exchang
     const char
         *version; /* the subset that a rule chose, or else the label `version`; may be empty */
     const char *target; /* the name of a target of `external`; else NULL */
+    const char *name;   /* what users see: `target` if there is one, and otherwise `origin` */
     /* The name that this target uses for the requested model; NULL if unknown. */
     const char *model;
 };
@@ -44,7 +45,7 @@ struct access_try { /* an attempt that has ended */
 static inline const char *
 access_target_text(const struct access_target *t, char out[GS_ADDR_TEXT])
 {
-    return t->origin[0] ? t->origin : gs_addr_text(&t->addr, out);
+    return t->name[0] ? t->name : gs_addr_text(&t->addr, out);
 }
 
 /* The state of a request when it is reported. Only a TCP connection is also reported while it is

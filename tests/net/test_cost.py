@@ -106,3 +106,16 @@ def test_a_ban_sets_cost_apart(mesh):
     assert [line.split()[:2] for line in table.splitlines()[3:]] == [["total", "1"], [], ["BANNED", "INVITE"], ["n2", "1"]]
     assert "--with-banned n2" in remark and "--with-banned n2" in full.cli("cost", "--since", "2d", "-o", "csv")[1]
     assert full.json("cost", "--since", "2d", "--with-banned", "n2")["total"]["cost"] == 0.125
+
+
+def test_a_target_has_one_name(mesh):
+    """Both targets have the same address, as two keys at one provider do."""
+    app = mesh.app("provider")
+    app.status = 400
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}/{name}", "name": name} for name in ("one", "two")]}])
+    n.cli("drain", "llm/one")
+    assert {e["name"]: e["state"] for e in n.json("endpoints", "llm")["endpoints"]} == {"one": "draining", "two": "healthy"}
+    assert ask(n, "small").status == 400
+    wait_for("the failure", lambda: [r["endpoint"] for r in n.json("why")["why"]] == ["two"])
+    n.cli("undrain", "llm/one")
+    assert "it has one, two" in n.cli("drain", "llm/three", code=1)[1]

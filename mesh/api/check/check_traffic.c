@@ -181,13 +181,11 @@ put_endpoints(struct check_lines *l, const struct node *n)
             const struct endpoint *e = &s->endpoints[k];
             char addr[GS_ADDR_TEXT], text[96];
             const char *trouble = describe_trouble(n, e, text);
-            bool is_named = e->origin && e->origin->name.len > 0;
 
             if (trouble)
                 check_names_add(&names, "%.*s at %s%s%.*s (%s)", GS_SLICE_FMT(s->name),
-                                is_named ? e->origin->name.ptr : endpoint_address(e, addr),
-                                e->origin ? "" : " on ", e->origin ? 0 : (int)e->node.len,
-                                e->node.ptr, trouble);
+                                endpoint_address(e, addr), e->origin ? "" : " on ",
+                                e->origin ? 0 : (int)e->node.len, e->node.ptr, trouble);
         }
     }
     if (names.count > 0)

@@ -119,7 +119,8 @@ function endpointPanel(endpoints) {
   ].filter(Boolean).join('; ');
   return panel('Endpoints', { class: 'endpoints', note: 'As this node sees them now' },
     table([
-      { title: 'Address', cell: (e) => h('strong', e.address) },
+      { title: 'Name', optional: true, cell: (e) => e.name && h('strong', e.name) },
+      { title: 'Address', cell: (e) => (e.name ? e.address : h('strong', e.address)) },
       { title: 'Node', optional: true, cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
       { title: 'Site', optional: true, cell: (e) => e.site ?? null },
       { title: 'Version', optional: true, cell: (e) => e.subset || e.labels.version },

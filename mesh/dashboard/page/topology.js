@@ -84,7 +84,7 @@ export class Topology {
     }
 
     const attempts = [...this.#remember('providers', providers, (row) => row.provider),
-      ...targets.map((e) => ({ ...e, provider: e.address, past: true }))];
+      ...targets.map((e) => ({ ...e, provider: e.name ?? e.address, past: true }))];
     for (const [id, rows] of groupBy(attempts, (row) => `${idOf(row)}/${providerName(row)}`)) {
       const { namespace, service } = rows[0];
       const row = present(rows);

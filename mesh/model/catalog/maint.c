@@ -114,6 +114,8 @@ has_address(const struct catalog_instance *i, const struct gs_addr *wanted)
 
     return gs_addr_eq(wanted, &i->addr) ||
            (i->external && host_instance(i->external->origin.text, &named) &&
+            gs_addr_eq(wanted, &named)) ||
+           (i->external && host_instance(i->external->origin.name, &named) &&
             gs_addr_eq(wanted, &named));
 }
 

@@ -273,6 +273,8 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
     write_identity(s, j);
     write_membership(subsets, i, j);
     json_kstr(j, "address", i->external ? i->external->origin.text.ptr : GS_ADDR_TEXT_OF(&i->addr));
+    if (i->external && !gs_slice_eq(i->external->origin.name, i->external->origin.text))
+        json_kslice_optional(j, "name", i->external->origin.name);
     json_kslice(j, "node", offer->owner->name);
     json_kslice(j, "zone", i->external ? i->external->zone : offer->owner->zone);
     write_slot(slot, maint_tier(&w, i->tier), failure != NULL, r, j);

@@ -6,6 +6,7 @@
  *     web/10.0.0.3:9001          the instance with that address
  *     web/127.0.0.1:9001@n3      the same, if several nodes have an instance with that address
  *     llm/api.example.com:443    a target outside the mesh, on all nodes
+ *     llm/openai                 the same, by the target's name
  *
  * The target of an instance includes its node, because 127.0.0.1:9001 exists on every node. An
  * unknown target is an error without --force. But a stored Maintenance can always be undone with
@@ -236,11 +237,14 @@ refuse_instance(struct maintaining *t, struct service_range range)
                   GS_SLICE_FMT(m->instance.text), m->node.text.len > 0 ? " on node " : "",
                   GS_SLICE_FMT(m->node.text));
     while ((i = catalog_next(range.items[0], &at, &offer)) && shown++ < SHOWN_MAX)
-        all = gs_arena_printf(t->arena, "%s%s%s%s%.*s", all, shown > 1 ? ", " : "",
-                              i->external ? i->external->origin.text.ptr
-                                          : gs_addr_text(&i->addr, text),
-                              i->external ? "" : "@", i->external ? 0 : (int)offer->owner->name.len,
-                              offer->owner->name.ptr);
+        all =
+            gs_arena_printf(t->arena, "%s%s%s%s%.*s", all, shown > 1 ? ", " : "",
+                            i->external ? (i->external->origin.is_target ? i->external->origin.name
+                                                                         : i->external->origin.text)
+                                              .ptr
+                                        : gs_addr_text(&i->addr, text),
+                            i->external ? "" : "@", i->external ? 0 : (int)offer->owner->name.len,
+                            offer->owner->name.ptr);
     gs_problem_hint(t->problems, item, "it has %s%s; --force keeps it for when it appears",
                     shown > 0 ? all : "none now", shown > SHOWN_MAX ? ", ..." : "");
 }
@@ -307,6 +311,13 @@ find_instances(struct maintaining *t, const struct typed *typed)
 
     if (!set_service(t, typed, range))
         return false;
+    /* A word after the slash means a node, unless the service has a target of that name. */
+    if (typed->addr.family == 0 && host_instance(typed->node, &(struct gs_addr){ 0 })) {
+        set_instance(t, typed->node);
+        if (owners_of(t, range).count > 0 || is_stored(t))
+            return true;
+        t->wanted->maint.instance = (struct policy_text){ 0 };
+    }
     if (typed->node.len > 0)
         set_node(t, typed->node);
     if (typed->addr.family != 0)

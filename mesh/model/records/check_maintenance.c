@@ -80,7 +80,7 @@ check_instance(struct reader *r, const struct maintenance *m)
         return;
     if (!host_instance(m->instance.text, &addr)) {
         item = reader_error(r, "instance", CODE_POLICY_VALUE, m->instance.place,
-                            "not an address with a port");
+                            "not an address with a port, or a target's name");
         gs_problem_hint(
             r->problems, item,
             "write ADDRESS:PORT, such as 127.0.0.1:9001; gossamer endpoints lists them");

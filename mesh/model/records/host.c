@@ -132,16 +132,17 @@ bool
 host_instance(struct gs_slice text, struct gs_addr *out)
 {
     ptrdiff_t colon = gs_slice_rfind(text, ':');
-    struct gs_slice name = gs_slice_head(text, colon < 0 ? 0 : (size_t)colon);
+    struct gs_slice name = gs_slice_head(text, colon < 0 ? text.len : (size_t)colon);
     ptrdiff_t dot = gs_slice_rfind(name, '.');
-    uint64_t port, hash;
+    uint64_t port = 0, hash;
 
     if (gs_addr_parse(out, text, NULL) == GS_E_OK)
         return out->port > 0 && !gs_addr_is_any(out);
-    if (dot < 0 || !name_is_subdomain(name) || name.ptr[dot + 1] < 'a')
+    if (!name_is_subdomain(name) || (colon >= 0 && (dot < 0 || name.ptr[dot + 1] < 'a')))
         return false;
-    if (!gs_slice_to_u64(gs_slice_from(text, (size_t)colon + 1), &port) || port == 0 ||
-        port > UINT16_MAX)
+    if (colon < 0 ? gs_addr_parse_ip(out, name)
+                  : !gs_slice_to_u64(gs_slice_from(text, (size_t)colon + 1), &port) || port == 0 ||
+                        port > UINT16_MAX)
         return false;
     hash = gs_hash(name.ptr, name.len, 0);
     /* The prefix 100::/64 is reserved for traffic that is discarded (RFC 6666). */

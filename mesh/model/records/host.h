@@ -25,8 +25,8 @@ void host_set_domain(const char *domain);
 const char *host_domain_suffix(void); /* ".svc.DOMAIN" */
 /* Is `pattern` this host, or a wildcard that includes it? Both are canonical. */
 bool host_includes(struct gs_slice pattern, struct gs_slice host);
-/* Parses the ADDRESS:PORT of an instance, or the NAME:PORT of a server outside the mesh. NAME must
- * contain a dot. For a name, *out is a made-up address that is derived from it, so that both forms
- * can be compared as addresses. Never connect to that address. */
+/* Parses the ADDRESS:PORT of an instance, the HOST:PORT of a server outside the mesh, or the name
+ * of a target. HOST must contain a dot. For the last two, *out is a made-up address that is derived
+ * from the text, so that all forms can be compared as addresses. Never connect to that address. */
 struct gs_addr;
 bool host_instance(struct gs_slice text, struct gs_addr *out);

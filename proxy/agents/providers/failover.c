@@ -251,7 +251,7 @@ failover_on_retry(struct exchange *x, enum reason r)
 {
     struct preview *p = x->failover->preview;
     bool is_judged = p && p->blame != BLAME_NOBODY;
-    struct kept_error e = { is_judged ? rank_of(p) : RANK_RETRYABLE, NULL, r, x->to.origin };
+    struct kept_error e = { is_judged ? rank_of(p) : RANK_RETRYABLE, NULL, r, x->to.name };
 
     if (is_judged && preview_complete_error(p))
         e.response = p;
@@ -272,7 +272,7 @@ send_kept(struct exchange *x, enum reason r)
     GS_ASSERT(e.rank != RANK_NONE);
     x->failover->kept.rank = RANK_NONE;
     exchange_actions(x)->cancel(x, r);
-    x->to.origin = e.target;
+    x->to.name = e.target;
     if (!h) {
         exchange_actions(x)->fail(x, e.reason,
                                   gs_arena_printf(&x->arena,
