@@ -429,6 +429,7 @@ struct pricing_model {
 struct pricing {
     struct policy_place place;
     POLICY_LIST(struct pricing_model) models;
+    struct policy_text currency;
 };
 
 /* ---- ServiceEntry ---- */

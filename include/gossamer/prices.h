@@ -36,6 +36,8 @@ struct price_table {
     const struct price_row *rows; /* the first match applies */
     struct price highest;         /* the highest price in any row, for each kind of token */
     uint64_t hash;                /* of the Pricing objects that the table was built from */
+    struct gs_slice currency;     /* empty if no object names one */
+    bool has_mixed_currencies;
     struct gs_arena arena;
 };
 
@@ -64,3 +66,5 @@ const char *prices_text(uint64_t nanos, char out[static MONEY_TEXT]);
 /* Writes a JSON member with this key. Its value is the amount, as a number in the format of
  * prices_text(). */
 void prices_put_json(struct json_out *j, const char *key, uint64_t nanos);
+/* Writes the member "currency", if the prices name exactly one. t may be NULL. */
+void prices_put_currency(struct json_out *j, const struct price_table *t);

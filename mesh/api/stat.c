@@ -7,6 +7,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/tree.h>
+#include <gossamer/prices.h>
 #include <gossamer/proxy.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/policy.h>
@@ -186,7 +187,7 @@ struct counting {
     struct view view;
     struct filter filter;   /* points into the request, and is used only until count() returns */
     struct gs_slice caller; /* in the request's arena */
-    const struct identity *identity;
+    const struct node *self;
     /* The question is about a period of time, so the counts come from the recorded history instead
      * of the live counters. */
     bool is_period;
@@ -266,7 +267,7 @@ count(struct node *n, const struct counting *question)
     uint64_t until_ms = question->period.until_ms;
 
     *k = *question;
-    k->identity = n->identity;
+    k->self = n;
     k->node = n->config->node;
     k->site = n->config->site;
     k->began_ms = recorder_began_ms(n->recorder);
@@ -292,7 +293,7 @@ merge(void *arg, const struct tree *row)
 static bool
 is_foreign(const struct counting *k, const struct survey_answer *from, struct gs_slice caller)
 {
-    const struct terms *terms = identity_terms(k->identity, &from->id);
+    const struct terms *terms = identity_terms(k->self->identity, &from->id);
 
     return caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(STAT_OTHER)) &&
            !(terms && terms_allow_caller(terms, &from->id, caller));
@@ -341,6 +342,7 @@ finish(void *arg, struct json_out *j)
     uint64_t until_ms = k->period.until_ms < k->now_ms ? k->period.until_ms : k->now_ms;
 
     json_arr_end(j);
+    prices_put_currency(j, snapshot_current(k->self->hub)->prices);
     json_kdouble(j, "window_s", seconds_in(k, k->period));
     if (k->is_period) {
         json_kdouble(j, "since", (double)k->period.since_ms / 1000);

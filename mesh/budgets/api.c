@@ -352,6 +352,7 @@ send_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     (void)admin_query(r, "value", &value);
     all = list_asked(n, r, value);
+    prices_put_currency(j, snapshot_current(n->hub)->prices);
     json_karr(j, "limits");
     for (size_t i = 0; i < all.rows.count; i++)
         put_row(&all.rows.items[i], j);
@@ -556,6 +557,7 @@ reset_limits(struct node *n, struct admin_call *c, const struct admin_request *r
     if ((first = find_meant(c, &all, limit, caller))) {
         t = gs_arena_alloc(r->arena, sizeof(*t));
         *t = (struct resetting){ n, c, r->arena, admin_json(c) };
+        prices_put_currency(t->response, snapshot_current(n->hub)->prices);
         json_karr(t->response, "reset");
         for (const struct listed *l = first; l < all.rows.items + all.rows.count; l++) {
             if (!is_meant(l, limit, caller))

@@ -20,10 +20,10 @@ show(struct invocation *in)
         { "LIMIT", "limit" },
         { "CALLER", "caller" },
         { "VALUE", "value", LIST_TEXT, LIST_IF_PRESENT },
-        { "USED", "used" },
-        { "ALLOWED", "allowed" },
+        { "USED", "used", LIST_AMOUNT },
+        { "ALLOWED", "allowed", LIST_AMOUNT },
         { "UNIT", "unit" },
-        { "ESTIMATED", "estimated", LIST_TEXT, LIST_IF_ANY },
+        { "ESTIMATED", "estimated", LIST_AMOUNT, LIST_IF_ANY },
         { "REFUSED", "refused" },
         { "RESET IN", "reset", LIST_UNTIL },
     };
@@ -44,14 +44,16 @@ show(struct invocation *in)
 }
 
 static void
-print_cleared(const struct tree *row, const char *service)
+print_cleared(struct ask *a, const struct tree *row, const char *service)
 {
     bool is_money = tree_is(row, "unit", "cost");
 
+    list_use_currency(a->root);
     cli_printf("%s of %s for %s: cleared %s %s\n", tree_text(row, "limit"), service,
                tree_text_or(row, "value", tree_text(row, "caller")),
                is_money ? "a cost of" : tree_text(row, "used"),
-               tree_text(row, is_money ? "used" : "unit"));
+               is_money ? list_money_text(&a->arena, tree_number(row, "used"))
+                        : tree_text(row, "unit"));
 }
 
 static int
@@ -73,7 +75,7 @@ reset(struct invocation *in)
         const struct tree *rows = tree_list(a->root, "reset");
 
         for (size_t i = 0; i < rows->count; i++)
-            print_cleared(rows->items[i], service);
+            print_cleared(a, rows->items[i], service);
         (void)printf("confirmed by %.0f of %.0f nodes\n",
                      tree_number(a->root, "asked") - (double)list->count,
                      tree_number(a->root, "asked"));

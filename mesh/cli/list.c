@@ -12,6 +12,8 @@
 
 #define OUTPUT_BYTES_MAX (64u << 20)
 
+static char currency[4]; /* see list_use_currency() */
+
 const char *
 list_age_text(struct gs_arena *arena, double seconds)
 {
@@ -56,34 +58,35 @@ tokens_text(struct gs_arena *arena, const struct tree *row, const char *key)
     double exact = tree_number(row, key);
     double estimated = tree_number(row, gs_arena_printf(arena, "estimated_%s", key));
 
-    if (estimated == 0)
-        return gs_arena_printf(arena, "%.0f", exact);
-    return exact == 0 ? gs_arena_printf(arena, "~%.0f", estimated)
-                      : gs_arena_printf(arena, "%.0f + ~%.0f", exact, estimated);
+    return gs_arena_printf(arena, "%s%.0f", estimated > 0 ? "~" : "", exact + estimated);
 }
 
-/* An amount below 1 gets three significant digits, because with two decimals most single calls
- * would show as 0.00. */
-static const char *
-money_text(struct gs_arena *arena, double amount)
+void
+list_use_currency(const struct tree *root)
 {
-    int decimals = amount > 0 && amount < 1 ? (int)fmin(2 - floor(log10(amount)), 9) : 2;
+    (void)snprintf(currency, sizeof(currency), "%s", tree_text_or(root, "currency", ""));
+}
 
-    return gs_arena_printf(arena, "%.*f", decimals, amount);
+/* money() in the dashboard's format.js has the same rule. */
+const char *
+list_money_text(struct gs_arena *arena, double amount)
+{
+    int decimals = amount > 0 && amount < 0.1 ? (int)fmin(1 - floor(log10(amount)), 9) : 2;
+
+    return gs_arena_printf(arena, "%.*f%s%s", decimals, amount, currency[0] ? " " : "", currency);
 }
 
 static const char *
 cost_text(struct gs_arena *arena, const struct tree *row)
 {
     double exact = tree_number(row, "cost"), estimated = tree_number(row, "estimated_cost");
-    const char *text = money_text(arena, exact);
 
-    if (estimated > 0)
-        text = gs_arena_printf(arena, "%s%s~%s", exact > 0 ? text : "", exact > 0 ? " + " : "",
-                               money_text(arena, estimated));
-    if (tree_number(row, "unpriced_tokens") > 0)
-        return exact + estimated > 0 ? gs_arena_printf(arena, "%s + ?", text) : "?";
-    return exact + estimated + tree_number(row, "input_tokens") > 0 ? text : NULL;
+    if (exact + estimated == 0 && tree_number(row, "unpriced_tokens") > 0)
+        return "no price";
+    if (exact + estimated + tree_number(row, "input_tokens") == 0)
+        return NULL;
+    return gs_arena_printf(arena, "%s%s", estimated > 0 ? "~" : "",
+                           list_money_text(arena, exact + estimated));
 }
 
 static double
@@ -155,6 +158,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         return bytes_text(arena, number);
     case LIST_TOKENS:
         return tokens_text(arena, row, c->key);
+    case LIST_AMOUNT:
+        return tree_is(row, "unit", "cost") ? list_money_text(arena, number) : text;
     case LIST_COST:
         return cost_text(arena, row);
     case LIST_SPAN_MS:
@@ -196,7 +201,7 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
 {
     const struct list_column **shown = gs_alloc(count * sizeof(*shown));
     const char **headers = gs_alloc(2 * count * sizeof(*headers)), **cells = headers + count;
-    bool wide = format == CLI_WIDE;
+    bool wide = format == CLI_WIDE, has_estimates = false, has_unpriced = false;
     struct cli_table t;
     GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
     size_t n = 0;
@@ -209,11 +214,20 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
     }
     cli_table_init(&t, headers, n);
     for (size_t r = 0; r < row_count; r++) {
-        for (size_t i = 0; i < n; i++)
+        for (size_t i = 0; i < n; i++) {
+            bool is_cost = shown[i]->form == LIST_COST;
+
             cells[i] = cell(&t.arena, shown[i], rows[r], wide);
+            has_estimates |=
+                (is_cost || shown[i]->form == LIST_TOKENS) && cells[i] && *cells[i] == '~';
+            has_unpriced |= is_cost && tree_number(rows[r], "unpriced_tokens") > 0;
+        }
         cli_table_row(&t, cells);
     }
     cli_table_render(&t, cli_colour(stdout), &out);
+    (void)gs_buf_printf(&out, "%s%s%s", has_estimates || has_unpriced ? "\n" : "",
+                        has_estimates ? "~ marks an estimate, in whole or in part.\n" : "",
+                        has_unpriced ? "COST leaves out the models that have no price.\n" : "");
     cli_print(gs_buf_slice(&out));
     cli_table_fini(&t);
     gs_free(headers);
@@ -261,8 +275,10 @@ list_period_path(struct ask *a, const char *path, const struct list_period *p)
 int
 list_get(struct ask *a, const char *path, const char *service, const char *ns)
 {
-    path = ask_param(a, ask_param(a, path, "namespace", ns), "service", service);
-    return ask_get(a, path);
+    int code = ask_get(a, ask_param(a, ask_param(a, path, "namespace", ns), "service", service));
+
+    list_use_currency(a->root);
+    return code;
 }
 
 static int

@@ -29,8 +29,9 @@ enum list_form {
     LIST_MS,      /* 1.234 is "1.2 ms"; 0 is "-", because nothing was measured */
     LIST_RATE,    /* one decimal */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */
-    LIST_TOKENS,  /* adds the field estimated_KEY, if that is not 0: "1200 + ~340" */
-    LIST_COST,    /* adds estimated_cost, and "?" for unpriced_tokens: "1.20 + ~0.0034 + ?" */
+    LIST_TOKENS,  /* adds the field estimated_KEY, and a mark if that is not 0: "~1540" */
+    LIST_COST,    /* the same for money; a remark below the table reports unpriced_tokens */
+    LIST_AMOUNT,  /* of a budget: money if the field `unit` is "cost", and otherwise text */
     LIST_SPAN_MS, /* 200000 is "3m20s"; less than a second: as LIST_MS */
     /* The field is a time in seconds since 1970, and is shown as its age, such as "3m20s". */
     LIST_AGE,
@@ -65,6 +66,11 @@ int list_fetch(struct ask *a, const char *path, const char *name, const char *se
                const char *ns);
 void list_print(const struct list_column *columns, size_t count, struct tree *const *rows,
                 size_t row_count, enum cli_format format);
+/* Formats an amount with two decimals: "1.18 USD". Below 0.1 it has two significant digits, because
+ * most single calls would show as 0.00. The currency is that of the last response that was passed
+ * to list_use_currency(), as list_get() does. */
+const char *list_money_text(struct gs_arena *arena, double amount);
+void list_use_currency(const struct tree *root);
 /* Formats a duration, such as "45s", "3m20s", "5h10m" or "12d3h". */
 const char *list_age_text(struct gs_arena *arena, double seconds);
 enum list_time { LIST_DATE_TIME, LIST_CLOCK }; /* "2026-01-31 14:00:00", "14:00:00" */

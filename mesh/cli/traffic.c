@@ -371,7 +371,7 @@ print_stat(struct ask *a, struct tree rows)
     print_further_table(a, &rows, has_tokens, token_columns, GS_COUNT(token_columns));
     print_further_table(a, &rows, has_connections, tcp_columns, GS_COUNT(tcp_columns));
     if (uncounted > 0)
-        (void)printf("\n~ marks an estimate. Responses without a final count: %.0f.\n", uncounted);
+        (void)printf("\nResponses without a final count: %.0f.\n", uncounted);
     if (has_both)
         (void)printf("\nInbound rows include mirrors, and callers outside the mesh.\n");
 }

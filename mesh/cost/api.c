@@ -173,6 +173,7 @@ send_rows(struct ledger_job *job)
         totals_add_numbers(sums, q->result->rows.items[i]->n);
     json_kslice(j, "since", block_day_text(q->first, text));
     json_kslice(j, "until", block_day_text(q->last, text));
+    prices_put_currency(j, snapshot_current(job->ledger->node->hub)->prices);
     json_key(j, "cost");
     json_raw(j, gs_buf_slice(&job->out));
     json_kobj(j, "total");
@@ -309,6 +310,9 @@ put_findings(struct check_lines *lines, const struct node *n)
 
     if (prices && prices->count > 0)
         put_unpriced(lines, l, prices);
+    if (prices && prices->has_mixed_currencies)
+        check_put(lines, GROUP, "cost-currency", CHECK_ERROR, "gossamer get pricing -o yaml",
+                  "Pricing objects name different currencies, but their amounts are added up");
     if (l->error.text[0])
         check_put(lines, GROUP, "cost-disk", CHECK_WARNING, "df -h",
                   "the totals of gossamer cost are not being saved: %s", l->error.text);

@@ -110,6 +110,7 @@ show(struct invocation *in)
     if ((code = ask_node(a, "GET", path, GS_SLICE_NONE, 6 * ASK_MS)) != CLI_GO_ON ||
         ask_print_json(a))
         return code;
+    list_use_currency(a->root);
     rows = tree_list(a->root, "cost");
     banned = tree_list(a->root, "banned");
     if (rows->count == 0 && banned->count == 0)
@@ -144,8 +145,8 @@ const struct command cmd_cost = {
         "Show the tokens and the money that the whole mesh has spent on models. The default is\n"
         "this month, and the last 13 months are kept. Days are in UTC.\n\n"
         "The prices are those of the Pricing objects at the time of each call. ~ marks an\n"
-        "estimate, and ? tokens that had no price. INPUT includes CACHED. A node keeps its 100\n"
-        "largest users of each day; the rest are (others).",
+        "estimate; -o csv has the estimated part by itself. INPUT includes CACHED. A node\n"
+        "keeps its 100 largest users of each day; the rest are (others).",
     CLI_OPTIONS(options),
     .shared = CLI_ONLY_SOCKET,
     .run = show,

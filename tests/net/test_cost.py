@@ -21,6 +21,10 @@ def pricing(*models):
     return manifest("Pricing", "prices", {"models": models})
 
 
+def in_currency(code, prices):
+    return {**prices, "spec": {**prices["spec"], "currency": code}}
+
+
 def budgets(*limits, host="llm"):
     return manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": [{"reset": "monthly", **limit} for limit in limits]})
 
@@ -46,8 +50,15 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     assert b"budget used up: RateLimit default/llm all: a cost of 0.2 a month" in ask(n, "small").body
 
     assert round(n.counter("gossamer_llm_cost_total"), 9) == 0.131 and n.counter("gossamer_llm_unpriced_tokens_total") == 1100
-    assert "0.131 + ?" in n.cli("stat")[0] and "0.131 + ?" in n.cli("edges")[0]
     assert "so budgets charge the highest one: new" in str(n.api("GET", "check"))
+
+    mesh.apply(n, in_currency("USD", pricing(SMALL, LARGE)))
+    for command in ["stat"], ["edges"], ["cost", "--since", "2d"]:
+        table = n.cli(*command)[0]
+        assert "  0.13 USD" in table and "\nCOST leaves out the models that have no price.\n" in table
+    assert "0.25 USD  0.20 USD" in n.cli("limits")[0]
+    mesh.apply(n, {**in_currency("EUR", pricing(SMALL)), "metadata": {"name": "other"}})
+    assert "name different currencies" in str(n.api("GET", "check")) and "currency" not in n.json("limits")
 
 
 def test_a_target_has_its_own_price_for_its_own_name(mesh):
@@ -90,7 +101,7 @@ def test_what_was_spent_on_all_nodes(mesh):
     rows = list(csv.DictReader(first.cli("cost", "--since", "2d", "--by", "user,model", "-o", "csv")[0].splitlines()))
     assert [(r["model"], r["user"], r["cached_tokens"], r["cost"]) for r in rows] == [
         ("large", "'=1,2", "800", "0.12"), ("small-2026", "ann", "1600", "0.01")]
-    assert first.cli("cost", "--since", "2d")[0].splitlines()[-1].split() == ["total", "3", "3000", "2400", "300", "0.130"]
+    assert first.cli("cost", "--since", "2d")[0].splitlines()[-1].split() == ["total", "3", "3000", "2400", "300", "0.13"]
     assert "a month such as 2026-01" in first.cli("cost", "--since", "2026-02-30", code=1)[1]
 
 

@@ -264,7 +264,7 @@ def test_stat_shows_tokens_and_marks_estimates(mesh):
             for name in ("tokens", "estimated_tokens") for kind in ("input", "output")] == [100, 20, 256, 3]
     header, row = (re.split("  +", line) for line in n.cli("stat")[0].split("\n\n")[1].splitlines())
     cells = dict(zip(header, row))
-    assert (cells["INPUT TOKENS"], cells["OUTPUT TOKENS"]) == ("100 + ~256", "20 + ~3")
+    assert (cells["INPUT TOKENS"], cells["OUTPUT TOKENS"]) == ("~356", "~23")
     assert cells["FIRST TOKEN P50"].endswith(" ms")
 
 

@@ -390,6 +390,7 @@ apiVersion: gossamer.dev/v1
 kind: Pricing
 metadata: { name: prices }
 spec:
+  currency: USD
   models:
   - { names: [m], target: other, input: 9, output: 9 }
   - names: [m]

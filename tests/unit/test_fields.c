@@ -175,6 +175,8 @@ describe(struct gs_buf *out, const struct manifest *all, const struct policy_obj
         describe_target(out, s, &t, from);
         describe_connections(out, s, t, from);
         describe_price(out, prices_find(s->prices, GS_SLICE("web"), GS_SLICE("m")));
+        if (s->prices)
+            (void)gs_buf_printf(out, "%.*s", GS_SLICE_FMT(s->prices->currency));
     }
     assert_false(out->failed);
     world_fini(&w);

@@ -69,3 +69,10 @@ prices_put_json(struct json_out *j, const char *key, uint64_t nanos)
     json_key(j, key);
     json_raw(j, gs_slice_str(prices_text(nanos, text)));
 }
+
+void
+prices_put_currency(struct json_out *j, const struct price_table *t)
+{
+    if (t && !t->has_mixed_currencies)
+        json_kslice_optional(j, "currency", t->currency);
+}

@@ -17,16 +17,15 @@ const tokensOf = (r) => r.input_tokens + r.output_tokens + r.estimated_input_tok
 const costOf = (r) => r.cost + r.estimated_cost;
 const cachedShare = (r) => (r.input_tokens > 0 ? percent(r.cached_tokens / r.input_tokens) : null);
 
-function costText(row) {
+function costText(row, currency) {
   if (costOf(row) === 0 && row.unpriced_tokens > 0) return 'no price';
-  const isEstimated = row.estimated_cost > costOf(row) / 100;
-  return `${isEstimated ? 'about ' : ''}${money(costOf(row))}`;
+  return `${row.estimated_cost > 0 ? '~' : ''}${money(costOf(row), currency)}`;
 }
 
-export function budgetPanel(budgets, { withService = false } = {}) {
+export function budgetPanel({ limits: budgets, currency }, { withService = false } = {}) {
   const share = (b) => b.used / b.allowed;
   const level = (b) => (share(b) >= 1 ? 'failing' : share(b) >= 0.8 ? 'degraded' : 'ok');
-  const amount = (b, n) => (b.unit === 'cost' ? money(n) : short(n));
+  const amount = (b, n) => (b.unit === 'cost' ? money(n, currency) : short(n));
   const unit = (b) => (b.unit === 'cost' ? '' : ` ${b.unit}`);
   return panel('Budgets', { class: 'budgets', note: 'For the whole mesh, in the present window' },
     table([
@@ -46,7 +45,7 @@ export function budgetPanel(budgets, { withService = false } = {}) {
 // A mesh without prices still has tokens, so those take the place of money.
 const sizeIn = (total) => (costOf(total) > 0 ? costOf : tokensOf);
 
-function largestPanel(title, { cost: rows, total }, first, note) {
+function largestPanel(title, { cost: rows, total, currency }, first, note) {
   const size = sizeIn(total);
   const meter = (row) => h('span.meter',
     h('span', h('i', { style: `width: ${(100 * size(row)) / size(total)}%` })), percent(size(row) / size(total)));
@@ -55,7 +54,7 @@ function largestPanel(title, { cost: rows, total }, first, note) {
     size(total) > 0 && { title: 'Share', number: true, cell: meter },
     { title: 'Tokens', number: true, cell: (row) => short(tokensOf(row)) },
     { title: 'Cached', number: true, cell: cachedShare },
-    { title: 'Cost', number: true, cell: costText },
+    { title: 'Cost', number: true, cell: (row) => costText(row, currency) },
   ], rows.slice(0, ROWS_MAX)),
   rows.length > ROWS_MAX && h('p.more', `The ${ROWS_MAX} largest of ${short(rows.length)}`));
 }
@@ -73,7 +72,7 @@ export function spendingOf(caller) {
   const spent = new Feed(POLL_MS, () => api('cost', { caller, by: 'model' }));
   return () => spent.data?.cost.length > 0 && largestPanel('Spent this month', spent.data,
     { title: 'Model', cell: (row) => h('strong', row.model || 'unknown') },
-    h('a', { href: link(['cost'], { caller }) }, `${costText(spent.data.total)} in all`));
+    h('a', { href: link(['cost'], { caller }) }, `${costText(spent.data.total, spent.data.currency)} in all`));
 }
 
 function periods() {
@@ -88,31 +87,33 @@ function question() {
   return { since: days, until: days?.includes('-') ? days : undefined, caller, model, user };
 }
 
-function bannedPanel(rows) {
+function bannedPanel({ banned: rows, currency }) {
   return panel('Banned invites', { note: 'What they have reported is not in the figures above' }, table([
     { title: 'Invite', cell: (row) => h('strong', row.invite) },
     { title: 'Tokens', number: true, cell: (row) => short(tokensOf(row)) },
-    { title: 'Cost', number: true, cell: costText },
+    { title: 'Cost', number: true, cell: (row) => costText(row, currency) },
   ], rows));
 }
 
-function figureRow({ total, cost: days }) {
+function figureRow({ total, cost: days, currency }) {
   const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
   return h('dl.figures',
-    figure('Cost', costText(total)),
-    figure('On a day with calls', costOf(total) > 0 && money(costOf(total) / days.length)),
+    figure('Cost', costText(total, currency)),
+    figure('On a day with calls', costOf(total) > 0 && money(costOf(total) / days.length, currency)),
     figure('Calls', short(total.calls)),
     figure('Input', `${short(total.input_tokens + total.estimated_input_tokens)} tokens`),
     figure('Of that, cached', cachedShare(total)),
     figure('Output', `${short(total.output_tokens + total.estimated_output_tokens)} tokens`),
+    total.estimated_cost > 0 && figure('Estimated (~)', money(total.estimated_cost, currency)),
     total.unpriced_tokens > 0 && figure('Without a price', status('degraded', `${short(total.unpriced_tokens)} tokens`)));
 }
 
-function drawDays(canvas, { since, until, cost: rows, total }) {
+function drawDays(canvas, { since, until, cost: rows, total, currency }) {
   const byDay = new Map(rows.map((row) => [row.day, sizeIn(total)(row)]));
   const labels = [];
   for (let ms = Date.parse(since); ms <= Date.parse(until); ms += DAY_MS) labels.push(new Date(ms).toISOString().slice(0, 10));
-  drawBars(canvas, { labels, values: labels.map((day) => byDay.get(day) ?? 0), format: costOf(total) > 0 ? money : short });
+  const format = costOf(total) > 0 ? (amount) => money(amount, currency) : short;
+  drawBars(canvas, { labels, values: labels.map((day) => byDay.get(day) ?? 0), format });
 }
 
 export function costView() {
@@ -152,8 +153,8 @@ export function costView() {
         agent && h('a.button', { href: serviceLink(agent) }, 'Show the service'),
         filters(), choice('days', 'Period', periods())),
       spentPanels(),
-      days.data?.banned?.length > 0 && bannedPanel(days.data.banned),
-      budgets.data?.limits.length > 0 && budgetPanel(budgets.data.limits, { withService: true }));
+      days.data?.banned?.length > 0 && bannedPanel(days.data),
+      budgets.data?.limits.length > 0 && budgetPanel(budgets.data, { withService: true }));
     const canvas = root.querySelector('canvas');
     const from = [canvas, days.data, document.documentElement.dataset.theme];
     if (!canvas || from.every((value, i) => value === charted[i])) return;

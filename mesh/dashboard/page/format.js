@@ -13,10 +13,10 @@ export function short(n) {
   return String(Number(n.toFixed(n >= 100 ? 0 : n >= 1 ? 1 : 2)));
 }
 
-// The prices have no currency. Cents would show most single calls as 0.00.
-export function money(amount) {
-  const digits = amount > 0 && amount < 0.1 ? { maximumSignificantDigits: 2 } : { minimumFractionDigits: 2, maximumFractionDigits: 2 };
-  return amount.toLocaleString('en-US', digits);
+// Cents would show most single calls as 0.00. list_money_text() of the commands has the same rule.
+export function money(amount, currency) {
+  const decimals = amount > 0 && amount < 0.1 ? Math.min(1 - Math.floor(Math.log10(amount)), 9) : 2;
+  return [amount.toFixed(decimals), currency].filter(Boolean).join(' ');
 }
 
 export function count(n, noun, plural = `${noun}s`) {

@@ -158,8 +158,7 @@ function loadPanel(endpoints, loads) {
 function tokenPanel(rows) {
   const models = [...sumBy(rows, (row) => row.model)]
     .filter(([, r]) => r.input_tokens + r.output_tokens + r.usage_unknown + r.usage_partial > 0);
-  const amount = (exact, estimated) => [(exact || !estimated) && short(exact), estimated && `about ${short(estimated)}`]
-    .filter(Boolean).join(' + ');
+  const amount = (exact, estimated) => `${estimated > 0 ? '~' : ''}${short(exact + estimated)}`;
   const tokens = (title, name) => (
     { title, number: true, cell: ([, row]) => `${amount(row[name], row[`estimated_${name}`])} tokens` });
   return models.length > 0 && panel('Tokens by model', {}, table([
@@ -326,7 +325,7 @@ export function serviceView(namespace = '', name = '') {
       failed.current && causePanel(service, failed.data.why, total),
       h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
       rollouts.data?.rollouts.map(rolloutPanel),
-      budgets.data?.limits.length > 0 && budgetPanel(budgets.data.limits),
+      budgets.data?.limits.length > 0 && budgetPanel(budgets.data),
       chartPanel(service),
       h('div.columns', { 'data-key': 'traffic' },
         byProvider.size > 0 && providerPanel(service, byProvider),

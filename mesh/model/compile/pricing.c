@@ -58,6 +58,11 @@ add_list(const struct object *o, struct price_table *t, struct rows to[static 2]
     const struct pricing *l = &o->active->object->prices;
 
     GS_WORK_ON(object_subject(o));
+    if (l->currency.text.len > 0) {
+        t->has_mixed_currencies |=
+            t->currency.len > 0 && !gs_slice_eq(t->currency, l->currency.text);
+        t->currency = gs_arena_copy(&t->arena, l->currency.text);
+    }
     for (const struct pricing_model *m = l->models.items; m < l->models.items + l->models.count;
          m++) {
         struct price_row row = { build_lower(&t->arena, m->target.text),
