@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """The dashboard's page in headless Chromium, against real nodes. The rules of ../net/README.md apply."""
 import contextlib
+import http.client
 import json
 import os
 import re
@@ -14,9 +15,9 @@ import pytest
 from chromium import Browser, Demo
 from lib import http1
 from lib.dashboard import Dashboard
-from lib.gossamer import Mesh, cli, routes, service, subsets
+from lib.gossamer import Mesh, cli, routes, service, subsets, write_key
 from lib.wait import CLOCK_SHIFT, wait_for
-from test_cost import LARGE, SMALL, ask, billing, budgets, pricing
+from test_cost import LARGE, SMALL, ask, billing, budgets, in_currency, pricing
 
 MARKUP = "<img/src=x/onerror=alert(1)>"
 UNITS = {"": 1, "k": 1000, "ms": 1, "s": 1000, "%": 0.01}
@@ -113,6 +114,51 @@ def test_a_month_of_cost(page, mesh):
         page.click("[data-key=Models] a", "small-2026")
         page.wait(".command code", "gossamer cost --since 30d --model small-2026")
         wait_for("only that model", lambda: page.texts("[data-key=Models] tbody a") == ["small-2026"])
+
+
+def test_six_targets_and_twenty_callers(page, mesh):
+    """With SCREENSHOT=FILE, the graph and the page of the service are saved beside that file."""
+    names = ["openai", "azure", "anthropic", "bedrock", "google", "mistral"]
+    targets = [{"url": f"http://{billing(mesh).address}", "name": name, "serves": [f"small-{name}"]} for name in names]
+    node = mesh.node(start=False, external=[{"name": "llm", "targets": targets}])
+    node.config["services"] = [{"name": f"agent-{i}", "outbound": f"{node.host}:{5200 + i}"} for i in range(20)]
+    node.write()
+    node.start()
+    mesh.apply(node, in_currency("USD", pricing(SMALL)), budgets({"name": "each", "cost": 0.05, "per": {"caller": True}}))
+    for i in [*range(20), *[7] * 8]:
+        with contextlib.closing(http.client.HTTPConnection(node.host, 5200 + i)) as c:
+            c.request("POST", "http://llm/v1/chat/completions", json.dumps({"model": f"small-{names[i % 5]}"}), {"Content-Type": "application/json"})
+            assert b"usage" in c.getresponse().read()
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait(".box.provider", "mistral")
+        assert len(page.texts(".box.provider")) == 6 and overlapping_texts(page) == []
+        if "SCREENSHOT" in os.environ:
+            page.screenshot(os.environ["SCREENSHOT"] + ".graph.png")
+        page.click(".box", "llm")
+        page.wait(".budgets tbody tr", "0.045 USD of 0.050 USD")
+        page.wait(".endpoints tbody tr", "mistral")
+        assert page.texts("section.panel h2")[:2] == ["Endpoints", "Budgets"] and len(page.texts(".budgets tbody tr")) == 1
+        if "SCREENSHOT" in os.environ:
+            page.screenshot(os.environ["SCREENSHOT"] + ".service.png")
+        page.click(".budgets a", "Show all")
+        wait_for("all budgets", lambda: len(page.texts(".budgets tbody tr")) == 20)
+
+
+def test_the_cost_of_a_banned_invite(page, mesh):
+    llm = [{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}]
+    full = mesh.node(external=llm)
+    invite = write_key(mesh.folder / "invite", full.cli("invite", "n2", "--runs", "default/agent")[0])
+    limited = mesh.node(external=llm, gossip={"key_file": invite})
+    mesh.apply(full, pricing(SMALL, LARGE))
+    assert ask(full, "small").status == ask(limited, "large").status == 200
+    wait_for("the calls", lambda: full.json("cost", "--since", "2d")["total"]["calls"] == 2)
+    full.cli("keys", "ban", "n2")
+    with dashboard_of(full, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/cost?days=30d")
+        page.wait("[data-key='Banned invites'] tbody tr")
+        assert page.texts("[data-key='Banned invites'] td") == ["n2", "1.1k", "0.12"] and page.texts("[data-key=Cost] dd") == ["0.0050"]
 
 
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):

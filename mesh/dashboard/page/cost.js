@@ -4,9 +4,9 @@ import { Feed, api, now } from './api.js';
 import { destroyCharts, drawBars } from './charts.js';
 import { h, patch } from './dom.js';
 import { NONE, command, count, duration, money, percent, short } from './format.js';
-import { link, route, serviceLink } from './route.js';
+import { here, link, route, serviceLink } from './route.js';
 import { callerService } from './traffic.js';
-import { choice, empty, limitNote, loading, panel, status, table } from './widgets.js';
+import { choice, empty, loading, panel, status, table } from './widgets.js';
 
 const POLL_MS = 15000; // each poll asks all nodes
 const ROWS_MAX = 10;
@@ -22,14 +22,19 @@ function costText(row, currency) {
   return `${row.estimated_cost > 0 ? '~' : ''}${money(costOf(row), currency)}`;
 }
 
-export function budgetPanel({ limits: budgets, currency }, { withService = false } = {}) {
+// On the page of a service, twenty callers with room to spare would push everything else out of
+// sight. So `brief` shows only the budgets that are nearly used up, and a link to all.
+export function budgetPanel({ limits, currency }, { brief = false } = {}) {
   const share = (b) => b.used / b.allowed;
   const level = (b) => (share(b) >= 1 ? 'failing' : share(b) >= 0.8 ? 'degraded' : 'ok');
   const amount = (b, n) => (b.unit === 'cost' ? money(n, currency) : short(n));
   const unit = (b) => (b.unit === 'cost' ? '' : ` ${b.unit}`);
+  const showsAll = route.params.budgets === 'all';
+  const budgets = limits.filter((b) => showsAll || !brief || level(b) !== 'ok')
+    .sort((a, b) => share(b) - share(a)).slice(0, showsAll ? Infinity : BUDGETS_MAX);
   return panel('Budgets', { class: 'budgets', note: 'For the whole mesh, in the present window' },
     table([
-      withService && { title: 'Service', cell: (b) => h('a.strong', { href: serviceLink(b) }, b.service) },
+      !brief && { title: 'Service', cell: (b) => h('a.strong', { href: serviceLink(b) }, b.service) },
       { title: 'Budget', cell: (b) => h('strong', b.limit) },
       { title: 'Caller', cell: (b) => b.caller },
       { title: 'User', optional: true, cell: (b) => b.value },
@@ -38,8 +43,9 @@ export function budgetPanel({ limits: budgets, currency }, { withService = false
       { title: 'Estimated', number: true, optional: true, cell: (b) => (b.estimated ? amount(b, b.estimated) + unit(b) : null) },
       { title: 'Refused', number: true, cell: (b) => count(b.refused, 'request') },
       { title: 'Reset in', number: true, cell: (b) => duration(Math.max(b.reset - now(), 1) * 1000) },
-    ], [...budgets].sort((a, b) => share(b) - share(a)).slice(0, BUDGETS_MAX), (b) => ({ class: level(b) })),
-    limitNote(BUDGETS_MAX, budgets.length, 'budget'));
+    ], budgets, (b) => ({ class: level(b) })),
+    budgets.length < limits.length && h('p.more', budgets.length === 0 && 'None is nearly used up. ',
+      h('a', { href: here({ budgets: 'all' }) }, `Show all (${limits.length})`)));
 }
 
 // A mesh without prices still has tokens, so those take the place of money.
@@ -154,7 +160,7 @@ export function costView() {
         filters(), choice('days', 'Period', periods())),
       spentPanels(),
       days.data?.banned?.length > 0 && bannedPanel(days.data),
-      budgets.data?.limits.length > 0 && budgetPanel(budgets.data, { withService: true }));
+      budgets.data?.limits.length > 0 && budgetPanel(budgets.data));
     const canvas = root.querySelector('canvas');
     const from = [canvas, days.data, document.documentElement.dataset.theme];
     if (!canvas || from.every((value, i) => value === charted[i])) return;

@@ -87,7 +87,7 @@ function select(mesh) {
 function legend(detailed) {
   return h('div.legend',
     status('failing', '5% or more failed'), status('degraded', 'degraded'),
-    detailed ? [h('span.status', icon('lock'), 'mutual TLS'), h('span', 'Edges: rate, success · p95 latency')]
+    detailed ? [h('span.status', icon('lock'), 'encrypted, or within one node'), h('span', 'Edges: rate, success · p95 latency')]
       : h('span', 'Search, or select a namespace, to see figures'));
 }
 

@@ -1,4 +1,4 @@
-// One service: what failed, charts by version, the rollout, the split, callers, endpoints and policy.
+// One service: what failed, endpoints, the rollout, charts by version, the split, callers and policy.
 
 import { Feed, api, now } from './api.js';
 import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
@@ -9,7 +9,7 @@ import { eventTable, mergeEvents } from './events.js';
 import { NONE, bytes, clock, command, count, duration, percent, rate, short } from './format.js';
 import { keyOf, policyList, policyOf } from './policy.js';
 import { rolloutPanel } from './rollout.js';
-import { NO_PERIOD, link, period, periodOptions, serviceLink } from './route.js';
+import { NO_PERIOD, here, link, period, periodOptions, route, serviceLink } from './route.js';
 import { SplitEditor } from './split.js';
 import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
 import { byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, isTrouble,
@@ -18,6 +18,7 @@ import { empty, healthStatus, icon, limitNote, loading, panel, periodText, statu
   from './widgets.js';
 
 const ROWS_MAX = 50;
+const ENDPOINTS_SHOWN = 10; // the least healthy ones, so that the charts below them stay in sight
 const CAUSES_MAX = 4;
 const ENDPOINT_LEVELS = { healthy: 'ok', draining: 'idle', pending: 'idle' };
 
@@ -108,6 +109,7 @@ function markOf(event) {
 
 function endpointPanel(endpoints) {
   const level = (e) => (e.cooling_s ? 'degraded' : ENDPOINT_LEVELS[e.state] ?? 'failing');
+  const most = route.params.endpoints === 'all' ? Infinity : ENDPOINTS_SHOWN;
   const rated = endpoints.map((e) => ({ ...e, level: level(e) }));
   const reason = (e) => [
     e.why,
@@ -127,9 +129,9 @@ function endpointPanel(endpoints) {
       { title: 'State', cell: (e) => status(e.level, e.cooling_s && e.state === 'healthy' ? 'cooling down' : e.state) },
       { title: 'Reason', optional: true, cell: (e) => reason(e) || null },
       { title: 'In flight from this node', number: true, cell: (e) => count(e.active, 'request') },
-    ], rated.sort(byHealth).slice(0, ROWS_MAX), (e) => ({ class: e.level }))
+    ], rated.sort(byHealth).slice(0, most), (e) => ({ class: e.level }))
     ?? empty('No endpoints', 'No node offers an instance of this service.'),
-    limitNote(ROWS_MAX, endpoints.length, 'endpoint'));
+    endpoints.length > most && h('p.more', h('a', { href: here({ endpoints: 'all' }) }, `Show all (${endpoints.length})`)));
 }
 
 // An instance has the member `waiting` if it declares models or slots.
@@ -184,7 +186,7 @@ function callerPanel(service, rows) {
   return trafficPanel('Callers', sumBy(rows, (row) => row.caller), [
     { title: 'Caller', cell: caller },
     ...trafficColumns(() => service.protocol),
-    { title: 'Mutual TLS', cell: ({ row }) => (row.secured ? h('span.status', icon('lock'), 'yes') : 'no') },
+    { title: 'Secured', cell: ({ row }) => (row.secured ? h('span.status', icon('lock'), 'yes') : 'no') },
   ]);
 }
 
@@ -324,8 +326,10 @@ export function serviceView(namespace = '', name = '') {
       heading(service, health),
       failed.current && causePanel(service, failed.data.why, total),
       h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
+      known && endpoints.data && endpointPanel(instances),
+      instances.some(isServing) && loadPanel(instances, loads.data?.load ?? []),
       rollouts.data?.rollouts.map(rolloutPanel),
-      budgets.data?.limits.length > 0 && budgetPanel(budgets.data),
+      budgets.data?.limits.length > 0 && budgetPanel(budgets.data, { brief: true }),
       chartPanel(service),
       h('div.columns', { 'data-key': 'traffic' },
         byProvider.size > 0 && providerPanel(service, byProvider),
@@ -335,8 +339,6 @@ export function serviceView(namespace = '', name = '') {
         callerPanel(service, callers),
         tokenPanel(models),
         spendingPanel()),
-      known && endpoints.data && endpointPanel(instances),
-      instances.some(isServing) && loadPanel(instances, loads.data?.load ?? []),
       h('div.columns', { 'data-key': 'policy' },
         panel('Policy in effect', {}, !policy.data ? loading() : objects.length > 0 ? policyList(objects)
           : empty('No policy names this service',

@@ -137,7 +137,7 @@ export function drawEdge(edge, plan, { label, silence, faded }) {
   const [first, second] = edgeFigures(edge, silence);
   const summary = [first,
     edge.row?.requests && `${percent(failedShare(edge.row))} failed, p95 ${duration(edge.row.p95_ms)}`,
-    edge.row?.secured && 'mutual TLS', second === edge.health.text && second].filter(Boolean).join(', ');
+    edge.row?.secured && 'encrypted or within one node', second === edge.health.text && second].filter(Boolean).join(', ');
   return svg('a.edge', {
     class: `${edge.health.level}${faded ? ' faded' : ''}${planned ? '' : ' across'}`, href: serviceLink(edge.to),
     tabindex: -1, 'data-key': edge.id,
