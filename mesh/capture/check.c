@@ -338,8 +338,9 @@ check_capture(struct check_lines *l, const struct tree *status)
     } else if (tree_text(status, "proxy_port")) {
         check_put(l, "capture", CHECK_CAPTURE_OFF, CHECK_OK, NULL,
                   "capture is off, so names of services work only through the proxy port: "
-                  "set http_proxy=http://%s, or run " TURN_ON,
-                  tree_text(status, "proxy_port"));
+                  "start programs with gossamer exec, or set http_proxy=http://%s%s",
+                  tree_text(status, "proxy_port"),
+                  gs_file_exists("/run/systemd/system") ? ", or run " TURN_ON : "");
     } else {
         check_put(l, "capture", CHECK_CAPTURE_OFF, CHECK_OK, NULL,
                   "capture is off, so names of services do not resolve: " TURN_ON);

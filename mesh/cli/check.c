@@ -44,8 +44,6 @@ struct check {
     /* The members below belong to one run of the checks, look(), which --wait repeats. */
     uint64_t deadline_ms;
     const char *name;   /* of the node; NULL: it has not responded */
-    bool has_limited;   /* the mesh has limited nodes */
-    bool shares_key;    /* identity.mode is mesh */
     struct gs_buf list; /* The findings of the checks, as JSON. */
     struct json_out j;
     struct check_lines lines;
@@ -198,8 +196,10 @@ check_node(struct check *c)
     if (e != GS_E_OK)
         return e;
     c->name = tree_text_or(c->ask.root, "node", "?");
-    c->has_limited = tree_number(c->ask.root, "limited_nodes") > 0;
-    c->shares_key = tree_is(c->ask.root, "identity", "mesh");
+    if (tree_is(c->ask.root, "identity", "mesh"))
+        check_put(&c->lines, "node", "roles", CHECK_OK, NULL,
+                  "%s nodes are limited; a compromised full node can act as any service",
+                  tree_number(c->ask.root, "limited_nodes") > 0 ? "some" : "no");
     c->node = tree_is(c->ask.root, "ready", "true") ? "ready" : "not ready";
     if (!tree_is(c->ask.root, "commit", build_commit()))
         check_put(&c->lines, "node", "version", CHECK_WARNING, "gossamer version",
@@ -408,26 +408,13 @@ counts_text(struct check *c)
                            c->lines.warnings == 1 ? "" : "s");
 }
 
-static const char *
-roles_text(const struct check *c)
-{
-    if (c->has_limited)
-        return c->shares_key ? " (some are limited; a compromised full node can act as any service)"
-                             : " (some are limited)";
-    return c->shares_key ? " (only full nodes: a compromised node can act as any service)" : "";
-}
-
 /* Returns one line: the first of the worst problems, or else the state of the node. */
 static const char *
 summary(struct check *c, const struct tree *list)
 {
-    const char *note = "";
-
     for (size_t i = 0; i < list->count; i++) {
         const char *message = tree_text(list->items[i], "message");
 
-        if (tree_is(list->items[i], "name", CHECK_CAPTURE_OFF))
-            note = gs_arena_printf(&c->ask.arena, "; %s", message);
         if (c->lines.errors + c->lines.warnings > 0 &&
             tree_is(list->items[i], "result", result_of(c)))
             return gs_arena_printf(&c->ask.arena, "%s: %.*s", counts_text(c),
@@ -436,9 +423,8 @@ summary(struct check *c, const struct tree *list)
     if (c->pre)
         return c->name ? "ok: the node is running, and this configuration is valid for it"
                        : "ok: a node can start here";
-    return gs_arena_printf(&c->ask.arena, "ok: node %s is ready, %u node%s alive%s%s", c->name,
-                           c->members[ALIVE], c->members[ALIVE] == 1 ? " is" : "s are",
-                           roles_text(c), note);
+    return gs_arena_printf(&c->ask.arena, "ok: node %s is ready, %u node%s alive", c->name,
+                           c->members[ALIVE], c->members[ALIVE] == 1 ? " is" : "s are");
 }
 
 static void

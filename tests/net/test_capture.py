@@ -663,7 +663,7 @@ def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, reaches, c
 
 def test_check_names_what_is_in_the_way(mesh, capture):
     node = mesh.node([service("web", v1=mesh.app("web"))])
-    assert "capture is off, so names" in node.cli("check", "--timeout", "60s")[0]
+    assert "start programs with gossamer exec" in " ".join(node.cli("check", "--all", "--timeout", "60s")[0].split())
     sh("ip link add used up type veth; ip address add 240.66.0.1/32 dev used")
     capture.start(node.socket)
     assert "240.66.0.1/32" in wait_for("the occupied range", lambda: findings(node).get("range"))

@@ -18,7 +18,7 @@ def node(shared):
 def test_without_capture_the_proxy_port_is_named(mesh):
     n = mesh.node()
     setting = "http_proxy=http://%s:%d" % n.outbound
-    assert setting in n.cli("check", "--timeout", "60s")[0] and setting in n.cli("capture", "show")[0]
+    assert setting in n.cli("check", "--all", "--timeout", "60s")[0] and setting in n.cli("capture", "show")[0]
 
 
 def test_a_denial_mentions_the_path_only_if_its_readings_matter(shared, node):

@@ -17,7 +17,8 @@ def test_check_is_a_probe(mesh):
     a, b = mesh.node([service("tools", v1=mesh.app("v1"))]), mesh.node([service("only-calls")])
     mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
     out = wait_for("no problem", lambda: re.fullmatch(r"ok: .*\n", b.cli("check")[0]))[0]
-    assert "2 nodes" in out and "only full nodes: a compromised node" in out and not a.logged("tls.refused")
+    assert out == "ok: node n2 is ready, 2 nodes are alive\n" and not a.logged("tls.refused")
+    assert "no nodes are limited; a compromised full node" in b.cli("check", "--all")[0]
     mesh.apps[0].raw = b"HTTP/1.1 500 S\r\nContent-Length: 0\r\n\r\n"
     assert [b.ask("GET", "/raw").status for _ in range(3)] == [500] * 3
     b.wait_counter(3, "gossamer_requests_failed_total")
@@ -41,6 +42,7 @@ def test_check_reports_files_that_are_not_in_effect(mesh, monkeypatch):
     n.config["access_log"]["percent"] = 50
     n.write()
     assert warnings() == {"file-changed"} and not log.exists()
+    assert "hint: repeat its gossamer run with --take-over" in n.cli("check")[0]  # systemd does not run it
     n.signal("HUP")
     assert wait_for("the reload", lambda: n.logged("config.reloaded"))[0]["keys"] == "access_log.percent"
     os.unlink(program)

@@ -24,6 +24,7 @@
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
 #include "mesh/host/crashes.h"
+#include "mesh/host/notify.h"
 #include "mesh/host/log_level.h"
 #include "mesh/model/operator/effect.h"
 #include "mesh/node/faults.h"
@@ -39,6 +40,13 @@
 
 /* A limit of open files below this value causes a warning. Each request takes two descriptors. */
 #define DESCRIPTORS_LOW 1024
+
+/* Chooses a hint by whether systemd runs this node. */
+static const char *
+advice(const struct node *n, const char *with_systemd, const char *otherwise)
+{
+    return n->notify && n->notify->socket[0] ? with_systemd : otherwise;
+}
 
 /* ---- the process ---- */
 
@@ -94,7 +102,9 @@ put_reload(struct check_lines *l, const struct node *n)
     else if (p->file)
         (void)snprintf(place, sizeof(place), "%.200s: ", p->file);
     check_put(l, "node", "reload", CHECK_ERROR,
-              p->hint ? p->hint : "correct that, then run: systemctl reload gossamer",
+              p->hint ? p->hint
+                      : advice(n, "correct that, then run: systemctl reload gossamer",
+                               "correct that, and reload the node again"),
               "the last reload was rejected: %s%s%s%s", place, p->field ? p->field : "",
               p->field ? ": " : "", p->message);
 }
@@ -102,9 +112,11 @@ put_reload(struct check_lines *l, const struct node *n)
 /* Warns if the binary or the configuration file has changed since the node loaded it. Linux appends
  * " (deleted)" to the link /proc/self/exe when the binary is replaced or removed. */
 static void
-put_outdated(struct check_lines *l, const struct config *c)
+put_outdated(struct check_lines *l, const struct node *n)
 {
-    const char *hint = "sudo systemctl reload gossamer", *end;
+    const char *end,
+        *hint = advice(n, "sudo systemctl reload gossamer",
+                       "repeat its gossamer run with --take-over, or restart its container");
     char path[PATH_MAX] = "";
 
     if (readlink("/proc/self/exe", path, sizeof(path) - 1) > 0 &&
@@ -112,9 +124,9 @@ put_outdated(struct check_lines *l, const struct config *c)
         check_put(l, "node", "binary-changed", CHECK_WARNING, hint,
                   "%.*s was replaced, but the node still runs the old binary", (int)(end - path),
                   path);
-    if (config_file_changed(c))
+    if (config_file_changed(n->config))
         check_put(l, "node", "file-changed", CHECK_WARNING, hint,
-                  "%s has changed since the node loaded it", c->file);
+                  "%s has changed since the node loaded it", n->config->file);
 }
 
 static void
@@ -132,8 +144,9 @@ put_process(struct check_lines *l, const struct node *n)
                   " assertions failed, the last at %s:%d",
                   bugs.count, bugs.last->file, bugs.last->line);
     if (getrlimit(RLIMIT_NOFILE, &most) == 0 && most.rlim_cur < DESCRIPTORS_LOW)
-        check_put(l, "node", "descriptors", CHECK_WARNING, "systemctl edit gossamer",
-                  "the node may open only %llu files, and a request takes two: set LimitNOFILE=",
+        check_put(l, "node", "descriptors", CHECK_WARNING,
+                  "raise LimitNOFILE= of its unit, --ulimit nofile of its container, or ulimit -n",
+                  "the node may open only %llu files, and a request takes two",
                   (unsigned long long)most.rlim_cur);
     if (now.level == GS_LOG_DEBUG)
         check_put(l, "node", "log", CHECK_WARNING, "gossamer debug log info",
@@ -167,7 +180,8 @@ put_crashes(struct check_lines *l, const struct node *n)
             check_put(l, "node", "crashes", CHECK_WARNING,
                       n->has_parent
                           ? "read the log of the gossamer pod; try kubectl logs --previous, too"
-                          : "journalctl -u gossamer --since yesterday",
+                          : advice(n, "journalctl -u gossamer --since yesterday",
+                                   "read the log of the node or its container"),
                       "the node died %s%zu time%s in the last day, last %" PRIu64 "h%02" PRIu64
                       "m ago (%s)",
                       count == CRASHES_MAX ? "at least " : "", times, times == 1 ? "" : "s",
@@ -466,9 +480,10 @@ put_limits(struct check_lines *l, const struct node *n)
 
     stat_window_counters(n->window, STAT_MINUTE, &now, &then);
     if (now.connections_refused + now.mesh_refused > then.connections_refused + then.mesh_refused)
-        check_put(l, "data plane", "connections", CHECK_WARNING, "systemctl edit gossamer",
+        check_put(l, "data plane", "connections", CHECK_WARNING,
+                  "raise LimitNOFILE= of its unit, --ulimit nofile of its container, or ulimit -n",
                   "%" PRIu64 " connections were refused in the last minute, because a limit was "
-                  "reached: set LimitNOFILE=",
+                  "reached",
                   now.connections_refused + now.mesh_refused - then.connections_refused -
                       then.mesh_refused);
     if (now.pod_refused > then.pod_refused)
@@ -536,7 +551,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_ready(l, n);
     put_reload(l, n);
     registry_errors(n->registry, put_rejected_file, l);
-    put_outdated(l, n->config);
+    put_outdated(l, n);
     put_process(l, n);
     put_crashes(l, n);
     put_old_processes(l, n);
