@@ -1,4 +1,5 @@
 /* command.c - `gossamer rollout`. The nodes run the rollout; these commands start and watch it. */
+#include <ctype.h>
 #include <stdio.h>
 #include <time.h>
 
@@ -13,16 +14,14 @@
 #include "mesh/cli/list.h"
 
 #define POLL_MS 500
-/* While no decision is made, a line of progress is printed this often. */
-#define WAITING_EVERY_MS 10000
 #define PATIENCE_MS 60000 /* how long to wait for a node that restarts */
 
 struct watch {
     struct ask *ask;
     const char *service, *ns;
-    char run[32];   /* empty: not known yet */
-    size_t printed; /* how many decisions were printed */
-    uint64_t printed_ms;
+    char run[32];    /* empty: not known yet */
+    size_t printed;  /* how many decisions were printed */
+    uint64_t reason; /* reason_of() the last line, if that was about waiting */
 };
 
 /* ---- output ---- */
@@ -119,6 +118,21 @@ refuse_unknown(const struct watch *w)
                     w->run[0] ? " any more: it was deleted or replaced" : "");
 }
 
+/* Returns a hash of what the rollout waits for. Words that begin with a number are left out, because
+ * a countdown or a growing count is no new reason. */
+static uint64_t
+reason_of(const struct tree *rollout)
+{
+    struct gs_slice rest = gs_slice_str(tree_text(rollout, "waiting")), word;
+    uint64_t hash = 0;
+
+    while (gs_slice_cut(&rest, ' ', &word))
+        hash = isdigit((unsigned char)word.ptr[word.ptr[0] == '('])
+                   ? hash
+                   : gs_hash(word.ptr, word.len, hash);
+    return hash;
+}
+
 /* Returns CLI_GO_ON while the rollout has not ended. */
 static int
 report_progress(struct watch *w)
@@ -133,11 +147,10 @@ report_progress(struct watch *w)
     if (w->ask->format < CLI_JSON && tree_list(r, "decisions")->count > w->printed) {
         print_decisions(w->ask, r, w->printed);
         w->printed = tree_list(r, "decisions")->count;
-        w->printed_ms = now_ms;
-    } else if (w->ask->format < CLI_JSON && tree_text(r, "waiting") &&
-               now_ms - w->printed_ms >= WAITING_EVERY_MS) {
+        w->reason = 0;
+    } else if (w->ask->format < CLI_JSON && tree_text(r, "waiting") && reason_of(r) != w->reason) {
+        w->reason = reason_of(r);
         print_step(w->ask, (double)now_ms / 1000, "waiting", tree_text(r, "waiting"));
-        w->printed_ms = now_ms;
     }
     (void)fflush(stdout);
     if (tree_is(r, "state", "pending") || tree_is(r, "state", "running") ||
@@ -152,7 +165,7 @@ report_progress(struct watch *w)
 static int
 watch_to_the_end(const struct ask *like, const char *service, const char *ns)
 {
-    struct watch w = { .service = service, .ns = ns, .printed_ms = gs_clock_wall_ms() };
+    struct watch w = { .service = service, .ns = ns };
     int code = CLI_GO_ON;
 
     for (unsigned failures = 0; code == CLI_GO_ON;) {

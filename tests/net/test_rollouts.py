@@ -1,6 +1,7 @@
 """rollout and compare. The judge and the faults are tested in tests/unit and tests/sim/node."""
 import json
 import re
+import socket
 import subprocess
 
 from lib import http1
@@ -52,6 +53,21 @@ def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
     mesh.wait_endpoints("tools", {new.address: "healthy"})
     other.cli("delete", "rollout", "tools")
     assert responders(caller) == {b"new"}
+
+
+def test_a_rollout_prints_each_reason_to_wait_once(mesh):
+    """A scripted node gives each poll the next state."""
+    states = [{"state": "running", "waiting": text} for text in ("3 of 20 (15 %)", "9 of 20 (45 %)", "another 1m", "another 59s")]
+    with socket.create_server(str(mesh.folder / "admin"), family=socket.AF_UNIX) as server:
+        server.settimeout(DEADLINE_S)
+        command = [BIN, "rollout", "status", "tools", "-n", "default", "--wait", "--socket", server.getsockname()]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment()) as p:
+            for state in *states, {"state": "promoted"}:
+                body = json.dumps({"rollouts": [{"run": "1", **state}]})
+                with server.accept()[0] as c:
+                    c.recv(65536)
+                    c.sendall(f"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode())
+            assert re.findall("waiting +(.*)", p.communicate(timeout=DEADLINE_S)[0]) == ["3 of 20 (15 %)", "another 1m"]
 
 
 def test_a_session_or_a_key_counts_once(mesh):
