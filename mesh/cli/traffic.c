@@ -86,7 +86,7 @@ static const struct list_column tool_columns[] = {
     { "CALLS", "requests" },
     { "FAILED", "failed" },
     { "TOOL ERRORS", "tool_errors" },
-    { "4XX", "client_errors", LIST_TEXT, LIST_WIDE },
+    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY },
     { "CANCELLED", "cancelled", LIST_TEXT, LIST_WIDE },
     { "SUCCESS", "success_rate", LIST_PERCENT },
     { "RPS", "rps", LIST_RATE, LIST_WIDE },
@@ -491,28 +491,30 @@ run_stat(struct invocation *in)
 const struct command cmd_stat = {
     .name = "stat",
     .summary = "show requests, failures and latency",
-    .help = "Show the requests to each service in the whole mesh, as its callers saw them. For "
-            "example:\n"
-            "  gossamer stat web --since 20m --by version\n\n"
-            "The table covers the last minute, or the last hour if that minute had no requests.\n"
-            "Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n\n"
-            "  SUBSET       for an external service, also the attempts at each of its targets\n"
-            "  CANCELLED    the caller gave up before any response\n"
-            "  SUCCESS      neither failed nor cancelled; at a target, a 429 is no success either\n"
-            "  P50, P99     the time to the response headers; for an agent, a tool or a model, to\n"
-            "               its answer; for TCP, the time to connect\n"
-            "  TOTAL P99    the time to the last byte\n"
-            "  ~            an estimate of tokens, for responses without a final count\n"
-            "  COST         by the Pricing objects; ? stands for models without a price\n"
-            "  PARTIAL      streams of a model that broke\n"
-            "  RECEIVED     bytes from TCP clients\n"
-            "  DURATION     the mean of the closed TCP connections\n"
-            "  TOOL ERRORS  failures inside a 200 response: `isError`, or an error of JSON-RPC\n\n"
-            "A TCP connection counts as a request once it has ended or failed.\n"
-            "-o wide, json and yaml have a row for each node and direction. Without --since or "
-            "--until,\n"
-            "JSON and YAML have the counts since each process started, and the rates of the last "
-            "minute.",
+    .help =
+        "Show the requests to each service in the whole mesh, as its callers saw them. For "
+        "example:\n"
+        "  gossamer stat web --since 20m --by version\n\n"
+        "The table covers the last minute, or the last hour if that minute had no requests.\n"
+        "Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n\n"
+        "  SUBSET       for an external service, also the attempts at each of its targets\n"
+        "  CANCELLED    the caller gave up before any response\n"
+        "  SUCCESS      neither failed nor cancelled; at a target, a 429 is no success either,\n"
+        "               and for a tool, no 4xx is\n"
+        "  P50, P99     the time to the response headers; for an agent, a tool or a model, to\n"
+        "               its answer; for TCP, the time to connect\n"
+        "  TOTAL P99    the time to the last byte\n"
+        "  ~            an estimate of tokens, for responses without a final count\n"
+        "  COST         by the Pricing objects; ? stands for models without a price\n"
+        "  PARTIAL      streams of a model that broke\n"
+        "  RECEIVED     bytes from TCP clients\n"
+        "  DURATION     the mean of the closed TCP connections\n"
+        "  TOOL ERRORS  failures inside a 200 response: `isError`, or an error of JSON-RPC\n\n"
+        "A TCP connection counts as a request once it has ended or failed.\n"
+        "-o wide, json and yaml have a row for each node and direction. Without --since or "
+        "--until,\n"
+        "JSON and YAML have the counts since each process started, and the rates of the last "
+        "minute.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(stat_options),
     .run = run_stat,

@@ -547,7 +547,7 @@ const struct command cmd_why = {
         "first. That covers the last 5 minutes, or the last day if they had no failures.\n"
         "-o wide lists each request that failed, was retried, got a 4xx response, or was\n"
         "cancelled. Each node lists at most 256 failures and 256 others. It keeps examples of\n"
-        "each kind of failure for a day.\n\n"
+        "each kind of failure for a day, but not the 4xx with which an MCP client negotiates.\n\n"
         "--slow lists the five slowest requests of each service, and -o wide all that are kept.\n"
         "A request can be kept if its latency is 100 ms or more.\n\n"
         "--open lists the requests that are open now, oldest first, and what each one waits for.\n"

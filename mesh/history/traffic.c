@@ -82,6 +82,7 @@ enum count {
     OUTPUT_SQUARES,
     COST_SQUARES,
     RECENT,
+    RECENT_CLIENT_ERRORS,
     RECENT_FAILED, /* includes cancelled requests */
     CLOSED,        /* the number of closed TCP connections */
     CLOSED_MS,
@@ -131,6 +132,7 @@ static const struct {
     { "output_squares", TALLY_SQUARES + SQUARE_OUTPUT, AS_SAMPLES },
     { "cost_squares", TALLY_SQUARES + SQUARE_COST, AS_SAMPLES },
     { "recent", DERIVED, 0 },
+    { "recent_client_errors", DERIVED, 0 },
     { "recent_failed", DERIVED, 0 },
     { "closed", TALLY_CLOSED, 0 },
     { "closed_ms", TALLY_CLOSED_MS, 0 },
@@ -388,6 +390,7 @@ settle_counts(struct row *r)
     for (enum count k = 0; k < COUNTS; k++)
         r->counts[k] += counts[k].id == DERIVED ? 0 : tally_get(&r->own, (unsigned)counts[k].id);
     r->counts[RECENT] = tally_get(&r->recent, TALLY_REQUESTS);
+    r->counts[RECENT_CLIENT_ERRORS] = tally_get(&r->recent, TALLY_CLIENT_ERRORS);
     r->counts[RECENT_FAILED] =
         tally_get(&r->recent, TALLY_FAILED) + tally_get(&r->recent, TALLY_CANCELLED);
     /* For a target of an `external` service, a 429 counts as a failure too. */
@@ -517,6 +520,9 @@ write_rates(const struct traffic *t, const struct row *r, struct json_out *j)
     uint64_t bad = is_idle ? r->counts[FAILED] + r->counts[CANCELLED] : r->counts[RECENT_FAILED];
     char rate[32];
 
+    /* A call of a tool that was denied, or got another 4xx, has had no result. */
+    if (has_key(t, TOOL))
+        bad += r->counts[is_idle ? CLIENT_ERRORS : RECENT_CLIENT_ERRORS];
     json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
     if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")) && !has_key(t, TOOL))
         json_kbool(j, "secured",

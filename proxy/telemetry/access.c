@@ -344,6 +344,23 @@ is_notable(enum reason r, unsigned status, uint32_t attempts)
     return r != REASON_NONE || attempts > 1 || result_classify(status, r) != RESULT_SUCCESS;
 }
 
+/* A healthy MCP client gets some 4xx while it finds out what a server has. It tries the newest
+ * revision with server/discover, looks for OAuth's metadata in several places, and asks for a
+ * stream of notifications or the end of its session, both of which are optional. */
+static bool
+is_negotiation(const struct access_entry *e)
+{
+    const struct field *method = e->head ? head_find(e->head, GS_SLICE("mcp-method")) : NULL;
+
+    if (!e->head || e->reason != REASON_NONE || e->details || e->attempts != 1 ||
+        !head_find(e->head, GS_SLICE("mcp-protocol-version")))
+        return false;
+    if (method && gs_slice_eq(method->value, GS_SLICE("server/discover")))
+        return e->status == 400 || e->status == 404;
+    return e->status == 405 ? !gs_slice_eq(e->head->method, GS_SLICE("POST"))
+                            : e->status == 404 && gs_slice_contains(e->head->path, "/.well-known/");
+}
+
 static const char *
 time_text(struct access_log *l, uint64_t wall_ms)
 {
@@ -423,6 +440,7 @@ put_entry(struct access_log *l, struct access_entry *e)
     const struct snapshot_settings *s = &w->root->settings;
     bool notable = e->state == ACCESS_ENDED && !e->is_expected &&
                    is_notable(e->reason, e->status, e->attempts);
+    bool is_kept = notable && !is_negotiation(e); /* the log gets those too */
 
     stamp(l, e);
     if (notable)
@@ -431,7 +449,7 @@ put_entry(struct access_log *l, struct access_entry *e)
         keep_without_content(l, *e);
         e->spent_ns = NULL;
     }
-    if (notable)
+    if (is_kept)
         keep_without_content(l, *e);
     if (s->access_format != ACCESS_OFF && e->state != ACCESS_STILL_OPEN) {
         bool is_sampled = notable || s->access_percent >= 100 ||

@@ -168,6 +168,7 @@ def test_rules_and_limits_by_mcp_tool(mesh):
         assert got["error"]["message"].endswith(f"MCP tools/call {tool}") and ("data" in got["error"]) == (code == 429)
     assert len(app.requests) == 1
     wait_for("the counts", lambda: by_tool() == {"search": (2, 1), "delete_all": (2, 2)})
+    assert [r["success_rate"] for r in near.json("stat", "tools", "--by", "tool")["stat"]] == [0, 0.5]
     assert {(r["tool"], r["status"]) for r in near.json("why")["why"]} == {("search", 429), ("delete_all", 403)}
     out = near.cli("explain", "POST", "http://tools/mcp", "-H", "mcp-name: delete_all")[0]
     assert "assuming tools/call delete_all" in out and "denied by AuthorizationPolicy default/tools" in out

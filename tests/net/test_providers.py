@@ -506,3 +506,15 @@ def test_a_forged_session_tag_evades_no_rule(mesh):
         assert app.targets()[-1] == f"{target}gossamer-session={tag}"
     n.ask("POST", f"http://{app.address}/?gossamer-session={tag}", host=app.address, body=b"")
     assert app.targets()[-1] == f"/?gossamer-session={tag}"
+
+
+def test_why_leaves_out_how_an_mcp_client_negotiates(mesh):
+    app = mesh.app("tools")
+    n = mesh.node([service("tools", v1=app)], access_log={"format": "json", "percent": 1})
+    version = ("MCP-Protocol-Version", "2026-07-28")
+    for app.status, method, target, *fields in [(400, "POST", "/mcp", version, ("Mcp-Method", "server/discover")), (405, "GET", "/mcp", version),
+                                                (404, "GET", "/.well-known/oauth-protected-resource", version),
+                                                (405, "GET", "/other"), (404, "POST", "/typo", version)]:
+        assert n.ask(method, target, host="tools", fields=fields).status == app.status
+    wait_for("only the last two", lambda: {r["path"] for r in n.json("why")["why"]} == {"/other", "/typo"})
+    wait_for("all of them in the log", lambda: n.log_file.read_text().count('"path":"/mcp"') == 2)

@@ -195,7 +195,8 @@ function toolPanel(service, rows) {
   return trafficPanel('MCP tools', sumBy(rows, (row) => row.tool), [
     { title: 'Tool', cell: ({ name }) => h('strong', name) },
     { title: 'Total', number: true, cell: ({ row }) => count(row.requests, 'call') },
-    successColumn,
+    // A call that was denied, or got another 4xx, has had no result.
+    { ...successColumn, cell: ({ row }) => successColumn.cell({ row: { ...row, failed: row.failed + row.client_errors } }) },
     { title: 'Tool errors', number: true, cell: ({ row }) => count(row.tool_errors, 'call') },
     { ...latencyColumn, title: 'p95 time to result' },
   ]);
