@@ -258,7 +258,7 @@ invites_banned(const struct identity *i, uint64_t (*key_of)(const struct terms *
         const struct holder *h = &k->holders.items[n];
 
         if (h->member.listing == TRUST_LISTED || holder_is_up(h))
-            lift_ban(&bans, key_of(&h->announced));
+            lift_ban(&bans, key_of(&h->member.terms));
     }
     lift_ban(&bans, key_of(&i->o.config->invite));
     return bans;

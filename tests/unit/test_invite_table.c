@@ -10,6 +10,7 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/limits/gossip.h>
 
+#include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 
 #define HOUR UINT64_C(3600000)
@@ -379,6 +380,24 @@ a_ban_finds_a_member_that_hides_its_invite(void **state)
     invite_table_clear(&i.keychain.invites);
 }
 
+/* The member is listed with the terms of another invite, so it is no machine of a4. */
+static void
+announcing_a_banned_invite_restores_no_claims(void **state)
+{
+    struct holder h = { .member = { .listing = TRUST_LISTED, .limited = true },
+                        .announced = entry(1, 1, "a4 1 a/b", 0).terms };
+    struct identity i = { .o.config = &(struct config){ 0 }, .keychain.holders = { &h, 1 } };
+    struct invite_bans bans;
+
+    (void)state;
+    make(&i.keychain.invites, 1, 1, "a4 1 a/b", 0);
+    i.keychain.invites.entries.items[0].is_banned = true;
+    bans = invites_banned(&i, terms_share);
+    assert_int_equal(bans.count, 1);
+    gs_free(bans.items);
+    invite_table_clear(&i.keychain.invites);
+}
+
 /* Otherwise an invite for one node would serve two machines: one that has left, and a guest. */
 static void
 a_member_has_a_place_or_leaves_it_free(void **state)
@@ -437,6 +456,7 @@ main(void)
         cmocka_unit_test(invites_that_ended_long_ago_end_no_new_one),
         cmocka_unit_test(a_rotation_makes_room_in_a_full_table),
         cmocka_unit_test(a_ban_finds_a_member_that_hides_its_invite),
+        cmocka_unit_test(announcing_a_banned_invite_restores_no_claims),
         cmocka_unit_test(a_member_has_a_place_or_leaves_it_free),
         cmocka_unit_test(only_a_listed_key_makes_an_issued_certificate_full),
     };
