@@ -55,7 +55,7 @@ ask_history(struct asking *s, const char *query, const char *key, const char *va
 
     path = list_period_path(a, ask_param(a, ask_param(a, path, key, value), "namespace", ns),
                             &s->period);
-    code = ask_get(a, path);
+    code = list_get(a, path, NULL, NULL);
     if (code == CLI_GO_ON && !a->root)
         return cli_fail(CLI_REFUSED, NULL, "the node's response cannot be read");
     s->first = s->first ? s->first : a->root;
@@ -316,6 +316,9 @@ value_text(struct gs_arena *a, const struct comparison *c, size_t version, enum 
 {
     double value = compare_value(c, version, m);
 
+    if (m == METRIC_COST && !isnan(value))
+        return gs_arena_printf(a, "%s%s", compare_is_estimate(c, version, m) ? "~" : "",
+                               list_money_text(a, value * metrics[m].scale));
     return isnan(value)
                ? NULL
                : gs_arena_printf(a, "%s%.*f%s", compare_is_estimate(c, version, m) ? "~" : "",
