@@ -6,7 +6,7 @@
  * Usually the node that rotates the key visits every member, and each takes the key from it. A node
  * that was away cannot rely on one member, because any member in its list may have been banned
  * meanwhile. So it asks several full members in a round, and each handout with a newer key is a
- * vote. It takes a key only if more than half of the votes agree about which ban was the last.
+ * vote. It takes a key only if more than half of the votes agree with it; see agrees().
  *
  *     usual case    rotating node ── ANNOUNCE: new key ──▶ each member, which takes it
  *
@@ -224,10 +224,22 @@ is_valid(const struct doors *d, const struct letter *vote)
     return is_voter(d, &vote->from);
 }
 
+/* Two votes agree if their records name the same ban as the most recent one. They also agree if
+ * each record lists the other's sender as a full member, because the vote only has to keep us from
+ * following a banned node. Otherwise three nodes that have each written a ban, or a merge of bans,
+ * would each see a tie between the other two, and none would ever merge them. */
+static bool
+agrees(const struct letter *a, const struct letter *b)
+{
+    const struct key_record *of_a = &a->handout.record, *of_b = &b->handout.record;
+
+    return gs_digest_eq(&of_a->ban_key, &of_b->ban_key) ||
+           (key_record_lists(of_a->members, &b->from) && key_record_lists(of_b->members, &a->from));
+}
+
 /* A vote is a newer key that a member has sent us, with the record of that rotation. Returns true
- * if more than half of the valid votes agree with this one. Two votes agree if their records have
- * the same ban_key, that is, if they name the same ban as the most recent one. Members that have
- * not responded yet count as votes against. */
+ * if more than half of the valid votes agree with this one. Members that have not responded yet
+ * count as votes against. */
 static bool
 has_majority(const struct doors *d, const struct letter *vote)
 {
@@ -238,7 +250,7 @@ has_majority(const struct doors *d, const struct letter *vote)
         if (!is_valid(d, &r->votes[i]))
             continue;
         all++;
-        same += gs_digest_eq(&r->votes[i].handout.record.ban_key, &vote->handout.record.ban_key);
+        same += agrees(&r->votes[i], vote);
     }
     return is_valid(d, vote) && 2 * same > all;
 }

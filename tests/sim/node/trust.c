@@ -260,6 +260,25 @@ two_bans_cross(struct mesh *m)
     expect_cut_off(m, 3);
 }
 
+/* Each node has restarted, so it follows no other key without a vote. */
+static void
+three_bans_cross(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, 5 * SECOND);
+    for (uint32_t i = 0; i < 3; i++)
+        machines_cut(&machines.at[i], &machines.at[(i + 1) % 3], true);
+    for (uint32_t i = 0; i < 3; i++) {
+        post(m, i, ROTATE "?end_invites=true");
+        restart(m, i);
+    }
+    run_a_while(m, 20000);
+    for (uint32_t i = 0; i < 3; i++)
+        machines_cut(&machines.at[i], &machines.at[(i + 1) % 3], false);
+    mesh_run(m, 60 * SECOND);
+    expect(m, share_key(m, 3));
+}
+
 static void
 two_nodes_ban_each_other(struct mesh *m)
 {
@@ -530,6 +549,7 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(a_node_misses_a_ban, 4, MESH, 2),
     SCENARIO(a_paused_node_misses_a_ban, 4, MESH, 1),
     SCENARIO(two_bans_cross, 5, MESH, 1),
+    SCENARIO(three_bans_cross, 3, MESH, 2),
     SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
     WITH_LIMITED(a_node_misses_a_ban, 4),
     WITH_LIMITED(a_paused_node_misses_a_ban, 4),
