@@ -539,11 +539,7 @@ relay_begin(struct gossip *g, uint64_t now_ms, uint64_t asker, const struct gs_a
 static bool
 contains(const struct gs_id *ids, unsigned count, uint64_t sender)
 {
-    for (unsigned i = 0; i < count; i++) {
-        if (short_id(&ids[i]) == sender)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, count, short_id(&ids[i]) == sender);
 }
 
 static void

@@ -263,11 +263,7 @@ is_known(const struct record *r, const struct version *v)
 {
     if (gs_digest_eq(&r->current->r.hash, &v->r.hash))
         return true;
-    for (unsigned i = 0; i < r->former_count; i++) {
-        if (gs_digest_eq(&r->former[i].v->r.hash, &v->r.hash))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, r->former_count, gs_digest_eq(&r->former[i].v->r.hash, &v->r.hash));
 }
 
 /* The history of a record during a merge. It has room for one more version than is kept, because

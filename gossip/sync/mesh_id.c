@@ -111,11 +111,8 @@ mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct source *from, ui
 static bool
 has_new_members(const struct members *t)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        if (!t->items[i].cold->predates_mesh && member_is_live(t, t->items[i].cold))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->count,
+                  !t->items[i].cold->predates_mesh && member_is_live(t, t->items[i].cold));
 }
 
 /* Returns to the former mesh id if adopting another id has cut this node off from a member. This

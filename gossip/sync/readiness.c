@@ -269,11 +269,7 @@ is_first_of_several(const struct gossip *g)
 static bool
 has_full_peer(const struct members *t)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        if (member_is_presumed_alive(&t->items[i]) && !t->items[i].limited)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->count, member_is_presumed_alive(&t->items[i]) && !t->items[i].limited);
 }
 
 /* Should this new node create the mesh? If its only seed is its own address, it may be the first

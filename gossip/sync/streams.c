@@ -507,11 +507,7 @@ sync_with_donor(struct gossip *g, uint64_t now_ms, const struct member *m)
 bool
 syncs_have_donor(const struct gossip *g)
 {
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        if (g->syncs.all[i].donor != 0)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, SYNCS_MAX, g->syncs.all[i].donor != 0);
 }
 
 uint32_t

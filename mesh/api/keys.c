@@ -385,11 +385,7 @@ is_same_invite(const struct holder *a, const struct holder *b)
 static bool
 is_recorded(const struct invite_table *t, struct gs_slice name)
 {
-    for (size_t i = 0; i < t->entries.count; i++) {
-        if (gs_slice_eq(t->entries.items[i].terms.name, name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->entries.count, gs_slice_eq(t->entries.items[i].terms.name, name));
 }
 
 /* Finds the node to ban, which `word` names, and stores it in *out. `word` may also be the name of

@@ -255,12 +255,9 @@ is_guarded(const struct tree *guarded, const struct gs_addr *a)
 {
     struct gs_addr g;
 
-    for (size_t i = 0; i < guarded->count; i++) {
-        if (gs_addr_parse(&g, guarded->items[i]->text, NULL) == GS_E_OK && g.family == a->family &&
-            gs_addr_covers(&g, a))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, guarded->count,
+                  gs_addr_parse(&g, guarded->items[i]->text, NULL) == GS_E_OK &&
+                      g.family == a->family && gs_addr_covers(&g, a));
 }
 
 /* Returns true if other hosts can reach the instance at an address that is not guarded, and sets

@@ -57,11 +57,7 @@ add_name(const struct snapshot *root, const struct target *t, struct gs_slice ns
 static bool
 has_workload_in(const struct workload_table *w, struct gs_slice ns)
 {
-    for (size_t i = 0; i < w->count; i++) {
-        if (gs_slice_eq(gs_slice_str(w->items[i].ns), ns))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, w->count, gs_slice_eq(gs_slice_str(w->items[i].ns), ns));
 }
 
 /* Returns the names for the target t. All applications on a machine share one hosts file, whatever

@@ -214,11 +214,7 @@ is_confirmed(void)
 static bool
 has_invites(const struct tree *list)
 {
-    for (size_t i = 0; i < list->count; i++) {
-        if (tree_text(list->items[i], "invite"))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, list->count, tree_text(list->items[i], "invite"));
 }
 
 /* Returns true if no earlier row has the same invite, services and "new_key" as the row `at`. Nodes
@@ -343,11 +339,9 @@ largest_size(const struct tree *list, const char *invite)
 static bool
 has_open_invite(const struct tree *invites, const char *name)
 {
-    for (size_t i = 0; i < invites->count; i++) {
-        if (tree_is(invites->items[i], "name", name) && tree_is(invites->items[i], "state", "open"))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, invites->count,
+                  tree_is(invites->items[i], "name", name) &&
+                      tree_is(invites->items[i], "state", "open"));
 }
 
 static void

@@ -56,11 +56,7 @@ config_shown_path(const char *path)
 static bool
 known(const struct config_keys *k, const uint8_t key[CONFIG_KEY_BYTES])
 {
-    for (size_t i = 0; i < k->count; i++) {
-        if (memcmp(k->items[i], key, CONFIG_KEY_BYTES) == 0)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, k->count, memcmp(k->items[i], key, CONFIG_KEY_BYTES) == 0);
 }
 
 static void

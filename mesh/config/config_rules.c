@@ -97,11 +97,7 @@ accepts(const struct gs_addr *listener, const struct gs_addr *to)
 static bool
 is_forwarded(const struct config *c, const struct gs_addr *to)
 {
-    for (size_t i = 0; i < c->proxy.forward.count; i++) {
-        if (accepts(&c->proxy.forward.items[i].listen, to))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->proxy.forward.count, accepts(&c->proxy.forward.items[i].listen, to));
 }
 
 /* The listener of this node that accepts connections to an address; NULL: none. */

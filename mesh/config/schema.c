@@ -114,11 +114,7 @@ schema_get(const char *path)
 bool
 schema_is_section(const char *path)
 {
-    for (size_t i = 0; i < schema_count; i++) {
-        if (below(&schema_rows[i], path))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, schema_count, below(&schema_rows[i], path));
 }
 
 size_t

@@ -348,11 +348,8 @@ answer(const struct days_question *q, const struct block *b, const struct blocks
 static bool
 is_in_question(const struct days_update *u, uint64_t day)
 {
-    for (size_t i = 0; i < u->question_count; i++) {
-        if (day >= u->questions[i].first && day <= u->questions[i].last)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, u->question_count,
+                  day >= u->questions[i].first && day <= u->questions[i].last);
 }
 
 /* Merges one day, writes its file if that has changed, and adds it to the results of the questions.

@@ -291,11 +291,8 @@ matches(const struct examples_filter *f, const struct proxy_request *r)
 static bool
 is_among(const struct proxy_request *r, struct example *const *slow, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (gs_slice_starts(slow[i]->request.json, gs_slice_head(r->json, r->json.len - 1)))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, count,
+                  gs_slice_starts(slow[i]->request.json, gs_slice_head(r->json, r->json.len - 1)));
 }
 
 void

@@ -524,12 +524,9 @@ doors_set_seeds(struct doors *d, const struct gs_addr *seeds, size_t count)
 static bool
 is_member_at(const struct keychain *k, const struct gs_addr *address)
 {
-    for (size_t i = 0; i < k->holders.count; i++) {
-        if (!k->holders.items[i].member.limited &&
-            gs_addr_eq(&k->holders.items[i].member.inbound, address))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, k->holders.count,
+                  !k->holders.items[i].member.limited &&
+                      gs_addr_eq(&k->holders.items[i].member.inbound, address));
 }
 
 /* Asks for the key at the seed addresses too, and not only at those of the known members, because

@@ -231,11 +231,7 @@ finish_status(void *arg, struct json_out *j)
 static bool
 is_any_open(const struct runs *c)
 {
-    for (size_t i = 0; i < c->count; i++) {
-        if (c->items[i].steps || c->items[i].decisions == 0)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, c->items[i].steps || c->items[i].decisions == 0);
 }
 
 void

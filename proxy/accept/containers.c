@@ -121,11 +121,7 @@ update_names(struct containers *c)
 static bool
 has_address(const struct name *n, const struct gs_addr *a)
 {
-    for (uint32_t i = 0; i < n->count; i++) {
-        if (gs_addr_cmp_ip(&n->addrs[i], a) == 0)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, n->count, gs_addr_cmp_ip(&n->addrs[i], a) == 0);
 }
 
 /* Looks up the names whose last answer was asked for before oldest_ms. Returns true if the caller

@@ -153,11 +153,7 @@ read_token(struct judging *j, struct gs_slice text)
 static bool
 has_proof(const struct authn_proof *all, uint32_t count, struct authn_proof wanted)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        if (all[i].at == wanted.at && all[i].source_id == wanted.source_id)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, count, all[i].at == wanted.at && all[i].source_id == wanted.source_id);
 }
 
 static enum jwt_fault
@@ -613,11 +609,7 @@ is_for_login(const struct head *h)
 bool
 authn_requires_token(const struct authz_guard *g)
 {
-    for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
-        if (g->jwt_rules[i]->is_required)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, g->jwt_rule_count, g->jwt_rules[i]->is_required);
 }
 
 /* Returns true if the rule requires no token, or accepts one of the request's tokens. Otherwise it

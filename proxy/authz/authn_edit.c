@@ -136,11 +136,7 @@ authn_find_edits(const struct authz_guard *g, const struct authn_result *r, stru
 static bool
 is_removed(const struct authn_edits *e, struct gs_slice name)
 {
-    for (uint32_t i = 0; i < e->header_count; i++) {
-        if (is_alike(e->headers[i], name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, e->header_count, is_alike(e->headers[i], name));
 }
 
 void

@@ -78,11 +78,7 @@ text_matches(const struct authz_value *v, struct gs_slice text, equal_fn equal)
 static bool
 lists_text(const struct authz_condition *c, struct gs_slice text, equal_fn equal)
 {
-    for (uint32_t i = 0; i < c->count; i++) {
-        if (text_matches(&c->values[i], text, equal))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, text_matches(&c->values[i], text, equal));
 }
 
 /* Some servers remove the parameters of the last segment only, and read "/a;b/c;d" as "/a;b/c". So
@@ -137,11 +133,7 @@ lists_address(const struct authz_condition *c, const struct gs_addr *a)
 static bool
 lists_port(const struct authz_condition *c, uint16_t port)
 {
-    for (uint32_t i = 0; i < c->count; i++) {
-        if (c->values[i].addr.port == port)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, c->values[i].addr.port == port);
 }
 
 /* The authority is compared as it was sent, and in its normal forms. For example, "Web.:080" also
@@ -194,11 +186,7 @@ user_matches(const struct authz_value *v, const struct jwt *t)
 static bool
 lists_user(const struct authz_condition *c, const struct jwt *t)
 {
-    for (uint32_t i = 0; i < c->count; i++) {
-        if (user_matches(&c->values[i], t))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, user_matches(&c->values[i], t));
 }
 
 static bool

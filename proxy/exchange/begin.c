@@ -63,11 +63,7 @@ count_request(struct exchange *x, const struct exchange_route *route, uint32_t s
 static bool
 has_request_id(const struct head *h)
 {
-    for (size_t i = 0; i < h->count; i++) {
-        if (h->fields[i].id == FIELD_X_REQUEST_ID)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, h->count, h->fields[i].id == FIELD_X_REQUEST_ID);
 }
 
 /* Adds x-gossamer-hops, which is used to detect loops: an application that is a proxy may send the

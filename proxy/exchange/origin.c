@@ -210,11 +210,7 @@ chooses_account(struct gs_slice header)
 static bool
 replaces_key(const struct origin *o)
 {
-    for (uint32_t i = 0; i < o->header_count; i++) {
-        if (secrets_is_provider_key(o->headers[i].name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, o->header_count, secrets_is_provider_key(o->headers[i].name));
 }
 
 /* Returns true if a parameter of the query might select an API key or a project at the provider. A

@@ -143,12 +143,9 @@ has_untried(const struct exchange *x, bool usable)
         return false;
     if (!s)
         s = x->route.subset;
-    for (uint32_t i = 0; i < s->count; i++) {
-        if (!tried_has(&x->retries.tried, s->endpoints[i]) &&
-            !(usable && balance_avoids(x->worker, s->endpoints[i], &x->retries.tried)))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s->count,
+                  !tried_has(&x->retries.tried, s->endpoints[i]) &&
+                      !(usable && balance_avoids(x->worker, s->endpoints[i], &x->retries.tried)));
 }
 
 bool

@@ -326,11 +326,9 @@ has_token(struct gs_slice value, const char *word)
 static bool
 has_option(const struct head *h, const char *connection_option)
 {
-    for (size_t i = 0; i < h->count; i++) {
-        if (h->fields[i].id == FIELD_CONNECTION && has_token(h->fields[i].value, connection_option))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, h->count,
+                  h->fields[i].id == FIELD_CONNECTION &&
+                      has_token(h->fields[i].value, connection_option));
 }
 
 static uint8_t
@@ -443,11 +441,7 @@ is_known_coding(struct gs_slice c)
     static const char *const words[] = { "gzip",     "x-gzip",     "deflate",
                                          "compress", "x-compress", "identity" };
 
-    for (size_t i = 0; i < GS_COUNT(words); i++) {
-        if (token_is(c, words[i]))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, GS_COUNT(words), token_is(c, words[i]));
 }
 
 /* Only "Transfer-Encoding: chunked" is accepted. */
@@ -518,11 +512,7 @@ head_method_is_idempotent(struct gs_slice m)
     static const struct gs_slice words[] = { { "GET", 3 },    { "HEAD", 4 },    { "PUT", 3 },
                                              { "DELETE", 6 }, { "OPTIONS", 7 }, { "TRACE", 5 } };
 
-    for (size_t i = 0; i < GS_COUNT(words); i++) {
-        if (gs_slice_eq(words[i], m))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, GS_COUNT(words), gs_slice_eq(words[i], m));
 }
 
 bool

@@ -87,11 +87,8 @@ list_models(const struct subset *s, struct gs_buf *out)
 static bool
 may_be_elsewhere(const struct subset *s, const struct named_model *m)
 {
-    for (uint32_t i = 0; i < s->other_count; i++) {
-        if (endpoint_serves(s->others[i], m) || endpoint_serves(s->others[i], &unlisted))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s->other_count,
+                  endpoint_serves(s->others[i], m) || endpoint_serves(s->others[i], &unlisted));
 }
 
 static struct step_result

@@ -32,11 +32,7 @@ is_replaced(const struct header_edits *e, const struct head *h, struct gs_slice 
         if (names_header(e->removed[i], h, name))
             return true;
     }
-    for (uint32_t i = 0; i < e->set_count; i++) {
-        if (names_header(e->set[i].name, h, name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, e->set_count, names_header(e->set[i].name, h, name));
 }
 
 /* Returns the value of the first header in `names` that is present. "a?b" means a, or else b. */

@@ -41,11 +41,7 @@ slots_of(const struct proxy *p)
 static bool
 subset_has(const struct subset *s, const struct endpoint *e)
 {
-    for (uint32_t i = 0; i < s->count; i++) {
-        if (s->endpoints[i]->slot == e->slot)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s->count, s->endpoints[i]->slot == e->slot);
 }
 
 bool

@@ -34,11 +34,7 @@ proxy_ejections_changed(struct proxy *p)
 static bool
 has_hint(const struct proxy *p, const struct gs_id *node)
 {
-    for (size_t i = 0; i < p->hint_count; i++) {
-        if (gs_id_eq(&p->suspect_hints[i], node))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, p->hint_count, gs_id_eq(&p->suspect_hints[i], node));
 }
 
 void

@@ -144,11 +144,7 @@ may_try_early(struct worker *w, const struct outlier_policy *policy, const struc
 static bool
 tried_unreachable_node(const struct worker *w, const struct tried *tried)
 {
-    for (uint32_t i = 0; i < tried->count; i++) {
-        if (slot_is_unreachable(slots_at(w->root->slots, tried->slots[i])))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, tried->count, slot_is_unreachable(slots_at(w->root->slots, tried->slots[i])));
 }
 
 bool

@@ -69,11 +69,7 @@ fraction_of(uint64_t bits)
 static bool
 was_tried(const struct picking *p, const struct endpoint_group *g)
 {
-    for (uint32_t i = 0; i < g->count; i++) {
-        if (tried_has(p->tried, g->endpoints[i]))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, g->count, tried_has(p->tried, g->endpoints[i]));
 }
 
 /* Returns the fraction of its normal traffic that a group is healthy enough to take, from 0 to
@@ -313,11 +309,7 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
 static bool
 is_among(const struct endpoint *const *list, uint32_t count, const struct endpoint *e)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        if (list[i] == e)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, count, list[i] == e);
 }
 
 const struct endpoint *const *

@@ -45,3 +45,12 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
 
 /* The struct that contains `member` at address `ptr`. */
 #define GS_CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
+
+/* Is the condition true for any i from 0 to count - 1? It stops at the first such i. */
+#define GS_ANY(i, count, ...)                                                                      \
+    ({                                                                                             \
+        _Bool i##_found = 0;                                                                       \
+        for (size_t i = 0; !i##_found && i < (count); i++)                                         \
+            i##_found = (__VA_ARGS__);                                                             \
+        i##_found;                                                                                 \
+    })

@@ -25,11 +25,7 @@ gs_blocked(const struct gs_addr *to)
     size_t count = atomic_load_explicit(&hash_count, memory_order_acquire);
     uint64_t hash = count > 0 ? hash_of(to) : 0;
 
-    for (size_t i = 0; i < count; i++) {
-        if (atomic_load_explicit(&hashes[i], memory_order_relaxed) == hash)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, count, atomic_load_explicit(&hashes[i], memory_order_relaxed) == hash);
 }
 
 static void

@@ -435,11 +435,8 @@ snapshot_adopted_by_all(const struct snapshot_hub *h)
 static bool
 root_pinned(const struct snapshot *s)
 {
-    for (uint32_t w = 0; w < s->workers; w++) {
-        if (atomic_load_explicit(&s->pins[w].count, memory_order_acquire) != 0)
-            return true;
-    }
-    return false;
+    return GS_ANY(w, s->workers,
+                  atomic_load_explicit(&s->pins[w].count, memory_order_acquire) != 0);
 }
 
 void

@@ -731,9 +731,5 @@ workload_port_is_tcp(uint16_t port)
 {
     static const uint16_t usual[] = { 25, 587, 3306, 5432, 6379, 11211 };
 
-    for (size_t i = 0; i < GS_COUNT(usual); i++) {
-        if (port == usual[i])
-            return true;
-    }
-    return false;
+    return GS_ANY(i, GS_COUNT(usual), port == usual[i]);
 }

@@ -522,11 +522,7 @@ jwt_was_verified(const struct jwt *jwt, const struct jwt_keys *k)
 {
     const struct token *t = (const struct token *)jwt;
 
-    for (size_t i = 0; i < GS_COUNT(t->verified_by); i++) {
-        if (t->verified_by[i] == k->serial)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, GS_COUNT(t->verified_by), t->verified_by[i] == k->serial);
 }
 
 static bool

@@ -110,21 +110,13 @@ is_live_at(const struct trust_member *m, const struct gs_addr *a)
 bool
 trust_has_address(const struct trust *t, const struct gs_addr *a, enum trust_level at_most)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        if (t->items[i].level <= at_most && is_live_at(&t->items[i], a))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->count, t->items[i].level <= at_most && is_live_at(&t->items[i], a));
 }
 
 bool
 trust_has_full_address(const struct trust *t, const struct gs_addr *a)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        if (!t->items[i].limited && is_live_at(&t->items[i], a))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->count, !t->items[i].limited && is_live_at(&t->items[i], a));
 }
 
 const struct trust_member *
@@ -174,11 +166,7 @@ is_far_address(const struct trust *t, const struct gs_addr *a)
 static bool
 has_far_member(const struct trust *t)
 {
-    for (size_t i = 0; i < t->count; i++) {
-        if (is_far(t, &t->items[i].place))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->count, is_far(t, &t->items[i].place));
 }
 
 bool

@@ -141,11 +141,7 @@ model_has_subsets(const struct model *m, struct gs_slice host)
 {
     struct object_range rules = objects_of_host(&m->objects.destination_rules, host);
 
-    for (size_t i = 0; i < rules.count; i++) {
-        if (rules.items[i].o->active->object->dr.subsets.count > 0)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, rules.count, rules.items[i].o->active->object->dr.subsets.count > 0);
 }
 
 bool

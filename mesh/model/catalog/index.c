@@ -109,11 +109,7 @@ object_is_version_rule(const struct policy_object *o)
 bool
 object_has_subset(const struct destination_rule *dr, struct gs_slice subset)
 {
-    for (size_t i = 0; i < dr->subsets.count; i++) {
-        if (gs_slice_eq(dr->subsets.items[i].name.text, subset))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, dr->subsets.count, gs_slice_eq(dr->subsets.items[i].name.text, subset));
 }
 
 /* Returns true if a route in the namespace ns can use the subsets that this DestinationRule defines

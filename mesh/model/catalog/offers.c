@@ -332,12 +332,9 @@ offers_are_imported(const struct catalog_service *s)
 bool
 offers_have_far(const struct catalog_service *s)
 {
-    for (size_t i = 0; i < s->offers.count; i++) {
-        if (s->offers.items[i]->owner->is_far &&
-            s->offers.items[i]->owner->state != MODEL_NODE_GONE)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s->offers.count,
+                  s->offers.items[i]->owner->is_far &&
+                      s->offers.items[i]->owner->state != MODEL_NODE_GONE);
 }
 
 bool

@@ -122,11 +122,7 @@ model_has_cluster(const struct model *m, uint64_t cluster)
 static bool
 has_far_offer(struct service_range ports)
 {
-    for (size_t k = 0; k < ports.count; k++) {
-        if (offers_have_far(ports.items[k]))
-            return true;
-    }
-    return false;
+    return GS_ANY(k, ports.count, offers_have_far(ports.items[k]));
 }
 
 bool

@@ -100,11 +100,7 @@ quarantine_closes(const struct building *b, const struct object *o, const struct
 bool
 guards_lack_entry(const struct model *m)
 {
-    for (size_t i = 0; i < m->objects.count; i++) {
-        if (is_lost_entry(m->objects.items[i]))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, m->objects.count, is_lost_entry(m->objects.items[i]));
 }
 
 /* Calls each() for the active RequestAuthentications that may apply in a namespace. Every node does

@@ -203,9 +203,5 @@ build_depends_on_port(const struct object *o, uint16_t port)
 {
     const struct policy_cost *cost = &o->active->cost;
 
-    for (size_t i = 0; i < cost->port_count; i++) {
-        if (cost->ports[i] == port)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, cost->port_count, cost->ports[i] == port);
 }

@@ -247,11 +247,7 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
 static bool
 has_lower_case(struct gs_slice s)
 {
-    for (size_t i = 0; i < s.len; i++) {
-        if (s.ptr[i] >= 'a' && s.ptr[i] <= 'z')
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s.len, s.ptr[i] >= 'a' && s.ptr[i] <= 'z');
 }
 
 /* Returns why no request can meet the match, or NULL if one may. */

@@ -272,11 +272,9 @@ check_hidden(const struct analyzing *z, struct reader *r, const struct hr_rule *
 static bool
 allows_origin(const struct hr_header *headers, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (gs_slice_eq_nocase(headers[i].name.text, GS_SLICE("access-control-allow-origin")))
-            return true;
-    }
-    return false;
+    return GS_ANY(
+        i, count,
+        gs_slice_eq_nocase(headers[i].name.text, GS_SLICE("access-control-allow-origin")));
 }
 
 static void
@@ -382,11 +380,9 @@ has_port_without_http(const struct analyzing *z)
 
     if (z->s->m)
         range = catalog_host(&z->s->m->catalog, z->a->hosts[0], z->a->o->ns);
-    for (size_t i = 0; i < range.count; i++) {
-        if ((port == 0 || range.items[i]->port == port) && !offers_carry_http(range.items[i]))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, range.count,
+                  (port == 0 || range.items[i]->port == port) &&
+                      !offers_carry_http(range.items[i]));
 }
 
 static bool

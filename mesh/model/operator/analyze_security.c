@@ -108,11 +108,7 @@ has_account(const struct model *m, struct gs_slice ns, struct gs_slice name)
 static bool
 has_namespace(const struct catalog *c, struct gs_slice ns)
 {
-    for (size_t i = 0; i < c->count; i++) {
-        if (gs_slice_eq(c->items[i]->ns, ns))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, gs_slice_eq(c->items[i]->ns, ns));
 }
 
 /* Does the principal, DOMAIN/ns/NS/sa/NAME or DOMAIN/node/NAME, name an identity that this mesh

@@ -30,11 +30,8 @@ replacement(const struct model_change *c, const struct model_object *o)
 static bool
 is_deleted(const struct model_change *c, const struct model_object *o)
 {
-    for (size_t i = 0; i < c->delete_count; i++) {
-        if (same(o, c->deletes[i].kind, c->deletes[i].ns, c->deletes[i].name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->delete_count,
+                  same(o, c->deletes[i].kind, c->deletes[i].ns, c->deletes[i].name));
 }
 
 /* All objects as they would be after the transaction. Changed ones keep their creation time. */

@@ -109,11 +109,7 @@ is_stored(const struct maintaining *t)
 {
     struct maint_entry e = maint_entry(t->wanted, NULL);
 
-    for (size_t i = 0; i < t->stored.count; i++) {
-        if (maint_same_target(&t->stored.items[i], &e))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->stored.count, maint_same_target(&t->stored.items[i], &e));
 }
 
 static bool

@@ -71,11 +71,8 @@ version_of(const struct catalog_instance *i, bool by_site, struct gs_arena *a)
 static bool
 selects_site(const struct dr_subset *subset)
 {
-    for (size_t i = 0; i < subset->labels.count; i++) {
-        if (gs_slice_eq(subset->labels.items[i].name, GS_SLICE(SITE_LABEL)))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, subset->labels.count,
+                  gs_slice_eq(subset->labels.items[i].name, GS_SLICE(SITE_LABEL)));
 }
 
 /* Returns the health of a version in one service, or of all instances if `version` is empty. If a

@@ -256,11 +256,8 @@ responds_itself(const struct policy_object *o, size_t rule)
 {
     if (o->kind == POLICY_VIRTUAL_SERVICE)
         return vs_rule_at(&o->vs, rule)->destinations.count == 0;
-    for (size_t i = 0; i < o->route.rules.items[rule].filters.count; i++) {
-        if (o->route.rules.items[rule].filters.items[i].redirect.place.given)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, o->route.rules.items[rule].filters.count,
+                  o->route.rules.items[rule].filters.items[i].redirect.place.given);
 }
 
 /* For each rule, the part of its requests that got no healthy instance. */

@@ -18,12 +18,10 @@ split_rules_has_other_host(const struct split_rules *all, const struct vs_rule *
 {
     char text[HOST_TEXT];
 
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        if (!gs_slice_eq(host_canonical(r->destinations.items[i].to.host.text, all->o->ns, text),
-                         all->host))
-            return true;
-    }
-    return false;
+    return GS_ANY(
+        i, r->destinations.count,
+        !gs_slice_eq(host_canonical(r->destinations.items[i].to.host.text, all->o->ns, text),
+                     all->host));
 }
 
 /* Returns the index of the main rule, whose weights a split always sets, or SIZE_MAX. That is the

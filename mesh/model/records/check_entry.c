@@ -92,11 +92,7 @@ check_port(struct reader *r, const struct service_entry *se, size_t index)
 static bool
 has_port(const struct service_entry *se, struct gs_slice name)
 {
-    for (size_t i = 0; i < se->ports.count; i++) {
-        if (gs_slice_eq(se->ports.items[i].name.text, name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, se->ports.count, gs_slice_eq(se->ports.items[i].name.text, name));
 }
 
 static void

@@ -243,12 +243,9 @@ check_replace(struct reader *r, const struct vs_replace *p)
 static bool
 sets_host(const struct vs_edits *e)
 {
-    for (size_t i = 0; i < e->set.count + e->add.count; i++) {
-        if (is_host_header(i < e->set.count ? e->set.items[i].name
-                                            : e->add.items[i - e->set.count].name))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, e->set.count + e->add.count,
+                  is_host_header(i < e->set.count ? e->set.items[i].name
+                                                  : e->add.items[i - e->set.count].name));
 }
 
 /* Refuses a rule that both sets the Host header and rewrites the authority, as Istio does. The

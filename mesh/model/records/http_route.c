@@ -29,11 +29,7 @@ http_route_is_service(const struct hr_parent *p)
 bool
 http_route_is_for_mesh(const struct http_route *route)
 {
-    for (size_t i = 0; i < route->parents.count; i++) {
-        if (http_route_is_service(&route->parents.items[i]))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, route->parents.count, http_route_is_service(&route->parents.items[i]));
 }
 
 struct gs_slice

@@ -374,21 +374,13 @@ in_group(struct gs_slice group, const char *end)
 static bool
 is_mesh_group(struct gs_slice group)
 {
-    for (size_t i = 0; i < GS_COUNT(mesh_groups); i++) {
-        if (in_group(group, mesh_groups[i]))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, GS_COUNT(mesh_groups), in_group(group, mesh_groups[i]));
 }
 
 static bool
 is_one_of(struct gs_slice s, const char *const *words, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (gs_slice_eq(s, gs_slice_str(words[i])))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, count, gs_slice_eq(s, gs_slice_str(words[i])));
 }
 
 /* Refuses a document whose kind is not supported, or does not exist in its API group. */

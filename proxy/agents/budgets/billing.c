@@ -66,12 +66,9 @@ chooses_format(const struct head *h)
 static bool
 accepts_compression(const struct head *h)
 {
-    for (size_t i = 0; i < h->count; i++) {
-        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")) &&
-            !gs_slice_eq_nocase(h->fields[i].value, GS_SLICE("identity")))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, h->count,
+                  gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")) &&
+                      !gs_slice_eq_nocase(h->fields[i].value, GS_SLICE("identity")));
 }
 
 #define SIGNED_ENCODING "a signed request without Accept-Encoding: identity"

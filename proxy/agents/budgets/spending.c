@@ -311,11 +311,7 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
 bool
 spending_counts_tokens(const struct spending_charge *c)
 {
-    for (uint32_t i = 0; i < c->count; i++) {
-        if (c->items[i].counts_tokens)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, c->items[i].counts_tokens);
 }
 
 const char *

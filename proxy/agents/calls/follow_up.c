@@ -115,11 +115,9 @@ is_up(const struct endpoint *e)
 static bool
 find_in_rule(const struct exchange *x, uint64_t endpoint, struct place *out)
 {
-    for (uint32_t i = 0; i < backend_count(x); i++) {
-        if (get_backend(x, i, out) && (out->endpoint = affinity_endpoint(out->subset, endpoint)))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, backend_count(x),
+                  get_backend(x, i, out) &&
+                      (out->endpoint = affinity_endpoint(out->subset, endpoint)));
 }
 
 /* Looks for the endpoint in all subsets of the rule's services. After `split v2=100`, for example,
@@ -279,11 +277,7 @@ static bool
 was_asked(const struct search *s, uint64_t endpoint)
 {
     GS_ASSERT(s->count <= SEARCH_MAX);
-    for (uint32_t i = 0; i < s->count; i++) {
-        if (s->asked[i] == endpoint)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s->count, s->asked[i] == endpoint);
 }
 
 static void

@@ -321,12 +321,9 @@ is_at_fallback(const struct exchange *x)
 {
     const struct subset *s = x->route.subset;
 
-    for (uint32_t i = 0; i < s->count; i++) {
-        if (s->endpoints[i]->priority < x->attempt.endpoint->priority &&
-            endpoint_serves(s->endpoints[i], x->model))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, s->count,
+                  s->endpoints[i]->priority < x->attempt.endpoint->priority &&
+                      endpoint_serves(s->endpoints[i], x->model));
 }
 
 /* Should another target get the request after this error? An error that blames the request usually

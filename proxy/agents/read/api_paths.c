@@ -74,12 +74,10 @@ llm_is_signed(const struct head *h)
 bool
 llm_signs_encoding(const struct head *h)
 {
-    for (size_t i = 0; i < h->count; i++) {
-        if (gs_slice_among_nocase(h->fields[i].name, "authorization signature-input signature") &&
-            gs_slice_contains(h->fields[i].value, "accept-encoding"))
-            return true;
-    }
-    return false;
+    return GS_ANY(
+        i, h->count,
+        gs_slice_among_nocase(h->fields[i].name, "authorization signature-input signature") &&
+            gs_slice_contains(h->fields[i].value, "accept-encoding"));
 }
 
 /* ---- how a call is billed ---- */

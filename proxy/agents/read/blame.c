@@ -134,11 +134,7 @@ matches(struct gs_slice text, const char *pattern)
 static bool
 has_code(const struct error *e, const char *code)
 {
-    for (size_t i = 0; i < e->code_count; i++) {
-        if (is(e->codes[i], code))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, e->code_count, is(e->codes[i], code));
 }
 
 enum blame
