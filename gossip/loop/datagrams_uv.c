@@ -198,7 +198,7 @@ feed(struct datagrams *d, int count)
 }
 
 static void
-on_poll(uv_poll_t *p, int status, int events)
+on_poll(uv_poll_t *p, int status, int events GS_UNUSED)
 {
     struct datagrams *d = p->data;
     struct gossip_io *io = d->io;
@@ -206,7 +206,6 @@ on_poll(uv_poll_t *p, int status, int events)
     int total = 0;
     int n;
 
-    (void)events;
     gs_loop_clock(io->loop);
     until_ns = io->loop->now_ns + READ_NS;
     if (status < 0) { /* on a socket error, libuv stops polling, so start it again */

@@ -159,11 +159,10 @@ gossip_sockets_close(struct gossip_sockets *s)
 /* ---- a turn, on the gossip thread ---- */
 
 static void
-on_turn_due(uv_idle_t *h)
+on_turn_due(uv_idle_t *h GS_UNUSED)
 {
     /* There is nothing to do, because an active idle handle by itself keeps libuv from sleeping in
      * its poll. */
-    (void)h;
 }
 
 void
@@ -407,11 +406,9 @@ gossip_loop_resume(struct gossip_loop *l, const struct gossip_sockets *s)
 
 /* The last call. After it, no packets are received or sent. */
 static void
-run_last(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_last(struct gossip_call *c, struct gossip *g GS_UNUSED, uint64_t now_ms GS_UNUSED,
+         uint64_t wall_ms GS_UNUSED)
 {
-    (void)g;
-    (void)now_ms;
-    (void)wall_ms;
     gossip_loop_pause(GS_CONTAINER(c, struct gossip_loop, last));
 }
 

@@ -123,11 +123,10 @@ table_new(const struct node *n, const struct admin_request *r)
 
 /* Writes the rows as JSON objects, and then frees the table. */
 static void
-write_rows(struct node *unused, void *table, struct json_out *j)
+write_rows(struct node *n GS_UNUSED, void *table, struct json_out *j)
 {
     struct table *t = table;
 
-    (void)unused;
     GS_VEC_EACH(const struct row, r, &t->rows) {
         uint64_t port;
 

@@ -408,14 +408,13 @@ static void next_edit(struct node *n);
 
 /* Finds out what put() would do, for a dry run. Runs on the gossip thread. */
 static void
-look_up(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+look_up(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
+        uint64_t wall_ms GS_UNUSED)
 {
     static const struct gs_version none;
     struct gossip_ask *a = GS_CONTAINER(c, struct gossip_ask, call);
     char text[GS_VERSION_TEXT];
 
-    (void)now_ms;
-    (void)wall_ms;
     for (size_t i = 0; i < a->count && a->error == GS_E_OK; i++) {
         const struct gossip_op *op = &a->ops[i];
         struct gossip_put_result *found = &a->results[i];

@@ -316,14 +316,13 @@ count_alive(const struct keychain *k, const struct invite_entry **sorted)
 }
 
 void
-api_invites(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_invites(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     const struct keychain *k = &n->identity->keychain;
     const struct invite_entry **sorted = sort_invites(&k->invites);
     uint32_t *alive = count_alive(k, sorted);
     struct json_out *j = admin_json(c);
 
-    (void)r;
     json_karr(j, "invites");
     for (const struct invite_entry **e = sorted; *e; e++) {
         json_obj(j);
@@ -344,12 +343,11 @@ api_invites(struct node *n, struct admin_call *c, const struct admin_request *r)
 /* ---- the key ---- */
 
 void
-api_keys_export(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_keys_export(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     char text[CONFIG_KEY_TEXT];
     struct gs_buf out = { .max = 256 };
 
-    (void)r;
     if (!has_mesh_key(n, c))
         return;
     config_key_text(n->identity->keychain.keys[0].bytes, text);

@@ -42,13 +42,12 @@ has_lost(const struct confirm_item *item, const struct gossip_record *r)
 }
 
 static void
-search(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+search(struct gossip_call *call, struct gossip *g, uint64_t now_ms GS_UNUSED,
+       uint64_t wall_ms GS_UNUSED)
 {
     struct question *q = GS_CONTAINER(call, struct question, call);
     struct gossip_record r;
 
-    (void)now_ms;
-    (void)wall_ms;
     for (size_t at = 0; gossip_next_record(g, &at, &r) && r.class == GOSSIP_OPERATOR;) {
         size_t i = site_strip(q->own.site, &r.key) ? confirm_list_find(q->items, q->count, r.key)
                                                    : q->count;

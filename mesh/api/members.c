@@ -247,11 +247,10 @@ on_members(struct core_view *v)
 }
 
 void
-api_members(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_members(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct asking *a = gs_zalloc(sizeof(*a));
 
-    (void)r;
     a->node = n;
     a->call = c;
     core_view_get(&n->peers, &a->view, on_members);

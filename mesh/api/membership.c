@@ -72,10 +72,9 @@ start(struct node *n, struct admin_call *admin, struct gs_slice name, struct gos
 }
 
 static void
-run_open(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_open(struct gossip_call *call GS_UNUSED, struct gossip *g, uint64_t now_ms,
+         uint64_t wall_ms GS_UNUSED)
 {
-    (void)call;
-    (void)wall_ms;
     gossip_open(g, now_ms);
 }
 
@@ -176,12 +175,11 @@ count_match(struct change *c, const struct gossip_node *n)
 /* Removes the one node with this name or id that is not live. A rebuilt machine has the name of its
  * dead predecessor, so live nodes do not make a name ambiguous. Runs on the gossip thread. */
 static void
-run_forget(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_forget(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     struct change *c = GS_CONTAINER(call, struct change, call);
     struct gossip_node n = gossip_self(g);
 
-    (void)wall_ms;
     if (gs_id_parse(&c->meant, c->name) == GS_E_OK)
         c->is_id = gs_id_eq(&c->meant, &n.id);
     for (size_t at = 0; gossip_next_node(g, &at, &n);)
@@ -241,11 +239,10 @@ api_forget(struct node *n, struct admin_call *c, const struct admin_request *r)
 /* A new process asks to take over. Its connection is detached from the HTTP server, and continues
  * with the protocol of mesh/takeover/message.h. The error below is sent only if detaching fails. */
 void
-api_takeover(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_takeover(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     int fd = admin_detach(c);
 
-    (void)r;
     admin_error(c, 400, "GS0400", NULL, "a take-over needs a connection of its own");
     if (fd >= 0)
         n->on_takeover(n, fd);

@@ -84,11 +84,10 @@ write_count(struct metrics_row *r, unsigned which)
 }
 
 static void
-write_responses(struct metrics_row *r, unsigned unused)
+write_responses(struct metrics_row *r, unsigned arg GS_UNUSED)
 {
     const struct stat_sum *s = &r->key->sum;
 
-    (void)unused;
     for (unsigned i = 0; i < STAT_CODES && s->codes[i].status != 0; i++) {
         metrics_begin(r, "");
         gs_buf_printf(r->out, ",status_code=\"%u\"} %" PRIu64 "\n", s->codes[i].status,
@@ -97,9 +96,8 @@ write_responses(struct metrics_row *r, unsigned unused)
 }
 
 static void
-write_reasons(struct metrics_row *r, unsigned unused)
+write_reasons(struct metrics_row *r, unsigned arg GS_UNUSED)
 {
-    (void)unused;
     for (unsigned i = 1; i < REASON_COUNT; i++) {
         const struct reason_info *info = reason_info((enum reason)i);
 
@@ -112,9 +110,8 @@ write_reasons(struct metrics_row *r, unsigned unused)
 }
 
 static void
-write_retries(struct metrics_row *r, unsigned unused)
+write_retries(struct metrics_row *r, unsigned arg GS_UNUSED)
 {
-    (void)unused;
     for (unsigned i = 0; i < RETRY_CAUSES; i++) {
         if (r->key->sum.retries[i] == 0)
             continue;
@@ -369,9 +366,8 @@ in_flight_at(const struct node *n, const struct local_instance *in)
 }
 
 static uint32_t
-slots_of(const struct node *n, const struct local_instance *in)
+slots_of(const struct node *n GS_UNUSED, const struct local_instance *in)
 {
-    (void)n;
     return in->serving.slots;
 }
 
@@ -549,11 +545,10 @@ on_gossip_put(void *arg)
 }
 
 void
-api_metrics(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_metrics(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct asking *a = gs_alloc(sizeof(*a));
 
-    (void)r;
     *a = (struct asking){ n, c };
     gs_buf_init(&a->out, METRICS_BYTES_ANY);
     metrics_gossip_put(n, &a->out, on_gossip_put, a);

@@ -127,11 +127,10 @@ put_response(const struct metrics_row *r, struct response of, uint64_t count)
 }
 
 static void
-write_requests(struct metrics_row *r, unsigned unused)
+write_requests(struct metrics_row *r, unsigned arg GS_UNUSED)
 {
     const struct stat_outcome_sum *all = r->key->outcomes.items;
 
-    (void)unused;
     for (size_t i = 0; i < r->key->outcomes.count; i++) {
         struct response of = response_of(all[i].outcome);
         uint64_t count = 0;
@@ -186,7 +185,7 @@ write_tcp(struct metrics_row *r, unsigned which)
 }
 
 void
-api_metrics_istio(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_metrics_istio(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     static const struct metrics_streamed families[] = {
         { "istio_requests_total", "counter", "Completed requests.", write_requests, 0 },
@@ -208,6 +207,5 @@ api_metrics_istio(struct node *n, struct admin_call *c, const struct admin_reque
     static const struct metrics_view view = { families, GS_COUNT(families), put_labels };
     struct gs_buf nothing = { .max = METRICS_BYTES_ANY };
 
-    (void)r;
     metrics_stream(n, c, &nothing, &view);
 }

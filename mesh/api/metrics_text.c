@@ -184,9 +184,8 @@ on_resume(struct admin_stream *stream)
 /* Called when the node stops. We let the stream go on, because an early end would look like a
  * complete response. If the rest takes too long, admin_close() cuts the connection. */
 static void
-on_stop(struct admin_stream *stream)
+on_stop(struct admin_stream *stream GS_UNUSED)
 {
-    (void)stream;
 }
 
 void

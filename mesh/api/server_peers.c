@@ -27,12 +27,11 @@ struct peer_conn {
 };
 
 static void
-on_closed(void *arg, enum reason why)
+on_closed(void *arg, enum reason why GS_UNUSED)
 {
     struct peer_conn *c = arg;
     struct admin_peers *p = c->peers;
 
-    (void)why;
     gs_list_remove(&c->link);
     gs_free(c);
     p->ended(p->arg);

@@ -64,12 +64,11 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
 /* Lists this node's instances that fail their health check, with the reason. Other nodes have to
  * ask for that, because only the node of an instance has the result of its health check. */
 static void
-write_failed_checks(struct node *n, void *unused, struct json_out *j)
+write_failed_checks(struct node *n, void *arg GS_UNUSED, struct json_out *j)
 {
     const struct snapshot *root = n->proxy ? snapshot_current(n->hub) : NULL;
     const struct model_runtime runtime = node_runtime(n);
 
-    (void)unused;
     for (uint32_t i = 0; root && i < root->service_count; i++) {
         const struct service *s = root->services[i];
 
@@ -94,26 +93,23 @@ static const struct gather failed_checks = { "unhealthy", "/api/v1/failed-checks
                                              write_failed_checks, .node_key = "node" };
 
 void
-api_failed_checks(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_failed_checks(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
-    (void)r;
     gather_reply(n, c, &failed_checks);
 }
 
 void
-api_unhealthy(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_unhealthy(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
-    (void)r;
     gather_start(n, c, &failed_checks);
 }
 
 /* Lists the load of this node's instances that have models or slots. */
 static void
-write_load(struct node *n, void *unused, struct json_out *j)
+write_load(struct node *n, void *arg GS_UNUSED, struct json_out *j)
 {
     const struct local_services *all = &n->workloads->table->services;
 
-    (void)unused;
     for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
         for (size_t i = 0; i < s->instance_count; i++) {
             struct instance_load load;
@@ -138,16 +134,14 @@ write_load(struct node *n, void *unused, struct json_out *j)
 static const struct gather loads = { "load", "/api/v1/own-load", write_load, .node_key = "node" };
 
 void
-api_own_load(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_own_load(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
-    (void)r;
     gather_reply(n, c, &loads);
 }
 
 void
-api_load(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_load(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
-    (void)r;
     gather_start(n, c, &loads);
 }
 

@@ -22,10 +22,9 @@ reply_text(struct admin_call *c, unsigned status, const char *text)
 }
 
 void
-api_live(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_live(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     (void)n; /* if this handler runs, the control loop is alive */
-    (void)r;
     reply_text(c, 200, "live\n");
 }
 
@@ -57,32 +56,28 @@ status_why_not_ready(const struct node *n)
 }
 
 void
-api_ready(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_ready(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     const char *why = status_why_not_ready(n);
 
-    (void)r;
     reply_text(c, why ? 503 : 200, why ? why : "ready\n");
 }
 
 void
-api_version(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_version(struct node *n GS_UNUSED, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct gs_buf out = { .max = 4096 };
 
-    (void)n;
-    (void)r;
     struct json_out j = { &out };
     build_json(&j);
     admin_reply_json(c, 200, &out);
 }
 
 void
-api_config(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_config(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct json_out *j;
 
-    (void)r;
     j = admin_json(c);
     config_show_json(n->config, j);
     json_kstr(j, "file", n->config->file);

@@ -36,14 +36,12 @@ struct history {
 
 /* Collects the object's versions, the current one first. Runs on the gossip thread. */
 static void
-run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED, uint64_t wall_ms GS_UNUSED)
 {
     struct history *h = GS_CONTAINER(c, struct history, call);
     char text[SITE_KEY_TEXT];
     struct gs_slice key = site_key(h->own.site, gs_slice_str(h->key), text);
 
-    (void)now_ms;
-    (void)wall_ms;
     if (!gossip_find(g, GOSSIP_OPERATOR, NULL, key, &h->versions[0].record))
         return;
     h->count = 1 + gossip_history(g, key, h->versions + 1, RECORD_HISTORY_MAX);
@@ -244,14 +242,13 @@ report_conflict(struct gs_problems *problems, const struct gossip_record *curren
 
 /* Adds a finding for each stored version that has lost a conflict. Runs on the gossip thread. */
 static void
-find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
+               uint64_t wall_ms GS_UNUSED)
 {
     struct analysis *a = GS_CONTAINER(c, struct analysis, call);
     struct gossip_former former[RECORD_HISTORY_MAX];
     struct gossip_record r;
 
-    (void)now_ms;
-    (void)wall_ms;
     for (size_t at = 0; gossip_next_record(g, &at, &r);) {
         size_t count = r.class == GOSSIP_OPERATOR && r.kind >= GOSSIP_KIND_USER
                            ? gossip_history(g, r.key, former, GS_COUNT(former))
@@ -275,11 +272,10 @@ on_analyzed(struct gossip_call *c)
 }
 
 void
-api_analyze(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_analyze(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct analysis *a = gs_zalloc(sizeof(*a));
 
-    (void)r;
     a->admin = c;
     a->own = site_place_of(gs_slice_str(n->config->site), 0);
     gs_problems_init(&a->problems);

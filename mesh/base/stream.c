@@ -246,21 +246,18 @@ dropped_total(enum dropped_cause cause)
 }
 
 void
-stream_sink_ignore(void *sink)
+stream_sink_ignore(void *sink GS_UNUSED)
 {
-    (void)sink;
 }
 
 size_t
-stream_sink_one_byte(void *sink)
+stream_sink_one_byte(void *sink GS_UNUSED)
 {
-    (void)sink;
     return 1;
 }
 
 size_t
-stream_sink_any_bytes(void *sink)
+stream_sink_any_bytes(void *sink GS_UNUSED)
 {
-    (void)sink;
     return LOOP_SCRATCH_BYTES;
 }

@@ -28,12 +28,10 @@ gs_trim_large_buffers(void)
 }
 
 static int
-drop_object(struct dl_phdr_info *o, size_t size, void *arg)
+drop_object(struct dl_phdr_info *o, size_t size GS_UNUSED, void *arg GS_UNUSED)
 {
     uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE);
 
-    (void)size;
-    (void)arg;
     for (int i = 0; i < o->dlpi_phnum; i++) {
         const ElfW(Phdr) *p = &o->dlpi_phdr[i];
         uintptr_t from = o->dlpi_addr + p->p_vaddr;

@@ -17,11 +17,10 @@
 #include "mesh/capture/refusals.h"
 
 void
-api_capture_attach(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_capture_attach(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     int fd = admin_detach(c);
 
-    (void)r;
     admin_error(c, 400, "GS0400", NULL, "the capture process needs a connection of its own");
     if (fd >= 0)
         capture_attach(capture_of(n), fd);
@@ -239,9 +238,8 @@ check_name(const void *self, const char *name, struct gs_problems *problems)
 /* ---- the features ---- */
 
 static void
-on_flush(void *self, const struct model_flush_result *f)
+on_flush(void *self, const struct model_flush_result *f GS_UNUSED)
 {
-    (void)f;
     capture_on_change(self);
 }
 
@@ -258,9 +256,8 @@ const struct feature capture_feature = {
 };
 
 static void *
-new_refusals(struct node *n)
+new_refusals(struct node *n GS_UNUSED)
 {
-    (void)n;
     return gs_calloc(UNSERVED_SCOPES, sizeof(struct refusals));
 }
 

@@ -638,11 +638,10 @@ static const struct cli_option options[] = {
 };
 
 static int
-run(struct invocation *in)
+run(struct invocation *in GS_UNUSED)
 {
     int code;
 
-    (void)in;
     if (given.all && given.quiet)
         return cli_refuse_both("check", "--all", "--quiet");
     code = look_until_good(&given);

@@ -17,13 +17,12 @@ static const struct cli_option options[] = {
 };
 
 static int
-show(struct invocation *in)
+show(struct invocation *in GS_UNUSED)
 {
     struct config *c;
     GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
     int code = cli_config_need(&config_options, &c);
 
-    (void)in;
     if (code != CLI_GO_ON)
         return code;
     if (!c->file && gs_file_exists(CONFIG_SYSTEM_FILE))

@@ -33,14 +33,13 @@ static const struct cli_option options[] = {
 };
 
 static int
-demo(struct invocation *in)
+demo(struct invocation *in GS_UNUSED)
 {
     /* For tests: the value "v2" makes that version fail, so that a step of the demo must fail. */
     const char *fails = getenv("GOSSAMER_DEMO_BREAK");
     struct tour_options o = given.tour;
     bool is_interactive;
 
-    (void)in;
     if (given.automatic && (o.stay || o.skip))
         return cli_refuse_both("demo", "--auto", o.stay ? "--keep" : "--no-tour");
     if (given.json && given.format == CLI_YAML)

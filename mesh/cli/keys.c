@@ -14,12 +14,11 @@
 #include "mesh/identity/identity.h"
 
 static int
-generate(struct invocation *in)
+generate(struct invocation *in GS_UNUSED)
 {
     uint8_t key[CONFIG_KEY_BYTES];
     char text[CONFIG_KEY_TEXT];
 
-    (void)in;
     gs_random_bytes(key, sizeof(key));
     config_key_text(key, text);
     cli_print(gs_slice_str(text));

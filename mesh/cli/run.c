@@ -259,14 +259,13 @@ static const struct cli_option run_options[] = {
 };
 
 static int
-run(struct invocation *in)
+run(struct invocation *in GS_UNUSED)
 {
     struct start start = { .report = -1 };
     struct node_run_options o = given.run;
     struct config *c;
     int code = CLI_GO_ON;
 
-    (void)in;
     cli_ignore_signals();
     if (o.has_parent)
         code = attach_to_parent();

@@ -15,7 +15,7 @@ static const struct cli_option options[] = {
 };
 
 static int
-version(struct invocation *in)
+version(struct invocation *in GS_UNUSED)
 {
     static const char *const headers[] = { "PART", "VERSION" };
     const char *const rows[][2] = {
@@ -26,7 +26,6 @@ version(struct invocation *in)
     struct cli_table t;
     GS_BUF_LOCAL(out, 4096);
 
-    (void)in;
     if (licenses && format != CLI_TABLE)
         return cli_refuse_both("version", "--licenses", "-o");
     if (licenses) {

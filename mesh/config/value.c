@@ -83,15 +83,14 @@ hint_word(struct value_error *f, const char *words, struct gs_slice text)
 }
 
 static gs_err
-parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena *arena, void *out,
-           struct value_error *error)
+parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena *arena GS_UNUSED,
+           void *out, struct value_error *error)
 {
     char copy[WORDS_BYTES];
     const char *list[WORDS_MAX];
     size_t count = split_words(type->words, copy, list);
     GS_BUF_LOCAL(all, 2 * WORDS_BYTES);
 
-    (void)arena;
     _Static_assert(sizeof(enum config_protocol) == sizeof(uint32_t), "an enum is a number");
     for (uint32_t i = 0; i < count; i++) {
         if (gs_slice_eq(text, gs_slice_str(list[i]))) {
@@ -108,13 +107,11 @@ parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena 
 }
 
 static gs_err
-parse_bool(const struct value_type *type, struct gs_slice text, struct gs_arena *arena, void *out,
-           struct value_error *error)
+parse_bool(const struct value_type *type GS_UNUSED, struct gs_slice text,
+           struct gs_arena *arena GS_UNUSED, void *out, struct value_error *error)
 {
     bool v = gs_slice_eq(text, GS_SLICE("true"));
 
-    (void)type;
-    (void)arena;
     if (v || gs_slice_eq(text, GS_SLICE("false"))) {
         memcpy(out, &v, sizeof(v));
         return GS_E_OK;
@@ -141,13 +138,12 @@ check_range(const struct value_type *type, struct gs_slice text, uint64_t v,
 }
 
 static gs_err
-parse_uint(const struct value_type *type, struct gs_slice text, struct gs_arena *arena, void *out,
-           struct value_error *error)
+parse_uint(const struct value_type *type, struct gs_slice text, struct gs_arena *arena GS_UNUSED,
+           void *out, struct value_error *error)
 {
     uint64_t v = 0;
     uint32_t narrow;
 
-    (void)arena;
     if (type->words && gs_slice_eq(text, gs_slice_str(type->words))) {
         memset(out, 0, sizeof(narrow));
         return GS_E_OK;
@@ -186,12 +182,11 @@ parse_days(struct gs_slice text, uint64_t *ns)
 }
 
 static gs_err
-parse_duration(const struct value_type *type, struct gs_slice text, struct gs_arena *arena,
-               void *out, struct value_error *error)
+parse_duration(const struct value_type *type, struct gs_slice text,
+               struct gs_arena *arena GS_UNUSED, void *out, struct value_error *error)
 {
     uint64_t ns, number;
 
-    (void)arena;
     if (!(parse_days(text, &ns) || scalar_duration_ns(text, &ns)) || ns % 1000000 != 0) {
         (void)fail(error, CODE_CONFIG_VALUE, "\"%.*s\" is not a duration", GS_SLICE_FMT(text));
         if (gs_slice_to_u64(text, &number))
@@ -300,14 +295,13 @@ parse_text(const struct value_type *type, struct gs_slice text, struct gs_arena 
 /* ---- addresses ---- */
 
 static gs_err
-parse_address(const struct value_type *type, struct gs_slice text, struct gs_arena *arena,
+parse_address(const struct value_type *type, struct gs_slice text, struct gs_arena *arena GS_UNUSED,
               void *out, struct value_error *error)
 {
     struct gs_addr a;
     struct gs_why why;
     uint64_t number;
 
-    (void)arena;
     if (gs_slice_contains(text, "://"))
         return fail(error, CODE_CONFIG_VALUE, "this is a URL, expected ADDRESS:PORT");
     if (gs_addr_parse(&a, text, &why) != GS_E_OK) {
@@ -338,8 +332,8 @@ host_bits_clear(const struct gs_addr *a, unsigned bits)
 }
 
 static gs_err
-parse_range(const struct value_type *type, struct gs_slice text, struct gs_arena *arena, void *out,
-            struct value_error *error)
+parse_range(const struct value_type *type, struct gs_slice text, struct gs_arena *arena GS_UNUSED,
+            void *out, struct value_error *error)
 {
     struct gs_slice rest = text;
     struct gs_slice ip = GS_SLICE("");
@@ -348,7 +342,6 @@ parse_range(const struct value_type *type, struct gs_slice text, struct gs_arena
     char with_port[32];
     bool has_bits;
 
-    (void)arena;
     (void)gs_slice_cut(&rest, '/', &ip);
     (void)snprintf(with_port, sizeof(with_port), "%.*s:0", GS_SLICE_FMT(ip));
     has_bits = rest.ptr && rest.len <= 2 && gs_slice_to_u64(rest, &bits);
@@ -513,13 +506,12 @@ parse_instance(const struct value_type *type, struct gs_slice text, struct gs_ar
 }
 
 static gs_err
-parse_addresses(const struct value_type *type, const struct gs_slice *texts, size_t count,
+parse_addresses(const struct value_type *type GS_UNUSED, const struct gs_slice *texts, size_t count,
                 struct gs_arena *arena, void *out, struct value_error *error)
 {
     struct config_addr *items = gs_arena_alloc(arena, count * sizeof(*items));
     struct config_addrs list = { items, count };
 
-    (void)type;
     for (size_t i = 0; i < count; i++) {
         error->item = i;
         if (parse_peer(texts[i], arena, &items[i], error) != GS_E_OK)

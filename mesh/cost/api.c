@@ -227,11 +227,10 @@ api_cost_report(struct node *n, struct admin_call *c, const struct admin_request
 }
 
 void
-api_cost_totals(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_cost_totals(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct gs_buf out = { .max = BLOCKS_BYTES_MAX };
 
-    (void)r;
     ledger_serve_own(feature_state(n, GROUP), &out);
     admin_reply(c, 200, OCTETS, &out);
 }

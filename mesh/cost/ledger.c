@@ -392,9 +392,8 @@ ask(struct ledger_job *j, struct survey_options o)
 }
 
 static enum survey_piece
-read_all(void *job, const struct survey_answer *a, size_t *at, size_t *cost)
+read_all(void *job, const struct survey_answer *a, size_t *at GS_UNUSED, size_t *cost)
 {
-    (void)at;
     *cost = a->body.len;
     (void)gs_buf_put_slice(&((struct ledger_job *)job)->in, a->body);
     return SURVEY_END;

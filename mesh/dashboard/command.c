@@ -49,17 +49,14 @@ print_advice(const struct gs_addr *listen, const struct gs_addr *local)
 }
 
 static void
-on_browser_time(struct gs_timer *t)
+on_browser_time(struct gs_timer *t GS_UNUSED)
 {
-    (void)t;
     browser_remove_file();
 }
 
 static void
-on_signal(void *arg, int signum)
+on_signal(void *arg GS_UNUSED, int signum GS_UNUSED)
 {
-    (void)arg;
-    (void)signum;
     browser_remove_file();
     _exit(CLI_GOOD); /* there is nothing to save */
 }

@@ -193,9 +193,8 @@ tcp_data(void *sink, struct gs_slice bytes)
 }
 
 static void
-tcp_ended(void *sink, enum stream_end how)
+tcp_ended(void *sink, enum stream_end how GS_UNUSED)
 {
-    (void)how;
     stream_close(((struct calls *)sink)->stream);
 }
 

@@ -104,10 +104,8 @@ make_dir(struct cluster *c, struct gs_why *why)
 }
 
 static int
-remove_one(const char *path, const struct stat *st, int kind, struct FTW *at)
+remove_one(const char *path, const struct stat *st GS_UNUSED, int kind, struct FTW *at GS_UNUSED)
 {
-    (void)st;
-    (void)at;
     (void)(kind == FTW_DP ? rmdir(path) : unlink(path));
     return 0;
 }

@@ -320,11 +320,10 @@ on_end(struct side *side)
 }
 
 static void
-on_reset(struct side *side, enum reason why)
+on_reset(struct side *side, enum reason why GS_UNUSED)
 {
     struct call *c = GS_CONTAINER(side, struct call, side);
 
-    (void)why;
     c->client = NULL;
     /* While the agent's own calls to other services are in flight, c must not be freed. on_called()
      * frees it when they have ended. */
@@ -435,11 +434,10 @@ static const struct cli_option options[] = {
 };
 
 static int
-serve(struct invocation *in)
+serve(struct invocation *in GS_UNUSED)
 {
     struct serve *s = &given;
 
-    (void)in;
     if (s->listen.family == 0)
         return cli_fail(CLI_USAGE, "gossamer demo serve --listen 127.0.0.1:9001",
                         "demo serve: --listen is missing");

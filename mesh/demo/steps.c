@@ -25,11 +25,10 @@
 /* ---- conditions ---- */
 
 static bool
-all_alive(struct tour *t, unsigned unused)
+all_alive(struct tour *t, unsigned arg GS_UNUSED)
 {
     unsigned running = cluster_running(&t->cluster);
 
-    (void)unused;
     for (unsigned i = 1; i <= t->cluster.nodes; i++) {
         if (cluster_node(&t->cluster, i)->pid > 0 &&
             query_count(&t->cluster, i, "members", "members", "state", "alive", NULL) != running)
@@ -102,11 +101,10 @@ active_on(const struct cluster *c, const char *version, unsigned first, unsigned
 }
 
 static bool
-agreed(struct tour *t, unsigned unused)
+agreed(struct tour *t, unsigned arg GS_UNUSED)
 {
     char version[QUERY_VERSION_BYTES];
 
-    (void)unused;
     query_version(&t->cluster, 1, version);
     return active_on(&t->cluster, version, 1, t->cluster.nodes) == t->cluster.nodes;
 }
@@ -327,11 +325,10 @@ failures_at_most(const struct load_count *c)
 }
 
 static bool
-is_ejected(struct tour *t, unsigned unused)
+is_ejected(struct tour *t, unsigned arg GS_UNUSED)
 {
     struct load_count c;
 
-    (void)unused;
     load_read(&t->load, &c);
     return ejected_by(t, cluster_last(&t->cluster, "v2")) > 0 || c.failed > failures_at_most(&c);
 }
@@ -341,14 +338,13 @@ is_ejected(struct tour *t, unsigned unused)
  * other node may never see enough failures, because it already avoids an instance that was slow or
  * has failed. */
 static void
-eject(struct tour *t, struct result *r, unsigned unused)
+eject(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     struct cluster_process *p = cluster_last(&t->cluster, "v2");
     struct load_count then, c;
     unsigned by;
     double ms;
 
-    (void)unused;
     tour_print(t, "  $ kill -USR1 %ld    # it responds 500 from now on; -USR2 repairs it\n",
                (long)p->pid);
     tour_command(t, EDITOR, "endpoints specialist");
@@ -382,13 +378,12 @@ victim(const struct tour *t)
 }
 
 static void
-kill_node(struct tour *t, struct result *r, unsigned unused)
+kill_node(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     unsigned node = victim(t);
     struct load_count c;
     double ms;
 
-    (void)unused;
     tour_print(t, "  $ kill -9 $(cat n%u/lock)\n", node);
     tour_command(t, 1, "members");
     load_start(&t->load, RATE);
@@ -404,14 +399,13 @@ kill_node(struct tour *t, struct result *r, unsigned unused)
 }
 
 static void
-return_node(struct tour *t, struct result *r, unsigned unused)
+return_node(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     unsigned node = victim(t);
     struct load_count c;
     gs_err e;
     double ms;
 
-    (void)unused;
     tour_command(t, 0, "run --allow-faults -c n%u.yaml", node);
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
@@ -519,14 +513,13 @@ settle(struct tour *t, struct result *r)
  * detected the partition. The far side takes longer, because a node that loses most other nodes
  * assumes that it may be slow itself, and extends its timeouts (Lifeguard). */
 static void
-partition(struct tour *t, struct result *r, unsigned unused)
+partition(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     unsigned nodes = t->cluster.nodes, cut = nodes - nodes / 2 + 1;
     double cut_ms, near_ms, far_ms, heal_ms;
     char near[64] = "", far[64] = "";
     struct load_count c;
 
-    (void)unused;
     for (unsigned i = 1; i <= nodes; i++) {
         char *side = i < cut ? near : far;
 
@@ -568,12 +561,11 @@ partition(struct tour *t, struct result *r, unsigned unused)
 /* ---- rotation ---- */
 
 static void
-rotate(struct tour *t, struct result *r, unsigned unused)
+rotate(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     struct change change;
     struct load_count c;
 
-    (void)unused;
     load_start(&t->load, RATE_COUNTED);
     tour_sleep(t, AROUND_MS);
     tour_command(t, EDITOR, "keys rotate");
@@ -600,9 +592,8 @@ rollout_is_on(const struct cluster *c, const char *states)
 }
 
 static bool
-has_ended(struct tour *t, unsigned unused)
+has_ended(struct tour *t, unsigned arg GS_UNUSED)
 {
-    (void)unused;
     /* Poll slowly, because for each status a node asks all other nodes. */
     tour_sleep(t, 100);
     return rollout_is_on(&t->cluster, "promoted rolled-back ended") == t->cluster.nodes;
@@ -661,12 +652,11 @@ signal_v2(struct tour *t, int signum)
 }
 
 static void
-release_bad(struct tour *t, struct result *r, unsigned unused)
+release_bad(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     struct change change;
     struct load_count c;
 
-    (void)unused;
     split(t, EDITOR, 0, "30s", r, &change);
     tour_print(
         t,
@@ -685,11 +675,10 @@ release_bad(struct tour *t, struct result *r, unsigned unused)
  * moment, and the rollout must not conclude that v2 hangs. With a large share, that conclusion
  * would need more stalled requests than the demo's clients ever have in flight. */
 static void
-release_good(struct tour *t, struct result *r, unsigned unused)
+release_good(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     struct load_count c;
 
-    (void)unused;
     tour_command(t, EDITOR, "rollout start specialist --to v2 --steps 50,75 --step-time 1s");
     roll_out(t, r, ", steps: [50, 75], stepTime: 1s", "promoted", &c);
     add_load(t, r, &c);
@@ -730,7 +719,7 @@ loop_as(struct tour *t, const struct cluster_process *p, unsigned *calls)
 }
 
 static void
-stop_loop(struct tour *t, struct result *r, unsigned unused)
+stop_loop(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     gs_err e =
         cluster_write(cluster_path(&t->cluster, "budget.yaml").text, gs_slice_str(budget), &t->why);
@@ -739,7 +728,6 @@ stop_loop(struct tour *t, struct result *r, unsigned unused)
     const struct cluster_process *triage = &t->cluster.processes[t->cluster.nodes];
     unsigned calls, status;
 
-    (void)unused;
     while (strcmp(triage->app->service, "triage") != 0)
         triage++;
     if (e != GS_E_OK)
@@ -766,12 +754,11 @@ stop_loop(struct tour *t, struct result *r, unsigned unused)
 /* Makes the first provider respond 429. It is not repaired afterwards, so that the dashboard still
  * shows the failover. */
 static void
-limit_provider(struct tour *t, struct result *r, unsigned unused)
+limit_provider(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     struct cluster_process *p = cluster_last(&t->cluster, "primary-llm");
     struct load_count c;
 
-    (void)unused;
     tour_print(t, "  $ kill -USR1 %ld    # it responds 429 from now on; -USR2 repairs it\n",
                (long)p->pid);
     tour_command(t, 1, "stat model");

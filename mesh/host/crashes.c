@@ -140,7 +140,7 @@ on_panic(const char *file, int line, const char *what)
  * process. After a fault, returning is enough, because the instruction faults again. Other signals
  * must be raised again. */
 static void
-on_fatal(int number, siginfo_t *info, void *context)
+on_fatal(int number, siginfo_t *info, void *context GS_UNUSED)
 {
     void *frames[FRAMES_MAX];
     size_t i = 0;
@@ -148,7 +148,6 @@ on_fatal(int number, siginfo_t *info, void *context)
      * watchdog, which signals a thread that hangs. */
     bool is_own = info->si_code > 0 || (info->si_code == SI_TKILL && info->si_pid == getpid());
 
-    (void)context;
     while (fatal[i].number != number)
         i++;
     (void)sigaction(number, &former[i], NULL);

@@ -153,11 +153,10 @@ take_own_descriptors(void)
 }
 
 static void *
-run(void *arg)
+run(void *arg GS_UNUSED)
 {
     uint64_t sampled_ms = gs_clock_ns() / 1000000;
 
-    (void)arg;
     take_own_descriptors();
     pthread_mutex_lock(&dog.lock);
     while (dog.is_running) {

@@ -248,10 +248,9 @@ struct invites_call {
 };
 
 static void
-run_invites_call(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_invites_call(struct gossip_call *call, struct gossip *g, uint64_t now_ms GS_UNUSED,
+                 uint64_t wall_ms GS_UNUSED)
 {
-    (void)now_ms;
-    (void)wall_ms;
     gossip_set_invites(g, &GS_CONTAINER(call, struct invites_call, call)->trust->invites);
 }
 

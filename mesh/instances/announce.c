@@ -216,14 +216,13 @@ free_memory(struct announce *a)
 }
 
 static void
-list_records(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+list_records(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
+             uint64_t wall_ms GS_UNUSED)
 {
     struct announce *a = GS_CONTAINER(c, struct announce, fence);
     struct gs_id self = gossip_self(g).id;
     struct gossip_record r;
 
-    (void)now_ms;
-    (void)wall_ms;
     a->items.count = 0;
     for (size_t at = 0; gossip_next_record(g, &at, &r);) {
         bool is_own_offer = r.class == GOSSIP_OWNER && r.kind == MODEL_KIND_ENDPOINTS &&

@@ -282,11 +282,10 @@ on_recheck(struct gs_timer *t)
  * because the application may have restarted since an earlier one. */
 static void
 on_checked(struct instance_watch *w, const struct health_check *check, bool passed,
-           struct gs_owner owner)
+           struct gs_owner owner GS_UNUSED)
 {
     struct request *q = GS_CONTAINER(w, struct request, watch);
 
-    (void)owner;
     if (q->step != CHECKING)
         return;
     if (check->port != q->key.port || !gs_addr_eq(&check->address, &q->key.address) ||

@@ -219,13 +219,12 @@ save(struct issuers *all)
 
 /* Reads a peer's response, all in one call. Of the key sets that peers send, the newest is kept. */
 static enum survey_piece
-read_from_peer(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
+read_from_peer(void *arg, const struct survey_answer *from, size_t *at GS_UNUSED, size_t *cost)
 {
     struct issuer *i = arg;
     GS_ARENA_LOCAL(arena, 4096);
     struct saved_keys s;
 
-    (void)at;
     *cost = from->body.len;
     if (!i->keys && saved_read(from->body, &arena, &s)) {
         if (gs_slice_eq(s.source, i->name) && s.age_ms < i->offer.age_ms) {

@@ -205,9 +205,8 @@ static const struct gather uninstalling = { "uninstall", "/api/v1/pods/uninstall
                                             .node_key = "node", .nodes_max = MEMBERS_MAX };
 
 void
-api_pods_uninstall(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_pods_uninstall(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
-    (void)r;
     gather_reply(n, c, &uninstalling);
 }
 
@@ -238,9 +237,8 @@ api_pods_uninstall_all(struct node *n, struct admin_call *c, const struct admin_
 /* ---- the feature ---- */
 
 static void
-on_flush(void *self, const struct model_flush_result *f)
+on_flush(void *self, const struct model_flush_result *f GS_UNUSED)
 {
-    (void)f;
     node_pods_update(self);
 }
 

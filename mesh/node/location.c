@@ -171,11 +171,10 @@ mark_remote_seeds(struct gossip *g, const struct update *u)
 }
 
 static void
-run_update(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_update(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     const struct update *u = GS_CONTAINER(c, struct update, call);
 
-    (void)wall_ms;
     gossip_set_address(g, now_ms, &u->address);
     gossip_set_seeds(g, now_ms, u->seeds, u->count);
     gossip_set_seed_nodes(g, u->nodes);

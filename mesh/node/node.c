@@ -506,13 +506,11 @@ struct opening { /* gives the gossip thread its sockets */
 };
 
 static void
-run_opening(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_opening(struct gossip_call *c, struct gossip *g GS_UNUSED, uint64_t now_ms GS_UNUSED,
+            uint64_t wall_ms GS_UNUSED)
 {
     const struct opening *o = GS_CONTAINER(c, struct opening, call);
 
-    (void)g;
-    (void)now_ms;
-    (void)wall_ms;
     gossip_loop_resume(o->loop, &o->sockets);
 }
 

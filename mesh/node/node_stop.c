@@ -106,12 +106,11 @@ end(struct running *r)
 /* ---- announcing the leave or the restart ---- */
 
 static void
-check_notice(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+check_notice(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
+             uint64_t wall_ms GS_UNUSED)
 {
     struct running *r = GS_CONTAINER(c, struct running, stop.notice);
 
-    (void)now_ms;
-    (void)wall_ms;
     r->stop.notice_received = r->stop.leaving ? gossip_has_left(g) : gossip_restart_announced(g);
 }
 

@@ -214,13 +214,12 @@ on_frozen(struct gossip_call *c)
 
 /* On the gossip thread. */
 static void
-freeze(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+freeze(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
+       uint64_t wall_ms GS_UNUSED)
 {
     struct persist *p = GS_CONTAINER(c, struct persist, freeze);
     struct gossip_node self = gossip_self(g);
 
-    (void)now_ms;
-    (void)wall_ms;
     GS_ASSERT(!p->frozen);
     p->frozen = gossip_freeze(g);
     p->now = (struct state_node){ .boot = self.boot,

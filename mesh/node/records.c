@@ -106,12 +106,11 @@ struct own_put {
 };
 
 static void
-own_run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+own_run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     struct own_put *p = GS_CONTAINER(c, struct own_put, call);
     struct gs_why why;
 
-    (void)wall_ms;
     p->e = gossip_put_own(g, now_ms, &p->op, &p->result, &why);
     if (p->e != GS_E_OK)
         LOG_ERROR("endpoints.not_published", "key=%.*s why=\"%s\"", GS_SLICE_FMT(p->op.key),
@@ -296,9 +295,8 @@ struct meta_call { /* passes new metadata of this node to the gossip core */
 };
 
 static void
-run_meta(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_meta(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
-    (void)wall_ms;
     gossip_set_meta(g, now_ms, gs_buf_slice(&GS_CONTAINER(c, struct meta_call, call)->meta));
 }
 

@@ -288,12 +288,11 @@ begin(struct node_reload *l)
 }
 
 void
-node_reload_ask(void *arg, int signum)
+node_reload_ask(void *arg, int signum GS_UNUSED)
 {
     struct running *r = arg;
     struct node_reload *l = r->node.reload;
 
-    (void)signum;
     if (l->stopped)
         LOG_WARN("config.not_reloaded", "why=\"the node is stopping\"");
     else if (gs_fsm_is(&l->fsm, RELOAD_IDLE))

@@ -21,11 +21,10 @@ struct hints_call {
 };
 
 static void
-run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     const struct hints_call *t = GS_CONTAINER(c, struct hints_call, call);
 
-    (void)wall_ms;
     for (size_t i = 0; i < t->count; i++)
         gossip_suspect_hint(g, now_ms, &t->nodes[i]);
 }

@@ -305,11 +305,10 @@ reply_end(struct side *to)
 }
 
 static void
-reply_reset(struct side *to, enum reason why)
+reply_reset(struct side *to, enum reason why GS_UNUSED)
 {
     struct peer_query *c = call_of(to);
 
-    (void)why;
     c->request = NULL;
     fail(c, c->status != 0 ? "closed the connection before its response was complete"
                            : "was not asked because this node is stopping");

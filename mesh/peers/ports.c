@@ -80,9 +80,8 @@ settle(struct connection *c, enum port_result result)
 }
 
 static void
-on_data(void *sink, struct gs_slice bytes)
+on_data(void *sink, struct gs_slice bytes GS_UNUSED)
 {
-    (void)bytes;
     settle(sink, PORT_OPEN);
 }
 
@@ -171,11 +170,10 @@ on_deadline(struct gs_timer *timer)
 /* ---- on the gossip thread ---- */
 
 static void
-ping(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+ping(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     struct ports *p = GS_CONTAINER(c, struct ports, call);
 
-    (void)wall_ms;
     p->silent = 0;
     for (size_t i = 0; i < p->targets.count; i++) {
         struct ports_node *n = &p->targets.items[i].node;

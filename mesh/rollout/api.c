@@ -22,11 +22,10 @@
 /* ---- counts ---- */
 
 static void
-write_counts(struct node *n, void *arg, struct json_out *j)
+write_counts(struct node *n, void *arg GS_UNUSED, struct json_out *j)
 {
     struct runs counts = { 0 };
 
-    (void)arg;
     decider_count(decider_of(n), &counts);
     runs_write(&counts, j);
     runs_fini(&counts);
@@ -200,10 +199,9 @@ merge_counts(void *arg, const struct tree *item)
 }
 
 static void
-merge_limited_counts(void *arg, struct tree *item, const struct survey_answer *from, size_t *cost)
+merge_limited_counts(void *arg, struct tree *item, const struct survey_answer *from GS_UNUSED,
+                     size_t *cost GS_UNUSED)
 {
-    (void)from;
-    (void)cost;
     runs_merge(&((struct status *)arg)->counts, item, RUNS_FROM_LIMITED);
 }
 

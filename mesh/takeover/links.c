@@ -323,9 +323,8 @@ on_older_message(struct link *l, const struct message *m, int *fd)
 }
 
 static void
-on_older_ended(struct link *l, gs_err e)
+on_older_ended(struct link *l, gs_err e GS_UNUSED)
 {
-    (void)e;
     link_close(l);
 }
 
@@ -388,9 +387,8 @@ report_use(struct instance_watch *w)
 /* If the link to the newest process breaks, this process no longer gets bans or changes of policy.
  * So its remaining requests get a time limit. */
 static void
-on_newer_ended(struct link *l, gs_err e)
+on_newer_ended(struct link *l, gs_err e GS_UNUSED)
 {
-    (void)e;
     if (l == l->of->other) {
         LOG_WARN("takeover.lost", "why=\"the new process is gone, so timeouts.drain applies\"");
         node_stop_limit(l->of->running);

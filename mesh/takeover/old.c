@@ -39,11 +39,10 @@
 /* ---- going on after a failure ---- */
 
 static void
-run_resume(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_resume(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     struct takeover *t = GS_CONTAINER(c, struct takeover, resume);
 
-    (void)wall_ms;
     gossip_loop_pause(t->gossip); /* in case the take-over failed before gossip was paused */
     gossip_resume(g, now_ms, gs_rng_seed_from_system());
     gossip_loop_resume(t->gossip, &t->sockets);
@@ -259,13 +258,12 @@ on_identity(struct identity_watch *w)
 /* ---- pausing ---- */
 
 static void
-run_pause(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_pause(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms GS_UNUSED)
 {
     struct takeover *t = GS_CONTAINER(c, struct takeover, pause);
     GS_VEC(struct gossip_node) members = { NULL };
     struct gossip_node n;
 
-    (void)wall_ms;
     gossip_restart(g, now_ms);
     t->paused = gossip_restart_announced(g);
     if (!t->paused)
@@ -345,11 +343,10 @@ old_on_deadline(struct takeover *t)
 /* ---- the connection ---- */
 
 static void
-on_message(struct link *l, const struct message *m, int *fd)
+on_message(struct link *l, const struct message *m, int *fd GS_UNUSED)
 {
     struct takeover *t = l->of;
 
-    (void)fd;
     if (m->type == MESSAGE_FAILED) {
         go_on(t, m->text);
     } else if (m->type == MESSAGE_PREPARED && gs_fsm_is(&t->fsm, TAKEOVER_GREETED)) {

@@ -363,21 +363,19 @@ begin_outgoing(struct http_handler *handler, struct side *downstream, struct hea
 /* ---- the connections to the control thread ---- */
 
 static void
-on_to_control_closed(void *arg, enum reason why)
+on_to_control_closed(void *arg, enum reason why GS_UNUSED)
 {
     struct api_relay *c = arg;
 
-    (void)why;
     c->to_control = NULL;
     worker_part_closed(c->worker);
 }
 
 static void
-on_from_control_closed(void *arg, enum reason why)
+on_from_control_closed(void *arg, enum reason why GS_UNUSED)
 {
     struct api_relay *c = arg;
 
-    (void)why;
     c->from_control = NULL;
     worker_part_closed(c->worker);
 }

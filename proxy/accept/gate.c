@@ -337,11 +337,10 @@ on_first_byte(void *sink, struct gs_slice first)
 }
 
 static void
-on_ended(void *sink, enum stream_end how)
+on_ended(void *sink, enum stream_end how GS_UNUSED)
 {
     struct arrival *a = sink;
 
-    (void)how;
     refuse(a, mutual_refusal(a->stream));
 }
 

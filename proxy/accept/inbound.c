@@ -309,9 +309,8 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
 
 static struct side *
 connection_begin(struct http_handler *handler, struct side *downstream, struct head *h,
-                 struct gs_slice server_name)
+                 struct gs_slice server_name GS_UNUSED)
 {
-    (void)server_name;
     return request_begin(handler, downstream, h);
 }
 
@@ -558,12 +557,11 @@ on_refused(void *arg, enum reason why)
 }
 
 static void
-on_closed(void *arg, enum reason why)
+on_closed(void *arg, enum reason why GS_UNUSED)
 {
     struct in_link *l = arg;
     struct inbound *in = l->in;
 
-    (void)why;
     GS_ASSERT(gs_list_linked(&l->link));
     gs_list_remove(&l->link);
     gs_block_pool_charge(&in->worker->loop->blocks, &l->charged, 0);

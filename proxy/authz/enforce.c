@@ -257,13 +257,10 @@ refuse_token(struct exchange *x, const struct endpoint *e, const struct authn_re
 }
 
 static struct step_result
-on_keys(struct exchange *x, enum hold_result result, void *unused)
+on_keys(struct exchange *x GS_UNUSED, enum hold_result result GS_UNUSED, void *arg GS_UNUSED)
 {
     /* The result does not matter, because after a timeout end_user_ask_keys() returns 0, and so the
      * request does not wait again. */
-    (void)x;
-    (void)result;
-    (void)unused;
     return step_then(THEN_AGAIN);
 }
 
@@ -376,10 +373,8 @@ depends_on_body(const struct exchange *x, const struct authz_guard *g,
 }
 
 static struct step_result
-on_body(struct exchange *x, enum hold_result result, void *unused)
+on_body(struct exchange *x GS_UNUSED, enum hold_result result, void *arg GS_UNUSED)
 {
-    (void)x;
-    (void)unused;
     return result == HOLD_TIMED_OUT ? step_refuse(REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED)
                                     : step_then(THEN_AGAIN);
 }

@@ -83,9 +83,8 @@ request_end(struct side *to)
 }
 
 static void
-request_reset(struct side *to, enum reason why)
+request_reset(struct side *to, enum reason why GS_UNUSED)
 {
-    (void)why;
     of_request(to)->outer = NULL;
     of_request(to)->is_cancelled = true;
     pump_later(of_request(to));

@@ -236,13 +236,12 @@ find_limits(const struct exchange *x, struct held_limits *held)
 }
 
 static struct step_result
-on_body(struct exchange *x, enum hold_result result, void *unused)
+on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
 {
     struct held_limits *held = x->limits;
     struct route_decision d;
     const struct mcp_call *call;
 
-    (void)unused;
     if (result == HOLD_TIMED_OUT)
         return step_refuse(REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
     call = mcp_hold_read(x, &held->head, held->reads);

@@ -179,10 +179,8 @@ mirror_end(struct exchange *x)
 /* ---- the response ---- */
 
 static void
-response_head(struct side *to, struct head *h)
+response_head(struct side *to GS_UNUSED, struct head *h GS_UNUSED)
 {
-    (void)to;
-    (void)h;
 }
 
 static void

@@ -102,14 +102,12 @@ add_work(struct h2 *m, size_t bytes)
 }
 
 static int
-on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name, size_t namelen,
-          const uint8_t *value, size_t valuelen, uint8_t flags, void *arg)
+on_header(nghttp2_session *session GS_UNUSED, const nghttp2_frame *frame, const uint8_t *name,
+          size_t namelen, const uint8_t *value, size_t valuelen, uint8_t flags GS_UNUSED, void *arg)
 {
     struct h2 *m = arg;
     struct h2_stream *hs = find_stream(m, frame->hd.stream_id);
 
-    (void)session;
-    (void)flags;
     if (hs && hs->head && !h2_head_put(hs, gs_slice(name, namelen), gs_slice(value, valuelen)))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     /* Count the decoded bytes as work. With HPACK, one read can expand to megabytes of headers, and
@@ -184,11 +182,10 @@ headers_complete(struct h2 *m, const nghttp2_frame *frame)
 /* ---- receiving frames ---- */
 
 static int
-on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
+on_begin_frame(nghttp2_session *session GS_UNUSED, const nghttp2_frame_hd *hd, void *arg)
 {
     struct h2 *m = arg;
 
-    (void)session;
     if (hd->type != NGHTTP2_DATA && hd->length > H2_FRAME_BYTES && h2_has_large_frames(m)) {
         /* Only DATA may be so large, because nghttp2 would buffer some other types whole. */
         m->violation = REASON_MUX_PROTOCOL;
@@ -220,12 +217,11 @@ on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
 
 /* Records an invalid frame. nghttp2 itself resets the stream or ends the connection. */
 static int
-on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame, int err, void *arg)
+on_invalid_frame(nghttp2_session *session GS_UNUSED, const nghttp2_frame *frame, int err, void *arg)
 {
     struct h2 *m = arg;
     struct h2_stream *hs = find_stream(m, frame->hd.stream_id);
 
-    (void)session;
     if (hs && hs->failure == REASON_NONE)
         hs->failure = REASON_UPSTREAM_HEAD;
     if (m->forwards && (err == NGHTTP2_ERR_HTTP_HEADER || err == NGHTTP2_ERR_HTTP_MESSAGING))
@@ -235,12 +231,9 @@ on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame, int err, 
 
 /* Frames of unknown types are ignored; on_begin_frame() has counted them. */
 static int
-on_extension(nghttp2_session *session, void **payload, const nghttp2_frame_hd *hd, void *arg)
+on_extension(nghttp2_session *session GS_UNUSED, void **payload GS_UNUSED,
+             const nghttp2_frame_hd *hd GS_UNUSED, void *arg GS_UNUSED)
 {
-    (void)session;
-    (void)payload;
-    (void)hd;
-    (void)arg;
     return NGHTTP2_ERR_CANCEL;
 }
 
@@ -320,13 +313,12 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 }
 
 static int
-on_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data, size_t len,
-         void *arg)
+on_chunk(nghttp2_session *session, uint8_t flags GS_UNUSED, int32_t id, const uint8_t *data,
+         size_t len, void *arg)
 {
     struct h2 *m = arg;
     struct h2_stream *hs = find_stream(m, id);
 
-    (void)flags;
     (void)nghttp2_session_consume_connection(session, len);
     if (hs)
         h2_stream_data(hs, gs_slice(data, len));
@@ -348,12 +340,11 @@ was_wasted(const struct h2_stream *hs)
 }
 
 static int
-on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
+on_stream_close(nghttp2_session *session GS_UNUSED, int32_t id, uint32_t code, void *arg)
 {
     struct h2_stream *hs = find_stream(arg, id);
     bool wasted;
 
-    (void)session;
     if (!hs || !hs->in_session) /* the request was not sent: see on_not_sent() */
         return 0;
     if (gs_fsm_is(&hs->fsm, HS_OPENING) && code == NGHTTP2_REFUSED_STREAM) {

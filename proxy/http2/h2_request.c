@@ -444,11 +444,10 @@ h2_request_stalled_by(const struct h2_stream *hs)
 /* ---- client ---- */
 
 static void
-request_reset(struct side *to, enum reason why)
+request_reset(struct side *to, enum reason why GS_UNUSED)
 {
     struct h2_request *c = request_of(to);
 
-    (void)why;
     c->peer = NULL;
     stream_abort(stream_of(c));
 }

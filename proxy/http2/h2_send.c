@@ -102,14 +102,12 @@ append_output(struct h2 *m, const void *bytes, size_t len)
 }
 
 static ssize_t
-on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint32_t *flags,
-        nghttp2_data_source *source, void *arg)
+on_read(nghttp2_session *session, int32_t id, uint8_t *buf GS_UNUSED, size_t length,
+        uint32_t *flags, nghttp2_data_source *source, void *arg GS_UNUSED)
 {
     struct h2_stream *hs = source->ptr;
     size_t n = hs->base.queue.bytes;
 
-    (void)buf;
-    (void)arg;
     if (hs->is_reset || (n == 0 && !hs->output_ended)) {
         hs->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
@@ -133,16 +131,12 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint3
 /* Returns the largest size of the next DATA frame. nghttp2 lowers that to the windows and to the
  * peer's settings. */
 static ssize_t
-on_read_length(nghttp2_session *session, uint8_t type, int32_t id, int32_t session_window,
-               int32_t stream_window, uint32_t peer_max, void *arg)
+on_read_length(nghttp2_session *session, uint8_t type GS_UNUSED, int32_t id,
+               int32_t session_window GS_UNUSED, int32_t stream_window GS_UNUSED,
+               uint32_t peer_max GS_UNUSED, void *arg GS_UNUSED)
 {
     const struct h2_stream *hs = nghttp2_session_get_stream_user_data(session, id);
 
-    (void)type;
-    (void)session_window;
-    (void)stream_window;
-    (void)peer_max;
-    (void)arg;
     return hs && hs->base.queue.bytes > H2_FRAME_BYTES && h2_has_large_frames(hs->h2)
                ? H2_LARGE_FRAME_BYTES
                : H2_FRAME_BYTES;
@@ -167,14 +161,13 @@ write_large_frame(struct h2 *m, struct h2_stream *hs, size_t length)
 }
 
 static int
-on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *framehd, size_t length,
-             nghttp2_data_source *source, void *arg)
+on_send_data(nghttp2_session *session GS_UNUSED, nghttp2_frame *frame, const uint8_t *framehd,
+             size_t length, nghttp2_data_source *source, void *arg)
 {
     struct h2 *m = arg;
     struct h2_stream *hs = source->ptr;
     size_t left = length;
 
-    (void)session;
     if (hs->is_reset || !GS_HOLDS(frame->data.padlen == 0 && length <= hs->base.queue.bytes))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     if (length > STREAM_HIGH_BYTES) {

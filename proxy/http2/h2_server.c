@@ -56,11 +56,10 @@ count_refused(struct h2_server *c, enum reason why, const char *details, struct 
 /* ---- requests ---- */
 
 static struct side *
-send_refusal(struct http_handler *handler, struct side *response, struct head *h)
+send_refusal(struct http_handler *handler, struct side *response, struct head *h GS_UNUSED)
 {
     struct refusal *r = GS_CONTAINER(handler, struct refusal, handler);
 
-    (void)h;
     side_reset(response, REASON_NONE);
     local_reply_send(response, &r->reply);
     return &r->ignored;
@@ -160,12 +159,11 @@ do_free(struct gs_defer *d)
 }
 
 static void
-on_closed(void *arg, enum reason why)
+on_closed(void *arg, enum reason why GS_UNUSED)
 {
     struct h2_server *c = arg;
     struct gs_loop *loop = c->h2->loop;
 
-    (void)why;
     gs_loop_disarm(loop, &c->sweep);
     gs_list_remove(&c->conn.link);
     if (c->conn.handler->conn_closed)

@@ -137,7 +137,7 @@ keep_movable(struct exchange *x, uint32_t position)
 }
 
 static struct step_result
-on_over(struct exchange *x, enum hold_result result, void *auction)
+on_over(struct exchange *x, enum hold_result result GS_UNUSED, void *auction)
 {
     struct auction *a = auction;
     struct placement *p = x->placement;
@@ -145,7 +145,6 @@ on_over(struct exchange *x, enum hold_result result, void *auction)
     uint32_t blocks = prefix_blocks(p->claim.prefix.count), seen_blocks;
     bool is_silent;
 
-    (void)result;
     auction_cancel(a);
     winner = cheapest(a);
     seen_blocks = winner ? prefix_blocks(winner->bid.seen) : 0;
@@ -217,9 +216,8 @@ on_end(struct side *to)
 }
 
 static void
-on_reset(struct side *to, enum reason why)
+on_reset(struct side *to, enum reason why GS_UNUSED)
 {
-    (void)why;
     on_end(to);
 }
 

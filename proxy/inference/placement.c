@@ -97,10 +97,8 @@ read_request(struct exchange *x, struct placement *p)
 }
 
 static struct step_result
-on_body(struct exchange *x, enum hold_result result, void *unused)
+on_body(struct exchange *x, enum hold_result result GS_UNUSED, void *arg GS_UNUSED)
 {
-    (void)result;
-    (void)unused;
     read_request(x, placement_of(x));
     return step_then(THEN_NEXT);
 }

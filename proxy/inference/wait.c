@@ -131,11 +131,10 @@ give_up(struct exchange *x)
 }
 
 static struct step_result
-on_over(struct exchange *x, enum hold_result result, void *unused)
+on_over(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
 {
     struct placement *p = x->placement;
 
-    (void)unused;
     if (result == HOLD_TIMED_OUT)
         return give_up(x);
     if (p->stay.ticket.state == TICKET_WITHDRAWN)

@@ -94,12 +94,11 @@ on_conn_closed(struct http_handler *h)
 }
 
 static void
-on_hand_over(struct http_handler *h, int fd, const char *tunnel)
+on_hand_over(struct http_handler *h, int fd, const char *tunnel GS_UNUSED)
 {
     struct outbound_port *port = GS_CONTAINER(h, struct outbound_port, handler);
     char text[32];
 
-    (void)tunnel;
     (void)snprintf(text, sizeof(text), POD_TUNNEL_PREFIX "%" PRIu64, port->pod->netns);
     template_of(port->worker)->opts.hand_over(h, fd, text);
 }

@@ -95,13 +95,12 @@ pass_through(struct worker *w, struct side *downstream, struct head *h,
 
 static struct side *
 begin_unexamined(struct http_handler *handler, struct side *downstream, struct head *h,
-                 struct gs_slice name)
+                 struct gs_slice name GS_UNUSED)
 {
     struct pod_port *p = pod_of(handler);
     struct conn *c = side_conn(downstream);
     struct gs_addr client = conn_peer(c);
 
-    (void)name;
     return exchange_begin_in_pod(p->in.worker, downstream, h, p->netns, &client,
                                  &c->captured.original);
 }
@@ -129,9 +128,8 @@ pod_route_inbound(struct http_handler *handler, struct side *downstream, struct 
 
 static struct side *
 begin_inbound_tcp(struct http_handler *handler, struct side *downstream, struct head *h,
-                  struct gs_slice name)
+                  struct gs_slice name GS_UNUSED)
 {
-    (void)name;
     return pod_route_inbound(handler, downstream, h);
 }
 

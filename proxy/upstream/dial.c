@@ -72,11 +72,10 @@ hand_over(void *sink)
 }
 
 static void
-on_handshake_failed(void *sink, enum stream_end how)
+on_handshake_failed(void *sink, enum stream_end how GS_UNUSED)
 {
     struct dial *d = sink;
 
-    (void)how;
     connect_next(d, REASON_TLS);
 }
 
@@ -123,9 +122,8 @@ on_tunnel_byte(void *sink, struct gs_slice byte)
 }
 
 static void
-on_tunnel_ended(void *sink, enum stream_end how)
+on_tunnel_ended(void *sink, enum stream_end how GS_UNUSED)
 {
-    (void)how;
     tunnel_failed(sink, "the corporate proxy has closed the connection");
 }
 
@@ -174,9 +172,8 @@ on_connected(void *sink)
 }
 
 static void
-on_refused(void *sink, enum stream_end how)
+on_refused(void *sink, enum stream_end how GS_UNUSED)
 {
-    (void)how;
     connect_next(sink, REASON_CONNECT_REFUSED);
 }
 

@@ -102,9 +102,8 @@ on_connected(void *sink)
 }
 
 static void
-on_refused(void *sink, enum stream_end how)
+on_refused(void *sink, enum stream_end how GS_UNUSED)
 {
-    (void)how;
     finish(sink, false);
 }
 

@@ -195,13 +195,12 @@ connect_in_own_family(struct upstream *u)
 
 /* Handles a failed connect. If another node has refused the stream, its response has the reason. */
 static void
-on_refused(void *sink, enum stream_end how)
+on_refused(void *sink, enum stream_end how GS_UNUSED)
 {
     struct upstream *u = sink;
     struct mux_refusal r = u->mesh ? mux_stream_refusal(u->stream) : (struct mux_refusal){ 0 };
     char details[DETAILS_NODE_MAX + 1];
 
-    (void)how;
     if (u->tries_other_family && connect_in_own_family(u))
         return;
     if (r.may_reopen && u->is_tunnel && u->usage) {
@@ -223,9 +222,8 @@ on_refused(void *sink, enum stream_end how)
 }
 
 static size_t
-room_while_connecting(void *sink)
+room_while_connecting(void *sink GS_UNUSED)
 {
-    (void)sink;
     /* Accept no input until the connection is set up. On a stream through another node, the
      * server's first bytes may arrive together with the 200 that accepts the stream. */
     return 0;

@@ -5,6 +5,7 @@
 #define GS_MUST_CHECK __attribute__((warn_unused_result))
 #define GS_PRINTF(n, m) __attribute__((format(printf, n, m)))
 #define GS_NORETURN __attribute__((noreturn))
+#define GS_UNUSED __attribute__((unused)) /* after a parameter that a callback does not need */
 /* On a local variable: calls fini(&variable) when its block is left, also by an early return. A
  * returned expression is evaluated before that, so it may use the variable, but not point into
  * it. */

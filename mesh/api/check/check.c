@@ -145,11 +145,10 @@ on_view(struct core_view *v)
 }
 
 void
-api_check(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_check(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct checking *k = gs_zalloc(sizeof(*k));
 
-    (void)r;
     k->node = n;
     k->admin = c;
     gs_timer_init(&k->again, ask_digests);

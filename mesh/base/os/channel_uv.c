@@ -141,12 +141,11 @@ advance(struct gs_channel *c)
 }
 
 static void
-on_poll(uv_poll_t *p, int status, int events)
+on_poll(uv_poll_t *p, int status, int events GS_UNUSED)
 {
     struct gs_channel *c = p->data;
 
     (void)status; /* a read returns the error */
-    (void)events;
     gs_loop_clock(c->loop);
     flush(c);
     for (int i = 0; i < READS_PER_TURN && c->fd >= 0; i++) {

@@ -100,12 +100,11 @@ struct gs_interfaces {
 /* Discards the netlink messages. Their content does not matter, because the callback lists the
  * addresses again. */
 static void
-on_readable(uv_poll_t *p, int status, int events)
+on_readable(uv_poll_t *p, int status, int events GS_UNUSED)
 {
     struct gs_interfaces *w = p->data;
     char byte;
 
-    (void)events;
     for (int i = 0; i < READS_MAX && (recv(w->fd, &byte, 1, 0) >= 0 || errno == ENOBUFS); i++)
         continue;
     /* An overflow of the netlink socket's buffer is reported as an error. libuv then stops polling,

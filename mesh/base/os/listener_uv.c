@@ -327,12 +327,10 @@ gs_listener_accept_waiting(struct gs_listener *l)
 }
 
 static void
-on_acceptable(struct gs_poll *p, int status, int events)
+on_acceptable(struct gs_poll *p, int status GS_UNUSED, int events GS_UNUSED)
 {
     struct gs_listener *l = GS_CONTAINER(p, struct gs_listener, poll);
 
-    (void)status;
-    (void)events;
     gs_loop_clock(l->loop);
     for (int i = 0; i < ACCEPT_BATCH_MAX && !l->closing && accept_one(l); i++)
         ;

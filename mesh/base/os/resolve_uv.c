@@ -193,12 +193,11 @@ set_result(struct gs_lookup *q)
 }
 
 static void
-on_result(void *arg, int status, int timeouts, struct ares_addrinfo *found)
+on_result(void *arg, int status, int timeouts GS_UNUSED, struct ares_addrinfo *found)
 {
     struct gs_lookup *q = arg;
     struct gs_resolve *r = q->owner;
 
-    (void)timeouts;
     if (status == ARES_SUCCESS && found->nodes) {
         copy_addresses(r, found, AF_INET);
         copy_addresses(r, found, AF_INET6);

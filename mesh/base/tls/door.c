@@ -17,9 +17,8 @@
 #define LIMITED_KEPT_BYTES 256
 
 static size_t
-on_room(void *sink)
+on_room(void *sink GS_UNUSED)
 {
-    (void)sink;
     return STREAM_HIGH_BYTES;
 }
 

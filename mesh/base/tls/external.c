@@ -63,12 +63,11 @@ has_name(X509 *leaf, struct gs_slice name)
 }
 
 static int
-verify(X509_STORE_CTX *chain, void *unused)
+verify(X509_STORE_CTX *chain, void *arg GS_UNUSED)
 {
     const struct tls *t = tls_of_chain(chain);
     struct gs_slice rest = gs_slice_str(t->names), name;
 
-    (void)unused;
     if (!t->names)
         return 1;
     if (X509_verify_cert(chain) != 1)

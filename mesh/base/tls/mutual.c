@@ -122,11 +122,10 @@ check_peer(struct tls *t, X509_STORE_CTX *chain)
 /* OpenSSL calls this to verify the peer's certificate. The X509 error that we set selects the TLS
  * alert that a refused peer gets. */
 static int
-on_verify(X509_STORE_CTX *chain, void *unused)
+on_verify(X509_STORE_CTX *chain, void *arg GS_UNUSED)
 {
     struct tls *t = tls_of_chain(chain);
 
-    (void)unused;
     t->refusal = check_peer(t, chain);
     if (t->refusal == REASON_TLS_UNKNOWN_CA)
         X509_STORE_CTX_set_error(chain, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);
@@ -140,13 +139,12 @@ on_verify(X509_STORE_CTX *chain, void *unused)
 /* ---- our certificate ---- */
 
 static int
-on_certificate(SSL *ssl, void *unused)
+on_certificate(SSL *ssl, void *arg GS_UNUSED)
 {
     struct tls *t = tls_of_ssl(ssl);
     const struct credentials *c =
         t->peer.door ? t->trust->door : t->trust->credentials[t->peer.level];
 
-    (void)unused;
     if (c && credentials_present(c, t->names, ssl))
         return 1;
     t->refusal = REASON_TLS_NO_IDENTITY;
@@ -169,12 +167,10 @@ extension_ends(SSL *ssl, unsigned type, struct gs_slice last)
  * decides our certificate. The ALPN callback would be too late, because OpenSSL needs the
  * certificate before it negotiates ALPN. */
 static int
-on_client_hello(SSL *ssl, int *alert, void *unused)
+on_client_hello(SSL *ssl, int *alert GS_UNUSED, void *arg GS_UNUSED)
 {
     struct tls *t = tls_of_ssl(ssl);
 
-    (void)alert;
-    (void)unused;
     t->peer.door = extension_ends(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation,
                                   GS_SLICE(ALPN_DOOR));
     t->peer.level = extension_ends(ssl, TLSEXT_TYPE_server_name, GS_SLICE(SNI_MESH))
@@ -191,12 +187,11 @@ alpn_of(const struct tls *t)
 
 static int
 on_alpn(SSL *ssl, const unsigned char **out, unsigned char *len, const unsigned char *offered,
-        unsigned offered_len, void *unused)
+        unsigned offered_len, void *arg GS_UNUSED)
 {
     const unsigned char *ours = alpn_of(tls_of_ssl(ssl));
     unsigned char *chosen;
 
-    (void)unused;
     if (SSL_select_next_proto(&chosen, len, ours, ours[0] + 1u, offered, offered_len) !=
         OPENSSL_NPN_NEGOTIATED)
         return SSL_TLSEXT_ERR_ALERT_FATAL;

@@ -83,12 +83,10 @@ verify(const unsigned char *proof, struct signed_part p, struct gs_id *node)
  * In other messages it is empty, and asks for the peer's proof. Returns 0 to leave it out. */
 static int
 on_add(SSL *ssl, unsigned type, unsigned message, const unsigned char **out, size_t *len,
-       X509 *leaf, size_t index, int *alert, void *unused)
+       X509 *leaf, size_t index, int *alert GS_UNUSED, void *arg GS_UNUSED)
 {
     const struct tls *t = tls_of_ssl(ssl);
 
-    (void)alert;
-    (void)unused;
     if (t->peer.door || t->peer.level != TRUST_ISSUED)
         return 0;
     if (message != SSL_EXT_TLS1_3_CERTIFICATE)
@@ -101,12 +99,9 @@ on_add(SSL *ssl, unsigned type, unsigned message, const unsigned char **out, siz
 }
 
 static void
-on_added(SSL *ssl, unsigned type, unsigned message, const unsigned char *out, void *unused)
+on_added(SSL *ssl GS_UNUSED, unsigned type GS_UNUSED, unsigned message GS_UNUSED,
+         const unsigned char *out, void *arg GS_UNUSED)
 {
-    (void)ssl;
-    (void)type;
-    (void)message;
-    (void)unused;
     gs_free((void *)(uintptr_t)out);
 }
 
@@ -114,11 +109,10 @@ on_added(SSL *ssl, unsigned type, unsigned message, const unsigned char *out, vo
  * invalid. */
 static int
 on_parse(SSL *ssl, unsigned type, unsigned message, const unsigned char *in, size_t len, X509 *leaf,
-         size_t index, int *alert, void *unused)
+         size_t index, int *alert, void *arg GS_UNUSED)
 {
     struct tls *t = tls_of_ssl(ssl);
 
-    (void)unused;
     if (message != SSL_EXT_TLS1_3_CERTIFICATE || index > 0 || t->peer.door ||
         t->peer.level != TRUST_ISSUED)
         return 1;

@@ -45,10 +45,8 @@ tls_take_error(const char *otherwise)
 static _Thread_local size_t allocated;
 
 static void
-counted_free(void *p, const char *file, int line)
+counted_free(void *p, const char *file GS_UNUSED, int line GS_UNUSED)
 {
-    (void)file;
-    (void)line;
     allocated -= malloc_usable_size(p);
     gs_free(p);
 }
@@ -67,12 +65,10 @@ counted_realloc(void *p, size_t bytes, const char *file, int line)
 }
 
 static void *
-counted_alloc(size_t bytes, const char *file, int line)
+counted_alloc(size_t bytes, const char *file GS_UNUSED, int line GS_UNUSED)
 {
     void *p = gs_alloc(bytes);
 
-    (void)file;
-    (void)line;
     allocated += malloc_usable_size(p);
     return p;
 }
@@ -154,11 +150,8 @@ bio_write(BIO *bio, const char *bytes, size_t len, size_t *written)
 }
 
 static long
-bio_control(BIO *bio, int command, long number, void *pointer)
+bio_control(BIO *bio GS_UNUSED, int command, long number GS_UNUSED, void *pointer GS_UNUSED)
 {
-    (void)bio;
-    (void)number;
-    (void)pointer;
     return command == BIO_CTRL_FLUSH;
 }
 

@@ -103,9 +103,8 @@ nft_find_table(int fd, const char *table)
 }
 
 static void
-on_rule(void *count, uint16_t type, struct gs_slice payload)
+on_rule(void *count, uint16_t type, struct gs_slice payload GS_UNUSED)
 {
-    (void)payload;
     *(size_t *)count += type == (NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_NEWRULE);
 }
 

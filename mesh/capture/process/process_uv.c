@@ -142,12 +142,10 @@ on_interfaces(void *arg)
 }
 
 static void
-on_etc(uv_fs_event_t *h, const char *name, int events, int status)
+on_etc(uv_fs_event_t *h, const char *name, int events GS_UNUSED, int status GS_UNUSED)
 {
     struct process *p = h->data;
 
-    (void)events;
-    (void)status;
     if (name && strcmp(name, "hosts") != 0)
         return;
     gs_loop_clock(p->loop);
@@ -321,9 +319,8 @@ on_signal(void *arg, int signum)
 }
 
 static void
-on_tick(int signum)
+on_tick(int signum GS_UNUSED)
 {
-    (void)signum;
 }
 
 /* Keeps the node from blocking this process. The node could send a socket with SO_LINGER, and the

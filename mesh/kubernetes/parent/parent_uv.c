@@ -211,12 +211,10 @@ end(struct parent *p, const char *failure)
 /* ---- the CNI entry ---- */
 
 static void
-on_conf_dir(uv_fs_event_t *h, const char *name, int events, int status)
+on_conf_dir(uv_fs_event_t *h, const char *name, int events GS_UNUSED, int status GS_UNUSED)
 {
     struct parent *p = h->data;
 
-    (void)events;
-    (void)status;
     /* Ignore our own temporary file. Otherwise each failed write would trigger the next. */
     if (name && strcmp(name, ENTRY_TEMPORARY) == 0)
         return;
@@ -275,12 +273,10 @@ on_entry(struct gs_timer *t)
 /* ---- the pods' networks ---- */
 
 static void
-on_changes(uv_poll_t *h, int status, int events)
+on_changes(uv_poll_t *h, int status GS_UNUSED, int events GS_UNUSED)
 {
     struct parent *p = h->data;
 
-    (void)status;
-    (void)events;
     (void)uv_poll_stop(h);
     gs_loop_clock(p->loop);
     table_repair(&p->table);
@@ -402,13 +398,12 @@ on_node_message(void *arg, const struct gs_message *m)
 /* The node's channel ends only when the node exits. After a crash the node is started again, and
  * the pods' connections wait in their listeners meanwhile. */
 static void
-on_node_ended(void *arg, gs_err e)
+on_node_ended(void *arg, gs_err e GS_UNUSED)
 {
     struct parent *p = arg;
     int code = child_reap(p->pid);
     struct gs_why why;
 
-    (void)e;
     p->pid = 0;
     gs_channel_close(p->table.node);
     table_set_node(&p->table, NULL);
@@ -480,11 +475,10 @@ on_inherited(void *arg, const struct gs_message *m)
 }
 
 static void
-on_predecessor_ended(void *arg, gs_err e)
+on_predecessor_ended(void *arg, gs_err e GS_UNUSED)
 {
     struct parent *p = arg;
 
-    (void)e;
     close_predecessor(p);
     if (!gs_fsm_is(&p->fsm, INHERITING))
         return;
@@ -586,9 +580,8 @@ on_request(void *arg, const struct gs_message *m)
 }
 
 static void
-on_client_ended(void *arg, gs_err e)
+on_client_ended(void *arg, gs_err e GS_UNUSED)
 {
-    (void)e;
     close_client(arg);
 }
 

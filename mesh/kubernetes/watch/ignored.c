@@ -302,12 +302,11 @@ add_versions(struct kube_discovery *d, const struct tree *group)
 }
 
 static void
-on_response(struct kube_request *r, const struct tree *t, const struct tree *item)
+on_response(struct kube_request *r, const struct tree *t, const struct tree *item GS_UNUSED)
 {
     struct kube *k = GS_CONTAINER(r, struct kube, discovery.request);
     struct kube_discovery *d = &k->discovery;
 
-    (void)item;
     if (d->asked == 0) {
         KUBE_EACH(group, t, "groups")
             add_versions(d, *group);

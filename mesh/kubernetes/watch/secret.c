@@ -70,9 +70,8 @@ on_put(struct kube_watch *w, const struct tree *t)
 }
 
 static void
-on_deleted(struct kube_watch *w, const struct tree *t)
+on_deleted(struct kube_watch *w, const struct tree *t GS_UNUSED)
 {
-    (void)t;
     clear(GS_CONTAINER(w, struct kube_secret, watch));
 }
 

@@ -53,7 +53,7 @@ add_regex(struct policy_cost *cost, const struct policy_text *pattern, const str
 }
 
 static void
-add_part(struct reader *r, enum field_type type, const void *message, void *arg)
+add_part(struct reader *r GS_UNUSED, enum field_type type, const void *message, void *arg)
 {
     const struct gs_slice regex = GS_SLICE("RegularExpression");
     const struct hr_condition *condition = message;
@@ -64,7 +64,6 @@ add_part(struct reader *r, enum field_type type, const void *message, void *arg)
     const struct hr_cors *cors = message;
     struct policy_cost *cost = arg;
 
-    (void)r;
     type = field_base(type);
     cost->rules += type == TYPE_vs_rule || type == TYPE_hr_rule || type == TYPE_rl_limit;
     if (type == TYPE_vs_text_match)

@@ -244,13 +244,12 @@ put_destinations(struct host_input *in, const struct virtual_service *vs)
 }
 
 static void
-put_backend(struct reader *r, enum field_type type, const void *message, void *arg)
+put_backend(struct reader *r GS_UNUSED, enum field_type type, const void *message, void *arg)
 {
     const struct hr_ref *to = http_route_backend(type, message);
     struct host_input *in = arg;
     char text[HOST_TEXT];
 
-    (void)r;
     if (to)
         put_resolved(in, http_route_host(to, in->ns, text),
                      http_routes_resolve(&(struct http_building){ in->m, in->ns, in->port }, to));

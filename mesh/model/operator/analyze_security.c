@@ -405,12 +405,11 @@ check_users(struct reader *r, enum field_type type, const void *message, void *s
 }
 
 static void
-find_token_field(struct reader *r, enum field_type type, const void *message, void *found)
+find_token_field(struct reader *r GS_UNUSED, enum field_type type, const void *message, void *found)
 {
     struct security_field fields[SECURITY_FIELDS_MAX];
     size_t count = security_fields(type, message, fields);
 
-    (void)r;
     for (const struct security_field *f = fields; f < fields + count; f++) {
         if (f->key == AUTHZ_USER || f->key == AUTHZ_CLAIM)
             *(bool *)found |= f->values->any.count + f->values->none.count > 0;
@@ -498,7 +497,7 @@ note_use(struct header_use *u, struct gs_slice name, const struct policy_place *
 }
 
 static void
-find_use(struct reader *r, enum field_type type, const void *message, void *use)
+find_use(struct reader *r GS_UNUSED, enum field_type type, const void *message, void *use)
 {
     const struct policy_text *key = type == TYPE_rl_per ? &((const struct rl_per *)message)->header
                                     : type == TYPE_dr_hash
@@ -507,7 +506,6 @@ find_use(struct reader *r, enum field_type type, const void *message, void *use)
     const struct vs_match *vs = message;
     const struct hr_match *hr = message;
 
-    (void)r;
     if (key)
         note_use(use, key->text, &key->place);
     for (size_t i = 0; type == TYPE_vs_match && i < vs->headers.count; i++)

@@ -137,11 +137,10 @@ has_https_target(struct service_range range)
 }
 
 static void
-check_target_tls(struct reader *r, enum field_type type, const void *message, void *arg)
+check_target_tls(struct reader *r, enum field_type type, const void *message, void *arg GS_UNUSED)
 {
     const struct dr_tls *t = message;
 
-    (void)arg;
     if (type != TYPE_dr_tls)
         return;
     if (t->insecure.yes || t->sni.place.given || t->roots.place.given || t->names.count > 0)

@@ -155,11 +155,10 @@ check_rule(struct reader *r, const struct ra_rule *rule)
 }
 
 static void
-check_part(struct reader *r, enum field_type type, const void *message, void *unused)
+check_part(struct reader *r, enum field_type type, const void *message, void *arg GS_UNUSED)
 {
     const struct ra_output *output = message;
 
-    (void)unused;
     if (type == TYPE_ra_rule) {
         check_rule(r, message);
     } else if (type == TYPE_ra_header) {

@@ -27,11 +27,10 @@ check_model(struct reader *r, const struct pricing_model *m)
 }
 
 static void
-check_part(struct reader *r, enum field_type type, const void *message, void *arg)
+check_part(struct reader *r, enum field_type type, const void *message, void *arg GS_UNUSED)
 {
     const struct pricing_tier *p = message;
 
-    (void)arg;
     if (type == TYPE_pricing_model)
         check_model(r, message);
     if (type != TYPE_pricing_tier)

@@ -213,13 +213,11 @@ follow_handles(struct exchange *x)
 }
 
 static struct step_result
-on_body(struct exchange *x, enum hold_result result, void *unused)
+on_body(struct exchange *x, enum hold_result result GS_UNUSED, void *arg GS_UNUSED)
 {
     /* x->call is NULL by now if the body is no call. */
     const struct method *m = x->call ? x->call->request.method : NULL;
 
-    (void)result;
-    (void)unused;
     retries_use_newest(x);
     if (call_method(x) || (m && m->kind == METHOD_WORK && m->protocol != PROTOCOL_MCP))
         follow_handles(x);

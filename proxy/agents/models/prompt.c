@@ -83,13 +83,12 @@ read_request(struct exchange *x)
 }
 
 static struct step_result
-on_body(struct exchange *x, enum hold_result result, void *unused)
+on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
 {
     const char *details = NULL;
     enum reason r = REASON_NONE;
     struct prompt_facts f;
 
-    (void)unused;
     if (result == HOLD_TIMED_OUT && x->route.counts_tokens)
         return step_refuse(REASON_BODY_TIMEOUT,
                            "a budget needs the whole body, which took too long");

@@ -166,7 +166,7 @@ targets_held(const struct exchange *x)
 }
 
 static struct step_result
-on_lists(struct exchange *x, enum hold_result result, void *listing)
+on_lists(struct exchange *x, enum hold_result result GS_UNUSED, void *listing)
 {
     struct listing *l = listing;
     struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
@@ -175,7 +175,6 @@ on_lists(struct exchange *x, enum hold_result result, void *listing)
     size_t count = 0;
     bool has_replied;
 
-    (void)result;
     for (struct part *p = l->parts; p < l->parts + l->count; p++) {
         if (p->is_good && p->body->len > 0 &&
             model_list_is_too_long(gs_buf_slice(p->body), p->target)) {
