@@ -490,7 +490,7 @@ static void
 check_destination(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
                   const struct vs_rule *rule, const struct vs_destination *d, struct gs_slice host)
 {
-    size_t mark = reader_enter(r, GS_SLICE("destination"));
+    READER_IN(r, GS_SLICE("destination"));
     size_t inner = reader_enter(r, GS_SLICE("host"));
 
     analyze_host(s, r, a->o, &d->to.host, host, ": requests for it get 503", true);
@@ -502,18 +502,17 @@ check_destination(const struct analyze_set *s, struct reader *r, const struct an
     if (s->m)
         check_port(s, r, a, d, host);
     reader_leave(r, inner);
-    reader_leave(r, mark);
 }
 
 static void
 check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
            const struct vs_rule *rule, const struct gs_slice *hosts)
 {
-    size_t mark = reader_enter(r, GS_SLICE("route"));
+    READER_IN(r, GS_SLICE("route"));
 
     for (size_t k = 0; k < rule->destinations.count; k++) {
         const struct vs_destination *d = &rule->destinations.items[k];
-        size_t inner = reader_enter_index(r, k);
+        READER_IN_INDEX(r, k);
 
         check_destination(s, r, a, rule, d, hosts[k]);
         if (rule->destinations.count > 1 && !d->weight.place.given && !d->weight.place.reported)
@@ -527,9 +526,7 @@ check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_o
                                  "the weight (%u) has no effect: there is only one destination",
                                  d->weight.n);
         }
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static void
@@ -604,7 +601,7 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
     size_t mark = reader_enter(r, GS_SLICE("hosts"));
 
     for (size_t i = 0; i < vs->hosts.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         analyze_host(s, r, a->o, &vs->hosts.items[i], a->hosts[i],
                      vs->rules.count > 0 ? ": the routes are for requests to this name on port 80"
@@ -613,7 +610,6 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
         if (s->m)
             check_protocol(s, r, a, i);
         check_taken(s, r, a, i);
-        reader_leave(r, inner);
     }
     reader_leave(r, mark);
     for (size_t i = 0; vs_rule_at(vs, i); i++) {

@@ -21,10 +21,9 @@ static struct gs_problem *
 warn(const struct finding *f, const char *code, const char *field, struct policy_place at,
      const char *text)
 {
-    size_t mark = reader_enter(f->r, gs_slice_str(field));
+    READER_IN(f->r, gs_slice_str(field));
     struct gs_problem *item = reader_problem(f->r, GS_SEV_WARNING, code, at, "%s", text);
 
-    reader_leave(f->r, mark);
     return item;
 }
 

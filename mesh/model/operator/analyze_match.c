@@ -232,13 +232,12 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
         return;
     }
     for (size_t k = 0; k < rule->matches.count; k++) {
-        size_t mark = reader_enter(r, GS_SLICE("match"));
+        READER_IN(r, GS_SLICE("match"));
 
         (void)reader_enter_index(r, k);
         by = covered_by(vs, at, &rule->matches.items[k]);
         if (by != SIZE_MAX)
             report(r, vs, rule->matches.items[k].place, "this match", by);
-        reader_leave(r, mark);
     }
 }
 
@@ -282,13 +281,12 @@ check_possible(struct reader *r, const struct vs_rule *rule)
     for (size_t i = 0; i < rule->matches.count; i++) {
         const struct vs_match *m = &rule->matches.items[i];
         const char *why = resolve_is_for_mesh(m) ? why_impossible(m) : NULL;
-        size_t mark = reader_enter(r, GS_SLICE("match"));
+        READER_IN(r, GS_SLICE("match"));
 
         (void)reader_enter_index(r, i);
         if (why)
             (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->place,
                                  "no request matches: %s", why);
-        reader_leave(r, mark);
     }
 }
 

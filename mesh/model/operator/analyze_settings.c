@@ -130,18 +130,16 @@ check_policy(struct reader *r, const struct destination_rule *dr, const struct d
 {
     const struct dr_traffic *own = subset ? &subset->traffic : &dr->traffic;
     struct traffic general = resolve_traffic(&dr->traffic, subset, 0);
-    size_t mark = reader_enter(r, GS_SLICE("trafficPolicy"));
+    READER_IN(r, GS_SLICE("trafficPolicy"));
 
     check_level(r, own->place, resolve_traffic(subset ? &dr->traffic : NULL, NULL, 0), general);
     (void)reader_enter(r, GS_SLICE("portLevelSettings"));
     for (size_t i = 0; i < own->ports.count; i++) {
         const struct dr_port *p = &own->ports.items[i];
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check_level(r, p->place, general, resolve_traffic(&dr->traffic, subset, p->port.number.n));
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static bool
@@ -181,10 +179,9 @@ analyze_traffic_settings(const struct analyze_set *s, struct reader *r,
         check_shadowed(s, r, a);
     check_policy(r, dr, NULL);
     for (size_t i = 0; i < dr->subsets.count; i++) {
-        size_t mark = reader_enter(r, GS_SLICE("subsets"));
+        READER_IN(r, GS_SLICE("subsets"));
 
         (void)reader_enter_index(r, i);
         check_policy(r, dr, &dr->subsets.items[i]);
-        reader_leave(r, mark);
     }
 }

@@ -163,14 +163,12 @@ analyze_destination_rule(const struct analyze_set *s, struct reader *r,
     if (s->m && has_https_target(catalog_host(&s->m->catalog, a->hosts[0], a->o->ns)))
         field_visit(r, TYPE_destination_rule, dr, check_target_tls, NULL);
     analyze_traffic_settings(s, r, a);
-    mark = reader_enter(r, GS_SLICE("subsets"));
+    READER_IN(r, GS_SLICE("subsets"));
     for (size_t i = 0; i < dr->subsets.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         if (s->m)
             check_selection(s, r, a, &dr->subsets.items[i]);
         check_shadowed(s, r, a, &dr->subsets.items[i]);
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }

@@ -35,13 +35,13 @@ check_cookie_name(struct reader *r, const struct policy_text *name)
 static void
 check_cookie(struct reader *r, const struct dr_cookie *c)
 {
-    size_t mark = reader_enter(r, GS_SLICE("httpCookie"));
+    READER_IN(r, GS_SLICE("httpCookie"));
 
     check_cookie_name(r, &c->name);
     check_cookie_text(r, "path", &c->path);
     (void)reader_enter(r, GS_SLICE("attributes"));
     for (size_t i = 0; i < c->attributes.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check_cookie_name(r, &c->attributes.items[i].name);
         check_cookie_text(r, "value", &c->attributes.items[i].value);
@@ -49,15 +49,13 @@ check_cookie(struct reader *r, const struct dr_cookie *c)
             reader_require(
                 r, !gs_slice_eq(c->attributes.items[k].name.text, c->attributes.items[i].name.text),
                 "name", c->attributes.items[i].name.place, "this attribute is already in the list");
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static void
 check_hash(struct reader *r, const struct dr_hash *h)
 {
-    size_t mark = reader_enter(r, GS_SLICE("consistentHash"));
+    READER_IN(r, GS_SLICE("consistentHash"));
     int keys = h->header.place.given + h->cookie.place.given + h->source.place.given +
                h->parameter.place.given;
     int tables = h->ring.place.given + h->maglev.place.given + (h->old_ring_size.n > 0);
@@ -75,7 +73,6 @@ check_hash(struct reader *r, const struct dr_hash *h)
                              "the table is limited to %d entries", HASH_TABLE_MAX);
     if (h->cookie.place.given)
         check_cookie(r, &h->cookie);
-    reader_leave(r, mark);
 }
 
 static void
@@ -96,11 +93,11 @@ check_pattern(struct reader *r, const char *field, struct gs_slice rest, struct 
 static void
 check_distributes(struct reader *r, const struct dr_locality *l)
 {
-    size_t mark = reader_enter(r, GS_SLICE("distribute"));
+    READER_IN(r, GS_SLICE("distribute"));
 
     for (size_t i = 0; i < l->distributes.count; i++) {
         const struct dr_distribute *d = &l->distributes.items[i];
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
         uint64_t sum = 0;
 
         check_pattern(r, "from", d->from.text, d->from.place);
@@ -113,9 +110,7 @@ check_distributes(struct reader *r, const struct dr_locality *l)
             sum += to->value.n;
         }
         reader_require(r, sum == 100, "to", d->to.place, "the weights must add up to 100");
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static bool
@@ -127,19 +122,17 @@ is_region(struct gs_slice s)
 static void
 check_failovers(struct reader *r, const struct dr_locality *l)
 {
-    size_t mark = reader_enter(r, GS_SLICE("failover"));
+    READER_IN(r, GS_SLICE("failover"));
 
     for (size_t i = 0; i < l->failovers.count; i++) {
         const struct dr_failover *f = &l->failovers.items[i];
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         reader_require(r,
                        is_region(f->from.text) && is_region(f->to.text) &&
                            !gs_slice_eq(f->from.text, f->to.text),
                        NULL, f->place, "from and to must be different regions, without / or *");
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 /* Checks an item of failoverPriority. A label without a value means "the same value as the caller".
@@ -161,7 +154,7 @@ check_priority(struct reader *r, const struct policy_text *t)
 static void
 check_locality(struct reader *r, const struct dr_locality *l)
 {
-    size_t mark = reader_enter(r, GS_SLICE("localityLbSetting"));
+    READER_IN(r, GS_SLICE("localityLbSetting"));
 
     reader_require(r, l->distributes.count == 0 || l->failovers.count + l->priorities.count == 0,
                    NULL, l->place,
@@ -170,13 +163,12 @@ check_locality(struct reader *r, const struct dr_locality *l)
     check_failovers(r, l);
     for (size_t i = 0; i < l->priorities.count; i++)
         check_priority(r, &l->priorities.items[i]);
-    reader_leave(r, mark);
 }
 
 void
 check_balancer(struct reader *r, const struct dr_balancer *b)
 {
-    size_t mark = reader_enter(r, GS_SLICE("loadBalancer"));
+    READER_IN(r, GS_SLICE("loadBalancer"));
     const struct dr_warmup *w = &b->warmup;
 
     reader_require_word(r, "simple", &b->simple,
@@ -191,5 +183,4 @@ check_balancer(struct reader *r, const struct dr_balancer *b)
                    "warmup.aggression", w->aggression.place, "must be greater than 0");
     check_hash(r, &b->hash);
     check_locality(r, &b->locality);
-    reader_leave(r, mark);
 }

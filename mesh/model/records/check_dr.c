@@ -7,7 +7,7 @@
 static void
 check_outliers(struct reader *r, const struct dr_outliers *o)
 {
-    size_t mark = reader_enter(r, GS_SLICE("outlierDetection"));
+    READER_IN(r, GS_SLICE("outlierDetection"));
     struct gs_problem *item;
 
     if (o->errors_local.n > 0 && !o->split.yes) {
@@ -35,13 +35,12 @@ check_outliers(struct reader *r, const struct dr_outliers *o)
         (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->max_percent.place,
                              "the last usable endpoint of a subset is never ejected");
     }
-    reader_leave(r, mark);
 }
 
 static void
 check_pool(struct reader *r, const struct dr_pool *p)
 {
-    size_t mark = reader_enter(r, GS_SLICE("connectionPool"));
+    READER_IN(r, GS_SLICE("connectionPool"));
     const struct policy_text *upgrade = &p->http.h2_upgrade;
     bool is_upgrade = gs_slice_eq(upgrade->text, GS_SLICE("UPGRADE"));
 
@@ -51,7 +50,6 @@ check_pool(struct reader *r, const struct dr_pool *p)
     reader_require_word(r, NULL, upgrade, "DEFAULT, DO_NOT_UPGRADE, UPGRADE");
     reader_require(r, !is_upgrade || !p->http.client_protocol.yes, NULL, upgrade->place,
                    "UPGRADE cannot be combined with useClientProtocol");
-    reader_leave(r, mark);
 }
 
 void
@@ -66,7 +64,7 @@ check_alt_names(struct reader *r, const struct policy_text *names, size_t count)
 static void
 check_tls(struct reader *r, const struct dr_tls *t)
 {
-    size_t mark = reader_enter(r, GS_SLICE("tls"));
+    READER_IN(r, GS_SLICE("tls"));
 
     reader_require_word(r, "mode", &t->mode, "DISABLE, SIMPLE, MUTUAL, ISTIO_MUTUAL");
     if (gs_slice_eq(t->mode.text, GS_SLICE("MUTUAL")))
@@ -76,7 +74,6 @@ check_tls(struct reader *r, const struct dr_tls *t)
                    "insecureSkipVerify", t->insecure.place,
                    "cannot be combined with caCertificates or subjectAltNames");
     check_alt_names(r, t->names.items, t->names.count);
-    reader_leave(r, mark);
 }
 
 static bool
@@ -114,7 +111,7 @@ check_port(struct reader *r, const struct dr_traffic *t, size_t index)
 static void
 check_traffic(struct reader *r, const struct dr_traffic *t)
 {
-    size_t mark = reader_enter(r, GS_SLICE("trafficPolicy"));
+    READER_IN(r, GS_SLICE("trafficPolicy"));
     bool has_ports = t->ports.place.reported || t->ports.count > 0;
     bool has_section = is_written(t->pool.place) || is_written(t->balancer.place) ||
                        is_written(t->tls.place) || is_written(t->budget.place);
@@ -127,12 +124,10 @@ check_traffic(struct reader *r, const struct dr_traffic *t)
     check_balancer(r, &t->balancer);
     (void)reader_enter(r, GS_SLICE("portLevelSettings"));
     for (size_t i = 0; i < t->ports.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check_port(r, t, i);
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static void
@@ -176,9 +171,8 @@ check_destination_rule(struct reader *r, const struct policy_object *o)
     check_traffic(r, &dr->traffic);
     (void)reader_enter(r, GS_SLICE("subsets"));
     for (size_t i = 0; i < dr->subsets.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check_subset(r, dr, i);
-        reader_leave(r, inner);
     }
 }

@@ -123,15 +123,13 @@ static void
 check_each(struct reader *r, const char *field, const struct service_entry *se, size_t count,
            void (*check)(struct reader *r, const struct service_entry *se, size_t index))
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
 
     for (size_t i = 0; i < count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check(r, se, i);
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 void

@@ -153,17 +153,15 @@ check_forms(struct reader *r, enum field_type type, const void *message)
 {
     for (const struct form *f = forms; f < forms + GS_COUNT(forms); f++) {
         const struct field *field;
-        size_t mark;
 
         if (f->message != type)
             continue;
         field = field_find(type, gs_slice_str(f->field));
-        mark = reader_enter(r, gs_slice_str(f->field));
+        READER_IN(r, gs_slice_str(f->field));
         if (field->shape == SHAPE_ONE)
             check_text(r, f, field_member(field, message));
         else
             check_texts(r, f, field_member(field, message));
-        reader_leave(r, mark);
     }
 }
 
@@ -356,7 +354,7 @@ check_as_crd(struct reader *r, enum field_type exact, const void *message, void 
 static void
 check_edits(struct reader *r, const char *field, const struct hr_edits *e, bool request)
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
 
     for (size_t i = 0; i < e->set.count + e->add.count; i++) {
         const struct hr_header *h =
@@ -373,7 +371,6 @@ check_edits(struct reader *r, const char *field, const struct hr_edits *e, bool 
                    &(struct policy_pair){ .name = e->remove.items[i].text,
                                           .name_place = e->remove.items[i].place },
                    false);
-    reader_leave(r, mark);
 }
 
 static void
@@ -473,11 +470,10 @@ check_http_route(struct reader *r, const struct policy_object *o)
         (void)reader_error(r, "rules", CODE_POLICY_LIMIT, route->rules.place,
                            "all rules together may have 128 matches");
     for (size_t i = 0; i < route->parents.count; i++) {
-        size_t mark = reader_enter(r, GS_SLICE("parentRefs"));
+        READER_IN(r, GS_SLICE("parentRefs"));
 
         (void)reader_enter_index(r, i);
         check_parent(r, route, &route->parents.items[i]);
-        reader_leave(r, mark);
     }
     if (!http_route_is_for_mesh(route)) {
         gs_problem_hint(

@@ -133,11 +133,10 @@ static void
 check_texts(struct reader *r, const char *field, const struct policy_text *items, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        size_t mark = reader_enter(r, gs_slice_str(field));
+        READER_IN(r, gs_slice_str(field));
 
         (void)reader_enter_index(r, i);
         reader_require(r, items[i].text.len > 0, NULL, items[i].place, "must not be empty");
-        reader_leave(r, mark);
     }
 }
 

@@ -58,7 +58,7 @@ check_line(struct reader *r, const char *field, const struct policy_text *line)
 static void
 check_service(struct reader *r, const struct maint_service *s)
 {
-    size_t mark = reader_enter(r, GS_SLICE("service"));
+    READER_IN(r, GS_SLICE("service"));
 
     if (s->place.given)
         (void)reader_missing(r, "name", s->name.place, "a name is required");
@@ -67,7 +67,6 @@ check_service(struct reader *r, const struct maint_service *s)
                            "not a valid service name: use lower-case letters, digits, '-' and '.'");
     if (is_filled(r, "namespace", &s->ns) && !name_is_label(s->ns.text))
         (void)reader_error(r, "namespace", CODE_POLICY_VALUE, s->ns.place, "not a valid namespace");
-    reader_leave(r, mark);
 }
 
 static void

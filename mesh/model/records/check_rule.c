@@ -99,7 +99,7 @@ static void
 check_pairs_of(struct reader *r, const char *field, const struct policy_pair *pairs, size_t count,
                bool host_allowed)
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
 
     for (size_t i = 0; i < count; i++) {
         size_t inner = reader_enter(r, pairs[i].name);
@@ -108,37 +108,33 @@ check_pairs_of(struct reader *r, const char *field, const struct policy_pair *pa
         check_variables(r, &pairs[i]);
         reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static void
 check_edits(struct reader *r, const char *field, const struct vs_edits *e, bool request)
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
     size_t inner;
 
     check_pairs_of(r, "set", e->set.items, e->set.count, request);
     check_pairs_of(r, "add", e->add.items, e->add.count, false);
     inner = reader_enter(r, GS_SLICE("remove"));
     for (size_t i = 0; i < e->remove.count; i++) {
-        size_t item = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         if (!e->remove.items[i].place.reported)
             check_name(r, e->remove.items[i].text, e->remove.items[i].place, false);
-        reader_leave(r, item);
     }
     reader_leave(r, inner);
-    reader_leave(r, mark);
 }
 
 void
 check_headers(struct reader *r, const struct vs_headers *h)
 {
-    size_t mark = reader_enter(r, GS_SLICE("headers"));
+    READER_IN(r, GS_SLICE("headers"));
 
     check_edits(r, "request", &h->request, true);
     check_edits(r, "response", &h->response, false);
-    reader_leave(r, mark);
 }
 
 /* ---- redirect, directResponse and rewrite ---- */
@@ -164,7 +160,7 @@ check_redirect(struct reader *r, const struct vs_rule *rule)
     static const char schemes[] = "http https";
     static const char ports[] = "FROM_REQUEST_PORT FROM_PROTOCOL_DEFAULT";
     const struct vs_redirect *to = &rule->redirect;
-    size_t mark = reader_enter(r, GS_SLICE("redirect"));
+    READER_IN(r, GS_SLICE("redirect"));
     uint32_t code = to->code.n;
 
     if (to->uri.text.len == 0 && to->authority.text.len == 0 && to->scheme.text.len == 0 &&
@@ -197,7 +193,6 @@ check_redirect(struct reader *r, const struct vs_rule *rule)
     if (code != 0 && code != 301 && code != 302 && code != 303 && code != 307 && code != 308)
         (void)reader_error(r, "redirectCode", CODE_POLICY_VALUE, to->code.place,
                            "must be 301, 302, 303, 307 or 308");
-    reader_leave(r, mark);
 }
 
 /* A status that the proxy responds with itself. */
@@ -223,7 +218,7 @@ check_body(struct reader *r, const struct vs_body *b)
 static void
 check_replace(struct reader *r, const struct vs_replace *p)
 {
-    size_t mark = reader_enter(r, GS_SLICE("uriRegexRewrite"));
+    READER_IN(r, GS_SLICE("uriRegexRewrite"));
     const struct gs_replace *compiled;
     GS_ARENA_LOCAL(arena, 4096);
     struct gs_why why;
@@ -237,7 +232,6 @@ check_replace(struct reader *r, const struct vs_replace *p)
     else if (e != GS_E_OK)
         (void)reader_error(r, "match", CODE_POLICY_REGEX, p->regex.place, why.text);
     check_url(r, "rewrite", &p->by);
-    reader_leave(r, mark);
 }
 
 static bool
@@ -265,7 +259,7 @@ check_one_host(struct reader *r, const struct vs_rule *rule)
 static void
 check_rewrite(struct reader *r, const struct vs_rewrite *to)
 {
-    size_t mark = reader_enter(r, GS_SLICE("rewrite"));
+    READER_IN(r, GS_SLICE("rewrite"));
 
     if (to->replace.place.given && to->uri.text.len > 0)
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, to->place,
@@ -276,7 +270,6 @@ check_rewrite(struct reader *r, const struct vs_rewrite *to)
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, to->place, "must have uri or authority");
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
-    reader_leave(r, mark);
 }
 
 /* ---- faults ---- */
@@ -302,12 +295,11 @@ check_fault(struct reader *r, const struct vs_fault *f)
     if (!f->delay.place.given && !f->abort.place.given && !f->place.reported)
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, f->place, "must have delay or abort");
     if (f->delay.place.given && !f->delay.place.reported) {
-        inner = reader_enter(r, GS_SLICE("delay"));
+        READER_IN(r, GS_SLICE("delay"));
         if (!f->delay.time.place.given)
             (void)reader_missing(r, "fixedDelay", f->delay.time.place, "fixedDelay is required");
         check_share(r, f->delay.place,
                     f->delay.percent.place.given || f->delay.percentage.place.given);
-        reader_leave(r, inner);
     }
     if (f->abort.place.given && !f->abort.place.reported) {
         inner = reader_enter(r, GS_SLICE("abort"));
@@ -331,17 +323,15 @@ static void
 check_list(struct reader *r, const char *field, const struct policy_text *items, size_t count,
            const char *allowed, const char *text)
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
 
     for (size_t i = 0; i < count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         if (items[i].place.given &&
             (allowed ? !gs_slice_among(items[i].text, allowed) : !is_header_name(items[i].text)))
             (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place, text);
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static void
@@ -353,14 +343,13 @@ check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
 
     inner = reader_enter(r, GS_SLICE("allowOrigins"));
     for (size_t i = 0; i < c->origins.count; i++) {
-        size_t item = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check_text_match(r, NULL, &c->origins.items[i], states);
         if (c->origins.items[i].exact.text.len == 0 && !c->origins.items[i].prefix.place.given &&
             !c->origins.items[i].regex.place.given && !c->origins.items[i].place.reported)
             (void)reader_error(r, NULL, CODE_POLICY_MISSING, c->origins.items[i].place,
                                "must have exact, prefix or regex");
-        reader_leave(r, item);
     }
     reader_leave(r, inner);
     check_list(r, "allowMethods", c->methods.items, c->methods.count, methods,
@@ -394,14 +383,11 @@ check_alone(struct reader *r, const struct vs_rule *rule, const char *action,
                    { "directResponse", rule->response.place.given } };
 
     for (size_t i = 0; i < GS_COUNT(others); i++) {
-        size_t mark;
-
         if (!others[i].given || strcmp(others[i].name, action) == 0)
             continue;
-        mark = reader_enter(r, gs_slice_str(action));
+        READER_IN(r, gs_slice_str(action));
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
                              "a rule cannot have both %s and %s", action, others[i].name);
-        reader_leave(r, mark);
     }
 }
 

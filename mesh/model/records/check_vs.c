@@ -45,10 +45,10 @@ is_namespace(struct gs_slice s)
 void
 check_exported(struct reader *r, const struct policy_text *items, size_t count)
 {
-    size_t mark = reader_enter(r, GS_SLICE("exportTo"));
+    READER_IN(r, GS_SLICE("exportTo"));
 
     for (size_t i = 0; i < count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
         struct gs_slice ns = items[i].text;
 
         if (items[i].place.reported)
@@ -68,16 +68,14 @@ check_exported(struct reader *r, const struct policy_text *items, size_t count)
                  !is_namespace(ns))
             (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
                                "must be a namespace, \".\" or \"*\"");
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 void
 check_pairs(struct reader *r, const char *field, const struct policy_pair *pairs, size_t count,
             gs_err (*check)(struct gs_slice value, struct gs_why *why))
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
 
     GS_EACH(const struct policy_pair, p, pairs, count) {
         struct gs_why why;
@@ -87,7 +85,6 @@ check_pairs(struct reader *r, const char *field, const struct policy_pair *pairs
         else if (check && !p->place.reported && check(p->value, &why) != GS_E_OK)
             (void)reader_error(r, p->name.ptr, CODE_POLICY_VALUE, p->place, why.text);
     }
-    reader_leave(r, mark);
 }
 
 bool
@@ -102,7 +99,7 @@ check_hosts(struct reader *r, const struct policy_object *o)
 {
     const struct virtual_service *vs = &o->vs;
     char a[HOST_TEXT], b[HOST_TEXT];
-    size_t mark = reader_enter(r, GS_SLICE("hosts"));
+    READER_IN(r, GS_SLICE("hosts"));
 
     if (vs->hosts.count == 0 && !vs->hosts.place.reported)
         (void)reader_problem(
@@ -110,7 +107,7 @@ check_hosts(struct reader *r, const struct policy_object *o)
             vs->hosts.place,
             "at least one host is required; without one, this is a delegate and has no effect");
     for (size_t i = 0; i < vs->hosts.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
         struct gs_slice host = host_canonical(vs->hosts.items[i].text, o->ns, a);
 
         if (!gs_slice_eq(vs->hosts.items[i].text, GS_SLICE("*")))
@@ -128,9 +125,7 @@ check_hosts(struct reader *r, const struct policy_object *o)
                 break;
             }
         }
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 /* "mesh" stands for all nodes. Other names are ingress or egress gateways, which do not exist
@@ -257,7 +252,7 @@ check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
 {
     static const char *const ignored[] = { "uri", "scheme", "method", "authority" };
     struct gs_problem *item;
-    size_t mark = reader_enter(r, h->name);
+    READER_IN(r, h->name);
 
     if (gs_slice_starts(h->name, GS_SLICE("@request.auth.claims")))
         (void)reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, h->name_place,
@@ -273,7 +268,6 @@ check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
         gs_problem_hint(r->problems, item, "write `%s` beside `headers`, not in it", ignored[i]);
     }
     check_text_match(r, NULL, &h->value, states);
-    reader_leave(r, mark);
 }
 
 /* Checks every field of type vs_text_match, and every map of them. */
@@ -294,7 +288,6 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
             "only names the match: metrics are by service and subset, not by route");
     GS_VEC_EACH(const struct field, f, &fields) {
         const struct field_list *list;
-        size_t mark;
 
         if (f->status != FIELD_USED || f->type != TYPE_vs_text_match)
             continue;
@@ -303,7 +296,7 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
             continue;
         }
         list = field_member(f, m);
-        mark = reader_enter(r, gs_slice_str(f->name));
+        READER_IN(r, gs_slice_str(f->name));
         for (size_t k = 0; k < list->count; k++) {
             const struct vs_named_match *item = field_item(f, list, k);
 
@@ -312,27 +305,25 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
             else
                 check_header(r, item, states);
         }
-        reader_leave(r, mark);
     }
 }
 
 static void
 check_target(struct reader *r, const char *field, const struct vs_target *t)
 {
-    size_t mark = reader_enter(r, gs_slice_str(field));
+    READER_IN(r, gs_slice_str(field));
 
     check_hosts_of(r, "host", &t->host);
     if (t->subset.text.len > 0 && !is_subset_name(t->subset.text))
         (void)reader_error(r, "subset", CODE_POLICY_VALUE, t->subset.place, SUBSET_NAME_WRONG);
     if (t->port.place.given)
         (void)reader_missing(r, "port.number", t->port.number.place, "the port number is missing");
-    reader_leave(r, mark);
 }
 
 static void
 check_route(struct reader *r, const struct vs_rule *rule, const char *missing)
 {
-    size_t mark = reader_enter(r, GS_SLICE("route"));
+    READER_IN(r, GS_SLICE("route"));
     uint64_t total = 0;
     bool reported = rule->place.reported || rule->destinations.place.reported;
     bool responds = rule->redirect.place.given || rule->response.place.given;
@@ -344,14 +335,13 @@ check_route(struct reader *r, const struct vs_rule *rule, const char *missing)
     }
     for (size_t i = 0; i < rule->destinations.count; i++) {
         const struct vs_destination *d = &rule->destinations.items[i];
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         if (!d->place.reported && !d->to.place.reported)
             check_target(r, "destination", &d->to);
         check_headers(r, &d->headers);
         total += d->weight.n;
         reported = reported || d->place.reported || d->weight.place.reported;
-        reader_leave(r, inner);
     }
     if (rule->destinations.count > 1 && total == 0 && !reported) {
         item = reader_error(r, NULL, CODE_POLICY_WEIGHT, rule->destinations.place,
@@ -359,14 +349,12 @@ check_route(struct reader *r, const struct vs_rule *rule, const char *missing)
         gs_problem_hint(r->problems, item,
                         "a destination without a weight gets no requests: give each one a weight");
     }
-    reader_leave(r, mark);
 }
 
 static void
 check_mirrors(struct reader *r, const struct vs_rule *rule)
 {
     static const char old[] = "is deprecated: write mirrorPercentage: { value: N }";
-    size_t mark;
 
     if (rule->mirror_percent.place.given)
         (void)reader_warning(r, "mirrorPercent", CODE_POLICY_OLD, rule->mirror_percent.place, old);
@@ -378,24 +366,22 @@ check_mirrors(struct reader *r, const struct vs_rule *rule)
     else if (rule->mirror.percentage.place.given)
         (void)reader_warning(r, "mirrorPercentage", CODE_POLICY_NO_EFFECT,
                              rule->mirror.percentage.place, "has no effect without `mirror`");
-    mark = reader_enter(r, GS_SLICE("mirrors"));
+    READER_IN(r, GS_SLICE("mirrors"));
     if (rule->mirror.to.place.given && rule->mirrors.count > 0)
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, rule->mirrors.place,
                            "a rule cannot have both mirror and mirrors");
     for (size_t i = 0; i < rule->mirrors.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         if (!rule->mirrors.items[i].place.reported && !rule->mirrors.items[i].to.place.reported)
             check_target(r, "destination", &rule->mirrors.items[i].to);
-        reader_leave(r, inner);
     }
-    reader_leave(r, mark);
 }
 
 static void
 check_retries(struct reader *r, const struct vs_retries *retries)
 {
-    size_t mark = reader_enter(r, GS_SLICE("retries"));
+    READER_IN(r, GS_SLICE("retries"));
     struct gs_problem *item;
     struct gs_slice wrong;
     struct retry_on on;
@@ -413,7 +399,6 @@ check_retries(struct reader *r, const struct vs_retries *retries)
         gs_problem_hint(r->problems, item,
                         "conditions and status codes, with commas and no blanks: 5xx,reset,429");
     }
-    reader_leave(r, mark);
 }
 
 const struct vs_rule *
@@ -461,13 +446,12 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at, size_t
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, rule->matches.place,
                            "at least one item is required");
     for (size_t i = 0; i < rule->matches.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+        READER_IN_INDEX(r, i);
 
         check_match(r, &rule->matches.items[i], states);
         check_subnets(r, &rule->matches.items[i]);
         if (is_tls)
             check_sni_hosts(r, vs, &rule->matches.items[i]);
-        reader_leave(r, inner);
     }
     reader_leave(r, mark);
     check_route(r, rule,

@@ -237,13 +237,13 @@ field_visit(struct reader *r, enum field_type type, const void *message, field_v
     visit(r, type, message, arg);
     for (const struct field *f = fields.items; f < fields.items + fields.count; f++) {
         const void *member;
-        size_t mark, count;
+        size_t count;
 
         if (f->status != FIELD_USED || !field_is_message(f->type))
             continue;
         member = field_member(f, message);
         count = f->shape == SHAPE_ONE ? 0 : ((const struct field_list *)member)->count;
-        mark = reader_enter(r, gs_slice_str(f->name));
+        READER_IN(r, gs_slice_str(f->name));
         if (f->shape == SHAPE_ONE)
             field_visit(r, f->type, member, visit, arg);
         for (size_t i = 0; i < count; i++) {
@@ -254,7 +254,6 @@ field_visit(struct reader *r, enum field_type type, const void *message, field_v
             field_visit(r, f->type, field_item_value(f, key), visit, arg);
             reader_leave(r, inner);
         }
-        reader_leave(r, mark);
     }
 }
 
@@ -339,15 +338,13 @@ field_check_limits(struct reader *r, enum field_type message, const void *in)
 
     GS_VEC_EACH(const struct field, f, &fields) {
         void *member = f->status == FIELD_USED ? field_member(f, in) : NULL;
-        size_t mark;
 
         if (!member || !field_place(f, member)->given)
             continue;
-        mark = reader_enter(r, gs_slice_str(f->name));
+        READER_IN(r, gs_slice_str(f->name));
         if (f->shape == SHAPE_ONE)
             check_value(r, f, member);
         else
             check_items(r, f, member);
-        reader_leave(r, mark);
     }
 }

@@ -132,7 +132,7 @@ drop_last_applied(struct policy_metadata *m)
 static void
 warn_of_linkerd(struct reader *r, const struct policy_metadata *m)
 {
-    size_t mark = reader_enter(r, GS_SLICE("annotations"));
+    READER_IN(r, GS_SLICE("annotations"));
 
     GS_VEC_EACH(const struct policy_pair, p, &m->annotations) {
         bool is_retry = gs_slice_starts(p->name, GS_SLICE("retry.linkerd.io/"));
@@ -143,7 +143,6 @@ warn_of_linkerd(struct reader *r, const struct policy_metadata *m)
                                            "this annotation of Linkerd has no effect"),
                             "set %s in the route's rules instead", is_retry ? "retry" : "timeouts");
     }
-    reader_leave(r, mark);
 }
 
 static void
@@ -507,7 +506,7 @@ read_text(struct loading *l, const struct tree *doc, const char *key, struct gs_
           struct gs_slice *out, struct policy_place *place)
 {
     const struct tree *t = tree_find(doc, key);
-    size_t mark = reader_enter(&l->r, gs_slice_str(key));
+    READER_IN(&l->r, gs_slice_str(key));
     gs_err e = GS_E_OK;
 
     *place = reader_place(t ? t : doc);
@@ -523,7 +522,6 @@ read_text(struct loading *l, const struct tree *doc, const char *key, struct gs_
         (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, *place, "must be text");
         e = GS_E_INVALID;
     }
-    reader_leave(&l->r, mark);
     return e;
 }
 

@@ -52,6 +52,12 @@ reader_leave(struct reader *r, size_t mark)
     r->path[mark] = '\0';
 }
 
+void
+reader_leave_scope(const struct reader_scope *s)
+{
+    reader_leave(s->reader, s->mark);
+}
+
 struct gs_problem *
 reader_problem(struct reader *r, enum gs_severity sev, const char *code, struct policy_place at,
                const char *fmt, ...)

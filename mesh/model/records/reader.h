@@ -23,6 +23,16 @@ size_t reader_enter(struct reader *r, struct gs_slice key);
 size_t reader_enter_index(struct reader *r, size_t index);
 void reader_leave(struct reader *r, size_t mark);
 
+struct reader_scope {
+    struct reader *reader;
+    size_t mark;
+};
+void reader_leave_scope(const struct reader_scope *s);
+/* These enter a field or an item until the end of the enclosing block. */
+#define READER_SCOPE(name) struct reader_scope name GS_CLEANUP(reader_leave_scope) GS_UNUSED
+#define READER_IN(r, key) READER_SCOPE(in_field) = { r, reader_enter(r, key) }
+#define READER_IN_INDEX(r, i) READER_SCOPE(in_item) = { r, reader_enter_index(r, i) }
+
 /* Reports a finding at the current path. */
 struct gs_problem *reader_problem(struct reader *r, enum gs_severity sev, const char *code,
                                   struct policy_place at, const char *fmt, ...) GS_PRINTF(5, 6);

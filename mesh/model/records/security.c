@@ -271,13 +271,12 @@ check_values(struct reader *r, const char *field, enum authz_key key,
         struct authz_value v;
         const char *wrong = security_value(key, items[i].text, &v);
         const char *mistake = wrong ? NULL : find_mistake(key, &v);
-        size_t mark = reader_enter(r, gs_slice_str(field));
+        READER_IN(r, gs_slice_str(field));
 
         (void)reader_enter_index(r, i);
         reader_require(r, !wrong, NULL, items[i].place, wrong);
         if (mistake)
             (void)reader_warning(r, NULL, CODE_POLICY_UNREACHED, items[i].place, mistake);
-        reader_leave(r, mark);
     }
 }
 
@@ -317,18 +316,16 @@ check_key(struct reader *r, const struct policy_text *key)
 {
     struct security_field f;
     struct gs_problem *item;
-    size_t mark;
 
     (void)reader_missing(r, "key", key->place, "a key is required");
     if (!key->place.given ||
         (read_key(key->text, &f) && (f.key != AUTHZ_HEADER || is_visible(f.header))))
         return;
-    mark = reader_enter(r, GS_SLICE("key"));
+    READER_IN(r, GS_SLICE("key"));
     item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, key->place,
                           "the key %.*s is not supported in this version", GS_SLICE_FMT(key->text));
     (void)gs_problem_suggest(r->problems, item, key->text, when_names, GS_COUNT(when_names),
                              "keys");
-    reader_leave(r, mark);
 }
 
 static void
