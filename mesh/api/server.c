@@ -372,11 +372,8 @@ admin_error(struct admin_call *c, unsigned status, const char *code, const char 
     char text[512];
     struct gs_problem p = { .severity = GS_SEV_ERROR, .code = code, .message = text, .hint = hint };
     struct gs_buf out = { .max = 8192 };
-    va_list ap;
 
-    va_start(ap, fmt);
-    vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
     struct json_out j = { &out };
     json_obj(&j);
     json_karr(&j, "errors");

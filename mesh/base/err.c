@@ -22,13 +22,9 @@ gs_err_name(gs_err e)
 gs_err
 gs_refuse(struct gs_why *why, gs_err e, const char *fmt, ...)
 {
-    va_list ap;
-
     GS_ASSERT(e < 0);
     if (!why)
         return e;
-    va_start(ap, fmt);
-    (void)vsnprintf(why->text, sizeof(why->text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(why->text, sizeof(why->text), fmt);
     return e;
 }

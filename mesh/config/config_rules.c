@@ -26,11 +26,8 @@ report(const struct rules *r, enum gs_severity severity, const char *code, const
     const struct config_origin *o = config_origin_of(object, row);
     const char *file = o->source == CONFIG_FILE ? r->c->file : o->name;
     char text[512];
-    va_list ap;
 
-    va_start(ap, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
     return gs_problems_add(r->problems, severity, code, file, o->line, o->column, field, "%s",
                            text);
 }

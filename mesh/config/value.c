@@ -27,13 +27,9 @@ GS_PRINTF(3, 4)
 static gs_err
 fail(struct value_error *f, const char *code, const char *fmt, ...)
 {
-    va_list ap;
-
     f->code = code;
     f->hint.text[0] = '\0';
-    va_start(ap, fmt);
-    (void)vsnprintf(f->why.text, sizeof(f->why.text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(f->why.text, sizeof(f->why.text), fmt);
     return GS_E_INVALID;
 }
 
@@ -41,11 +37,7 @@ GS_PRINTF(2, 3)
 static void
 hint(struct value_error *f, const char *fmt, ...)
 {
-    va_list ap;
-
-    va_start(ap, fmt);
-    (void)vsnprintf(f->hint.text, sizeof(f->hint.text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(f->hint.text, sizeof(f->hint.text), fmt);
 }
 
 /* ---- words ---- */

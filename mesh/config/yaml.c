@@ -65,11 +65,8 @@ static struct gs_problem *
 refuse(struct loader *l, const char *code, unsigned line, unsigned column, const char *fmt, ...)
 {
     char text[512];
-    va_list ap;
 
-    va_start(ap, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
     l->errors++;
     return gs_problems_add(l->problems, GS_SEV_ERROR, code, l->file, line, column, NULL, "%s",
                            text);

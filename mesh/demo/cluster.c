@@ -47,11 +47,8 @@ cluster_path(const struct cluster *c, const char *fmt, ...)
 {
     struct cluster_path path;
     char name[64];
-    va_list ap;
 
-    va_start(ap, fmt);
-    (void)vsnprintf(name, sizeof(name), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(name, sizeof(name), fmt);
     GS_ASSERT(strlen(c->dir) + 1 + strlen(name) < sizeof(path.text));
     (void)snprintf(path.text, sizeof(path.text), "%.79s/%.27s", c->dir, name);
     return path;

@@ -75,11 +75,8 @@ void
 notify_send(const struct notify *n, const char *fmt, ...)
 {
     char text[NOTIFY_BYTES_MAX];
-    va_list ap;
 
-    va_start(ap, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
     send_text(n, text, -1);
 }
 

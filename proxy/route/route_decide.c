@@ -21,14 +21,10 @@ static void refuse(struct route_decision *d, enum reason r, const char *fmt, ...
 static void
 refuse(struct route_decision *d, enum reason r, const char *fmt, ...)
 {
-    va_list ap;
-
     GS_ASSERT(r != REASON_NONE);
     d->action = ROUTE_REFUSE;
     d->refused = r;
-    va_start(ap, fmt);
-    vsnprintf(d->details, sizeof(d->details), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(d->details, sizeof(d->details), fmt);
 }
 
 static int

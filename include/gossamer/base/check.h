@@ -55,3 +55,12 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
             i##_found = (__VA_ARGS__);                                                             \
         i##_found;                                                                                 \
     })
+
+/* In a function whose last named parameter is fmt: formats its arguments, as snprintf() does. */
+#define GS_FORMAT_ARGS(out, size, fmt)                                                             \
+    ({                                                                                             \
+        va_list ap;                                                                                \
+        va_start(ap, fmt);                                                                         \
+        (void)vsnprintf(out, size, fmt, ap);                                                       \
+        va_end(ap);                                                                                \
+    })

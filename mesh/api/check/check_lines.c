@@ -13,12 +13,9 @@ check_put(struct check_lines *l, const char *group, const char *name, enum check
 {
     static const char *const results[] = { "ok", "warning", "error" };
     char message[1024];
-    va_list ap;
 
     GS_ASSERT((result == CHECK_OK) == (hint == NULL));
-    va_start(ap, fmt);
-    (void)vsnprintf(message, sizeof(message), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(message, sizeof(message), fmt);
     l->errors += result == CHECK_ERROR;
     l->warnings += result == CHECK_WARNING;
     json_obj(l->j);
@@ -36,7 +33,6 @@ void
 check_names_add(struct check_names *n, const char *fmt, ...)
 {
     size_t len = strlen(n->text);
-    va_list ap;
 
     if (n->count++ >= CHECK_NAMES_SHOWN)
         return;
@@ -44,9 +40,7 @@ check_names_add(struct check_names *n, const char *fmt, ...)
         memcpy(n->text + len, ", ", 3);
         len += 2;
     }
-    va_start(ap, fmt);
-    (void)vsnprintf(n->text + len, sizeof(n->text) - len, fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(n->text + len, sizeof(n->text) - len, fmt);
 }
 
 const char *

@@ -21,11 +21,8 @@ static void
 add(struct changes *c, const char *fmt, ...)
 {
     char text[CHANGE_BYTES_MAX];
-    va_list ap;
 
-    va_start(ap, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
     if (!c->any) {
         json_karr(c->j, c->key);
     }

@@ -63,13 +63,10 @@ reader_problem(struct reader *r, enum gs_severity sev, const char *code, struct 
                const char *fmt, ...)
 {
     char text[1024];
-    va_list ap;
 
     GS_ASSERT(r->problems);
     GS_ASSERT(r->path[r->path_len] == '\0');
-    va_start(ap, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
     return gs_problems_add(r->problems, sev, code, r->file, at.line, at.column,
                            r->path_len > 0 ? r->path : NULL, "%s", text);
 }
