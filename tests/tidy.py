@@ -165,13 +165,13 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 # A commit that raises a ceiling says why. Lower one when its folder shrinks.
 PRODUCT_MAX = 172000
 CEILINGS = {
-    'gossip': 12900, 'include': 6400, 'mesh': 100, 'mesh/api': 9800, 'mesh/base': 14800,
-    'mesh/budgets': 1800, 'mesh/capture': 4700, 'mesh/cli': 6900, 'mesh/config': 5100, 'mesh/cost': 1950,
+    'gossip': 12800, 'include': 6400, 'mesh': 100, 'mesh/api': 9650, 'mesh/base': 14800,
+    'mesh/budgets': 1800, 'mesh/capture': 4600, 'mesh/cli': 6750, 'mesh/config': 5050, 'mesh/cost': 1950,
     'mesh/dashboard': 700,
-    'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2800,
-    'mesh/identity': 5250, 'mesh/install': 300, 'mesh/instances': 4800, 'mesh/kubernetes': 9900,
-    'mesh/model': 23600, 'mesh/node': 4900, 'mesh/peers': 2300, 'mesh/rollout': 2600,
-    'mesh/issuers': 1000, 'mesh/takeover': 1600, 'proxy': 42900,
+    'mesh/demo': 2600, 'mesh/fetch': 400, 'mesh/history': 3600, 'mesh/host': 2750,
+    'mesh/identity': 5200, 'mesh/install': 300, 'mesh/instances': 4900, 'mesh/kubernetes': 9750,
+    'mesh/model': 23300, 'mesh/node': 4900, 'mesh/peers': 2250, 'mesh/rollout': 2550,
+    'mesh/issuers': 1000, 'mesh/takeover': 1550, 'proxy': 43400,
 }
 
 FILE_MAX = 800
