@@ -196,14 +196,6 @@ origin_logs_in(const struct head *h)
     return false;
 }
 
-static bool
-chooses_account(struct gs_slice header)
-{
-    return gs_slice_eq_nocase(header, GS_SLICE("openai-organization")) ||
-           gs_slice_eq_nocase(header, GS_SLICE("openai-project")) ||
-           gs_slice_eq_nocase(header, GS_SLICE("x-goog-user-project"));
-}
-
 /* Returns true if the target is configured with its own API key for the provider. The caller's key
  * is then removed. It is usually a placeholder, because SDKs do not start without a key, and a
  * provider that got both keys might use the placeholder. */
@@ -236,7 +228,7 @@ origin_has_callers_key(const struct exchange *x)
         return true;
     for (size_t i = 0; i < x->head.count; i++) {
         struct gs_slice name = x->head.fields[i].name;
-        bool kept = secrets_is_credential(name) ? !o->is_foreign : chooses_account(name);
+        bool kept = secrets_is_credential(name) && !o->is_foreign;
 
         kept = kept && !(secrets_is_provider_key(name) && replaces_key(o));
         for (uint32_t k = 0; kept && k < o->header_count; k++)

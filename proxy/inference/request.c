@@ -6,11 +6,6 @@
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
 
-/* The paths on which Ollama, vLLM and llama.cpp manage their models, or only format a prompt. */
-#define MANAGING_PATHS                                                                             \
-    "/api/pull /api/push /api/create /api/copy /api/delete /api/show /apply-template "             \
-    "/v1/load_lora_adapter /v1/unload_lora_adapter"
-
 struct placement *
 placement_of(struct exchange *x)
 {
@@ -25,10 +20,7 @@ placement_of(struct exchange *x)
 bool
 placement_is_model_call(const struct head *h)
 {
-    /* The second path is that of llama.cpp's own API. */
-    return !h->idempotent &&
-           (llm_path_of(h->path) != LLM_PATH_OTHER ||
-            gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/completion")));
+    return !h->idempotent && api_path_of(h->path)->operation;
 }
 
 uint32_t
@@ -86,10 +78,13 @@ bool
 wait_needs_slot(const struct exchange *x, const struct endpoint *e)
 {
     const struct head *h = &x->head;
+    const struct api_path *p = api_path_of(h->path);
 
     if (h->is_connect || (model_read_is_list(h) && gs_slice_eq(h->path, GS_SLICE("/v1/models"))))
         return false;
     if (!e->serving.models)
         return !belongs_to_mcp_call(x);
-    return billing_of(h) != BILLING_FREE && !gs_slice_among(h->path, MANAGING_PATHS);
+    /* The path must be exactly that of the table, or a caller could disguise a call as one. */
+    return billing_of(h) != BILLING_FREE &&
+           !((p->traits & API_MANAGES) && p->end.len == h->path.len);
 }

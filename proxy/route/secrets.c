@@ -5,6 +5,8 @@
 
 #include <gossamer/base/path.h>
 
+#include "proxy/agents/read/api_paths.h"
+
 /* ---- where credentials may go ---- */
 
 static bool
@@ -181,15 +183,14 @@ without_keys(struct gs_slice rest, bool (*is_key)(struct gs_slice parameter, cha
     return gs_slice(out, (size_t)(end - out));
 }
 
-/* OpenAI's organization and project headers count as credentials too, because they select the
+/* Headers such as OpenAI-Project count as credentials too, because they select the
  * account that an API key is used with. */
 bool
 secrets_is_credential(struct gs_slice name)
 {
-    static const char *const endings[] = { "authorization", "cookie",  "api-key",
-                                           "api_key",       "apikey",  "subscription-key",
-                                           "-token",        "-secret", "openai-organization",
-                                           "openai-project" };
+    static const char *const endings[] = { "authorization", "cookie", "api-key",
+                                           "api_key",       "apikey", "subscription-key",
+                                           "-token",        "-secret" };
 
     for (size_t i = 0; i < GS_COUNT(endings); i++) {
         struct gs_slice end = gs_slice_str(endings[i]);
@@ -197,7 +198,7 @@ secrets_is_credential(struct gs_slice name)
         if (name.len >= end.len && gs_slice_eq_nocase(gs_slice_from(name, name.len - end.len), end))
             return true;
     }
-    return false;
+    return secrets_is_provider_key(name) || api_has_word(API_ACCOUNT_HEADER, name);
 }
 
 bool
@@ -234,7 +235,7 @@ secrets_remove(struct head *h, struct gs_arena *arena)
 bool
 secrets_is_provider_key(struct gs_slice name)
 {
-    return gs_slice_among_nocase(name, "authorization x-api-key api-key x-goog-api-key");
+    return api_has_word(API_KEY_HEADER, name);
 }
 
 static bool

@@ -193,23 +193,16 @@ put_rpc(const struct draft *d, const struct head *h, const struct access_try *t)
     put_number(d, "rpc.grpc.status_code", grpc_code_of(t->status, t->reason));
 }
 
-/* Adds the attributes of a call to a model. The provider is guessed from the path: "anthropic" for
- * /messages, and otherwise "openai". This does not read the request's body, so the model is the one
- * in the response. */
+/* Adds the attributes of a call to a model. The provider is the one whose API the request uses, and
+ * the model is the one in the response. */
 static void
 put_model(const struct draft *d, const struct exchange *x, bool is_last)
 {
     const struct llm_usage *usage = is_last ? x->usage : NULL;
-    struct gs_slice path = path_of(&x->head);
 
-    d->span->name = gs_slice_ends(path, GS_SLICE("/embeddings")) ? "embeddings"
-                    : gs_slice_ends(path, GS_SLICE("/completions")) &&
-                            !gs_slice_ends(path, GS_SLICE("/chat/completions"))
-                        ? "text_completion"
-                        : "chat";
+    d->span->name = api_path_of(x->head.path)->operation ?: "chat";
     put_text(d, "gen_ai.operation.name", d->span->name);
-    put_text(d, "gen_ai.provider.name",
-             gs_slice_ends(path, GS_SLICE("/messages")) ? "anthropic" : "openai");
+    put_text(d, "gen_ai.provider.name", api_of(&x->head)->provider);
     if (!usage)
         return;
     if (usage->model[0])
@@ -346,7 +339,8 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
     if (tools_name(x))
         put_tool(&d, tools_name(x));
     else if (kind == SPAN_CLIENT &&
-             (x->usage || (!x->head.idempotent && llm_path_of(x->head.path) == LLM_PATH_MODEL)))
+             (x->usage ||
+              (!x->head.idempotent && api_path_of(x->head.path)->kind == LLM_PATH_MODEL)))
         put_model(&d, x, gs_fsm_is(&x->fsm, X_DONE));
     if (x->route.account)
         put_text(&d, "gossamer.account", x->route.account);

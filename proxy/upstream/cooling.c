@@ -9,6 +9,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/limits/requests.h>
 
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/state/local.h"
 
 #define WAYS 8
@@ -67,14 +68,13 @@ cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64
  * header with its own (origin.c). */
 static uint64_t
 hash_header(const struct worker *w, const struct origin *o, const struct head *request,
-            const char *name, uint64_t hash)
+            struct gs_slice name, uint64_t hash)
 {
-    const struct field *f =
-        request && !(o && o->is_foreign) ? head_find(request, gs_slice_str(name)) : NULL;
+    const struct field *f = request && !(o && o->is_foreign) ? head_find(request, name) : NULL;
     const struct gs_slice *value = f ? &f->value : NULL;
 
     for (uint32_t i = 0; o && i < o->header_count; i++) {
-        if (gs_slice_eq(o->headers[i].name, gs_slice_str(name)))
+        if (gs_slice_eq(o->headers[i].name, name))
             value = &o->headers[i].value;
     }
     return value ? gs_hash(value->ptr, value->len, w->secure.trust->credential_key ^ hash) : hash;
@@ -85,13 +85,11 @@ hash_header(const struct worker *w, const struct origin *o, const struct head *r
 static uint64_t
 credential_of(const struct worker *w, const struct endpoint *e, const struct head *request)
 {
-    static const char *const names[] = { "authorization", "x-api-key", "api-key",
-                                         "x-goog-api-key" };
     uint64_t hash = 0;
 
-    for (size_t i = 0; i < GS_COUNT(names); i++)
-        hash = hash_header(w, e->origin, request, names[i], hash);
-    return hash != 0 ? hash : hash_header(w, e->origin, request, "cookie", 0);
+    GS_VEC_EACH(const struct gs_slice, name, api_words(API_KEY_HEADER))
+        hash = hash_header(w, e->origin, request, *name, hash);
+    return hash != 0 ? hash : hash_header(w, e->origin, request, GS_SLICE("cookie"), 0);
 }
 
 uint64_t

@@ -16,6 +16,7 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/agents/calls/mcp_list.h"
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/request.h"
@@ -100,12 +101,11 @@ allows(struct mcp_list *l, const struct mcp_call *c)
 static bool
 allows_model(struct mcp_list *l, const struct mcp_call *c)
 {
-    static const char *const paths[] = { "/v1/chat/completions", "/v1/responses", "/v1/messages",
-                                         "/v1/embeddings" };
+    const struct api_words *paths = api_words(API_USUAL_PATH);
     bool is_allowed = false;
 
-    for (size_t i = 0; i < GS_COUNT(paths) && !is_allowed; i++) {
-        GS_CONTAINER(l, struct judge, list)->head.path = gs_slice_str(paths[i]);
+    for (size_t i = 0; i < paths->count && !is_allowed; i++) {
+        GS_CONTAINER(l, struct judge, list)->head.path = paths->items[i];
         is_allowed = allows(l, c);
     }
     return is_allowed;

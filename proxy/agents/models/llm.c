@@ -95,7 +95,7 @@ void
 llm_on_request(struct exchange *x)
 {
     const struct head *h = &x->head;
-    enum llm_path path = is_wanted(x) ? llm_path_of(h->path) : LLM_PATH_OTHER;
+    enum llm_path path = is_wanted(x) ? api_path_of(h->path)->kind : LLM_PATH_OTHER;
 
     /* If a budget counts the tokens, ask for an uncompressed response whatever the path is, because
      * a caller could disguise the path of a model call. */
@@ -112,35 +112,29 @@ llm_on_request(struct exchange *x)
     /* If the path only suggests that this is a model call, llm_on_body() normally decides by the
      * body. But a caller can mislead that test. So if a budget counts the tokens, we treat the
      * request as a model call without looking at its body. */
-    x->llm->is_model = path == LLM_PATH_MODEL ||
-                       (x->route.counts_tokens && path != LLM_PATH_NO_PROMPT &&
-                        !gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/images/edits")));
+    x->llm->is_model =
+        path == LLM_PATH_MODEL || (x->route.counts_tokens && path != LLM_PATH_NO_PROMPT &&
+                                   !(api_path_of(h->path)->traits & API_UPLOAD));
     x->llm->has_no_prompt = path == LLM_PATH_NO_PROMPT;
     request_wish(x, REQUEST_UNCOMPRESSED);
 }
 
-/* Does the body look like a prompt? It does if its first bytes have two different keys from the
- * list. "model" is not required, because SDKs may put it last. */
+/* Does the body look like a prompt? It does if its first bytes have two different keys of a
+ * prompt. "model" is not required, because SDKs may put it last. */
 static bool
 is_prompt(struct gs_slice body)
 {
-    static const char *const keys[] = { "model",    "messages", "role",       "prompt",
-                                        "input",    "inputs",   "max_tokens", "anthropic_version",
-                                        "contents", "parts" };
     struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
-    struct gs_slice text;
-    unsigned found = 0;
+    struct gs_slice text, first = GS_SLICE_NONE;
 
-    while ((found & (found - 1)) == 0 && gs_slice_cut(&rest, '"', &text)) {
-        if (rest.len == 0 || rest.ptr[0] != ':')
+    while (gs_slice_cut(&rest, '"', &text)) {
+        if (rest.len == 0 || rest.ptr[0] != ':' || !api_has_word(API_PROMPT_KEY, text))
             continue;
-        for (size_t i = 0; i < GS_COUNT(keys); i++)
-            found |= text.len > 0 && text.ptr[0] == keys[i][0] &&
-                             gs_slice_eq(text, gs_slice_str(keys[i]))
-                         ? 1U << i
-                         : 0;
+        if (first.ptr && !gs_slice_eq(first, text))
+            return true;
+        first = text;
     }
-    return (found & (found - 1)) != 0;
+    return false;
 }
 
 void
@@ -296,7 +290,7 @@ llm_on_trailers(struct exchange *x, const struct head *t)
 static bool
 is_replay(const struct head *h)
 {
-    return h->idempotent && gs_slice_contains(h->path, "/responses/resp");
+    return h->idempotent && api_has_path(API_STORED_PATH, h->path);
 }
 
 static bool
@@ -320,13 +314,11 @@ framing_of(const struct exchange *x, const struct head *h)
         return AS_DOCUMENT;
     type = head_value(h, GS_SLICE("content-type"));
     if (gs_slice_starts_nocase(type, GS_SLICE("application/json")))
-        return gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE(":streamGenerateContent"))
-                   ? AS_LIST
-                   : AS_DOCUMENT;
+        return api_path_of(x->head.path)->traits & API_ARRAY ? AS_LIST : AS_DOCUMENT;
     if (gs_slice_starts_nocase(type, GS_SLICE("application/x-ndjson")))
-        return llm_path_of(x->head.path) != LLM_PATH_OTHER ? AS_LIST : AS_DOCUMENT;
+        return api_path_of(x->head.path)->kind != LLM_PATH_OTHER ? AS_LIST : AS_DOCUMENT;
     if (gs_slice_starts_nocase(type, GS_SLICE("application/vnd.amazon.eventstream")))
-        return llm_path_of(x->head.path) != LLM_PATH_OTHER ? AS_AWS_FRAMES : AS_DOCUMENT;
+        return api_path_of(x->head.path)->kind != LLM_PATH_OTHER ? AS_AWS_FRAMES : AS_DOCUMENT;
     return AS_DOCUMENT;
 }
 
@@ -334,11 +326,13 @@ framing_of(const struct exchange *x, const struct head *h)
 static void
 read_count_headers(struct tokens *t, const struct head *h)
 {
-    uint64_t input, output = 0;
+    uint64_t input = UINT64_MAX, output = 0;
 
-    (void)gs_slice_to_u64(head_value(h, GS_SLICE("x-amzn-bedrock-output-token-count")), &output);
-    if (gs_slice_to_u64(head_value(h, GS_SLICE("x-amzn-bedrock-input-token-count")), &input) &&
-        (input | output) <= UINT32_MAX)
+    GS_VEC_EACH(const struct gs_slice, name, api_words(API_INPUT_HEADER))
+        (void)gs_slice_to_u64(head_value(h, *name), &input);
+    GS_VEC_EACH(const struct gs_slice, name, api_words(API_OUTPUT_HEADER))
+        (void)gs_slice_to_u64(head_value(h, *name), &output);
+    if ((input | output) <= UINT32_MAX)
         tokens_assume(t, (uint32_t)input, (uint32_t)output);
 }
 
@@ -351,8 +345,7 @@ use_framing(struct exchange *x, enum framing_of_model framing)
     l->tokens.is_list = framing >= AS_LIST;
     if (framing == AS_AWS_FRAMES) {
         l->aws = gs_arena_zalloc(&x->arena, sizeof(*l->aws));
-        l->aws->is_wrapped =
-            gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE(AWS_WRAPPED));
+        l->aws->is_wrapped = api_path_of(x->head.path)->traits & API_BASE64;
     }
 }
 
@@ -367,7 +360,7 @@ llm_on_response(struct exchange *x, struct head *h)
     /* A model may send its headers at once, and then think for a minute. So for a streamed body, we
      * do not take the arrival of the headers as the time of the answer. */
     if (is_streamed && !x->head.idempotent &&
-        (x->llm || llm_path_of(x->head.path) >= LLM_PATH_PROVIDER))
+        (x->llm || api_path_of(x->head.path)->kind >= LLM_PATH_PROVIDER))
         x->time.answered_ns = 0;
     if (h->status == 200 && exchange_is_for_node(x) && h->tunnel == TUNNEL_NONE)
         begin_report(x, h);
@@ -758,7 +751,7 @@ output_by_size(const struct exchange *x)
 {
     uint64_t tokens = x->result.sent / SPENDING_BYTES_PER_TOKEN;
 
-    if (gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE("/embeddings")))
+    if (api_path_of(x->head.path)->traits & API_NO_OUTPUT)
         return 0; /* embeddings are long, but have no output tokens */
     return tokens < SPENDING_UNREAD_TOKENS ? tokens : SPENDING_UNREAD_TOKENS;
 }
@@ -792,7 +785,7 @@ llm_settle(struct exchange *x, bool is_free)
 {
     struct spending_cost cost = { 0 };
 
-    is_free = (is_free || llm_path_of(x->head.path) == LLM_PATH_NO_PROMPT) && !x->call &&
+    is_free = (is_free || api_path_of(x->head.path)->kind == LLM_PATH_NO_PROMPT) && !x->call &&
               !x->head.is_grpc;
     if (!is_refused(x)) {
         cost = cost_of_exchange(x, is_free);

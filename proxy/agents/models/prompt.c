@@ -23,9 +23,9 @@ struct prompt {                      /* in the arena of the exchange */
 /* ---- before the first attempt ---- */
 
 static bool
-path_ends(const struct exchange *x, const char *end)
+has_trait(const struct exchange *x, unsigned traits)
 {
-    return gs_slice_ends(gs_slice_before(x->head.path, '?'), gs_slice_str(end));
+    return api_path_of(x->head.path)->traits & traits;
 }
 
 /* Returns true if the node is allowed to change the body. It is not if the request has a signature
@@ -56,12 +56,12 @@ bytes_to_hold(const struct exchange *x)
         return 0;
     if (x->route.counts_tokens)
         return billing_is_upload(h) ? 0 : bytes;
-    return path_ends(x, "/completions") && gs_slice_contains(type, "json") ? bytes : 0;
+    return has_trait(x, API_ASKS_USAGE) && gs_slice_contains(type, "json") ? bytes : 0;
 }
 
 /* Reads the request's body if it is complete, and sets x->model. Returns what prompt_read() has
- * found in the body only if the path ends in /completions or /responses. Only those two APIs have
- * request fields that decide whether the response reports its token usage. */
+ * found in the body only if the API has request fields that decide whether the response reports its
+ * token usage. */
 static struct prompt_facts
 read_request(struct exchange *x)
 {
@@ -75,9 +75,9 @@ read_request(struct exchange *x)
         *x->model = model_read(&x->head, body, &x->arena);
         x->retries.tried.model = x->model;
     }
-    if (is_whole && (path_ends(x, "/completions") || path_ends(x, "/responses")))
+    if (is_whole && has_trait(x, API_ASKS_USAGE | API_BACKGROUND))
         f = *body;
-    if (!x->llm || !path_ends(x, "/completions"))
+    if (!x->llm || !has_trait(x, API_ASKS_USAGE))
         f.asked.len = 0;
     return f;
 }

@@ -57,7 +57,7 @@ socket_on_request(struct exchange *x)
         !billing_is_exempt(&x->head, x->route.service))
         return;
     x->socket = s = gs_arena_zalloc(&x->arena, sizeof(*s));
-    s->is_realtime = gs_slice_ends(gs_slice_before(x->head.path, '?'), GS_SLICE("/realtime"));
+    s->is_realtime = api_has_path(API_REALTIME_PATH, x->head.path);
     s->total.model = s->model_name;
     s->created_ns = x->time.started_ns;
     s->parties = billing_keep_parties(x);

@@ -49,11 +49,7 @@ struct failover { /* in the arena of the exchange */
 static bool
 names_stored_object(const struct head *h)
 {
-    struct gs_slice path = gs_slice_before(h->path, '?');
-
-    return gs_slice_contains(path, "/responses/resp") ||
-           gs_slice_contains(path, "/conversations/conv_") ||
-           gs_slice_contains(path, "/completions/chatcmpl");
+    return api_has_path(API_STORED_PATH, h->path);
 }
 
 /* Is this a call to a model's API? Only such calls fail over by the table at the top of this file,
@@ -63,15 +59,15 @@ names_stored_object(const struct head *h)
 static bool
 is_for_model(const struct head *h)
 {
-    return llm_path_of(h->path) >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
-           (head_find(h, GS_SLICE("anthropic-version")) &&
+    return api_path_of(h->path)->kind >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
+           (api_of(h)->id == API_ANTHROPIC &&
             gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
 }
 
 bool
 failover_is_model_call(const struct head *h)
 {
-    return is_for_model(h) || head_find(h, GS_SLICE("anthropic-version"));
+    return is_for_model(h) || api_of(h)->id == API_ANTHROPIC;
 }
 
 /* Identifies the caller for silence.h. Applications without an identity share one name, although

@@ -357,7 +357,7 @@ is_declared_json(const struct head *h)
     struct gs_slice type = f && f->value.len > 0 ? f->value : GS_SLICE("");
 
     return memmem(type.ptr, type.len, "json", 4) ||
-           (llm_path_of(h->path) == LLM_PATH_MODEL &&
+           (api_path_of(h->path)->kind == LLM_PATH_MODEL &&
             !gs_slice_starts(type, GS_SLICE("multipart/")));
 }
 

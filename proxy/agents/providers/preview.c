@@ -306,7 +306,8 @@ is_follow_up(const struct exchange *x)
 {
     enum { STORED = 1, TYPE };
     static const struct lexer_field fields[] = {
-        LEXER_FIELD(".previous_response_id", STORED),
+#define FOLLOW_UP(collection, prefix, key, wrapper) LEXER_FIELD("." key, STORED),
+#include "proxy/agents/read/apis.def"
         LEXER_FIELD(".conversation", STORED),
         LEXER_FIELD(".input[].encrypted_content", STORED),
         LEXER_FIELD(".input[].type", TYPE),

@@ -1,66 +1,96 @@
-/* api_paths.c - recognizes the APIs of model providers by the end of a request's path. One table
- * shows whether a path is a call to a model, and a second one how a call is billed. */
+/* api_paths.c - looks up paths and words in apis.def, and decides how a request is billed. */
 #include "proxy/agents/read/api_paths.h"
 
-/* ---- calls to models ---- */
+#include <gossamer/base/check.h>
 
-#define ROW(end, kind)                                                                             \
-    {                                                                                              \
-        { end, sizeof(end) - 1 }, kind                                                             \
-    }
+/* ---- the table ---- */
 
-static const struct {
-    struct gs_slice end;
-    enum llm_path kind;
-} paths[] = {
-    ROW("/completions", LLM_PATH_MODEL),
-    ROW("/embeddings", LLM_PATH_MODEL),
-    ROW("/v1/messages", LLM_PATH_MODEL),
-    ROW("/v1/responses", LLM_PATH_MODEL),
-    ROW("/openai/responses", LLM_PATH_MODEL),
-    ROW("/responses/compact", LLM_PATH_PROVIDER),
-    ROW("/images/generations", LLM_PATH_PROVIDER),
-    ROW("/images/edits", LLM_PATH_PROVIDER),
-    ROW("/audio/speech", LLM_PATH_NO_PROMPT),
-    ROW("/audio/transcriptions", LLM_PATH_NO_PROMPT),
-    ROW("/audio/translations", LLM_PATH_NO_PROMPT),
-    ROW("/v1/moderations", LLM_PATH_NO_PROMPT),
-    ROW("/rerank", LLM_PATH_NO_PROMPT),
-    ROW(":generateContent", LLM_PATH_PROVIDER), /* Gemini */
-    ROW(":streamGenerateContent", LLM_PATH_PROVIDER),
-    ROW(":embedContent", LLM_PATH_NO_PROMPT),
-    ROW(":batchEmbedContents", LLM_PATH_NO_PROMPT),
-    ROW("/count-tokens:rawPredict", LLM_PATH_OTHER),
-    ROW(":rawPredict", LLM_PATH_PROVIDER), /* Vertex AI */
-    ROW(":streamRawPredict", LLM_PATH_PROVIDER),
-    ROW("/converse", LLM_PATH_PROVIDER), /* Bedrock */
-    ROW("/converse-stream", LLM_PATH_PROVIDER),
-    ROW(AWS_WRAPPED, LLM_PATH_PROVIDER),
-    ROW("/invoke", LLM_PATH_MAYBE),
-    ROW("/api/chat", LLM_PATH_MAYBE), /* Ollama */
-    ROW("/api/generate", LLM_PATH_MAYBE),
-    ROW("/api/embed", LLM_PATH_MAYBE),
-    ROW("/messages", LLM_PATH_MAYBE),
-    ROW("/responses", LLM_PATH_MAYBE),
+static const struct api apis[] = {
+#define API(name, ...) { API_##name, __VA_ARGS__ },
+#include "proxy/agents/read/apis.def"
 };
 
-enum llm_path
-llm_path_of(struct gs_slice path)
+static const struct api_path paths[] = {
+#define PATH(api, end, kind, billing, operation, traits)                                           \
+    { { end, sizeof(end) - 1 }, operation, API_##api, LLM_PATH_##kind, billing, traits },
+#include "proxy/agents/read/apis.def"
+};
+
+static struct api_words words[API_ROLES]; /* never changes once main() runs */
+
+static void
+add_words(struct api_words *to, struct gs_slice rest)
 {
+    while (gs_slice_cut(&rest, ' ', &to->items[to->count])) {
+        to->count++;
+        GS_ASSERT(to->count < GS_COUNT(to->items));
+    }
+}
+
+__attribute__((constructor)) static void
+collect_words(void)
+{
+#define WORDS(role, text) add_words(&words[API_##role], GS_SLICE(text));
+#include "proxy/agents/read/apis.def"
+}
+
+const struct api_words *
+api_words(enum api_role role)
+{
+    return &words[role];
+}
+
+bool
+api_has_word(enum api_role role, struct gs_slice text)
+{
+    GS_VEC_EACH(const struct gs_slice, w, &words[role]) {
+        if (text.len == w->len &&
+            (role < API_PROMPT_KEY ? gs_slice_eq_nocase : gs_slice_eq)(text, *w))
+            return true;
+    }
+    return false;
+}
+
+bool
+api_has_path(enum api_role role, struct gs_slice path)
+{
+    GS_VEC_EACH(const struct gs_slice, w, &words[role]) {
+        if (gs_slice_matches(gs_slice_before(path, '?'), *w))
+            return true;
+    }
+    return false;
+}
+
+const struct api_path *
+api_path_of(struct gs_slice path)
+{
+    static const struct api_path unknown = { .api = API_ANY, .billing = UNCOUNTED_OTHER };
+
     path = gs_slice_before(path, '?');
-    /* A bare "/responses" is a model call too, because a target may have the "/v1" in its own
-     * path. */
-    if (gs_slice_eq(path, GS_SLICE("/responses")))
-        return LLM_PATH_PROVIDER;
-#pragma GCC unroll 32 /* so each row becomes a comparison with a constant */
+#pragma GCC unroll 256 /* so each row becomes a comparison with a constant */
     for (size_t i = 0; i < GS_COUNT(paths); i++) {
         struct gs_slice end = paths[i].end;
+        bool fits = paths[i].traits & API_WHOLE ? path.len == end.len : path.len >= end.len;
 
-        if (path.len >= end.len && memcmp(path.ptr + path.len - end.len, end.ptr, end.len) == 0)
-            return paths[i].kind;
+        if (fits && memcmp(path.ptr + path.len - end.len, end.ptr, end.len) == 0)
+            return &paths[i];
     }
-    return LLM_PATH_OTHER;
+    return &unknown;
 }
+
+const struct api *
+api_of(const struct head *h)
+{
+    enum api_id id = api_path_of(h->path)->api;
+
+    GS_EACH(const struct api, a, apis, GS_COUNT(apis)) {
+        if (id == API_ANY ? a->header[0] && head_find(h, gs_slice_str(a->header)) : id == a->id)
+            return a;
+    }
+    return &apis[API_OPENAI];
+}
+
+/* ---- signatures ---- */
 
 bool
 llm_is_signed(const struct head *h)
@@ -81,45 +111,6 @@ llm_signs_encoding(const struct head *h)
 }
 
 /* ---- how a call is billed ---- */
-
-/* How a POST is billed, by the end of its path. A path that is neither here nor in paths[] is
- * UNCOUNTED_OTHER. */
-static const struct {
-    const char *end;
-    unsigned billing;
-} billed_paths[] = {
-    { "/count_tokens", BILLING_FREE },
-    { "/count-tokens", BILLING_FREE },
-    { "/count-tokens:rawPredict", BILLING_FREE },
-    { "/input_tokens", BILLING_FREE },
-    { ":countTokens", BILLING_FREE },
-    { "/tokenize", BILLING_FREE },
-    { "/detokenize", BILLING_FREE },
-    { "/moderations", BILLING_FREE },
-    { "/files", BILLING_FREE },
-    { "/cancel", BILLING_FREE },
-    { ":cancel", BILLING_FREE },
-    { "/conversations", BILLING_FREE },
-    { "/items", BILLING_FREE }, /* of a conversation */
-    { "/traces/ingest", BILLING_FREE },
-    { "/api/show", BILLING_FREE },
-    { "/batches", UNCOUNTED_BATCHES },
-    { ":batchGenerateContent", UNCOUNTED_BATCHES },
-    { ":asyncBatchEmbedContent", UNCOUNTED_BATCHES },
-    { "/audio/speech", UNCOUNTED_AUDIO },
-    { "/audio/transcriptions", UNCOUNTED_AUDIO },
-    { "/audio/translations", UNCOUNTED_AUDIO },
-    /* OpenAI's /embeddings is not listed here, because its response has a token count. */
-    { ":embedContent", UNCOUNTED_EMBEDDINGS },
-    { ":batchEmbedContents", UNCOUNTED_EMBEDDINGS },
-    { "/rerank", UNCOUNTED_EMBEDDINGS },
-};
-
-/* The paths of models' WebSockets. They are compared as a whole, because ordinary applications have
- * sockets whose paths end in the same way. */
-#define SOCKET_PATHS                                                                               \
-    "/v1/responses /v1/realtime /openai/v1/responses /openai/v1/realtime /openai/realtime "        \
-    "/backend-api/codex/responses"
 
 /* The path "/v1/batches;/files" ends like a free call, but a server may cut it at the semicolon. So
  * a path with such characters is not plain. The escapes of ':' and '/' are accepted, because SDKs
@@ -157,23 +148,21 @@ billing_of(const struct head *h)
         return UNCOUNTED_OTHER;
     if (h->upgrade.len > 0)
         return only_reads && gs_slice_eq_nocase(h->upgrade, GS_SLICE("websocket")) &&
-                       gs_slice_among(path, SOCKET_PATHS " /responses /realtime")
+                       (api_has_path(API_SOCKET_PATH, path) ||
+                        api_has_path(API_REALTIME_PATH, path))
                    ? BILLING_SOCKET
                    : UNCOUNTED_OTHER;
     if (only_reads)
         return BILLING_FREE;
     if (!gs_slice_eq(h->method, GS_SLICE("POST")) || !billing_path_is_plain(path))
         return UNCOUNTED_OTHER;
-    for (size_t i = 0; i < GS_COUNT(billed_paths); i++) {
-        if (gs_slice_ends(path, gs_slice_str(billed_paths[i].end)))
-            return billed_paths[i].billing;
-    }
-    return llm_path_of(path) == LLM_PATH_OTHER ? UNCOUNTED_OTHER : BILLING_COUNTED;
+    return api_path_of(path)->billing;
 }
 
 /* The paths of a provider show which calls are free. But a service in the mesh might be an agent or
- * a gateway, whose paths can mean anything. So for such a service, only the handshake of a
- * WebSocket on one of SOCKET_PATHS is exempt. */
+ * a gateway, whose paths can mean anything. So for such a service, only the handshake of a model's
+ * WebSocket is exempt. Its path needs a prefix such as /v1, because ordinary applications have
+ * sockets at /realtime. */
 bool
 billing_is_exempt(const struct head *h, const struct service *to)
 {
@@ -181,8 +170,7 @@ billing_is_exempt(const struct head *h, const struct service *to)
 
     if (to->kind != SERVICE_MESH)
         return !head_has_body(h) && billing_of(h) > BILLING_COUNTED;
-    return h->upgrade.len > 0 && billing_of(h) == BILLING_SOCKET &&
-           gs_slice_among(path, SOCKET_PATHS);
+    return h->upgrade.len > 0 && billing_of(h) == BILLING_SOCKET && gs_slice_rfind(path, '/') > 0;
 }
 
 /* A multipart request is normally an upload. But a caller could declare a prompt as multipart, and
@@ -193,6 +181,5 @@ billing_is_upload(const struct head *h)
 {
     return gs_slice_starts_nocase(head_value(h, GS_SLICE("content-type")),
                                   GS_SLICE("multipart/")) &&
-           (billing_of(h) != BILLING_COUNTED ||
-            gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/images/edits")));
+           (billing_of(h) != BILLING_COUNTED || (api_path_of(h->path)->traits & API_UPLOAD));
 }

@@ -1,24 +1,88 @@
 /* api_paths.h - what the head of a request shows about a call to a provider of models: whether it
- * is for a model, and how it is billed. Pure functions. */
+ * is for a model, and how it is billed. These pure functions look that up in apis.def. */
 #pragma once
 
 #include <gossamer/head.h>
 #include <gossamer/snapshot.h>
 
-/* The path on which Bedrock wraps each event in base64: see struct unframe_aws. */
-#define AWS_WRAPPED "/invoke-with-response-stream"
-
-enum llm_path {
-    LLM_PATH_OTHER,
-    LLM_PATH_MAYBE, /* models have this path, but so do other applications */
-    /* A model call that is not always billed by tokens, so the node does not estimate its
-     * tokens. */
-    LLM_PATH_NO_PROMPT,
-    LLM_PATH_PROVIDER, /* a model call, whose response may have a usage */
-    LLM_PATH_MODEL,    /* a model call, whose response should have a usage */
+enum api_id {
+#define API(name, ...) API_##name,
+#include "proxy/agents/read/apis.def"
+    API_ANY, /* for a path that several APIs have */
 };
 
-enum llm_path llm_path_of(struct gs_slice path); /* `path` may include a query */
+struct api { /* an API line */
+    enum api_id id;
+    const char *provider, *header;
+};
+
+enum llm_path {                 /* the kind of a PATH line */
+                LLM_PATH_OTHER, /* the node expects no tokens */
+                LLM_PATH_MAYBE, /* models have this path, but so do other applications */
+                /* A model call that is not always billed by tokens, so the node does not estimate
+                 * its tokens. */
+                LLM_PATH_NO_PROMPT,
+                /* A model call, whose response may have a usage. But an ordinary service of the
+                 * mesh may use the path for something else. */
+                LLM_PATH_PROVIDER,
+                /* A model call at any service, whose response should have a usage. */
+                LLM_PATH_MODEL,
+};
+
+enum api_trait {
+    API_WHOLE = 1 << 0,      /* the line matches only the whole path */
+    API_ASKS_USAGE = 1 << 1, /* a stream has a usage only with stream_options.include_usage */
+    API_BACKGROUND = 1 << 2, /* with "background": true, the response has no usage */
+    API_NO_OUTPUT = 1 << 3,  /* the response is long, but has no output tokens */
+    API_UPLOAD = 1 << 4,     /* the body is usually a file */
+    API_ARRAY = 1 << 5,      /* a JSON response is a stream, with an item for each event */
+    API_BASE64 = 1 << 6,     /* each event is wrapped in base64: see struct unframe_aws */
+    API_MANAGES = 1 << 7,    /* it runs no model, so it needs none of an instance's slots */
+};
+
+struct api_path { /* a PATH line */
+    struct gs_slice end;
+    const char *operation; /* NULL if the request runs no model */
+    enum api_id api;
+    enum llm_path kind;
+    unsigned billing, traits; /* an enum billing, and bits of enum api_trait */
+};
+
+enum api_role { /* of a WORDS line */
+                /* Headers, in lower case. */
+                API_KEY_HEADER,     /* has the API key */
+                API_ACCOUNT_HEADER, /* selects the account with which a key is used */
+                /* Of a response: the number of input tokens, if the body lacks it. */
+                API_INPUT_HEADER,
+                API_OUTPUT_HEADER,
+                /* Texts in JSON. */
+                API_PROMPT_KEY, /* a request that begins with two such keys looks like a prompt */
+                /* Paths. */
+                /* A caller's list shows a model if a policy allows it on such a path. */
+                API_USUAL_PATH,
+                API_MODEL_PATH,    /* one segment with its slashes; the next one names the model */
+                API_SOCKET_PATH,   /* a WebSocket on which each message names its model */
+                API_REALTIME_PATH, /* a WebSocket whose query names the model */
+                /* Paths in which "*" stands for any text. */
+                API_LIST_PATH,   /* a GET returns the list of models */
+                API_STORED_PATH, /* names an object that only one target has */
+                API_ROLES,
+};
+
+struct api_words {
+    size_t count;
+    struct gs_slice items[32];
+};
+
+/* Returns the line of a path, which may include a query. For a path that is in no block, the line
+ * has an empty `end`. */
+const struct api_path *api_path_of(struct gs_slice path);
+/* Returns the API for which the request is written. If nothing shows that, it is OpenAI's. */
+const struct api *api_of(const struct head *h);
+const struct api_words *api_words(enum api_role role); /* those of all blocks, in their order */
+bool api_has_word(enum api_role role, struct gs_slice text);
+bool api_has_path(enum api_role role, struct gs_slice path); /* `path` may include a query */
+
 /* Is the request signed? Then the node must not change it, because the signature may cover any
  * header. */
 bool llm_is_signed(const struct head *h);
@@ -26,7 +90,7 @@ bool llm_signs_encoding(const struct head *h); /* Does a signature cover Accept-
 
 enum billing {
     /* The values below BILLING_COUNTED are those of enum uncounted: calls whose cost the node
-     * cannot count. */
+     * cannot count, such as UNCOUNTED_BATCHES. A budget refuses those unless it allows them. */
     BILLING_COUNTED = UNCOUNTED_KINDS,
     BILLING_FREE,
     BILLING_SOCKET, /* opening it is free, and socket.h charges each response */

@@ -26,11 +26,11 @@ decode(struct gs_slice text, struct gs_arena *arena)
 
 /* What follows the first occurrence of the word. A NULL ptr: the path does not have it. */
 static struct gs_slice
-after(struct gs_slice path, const char *word)
+after(struct gs_slice path, struct gs_slice word)
 {
-    const char *at = path.len > 0 ? memmem(path.ptr, path.len, word, strlen(word)) : NULL;
+    const char *at = path.len > 0 ? memmem(path.ptr, path.len, word.ptr, word.len) : NULL;
 
-    return at ? gs_slice_from(path, (size_t)(at - path.ptr) + strlen(word)) : GS_SLICE_NONE;
+    return at ? gs_slice_from(path, (size_t)(at - path.ptr) + word.len) : GS_SLICE_NONE;
 }
 
 struct gs_slice
@@ -39,12 +39,14 @@ model_read_path(struct gs_slice path, struct gs_arena *arena)
     struct gs_slice rest;
 
     path = gs_slice_before(path, '?');
-    if ((rest = after(path, "/models/")).len > 0 && gs_slice_rfind(rest, ':') > 0)
+    if ((rest = after(path, GS_SLICE("/models/"))).len > 0 && gs_slice_rfind(rest, ':') > 0)
         return decode(gs_slice_head(rest, (size_t)gs_slice_rfind(rest, ':')), arena);
-    if ((rest = after(path, "/model/")).len > 0 && gs_slice_rfind(rest, '/') > 0)
+    if ((rest = after(path, GS_SLICE("/model/"))).len > 0 && gs_slice_rfind(rest, '/') > 0)
         return decode(gs_slice_head(rest, (size_t)gs_slice_rfind(rest, '/')), arena);
-    if ((rest = after(path, "/deployments/")).len > 0 || (rest = after(path, "/engines/")).len > 0)
-        return decode(gs_slice_before(rest, '/'), arena);
+    GS_VEC_EACH(const struct gs_slice, word, api_words(API_MODEL_PATH)) {
+        if ((rest = after(path, *word)).len > 0)
+            return decode(gs_slice_before(rest, '/'), arena);
+    }
     return GS_SLICE_NONE;
 }
 
@@ -59,9 +61,11 @@ names_in_path(struct gs_slice path)
     if (path.len > sizeof(plain))
         return UINT_MAX;
     path = path_decode(path, PATH_DECODE_SEPARATORS, plain);
-    while (gs_slice_cut(&path, '/', &segment))
-        count += path.len > 0 &&
-                 gs_slice_among_nocase(segment, "models model deployments engines tunedModels");
+    while (gs_slice_cut(&path, '/', &segment) && path.len > 0) {
+        count += gs_slice_among_nocase(segment, "models model tunedModels");
+        GS_VEC_EACH(const struct gs_slice, word, api_words(API_MODEL_PATH))
+            count += gs_slice_eq_nocase(segment, gs_slice(word->ptr + 1, word->len - 2));
+    }
     return count;
 }
 
@@ -73,16 +77,13 @@ model_read_is_list(const struct head *h)
     if (!gs_slice_eq(h->method, GS_SLICE("GET")) || billing_of(h) != BILLING_FREE ||
         !billing_path_is_plain(path))
         return false;
-    return gs_slice_ends(path, GS_SLICE("/v1/models")) ||
-           gs_slice_ends(path, GS_SLICE("/v1beta/models")) ||
-           gs_slice_among(path, "/models /openai/models /api/tags");
+    return api_has_path(API_LIST_PATH, path);
 }
 
 bool
 model_read_is_hidden(const struct head *h)
 {
-    return billing_of(h) == BILLING_SOCKET &&
-           gs_slice_ends(gs_slice_before(h->path, '?'), GS_SLICE("/responses"));
+    return billing_of(h) == BILLING_SOCKET && api_has_path(API_SOCKET_PATH, h->path);
 }
 
 size_t
@@ -113,7 +114,7 @@ add_name(struct named_model *m, struct gs_slice name)
 static void
 read_query(struct named_model *m, struct gs_slice path, struct gs_arena *arena)
 {
-    struct gs_slice rest = after(path, "?"), value, key;
+    struct gs_slice rest = after(path, GS_SLICE("?")), value, key;
     /* Nine bytes for each character, because a server may decode percent escapes twice. */
     char plain[sizeof("deployment") * 9];
 
@@ -147,7 +148,8 @@ read_body(struct named_model *m, const struct prompt_facts *body, struct gs_aren
 static struct named_model
 described_model(const struct head *h, struct gs_arena *arena)
 {
-    struct gs_slice path = gs_slice_before(h->path, '?'), name = after(path, "/v1/models/");
+    struct gs_slice path = gs_slice_before(h->path, '?'),
+                    name = after(path, GS_SLICE("/v1/models/"));
     struct named_model m = { .unreadable = NULL };
 
     if (name.len > 0 && gs_slice_eq(h->method, GS_SLICE("GET")) && billing_path_is_plain(path))
@@ -164,10 +166,10 @@ model_read(const struct head *h, const struct prompt_facts *body, struct gs_aren
 {
     struct gs_slice path = gs_slice_before(h->path, '?'), in_path = model_read_path(path, arena);
     unsigned billing = billing_of(h);
-    bool is_realtime = billing == BILLING_SOCKET && gs_slice_ends(path, GS_SLICE("/realtime"));
+    bool is_realtime = billing == BILLING_SOCKET && api_has_path(API_REALTIME_PATH, path);
     struct named_model m = { .unreadable = is_realtime ? NULL : mcp_read_flaw(h) };
 
-    if (billing == BILLING_FREE && (!head_has_body(h) || gs_slice_ends(path, GS_SLICE("/files"))))
+    if (billing == BILLING_FREE && (!head_has_body(h) || (api_path_of(path)->traits & API_UPLOAD)))
         return described_model(h, arena);
     if (!m.unreadable && (!billing_path_is_plain(path) || names_in_path(path) != (in_path.len > 0)))
         m.unreadable = "its path is ambiguous";

@@ -5,6 +5,8 @@
 
 #include <gossamer/base/check.h>
 
+#include "proxy/agents/read/api_paths.h"
+
 /* How far protocol_sniff() looks. The SDKs write at most an id and the version before the
  * method. */
 #define SNIFFED_BYTES 160
@@ -65,6 +67,7 @@ static const struct method other_method = MCP("of another method", PROBE);
 static const struct route {
     const char *before_id, *after_id; /* the former is NULL if the path has no id */
     struct method method;
+    const char *id_prefix; /* only for PROTOCOL_RESPONSES */
 } routes[] = {
     { NULL, "/message:send", A2A_HTTP("SendMessage", WORK) },
     { NULL, "/message:stream", A2A_HTTP("SendStreamingMessage", WORK) },
@@ -75,10 +78,18 @@ static const struct route {
     { "/tasks/", "/pushNotificationConfigs", A2A_HTTP("about push notifications", MANAGE) },
     { NULL, "/.well-known/agent-card.json", { "the card", PROTOCOL_CARD, METHOD_PROBE } },
     { NULL, "/.well-known/agent.json", { "the card", PROTOCOL_CARD, METHOD_PROBE } },
-    { NULL, "/responses", { "a response", PROTOCOL_RESPONSES, METHOD_WORK } },
-    { "/responses/", "", { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE } },
-    { "/responses/", "/cancel", { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE } },
-    { "/responses/", "/input_items", { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE } },
+#define FOLLOW_UP(collection, prefix, key, wrapper)                                                \
+    { NULL, collection, { "a response", PROTOCOL_RESPONSES, METHOD_WORK }, prefix },               \
+        { collection "/", "", { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE }, prefix },       \
+        { collection "/",                                                                          \
+          "/cancel",                                                                               \
+          { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE },                                     \
+          prefix },                                                                                \
+        { collection "/",                                                                          \
+          "/input_items",                                                                          \
+          { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE },                                     \
+          prefix },
+#include "proxy/agents/read/apis.def"
 };
 
 /* ---- fields ---- */
@@ -114,7 +125,8 @@ static const struct lexer_field request_fields[] = {
     LEXER_FIELD(".params.message.task_id", TASK),
     LEXER_FIELD(".params.message.contextId", CONTEXT),
     LEXER_FIELD(".params.message.context_id", CONTEXT),
-    LEXER_FIELD(".params.previous_response_id", TASK),
+#define FOLLOW_UP(collection, prefix, key, wrapper) LEXER_FIELD(".params." key, TASK),
+#include "proxy/agents/read/apis.def"
     { .id = 0 },
 };
 
@@ -157,7 +169,8 @@ static const struct lexer_field a2a_fields[] = {
 
 static const struct lexer_field responses_fields[] = {
     LEXER_FIELD(".result.id", STORED),
-    LEXER_FIELD(".result.response.id", STORED), /* in the first event */
+#define FOLLOW_UP(collection, prefix, key, wrapper) LEXER_FIELD(".result." wrapper ".id", STORED),
+#include "proxy/agents/read/apis.def"
     { .id = 0 },
 };
 
@@ -205,23 +218,26 @@ matches(const struct route *r, struct gs_slice path, struct gs_slice *id)
  * call. The match alone is not enough, because many ordinary APIs have paths like /tasks/ID or
  * /surveys/ID/responses. */
 static bool
-is_plausible(const struct method *m, const struct head *h, struct gs_slice id, bool is_a2a)
+is_plausible(const struct route *r, const struct head *h, struct gs_slice id, bool is_a2a)
 {
+    const struct method *m = &r->method;
     struct gs_slice path = gs_slice_before(h->path, '?');
 
     if (m->protocol == PROTOCOL_RESPONSES) {
         struct gs_slice all = id.ptr ? gs_slice_head(path, (size_t)(id.ptr - 1 - path.ptr)) : path;
 
-        return (id.ptr ? gs_slice_starts(id, GS_SLICE("resp_")) : !h->idempotent) &&
-               (all.len == strlen("/responses") || gs_slice_ends(all, GS_SLICE("/v1/responses")));
+        return (id.ptr ? gs_slice_starts(id, gs_slice_str(r->id_prefix)) : !h->idempotent) &&
+               api_path_of(all)->kind >= LLM_PATH_PROVIDER;
     }
     if (m->kind == METHOD_READ)
         return h->has_a2a_version && h->idempotent;
     return is_a2a || !id.ptr || gs_slice_contains(path, "/v1/tasks/");
 }
 
-/* Does "/task", "/mess", "/resp" or "/." begin at one of the 16 bytes from p on? It compares only
- * some of their letters, so it may also return true for other text. It reads 19 bytes. */
+/* Does "/task", "/mess", "/." or the middle of a collection in apis.def begin at one of the 16
+ * bytes from p on? It compares only some of their letters, so it may also return true for other
+ * text. It takes a collection's middle because many paths begin like "/interactions". It reads 19
+ * bytes. */
 static bool
 has_start(const char *p)
 {
@@ -231,6 +247,9 @@ has_start(const char *p)
     /* 'a' | 4 is 'e', so one comparison finds both letters. */
     words found =
         (words)((AT(0) == '/') & ((AT(1) == '.') | (((AT(2) | 4) == 'e') & (AT(3) == 's'))));
+#define SAME(text, i) (AT(i) == (text)[sizeof(text) / 2 - 2 + (i)])
+#define FOLLOW_UP(c, ...) found |= (words)(SAME(c, 0) & SAME(c, 1) & SAME(c, 2) & SAME(c, 3));
+#include "proxy/agents/read/apis.def"
 #undef AT
 
     return (found[0] | found[1]) != 0;
@@ -282,7 +301,7 @@ protocol_read_path(struct protocol_request *r, const struct head *h, bool is_a2a
         bool is_bare = m->kind == METHOD_POLL && !routes[i].after_id[0];
 
         if (!matches(&routes[i], gs_slice_before(h->path, '?'), &id) ||
-            !is_plausible(m, h, id, is_a2a) ||
+            !is_plausible(&routes[i], h, id, is_a2a) ||
             (is_bare && !gs_slice_eq(h->method, GS_SLICE("GET"))))
             continue;
         *r = (struct protocol_request){
@@ -434,6 +453,16 @@ number_of(struct gs_slice word)
     return is_negative ? -(int64_t)n : (int64_t)n;
 }
 
+static bool
+is_stored_id(struct gs_slice id)
+{
+    bool has_prefix = false;
+
+#define FOLLOW_UP(collection, prefix, ...) has_prefix |= gs_slice_starts(id, GS_SLICE(prefix));
+#include "proxy/agents/read/apis.def"
+    return has_prefix;
+}
+
 static void
 read_field(struct protocol_reply *r, const struct lexer_token *t)
 {
@@ -442,7 +471,7 @@ read_field(struct protocol_reply *r, const struct lexer_token *t)
         r->has_error = t->kind != LEXER_WORD; /* some servers add "error": null to a result */
     else if (t->id == CODE && t->kind == LEXER_WORD)
         r->code = number_of(t->text);
-    else if (t->id == TASK || (t->id == STORED && gs_slice_starts(t->text, GS_SLICE("resp"))))
+    else if (t->id == TASK || (t->id == STORED && is_stored_id(t->text)))
         r->task = handle_of(t);
     else if (t->id == CONTEXT)
         r->context = handle_of(t);

@@ -14,9 +14,9 @@
 enum protocol {
     PROTOCOL_MCP, /* MCP, and any other JSON-RPC request whose method is unknown. */
     PROTOCOL_A2A,
-    PROTOCOL_A2A_HTTP, /* HTTP+JSON: the path is the method, and the body has no envelope */
-    PROTOCOL_RESPONSES,
-    PROTOCOL_CARD, /* A2A's agent card; cards.h reads its response */
+    PROTOCOL_A2A_HTTP,  /* HTTP+JSON: the path is the method, and the body has no envelope */
+    PROTOCOL_RESPONSES, /* any API with a FOLLOW_UP line in apis.def */
+    PROTOCOL_CARD,      /* A2A's agent card; cards.h reads its response */
 };
 
 enum method_kind {

@@ -47,68 +47,16 @@ enum key {
     KEY_ROOT_COUNT = KEY_COUNT + USAGE_FIELDS,
 };
 
-#define NAME(literal)                                                                              \
-    {                                                                                              \
-        literal, sizeof(literal) - 1                                                               \
-    }
+#define COUNT(what) (KEY_COUNT + USAGE_##what)
+#define ROOT_COUNT(what) (KEY_ROOT_COUNT + USAGE_##what)
 
 static const struct {
     struct gs_slice name;
     uint8_t key;
 } keys[] = {
-    { NAME("model"), KEY_MODEL },
-    { NAME("id"), KEY_ID },
-    { NAME("message"), KEY_MESSAGE },
-    { NAME("response"), KEY_RESPONSE },
-    { NAME("x_groq"), KEY_RESPONSE },
-    /* The Realtime API names its model only in "session". */
-    { NAME("session"), KEY_RESPONSE },
-    { NAME("choices"), KEY_CHOICES },
-    { NAME("usage"), KEY_USAGE },
-    { NAME("iterations"), KEY_ITERATIONS },
-    { NAME("prompt_tokens_details"), KEY_DETAILS },
-    { NAME("input_tokens_details"), KEY_DETAILS },
-    { NAME("input_token_details"), KEY_DETAILS },
-    { NAME("error"), KEY_ERROR },
-    { NAME("type"), KEY_TYPE },
-    { NAME("code"), KEY_CODE },
-    { NAME("jsonrpc"), KEY_RPC },
-    { NAME("content"), KEY_TEXT },
-    { NAME("text"), KEY_TEXT },
-    { NAME("delta"), KEY_TEXT },
-    { NAME("arguments"), KEY_TEXT },
-    { NAME("partial_json"), KEY_TEXT },
-    { NAME("thinking"), KEY_TEXT },
-    { NAME("reasoning"), KEY_TEXT },
-    { NAME("reasoning_content"), KEY_TEXT },
-    { NAME("prompt_tokens"), KEY_COUNT + USAGE_PROMPT },
-    { NAME("total_tokens"), KEY_COUNT + USAGE_TOTAL },
-    { NAME("prompt_cache_hit_tokens"), KEY_COUNT + USAGE_CACHE_READ },
-    { NAME("input_tokens"), KEY_COUNT + USAGE_INPUT },
-    { NAME("completion_tokens"), KEY_COUNT + USAGE_OUTPUT },
-    { NAME("output_tokens"), KEY_COUNT + USAGE_OUTPUT },
-    { NAME("cached_tokens"), KEY_COUNT + USAGE_CACHED },
-    { NAME("cache_write_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
-    { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
-    { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
-    { NAME("modelVersion"), KEY_MODEL }, /* Gemini's own API */
-    { NAME("usageMetadata"), KEY_USAGE },
-    { NAME("promptTokenCount"), KEY_COUNT + USAGE_PROMPT },
-    { NAME("toolUsePromptTokenCount"), KEY_COUNT + USAGE_TOOL_PROMPT },
-    { NAME("cachedContentTokenCount"), KEY_COUNT + USAGE_CACHE_READ },
-    { NAME("candidatesTokenCount"), KEY_COUNT + USAGE_OUTPUT },
-    { NAME("totalTokenCount"), KEY_COUNT + USAGE_TOTAL },
-    { NAME("inputTokens"), KEY_COUNT + USAGE_INPUT }, /* Bedrock's Converse API */
-    { NAME("outputTokens"), KEY_COUNT + USAGE_OUTPUT },
-    { NAME("cacheReadInputTokens"), KEY_COUNT + USAGE_CACHE_READ },
-    { NAME("cacheWriteInputTokens"), KEY_COUNT + USAGE_CACHE_WRITE },
-    { NAME("amazon-bedrock-invocationMetrics"), KEY_USAGE }, /* Bedrock's InvokeModel API */
-    { NAME("inputTokenCount"), KEY_COUNT + USAGE_INPUT },
-    { NAME("outputTokenCount"), KEY_COUNT + USAGE_OUTPUT },
-    { NAME("cacheReadInputTokenCount"), KEY_COUNT + USAGE_CACHE_READ },
-    { NAME("cacheWriteInputTokenCount"), KEY_COUNT + USAGE_CACHE_WRITE },
-    { NAME("prompt_eval_count"), KEY_ROOT_COUNT + USAGE_PROMPT }, /* Ollama's own API */
-    { NAME("eval_count"), KEY_ROOT_COUNT + USAGE_OUTPUT },
+#define FIELD(name, key) { { name, sizeof(name) - 1 }, key },
+    FIELD("jsonrpc", KEY_RPC)
+#include "proxy/agents/read/apis.def"
 };
 
 /* ---- JSON ---- */
@@ -116,7 +64,7 @@ static const struct {
 static uint8_t
 key_of(struct gs_slice name)
 {
-#pragma GCC unroll 64 /* so each row becomes a comparison with a constant */
+#pragma GCC unroll 256 /* so each row becomes a comparison with a constant */
     for (size_t i = 0; i < GS_COUNT(keys); i++) {
         if (name.len == keys[i].name.len &&
             memcmp(name.ptr, keys[i].name.ptr, keys[i].name.len) == 0)

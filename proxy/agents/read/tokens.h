@@ -1,8 +1,7 @@
 /* tokens.h - finds the model, the token usage and errors in the response of a language model while
  * it passes. It keeps only a few hundred bytes, and accepts any bytes in any pieces.
  *
- * It reads the formats of OpenAI (chat, completions, embeddings, responses, realtime), Anthropic
- * (messages), Gemini, Bedrock and Ollama. The input is one JSON document, server-sent events
+ * It reads the keys that apis.def lists. The input is one JSON document, server-sent events
  * (WHATWG HTML 9.2), or a sequence of JSON documents (see tokens.is_list). */
 #pragma once
 
