@@ -220,7 +220,9 @@ struct local_reply {
     uint32_t retry_after_s; /* 0: no Retry-After */
     bool retries_used;      /* add URX ("retries exhausted") to the flags in Proxy-Status */
     bool to_head;           /* response to HEAD: no body */
-    bool is_json; /* the body is JSON, because the caller is the SDK of a model provider */
+    /* If the caller is the SDK of a model provider, the shape of its errors as apis.def has it.
+     * NULL means plain text. */
+    const char *json;
 };
 /* The response for a struct local_reply. Its head points into the struct, so do not copy that. */
 struct local_response {

@@ -269,7 +269,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
                                              .retry_after_s = x->route.retry_after_s,
                                              .retries_used = x->retries.used_up,
                                              .to_head = x->head.is_head,
-                                             .is_json = failover_is_model_call(&x->head) },
+                                             .json = failover_error_shape(&x->head) },
                       &made);
     if (x->user)
         login_challenge(x, r, &made.head);

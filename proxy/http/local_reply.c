@@ -73,45 +73,44 @@ make_grpc(struct head *h, const struct local_reply *r, struct gs_buf *text)
     h->http2 = true; /* this makes the HTTP/1.1 server add a length of 0 */
 }
 
-/* Source: docs.anthropic.com/en/api/errors. */
-static const char *
-error_type(unsigned status)
-{
-    switch (status) {
-    case 401:
-        return "authentication_error";
-    case 403:
-        return "permission_error";
-    case 404:
-        return "not_found_error";
-    case 413:
-        return "request_too_large";
-    case 429:
-        return "rate_limit_error";
-    case 504:
-        return "timeout_error";
-    default:
-        return status < 500 ? "invalid_request_error" : "api_error";
-    }
-}
+/* Sources: docs.anthropic.com/en/api/errors, and google/rpc/code.proto. The first two rows also
+ * stand for the other statuses of their class. */
+static const struct status_names {
+    unsigned status;
+    const char *type, *google;
+} status_names[] = {
+    { 400, "invalid_request_error", "INVALID_ARGUMENT" },
+    { 503, "api_error", "UNAVAILABLE" },
+    { 401, "authentication_error", "UNAUTHENTICATED" },
+    { 403, "permission_error", "PERMISSION_DENIED" },
+    { 404, "not_found_error", "NOT_FOUND" },
+    { 413, "request_too_large", "INVALID_ARGUMENT" },
+    { 429, "rate_limit_error", "RESOURCE_EXHAUSTED" },
+    { 504, "timeout_error", "DEADLINE_EXCEEDED" },
+};
 
-/* Turns the text into a JSON error, in a shape that the SDKs of both OpenAI and Anthropic
- * accept. */
+/* Turns the text into a JSON error. The top of agents/read/apis.def explains the shape. */
 static void
-make_json(struct head *h, const struct reason_info *info, struct gs_buf *text)
+make_json(struct head *h, const char *shape, const struct reason_info *info, struct gs_buf *text)
 {
+    const struct status_names *names = &status_names[h->status >= 500];
     struct gs_buf line = *text;
 
-    gs_buf_init(text, 6 * line.len + 256);
-    struct json_out j = { text };
-    json_obj(&j);
-    json_kstr(&j, "type", "error");
-    json_kobj(&j, "error");
-    json_kstr(&j, "type", error_type(h->status));
-    json_kstr(&j, "code", info->name);
-    json_kslice(&j, "message", gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0)));
-    json_obj_end(&j);
-    json_obj_end(&j);
+    GS_EACH(const struct status_names, row, status_names, GS_COUNT(status_names))
+        names = row->status == h->status ? row : names;
+    gs_buf_init(text, 6 * line.len + strlen(shape) + 256);
+    for (const char *c = shape; *c; c++) {
+        struct json_out j = { text };
+
+        if (*c != '$')
+            gs_buf_put_slice(text, gs_slice(*c == '\'' ? "\"" : c, 1));
+        else if (*++c == 'M')
+            json_slice(&j, gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0)));
+        else if (*c == 'C')
+            json_u64(&j, h->status);
+        else
+            json_str(&j, *c == 'S' ? names->google : *c == 'T' ? names->type : info->name);
+    }
     gs_buf_fini(&line);
     h->fields[1].value = GS_SLICE("application/json");
 }
@@ -200,8 +199,8 @@ local_reply_build(const struct local_reply *r, struct local_response *out)
         add_field(h, "x-should-retry", GS_SLICE("false"));
     if (r->rpc_id.len > 0 && r->grpc.len == 0)
         make_rpc(h, r, &out->body);
-    else if (r->is_json && r->grpc.len == 0)
-        make_json(h, info, &out->body);
+    else if (r->json && r->grpc.len == 0)
+        make_json(h, r->json, info, &out->body);
     if (r->grpc.len > 0)
         make_grpc(h, r, &out->body);
     else

@@ -64,10 +64,12 @@ is_for_model(const struct head *h)
             gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
 }
 
-bool
-failover_is_model_call(const struct head *h)
+const char *
+failover_error_shape(const struct head *h)
 {
-    return is_for_model(h) || api_of(h)->id == API_ANTHROPIC;
+    const struct api *a = api_of(h);
+
+    return a->id != API_OPENAI || is_for_model(h) ? a->error : NULL;
 }
 
 /* Identifies the caller for silence.h. Applications without an identity share one name, although

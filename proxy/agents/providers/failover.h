@@ -4,8 +4,9 @@
 
 #include "proxy/exchange/exchange.h"
 
-/* Is the request a call to a model? If so, the caller's SDK expects errors as JSON. */
-bool failover_is_model_call(const struct head *request);
+/* Returns the shape in which the caller's SDK expects errors (apis.def), or NULL if the request is
+ * not for the API of a model. */
+const char *failover_error_shape(const struct head *request);
 /* Sets x->failover for a model call. */
 void failover_begin(struct exchange *x);
 /* Records a response in which a target has refused the API key or the account. */

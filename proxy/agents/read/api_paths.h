@@ -13,7 +13,7 @@ enum api_id {
 
 struct api { /* an API line */
     enum api_id id;
-    const char *provider, *header;
+    const char *provider, *header, *error;
 };
 
 enum llm_path {                 /* the kind of a PATH line */
