@@ -22,6 +22,7 @@ net_groups = {
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',
                     'wire_attacks', 'messages', 'reference'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
+    'net_apis': ['apis'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes', 'quarantine', 'rollouts', 'sites'],
 }

@@ -90,7 +90,7 @@ read_request(struct exchange *x, struct placement *p)
     } else {
         json = prefix_read(body, &p->claim.prefix);
         if (json.len == 0 || mcp_read_name(json, plain, &name))
-            return;
+            name = model_read_path(x->head.path, &x->arena);
     }
     if (name.len > 0)
         p->model.name = plain_name(name, &x->arena);

@@ -106,7 +106,7 @@ llm_on_request(struct exchange *x)
     /* In the mesh, a path that only resembles a provider's is usually that of another application.
      * But a service with a budget of tokens may well be a gateway that has a provider's paths. */
     if (path != LLM_PATH_MODEL && !(path == LLM_PATH_PROVIDER && x->route.counts_tokens) &&
-        (x->route.egress || (x->route.service->kind == SERVICE_MESH && !x->route.is_inner)))
+        (x->route.egress || (!api_holds_for(x->route.service) && !x->route.is_inner)))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
     /* If the path only suggests that this is a model call, llm_on_body() normally decides by the
@@ -349,6 +349,16 @@ use_framing(struct exchange *x, enum framing_of_model framing)
     }
 }
 
+static bool
+is_stream_of_provider(const struct exchange *x)
+{
+    const struct service *s = x->route.service;
+
+    return s->kind == SERVICE_TARGETS ||
+           ((s->has_models || (x->body.has_prompt && x->llm->tokens.is_list)) &&
+            api_path_of(x->head.path)->operation);
+}
+
 void
 llm_on_response(struct exchange *x, struct head *h)
 {
@@ -392,7 +402,7 @@ llm_on_response(struct exchange *x, struct head *h)
     use_framing(x, framing);
     if (!events && x->attempt.endpoint->origin)
         read_count_headers(&x->llm->tokens, h);
-    x->llm->is_provider = x->llm->is_model || (events && x->route.service->kind == SERVICE_TARGETS);
+    x->llm->is_provider = x->llm->is_model || (events && is_stream_of_provider(x));
     if (events && !x->attempt.endpoint->origin)
         x->llm->from = worker_endpoint(x->worker, x->attempt.endpoint);
     if (h->has_own_field)

@@ -86,6 +86,33 @@ mask_keys(struct preview *p)
     }
 }
 
+/* Does the request refer to something that the provider has stored, such as an earlier response?
+ * Then no other target can serve it. */
+static bool
+is_follow_up(const struct exchange *x)
+{
+    enum { STORED = 1, TYPE };
+    static const struct lexer_field fields[] = {
+#define FOLLOW_UP(collection, prefix, key, wrapper) LEXER_FIELD("." key, STORED),
+#include "proxy/agents/read/apis.def"
+        LEXER_FIELD(".conversation", STORED),
+        LEXER_FIELD(".input[].encrypted_content", STORED),
+        LEXER_FIELD(".input[].type", TYPE),
+        { .id = 0 },
+    };
+    struct gs_slice body = gs_buf_slice(&x->body.kept);
+    struct lexer_token t;
+    struct lexer l;
+
+    lexer_init(&l, fields, "", LEXER_DOCUMENTS);
+    while (lexer_next(&l, &body, &t)) {
+        if ((t.id == STORED && t.kind != LEXER_WORD) ||
+            (t.id == TYPE && gs_slice_eq(t.text, GS_SLICE("item_reference"))))
+            return true;
+    }
+    return false;
+}
+
 /* Sets p->blame from the held body. An error that is too long to hold never blames the server, and
  * so ejects nothing. A caller can cause such an error if the provider repeats the request in it. */
 static void
@@ -97,6 +124,9 @@ judge(struct preview *p)
     p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
     if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
         p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
+    /* Gemini's error does not show what it has not found. */
+    if (p->head.status == 404 && p->blame == BLAME_REQUEST && is_follow_up(p->exchange))
+        p->blame = BLAME_STORED;
     if (is_cut && p->blame == BLAME_SERVER) {
         p->blame = BLAME_MODEL;
         p->exchange->attempt.is_error_cut = true;
@@ -298,37 +328,10 @@ probe(struct side *to)
     side_probe(&of_side(to)->exchange->response);
 }
 
-/* Does the request refer to something that the provider has stored, such as an earlier response?
- * Then no other target can serve it. We assume that this target has the stored object, because
- * otherwise it would have refused the request at once. */
-static bool
-is_follow_up(const struct exchange *x)
-{
-    enum { STORED = 1, TYPE };
-    static const struct lexer_field fields[] = {
-#define FOLLOW_UP(collection, prefix, key, wrapper) LEXER_FIELD("." key, STORED),
-#include "proxy/agents/read/apis.def"
-        LEXER_FIELD(".conversation", STORED),
-        LEXER_FIELD(".input[].encrypted_content", STORED),
-        LEXER_FIELD(".input[].type", TYPE),
-        { .id = 0 },
-    };
-    struct gs_slice body = gs_buf_slice(&x->body.kept);
-    struct lexer_token t;
-    struct lexer l;
-
-    lexer_init(&l, fields, "", LEXER_DOCUMENTS);
-    while (lexer_next(&l, &body, &t)) {
-        if ((t.id == STORED && t.kind != LEXER_WORD) ||
-            (t.id == TYPE && gs_slice_eq(t.text, GS_SLICE("item_reference"))))
-            return true;
-    }
-    return false;
-}
-
 /* Called when the response's first content is overdue, or when an error response has been held long
  * enough. If the content is overdue but no other target can get the request, the request keeps
- * waiting for this target. */
+ * waiting for this target. That includes a follow-up, because a target that lacked its stored
+ * object would have refused it at once. */
 static void
 on_timer(struct gs_timer *t)
 {

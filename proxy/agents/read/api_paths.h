@@ -83,6 +83,14 @@ const struct api_words *api_words(enum api_role role); /* those of all blocks, i
 bool api_has_word(enum api_role role, struct gs_slice text);
 bool api_has_path(enum api_role role, struct gs_slice path); /* `path` may include a query */
 
+/* Do the paths of this service mean what the table states? An ordinary service of the mesh may be
+ * an agent or a gateway, whose paths can mean anything. */
+static inline bool
+api_holds_for(const struct service *s)
+{
+    return s->kind != SERVICE_MESH || s->has_models;
+}
+
 /* Is the request signed? Then the node must not change it, because the signature may cover any
  * header. */
 bool llm_is_signed(const struct head *h);

@@ -519,8 +519,12 @@ end_event(struct tokens *t)
 
     end_document(t);
     t->is_bare = false;
-    if (d->has_data)
-        t->is_answered = t->has_usage && !t->is_first_count && !t->is_running_count;
+    if (t->has_usage && d->has_data) {
+        /* Gemini's Interactions report a usage after each step. If text follows, it was not
+         * final. */
+        t->is_running_count |= d->has_text;
+        t->is_answered = !t->is_first_count && !t->is_running_count;
+    }
     if (d->numbers && !d->has_choice && !d->has_error && !d->has_text)
         e = ENDS_USAGE;
     else if (t->has_model ? d->has_text : d->has_data)

@@ -1,0 +1,89 @@
+"""Each API of proxy/agents/read/apis.def works alike at a target and at an instance."""
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from api_samples import INTERACTION, SAMPLES
+from lib.collector import Collector
+from lib.wait import wait_for
+from test_cost import budgets
+from test_providers import JSON, response
+from test_targets import error, llm
+
+APIS = re.findall(r"^API\((\w+)", (Path(__file__).parents[2] / "proxy/agents/read/apis.def").read_text(), re.M)
+
+
+def server(mesh, name="provider"):
+    """It sends app.reply on any path."""
+    def respond(stream, m):
+        stream.body(m)
+        stream.sock.sendall(app.reply)
+
+    app = mesh.app(name)
+    app._respond, app.reply, app.url = respond, response({}), f"http://{app.address}"
+    return app
+
+
+def with_instances(mesh, models, **more):
+    n = mesh.node(**more)
+    for app, names in models.items():
+        n.cli("register", "llm", app.address, "--models", names)
+    mesh.wait_endpoints("llm", {app.address: "healthy" for app in models})
+    return n
+
+
+def post(node, path, body, *fields):
+    return node.ask("POST", path, host="llm", fields=[*JSON, *fields], body=json.dumps(body).encode())
+
+
+def streamed(events, lines=False):
+    kind, form = ("application/x-ndjson", "%s\n") if lines else ("text/event-stream", "data: %s\n\n")
+    return (f"HTTP/1.1 200 S\r\nContent-Type: {kind}\r\n\r\n" + "".join(form % json.dumps(e) for e in events)).encode()
+
+
+def spent(node, by="model"):
+    return {r[by]: (r["input_tokens"], r["output_tokens"]) for r in node.json("cost", "--since", "2d", "--by", by)["cost"]}
+
+
+@pytest.mark.parametrize("place", ["target", "instance"])
+@pytest.mark.parametrize("api", APIS)
+def test_the_sample(mesh, api, place):
+    def call(reply):
+        app.reply = reply
+        return post(n, sample["path"], sample["request"])
+
+    assert api in SAMPLES, "add a sample to api_samples.py"
+    sample, app, collector = SAMPLES[api], server(mesh), Collector()
+    events, lines = sample.get("stream"), sample.get("lines")
+    tracing = {"endpoint": f"http://{collector.address}", "sample": "100%"}
+    n = (mesh.node(external=[{"name": "llm", "targets": [{"url": app.url, "serves": ["m"]}]}], tracing=tracing) if place == "target" else
+         with_instances(mesh, {app: "m", server(mesh, "other"): "other"}, tracing=tracing))
+    assert call(response(sample["response"])).status == 200
+    wait_for("the tokens of the response", lambda: spent(n) == {"m": (100, 20)})
+    if events:
+        call(streamed(events, lines))
+        wait_for("the tokens of the stream", lambda: spent(n) == {"m": (200, 40)})
+        call(streamed([*events[:-1], {"error": "crashed"}], lines))
+        wait_for("the failures", lambda: n.stat("llm") == {"200": 3, "UE": 1})
+
+    mesh.apply(n, budgets({"name": "all", "tokens": 120}))
+    assert call(response(sample["response"])).status == 200
+    wait_for("the charge", lambda: n.api("GET", "limits")["limits"][0]["used"] == 120)
+    refusal = call(b"")
+    assert json.loads(refusal.body) == sample["error"] and b"budget used up" in refusal.body
+    n.stop()  # it sends its spans
+    wait_for("the span", lambda: sample["span"] in [
+        (s.attributes.get("gen_ai.provider.name"), s.attributes.get("gen_ai.operation.name")) for s in list(collector.spans)])
+
+
+@pytest.mark.parametrize("place", ["target", "instance"])
+def test_a_follow_up_finds_its_interaction(mesh, place):
+    other, home = server(mesh, "other"), server(mesh, "home")
+    other.reply, home.reply = error(404, "Requested entity was not found."), streamed([{"interaction": INTERACTION}])
+    n = llm(mesh, other.url, home.url) if place == "target" else with_instances(mesh, {other: "m", home: "m"})
+    for _ in range(8):
+        assert n.ask("GET", "/v1/interactions/v1_a?stream=true", "llm").status == 200
+        assert post(n, "/v1/interactions", {"model": "m", "input": "a", "previous_interaction_id": "v1_a"}).status == 200
+    wait_for("only the calls", lambda: spent(n) == {"m": (800, 160)})
