@@ -8,8 +8,10 @@
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/http.h>
 
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/hold.h"
 
 /* ---- reading the request ---- */
@@ -89,6 +91,8 @@ read_request(struct exchange *x, struct placement *p)
         name = model_of_form(body);
     } else {
         json = prefix_read(body, &p->claim.prefix);
+        if (api_path_of(x->head.path)->traits & API_NAME)
+            json = prompt_read(body).model_or_name_json;
         if (json.len == 0 || mcp_read_name(json, plain, &name))
             name = model_read_path(x->head.path, &x->arena);
     }
@@ -106,6 +110,16 @@ on_body(struct exchange *x, enum hold_result result GS_UNUSED, void *arg GS_UNUS
 struct step_result
 placement_read(struct exchange *x)
 {
+    const struct subset *s = x->route.subset;
+
+    /* `ollama create` uploads a file, and names it in a second request, which another instance
+     * might get. Instances that are down count too, so that the result does not change at
+     * random. */
+    if (x->route.service->has_models && s->count + s->other_count > 1 &&
+        (api_path_of(x->head.path)->traits & API_ONE_INSTANCE))
+        return step_refuse(REASON_DENIED,
+                           "this request needs the files of one server, but the service has "
+                           "several instances; send it to the address of each");
     return hold_for_body(
         x, &(struct body_wait){ WAIT_MODEL_BODY, needs_body(x) ? REPLAY_LARGE_BYTES_MAX : 0,
                                 MCP_HOLD_MS, is_form(&x->head) ? NULL : hold_has_other_body,

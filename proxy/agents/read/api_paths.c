@@ -71,8 +71,9 @@ api_path_of(struct gs_slice path)
     for (size_t i = 0; i < GS_COUNT(paths); i++) {
         struct gs_slice end = paths[i].end;
         bool fits = paths[i].traits & API_WHOLE ? path.len == end.len : path.len >= end.len;
+        size_t at = paths[i].traits & API_START ? 0 : path.len - end.len;
 
-        if (fits && memcmp(path.ptr + path.len - end.len, end.ptr, end.len) == 0)
+        if (fits && memcmp(path.ptr + at, end.ptr, end.len) == 0)
             return &paths[i];
     }
     return &unknown;

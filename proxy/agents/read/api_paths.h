@@ -30,14 +30,17 @@ enum llm_path {                 /* the kind of a PATH line */
 };
 
 enum api_trait {
-    API_WHOLE = 1 << 0,      /* the line matches only the whole path */
-    API_ASKS_USAGE = 1 << 1, /* a stream has a usage only with stream_options.include_usage */
-    API_BACKGROUND = 1 << 2, /* with "background": true, the response has no usage */
-    API_NO_OUTPUT = 1 << 3,  /* the response is long, but has no output tokens */
-    API_UPLOAD = 1 << 4,     /* the body is usually a file */
-    API_ARRAY = 1 << 5,      /* a JSON response is a stream, with an item for each event */
-    API_BASE64 = 1 << 6,     /* each event is wrapped in base64: see struct unframe_aws */
-    API_MANAGES = 1 << 7,    /* it runs no model, so it needs none of an instance's slots */
+    API_WHOLE = 1 << 0,        /* the line matches only the whole path */
+    API_ASKS_USAGE = 1 << 1,   /* a stream has a usage only with stream_options.include_usage */
+    API_BACKGROUND = 1 << 2,   /* with "background": true, the response has no usage */
+    API_NO_OUTPUT = 1 << 3,    /* the response is long, but has no output tokens */
+    API_UPLOAD = 1 << 4,       /* the body is usually a file */
+    API_ARRAY = 1 << 5,        /* a JSON response is a stream, with an item for each event */
+    API_BASE64 = 1 << 6,       /* each event is wrapped in base64: see struct unframe_aws */
+    API_MANAGES = 1 << 7,      /* it runs no model, so it needs none of an instance's slots */
+    API_NAME = 1 << 8,         /* if "model" is empty or missing, "name" has the model */
+    API_ONE_INSTANCE = 1 << 9, /* it depends on the files of one server, so it cannot be balanced */
+    API_START = 1 << 10,       /* the line matches the start of the path instead of its end */
 };
 
 struct api_path { /* a PATH line */

@@ -126,10 +126,13 @@ read_query(struct named_model *m, struct gs_slice path, struct gs_arena *arena)
 }
 
 static void
-read_body(struct named_model *m, const struct prompt_facts *body, struct gs_arena *arena)
+read_body(struct named_model *m, unsigned traits, const struct prompt_facts *body,
+          struct gs_arena *arena)
 {
     char plain[MCP_NAME_BYTES_MAX];
-    struct gs_slice name;
+    struct gs_slice name, json = !body               ? GS_SLICE_NONE
+                                 : traits & API_NAME ? body->model_or_name_json
+                                                     : body->model_json;
 
     if (!body)
         m->unreadable = "its body is too large, or has not arrived in time";
@@ -137,9 +140,9 @@ read_body(struct named_model *m, const struct prompt_facts *body, struct gs_aren
         m->unreadable = "its body is not plain JSON";
     else if (body->has_fallbacks)
         m->unreadable = "it names several models";
-    else if (body->model_json.len > 0 && mcp_read_name(body->model_json, plain, &name))
+    else if (json.len > 0 && mcp_read_name(json, plain, &name))
         m->unreadable = "its model is no plain string";
-    else if (body->model_json.len > 0)
+    else if (json.len > 0)
         add_name(m, gs_arena_copy(arena, name));
 }
 
@@ -176,7 +179,7 @@ model_read(const struct head *h, const struct prompt_facts *body, struct gs_aren
     if (!m.unreadable && billing == UNCOUNTED_BATCHES && in_path.len == 0)
         m.unreadable = "it is a batch";
     if (!m.unreadable && head_has_body(h))
-        read_body(&m, body, arena);
+        read_body(&m, api_path_of(path)->traits, body, arena);
     if (!m.unreadable && in_path.len > 0)
         add_name(&m, in_path);
     if (m.name.ptr || is_realtime)

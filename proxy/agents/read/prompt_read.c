@@ -74,6 +74,7 @@ may_have(struct gs_slice json, const char *word)
  * LiteLLM, and let those choose another model. */
 enum member {
     MODEL,
+    NAME,
     STREAM,
     OPTIONS,
     BACKGROUND,
@@ -99,6 +100,7 @@ struct prompt_facts
 prompt_read(struct gs_slice body)
 {
     static const char *const names[MEMBERS] = { "model",
+                                                "name",
                                                 "stream",
                                                 "stream_options",
                                                 "background",
@@ -123,6 +125,7 @@ prompt_read(struct gs_slice body)
     f.is_background = is_true(v[BACKGROUND]);
     f.has_fallbacks = names_other_models(v);
     f.model_json = v[MODEL];
+    f.model_or_name_json = v[MODEL].len > strlen("\"\"") ? v[MODEL] : v[NAME];
     f.model = v[MODEL].len > 0 ? gs_hash(v[MODEL].ptr, v[MODEL].len, 0) : 0;
     if (!f.is_readable || !is_true(v[STREAM]) || is_true(usage))
         return f;

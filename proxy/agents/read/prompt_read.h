@@ -8,8 +8,9 @@ struct prompt_facts {
     bool is_readable;
     bool is_background;
     bool has_fallbacks; /* The request names further models, which the server may use instead. */
-    struct gs_slice model_json; /* the value of "model", with its quotes; may be empty */
-    uint64_t model;             /* a hash of model_json */
+    struct gs_slice model_json;         /* the value of "model", with its quotes; may be empty */
+    struct gs_slice model_or_name_json; /* the same, or else the value of "name": see API_NAME */
+    uint64_t model;                     /* a hash of model_json */
     /* To make the request ask for the usage, replace the text `unasked` at this offset of the body
      * with `asked`. Both texts are constants. `asked` is empty if the call is not streamed, or
      * already asks for the usage. */

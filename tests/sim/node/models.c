@@ -51,6 +51,13 @@ a_call_reaches_its_model(struct mesh *m)
                                   .fields = "content-type: multipart/form-data; boundary=b\r\n" });
         expect(m, c->status == 200 && c->arrivals[0].at->index == 1);
     }
+    for (size_t i = 0; i < 8; i++) { /* as Ollama's command asks */
+        c = ask(
+            m, &(struct ask){ "POST", "/api/show", .text = "{\"model\":\"\",\"name\":\"gemma\"}" });
+        expect(m, c->status == 200 && c->arrivals[0].at->index == 1);
+    }
+    c = ask(m, &(struct ask){ "POST", "/api/blobs/sha256:1", .text = "weights" });
+    expect(m, c->status == 403 && c->arrived == 0 && strstr(c->proxy_status, "several instances"));
     /* Any instance may get a request whose model is not readable, or that is no call. */
     expect(m, ask(m, &(struct ask){ CHAT, .text = "{\"model\":" })->status == 200);
     c = ask(m, &(struct ask){ "POST", "/api/pull", .text = "{\"model\":\"phi\"}" });
