@@ -219,3 +219,16 @@ def test_a_failover_past_a_service_outlives_its_policy(mesh):
             limit(retries)
             gates.release()
         assert answer.result() == "paid"
+
+
+def test_counting_tokens_reserves_nothing(mesh):
+    done = threading.Event()
+    app = server(mesh, "paid", lambda m: "count" in m.target and done.wait() and response({"input_tokens": 5}))
+    n = llm(mesh, app.url)
+    mesh.apply(n, manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [{"name": "all", "tokens": 10, "reset": "monthly"}]}))
+    with ThreadPoolExecutor() as pool:
+        count = pool.submit(n.ask, "POST", "/v1/messages/count_tokens", host="llm", fields=JSON, body=b'{"model":"m"}')
+        wait_for("the request", lambda: app.seen)
+        answer = who(n)
+        done.set()
+    assert (answer, count.result().status) == ("paid", 200)

@@ -20,6 +20,8 @@ reserve(struct exchange *x)
     bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
     uint64_t tokens = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
 
+    if (x->root && billing_is_free(&x->head, x->route.service))
+        return NULL;
     return spending_reserve(x->route.charge, cost_of_prompt(x, NULL, tokens));
 }
 

@@ -174,6 +174,12 @@ billing_is_exempt(const struct head *h, const struct service *to)
     return h->upgrade.len > 0 && billing_of(h) == BILLING_SOCKET && gs_slice_rfind(path, '/') > 0;
 }
 
+bool
+billing_is_free(const struct head *h, const struct service *to)
+{
+    return api_holds_for(to) && billing_of(h) == BILLING_FREE;
+}
+
 /* A multipart request is normally an upload. But a caller could declare a prompt as multipart, and
  * the server might read it as JSON anyway. So on the paths that take prompts, we ignore the content
  * type. The exception is /images/edits, where uploads are usual. */

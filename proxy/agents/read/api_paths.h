@@ -111,6 +111,9 @@ unsigned billing_of(const struct head *request);
 /* Is this request exempt from the token budgets of the service `to`? An exempt request is charged
  * nothing, and passes even if the budgets are used up. */
 bool billing_is_exempt(const struct head *request, const struct service *to);
+/* Does the request cost nothing at the service `to`, like one that counts tokens? Then it reserves
+ * nothing in a budget. */
+bool billing_is_free(const struct head *request, const struct service *to);
 /* Do all servers read this path alike? The path must have no query. */
 bool billing_path_is_plain(struct gs_slice path);
 /* Is the body an uploaded file? Then its size shows little about its cost. */
