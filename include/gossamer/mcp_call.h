@@ -43,6 +43,8 @@ struct mcp_call {
      * `ignored` marks the values for which conditions are decided in the request's favor
      * instead. */
     uint8_t unread, ignored;
+    /* For a limit with an allowance for each model: its name as serving_model_id() spells it. */
+    struct gs_slice model_id;
 };
 
 /* The key that a header name stands for, or MCP_KEYS for any other header. */

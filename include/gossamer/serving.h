@@ -41,8 +41,19 @@ bool serving_may_have_more(const struct serving *s);
 /* Returns the next name of a list, and advances *rest, which is at first the whole list. Returns
  * false after the last name. */
 bool serving_next_model(struct gs_slice *rest, struct gs_slice *name);
-/* Does the list have this model? "qwen3", "qwen3:latest" and "models/qwen3" count as one name,
- * as they do for Ollama and for Gemini's API. Ollama also ignores case. */
+/* The next three functions are the one rule for when two names are the same model. "qwen3",
+ * "Qwen3", "qwen3:latest" and "models/qwen3" are one, as they are for Ollama and for Gemini's
+ * API. */
+bool serving_is_same(struct gs_slice a, struct gs_slice b);
+/* Returns the one spelling of all those, "qwen3". `out` needs room for name.len bytes. */
+struct gs_slice serving_model_id(struct gs_slice name, char *out);
+/* In the pattern, "*" stands for any text. */
+bool serving_matches(struct gs_slice name, struct gs_slice pattern);
+/* The same for the pattern BEFORE TEXT AFTER, where `before` and `after` are "*" or empty. A text
+ * with a star of its own matches nothing. */
+bool serving_matches_part(struct gs_slice name, const char *before, struct gs_slice text,
+                          const char *after);
+/* Does a name or a pattern of the list match this model? */
 bool serving_has_model(const char *models, struct gs_slice name);
 bool serving_is_model_name(struct gs_slice name); /* such a name needs no escapes in JSON */
 /* Returns GS_E_INVALID if a name is not valid, or if the list is too long. */

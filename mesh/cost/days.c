@@ -8,6 +8,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
 #include <gossamer/limits/spending.h>
+#include <gossamer/serving.h>
 
 #include "mesh/history/tally.h"
 
@@ -276,7 +277,8 @@ is_asked(const struct days_question *q, const struct totals_row *row)
 
         if (i <= BY_SERVICE && gs_slice_find(q->only[i], '/') < 0)
             name = gs_slice_from(name, (size_t)(gs_slice_find(name, '/') + 1));
-        if (q->only[i].len > 0 && !gs_slice_eq(name, q->only[i]))
+        if (q->only[i].len > 0 &&
+            !(i == BY_MODEL ? serving_is_same : gs_slice_eq)(name, q->only[i]))
             return false;
     }
     return true;

@@ -19,6 +19,7 @@
 #include <gossamer/mcp_call.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/base/path.h>
+#include <gossamer/serving.h>
 
 struct request {
     const struct authz_guard *guard;
@@ -287,10 +288,15 @@ lists_call(const struct authz_condition *c, bool blocks, const struct mcp_call *
         return blocks;
     if (call->is_ignored || (call->ignored & mcp_reading_of(key)))
         return !blocks;
-    /* Some providers take "GPT-4O" for "gpt-4o", so a list that blocks models ignores case. */
-    return call->values[key].ptr &&
-           lists_text(c, call->values[key],
-                      key == MCP_MODEL && blocks ? gs_slice_eq_nocase : gs_slice_eq);
+    if (!call->values[key].ptr)
+        return false;
+    for (const struct authz_value *v = c->values; key == MCP_MODEL && v < c->values + c->count;
+         v++) {
+        if (serving_matches_part(call->values[key], v->form == AUTHZ_SUFFIX ? "*" : "", v->text,
+                                 v->form == AUTHZ_PREFIX ? "*" : ""))
+            return true;
+    }
+    return lists_text(c, call->values[key], gs_slice_eq);
 }
 
 static bool

@@ -41,6 +41,8 @@ per_value_find(const struct head *h, struct gs_slice header, struct gs_slice mem
     enum mcp_key key = mcp_key_of(header);
     struct gs_slice found = GS_SLICE_NONE;
 
+    if (key == MCP_MODEL && h->mcp && h->mcp->model_id.ptr)
+        return h->mcp->model_id;
     if (key != MCP_KEYS)
         return h->mcp ? h->mcp->values[key] : GS_SLICE_NONE;
     GS_EACH(const struct field, f, h->fields, h->count) {

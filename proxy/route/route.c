@@ -176,15 +176,21 @@ other_spelling_matches(const struct field_match *m, const struct head *h)
 static bool
 call_matches(const struct field_match *m, const struct mcp_call *call, enum mcp_key key)
 {
-    char lower[MODEL_NAME_MAX];
+    struct gs_slice value = call ? call->values[key] : GS_SLICE_NONE;
+    bool is_model = key == MCP_MODEL && value.ptr && value.len <= MODEL_NAME_MAX;
+    char id[MODEL_NAME_MAX];
 
     if (mcp_is_unreadable(call, key))
         return true;
-    if (key == MCP_MODEL && call->values[key].ptr && call->values[key].len <= sizeof(lower) &&
-        route_text_matches(&m->value, gs_slice_lower(call->values[key], lower)) != m->without)
+    if (is_model && (m->value.kind == MATCH_EXACT || m->value.kind == MATCH_PREFIX))
+        return serving_matches_part(value, "", m->value.text,
+                                    m->value.kind == MATCH_PREFIX ? "*" : "") != m->without;
+    /* A regular expression may be written for any spelling. */
+    if (is_model && (route_text_matches(&m->value, gs_slice_lower(value, id)) != m->without ||
+                     route_text_matches(&m->value, serving_model_id(value, id)) != m->without))
         return true;
-    if (call->values[key].ptr)
-        return route_text_matches(&m->value, call->values[key]) != m->without;
+    if (value.ptr)
+        return route_text_matches(&m->value, value) != m->without;
     return m->without &&
            (m->value.kind == MATCH_PRESENT || !route_text_matches(&m->value, GS_SLICE("")));
 }

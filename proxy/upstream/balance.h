@@ -39,7 +39,7 @@ endpoint_serves(const struct endpoint *e, const struct named_model *m)
     if (rest.len == 0 || (m && !m->unreadable && !m->name.ptr))
         return true;
     while (m && m->name.ptr && gs_slice_cut(&rest, '\0', &pattern)) {
-        if (gs_slice_matches(m->name, pattern))
+        if (serving_matches(m->name, pattern))
             return true;
     }
     return false;

@@ -8,9 +8,9 @@ import pytest
 from api_samples import INTERACTION, SAMPLES
 from lib.collector import Collector
 from lib.wait import wait_for
-from test_cost import budgets
+from test_cost import budgets, pricing
 from test_providers import JSON, response
-from test_targets import error, llm
+from test_targets import chat, error, llm, policy
 
 APIS = re.findall(r"^API\((\w+)", (Path(__file__).parents[2] / "proxy/agents/read/apis.def").read_text(), re.M)
 
@@ -87,3 +87,15 @@ def test_a_follow_up_finds_its_interaction(mesh, place):
         assert n.ask("GET", "/v1/interactions/v1_a?stream=true", "llm").status == 200
         assert post(n, "/v1/interactions", {"model": "m", "input": "a", "previous_interaction_id": "v1_a"}).status == 200
     wait_for("only the calls", lambda: spent(n) == {"m": (800, 160)})
+
+
+def test_all_spellings_are_one_model(mesh):
+    app = server(mesh)
+    app.reply = response({"usage": {"prompt_tokens": 100, "completion_tokens": 20}})
+    n = llm(mesh, {"url": app.url, "serves": ["big", "small"]})
+    mesh.apply(n, policy("DENY", "llm", values=["big"]), pricing({"names": ["small:latest"], "input": 1000, "output": 0}),
+               budgets({"name": "each", "tokens": 240, "per": {"header": "x-gateway-model-name"},
+                        "match": [{"headers": {"x-gateway-model-name": {"exact": "Small:latest"}}}]}))
+    assert [chat(n, model).status for model in ("big:latest", "SMALL", "small:latest", "small")] == [403, 200, 200, 429]
+    wait_for("one row", lambda: spent(n) == {"small": (200, 40)})
+    assert n.json("cost", "--since", "2d", "--model", "Small:latest")["total"]["cost"] == 0.2

@@ -19,13 +19,27 @@ a_model_is_found(void **state)
         const char *models, *name;
         bool has;
     } rows[] = {
-        { "a,qwen3,b", "qwen3", true },    { "qwen3", "qwen", false },
-        { "qwen3", "Qwen3", true },        { "qwen3", "qwen3:latest", true },
-        { "qwen3:latest", "qwen3", true }, { "qwen3:8b", "qwen3", false },
-        { "qwen3", "models/qwen3", true }, { "models/qwen3", "qwen3:latest", true },
-        { "a,llama-*", "llama-8b", true }, { "llama-*", "llama", false },
-        { "llama-8b", "llama-*", false },  { "a,b", "a,b", false },
-        { MODELS_NONE, "a", false },       { MODELS_NONE, "", false },
+        { "a,qwen3,b", "qwen3", true },
+        { "qwen3", "qwen", false },
+        { "qwen3", "Qwen3", true },
+        { "qwen3", "qwen3:LATEST", true },
+        { "Qwen*", "models/qWEN3", true },
+        { "qwen3:*", "qwen3", true },
+        { "qwen3:*b", "qwen3", false },
+        { "*-8b", "a-8b:latest", true },
+        { "*:latest", "gpt", false },
+        { "models/*", "gpt", false },
+        { "qwen3", "qwen3:latest", true },
+        { "qwen3:latest", "qwen3", true },
+        { "qwen3:8b", "qwen3", false },
+        { "qwen3", "models/qwen3", true },
+        { "models/qwen3", "qwen3:latest", true },
+        { "a,llama-*", "llama-8b", true },
+        { "llama-*", "llama", false },
+        { "llama-8b", "llama-*", false },
+        { "a,b", "a,b", false },
+        { MODELS_NONE, "a", false },
+        { MODELS_NONE, "", false },
     };
 
     (void)state;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/limits/requests.h>
+#include <gossamer/serving.h>
 
 /* The most that one call can cost, in billionths of the currency. Costs are capped because a
  * provider may report any number of tokens, and sums of costs must not overflow. */
@@ -19,18 +20,17 @@ lower_case(struct gs_slice s, char out[static MODEL_NAME_MAX])
 const struct price *
 prices_find(const struct price_table *t, struct gs_slice target, struct gs_slice model)
 {
-    char target_text[MODEL_NAME_MAX], model_text[MODEL_NAME_MAX];
+    char target_text[MODEL_NAME_MAX];
     struct gs_slice host;
     ptrdiff_t colon;
 
     if (!t || t->count == 0)
         return NULL;
     target = lower_case(target, target_text);
-    model = lower_case(model, model_text);
     colon = gs_slice_rfind(target, ':');
     host = colon > 0 ? gs_slice_head(target, (size_t)colon) : target;
     for (const struct price_row *r = t->rows; r < t->rows + t->count; r++) {
-        if (gs_slice_matches(model, r->model) &&
+        if (serving_matches(model, r->model) &&
             (r->target.len == 0 || gs_slice_matches(target, r->target) ||
              gs_slice_matches(host, r->target)))
             return r->price;

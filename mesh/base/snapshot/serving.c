@@ -1,6 +1,8 @@
 /* serving.c - validates and searches the list of an instance's models (serving.h). */
 #include <gossamer/serving.h>
 
+#include <stdio.h>
+
 #include <gossamer/limits/inference.h>
 #include <gossamer/limits/requests.h>
 #include <gossamer/stats.h>
@@ -25,13 +27,64 @@ serving_next_model(struct gs_slice *rest, struct gs_slice *name)
 }
 
 static struct gs_slice
+without_folder(struct gs_slice name)
+{
+    return gs_slice_from(name, gs_slice_starts(name, GS_SLICE("models/")) ? strlen("models/") : 0);
+}
+
+static struct gs_slice
 bare_name(struct gs_slice name)
 {
-    const struct gs_slice folder = GS_SLICE("models/"), tag = GS_SLICE(":latest");
+    const struct gs_slice tag = GS_SLICE(":latest");
 
-    if (gs_slice_starts(name, folder))
-        name = gs_slice_from(name, folder.len);
-    return gs_slice_ends(name, tag) ? gs_slice_head(name, name.len - tag.len) : name;
+    if (name.len > tag.len && gs_slice_eq_nocase(gs_slice_from(name, name.len - tag.len), tag))
+        name.len -= tag.len;
+    return without_folder(name);
+}
+
+bool
+serving_is_same(struct gs_slice a, struct gs_slice b)
+{
+    return gs_slice_eq_nocase(bare_name(a), bare_name(b));
+}
+
+struct gs_slice
+serving_model_id(struct gs_slice name, char *out)
+{
+    return gs_slice_lower(bare_name(name), out);
+}
+
+/* "qwen3:*" matches "qwen3", which is "qwen3:latest". But "*:latest" and "models/" with a star
+ * match only what is written like that, or they would match the models of all providers. */
+bool
+serving_matches(struct gs_slice name, struct gs_slice pattern)
+{
+    char name_text[MODEL_NAME_MAX], pattern_text[MODEL_NAME_MAX + 2];
+    struct gs_slice start = gs_slice_before(pattern, '*');
+
+    if (start.len == pattern.len)
+        return serving_is_same(name, pattern);
+    if (name.len > sizeof(name_text) || pattern.len > sizeof(pattern_text) ||
+        gs_slice_eq(start, GS_SLICE("models/")))
+        return gs_slice_matches(name, pattern);
+    name = without_folder(name);
+    /* Most patterns of a long list of prices end here. */
+    if (!gs_slice_starts_nocase(name, without_folder(start)))
+        return pattern.len == start.len + 1 && gs_slice_ends(start, GS_SLICE(":")) &&
+               serving_is_same(name, gs_slice_head(start, start.len - 1));
+    name = gs_slice_lower(name, name_text);
+    pattern = gs_slice_lower(without_folder(pattern), pattern_text);
+    return gs_slice_matches(name, pattern) || gs_slice_matches(bare_name(name), pattern);
+}
+
+bool
+serving_matches_part(struct gs_slice name, const char *before, struct gs_slice text,
+                     const char *after)
+{
+    char pattern[MODEL_NAME_MAX + 3];
+
+    (void)snprintf(pattern, sizeof(pattern), "%s%.*s%s", before, GS_SLICE_FMT(text), after);
+    return gs_slice_find(text, '*') < 0 && serving_matches(name, gs_slice_str(pattern));
 }
 
 bool
@@ -40,8 +93,7 @@ serving_has_model(const char *models, struct gs_slice name)
     struct gs_slice rest = gs_slice_str(models), listed;
 
     while (serving_next_model(&rest, &listed)) {
-        if (gs_slice_matches(name, listed) ||
-            gs_slice_eq_nocase(bare_name(name), bare_name(listed)))
+        if (serving_matches(name, listed))
             return true;
     }
     return false;

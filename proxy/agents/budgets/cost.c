@@ -36,9 +36,7 @@ model_of(struct exchange *x, const struct model_use *u)
 {
     struct gs_slice name = gs_slice_str(u->model[0] ? u->model : x->to.model);
 
-    if (name.len == 0)
-        return model_read_path(x->head.path, &x->arena);
-    return gs_slice_from(name, gs_slice_starts(name, GS_SLICE("models/")) ? strlen("models/") : 0);
+    return name.len > 0 ? name : model_read_path(x->head.path, &x->arena);
 }
 
 /* The called service as "NAMESPACE/NAME", or the host if it is outside the mesh. */
@@ -129,11 +127,12 @@ add_to_totals(struct exchange *x, const struct model_use *u, const struct price 
               struct priced cost)
 {
     struct proxy *proxy = x->worker->proxy;
-    char user[SPENDING_VALUE_MAX + 1];
+    char user[SPENDING_VALUE_MAX + 1], id[MODEL_NAME_MAX];
+    struct gs_slice model = model_of(x, u);
     const struct totals_row row = {
         { [BY_CALLER] = gs_slice_str(x->caller),
           [BY_SERVICE] = service_of(x),
-          [BY_MODEL] = model_of(x, u),
+          [BY_MODEL] = serving_model_id(gs_slice_head(model, GS_MIN(model.len, sizeof(id))), id),
           [BY_USER] = gs_slice_str(user_of(x, user)) },
         { [TOTAL_CALLS] = 1,
           [TOTAL_INPUT] = billed_input(u->exact),

@@ -48,6 +48,8 @@ read_call(const struct head *h, unsigned reads, struct gs_slice body,
         return c;
     m = model_read(h, facts, arena);
     c.values[MCP_MODEL] = m.name;
+    if (m.name.ptr)
+        c.model_id = serving_model_id(m.name, gs_arena_bytes(arena, m.name.len));
     c.model_unreadable = m.unreadable;
     c.ignored = model_read_is_list(h) ? READS_MODEL : 0;
     return c;

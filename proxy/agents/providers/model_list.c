@@ -103,12 +103,11 @@ begin_item(struct merging *m, const struct endpoint *target, struct named_model 
 {
     bool is_served = serving_may_have_more(&target->serving) || endpoint_serves(target, &model);
 
-    if (gs_slice_starts(model.name, GS_SLICE("models/"))) /* as model_list_name() does */
-        model.name = gs_slice_from(model.name, strlen("models/"));
+    model.name = serving_model_id(model.name, gs_arena_bytes(&m->arena, model.name.len + 1));
     if (model.unreadable || !is_served || gs_map_find(&m->seen, model.name))
         return false;
     (void)gs_buf_put_str(m->out, m->seen.count > 0 ? "," : "");
-    (void)gs_map_put(&m->seen, gs_arena_copy(&m->arena, model.name), m);
+    (void)gs_map_put(&m->seen, model.name, m);
     return true;
 }
 

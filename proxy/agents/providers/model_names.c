@@ -65,7 +65,7 @@ model_names_map(struct gs_slice models, struct gs_slice name)
     struct gs_slice from, to, otherwise = GS_SLICE_NONE;
 
     while (gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to)) {
-        if (gs_slice_eq(from, name))
+        if (serving_is_same(from, name))
             return to;
         if (gs_slice_eq(from, GS_SLICE("*")))
             otherwise = to;
