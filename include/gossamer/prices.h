@@ -12,7 +12,14 @@
 #define NANOS_PER_MILLIONTH 1000
 
 /* Each token of a call is of exactly one kind. */
-enum price_kind { PRICE_INPUT, PRICE_CACHED_INPUT, PRICE_CACHE_WRITE, PRICE_OUTPUT, PRICE_KINDS };
+enum price_kind {
+    PRICE_INPUT,
+    PRICE_CACHED_INPUT,
+    PRICE_CACHE_WRITE,
+    PRICE_OUTPUT,
+    PRICE_HOUR_WRITE, /* input that Anthropic writes to its cache of one hour */
+    PRICE_KINDS
+};
 
 struct billed_tokens {
     uint64_t n[PRICE_KINDS];
@@ -45,12 +52,17 @@ struct price_table {
  * NULL. Returns NULL if the model has no price. */
 const struct price *prices_find(const struct price_table *t, struct gs_slice target,
                                 struct gs_slice model);
+/* Returns what budgets charge for a model without a price: the highest prices of its family if that
+ * has several, and otherwise the highest of all. The family of "claude-new-5" is "claude". */
+struct price prices_assume(const struct price_table *t, struct gs_slice model);
+void prices_raise(struct price *highest, const struct price *p); /* to at least those of p */
 uint64_t prices_nanos(const struct price *p, struct billed_tokens tokens);
 
 static inline uint64_t
 billed_input(struct billed_tokens t)
 {
-    return t.n[PRICE_INPUT] + t.n[PRICE_CACHED_INPUT] + t.n[PRICE_CACHE_WRITE];
+    return t.n[PRICE_INPUT] + t.n[PRICE_CACHED_INPUT] + t.n[PRICE_CACHE_WRITE] +
+           t.n[PRICE_HOUR_WRITE];
 }
 
 static inline uint64_t

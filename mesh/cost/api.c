@@ -294,7 +294,7 @@ put_unpriced(struct check_lines *lines, struct ledger *l, const struct price_tab
     }
     if (list.count > 0)
         check_put(lines, GROUP, "cost-unpriced", CHECK_WARNING, "gossamer get pricing -o yaml",
-                  "these models were used today, but have no price, so budgets charge the highest "
+                  "these models were used today, but have no price, so budgets assume a high "
                   "one: %s",
                   check_names_text(&list));
     totals_clear(&models);

@@ -50,7 +50,7 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     assert b"budget used up: RateLimit default/llm all: a cost of 0.2 a month" in ask(n, "small").body
 
     assert round(n.counter("gossamer_llm_cost_total"), 9) == 0.131 and n.counter("gossamer_llm_unpriced_tokens_total") == 1100
-    assert "so budgets charge the highest one: new" in str(n.api("GET", "check"))
+    assert "so budgets assume a high one: new" in str(n.api("GET", "check"))
 
     mesh.apply(n, in_currency("USD", pricing(SMALL, LARGE)))
     for command in ["stat"], ["edges"], ["cost", "--since", "2d"]:
@@ -59,6 +59,14 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     assert "0.25 USD  0.20 USD" in n.cli("limits")[0]
     mesh.apply(n, {**in_currency("EUR", pricing(SMALL)), "metadata": {"name": "other"}})
     assert "name different currencies" in str(n.api("GET", "check")) and "currency" not in n.json("limits")
+
+
+def test_a_new_model_of_a_family_writes_to_the_cache_of_one_hour(mesh):
+    usage = {"input_tokens": 0, "cache_creation_input_tokens": 3000, "cache_creation": {"ephemeral_1h_input_tokens": 1000}}
+    n = external(mesh, provider(mesh, lambda _: response({"model": "a-3", "usage": usage})))
+    mesh.apply(n, budgets({"name": "all", "cost": 9}), pricing({**SMALL, "names": ["a-1"]}, {**SMALL, "names": ["a-2"], "input": 1}, LARGE))
+    assert ask(n, "alias").status == 200
+    wait_for("2,000 tokens at 12, and 1,000 at 20", lambda: used(n) == [0.044])
 
 
 def test_a_target_has_its_own_price_for_its_own_name(mesh):

@@ -79,6 +79,24 @@ each_kind_of_token_has_its_price(void **state)
 }
 
 static void
+an_unknown_model_costs_the_most_of_its_family(void **state)
+{
+    static const struct {
+        const char *model;
+        uint64_t input;
+    } rows[] = { { "a-new", 2 }, { "vendor/A:7b", 2 }, { "ab-new", 9 }, { "b-new", 9 }, { "", 9 } };
+    const struct price_table *t =
+        apply(*state, PRICING("a", "{ names: [a-1, b-1, b-2], input: 1, output: 0 },"
+                                   "{ names: ['*a-2*'], input: 2, output: 0 },"
+                                   "{ names: [b-3], target: own, input: 0, output: 0 },"
+                                   "{ names: [c], input: 9, output: 0 }"));
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++)
+        assert_int_equal(prices_assume(t, gs_slice_str(rows[i].model)).usual[PRICE_INPUT],
+                         rows[i].input * MILLION);
+}
+
+static void
 a_tenant_sets_no_price(void **state)
 {
     assert_null(apply(*state, "apiVersion: gossamer.dev/v1\nkind: Pricing\nmetadata: { name: a, "
@@ -111,6 +129,8 @@ main(void)
         cmocka_unit_test_setup_teardown(each_kind_of_token_has_its_price, world_setup,
                                         world_teardown),
         cmocka_unit_test_setup_teardown(a_tenant_sets_no_price, world_setup, world_teardown),
+        cmocka_unit_test_setup_teardown(an_unknown_model_costs_the_most_of_its_family, world_setup,
+                                        world_teardown),
         cmocka_unit_test(a_name_that_never_applies_is_reported),
     };
 

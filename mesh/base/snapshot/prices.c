@@ -38,6 +38,48 @@ prices_find(const struct price_table *t, struct gs_slice target, struct gs_slice
     return NULL;
 }
 
+void
+prices_raise(struct price *highest, const struct price *p)
+{
+    for (enum price_kind k = 0; k < PRICE_KINDS; k++) {
+        highest->usual[k] = GS_MAX(highest->usual[k], p->usual[k]);
+        highest->long_context[k] = GS_MAX(highest->long_context[k], p->long_context[k]);
+    }
+    highest->above = GS_MIN(highest->above, p->above);
+}
+
+/* Returns the first word of a name or a pattern, without a folder such as "openai/". */
+static struct gs_slice
+family_of(struct gs_slice name)
+{
+    name = gs_slice_from(name, (size_t)(gs_slice_rfind(name, '/') + 1));
+    name = gs_slice_from(name, gs_slice_starts(name, GS_SLICE("*")));
+    return gs_slice_before(gs_slice_before(gs_slice_before(name, '-'), ':'), '*');
+}
+
+/* One price shows little about a family, because an operator may have listed only its cheapest
+ * model. Prices for one target do not count towards "several": they may be those of your own
+ * servers, while the call went to a provider. */
+struct price
+prices_assume(const struct price_table *t, struct gs_slice model)
+{
+    struct price highest = { .above = UINT64_MAX };
+    struct gs_slice family = family_of(model);
+    const struct price *first = NULL;
+    bool has_several = false;
+
+    for (const struct price_row *r = t->rows; family.len > 0 && r < t->rows + t->count; r++) {
+        if (!gs_slice_eq_nocase(family_of(r->model), family))
+            continue;
+        prices_raise(&highest, r->price);
+        if (r->target.len == 0) {
+            first = first ?: r->price;
+            has_several |= memcmp(first, r->price, sizeof(*first)) != 0;
+        }
+    }
+    return has_several ? highest : t->highest;
+}
+
 uint64_t
 prices_nanos(const struct price *p, struct billed_tokens tokens)
 {

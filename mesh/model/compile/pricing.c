@@ -28,6 +28,8 @@ set_prices(uint64_t out[static PRICE_KINDS], struct pricing_tier p)
     out[PRICE_CACHED_INPUT] = (p.cached.place.given ? p.cached : p.input).millionths;
     out[PRICE_CACHE_WRITE] = (p.written.place.given ? p.written : p.input).millionths;
     out[PRICE_OUTPUT] = p.output.millionths;
+    /* Anthropic has this factor for all its models, so the price needs no field. */
+    out[PRICE_HOUR_WRITE] = GS_MAX(2 * out[PRICE_INPUT], out[PRICE_CACHE_WRITE]);
 }
 
 static const struct price *
@@ -43,11 +45,7 @@ build_price(const struct pricing_model *m, struct price_table *t)
     set_prices(p->usual, usual);
     set_prices(p->long_context, m->long_context.place.given ? m->long_context : usual);
     p->above = m->long_context.place.given ? m->long_context.above.n : UINT64_MAX;
-    for (enum price_kind k = 0; k < PRICE_KINDS; k++) {
-        t->highest.usual[k] = GS_MAX(t->highest.usual[k], p->usual[k]);
-        t->highest.long_context[k] = GS_MAX(t->highest.long_context[k], p->long_context[k]);
-    }
-    t->highest.above = p->above < t->highest.above ? p->above : t->highest.above;
+    prices_raise(&t->highest, p);
     return p;
 }
 

@@ -66,14 +66,6 @@ find_price(struct exchange *x, const struct model_use *u)
     return t ? prices_find(t, target_of(x), model_of(x, u)) : NULL;
 }
 
-static const struct price *
-or_highest(const struct exchange *x, const struct price *p)
-{
-    const struct price_table *t = x->worker->root->prices;
-
-    return p || !t ? p : &t->highest;
-}
-
 /* The price of a token may depend on the size of the whole input. So the estimated tokens are not
  * priced alone: they cost what they add to the price of the exact ones. */
 static struct priced
@@ -178,7 +170,11 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 struct spending_cost
 cost_for_budgets(struct exchange *x, const struct model_use *u)
 {
-    struct priced cost = price_of(or_highest(x, find_price(x, u)), u);
+    const struct price_table *t = x->worker->root->prices;
+    const struct price *p = find_price(x, u);
+    /* Only the response's name counts for the family, because the caller chooses the other. */
+    struct price assumed = p || !t ? (struct price){ 0 } : prices_assume(t, gs_slice_str(u->model));
+    struct priced cost = price_of(p ?: &assumed, u);
 
     return (struct spending_cost){ .counted = { billed_sum(u->exact), cost.exact },
                                    .estimated = { billed_sum(u->estimated), cost.estimated } };
@@ -203,7 +199,8 @@ likely_price(struct exchange *x, const char *model)
 struct spending_amount
 cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens)
 {
-    const struct price *p = or_highest(x, likely_price(x, model));
+    const struct price_table *t = x->worker->root->prices;
+    const struct price *p = t ? likely_price(x, model) ?: &t->highest : NULL;
     struct billed_tokens call = {
         .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS }
     };

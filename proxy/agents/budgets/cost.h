@@ -31,8 +31,7 @@ void cost_add(struct exchange *x, const struct model_use *u, struct llm_usage *t
 /* Adds the tokens and their cost to the metrics, and to the totals of the day. */
 void cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m);
 
-/* What to charge to budgets for this use. A model without a price gets the highest price in the
- * table. */
+/* What to charge to budgets for this use. For a model without a price, see prices_assume(). */
 struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use *u);
 /* What to reserve for a call: see spending_reserve(). If `model` is NULL, the request's model is
  * used. */

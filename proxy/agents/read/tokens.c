@@ -43,6 +43,7 @@ enum key {
     KEY_CHOICES,
     KEY_ITERATIONS,
     KEY_CODE, /* this key and the following ones may have a number as their value */
+    KEY_HOUR_WRITE,
     KEY_COUNT,
     KEY_ROOT_COUNT = KEY_COUNT + USAGE_FIELDS,
 };
@@ -308,6 +309,10 @@ end_number(struct tokens *t)
     d->state = IN_SPACE;
     if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
         d->blames_request = true;
+    /* This count is in an object inside the usage. */
+    if (d->key == KEY_HOUR_WRITE && d->depth - 1 < GS_COUNT(d->scopes) &&
+        d->scopes[d->depth - 1] == SCOPE_USAGE && d->number <= UINT32_MAX)
+        t->hour_written = GS_MAX(t->hour_written, (uint32_t)d->number);
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
         d->step[field == USAGE_OUTPUT ? TOKENS_OUTPUT : TOKENS_INPUT] += (uint32_t)d->number;
     if (field < 0 || d->number > UINT32_MAX || !is_place_of(scope_of(d), field, is_at_root))
@@ -673,10 +678,11 @@ struct billed_tokens
 tokens_billed(const struct tokens *t)
 {
     uint64_t input = tokens_count(t, TOKENS_INPUT), cached = tokens_count(t, TOKENS_CACHED);
-    uint64_t written = t->usage[USAGE_CACHE_WRITE];
+    uint64_t written = t->usage[USAGE_CACHE_WRITE], for_hour;
 
     cached = cached < input ? cached : input;
     written = written < input - cached ? written : input - cached;
-    return (struct billed_tokens){ { input - cached - written, cached, written,
-                                     tokens_count(t, TOKENS_OUTPUT) } };
+    for_hour = GS_MIN(written, (uint64_t)t->hour_written);
+    return (struct billed_tokens){ { input - cached - written, cached, written - for_hour,
+                                     tokens_count(t, TOKENS_OUTPUT), for_hour } };
 }

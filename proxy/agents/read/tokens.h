@@ -52,7 +52,8 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     struct tokens_prefix *prefix;
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
-    uint32_t extra[2]; /* the input and the output that Anthropic bills beyond `usage` */
+    uint32_t hour_written; /* the part of USAGE_CACHE_WRITE that stays cached for an hour */
+    uint32_t extra[2];     /* the input and the output that Anthropic bills beyond `usage` */
     /* While the start of a line is compared with "data:", this is the number of bytes that have
      * matched so far. Otherwise it is one of the LINE_ values in tokens.c. */
     uint8_t column;
