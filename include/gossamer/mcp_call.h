@@ -19,6 +19,7 @@ struct named_model { /* the model that a request asks for; proxy/agents/read/mod
     /* If a server might read a different model name from the request than the proxy does, this text
      * gives the reason. Otherwise NULL. */
     const char *unreadable;
+    uint32_t api; /* the bit of the API that a target must speak (origin.apis); 0: any */
 };
 
 struct mcp_call {

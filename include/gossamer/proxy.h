@@ -239,3 +239,7 @@ bool proxy_open_is_ready(const struct proxy_open *q);
 /* Writes the requests as JSON objects, and frees q. A worker that has more than it may list adds
  * {"left_out": COUNT}, and one that has not answered is named as {"silent_worker": INDEX}. */
 void proxy_open_finish(struct proxy_open *q, struct json_out *j);
+
+/* Returns a bit for each API of models that a target speaks, or 0 if nothing shows its vendor. */
+struct origin;
+uint32_t proxy_apis_of(const struct origin *target);

@@ -85,8 +85,10 @@ struct origin {
      * lists under `external`. */
     bool is_target;
     /* This target has another scheme, host, port or path than the first target of its service, so
-     * it must not get the caller's credentials. */
+     * it usually must not get the caller's credentials. origin_is_foreign() decides for a
+     * request. */
     bool is_foreign;
+    uint32_t apis;             /* the APIs of models that it speaks, from proxy_apis_of(); 0: any */
     struct gs_slice authority; /* sent as Host; empty: that of the request */
     struct gs_slice base_path; /* goes before the path of each request; may be empty */
     struct gs_slice query;     /* is added to each request; without the "?"; may be empty */

@@ -6,6 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>
 #include <gossamer/limits/io.h>
+#include <gossamer/proxy.h>
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
@@ -78,6 +79,8 @@ external_configure(struct node *n)
                 .priority = (uint8_t)k,
             };
     }
+    GS_VEC_EACH(struct model_target_origin, t, &all)
+        t->origin.apis = proxy_apis_of(&t->origin);
     model_set_targets(n->model, all.items, all.count);
     gs_free(all.items);
 }

@@ -414,7 +414,7 @@ attempt_use(struct exchange *x)
 
     if (x->route.source.netns != 0)
         e = pod_path_avoid_denied(x, e);
-    if (e->origin && e->origin->serves.len > 0 && !(e = targets_insist(x, e)))
+    if (e->origin && (e->origin->serves.len > 0 || e->origin->apis) && !(e = targets_insist(x, e)))
         return step_refuse(REASON_NO_MODEL, targets_why_none(x));
     if (x->attempt.trial.token != 0)
         counter_add(&x->worker->counters.trials, 1);

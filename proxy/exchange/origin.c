@@ -218,6 +218,32 @@ query_chooses_account(struct gs_slice path, bool has_lost_key)
            gs_slice_contains(query, "%");
 }
 
+/* A caller writes its credentials for the first target that could get its request. With `serves` or
+ * several vendors, that need not be the first one of the list. An unreadable model shows nothing
+ * about the caller's intent, so it counts as none here. */
+bool
+origin_is_foreign(const struct exchange *x)
+{
+    const struct endpoint *first = x->attempt.endpoint;
+    const struct origin *o = first->origin;
+    bool is_rerouted =
+        x->route.is_mirror || (x->route.rule && x->route.called_service != x->route.service->id);
+
+    /* If the caller has called another host, its credentials are for that host. They have got this
+     * far because the first target of the list stands for it (secrets_may_move()). */
+    if (!x->model || !o->is_target || is_rerouted)
+        return o->is_foreign;
+    GS_EACH(const struct endpoint, e, x->route.service->endpoints,
+            x->route.service->endpoint_count) {
+        if (e->priority < first->priority &&
+            endpoint_serves(e, &(struct named_model){ x->model->name, .api = x->model->api }))
+            first = e;
+    }
+    return !gs_slice_eq(o->host, first->origin->host) ||
+           x->attempt.endpoint->addr.port != first->addr.port || !o->tls != !first->origin->tls ||
+           !gs_slice_eq(o->base_path, first->origin->base_path);
+}
+
 bool
 origin_has_callers_key(const struct exchange *x)
 {
@@ -228,7 +254,7 @@ origin_has_callers_key(const struct exchange *x)
         return true;
     for (size_t i = 0; i < x->head.count; i++) {
         struct gs_slice name = x->head.fields[i].name;
-        bool kept = secrets_is_credential(name) && !o->is_foreign;
+        bool kept = secrets_is_credential(name) && !origin_is_foreign(x);
 
         kept = kept && !(secrets_is_provider_key(name) && replaces_key(o));
         for (uint32_t k = 0; kept && k < o->header_count; k++)

@@ -37,3 +37,5 @@ void origin_fix_location(struct exchange *x, struct head *response);
  * from this node's configuration. If the origin then refuses the request, the caller may be to
  * blame. */
 bool origin_has_callers_key(const struct exchange *x);
+/* Must the attempt's endpoint not get the caller's credentials? It requires an origin. */
+bool origin_is_foreign(const struct exchange *x);

@@ -145,8 +145,8 @@ struct request_of_attempt
 request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scratch)
 {
     const struct origin *o = x->attempt.endpoint->origin;
-    struct request_of_attempt r = { o && o->is_foreign ? request_without_secrets(x, scratch)
-                                                       : x->head };
+    struct request_of_attempt r = { o && origin_is_foreign(x) ? request_without_secrets(x, scratch)
+                                                              : x->head };
 
     if (o)
         origin_edit(x, &r.head, scratch);

@@ -24,9 +24,11 @@ struct tried {
 #define MODEL_UNLISTED { .name = { "", 0 } }
 /* clang-format on */
 /* May a request for the model `m` go to this endpoint? A request without a model, such as one for a
- * file, may go to any target. If the model is unreadable, or m is NULL, the request may go only to
- * a target that serves all models. It may go to any instance, because an instance's list only saves
- * the caller an error, whereas a target's list keeps prompts away from a provider. */
+ * file, may go to any target that speaks its API. A target that lists the model gets it in any API,
+ * because it may be a gateway that translates. If the model is unreadable, or m is NULL, the
+ * request may go only to a target that serves all models. It may go to any instance, because an
+ * instance's list only saves the caller an error, whereas a target's list keeps prompts away from a
+ * provider. */
 static inline bool
 endpoint_serves(const struct endpoint *e, const struct named_model *m)
 {
@@ -36,6 +38,9 @@ endpoint_serves(const struct endpoint *e, const struct named_model *m)
         return serving_may_have_more(&e->serving);
     if (e->serving.models && m && m->name.ptr)
         return !serving_is_unread(&e->serving) && serving_has_model(e->serving.models, m->name);
+    if (m && m->api && e->origin && e->origin->apis && !(e->origin->apis & m->api) &&
+        !(rest.len > 0 && m->name.ptr))
+        return false;
     if (rest.len == 0 || (m && !m->unreadable && !m->name.ptr))
         return true;
     while (m && m->name.ptr && gs_slice_cut(&rest, '\0', &pattern)) {

@@ -70,7 +70,7 @@ static uint64_t
 hash_header(const struct worker *w, const struct origin *o, const struct head *request,
             struct gs_slice name, uint64_t hash)
 {
-    const struct field *f = request && !(o && o->is_foreign) ? head_find(request, name) : NULL;
+    const struct field *f = request ? head_find(request, name) : NULL;
     const struct gs_slice *value = f ? &f->value : NULL;
 
     for (uint32_t i = 0; o && i < o->header_count; i++) {
@@ -85,8 +85,12 @@ hash_header(const struct worker *w, const struct origin *o, const struct head *r
 static uint64_t
 credential_of(const struct worker *w, const struct endpoint *e, const struct head *request)
 {
+    const struct origin *o = e->origin;
     uint64_t hash = 0;
 
+    /* A later target may get the caller's key too (origin_is_foreign()), unless it has its own. */
+    for (uint32_t i = 0; o && o->is_foreign && i < o->header_count; i++)
+        request = api_has_word(API_KEY_HEADER, o->headers[i].name) ? NULL : request;
     GS_VEC_EACH(const struct gs_slice, name, api_words(API_KEY_HEADER))
         hash = hash_header(w, e->origin, request, *name, hash);
     return hash != 0 ? hash : hash_header(w, e->origin, request, GS_SLICE("cookie"), 0);

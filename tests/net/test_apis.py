@@ -99,3 +99,16 @@ def test_all_spellings_are_one_model(mesh):
     assert [chat(n, model).status for model in ("big:latest", "SMALL", "small:latest", "small")] == [403, 200, 200, 429]
     wait_for("one row", lambda: spent(n) == {"small": (200, 40)})
     assert n.json("cost", "--since", "2d", "--model", "Small:latest")["total"]["cost"] == 0.2
+
+
+@pytest.mark.parametrize("signs", [({"serves": ["other-*"]}, {"serves": ["claude-*"]}), ({"name": "openai"}, {"name": "anthropic"})])
+def test_a_vendor_gets_only_its_api(mesh, signs):
+    openai, anthropic, fallback = (server(mesh, name) for name in "abc")
+    n = llm(mesh, {"url": openai.url, **signs[0]}, {"url": anthropic.url, **signs[1]}, {"url": fallback.url, "serves": ["claude-*"]})
+    fields = ("anthropic-version", "1"), ("x-session-id", "7")
+    assert post(n, "/v1/files", {}, *fields).status == n.ask("GET", "/v1/files/1", "llm", fields=fields).status == 200
+    assert b"no target speaks the API" in post(n, "/upload/v1beta/files", {}).body
+    anthropic.reply = error(503, "busy")
+    assert post(n, "/v1/messages", {"model": "claude-1"}, *fields).status == 200
+    assert [[r.get("x-session-id") for r in app.requests] for app in (openai, anthropic, fallback)] == [[], ["7"] * 3, [None]]
+    assert post(n, "/v1/files", {}).status == 200 and len(openai.requests) == 1

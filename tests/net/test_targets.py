@@ -232,3 +232,12 @@ def test_counting_tokens_reserves_nothing(mesh):
         answer = who(n)
         done.set()
     assert (answer, count.result().status) == ("paid", 200)
+
+
+def test_the_key_for_another_host_reaches_only_that_host(mesh):
+    paid = server(mesh, "paid")
+    n = llm(mesh, {"url": "http://model", "serves": ["own"]}, paid.url, services=[service("model", v1=server(mesh, "own"))])
+    mesh.apply(n, manifest("VirtualService", "model", {"hosts": ["model"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    for host in "model", "llm":
+        chat(n, "m", ("Authorization", "Bearer k"), host=host)
+    assert [m.get("authorization") for m in paid.seen] == [None, "Bearer k"]

@@ -69,10 +69,13 @@ read_request(struct exchange *x)
     struct prompt_facts f = { .is_readable = is_whole || !head_has_body(&x->head) ||
                                              billing_is_upload(&x->head) };
     const struct prompt_facts *body = is_whole ? body_facts(x) : NULL;
+    uint32_t api = targets_needed_api(x);
 
-    if (is_whole || targets_choose_by_model(x)) {
-        x->model = gs_arena_alloc(&x->arena, sizeof(*x->model));
-        *x->model = model_read(&x->head, body, &x->arena);
+    if (is_whole || api || targets_choose_by_model(x)) {
+        struct named_model m = model_read(&x->head, body, &x->arena);
+
+        m.api = api;
+        x->model = memcpy(gs_arena_alloc(&x->arena, sizeof(m)), &m, sizeof(m));
         x->retries.tried.model = x->model;
     }
     if (is_whole && has_trait(x, API_ASKS_USAGE | API_BACKGROUND))
@@ -97,7 +100,7 @@ on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
         x->prompt = gs_arena_alloc(&x->arena, sizeof(*x->prompt));
         *x->prompt = (struct prompt){ { f.at, f.unasked.len, f.asked }, f.model };
     }
-    if (x->model && model_read_is_hidden(&x->head))
+    if (targets_choose_by_model(x) && model_read_is_hidden(&x->head))
         r = REASON_NEEDS_HTTP;
     else if (x->route.counts_tokens)
         r = billing_admit(x, &f, &details);

@@ -8,6 +8,7 @@
 #include <gossamer/limits/inference.h>
 
 #include "proxy/agents/providers/model_list.h"
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/child.h"
@@ -50,6 +51,39 @@ targets_choose_by_model(const struct exchange *x)
     return false;
 }
 
+/* The host or the name of a target shows its vendor best. Otherwise its models do. A server for
+ * other models, such as "llama-*", probably imitates OpenAI, or has an API without signs. */
+uint32_t
+proxy_apis_of(const struct origin *target)
+{
+    uint32_t apis = api_find_signs(target->host),
+             others = 1U << API_OPENAI | api_find_signs(GS_SLICE(""));
+    struct gs_slice rest = target->serves, pattern;
+
+    if (apis || (target->name.len > 0 && (apis = api_find_signs(target->name))))
+        return apis;
+    while (gs_slice_cut(&rest, '\0', &pattern) && pattern.len > 0) {
+        if (gs_slice_eq(pattern, GS_SLICE("*")))
+            return UINT32_MAX;
+        apis |= api_find_signs(pattern) ?: others;
+    }
+    return apis;
+}
+
+uint32_t
+targets_needed_api(const struct exchange *x)
+{
+    const struct service *s = x->route.service;
+    bool has_several = false;
+
+    for (uint32_t i = 1; s->kind == SERVICE_TARGETS && i < s->endpoint_count; i++)
+        has_several |= s->endpoints[i].origin->apis != s->endpoints[0].origin->apis;
+    if (!has_several || model_read_is_list(&x->head) ||
+        (api_path_of(x->head.path)->traits & API_COMMON))
+        return 0;
+    return 1U << api_of(&x->head)->id;
+}
+
 const struct endpoint *
 targets_insist(struct exchange *x, const struct endpoint *picked)
 {
@@ -76,6 +110,9 @@ targets_insist(struct exchange *x, const struct endpoint *picked)
 const char *
 targets_why_none(struct exchange *x)
 {
+    if (x->model && (!targets_choose_by_model(x) || !(x->model->name.ptr || x->model->unreadable)))
+        return gs_arena_printf(&x->arena, "no target speaks the API of this request (%s)",
+                               api_of(&x->head)->provider);
     if (x->model && x->model->name.ptr)
         return gs_arena_printf(&x->arena, "no target serves the model %s", x->model->name.ptr);
     return gs_arena_printf(&x->arena, "each target serves only certain models, but %s",

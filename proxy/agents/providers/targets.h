@@ -7,6 +7,9 @@
 
 /* Is any target of the service configured to serve only certain models? */
 bool targets_choose_by_model(const struct exchange *x);
+/* Returns the value for named_model.api. It is 0 unless the service has targets of several
+ * vendors. */
+uint32_t targets_needed_api(const struct exchange *x);
 /* Corrects the balancer's choice, because the balancer returns an unsuitable target if it finds no
  * other. Returns `picked` if that serves the request's model, else the best target that does, or
  * NULL if none does. */

@@ -91,6 +91,19 @@ api_of(const struct head *h)
     return &apis[API_OPENAI];
 }
 
+uint32_t
+api_find_signs(struct gs_slice text)
+{
+    uint32_t found = 0;
+
+    _Static_assert(API_ANY <= 32, "each API needs a bit");
+    GS_EACH(const struct api, a, apis, GS_COUNT(apis)) {
+        for (struct gs_slice rest = gs_slice_str(a->signs), sign; gs_slice_cut(&rest, ' ', &sign);)
+            found |= (uint32_t)serving_matches(text, sign) << a->id;
+    }
+    return found;
+}
+
 /* ---- signatures ---- */
 
 bool

@@ -13,7 +13,7 @@ enum api_id {
 
 struct api { /* an API line */
     enum api_id id;
-    const char *provider, *header, *error;
+    const char *provider, *header, *signs, *error;
 };
 
 enum llm_path {                 /* the kind of a PATH line */
@@ -41,6 +41,7 @@ enum api_trait {
     API_NAME = 1 << 8,         /* if "model" is empty or missing, "name" has the model */
     API_ONE_INSTANCE = 1 << 9, /* it depends on the files of one server, so it cannot be balanced */
     API_START = 1 << 10,       /* the line matches the start of the path instead of its end */
+    API_COMMON = 1 << 11,      /* other vendors offer this path too, so any target may get it */
 };
 
 struct api_path { /* a PATH line */
@@ -82,6 +83,9 @@ struct api_words {
 const struct api_path *api_path_of(struct gs_slice path);
 /* Returns the API for which the request is written. If nothing shows that, it is OpenAI's. */
 const struct api *api_of(const struct head *h);
+/* Returns a bit for each API that has this host or name among its signs. For an empty text, those
+ * are the APIs without signs. */
+uint32_t api_find_signs(struct gs_slice text);
 const struct api_words *api_words(enum api_role role); /* those of all blocks, in their order */
 bool api_has_word(enum api_role role, struct gs_slice text);
 bool api_has_path(enum api_role role, struct gs_slice path); /* `path` may include a query */
