@@ -651,7 +651,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
         if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
-            (is_broken ? caller_was_slow(x) : x->attempt.caller_erred))
+            x->attempt.caller_erred || (is_broken && caller_was_slow(x)))
             return;
         if (r == REASON_UPSTREAM_CUT && call_is_work(x) &&
             call_method(x)->protocol != PROTOCOL_MCP) {

@@ -113,6 +113,9 @@ struct proxy {
     /* The hashes of the pairs of endpoint and model that have accepted a request in which the node
      * asks for token usage. */
     _Atomic uint64_t acceptances[PROMPT_REJECTIONS_MAX];
+    /* Hashes of what endpoints have done before, such as marking the end of a stream
+     * (agents/models/llm.c). A new one may replace another, which is then learned again. */
+    _Atomic uint64_t habits[MODEL_HABITS_MAX];
     /* The counts that earlier processes have passed on in a take-over. */
     struct stat_table *inherited;
     /* When an endpoint became healthy. seen_ms is the time that this process has observed, and

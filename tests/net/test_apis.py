@@ -66,7 +66,8 @@ def test_the_sample(mesh, api, place):
         call(streamed(events, lines))
         wait_for("the tokens of the stream", lambda: spent(n) == {"m": (200, 40)})
         call(streamed([*events[:-1], {"error": "crashed"}], lines))
-        wait_for("the failures", lambda: n.stat("llm") == {"200": 3, "UE": 1})
+        call(streamed(events[:-1], lines))
+        wait_for("the failures", lambda: n.stat("llm") == {"200": 4, "UE": 1, "UC": 1})
 
     mesh.apply(n, budgets({"name": "all", "tokens": 120}))
     assert call(response(sample["response"])).status == 200
@@ -112,3 +113,13 @@ def test_a_vendor_gets_only_its_api(mesh, signs):
     assert post(n, "/v1/messages", {"model": "claude-1"}, *fields).status == 200
     assert [[r.get("x-session-id") for r in app.requests] for app in (openai, anthropic, fallback)] == [[], ["7"] * 3, [None]]
     assert post(n, "/v1/files", {}).status == 200 and len(openai.requests) == 1
+
+
+def test_a_stream_needs_an_end_once_its_endpoint_has_sent_one(mesh):
+    app, fallback = server(mesh), server(mesh, "fallback")
+    n = llm(mesh, app.url, fallback.url)
+    for end in [b"", b"[DONE]", b'{"type":"response.completed"}', b'{"choices":[{"finish_reason":"stop"}]}'] + [b'{"finish_reason":""}'] * 8:
+        app.reply = streamed([{"model": "m", "choices": [{"delta": {"content": "[DONE]"}}]}]) + b"data: %b\n\n" % end
+        chat(n)
+    wait_for("the failures", lambda: n.stat("llm") == {"200": 12, "UC": 8})
+    assert fallback.requests == []

@@ -257,7 +257,7 @@ def test_stat_shows_tokens_and_marks_estimates(mesh):
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}"]}])
     text = {"model": "m", "choices": [{"delta": {"content": "a"}}]}
     prompt = b'{"model": "m", "messages": "%s", "image": "%s"}' % (b"word " * 196 + b"end", b"AbC+" * 64000)
-    for app.raw in response(text, USAGE), response(text, text, text):
+    for app.raw in response(text, USAGE), response(text, text, text) + b"data: [DONE]\n\n":
         n.ask("POST", "/v1/chat/completions", host="llm", body=prompt)
     wait_for("both responses", lambda: n.counter("gossamer_llm_uncounted_responses_total", type="unknown") == 1)
     assert [n.counter(f"gossamer_llm_{name}_total", type=kind)

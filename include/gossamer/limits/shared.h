@@ -22,6 +22,9 @@
 /* How many models a node can remember as rejecting include_usage, the field that asks for the token
  * counts of a stream. Requests to any other model get the field. */
 #define PROMPT_REJECTIONS_MAX 256
+/* How many facts about servers of models a node remembers, such as that one marks the end of its
+ * streams. It learns a forgotten one again from the next good response. */
+#define MODEL_HABITS_MAX 1024
 
 /* ---- rate limits ---- */
 /* Gossip records in which one node keeps the budget usage of processes that have ended. Each holds

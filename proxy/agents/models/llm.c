@@ -39,6 +39,8 @@ struct llm_watch { /* in the arena of the exchange */
     bool is_unreadable, is_complete;
     /* The usage that was last recorded with relayed_put(), so that it is not recorded twice. */
     struct relayed_usage announced;
+    /* For a model's stream, the habit that its endpoint marks the end on this path. Otherwise 0. */
+    uint64_t marks_end;
     uint64_t token_ns; /* when the last token arrived */
     uint64_t text_events;
     /* A buffer of ERROR_BYTES, or NULL. It keeps the start of an incomplete document, which may
@@ -150,6 +152,43 @@ llm_on_body(struct exchange *x, struct gs_slice first)
         x->llm->is_model = x->body.has_prompt;
 }
 
+/* ---- what an endpoint has done before ---- */
+
+static uint64_t
+habit_of(const struct exchange *x, struct gs_slice what)
+{
+    return gs_hash(what.ptr, what.len, x->attempt.endpoint->hash ^ x->worker->opts->seed);
+}
+
+static _Atomic uint64_t *
+place_of(const struct exchange *x, uint64_t habit)
+{
+    return &x->worker->proxy->habits[habit % MODEL_HABITS_MAX];
+}
+
+/* Counts a response with the status 200 as a failure. */
+static void
+fail(struct exchange *x, enum reason r, enum blame blame)
+{
+    x->result.reason = r;
+    x->attempt.caller_erred = blame != BLAME_SERVER;
+}
+
+/* If its runner dies, a server may end the stream like a complete one, and the caller has half an
+ * answer. But some servers never mark the end, so a stream has failed only if its endpoint has
+ * marked one before. That ejects nothing, because a caller can cause it: Gemini lets a request
+ * select the fields of its response. */
+static void
+check_end(struct exchange *x)
+{
+    const struct llm_watch *l = x->llm;
+
+    if (l->marks_end == 0 || tokens_has_ended(&l->tokens) || x->result.reason != REASON_NONE ||
+        *place_of(x, l->marks_end) != l->marks_end)
+        return;
+    fail(x, REASON_UPSTREAM_CUT, BLAME_REQUEST);
+}
+
 /* ---- hiding the usage ---- */
 
 void
@@ -245,7 +284,8 @@ llm_before_end(struct exchange *x)
     struct field counted;
 
     if (is_watching(x)) {
-        x->llm->is_complete = true;
+        check_end(x);
+        x->llm->is_complete = x->result.reason != REASON_UPSTREAM_CUT;
         release_held(x);
     } else if (x->llm == &reporting && report_counted(x, &counted)) {
         side_trailers(x->downstream, &(struct head){ .fields = &counted, .count = 1 });
@@ -403,6 +443,9 @@ llm_on_response(struct exchange *x, struct head *h)
     if (!events && x->attempt.endpoint->origin)
         read_count_headers(&x->llm->tokens, h);
     x->llm->is_provider = x->llm->is_model || (events && is_stream_of_provider(x));
+    if (events && x->llm->is_provider && !is_compressed &&
+        api_path_of(x->head.path)->billing == BILLING_COUNTED)
+        x->llm->marks_end = habit_of(x, api_path_of(x->head.path)->end);
     if (events && !x->attempt.endpoint->origin)
         x->llm->from = worker_endpoint(x->worker, x->attempt.endpoint);
     if (h->has_own_field)
@@ -473,6 +516,7 @@ static void
 judge_error(struct exchange *x, struct gs_slice bytes)
 {
     struct llm_watch *l = x->llm;
+    bool is_of_request;
 
     if (l->error_len > 0) {
         keep_piece(x, bytes);
@@ -480,9 +524,9 @@ judge_error(struct exchange *x, struct gs_slice bytes)
     }
     if (l->error_len > ERROR_BYTES && !x->attempt.is_error_cut)
         counter_add(&x->worker->counters.llm_long_errors, 1);
-    x->result.reason = REASON_STREAM_ERROR;
-    x->attempt.caller_erred = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
-                              blame_error(200, bytes) == BLAME_MODEL;
+    is_of_request = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
+                    blame_error(200, bytes) == BLAME_MODEL;
+    fail(x, REASON_STREAM_ERROR, is_of_request ? BLAME_REQUEST : BLAME_SERVER);
 }
 
 /* Is this the response of a model? The node reads every stream, because a model may have any path,
@@ -833,6 +877,8 @@ llm_end(struct exchange *x)
 
     if (!is_watching(x))
         return;
+    if (x->llm->marks_end != 0 && tokens_has_ended(t))
+        *place_of(x, x->llm->marks_end) = x->llm->marks_end;
     u = use_of(x);
     set_usage(x, &u);
     if (!x->cell || !(is_stream(x->llm) ? is_of_model(x->llm) : expects_usage(x)) ||

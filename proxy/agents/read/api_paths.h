@@ -61,7 +61,8 @@ enum api_role { /* of a WORDS line */
                 API_OUTPUT_HEADER,
                 /* Texts in JSON. */
                 API_PROMPT_KEY, /* a request that begins with two such keys looks like a prompt */
-                /* Paths. */
+                API_END_TYPE,   /* the "type" of the last event of a response */
+                                /* Paths. */
                 /* A caller's list shows a model if a policy allows it on such a path. */
                 API_USUAL_PATH,
                 API_MODEL_PATH,    /* one segment with its slashes; the next one names the model */

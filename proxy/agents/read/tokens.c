@@ -6,6 +6,7 @@
 
 #include <gossamer/base/check.h>
 
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/json_scan.h"
 
 #define LINE_DATA 5
@@ -39,6 +40,7 @@ enum key {
     KEY_TEXT,
     KEY_ERROR,
     KEY_TYPE,
+    KEY_FINISH,
     KEY_RPC,
     KEY_CHOICES,
     KEY_ITERATIONS,
@@ -232,8 +234,7 @@ is_generated(const struct tokens *t)
 static enum tokens_stage
 stage_of(struct gs_slice type)
 {
-    if (gs_slice_among(type,
-                       "response.completed response.done response.incomplete response.failed"))
+    if (api_has_word(API_END_TYPE, type))
         return STAGE_ENDED;
     if (gs_slice_eq(type, GS_SLICE("input_audio_buffer.append")))
         return STAGE_AUDIO;
@@ -266,6 +267,12 @@ end_string(struct tokens *t, struct gs_slice text)
     /* Only a string inside "error" makes it an error, so "error": null, {} or [] is none. */
     if (scope_of(d) == SCOPE_ERROR)
         d->has_error = true;
+    /* Nearly every event has such a string, and nothing below applies to it. */
+    if (d->key == KEY_TEXT || (d->key == KEY_MODEL && t->model[0]))
+        return;
+    t->has_end |= d->key == KEY_FINISH && text.len > 0;
+    if (d->key == KEY_TYPE && gs_slice_ends(text, GS_SLICE("delta")) && !t->is_list)
+        return;
     if ((d->key == KEY_TYPE || d->key == KEY_CODE) && may_describe_error(d) && is_bad_request(text))
         d->blames_request = true;
     if (d->key == KEY_TYPE && scope_of(d) == SCOPE_ITERATION)
@@ -273,12 +280,13 @@ end_string(struct tokens *t, struct gs_slice text)
     if (scope_of(d) == SCOPE_ROOT) {
         if (t->is_list && d->key == KEY_TYPE)
             t->stage = (uint8_t)stage_of(text);
+        t->has_end |= d->key == KEY_TYPE && api_has_word(API_END_TYPE, text);
         d->is_rpc = d->is_rpc || d->key == KEY_RPC;
         d->has_error = d->has_error || reports_error(d, text);
     }
     if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
         t->id = (uint32_t)gs_hash(text.ptr, text.len, 0) | 1;
-    if (d->key != KEY_MODEL || t->model[0] || !is_at_top(d))
+    if (d->key != KEY_MODEL || !is_at_top(d))
         return;
     t->has_model = true;
     if (text.len == sizeof(t->text) || !stat_is_label(text))
@@ -373,6 +381,9 @@ feed_json(struct tokens *t, char c)
     } else if (c == ':') {
         d->key = key_of(gs_slice(t->text, d->len));
     } else if ((unsigned char)c > ' ') {
+        /* JSON has no such letter outside its strings, so this is [DONE]. */
+        if (c == 'D' && d->depth == 1)
+            t->has_end = true;
         feed_mark(t, c);
     }
 }
@@ -612,6 +623,12 @@ tokens_feed(struct tokens *t, struct gs_slice bytes)
         bytes = gs_slice_from(bytes, s.used);
     }
     return events;
+}
+
+bool
+tokens_has_ended(const struct tokens *t)
+{
+    return t->has_end || (t->has_usage && !t->is_first_count && !t->is_running_count);
 }
 
 bool

@@ -41,6 +41,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     uint8_t stage;
     bool has_model, has_usage;
     bool is_answered;             /* the last event had the final usage */
+    bool has_end;                 /* an end marker or a finish reason has passed */
     bool is_first_count;          /* a later event must complete the usage, as with Anthropic */
     bool is_running_count;        /* the usage came with generated text, so more may follow */
     bool has_error;               /* the response, or one of its events, reports an error */
@@ -111,6 +112,8 @@ struct tokens_step {
 struct tokens_step tokens_feed_step(struct tokens *t, struct gs_slice bytes);
 /* Sets the counts, for example from headers. Counts in the body replace them. */
 void tokens_assume(struct tokens *t, uint32_t input, uint32_t output);
+/* Has the stream shown that it is complete, by an end marker, a finish reason or a final usage? */
+bool tokens_has_ended(const struct tokens *t);
 /* Do the bytes so far end in the middle of an error? */
 bool tokens_is_in_error(const struct tokens *t);
 bool tokens_has_text(const struct tokens *t); /* generated text has begun in this document */

@@ -269,7 +269,8 @@ counts_are_complete_or_marked(struct mesh *m)
     } rows[] = {
         { NULL, FINAL_COUNT, ENDS, { 9, 4 } },
         { FIRST_COUNT, FINAL_COUNT, BREAKS, { 9, 4 } },
-        { NULL, NULL, ENDS, { 0, 0, 0, 0, 1, 0, 10, 5 } },
+        { NULL, "data: [DONE]\n\n", ENDS, { 0, 0, 0, 0, 1, 0, 10, 5 } },
+        { NULL, NULL, ENDS, { 0, 0, 0, 0, 0, 1, 10, 5 } },
         { NULL, NULL, CALLER_LEAVES, { 0, 0, 0, 0, 1, 0, 10, 5 } },
         { NULL, NULL, BREAKS, { 0, 0, 0, 0, 0, 1, 10, 5 } },
         { NULL, ERROR_EVENT, ENDS, { 0, 0, 0, 0, 0, 1, 10, 5 } },
