@@ -8,10 +8,11 @@
 #include <gossamer/base/slice.h>
 
 #define MODEL_HEADER "x-gateway-model-name"
+#define USER_MEMBER "user.id" /* of the header `baggage`, as in OpenTelemetry's conventions */
 
 enum mcp_key { MCP_METHOD, MCP_NAME, MCP_MODEL, MCP_KEYS };
 /* Bits that select what must be read from a request's body. Each bit has its own reader. */
-enum body_reading { READS_MCP = 1, READS_MODEL = 2 };
+enum body_reading { READS_MCP = 1, READS_MODEL = 2, READS_USER = 4 };
 
 struct named_model { /* the model that a request asks for; proxy/agents/read/model_read.h */
     /* The ptr is NULL if the request is unreadable, or names no model, as when it lists files. */
@@ -46,6 +47,8 @@ struct mcp_call {
     uint8_t unread, ignored;
     /* For a limit with an allowance for each model: its name as serving_model_id() spells it. */
     struct gs_slice model_id;
+    /* The end user that the body of a model call names. It stands in for USER_MEMBER. */
+    struct gs_slice user;
 };
 
 /* The key that a header name stands for, or MCP_KEYS for any other header. */

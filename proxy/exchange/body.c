@@ -46,6 +46,7 @@ body_facts(struct exchange *x)
     GS_ASSERT(x->request_ended && x->body.state == BODY_KEPT);
     if (!x->body.facts) {
         facts = prompt_read(gs_buf_slice(&x->body.kept));
+        facts.user = prompt_read_user(&facts, &x->arena);
         x->body.facts = memcpy(gs_arena_alloc(&x->arena, sizeof(facts)), &facts, sizeof(facts));
     }
     return x->body.facts;

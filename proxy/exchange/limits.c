@@ -9,6 +9,7 @@
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
+#include "proxy/route/per_value.h"
 #include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
 
@@ -87,6 +88,11 @@ reading_of_route(const struct route_query *q, const struct route_decision *d,
 
     if (route_leads_elsewhere(d, route))
         reads |= reading_of(rate_destination(q->root, route->service), q);
+    /* Only a call to a model has its user in the body, and `baggage` wins. */
+    if ((reads & READS_USER) &&
+        (api_path_of(q->head->path)->kind < LLM_PATH_NO_PROMPT ||
+         per_value_find(q->head, GS_SLICE("baggage"), GS_SLICE(USER_MEMBER)).len > 0))
+        reads &= ~(unsigned)READS_USER;
     return reads;
 }
 

@@ -50,6 +50,8 @@ per_value_find(const struct head *h, struct gs_slice header, struct gs_slice mem
             !(member.len > 0 ? members_agree(&found, f->value, member) : agrees(&found, f->value)))
             return GS_SLICE_NONE;
     }
+    if (found.len == 0 && h->mcp && h->mcp->user.ptr && gs_slice_eq(member, GS_SLICE(USER_MEMBER)))
+        return h->mcp->user;
     return found;
 }
 

@@ -7,7 +7,8 @@
 
 /* Returns the value of the header. If `member` is not empty, the header is a list like
  * "user.id=7,a=b;c", and the result is that member's value. The result has a NULL ptr if the value
- * is missing, or if it appears twice with different values, because a server might use either. */
+ * is missing, or if it appears twice with different values, because a server might use either.
+ * Without a USER_MEMBER, the user in h->mcp counts. */
 struct gs_slice per_value_find(const struct head *h, struct gs_slice header,
                                struct gs_slice member);
 /* Like per_value_find(), but returns the value as the name of a budget's account. Such names are

@@ -123,3 +123,19 @@ def test_a_stream_needs_an_end_once_its_endpoint_has_sent_one(mesh):
         chat(n)
     wait_for("the failures", lambda: n.stat("llm") == {"200": 12, "UC": 8})
     assert fallback.requests == []
+
+
+def test_the_user_in_the_body_stands_in_for_baggage(mesh):
+    def call(*fields, **members):
+        return post(n, "/v1/messages", {"model": "m", "messages": [{"user": "x" * 100000}], **members}, *fields).status
+
+    app = server(mesh)
+    app.reply = response(SAMPLES["ANTHROPIC"]["response"])
+    n = llm(mesh, app.url)
+    call(user="zoe")
+    mesh.apply(n, budgets({"name": "user", "tokens": 100, "per": {"baggage": "user.id"}}))
+    assert [call(user="ann", safety_identifier=None), call(metadata={"a": 1, "user_id": "ann"}), call(("baggage", "user.id=ann"))] == [200, 429, 429]
+    assert [call(("baggage", "user.id=bob"), user="ann"), call(user="ann", safety_identifier="cat")] == [200, 200]
+    assert [call(metadata={"user_id": text}) for text in ("user_1_account__session_2", '{"session_id":"3"}')] == [200, 429]
+    assert call(metadata="dan") == call(metadata=["dan"]) == 429
+    wait_for("the users", lambda: spent(n, "user") == dict.fromkeys(["zoe", "ann", "bob", "cat", ""], (100, 20)))

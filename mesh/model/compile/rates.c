@@ -148,6 +148,9 @@ reads_body(const struct rate_limit *l)
 {
     uint8_t reads = mcp_reading_of(mcp_key_of(l->per_header));
 
+    if (gs_slice_eq(l->per_member, GS_SLICE(USER_MEMBER)))
+        reads |= READS_USER;
+
     for (const struct route_match *m = l->matches; m < l->matches + l->match_count; m++) {
         for (uint32_t i = 0; i < m->field_count; i++)
             reads |= mcp_reading_of(mcp_key_of(m->fields[i].name));

@@ -260,6 +260,7 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
     }
     /* The Realtime API names its model in the query. */
     call = mcp_hold_read_head(&h, READS_MODEL, &arena);
+    call.user = x->body.facts ? x->body.facts->user : GS_SLICE_NONE;
     h.mcp = &call;
     if ((l = rate_take_budgets(called.vhost, &q, &wait_s))) {
         r = rate_explain(l, &q, text, &wait_s);

@@ -6,6 +6,7 @@
 
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "proxy/route/per_value.h"
 
 struct priced {
@@ -105,13 +106,15 @@ add_square(struct stat_model *m, enum stat_square which, uint64_t n)
 }
 
 /* Returns the end user to whom the cost is attributed. That is `user.id` in the header `baggage`,
- * as in OpenTelemetry's conventions. Without it, if a budget counts separately for each value of a
+ * or else the user in the body. Without either, if a budget counts separately for each value of a
  * header, such as a user id, the request's value of that header is used. */
 static const char *
 user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
 {
-    return per_value_name(x->asked, GS_SLICE("baggage"), GS_SLICE("user.id"), out)
-               ?: x->route.account;
+    struct head h = *x->asked;
+
+    h.mcp = &(struct mcp_call){ .user = x->body.facts ? x->body.facts->user : GS_SLICE_NONE };
+    return per_value_name(&h, GS_SLICE("baggage"), GS_SLICE(USER_MEMBER), out) ?: x->route.account;
 }
 
 static void

@@ -25,7 +25,7 @@ size_t
 mcp_hold_bytes(const struct head *h, unsigned reads)
 {
     size_t for_mcp = reads & READS_MCP ? mcp_read_bytes(h) : 0;
-    size_t for_model = reads & READS_MODEL ? model_read_bytes(h) : 0;
+    size_t for_model = reads & (READS_MODEL | READS_USER) ? model_read_bytes(h) : 0;
 
     return for_mcp > for_model ? for_mcp : for_model;
 }
@@ -44,6 +44,7 @@ read_call(const struct head *h, unsigned reads, struct gs_slice body,
     if (reads & READS_MCP)
         c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, arena);
     c.unread = (READS_MCP | READS_MODEL) & ~reads;
+    c.user = facts ? facts->user : GS_SLICE_NONE;
     if (!(reads & READS_MODEL))
         return c;
     m = model_read(h, facts, arena);
@@ -86,7 +87,7 @@ mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
         return keep(x, (struct mcp_call){ .unreadable = reads & READS_MCP ? TOO_LATE : NULL,
                                           .model_unreadable = reads & READS_MODEL ? TOO_LATE : NULL,
                                           .unread = READS_MCP | READS_MODEL });
-    if (bytes > 0 && (reads & READS_MODEL))
+    if (bytes > 0 && (reads & (READS_MODEL | READS_USER)))
         facts = x->request_ended ? body_facts(x) : hold_has_other_body(x) ? &no_json : NULL;
     return keep(x, read_call(h, reads, gs_buf_slice(&x->body.kept), facts, &x->arena));
 }

@@ -56,7 +56,11 @@ bytes_to_hold(const struct exchange *x)
         return 0;
     if (x->route.counts_tokens)
         return billing_is_upload(h) ? 0 : bytes;
-    return has_trait(x, API_ASKS_USAGE) && gs_slice_contains(type, "json") ? bytes : 0;
+    /* Only these APIs name a user in the body, or need include_usage. */
+    if (api_path_of(h->path)->kind != LLM_PATH_MODEL &&
+        !has_trait(x, API_ASKS_USAGE | API_BACKGROUND))
+        return 0;
+    return gs_slice_contains(type, "json") ? bytes : 0;
 }
 
 /* Reads the request's body if it is complete, and sets x->model. Returns what prompt_read() has

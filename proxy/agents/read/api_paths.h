@@ -61,8 +61,12 @@ enum api_role { /* of a WORDS line */
                 API_OUTPUT_HEADER,
                 /* Texts in JSON. */
                 API_PROMPT_KEY, /* a request that begins with two such keys looks like a prompt */
-                API_END_TYPE,   /* the "type" of the last event of a response */
-                                /* Paths. */
+                /* "key" or "object.key" of a request: its end user. The first one wins. */
+                API_USER_KEY,
+                /* A pattern for values of that key which change with each conversation. */
+                API_NO_USER,
+                API_END_TYPE, /* the "type" of the last event of a response */
+                              /* Paths. */
                 /* A caller's list shows a model if a policy allows it on such a path. */
                 API_USUAL_PATH,
                 API_MODEL_PATH,    /* one segment with its slashes; the next one names the model */

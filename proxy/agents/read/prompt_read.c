@@ -3,6 +3,7 @@
  * mcp_read.c. Start reading at prompt_read(). */
 #include "proxy/agents/read/prompt_read.h"
 
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/mcp_read.h"
 
 #define ASKED "\"include_usage\":true"
@@ -20,12 +21,51 @@ is_alike(struct gs_slice key, const char *name)
     return *name == '\0';
 }
 
+struct user { /* the best key for the end user so far */
+    struct gs_slice json;
+    size_t rank; /* the index of that key among those of API_USER_KEY */
+};
+
+static bool
+has_key(const struct mcp_part *p, struct gs_slice name)
+{
+    return p->key.len == name.len + 2 && memcmp(p->key.ptr + 1, name.ptr, name.len) == 0;
+}
+
+/* The node trusts the caller about its user, so it does not matter here how a server reads it. */
+static void
+find_user(const struct mcp_part *member, struct user *u)
+{
+    for (size_t i = 0; i < u->rank; i++) {
+        struct gs_slice inner = api_words(API_USER_KEY)->items[i], outer, json;
+
+        if (!gs_slice_cut(&inner, '.', &outer) || !has_key(member, outer))
+            continue;
+        json = inner.len > 0 ? GS_SLICE_NONE : member->value;
+        for (struct mcp_part p = { member->value }; json.len == 0 && mcp_read_next(&p);)
+            json = has_key(&p, inner) ? p.value : json;
+        if (json.len > 2 && json.ptr[0] == '"')
+            *u = (struct user){ json, i };
+    }
+}
+
+struct gs_slice
+prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena)
+{
+    char plain[MCP_NAME_BYTES_MAX];
+    struct gs_slice name;
+
+    if (mcp_read_name(f->user_json, plain, &name) || api_has_path(API_NO_USER, name))
+        return GS_SLICE_NONE;
+    return gs_arena_copy(arena, name);
+}
+
 /* Finds the members with these names in a JSON object, and stores their values as JSON text. The
  * value of a missing member stays empty. Returns false if a server might read other values, for
  * example because a key occurs twice. The top of mcp_read.c explains how servers differ. */
 static bool
 find_members(struct gs_slice object, const char *const *names, struct gs_slice *values,
-             size_t count)
+             size_t count, struct user *user)
 {
     struct mcp_part p = { .rest = object };
 
@@ -36,6 +76,8 @@ find_members(struct gs_slice object, const char *const *names, struct gs_slice *
             if (key.ptr[i] == '\\' || key.ptr[i] == ' ' || (unsigned char)key.ptr[i] >= 0x7f)
                 return false;
         }
+        if (user && !p.is_broken)
+            find_user(&p, user);
         for (size_t i = 0; i < count; i++) {
             if (!is_alike(key, names[i]))
                 continue;
@@ -113,17 +155,20 @@ prompt_read(struct gs_slice body)
                                                 "router_settings_override" };
     struct gs_slice v[MEMBERS] = { 0 }, usage = GS_SLICE_NONE;
     struct prompt_facts f = { .is_readable = false, .unasked = GS_SLICE("") };
+    struct user user = { .rank = api_words(API_USER_KEY)->count };
     const char *at;
     bool has_options;
 
-    if (body.len == 0 || !find_members(body, names, v, MEMBERS))
+    if (body.len == 0 || !find_members(body, names, v, MEMBERS, &user))
         return f;
     has_options = v[OPTIONS].len > 0 && !gs_slice_eq(v[OPTIONS], GS_SLICE("null"));
-    if (has_options && !find_members(v[OPTIONS], &(const char *){ "include_usage" }, &usage, 1))
+    if (has_options &&
+        !find_members(v[OPTIONS], &(const char *){ "include_usage" }, &usage, 1, NULL))
         return f;
     f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
     f.is_background = is_true(v[BACKGROUND]);
     f.has_fallbacks = names_other_models(v);
+    f.user_json = user.json;
     f.model_json = v[MODEL];
     f.model_or_name_json = v[MODEL].len > strlen("\"\"") ? v[MODEL] : v[NAME];
     f.model = v[MODEL].len > 0 ? gs_hash(v[MODEL].ptr, v[MODEL].len, 0) : 0;

@@ -1,6 +1,7 @@
 /* prompt_read.h - reads the few fields of a prompt that the node needs. */
 #pragma once
 
+#include <gossamer/base/arena.h>
 #include <gossamer/base/slice.h>
 
 struct prompt_facts {
@@ -11,6 +12,8 @@ struct prompt_facts {
     struct gs_slice model_json;         /* the value of "model", with its quotes; may be empty */
     struct gs_slice model_or_name_json; /* the same, or else the value of "name": see API_NAME */
     uint64_t model;                     /* a hash of model_json */
+    struct gs_slice user;               /* from prompt_read_user(); only body_facts() sets it */
+    struct gs_slice user_json;          /* the end user, with its quotes; may be empty */
     /* To make the request ask for the usage, replace the text `unasked` at this offset of the body
      * with `asked`. Both texts are constants. `asked` is empty if the call is not streamed, or
      * already asks for the usage. */
@@ -18,3 +21,5 @@ struct prompt_facts {
     struct gs_slice unasked, asked;
 };
 struct prompt_facts prompt_read(struct gs_slice body); /* has no side effects */
+/* Returns the decoded user_json, in the arena. Its ptr is NULL if the request names no user. */
+struct gs_slice prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena);

@@ -161,7 +161,7 @@ hold_for_instances(struct mesh *m)
     for (uint32_t i = 0; i < m->instance_count; i++)
         m->instances[i].models = "[m]";
     use_slots(m, 1);
-    expect_wait(m, WAIT_MODEL_BODY, (struct ask){ PROMPT, .path = "/v1/embeddings" });
+    expect_wait(m, WAIT_MODEL_BODY, (struct ask){ PROMPT, .path = "/v1/rerank" });
     for (uint32_t i = 0; i < m->instance_count; i++)
         ask_start(m, &(struct ask){ POST, .how = "hang", .leaves_ms = 2000 });
     mesh_run(m, 200 * MS);
