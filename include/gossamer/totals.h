@@ -7,6 +7,10 @@
 
 #define TOTALS_OTHERS "(others)" /* the name of the row into which small rows are merged */
 
+/* Calls on a path that the node does not know have a row without tokens, whose model is this text
+ * and the path. So files and messages carry them like any row. */
+#define TOTALS_UNKNOWN "POST "
+
 enum totals_name { BY_CALLER, BY_SERVICE, BY_MODEL, BY_USER, BY_DATE, TOTALS_NAMES };
 
 /* Files and messages depend on this order. Money is in nanos, which are billionths of the currency
@@ -28,6 +32,13 @@ struct totals_row {
     struct gs_slice names[TOTALS_NAMES]; /* may be empty. In a table, they are printable ASCII */
     uint64_t n[TOTALS];
 };
+
+static inline bool
+totals_is_unknown(const struct totals_row *row)
+{
+    return gs_slice_starts(row->names[BY_MODEL], GS_SLICE(TOTALS_UNKNOWN)) &&
+           row->n[TOTAL_INPUT] + row->n[TOTAL_ESTIMATED_INPUT] == 0;
+}
 
 struct totals {
     GS_VEC(struct totals_row *) rows;

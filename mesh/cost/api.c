@@ -1,7 +1,7 @@
 /* api.c - the routes that report what the mesh has spent, and the findings of `check`. The first
  * route is for operators, and the others are for other nodes (see ledger.c).
  *
- *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost", "total", "banned", "missing"}
+ *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost", "total", "missing", ...}
  *     GET /api/v1/cost-totals                           the blocks of this node
  *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day
  *     POST /api/v1/cost-report                          see mesh/budgets/keepers.h */
@@ -188,6 +188,14 @@ send_rows(struct ledger_job *job)
         json_obj_end(j);
     }
     json_arr_end(j);
+    json_karr(j, "unknown");
+    GS_VEC_EACH_POINTER(const struct totals_row, row, &job->unknown.rows) {
+        json_obj(j);
+        json_kslice(j, "request", row->names[BY_MODEL]);
+        json_ku64(j, "calls", row->n[TOTAL_CALLS]);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
     put_missing(job, j);
     admin_json_send(job->admin);
 }
@@ -211,6 +219,7 @@ api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
     job->admin = c;
     q.result = &job->results[1];
     q.banned = &job->banned;
+    q.unknown = &job->unknown;
     job->questions[1] = q;
     if (is_stored)
         ledger_job_refresh(job, false);
@@ -264,12 +273,16 @@ api_cost_days(struct node *n, struct admin_call *c, const struct admin_request *
 
 /* ---- findings ---- */
 
-/* Adds to `out` the models that were used without a price, unless they have one by now. */
+/* Adds to `out` the models that were used without a price, unless they have one by now, and the
+ * unknown paths. */
 static void
 find_unpriced(const struct totals *in, const struct price_table *prices, struct totals *out)
 {
     GS_VEC_EACH_POINTER(const struct totals_row, row, &in->rows) {
-        if (row->n[TOTAL_UNPRICED] > 0 && !prices_find(prices, GS_SLICE(""), row->names[BY_MODEL]))
+        bool is_unpriced = prices && prices->count > 0 && row->n[TOTAL_UNPRICED] > 0 &&
+                           !prices_find(prices, GS_SLICE(""), row->names[BY_MODEL]);
+
+        if (is_unpriced || totals_is_unknown(row))
             totals_add(out, &(struct totals_row){ .names[BY_MODEL] = row->names[BY_MODEL] });
     }
 }
@@ -277,7 +290,7 @@ find_unpriced(const struct totals *in, const struct price_table *prices, struct 
 static void
 put_unpriced(struct check_lines *lines, struct ledger *l, const struct price_table *prices)
 {
-    struct check_names list = { .count = 0 };
+    struct check_names list = { .count = 0 }, paths = { .count = 0 };
     struct totals models;
 
     totals_init(&models, COST_ROWS_MAX, l->seed);
@@ -290,13 +303,19 @@ put_unpriced(struct check_lines *lines, struct ledger *l, const struct price_tab
     for (size_t i = 0; i < models.rows.count; i++) {
         struct gs_slice name = models.rows.items[i]->names[BY_MODEL];
 
-        check_names_add(&list, "%s", name.len > 0 ? name.ptr : "a model without a name");
+        check_names_add(totals_is_unknown(models.rows.items[i]) ? &paths : &list, "%s",
+                        name.len > 0 ? name.ptr : "a model without a name");
     }
     if (list.count > 0)
         check_put(lines, GROUP, "cost-unpriced", CHECK_WARNING, "gossamer get pricing -o yaml",
                   "these models were used today, but have no price, so budgets assume a high "
                   "one: %s",
                   check_names_text(&list));
+    if (paths.count > 0)
+        check_put(lines, GROUP, "cost-unknown-path", CHECK_WARNING, "gossamer cost",
+                  "providers have accepted requests today whose API the node does not know, so the "
+                  "cost may lack them: %s",
+                  check_names_text(&paths));
     totals_clear(&models);
 }
 
@@ -307,8 +326,7 @@ put_findings(struct check_lines *lines, const struct node *n)
     struct ledger *l = feature_state(n, GROUP);
     char day[GS_TIME_TEXT];
 
-    if (prices && prices->count > 0)
-        put_unpriced(lines, l, prices);
+    put_unpriced(lines, l, prices);
     if (prices && prices->has_mixed_currencies)
         check_put(lines, GROUP, "cost-currency", CHECK_ERROR, "gossamer get pricing -o yaml",
                   "Pricing objects name different currencies, but their amounts are added up");

@@ -99,7 +99,7 @@ show(struct invocation *in)
 {
     struct ask *a = &in->ask;
     const char *path = "/api/v1/cost";
-    const struct tree *rows, *banned;
+    const struct tree *rows, *banned, *unknown;
     int code;
 
     a->format = given.format == CSV ? CLI_TABLE : (enum cli_format)given.format;
@@ -113,7 +113,8 @@ show(struct invocation *in)
     list_use_currency(a->root);
     rows = tree_list(a->root, "cost");
     banned = tree_list(a->root, "banned");
-    if (rows->count == 0 && banned->count == 0)
+    unknown = tree_list(a->root, "unknown");
+    if (rows->count + banned->count + unknown->count == 0)
         (void)fprintf(stderr, "there are no %s from %s to %s; --since takes an earlier day\n",
                       given.caller || given.service || given.model || given.user
                           ? "calls with these names"
@@ -132,6 +133,10 @@ show(struct invocation *in)
         (void)fprintf(
             stderr, "banned invites are not in the total; if you trust one, add --with-banned %s\n",
             tree_text(banned->items[0], "invite"));
+    for (size_t i = 0; i < unknown->count; i++)
+        (void)fprintf(stderr, "the total may lack calls of an unknown API: %s (%s)\n",
+                      tree_text(unknown->items[i], "request"),
+                      tree_text(unknown->items[i], "calls"));
     list_print_missing(a->root);
     if (tree_text(a->root, "disk_error"))
         (void)fprintf(stderr, "days may be missing: %s\n", tree_text(a->root, "disk_error"));

@@ -338,6 +338,11 @@ answer(const struct days_question *q, const struct block *b, const struct blocks
     while (block_next_row(&rest, &row)) {
         if (!is_asked(q, &row))
             continue;
+        if (q->unknown && !is_apart && totals_is_unknown(&row)) {
+            totals_add(q->unknown, &(struct totals_row){ { [BY_MODEL] = row.names[BY_MODEL] },
+                                                         { [TOTAL_CALLS] = row.n[TOTAL_CALLS] } });
+            continue;
+        }
         row.names[BY_DATE] = q->by_month ? gs_slice_head(date, strlen("2026-01")) : date;
         for (enum totals_name i = 0; i < TOTALS_NAMES; i++)
             row.names[i].len = (q->by >> i & 1) && !is_apart ? row.names[i].len : 0;

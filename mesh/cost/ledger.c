@@ -320,6 +320,7 @@ on_done(struct gs_work *w)
         j->done(j);
     totals_clear(&j->gaps);
     totals_clear(&j->banned);
+    totals_clear(&j->unknown);
     gs_free(j->update.bans.items);
     gs_buf_fini(&j->unwritten);
     for (size_t i = 0; i < GS_COUNT(j->results); i++)
@@ -342,6 +343,7 @@ ledger_job_new(struct ledger *l, void (*run)(struct ledger_job *j),
     gs_buf_init(&j->unwritten, BLOCKS_BYTES_MAX);
     totals_init(&j->gaps, COST_GAPS_MAX, l->seed);
     totals_init(&j->banned, COST_ROWS_MAX, l->seed);
+    totals_init(&j->unknown, COST_GAPS_MAX, l->seed);
     gs_buf_init(&j->out, TREE_RESPONSE_MAX);
     for (size_t i = 0; i < GS_COUNT(j->results); i++) {
         totals_init(&j->results[i], i == 0 ? COST_ROWS_MAX : COST_RESULT_ROWS_MAX, l->seed);

@@ -84,8 +84,8 @@ struct ledger_job { /* all work on the disk is such a job */
      * query of the API request in `admin`, if there is one. */
     struct days_question questions[2];
     struct totals results[2];
-    struct totals gaps, banned; /* of questions[1] */
-    bool is_early;              /* the question did not wait for the end of the round */
+    struct totals gaps, banned, unknown; /* of questions[1] */
+    bool is_early;                       /* the question did not wait for the end of the round */
     struct admin_call *admin;
 };
 

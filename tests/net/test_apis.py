@@ -139,3 +139,18 @@ def test_the_user_in_the_body_stands_in_for_baggage(mesh):
     assert [call(metadata={"user_id": text}) for text in ("user_1_account__session_2", '{"session_id":"3"}')] == [200, 429]
     assert call(metadata="dan") == call(metadata=["dan"]) == 429
     wait_for("the users", lambda: spent(n, "user") == dict.fromkeys(["zoe", "ann", "bob", "cat", ""], (100, 20)))
+
+
+@pytest.mark.parametrize("place", ["target", "instance"])
+def test_an_unknown_path_is_reported(mesh, place):
+    app = server(mesh)
+    n = llm(mesh, app.url) if place == "target" else with_instances(mesh, {app: "m"})
+    if place == "target":
+        post(n, "/v1/charges", {})  # nothing shows yet that this is a provider
+    app.reply = response(SAMPLES["OPENAI"]["response"])
+    chat(n)
+    for i, app.reply in enumerate((error(404, "no"), response({}), response({"model": "m", "usage": {"total_tokens": 9, "dear": 8}}))):
+        post(n, f"/v2/things/id{i}:think?key=secret", {})
+    wait_for("the calls", lambda: n.json("cost", "--since", "2d")["unknown"] == [{"request": "POST /v2/things/*:think", "calls": 2}])
+    assert spent(n) == {"m": (100, 20)} and "unknown API: POST /v2/things/*:think (2)" in n.cli("cost", "--since", "2d")[1]
+    assert "may lack them: POST /v2/things/*:think" in str(n.api("GET", "check"))

@@ -118,16 +118,15 @@ user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
 }
 
 static void
-add_to_totals(struct exchange *x, const struct model_use *u, const struct price *p,
-              struct priced cost)
+add_to_totals(struct exchange *x, struct gs_slice model, const struct model_use *u,
+              const struct price *p, struct priced cost)
 {
     struct proxy *proxy = x->worker->proxy;
-    char user[SPENDING_VALUE_MAX + 1], id[MODEL_NAME_MAX];
-    struct gs_slice model = model_of(x, u);
+    char user[SPENDING_VALUE_MAX + 1];
     const struct totals_row row = {
         { [BY_CALLER] = gs_slice_str(x->caller),
           [BY_SERVICE] = service_of(x),
-          [BY_MODEL] = serving_model_id(gs_slice_head(model, GS_MIN(model.len, sizeof(id))), id),
+          [BY_MODEL] = model,
           [BY_USER] = gs_slice_str(user_of(x, user)) },
         { [TOTAL_CALLS] = 1,
           [TOTAL_INPUT] = billed_input(u->exact),
@@ -153,8 +152,11 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 {
     const struct price *p = find_price(x, u);
     struct priced cost = price_of(p, u);
+    struct gs_slice model = model_of(x, u);
+    char id[MODEL_NAME_MAX];
 
-    add_to_totals(x, u, p, cost);
+    model.len = GS_MIN(model.len, sizeof(id));
+    add_to_totals(x, serving_model_id(model, id), u, p, cost);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
     stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
     stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);
@@ -166,6 +168,27 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
     add_square(m, SQUARE_INPUT, billed_input(u->exact));
     add_square(m, SQUARE_OUTPUT, u->exact.n[PRICE_OUTPUT]);
     add_square(m, SQUARE_COST, (cost.exact + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH);
+}
+
+/* A path may have an id or a secret, as in /v1/threads/thread_8f3/runs. So each part with a digit
+ * becomes "*", except for a version such as "v1beta". */
+void
+cost_count_unknown(struct exchange *x)
+{
+    struct gs_slice path = gs_slice_before(x->head.path, '?');
+    const char *at =
+        gs_arena_strdup(&x->arena, gs_slice_head(path, GS_MIN(path.len, (size_t)MODEL_NAME_MAX)));
+    char text[sizeof(TOTALS_UNKNOWN) + MODEL_NAME_MAX] = TOTALS_UNKNOWN, *end = text + strlen(text);
+
+    while (*at) {
+        size_t len = strcspn(at, "/:") ?: 1, letters = strcspn(at, "0123456789");
+        bool is_version = at[0] == 'v' && letters == 1 && len <= strlen("v1alpha1");
+
+        end = letters >= len || is_version ? mempcpy(end, at, len) : mempcpy(end, "*", 1);
+        at += len;
+    }
+    add_to_totals(x, gs_slice(text, (size_t)(end - text)), &(struct model_use){ "" }, NULL,
+                  (struct priced){ 0 });
 }
 
 /* ---- for budgets ---- */

@@ -30,6 +30,8 @@ void cost_on_attempt(struct exchange *x);
 void cost_add(struct exchange *x, const struct model_use *u, struct llm_usage *to);
 /* Adds the tokens and their cost to the metrics, and to the totals of the day. */
 void cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m);
+/* Records in the totals that a call has succeeded on a path that is not in apis.def. */
+void cost_count_unknown(struct exchange *x);
 
 /* What to charge to budgets for this use. For a model without a price, see prices_assume(). */
 struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use *u);

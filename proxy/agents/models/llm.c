@@ -37,6 +37,7 @@ struct llm_watch { /* in the arena of the exchange */
     /* The path is that of a model call that may not be billed by tokens (LLM_PATH_NO_PROMPT). */
     bool has_no_prompt;
     bool is_unreadable, is_complete;
+    bool is_unknown; /* the path is in no block of apis.def, although a provider has accepted it */
     /* The usage that was last recorded with relayed_put(), so that it is not recorded twice. */
     struct relayed_usage announced;
     /* For a model's stream, the habit that its endpoint marks the end on this path. Otherwise 0. */
@@ -399,6 +400,29 @@ is_stream_of_provider(const struct exchange *x)
             api_path_of(x->head.path)->operation);
 }
 
+/* Notices a successful POST to a provider on a path that is in no block of apis.def, which may be a
+ * new API. A target may just as well be a payment service. So it counts as a provider only if its
+ * configuration or the request suggests that, or if it has answered a call to a model before. */
+static void
+notice_unknown(struct exchange *x)
+{
+    const struct api_path *p = api_path_of(x->head.path);
+    const struct origin *o = x->attempt.endpoint->origin;
+    uint64_t has_models = habit_of(x, GS_SLICE("has models"));
+
+    if (p->kind >= LLM_PATH_PROVIDER && is_watching(x) && x->llm->is_model)
+        *place_of(x, has_models) = has_models;
+    if (p->end.len > 0 || x->call || x->attempt.is_inner ||
+        !gs_slice_eq(x->head.method, GS_SLICE("POST")))
+        return;
+    if (o && !o->apis && !x->body.has_prompt && !x->route.counts_tokens &&
+        *place_of(x, has_models) != has_models)
+        return;
+    cost_count_unknown(x);
+    watch(x);
+    x->llm->is_unknown = x->llm->has_no_prompt = true;
+}
+
 void
 llm_on_response(struct exchange *x, struct head *h)
 {
@@ -414,6 +438,9 @@ llm_on_response(struct exchange *x, struct head *h)
         x->time.answered_ns = 0;
     if (h->status == 200 && exchange_is_for_node(x) && h->tunnel == TUNNEL_NONE)
         begin_report(x, h);
+    if (h->status / 100 == 2 && is_measured(x) && !x->route.egress &&
+        api_holds_for(x->route.service))
+        notice_unknown(x);
     /* If the node has asked for the usage (x->prompt), it must read the stream to hide that event,
      * even if a reload has turned the metrics off since. */
     if (h->status != 200 || !(is_wanted(x) || x->prompt) || is_replay(&x->head)) {
@@ -821,6 +848,8 @@ cost_of_exchange(struct exchange *x, bool is_free)
     const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
     struct model_use u = l ? use_of(x) : (struct model_use){ "" };
 
+    if (l && l->is_unknown && u.exact.n[PRICE_OUTPUT] == 0)
+        u.estimated.n[PRICE_OUTPUT] = l->text_events ?: output_by_size(x);
     if (l && l->tokens.has_usage)
         return cost_for_budgets(x, &u);
     if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
@@ -888,6 +917,10 @@ llm_end(struct exchange *x)
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);
     if (x->attempt.is_inner || is_relayed(x)) {
         stat_add(&m->tokens[TOKENS_RELAYED], billed_sum(u.exact));
+    } else if (x->llm->is_unknown && t->has_usage &&
+               (billed_input(u.exact) == 0 || u.exact.n[PRICE_OUTPUT] == 0)) {
+        /* The node has probably understood only a part of the usage, which would look cheap. */
+        count_estimate(x, m, TOKENS_UNKNOWN);
     } else {
         cost_count(x, &u, m);
         if (needs_estimate(x))
