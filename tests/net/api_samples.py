@@ -42,7 +42,7 @@ SAMPLES = {
                 {"usage": {"total_input_tokens": 90}, "event_type": "step.stop"},
                 {"delta": {"text": "a", "type": "text"}, "event_type": "step.delta"},
                 {"interaction": INTERACTION, "event_type": "interaction.completed"}],
-        error={"error": {"code": "insufficient_quota", "message": ANY}}, span=("gcp.gen_ai", "chat")),
+        error={"error": {"code": 429, "message": ANY, "status": "RESOURCE_EXHAUSTED"}}, span=("gcp.gen_ai", "chat")),
     "BEDROCK": dict(  # its streams are binary; see ../unit/test_unframe.c
         path="/model/m/converse", request={"messages": [{"role": "user"}]},
         response={"usage": {"inputTokens": 100, "outputTokens": 20}},
