@@ -24,6 +24,7 @@
 #include "tests/sim/node/gossip_sim.h"
 #include "mesh/api/server.h"
 #include "mesh/peers/peer_query.h"
+#include "tests/sim/path/channel_sim.h"
 
 #define FORCE_NS 1000000
 
@@ -207,6 +208,13 @@ process_kill_alone(struct process *p)
     channels_on_kill();
     if (!p->force_pending)
         force_stop(p, 0);
+}
+
+void
+gs_channel_kill_peer(struct gs_channel *c)
+{
+    if (channel_peer_loop(c))
+        process_kill_alone(process_of(channel_peer_loop(c)));
 }
 
 void

@@ -32,7 +32,6 @@ void process_signal(struct process *p, int signum);
  * by an orderly stop. */
 void process_kill_alone(struct process *p);
 void process_kill_all(struct machine *m);
-void channels_on_kill(void); /* channel_sim.c */
 /* Publish this as its evidence, whatever its requests have found. */
 void process_lie(struct process *p, struct gs_slice evidence);
 void process_put_own(struct process *p, uint16_t kind, const char *key, struct gs_slice value);

@@ -2,6 +2,7 @@
 # on them the data path: base and proxy as the product has them.
 machines_lib = static_library('machines',
     files(
+        'channel_sim.c',
         'file_sim.c',
         'interfaces_sim.c',
         'listener_sim.c',

@@ -1,6 +1,6 @@
 /* channel_sim.c - channel.h on a simulated connection. All processes share one table of
  * descriptors, so a message carries just the number. */
-#include <gossamer/base/channel.h>
+#include "tests/sim/path/channel_sim.h"
 
 #include <errno.h>
 
@@ -8,7 +8,6 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/vec.h>
 
-#include "tests/sim/node/process.h"
 #include "tests/sim/path/end.h"
 #include "tests/sim/path/listener_sim.h"
 
@@ -180,11 +179,10 @@ gs_channel_peer_pid(const struct gs_channel *c)
     return 0;
 }
 
-void
-gs_channel_kill_peer(struct gs_channel *c)
+struct gs_loop *
+channel_peer_loop(const struct gs_channel *c)
 {
     struct gs_channel *peer = find(c->end->peer);
 
-    if (peer && !loop_is_killed(c->loop))
-        process_kill_alone(process_of(peer->loop));
+    return peer && !loop_is_killed(c->loop) ? peer->loop : NULL;
 }
