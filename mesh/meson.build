@@ -175,6 +175,7 @@ mesh_sources = files(
     'instances/served.c',
     'instances/instances.c',
     'instances/lease.c',
+    'instances/lease_port.c',
     'instances/registry.c',
     'instances/services.c',
     'instances/workloads.c',

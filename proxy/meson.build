@@ -49,6 +49,7 @@ proxy_sources = files(
     'worker.c',
     'accept/admit.c',
     'accept/callers.c',
+    'accept/commands.c',
     'accept/conn.c',
     'accept/containers.c',
     'accept/gate.c',

@@ -211,7 +211,9 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
          * first listener. */
         to = p->outbound[0];
     for (uint32_t i = 0; connected && i < p->opts.outbound_count; i++) {
-        if (gs_addr_covers(&p->outbound[i], &to)) {
+        /* A connection with a lease may have come in through the port of its command. */
+        if (gs_addr_covers(&p->outbound[i], &to) ||
+            (strchr(tunnel, ' ') && gs_addr_is_loopback(&to))) {
             inbox_put(&w->clients.adopted, fd, i, tunnel);
             worker_wake(w);
             return;

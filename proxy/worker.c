@@ -24,6 +24,7 @@
 #include <gossamer/limits/io.h>
 
 #include "proxy/accept/admit.h"
+#include "proxy/accept/commands.h"
 #include "proxy/accept/containers.h"
 #include "proxy/accept/outbound.h"
 #include "proxy/accept/shed.h"
@@ -44,7 +45,7 @@
 /* ---- clients ---- */
 
 /* Serves a connection that was not captured. `tunnel` is NULL for a new connection. Otherwise the
- * connection was adopted, and carries HTTP/1, so no protocol has to be detected. */
+ * connection was adopted or is from the port of a command, and carries HTTP. */
 static void
 serve(struct outbound_port *port, int fd, const char *tunnel, uint64_t container)
 {
@@ -157,6 +158,7 @@ start_accepting(struct worker *w, enum proxy_accept whose)
             s->listener = gs_listener_new(w->loop, s->fd, &events);
     }
     pod_ports_update(w);
+    commands_update(w);
 }
 
 static void
@@ -214,6 +216,7 @@ close_callers(struct worker *w)
     w->clients.sockets.count = 0;
     w->draining = true;
     pod_ports_update(w);
+    commands_update(w);
     reach_stop(w->upstream.reach);
     GS_LIST_EACH_SAFE(n, &w->clients.conns) {
         if (w->end == PROXY_RETIRE)
@@ -454,6 +457,7 @@ on_wake(void *arg)
     inbound_take(w->peers.inbound);
     take_adopted(w);
     pod_ports_update(w);
+    commands_update(w);
     if (gs_timer_armed(&w->clients.accept_timer))
         start_accepting(w, whose);
     while (drains && !w->stopped && next_end(w) > w->end)
@@ -581,6 +585,8 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_timer_init(&w->retire_timer, on_retire_timer);
     gs_timer_init(&w->peers.former_timer, close_former);
     inbox_init(&w->clients.adopted);
+    gs_list_init(&w->clients.commands);
+    gs_timer_init(&w->clients.commands_timer, commands_on_timer);
     w->clients.containers = containers_new(w, serve);
     gs_list_init(&w->pods);
     inbox_init(&w->pod_changes);

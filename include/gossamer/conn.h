@@ -80,6 +80,8 @@ struct conn {
     /* The container that has opened the connection: a host_caller.key, CONTAINER_NONE or
      * CONTAINER_UNKNOWN (workload.h). */
     uint64_t container;
+    /* The client has connected to a port of `gossamer exec`, so `lease` holds for all requests. */
+    bool has_fixed_lease;
     bool draining;
     /* The connection is relayed as plain bytes only if it begins like TLS. Anything else is treated
      * as HTTP. See tcp_options.only_tls. */

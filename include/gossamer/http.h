@@ -197,7 +197,7 @@ struct server_conn *server_serve(struct stream *s, const struct http_server_opti
                                  struct gs_list *conns);
 struct conn *server_conn_base(struct server_conn *c);
 /* Call this for a connection that another process has handed over. `tunnel` is the destination of
- * its CONNECT, optionally followed by a blank and conn.lease, or "" if it had no CONNECT. */
+ * its CONNECT, or "" if it had none. A blank and a lasting conn.lease may follow. */
 void server_conn_resume(struct server_conn *c, const char *tunnel);
 /* Takes over a client's connection instead of responding to its request. Resets that request, and
  * returns the connection's descriptor. Returns -1 if an earlier response is still being sent. */

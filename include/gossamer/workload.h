@@ -123,9 +123,10 @@ struct workload {
     struct workload_pod pod;
     /* `gossamer exec` gives a password to the command that it runs. If the workload is one of those
      * commands, this is the hash of its password; otherwise 0. A process counts as this workload
-     * only if it presents the password and runs as `uid`. */
+     * only if it runs as `uid`, and presents the password or connects to `lease_port`. */
     uint64_t lease;
     uint64_t lease_cgroup; /* the cgroup in which that command runs; 0: not known */
+    uint16_t lease_port;   /* that command's own proxy port on 127.0.0.1 */
     /* Containers that have this host name count as this workload. NULL: none. */
     const char *host;
 };
@@ -136,6 +137,9 @@ uint64_t workload_lease_of(struct gs_slice password);
 /* The user name in the proxy URL that `gossamer exec` gives its command. The command's password
  * follows it in the URL. */
 #define WORKLOAD_LEASE_USER "gossamer-exec"
+/* The name of the abstract unix socket at which `gossamer exec` hands out that port. The number is
+ * workload.lease. */
+#define WORKLOAD_LEASE_SOCKET "gossamer-port-%llu"
 
 struct workload_list { /* all borrowed */
     const struct workload *items;
@@ -231,6 +235,7 @@ struct lease_caller {
     uint64_t lease;
     uint32_t uid;
     struct caller caller;
+    uint16_t port; /* see workload.lease_port */
 };
 
 /* The caller for the containers that have one host name (proxy/accept/containers.h). */

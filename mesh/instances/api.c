@@ -20,6 +20,7 @@
  * or being replaced, and the client should then repeat the request. If another node does not
  * confirm the change, that only causes a warning. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
@@ -120,8 +121,10 @@ respond(struct request *q)
     json_kstr(j, "namespace", q->key.ns);
     if (q->key.address.family != 0)
         json_kstr(j, "address", gs_addr_text(&q->key.address, address));
-    if (q->lease.id != 0)
+    if (q->lease.id != 0) {
         json_kstr(j, "proxy", proxy_address(q->node, address));
+        json_ku64(j, "uid", geteuid());
+    }
     json_kstr(j, "state", q->adds ? "registered" : q->existed ? "deregistered" : "not registered");
     json_ku64(j, "asked", q->announce ? announce_asked(q->announce) + 1 : 0);
     json_ku64(j, "confirmed", q->announce ? announce_confirmed(q->announce) + 1 : 0);

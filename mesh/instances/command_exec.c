@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <signal.h>
+#include <spawn.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -47,6 +48,7 @@ struct wrapper {
     uint64_t leave_by_ms;
     int held_signal; /* the signal to pass to the command once the instance has left; 0: none */
     pid_t child;
+    struct lease_port port;
 };
 
 static uint64_t
@@ -108,16 +110,15 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
     return gs_arena_copy(a, gs_buf_slice(&out));
 }
 
-/* Sets the lease's port, and the user and the cgroup of this process as the node will find them for
- * the command's sockets. Returns false if they are not known. */
+/* Sets the lease's port to that of `fd`, and the user and the cgroup of this process as the node
+ * will find them for the command's sockets. Returns false if they are not known. */
 static bool
-find_self(struct gs_addr loopback, struct lease *l)
+find_self(int fd, struct lease *l)
 {
     struct gs_owner self = GS_OWNER_NONE;
-    int fd = gs_listen_tcp(&loopback, false, &(struct gs_why){ "" });
+    struct gs_addr loopback = { 0 };
 
-    /* The socket stays open as a part of the lease. Nothing accepts there, so it has no backlog. */
-    if (fd >= 0 && listen(fd, 0) == 0 && gs_listen_addr(fd, &loopback) == GS_E_OK)
+    if (fd >= 0 && gs_listen_addr(fd, &loopback) == GS_E_OK)
         self = gs_listen_owner(&loopback, gs_listen_device(&loopback));
     l->uid = self.uid;
     l->cgroup = self.cgroup;
@@ -208,6 +209,8 @@ has_other_proxy(const char *node_port)
     for (size_t i = 0; i < GS_COUNT(names); i++) {
         const char *url = variable(names[i]);
 
+        if (url && strstr(url, "//" WORKLOAD_LEASE_USER ":")) /* one exec runs inside another */
+            return false;
         if (url)
             return !strstr(url, node_port) ||
                    !(strstr(url, "127.") || strstr(url, "localhost") || strstr(url, "[::1]"));
@@ -215,15 +218,69 @@ has_other_proxy(const char *node_port)
     return false;
 }
 
+/* Java ignores the proxy variables, but every JVM reads properties from JAVA_TOOL_OPTIONS. The last
+ * value of a property counts. So the user's own list of exceptions wins over the one from no_proxy,
+ * whereas our port wins over the node's main port, which the user may have named there. */
+static void
+set_java_options(struct gs_arena *a, const char *proxy, bool takes_https)
+{
+    const char *own = variable("JAVA_TOOL_OPTIONS") ?: "", *port = strrchr(proxy, ':');
+    const char *text = "-Dhttp.nonProxyHosts=127.*|[::1]", *other = strstr(own, "https.proxyHost=");
+    struct gs_slice host, rest = gs_slice_str(variable("no_proxy"));
+
+    while (gs_slice_cut(&rest, ',', &host)) {
+        /* A blank or a quote would keep the JVM from starting. */
+        if (strcspn(host.ptr, " \t\n\"'") >= host.len)
+            text = gs_arena_printf(a, "%s|%s%.*s", text, host.ptr[0] == '.' ? "*" : "",
+                                   GS_SLICE_FMT(host));
+    }
+    text = gs_arena_printf(a, "%s %s -Dhttp.proxyHost=%.*s -Dhttp.proxyPort=%s", text, own,
+                           (int)(port - proxy), proxy, port + 1);
+    if (takes_https && (!other || strstr(other, "https.proxyHost=127.")))
+        text = gs_arena_printf(a, "%s -Dhttps.proxyHost=%.*s -Dhttps.proxyPort=%s", text,
+                               (int)(port - proxy), proxy, port + 1);
+    (void)setenv("JAVA_TOOL_OPTIONS", text, 1);
+}
+
+/* Warns of two cases that no variable can mend. A property on Java's command line overrides ours.
+ * And Node.js has NODE_USE_ENV_PROXY only since 22.21 and 24. A program such as npx is a script, so
+ * its first line shows that it runs on Node.js. */
+static void
+warn_of_bypass(char **argv)
+{
+    static char sh
+        [] = "/bin/sh",
+      option[] = "-c",
+      script[] =
+          "exec 3>&2 2>/dev/null </dev/null; n=$0; case ${0##*/} in node|nodejs) ;; *) n=node\n"
+          "  head -c 80 \"$(command -v \"$0\")\" | grep -q '^#!.*[ /]node' || exit;; esac\n"
+          "v=$(\"$n\" -v); case $v in v1?.*|v2[013].*|v22.?.*|v22.1?.*|v22.20.*)\n"
+          "  echo \"gossamer: warning: fetch() of Node.js $v ignores the proxy; use Node.js 24,\" "
+          "'or call setGlobalDispatcher(new EnvHttpProxyAgent()) of undici' >&3;; esac";
+    pid_t pid;
+
+    if (posix_spawn(&pid, sh, NULL, NULL, (char *[]){ sh, option, script, argv[0], NULL },
+                    environ) == 0)
+        (void)waitpid(pid, NULL, 0);
+    for (; *argv; argv++) {
+        if (strstr(*argv, "-Dhttp.proxyPort="))
+            (void)fprintf(stderr,
+                          "gossamer: warning: remove -Dhttp.proxyPort, or Java's calls will not "
+                          "count as %s\n",
+                          given.service);
+    }
+}
+
 /* Points the proxy variables at the node. That includes HTTPS_PROXY, because Go's gRPC reads only
  * that one, even without TLS. But if HTTPS_PROXY names a company's proxy, it stays, because the
  * node may have no other way to the internet. */
 static void
-set_environment(struct gs_arena *a, const char *proxy, const char *password)
+set_environment(struct gs_arena *a, const char *node, const char *proxy, const char *password)
 {
     const char *url = gs_arena_printf(a, "http://" WORKLOAD_LEASE_USER ":%s@%s", password, proxy);
+    bool takes_https = !has_other_proxy(strrchr(node, ':'));
 
-    if (!has_other_proxy(strrchr(proxy, ':'))) {
+    if (takes_https) {
         (void)setenv("https_proxy", url, 1);
         (void)setenv("HTTPS_PROXY", url, 1);
     }
@@ -232,6 +289,7 @@ set_environment(struct gs_arena *a, const char *proxy, const char *password)
     (void)setenv("grpc_proxy", url, 1);
     (void)setenv("NODE_USE_ENV_PROXY", "1", 0);
     set_no_proxy(a);
+    set_java_options(a, proxy, takes_https);
 }
 
 /* ---- the command ---- */
@@ -390,12 +448,15 @@ prepare(struct wrapper *w)
     char secret[SECRET_BYTES], password[BASE64_TEXT(SECRET_BYTES)], address[GS_ADDR_TEXT];
     struct gs_arena *a = &w->ask->arena;
     struct lease lease = { 0 };
+    const char *node, *proxy;
 
     gs_random_bytes(secret, sizeof(secret));
     lease.id =
         workload_lease_of(base64_encode(gs_slice(secret, sizeof(secret)), BASE64_URL, password));
     (void)gs_addr_parse_ip(&w->address, GS_SLICE("127.0.0.1"));
-    if (!find_self(w->address, &lease) || !lease_hold(lease.id)) {
+    w->port.tcp_fd = gs_listen_tcp(&w->address, false, &(struct gs_why){ "" });
+    if (!find_self(w->port.tcp_fd, &lease) || (w->port.unix_fd = lease_listen(lease.id)) < 0 ||
+        !lease_hold(lease.id)) {
         (void)cli_fail(CLI_REFUSED, NULL, "exec: cannot open a socket, or find its owner: %s",
                        strerror(errno));
         return false;
@@ -403,7 +464,11 @@ prepare(struct wrapper *w)
     w->caller = registration_of(a, &lease, NULL);
     if (!add(w, w->caller))
         return false;
-    set_environment(a, tree_text_or(w->ask->root, "proxy", ":"), password);
+    /* A node of an earlier build does not report its user, and serves only its main port. */
+    proxy = node = tree_text_or(w->ask->root, "proxy", ":");
+    if (gs_slice_to_u64(gs_slice_str(tree_text_or(w->ask->root, "uid", "")), &w->port.node_uid))
+        proxy = gs_arena_printf(a, "127.0.0.1:%u", (unsigned)lease.port);
+    set_environment(a, node, proxy, password);
     if (given.port == 0)
         return true;
     w->address.port = (uint16_t)given.port;
@@ -445,10 +510,16 @@ run(struct invocation *in)
     if (!prepare(&w))
         return EXIT_NOT_STARTED;
     (void)ask_print_findings(in->ask.root, "warnings", stderr);
+    warn_of_bypass(in->operands);
+    /* A connection that waits already is not the command's. It may be a tunnel that the node has
+     * opened for another user, before the port was registered. */
+    for (int fd; (fd = accept(w.port.tcp_fd, NULL, NULL)) >= 0;)
+        (void)close(fd);
     if ((w.child = start(in->operands, &watched)) < 0) {
         (void)cli_fail(CLI_REFUSED, NULL, "cannot start a process: %s", strerror(errno));
         return EXIT_NOT_STARTED;
     }
+    lease_port_lend(w.port);
     code = supervise(&w, &watched);
     if (w.state != INSTANCE_NONE)
         remove_at_once(&w, w.instance);
@@ -471,8 +542,8 @@ const struct command cmd_exec = {
     .summary = "run a command as a service, without root",
     .help = "Run a command whose calls count as those of a service, for example:\n\n"
             "    gossamer exec --as triage --port 9001 -- python triage.py\n\n"
-            "The command gets the node's address and a random credential in HTTP_PROXY and the\n"
-            "related variables. The credential is valid for this user until the command ends. It\n"
+            "The command gets a proxy port of its own, in HTTP_PROXY, the related variables and\n"
+            "JAVA_TOOL_OPTIONS. The port admits only this user, and closes with the command. It\n"
             "separates the processes of one trusted user, and is no security boundary.\n\n"
             "With --port, the command is also an instance of the service, at the service's port\n"
             "80. On SIGTERM, it first gets no new requests, and gets the signal when the others\n"

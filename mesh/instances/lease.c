@@ -99,6 +99,19 @@ lease_hold(uint64_t id)
     return fd >= 0 && bind(fd, (struct sockaddr *)&name, len) == 0;
 }
 
+int
+lease_listen(uint64_t id)
+{
+    struct sockaddr_un a = { .sun_family = AF_UNIX };
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+
+    (void)snprintf(a.sun_path + 1, sizeof(a.sun_path) - 1, WORKLOAD_LEASE_SOCKET,
+                   (unsigned long long)id);
+    return fd >= 0 && bind(fd, (struct sockaddr *)&a, sizeof(a)) == 0 && listen(fd, SOMAXCONN) == 0
+               ? fd
+               : -1;
+}
+
 /* Connects to the lease's datagram socket to find out whether it is still bound. That needs no work
  * by the process that holds the lease, so it also succeeds while that process is paused. */
 bool

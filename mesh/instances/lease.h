@@ -12,7 +12,9 @@
  *
  * Any user can take that name once it is free, and the kernel does not always show who has it. So
  * `gossamer exec` also listens on a TCP port of 127.0.0.1, whose owner the node can look up. The
- * lease has ended unless the name is bound, and the registration's user has that port. */
+ * lease has ended unless the name is bound, and the registration's user has that port.
+ *
+ * The same port is the command's proxy port: see proxy/accept/commands.h. */
 #pragma once
 
 #include <gossamer/base/arena.h>
@@ -43,3 +45,12 @@ bool lease_hold(uint64_t id) GS_MUST_CHECK;
 bool lease_is_held(uint64_t id);
 /* Does the registration have a lease that its user no longer holds? */
 bool lease_has_ended(struct gs_slice text);
+
+struct lease_port {
+    int tcp_fd, unix_fd; /* the command's proxy port, and the result of lease_listen() */
+    uint64_t node_uid;
+};
+
+int lease_listen(uint64_t id); /* listens at WORKLOAD_LEASE_SOCKET; -1: see errno */
+/* Starts a thread that lends the port to each process of the node, until this process ends. */
+void lease_port_lend(struct lease_port port);

@@ -234,6 +234,7 @@ node_workloads_leased(const struct node_workloads *w, const struct config *c, co
     for (struct workload *at = b.all.items; l->id != 0 && at < b.all.items + b.all.count; at++) {
         at->lease = l->id;
         at->lease_cgroup = l->cgroup;
+        at->lease_port = (uint16_t)l->port;
         at->labels = l->labels;
         at->label_count = l->label_count;
     }

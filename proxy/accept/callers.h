@@ -1,5 +1,5 @@
 /* callers.h - identifies the workload that sends a request. The first of these that names a
- * workload decides: a credential of `gossamer exec` in the request, the cgroup or the user of the
+ * workload decides: the port or credential of a `gossamer exec`, the cgroup or the user of the
  * client's socket, and the owner of the port to which the client has connected. If none does, the
  * caller is the node itself. The snapshot's workload table has all of these callers. */
 #pragma once

@@ -21,8 +21,8 @@
  * is logged. */
 #define GREETING_MS 250
 #define STALE_LEASE                                                                                \
-    "denied: the credential of gossamer exec is not valid: its command has ended, or its service " \
-    "belongs to another user"
+    "denied: the credential or port of gossamer exec is not valid: its command has ended, or "     \
+    "its service belongs to another user"
 
 /* ---- requests ---- */
 
@@ -239,10 +239,11 @@ begin(struct outbound_port *port, struct side *downstream, struct head *h,
     struct route_query q;
 
     /* Inside a tunnel, the credential of its CONNECT stays in effect. */
-    if (!client->destination)
+    if (!client->destination && !client->has_fixed_lease)
         client->lease = h->has_proxy_login ? callers_read_lease(h) : 0;
     q = query_of(port, client, h, &route);
-    if (client->lease != 0 && route.source.unidentified && conn_owner(client).uid != GS_UID_NONE)
+    if (client->lease != 0 && route.source.unidentified &&
+        (client->has_fixed_lease || conn_owner(client).uid != GS_UID_NONE))
         return exchange_refuse(port->worker, downstream, h, &route, REASON_DENIED, STALE_LEASE);
     if (sni) {
         q.is_bytes = true;

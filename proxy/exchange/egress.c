@@ -50,6 +50,12 @@ is_own_port(const struct worker *w, uint16_t port)
         if (port == w->proxy->outbound[i].port)
             return true;
     }
+    /* The node may run as the same user as a command of `gossamer exec`. Any client could then get
+     * that command's identity, by asking the node for a tunnel to the command's port. */
+    GS_VEC_EACH(const struct lease_caller, l, &w->root->workloads->leases) {
+        if (port == l->port)
+            return true;
+    }
     return port == w->proxy->inbound.port;
 }
 

@@ -209,15 +209,15 @@ server_detach(struct side *response)
     return fd;
 }
 
-/* Passes the socket to the next process. For a tunnel, that process also gets the text "HOST:PORT",
- * followed by a blank and conn.lease if there is one. */
+/* Passes the socket to the next process. For a tunnel, that process also gets the text "HOST:PORT".
+ * A blank and conn.lease follow if that holds for the connection's further requests. */
 static void
 pass_descriptor(struct server_conn *c)
 {
     const char *tunnel = c->conn.destination ? c->conn.destination : "";
     char text[HOST_BYTES_MAX + 40];
 
-    if (tunnel[0] && c->conn.lease != 0) {
+    if ((tunnel[0] || c->conn.has_fixed_lease) && c->conn.lease != 0) {
         (void)snprintf(text, sizeof(text), "%s %" PRIu64, tunnel, c->conn.lease);
         tunnel = text;
     }
@@ -265,8 +265,9 @@ server_conn_resume(struct server_conn *c, const char *tunnel)
     c->is_adopted = true;
     if (blank)
         (void)gs_slice_to_u64(gs_slice_str(blank + 1), &c->conn.lease);
-    c->conn.destination =
-        tunnel[0] != '\0' ? gs_slice_dup(gs_slice_before(gs_slice_str(tunnel), ' ')) : NULL;
+    c->conn.has_fixed_lease = blank == tunnel;
+    if (tunnel[0] != '\0' && blank != tunnel)
+        c->conn.destination = gs_slice_dup(gs_slice_before(gs_slice_str(tunnel), ' '));
     server_arm(c, c->opts->idle_ms);
 }
 

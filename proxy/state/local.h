@@ -172,6 +172,11 @@ struct worker_clients {
     struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
     struct inbox adopted;
     struct containers *containers;
+    /* The ports of `gossamer exec` (commands.h), the timer that asks again for missing ones, and
+     * the serial of the workload table for which the worker has last asked. */
+    struct gs_list commands;
+    struct gs_timer commands_timer;
+    uint64_t commands_serial;
     /* A cache, indexed by cgroup id. Its size is prime because cgroup ids grow in equal steps,
      * which would otherwise hit few entries. */
     struct known_cgroup cgroups[61];

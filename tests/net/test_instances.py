@@ -2,6 +2,7 @@
 import base64
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import os
 import signal
@@ -217,6 +218,7 @@ def command(node, name, *options, port=None):
         url = urllib.parse.urlsplit(p.stdout.readline().strip())
         p.password, p.token = url.password, base64.b64encode(f"{url.username}:{url.password}".encode()).decode()
         p.login = [("Proxy-Authorization", "Basic " + p.token)]
+        p.proxy = (url.hostname, url.port)
         yield p
 
 
@@ -256,6 +258,75 @@ def test_exec_gives_an_identity_while_the_command_runs(mesh):
     assert not list((n.state / "registered").iterdir())
     seen = n.cli("why", "-o", "json")[0] + n.log_file.read_text() + str([r.fields for r in tools.requests])
     assert "gossamer exec" in seen and not [p for p in (first, second, billing) if p.password in seen or p.token in seen]
+
+
+def status_of(connection):
+    connection.request("GET", "http://tools/echo")
+    with connection.getresponse() as response:
+        response.read()
+        return response.status
+
+
+def test_the_port_of_exec_needs_no_credential(mesh):
+    tools = mesh.app("tools")
+    n = mesh.node([service("tools", v1=tools)])
+
+    def is_closed():
+        with socket.socket() as s:
+            return s.connect_ex(p.proxy) != 0
+
+    with command(n, "triage") as p, contextlib.ExitStack() as stack:
+        kept, tunnel, new, last = [stack.enter_context(contextlib.closing(http.client.HTTPConnection(*p.proxy, timeout=DEADLINE_S))) for _ in range(4)]
+        tunnel.set_tunnel("tools", 80)
+
+        def callers(*connections):
+            return {(status_of(c), principal(tools)) for c in connections}
+
+        assert callers(kept, tunnel) == {(200, "ns/default/sa/triage")}
+        n.take_over()
+        assert n.retired[-1].wait(DEADLINE_S) == 0
+        assert callers(kept, tunnel, new) == {(200, "ns/default/sa/triage")}
+        # The node has the command's user, so a tunnel would give any of its clients the command's name.
+        with n.client() as c:
+            assert c.send(request("CONNECT", "%s:%d" % p.proxy, host="%s:%d" % p.proxy)).response_head().status == 508
+        n.stop()
+        n.start()
+        wait_for("the instance", lambda: n.ask("GET", "/echo", host="tools").status == 200)
+        assert callers(last) == {(200, "ns/default/sa/triage")}
+        p.kill()
+        wait_for("the end of the port", is_closed)
+        wait_for("the end of the identity", lambda: status_of(last) == 403)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_another_user_can_neither_use_nor_borrow_the_port_of_exec(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("tools"))])
+    script = """import os, socket, sys
+os.setuid(int(sys.argv[1]))
+port, lender = socket.socket(), socket.socket(socket.AF_UNIX)
+port.connect(("127.0.0.1", int(sys.argv[2])))
+port.send(b"GET http://tools/echo HTTP/1.1\\r\\nHost: tools\\r\\n\\r\\n")
+lender.connect(f"\\0gossamer-port-{sys.argv[3]}".ljust(108, "\\0"))
+print(int(port.recv(99).split()[1]), len(lender.recvmsg(8, 99)[1]))"""
+    with command(n, "triage") as p:
+        file, = (n.state / "registered").iterdir()
+        rest = [str(p.proxy[1]), json.loads(file.read_text())["exec"]["lease"]]
+        assert [subprocess.check_output([sys.executable, "-Sc", script, uid, *rest], timeout=DEADLINE_S) for uid in ("0", "65534")] == [b"200 1\n", b"403 0\n"]
+
+
+def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):
+    n = mesh.node()
+    prefix = ["exec", "--socket", n.socket, "--as", "a"]
+    env = environment(JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140", no_proxy=".corp,a b", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    url, *options = cli(*prefix, BIN, *prefix, "printenv", "https_proxy", "JAVA_TOOL_OPTIONS", env=env)[0].split()
+    java = dict(option[2:].split("=") for option in options)
+    assert java["http.proxyPort"] == java["https.proxyPort"] == url.rpartition(":")[2]
+    assert java["own"] == "1" and "|*.corp|localhost" in java["http.nonProxyHosts"]
+    assert "remove -Dhttp.proxyPort" in cli(*prefix, "true", "-Dhttp.proxyPort=4140")[1]
+    for name, text in ("node", "#!/bin/sh\necho $V\n"), ("npx", "#!/usr/bin/env node\n"):
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+        assert ["ignores the proxy" in cli(*prefix, name, env={**env, "V": v})[1] for v in ("v22.20.0", "v22.21.0", "v24.0.0")] == [True, False, False]
 
 
 def test_the_instance_of_exec_leaves_gracefully(mesh):

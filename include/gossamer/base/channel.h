@@ -37,7 +37,7 @@ struct gs_channel_events {
 struct gs_channel *gs_channel_new(struct gs_loop *l, int fd,
                                   const struct gs_channel_events *events);
 /* Connects to the socket at `path`, and sends a short greeting without a message header. Returns
- * NULL and sets errno if the connection fails. */
+ * NULL and sets errno if the connection fails. "@NAME" is an abstract socket. */
 struct gs_channel *gs_channel_connect(struct gs_loop *l, const char *path, struct gs_slice greeting,
                                       const struct gs_channel_events *events);
 /* Copies the bytes, and takes ownership of the descriptor. */

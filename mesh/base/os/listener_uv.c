@@ -187,11 +187,13 @@ int
 gs_connect_unix(const char *path)
 {
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
+    /* The name of an abstract socket begins with a zero byte, which is written as "@". */
+    size_t at = path[0] == '@', room = sizeof(sa.sun_path) - at;
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
     if (fd < 0)
         return -1;
-    if ((size_t)snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= sizeof(sa.sun_path))
+    if ((size_t)snprintf(sa.sun_path + at, room, "%s", path + at) >= room)
         errno = ENAMETOOLONG;
     else if (connect(fd, (struct sockaddr *)&sa, sizeof(sa)) == 0)
         return fd;

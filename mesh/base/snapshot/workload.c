@@ -428,7 +428,7 @@ derive_leases(struct workload_table *t)
             continue;
         merge(&m, w, &t->arena);
         memmove(l + 1, l, (t->leases.count++ - at) * sizeof(*l));
-        *l = (struct lease_caller){ w->lease, w->uid, m.caller };
+        *l = (struct lease_caller){ w->lease, w->uid, m.caller, w->lease_port };
     }
 }
 
