@@ -63,6 +63,12 @@ struct route_decision { /* points into the snapshot */
  * This removes the tag from the request and returns it, or 0 if there is none. Call it before
  * route_decide(), so that rules, limits and policies see the request that the server will get. */
 uint64_t route_take_session(struct head *h);
+/* Some clients accept http:// only for a loopback host, so NAME.localhost is another name for each
+ * host of the mesh. If the request has such a name, this returns its authority without
+ * ".localhost", in `out`. Otherwise the result is empty. Browsers resolve these names to loopback,
+ * so call it only for a request that was sent as to a proxy. */
+struct gs_slice route_without_localhost(const struct route_query *q,
+                                        char out[static HOST_BYTES_MAX + 8]);
 void route_decide(const struct route_query *q, struct route_decision *d);
 /* Call this after route_decide(). Some destinations get headers that are filled from the claims of
  * a token, so a client that sends such a header itself has forged it. This drops those headers, and

@@ -779,8 +779,11 @@ answers_json(struct report *t)
 static bool
 decide(struct report *t, struct head *h)
 {
+    struct gs_slice plain =
+        route_without_localhost(&t->query, gs_arena_bytes(t->a->arena, HOST_BYTES_MAX + 8));
     bool found = false;
 
+    h->authority = plain.len > 0 ? plain : h->authority;
     route_decide(&t->query, &t->decision);
     for (; route_drop_claims(t->root, &t->decision, h); found = true)
         route_decide(&t->query, &t->decision);

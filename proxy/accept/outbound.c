@@ -228,6 +228,23 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     return exchange_refuse(w, downstream, h, route, d.refused, d.details);
 }
 
+/* Turns NAME.localhost into NAME, before any rule, limit or policy sees the host. Any web page can
+ * make a browser send that Host to this port. But it cannot make the browser send an absolute URL
+ * or a CONNECT, so only those count, and the requests inside such a tunnel. */
+static inline void
+take_localhost(const struct route_query *q, const struct conn *client, struct head *h,
+               struct gs_slice *called, char text[static AUTHORITY_TEXT])
+{
+    bool is_for_proxy = client->destination || h->is_connect || (h->target.ptr[0] | 0x20) == 'h';
+    struct gs_slice plain;
+
+    if (!is_for_proxy || q->is_forwarded || (plain = route_without_localhost(q, text)).len == 0)
+        return;
+    *called = h->authority;
+    called->len -= gs_slice_ends(*called, GS_SLICE(":80")) ? 3 : 0;
+    h->authority = plain;
+}
+
 /* Identifies the caller and routes the request. sni is NULL unless h stands for a TCP connection
  * whose bytes are not HTTP. */
 static struct side *
@@ -236,6 +253,7 @@ begin(struct outbound_port *port, struct side *downstream, struct head *h,
 {
     struct exchange_route route = { .stat = NO_ID, .called = called };
     struct conn *client = side_conn(downstream);
+    char authority[AUTHORITY_TEXT];
     struct route_query q;
 
     /* Inside a tunnel, the credential of its CONNECT stays in effect. */
@@ -245,6 +263,7 @@ begin(struct outbound_port *port, struct side *downstream, struct head *h,
     if (client->lease != 0 && route.source.unidentified &&
         (client->has_fixed_lease || conn_owner(client).uid != GS_UID_NONE))
         return exchange_refuse(port->worker, downstream, h, &route, REASON_DENIED, STALE_LEASE);
+    take_localhost(&q, client, h, &route.called, authority);
     if (sni) {
         q.is_bytes = true;
         q.sni = *sni;
@@ -292,11 +311,14 @@ static struct conn *
 serve_tcp(struct outbound_port *port, struct conn *client, const char *destination,
           struct gs_list *conns)
 {
-    const struct head h = { .authority = gs_slice_str(destination), .is_connect = true };
+    struct head h = { .authority = gs_slice_str(destination), .is_connect = true };
     struct route_query q = query_of(port, client, &h, &(struct exchange_route){ .stat = NO_ID });
-    struct route_accepts accepts = route_accepts(&q);
+    char authority[AUTHORITY_TEXT];
+    struct route_accepts accepts;
     struct conn *c;
 
+    take_localhost(&q, client, &h, &(struct gs_slice){ 0 }, authority);
+    accepts = route_accepts(&q);
     if (!accepts.tcp)
         return NULL;
     /* The destination is unknown, so reset the connection at once, as a closed port does. */

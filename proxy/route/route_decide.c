@@ -254,6 +254,26 @@ decide_known(const struct route_query *q, struct route_decision *d)
     }
 }
 
+struct gs_slice
+route_without_localhost(const struct route_query *q, char out[static HOST_BYTES_MAX + 8])
+{
+    const struct gs_slice suffix = GS_SLICE(".localhost"), given = q->head->authority;
+    struct gs_slice host = { out, 0 };
+    struct host_target to;
+    uint16_t port;
+
+    if (given.len <= suffix.len || !head_split_authority(given, out, &host.len, &port) ||
+        !gs_slice_ends(host, suffix))
+        return GS_SLICE_NONE;
+    host.len -= suffix.len;
+    to = snapshot_find(q->root, host, port, q->from->ns);
+    if (!to.service && !to.routes && !snapshot_has_served(q->root, host, q->from->ns))
+        return GS_SLICE_NONE;
+    if (gs_slice_find(given, ':') >= 0)
+        host.len += (size_t)snprintf(out + host.len, sizeof(":65535"), ":%u", port);
+    return host;
+}
+
 void
 route_decide(const struct route_query *q, struct route_decision *d)
 {

@@ -224,6 +224,45 @@ def test_deregister_ends_a_listening_stream_without_revealing_a_tool(mesh):
     assert b"search" in body and b"delete_all" not in body
 
 
+def test_name_dot_localhost_is_the_service_only_for_clients_of_the_proxy(mesh):
+    app, db = mesh.app("a"), mesh.app("db")
+    n = mesh.node([service("billing", v1=app), {**service("db", v1=db), "protocol": "tcp"}])
+    mesh.apply(n, manifest("VirtualService", "billing", {"hosts": ["billing"], "http": [
+        {"match": [{"authority": {"exact": "billing"}, "uri": {"exact": "/tea"}}], "directResponse": {"status": 418}},
+        {"route": [{"destination": {"host": "billing"}}]}]}))
+    assert n.ask("GET", "http://Billing.LocalHost./tea", "x").status == 418
+    assert "418" in n.cli("explain", "GET", "http://billing.localhost/tea")[0]
+    for method, target, host in ("GET", "/", "billing.localhost"), ("GET", "/", "billing.localhost:4140"), ("OPTIONS", "*", "billing.localhost"):
+        assert n.ask(method, target, host).status != 200 and not app.requests
+    for host, name in ("billing.localhost", b"a"), ("db.localhost", b"db"):
+        with n.client() as c:
+            assert c.send(http1.request("CONNECT", host + ":80", host + ":80")).response_head().status == 200
+            assert c.ask("GET", "/", host=host).body == name
+    assert app.requests[-1].get("Host") == "billing:80"
+
+
+def test_a_card_from_name_dot_localhost_has_that_origin(mesh):
+    app = mesh.app("a")
+    far, near = mesh.node([service("billing", v1=app), service("other", v1=mesh.app("b"))]), mesh.node()
+    mesh.wait_endpoints("billing", {app.address: "healthy"})
+
+    def card(short, long, **more):
+        urls = [f"http://{long}/a2a?x", "http://other/", "https://billing/", "http://billing:81/", "http://billing@evil/", "billing:80", ""]
+        return {"url": f"http://{short}", "supportedInterfaces": [{"url": url} for url in urls], "provider": {"url": "http://billing/"}, **more}
+
+    def fetch(node, host, text):
+        app.raw = http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Length", len(text)), ("Connection", "close")]) + text.encode()
+        return node.ask("GET", f"http://{host}/raw/.well-known/agent-card.json", host).body.decode()
+
+    plain, signed = (json.dumps(card("billing", "billing.default.mesh:80", signatures=s)) for s in ([], [{"signature": "x"}]))
+    for node in far, near:
+        assert fetch(node, "billing", plain) == plain
+        for text in plain, plain.replace("/", "\\/"):
+            assert json.loads(fetch(node, "billing.localhost", text)) == card("billing.localhost", "billing.localhost", signatures=[])
+        for text in signed, plain[:-9], "", "<html>", plain + " " * (4 << 20):
+            assert fetch(node, "billing.localhost", text) == text
+
+
 def test_check_reports_a_card_that_leads_past_the_mesh(mesh):
     app = mesh.app("a")
     far, near = mesh.node([service("billing", v1=app)]), mesh.node()

@@ -178,6 +178,8 @@ call_on_request(struct exchange *x)
         return;
     begin(x, has_route ? &r : &unread);
     x->call->is_only_suspected = !has_route && !may_be_rpc(x, is_a2a);
+    if (has_route && r.method->protocol == PROTOCOL_CARD)
+        cards_on_request(x);
     if (!x->call->request.is_doubtful)
         request_wish(x, REQUEST_UNCOMPRESSED);
 }

@@ -5,6 +5,8 @@
 #include <stdio.h>
 
 #include "proxy/agents/calls/call.h"
+#include "proxy/agents/calls/mcp_filter.h"
+#include "proxy/agents/read/mcp_read.h"
 
 static const struct lexer_field fields[] = {
     LEXER_FIELD(".supportedInterfaces[].url", 1),
@@ -111,4 +113,63 @@ proxy_stray_card(struct proxy *p, uint64_t endpoint, char host[static PROXY_CARD
     }
     (void)pthread_mutex_unlock(&p->cards_lock);
     return found;
+}
+
+/* ---- a card that is fetched from NAME.localhost ---- */
+
+/* Returns the host and port inside a URL if they name the called service, or else an empty slice.
+ * The URL is the text of a JSON string, in which some encoders escape each slash. */
+static struct gs_slice
+own_authority(const struct exchange *x, struct gs_slice url)
+{
+    const struct service *s = snapshot_service(x->worker->root, x->service_id);
+    struct gs_slice scheme =
+        gs_slice_str(gs_slice_contains(url, ":\\/") ? "http:\\/\\/" : "http://");
+    char host[HOST_BYTES_MAX + 1];
+    uint16_t port;
+    size_t len;
+
+    if (!s || !gs_slice_starts_nocase(url, scheme))
+        return GS_SLICE_NONE;
+    url = gs_slice_from(url, scheme.len);
+    url = gs_slice_before(gs_slice_before(gs_slice_before(url, '/'), '\\'), '?');
+    if (!head_split_authority(url, host, &len, &port))
+        return GS_SLICE_NONE;
+    return gs_slice_eq_nocase(url, x->asked->authority) ||
+                   snapshot_find(x->worker->root, gs_slice(host, len), port, s->ns).service == s
+               ? url
+               : GS_SLICE_NONE;
+}
+
+/* A signed card stays as it is, because its signature covers the URLs. */
+static bool
+edit_card(struct exchange *x, struct gs_slice card, struct gs_buf *out)
+{
+    const char *copied = card.ptr, *end = card.ptr + card.len;
+    struct mcp_part p = { card };
+    struct lexer_token t;
+    struct lexer l;
+
+    while (mcp_read_next(&p)) {
+        if (gs_slice_eq(p.key, GS_SLICE("\"signatures\"")) && gs_slice_find(p.value, '{') >= 0)
+            return false;
+    }
+    lexer_init(&l, fields, "", LEXER_DOCUMENTS);
+    while (!p.is_broken && lexer_next(&l, &card, &t)) {
+        struct gs_slice own = t.kind == LEXER_STRING ? own_authority(x, t.raw) : GS_SLICE_NONE;
+
+        if (own.len == 0)
+            continue;
+        (void)gs_buf_put(out, copied, (size_t)(own.ptr - copied));
+        (void)gs_buf_put_slice(out, x->route.called);
+        copied = own.ptr + own.len;
+    }
+    return gs_buf_put(out, copied, (size_t)(end - copied)) == GS_E_OK && !out->failed;
+}
+
+void
+cards_on_request(struct exchange *x)
+{
+    if (gs_slice_contains(x->route.called, ".localhost"))
+        mcp_filter_edit(x, edit_card);
 }

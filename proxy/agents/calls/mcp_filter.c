@@ -29,8 +29,9 @@ struct filter { /* in the arena of the exchange */
     struct side side;
     struct side *client;
     struct exchange *exchange;
-    mcp_policy_cb find_policy;
-    struct gs_buf *held; /* the current message; NULL until the response may have a list */
+    mcp_policy_cb find_policy; /* NULL: no policy restricts lists */
+    mcp_edit_cb edit;          /* NULL: only lists are changed */
+    struct gs_buf *held;       /* the current message; NULL until the response may have a list */
     enum { PASSING, HOLDING, DROPPING } state; /* for the rest of the current message */
     /* True if the request asks for a list. Otherwise it opens a stream, on which a list may
      * arrive. */
@@ -173,6 +174,10 @@ rewrite(struct filter *f, struct gs_slice message, const char *flaw, struct gs_b
 {
     struct judge j;
 
+    if (f->edit && flaw)
+        LOG_WARN("response.unedited", "service=%s why=\"%s\"", f->exchange->to.service, flaw);
+    if (f->edit)
+        return !flaw && f->edit(f->exchange, message, out);
     judge_init(&j, f, out);
     mcp_list_filter(&j.list, message);
     flaw = flaw ?: j.list.flaw;
@@ -393,15 +398,20 @@ on_head(struct side *to, struct head *h)
     struct gs_slice coding = head_value(h, GS_SLICE("content-encoding"));
     bool has_result = h->status / 100 == 2 && h->framing != FRAMING_NONE;
     bool is_of_instance = !x->result.is_own_response && !x->attempt.mesh;
-
     /* After a retry, the response may come from another node, which has filtered it already. */
-    if (!has_result || !is_of_instance || !may_be_list(f, h)) {
+    bool has_list = f->find_policy && is_of_instance && may_be_list(f, h);
+    bool is_compressed = coding.len > 0 && !gs_slice_eq_nocase(coding, GS_SLICE("identity"));
+
+    /* The policy comes first, so that a caller cannot get a whole list under a card's path. */
+    if (has_result && (has_list || is_compressed || h->status != 200))
+        f->edit = NULL;
+    if (!has_result || !(has_list || f->edit)) {
         side_head(f->client, h);
         return;
     }
     f->held = body_new_buffer(x, MCP_LIST_BYTES_MAX);
     f->has_events = head_is_event_stream(h);
-    if (coding.len > 0 && !gs_slice_eq_nocase(coding, GS_SLICE("identity"))) {
+    if (is_compressed) {
         on_compressed(f, h);
         return;
     }
@@ -468,15 +478,9 @@ probe(struct side *to)
     side_probe(of_side(to)->client);
 }
 
-/* A list arrives in the response to the POST that asks for it, or on a stream that a GET has
- * opened. The latter happens on MCP's old transport, and when a client resumes a response.
- *
- * If the policy lets a caller use everything, the node does not read the body of its request, and
- * takes the method from the header Mcp-Method. That is enough. The only change to such a caller's
- * list is that its cacheScope becomes "private", and the versions of MCP that have a cacheScope
- * also require that header. */
-void
-mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb find_policy)
+/* Puts the filter in place, unless it is there already, as on a retry. */
+static struct filter *
+filter_of(struct exchange *x)
 {
     static const struct side_ops ops = { .head = on_head,
                                          .data = on_data,
@@ -488,6 +492,32 @@ mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb 
                                          .conn = conn,
                                          .accepts = accepts,
                                          .probe = probe };
+
+    if (x->downstream->ops != &ops) {
+        struct filter *f = gs_arena_alloc(&x->arena, sizeof(*f));
+
+        *f = (struct filter){ { &ops }, x->downstream, x };
+        x->downstream = &f->side;
+    }
+    return of_side(x->downstream);
+}
+
+void
+mcp_filter_edit(struct exchange *x, mcp_edit_cb edit)
+{
+    filter_of(x)->edit = edit;
+}
+
+/* A list arrives in the response to the POST that asks for it, or on a stream that a GET has
+ * opened. The latter happens on MCP's old transport, and when a client resumes a response.
+ *
+ * If the policy lets a caller use everything, the node does not read the body of its request, and
+ * takes the method from the header Mcp-Method. That is enough. The only change to such a caller's
+ * list is that its cacheScope becomes "private", and the versions of MCP that have a cacheScope
+ * also require that header. */
+void
+mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb find_policy)
+{
     const struct head *h = &x->head;
     bool of_models = (authz_restricts_body(g) & READS_MODEL) && model_read_is_list(h);
     bool is_asked = of_models || mcp_list_is_method(h->mcp && !h->mcp->is_ignored
@@ -500,12 +530,8 @@ mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb 
         return;
     if (is_asked || gs_slice_contains(head_value(h, GS_SLICE("accept")), "text/event-stream"))
         request_wish(x, REQUEST_UNCOMPRESSED_IF_SIGNED);
-    /* On a retry, the filter is already in place. */
-    if (x->downstream->ops != &ops) {
-        f = gs_arena_alloc(&x->arena, sizeof(*f));
-        *f = (struct filter){ { &ops }, x->downstream, x, find_policy };
-        x->downstream = &f->side;
-    }
-    of_side(x->downstream)->is_asked = is_asked;
-    of_side(x->downstream)->of_models = of_models;
+    f = filter_of(x);
+    f->find_policy = find_policy;
+    f->is_asked = is_asked;
+    f->of_models = of_models;
 }

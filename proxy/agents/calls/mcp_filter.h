@@ -24,3 +24,9 @@ typedef void (*mcp_policy_cb)(struct exchange *x, struct mcp_policy *out);
 /* Call it for each attempt that the policy g has allowed, if g->reads_body is set. If the response
  * may have a list of tools or models, this replaces x->downstream with the filter. */
 void mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb find_policy);
+
+/* Writes a changed copy of a whole body to `out`. Returns false if the body stays as it is. */
+typedef bool (*mcp_edit_cb)(struct exchange *x, struct gs_slice body, struct gs_buf *out);
+/* Uses the same filter for another JSON document, such as an agent card. `edit` gets the body of a
+ * 200 response, from whichever node that comes. */
+void mcp_filter_edit(struct exchange *x, mcp_edit_cb edit);
