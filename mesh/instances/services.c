@@ -210,11 +210,15 @@ watch_service(struct health *h, const struct local_service *s)
     for (size_t i = 0; i < s->instance_count; i++) {
         const struct workload_check *how = s->instances[i].check;
         struct health_check check = check_of(s, &s->instances[i]);
+        char address[GS_ADDR_TEXT];
 
         check.http = how->http;
         check.grpc = how->grpc;
         check.http2 = s->protocol == WORKLOAD_HTTP2 || s->protocol == WORKLOAD_GRPC;
         check.host = how->host;
+        /* Calls get this Host too: see origin_instance_host(). */
+        if (!how->host && s->instances[i].serving.models && gs_addr_is_loopback(&check.address))
+            check.host = gs_addr_text(&check.address, address);
         check.interval_ms = how->interval_ms;
         check.timeout_ms = how->timeout_ms;
         check.rise = how->rise;

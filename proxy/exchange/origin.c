@@ -405,15 +405,37 @@ take_prefix(struct gs_slice *url, struct gs_slice prefix)
     return true;
 }
 
+/* On loopback, Ollama responds with 403 to a Host that is not local. That protects it from a web
+ * page that points its own DNS name at this machine. Such a page could also point its name at a
+ * captured address, so we replace only a name of the mesh, or one that no public DNS can have. */
+struct gs_slice
+origin_instance_host(const struct exchange *x, struct gs_arena *arena)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    char host[HOST_BYTES_MAX + 1];
+    struct host_target to;
+    uint16_t port;
+    size_t len;
+
+    if (!e->serving.models || !e->local || !gs_addr_is_loopback(&e->addr) ||
+        !head_split_authority(x->head.authority, host, &len, &port))
+        return x->head.authority;
+    to = snapshot_find(x->root, gs_slice(host, len), x->route.service->port, x->route.service->ns);
+    if (memchr(host, '.', len) && !to.routes && to.service != x->route.service)
+        return x->head.authority;
+    return gs_slice_str(gs_addr_text(&e->addr, gs_arena_bytes(arena, GS_ADDR_TEXT)));
+}
+
 struct origin_url
 origin_url(struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
-    struct gs_slice sent = o && o->authority.len > 0 ? o->authority : x->head.authority;
+    struct gs_slice sent =
+        o && o->authority.len > 0 ? o->authority : origin_instance_host(x, &x->arena);
     struct origin_url u = { .is_https = o && o->tls };
     struct gs_slice port = u.is_https ? GS_SLICE(":443") : GS_SLICE(":80");
 
-    if (x->route.called.len == 0 && !(o && o->is_target))
+    if (x->route.called.len == 0 && (o ? !o->is_target : sent.ptr == x->head.authority.ptr))
         return u;
     sent.len -= gs_slice_ends(sent, port) ? port.len : 0;
     u.authority = gs_slice_str(gs_arena_printf(&x->arena, "//%.*s", GS_SLICE_FMT(sent)));

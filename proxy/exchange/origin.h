@@ -17,6 +17,10 @@ void origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena);
  * newline. The result is in the arena. */
 struct gs_slice origin_keys(struct exchange *x);
 
+/* Returns the Host for the attempt's instance. That is x->head.authority, except for a server of
+ * models on loopback, which gets its own address. */
+struct gs_slice origin_instance_host(const struct exchange *x, struct gs_arena *arena);
+
 struct origin_url { /* the URL by which the node calls a server, if the client uses another one */
     /* "//HOST[:PORT]" without a default port. Empty if the client uses the same URL as the node. */
     struct gs_slice authority;

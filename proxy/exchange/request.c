@@ -150,6 +150,8 @@ request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scr
 
     if (o)
         origin_edit(x, &r.head, scratch);
+    else if (x->placement)
+        r.head.authority = origin_instance_host(x, scratch);
     edit_fields(x, &r.head, claim, scratch);
     /* The length comes last. It follows from the caller's, and from this attempt's two edits of the
      * body, so it cannot be that of an earlier attempt. */

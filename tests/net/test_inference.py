@@ -5,6 +5,7 @@ import json
 from lib import http1, metrics
 from lib.app import App
 from lib.collector import Collector
+from lib.gossamer import manifest
 from lib.wait import wait_for
 
 
@@ -41,6 +42,26 @@ def test_a_call_goes_to_the_instance_with_its_model(mesh):
         refusal = call(node, "llama")
         assert refusal.status == 404 and json.loads(refusal.body)["error"]["code"] == "model_not_found"
         assert b"qwen3" in refusal.body and b"gemma" in refusal.body
+
+
+class LocalOnly(App):
+    """Like Ollama on loopback, it refuses any Host but its own address."""
+
+    def _respond(self, stream, m):
+        status = 403 if m.get("Host") != self.address else 307 if m.target == "/old" else 200
+        return self._send(stream, stream.body(m), status, b"", [("Location", f"http://{self.address}/new")])
+
+
+def test_a_model_server_on_loopback_gets_its_address_as_host(mesh):
+    owner, caller = mesh.node(), mesh.node()
+    mesh.apps.append(app := LocalOnly("a"))
+    register(mesh, owner, app, "--models", "qwen3", "--health", "/healthz")
+    mesh.apply(owner, manifest("AuthorizationPolicy", "llm", dict(rules=[{"to": [{"operation": {"hosts": ["llm", "llm.mesh", "*.example"]}}]}])))
+    for node in owner, caller:
+        assert [node.ask("GET", "/", host).status for host in ("llm", "llm.mesh", "llm.default")] == [200, 200, 403]
+        assert node.ask("GET", "/old", "llm").get("Location") == "http://llm/new"
+    mesh.apply(owner, manifest("VirtualService", "llm", dict(hosts=["llm"], http=[{"rewrite": {"authority": "evil.example"}, "route": [{"destination": {"host": "llm"}}]}])))
+    assert caller.ask("GET", "/", "llm").status == 403 and app.requests[-1].get("Host") == "evil.example"
 
 
 def test_requests_wait_for_a_slot_and_operators_see_it(mesh):
