@@ -55,6 +55,7 @@ bool serving_matches_part(struct gs_slice name, const char *before, struct gs_sl
                           const char *after);
 /* Does a name or a pattern of the list match this model? */
 bool serving_has_model(const char *models, struct gs_slice name);
-bool serving_is_model_name(struct gs_slice name); /* such a name needs no escapes in JSON */
+uint32_t serving_hash_model(struct gs_slice name); /* equal for all such names; never 0 */
+bool serving_is_model_name(struct gs_slice name);  /* such a name needs no escapes in JSON */
 /* Returns GS_E_INVALID if a name is not valid, or if the list is too long. */
 gs_err serving_check_models(struct gs_slice models, struct gs_why *why) GS_MUST_CHECK;

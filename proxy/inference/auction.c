@@ -79,8 +79,7 @@ complete_bids(struct auction *a)
     return slots;
 }
 
-/* A tie goes to the instance that has been idle longest. With random ties, two conversations can
- * end up on one server for good, while another stays empty. Returns NULL if there is no bid. */
+/* Returns NULL if there is no bid. */
 static const struct bidder *
 cheapest(struct auction *a)
 {
@@ -97,7 +96,7 @@ cheapest(struct auction *a)
         cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) /
                (b->endpoint->weight * pick_chance(x->worker, x->route.subset, b->endpoint));
         if (!best || cost < best_cost ||
-            (cost == best_cost && b->bid.idle_ms > best->bid.idle_ms)) {
+            (cost == best_cost && bid_wins_tie(&b->bid, &best->bid, x->placement->claim.model))) {
             best = b;
             best_cost = cost;
         }

@@ -8,8 +8,12 @@
 struct gs_slice
 bid_text(const struct bid *b, char out[static BID_TEXT])
 {
-    (void)snprintf(out, BID_TEXT, "%u %u %u %u %u %u %u", b->in_flight, b->slots, b->position,
-                   b->seen, b->unread_blocks, b->call_blocks, b->idle_ms);
+    size_t len =
+        (size_t)snprintf(out, BID_TEXT, "%u %u %u %u %u %u %u", b->in_flight, b->slots, b->position,
+                         b->seen, b->unread_blocks, b->call_blocks, b->idle_ms);
+
+    if (b->model != 0)
+        (void)snprintf(out + len, BID_TEXT - len, " %u", b->model);
     return gs_slice_str(out);
 }
 
@@ -28,7 +32,7 @@ next_number(struct gs_slice *rest, uint32_t *out)
 bool
 bid_parse(struct gs_slice text, uint32_t hashes, struct bid *out)
 {
-    struct bid b;
+    struct bid b = { 0 };
     uint32_t *const numbers[] = { &b.in_flight,     &b.slots,       &b.position, &b.seen,
                                   &b.unread_blocks, &b.call_blocks, &b.idle_ms };
 
@@ -36,6 +40,7 @@ bid_parse(struct gs_slice text, uint32_t hashes, struct bid *out)
         if (!next_number(&text, numbers[i]))
             return false;
     }
+    (void)next_number(&text, &b.model);
     if (b.seen > hashes || b.slots > UINT16_MAX || (b.position > 0 && b.slots == 0))
         return false;
     *out = b;
@@ -107,6 +112,25 @@ bid_cost(const struct bid *b, uint32_t hashes, uint32_t usual_slots)
     return (reading + b->unread_blocks + wait + 1) * (beside + 1) / (b->slots ?: usual_slots);
 }
 
+/* Ollama loads a model on demand, which takes seconds and may displace the one that it has. By
+ * default, it unloads a model that was idle for this time. */
+#define LOADED_MS (5 * 60 * 1000)
+
+static bool
+may_swap(const struct bid *b, uint32_t model)
+{
+    return model != 0 && b->model != 0 && b->model != model && b->idle_ms < LOADED_MS;
+}
+
+/* An instance that has just served another model loses. Otherwise the one that has been idle
+ * longest wins. With random ties, two conversations can end up on one server for good, while
+ * another stays empty. */
+bool
+bid_wins_tie(const struct bid *a, const struct bid *b, uint32_t model)
+{
+    return may_swap(a, model) != may_swap(b, model) ? may_swap(b, model) : a->idle_ms > b->idle_ms;
+}
+
 /* ---- claims ---- */
 
 struct gs_slice
@@ -114,7 +138,7 @@ claim_text(const struct claim *c, char out[static CLAIM_TEXT])
 {
     size_t len = (size_t)(c->is_movable ? snprintf(out, CLAIM_TEXT, "%u", c->position)
                                         : snprintf(out, CLAIM_TEXT, "-"));
-    bool has_more = c->wait_s > 0 || c->id != 0;
+    bool has_more = c->wait_s > 0 || c->id != 0 || c->model != 0;
 
     if (c->prefix.count == 0 && !has_more)
         return gs_slice(out, len);
@@ -124,6 +148,8 @@ claim_text(const struct claim *c, char out[static CLAIM_TEXT])
     len += prefix_text(&c->prefix, out + len).len;
     if (has_more)
         len += (size_t)snprintf(out + len, CLAIM_TEXT - len, " %u %u", c->wait_s, c->id);
+    if (c->model != 0)
+        len += (size_t)snprintf(out + len, CLAIM_TEXT - len, " %u", c->model);
     return gs_slice(out, len);
 }
 
@@ -132,12 +158,13 @@ claim_parse(struct gs_slice text, struct claim *out)
 {
     struct gs_slice hashes = GS_SLICE_NONE;
 
-    out->position = out->wait_s = out->id = 0;
+    out->position = out->wait_s = out->id = out->model = 0;
     out->is_movable = next_number(&text, &out->position);
     (void)gs_slice_cut(&text, ' ', &hashes);
     (void)prefix_parse(hashes, &out->prefix);
     (void)next_number(&text, &out->wait_s);
     (void)next_number(&text, &out->id);
+    (void)next_number(&text, &out->model);
 }
 
 /* Losing a free slot always counts, because another instance may still have one. A queue moves all

@@ -28,10 +28,11 @@ struct bid {                   /* the state of one instance, as it concerns one 
      * slot; 0: not measured. */
     uint32_t call_blocks;
     uint32_t idle_ms; /* since a request last began or ended there */
+    uint32_t model;   /* claim.model of its last call; 0 is left out of the text */
 };
 
 /* The text has the members as decimal numbers, in their order, with blanks between them. */
-#define BID_TEXT 80
+#define BID_TEXT 96
 struct gs_slice bid_text(const struct bid *b, char out[static BID_TEXT]);
 /* Parses a bid for a request with `hashes` hashes. Returns false if it is not valid. Further
  * numbers are ignored, so that later versions can add some. */
@@ -43,6 +44,9 @@ void bid_add_requests(struct bid *b, uint32_t count);
  * the results has a meaning. An instance without a limit counts as if it had `usual_slots`. */
 double bid_cost(const struct bid *b, uint32_t hashes, uint32_t usual_slots);
 
+/* Of two bids that cost the same, is `a` the better one for a call of this model? */
+bool bid_wins_tie(const struct bid *a, const struct bid *b, uint32_t model);
+
 struct claim { /* what a request brings to its instance's node, in the header gossamer-placement */
     /* The caller's node has kept the request, so the instance's node may hand it back instead of
      * letting it wait. */
@@ -51,12 +55,13 @@ struct claim { /* what a request brings to its instance's node, in the header go
     uint32_t id;       /* names the request in a withdrawal; 0: there will be none */
     uint32_t wait_s;   /* how long it may wait for a slot; 0: SLOT_WAIT_MS */
     struct prefix prefix;
+    uint32_t model; /* serving_hash_model() of the request's model; 0: not known */
 };
 
-/* The text is "POSITION HASHES WAIT_S ID". A "-" stands for no position and for no hashes,
+/* The text is "POSITION HASHES WAIT_S ID MODEL". A "-" stands for no position and for no hashes,
  * and what has its default is left out at the end. */
 #define CLAIM_FIELD "gossamer-placement"
-#define CLAIM_TEXT (36 + PREFIX_TEXT)
+#define CLAIM_TEXT (48 + PREFIX_TEXT)
 struct gs_slice claim_text(const struct claim *c, char out[static CLAIM_TEXT]);
 /* A text that is not valid gives a claim that is not movable and has no hashes. */
 void claim_parse(struct gs_slice text, struct claim *out);

@@ -22,6 +22,7 @@ struct load {
     uint32_t slot, generation; /* of the last endpoint that had this address */
     uint32_t limited_by;       /* the slot of the endpoint whose `slots` the queue has */
     uint32_t stays;
+    uint32_t model; /* as in struct bid */
     struct queue queue;
     uint64_t used_ms; /* when a request last began or ended; 0: never */
 
@@ -272,13 +273,15 @@ load_bid(struct worker *w, const struct endpoint *e, uint64_t caller, const stru
         .call_blocks = l->block_ns > 0 ? (uint32_t)fmin(ceil(l->call_ns / l->block_ns), 1e9) : 0,
         .idle_ms = l->used_ms == 0 ? UINT32_MAX
                                    : (uint32_t)fmin(fdim((double)now_ms, (double)l->used_ms), 4e9),
+        .model = l->model,
     };
     unlock(t);
     return b;
 }
 
 enum ticket_state
-load_enter(struct worker *w, const struct endpoint *e, uint64_t caller, uint32_t id, struct stay *s)
+load_enter(struct worker *w, const struct endpoint *e, uint64_t caller, const struct claim *c,
+           struct stay *s)
 {
     struct loads *t = lock(w->proxy);
     struct load *l = get(t, w, e);
@@ -287,8 +290,9 @@ load_enter(struct worker *w, const struct endpoint *e, uint64_t caller, uint32_t
 
     GS_ASSERT(!s->load);
     use_slots_of(t, l, w, e);
-    *s = (struct stay){ .ticket.id = id, .load = l, .worker = w, .served_ns = w->loop->now_ns };
+    *s = (struct stay){ .ticket.id = c->id, .load = l, .worker = w, .served_ns = w->loop->now_ns };
     l->stays++;
+    l->model = c->model ?: l->model;
     l->used_ms = w->loop->now_ms;
     dropped = queue_enter(&l->queue, &s->ticket, caller);
     if (dropped && dropped != &s->ticket)

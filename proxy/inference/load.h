@@ -27,7 +27,7 @@ struct bid load_bid(struct worker *w, const struct endpoint *e, uint64_t caller,
 /* Returns TICKET_SERVED, TICKET_WAITING or TICKET_DROPPED. When a wait ends, the worker is woken,
  * and load_take_ready() returns the stay. Call load_leave() in every case. */
 enum ticket_state load_enter(struct worker *w, const struct endpoint *e, uint64_t caller,
-                             uint32_t id, struct stay *s);
+                             const struct claim *c, struct stay *s);
 /* Ends the wait of the caller's request with this claim.id, if it still waits. */
 void load_withdraw(struct worker *w, const struct gs_addr *instance, uint64_t caller, uint32_t id);
 /* Records the request's prompt, and returns how many of its blocks the instance had seen before. */

@@ -98,6 +98,8 @@ read_request(struct exchange *x, struct placement *p)
     }
     if (name.len > 0)
         p->model.name = plain_name(name, &x->arena);
+    if (name.len > 0 && x->route.service->has_models)
+        p->claim.model = serving_hash_model(p->model.name);
 }
 
 static struct step_result
@@ -178,7 +180,7 @@ placement_on_send(struct exchange *x, struct gs_arena *arena)
     c->is_movable = c->is_movable && has_room && can_keep_body(x);
     x->body.is_needed = (x->prompt && x->body.is_needed) || c->is_movable;
     c->id = has_room ? c->id : 0;
-    if (!has_room || (c->id == 0 && c->prefix.count + c->wait_s == 0))
+    if (!has_room || (c->id == 0 && c->model == 0 && c->prefix.count + c->wait_s == 0))
         return (struct field){ .id = FIELD_OTHER };
     return (struct field){ .name = GS_SLICE(CLAIM_FIELD),
                            .value = claim_text(c, gs_arena_bytes(arena, CLAIM_TEXT)),

@@ -173,7 +173,7 @@ wait_for_slot(struct exchange *x)
         return step_then(THEN_NEXT);
     if (x->root != w->root) /* the number of slots may have changed while the request was held */
         e = exchange_actions(x)->current_endpoint(x) ?: e;
-    state = load_enter(w, e, wait_line_of(x), p->claim.id, &p->stay);
+    state = load_enter(w, e, wait_line_of(x), &p->claim, &p->stay);
     if (state == TICKET_DROPPED)
         return refuse(x, "the queue is full");
     if (!x->route.source.is_untrusted)

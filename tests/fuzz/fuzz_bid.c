@@ -45,7 +45,7 @@ check_claim(struct gs_slice input)
     claim_parse(claim_text(&c, text), &again);
     GS_ASSERT(c.is_movable == again.is_movable);
     GS_ASSERT(c.position == again.position);
-    GS_ASSERT(c.wait_s == again.wait_s && c.id == again.id);
+    GS_ASSERT(c.wait_s == again.wait_s && c.id == again.id && c.model == again.model);
     GS_ASSERT(are_equal(&c.prefix, &again.prefix));
 }
 

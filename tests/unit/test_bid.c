@@ -44,7 +44,7 @@ bids_are_parsed(void **state)
         "1 0 3 4 5 6 7",     /* a queue without slots */
         "1 2 3 21 5 6 7",    /* more hashes than the request has */
     };
-    const char *longest = MOST " 65535 " MOST " 20 " MOST " " MOST " " MOST;
+    const char *longest = MOST " 65535 " MOST " 20 " MOST " " MOST " " MOST " " MOST;
     struct bid b = parse("1 2 3 4 5 6 7 8 later");
 
     (void)state;
@@ -55,12 +55,13 @@ bids_are_parsed(void **state)
                                         .seen = 4,
                                         .unread_blocks = 5,
                                         .call_blocks = 6,
-                                        .idle_ms = 7 }),
+                                        .idle_ms = 7,
+                                        .model = 8 }),
                         sizeof(b));
     assert_bid(parse(longest), longest);
     for (size_t i = 0; i < GS_COUNT(invalid); i++)
         assert_false(bid_parse(gs_slice_str(invalid[i]), HASHES, &b));
-    assert_bid(b, "1 2 3 4 5 6 7");
+    assert_bid(b, "1 2 3 4 5 6 7 8");
 }
 
 static void
@@ -132,15 +133,18 @@ claims_are_parsed(void **state)
         { MOST " 000000ab later", MOST " 000000ab" },
         { "3 - 90 7 later", "3 - 90 7" },
         { "- 000000ab 90", "- 000000ab 90 0" },
+        { "- - 0 0 7 later", "- - 0 0 7" },
         { "3 000000a", "3" },
         { "4294967296", "-" },
         { "", "-" },
     };
-    struct claim c = { true, UINT32_MAX, UINT32_MAX, UINT32_MAX, { PREFIX_HASHES_MAX } };
+    struct claim c = {
+        true, UINT32_MAX, UINT32_MAX, UINT32_MAX, { PREFIX_HASHES_MAX }, UINT32_MAX
+    };
     char text[CLAIM_TEXT];
 
     (void)state;
-    assert_int_equal(claim_text(&c, text).len, 3 * strlen(MOST " ") + PREFIX_TEXT);
+    assert_int_equal(claim_text(&c, text).len, 4 * strlen(MOST " ") + PREFIX_TEXT);
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         claim_parse(gs_slice_str(rows[i][0]), &c);
         assert_true(gs_slice_eq(claim_text(&c, text), gs_slice_str(rows[i][1])));

@@ -99,6 +99,15 @@ serving_has_model(const char *models, struct gs_slice name)
     return false;
 }
 
+uint32_t
+serving_hash_model(struct gs_slice name)
+{
+    char id[MODEL_NAME_MAX + 1];
+
+    name = serving_model_id(gs_slice_head(name, GS_MIN(name.len, MODEL_NAME_MAX)), id);
+    return gs_crc32c(0, name.ptr, name.len) ?: 1;
+}
+
 bool
 serving_is_model_name(struct gs_slice name)
 {

@@ -253,6 +253,28 @@ a_stream_ends_its_connection(struct mesh *m)
     expect(m, !keeps_connection(m, "error_event") && keeps_connection(m, "ok"));
 }
 
+static bool
+takes_turns(struct mesh *m, const char *model)
+{
+    const struct instance *first = call_model(m, model)->arrivals[0].at;
+
+    return call_model(m, model)->arrivals[0].at != first;
+}
+
+static void
+a_loaded_model_stays(struct mesh *m)
+{
+    uint32_t first;
+
+    m->instances[0].models = m->instances[1].models = "[qwen3, gemma]";
+    whole_publish(m);
+    expect(m, takes_turns(m, "qwen3"));
+    first = call_model(m, "gemma")->arrivals[0].at == &m->instances[1];
+    expect(m, only_reaches(m, "qwen3", !first) && only_reaches(m, "Gemma:latest", first));
+    mesh_run(m, 301 * SECOND); /* by now, gemma is unloaded */
+    expect(m, takes_turns(m, "qwen3"));
+}
+
 const struct scenario_of_path model_scenarios[] = {
     { "models.a_call_reaches_its_model", a_call_reaches_its_model, .setup = { WHOLE } },
     { "models.a_model_that_is_down_is_not_unknown", a_model_that_is_down_is_not_unknown,
@@ -267,5 +289,6 @@ const struct scenario_of_path model_scenarios[] = {
       .setup = { WHOLE, .instances = 1 } },
     { "models.a_list_with_too_many_items_is_left_out", a_list_with_too_many_items_is_left_out,
       .setup = { WHOLE } },
+    { "models.a_loaded_model_stays", a_loaded_model_stays, .setup = { WHOLE } },
     { NULL },
 };
