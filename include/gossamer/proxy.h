@@ -197,6 +197,8 @@ struct instance_load { /* of an instance on this node, from all callers together
 
 /* The load of an instance on this node whose service has models or slots. p may be NULL. */
 struct instance_load proxy_instance_load(const struct proxy *p, const struct gs_addr *instance);
+/* Has a request suggested, since the last call, that an instance's list of models is outdated? */
+bool proxy_take_stale_models(const struct proxy *p);
 
 /* How the recent requests to one endpoint have ended. Times are monotonic, and 0 means never. */
 struct proxy_outcomes {

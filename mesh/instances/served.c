@@ -11,6 +11,7 @@
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/inference.h>
 #include <gossamer/limits/requests.h>
+#include <gossamer/proxy.h>
 
 #include "mesh/config/json.h"
 #include "mesh/fetch/fetch.h"
@@ -28,6 +29,7 @@ struct reader { /* follows the models of one instance */
     unsigned status;
     uint64_t due_ms; /* of the next read; 0: as soon as the instance is healthy */
     char problem[160];
+    bool is_stale;   /* the list may have changed since the last read began */
     bool is_used;    /* since the last sweep */
     bool is_dropped; /* a sweep has removed it, and it is freed when its read has ended */
 };
@@ -190,6 +192,7 @@ start_read(struct reader *r, const struct workload *w, const struct workload_por
 
     all->pool = all->pool ?: h1_pool_new();
     r->status = 0;
+    r->is_stale = false;
     gs_buf_init(&r->body, SERVED_RESPONSE_BYTES_MAX);
     r->fetch = fetch_start(&(struct fetch_options){
         .loop = all->node->loop,
@@ -250,17 +253,24 @@ served_poll(struct served *all)
             r = get_reader(all, &p->address);
             if (!is_healthy(n, w, p))
                 r->due_ms = 0; /* it may come back with other models */
-            else if (!r->fetch && r->due_ms <= n->loop->now_ms)
+            else if (!r->fetch && (r->is_stale || r->due_ms <= n->loop->now_ms))
                 start_read(r, w, p);
         }
     }
-    gs_loop_arm(n->loop, &all->timer, SERVED_RETRY_MS);
+    gs_loop_arm_once(n->loop, &all->timer, SERVED_RETRY_MS);
 }
 
 static void
 on_timer(struct gs_timer *t)
 {
-    served_poll(GS_CONTAINER(t, struct served, timer));
+    struct served *all = GS_CONTAINER(t, struct served, timer);
+
+    /* Only this timer takes the hint, so callers cannot cause more than one read in its period. */
+    if (proxy_take_stale_models(all->node->proxy)) {
+        for (size_t i = 0; i < all->readers.count; i++)
+            all->readers.items[i]->is_stale = true;
+    }
+    served_poll(all);
 }
 
 const char *

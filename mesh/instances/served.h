@@ -5,6 +5,7 @@
  *               ▲                                                  │ when it becomes healthy,
  *               └──── node_instances_update() ◀── changed ── GET ◀─┘ and every SERVED_READ_MS
  *
+ * Requests such as Ollama's /api/pull make the node read sooner.
  * If a read fails, the last list stays in use. */
 #pragma once
 

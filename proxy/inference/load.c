@@ -44,6 +44,11 @@ struct loads {
     GS_VEC(struct load *) all; /* sorted by address */
     /* For each worker, its stays that no longer wait, linked by ticket.link. */
     struct gs_list ready[WORKERS_MAX];
+    atomic_bool has_stale_models;
+    struct pull { /* indexed by the model; after a collision, one call may get a 404 */
+        uint32_t model;
+        uint64_t endpoint, until_ms;
+    } pulls[64];
 };
 
 /* ---- the table ---- */
@@ -408,6 +413,40 @@ load_leave(struct stay *s)
     fill_slots(t, l, s->worker->loop->now_ns);
     unlock(t);
     s->load = NULL;
+}
+
+/* ---- lists of models that change ---- */
+
+void
+loads_mark_stale(struct worker *w)
+{
+    atomic_store(&w->proxy->loads->has_stale_models, true);
+}
+
+bool
+proxy_take_stale_models(const struct proxy *p)
+{
+    return p && atomic_exchange(&p->loads->has_stale_models, false);
+}
+
+void
+loads_put_pull(struct worker *w, uint32_t model, uint64_t endpoint)
+{
+    struct loads *t = lock(w->proxy);
+
+    t->pulls[model % GS_COUNT(t->pulls)] =
+        (struct pull){ model, endpoint, w->loop->now_ms + SERVED_READ_MS };
+    unlock(t);
+}
+
+uint64_t
+loads_find_pull(struct worker *w, uint32_t model)
+{
+    struct loads *t = lock(w->proxy);
+    struct pull p = t->pulls[model % GS_COUNT(t->pulls)];
+
+    unlock(t);
+    return p.model == model && w->loop->now_ms < p.until_ms ? p.endpoint : 0;
 }
 
 /* ---- for operators ---- */

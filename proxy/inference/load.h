@@ -47,3 +47,12 @@ void load_on_stream(struct stay *s);
 /* Call it before load_leave() if the instance has served the request well. */
 void load_on_success(struct stay *s);
 void load_leave(struct stay *s); /* does nothing if s->load is NULL */
+
+/* ---- lists of models that change ---- */
+
+void loads_mark_stale(struct worker *w); /* see proxy_take_stale_models() */
+/* A program pulls a model and calls it at once, but the instance's new list takes seconds to reach
+ * this node. So for that time, the caller's node remembers where the pull went. `model` is a
+ * claim.model, and `endpoint` an endpoint.hash. loads_find_pull() returns that, or 0. */
+void loads_put_pull(struct worker *w, uint32_t model, uint64_t endpoint);
+uint64_t loads_find_pull(struct worker *w, uint32_t model);

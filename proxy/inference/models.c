@@ -5,6 +5,7 @@
  *
  *   1. The instances with `models: auto` whose list is not read yet, or is cut, get the call.
  *   2. An instance that has the model gets it although it is unhealthy or draining.
+ *      So does one that has just pulled the model through this node.
  *   3. If an instance has the model or might have it, but can get no requests, the response is 503.
  *   4. Otherwise it is 404, and names the models that exist. */
 #include "proxy/inference/placement.h"
@@ -99,6 +100,7 @@ refuse_without_model(struct exchange *x)
     bool may_return = may_be_elsewhere(x->route.subset, m);
     const char *details;
 
+    loads_mark_stale(x->worker);
     list_models(x->route.subset, &names);
     details = gs_arena_printf(&x->arena, "no %sinstance has the model %s; available: %s",
                               may_return ? "usable " : "", m->name.ptr,
@@ -111,11 +113,15 @@ models_insist(struct exchange *x)
 {
     const struct endpoint *picked = x->attempt.picked, *e;
     const struct subset *s = x->route.subset;
+    uint64_t pulled_at;
 
     if (!exchange_is_balanced(x) || !x->route.service->has_models || x->affinity.session != 0 ||
         endpoint_serves(picked, x->retries.tried.model))
         return step_then(THEN_NEXT);
     e = best_of(x, s->endpoints, s->count) ?: best_of(x, s->others, s->other_count);
+    pulled_at = e ? 0 : loads_find_pull(x->worker, x->placement->claim.model);
+    for (uint32_t i = 0; pulled_at != 0 && i < s->count; i++)
+        e = s->endpoints[i]->hash == pulled_at ? s->endpoints[i] : e;
     /* Another request may well name a model that no instance has yet, such as Ollama's
      * /api/pull. */
     if (!e && !placement_is_model_call(&x->head)) {

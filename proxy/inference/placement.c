@@ -173,6 +173,7 @@ placement_on_send(struct exchange *x, struct gs_arena *arena)
     /* The claim must not take the head over a limit that the request itself has kept. */
     bool has_room = h->count < HEAD_FIELDS_USUAL && head_list_bytes(h) < HEAD_BYTES_MAX / 2;
 
+    x->placement->endpoint = x->attempt.endpoint->hash;
     x->placement->takes_slot =
         x->attempt.endpoint->serving.slots > 0 && wait_needs_slot(x, x->attempt.endpoint);
     if (!x->attempt.mesh)
@@ -192,7 +193,15 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
 {
     struct placement *p = x->placement;
     bool is_good = x->result.status / 100 == 2 && (r == REASON_NONE || r == REASON_CLIENT_LEFT);
+    bool has_managed = is_good && placement_manages_models(&x->head);
 
+    if (has_managed && p->model.name.len > 0)
+        loads_put_pull(x->worker, p->claim.model, p->endpoint);
+    /* A model may also have been added or removed directly at the server. A 404 hints at that.
+     * And a caller that lists the models will expect to
+     * reach each of them. */
+    if (has_managed || x->result.status == 404 || model_read_is_list(&x->head))
+        loads_mark_stale(x->worker);
     if (p->auction)
         auction_cancel(p->auction);
     if (p->stay.load && wait_is_open(x))

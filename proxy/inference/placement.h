@@ -24,6 +24,7 @@ struct placement { /* in the arena of the exchange */
 
     /* The rest is about the current attempt. */
     struct stay stay;
+    uint64_t endpoint;  /* its endpoint.hash, once the request is sent */
     bool takes_slot;    /* it has been sent to an instance with `slots`, and needs one there */
     bool has_responded; /* the body of the response has begun */
     /* If the response may be the stream of MCP's old transport: the part of the line that proves it
@@ -39,6 +40,7 @@ struct placement { /* in the arena of the exchange */
 /* Sets x->placement, unless it is set already. */
 struct placement *placement_of(struct exchange *x);
 bool placement_is_model_call(const struct head *h);
+bool placement_manages_models(const struct head *h); /* such as Ollama's /api/pull */
 /* These return the number that identifies a caller's line in the queues. */
 uint32_t wait_line(const struct worker *w, struct gs_slice caller);
 uint32_t wait_line_of(const struct exchange *x);

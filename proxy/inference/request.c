@@ -23,6 +23,12 @@ placement_is_model_call(const struct head *h)
     return !h->idempotent && api_path_of(h->path)->operation;
 }
 
+bool
+placement_manages_models(const struct head *h)
+{
+    return api_path_of(h->path)->traits & API_MANAGES;
+}
+
 uint32_t
 wait_line(const struct worker *w, struct gs_slice caller)
 {

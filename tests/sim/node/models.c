@@ -275,6 +275,23 @@ a_loaded_model_stays(struct mesh *m)
     expect(m, takes_turns(m, "qwen3"));
 }
 
+static void
+a_pulled_model_can_be_called_at_once(struct mesh *m)
+{
+    struct instance *at;
+
+    m->instances[0].models = m->instances[1].models = "auto";
+    m->instances[0].model_list = m->instances[1].model_list = LIST(ITEM("qwen3"));
+    whole_publish(m);
+    at = ask(m, &(struct ask){ "POST", "/api/pull", .text = "{\"model\":\"phi\"}" })->arrivals[0].at
+             ?: &m->instances[0];
+    at->model_list = LIST(ITEM("phi:latest") "," ITEM("gemma"));
+    expect(m, only_reaches(m, "phi:latest", at->index));
+    /* The pull also makes the instance's node read the list again. */
+    mesh_run(m, (2 * SERVED_RETRY_MS + 1000) * MS);
+    expect(m, only_reaches(m, "gemma", at->index) && only_reaches(m, "qwen3", !at->index));
+}
+
 const struct scenario_of_path model_scenarios[] = {
     { "models.a_call_reaches_its_model", a_call_reaches_its_model, .setup = { WHOLE } },
     { "models.a_model_that_is_down_is_not_unknown", a_model_that_is_down_is_not_unknown,
@@ -290,5 +307,7 @@ const struct scenario_of_path model_scenarios[] = {
     { "models.a_list_with_too_many_items_is_left_out", a_list_with_too_many_items_is_left_out,
       .setup = { WHOLE } },
     { "models.a_loaded_model_stays", a_loaded_model_stays, .setup = { WHOLE } },
+    { "models.a_pulled_model_can_be_called_at_once", a_pulled_model_can_be_called_at_once,
+      .setup = { WHOLE } },
     { NULL },
 };
