@@ -129,10 +129,11 @@ static struct side *
 open_response(struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
+    bool calls_own_model = x->placement && placement_is_model_call(&x->head);
 
     if (x->failover)
         return failover_open(x);
-    if (!o || !o->is_target || x->head.is_connect)
+    if (!(o ? o->is_target : calls_own_model) || x->head.is_connect)
         return &x->response;
     x->attempt.errors = preview_new_for_errors(x);
     return &x->attempt.errors->side;
@@ -782,6 +783,9 @@ attempt_judge_status(struct exchange *x, const struct head *h)
 
     if (x->attempt.errors && status >= 400)
         x->attempt.caller_erred = preview_blames_caller(x->attempt.errors);
+    /* Ollama responds with 500 to the pull of a mistyped name, and has many texts for that. */
+    if (status == 500 && x->placement && placement_manages_models(&x->head))
+        x->attempt.caller_erred = true;
     if (status == 401 && x->attempt.has_key && !x->attempt.caller_erred) {
         failover_record_refusal(x, status, REASON_KEY_REFUSED);
         if (attempt_fail_over(x, REASON_KEY_REFUSED))

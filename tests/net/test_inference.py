@@ -97,3 +97,25 @@ def test_an_instance_of_two_ports_is_exported_once(mesh):
     for port in "80", "8000":
         node.cli("register", "llm", app.address, "--port", port, "--slots", "2")
     assert metrics.total(metrics.parse(node.request("GET", "/metrics")[1].decode())["gossamer_instance_slots"]) == 2
+
+
+class Failing(App):
+    """It responds with 500, and with the request's body as the error."""
+
+    def _do_api(self, stream, m, argument):
+        self._send(stream, stream.body(m), 500, m.body)
+
+
+def test_a_bad_request_ejects_no_instance(mesh):
+    nodes = a, _ = mesh.node(), mesh.node()
+    for node in nodes:
+        mesh.apps.append(app := Failing("a"))
+        register(mesh, node, app, "--models", "qwen3")
+
+    def ejects(path, error):
+        body = json.dumps({"error": error}).encode()
+        assert {a.ask("POST", path, "llm", body=body).body for _ in range(24)} == {body}
+        return any("ejected" in node.cli("endpoints", "llm")[0] for node in nodes)
+
+    assert not ejects("/api/chat", "invalid JSON schema in format") and not ejects("/api/pull", "file does not exist")
+    assert ejects("/api/chat", "llama runner process has terminated")

@@ -35,6 +35,10 @@ static const struct {
     { BLAME_MODEL, 500, "{'error':{'code':500,'message':'image input is not supported - hint'}}" },
     { BLAME_STORED, 400, INVALID("The encrypted content gAAA could not be verified.") },
     { BLAME_SERVER, 429, "" },
+    { BLAME_MODEL, 500, "{'error':'invalid format: \\'xml\\'; expected \\'json\\''}" }, /* Ollama */
+    { BLAME_MODEL, 500, "{'error':'option \\'stop\\' must be of an array of strings'}" },
+    { BLAME_MODEL, 500, "{'error':'template: :1: unclosed action'}" },
+    { BLAME_SERVER, 500, "{'error':'llama runner process has terminated'}" },
     { BLAME_NOBODY, 200, "{'error':null,'code':'insufficient_quota'}" },
     /* OpenAI. From here on, the bodies are from the sources in blame.def. Some are shortened. */
     { BLAME_CREDIT, 429,

@@ -172,6 +172,15 @@ on_head(struct side *to, struct head *h)
         side_head(&x->response, h);
         return;
     }
+    /* Ollama and llama.cpp respond to many bad requests with 500. So that is the only response of
+     * an instance that is held, and not if it comes from the instance's node. */
+    if (p->reads_only_errors && !x->attempt.endpoint->origin &&
+        (h->status != 500 || head_find(h, GS_SLICE("gossamer-outcome")))) {
+        p->state = PREVIEW_PASSING;
+        p->has_content = true;
+        side_head(&x->response, h);
+        return;
+    }
     p->head.status = h->status;
     /* Copy the API keys now, because the target may be gone once the response is passed on. */
     p->keys = origin_keys(x);
