@@ -24,6 +24,15 @@ count_serving(const struct subset *s, const struct named_model *m)
     return count;
 }
 
+bool
+models_is_partial_removal(const struct exchange *x)
+{
+    const struct named_model *m = &x->placement->model;
+
+    return gs_slice_eq(x->head.method, GS_SLICE("DELETE")) && x->placement->claim.model != 0 &&
+           placement_manages_models(&x->head) && count_serving(x->route.subset, m) > 1;
+}
+
 void
 models_narrow(struct exchange *x)
 {

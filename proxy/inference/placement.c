@@ -106,6 +106,9 @@ static struct step_result
 on_body(struct exchange *x, enum hold_result result GS_UNUSED, void *arg GS_UNUSED)
 {
     read_request(x, placement_of(x));
+    if (models_is_partial_removal(x))
+        return step_refuse(REASON_DENIED,
+                           "several instances have this model; remove it at the address of each");
     return step_then(THEN_NEXT);
 }
 

@@ -57,6 +57,8 @@ void placement_on_attempt_end(struct exchange *x, enum reason r); /* may be call
 
 /* ---- models.c ---- */
 
+/* Would the request remove its model from only one of several instances, as `ollama rm` does? */
+bool models_is_partial_removal(const struct exchange *x);
 /* Sets x->retries.tried so that the balancer skips the instances without the request's model. */
 void models_narrow(struct exchange *x);
 /* Corrects x->attempt.picked, because the balancer returns an unsuitable instance if it finds no

@@ -44,6 +44,14 @@ def test_a_call_goes_to_the_instance_with_its_model(mesh):
         assert b"qwen3" in refusal.body and b"gemma" in refusal.body
 
 
+def test_a_model_is_removed_only_if_one_instance_has_it(mesh):
+    n = mesh.node()
+    register(mesh, n, mesh.app("a"), "--models", "qwen3,phi")
+    register(mesh, n, mesh.app("b"), "--models", "qwen3")
+    one, both = (n.ask("DELETE", "/api/delete", "llm", body=json.dumps({"model": "", "name": name}).encode()) for name in ("phi", "qwen3"))
+    assert one.body == b"a" and both.status == 403 and b"address of each" in both.body
+
+
 class LocalOnly(App):
     """Like Ollama on loopback, it refuses any Host but its own address."""
 
