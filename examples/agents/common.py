@@ -20,7 +20,7 @@ from starlette.routing import Route
 
 # These are names in the mesh. The SDKs reach them through the node, because `gossamer exec` sets http_proxy.
 TOOLS_URL = "http://tools/mcp"
-os.environ.setdefault("OPENAI_BASE_URL", "http://llm")
+os.environ.setdefault("OPENAI_BASE_URL", "http://llm/v1")
 os.environ.setdefault("OPENAI_API_KEY", "unused")
 MODEL = os.environ.get("MODEL", "gpt-4o-mini")
 DRAIN_SECONDS = float(os.environ.get("DRAIN_SECONDS", 0))  # not needed with `gossamer exec`, which drains its command itself

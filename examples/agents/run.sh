@@ -43,10 +43,10 @@ is_healthy() {
 }
 
 if [ -z "${LLM_URL:-}" ]; then
-    LLM_URL=http://127.0.0.1:9000/v1
+    LLM_URL=http://127.0.0.1:9000
     start python3 model.py 9000
 fi
-sed "s|http://127.0.0.1:9000/v1|\"$LLM_URL\"|" gossamer.yaml >"$dir/gossamer.yaml"
+sed "s|http://127.0.0.1:9000|\"$LLM_URL\"|" gossamer.yaml >"$dir/gossamer.yaml"
 start gossamer run -c "$dir/gossamer.yaml" --set "state_dir=$dir/state" --set log.level=error
 await 'the node' gossamer members
 

@@ -82,7 +82,7 @@ class System:
         model = subprocess.Popen([sys.executable, EXAMPLE / "model.py", str(port)], stderr=self.log)
         stack.callback(lambda: (model.kill(), model.wait()))
         for _ in range(3):
-            node = self.mesh.node(start=False, external=[{"name": "llm", "targets": [f"http://127.0.0.1:{port}/v1"]}])
+            node = self.mesh.node(start=False, external=[{"name": "llm", "targets": [f"http://127.0.0.1:{port}"]}])
             node.config["services"] = [{"name": name, "outbound": f"{node.host}:{p}"} for name, p in CUSTOMERS.items()]
             node.write()
             node.start()
