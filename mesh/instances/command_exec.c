@@ -248,15 +248,13 @@ set_java_options(struct gs_arena *a, const char *proxy, bool takes_https)
 static void
 warn_of_bypass(char **argv)
 {
-    static char sh
-        [] = "/bin/sh",
-      option[] = "-c",
-      script[] =
-          "exec 3>&2 2>/dev/null </dev/null; n=$0; case ${0##*/} in node|nodejs) ;; *) n=node\n"
-          "  head -c 80 \"$(command -v \"$0\")\" | grep -q '^#!.*[ /]node' || exit;; esac\n"
-          "v=$(\"$n\" -v); case $v in v1?.*|v2[013].*|v22.?.*|v22.1?.*|v22.20.*)\n"
-          "  echo \"gossamer: warning: fetch() of Node.js $v ignores the proxy; use Node.js 24,\" "
-          "'or call setGlobalDispatcher(new EnvHttpProxyAgent()) of undici' >&3;; esac";
+    static char sh[] = "/bin/sh", option[] = "-c";
+    static char script[] =
+        "exec 3>&2 2>/dev/null </dev/null; n=$0; case ${0##*/} in node|nodejs) ;; *) n=node\n"
+        "  head -c 80 \"$(command -v \"$0\")\" | grep -q '^#!.*[ /]node' || exit;; esac\n"
+        "v=$(\"$n\" -v); case $v in v1?.*|v2[013].*|v22.?.*|v22.1?.*|v22.20.*)\n"
+        "  echo \"gossamer: warning: fetch() of Node.js $v ignores the proxy; use Node.js 24,\" "
+        "'or call setGlobalDispatcher(new EnvHttpProxyAgent()) of undici' >&3;; esac";
     pid_t pid;
 
     if (posix_spawn(&pid, sh, NULL, NULL, (char *[]){ sh, option, script, argv[0], NULL },

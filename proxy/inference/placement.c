@@ -201,8 +201,7 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
     if (has_managed && p->model.name.len > 0)
         loads_put_pull(x->worker, p->claim.model, p->endpoint);
     /* A model may also have been added or removed directly at the server. A 404 hints at that.
-     * And a caller that lists the models will expect to
-     * reach each of them. */
+     * And a caller that lists the models will expect to reach each of them. */
     if (has_managed || x->result.status == 404 || model_read_is_list(&x->head))
         loads_mark_stale(x->worker);
     if (p->auction)

@@ -16,17 +16,18 @@ struct api { /* an API line */
     const char *provider, *header, *signs, *error;
 };
 
-enum llm_path {                 /* the kind of a PATH line */
-                LLM_PATH_OTHER, /* the node expects no tokens */
-                LLM_PATH_MAYBE, /* models have this path, but so do other applications */
-                /* A model call that is not always billed by tokens, so the node does not estimate
+/* The kind of a PATH line. */
+enum llm_path {
+    LLM_PATH_OTHER, /* the node expects no tokens */
+    LLM_PATH_MAYBE, /* models have this path, but so do other applications */
+    /* A model call that is not always billed by tokens, so the node does not estimate
                  * its tokens. */
-                LLM_PATH_NO_PROMPT,
-                /* A model call, whose response may have a usage. But an ordinary service of the
+    LLM_PATH_NO_PROMPT,
+    /* A model call, whose response may have a usage. But an ordinary service of the
                  * mesh may use the path for something else. */
-                LLM_PATH_PROVIDER,
-                /* A model call at any service, whose response should have a usage. */
-                LLM_PATH_MODEL,
+    LLM_PATH_PROVIDER,
+    /* A model call at any service, whose response should have a usage. */
+    LLM_PATH_MODEL,
 };
 
 enum api_trait {
@@ -52,30 +53,34 @@ struct api_path { /* a PATH line */
     unsigned billing, traits; /* an enum billing, and bits of enum api_trait */
 };
 
-enum api_role { /* of a WORDS line */
-                /* Headers, in lower case. */
-                API_KEY_HEADER,     /* has the API key */
-                API_ACCOUNT_HEADER, /* selects the account with which a key is used */
-                /* Of a response: the number of input tokens, if the body lacks it. */
-                API_INPUT_HEADER,
-                API_OUTPUT_HEADER,
-                /* Texts in JSON. */
-                API_PROMPT_KEY, /* a request that begins with two such keys looks like a prompt */
-                /* "key" or "object.key" of a request: its end user. The first one wins. */
-                API_USER_KEY,
-                /* A pattern for values of that key which change with each conversation. */
-                API_NO_USER,
-                API_END_TYPE, /* the "type" of the last event of a response */
-                              /* Paths. */
-                /* A caller's list shows a model if a policy allows it on such a path. */
-                API_USUAL_PATH,
-                API_MODEL_PATH,    /* one segment with its slashes; the next one names the model */
-                API_SOCKET_PATH,   /* a WebSocket on which each message names its model */
-                API_REALTIME_PATH, /* a WebSocket whose query names the model */
-                /* Paths in which "*" stands for any text. */
-                API_LIST_PATH,   /* a GET returns the list of models */
-                API_STORED_PATH, /* names an object that only one target has */
-                API_ROLES,
+/* The role of a WORDS line. */
+enum api_role {
+    /* Headers, in lower case. */
+    API_KEY_HEADER,     /* has the API key */
+    API_ACCOUNT_HEADER, /* selects the account with which a key is used */
+    /* Of a response: the number of input tokens, if the body lacks it. */
+    API_INPUT_HEADER,
+    API_OUTPUT_HEADER,
+
+    /* Texts in JSON. */
+    API_PROMPT_KEY, /* a request that begins with two such keys looks like a prompt */
+    /* "key" or "object.key" of a request: its end user. The first one wins. */
+    API_USER_KEY,
+    /* A pattern for values of that key which change with each conversation. */
+    API_NO_USER,
+    API_END_TYPE, /* the "type" of the last event of a response */
+
+    /* Paths. */
+    /* A caller's list shows a model if a policy allows it on such a path. */
+    API_USUAL_PATH,
+    API_MODEL_PATH,    /* one segment with its slashes; the next one names the model */
+    API_SOCKET_PATH,   /* a WebSocket on which each message names its model */
+    API_REALTIME_PATH, /* a WebSocket whose query names the model */
+
+    /* Paths in which "*" stands for any text. */
+    API_LIST_PATH,   /* a GET returns the list of models */
+    API_STORED_PATH, /* names an object that only one target has */
+    API_ROLES,
 };
 
 struct api_words {

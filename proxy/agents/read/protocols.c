@@ -78,17 +78,14 @@ static const struct route {
     { "/tasks/", "/pushNotificationConfigs", A2A_HTTP("about push notifications", MANAGE) },
     { NULL, "/.well-known/agent-card.json", { "the card", PROTOCOL_CARD, METHOD_PROBE } },
     { NULL, "/.well-known/agent.json", { "the card", PROTOCOL_CARD, METHOD_PROBE } },
+/* clang-format off */
+#define OF_RESPONSE(kind) { "a response", PROTOCOL_RESPONSES, METHOD_##kind }
 #define FOLLOW_UP(collection, prefix, key, wrapper)                                                \
-    { NULL, collection, { "a response", PROTOCOL_RESPONSES, METHOD_WORK }, prefix },               \
-        { collection "/", "", { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE }, prefix },       \
-        { collection "/",                                                                          \
-          "/cancel",                                                                               \
-          { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE },                                     \
-          prefix },                                                                                \
-        { collection "/",                                                                          \
-          "/input_items",                                                                          \
-          { "a response", PROTOCOL_RESPONSES, METHOD_MANAGE },                                     \
-          prefix },
+    { NULL, collection, OF_RESPONSE(WORK), prefix },                                               \
+    { collection "/", "", OF_RESPONSE(MANAGE), prefix },                                           \
+    { collection "/", "/cancel", OF_RESPONSE(MANAGE), prefix },                                    \
+    { collection "/", "/input_items", OF_RESPONSE(MANAGE), prefix },
+/* clang-format on */
 #include "proxy/agents/read/apis.def"
 };
 
