@@ -29,7 +29,14 @@ serving_next_model(struct gs_slice *rest, struct gs_slice *name)
 static struct gs_slice
 without_folder(struct gs_slice name)
 {
-    return gs_slice_from(name, gs_slice_starts(name, GS_SLICE("models/")) ? strlen("models/") : 0);
+    /* Gemini's folder, and the registry and the namespace that Ollama assumes. */
+    static const char *const folders[] = { "models/", "library/", "registry.ollama.ai/library/" };
+
+    for (size_t i = 0; i < GS_COUNT(folders); i++) {
+        if (gs_slice_starts_nocase(name, gs_slice_str(folders[i])))
+            return gs_slice_from(name, strlen(folders[i]));
+    }
+    return name;
 }
 
 static struct gs_slice
@@ -65,7 +72,7 @@ serving_matches(struct gs_slice name, struct gs_slice pattern)
     if (start.len == pattern.len)
         return serving_is_same(name, pattern);
     if (name.len > sizeof(name_text) || pattern.len > sizeof(pattern_text) ||
-        gs_slice_eq(start, GS_SLICE("models/")))
+        (start.len > 0 && without_folder(start).len == 0))
         return gs_slice_matches(name, pattern);
     name = without_folder(name);
     /* Most patterns of a long list of prices end here. */
@@ -74,7 +81,9 @@ serving_matches(struct gs_slice name, struct gs_slice pattern)
                serving_is_same(name, gs_slice_head(start, start.len - 1));
     name = gs_slice_lower(name, name_text);
     pattern = gs_slice_lower(without_folder(pattern), pattern_text);
-    return gs_slice_matches(name, pattern) || gs_slice_matches(bare_name(name), pattern);
+    return gs_slice_matches(name, pattern) ||
+           gs_slice_matches(bare_name(name),
+                            bare_name(pattern).len > 1 ? bare_name(pattern) : pattern);
 }
 
 bool
