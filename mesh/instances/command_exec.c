@@ -230,9 +230,13 @@ set_java_options(struct gs_arena *a, const char *proxy, bool takes_https)
 
     while (gs_slice_cut(&rest, ',', &host)) {
         /* A blank or a quote would keep the JVM from starting. */
-        if (strcspn(host.ptr, " \t\n\"'") >= host.len)
-            text = gs_arena_printf(a, "%s|%s%.*s", text, host.ptr[0] == '.' ? "*" : "",
-                                   GS_SLICE_FMT(host));
+        if (strcspn(host.ptr, " \t\n\"'") < host.len)
+            continue;
+        text = gs_arena_printf(a, "%s|%s%.*s", text, host.ptr[0] == '.' ? "*" : "",
+                               GS_SLICE_FMT(host));
+        if (host.ptr[0] >= 'A' &&
+            gs_slice_find(host, '.') > 0) /* a domain includes its subdomains */
+            text = gs_arena_printf(a, "%s|*.%.*s", text, GS_SLICE_FMT(host));
     }
     text = gs_arena_printf(a, "%s %s -Dhttp.proxyHost=%.*s -Dhttp.proxyPort=%s", text, own,
                            (int)(port - proxy), proxy, port + 1);

@@ -317,11 +317,11 @@ print(int(port.recv(99).split()[1]), len(lender.recvmsg(8, 99)[1]))"""
 def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):
     n = mesh.node()
     prefix = ["exec", "--socket", n.socket, "--as", "a"]
-    env = environment(JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140", no_proxy=".corp,a b", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    env = environment(JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140", no_proxy="x.example,.corp,a b", PATH=f"{tmp_path}:{os.environ['PATH']}")
     url, *options = cli(*prefix, BIN, *prefix, "printenv", "https_proxy", "JAVA_TOOL_OPTIONS", env=env)[0].split()
     java = dict(option[2:].split("=") for option in options)
     assert java["http.proxyPort"] == java["https.proxyPort"] == url.rpartition(":")[2]
-    assert java["own"] == "1" and "|*.corp|localhost" in java["http.nonProxyHosts"]
+    assert java["own"] == "1" and "|x.example|*.x.example|*.corp|localhost" in java["http.nonProxyHosts"]
     assert "remove -Dhttp.proxyPort" in cli(*prefix, "true", "-Dhttp.proxyPort=4140")[1]
     for name, text in ("node", "#!/bin/sh\necho $V\n"), ("npx", "#!/usr/bin/env node\n"):
         (tmp_path / name).write_text(text)
