@@ -2,6 +2,8 @@
 import csv
 import json
 
+import pytest
+
 from lib.gossamer import manifest, write_key
 from lib.wait import wait_for
 from test_providers import JSON, response
@@ -61,8 +63,11 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     assert "name different currencies" in str(n.api("GET", "check")) and "currency" not in n.json("limits")
 
 
-def test_a_new_model_of_a_family_writes_to_the_cache_of_one_hour(mesh):
-    usage = {"input_tokens": 0, "cache_creation_input_tokens": 3000, "cache_creation": {"ephemeral_1h_input_tokens": 1000}}
+@pytest.mark.parametrize("details", [{"cache_creation": {"ephemeral_1h_input_tokens": 1000}},
+                                     {"prompt_tokens": 3000, "prompt_tokens_details": {"cache_creation_token_details": {"ephemeral_1h_input_tokens": 1000}}},
+                                     {"cacheDetails": [{"inputTokens": 1000, "ttl": "1h"}, {"inputTokens": 2000, "ttl": "5m"}]}])
+def test_a_new_model_of_a_family_writes_to_the_cache_of_one_hour(mesh, details):
+    usage = {"input_tokens": 0, "cache_creation_input_tokens": 3000, **details}
     n = external(mesh, provider(mesh, lambda _: response({"model": "a-3", "usage": usage})))
     mesh.apply(n, budgets({"name": "all", "cost": 9}), pricing({**SMALL, "names": ["a-1"]}, {**SMALL, "names": ["a-2"], "input": 1}, LARGE))
     assert ask(n, "alias").status == 200

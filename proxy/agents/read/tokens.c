@@ -175,12 +175,14 @@ leave_iteration(struct tokens *t)
 {
     struct tokens_document *d = &t->doc;
 
+    if (d->is_for_hour)
+        t->hour_written = GS_MAX(t->hour_written, d->step[TOKENS_INPUT]);
     for (size_t i = 0; i < GS_COUNT(d->step); i++) {
         d->extra[i] += d->is_extra ? d->step[i] : 0;
         t->extra[i] = d->extra[i];
         d->step[i] = 0;
     }
-    d->is_extra = false;
+    d->is_extra = d->is_for_hour = false;
 }
 
 /* An object or an array ends. If it is a usage, its counts replace the earlier ones, because each
@@ -275,8 +277,10 @@ end_string(struct tokens *t, struct gs_slice text)
         return;
     if ((d->key == KEY_TYPE || d->key == KEY_CODE) && may_describe_error(d) && is_bad_request(text))
         d->blames_request = true;
-    if (d->key == KEY_TYPE && scope_of(d) == SCOPE_ITERATION)
+    if (d->key == KEY_TYPE && scope_of(d) == SCOPE_ITERATION) {
         d->is_extra = gs_slice_among(text, "compaction advisor_message");
+        d->is_for_hour = gs_slice_eq(text, GS_SLICE("1h"));
+    }
     if (scope_of(d) == SCOPE_ROOT) {
         if (t->is_list && d->key == KEY_TYPE)
             t->stage = (uint8_t)stage_of(text);
@@ -317,9 +321,10 @@ end_number(struct tokens *t)
     d->state = IN_SPACE;
     if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
         d->blames_request = true;
-    /* This count is in an object inside the usage. */
+    /* This count is in an object inside the usage, or with LiteLLM inside its details. */
     if (d->key == KEY_HOUR_WRITE && d->depth - 1 < GS_COUNT(d->scopes) &&
-        d->scopes[d->depth - 1] == SCOPE_USAGE && d->number <= UINT32_MAX)
+        (d->scopes[d->depth - 1] == SCOPE_USAGE || d->scopes[d->depth - 1] == SCOPE_DETAILS) &&
+        d->number <= UINT32_MAX)
         t->hour_written = GS_MAX(t->hour_written, (uint32_t)d->number);
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
         d->step[field == USAGE_OUTPUT ? TOKENS_OUTPUT : TOKENS_INPUT] += (uint32_t)d->number;

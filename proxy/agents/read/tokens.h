@@ -74,7 +74,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         /* Input and output tokens from Anthropic's "iterations": those of the current step, and the
          * sum of the steps that are billed extra. See leave_iteration(). */
         uint32_t step[2], extra[2];
-        bool is_extra;
+        bool is_extra, is_for_hour;
         uint8_t scopes[6]; /* the scope at each depth */
         uint8_t state, key, len;
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
