@@ -108,7 +108,8 @@ def test_a_vendor_gets_only_its_api(mesh, signs):
     n = llm(mesh, {"url": openai.url, **signs[0]}, {"url": anthropic.url, **signs[1]}, {"url": fallback.url, "serves": ["claude-*"]})
     fields = ("anthropic-version", "1"), ("x-session-id", "7")
     assert post(n, "/v1/files", {}, *fields).status == n.ask("GET", "/v1/files/1", "llm", fields=fields).status == 200
-    assert b"no target speaks the API" in post(n, "/upload/v1beta/files", {}).body
+    for path in "/upload/v1beta/files", "/v1beta/openai/files", "/v1/files?key=1":
+        assert b"no target speaks the API" in post(n, path, {}).body
     anthropic.reply = error(503, "busy")
     assert post(n, "/v1/messages", {"model": "claude-1"}, *fields).status == 200
     assert [[r.get("x-session-id") for r in app.requests] for app in (openai, anthropic, fallback)] == [[], ["7"] * 3, [None]]

@@ -80,15 +80,27 @@ api_path_of(struct gs_slice path)
 }
 
 const struct api *
-api_of(const struct head *h)
+api_find(const struct head *h)
 {
     enum api_id id = api_path_of(h->path)->api;
 
     GS_EACH(const struct api, a, apis, GS_COUNT(apis)) {
-        if (id == API_ANY ? a->header[0] && head_find(h, gs_slice_str(a->header)) : id == a->id)
+        struct gs_slice rest = gs_slice_str(a->marks), mark;
+
+        if (id == a->id)
             return a;
+        while (id == API_ANY && gs_slice_cut(&rest, ' ', &mark) && mark.len > 0) {
+            if (mark.ptr[0] == '/' ? gs_slice_matches(h->path, mark) : head_find(h, mark) != NULL)
+                return a;
+        }
     }
-    return &apis[API_OPENAI];
+    return NULL;
+}
+
+const struct api *
+api_of(const struct head *h)
+{
+    return api_find(h) ?: &apis[API_OPENAI];
 }
 
 uint32_t

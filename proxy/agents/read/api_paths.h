@@ -13,7 +13,7 @@ enum api_id {
 
 struct api { /* an API line */
     enum api_id id;
-    const char *provider, *header, *signs, *error;
+    const char *provider, *marks, *signs, *error;
 };
 
 /* The kind of a PATH line. */
@@ -91,7 +91,9 @@ struct api_words {
 /* Returns the line of a path, which may include a query. For a path that is in no block, the line
  * has an empty `end`. */
 const struct api_path *api_path_of(struct gs_slice path);
-/* Returns the API for which the request is written. If nothing shows that, it is OpenAI's. */
+/* Returns the API for which the request is written. If nothing shows that, api_find() returns NULL,
+ * and api_of() assumes OpenAI's. */
+const struct api *api_find(const struct head *h);
 const struct api *api_of(const struct head *h);
 /* Returns a bit for each API that has this host or name among its signs. For an empty text, those
  * are the APIs without signs. */
