@@ -118,8 +118,8 @@ refuse_unknown(const struct watch *w)
                     w->run[0] ? " any more: it was deleted or replaced" : "");
 }
 
-/* Returns a hash of what the rollout waits for. Words that begin with a number are left out, because
- * a countdown or a growing count is no new reason. */
+/* Returns a hash of what the rollout waits for. Words that begin with a number are left out,
+ * because a countdown or a growing count is no new reason. */
 static uint64_t
 reason_of(const struct tree *rollout)
 {

@@ -4,6 +4,7 @@
 #include <gossamer/corporate.h>
 
 #include "proxy/agents/read/api_paths.h"
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -218,9 +219,9 @@ query_chooses_account(struct gs_slice path, bool has_lost_key)
            gs_slice_contains(query, "%");
 }
 
-/* A caller writes its credentials for the first target that could get its request. With `serves` or
- * several vendors, that need not be the first one of the list. An unreadable model shows nothing
- * about the caller's intent, so it counts as none here. */
+/* With several vendors, a caller writes its credentials for the first target that speaks its API,
+ * which need not be the first one of the list. The model does not show whose key it is: a mistyped
+ * name reaches the target that serves all other models. */
 bool
 origin_is_foreign(const struct exchange *x)
 {
@@ -231,12 +232,13 @@ origin_is_foreign(const struct exchange *x)
 
     /* If the caller has called another host, its credentials are for that host. They have got this
      * far because the first target of the list stands for it (secrets_may_move()). */
-    if (!x->model || !o->is_target || is_rerouted)
+    if (!o->is_foreign || !x->model || !(o->apis & x->model->api) || is_rerouted ||
+        !api_find(&x->head))
         return o->is_foreign;
     GS_EACH(const struct endpoint, e, x->route.service->endpoints,
             x->route.service->endpoint_count) {
         if (e->priority < first->priority &&
-            endpoint_serves(e, &(struct named_model){ x->model->name, .api = x->model->api }))
+            (e->origin->apis == 0 || (e->origin->apis & x->model->api)))
             first = e;
     }
     return !gs_slice_eq(o->host, first->origin->host) ||

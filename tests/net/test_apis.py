@@ -155,3 +155,9 @@ def test_an_unknown_path_is_reported(mesh, place):
     wait_for("the calls", lambda: n.json("cost", "--since", "2d")["unknown"] == [{"request": "POST /v2/things/*:think", "calls": 2}])
     assert spent(n) == {"m": (100, 20)} and "unknown API: POST /v2/things/*:think (2)" in n.cli("cost", "--since", "2d")[1]
     assert "may lack them: POST /v2/things/*:think" in str(n.api("GET", "check"))
+
+
+def test_a_target_that_is_named_after_a_model_gets_every_api(mesh):
+    own, vendor = server(mesh, "own"), server(mesh, "vendor")
+    post(llm(mesh, {"url": own.url, "name": "gpt-oss"}, {"url": vendor.url, "name": "anthropic"}), "/v1/messages", {"model": "m"})
+    assert (len(own.requests), len(vendor.requests)) == (1, 0)

@@ -236,8 +236,9 @@ def test_counting_tokens_reserves_nothing(mesh):
 
 def test_the_key_for_another_host_reaches_only_that_host(mesh):
     paid = server(mesh, "paid")
-    n = llm(mesh, {"url": "http://model", "serves": ["own"]}, paid.url, services=[service("model", v1=server(mesh, "own"))])
+    n = llm(mesh, {"url": "http://model", "serves": ["own"]}, {"url": paid.url, "name": "anthropic"}, services=[service("model", v1=server(mesh, "own"))])
     mesh.apply(n, manifest("VirtualService", "model", {"hosts": ["model"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
     for host in "model", "llm":
-        chat(n, "m", ("Authorization", "Bearer k"), host=host)
-    assert [m.get("authorization") for m in paid.seen] == [None, "Bearer k"]
+        n.ask("POST", "/v1/messages", host=host, fields=[*JSON, ("Authorization", "Bearer k")], body=b'{"model":"m"}')
+    chat(n, "mistyped", ("Authorization", "Bearer k"))
+    assert [m.get("authorization") for m in paid.seen] == [None, "Bearer k", None]

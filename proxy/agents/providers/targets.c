@@ -56,16 +56,16 @@ targets_choose_by_model(const struct exchange *x)
 uint32_t
 proxy_apis_of(const struct origin *target)
 {
-    uint32_t apis = api_find_signs(target->host),
-             others = 1U << API_OPENAI | api_find_signs(GS_SLICE(""));
+    uint32_t apis = api_find_signs(target->host, API_SIGN_TARGET),
+             others = 1U << API_OPENAI | api_find_signs(GS_SLICE(""), API_SIGN_TARGET);
     struct gs_slice rest = target->serves, pattern;
 
-    if (apis || (target->name.len > 0 && (apis = api_find_signs(target->name))))
+    if (apis || (target->name.len > 0 && (apis = api_find_signs(target->name, API_SIGN_TARGET))))
         return apis;
     while (gs_slice_cut(&rest, '\0', &pattern) && pattern.len > 0) {
         if (gs_slice_eq(pattern, GS_SLICE("*")))
             return UINT32_MAX;
-        apis |= api_find_signs(pattern) ?: others;
+        apis |= api_find_signs(pattern, API_SIGN_MODEL) ?: others;
     }
     return apis;
 }

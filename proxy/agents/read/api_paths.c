@@ -104,14 +104,16 @@ api_of(const struct head *h)
 }
 
 uint32_t
-api_find_signs(struct gs_slice text)
+api_find_signs(struct gs_slice text, enum api_sign of)
 {
     uint32_t found = 0;
 
     _Static_assert(API_ANY <= 32, "each API needs a bit");
     GS_EACH(const struct api, a, apis, GS_COUNT(apis)) {
         for (struct gs_slice rest = gs_slice_str(a->signs), sign; gs_slice_cut(&rest, ' ', &sign);)
-            found |= (uint32_t)serving_matches(text, sign) << a->id;
+            found |= (uint32_t)(gs_slice_ends(sign, GS_SLICE("*")) == (of == API_SIGN_MODEL) &&
+                                serving_matches(text, sign))
+                     << a->id;
     }
     return found;
 }

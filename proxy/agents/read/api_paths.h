@@ -95,9 +95,10 @@ const struct api_path *api_path_of(struct gs_slice path);
  * and api_of() assumes OpenAI's. */
 const struct api *api_find(const struct head *h);
 const struct api *api_of(const struct head *h);
-/* Returns a bit for each API that has this host or name among its signs. For an empty text, those
- * are the APIs without signs. */
-uint32_t api_find_signs(struct gs_slice text);
+/* Returns a bit for each API that has this host, name or model among its signs. For an empty text,
+ * those are the APIs without signs. */
+enum api_sign { API_SIGN_TARGET, API_SIGN_MODEL };
+uint32_t api_find_signs(struct gs_slice text, enum api_sign of);
 const struct api_words *api_words(enum api_role role); /* those of all blocks, in their order */
 bool api_has_word(enum api_role role, struct gs_slice text);
 bool api_has_path(enum api_role role, struct gs_slice path); /* `path` may include a query */
