@@ -7,6 +7,7 @@ import pytest
 
 from api_samples import INTERACTION, SAMPLES
 from lib.collector import Collector
+from lib.gossamer import manifest
 from lib.wait import wait_for
 from test_cost import budgets, pricing
 from test_providers import JSON, response
@@ -161,3 +162,13 @@ def test_a_target_that_is_named_after_a_model_gets_every_api(mesh):
     own, vendor = server(mesh, "own"), server(mesh, "vendor")
     post(llm(mesh, {"url": own.url, "name": "gpt-oss"}, {"url": vendor.url, "name": "anthropic"}), "/v1/messages", {"model": "m"})
     assert (len(own.requests), len(vendor.requests)) == (1, 0)
+
+
+def test_the_user_in_the_body_replaces_no_header_and_opens_no_rate(mesh):
+    app = server(mesh)
+    app.reply = response(SAMPLES["ANTHROPIC"]["response"])
+    n = llm(mesh, app.url)
+    mesh.apply(n, budgets({"name": "user", "tokens": 9000, "per": {"header": "x-user"}}),
+               manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]}))
+    assert [post(n, "/v1/messages", {"model": "m", "user": user}, ("x-user", "ann")).status for user in ("bob", "cat")] == [200, 429]
+    wait_for("the user", lambda: spent(n, "user") == {"ann": (100, 20)})

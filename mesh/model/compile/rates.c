@@ -148,7 +148,7 @@ reads_body(const struct rate_limit *l)
 {
     uint8_t reads = mcp_reading_of(mcp_key_of(l->per_header));
 
-    if (gs_slice_eq(l->per_member, GS_SLICE(USER_MEMBER)))
+    if (l->allowance > 0 && gs_slice_eq(l->per_member, GS_SLICE(USER_MEMBER)))
         reads |= READS_USER;
 
     for (const struct route_match *m = l->matches; m < l->matches + l->match_count; m++) {

@@ -44,7 +44,7 @@ read_call(const struct head *h, unsigned reads, struct gs_slice body,
     if (reads & READS_MCP)
         c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, arena);
     c.unread = (READS_MCP | READS_MODEL) & ~reads;
-    c.user = facts ? facts->user : GS_SLICE_NONE;
+    c.user = facts && (reads & READS_USER) ? facts->user : GS_SLICE_NONE;
     if (!(reads & READS_MODEL))
         return c;
     m = model_read(h, facts, arena);

@@ -168,7 +168,7 @@ prompt_read(struct gs_slice body)
     f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
     f.is_background = is_true(v[BACKGROUND]);
     f.has_fallbacks = names_other_models(v);
-    f.user_json = user.json;
+    f.user_json = v[MODEL].len > 0 ? user.json : GS_SLICE_NONE;
     f.model_json = v[MODEL];
     f.model_or_name_json = v[MODEL].len > strlen("\"\"") ? v[MODEL] : v[NAME];
     f.model = v[MODEL].len > 0 ? gs_hash(v[MODEL].ptr, v[MODEL].len, 0) : 0;
