@@ -313,7 +313,7 @@ put_unpriced(struct check_lines *lines, struct ledger *l, const struct price_tab
                   check_names_text(&list));
     if (paths.count > 0)
         check_put(lines, GROUP, "cost-unknown-path", CHECK_WARNING, "gossamer cost",
-                  "providers have accepted requests today whose API the node does not know, so the "
+                  "providers have accepted requests today whose usage the node cannot read, so the "
                   "cost may lack them: %s",
                   check_names_text(&paths));
     totals_clear(&models);

@@ -134,7 +134,7 @@ show(struct invocation *in)
             stderr, "banned invites are not in the total; if you trust one, add --with-banned %s\n",
             tree_text(banned->items[0], "invite"));
     for (size_t i = 0; i < unknown->count; i++)
-        (void)fprintf(stderr, "the total may lack calls of an unknown API: %s (%s)\n",
+        (void)fprintf(stderr, "the total may lack calls whose usage is unknown: %s (%s)\n",
                       tree_text(unknown->items[i], "request"),
                       tree_text(unknown->items[i], "calls"));
     list_print_missing(a->root);

@@ -154,8 +154,14 @@ def test_an_unknown_path_is_reported(mesh, place):
     for i, app.reply in enumerate((error(404, "no"), response({}), response({"model": "m", "usage": {"total_tokens": 9, "dear": 8}}))):
         post(n, f"/v2/things/id{i}:think?key=secret", {})
     wait_for("the calls", lambda: n.json("cost", "--since", "2d")["unknown"] == [{"request": "POST /v2/things/*:think", "calls": 2}])
-    assert spent(n) == {"m": (100, 20)} and "unknown API: POST /v2/things/*:think (2)" in n.cli("cost", "--since", "2d")[1]
+    assert spent(n) == {"m": (100, 20)} and "usage is unknown: POST /v2/things/*:think (2)" in n.cli("cost", "--since", "2d")[1]
     assert "may lack them: POST /v2/things/*:think" in str(n.api("GET", "check"))
+    app.reply = response({"model": "m", "usage": {"prompt_tokens": 50, "total_tokens": 50}})
+    post(n, "/embed/Secret/ann@example.org", {})
+    app.reply = response({"id": "v1_a", "status": "in_progress"})
+    post(n, "/v1/interactions", {"model": "m", "background": True})
+    wait_for("both", lambda: {"POST /embed/*/*", "POST /v1/interactions"} < {r["request"] for r in n.json("cost", "--since", "2d")["unknown"]})
+    assert spent(n)["m"] == (150, 20)
 
 
 def test_a_target_that_is_named_after_a_model_gets_every_api(mesh):

@@ -172,8 +172,8 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
     add_square(m, SQUARE_COST, (cost.exact + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH);
 }
 
-/* A path may have an id or a secret, as in /v1/threads/thread_8f3/runs. So each part with a digit
- * becomes "*", except for a version such as "v1beta". */
+/* A path may have an id or a secret, as in /v1/threads/thread_8f3/runs. So each part that does
+ * not look like a word becomes "*", except for a version such as "v1beta". */
 void
 cost_count_unknown(struct exchange *x)
 {
@@ -183,7 +183,8 @@ cost_count_unknown(struct exchange *x)
     char text[sizeof(TOTALS_UNKNOWN) + MODEL_NAME_MAX] = TOTALS_UNKNOWN, *end = text + strlen(text);
 
     while (*at) {
-        size_t len = strcspn(at, "/:") ?: 1, letters = strcspn(at, "0123456789");
+        size_t len = strcspn(at, "/:") ?: 1,
+               letters = *at >= 'A' && *at <= 'Z' ? 0 : strcspn(at, "0123456789@%=");
         bool is_version = at[0] == 'v' && letters == 1 && len <= strlen("v1alpha1");
 
         end = letters >= len || is_version ? mempcpy(end, at, len) : mempcpy(end, "*", 1);

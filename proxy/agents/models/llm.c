@@ -7,6 +7,7 @@
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/read/blame.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/request.h"
@@ -404,7 +405,7 @@ is_stream_of_provider(const struct exchange *x)
  * new API. A target may just as well be a payment service. So it counts as a provider only if its
  * configuration or the request suggests that, or if it has answered a call to a model before. */
 static void
-notice_unknown(struct exchange *x)
+notice_unknown(struct exchange *x, const struct head *h)
 {
     const struct api_path *p = api_path_of(x->head.path);
     const struct origin *o = x->attempt.endpoint->origin;
@@ -412,6 +413,10 @@ notice_unknown(struct exchange *x)
 
     if (p->kind >= LLM_PATH_PROVIDER && is_watching(x) && x->llm->is_model)
         *place_of(x, has_models) = has_models;
+    /* The node knows this path, but the usage comes only with a later poll, which it ignores. */
+    if ((p->traits & API_BACKGROUND) && x->body.facts && x->body.facts->is_background &&
+        !head_is_event_stream(h) && !x->attempt.is_inner)
+        cost_count_unknown(x);
     if (p->end.len > 0 || x->call || x->attempt.is_inner ||
         !gs_slice_eq(x->head.method, GS_SLICE("POST")))
         return;
@@ -440,7 +445,7 @@ llm_on_response(struct exchange *x, struct head *h)
         begin_report(x, h);
     if (h->status / 100 == 2 && is_measured(x) && !x->route.egress &&
         api_holds_for(x->route.service))
-        notice_unknown(x);
+        notice_unknown(x, h);
     /* If the node has asked for the usage (x->prompt), it must read the stream to hide that event,
      * even if a reload has turned the metrics off since. */
     if (h->status != 200 || !(is_wanted(x) || x->prompt) || is_replay(&x->head)) {
@@ -917,8 +922,7 @@ llm_end(struct exchange *x)
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->time.started_ns) / 1000);
     if (x->attempt.is_inner || is_relayed(x)) {
         stat_add(&m->tokens[TOKENS_RELAYED], billed_sum(u.exact));
-    } else if (x->llm->is_unknown && t->has_usage &&
-               (billed_input(u.exact) == 0 || u.exact.n[PRICE_OUTPUT] == 0)) {
+    } else if (x->llm->is_unknown && t->has_usage && !tokens_is_whole(t)) {
         /* The node has probably understood only a part of the usage, which would look cheap. */
         count_estimate(x, m, TOKENS_UNKNOWN);
     } else {

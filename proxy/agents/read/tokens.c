@@ -637,6 +637,14 @@ tokens_has_ended(const struct tokens *t)
 }
 
 bool
+tokens_is_whole(const struct tokens *t)
+{
+    uint64_t input = (uint64_t)t->usage[USAGE_PROMPT] + t->usage[USAGE_INPUT];
+
+    return input > 0 && (tokens_count(t, TOKENS_OUTPUT) > 0 || input == t->usage[USAGE_TOTAL]);
+}
+
+bool
 tokens_is_in_error(const struct tokens *t)
 {
     const struct tokens_document *d = &t->doc;

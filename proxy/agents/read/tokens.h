@@ -114,6 +114,8 @@ struct tokens_step tokens_feed_step(struct tokens *t, struct gs_slice bytes);
 void tokens_assume(struct tokens *t, uint32_t input, uint32_t output);
 /* Has the stream shown that it is complete, by an end marker, a finish reason or a final usage? */
 bool tokens_has_ended(const struct tokens *t);
+/* Does the usage have both input and output, or an input that equals its total? */
+bool tokens_is_whole(const struct tokens *t);
 /* Do the bytes so far end in the middle of an error? */
 bool tokens_is_in_error(const struct tokens *t);
 bool tokens_has_text(const struct tokens *t); /* generated text has begun in this document */
