@@ -197,6 +197,10 @@ local_reply_build(const struct local_reply *r, struct local_response *out)
     }
     if (r->retry_after_s > SDK_WAIT_MAX_S)
         add_field(h, "x-should-retry", GS_SLICE("false"));
+    /* Google's SDK ignores that header, but prefers this one to Retry-After. So it uses up its few
+     * retries, and then shows the error. */
+    if (r->retry_after_s > SDK_WAIT_MAX_S && r->json)
+        add_field(h, "retry-after-ms", GS_SLICE("1000"));
     if (r->rpc_id.len > 0 && r->grpc.len == 0)
         make_rpc(h, r, &out->body);
     else if (r->json && r->grpc.len == 0)

@@ -80,6 +80,7 @@ def test_own_errors_suit_the_sdks(mesh):
     mesh.apply(n, manifest("RateLimit", "tools", {"host": "tools", "limits": [{"requests": 1, "period": "24h"}]}))
     _, r, other = (n.ask("POST", path, body=b"{}") for path in ("/", "/v1/chat/completions", "/"))
     assert (r.status, r.get("X-Should-Retry"), r.get("Content-Type")) == (429, "false", "application/json")
+    assert r.get("Retry-After-Ms") == "1000"
     assert json.loads(r.body) == {"type": "error", "error": {
         "type": "rate_limit_error", "code": "rate_limited", "message": other.body.decode().strip()}}
 
