@@ -224,17 +224,31 @@ is_valid(const struct doors *d, const struct letter *vote)
     return is_voter(d, &vote->from);
 }
 
-/* Two votes agree if their records name the same ban as the most recent one. They also agree if
- * each record lists the other's sender as a full member, because the vote only has to keep us from
- * following a banned node. Otherwise three nodes that have each written a ban, or a merge of bans,
- * would each see a tie between the other two, and none would ever merge them. */
+/* Might a banned node be among the voters? That is so while a member has not responded, or if two
+ * voters ban each other. */
 static bool
-agrees(const struct letter *a, const struct letter *b)
+is_contested(const struct round *r)
+{
+    GS_EACH(const struct letter, v, r->votes, r->vote_count) {
+        if (GS_ANY(i, r->vote_count, bans(v, &r->votes[i]) && bans(&r->votes[i], v)))
+            return true;
+    }
+    return r->open > 0;
+}
+
+/* Two votes agree if their records name the same ban as the most recent one. In a round that is not
+ * contested, they also agree if each record lists the other's sender as a full member, because the
+ * vote only has to keep us from following a banned node. Otherwise three nodes that have each
+ * written a ban, or a merge of bans, would each see a tie between the other two, and none would
+ * ever merge them. */
+static bool
+agrees(const struct round *r, const struct letter *a, const struct letter *b)
 {
     const struct key_record *of_a = &a->handout.record, *of_b = &b->handout.record;
 
     return gs_digest_eq(&of_a->ban_key, &of_b->ban_key) ||
-           (key_record_lists(of_a->members, &b->from) && key_record_lists(of_b->members, &a->from));
+           (key_record_lists(of_a->members, &b->from) &&
+            key_record_lists(of_b->members, &a->from) && !is_contested(r));
 }
 
 /* A vote is a newer key that a member has sent us, with the record of that rotation. Returns true
@@ -250,7 +264,7 @@ has_majority(const struct doors *d, const struct letter *vote)
         if (!is_valid(d, &r->votes[i]))
             continue;
         all++;
-        same += agrees(&r->votes[i], vote);
+        same += agrees(r, &r->votes[i], vote);
     }
     return is_valid(d, vote) && 2 * same > all;
 }

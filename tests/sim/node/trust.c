@@ -279,6 +279,29 @@ three_bans_cross(struct mesh *m)
     expect(m, share_key(m, 3));
 }
 
+/* n0 was away. n1 and n2 have banned each other, while n3 and n4 have bans of their own. Those two
+ * still list both, which must give neither a majority. */
+static void
+stale_nodes_settle_no_conflict(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, 5 * SECOND);
+    node_stop(&m->nodes[0]);
+    for (uint32_t a = 1; a < 5; a++) {
+        for (uint32_t b = 1; b < a; b++)
+            machines_cut(&machines.at[a], &machines.at[b], true);
+    }
+    post(m, 1, BAN "n2");
+    post(m, 2, BAN "n1");
+    post(m, 3, ROTATE "?end_invites=true");
+    post(m, 4, ROTATE "?end_invites=true");
+    node_start(&m->nodes[0]);
+    mesh_run(m, 15 * SECOND);
+    expect(m, keychain_number(keys_of(m, 0)) == 0 && keys_of(m, 0)->unconfirmed);
+    for (uint32_t i = 0; i < 5; i++)
+        node_kill(&m->nodes[i]);
+}
+
 static void
 two_nodes_ban_each_other(struct mesh *m)
 {
@@ -550,6 +573,7 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(a_paused_node_misses_a_ban, 4, MESH, 1),
     SCENARIO(two_bans_cross, 5, MESH, 1),
     SCENARIO(three_bans_cross, 3, MESH, 2),
+    SCENARIO(stale_nodes_settle_no_conflict, 5, MESH, 1),
     SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
     WITH_LIMITED(a_node_misses_a_ban, 4),
     WITH_LIMITED(a_paused_node_misses_a_ban, 4),
