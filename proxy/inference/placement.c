@@ -198,7 +198,8 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
     bool is_good = x->result.status / 100 == 2 && (r == REASON_NONE || r == REASON_CLIENT_LEFT);
     bool has_managed = is_good && placement_manages_models(&x->head);
 
-    if (has_managed && p->model.name.len > 0)
+    if (has_managed && p->model.name.len > 0 &&
+        (api_path_of(x->head.path)->traits & API_ADDS_MODEL))
         loads_put_pull(x->worker, p->claim.model, p->endpoint);
     /* A model may also have been added or removed directly at the server. A 404 hints at that.
      * And a caller that lists the models will expect to reach each of them. */

@@ -43,6 +43,7 @@ enum api_trait {
     API_ONE_INSTANCE = 1 << 9, /* it depends on the files of one server, so it cannot be balanced */
     API_START = 1 << 10,       /* the line matches the start of the path instead of its end */
     API_COMMON = 1 << 11,      /* other vendors offer this path too, so any target may get it */
+    API_ADDS_MODEL = 1 << 12,  /* after a success, the server has the model that it names */
 };
 
 struct api_path { /* a PATH line */

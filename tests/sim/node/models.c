@@ -283,6 +283,9 @@ a_pulled_model_can_be_called_at_once(struct mesh *m)
     m->instances[0].models = m->instances[1].models = "auto";
     m->instances[0].model_list = m->instances[1].model_list = LIST(ITEM("qwen3"));
     whole_publish(m);
+    /* llama.cpp ignores the name, so an invented one would get past a DENY of its model. */
+    (void)ask(m, &(struct ask){ "POST", "/apply-template", .text = "{\"model\":\"phi\"}" });
+    expect(m, call_model(m, "phi")->status == 404);
     at = ask(m, &(struct ask){ "POST", "/api/pull", .text = "{\"model\":\"phi\"}" })->arrivals[0].at
              ?: &m->instances[0];
     at->model_list = LIST(ITEM("phi:latest") "," ITEM("gemma"));
