@@ -218,6 +218,19 @@ has_other_proxy(const char *node_port)
     return false;
 }
 
+/* The same for Java's properties. A local proxy of the company differs from the node by its
+ * port. */
+static bool
+java_has_other_proxy(struct gs_arena *a, const char *node_port)
+{
+    const char *own = variable("JAVA_TOOL_OPTIONS") ?: "", *outer = variable("http_proxy") ?: "";
+
+    if (strstr(outer, "//" WORKLOAD_LEASE_USER ":"))
+        node_port = strrchr(outer, ':') + 1;
+    return strstr(own, "https.proxyHost=") &&
+           !strstr(own, gs_arena_printf(a, "https.proxyPort=%s", node_port));
+}
+
 /* Java ignores the proxy variables, but every JVM reads properties from JAVA_TOOL_OPTIONS. The last
  * value of a property counts. So the user's own list of exceptions wins over the one from no_proxy,
  * whereas our port wins over the node's main port, which the user may have named there. */
@@ -225,7 +238,7 @@ static void
 set_java_options(struct gs_arena *a, const char *proxy, bool takes_https)
 {
     const char *own = variable("JAVA_TOOL_OPTIONS") ?: "", *port = strrchr(proxy, ':');
-    const char *text = "-Dhttp.nonProxyHosts=127.*|[::1]", *other = strstr(own, "https.proxyHost=");
+    const char *text = "-Dhttp.nonProxyHosts=127.*|[::1]";
     struct gs_slice host, rest = gs_slice_str(variable("no_proxy"));
 
     while (gs_slice_cut(&rest, ',', &host)) {
@@ -240,7 +253,7 @@ set_java_options(struct gs_arena *a, const char *proxy, bool takes_https)
     }
     text = gs_arena_printf(a, "%s %s -Dhttp.proxyHost=%.*s -Dhttp.proxyPort=%s", text, own,
                            (int)(port - proxy), proxy, port + 1);
-    if (takes_https && (!other || strstr(other, "https.proxyHost=127.")))
+    if (takes_https)
         text = gs_arena_printf(a, "%s -Dhttps.proxyHost=%.*s -Dhttps.proxyPort=%s", text,
                                (int)(port - proxy), proxy, port + 1);
     (void)setenv("JAVA_TOOL_OPTIONS", text, 1);
@@ -281,6 +294,7 @@ set_environment(struct gs_arena *a, const char *node, const char *proxy, const c
 {
     const char *url = gs_arena_printf(a, "http://" WORKLOAD_LEASE_USER ":%s@%s", password, proxy);
     bool takes_https = !has_other_proxy(strrchr(node, ':'));
+    bool java_takes_https = takes_https && !java_has_other_proxy(a, strrchr(node, ':') + 1);
 
     if (takes_https) {
         (void)setenv("https_proxy", url, 1);
@@ -291,7 +305,7 @@ set_environment(struct gs_arena *a, const char *node, const char *proxy, const c
     (void)setenv("grpc_proxy", url, 1);
     (void)setenv("NODE_USE_ENV_PROXY", "1", 0);
     set_no_proxy(a);
-    set_java_options(a, proxy, takes_https);
+    set_java_options(a, proxy, java_takes_https);
 }
 
 /* ---- the command ---- */
@@ -470,6 +484,10 @@ prepare(struct wrapper *w)
     proxy = node = tree_text_or(w->ask->root, "proxy", ":");
     if (gs_slice_to_u64(gs_slice_str(tree_text_or(w->ask->root, "uid", "")), &w->port.node_uid))
         proxy = gs_arena_printf(a, "127.0.0.1:%u", (unsigned)lease.port);
+    else
+        (void)fputs(
+            "gossamer: warning: until the node is upgraded, Java's calls count as its own\n",
+            stderr);
     set_environment(a, node, proxy, password);
     if (given.port == 0)
         return true;

@@ -322,6 +322,8 @@ def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):
     java = dict(option[2:].split("=") for option in options)
     assert java["http.proxyPort"] == java["https.proxyPort"] == url.rpartition(":")[2]
     assert java["own"] == "1" and "|x.example|*.x.example|*.corp|localhost" in java["http.nonProxyHosts"]
+    company = {**env, "JAVA_TOOL_OPTIONS": "-Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort=3128"}
+    assert cli(*prefix, "printenv", "JAVA_TOOL_OPTIONS", env=company)[0].count("https.proxyPort") == 1
     assert "remove -Dhttp.proxyPort" in cli(*prefix, "true", "-Dhttp.proxyPort=4140")[1]
     for name, text in ("node", "#!/bin/sh\necho $V\n"), ("npx", "#!/usr/bin/env node\n"):
         (tmp_path / name).write_text(text)
