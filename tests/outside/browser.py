@@ -145,7 +145,7 @@ def test_six_targets_and_twenty_callers(page, mesh):
         wait_for("all budgets", lambda: len(page.texts(".budgets tbody tr")) == 20)
 
 
-def test_the_cost_of_a_banned_invite(page, mesh):
+def test_the_cost_of_a_banned_invite_and_of_an_unknown_path(page, mesh):
     llm = [{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}]
     full = mesh.node(external=llm)
     invite = write_key(mesh.folder / "invite", full.cli("invite", "n2", "--runs", "default/agent")[0])
@@ -154,11 +154,13 @@ def test_the_cost_of_a_banned_invite(page, mesh):
     assert ask(full, "small").status == ask(limited, "large").status == 200
     wait_for("the calls", lambda: full.json("cost", "--since", "2d")["total"]["calls"] == 2)
     full.cli("keys", "ban", "n2")
+    full.ask("POST", "/v1/think", host="llm", body=b'{"model":"small"}')
     with dashboard_of(full, page) as dashboard:
         page.open(dashboard.url)
         page.go("#/cost?days=30d")
         page.wait("[data-key='Banned invites'] tbody tr")
-        assert page.texts("[data-key='Banned invites'] td") == ["n2", "1.1k", "0.12"] and page.texts("[data-key=Cost] dd") == ["0.0050"]
+        page.wait("[data-key=figures] p", "POST /v1/think (1)")
+        assert page.texts("[data-key='Banned invites'] td") == ["n2", "1.1k", "0.12"] and page.texts("[data-key=Cost] dd") == ["0.010"]
 
 
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):

@@ -3,7 +3,7 @@
 import { Feed, api, now } from './api.js';
 import { destroyCharts, drawBars } from './charts.js';
 import { h, patch } from './dom.js';
-import { NONE, command, count, duration, money, percent, short } from './format.js';
+import { NONE, command, count, duration, list, money, percent, short } from './format.js';
 import { here, link, route, serviceLink } from './route.js';
 import { callerService } from './traffic.js';
 import { choice, empty, loading, panel, status, table } from './widgets.js';
@@ -101,6 +101,10 @@ function bannedPanel({ banned: rows, currency }) {
   ], rows));
 }
 
+function unknownText({ unknown }) {
+  return `The total may lack calls whose usage is unknown: ${list(unknown.map((row) => `${row.request} (${row.calls})`))}`;
+}
+
 function figureRow({ total, cost: days, currency }) {
   const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
   return h('dl.figures',
@@ -136,12 +140,14 @@ export function costView() {
   function spentPanels() {
     if (!days.data) return loading();
     if (days.data.cost.length === 0) {
-      return h('section.panel', empty('No calls to models in this period', 'Only calls that pass through a node are counted.'));
+      return h('section.panel', empty('No calls to models in this period',
+        days.data.unknown?.length > 0 ? unknownText(days.data) : 'Only calls that pass through a node are counted.'));
     }
     const [callers, models, users] = largest.data ?? [];
     const title = costOf(days.data.total) > 0 ? 'Cost by day' : 'Tokens by day';
     return [
-      h('section.panel', { 'data-key': 'figures' }, figureRow(days.data)),
+      h('section.panel', { 'data-key': 'figures' }, figureRow(days.data),
+        days.data.unknown?.length > 0 && h('p.more', unknownText(days.data))),
       panel(title, { note: 'Days are in UTC' },
         h('div.charts.days', h('figure', h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))),
       largest.data && h('div.columns', { 'data-key': 'largest' },
