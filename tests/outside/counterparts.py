@@ -1,5 +1,6 @@
 """Gets the programs of other projects. Each is built once, into the folder `outside` of the build."""
 import hashlib
+import json
 import os
 import pathlib
 import re
@@ -13,6 +14,7 @@ sys.path.insert(0, str(HERE.parent / "net"))
 from lib.wait import BIN  # noqa: E402
 
 FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).parent / "outside")
+PRIVATE = sys.executable, "-B", HERE.parent / "net" / "private.py", "--pids"  # runs a command without a route out
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
 GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
 SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt").read_text().split()
@@ -37,9 +39,10 @@ def _cached(name, source):
 def _run(*args, **kw):
     if not shutil.which(args[0]):
         raise Missing(f"{args[0]} is not installed")
-    p = subprocess.run(args, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **kw)
+    p = subprocess.run(args, capture_output=True, text=True, **kw)
     if p.returncode:
-        raise Missing(f"{args[0]} {args[1]} failed: {' '.join(p.stdout.split())[-300:]}")
+        raise Missing(f"{args[0]} {args[1]} failed: {' '.join((p.stdout + p.stderr).split())[-300:]}")
+    return p.stdout
 
 
 def go(module, package, command=("build",), **environment):
@@ -52,10 +55,30 @@ def go(module, package, command=("build",), **environment):
 
 
 def go_source(module, dependency):
-    """The folder with the files of a Go module that go/MODULE requires."""
+    """The folder with the files of a Go module that go/MODULE requires. `module` can also be a folder from go_module()."""
     _run("go", "mod", "download", dependency, cwd=HERE / "go" / module)
     return pathlib.Path(subprocess.check_output(["go", "list", "-m", "-f", "{{.Dir}}", dependency],
                                                 cwd=HERE / "go" / module, text=True).strip())
+
+
+def go_module(requirement):
+    """The folder of an empty module that requires MODULE@VERSION."""
+    folder = _cached("module", requirement)
+    if not (folder / "go.sum").exists():
+        folder.mkdir(exist_ok=True)
+        (folder / "go.mod").write_text("module client\n")
+        _run("go", "get", requirement, cwd=folder)
+    return folder
+
+
+def go_program(requirement, source):
+    """Builds the text `source`. The required module is not optimized, because that takes minutes for a generated SDK."""
+    folder, program = go_module(requirement), _cached("program", requirement + source)
+    if not program.exists():
+        (folder / "main.go").write_text(source)
+        _run("go", "build", "-mod=mod", "-buildvcs=false", f"-gcflags={requirement.partition('@')[0]}/...=-N -l -dwarf=false",
+             "-ldflags=-s", "-o", program, cwd=folder)
+    return program
 
 
 def spire():
@@ -80,43 +103,54 @@ def conda(package):
     return folder
 
 
-def java():
-    """The command that runs a class of gRPC's interoperability tests."""
-    pom = HERE / "java" / "pom.xml"
+def maven_project(artifact):
+    """A pom.xml that depends on GROUP:ARTIFACT:VERSION."""
+    names, pom = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>", _cached("pom", artifact)
+    pom.write_text(f"<project><modelVersion>4.0.0</modelVersion>{names.format('gossamer', 'client', 1)}"
+                   f"<dependencies><dependency>{names.format(*artifact.split(':'))}</dependency></dependencies></project>")
+    return pom
+
+
+def java(pom=HERE / "java" / "pom.xml"):
+    """The command that runs Java with the dependencies of a project. By default, those are gRPC's interoperability tests."""
     classpath = _cached("classpath", pom.read_text())
     if not classpath.exists():
         _run("mvn", "-q", "-B", "-f", pom, "dependency:build-classpath", f"-Dmdep.outputFile={classpath}")
     return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath.read_text()]
 
 
-def python(packages=PYTHON_PACKAGES):
+def python(packages=PYTHON_PACKAGES, pip_options=()):
     """A Python that has these packages."""
     venv = _cached("venv", " ".join(packages))
     if not (venv / "complete").exists():
         _run(sys.executable, "-m", "venv", venv)
-        _run(str(venv / "bin" / "pip"), "install", "-q", *packages)
+        _run(str(venv / "bin" / "pip"), "install", "-q", *pip_options, *packages)
         (venv / "complete").touch()
     return str(venv / "bin" / "python")
 
 
-def npm(package):
-    """A folder whose node_modules has this package."""
-    folder = _cached("npm", package)
+def npm(*packages):
+    """A folder whose node_modules has these packages."""
+    folder = _cached("npm", " ".join(packages))
     if not (folder / "complete").exists():
-        _run("npm", "install", "--ignore-scripts", "--prefix", folder, package)
+        _run("npm", "install", "--ignore-scripts", "--prefix", folder, *packages)
         (folder / "complete").touch()
     return folder
 
 
-def llama_server(layers=0):
-    """The command that runs llama.cpp's server with a small model. `layers` cuts the model to that many."""
-    program = conda("llama.cpp=9222=cpu*") / "bin" / "llama-server"
+def small_model(layers=0):
+    """A file in llama.cpp's format. `layers` cuts the model to that many."""
     name, converter = "HuggingFaceTB/SmolLM2-135M-Instruct", HERE / "agents_model.py"
     model = _cached("model", f"{name} {layers} {converter.read_text()}")
     if not model.exists():
         _run(python(AGENT_PACKAGES), converter, name, model.with_suffix(".part"), str(layers))
         model.with_suffix(".part").rename(model)
-    return [program, "--model", model]
+    return model
+
+
+def llama_server(layers=0):
+    """The command that runs llama.cpp's server with the small model."""
+    return [conda("llama.cpp=9222=cpu*") / "bin" / "llama-server", "--model", small_model(layers)]
 
 
 def sglang_router():
@@ -152,3 +186,36 @@ def debian(*packages):
             archive.unlink()
         (folder / "complete").touch()
     return folder
+
+
+# ---- each of these takes a pinned package, and returns it with the newest version of its registry ----
+
+
+def newest_python(pin):
+    """The version that `pip install` would choose. A newer one may need a dependency that is not published yet."""
+    name = pin.partition("==")[0]
+    plan = _run(sys.executable, "-m", "pip", "install", "-q", "--dry-run", "--ignore-installed", "--prefer-binary", "--report", "-", name)
+    return name + "==" + next(package["metadata"]["version"] for package in json.loads(plan)["install"] if package["requested"])
+
+
+def newest_npm(pin):
+    name = pin.rpartition("@")[0]
+    return name + "@" + _run("npm", "view", name, "version").strip()
+
+
+def newest_go(pin):
+    """Stays within the major version, because that is a part of a module's name."""
+    return "@".join(_run("go", "list", "-m", pin.partition("@")[0] + "@latest", cwd="/").split())
+
+
+def newest_maven(pin):
+    name = pin.rpartition(":")[0]
+    dependencies = _run("mvn", "-B", "-U", "-f", maven_project(f"{name}:RELEASE"), "dependency:list")
+    return name + ":" + re.search(rf"{name}:jar:(\d[^:]*)", dependencies)[1]
+
+
+def newest_conda(pin):
+    name, _, build = pin.split("=")
+    found = json.loads(_run("micromamba", "search", "--json", "-c", "conda-forge", f"{name}=*={build}"))["result"]["pkgs"]
+    version = max((package["version"] for package in found), key=lambda v: [int(n) for n in re.findall(r"\d+", v)])
+    return f"{name}={version}={build}"
