@@ -17,6 +17,7 @@ bill = []  # the tokens of each call
 MODELS = {"openai": "gpt-5-2025-08-07", "anthropic": "claude-sonnet-4-5-20250929", "google": "gemini-2.5-pro"}  # in responses
 money = []  # the cost of each call, as genai-prices reads it from the response
 more_input = 0
+interaction_ids = []
 
 
 def charge():
@@ -30,8 +31,16 @@ def price(provider, api, response):
     money.append(genai_prices.extract_usage(response, provider_id=provider, api_flavor=api).calc_price().total_price)
 
 
-def events(documents, named=False):
-    lines = ((f"event: {d['type']}\n" if named else "") + f"data: {d if isinstance(d, str) else json.dumps(d)}\n\n" for d in documents)
+def price_tokens(provider, input, cached, output):
+    """For the APIs whose responses genai-prices cannot read."""
+    usage = genai_prices.Usage(input_tokens=input, cache_read_tokens=cached, output_tokens=output)
+    money.append(genai_prices.calc_price(usage, MODELS[provider]).total_price)
+
+
+def events(documents, name=None):
+    """`name` is the field of each document that also names its event."""
+    lines = ((f"event: {'done' if d == '[DONE]' else d[name]}\n" if name else "")
+             + f"data: {d if isinstance(d, str) else json.dumps(d)}\n\n" for d in documents)
     return StreamingResponse(lines, media_type="text/event-stream")
 
 
@@ -72,7 +81,7 @@ def response_events(call):
 
 async def responses(request):
     call = await request.json()
-    return events(response_events(call), named=True) if call.get("stream") else JSONResponse(response_events(call)[-1]["response"])
+    return events(response_events(call), name="type") if call.get("stream") else JSONResponse(response_events(call)[-1]["response"])
 
 
 async def responses_socket(ws):
@@ -89,8 +98,7 @@ async def realtime(ws):
         if call["type"] == "response.create":
             input, cached, output, _ = charge()
             usage = {"total_tokens": input + output, "input_tokens": input, "output_tokens": output, "input_token_details": {"cached_tokens": cached}}
-            money.append(genai_prices.calc_price(genai_prices.Usage(input_tokens=input, cache_read_tokens=cached, output_tokens=output),
-                                                 MODELS["openai"]).total_price)
+            price_tokens("openai", input, cached, output)
             for event in ({"type": "response.created", "response": {}}, {"type": "response.output_text.delta", "delta": "Hello"},
                           {"type": "response.done", "response": {"usage": usage}}):
                 await ws.send_json(event)
@@ -108,23 +116,58 @@ async def messages(request):
                    {"type": "content_block_delta", "index": 0, "delta": {"type": "text_delta", "text": "Hello"}},
                    {"type": "content_block_stop", "index": 0},
                    {"type": "message_delta", "delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": output}},
-                   {"type": "message_stop"}], named=True)
+                   {"type": "message_stop"}], name="type")
+
+
+def instance_of(schema):
+    """A value that fits a JSON schema. Gemini CLI first lets a model rate each prompt, and repeats that call until it gets JSON."""
+    if "properties" in schema:
+        return {name: instance_of(member) for name, member in schema["properties"].items()}
+    return schema.get("enum", ["Hello" if schema["type"].lower() == "string" else 1])[0]
 
 
 async def gemini(request):
+    schema = (await request.json()).get("generationConfig", {}).get("responseJsonSchema")
+    text = json.dumps(instance_of(schema)) if schema else "Hello"
     input, cached, output, reasoning = charge()
     usage = {"promptTokenCount": input, "cachedContentTokenCount": cached, "candidatesTokenCount": output - reasoning,
              "thoughtsTokenCount": reasoning, "totalTokenCount": input + output}
-    last = {"candidates": [{"content": {"role": "model", "parts": [{"text": "Hello"}]}, "finishReason": "STOP"}],
+    last = {"candidates": [{"content": {"role": "model", "parts": [{"text": text}]}, "finishReason": "STOP"}],
             "usageMetadata": usage, "modelVersion": MODELS["google"]}
     price("google", "default", last)
     return events([last]) if request.query_params.get("alt") == "sse" else JSONResponse(last)
 
 
+async def interactions(request):
+    call = await request.json()
+    if call.get("previous_interaction_id") not in (None, *interaction_ids):
+        return JSONResponse({"error": {"message": "Requested entity was not found.", "code": "not_found"}}, 404)
+    input, cached, output, reasoning = charge()
+    price_tokens("google", input, cached, output)
+    interaction_ids.append(f"v1_Chd{uuid.uuid4().hex}{uuid.uuid4().hex}")
+    usage = {"total_tokens": input + output, "total_input_tokens": input, "input_tokens_by_modality": [{"modality": "text", "tokens": input}],
+             "total_cached_tokens": cached, "total_output_tokens": output - reasoning, "total_tool_use_tokens": 0, "total_thought_tokens": reasoning}
+    text = {"text": "Hello", "type": "text"}
+
+    def interaction(status, **fields):
+        return {"id": interaction_ids[-1], "status": status, **fields, "object": "interaction", "model": MODELS["google"]}
+
+    if not call.get("stream"):
+        return JSONResponse(interaction("completed", steps=[{"type": "model_output", "content": [text]}], usage=usage))
+    return events([{"interaction": interaction("in_progress"), "event_type": "interaction.created"},
+                   {"interaction_id": interaction_ids[-1], "status": "in_progress", "event_type": "interaction.status_update"},
+                   {"index": 0, "step": {"type": "model_output"}, "event_type": "step.start"},
+                   {"index": 0, "delta": text, "event_type": "step.delta"},
+                   {"index": 0, "event_type": "step.stop"},
+                   {"interaction": interaction("completed", usage=usage), "event_type": "interaction.completed"},
+                   "[DONE]"], name="event_type")
+
+
 def start_provider():
     listener = socket.create_server((new_address(), 0))
     routes = [Route(path, serve, methods=["POST"]) for path, serve in {
-        "/v1/chat/completions": chat, "/v1/responses": responses, "/v1/messages": messages, "/{version}/models/{call}": gemini}.items()]
+        "/v1/chat/completions": chat, "/v1/responses": responses, "/v1/messages": messages,
+        "/{version}/models/{call}": gemini, "/{version}/interactions": interactions}.items()]
     app = Starlette(routes=[*routes, WebSocketRoute("/v1/responses", responses_socket), WebSocketRoute("/v1/realtime", realtime)])
     server = uvicorn.Server(uvicorn.Config(app, log_level="critical"))
     threading.Thread(target=server.run, args=([listener], ), daemon=True).start()
