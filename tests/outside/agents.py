@@ -1,11 +1,14 @@
 #!/usr/bin/python3
-"""Installs the SDKs, and runs the other agents_*.py with them. All parts together take about 20 minutes.
+"""Installs the SDKs, and runs the other agents_*.py with them. All parts together take about 25 minutes.
 
     tutorial          the commands of examples/tutorial print what that page shows
     how-tos           the same for the how-tos about providers, budgets, cost, MCP, A2A, limits and authorization
     system            the agents of examples/agents on three nodes: `stat` shows what their callers saw
     system:SCENARIO   one scenario of that part; `system:help` lists them
     bill              Codex, three frameworks and three SDKs: a budget equals the provider's account, and stops each; LiteLLM as a target; needs npm
+    clients           the same for frameworks in four languages under `gossamer exec`, and for two Ollamas; see clients/README.md
+    clients:NAME      one client of that part; `clients:help` lists them
+    --newest          runs `clients`, or those that you name, in their newest versions, and also the first example of each README
     errors, silence   the first target fails, hangs or stalls; after 20 calls, 95 of 100 must succeed
     tokens            the node's counts equal those of llama.cpp
     conversations     follow-ups with previous_response_id
@@ -24,7 +27,6 @@ import sys
 import counterparts
 
 PAGES = {"tutorial": ["tutorial"], "how-tos": ["providers", "budgets", "cost", "mcp", "tool-rules", "agents", "a2a", "limits", "authorization"]}
-PRIVATE = sys.executable, "-B", counterparts.HERE.parent / "net" / "private.py", "--pids"
 
 
 def run(packages, script, args, wrapper=()):
@@ -37,14 +39,17 @@ def run(packages, script, args, wrapper=()):
 
 parts, statuses = sys.argv[1:], []
 system = [part for part in parts if part.partition(":")[0] == "system"]
-others = [part for part in parts if part not in (*system, *PAGES, "bill")]
+clients = [part for part in parts if part.partition(":")[0] in ("clients", "--newest")]
+others = [part for part in parts if part not in (*system, *clients, *PAGES, "bill")]
 if others or not parts:
     statuses.append(run(counterparts.AGENT_PACKAGES, "agents_scenarios.py", others))
 if "bill" in parts or not parts:
     statuses.append(run(counterparts.BILL_PACKAGES, "agents_bill.py", []))
+if clients or not parts:
+    statuses.append(run(counterparts.BILL_PACKAGES, "agents_clients.py", [part.removeprefix("clients:") for part in clients if part != "clients"]))
 for part, packages in ("tutorial", counterparts.SYSTEM_PACKAGES), ("how-tos", counterparts.BILL_PACKAGES):
     if part in parts or not parts:
-        statuses.append(run(packages, "agents_pages.py", PAGES[part], PRIVATE))
+        statuses.append(run(packages, "agents_pages.py", PAGES[part], counterparts.PRIVATE))
 if system or not parts:
     scenarios = [] if "system" in system else [part.partition(":")[2] for part in system]
     statuses.append(run(counterparts.SYSTEM_PACKAGES, "agents_system.py", scenarios))
