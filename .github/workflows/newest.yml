@@ -1,0 +1,39 @@
+# Notices when a client or its provider has moved on. See tests/outside/clients/README.md.
+# This workflow has not been run on GitHub yet. The suite that it calls has been run on Debian 12.
+name: Newest clients
+
+on:
+  schedule:
+    - cron: '17 5 * * 1'
+  workflow_dispatch:
+
+# The job runs versions that nobody here has reviewed, so it gets no secret and writes no cache.
+permissions:
+  contents: read
+
+jobs:
+  newest:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: debian:12
+      options: --privileged --init # the clients run in a network namespace
+    steps:
+      - run: >-
+          apt-get update && apt-get install -y --no-install-recommends
+          git ca-certificates bzip2 default-jdk-headless maven
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: ./run outside agents --newest # a skipped client fails the job too
