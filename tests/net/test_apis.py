@@ -178,3 +178,14 @@ def test_the_user_in_the_body_replaces_no_header_and_opens_no_rate(mesh):
                manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]}))
     assert [post(n, "/v1/messages", {"model": "m", "user": user}, ("x-user", "ann")).status for user in ("bob", "cat")] == [200, 429]
     wait_for("the user", lambda: spent(n, "user") == {"ann": (100, 20)})
+
+
+def test_a_model_server_can_be_asked_whether_it_runs_when_the_budget_is_used_up(mesh):
+    """Ollama's command begins with a HEAD, and a refusal of that has no body that could name the budget."""
+    app = server(mesh)
+    app.reply = response({"prompt_eval_count": 9, "eval_count": 9})
+    n = with_instances(mesh, {app: "m"})
+    mesh.apply(n, budgets({"name": "all", "tokens": 10}))
+    wait_for("the budget to be used up", lambda: post(n, "/api/chat", {"model": "m"}).status == 429)
+    app.reply = b"HTTP/1.1 200 OK\r\n\r\n"
+    assert n.ask("HEAD", "/", host="llm").status == 200

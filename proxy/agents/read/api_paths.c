@@ -187,16 +187,16 @@ billing_of(const struct head *h)
     return api_path_of(path)->billing;
 }
 
-/* The paths of a provider show which calls are free. But a service in the mesh might be an agent or
- * a gateway, whose paths can mean anything. So for such a service, only the handshake of a model's
- * WebSocket is exempt. Its path needs a prefix such as /v1, because ordinary applications have
- * sockets at /realtime. */
+/* The paths of a provider or a model server show which calls are free. But another service might be
+ * an agent or a gateway, whose paths can mean anything. So for such a service, only the handshake
+ * of a model's WebSocket is exempt. Its path needs a prefix such as /v1, because ordinary
+ * applications have sockets at /realtime. */
 bool
 billing_is_exempt(const struct head *h, const struct service *to)
 {
     struct gs_slice path = gs_slice_before(h->path, '?');
 
-    if (to->kind != SERVICE_MESH)
+    if (to->kind != SERVICE_MESH || billing_is_free(h, to))
         return !head_has_body(h) && billing_of(h) > BILLING_COUNTED;
     return h->upgrade.len > 0 && billing_of(h) == BILLING_SOCKET && gs_slice_rfind(path, '/') > 0;
 }
