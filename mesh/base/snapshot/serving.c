@@ -29,12 +29,19 @@ serving_next_model(struct gs_slice *rest, struct gs_slice *name)
 static struct gs_slice
 without_folder(struct gs_slice name)
 {
-    /* Gemini's folder, and the registry and the namespace that Ollama assumes. */
-    static const char *const folders[] = { "models/", "library/", "registry.ollama.ai/library/" };
+    /* Gemini's folder, and the registry and the namespace that Ollama assumes. Ollama also accepts
+     * any scheme before that registry. */
+    static const char *const folders[] = { "models/", "registry.ollama.ai/", "library/" };
+    ptrdiff_t slash = gs_slice_find(name, '/');
 
+    if (slash < 1)
+        return name;
+    if (gs_slice_starts_nocase(gs_slice_from(name, (size_t)slash - 1),
+                               GS_SLICE("://registry.ollama.ai/")))
+        name = gs_slice_from(name, (size_t)slash + 2);
     for (size_t i = 0; i < GS_COUNT(folders); i++) {
         if (gs_slice_starts_nocase(name, gs_slice_str(folders[i])))
-            return gs_slice_from(name, strlen(folders[i]));
+            name = gs_slice_from(name, strlen(folders[i]));
     }
     return name;
 }
@@ -81,9 +88,11 @@ serving_matches(struct gs_slice name, struct gs_slice pattern)
                serving_is_same(name, gs_slice_head(start, start.len - 1));
     name = gs_slice_lower(name, name_text);
     pattern = gs_slice_lower(without_folder(pattern), pattern_text);
-    return gs_slice_matches(name, pattern) ||
-           gs_slice_matches(bare_name(name),
-                            bare_name(pattern).len > 1 ? bare_name(pattern) : pattern);
+    if (gs_slice_matches(name, pattern))
+        return true;
+    if (gs_slice_find(name, ':') < 0 && bare_name(pattern).len > 1)
+        pattern = bare_name(pattern);
+    return gs_slice_matches(bare_name(name), pattern);
 }
 
 bool
