@@ -4,7 +4,6 @@
 #include <gossamer/corporate.h>
 
 #include "proxy/agents/read/api_paths.h"
-#include "proxy/agents/read/api_paths.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -233,7 +232,7 @@ origin_is_foreign(const struct exchange *x)
     /* If the caller has called another host, its credentials are for that host. They have got this
      * far because the first target of the list stands for it (secrets_may_move()). */
     if (!o->is_foreign || !x->model || !(o->apis & x->model->api) || is_rerouted ||
-        !api_find(&x->head))
+        o->apis == UINT32_MAX || !api_find(&x->head))
         return o->is_foreign;
     GS_EACH(const struct endpoint, e, x->route.service->endpoints,
             x->route.service->endpoint_count) {

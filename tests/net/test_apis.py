@@ -189,3 +189,10 @@ def test_a_model_server_can_be_asked_whether_it_runs_when_the_budget_is_used_up(
     wait_for("the budget to be used up", lambda: post(n, "/api/chat", {"model": "m"}).status == 429)
     app.reply = b"HTTP/1.1 200 OK\r\n\r\n"
     assert n.ask("HEAD", "/", host="llm").status == 200
+
+
+def test_a_mistyped_model_takes_no_key_to_the_target_for_all_others(mesh):
+    own, rest = server(mesh, "own"), server(mesh, "rest")
+    n = llm(mesh, {"url": own.url, "serves": ["llama-*"]}, {"url": rest.url, "serves": ["*"]})
+    post(n, "/v1/messages", {"model": "lama-3"}, ("Authorization", "k"))
+    assert [r.get("authorization") for r in rest.requests] == [None]
