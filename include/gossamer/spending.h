@@ -77,6 +77,7 @@ struct spending_value {
     /* The value of a request header, for a budget that has a separate allowance for each value. It
      * is printable ASCII, and empty if the request has no value for that budget. */
     char text[SPENDING_VALUE_MAX + 1];
+    bool is_header; /* It is a whole header, and not a member of `baggage`, a model or a tool. */
 };
 
 struct spending_request {

@@ -72,6 +72,7 @@ struct exchange_route { /* destination of a request */
      * (rate_request.value). Otherwise NULL. The exchange copies it. */
     const char *account;
     uint32_t retry_after_s; /* the Retry-After that exchange_refuse() sends; 0: none */
+    bool account_is_header; /* spending_value.is_header */
     /* A budget counts the tokens of this request. While the request is held until its body arrives
      * (hold.h), `charge` may not be set yet. */
     bool counts_tokens;

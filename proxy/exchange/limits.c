@@ -46,6 +46,7 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
     w->last_value.text[0] = '\0';
     l = rate_take(w->proxy->rates, d->to.vhost, &request, &route->retry_after_s);
     route->account = w->last_value.text[0] ? w->last_value.text : NULL;
+    route->account_is_header = route->account && w->last_value.is_header;
     if (!l) {
         route->counts_tokens = route->charge && spending_counts_tokens(route->charge);
         return;

@@ -13,6 +13,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/limits/spending.h>
+#include <gossamer/mcp_call.h>
 
 #include "proxy/route/match.h"
 #include "proxy/route/per_value.h"
@@ -156,7 +157,8 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         key = gs_hash(caller, strlen(caller), key);
     if (l->per_header.len > 0)
         value = per_value_find(q->head, l->per_header, l->per_member);
-    if (value.ptr)
+    /* The user in the body counts only for budgets, also if one of those has had it read. */
+    if (value.ptr && !(q->head->mcp && value.ptr == q->head->mcp->user.ptr))
         b = bucket_of_value(r, l, gs_hash(value.ptr, value.len, key ^ r->secret), q->now_ns);
     if (!b)
         b = find_bucket(r->configured, key, q->now_ns);
@@ -245,6 +247,8 @@ find_values(const struct spending_request *r, const struct rate_request *q)
     for (uint32_t i = r->count; i-- > 0;) {
         if (!rate_value(r->budgets[i], q->head, v.text))
             continue;
+        v.is_header =
+            r->budgets[i]->per_member.len == 0 && mcp_key_of(r->budgets[i]->per_header) == MCP_KEYS;
         values = values ?: gs_calloc(r->count, sizeof(*values));
         values[i] = v;
         if (q->value)

@@ -196,3 +196,21 @@ def test_a_mistyped_model_takes_no_key_to_the_target_for_all_others(mesh):
     n = llm(mesh, {"url": own.url, "serves": ["llama-*"]}, {"url": rest.url, "serves": ["*"]})
     post(n, "/v1/messages", {"model": "lama-3"}, ("Authorization", "k"))
     assert [r.get("authorization") for r in rest.requests] == [None]
+
+
+def test_other_budgets_do_not_change_what_the_user_in_the_body_counts_for(mesh):
+    app = server(mesh)
+    app.reply = response(SAMPLES["ANTHROPIC"]["response"])
+    n = llm(mesh, app.url)
+    mesh.apply(n, budgets({"name": "model", "tokens": 9000, "per": {"header": "x-gateway-model-name"}},
+                          {"name": "user", "tokens": 9000, "per": {"baggage": "user.id"}}),
+               manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]}))
+    assert [post(n, "/v1/messages", {"model": "m", "user": user}).status for user in ("bob", "cat")] == [200, 429]
+    wait_for("the user", lambda: spent(n, "user") == {"bob": (100, 20)})
+
+
+def test_a_body_without_a_model_names_no_user(mesh):
+    """An application's own "user" may be anything, such as a login name that must not reach the logs."""
+    n = llm(mesh, server(mesh).url)
+    mesh.apply(n, budgets({"name": "user", "requests": 1, "per": {"baggage": "user.id"}}))
+    assert [post(n, "/v1/messages", {"user": user}).status for user in ("bob", "cat")] == [200, 429]

@@ -108,14 +108,16 @@ add_square(struct stat_model *m, enum stat_square which, uint64_t n)
 /* Returns the end user to whom the cost is attributed. That is `user.id` in the header `baggage`,
  * as in OpenTelemetry's conventions. Without it, if a budget counts separately for each value of a
  * header, such as a user id, the request's value of that header is used. The user in the body
- * comes last, because that header may have a verified claim. */
+ * comes after that header, which the operator has chosen, but before the value of a budget for each
+ * model or session. */
 static const char *
 user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
 {
     struct head h = *x->asked;
 
-    h.mcp = &(struct mcp_call){ .user = x->body.facts && !x->route.account ? x->body.facts->user
-                                                                           : GS_SLICE_NONE };
+    h.mcp = &(struct mcp_call){ .user = x->body.facts && !x->route.account_is_header
+                                            ? x->body.facts->user
+                                            : GS_SLICE_NONE };
     return per_value_name(&h, GS_SLICE("baggage"), GS_SLICE(USER_MEMBER), out) ?: x->route.account;
 }
 
