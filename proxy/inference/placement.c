@@ -197,9 +197,11 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
     struct placement *p = x->placement;
     bool is_good = x->result.status / 100 == 2 && (r == REASON_NONE || r == REASON_CLIENT_LEFT);
     bool has_managed = is_good && placement_manages_models(&x->head);
+    const struct api_path *path = has_managed ? api_path_of(x->head.path) : NULL;
 
-    if (has_managed && p->model.name.len > 0 &&
-        (api_path_of(x->head.path)->traits & API_ADDS_MODEL))
+    /* A server may accept a longer path for another reason, so only the exact one proves a pull. */
+    if (path && (path->traits & API_ADDS_MODEL) && p->model.name.len > 0 &&
+        gs_slice_eq(x->head.path, path->end))
         loads_put_pull(x->worker, p->claim.model, p->endpoint);
     /* A model may also have been added or removed directly at the server. A 404 hints at that.
      * And a caller that lists the models will expect to reach each of them. */

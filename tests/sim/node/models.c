@@ -285,6 +285,9 @@ a_pulled_model_can_be_called_at_once(struct mesh *m)
     whole_publish(m);
     /* llama.cpp ignores the name, so an invented one would get past a DENY of its model. */
     (void)ask(m, &(struct ask){ "POST", "/apply-template", .text = "{\"model\":\"phi\"}" });
+    expect(m,
+           ask(m, &(struct ask){ "POST", "/x/api/pull", .text = "{\"model\":\"phi\"}" })->status ==
+               200);
     expect(m, call_model(m, "phi")->status == 404);
     at = ask(m, &(struct ask){ "POST", "/api/pull", .text = "{\"model\":\"phi\"}" })->arrivals[0].at
              ?: &m->instances[0];
