@@ -162,6 +162,9 @@ def test_an_unknown_path_is_reported(mesh, place):
     post(n, "/v1/interactions", {"model": "m", "background": True})
     wait_for("both", lambda: {"POST /embed/*/*", "POST /v1/interactions"} < {r["request"] for r in n.json("cost", "--since", "2d")["unknown"]})
     assert spent(n)["m"] == (150, 20)
+    app.reply = response({"model": "m", "usage": {"input_tokens": 0, "cache_read_input_tokens": 7, "output_tokens": 1}})
+    post(n, "/cached", {})
+    wait_for("a prompt that came from the cache alone", lambda: spent(n)["m"] == (157, 21))
 
 
 def test_a_target_that_is_named_after_a_model_gets_every_api(mesh):

@@ -641,6 +641,8 @@ tokens_is_whole(const struct tokens *t)
 {
     uint64_t input = (uint64_t)t->usage[USAGE_PROMPT] + t->usage[USAGE_INPUT];
 
+    if (input == 0)
+        input = (uint64_t)t->usage[USAGE_CACHE_READ] + t->usage[USAGE_CACHE_WRITE];
     return input > 0 && (tokens_count(t, TOKENS_OUTPUT) > 0 || input == t->usage[USAGE_TOTAL]);
 }
 
