@@ -228,7 +228,8 @@ java_has_other_proxy(struct gs_arena *a, const char *node_port)
     if (strstr(outer, "//" WORKLOAD_LEASE_USER ":"))
         node_port = strrchr(outer, ':') + 1;
     return strstr(own, "https.proxyHost=") &&
-           !strstr(own, gs_arena_printf(a, "https.proxyPort=%s", node_port));
+           !strstr(gs_arena_printf(a, "%s ", own),
+                   gs_arena_printf(a, "https.proxyPort=%s ", node_port));
 }
 
 /* Java ignores the proxy variables, but every JVM reads properties from JAVA_TOOL_OPTIONS. The last
@@ -247,8 +248,8 @@ set_java_options(struct gs_arena *a, const char *proxy, bool takes_https)
             continue;
         text = gs_arena_printf(a, "%s|%s%.*s", text, host.ptr[0] == '.' ? "*" : "",
                                GS_SLICE_FMT(host));
-        if (host.ptr[0] >= 'A' &&
-            gs_slice_find(host, '.') > 0) /* a domain includes its subdomains */
+        /* A domain includes its subdomains. */
+        if (gs_slice_find(host, '.') > 0 && host.ptr[0] != '*' && host.ptr[host.len - 1] >= 'A')
             text = gs_arena_printf(a, "%s|*.%.*s", text, GS_SLICE_FMT(host));
     }
     text = gs_arena_printf(a, "%s %s -Dhttp.proxyHost=%.*s -Dhttp.proxyPort=%s", text, own,

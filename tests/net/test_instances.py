@@ -3,10 +3,12 @@ import base64
 import concurrent.futures
 import contextlib
 import http.client
+import http.server
 import json
 import os
 import signal
 import socket
+import socketserver
 import subprocess
 import sys
 import threading
@@ -314,15 +316,31 @@ print(int(port.recv(99).split()[1]), len(lender.recvmsg(8, 99)[1]))"""
         assert [subprocess.check_output([sys.executable, "-Sc", script, uid, *rest], timeout=DEADLINE_S) for uid in ("0", "65534")] == [b"200 1\n", b"403 0\n"]
 
 
+def test_exec_uses_the_main_port_of_an_older_node(mesh):
+    class OlderNode(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers.get("content-length", 0)))
+            body = b'{"proxy": "127.0.0.1:4140"}'
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+
+        do_DELETE = do_POST
+
+    with socketserver.UnixStreamServer(str(mesh.folder / "older"), OlderNode) as node:
+        threading.Thread(target=node.serve_forever, args=[0.01], daemon=True).start()
+        out, err = cli("exec", "--socket", node.server_address, "--as", "a", "printenv", "http_proxy")
+        node.shutdown()
+    assert out.endswith("@127.0.0.1:4140\n") and "until the node is upgraded" in err
+
+
 def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):
     n = mesh.node()
     prefix = ["exec", "--socket", n.socket, "--as", "a"]
-    env = environment(JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140", no_proxy="x.example,.corp,a b", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    env = environment(JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140", no_proxy="3x.example,.corp,a b", PATH=f"{tmp_path}:{os.environ['PATH']}")
     url, *options = cli(*prefix, BIN, *prefix, "printenv", "https_proxy", "JAVA_TOOL_OPTIONS", env=env)[0].split()
     java = dict(option[2:].split("=") for option in options)
     assert java["http.proxyPort"] == java["https.proxyPort"] == url.rpartition(":")[2]
-    assert java["own"] == "1" and "|x.example|*.x.example|*.corp|localhost" in java["http.nonProxyHosts"]
-    company = {**env, "JAVA_TOOL_OPTIONS": "-Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort=3128"}
+    assert java["own"] == "1" and "|3x.example|*.3x.example|*.corp|localhost" in java["http.nonProxyHosts"]
+    company = {**env, "JAVA_TOOL_OPTIONS": f"-Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort={n.outbound[1]}0"}
     assert cli(*prefix, "printenv", "JAVA_TOOL_OPTIONS", env=company)[0].count("https.proxyPort") == 1
     assert "remove -Dhttp.proxyPort" in cli(*prefix, "true", "-Dhttp.proxyPort=4140")[1]
     for name, text in ("node", "#!/bin/sh\necho $V\n"), ("npx", "#!/usr/bin/env node\n"):
