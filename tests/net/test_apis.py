@@ -13,7 +13,8 @@ from test_cost import budgets, pricing
 from test_providers import JSON, response
 from test_targets import chat, error, llm, policy
 
-APIS = re.findall(r"^API\((\w+)", (Path(__file__).parents[2] / "proxy/agents/read/apis.def").read_text(), re.M)
+TABLE = (Path(__file__).parents[2] / "proxy/agents/read/apis.def").read_text()
+APIS = re.findall(r"^API\((\w+)", TABLE, re.M)
 
 
 def server(mesh, name="provider"):
@@ -78,6 +79,14 @@ def test_the_sample(mesh, api, place):
     n.stop()  # it sends its spans
     wait_for("the span", lambda: sample["span"] in [
         (s.attributes.get("gen_ai.provider.name"), s.attributes.get("gen_ai.operation.name")) for s in list(collector.spans)])
+
+
+@pytest.mark.parametrize("status", [200, 400])
+@pytest.mark.parametrize("key", re.findall(r'^ERROR_KEY\("(.+?)"', TABLE, re.M))
+def test_an_error_under_each_key_fails_over(mesh, key, status):
+    first, second = server(mesh, "first"), server(mesh, "second")
+    first.reply = response({key: {"code": "insufficient_quota", "message": "x" * 2000}}).replace(b" 200 ", b" %d " % status, 1)
+    assert chat(llm(mesh, first.url, second.url)).body == b"{}" and len(first.requests) == 1
 
 
 @pytest.mark.parametrize("place", ["target", "instance"])

@@ -205,6 +205,16 @@ on_head(struct side *to, struct head *h)
                     h->status == 200 && p->tokens.events ? ERROR_EVENT_MS : ERROR_BODY_MS);
 }
 
+static bool
+has_error_key(const char start[static ERROR_KEY_BYTES])
+{
+    bool has = false;
+
+#define ERROR_KEY(key) has = has || memmem(start, ERROR_KEY_BYTES, "\"" key "\"", sizeof(key) + 1);
+#include "proxy/agents/read/apis.def"
+    return has;
+}
+
 /* Returns true once the first bytes of a JSON document show that it is no error. Most documents do
  * not have the word "error" there, and are not lexed at all. */
 static bool
@@ -212,8 +222,7 @@ find_in_document(struct preview *p, struct gs_slice bytes)
 {
     while (p->lexed == 0 && bytes.len > 0 && (unsigned char)bytes.ptr[0] <= ' ')
         bytes = gs_slice_from(bytes, 1);
-    if (p->lexed == 0 && bytes.len >= ERROR_KEY_BYTES &&
-        !memmem(bytes.ptr, ERROR_KEY_BYTES, "\"error\"", 7))
+    if (p->lexed == 0 && bytes.len >= ERROR_KEY_BYTES && !has_error_key(bytes.ptr))
         return true;
     if (p->lexed == 0)
         p->is_object = gs_slice_starts(bytes, GS_SLICE("{"));

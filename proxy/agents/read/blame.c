@@ -33,14 +33,14 @@ enum field { ROOT_CODE = 1, ROOT_MESSAGE, /* inside the error: */ CODE, OTHER_CO
         LEXER_FIELD(path ".Message", MESSAGE), LEXER_FIELD(path ".error", MESSAGE)
 
 static const struct lexer_field fields[] = {
-    ERROR_AT(".error"),
-    ERROR_AT(".response.error"),
+#define ERROR_KEY(key)                                                                             \
+    ERROR_AT("." key), ERROR_AT(".response." key), LEXER_FIELD("." key, ROOT_MESSAGE),
+#include "proxy/agents/read/apis.def"
     LEXER_FIELD(".code", ROOT_CODE),
     LEXER_FIELD(".type", ROOT_CODE),
     LEXER_FIELD(".status", ROOT_CODE),
     LEXER_FIELD(".message", ROOT_MESSAGE),
     LEXER_FIELD(".Message", ROOT_MESSAGE), /* Bedrock */
-    LEXER_FIELD(".error", ROOT_MESSAGE),
     { .id = 0 },
 };
 
