@@ -7,6 +7,7 @@ import subprocess
 from lib import http1
 from lib.gossamer import manifest, note, routes, service, subsets
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
+from test_cost import in_currency, pricing
 from test_providers import USAGE, response
 
 
@@ -126,10 +127,12 @@ def test_commands_and_refusals(mesh):
 def test_compare_marks_estimated_tokens(mesh):
     caller, other, new = two_versions(mesh)
     mesh.apps[0].raw, new.raw = response(USAGE), response({"model": "m"})
+    mesh.apply(caller, in_currency("USD", pricing({"names": ["*"], "input": 10000, "output": 0})))
     caller.cli("split", "tools", "v1=50", "2.0=50")
     for _ in range(40):
         caller.ask("POST", "/raw/v1/embeddings", body=b"a " * 200)
     assert re.search(r"input tokens per request +~100.0 +100.0 ", other.cli("compare", "tools")[0])
+    assert re.search(r"cost per.* [\d,]+\.00 USD", other.cli("compare", "tools")[0])
     assert [v["tokens_estimated"] for v in other.json("compare", "tools")["versions"]] == [True, False]
 
 
