@@ -520,6 +520,10 @@ spec:
                             description: "The price of a million tokens of output in such a call. Required."
                             type: number
                             nullable: true
+                currency:
+                  description: "The code that is shown after each amount, such as `USD` or `EUR`. Nothing is converted. Default: none."
+                  type: string
+                  nullable: true
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
