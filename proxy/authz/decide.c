@@ -296,6 +296,9 @@ lists_call(const struct authz_condition *c, bool blocks, const struct mcp_call *
                                  v->form == AUTHZ_PREFIX ? "*" : ""))
             return true;
     }
+    /* A part of a name that the server ignores must not allow it, as "library/big" for "lib*". */
+    if (key == MCP_MODEL && !blocks && call->model_id.ptr)
+        return lists_text(c, call->model_id, gs_slice_eq);
     return lists_text(c, call->values[key], gs_slice_eq);
 }
 

@@ -112,6 +112,12 @@ def test_all_spellings_are_one_model(mesh):
     assert n.json("cost", "--since", "2d", "--model", "Small:latest")["total"]["cost"] == 0.2
 
 
+def test_an_ignored_part_of_a_name_allows_no_model(mesh):
+    n = llm(mesh, server(mesh).url)
+    mesh.apply(n, policy("ALLOW", "llm", values=["li*"]))
+    assert [chat(n, model).status for model in ("little", "library/big", "li/://registry.ollama.ai/library/big")] == [200, 403, 403]
+
+
 @pytest.mark.parametrize("signs", [({"serves": ["other-*"]}, {"serves": ["claude-*"]}), ({"name": "openai"}, {"name": "anthropic"})])
 def test_a_vendor_gets_only_its_api(mesh, signs):
     openai, anthropic, fallback = (server(mesh, name) for name in "abc")

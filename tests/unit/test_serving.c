@@ -32,6 +32,7 @@ a_model_is_found(void **state)
         { "*-big:latest", "x-big", true },
         { "qwen*:latest", "qwen3:235b", false },
         { "big", "https://registry.ollama.ai/library/big", true },
+        { "big", "a/b://registry.ollama.ai/library/big", true },
         { "team/big", "registry.ollama.ai/team/big", true },
         { "big", "https://other.example/library/big", false },
         { "library/*", "gpt", false },

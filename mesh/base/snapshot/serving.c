@@ -32,13 +32,15 @@ without_folder(struct gs_slice name)
     /* Gemini's folder, and the registry and the namespace that Ollama assumes. Ollama also accepts
      * any scheme before that registry. */
     static const char *const folders[] = { "models/", "registry.ollama.ai/", "library/" };
-    ptrdiff_t slash = gs_slice_find(name, '/');
+    const char *end;
 
-    if (slash < 1)
+    if (gs_slice_find(name, '/') < 0)
         return name;
-    if (gs_slice_starts_nocase(gs_slice_from(name, (size_t)slash - 1),
-                               GS_SLICE("://registry.ollama.ai/")))
-        name = gs_slice_from(name, (size_t)slash + 2);
+    if ((end = memmem(name.ptr, name.len, "://", 3))) {
+        struct gs_slice rest = gs_slice_from(name, (size_t)(end + 3 - name.ptr));
+
+        name = gs_slice_starts_nocase(rest, GS_SLICE("registry.ollama.ai/")) ? rest : name;
+    }
     for (size_t i = 0; i < GS_COUNT(folders); i++) {
         if (gs_slice_starts_nocase(name, gs_slice_str(folders[i])))
             name = gs_slice_from(name, strlen(folders[i]));
