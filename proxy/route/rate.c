@@ -251,7 +251,7 @@ find_values(const struct spending_request *r, const struct rate_request *q)
             r->budgets[i]->per_member.len == 0 && mcp_key_of(r->budgets[i]->per_header) == MCP_KEYS;
         values = values ?: gs_calloc(r->count, sizeof(*values));
         values[i] = v;
-        if (q->value)
+        if (q->value && (v.is_header || !q->value->text[0] || !q->value->is_header))
             *q->value = v;
     }
     return values;

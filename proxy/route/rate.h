@@ -31,7 +31,8 @@ struct rate_request {
     uint64_t output_nanos;
     bool is_exempt; /* budgets of tokens do not apply; see billing_is_exempt() */
     /* A budget may count separately for each value of a header, such as for each user. This
-     * receives the request's value for the first such budget. May be NULL. */
+     * receives the request's value for the first such budget, where whole headers come first. It
+     * must be empty before, and may be NULL. */
     struct spending_value *value;
 };
 /* Looks up service `s` in `root`, and returns it with its virtual host if that host has rate limits

@@ -192,7 +192,8 @@ def test_the_user_in_the_body_replaces_no_header_and_opens_no_rate(mesh):
     app = server(mesh)
     app.reply = response(SAMPLES["ANTHROPIC"]["response"])
     n = llm(mesh, app.url)
-    mesh.apply(n, budgets({"name": "user", "tokens": 9000, "per": {"header": "x-user"}}),
+    mesh.apply(n, budgets({"name": "model", "tokens": 9000, "per": {"header": "x-gateway-model-name"}},
+                          {"name": "user", "tokens": 9000, "per": {"header": "x-user"}}),
                manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]}))
     assert [post(n, "/v1/messages", {"model": "m", "user": user}, ("x-user", "ann")).status for user in ("bob", "cat")] == [200, 429]
     wait_for("the user", lambda: spent(n, "user") == {"ann": (100, 20)})
