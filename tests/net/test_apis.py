@@ -1,6 +1,7 @@
 """Each API of proxy/agents/read/apis.def works alike at a target and at an instance."""
 import json
 import re
+import threading
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,8 @@ import pytest
 from api_samples import INTERACTION, SAMPLES
 from lib.collector import Collector
 from lib.gossamer import manifest
-from lib.wait import wait_for
+from lib.http1 import request
+from lib.wait import DEADLINE_S, wait_for
 from test_cost import budgets, pricing
 from test_providers import JSON, response
 from test_targets import chat, error, llm, policy
@@ -233,3 +235,20 @@ def test_a_body_without_a_model_names_no_user(mesh):
     n = llm(mesh, server(mesh).url)
     mesh.apply(n, budgets({"name": "user", "requests": 1, "per": {"baggage": "user.id"}}))
     assert [post(n, "/v1/messages", {"user": user}).status for user in ("bob", "cat")] == [200, 429]
+
+
+def test_a_slow_error_shows_no_key(mesh):
+    def respond(stream, m):
+        stream.body(m)
+        stream.sock.sendall(b"HTTP/1.1 400 S\r\nContent-Length: 20\r\n\r\nbad 01234567")
+        has_head.wait(DEADLINE_S)
+        stream.sock.sendall(b"89abcdef")
+
+    app, has_head, headers = server(mesh), threading.Event(), mesh.folder / "headers"
+    app._respond = respond
+    headers.touch(0o600)
+    headers.write_text("X-Api-Key: 0123456789abcdef\n")
+    with llm(mesh, {"url": app.url, "headers_file": str(headers)}).client() as client:
+        client.send(request("POST", "/v1/messages", "llm", fields=JSON, body=b'{"model":"m"}')).response_head()
+        has_head.set()
+        assert client.take(20) == b"bad " + b"*" * 16

@@ -135,18 +135,29 @@ judge(struct preview *p)
     mask_keys(p);
 }
 
-/* Passes the held response to the exchange. Returns true if the exchange also wants the rest. */
-static bool
-release(struct preview *p)
+static void
+release_head(struct preview *p)
 {
-    if (p->state != PREVIEW_HOLDING)
-        return p->state != PREVIEW_STOPPED;
     p->state = PREVIEW_PASSING;
+    p->holds_body = true;
     gs_loop_disarm(loop_of(p), &p->timer);
     if (p->head.status >= 400 || p->tokens.has_error ||
         (p->len == HELD_BYTES_MAX && tokens_is_in_error(&p->tokens)))
         judge(p);
     side_head(&p->exchange->response, &p->head);
+}
+
+/* Passes the held response to the exchange. Returns true if the exchange also wants the rest. */
+static bool
+release(struct preview *p)
+{
+    if (p->state == PREVIEW_HOLDING)
+        release_head(p);
+    else if (p->holds_body)
+        mask_keys(p);
+    else
+        return p->state != PREVIEW_STOPPED;
+    p->holds_body = false;
     if (p->state == PREVIEW_PASSING && p->len > 0)
         side_data(&p->exchange->response, gs_slice(p->body, p->len));
     return p->state == PREVIEW_PASSING;
@@ -280,12 +291,12 @@ on_data(struct side *to, struct gs_slice bytes)
             preview_waited_ms(p) > p->longest_ms)
             p->longest_ms = preview_waited_ms(p);
         p->content_ms = loop_of(p)->now_ms;
-    } else if (p->state == PREVIEW_HOLDING) {
+    } else if (p->state == PREVIEW_HOLDING || p->holds_body) {
         bytes = hold(p, bytes);
         if (bytes.len == 0 && !p->tokens.has_error)
             return;
     }
-    if ((p->state == PREVIEW_PASSING || release(p)) && bytes.len > 0)
+    if (((p->state == PREVIEW_PASSING && !p->holds_body) || release(p)) && bytes.len > 0)
         side_data(&p->exchange->response, bytes);
 }
 
@@ -358,6 +369,8 @@ on_timer(struct gs_timer *t)
 
     if (p->head.status < 400 && waited_ms < p->limit_ms)
         gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
+    else if (p->head.status >= 400 && p->keys.len > 0 && p->state == PREVIEW_HOLDING)
+        release_head(p);
     else if (p->head.status >= 400 || p->limit_ms == 0 || is_follow_up(p->exchange) ||
              !p->on_late(p->exchange, REASON_RESPONSE_TIMEOUT))
         (void)release(p);
@@ -425,5 +438,6 @@ void
 preview_stop(struct preview *p)
 {
     p->state = PREVIEW_STOPPED;
+    p->holds_body = false;
     gs_loop_disarm(loop_of(p), &p->timer);
 }

@@ -27,6 +27,9 @@ struct preview { /* of one attempt; in the arena of the exchange */
     size_t lexed; /* bytes of a JSON document that `tokens` has read */
     enum blame blame;
     bool has_content, has_ended;
+    /* Only the head has been passed on. That happens to a slow error, so that the call can fail
+     * over. Its body waits for its end, because the missing part may quote a key. */
+    bool holds_body;
     bool is_compressed, reads_only_errors;
     /* The document is a JSON object. A client cannot use a part of an object, so it may be held
      * longer than an array. */
