@@ -29,17 +29,16 @@ serving_next_model(struct gs_slice *rest, struct gs_slice *name)
 static struct gs_slice
 without_folder(struct gs_slice name)
 {
-    /* Gemini's folder, and the registry and the namespace that Ollama assumes. Ollama also accepts
-     * any scheme before that registry. */
+    /* Gemini's folder, and the registry and the namespace that Ollama assumes. Ollama also ignores
+     * everything up to "://", and takes an empty host after that for its own registry. */
     static const char *const folders[] = { "models/", "registry.ollama.ai/", "library/" };
     const char *end;
 
     if (gs_slice_find(name, '/') < 0)
         return name;
     if ((end = memmem(name.ptr, name.len, "://", 3))) {
-        struct gs_slice rest = gs_slice_from(name, (size_t)(end + 3 - name.ptr));
-
-        name = gs_slice_starts_nocase(rest, GS_SLICE("registry.ollama.ai/")) ? rest : name;
+        name = gs_slice_from(name, (size_t)(end + 3 - name.ptr));
+        name = gs_slice_from(name, gs_slice_starts(name, GS_SLICE("/")));
     }
     for (size_t i = 0; i < GS_COUNT(folders); i++) {
         if (gs_slice_starts_nocase(name, gs_slice_str(folders[i])))
@@ -82,7 +81,8 @@ serving_matches(struct gs_slice name, struct gs_slice pattern)
         return serving_is_same(name, pattern);
     if (name.len > sizeof(name_text) || pattern.len > sizeof(pattern_text) ||
         (start.len > 0 && without_folder(start).len == 0))
-        return gs_slice_matches(name, pattern);
+        return gs_slice_matches(name, pattern) &&
+               gs_slice_contains(name, "://") == gs_slice_contains(pattern, "://");
     name = without_folder(name);
     /* Most patterns of a long list of prices end here. */
     if (!gs_slice_starts_nocase(name, without_folder(start)))
