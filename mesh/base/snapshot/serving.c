@@ -83,6 +83,10 @@ serving_matches(struct gs_slice name, struct gs_slice pattern)
         (start.len > 0 && without_folder(start).len == 0))
         return gs_slice_matches(name, pattern) &&
                gs_slice_contains(name, "://") == gs_slice_contains(pattern, "://");
+    /* At some providers, the scheme is the kind of model, as with "emb://" and "gpt://". */
+    if (gs_slice_contains(start, "://") && !gs_slice_starts_nocase(start, GS_SLICE("http")) &&
+        !gs_slice_eq_nocase(gs_slice_before(name, ':'), gs_slice_before(start, ':')))
+        return false;
     name = without_folder(name);
     /* Most patterns of a long list of prices end here. */
     if (!gs_slice_starts_nocase(name, without_folder(start)))
