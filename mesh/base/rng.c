@@ -2,7 +2,6 @@
  * xoshiro256** by Blackman and Vigna, seeded through splitmix64. */
 #include <gossamer/base/rng.h>
 
-#include <endian.h>
 #include <string.h>
 
 #include <gossamer/base/check.h>
@@ -65,30 +64,29 @@ gs_rng_seed_from_system(void)
     return seed;
 }
 
-/* Returns the eight hex digits of `bits` as ASCII characters packed into one word, with the lowest
- * digit in the first byte. */
-static uint64_t
-spread_hex(uint32_t bits)
-{
-    uint64_t v = bits;
+typedef int8_t hex_text __attribute__((vector_size(16)));
 
-    v = (v | v << 16) & UINT64_C(0x0000ffff0000ffff);
-    v = (v | v << 8) & UINT64_C(0x00ff00ff00ff00ff);
-    v = (v | v << 4) & UINT64_C(0x0f0f0f0f0f0f0f0f);
-    v += ((v + UINT64_C(0x0606060606060606)) >> 4 & UINT64_C(0x0101010101010101)) * ('a' - '9' - 1);
-    return htole64(v + UINT64_C(0x3030303030303030));
+/* Returns the 16 hex digits of `bits` in ASCII. Their order depends on the machine's byte order. */
+static hex_text
+spread_hex(uint64_t bits)
+{
+    typedef uint8_t bytes __attribute__((vector_size(8)));
+    typedef uint16_t pairs __attribute__((vector_size(16)));
+    pairs wide = __builtin_convertvector((bytes)bits, pairs);
+    hex_text digits = (hex_text)(wide | wide << 4) & 15;
+
+    return digits + '0' + (hex_text)((digits > 9) & ('a' - '9' - 1));
 }
 
 void
 gs_rng_hex(struct gs_rng *r, char *out, size_t digits)
 {
     for (size_t i = 0; i < digits; i += 16) {
-        uint64_t bits = gs_rng_next(r);
-        const uint64_t text[2] = { spread_hex((uint32_t)bits), spread_hex((uint32_t)(bits >> 32)) };
+        const hex_text text = spread_hex(gs_rng_next(r));
 
         if (digits - i >= sizeof(text)) /* with a constant size, memcpy() is inlined */
-            memcpy(out + i, text, sizeof(text));
+            memcpy(out + i, &text, sizeof(text));
         else
-            memcpy(out + i, text, digits - i);
+            memcpy(out + i, &text, digits - i);
     }
 }

@@ -21,7 +21,7 @@ fields_bytes(const struct head *h)
     return n;
 }
 
-static char *
+static inline char *
 put_field(char *p, struct gs_slice name, struct gs_slice value)
 {
     p = put(p, name);
@@ -33,7 +33,7 @@ put_field(char *p, struct gs_slice name, struct gs_slice value)
     return p;
 }
 
-static char *
+static inline char *
 put_fields(char *p, const struct head *h)
 {
     GS_EACH(const struct field, f, h->fields, h->count) {

@@ -235,7 +235,7 @@ is_plausible(const struct route *r, const struct head *h, struct gs_slice id, bo
  * bytes from p on? It compares only some of their letters, so it may also return true for other
  * text. It takes a collection's middle because many paths begin like "/interactions". It reads 19
  * bytes. */
-static bool
+static inline bool
 has_start(const char *p)
 {
     typedef char bytes __attribute__((vector_size(16), aligned(1), may_alias));
