@@ -149,11 +149,10 @@ pick_from(struct gossip *g, bool (*is_eligible)(const struct member_hot *h),
 
     for (size_t i = 0; i < t->count; i++) {
         struct member *m = t->items[i].cold;
-        bool is_out = !is_eligible(&t->items[i]) || m == other || t->items[i].audits > 0;
         size_t at = seen;
+        bool is_out = !is_eligible(&t->items[i]) || m == other || t->items[i].audits > 0 ||
+                      GS_ANY(k, taken, out[k] == m);
 
-        for (size_t k = 0; k < taken; k++)
-            is_out = is_out || out[k] == m;
         if (is_out)
             continue;
         seen++;
@@ -181,10 +180,9 @@ members_pick(struct gossip *g, const struct member *other, struct member **out, 
         return pick_from(g, hot_is_live, other, out, 0, max);
     for (size_t tries = 0; tries < 8 * max && count < max; tries++) {
         struct member *m = t->items[gs_rng_below(&g->rng, (uint32_t)t->count)].cold;
-        bool again = m == other || !member_is_live(t, m) || member_hot(t, m)->audits > 0;
+        bool again = m == other || !member_is_live(t, m) || member_hot(t, m)->audits > 0 ||
+                     GS_ANY(i, count, out[i] == m);
 
-        for (size_t i = 0; i < count; i++)
-            again = again || out[i] == m;
         if (!again)
             out[count++] = m;
     }

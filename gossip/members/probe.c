@@ -668,11 +668,9 @@ bool
 probe_is_pending(const struct gossip *g, uint32_t sequence)
 {
     const struct probes *p = &g->probes;
-    bool waits = p->own.phase != PROBE_IDLE && p->own.sequence == sequence;
 
-    for (size_t i = 0; i < p->relays_end && !waits; i++)
-        waits = p->relays[i].used && p->relays[i].sequence == sequence;
-    return waits;
+    return (p->own.phase != PROBE_IDLE && p->own.sequence == sequence) ||
+           GS_ANY(i, p->relays_end, p->relays[i].used && p->relays[i].sequence == sequence);
 }
 
 void

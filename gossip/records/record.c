@@ -347,11 +347,8 @@ is_below_history(const struct record *r, const struct version *v)
 {
     if (r->former_count < RECORD_HISTORY_MAX)
         return false;
-    for (unsigned i = 0; i < r->former_count; i++) {
-        if (!r->former[i].conflict)
-            return false;
-    }
-    return version_order(v, r->former[r->former_count - 1].v) < 0;
+    return GS_ALL(i, r->former_count, r->former[i].conflict) &&
+           version_order(v, r->former[r->former_count - 1].v) < 0;
 }
 
 /* Adds v to the history. If the history is full, v may be dropped at once, so the caller must not

@@ -31,11 +31,7 @@ refuse_version(const struct gossip_op *op, const struct record *r, struct gs_why
 static bool
 has_conflicts(const struct record *r)
 {
-    bool has = false;
-
-    for (unsigned i = 0; i < r->former_count; i++)
-        has = has || r->former[i].conflict;
-    return has;
+    return GS_ANY(i, r->former_count, r->former[i].conflict);
 }
 
 static gs_err

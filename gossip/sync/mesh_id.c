@@ -148,11 +148,8 @@ mesh_id_reunite(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t the
 static bool
 may_inherit(const struct members *t)
 {
-    GS_VEC_EACH(const struct member_hot, h, t) {
-        if (h->state != GOSSIP_LEFT && h->state != GOSSIP_ALIVE)
-            return false;
-    }
-    return true;
+    return GS_ALL(i, t->count,
+                  t->items[i].state == GOSSIP_LEFT || t->items[i].state == GOSSIP_ALIVE);
 }
 
 void

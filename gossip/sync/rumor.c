@@ -148,11 +148,9 @@ put_record(struct packet_builder *room, const struct record *r)
 static bool
 is_large(const struct record *r)
 {
-    bool large = !packet_fits(r->current->r.bytes.len);
-
-    for (unsigned i = 0; i < r->former_count; i++)
-        large = large || (r->former[i].conflict && !packet_fits(r->former[i].v->r.bytes.len));
-    return large;
+    return !packet_fits(r->current->r.bytes.len) ||
+           GS_ANY(i, r->former_count,
+                  r->former[i].conflict && !packet_fits(r->former[i].v->r.bytes.len));
 }
 
 static bool
@@ -300,10 +298,8 @@ prefer_known(struct gossip *g, struct member **to, size_t count)
     for (size_t i = 0; i < count; i++) {
         while (!session_is_verified(g->sessions, short_id(&to[i]->id)) && draws++ < KNOWN_DRAWS &&
                members_pick(g, NULL, &other, 1) == 1) {
-            bool is_chosen = false;
+            bool is_chosen = GS_ANY(k, count, to[k] == other);
 
-            for (size_t k = 0; k < count; k++)
-                is_chosen = is_chosen || to[k] == other;
             if (!is_chosen)
                 to[i] = other;
         }

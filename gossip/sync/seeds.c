@@ -169,11 +169,7 @@ gossip_quorum(const struct gossip *g)
 bool
 seeds_all_responded(const struct gossip *g)
 {
-    for (size_t i = 0; i < g->seeds.count; i++) {
-        if (is_vacant(g, &g->seeds.items[i]))
-            return false;
-    }
-    return true;
+    return !GS_ANY(i, g->seeds.count, is_vacant(g, &g->seeds.items[i]));
 }
 
 /* Has this node found the mesh, so that it can stop contacting seeds? Suppose that this node has

@@ -205,11 +205,10 @@ void
 decisions_warn(struct edit *e)
 {
     struct gs_problems *p = &e->problems;
-    bool guards = false;
+    bool guards = GS_ANY(i, e->object_count,
+                         policy_kind_guards(e->objects[i]->kind) &&
+                             e->objects[i]->kind != POLICY_REQUEST_AUTHENTICATION);
 
-    for (size_t i = 0; i < e->object_count; i++)
-        guards = guards || (policy_kind_guards(e->objects[i]->kind) &&
-                            e->objects[i]->kind != POLICY_REQUEST_AUTHENTICATION);
     if (!guards)
         return;
     if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF)

@@ -103,11 +103,7 @@ start_waiting(struct waiting how)
 static bool
 all_have_invites(const struct keychain *k)
 {
-    for (size_t i = 0; i < k->holders.count; i++) {
-        if (holder_has_other_invites(k, &k->holders.items[i]))
-            return false;
-    }
-    return true;
+    return !GS_ANY(i, k->holders.count, holder_has_other_invites(k, &k->holders.items[i]));
 }
 
 static void

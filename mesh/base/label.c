@@ -48,11 +48,8 @@ is_label_text(struct gs_slice s)
 {
     if (s.len == 0 || s.len > LABEL_MAX || !gs_is_alnum(s.ptr[0]) || !gs_is_alnum(s.ptr[s.len - 1]))
         return false;
-    for (size_t i = 0; i < s.len; i++) {
-        if (!gs_is_alnum(s.ptr[i]) && s.ptr[i] != '-' && s.ptr[i] != '_' && s.ptr[i] != '.')
-            return false;
-    }
-    return true;
+    return GS_ALL(i, s.len,
+                  gs_is_alnum(s.ptr[i]) || s.ptr[i] == '-' || s.ptr[i] == '_' || s.ptr[i] == '.');
 }
 
 gs_err

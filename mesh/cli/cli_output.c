@@ -49,11 +49,11 @@ yaml_string(struct gs_buf *out, struct gs_slice text)
 static void
 yaml_key(struct gs_buf *out, struct gs_slice key)
 {
-    bool plain = key.len > 0 && gs_is_alnum(key.ptr[0]) && key.ptr[0] > '9' &&
-                 !gs_slice_among_nocase(key, "y n yes no on off true false null");
+    bool plain =
+        key.len > 0 && gs_is_alnum(key.ptr[0]) && key.ptr[0] > '9' &&
+        !gs_slice_among_nocase(key, "y n yes no on off true false null") &&
+        GS_ALL(i, key.len, gs_is_alnum(key.ptr[i]) || key.ptr[i] == '_' || key.ptr[i] == '-');
 
-    for (size_t i = 0; i < key.len; i++)
-        plain = plain && (gs_is_alnum(key.ptr[i]) || key.ptr[i] == '_' || key.ptr[i] == '-');
     if (plain)
         (void)gs_buf_put_slice(out, key);
     else

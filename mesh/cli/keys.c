@@ -390,10 +390,9 @@ print_empty_groups(struct ask *a, const struct tree *list, const struct tree *in
         bool is_ended_group = tree_number(row, "nodes") >= 2 && tree_is(row, "state", "ended");
         bool has_newer = i + 1 < invites->count && tree_is(invites->items[i + 1], "name", name);
         bool is_skipped = !is_ended_group || has_newer || has_open_invite(invites, name) ||
-                          has_listed_node(list, name);
+                          has_listed_node(list, name) ||
+                          GS_ANY(n, given.without.count, strcmp(given.without.items[n], name) == 0);
 
-        for (size_t n = 0; n < given.without.count; n++)
-            is_skipped = is_skipped || strcmp(given.without.items[n], name) == 0;
         for (size_t n = 0; n < runs->count; n++)
             all = gs_arena_printf(&a->arena, "%s%s%.*s", all, n > 0 ? "," : "",
                                   GS_SLICE_FMT(runs->items[n]->text));

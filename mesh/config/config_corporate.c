@@ -35,11 +35,8 @@ is_listener(const struct gs_addr *bound, const struct config_target *t)
 static bool
 is_this_node(const struct config *c, const struct config_target *t)
 {
-    for (size_t i = 0; i < c->services.count; i++) {
-        if (is_listener(&c->services.items[i].outbound, t))
-            return true;
-    }
-    return is_listener(&c->proxy.outbound, t);
+    return GS_ANY(i, c->services.count, is_listener(&c->services.items[i].outbound, t)) ||
+           is_listener(&c->proxy.outbound, t);
 }
 
 static struct corporate_proxy

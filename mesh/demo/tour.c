@@ -236,10 +236,8 @@ stay(struct tour *t)
 static int
 finish(struct tour *t)
 {
-    bool kept = true;
+    bool kept = GS_ALL(i, t->count, report_kept(&t->results[i]));
 
-    for (size_t i = 0; i < t->count; i++)
-        kept = kept && report_kept(&t->results[i]);
     if (t->error != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "demo: %s after %zu of %d steps", t->why.text, t->count,
                         TOUR_STEPS);

@@ -69,11 +69,8 @@ journal_free(struct journal *j)
 static bool
 is_plain(struct gs_slice s)
 {
-    for (size_t i = 0; i < s.len; i++) {
-        if ((unsigned char)s.ptr[i] <= ' ' || s.ptr[i] == '"' || s.ptr[i] == '=')
-            return false;
-    }
-    return s.len > 0;
+    return s.len > 0 &&
+           !GS_ANY(i, s.len, (unsigned char)s.ptr[i] <= ' ' || s.ptr[i] == '"' || s.ptr[i] == '=');
 }
 
 /* The log format has no escape for quotes, so quotes are removed from log values. The journal keeps

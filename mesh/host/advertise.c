@@ -24,11 +24,8 @@ is_for_containers(const char *name)
     static const char *const prefixes[] = { "docker", "podman",  "cni",     "virbr",  "lxcbr",
                                             "lxdbr",  "incusbr", "flannel", "cilium", "kube-" };
 
-    for (size_t i = 0; i < GS_COUNT(prefixes); i++) {
-        if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0)
-            return true;
-    }
-    return strncmp(name, "br-", 3) == 0 && strspn(name + 3, "0123456789abcdef") == 12;
+    return GS_ANY(i, GS_COUNT(prefixes), strncmp(name, prefixes[i], strlen(prefixes[i])) == 0) ||
+           (strncmp(name, "br-", 3) == 0 && strspn(name + 3, "0123456789abcdef") == 12);
 }
 
 static const struct gs_interface *

@@ -320,11 +320,7 @@ listeners_commit(struct listeners *all, const struct notify *n)
 bool
 listeners_are_stored(const struct listeners *all)
 {
-    for (size_t i = 0; i < all->count; i++) {
-        if (all->items[i].role == LISTENER_OUTBOUND && !all->items[i].stored)
-            return false;
-    }
-    return true;
+    return GS_ALL(i, all->count, all->items[i].role != LISTENER_OUTBOUND || all->items[i].stored);
 }
 
 /* ---- the end ---- */

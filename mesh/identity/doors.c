@@ -217,11 +217,9 @@ bans(const struct letter *vote, const struct letter *other)
 static bool
 is_valid(const struct doors *d, const struct letter *vote)
 {
-    for (size_t i = 0; i < d->round.vote_count; i++) {
-        if (bans(&d->round.votes[i], vote) && !bans(vote, &d->round.votes[i]))
-            return false;
-    }
-    return is_voter(d, &vote->from);
+    return GS_ALL(i, d->round.vote_count,
+                  !bans(&d->round.votes[i], vote) || bans(vote, &d->round.votes[i])) &&
+           is_voter(d, &vote->from);
 }
 
 /* Might a banned node be among the voters? That is so while a member has not responded, or if two

@@ -104,15 +104,13 @@ static void
 set_handouts(const struct identity *i, struct trust *t, unsigned changed)
 {
     const struct keychain *k = &i->keychain;
-    bool has_limited = k->invites.entries.count > 0;
+    bool has_limited = k->invites.entries.count > 0 || GS_ANY(n, t->count, t->items[n].limited);
 
     rotation_handout(k, &t->handout);
     if (i->trust && !(changed & (KEYCHAIN_KEYS | KEYCHAIN_INVITES)))
         gs_buf_put_slice(&t->appendix, gs_buf_slice(&i->trust->appendix));
     else if (!k->limited)
         rotation_appendix(k, &t->appendix);
-    for (size_t n = 0; n < t->count; n++)
-        has_limited = has_limited || t->items[n].limited;
     if (k->limited || !has_limited)
         return;
     if (!(changed & KEYCHAIN_KEYS) && i->trust->limited_handout.len > 0) {
@@ -518,11 +516,8 @@ shares_invite(const struct identity *i, const struct identity_rotation *r, const
 static bool
 bans(const struct identity *i, const struct identity_rotation *r, const struct holder *h)
 {
-    for (size_t n = 0; n < r->without_count; n++) {
-        if (gs_id_eq(&r->without[n], &h->member.id))
-            return true;
-    }
-    return !r->only && (shares_invite(i, r, h) || invites_ban_hidden(i, r, &h->member));
+    return GS_ANY(n, r->without_count, gs_id_eq(&r->without[n], &h->member.id)) ||
+           (!r->only && (shares_invite(i, r, h) || invites_ban_hidden(i, r, &h->member)));
 }
 
 static bool

@@ -185,11 +185,8 @@ bool
 invite_table_has_noted(const struct invite_table *t, const struct grant *g,
                        const struct gs_id *node)
 {
-    for (size_t i = 0; i < t->entries.count; i++) {
-        if (lacks_node(&t->entries.items[i], g, node))
-            return false;
-    }
-    return g->kind != GRANT_INVITED || invite_table_find(t, g->invite_key);
+    return !GS_ANY(i, t->entries.count, lacks_node(&t->entries.items[i], g, node)) &&
+           (g->kind != GRANT_INVITED || invite_table_find(t, g->invite_key));
 }
 
 bool

@@ -218,12 +218,10 @@ invites_ban_hidden(const struct identity *i, const struct identity_rotation *r,
 {
     const struct invite_table *t = &i->keychain.invites;
 
-    for (size_t n = 0; m->limited && !terms_are_limited(&m->terms) && n < t->entries.count; n++) {
-        if (gs_digest_eq(&m->terms_hash, &t->entries.items[n].terms_hash) &&
-            invites_is_ended_by(i, r, &t->entries.items[n]))
-            return true;
-    }
-    return false;
+    return m->limited && !terms_are_limited(&m->terms) &&
+           GS_ANY(n, t->entries.count,
+                  gs_digest_eq(&m->terms_hash, &t->entries.items[n].terms_hash) &&
+                      invites_is_ended_by(i, r, &t->entries.items[n]));
 }
 
 static void

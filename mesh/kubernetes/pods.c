@@ -311,11 +311,8 @@ needs_listeners(const struct node_pods *p, uint64_t netns)
 static bool
 is_served(const struct node_pods *p, uint64_t netns)
 {
-    for (size_t i = 0; i < p->pods.count; i++) {
-        if (p->pods.items[i]->plan.served == netns)
-            return true;
-    }
-    return p->state == PODS_STARTING;
+    return GS_ANY(i, p->pods.count, p->pods.items[i]->plan.served == netns) ||
+           p->state == PODS_STARTING;
 }
 
 static void

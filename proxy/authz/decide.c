@@ -193,11 +193,8 @@ lists_user(const struct authz_condition *c, const struct jwt *t)
 static bool
 is_spaced(const struct authn_rule *rule, struct gs_slice claim)
 {
-    for (uint32_t i = 0; i < rule->spaced_count; i++) {
-        if (gs_slice_eq(rule->spaced[i], claim))
-            return true;
-    }
-    return gs_slice_eq(claim, GS_SLICE("scope")) || gs_slice_eq(claim, GS_SLICE("permission"));
+    return GS_ANY(i, rule->spaced_count, gs_slice_eq(rule->spaced[i], claim)) ||
+           gs_slice_eq(claim, GS_SLICE("scope")) || gs_slice_eq(claim, GS_SLICE("permission"));
 }
 
 /* Does the condition list a value of the token's claim? As in Istio, a claim can match only if it

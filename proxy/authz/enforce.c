@@ -586,11 +586,8 @@ needs_review(const struct service *s, const struct snapshot *previous, uint32_t 
 static bool
 has_changed_guards(const struct snapshot *root, const struct snapshot *previous)
 {
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        if (needs_review(root->services[i], previous, i))
-            return true;
-    }
-    return root->unlisted != previous->unlisted;
+    return GS_ANY(i, root->service_count, needs_review(root->services[i], previous, i)) ||
+           root->unlisted != previous->unlisted;
 }
 
 void

@@ -8,11 +8,8 @@ subset_has(const struct service *s, const struct exchange *x, const struct endpo
 {
     uint32_t at = service_subset(s, x->route.subset->name);
 
-    for (uint32_t i = 0; at < s->subset_count && i < s->subsets[at].count; i++) {
-        if (s->subsets[at].endpoints[i] == e)
-            return true;
-    }
-    return false;
+    return at < s->subset_count &&
+           GS_ANY(i, s->subsets[at].count, s->subsets[at].endpoints[i] == e);
 }
 
 /* Move the next exchange from `waiting` back to at->awaiting, and return it. NULL: none. */

@@ -242,11 +242,7 @@ proxy_open_ask(struct proxy *p, const struct tap_filter *f)
 bool
 proxy_open_is_ready(const struct proxy_open *q)
 {
-    for (uint32_t i = 0; i < q->workers; i++) {
-        if (q->parts[i] && atomic_load(&q->parts[i]->state) == PART_ASKED)
-            return false;
-    }
-    return true;
+    return !GS_ANY(i, q->workers, q->parts[i] && atomic_load(&q->parts[i]->state) == PART_ASKED);
 }
 
 void

@@ -55,6 +55,8 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
             i##_found = (__VA_ARGS__);                                                             \
         i##_found;                                                                                 \
     })
+/* Is the condition true for every i from 0 to count - 1? It stops at the first exception. */
+#define GS_ALL(i, count, ...) (!GS_ANY(i, count, !(__VA_ARGS__)))
 
 /* In a function whose last named parameter is fmt: formats its arguments, as snprintf() does. */
 #define GS_FORMAT_ARGS(out, size, fmt)                                                             \

@@ -44,21 +44,16 @@ is_drained(const struct service *to, uint32_t subset)
 {
     const struct subset *s = to && subset < to->subset_count ? &to->subsets[subset] : NULL;
 
-    for (uint32_t i = 0; s && s->count == 0 && i < s->other_count; i++) {
-        if (s->others[i]->tier != TIER_PENDING && s->others[i]->weight == 0)
-            return true;
-    }
-    return false;
+    return s && s->count == 0 &&
+           GS_ANY(i, s->other_count,
+                  s->others[i]->tier != TIER_PENDING && s->others[i]->weight == 0);
 }
 
 static bool
 are_all_lost(const struct subset *s)
 {
-    for (uint32_t i = 0; i < s->other_count; i++) {
-        if (s->others[i]->tier != TIER_LOST)
-            return false;
-    }
-    return s->count > 0 && s->endpoints[0]->tier == TIER_LOST;
+    return GS_ALL(i, s->other_count, s->others[i]->tier == TIER_LOST) && s->count > 0 &&
+           s->endpoints[0]->tier == TIER_LOST;
 }
 
 /* Can `gossamer split` change the route? */
@@ -72,11 +67,7 @@ can_split(const struct host_target *t)
     r = &t->routes->rules[0];
     if (r->backend_count == 0 || (r->backend_count == 1 && r->match_count > 0))
         return false;
-    for (uint32_t i = 0; i < r->backend_count; i++) {
-        if (r->backends[i].service != t->service->id)
-            return false;
-    }
-    return true;
+    return GS_ALL(i, r->backend_count, r->backends[i].service == t->service->id);
 }
 
 /* Suggests a split to a healthy subset if that is possible, and otherwise a command that shows
@@ -146,11 +137,7 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
 static bool
 can_match(const struct route_rule *r)
 {
-    for (uint32_t i = 0; i < r->match_count; i++) {
-        if (r->matches[i].other.len == 0)
-            return true;
-    }
-    return r->match_count == 0;
+    return r->match_count == 0 || GS_ANY(i, r->match_count, r->matches[i].other.len == 0);
 }
 
 static bool

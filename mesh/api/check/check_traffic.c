@@ -203,10 +203,9 @@ check_find_stray_cards(const struct node *n, struct check_names *out)
 
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
-        bool found = false;
+        bool found = s && GS_ANY(k, s->endpoint_count,
+                                 proxy_stray_card(n->proxy, s->endpoints[k].hash, host));
 
-        for (uint32_t k = 0; s && k < s->endpoint_count && !found; k++)
-            found = proxy_stray_card(n->proxy, s->endpoints[k].hash, host);
         if (found)
             check_names_add(out, "%.*s names %s", GS_SLICE_FMT(s->name), host);
     }

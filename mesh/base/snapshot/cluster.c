@@ -81,11 +81,8 @@ cluster_host(const struct cluster_table *t, const struct gs_addr *a)
 bool
 cluster_has_subnet_of(const struct cluster_table *t, const struct gs_addr *a)
 {
-    for (size_t i = 0; t && i < t->subnets.count; i++) {
-        if (gs_addr_in_range(a, &t->subnets.items[i].addr, t->subnets.items[i].bits))
-            return true;
-    }
-    return false;
+    return t && GS_ANY(i, t->subnets.count,
+                       gs_addr_in_range(a, &t->subnets.items[i].addr, t->subnets.items[i].bits));
 }
 
 bool

@@ -170,11 +170,7 @@ find_wildcard(const struct names *n, struct gs_slice key)
 static bool
 may_use(const struct gs_slice *namespaces, uint32_t count, struct gs_slice ns)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        if (gs_slice_eq(namespaces[i], ns))
-            return true;
-    }
-    return count == 0;
+    return count == 0 || GS_ANY(i, count, gs_slice_eq(namespaces[i], ns));
 }
 
 /* An exact host takes precedence over a wildcard. Within each of the two, an entry for the caller's

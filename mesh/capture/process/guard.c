@@ -93,11 +93,8 @@ guard_is_here(const struct guard_host *h, const struct gs_addr *instance)
     struct gs_addr ip = *instance;
 
     ip.port = 0;
-    for (size_t i = 0; i < h->addresses.count; i++) {
-        if (gs_addr_eq(&h->addresses.items[i], &ip))
-            return true;
-    }
-    return gs_addr_is_loopback(instance) || gs_addr_is_any(instance);
+    return GS_ANY(i, h->addresses.count, gs_addr_eq(&h->addresses.items[i], &ip)) ||
+           gs_addr_is_loopback(instance) || gs_addr_is_any(instance);
 }
 
 /* ---- the addresses of an instance ---- */
@@ -188,10 +185,10 @@ guard_find(const struct guard_host *h, const struct gs_addr *instance,
            const struct guard_set *former, struct guard_set *out)
 {
     const struct guard_listener *own = find_listener(h, instance);
-    bool is_free = guard_is_here(h, instance);
+    bool is_free =
+        guard_is_here(h, instance) &&
+        GS_ALL(i, h->listeners.count, h->listeners.items[i].address.port != instance->port);
 
-    for (size_t i = 0; i < h->listeners.count; i++)
-        is_free = is_free && h->listeners.items[i].address.port != instance->port;
     if (own) {
         add_certain(h, own, &out->addresses);
         mark(&out->observed, instance->port);

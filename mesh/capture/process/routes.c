@@ -152,11 +152,7 @@ has_only_ipv6(void)
     struct gs_interface all[INTERFACES_MAX];
     size_t count = gs_interfaces_list(all, INTERFACES_MAX);
 
-    for (size_t i = 0; i < count; i++) {
-        if (all[i].address.family == 4)
-            return false;
-    }
-    return count > 0;
+    return count > 0 && !GS_ANY(i, count, all[i].address.family == 4);
 }
 
 gs_err

@@ -144,11 +144,7 @@ apply_table(struct setup *s, unsigned with)
 static bool
 are_equal(const struct guard_addresses *a, const struct guard_addresses *b)
 {
-    for (size_t i = 0; i < a->count && i < b->count; i++) {
-        if (!gs_addr_eq(&a->items[i], &b->items[i]))
-            return false;
-    }
-    return a->count == b->count;
+    return a->count == b->count && GS_ALL(i, a->count, gs_addr_eq(&a->items[i], &b->items[i]));
 }
 
 static uint64_t

@@ -14,12 +14,9 @@
 static bool
 is_trusted(const struct config_names *trusted, const struct tree *t)
 {
-    for (size_t i = 0; trusted && i < trusted->count; i++) {
-        if (strcmp(trusted->items[i], "*") == 0 ||
-            kube_is(t, "metadata.namespace", trusted->items[i]))
-            return true;
-    }
-    return false;
+    return trusted && GS_ANY(i, trusted->count,
+                             strcmp(trusted->items[i], "*") == 0 ||
+                                 kube_is(t, "metadata.namespace", trusted->items[i]));
 }
 
 /* Writes a manifest up to the end of its metadata. An object of a trusted namespace is marked with

@@ -20,11 +20,9 @@ weight_of(size_t instances)
 static bool
 has_mate(const struct catalog_service *s, const struct catalog_owner *o)
 {
-    for (size_t i = 0; s && i < s->offers.count; i++) {
-        if (s->offers.items[i]->owner != o && s->offers.items[i]->owner->invite == o->invite)
-            return true;
-    }
-    return false;
+    return s &&
+           GS_ANY(i, s->offers.count,
+                  s->offers.items[i]->owner != o && s->offers.items[i]->owner->invite == o->invite);
 }
 
 /* Does another node that has joined with the same invite as the node o offer the service port s?

@@ -119,11 +119,9 @@ owners_find_name(const struct catalog *c, struct gs_slice name)
 bool
 owners_have_name(const struct catalog *c, struct gs_slice name)
 {
-    for (size_t i = 0; i < c->owners.count; i++) {
-        if (c->owners.items[i]->known && gs_slice_eq(c->owners.items[i]->name, name))
-            return true;
-    }
-    return gs_slice_eq(c->self->name, name);
+    return GS_ANY(i, c->owners.count,
+                  c->owners.items[i]->known && gs_slice_eq(c->owners.items[i]->name, name)) ||
+           gs_slice_eq(c->self->name, name);
 }
 
 size_t

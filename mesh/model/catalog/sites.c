@@ -132,13 +132,11 @@ model_next_unshared(const struct model *m, size_t *at, struct gs_slice *ns, stru
 
     while (*at < c->count) {
         struct service_range ports = catalog_named(c, c->items[*at]->ns, c->items[*at]->name);
-        bool is_wanted = false;
+        bool is_wanted = GS_ANY(k, ports.count, offers_are_imported(ports.items[k]));
 
         *ns = ports.items[0]->ns;
         *name = ports.items[0]->name;
         *at += ports.count;
-        for (size_t k = 0; k < ports.count; k++)
-            is_wanted = is_wanted || offers_are_imported(ports.items[k]);
         if (is_wanted && !has_far_offer(ports) &&
             has_far_offer(catalog_named_hidden(c, *ns, *name)))
             return true;

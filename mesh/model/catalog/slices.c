@@ -119,11 +119,7 @@ awaits_record(const struct catalog *c, const struct catalog_instance *i)
 {
     if (i->use != LISTED_UNKNOWN || !i->is_expected || i->shown)
         return false;
-    for (size_t k = 0; k < c->owners.count; k++) {
-        if (runs_on(i, c->owners.items[k]))
-            return true;
-    }
-    return runs_on(i, c->self);
+    return GS_ANY(k, c->owners.count, runs_on(i, c->owners.items[k])) || runs_on(i, c->self);
 }
 
 void

@@ -70,21 +70,16 @@ audience_at(struct audience a, size_t i)
 bool
 audience_has(struct audience a, struct gs_slice ns)
 {
-    for (size_t i = 0; i < a.count; i++) {
-        if (gs_slice_eq(a.items[i].text, GS_SLICE("*")) || gs_slice_eq(audience_at(a, i), ns))
-            return true;
-    }
-    return a.count == 0;
+    return a.count == 0 || GS_ANY(i, a.count,
+                                  gs_slice_eq(a.items[i].text, GS_SLICE("*")) ||
+                                      gs_slice_eq(audience_at(a, i), ns));
 }
 
 bool
 audience_covers(struct audience wide, struct audience a)
 {
-    for (size_t i = 0; i < a.count; i++) {
-        if (!audience_has(wide, audience_at(a, i)))
-            return false;
-    }
-    return a.count > 0 || audience_has(wide, GS_SLICE_NONE);
+    return GS_ALL(i, a.count, audience_has(wide, audience_at(a, i))) &&
+           (a.count > 0 || audience_has(wide, GS_SLICE_NONE));
 }
 
 struct audience

@@ -136,11 +136,8 @@ struct label_sets {
 static bool
 same_labels(const struct label *a, const struct label *b, uint32_t count)
 {
-    for (uint32_t l = 0; l < count; l++) {
-        if (!gs_slice_eq(a[l].name, b[l].name) || !gs_slice_eq(a[l].value, b[l].value))
-            return false;
-    }
-    return true;
+    return GS_ALL(l, count,
+                  gs_slice_eq(a[l].name, b[l].name) && gs_slice_eq(a[l].value, b[l].value));
 }
 
 static const struct label *
@@ -496,12 +493,10 @@ best_tier(const struct service *s, const struct dr_subset *subset, uint32_t *cou
 const uint32_t *
 build_weights(const struct endpoint *const *list, uint32_t count, struct gs_arena *a)
 {
-    bool alike = true;
     uint32_t sum = 0;
     uint32_t *cumulative_weight;
+    bool alike = GS_ALL(i, count, list[i]->weight == list[0]->weight);
 
-    for (uint32_t i = 0; i < count; i++)
-        alike = alike && list[i]->weight == list[0]->weight;
     if (alike)
         return NULL;
     cumulative_weight = gs_arena_alloc(a, count * sizeof(*cumulative_weight));

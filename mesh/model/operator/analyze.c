@@ -245,10 +245,10 @@ static bool
 has_all_callers(const struct policy_object *wide, const struct policy_object *o)
 {
     for (size_t i = 0; i == 0 || i < o->vs.exported.count; i++) {
-        bool found = gs_slice_eq(exported_at(wide, 0), GS_SLICE("*"));
+        bool found = gs_slice_eq(exported_at(wide, 0), GS_SLICE("*")) ||
+                     GS_ANY(k, wide->vs.exported.count,
+                            gs_slice_eq(exported_at(wide, k), exported_at(o, i)));
 
-        for (size_t k = 0; k < wide->vs.exported.count; k++)
-            found = found || gs_slice_eq(exported_at(wide, k), exported_at(o, i));
         if (!found)
             return false;
     }
@@ -270,12 +270,9 @@ check_protocol(const struct analyze_set *s, struct reader *r, const struct analy
 {
     struct service_range range = catalog_host(&s->m->catalog, a->hosts[host], a->o->ns);
     const struct virtual_service *vs = &a->o->vs;
-    bool http = false, bytes = false;
+    bool http = GS_ANY(i, range.count, offers_carry_http(range.items[i]));
+    bool bytes = GS_ANY(i, range.count, offers_carry_bytes(range.items[i]));
 
-    for (size_t i = 0; i < range.count; i++) {
-        http = http || offers_carry_http(range.items[i]);
-        bytes = bytes || offers_carry_bytes(range.items[i]);
-    }
     if (vs->rules.count > 0 && bytes && !http)
         (void)reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
                              "the http rules have no effect: this service has the protocol tcp");

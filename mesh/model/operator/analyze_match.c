@@ -148,10 +148,9 @@ connection_covers(const struct vs_match *a, const struct vs_match *b)
     size_t covered = 0;
 
     for (size_t i = 0; i < b->sni_hosts.count; i++) {
-        bool found = false;
+        bool found = GS_ANY(k, a->sni_hosts.count,
+                            host_includes(a->sni_hosts.items[k].text, b->sni_hosts.items[i].text));
 
-        for (size_t k = 0; k < a->sni_hosts.count && !found; k++)
-            found = host_includes(a->sni_hosts.items[k].text, b->sni_hosts.items[i].text);
         covered += found;
     }
     return subnets_cover(a, b) &&
@@ -169,11 +168,7 @@ covers(const struct vs_match *a, const struct vs_match *b)
     if (!path_covers(a, b) || !port_covers || !resolve_is_for_mesh(a) || !source_covers(a, b) ||
         !connection_covers(a, b))
         return false;
-    for (size_t i = 0; i < a_count; i++) {
-        if (!has_condition_like(of_b, b_count, &of_a[i]))
-            return false;
-    }
-    return true;
+    return GS_ALL(i, a_count, has_condition_like(of_b, b_count, &of_a[i]));
 }
 
 static const struct vs_match everything;

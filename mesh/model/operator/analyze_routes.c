@@ -144,14 +144,11 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
 static bool
 can_respond(const struct hr_rule *rule)
 {
-    bool can = rule->backends.place.reported || rule->filters.place.reported;
-
-    for (size_t i = 0; i < rule->backends.count; i++)
-        can = can || !rule->backends.items[i].weight.place.given ||
-              rule->backends.items[i].weight.n > 0;
-    for (size_t i = 0; i < rule->filters.count; i++)
-        can = can || rule->filters.items[i].redirect.place.given;
-    return can;
+    return rule->backends.place.reported || rule->filters.place.reported ||
+           GS_ANY(i, rule->backends.count,
+                  !rule->backends.items[i].weight.place.given ||
+                      rule->backends.items[i].weight.n > 0) ||
+           GS_ANY(i, rule->filters.count, rule->filters.items[i].redirect.place.given);
 }
 
 /* ---- matches that get no requests ----

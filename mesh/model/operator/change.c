@@ -352,10 +352,8 @@ static void
 check_empty(const struct model_change *c, const struct analyze_set *before,
             const struct analyze_set *after, struct gs_problems *problems)
 {
-    bool has_subsets = false;
+    bool has_subsets = GS_ANY(i, c->object_count, c->objects[i]->kind == POLICY_DESTINATION_RULE);
 
-    for (size_t i = 0; i < c->object_count; i++)
-        has_subsets = has_subsets || c->objects[i]->kind == POLICY_DESTINATION_RULE;
     GS_VEC_EACH(const struct analyze_object, a, after) {
         const struct vs_destination *failing;
 

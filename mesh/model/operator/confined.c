@@ -22,11 +22,7 @@ loses_host(const struct model *m, const struct object *o, struct gs_slice host, 
     if (policy_kind_has_parents(o->kind) &&
         (ports.count == 0 || !gs_slice_eq(ports.items[0]->ns, o->ns)))
         return false;
-    for (size_t i = 0; i < ports.count; i++) {
-        if (object_is_confined(o, ports.items[i]))
-            return true;
-    }
-    return ports.count == 0;
+    return ports.count == 0 || GS_ANY(i, ports.count, object_is_confined(o, ports.items[i]));
 }
 
 /* Are all limits only for callers in the RateLimit's own namespace? This kind has no exportTo, but
@@ -35,10 +31,10 @@ static bool
 limits_only_own_callers(const struct policy_object *o)
 {
     GS_VEC_EACH(const struct rl_limit, l, &o->rate.limits) {
-        bool is_own = l->matches.count > 0;
+        bool is_own =
+            l->matches.count > 0 &&
+            GS_ALL(k, l->matches.count, gs_slice_eq(l->matches.items[k].source_ns.text, o->ns));
 
-        for (size_t k = 0; k < l->matches.count; k++)
-            is_own = is_own && gs_slice_eq(l->matches.items[k].source_ns.text, o->ns);
         if (!is_own && (l->caller.text.len == 0 || gs_slice_find(l->caller.text, '/') >= 0))
             return false;
     }

@@ -46,10 +46,8 @@ no_room(const struct subject *j)
 static bool
 is_in(const struct subject *j, struct object_list *list)
 {
-    bool found = false;
+    bool found = GS_ANY(i, list->count, list->items[i] == j->stored);
 
-    for (size_t i = 0; i < list->count; i++)
-        found = found || list->items[i] == j->stored;
     gs_free(list->items);
     return found;
 }

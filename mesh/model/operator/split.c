@@ -295,11 +295,8 @@ refuse_alone(struct splitting *s)
 static bool
 has_host(const struct analyze_object *a, struct gs_slice host)
 {
-    for (size_t i = 0; a->o->kind == POLICY_VIRTUAL_SERVICE && i < a->o->vs.hosts.count; i++) {
-        if (gs_slice_eq(a->hosts[i], host))
-            return true;
-    }
-    return false;
+    return a->o->kind == POLICY_VIRTUAL_SERVICE &&
+           GS_ANY(i, a->o->vs.hosts.count, gs_slice_eq(a->hosts[i], host));
 }
 
 /* Returns true if some port of the service carries the traffic that rules of this sort apply to:
@@ -500,11 +497,7 @@ find_backend(const struct splitting *s, const struct hr_rule *r, struct gs_slice
 static bool
 has_backends(const struct splitting *s, const struct hr_rule *r)
 {
-    for (size_t i = 0; i < s->count; i++) {
-        if (!find_backend(s, r, s->weights[i].subset))
-            return false;
-    }
-    return r->backends.count > 1;
+    return GS_ALL(i, s->count, find_backend(s, r, s->weights[i].subset)) && r->backends.count > 1;
 }
 
 /* Sets the weights of an HTTPRoute's rule. To reuse the code for a VirtualService, it treats each

@@ -70,12 +70,9 @@ index_of(const struct vs_rule *r, struct gs_slice subset)
 static bool
 is_within(const struct vs_rule *r, const struct vs_rule *wide)
 {
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        if (gets_requests(r, i) &&
-            !gets_requests(wide, index_of(wide, r->destinations.items[i].to.subset.text)))
-            return false;
-    }
-    return true;
+    return GS_ALL(i, r->destinations.count,
+                  !gets_requests(r, i) ||
+                      gets_requests(wide, index_of(wide, r->destinations.items[i].to.subset.text)));
 }
 
 /* Returns true if some rule sends all its requests to a subset other than `subset`. In that case

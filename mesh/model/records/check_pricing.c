@@ -45,15 +45,14 @@ void
 check_pricing(struct reader *r, const struct policy_object *o)
 {
     const struct pricing *l = &o->prices;
-    bool is_code = l->currency.text.len == 3;
+    bool is_code = l->currency.text.len == 3 &&
+                   GS_ALL(i, 3, l->currency.text.ptr[i] >= 'A' && l->currency.text.ptr[i] <= 'Z');
 
     if (l->models.count == 0 && !l->models.place.reported)
         gs_problem_hint(r->problems,
                         reader_error(r, "models", CODE_POLICY_MISSING, l->models.place,
                                      "at least one model is required"),
                         "write models: [{ names: [\"gpt-5-mini*\"], input: 0.25, output: 2 }]");
-    for (size_t i = 0; i < l->currency.text.len; i++)
-        is_code = is_code && l->currency.text.ptr[i] >= 'A' && l->currency.text.ptr[i] <= 'Z';
     reader_require(r, is_code || !l->currency.place.given, "currency", l->currency.place,
                    "a currency has three capital letters, such as USD");
     field_visit(r, TYPE_pricing, l, check_part, NULL);

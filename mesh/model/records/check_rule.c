@@ -247,10 +247,10 @@ sets_host(const struct vs_edits *e)
 static void
 check_one_host(struct reader *r, const struct vs_rule *rule)
 {
-    bool is_set = sets_host(&rule->headers.request);
+    bool is_set = sets_host(&rule->headers.request) ||
+                  GS_ANY(i, rule->destinations.count,
+                         sets_host(&rule->destinations.items[i].headers.request));
 
-    for (size_t i = 0; i < rule->destinations.count; i++)
-        is_set = is_set || sets_host(&rule->destinations.items[i].headers.request);
     reader_require(r, !r->file || !is_set || rule->rewrite.authority.text.len == 0,
                    "rewrite.authority", rule->rewrite.authority.place,
                    "the rule also sets the Host header: keep only one of the two");

@@ -133,12 +133,10 @@ check_hosts(struct reader *r, const struct policy_object *o)
 bool
 vs_is_for_mesh(const struct virtual_service *vs)
 {
-    for (size_t i = 0; i < vs->gateways.count; i++) {
-        if (vs->gateways.items[i].place.reported ||
-            gs_slice_eq(vs->gateways.items[i].text, GS_SLICE("mesh")))
-            return true;
-    }
-    return vs->gateways.count == 0 && vs->hosts.count > 0;
+    return GS_ANY(i, vs->gateways.count,
+                  vs->gateways.items[i].place.reported ||
+                      gs_slice_eq(vs->gateways.items[i].text, GS_SLICE("mesh"))) ||
+           (vs->gateways.count == 0 && vs->hosts.count > 0);
 }
 
 static bool
@@ -240,11 +238,7 @@ check_text_match(struct reader *r, const char *field, const struct vs_text_match
 bool
 is_header_name(struct gs_slice s)
 {
-    for (size_t i = 0; i < s.len; i++) {
-        if (!gs_is_tchar(s.ptr[i]))
-            return false;
-    }
-    return s.len > 0;
+    return s.len > 0 && GS_ALL(i, s.len, gs_is_tchar(s.ptr[i]));
 }
 
 static void

@@ -33,11 +33,7 @@ is_digit(char c)
 static bool
 is_number(struct gs_slice s)
 {
-    for (size_t i = 0; i < s.len; i++) {
-        if (!is_digit(s.ptr[i]))
-            return false;
-    }
-    return s.len > 0;
+    return s.len > 0 && GS_ALL(i, s.len, is_digit(s.ptr[i]));
 }
 
 /* RFC 1123; upper case is allowed. */

@@ -285,11 +285,9 @@ is_skippable(const struct gs_problem *p)
 {
     static const char *const security[] = { "trafficPolicy.tls", "].tls", "subjectAltNames",
                                             "externalAuth" };
-    bool skippable = strcmp(p->code, CODE_POLICY_UNSUPPORTED) == 0;
 
-    for (size_t i = 0; i < GS_COUNT(security) && p->field; i++)
-        skippable = skippable && !strstr(p->field, security[i]);
-    return skippable;
+    return strcmp(p->code, CODE_POLICY_UNSUPPORTED) == 0 &&
+           !(p->field && GS_ANY(i, GS_COUNT(security), strstr(p->field, security[i])));
 }
 
 /* Turns the errors at index `first` and later into warnings, if all of them can be skipped. */
@@ -534,11 +532,8 @@ is_configuration(const struct tree *doc)
 
     if (tree_find(doc, "apiVersion") || tree_find(doc, "kind"))
         return false;
-    for (size_t i = 0; i < GS_COUNT(keys); i++) {
-        if (tree_find(doc, keys[i]))
-            return true;
-    }
-    return services && services->kind == TREE_SEQ; /* in a Compose file it is a map */
+    return GS_ANY(i, GS_COUNT(keys), tree_find(doc, keys[i])) ||
+           (services && services->kind == TREE_SEQ); /* in a Compose file it is a map */
 }
 
 static gs_err
@@ -629,11 +624,8 @@ resembles_mesh_api(struct gs_slice word)
         return false;
     if (word.ptr[0] != 'v' || word.ptr[1] < '0' || word.ptr[1] > '9')
         return false;
-    for (size_t i = 0; i < GS_COUNT(groups); i++) {
-        if (gs_slice_distance(group, gs_slice_str(groups[i]), 2) <= 2)
-            return true;
-    }
-    return is_mesh_group(group);
+    return GS_ANY(i, GS_COUNT(groups), gs_slice_distance(group, gs_slice_str(groups[i]), 2) <= 2) ||
+           is_mesh_group(group);
 }
 
 /* Does the document look like an object at all? Other documents may be skipped, but an object with
