@@ -827,6 +827,13 @@ snapshot_service(const struct snapshot *s, uint32_t id)
 {
     return id < s->service_count ? s->services[id] : NULL;
 }
+/* Loops over the services of a snapshot, and skips the ids that are not in use. */
+#define SNAPSHOT_EACH_SERVICE(s, root)                                                             \
+    GS_EACH_AT(const struct service, s, (root)->services[s##_at], (root)->service_count) if (s)
+/* Loops over each endpoint `e` of each service `s`. A `break` goes on with the next service. */
+#define SNAPSHOT_EACH_ENDPOINT(s, e, root)                                                         \
+    SNAPSHOT_EACH_SERVICE(s, root)                                                                 \
+        GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count)
 /* Index of a subset by name; UINT32_MAX if it does not exist. */
 uint32_t service_subset(const struct service *s, struct gs_slice name);
 /* Returns the variant of the subset that has this selector, or the subset itself if there is

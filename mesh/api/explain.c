@@ -231,12 +231,9 @@ near_service(const struct report *t)
     unsigned best = a->host_text.len <= 3 ? 2 : 3;
     const char *near = NULL;
 
-    for (uint32_t i = 0; i < t->root->service_count; i++) {
-        const struct service *s = t->root->services[i];
+    SNAPSHOT_EACH_SERVICE(s, t->root) {
         unsigned distance;
 
-        if (!s)
-            continue;
         if (snapshot_find(t->root, a->host_text, s->port, t->from->ns).service == s)
             return gs_arena_printf(a->arena, "did you mean port %u: http://%.*s:%u?", s->port,
                                    GS_SLICE_FMT(a->host_text), s->port);

@@ -274,13 +274,9 @@ count_ejected(const struct node *n)
     const struct snapshot *root = snapshot_current(n->hub);
     uint64_t count = 0;
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++)
-            count += atomic_load_explicit(&slots_at(root->slots, s->endpoints[k].slot)->ejection,
-                                          memory_order_relaxed) != 0;
-    }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root)
+        count += atomic_load_explicit(&slots_at(root->slots, e->slot)->ejection,
+                                      memory_order_relaxed) != 0;
     return count;
 }
 

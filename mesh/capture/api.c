@@ -83,20 +83,14 @@ static void
 put_instances(struct json_out *j, const struct node *n, const struct snapshot *root)
 {
     json_karr(j, "instances");
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (!e->local || e->origin || (!e->guard && !capture_wants_guard(n, e)))
-                continue;
-            json_obj(j);
-            json_kslice(j, "service", s->name);
-            json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
-            json_kbool(j, "guard", capture_wants_guard(n, e));
-            json_obj_end(j);
-        }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (!e->local || e->origin || (!e->guard && !capture_wants_guard(n, e)))
+            continue;
+        json_obj(j);
+        json_kslice(j, "service", s->name);
+        json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
+        json_kbool(j, "guard", capture_wants_guard(n, e));
+        json_obj_end(j);
     }
     json_arr_end(j);
 }
@@ -205,10 +199,8 @@ analyze(const struct node *n, struct gs_problems *problems)
     struct model_object o;
     GS_MAP_LOCAL(noted, 0);
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        if (root->services[i])
-            note_host(problems, &noted, root->services[i]->name);
-    }
+    SNAPSHOT_EACH_SERVICE(s, root)
+        note_host(problems, &noted, s->name);
     for (size_t at = 0; model_next_object(n->model, &at, &o);) {
         for (size_t i = 0;
              o.kind == POLICY_VIRTUAL_SERVICE && o.active && i < o.active->vs.hosts.count; i++) {

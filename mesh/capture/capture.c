@@ -129,10 +129,8 @@ find_machine_names(const struct node *n, struct gs_map *reasons)
 static void
 find_server_names(const struct snapshot *root, struct gs_map *reasons)
 {
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count && s->endpoints[k].origin; k++) {
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        for (uint32_t k = 0; k < s->endpoint_count && s->endpoints[k].origin; k++) {
             struct gs_slice host = s->endpoints[k].origin->host;
 
             host.len -= gs_slice_ends(host, GS_SLICE("."));
@@ -232,10 +230,8 @@ plan_guards(struct capture *c, const struct snapshot *root, struct plan *p)
     bool guards_all = c->node->config->capture.guard;
 
     c->without_guard = 0;
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && (guards_all || s->guarded) && k < s->endpoint_count; k++) {
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        for (uint32_t k = 0; (guards_all || s->guarded) && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
 
             if (capture_wants_guard(c->node, e))

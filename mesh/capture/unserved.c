@@ -179,10 +179,8 @@ unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_sco
         (void)gs_map_put(&z.callers, ns, u);
     for (size_t i = 0; root->workloads && i < root->workloads->count; i++)
         (void)gs_map_put(&z.callers, gs_slice_str(root->workloads->items[i].ns), u);
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        if (s && (scope == UNSERVED_PODS || s->protocol == WORKLOAD_TCP))
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        if (scope == UNSERVED_PODS || s->protocol == WORKLOAD_TCP)
             consider(&z, s, scope == UNSERVED_PODS ? "svc" : "mesh");
     }
     if (scope == UNSERVED_PODS)

@@ -587,10 +587,8 @@ warn_not_registered(struct request *q)
     struct check_names found = { .count = 0 };
     char address[GS_ADDR_TEXT];
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        if (!s || !gs_slice_eq(s->name, gs_slice_str(q->key.service)))
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        if (!gs_slice_eq(s->name, gs_slice_str(q->key.service)))
             continue;
         for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++)
             check_names_add(&found, "%s on node %.*s (%.*s)", endpoint_address(e, address),

@@ -447,10 +447,8 @@ node_workloads_unfinished(const struct node_workloads *w, const struct workload 
 
     if (!w->node->proxy || leaving->state != WORKLOAD_DRAINING || leaving->lapsed)
         return 0;
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        if (!s || s->port != p->port || !gs_slice_eq(s->name, gs_slice_str(p->service)) ||
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        if (s->port != p->port || !gs_slice_eq(s->name, gs_slice_str(p->service)) ||
             !gs_slice_eq(s->ns, gs_slice_str(leaving->ns)))
             continue;
         for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {

@@ -461,10 +461,8 @@ select_sources(struct issuers *all, const struct authz_guard *g, enum which whic
 static void
 select_all(struct issuers *all, const struct snapshot *root, enum which which)
 {
-    for (uint32_t id = 0; id < root->service_count; id++) {
-        const struct service *s = root->services[id];
-
-        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++)
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        for (uint32_t k = 0; s->guarded && k < s->endpoint_count; k++)
             select_sources(all, s->endpoints[k].guard, which);
     }
     for (uint32_t k = 0; root->unlisted && k < root->unlisted->count; k++)

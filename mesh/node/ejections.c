@@ -114,12 +114,8 @@ scan(void *arg)
 
     for (size_t i = 0; i < e->count; i++)
         e->items[i].seen = false;
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++)
-            scan_endpoint(e, s, &s->endpoints[k]);
-    }
+    SNAPSHOT_EACH_ENDPOINT(s, endpoint, root)
+        scan_endpoint(e, s, endpoint);
     remove_unseen(e);
 }
 

@@ -144,18 +144,16 @@ takeover_restore_ejections(struct node *n, const struct handed_state *s)
 {
     const struct snapshot *root = snapshot_current(n->hub);
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        for (uint32_t k = 0; root->services[i] && k < root->services[i]->endpoint_count; k++) {
-            uint32_t slot = root->services[i]->endpoints[k].slot;
-            uint64_t id = slots_evidence(n->slots, slot)->id;
-            size_t at = GS_VEC_LOWER_BOUND(&s->ejections, e, e->endpoint < id);
+    SNAPSHOT_EACH_ENDPOINT(service, endpoint, root) {
+        uint32_t slot = endpoint->slot;
+        uint64_t id = slots_evidence(n->slots, slot)->id;
+        size_t at = GS_VEC_LOWER_BOUND(&s->ejections, e, e->endpoint < id);
 
-            if (at == s->ejections.count || s->ejections.items[at].endpoint != id)
-                continue;
-            slots_at(n->slots, slot)->ejections = s->ejections.items[at].times;
-            slots_at(n->slots, slot)->ejection =
-                ejection_word(s->ejections.items[at].until_ms, EJECTION_OUT);
-        }
+        if (at == s->ejections.count || s->ejections.items[at].endpoint != id)
+            continue;
+        slots_at(n->slots, slot)->ejections = s->ejections.items[at].times;
+        slots_at(n->slots, slot)->ejection =
+            ejection_word(s->ejections.items[at].until_ms, EJECTION_OUT);
     }
 }
 

@@ -141,17 +141,15 @@ list_ejections(const struct node *n, struct gs_arena *arena, struct handed_state
     const struct snapshot *root = snapshot_current(n->hub);
 
     s->ejections.items = gs_arena_alloc(arena, SLOTS_MAX * sizeof(struct handed_ejection));
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        for (uint32_t k = 0; root->services[i] && k < root->services[i]->endpoint_count; k++) {
-            uint32_t slot = root->services[i]->endpoints[k].slot;
-            uint64_t ejection = slots_at(n->slots, slot)->ejection;
+    SNAPSHOT_EACH_ENDPOINT(service, endpoint, root) {
+        uint32_t slot = endpoint->slot;
+        uint64_t ejection = slots_at(n->slots, slot)->ejection;
 
-            if (ejection != 0 && s->ejections.count < SLOTS_MAX)
-                s->ejections.items[s->ejections.count++] =
-                    (struct handed_ejection){ slots_evidence(n->slots, slot)->id,
-                                              ejection_until_ms(ejection),
-                                              slots_at(n->slots, slot)->ejections };
-        }
+        if (ejection != 0 && s->ejections.count < SLOTS_MAX)
+            s->ejections.items[s->ejections.count++] =
+                (struct handed_ejection){ slots_evidence(n->slots, slot)->id,
+                                          ejection_until_ms(ejection),
+                                          slots_at(n->slots, slot)->ejections };
     }
     qsort(s->ejections.items, s->ejections.count, sizeof(struct handed_ejection),
           compare_ejections);

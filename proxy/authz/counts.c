@@ -179,10 +179,8 @@ authz_each_count(const struct proxy *p, void (*each)(void *arg, const struct aut
     root = snapshot_current(p->opts.hub);
     for (uint32_t i = 0; i < p->opts.workers; i++)
         add_worker(&sums, &p->workers[i]->counts);
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++)
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        for (uint32_t k = 0; s->guarded && k < s->endpoint_count; k++)
             add_rules(&sums, &s->endpoints[k]);
     }
     for (size_t i = 0; i < sums.count; i++)

@@ -187,11 +187,10 @@ has_entry(const struct snapshot *root, const struct caller *from, struct gs_slic
 static struct gs_slice
 entry_at(const struct snapshot *root, const struct caller *from, const struct gs_addr *to)
 {
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
+    SNAPSHOT_EACH_SERVICE(s, root) {
         bool matches = false;
 
-        if (!s || !s->has_entry || s->port != to->port)
+        if (!s->has_entry || s->port != to->port)
             continue;
         for (uint32_t k = 0; k < s->subnet_count; k++)
             matches |= gs_addr_in_range(to, &s->subnets[k].addr, s->subnets[k].bits);

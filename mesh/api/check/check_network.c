@@ -89,16 +89,9 @@ has_healthy_instance(const struct node *n, const struct gs_id *id)
 {
     const struct snapshot *root = snapshot_current(n->hub);
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (!e->origin && e->tier == TIER_HEALTHY &&
-                gs_id_eq(e->local ? &n->id : &e->owner, id))
-                return true;
-        }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (!e->origin && e->tier == TIER_HEALTHY && gs_id_eq(e->local ? &n->id : &e->owner, id))
+            return true;
     }
     return false;
 }

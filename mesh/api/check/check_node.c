@@ -274,20 +274,15 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
     const struct model_runtime runtime = node_runtime(n);
     struct check_names names = { .count = 0 };
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
 
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-            const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
-
-            if (why)
-                check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
-                                GS_ADDR_TEXT_OF(&e->addr), why);
-            else if (!e->local && !e->origin && e->tier == TIER_UNHEALTHY)
-                check_names_add(&names, "%.*s at %s (on node %.*s)", GS_SLICE_FMT(s->name),
-                                GS_ADDR_TEXT_OF(&e->addr), GS_SLICE_FMT(e->node));
-        }
+        if (why)
+            check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
+                            GS_ADDR_TEXT_OF(&e->addr), why);
+        else if (!e->local && !e->origin && e->tier == TIER_UNHEALTHY)
+            check_names_add(&names, "%.*s at %s (on node %.*s)", GS_SLICE_FMT(s->name),
+                            GS_ADDR_TEXT_OF(&e->addr), GS_SLICE_FMT(e->node));
     }
     if (names.count > 0)
         check_put(l, "data plane", "instances", CHECK_WARNING, "gossamer endpoints",
@@ -413,19 +408,14 @@ put_external(struct check_lines *l, const struct snapshot *root, bool *any)
 {
     struct check_names names = { .count = 0 };
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        const char *why = endpoint_connect_failure(root->slots, e->slot);
+        char addr[GS_ADDR_TEXT];
 
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-            const char *why = endpoint_connect_failure(root->slots, e->slot);
-            char addr[GS_ADDR_TEXT];
-
-            *any = *any || e->origin;
-            if (why)
-                check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
-                                endpoint_address(e, addr), why);
-        }
+        *any = *any || e->origin;
+        if (why)
+            check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
+                            endpoint_address(e, addr), why);
     }
     if (names.count > 0)
         check_put(l, "data plane", "external", CHECK_WARNING, "gossamer why",

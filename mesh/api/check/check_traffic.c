@@ -174,19 +174,14 @@ put_endpoints(struct check_lines *l, const struct node *n)
     const struct snapshot *root = snapshot_current(n->hub);
     struct check_names names = { .count = 0 };
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        char addr[GS_ADDR_TEXT], text[96];
+        const char *trouble = describe_trouble(n, e, text);
 
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-            char addr[GS_ADDR_TEXT], text[96];
-            const char *trouble = describe_trouble(n, e, text);
-
-            if (trouble)
-                check_names_add(&names, "%.*s at %s%s%.*s (%s)", GS_SLICE_FMT(s->name),
-                                endpoint_address(e, addr), e->origin ? "" : " on ",
-                                e->origin ? 0 : (int)e->node.len, e->node.ptr, trouble);
-        }
+        if (trouble)
+            check_names_add(&names, "%.*s at %s%s%.*s (%s)", GS_SLICE_FMT(s->name),
+                            endpoint_address(e, addr), e->origin ? "" : " on ",
+                            e->origin ? 0 : (int)e->node.len, e->node.ptr, trouble);
     }
     if (names.count > 0)
         check_put(l, GROUP, "endpoints", CHECK_WARNING, "gossamer why",
@@ -201,10 +196,9 @@ check_find_stray_cards(const struct node *n, struct check_names *out)
     const struct snapshot *root = snapshot_current(n->hub);
     char host[PROXY_CARD_HOST_BYTES];
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-        bool found = s && GS_ANY(k, s->endpoint_count,
-                                 proxy_stray_card(n->proxy, s->endpoints[k].hash, host));
+    SNAPSHOT_EACH_SERVICE(s, root) {
+        bool found =
+            GS_ANY(k, s->endpoint_count, proxy_stray_card(n->proxy, s->endpoints[k].hash, host));
 
         if (found)
             check_names_add(out, "%.*s names %s", GS_SLICE_FMT(s->name), host);

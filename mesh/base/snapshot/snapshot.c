@@ -471,18 +471,12 @@ snapshot_drain_active(const struct snapshot_hub *h, const struct gs_id *self,
     const struct snapshot *root = snapshot_current(h);
     size_t count = 0;
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (e->tier == TIER_DRAINING && gs_id_eq(e->local ? self : &e->owner, owner)) {
+            struct slot *slot = slots_at(root->slots, e->slot);
 
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (e->tier == TIER_DRAINING && gs_id_eq(e->local ? self : &e->owner, owner)) {
-                struct slot *slot = slots_at(root->slots, e->slot);
-
-                atomic_store(&slot->watched, true);
-                count += atomic_load(&slot->active);
-            }
+            atomic_store(&slot->watched, true);
+            count += atomic_load(&slot->active);
         }
     }
     return count;

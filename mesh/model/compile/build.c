@@ -219,12 +219,8 @@ model_instances_in_use(const struct model *m, struct gs_buf *out)
     struct gs_slice key, service, port;
     struct gs_addr addr;
 
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++)
-            listed[s->endpoints[k].slot / 8] |= (uint8_t)(1u << s->endpoints[k].slot % 8);
-    }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root)
+        listed[e->slot / 8] |= (uint8_t)(1u << e->slot % 8);
     for (uint32_t at = 0; slots_next(m->o.slots, &at, &key); at++) {
         struct slot *slot = slots_at(m->o.slots, at);
         bool is_listed = listed[at / 8] >> at % 8 & 1;

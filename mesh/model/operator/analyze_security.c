@@ -26,17 +26,13 @@ find_selected(const struct model *m, const struct policy_object *o, struct selec
 
     if (o->kind != POLICY_PEER_AUTHENTICATION)
         (void)security_targets(&o->authz, &out->targets);
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            if (!guards_select(m, o, s, &s->endpoints[k]))
-                continue;
-            if (s->endpoints[k].protocol == WORKLOAD_TCP)
-                out->tcp = s;
-            out->example = out->targets > 0 ? s->port : s->endpoints[k].addr.port;
-            out->ports[out->example / 8] |= (uint8_t)(1U << out->example % 8);
-        }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (!guards_select(m, o, s, e))
+            continue;
+        if (e->protocol == WORKLOAD_TCP)
+            out->tcp = s;
+        out->example = out->targets > 0 ? s->port : e->addr.port;
+        out->ports[out->example / 8] |= (uint8_t)(1U << out->example % 8);
     }
 }
 
@@ -446,14 +442,9 @@ share_instance(const struct model *m, const struct policy_object *a, const struc
     if (!gs_slice_eq(a->ns, b->ns) && !gs_slice_eq(a->ns, m->o.root_ns) &&
         !gs_slice_eq(b->ns, m->o.root_ns))
         return false;
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            if (guards_select(m, a, s, &s->endpoints[k]) &&
-                guards_select(m, b, s, &s->endpoints[k]))
-                return true;
-        }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (guards_select(m, a, s, e) && guards_select(m, b, s, e))
+            return true;
     }
     return false;
 }

@@ -300,13 +300,9 @@ why_security(const struct subject *j)
                                                    j->o, j->stored->active->born_hlc))
             return preceded_by(j, other);
     }
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            if (guards_select(j->m, j->o, s, &s->endpoints[k]))
-                return NULL;
-        }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (guards_select(j->m, j->o, s, e))
+            return NULL;
     }
     return "it selects no instance";
 }
