@@ -73,7 +73,6 @@ shares_join(struct shares *s, struct gs_slice name, struct gs_slice own)
         of = gs_alloc(sizeof(*of));
         *of = (struct share){ .is_own = gs_slice_eq(name, own), .name_len = name.len };
         memcpy(of->name, name.ptr, name.len);
-        gs_list_init(&of->link);
         gs_list_push_back(&s->all, &of->link);
         (void)gs_map_put(&s->by_name, gs_slice(of->name, of->name_len), of);
     }

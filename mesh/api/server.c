@@ -285,7 +285,6 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     c->stream = s;
     s->call = c;
     c->door->admin->stream_count += !c->scrapes;
-    gs_list_init(&s->link);
     gs_list_push_back(&c->door->admin->streams, &s->link);
     return true;
 }

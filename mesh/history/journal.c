@@ -317,7 +317,6 @@ journal_latest(const struct journal *j, size_t count)
 void
 journal_follow(struct journal *j, struct journal_follower *f)
 {
-    gs_list_init(&f->link);
     gs_list_push_back(&j->followers, &f->link);
 }
 

@@ -470,7 +470,6 @@ request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
     gs_timer_init(&q->deadline, on_deadline);
     gs_timer_init(&q->recheck, on_recheck);
     gs_timer_init(&q->reclose, on_reclose);
-    gs_list_init(&q->watch.link);
     gs_list_push_back(&n->instance_watches, &q->watch.link);
     admin_on_left(c, on_left, q);
     if (n->duty == NODE_ACTIVE && !gs_fsm_is(&n->phase, NODE_DRAINING))

@@ -225,7 +225,6 @@ node_instances_new(struct node *n)
     i->node = n;
     i->watch.use_changed = drop_finished;
     gs_timer_init(&i->review, on_review);
-    gs_list_init(&i->watch.link);
     gs_list_push_back(&n->instance_watches, &i->watch.link);
     return i;
 }

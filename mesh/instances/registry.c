@@ -101,7 +101,6 @@ add_job(struct registry *r, enum job_kind kind, const char *dir, const char *nam
     j->dir = dir;
     j->name = gs_arena_strdup(&j->arena, gs_slice_str(name));
     j->text = gs_arena_copy(&j->arena, text);
-    gs_list_init(&j->link);
     gs_list_push_back(&r->jobs, &j->link);
     return j;
 }

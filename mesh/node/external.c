@@ -125,7 +125,6 @@ lookup_start(struct external_lookups *l)
     q->all = l;
     q->name.done = on_resolved;
     (void)snprintf(q->name.host, sizeof(q->name.host), "%s", host);
-    gs_list_init(&q->link);
     gs_list_push_back(&l->running, &q->link);
     l->running_count++;
     gs_resolve_start(l->node->loop, &q->name);

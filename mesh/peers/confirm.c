@@ -285,7 +285,6 @@ confirm_start(struct peers *peers, const struct confirm_options *o)
     c->owned = o->owner != NULL;
     c->began_ms = peers->loop->now_ms;
     c->until_ms = c->began_ms + o->wait_ms;
-    gs_list_init(&c->link);
     gs_list_push_back(&peers->confirming, &c->link);
     gs_defer_init(&c->report, on_report);
     write_path(c);

@@ -83,7 +83,6 @@ ask_for_port(struct worker *w, const struct lease_caller *l)
     }
     c = gs_alloc(sizeof(*c));
     *c = (struct command_port){ .port = w->clients.ports, .lease = l->lease };
-    gs_list_init(&c->link);
     gs_list_push_back(&w->clients.commands, &c->link);
     (void)snprintf(name, sizeof(name), "@" WORKLOAD_LEASE_SOCKET, c->lease);
     c->channel = gs_channel_connect(w->loop, name, GS_SLICE(""),

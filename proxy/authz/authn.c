@@ -64,7 +64,6 @@ cache_add(struct authn_cache *c, struct jwt *t)
     struct cached *e = gs_alloc(sizeof(*e));
 
     e->jwt = t;
-    gs_list_init(&e->link);
     gs_list_push_back(&c->all, &e->link);
     (void)gs_map_remove(&c->by_end, key_of(t->text)); /* the map borrows its keys */
     (void)gs_map_put(&c->by_end, key_of(t->text), e);

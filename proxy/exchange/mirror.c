@@ -235,7 +235,6 @@ start_copy(struct exchange *x, const struct child_destination *to)
     m->source = x;
     m->next = x->mirrors;
     x->mirrors = m;
-    gs_list_init(&m->link);
     gs_list_push_back(&w->exchanges.mirrors, &m->link);
     /* What an earlier step has held arrives at once, so the mirror cannot be blamed for it. */
     m->backlog_max = MIRROR_BACKLOG_BYTES + x->body.kept.len;

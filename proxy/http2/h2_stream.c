@@ -508,7 +508,6 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
     hs->window = hs->credit = H2_WINDOW_BYTES;
     if (m->role == H2_SERVER)
         gs_block_pool_add_state(pool_of(hs), BUDGET_STREAM_BYTES);
-    gs_list_init(&hs->link);
     gs_list_push_back(&m->streams, &hs->link);
     return hs;
 }

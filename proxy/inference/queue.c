@@ -101,7 +101,6 @@ queue_enter(struct queue *q, struct ticket *t, uint64_t caller)
     if (!(l = find_line(q, caller))) {
         l = gs_zalloc(sizeof(*l));
         l->caller = caller;
-        gs_list_init(&l->link);
         gs_list_init(&l->tickets);
         gs_list_push_back(&q->lines, &l->link);
     }

@@ -153,7 +153,6 @@ budget_keep(struct worker *w, struct replay *r, size_t bytes)
         return false;
     }
     if (r->bytes == 0) {
-        gs_list_init(&r->link);
         gs_list_push_back(&w->budget.replays, &r->link);
     }
     set_replay(w, r, bytes);

@@ -69,7 +69,6 @@ void
 gs_poll_close(struct gs_loop *l, struct gs_poll *p)
 {
     (void)!gs_poll_set(l, p, 0);
-    gs_list_init(&p->link);
     gs_list_push_back(&gs_loop_uv_of(l)->closed, &p->link);
 }
 

@@ -294,7 +294,6 @@ keep_closed(struct gs_loop *l, int fd, struct gs_blocks output)
         .loop = l,
         .output = output
     };
-    gs_list_init(&c->remains.link);
     gs_list_push_back(&l->remains, &c->remains.link);
     socket_memory_init(&c->memory, fd);
     c->memory.is_closed = true;
