@@ -208,7 +208,6 @@ read_meta(const struct roster *r, struct entry *e, const struct gossip_node *g)
     e->n.features = a.features;
     place = codec_place(e->n.has_meta ? &a : NULL, &g->terms);
     (void)snprintf(e->n.site, sizeof(e->n.site), "%s", place.site[0] ? place.site : r->o.site.ptr);
-    e->n.predates_sites = e->n.has_meta && a.site.len == 0;
     e->n.is_in_other_site = strcmp(e->n.site, r->o.site.ptr) != 0;
 }
 

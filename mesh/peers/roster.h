@@ -39,7 +39,6 @@ struct roster_node {
     struct terms terms;
     char site[SITE_NAME_MAX + 1]; /* that of this node, until the member has published its own */
     bool is_in_other_site;        /* so it has other policy and budgets than this node */
-    bool predates_sites;          /* its build knows no sites, and so enforces no export */
 };
 
 struct roster_options {

@@ -169,7 +169,7 @@ put_collisions(struct check_lines *l, const struct node *n, const struct core_vi
 static void
 put_sites(struct check_lines *l, const struct node *n)
 {
-    struct check_names others = { .count = 0 }, old = { .count = 0 };
+    struct check_names others = { .count = 0 };
     bool has_full_node = !terms_are_limited(&n->config->invite);
     const struct roster_node *m;
     GS_MAP_LOCAL(seen, 0);
@@ -179,17 +179,11 @@ put_sites(struct check_lines *l, const struct node *n)
             continue;
         if (m->is_in_other_site && !gs_map_put(&seen, gs_slice_str(m->site), &others))
             check_names_add(&others, "%s", m->site);
-        if (m->predates_sites && gossip_is_live(m->state))
-            check_names_add(&old, "%.*s", GS_SLICE_FMT(m->name));
         has_full_node |= !m->is_in_other_site && !terms_are_limited(&m->terms);
     }
     if (others.count == 0)
         return;
-    if (old.count > 0)
-        check_put(l, "mesh", "sites", CHECK_ERROR, "upgrade those nodes",
-                  "other sites can call every service on %s, whose version has no sites",
-                  check_names_text(&old));
-    else if (!has_full_node)
+    if (!has_full_node)
         check_put(l, "mesh", "sites", CHECK_WARNING,
                   "if the site was renamed, this node needs a new invite",
                   "the site %s has no full node, so nobody can change its policy; the mesh also "
