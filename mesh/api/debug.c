@@ -8,6 +8,8 @@
  *     POST /api/v1/debug/log?level=debug[&for=10m] or ?reset=true
  *                                                     {"log": [{level, configured, left_s}]}
  *     GET  /api/v1/debug/log                                  the same */
+#include <math.h>
+
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/problem.h>
 
@@ -196,11 +198,7 @@ answer_log(struct node *n, struct admin_call *c)
     json_obj(j);
     json_kstr(j, "level", log_level_name(now.level));
     json_kstr(j, "configured", log_level_name(now.configured));
-    json_key(j, "left_s");
-    if (now.left_ms > 0)
-        json_double(j, (double)now.left_ms / 1000);
-    else
-        json_nil(j);
+    json_kdouble(j, "left_s", now.left_ms > 0 ? (double)now.left_ms / 1000 : NAN);
     json_obj_end(j);
     json_arr_end(j);
     json_karr(j, "missing");

@@ -6,6 +6,7 @@
  * A row combines two sources. The roster, on the control thread, has what each node publishes about
  * itself. The state and the round-trip time come from a view of the gossip core, which is fetched
  * from the gossip thread. */
+#include <math.h>
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
@@ -78,11 +79,9 @@ state_of(const struct row *r)
 static void
 rtt_json(struct json_out *j, const struct row *r)
 {
-    json_key(j, "rtt_ms");
-    if (r->v && r->v->rtt_us > 0)
-        json_double(j, (double)r->v->rtt_us / 1000);
-    else
-        json_nil(j); /* not measured yet */
+    json_kdouble(j, "rtt_ms",
+                 r->v && r->v->rtt_us > 0 ? (double)r->v->rtt_us / 1000
+                                          : NAN); /* not measured yet */
 }
 
 /* ---- members ---- */
@@ -126,11 +125,7 @@ drain_json(struct json_out *j, const struct node *n, struct gs_slice name, const
     bool drained = (has_name && model_find_drain(n->model, name, &d)) ||
                    model_find_drain(n->model, gs_slice_str(gs_id_text(id, text)), &d);
 
-    json_key(j, "drained_since");
-    if (drained)
-        json_double(j, (double)d.since_ms / 1000);
-    else
-        json_nil(j);
+    json_kdouble(j, "drained_since", drained ? (double)d.since_ms / 1000 : NAN);
     json_karr(j, "maintenance");
     if (drained) {
         (void)snprintf(object, sizeof(object), "%.*s/%.*s", GS_SLICE_FMT(d.ns),

@@ -4,6 +4,7 @@
 #include <gossamer/reason.h>
 #include <gossamer/model.h>
 
+#include <math.h>
 #include <stdio.h>
 
 #include "mesh/model/compile/build.h"
@@ -184,11 +185,8 @@ write_slot(const struct slot *slot, enum endpoint_tier tier, bool failed,
     else if (tier == TIER_HEALTHY && slot && (failed || slot_is_unreachable(slot)))
         state = "unreachable";
     json_kstr(j, "state", state);
-    json_key(j, "ejected_until");
-    if (out != 0)
-        json_double(j, ((double)r->wall_ms + (double)until - (double)r->now_ms) / 1000);
-    else
-        json_nil(j);
+    json_kdouble(j, "ejected_until",
+                 out != 0 ? ((double)r->wall_ms + (double)until - (double)r->now_ms) / 1000 : NAN);
     json_ku64(j, "active", slot ? atomic_load_explicit(&slot->active, memory_order_relaxed) : 0);
 }
 
