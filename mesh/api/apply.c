@@ -26,10 +26,10 @@
 
 /* ---- parameters ---- */
 
-struct gs_problem *
+void
 edit_bad_field(struct edit *e, const char *name, const char *text)
 {
-    return gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, name, "%s", text);
+    gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, name, "%s", text);
 }
 
 static bool
@@ -105,7 +105,7 @@ read_parts(struct edit *e, const struct admin_request *r, struct gs_slice files,
     gs_err error;
 
     if (!gs_slice_to_u64(files, &wanted)) {
-        (void)edit_bad_field(e, "files", "must be the number of files in the body");
+        edit_bad_field(e, "files", "must be the number of files in the body");
         return;
     }
     while ((error = parts_next(&rest, &p, &why)) == GS_E_OK) {
@@ -116,7 +116,7 @@ read_parts(struct edit *e, const struct admin_request *r, struct gs_slice files,
         (void)gs_refuse(&why, GS_E_MALFORMED, "the body has %llu files, not %llu",
                         (unsigned long long)count, (unsigned long long)wanted);
     if (why.text[0])
-        (void)edit_bad_field(e, "files", why.text);
+        edit_bad_field(e, "files", why.text);
 }
 
 static void
@@ -125,7 +125,7 @@ read_files(struct edit *e, const struct admin_request *r)
     struct gs_slice files, name = GS_SLICE_NONE, ns, given;
 
     if (!object_namespace(e->node, r, &ns)) {
-        (void)edit_bad_field(e, "namespace", "is not a valid namespace");
+        edit_bad_field(e, "namespace", "is not a valid namespace");
         return;
     }
     if (admin_query(r, "namespace", &given) && !gs_slice_eq(given, GS_SLICE("-")))
@@ -136,9 +136,9 @@ read_files(struct edit *e, const struct admin_request *r)
     else
         read_file(e, name, r->body.len > 0 ? r->body : GS_SLICE(""), ns);
     if (e->problems.errors == 0 && e->manifest.count == 0 && e->manifest.skipped_count == 0)
-        (void)gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_DOCUMENT,
-                              name.len > 0 ? gs_arena_strdup(&e->arena, name) : NULL, 0, 0, NULL,
-                              "there is no object in the file");
+        gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_DOCUMENT,
+                        name.len > 0 ? gs_arena_strdup(&e->arena, name) : NULL, 0, 0, NULL,
+                        "there is no object in the file");
 }
 
 void
@@ -213,7 +213,7 @@ edit_read_text(struct edit *e, const struct tree *doc, const char *key, struct g
     if (!t)
         return false;
     if (t->kind != TREE_SCALAR || t->plain || t->text.len == 0) {
-        (void)edit_bad_field(e, key, "must be text");
+        edit_bad_field(e, key, "must be text");
         return false;
     }
     *out = gs_arena_copy(&e->arena, t->text);
@@ -226,7 +226,7 @@ edit_read_namespace(struct edit *e, const struct tree *doc)
     if (!edit_read_text(e, doc, "namespace", &e->ns))
         return gs_slice_str(e->node->config->ns);
     if (!name_is_label(e->ns))
-        (void)edit_bad_field(e, "namespace", "is not a valid namespace");
+        edit_bad_field(e, "namespace", "is not a valid namespace");
     return e->ns;
 }
 
@@ -240,8 +240,7 @@ read_weight(struct edit *e, const struct tree *t, struct split_weight *out)
     bool is_valid = has_subset && is_plain && gs_slice_to_u64(weight->text, &v) && v <= INT32_MAX;
 
     if (!is_valid || t->count != 2)
-        (void)edit_bad_field(e, "weights",
-                             "must be a list of {\"subset\": TEXT, \"weight\": NUMBER}");
+        edit_bad_field(e, "weights", "must be a list of {\"subset\": TEXT, \"weight\": NUMBER}");
     out->weight = (uint32_t)v;
 }
 
@@ -252,15 +251,15 @@ read_split(struct edit *e, const struct tree *doc, struct split *s)
 
     for (size_t i = 0; doc->kind == TREE_MAP && i < doc->count; i++) {
         if (!gs_slice_among(doc->pairs[i].key, "service namespace weights"))
-            (void)edit_bad_field(e, gs_arena_strdup(&e->arena, doc->pairs[i].key),
-                                 "is unknown: the fields are service, namespace and weights");
+            edit_bad_field(e, gs_arena_strdup(&e->arena, doc->pairs[i].key),
+                           "is unknown: the fields are service, namespace and weights");
     }
     if (!edit_read_text(e, doc, "service", &s->service))
-        (void)edit_bad_field(e, "service", "is missing");
+        edit_bad_field(e, "service", "is missing");
     s->ns = edit_read_namespace(e, doc);
     if (!weights || weights->kind != TREE_SEQ || weights->count == 0 ||
         weights->count > GS_COUNT(s->weights)) {
-        (void)edit_bad_field(e, "weights", "must be a list of 1 to 64 items");
+        edit_bad_field(e, "weights", "must be a list of 1 to 64 items");
         return;
     }
     for (size_t i = 0; i < weights->count; i++)

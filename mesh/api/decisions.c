@@ -211,18 +211,18 @@ decisions_warn(struct edit *e)
 
     if (!guards)
         return;
-    if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF)
-        gs_problem_hint(p,
-                        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
-                                        "identity.mode is off: no caller has a principal or a "
-                                        "namespace, and STRICT refuses all requests"),
-                        "set identity.mode: mesh on all nodes");
-    if (e->node->config->identity.mode == CONFIG_IDENTITY_FILES)
-        gs_problem_hint(p,
-                        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
-                                        "identity.mode is files: all callers on a node have the "
-                                        "principal of its one certificate"),
-                        "compare the principals of the policy with gossamer node identity");
+    if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF) {
+        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
+                        "identity.mode is off: no caller has a principal or a "
+                        "namespace, and STRICT refuses all requests");
+        gs_problem_hint(p, "set identity.mode: mesh on all nodes");
+    }
+    if (e->node->config->identity.mode == CONFIG_IDENTITY_FILES) {
+        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
+                        "identity.mode is files: all callers on a node have the "
+                        "principal of its one certificate");
+        gs_problem_hint(p, "compare the principals of the policy with gossamer node identity");
+    }
 }
 
 struct recent {

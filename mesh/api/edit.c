@@ -182,10 +182,10 @@ list_outcomes(struct edit *e)
 static void
 too_large(struct edit *e, const struct policy_object *o)
 {
-    (void)gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, o->file, o->place.line,
-                          o->place.column, NULL, "%s %.*s/%.*s is larger than %d bytes",
-                          policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
-                          OBJECT_BYTES_MAX);
+    gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, o->file, o->place.line,
+                    o->place.column, NULL, "%s %.*s/%.*s is larger than %d bytes",
+                    policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
+                    OBJECT_BYTES_MAX);
 }
 
 static struct gossip_op *
@@ -228,13 +228,13 @@ is_countable(struct edit *e)
     size_t count = e->object_count + e->delete_count;
 
     if (count > APPLY_OBJECTS_MAX)
-        (void)gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, NULL, 0, 0, NULL,
-                              "%zu objects are too many: %d at most", count, APPLY_OBJECTS_MAX);
+        gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, NULL, 0, 0, NULL,
+                        "%zu objects are too many: %d at most", count, APPLY_OBJECTS_MAX);
     for (size_t i = 0; i < e->object_count; i++)
         count -= is_companion(e, e->objects[i]->kind);
     if (e->conditional && count != 1)
-        (void)gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
-                              "if_version needs a single object, but there are %zu", count);
+        gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
+                        "if_version needs a single object, but there are %zu", count);
     return e->problems.errors == 0;
 }
 
@@ -500,13 +500,11 @@ check_namespace(struct edit *e, enum policy_kind kind, struct gs_slice ns, struc
 {
     if (e->ns.len == 0 || gs_slice_eq(ns, e->ns))
         return;
-    gs_problem_hint(
-        &e->problems,
-        gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
-                        "this would change %s %.*s/%.*s, which is not in namespace %.*s",
-                        policy_kind_name(kind), GS_SLICE_FMT(ns), GS_SLICE_FMT(name),
-                        GS_SLICE_FMT(e->ns)),
-        "leave out -n; write a service as NAME.NAMESPACE");
+    gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
+                    "this would change %s %.*s/%.*s, which is not in namespace %.*s",
+                    policy_kind_name(kind), GS_SLICE_FMT(ns), GS_SLICE_FMT(name),
+                    GS_SLICE_FMT(e->ns));
+    gs_problem_hint(&e->problems, "leave out -n; write a service as NAME.NAMESPACE");
 }
 
 static void

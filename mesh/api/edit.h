@@ -122,7 +122,7 @@ void edit_if_writable(struct node *n, struct admin_call *c, const struct admin_r
 struct edit *edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r,
                         bool files);
 /* Adds an error about a parameter or field, so the edit will be refused. */
-struct gs_problem *edit_bad_field(struct edit *e, const char *name, const char *text);
+void edit_bad_field(struct edit *e, const char *name, const char *text);
 /* The field "namespace" of a body, or else the namespace of the node. Sets e->ns if it is given. */
 struct gs_slice edit_read_namespace(struct edit *e, const struct tree *doc);
 /* Copies a text field of a JSON body into the edit's arena. Returns false if the field is absent.

@@ -29,17 +29,15 @@ fields_of(enum model_maintain_command command)
 static void
 check_fields(struct edit *e, const struct tree *doc, const char *fields)
 {
-    struct gs_problem *item;
-
     if (doc->kind != TREE_MAP) {
-        (void)edit_bad_field(e, "target", "the body must be {\"target\": TEXT, ...}");
+        edit_bad_field(e, "target", "the body must be {\"target\": TEXT, ...}");
         return;
     }
     for (size_t i = 0; i < doc->count; i++) {
         if (gs_slice_among(doc->pairs[i].key, fields))
             continue;
-        item = edit_bad_field(e, gs_arena_strdup(&e->arena, doc->pairs[i].key), "unknown field");
-        gs_problem_hint(&e->problems, item, "fields: %s", fields);
+        edit_bad_field(e, gs_arena_strdup(&e->arena, doc->pairs[i].key), "unknown field");
+        gs_problem_hint(&e->problems, "fields: %s", fields);
     }
 }
 
@@ -51,7 +49,7 @@ read_weight(struct edit *e, const struct tree *doc, struct model_maintain *w)
     uint64_t v = 0;
 
     if (!is_plain || !gs_slice_to_u64(t->text, &v) || v > MAINT_WEIGHT_MAX)
-        (void)edit_bad_field(e, "weight", "must be a percentage from 0 to 1000");
+        edit_bad_field(e, "weight", "must be a percentage from 0 to 1000");
     else
         w->weight = (uint32_t)v;
 }
@@ -61,7 +59,7 @@ read_wish(struct edit *e, const struct tree *doc, struct model_maintain *w)
 {
     check_fields(e, doc, fields_of(w->command));
     if (!edit_read_text(e, doc, "target", &w->target) && e->problems.errors == 0)
-        (void)edit_bad_field(e, "target", "is missing");
+        edit_bad_field(e, "target", "is missing");
     w->ns = edit_read_namespace(e, doc);
     (void)edit_read_text(e, doc, "reason", &w->reason);
     (void)edit_read_text(e, doc, "by", &w->by);

@@ -226,14 +226,14 @@ report_conflict(struct gs_problems *problems, const struct gossip_record *curren
     char version[GS_VERSION_TEXT];
     enum policy_kind kind;
     struct gs_slice ns, name;
-    struct gs_problem *p = gs_problems_add(
-        problems, core_view_is_security_conflict(current, lost) ? GS_SEV_ERROR : GS_SEV_WARNING,
-        CODE_POLICY_CONFLICT, NULL, 0, 0, NULL,
-        "%.*s: version %s lost against another one written at the same time",
-        GS_SLICE_FMT(lost->key), gs_version_short(&lost->version, version));
 
+    gs_problems_add(problems,
+                    core_view_is_security_conflict(current, lost) ? GS_SEV_ERROR : GS_SEV_WARNING,
+                    CODE_POLICY_CONFLICT, NULL, 0, 0, NULL,
+                    "%.*s: version %s lost against another one written at the same time",
+                    GS_SLICE_FMT(lost->key), gs_version_short(&lost->version, version));
     if (policy_key_parse(lost->key, &kind, &ns, &name) == GS_E_OK)
-        gs_problem_hint(problems, p,
+        gs_problem_hint(problems,
                         "gossamer get %s %.*s -n %.*s --history lists both; choose one with "
                         "gossamer rollback %s %.*s -n %.*s --to VERSION",
                         policy_kind_name(kind), GS_SLICE_FMT(name), GS_SLICE_FMT(ns),

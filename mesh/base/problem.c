@@ -87,15 +87,15 @@ gs_problems_add(struct gs_problems *p, enum gs_severity sev, const char *code, c
 }
 
 void
-gs_problem_hint(struct gs_problems *p, struct gs_problem *item, const char *fmt, ...)
+gs_problem_hint(struct gs_problems *p, const char *fmt, ...)
 {
     va_list ap;
 
-    GS_ASSERT(item);
-    if (item == &dummy)
+    GS_ASSERT(p->count > 0);
+    if (p->dropped > 0) /* the list is full, so the latest finding is not in it */
         return;
     va_start(ap, fmt);
-    item->hint = render(p, fmt, ap);
+    p->items[p->count - 1].hint = render(p, fmt, ap);
     va_end(ap);
 }
 
@@ -176,8 +176,8 @@ gs_did_you_mean(const char *word, size_t word_len, const char *const *candidates
 }
 
 bool
-gs_problem_suggest(struct gs_problems *p, struct gs_problem *item, struct gs_slice word,
-                   const char *const *names, size_t count, const char *what)
+gs_problem_suggest(struct gs_problems *p, struct gs_slice word, const char *const *names,
+                   size_t count, const char *what)
 {
     const char *near = gs_did_you_mean(word.ptr, word.len, names, count);
     char all[512] = "";
@@ -186,9 +186,9 @@ gs_problem_suggest(struct gs_problems *p, struct gs_problem *item, struct gs_sli
     for (size_t i = 0; i < count && len < sizeof(all); i++)
         len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "", names[i]);
     if (near)
-        gs_problem_hint(p, item, "did you mean \"%s\"?", near);
+        gs_problem_hint(p, "did you mean \"%s\"?", near);
     else if (count > 0)
-        gs_problem_hint(p, item, "known %s: %s", what, all);
+        gs_problem_hint(p, "known %s: %s", what, all);
     return count > 0;
 }
 

@@ -181,11 +181,11 @@ note_host(struct gs_problems *problems, struct gs_map *noted, struct gs_slice ho
 {
     if (plan_allows_name(host) || gs_map_put(noted, host, noted))
         return;
+    GS_PROBLEM(problems, GS_SEV_NOTE, CODE_POLICY_NOT_CAPTURED,
+               "calls to %.*s need the proxy port: capture covers only single "
+               "labels, and names that end in .mesh or .svc.cluster.local",
+               GS_SLICE_FMT(host));
     gs_problem_hint(problems,
-                    GS_PROBLEM(problems, GS_SEV_NOTE, CODE_POLICY_NOT_CAPTURED,
-                               "calls to %.*s need the proxy port: capture covers only single "
-                               "labels, and names that end in .mesh or .svc.cluster.local",
-                               GS_SLICE_FMT(host)),
                     "set http_proxy for its callers, or use a name of `gossamer capture show`");
 }
 
@@ -219,12 +219,9 @@ check_name(const void *self, const char *name, struct gs_problems *problems)
 
     if (!c->process || plan_allows_name(gs_slice_str(name)))
         return;
-    gs_problem_hint(
-        problems,
-        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_NOT_CAPTURED,
-                   "calls to %s need the proxy port: capture leaves names with dots to the DNS",
-                   name),
-        "gossamer capture show lists the names that work");
+    GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_NOT_CAPTURED,
+               "calls to %s need the proxy port: capture leaves names with dots to the DNS", name);
+    gs_problem_hint(problems, "gossamer capture show lists the names that work");
 }
 
 /* ---- the features ---- */

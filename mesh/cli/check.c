@@ -75,8 +75,8 @@ check_keys(struct check *c)
 
     c->keys = sources[source];
     if (source == KEYS_MISSING && !c->config->kubernetes.key_secret)
-        (void)gs_problems_add(&c->problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, c->config->file, 0, 0,
-                              "gossip.join", "%s", keys_missing_text(c->keys_path, text));
+        gs_problems_add(&c->problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, c->config->file, 0, 0,
+                        "gossip.join", "%s", keys_missing_text(c->keys_path, text));
     /* A key file in state_dir may be visible only to the service's user, so it is skipped if this
      * user cannot see it. */
     if ((source == KEYS_GIVEN || (source == KEYS_KEPT && access(c->keys_path, F_OK) == 0)) &&

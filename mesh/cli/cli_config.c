@@ -26,8 +26,8 @@ collect(const struct cli_config *o, struct gs_arena *arena, struct config_flag *
             continue;
         }
         good = false;
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, "--set", 0, 0, NULL, "%s",
-                              why.text);
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, "--set", 0, 0, NULL, "%s",
+                        why.text);
     }
     if (o->node)
         flags[(*count)++] = (struct config_flag){ "--node", "node", o->node };

@@ -28,17 +28,14 @@ apply_file(const struct config_apply *a, struct config *c, struct gs_slice text)
     if (tree_parse_yaml(text, a->file, &arena, &docs, a->problems) != GS_E_OK)
         goto out;
     if (docs.count > 0 && docs.docs[0]->kind == TREE_MAP && tree_find(docs.docs[0], "apiVersion")) {
-        struct gs_problem *item = gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE,
-                                                  a->file, docs.docs[0]->line, docs.docs[0]->column,
-                                                  NULL, "these are manifests, not a configuration");
-
-        gs_problem_hint(a->problems, item, "gossamer apply -f %s", a->file);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, docs.docs[0]->line,
+                        docs.docs[0]->column, NULL, "these are manifests, not a configuration");
+        gs_problem_hint(a->problems, "gossamer apply -f %s", a->file);
         goto out;
     }
     if (docs.count > 1)
-        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file,
-                              docs.docs[1]->line, docs.docs[1]->column, NULL,
-                              "the file must have a single document");
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, docs.docs[1]->line,
+                        docs.docs[1]->column, NULL, "the file must have a single document");
     if (docs.count > 0)
         config_apply_tree(a, c, docs.docs[0]);
 out:
@@ -79,11 +76,10 @@ read_file(struct config_apply *a, struct config *c, const char *path, const char
         c->file_hash = hash_of(&text);
         apply_file(a, c, gs_buf_slice(&text));
     } else if (e != GS_E_NOT_FOUND || named) {
-        struct gs_problem *item = gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE,
-                                                  a->file, 0, 0, NULL, "%s", why.text);
-
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, 0, 0, NULL, "%s",
+                        why.text);
         if (e == GS_E_NOT_FOUND)
-            gs_problem_hint(a->problems, item, "without -c the node starts with defaults");
+            gs_problem_hint(a->problems, "without -c the node starts with defaults");
     }
 }
 
@@ -96,13 +92,12 @@ warn_variable(const struct config_apply *a, const char *variable, const char *co
 {
     size_t len = strcspn(variable, "=");
     const char *near = gs_did_you_mean(variable, len, known, count);
-    struct gs_problem *item;
 
     if (!near || (strlen(near) == len && strncmp(near, variable, len) == 0))
         return;
-    item = GS_PROBLEM(a->problems, GS_SEV_WARNING, CODE_CONFIG_UNKNOWN,
-                      "environment variable %.*s is not used", (int)len, variable);
-    gs_problem_hint(a->problems, item, "did you mean %s?", near);
+    GS_PROBLEM(a->problems, GS_SEV_WARNING, CODE_CONFIG_UNKNOWN,
+               "environment variable %.*s is not used", (int)len, variable);
+    gs_problem_hint(a->problems, "did you mean %s?", near);
 }
 
 static void
@@ -133,22 +128,21 @@ apply_env(const struct config_apply *a, struct config *c, char *const *env)
 static void
 unknown_flag(const struct config_apply *a, const struct config_flag *flag)
 {
-    struct gs_problem *item =
-        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, flag->name, 0, 0, NULL,
-                        "unknown key \"%s\"", flag->path);
     const char **known = gs_arena_alloc(a->arena, schema_count * sizeof(*known));
     const char *near;
     size_t count = 0;
 
+    gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, flag->name, 0, 0, NULL,
+                    "unknown key \"%s\"", flag->path);
     for (size_t i = 0; i < schema_count; i++) {
         if (!schema_in_list(&schema_rows[i]))
             known[count++] = schema_rows[i].path;
     }
     near = gs_did_you_mean(flag->path, strlen(flag->path), known, count);
     if (near)
-        gs_problem_hint(a->problems, item, "did you mean \"%s\"?", near);
+        gs_problem_hint(a->problems, "did you mean \"%s\"?", near);
     else
-        gs_problem_hint(a->problems, item, "gossamer config --help lists the keys");
+        gs_problem_hint(a->problems, "gossamer config --help lists the keys");
 }
 
 static void
@@ -163,8 +157,8 @@ apply_flags(const struct config_apply *a, struct config *c, const struct config_
             continue;
         }
         if (schema_in_list(row)) {
-            (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, flag->name, 0, 0,
-                                  row->path, "lists can be set in the file only");
+            gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, flag->name, 0, 0,
+                            row->path, "lists can be set in the file only");
             continue;
         }
         origin.name = gs_arena_strdup(a->arena, gs_slice_str(flag->name));

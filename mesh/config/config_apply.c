@@ -117,41 +117,40 @@ kind_text(const struct tree *t)
     GS_UNREACHABLE("kind of a node");
 }
 
-static struct gs_problem *
+static void
 wrong_kind(const struct config_apply *a, const char *field, const struct tree *t,
            const char *expected)
 {
-    return gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_TYPE, a->file, t->line, t->column,
-                           field, "must be %s, is %s", expected, kind_text(t));
+    gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_TYPE, a->file, t->line, t->column, field,
+                    "must be %s, is %s", expected, kind_text(t));
 }
 
 static void
 report(const struct config_apply *a, const char *field, const struct tree *t,
        const struct value_error *error)
 {
-    struct gs_problem *item = gs_problems_add(a->problems, GS_SEV_ERROR, error->code, a->file,
-                                              t->line, t->column, field, "%s", error->why.text);
-
+    gs_problems_add(a->problems, GS_SEV_ERROR, error->code, a->file, t->line, t->column, field,
+                    "%s", error->why.text);
     if (error->hint.text[0])
-        gs_problem_hint(a->problems, item, "%s", error->hint.text);
+        gs_problem_hint(a->problems, "%s", error->hint.text);
 }
 
 static void
 report_unknown(const struct config_apply *a, const struct place *section,
                const struct tree_pair *pair)
 {
-    struct gs_problem *item = gs_problems_add(
-        a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, pair->line, pair->column,
-        section->field[0] ? section->field : NULL, "unknown key \"%s\"", pair->key.ptr);
     char texts[SCHEMA_KEYS_MAX][SCHEMA_PATH_MAX];
     const char *keys[SCHEMA_KEYS_MAX];
     size_t count = schema_keys(section->path, texts, keys);
 
+    gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, pair->line,
+                    pair->column, section->field[0] ? section->field : NULL, "unknown key \"%s\"",
+                    pair->key.ptr);
     if (schema_find(pair->key.ptr))
-        gs_problem_hint(a->problems, item, "keys are nested: write %.*s: and the rest below it",
+        gs_problem_hint(a->problems, "keys are nested: write %.*s: and the rest below it",
                         (int)strcspn(pair->key.ptr, "."), pair->key.ptr);
     else
-        (void)gs_problem_suggest(a->problems, item, pair->key, keys, count, "keys");
+        (void)gs_problem_suggest(a->problems, pair->key, keys, count, "keys");
 }
 
 static void
@@ -171,16 +170,15 @@ apply_scalar(const struct config_apply *a, const struct place *at, const struct 
              const struct tree *t)
 {
     struct value_error error;
-    struct gs_problem *item;
 
     if (t->kind != TREE_SCALAR) {
-        (void)wrong_kind(a, at->field, t, "a single value");
+        wrong_kind(a, at->field, t, "a single value");
         return;
     }
     if (tree_is_null(t)) {
-        item = gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_TYPE, a->file, t->line,
-                               t->column, at->field, "the value is missing");
-        gs_problem_hint(a->problems, item, "write a value, or remove the key");
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_TYPE, a->file, t->line, t->column,
+                        at->field, "the value is missing");
+        gs_problem_hint(a->problems, "write a value, or remove the key");
         return;
     }
     if (value_parse(&row->value, t->text, a->arena, config_member(at->object, row), &error) ==
@@ -198,16 +196,15 @@ apply_texts(const struct config_apply *a, const struct place *at, const struct s
     struct value_error error;
 
     if (t->kind != TREE_SEQ) {
-        struct gs_problem *item = wrong_kind(a, at->field, t, "a list");
-
+        wrong_kind(a, at->field, t, "a list");
         if (t->kind == TREE_SCALAR)
-            gs_problem_hint(a->problems, item, "write [\"%s\"]", t->text.ptr);
+            gs_problem_hint(a->problems, "write [\"%s\"]", t->text.ptr);
         return;
     }
     texts = gs_arena_alloc(a->arena, t->count * sizeof(*texts));
     for (size_t i = 0; i < t->count; i++) {
         if (t->items[i]->kind != TREE_SCALAR) {
-            (void)wrong_kind(a, at->field, t->items[i], "a single value");
+            wrong_kind(a, at->field, t->items[i], "a single value");
             return;
         }
         texts[i] = t->items[i]->text;
@@ -250,9 +247,9 @@ url_of(const struct config_apply *a, const struct place *at, struct tree *target
                                     (tree_find(target, "models") != NULL) +
                                     (tree_find(target, "serves") != NULL))
         return url;
-    (void)gs_problems_add(
-        a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line, target->column,
-        at->field, "a target must have url, and may have name, headers_file, serves and models");
+    gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line,
+                    target->column, at->field,
+                    "a target must have url, and may have name, headers_file, serves and models");
     return NULL;
 }
 
@@ -281,10 +278,10 @@ read_models(const struct config_apply *a, const char *field, const struct tree *
                   1;
     }
     if (!valid)
-        (void)gs_problems_add(
-            a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, a->file, t->line, t->column, field,
-            "models must map at most %d names to names, such as { gpt-4o: llama-3 }",
-            MODEL_NAMES_MAX);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, a->file, t->line, t->column,
+                        field,
+                        "models must map at most %d names to names, such as { gpt-4o: llama-3 }",
+                        MODEL_NAMES_MAX);
     return gs_slice(all, (size_t)(at - all));
 }
 
@@ -300,10 +297,10 @@ read_served(const struct config_apply *a, const char *field, const struct tree *
             at += snprintf(at, MODEL_NAME_MAX + 1, "%.*s", GS_SLICE_FMT(t->items[i]->text)) + 1;
     }
     if (!valid)
-        (void)gs_problems_add(
-            a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, a->file, t->line, t->column, field,
-            "serves must list 1 to %d names of models, such as [llama-3, \"gpt-*\"]",
-            MODEL_NAMES_MAX);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, a->file, t->line, t->column,
+                        field,
+                        "serves must list 1 to %d names of models, such as [llama-3, \"gpt-*\"]",
+                        MODEL_NAMES_MAX);
     return gs_slice(all, (size_t)(at - all));
 }
 
@@ -330,7 +327,7 @@ apply_targets(const struct config_apply *a, const struct place *at, const struct
         const struct tree *name = tree_find(t->items[i], "name");
 
         if (name && name->kind != TREE_SCALAR)
-            (void)wrong_kind(a, at->field, name, "a single value");
+            wrong_kind(a, at->field, name, "a single value");
         else if (name && value_parse(&name_type, name->text, a->arena, &out->items[i].name,
                                      &error) != GS_E_OK)
             report(a, at->field, name, &error);
@@ -364,13 +361,13 @@ apply_labels(const struct config_apply *a, const struct place *at, const struct 
     struct value_error error;
 
     if (t->kind != TREE_MAP) {
-        (void)wrong_kind(a, at->field, t, "a map");
+        wrong_kind(a, at->field, t, "a map");
         return;
     }
     if (t->count > row->value.max) {
-        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, a->file, t->line,
-                              t->column, at->field, "has %zu labels; at most %d are allowed",
-                              t->count, (int)row->value.max);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, a->file, t->line, t->column,
+                        at->field, "has %zu labels; at most %d are allowed", t->count,
+                        (int)row->value.max);
         return;
     }
     items = gs_arena_alloc(a->arena, t->count * sizeof(*items));
@@ -401,8 +398,8 @@ check_missing(const struct config_apply *a, const struct place *at, const struct
             continue;
         if (tree_find(t, key + 1)) /* the key is there; a wrong value has its own error */
             continue;
-        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_MISSING, a->file, t->line,
-                              t->column, at->field, "\"%s\" is missing", key + 1);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_MISSING, a->file, t->line, t->column,
+                        at->field, "\"%s\" is missing", key + 1);
     }
 }
 
@@ -415,13 +412,13 @@ apply_list(const struct config_apply *a, const struct place *at, const struct sc
     struct items list;
 
     if (t->kind != TREE_SEQ) {
-        (void)wrong_kind(a, at->field, t, "a list");
+        wrong_kind(a, at->field, t, "a list");
         return;
     }
     if (t->count > row->value.max) {
-        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, a->file, t->line,
-                              t->column, at->field, "has %zu items; at most %d are allowed",
-                              t->count, (int)row->value.max);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, a->file, t->line, t->column,
+                        at->field, "has %zu items; at most %d are allowed", t->count,
+                        (int)row->value.max);
         return;
     }
     list = (struct items){ gs_arena_zalloc(a->arena, t->count * bytes), t->count };
@@ -433,7 +430,7 @@ apply_list(const struct config_apply *a, const struct place *at, const struct sc
                   sizeof(item.field));
         config_apply_defaults(a, kind, item.object);
         if (t->items[i]->kind != TREE_MAP) {
-            (void)wrong_kind(a, item.field, t->items[i], "a map");
+            wrong_kind(a, item.field, t->items[i], "a map");
             continue;
         }
         apply_map(a, &item, t->items[i]);
@@ -510,7 +507,7 @@ apply_map(const struct config_apply *a, const struct place *at, const struct tre
         else if (pair->value->kind == TREE_MAP)
             apply_map(a, &below, pair->value);
         else if (!tree_is_null(pair->value))
-            (void)wrong_kind(a, below.field, pair->value, "a map");
+            wrong_kind(a, below.field, pair->value, "a map");
     }
 }
 
@@ -520,7 +517,7 @@ config_apply_tree(const struct config_apply *a, struct config *c, const struct t
     struct place top = { .object = c, .kind = SCHEMA_CONFIG };
 
     if (root->kind != TREE_MAP)
-        (void)wrong_kind(a, NULL, root, "a map");
+        wrong_kind(a, NULL, root, "a map");
     else
         apply_map(a, &top, root);
 }
@@ -567,7 +564,6 @@ config_apply_text(const struct config_apply *a, struct config *c, const struct s
 {
     struct value_error error;
     void *out = config_member(c, row);
-    struct gs_problem *item;
     gs_err e;
 
     GS_ASSERT(!schema_in_list(row));
@@ -580,8 +576,8 @@ config_apply_text(const struct config_apply *a, struct config *c, const struct s
         *config_origin_of(c, row) = *origin;
         return;
     }
-    item = gs_problems_add(a->problems, GS_SEV_ERROR, error.code, origin->name, 0, 0, row->path,
-                           "%s", error.why.text);
+    gs_problems_add(a->problems, GS_SEV_ERROR, error.code, origin->name, 0, 0, row->path, "%s",
+                    error.why.text);
     if (error.hint.text[0])
-        gs_problem_hint(a->problems, item, "%s", error.hint.text);
+        gs_problem_hint(a->problems, "%s", error.hint.text);
 }

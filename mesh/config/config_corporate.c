@@ -61,10 +61,10 @@ read_proxy(struct config *c, char *const *env, const char *lower, const char *up
     if (strlen(url) > URL_BYTES_MAX || (strstr(url, "://") && strncmp(url, "http://", 7) != 0) ||
         value_parse_list(&(struct value_type){ VALUE_TARGETS, NULL, 1, 1 }, &rest, 1, &c->arena,
                          &parsed, &error) != GS_E_OK) {
-        (void)GS_PROBLEM(problems, GS_SEV_WARNING, CODE_CONFIG_VALUE,
-                         "environment variable %s is not used: expected "
-                         "http://[USER:PASSWORD@]HOST[:PORT]",
-                         variable);
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_CONFIG_VALUE,
+                   "environment variable %s is not used: expected "
+                   "http://[USER:PASSWORD@]HOST[:PORT]",
+                   variable);
         return (struct corporate_proxy){ NULL };
     }
     if (is_this_node(c, parsed.items))

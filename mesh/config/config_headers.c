@@ -57,8 +57,8 @@ parse_file(const struct config_apply *a, struct gs_slice rest, struct config_tar
         if (t->header_count < POLICY_HEADERS_MAX)
             wrong = parse_line(line, a->arena, &headers[t->header_count++]);
         if (wrong) {
-            (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, t->headers_file,
-                                  number, 1, NULL, "%s", wrong);
+            gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, t->headers_file, number,
+                            1, NULL, "%s", wrong);
             return;
         }
     }
@@ -87,7 +87,6 @@ void
 config_read_headers(const struct config_apply *a, const char *field, const struct tree *path,
                     struct config_target *t)
 {
-    struct gs_problem *item;
     struct gs_buf text;
     struct gs_why why;
 
@@ -95,12 +94,12 @@ config_read_headers(const struct config_apply *a, const char *field, const struc
     if (gs_file_read(t->headers_file, GS_FILE_REGULAR, &text, &why) == GS_E_OK)
         parse_file(a, gs_buf_slice(&text), t);
     else
-        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, path->line,
-                              path->column, field, "cannot read %s: %s", t->headers_file, why.text);
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, path->line,
+                        path->column, field, "cannot read %s: %s", t->headers_file, why.text);
     if (gs_file_mode(t->headers_file) & S_IROTH) {
-        item = gs_problems_add(a->problems, GS_SEV_WARNING, CODE_CONFIG_FILE, a->file, path->line,
-                               path->column, field, "all users can read %s", t->headers_file);
-        gs_problem_hint(a->problems, item, "chmod 600 %s", t->headers_file);
+        gs_problems_add(a->problems, GS_SEV_WARNING, CODE_CONFIG_FILE, a->file, path->line,
+                        path->column, field, "all users can read %s", t->headers_file);
+        gs_problem_hint(a->problems, "chmod 600 %s", t->headers_file);
     }
     gs_buf_fini(&text);
 }

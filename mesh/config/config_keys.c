@@ -62,10 +62,9 @@ known(const struct config_keys *k, const uint8_t key[CONFIG_KEY_BYTES])
 static void
 refuse(struct gs_problems *problems, const char *path, unsigned line, const char *what)
 {
-    struct gs_problem *item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, line,
-                                              line ? 1 : 0, NULL, "%s", what);
-
-    gs_problem_hint(problems, item,
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, line, line ? 1 : 0, NULL, "%s",
+                    what);
+    gs_problem_hint(problems,
                     "gossamer keys export prints the key of a running mesh, and gossamer invite an "
                     "invite; for a new mesh, use gossamer keys generate");
 }
@@ -73,40 +72,37 @@ refuse(struct gs_problems *problems, const char *path, unsigned line, const char
 static void
 refuse_unreadable(struct gs_problems *problems, const char *path, const char *what)
 {
-    struct gs_problem *item;
     struct gs_why hint;
 
     if (config_is_secret(gs_slice_str(path))) {
-        item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, config_shown_path(path), 0,
-                               0, NULL, "cannot be read");
-        gs_problem_hint(problems, item, "write it to a file, and give the path of that file");
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, config_shown_path(path), 0, 0,
+                        NULL, "cannot be read");
+        gs_problem_hint(problems, "write it to a file, and give the path of that file");
         return;
     }
     if (gs_file_permitted(path, GS_FILE_READ, &hint) == GS_E_OK) {
         refuse(problems, path, 0, what);
         return;
     }
-    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, 0, 0, NULL,
-                           "cannot be read: Permission denied");
-    gs_problem_hint(problems, item, "%s", hint.text);
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, 0, 0, NULL,
+                    "cannot be read: Permission denied");
+    gs_problem_hint(problems, "%s", hint.text);
 }
 
 static void
 take_invite(struct config_keys *k, struct gs_slice text, const char *path, unsigned line,
             struct gs_problems *problems)
 {
-    struct gs_problem *item;
-
     if (!k->invite && k->count == 0) {
         k->invite = gs_zalloc(sizeof(*k->invite));
         if (invite_read(text, k->invite))
             return;
     }
-    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, line, 1, NULL,
-                           k->count == 0 && k->invite->terms[0] == '\0'
-                               ? "the invite is damaged or incomplete"
-                               : "a file has either one invite or mesh keys");
-    gs_problem_hint(problems, item, "copy the output of gossamer invite into it, and nothing else");
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, line, 1, NULL,
+                    k->count == 0 && k->invite->terms[0] == '\0'
+                        ? "the invite is damaged or incomplete"
+                        : "a file has either one invite or mesh keys");
+    gs_problem_hint(problems, "copy the output of gossamer invite into it, and nothing else");
 }
 
 static void
@@ -141,15 +137,13 @@ check_mode(const char *path, struct gs_problems *problems)
 {
     unsigned mode = gs_file_mode(path);
     bool all = mode & 06;
-    struct gs_problem *item;
 
     if (!(mode & 066))
         return;
-    item = gs_problems_add(problems, all ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_CONFIG_KEYS, path, 0,
-                           0, NULL, "%s can access it (mode %03o), and anyone with a key can join",
-                           all ? "all users" : "a group", mode);
-    gs_problem_hint(problems, item, "chmod 600 %s; if somebody may have read it, use a new key",
-                    path);
+    gs_problems_add(problems, all ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_CONFIG_KEYS, path, 0, 0,
+                    NULL, "%s can access it (mode %03o), and anyone with a key can join",
+                    all ? "all users" : "a group", mode);
+    gs_problem_hint(problems, "chmod 600 %s; if somebody may have read it, use a new key", path);
 }
 
 gs_err

@@ -136,21 +136,19 @@ refuse(const struct config *fresh, const struct schema_row *row, const void *for
     const struct config_origin *o = config_origin_of(present, row);
     const char *file =
         o->source == CONFIG_FILE || o->source == CONFIG_DEFAULT ? fresh->file : o->name;
-    struct gs_problem *item;
     struct gs_buf was, is;
 
     print(row, former, &was);
     print(row, present, &is);
-    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, file, o->line, o->column,
-                           field, "SIGHUP cannot change it: the node runs with %s, not with %s",
-                           gs_buf_cstr(&was), gs_buf_cstr(&is));
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, file, o->line, o->column, field,
+                    "SIGHUP cannot change it: the node runs with %s, not with %s",
+                    gs_buf_cstr(&was), gs_buf_cstr(&is));
     if (value_present(&row->value, config_member_const(former, row)))
-        gs_problem_hint(problems, item,
+        gs_problem_hint(problems,
                         "use systemctl reload or run --take-over, or change it back to %s",
                         gs_buf_cstr(&was));
     else
-        gs_problem_hint(problems, item,
-                        "use systemctl reload or run --take-over, or remove it again");
+        gs_problem_hint(problems, "use systemctl reload or run --take-over, or remove it again");
     gs_buf_fini(&was);
     gs_buf_fini(&is);
 }
@@ -170,16 +168,14 @@ has_file_values(const struct config *c)
 static void
 check_file(const struct config *c, const struct config *fresh, struct gs_problems *problems)
 {
-    struct gs_problem *item;
-
     if (c->file && !fresh->file) {
-        item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_FILE, c->file, 0, 0, NULL,
-                               "the file has disappeared; the node still uses its former content");
-        gs_problem_hint(problems, item, "restore the file");
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_FILE, c->file, 0, 0, NULL,
+                        "the file has disappeared; the node still uses its former content");
+        gs_problem_hint(problems, "restore the file");
     } else if (fresh->file && has_file_values(c) && !has_file_values(fresh)) {
-        item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_FILE, fresh->file, 0, 0, NULL,
-                               "the file has become empty; the node still uses its former content");
-        gs_problem_hint(problems, item, "to remove all services, write services: []");
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_FILE, fresh->file, 0, 0, NULL,
+                        "the file has become empty; the node still uses its former content");
+        gs_problem_hint(problems, "to remove all services, write services: []");
     }
 }
 
@@ -190,7 +186,6 @@ check_service(const struct config *fresh, const struct config_service *former,
               const struct config_service *present, struct gs_problems *problems)
 {
     struct config_place at = { .file = fresh->file, .field = "services" };
-    struct gs_problem *item;
 
     GS_ASSERT(former || present);
     GS_EACH(const struct schema_row, row, schema_rows, schema_count) {
@@ -211,12 +206,11 @@ check_service(const struct config *fresh, const struct config_service *former,
             continue;
         (void)snprintf(field, sizeof(field), "%s%s%s", at.field, present ? "." : "",
                        present ? key : "");
-        item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, at.file, at.line,
-                               at.column, field,
-                               "SIGHUP cannot change it: service %s.%s has %s, and would %s",
-                               (former ? former : present)->name, (former ? former : present)->ns,
-                               key, former ? "be removed" : "be added");
-        gs_problem_hint(problems, item, "use systemctl reload or run --take-over%s",
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, at.file, at.line, at.column,
+                        field, "SIGHUP cannot change it: service %s.%s has %s, and would %s",
+                        (former ? former : present)->name, (former ? former : present)->ns, key,
+                        former ? "be removed" : "be added");
+        gs_problem_hint(problems, "use systemctl reload or run --take-over%s",
                         former ? ", or restore the service" : "");
     }
 }
@@ -242,12 +236,12 @@ check_forwards(const struct config *c, const struct config *fresh, struct gs_pro
 
     for (size_t i = 0; same && i < a->count; i++)
         same = same_object(SCHEMA_FORWARD, &a->items[i], &b->items[i]);
-    if (!same)
-        gs_problem_hint(problems,
-                        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, fresh->file,
-                                        o->line, o->column, "proxy.forward",
-                                        "SIGHUP cannot change it: the node runs with other ports"),
-                        "use systemctl reload or run --take-over, or change it back");
+    if (!same) {
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, fresh->file, o->line,
+                        o->column, "proxy.forward",
+                        "SIGHUP cannot change it: the node runs with other ports");
+        gs_problem_hint(problems, "use systemctl reload or run --take-over, or change it back");
+    }
 }
 
 gs_err

@@ -19,7 +19,7 @@ struct rules {
 
 /* Reports a finding about the value of `row` in `object`, at its place. */
 GS_PRINTF(7, 8)
-static struct gs_problem *
+static void
 report(const struct rules *r, enum gs_severity severity, const char *code, const void *object,
        const struct schema_row *row, const char *field, const char *fmt, ...)
 {
@@ -28,8 +28,7 @@ report(const struct rules *r, enum gs_severity severity, const char *code, const
     char text[512];
 
     GS_FORMAT_ARGS(text, sizeof(text), fmt);
-    return gs_problems_add(r->problems, severity, code, file, o->line, o->column, field, "%s",
-                           text);
+    gs_problems_add(r->problems, severity, code, file, o->line, o->column, field, "%s", text);
 }
 
 /* ---- addresses ---- */
@@ -74,9 +73,9 @@ check_listeners(const struct rules *r)
             const struct gs_addr *b = config_member_const(r->c, other);
 
             if (collide(a, b))
-                (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, r->c, at, at->path,
-                             "%s already uses port %u (%s)", at == one ? other->path : one->path,
-                             a->port, GS_ADDR_TEXT_OF(at == one ? b : a));
+                report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, r->c, at, at->path,
+                       "%s already uses port %u (%s)", at == one ? other->path : one->path, a->port,
+                       GS_ADDR_TEXT_OF(at == one ? b : a));
         }
     }
 }
@@ -115,8 +114,8 @@ check_advertise(const struct rules *r, const char *key)
     const struct gs_addr *address = config_member_const(r->c, row);
 
     if (address->family != 0 && gs_addr_is_any(address))
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
-                     "other nodes cannot connect to this address: use an address of this machine");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
+               "other nodes cannot connect to this address: use an address of this machine");
 }
 
 static void
@@ -128,7 +127,6 @@ check_join(const struct rules *r)
         r->c->gossip.advertise.family ? schema_get("gossip.advertise") : bind;
     const struct gs_addr *self = config_member_const(r->c, own);
     char text[GS_ADDR_TEXT];
-    struct gs_problem *item;
 
     for (size_t i = 0; i < r->c->gossip.join.count; i++) {
         const struct gs_addr *to = &r->c->gossip.join.items[i].address;
@@ -136,21 +134,21 @@ check_join(const struct rules *r)
         if (r->c->gossip.join.items[i].name)
             continue;
         if (gs_addr_is_any(to)) {
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
-                         "no node can be reached at %s", gs_addr_text(to, text));
+            report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
+                   "no node can be reached at %s", gs_addr_text(to, text));
             return;
         }
         if (gs_addr_is_loopback(self) && !gs_addr_is_loopback(to)) {
-            item = report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, own, own->path,
-                          "the node at %s cannot reach this node at a loopback address",
-                          gs_addr_text(to, text));
-            gs_problem_hint(r->problems, item, "use an address that other machines can reach");
+            report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, own, own->path,
+                   "the node at %s cannot reach this node at a loopback address",
+                   gs_addr_text(to, text));
+            gs_problem_hint(r->problems, "use an address that other machines can reach");
             return;
         }
     }
     if (r->c->gossip.join.count > 0 && r->c->gossip.bind.port == 0)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, bind, bind->path,
-                     "a node of a mesh needs a fixed port, such as 4190");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, bind, bind->path,
+               "a node of a mesh needs a fixed port, such as 4190");
 }
 
 /* ---- services ---- */
@@ -166,14 +164,14 @@ check_health(const struct rules *r, const struct config_instance *in, const char
 
     (void)snprintf(at, sizeof(at), "%s.health.%s", field, is_tcp ? "tcp" : "grpc");
     if (is_tcp + is_grpc + config_is_given(in, http) > 1)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, is_tcp ? tcp : grpc, at,
-                     "only one of http, grpc and tcp can be given");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, is_tcp ? tcp : grpc, at,
+               "only one of http, grpc and tcp can be given");
     else if (in->health.grpc && strcmp(in->health.grpc, "false") == 0)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, grpc, at,
-                     "must be true or the name of a gRPC service");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, grpc, at,
+               "must be true or the name of a gRPC service");
     else if (is_tcp && !in->health.tcp)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, tcp, at,
-                     "must be true; to turn the check off, write enabled: false");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, tcp, at,
+               "must be true; to turn the check off, write enabled: false");
 }
 
 /* Refuses the settings of a health check that is turned off. Keys that have a default are allowed,
@@ -188,8 +186,8 @@ check_health_off(const struct rules *r, const struct config_instance *in, const 
         (void)snprintf(path, sizeof(path), "services[].instances[].health.%s", keys[i]);
         (void)snprintf(at, sizeof(at), "%s.health.%s", field, keys[i]);
         if (config_is_given(in, schema_get(path)))
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, schema_get(path), at,
-                         "has no effect with enabled: false; remove one of the two");
+            report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, schema_get(path), at,
+                   "has no effect with enabled: false; remove one of the two");
     }
 }
 
@@ -205,8 +203,8 @@ check_serving_of_tcp(const struct rules *r, const struct config_instance *in, co
         (void)snprintf(path, sizeof(path), "services[].instances[].%s", keys[i]);
         (void)snprintf(at, sizeof(at), "%s.%s", field, keys[i]);
         if (config_is_given(in, schema_get(path)))
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, schema_get(path), at,
-                         "has no effect with protocol: tcp; remove one of the two");
+            report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, schema_get(path), at,
+                   "has no effect with protocol: tcp; remove one of the two");
     }
 }
 
@@ -217,7 +215,6 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
     const struct config_instance *in = &s->instances.items[n];
     const char *listener;
     char at[CONFIG_FIELD_MAX + 16];
-    struct gs_problem *item;
 
     if (in->health.enabled)
         check_health(r, in, field);
@@ -227,28 +224,27 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
         check_serving_of_tcp(r, in, field);
     (void)snprintf(at, sizeof(at), "%s.health.enabled", field);
     if (!in->health.enabled && s->when_unhealthy != CONFIG_AVOID)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in,
-                     schema_get("services[].instances[].health.enabled"), at,
-                     "when_unhealthy needs a health check; remove one of the two");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in,
+               schema_get("services[].instances[].health.enabled"), at,
+               "when_unhealthy needs a health check; remove one of the two");
     if (in->at.address.port == 0)
         return;
     (void)snprintf(at, sizeof(at), "%s.address", field);
     if (!in->at.name && gs_addr_is_any(&in->at.address)) {
-        item =
-            report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, row, at, "not an address to connect to");
-        gs_problem_hint(r->problems, item, "write 127.0.0.1:%u", in->at.address.port);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, row, at, "not an address to connect to");
+        gs_problem_hint(r->problems, "write 127.0.0.1:%u", in->at.address.port);
         return;
     }
     listener = in->at.name ? NULL : own_listener(r->c, &in->at.address);
     if (listener)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, in, row, at,
-                     "this is %s of the node itself, not an application", listener);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, in, row, at,
+               "this is %s of the node itself, not an application", listener);
     GS_EACH(const struct config_instance, other, s->instances.items, n) {
         if (gs_addr_eq(&other->at.address, &in->at.address) &&
             gs_slice_eq(gs_slice_str(other->at.name), gs_slice_str(in->at.name))) {
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, in, row, at,
-                         "the service already has an instance with this address, in line %u",
-                         config_origin_of(other, row)->line);
+            report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, in, row, at,
+                   "the service already has an instance with this address, in line %u",
+                   config_origin_of(other, row)->line);
             return;
         }
     }
@@ -292,8 +288,8 @@ check_outbound(const struct rules *r, size_t n)
 
     (void)snprintf(field, sizeof(field), "services[%zu].outbound", n);
     if (taken)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, s, row, field, "%s already uses port %u",
-                     taken, s->outbound.port);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, s, row, field, "%s already uses port %u", taken,
+               s->outbound.port);
 }
 
 static bool
@@ -317,9 +313,9 @@ check_cgroup(const struct rules *r, size_t n, const char *path)
     if (!name || is_unit_or_cgroup(name))
         return;
     (void)snprintf(field, sizeof(field), "services[%zu]%s", n, strchr(path, '.'));
+    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s, schema_get(path), field,
+           "\"%s\" is not a systemd unit or a cgroup path", name);
     gs_problem_hint(r->problems,
-                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s, schema_get(path), field,
-                           "\"%s\" is not a systemd unit or a cgroup path", name),
                     "write NAME.service, NAME.scope, NAME.slice, or a path as in /proc/PID/cgroup");
 }
 
@@ -337,9 +333,9 @@ check_services(const struct rules *r)
             if (!same_service(s, &all->items[k]))
                 continue;
             (void)snprintf(field, sizeof(field), "services[%zu]", i);
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, s, row, field,
-                         "service %s.%s:%u is already defined in line %u", s->name, s->ns, s->port,
-                         config_origin_of(&all->items[k], row)->line);
+            report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, s, row, field,
+                   "service %s.%s:%u is already defined in line %u", s->name, s->ns, s->port,
+                   config_origin_of(&all->items[k], row)->line);
             break;
         }
         check_outbound(r, i);
@@ -448,25 +444,24 @@ check_external(const struct rules *r, size_t n)
         taken = same_service(&name, &other);
     }
     if (taken)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, e, schema_get("external[].name"),
-                     field, "service %s.%s:%u is already defined", e->name, e->ns, e->port);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, e, schema_get("external[].name"), field,
+               "service %s.%s:%u is already defined", e->name, e->ns, e->port);
     if (breaks_tls(e))
-        (void)report(
-            r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, schema_get("external[].name"), field,
-            "programs that call https://%s through this node would fail, because it cannot "
-            "read their TLS; use a name such as llm on port 80, and make http://llm their "
-            "base URL",
-            e->name);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, schema_get("external[].name"), field,
+               "programs that call https://%s through this node would fail, because it cannot "
+               "read their TLS; use a name such as llm on port 80, and make http://llm their "
+               "base URL",
+               e->name);
     if (e->ca_file && !gs_file_exists(e->ca_file))
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, schema_get("external[].ca_file"), field,
-                     "%s does not exist", e->ca_file);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, schema_get("external[].ca_file"), field,
+               "%s does not exist", e->ca_file);
     for (size_t i = 0; i < e->targets.count; i++) {
         const char *problem = target_problem(r->c, e, &e->targets.items[i]);
 
         (void)snprintf(field, sizeof(field), "external[%zu].targets[%zu]", n, i);
         if (problem)
-            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, schema_get("external[].targets"),
-                         field, "%s", problem);
+            report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, schema_get("external[].targets"), field,
+                   "%s", problem);
     }
 }
 
@@ -503,20 +498,20 @@ check_forward(const struct rules *r, size_t n)
     }
     (void)snprintf(field, sizeof(field), "proxy.forward[%zu].listen", n);
     if (taken)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, f, listen, field,
-                     "%s already uses port %u", taken, f->listen.port);
-    if (f->listen.family != 0 && !gs_addr_is_loopback(&f->listen) && !f->remote)
-        gs_problem_hint(r->problems,
-                        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f, listen, field,
-                               "other hosts could reach the service through this address"),
-                        "write 127.0.0.1:%u; or add remote: true if they should", f->listen.port);
+        report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, f, listen, field, "%s already uses port %u",
+               taken, f->listen.port);
+    if (f->listen.family != 0 && !gs_addr_is_loopback(&f->listen) && !f->remote) {
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f, listen, field,
+               "other hosts could reach the service through this address");
+        gs_problem_hint(r->problems, "write 127.0.0.1:%u; or add remote: true if they should",
+                        f->listen.port);
+    }
     (void)snprintf(field, sizeof(field), "proxy.forward[%zu].to", n);
-    if (f->to && !is_service_and_port(gs_slice_str(f->to)))
-        gs_problem_hint(r->problems,
-                        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f,
-                               schema_get("proxy.forward[].to"), field,
-                               "\"%s\" is not a service with its port", f->to),
-                        "write NAME:PORT or NAME.NAMESPACE:PORT, such as db:5432");
+    if (f->to && !is_service_and_port(gs_slice_str(f->to))) {
+        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f, schema_get("proxy.forward[].to"), field,
+               "\"%s\" is not a service with its port", f->to);
+        gs_problem_hint(r->problems, "write NAME:PORT or NAME.NAMESPACE:PORT, such as db:5432");
+    }
 }
 
 /* ---- the node ---- */
@@ -526,14 +521,13 @@ check_proxy(const struct rules *r)
 {
     bool has_services = r->c->services.count > 0;
     const struct schema_row *row = schema_get(has_services ? "services" : "proxy.forward");
-    struct gs_problem *item;
 
     if (r->c->proxy.mode == CONFIG_PROXY_ON || (!has_services && r->c->proxy.forward.count == 0))
         return;
-    item = report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, r->c, row, row->path,
-                  "a node without a proxy (proxy.mode: off) cannot have %s",
-                  has_services ? "services" : "forwarded ports");
-    gs_problem_hint(r->problems, item, "remove them, or write proxy: { mode: on }");
+    report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, r->c, row, row->path,
+           "a node without a proxy (proxy.mode: off) cannot have %s",
+           has_services ? "services" : "forwarded ports");
+    gs_problem_hint(r->problems, "remove them, or write proxy: { mode: on }");
 }
 
 /* Refuses a capture.range in which real hosts may be. The capture process would refuse it too, so
@@ -545,10 +539,9 @@ check_capture(const struct rules *r)
 
     if (range->bits == 0 || addresses_allow_range(&range->base, range->bits))
         return;
-    gs_problem_hint(r->problems,
-                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, schema_get("capture.range"),
-                           "capture.range", "real hosts may have these addresses"),
-                    "use a part of 240.0.0.0 to 254.255.255.255, or of 198.18.0.0/15");
+    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, schema_get("capture.range"), "capture.range",
+           "real hosts may have these addresses");
+    gs_problem_hint(r->problems, "use a part of 240.0.0.0 to 254.255.255.255, or of 198.18.0.0/15");
 }
 
 /* Reports settings that have no value, because their default could not be derived on this
@@ -560,14 +553,13 @@ check_machine_defaults(const struct rules *r)
 
     for (size_t i = 0; i < GS_COUNT(paths); i++) {
         const struct schema_row *row = schema_get(paths[i]);
-        struct gs_problem *item;
         char env[SCHEMA_PATH_MAX + 16];
 
         if (value_present(&row->value, config_member_const(r->c, row)))
             continue;
-        item = report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, row, row->path,
-                      "must be set, because this machine has no default for it");
-        gs_problem_hint(r->problems, item, "set it in the file, or %s", schema_env_name(row, env));
+        report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, row, row->path,
+               "must be set, because this machine has no default for it");
+        gs_problem_hint(r->problems, "set it in the file, or %s", schema_env_name(row, env));
     }
 }
 
@@ -589,11 +581,11 @@ check_identity_key(const struct rules *r, const char *path, const char *value,
     bool applies = r->c->identity.mode == mode;
 
     if (value && !applies)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, schema_get(path), path,
-                     "needs identity.mode: %s", config_identity_name(mode));
+        report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, schema_get(path), path,
+               "needs identity.mode: %s", config_identity_name(mode));
     else if (!value && applies && mode == CONFIG_IDENTITY_FILES)
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, schema_get("identity.mode"), path,
-                     "must be set, because identity.mode is files");
+        report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, schema_get("identity.mode"), path,
+               "must be set, because identity.mode is files");
 }
 
 static void
@@ -611,16 +603,15 @@ check_identity(const struct rules *r)
     if (r->c->identity.mode != CONFIG_IDENTITY_OFF)
         return;
     if (r->c->proxy.mode == CONFIG_PROXY_OFF)
-        (void)report(r, GS_SEV_NOTE, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
-                     "identity is off: anyone with the gossip key can act as any node, and change "
-                     "policy");
+        report(r, GS_SEV_NOTE, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
+               "identity is off: anyone with the gossip key can act as any node, and change "
+               "policy");
     else
-        (void)report(
-            r, GS_SEV_NOTE, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
-            "identity is off: requests between nodes are neither authenticated nor "
-            "encrypted. Whoever can reach %s can call every service of the mesh. Whoever can "
-            "reach %s can call the services of this node, and read its view of the mesh",
-            GS_ADDR_TEXT_OF(&r->c->proxy.outbound), GS_ADDR_TEXT_OF(&r->c->proxy.inbound));
+        report(r, GS_SEV_NOTE, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
+               "identity is off: requests between nodes are neither authenticated nor "
+               "encrypted. Whoever can reach %s can call every service of the mesh. Whoever can "
+               "reach %s can call the services of this node, and read its view of the mesh",
+               GS_ADDR_TEXT_OF(&r->c->proxy.outbound), GS_ADDR_TEXT_OF(&r->c->proxy.inbound));
 }
 
 bool
@@ -648,7 +639,7 @@ config_api_server(const struct config *c, struct gs_arena *arena, struct config_
 static void
 refuse_key(const struct rules *r, const char *code, const char *path, const char *message)
 {
-    (void)report(r, GS_SEV_ERROR, code, r->c, schema_get(path), path, "%s", message);
+    report(r, GS_SEV_ERROR, code, r->c, schema_get(path), path, "%s", message);
 }
 
 static void
@@ -739,8 +730,8 @@ config_rules_check_services(const struct config *c, struct gs_problems *problems
         }
         (void)snprintf(field, sizeof(field), "services[%zu]", i);
         if (problem)
-            (void)report(&r, GS_SEV_ERROR, CODE_CONFIG_EITHER, s, schema_get("services[].name"),
-                         field, "%s", problem);
+            report(&r, GS_SEV_ERROR, CODE_CONFIG_EITHER, s, schema_get("services[].name"), field,
+                   "%s", problem);
     }
 }
 
@@ -759,10 +750,9 @@ check_invited(const struct rules *r, size_t index, const char *name, const char 
         (void)snprintf(nodes, sizeof(nodes), "--nodes %u ", (unsigned)t->nodes);
     (void)snprintf(path, sizeof(path), "services[].%s", key);
     (void)snprintf(field, sizeof(field), "services[%zu].%s", index, key);
-    gs_problem_hint(r->problems,
-                    report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, s, schema_get(path), field,
-                           "the invite of this node does not name %s/%s", s->ns, name),
-                    "on a full node, run: gossamer invite %.*s %s--runs %.*s%s%s/%s",
+    report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, s, schema_get(path), field,
+           "the invite of this node does not name %s/%s", s->ns, name);
+    gs_problem_hint(r->problems, "on a full node, run: gossamer invite %.*s %s--runs %.*s%s%s/%s",
                     GS_SLICE_FMT(t->name), nodes, GS_SLICE_FMT(t->services),
                     t->services.len > 0 ? "," : "", s->ns, name);
 }
@@ -770,10 +760,8 @@ check_invited(const struct rules *r, size_t index, const char *name, const char 
 static void
 refuse_for_limited(const struct rules *r, const char *path, const char *text, const char *hint)
 {
-    gs_problem_hint(
-        r->problems,
-        report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, r->c, schema_get(path), path, "%s", text), "%s",
-        hint);
+    report(r, GS_SEV_ERROR, CODE_CONFIG_KEYS, r->c, schema_get(path), path, "%s", text);
+    gs_problem_hint(r->problems, "%s", hint);
 }
 
 gs_err

@@ -42,10 +42,10 @@ apply_document(const struct config_apply *a, struct config *c, struct tree *root
     }
     for (size_t i = 0; root->kind == TREE_MAP && i < root->count; i++) {
         if (!gs_slice_eq(root->pairs[i].key, pair.key)) {
-            (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file,
-                                  root->pairs[i].line, root->pairs[i].column, NULL,
-                                  "\"%s\" is not allowed here, only \"services\"",
-                                  root->pairs[i].key.ptr);
+            gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file,
+                            root->pairs[i].line, root->pairs[i].column, NULL,
+                            "\"%s\" is not allowed here, only \"services\"",
+                            root->pairs[i].key.ptr);
             return false;
         }
     }
@@ -64,15 +64,15 @@ apply_text(const struct config_apply *a, struct config *c, struct gs_slice text)
         return false;
     if (docs.count == 1)
         return apply_document(a, c, docs.docs[0]);
-    if (docs.count == 0)
+    if (docs.count == 0) {
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, 1, 1, NULL,
+                        "the document is empty");
         gs_problem_hint(a->problems,
-                        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, 1, 1,
-                                        NULL, "the document is empty"),
                         "to remove its services, delete the file or write services: []");
-    else
-        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file,
-                              docs.docs[1]->line, docs.docs[1]->column, NULL,
-                              "the file must have a single document");
+    } else {
+        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, docs.docs[1]->line,
+                        docs.docs[1]->column, NULL, "the file must have a single document");
+    }
     return false;
 }
 
@@ -98,11 +98,10 @@ refuse_host_names(const struct config *c, struct gs_problems *problems)
 
     if (c->services.count == 0 || s->instances.count == 0 || !s->instances.items->at.name)
         return;
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, NULL, 0, 0,
+                    "services[0].instances[0].address",
+                    "\"%s\" is a host name, expected an IP address", s->instances.items->at.name);
     gs_problem_hint(problems,
-                    gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, NULL, 0, 0,
-                                    "services[0].instances[0].address",
-                                    "\"%s\" is a host name, expected an IP address",
-                                    s->instances.items->at.name),
                     "declare an instance with a host name in the configuration, or in services.d");
 }
 
@@ -158,8 +157,8 @@ check_file(void *arg, const char *name)
         return;
     path = gs_arena_printf(&d->problems->arena, "%s/%s", d->dir, name);
     if (gs_file_read(path, GS_FILE_REGULAR, &text, &why) != GS_E_OK)
-        (void)gs_problems_add(d->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, path, 1, 1, NULL, "%s",
-                              why.text);
+        gs_problems_add(d->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, path, 1, 1, NULL, "%s",
+                        why.text);
     else if (config_load_services(d->node, path, gs_buf_slice(&text), &c, d->problems) == GS_E_OK)
         config_free(c);
 }
@@ -182,10 +181,8 @@ check_name(void *arg, const char *name)
         /* The file is read, or it is hidden or a backup such as web.yaml.bak. Neither needs a
          * warning. */
         return;
-    gs_problem_hint(
-        d->problems,
-        GS_PROBLEM(d->problems, GS_SEV_WARNING, CODE_CONFIG_FILE, "%s/%s is ignored", d->dir, name),
-        "let its name end in .yaml, .yml or .json");
+    GS_PROBLEM(d->problems, GS_SEV_WARNING, CODE_CONFIG_FILE, "%s/%s is ignored", d->dir, name);
+    gs_problem_hint(d->problems, "let its name end in .yaml, .yml or .json");
 }
 
 void

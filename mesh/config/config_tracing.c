@@ -56,8 +56,8 @@ config_trace_share(const char *text)
 static void
 ignore(struct gs_problems *problems, const char *variable, const char *why)
 {
-    (void)GS_PROBLEM(problems, GS_SEV_WARNING, CODE_CONFIG_VALUE,
-                     "environment variable %s is not used: %s", variable, why);
+    GS_PROBLEM(problems, GS_SEV_WARNING, CODE_CONFIG_VALUE,
+               "environment variable %s is not used: %s", variable, why);
 }
 
 static bool

@@ -156,25 +156,23 @@ parse(struct gs_slice text, size_t text_max, size_t nodes_max, const char *file,
     json_t *v;
 
     if (text.len > text_max) {
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_LIMIT, file, 0, 0, NULL,
-                              "too large: %zu bytes; at most %zu are allowed", text.len, text_max);
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_LIMIT, file, 0, 0, NULL,
+                        "too large: %zu bytes; at most %zu are allowed", text.len, text_max);
         return GS_E_MALFORMED;
     }
     r.nodes_max = nodes_max;
     v = json_loadb(text.len > 0 ? text.ptr : "", text.len, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY,
                    &error);
     if (!v) {
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_SYNTAX, file,
-                              error.line > 0 ? (unsigned)error.line : 0,
-                              error.column > 0 ? (unsigned)error.column : 0, NULL, "%s",
-                              error.text);
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_SYNTAX, file,
+                        error.line > 0 ? (unsigned)error.line : 0,
+                        error.column > 0 ? (unsigned)error.column : 0, NULL, "%s", error.text);
         return GS_E_MALFORMED;
     }
     root = convert(&r, v, 1);
     json_decref(v);
     if (!root) {
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_LIMIT, file, 0, 0, NULL, "%s",
-                              r.over);
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_LIMIT, file, 0, 0, NULL, "%s", r.over);
         return GS_E_MALFORMED;
     }
     *out = root;

@@ -61,15 +61,14 @@ static struct tree *build(struct loader *l, const yaml_event_t *ev, unsigned dep
 /* ---- errors ---- */
 
 GS_PRINTF(5, 6)
-static struct gs_problem *
+static void
 refuse(struct loader *l, const char *code, unsigned line, unsigned column, const char *fmt, ...)
 {
     char text[512];
 
     GS_FORMAT_ARGS(text, sizeof(text), fmt);
     l->errors++;
-    return gs_problems_add(l->problems, GS_SEV_ERROR, code, l->file, line, column, NULL, "%s",
-                           text);
+    gs_problems_add(l->problems, GS_SEV_ERROR, code, l->file, line, column, NULL, "%s", text);
 }
 
 static unsigned
@@ -81,8 +80,8 @@ column_of(const yaml_mark_t *mark)
 static void
 refuse_limit(struct loader *l, const yaml_mark_t *mark, const char *what, size_t max)
 {
-    (void)refuse(l, CODE_YAML_LIMIT, (unsigned)mark->line + 1, column_of(mark),
-                 "%s; at most %zu are allowed", what, max);
+    refuse(l, CODE_YAML_LIMIT, (unsigned)mark->line + 1, column_of(mark),
+           "%s; at most %zu are allowed", what, max);
 }
 
 /* Reports bytes that are not UTF-8. libyaml gives only their offset, so this computes the line and
@@ -102,8 +101,8 @@ refuse_bytes(struct loader *l)
             column++;
         }
     }
-    (void)refuse(l, CODE_YAML_SYNTAX, line, column, "%s (the file must be UTF-8 text)",
-                 l->parser.problem);
+    refuse(l, CODE_YAML_SYNTAX, line, column, "%s (the file must be UTF-8 text)",
+           l->parser.problem);
 }
 
 /* Is the character at the position a tab? libyaml counts characters, not bytes. */
@@ -140,14 +139,14 @@ is_valid_line(struct gs_slice line)
 }
 
 static void
-hint_quotes(struct loader *l, struct gs_problem *item, const yaml_mark_t *at)
+hint_quotes(struct loader *l, const yaml_mark_t *at)
 {
     struct gs_slice value = yaml_text_find_unquoted(l->text, at->line, is_valid_line);
 
     if (value.len > 0 && gs_slice_find(value, '\'') >= 0)
-        gs_problem_hint(l->problems, item, "if this is text, put it in double quotes");
+        gs_problem_hint(l->problems, "if this is text, put it in double quotes");
     else if (value.len > 0)
-        gs_problem_hint(l->problems, item, "if this is text, put it in single quotes: '%.*s'",
+        gs_problem_hint(l->problems, "if this is text, put it in single quotes: '%.*s'",
                         GS_SLICE_FMT(value));
 }
 
@@ -157,7 +156,6 @@ refuse_syntax(struct loader *l)
     const yaml_parser_t *p = &l->parser;
     const yaml_mark_t *at = &p->problem_mark;
     unsigned line = (unsigned)at->line + 1;
-    struct gs_problem *item;
 
     if (p->error == YAML_MEMORY_ERROR)
         gs_panic(__FILE__, __LINE__, "out of memory");
@@ -166,16 +164,16 @@ refuse_syntax(struct loader *l)
         return;
     }
     if (!p->context)
-        item = refuse(l, CODE_YAML_SYNTAX, line, column_of(at), "%s", p->problem);
+        refuse(l, CODE_YAML_SYNTAX, line, column_of(at), "%s", p->problem);
     else if (p->context_mark.line == at->line)
-        item = refuse(l, CODE_YAML_SYNTAX, line, column_of(at), "%s (%s)", p->problem, p->context);
+        refuse(l, CODE_YAML_SYNTAX, line, column_of(at), "%s (%s)", p->problem, p->context);
     else
-        item = refuse(l, CODE_YAML_SYNTAX, line, column_of(at), "%s (%s that starts in line %zu)",
-                      p->problem, p->context, p->context_mark.line + 1);
+        refuse(l, CODE_YAML_SYNTAX, line, column_of(at), "%s (%s that starts in line %zu)",
+               p->problem, p->context, p->context_mark.line + 1);
     if (at_tab(l->text, at->index))
-        gs_problem_hint(l->problems, item, "YAML does not allow tabs for indentation: use spaces");
+        gs_problem_hint(l->problems, "YAML does not allow tabs for indentation: use spaces");
     else
-        hint_quotes(l, item, at);
+        hint_quotes(l, at);
 }
 
 /* ---- events, nodes, anchors ---- */
@@ -244,14 +242,12 @@ build_alias(struct loader *l, const yaml_event_t *ev, unsigned depth, struct ext
         return NULL;
     }
     if (!a || !a->tree) {
-        struct gs_problem *item =
-            refuse(l, CODE_YAML_ALIAS, (unsigned)mark->line + 1, column_of(mark),
-                   a ? "alias \"*%s\" is part of the node that it refers to"
-                     : "alias \"*%s\" has no anchor before it",
-                   name);
-
+        refuse(l, CODE_YAML_ALIAS, (unsigned)mark->line + 1, column_of(mark),
+               a ? "alias \"*%s\" is part of the node that it refers to"
+                 : "alias \"*%s\" has no anchor before it",
+               name);
         if (!a)
-            hint_quotes(l, item, mark);
+            hint_quotes(l, mark);
         return NULL;
     }
     GS_ASSERT(a->extent.nodes > 0);
@@ -287,10 +283,9 @@ tag_plain(struct loader *l, const yaml_event_t *ev, bool *plain)
             return true;
         }
     }
-    gs_problem_hint(l->problems,
-                    refuse(l, CODE_YAML_TAG, (unsigned)ev->start_mark.line + 1,
-                           column_of(&ev->start_mark), "tag \"%s\" is not supported", tag),
-                    "if this is text, put it in single quotes");
+    refuse(l, CODE_YAML_TAG, (unsigned)ev->start_mark.line + 1, column_of(&ev->start_mark),
+           "tag \"%s\" is not supported", tag);
+    gs_problem_hint(l->problems, "if this is text, put it in single quotes");
     return false;
 }
 
@@ -357,8 +352,8 @@ merge_pairs(struct loader *l, const struct entry *e)
 
     for (size_t i = 0; (source = merge_source(e->value, i)); i++) {
         if (source->kind != TREE_MAP) {
-            (void)refuse(l, CODE_YAML_MERGE, e->value->line, e->value->column,
-                         "\"<<\" needs a map or a list of maps");
+            refuse(l, CODE_YAML_MERGE, e->value->line, e->value->column,
+                   "\"<<\" needs a map or a list of maps");
             return SIZE_MAX;
         }
         pairs += source->count;
@@ -385,9 +380,8 @@ add_explicit(struct loader *l, struct tree *t, struct gs_map *seen, const struct
     const struct tree_pair *first = gs_map_find(seen, e->key->text);
 
     if (first)
-        (void)refuse(l, CODE_YAML_DUPLICATE, e->key->line, e->key->column,
-                     "key \"%s\" is already in this map, in line %u", e->key->text.ptr,
-                     first->line);
+        refuse(l, CODE_YAML_DUPLICATE, e->key->line, e->key->column,
+               "key \"%s\" is already in this map, in line %u", e->key->text.ptr, first->line);
     else
         add_pair(t, seen,
                  &(struct tree_pair){ e->key->text, e->key->line, e->key->column, e->value });
@@ -406,9 +400,9 @@ finish_map(struct loader *l, struct tree *t, size_t base)
         if (!is_merge(e->key))
             continue;
         if (merged) {
-            (void)refuse(l, CODE_YAML_DUPLICATE, e->key->line, e->key->column,
-                         "key \"<<\" is already in this map, in line %u: use one with a list",
-                         merged->key->line);
+            refuse(l, CODE_YAML_DUPLICATE, e->key->line, e->key->column,
+                   "key \"<<\" is already in this map, in line %u: use one with a list",
+                   merged->key->line);
             continue;
         }
         more = merge_pairs(l, e);
@@ -456,7 +450,7 @@ build_child(struct loader *l, const yaml_event_t *ev, bool in_map, unsigned dept
         sum->height = extent.height > sum->height ? extent.height : sum->height;
     }
     if (key && (key->kind != TREE_SCALAR || (key->plain && key->text.len == 0)))
-        (void)refuse(l, CODE_YAML_KEY, key->line, key->column, "a key must be text");
+        refuse(l, CODE_YAML_KEY, key->line, key->column, "a key must be text");
     else
         *GS_VEC_PUSH(&l->stack) = (struct entry){ key, value };
     return true;
@@ -529,8 +523,8 @@ add_document(struct loader *l, struct tree *root, struct tree **docs, size_t *co
     if (tree_is_null(root))
         return true;
     if (*count == TREE_DOCS_MAX) {
-        (void)refuse(l, CODE_YAML_LIMIT, root->line, root->column,
-                     "too many documents; at most %d are allowed", TREE_DOCS_MAX);
+        refuse(l, CODE_YAML_LIMIT, root->line, root->column,
+               "too many documents; at most %d are allowed", TREE_DOCS_MAX);
         return false;
     }
     docs[(*count)++] = root;
@@ -580,8 +574,8 @@ tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
     if (!text.ptr)
         text = GS_SLICE(""); /* libyaml asserts on a NULL input */
     if (text.len > TREE_TEXT_MAX) {
-        (void)refuse(&l, CODE_YAML_LIMIT, 0, 0, "too large: %zu bytes; at most %u are allowed",
-                     text.len, TREE_TEXT_MAX);
+        refuse(&l, CODE_YAML_LIMIT, 0, 0, "too large: %zu bytes; at most %u are allowed", text.len,
+               TREE_TEXT_MAX);
         return GS_E_MALFORMED;
     }
     if (!yaml_parser_initialize(&l.parser))

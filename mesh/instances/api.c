@@ -150,12 +150,11 @@ on_stopped(struct instance_watch *w)
     struct request *q = GS_CONTAINER(w, struct request, watch);
 
     if (q->step == CHECKING && failure_of(q))
-        (void)GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER, "%s was not healthy so far: %s",
-                         q->label, failure_of(q));
-    gs_problem_hint(&q->problems,
-                    GS_PROBLEM(&q->problems, GS_SEV_ERROR, "GS0503",
-                               "the node is stopping, or a new process is taking over"),
-                    "try again");
+        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER, "%s was not healthy so far: %s",
+                   q->label, failure_of(q));
+    GS_PROBLEM(&q->problems, GS_SEV_ERROR, "GS0503",
+               "the node is stopping, or a new process is taking over");
+    gs_problem_hint(&q->problems, "try again");
     fail(q, 503, NULL, NULL);
 }
 
@@ -208,12 +207,12 @@ on_announced(void *arg)
     struct gs_slice name;
     const char *why;
 
-    for (size_t at = 0; announce_next_lagging(q->announce, &at, &name, &why);)
-        gs_problem_hint(&q->problems,
-                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
-                                   "node %.*s has not confirmed, and gets the change later: it %s",
-                                   GS_SLICE_FMT(name), why),
-                        "gossamer members");
+    for (size_t at = 0; announce_next_lagging(q->announce, &at, &name, &why);) {
+        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
+                   "node %.*s has not confirmed, and gets the change later: it %s",
+                   GS_SLICE_FMT(name), why);
+        gs_problem_hint(&q->problems, "gossamer members");
+    }
     respond(q);
 }
 
@@ -228,10 +227,9 @@ announce(struct request *q)
     gs_loop_disarm(q->node->loop, &q->reclose);
     gs_loop_disarm(q->node->loop, &q->deadline);
     if (gs_fsm_is(&q->node->phase, NODE_NOT_READY)) {
-        gs_problem_hint(&q->problems,
-                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
-                                   "this node is not ready; the change takes effect when it is"),
-                        "gossamer check");
+        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
+                   "this node is not ready; the change takes effect when it is");
+        gs_problem_hint(&q->problems, "gossamer check");
         respond(q);
         return;
     }
@@ -433,9 +431,8 @@ read_body(struct request *q, struct gs_slice text)
     if (!declared_in(q))
         return true;
     if (!q->adds && q->existed) {
-        (void)GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
-                         "%s still gets requests, because %s declares it", q->label,
-                         declared_in(q));
+        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
+                   "%s still gets requests, because %s declares it", q->label, declared_in(q));
         q->wait_ms = 0;
         q->closes = false;
         return true;
@@ -593,12 +590,12 @@ warn_not_registered(struct request *q)
             check_names_add(&found, "%s on node %.*s (%.*s)", endpoint_address(e, address),
                             GS_SLICE_FMT(e->node), GS_SLICE_FMT(e->service));
     }
-    gs_problem_hint(
-        &q->problems,
-        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS, "nothing was removed; %s has %s%s",
-                   q->key.service, found.count > 0 ? "instances at " : "no instances",
-                   found.count > 0 ? check_names_text(&found) : ""),
-        found.count > 0 ? "to remove an instance, name its address, and run the command on its node"
+    GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS, "nothing was removed; %s has %s%s",
+               q->key.service, found.count > 0 ? "instances at " : "no instances",
+               found.count > 0 ? check_names_text(&found) : "");
+    gs_problem_hint(&q->problems,
+                    found.count > 0
+                        ? "to remove an instance, name its address, and run the command on its node"
                         : "gossamer services lists the services");
 }
 

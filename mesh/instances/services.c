@@ -416,8 +416,8 @@ node_services_check(struct node *n, const struct config *fresh, struct gs_proble
     struct gs_why why = { "" };
 
     if (check_room(n, t, "", &why) != GS_E_OK)
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, fresh->file, 0, 0,
-                              "services", "%s", why.text);
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, fresh->file, 0, 0, "services",
+                        "%s", why.text);
     GS_VEC_EACH(const struct local_service, s, &t->services) {
         struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
         struct config_place at;
@@ -425,8 +425,8 @@ node_services_check(struct node *n, const struct config *fresh, struct gs_proble
         if (node_services_check_one(n, s, &why) == GS_E_OK)
             continue;
         at = config_place_of(fresh, config_find_service(&fresh->services, &like));
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,
-                              at.column, at.field, "%s", why.text);
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line, at.column,
+                        at.field, "%s", why.text);
     }
     workload_table_unref(t);
     return problems->errors > before ? GS_E_INVALID : GS_E_OK;

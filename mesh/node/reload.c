@@ -249,10 +249,9 @@ run(struct gs_work *w)
     if (l->read == GS_E_OK)
         l->read = keys_apply_invite(l->fresh, &n->id, &l->problems);
     if (l->read == GS_E_OK && !gs_slice_eq(l->fresh->invite.text, n->config->invite.text)) {
-        gs_problem_hint(&l->problems,
-                        GS_PROBLEM(&l->problems, GS_SEV_ERROR, CODE_CONFIG_RESTART,
-                                   "SIGHUP cannot change the invite of a node"),
-                        "use systemctl reload or run --take-over");
+        GS_PROBLEM(&l->problems, GS_SEV_ERROR, CODE_CONFIG_RESTART,
+                   "SIGHUP cannot change the invite of a node");
+        gs_problem_hint(&l->problems, "use systemctl reload or run --take-over");
         l->read = GS_E_INVALID;
     }
 }
@@ -317,7 +316,7 @@ node_reload_not_taken_over(struct node_reload *l, struct gs_slice why)
     struct gs_problems findings;
 
     gs_problems_init(&findings);
-    (void)GS_PROBLEM(&findings, GS_SEV_ERROR, CODE_CONFIG_TAKEOVER, "%.*s", GS_SLICE_FMT(why));
+    GS_PROBLEM(&findings, GS_SEV_ERROR, CODE_CONFIG_TAKEOVER, "%.*s", GS_SLICE_FMT(why));
     record_result(l, RELOAD_REJECTED, &findings);
     journal_add(l->running->node.journal, l->wall_ms, GS_LOG_ERROR, "takeover.failed", &field, 1);
     supervisor_update(&l->running->supervisor);

@@ -313,10 +313,9 @@ plan_command(struct edit *e)
 
     if (!rollout_find(e->node->model, o->service, o->ns, &r) ||
         (why = why_not(e, &r, o->command))) {
-        gs_problem_hint(&e->problems,
-                        GS_PROBLEM(&e->problems, GS_SEV_ERROR, CODE_POLICY_ROLLOUT, "%.*s: %s",
-                                   GS_SLICE_FMT(o->service), why),
-                        "gossamer rollout status");
+        GS_PROBLEM(&e->problems, GS_SEV_ERROR, CODE_POLICY_ROLLOUT, "%.*s: %s",
+                   GS_SLICE_FMT(o->service), why);
+        gs_problem_hint(&e->problems, "gossamer rollout status");
         return;
     }
     if (o->command <= RESUME && progress_is_paused(&r) == (o->command == PAUSE))
@@ -346,11 +345,11 @@ api_rollout_command(struct node *n, struct admin_call *c, const struct admin_req
     while (o->command < COMMANDS && !gs_slice_eq(r->rest, gs_slice_str(names[o->command])))
         o->command++;
     if (o->command == COMMANDS)
-        (void)edit_bad_field(e, NULL, "the commands are pause, resume, promote and abort");
+        edit_bad_field(e, NULL, "the commands are pause, resume, promote and abort");
     if (tree_parse_json(r->body, NULL, &e->arena, &doc, &e->problems) == GS_E_OK) {
         if (!edit_read_text(e, doc, "service", &o->service) ||
             host_check(o->service, NULL) != GS_E_OK)
-            (void)edit_bad_field(e, "service", "must be the name of a service");
+            edit_bad_field(e, "service", "must be the name of a service");
         o->ns = edit_read_namespace(e, doc);
     }
     edit_run(e);

@@ -19,7 +19,7 @@ test_print(void **state)
     gs_buf_init(&out, 4096);
     item = gs_problems_add(&p, GS_SEV_ERROR, "GS0107", "a.yaml", 3, 7, "spec.http[0]", "no %s",
                            "subset");
-    gs_problem_hint(&p, item, "type %s", "this");
+    gs_problem_hint(&p, "type %s", "this");
     gs_problem_print(item, &out);
     assert_string_equal(gs_buf_cstr(&out), "a.yaml:3:7: error GS0107: spec.http[0]: no subset\n"
                                            "  hint: type this\n");
@@ -60,10 +60,8 @@ test_cap(void **state)
     (void)state;
     gs_problems_init(&p);
     for (unsigned i = 0; i < PROBLEMS_MAX + 5; i++) {
-        struct gs_problem *item =
-            gs_problems_add(&p, GS_SEV_ERROR, "GS1", "f", i + 1, 1, NULL, "number %u", i);
-
-        gs_problem_hint(&p, item, "hint %u", i);
+        gs_problems_add(&p, GS_SEV_ERROR, "GS1", "f", i + 1, 1, NULL, "number %u", i);
+        gs_problem_hint(&p, "hint %u", i);
     }
     assert_int_equal(p.count, PROBLEMS_MAX);
     assert_int_equal(p.dropped, 5);

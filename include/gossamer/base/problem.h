@@ -36,16 +36,16 @@ void gs_problems_fini(struct gs_problems *p);
 #define GS_PROBLEMS_LOCAL(p)                                                                       \
     struct gs_problems p GS_CLEANUP(gs_problems_fini);                                             \
     gs_problems_init(&p)
-/* Adds a finding, whose message is rendered from fmt. Strings are copied. Returns the new item, for
- * gs_problem_hint(). The result is never NULL: beyond PROBLEMS_MAX it is a dummy. */
+/* Adds a finding, whose message is rendered from fmt. Strings are copied. Returns the new item.
+ * The result is never NULL: beyond PROBLEMS_MAX it is a dummy. */
 struct gs_problem *gs_problems_add(struct gs_problems *p, enum gs_severity sev, const char *code,
                                    const char *file, unsigned line, unsigned column,
                                    const char *field, const char *fmt, ...) GS_PRINTF(8, 9);
 /* gs_problems_add() for a problem that has no location in a file. */
 #define GS_PROBLEM(problems, severity, code, ...)                                                  \
     gs_problems_add(problems, severity, code, NULL, 0, 0, NULL, __VA_ARGS__)
-void gs_problem_hint(struct gs_problems *p, struct gs_problem *item, const char *fmt, ...)
-    GS_PRINTF(3, 4);
+/* Sets the hint of the finding that was added last. */
+void gs_problem_hint(struct gs_problems *p, const char *fmt, ...) GS_PRINTF(2, 3);
 /* Appends the finding as "FILE:LINE:COL: error GS0107: field: message\n  hint: ...\n". */
 void gs_problem_print(const struct gs_problem *item, struct gs_buf *out);
 /* Writes the finding as a JSON object with the keys "code", "message", "file", "line", "column",
@@ -57,7 +57,7 @@ void gs_problem_json(struct json_out *j, const struct gs_problem *p);
  * or NULL. */
 const char *gs_did_you_mean(const char *word, size_t word_len, const char *const *candidates,
                             size_t count);
-/* Sets the hint `did you mean "NAME"?`, or `known WHAT: NAME, NAME, ...` if no name is similar to
- * the word. False: there are no names, and no hint was set. */
-bool gs_problem_suggest(struct gs_problems *p, struct gs_problem *item, struct gs_slice word,
-                        const char *const *names, size_t count, const char *what);
+/* Gives the latest finding the hint `did you mean "NAME"?`, or `known WHAT: NAME, NAME, ...` if no
+ * name is similar to the word. False: there are no names, and no hint was set. */
+bool gs_problem_suggest(struct gs_problems *p, struct gs_slice word, const char *const *names,
+                        size_t count, const char *what);

@@ -471,7 +471,7 @@ catalog_selects(const struct dr_subset *subset, const struct label *labels, uint
 
 void
 catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target as,
-                const char *otherwise, struct gs_problems *p, struct gs_problem *item)
+                const char *otherwise, struct gs_problems *p)
 {
     const char **names = gs_calloc(c->owners.count + 2 * c->count + 1, sizeof(*names));
     const char *near = NULL;
@@ -495,7 +495,7 @@ catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target
     }
     if (!near)
         near = gs_did_you_mean(word.ptr, word.len, names, count);
-    gs_problem_hint(p, item, near ? "did you mean %s?" : "%s", near ? near : otherwise);
+    gs_problem_hint(p, near ? "did you mean %s?" : "%s", near ? near : otherwise);
     gs_free(names);
 }
 

@@ -259,10 +259,10 @@ void catalog_mark(struct catalog *c, struct catalog_service *s); /* sets `dirty`
 /* Marks the shard of the service, so that the next flush rebuilds the host names in it. */
 void catalog_touch(struct catalog *c, const struct catalog_service *s);
 void catalog_check(const struct catalog *c);
-/* Sets the hint of the problem `item`. The hint suggests a node or service whose name is similar to
+/* Sets the hint of the latest finding. The hint suggests a node or service whose name is similar to
  * `word`. If there is none, the hint is the text `otherwise`. */
 void catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target as,
-                     const char *otherwise, struct gs_problems *p, struct gs_problem *item);
+                     const char *otherwise, struct gs_problems *p);
 
 struct catalog_cursor { /* zeroed to start */
     size_t offer, instance;

@@ -211,7 +211,6 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
              bool needed)
 {
     const struct catalog_service *near;
-    struct gs_problem *item;
 
     gs_pulse_beat();
     if (analyze_is_known(s, canonical, o->ns))
@@ -219,15 +218,14 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     near = nearest_service(&s->m->catalog, canonical);
     if (!near && !needed)
         return;
-    item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_HOST, host->place,
-                          "there is no service \"%.*s\" (%.*s)%s", GS_SLICE_FMT(host->text),
-                          GS_SLICE_FMT(canonical), effect);
+    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_HOST, host->place,
+                   "there is no service \"%.*s\" (%.*s)%s", GS_SLICE_FMT(host->text),
+                   GS_SLICE_FMT(canonical), effect);
     if (near)
-        gs_problem_hint(r->problems, item, "did you mean %.*s.%.*s?", GS_SLICE_FMT(near->name),
+        gs_problem_hint(r->problems, "did you mean %.*s.%.*s?", GS_SLICE_FMT(near->name),
                         GS_SLICE_FMT(near->ns));
     else
-        gs_problem_hint(r->problems, item,
-                        "it takes effect as soon as there is a service of that name");
+        gs_problem_hint(r->problems, "it takes effect as soon as there is a service of that name");
 }
 
 /* ---- VirtualService ---- */
@@ -274,11 +272,11 @@ check_protocol(const struct analyze_set *s, struct reader *r, const struct analy
     bool bytes = GS_ANY(i, range.count, offers_carry_bytes(range.items[i]));
 
     if (vs->rules.count > 0 && bytes && !http)
-        (void)reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
-                             "the http rules have no effect: this service has the protocol tcp");
+        reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
+                       "the http rules have no effect: this service has the protocol tcp");
     if (vs->tls.count + vs->tcp.count > 0 && http && !bytes)
-        (void)reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
-                             "the tcp and tls rules have no effect: this is an HTTP service");
+        reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
+                       "the tcp and tls rules have no effect: this is an HTTP service");
 }
 
 /* Returns true if the object `b` has no effect on the callers that `a` is for. That is so if `b`
@@ -304,10 +302,10 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
     const struct policy_object *route = analyze_find_http_route(s, a->hosts[host]);
 
     if (route && a->o->vs.rules.count > 0)
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, a->o->vs.hosts.items[host].place,
-                             "%s %.*s/%.*s takes precedence over these routes",
-                             policy_kind_name(route->kind), GS_SLICE_FMT(route->ns),
-                             GS_SLICE_FMT(route->name));
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, a->o->vs.hosts.items[host].place,
+                       "%s %.*s/%.*s takes precedence over these routes",
+                       policy_kind_name(route->kind), GS_SLICE_FMT(route->ns),
+                       GS_SLICE_FMT(route->name));
     ANALYZE_EACH_OF(i, s, a->hosts[host]) {
         const struct analyze_object *b = &s->items[i];
 
@@ -318,15 +316,13 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0)
             continue;
         for (size_t h = 0; h < b->o->vs.hosts.count; h++) {
-            struct gs_problem *item;
-
             if (!gs_slice_eq(b->hosts[h], a->hosts[host]))
                 continue;
-            item = reader_problem(
+            reader_problem(
                 r, GS_SEV_WARNING, CODE_POLICY_TAKEN, a->o->vs.hosts.items[host].place,
                 "VirtualService %.*s/%.*s already has this host, so these routes have no effect",
                 GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name));
-            gs_problem_hint(r->problems, item,
+            gs_problem_hint(r->problems,
                             "the older one has the host: put all its routes into one object");
             return;
         }
@@ -334,8 +330,8 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
 }
 
 void
-analyze_hint_subset(const struct analyze_set *s, struct gs_problems *problems,
-                    struct gs_problem *item, struct gs_slice host, struct gs_slice subset)
+analyze_hint_subset(const struct analyze_set *s, struct gs_problems *problems, struct gs_slice host,
+                    struct gs_slice subset)
 {
     const char *names[SUBSETS_MAX];
     const struct dr_subset *d;
@@ -344,8 +340,8 @@ analyze_hint_subset(const struct analyze_set *s, struct gs_problems *problems,
     for (struct analyze_cursor at = { 0 };
          count < SUBSETS_MAX && (d = analyze_next_subset(s, host, &at));)
         names[count++] = d->name.text.ptr;
-    if (!gs_problem_suggest(problems, item, subset, names, count, "subsets"))
-        gs_problem_hint(problems, item, "apply a DestinationRule with this subset");
+    if (!gs_problem_suggest(problems, subset, names, count, "subsets"))
+        gs_problem_hint(problems, "apply a DestinationRule with this subset");
 }
 
 /* Returns true if the DestinationRule can apply to calls through this node. A rule usually must be
@@ -380,10 +376,10 @@ check_rule_applies(const struct analyze_set *s, struct reader *r, const struct v
         other = dr->o;
     }
     if (other)
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SUBSET, d->to.subset.place,
-                             "subset \"%.*s\" is defined in namespace %.*s only, whose rules do "
-                             "not apply to this node: requests get 503",
-                             GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(other->ns));
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SUBSET, d->to.subset.place,
+                       "subset \"%.*s\" is defined in namespace %.*s only, whose rules do "
+                       "not apply to this node: requests get 503",
+                       GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(other->ns));
 }
 
 static bool
@@ -414,7 +410,6 @@ check_subset(const struct analyze_set *s, struct reader *r, const struct analyze
 {
     bool has_share = rule->destinations.count == 1 || d->weight.n > 0;
     bool is_error;
-    struct gs_problem *item;
 
     if (d->to.subset.text.len == 0)
         return;
@@ -423,17 +418,16 @@ check_subset(const struct analyze_set *s, struct reader *r, const struct analyze
         return;
     }
     is_error = has_share && !s->is_forced && s->m && has_endpoints(s, host, a->o->ns);
-    item = reader_problem(r, is_error ? severity_of_mistake(s, a) : GS_SEV_WARNING,
-                          CODE_POLICY_SUBSET, d->to.subset.place,
-                          "no DestinationRule defines subset \"%.*s\" of %.*s: requests for it %s",
-                          GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(d->to.host.text),
-                          is_error && !s->is_stored ? "would get 503, so this needs --force"
-                                                    : "get 503");
-    analyze_hint_subset(s, r->problems, item, host, d->to.subset.text);
+    reader_problem(r, is_error ? severity_of_mistake(s, a) : GS_SEV_WARNING, CODE_POLICY_SUBSET,
+                   d->to.subset.place,
+                   "no DestinationRule defines subset \"%.*s\" of %.*s: requests for it %s",
+                   GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(d->to.host.text),
+                   is_error && !s->is_stored ? "would get 503, so this needs --force" : "get 503");
+    analyze_hint_subset(s, r->problems, host, d->to.subset.text);
 }
 
 static void
-hint_ports(struct reader *r, struct gs_problem *item, struct service_range range)
+hint_ports(struct reader *r, struct service_range range)
 {
     char text[128] = "";
     size_t len = 0;
@@ -446,7 +440,7 @@ hint_ports(struct reader *r, struct gs_problem *item, struct service_range range
             break;
         len += (size_t)more;
     }
-    gs_problem_hint(r->problems, item, "it has %s", text);
+    gs_problem_hint(r->problems, "it has %s", text);
 }
 
 /* Checks the port of a destination. If the destination names a port, its service must have that
@@ -457,15 +451,14 @@ check_port(const struct analyze_set *s, struct reader *r, const struct analyze_o
            const struct vs_destination *d, struct gs_slice host)
 {
     struct service_range range = catalog_host(&s->m->catalog, host, a->o->ns);
-    struct gs_problem *item;
 
     if (range.count == 0)
         return;
     if (d->to.port.number.n != 0 && !catalog_port(range, d->to.port.number.n, 0)) {
-        item = reader_problem(r, severity_of_mistake(s, a), CODE_POLICY_PORT,
-                              d->to.port.number.place, "service %.*s has no port %u",
-                              GS_SLICE_FMT(d->to.host.text), d->to.port.number.n);
-        hint_ports(r, item, range);
+        reader_problem(r, severity_of_mistake(s, a), CODE_POLICY_PORT, d->to.port.number.place,
+                       "service %.*s has no port %u", GS_SLICE_FMT(d->to.host.text),
+                       d->to.port.number.n);
+        hint_ports(r, range);
     }
     for (size_t h = 0; d->to.port.number.n == 0 && h < a->o->vs.hosts.count; h++) {
         struct service_range from = catalog_host(&s->m->catalog, a->hosts[h], a->o->ns);
@@ -473,11 +466,10 @@ check_port(const struct analyze_set *s, struct reader *r, const struct analyze_o
         for (size_t i = 0; i < from.count; i++) {
             if (catalog_port(range, 0, from.items[i]->port))
                 continue;
-            item = reader_problem(
-                r, GS_SEV_WARNING, CODE_POLICY_PORT, d->to.host.place,
-                "the port of %.*s is ambiguous for requests to port %u, which get 503",
-                GS_SLICE_FMT(d->to.host.text), from.items[i]->port);
-            hint_ports(r, item, range);
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PORT, d->to.host.place,
+                           "the port of %.*s is ambiguous for requests to port %u, which get 503",
+                           GS_SLICE_FMT(d->to.host.text), from.items[i]->port);
+            hint_ports(r, range);
             return;
         }
     }
@@ -512,16 +504,16 @@ check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_o
         READER_IN_INDEX(r, k);
 
         check_destination(s, r, a, rule, d, hosts[k]);
-        if (rule->destinations.count > 1 && !d->weight.place.given && !d->weight.place.reported)
-            gs_problem_hint(r->problems,
-                            reader_warning(r, NULL, CODE_POLICY_UNREACHED, d->to.host.place,
-                                           "this destination is never used: it has no weight"),
-                            "add a weight; write weight: 0 if that is intended");
+        if (rule->destinations.count > 1 && !d->weight.place.given && !d->weight.place.reported) {
+            reader_warning(r, NULL, CODE_POLICY_UNREACHED, d->to.host.place,
+                           "this destination is never used: it has no weight");
+            gs_problem_hint(r->problems, "add a weight; write weight: 0 if that is intended");
+        }
         if (rule->destinations.count == 1 && d->weight.place.given && d->weight.n != 100) {
             (void)reader_enter(r, GS_SLICE("weight"));
-            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_ONE_WEIGHT, d->weight.place,
-                                 "the weight (%u) has no effect: there is only one destination",
-                                 d->weight.n);
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_ONE_WEIGHT, d->weight.place,
+                           "the weight (%u) has no effect: there is only one destination",
+                           d->weight.n);
         }
     }
 }
@@ -539,8 +531,8 @@ check_match_ports(const struct analyze_set *s, struct reader *r, const struct an
             is_possible = range.count == 0 || catalog_port(range, m->port.n, 0);
         }
         if (!is_possible)
-            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->port.place,
-                                 "no request matches: no host has port %u", m->port.n);
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->port.place,
+                           "no request matches: no host has port %u", m->port.n);
     }
 }
 
@@ -554,10 +546,9 @@ analyze_split_by_source(const struct analyze_set *s, struct reader *r, const cha
         if (!analyze_is_rule_of(&s->items[i], host) ||
             !s->items[i].o->dr.traffic.balancer.hash.source.yes)
             continue;
-        (void)reader_warning(
-            r, field, CODE_POLICY_PARTLY, at,
-            "consistentHash by source address keeps each caller at one destination, "
-            "so the weights are met only with many callers");
+        reader_warning(r, field, CODE_POLICY_PARTLY, at,
+                       "consistentHash by source address keeps each caller at one destination, "
+                       "so the weights are met only with many callers");
         return;
     }
 }
@@ -580,12 +571,11 @@ check_mirrors(const struct analyze_set *s, struct reader *r, const struct analyz
         analyze_host(s, r, a->o, &m->to.host, host, ": nothing is mirrored", true);
         if (s->m)
             check_port(s, r, a, &(struct vs_destination){ .to = m->to }, host);
-        if (m->to.subset.text.len > 0 && !analyze_find_subset(s, host, m->to.subset.text))
-            analyze_hint_subset(
-                s, r->problems,
-                reader_warning(r, NULL, CODE_POLICY_SUBSET, m->to.subset.place,
-                               "no DestinationRule defines this subset: nothing is mirrored"),
-                host, m->to.subset.text);
+        if (m->to.subset.text.len > 0 && !analyze_find_subset(s, host, m->to.subset.text)) {
+            reader_warning(r, NULL, CODE_POLICY_SUBSET, m->to.subset.place,
+                           "no DestinationRule defines this subset: nothing is mirrored");
+            analyze_hint_subset(s, r->problems, host, m->to.subset.text);
+        }
         reader_leave(r, mark);
     }
 }
@@ -681,14 +671,13 @@ model_analyze(const struct model *m, struct gs_problems *problems)
         if (o.object)
             analyze_add(&s, o.object, o.born_hlc, true);
         if (left_out)
-            (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, NULL, 0, 0,
-                                  policy_kind_name(o.kind), "%.*s/%.*s does not fit: %s",
-                                  GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), left_out);
+            gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, NULL, 0, 0,
+                            policy_kind_name(o.kind), "%.*s/%.*s does not fit: %s",
+                            GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), left_out);
         if (o.state != MODEL_ACTIVE)
-            (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_PENDING, NULL, 0, 0,
-                                  policy_kind_name(o.kind), "%.*s/%.*s is %s: %s",
-                                  GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name),
-                                  model_state_text(o.state), o.why);
+            gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_PENDING, NULL, 0, 0,
+                            policy_kind_name(o.kind), "%.*s/%.*s is %s: %s", GS_SLICE_FMT(o.ns),
+                            GS_SLICE_FMT(o.name), model_state_text(o.state), o.why);
     }
     analyze_run(&s, problems);
     analyze_services(m, problems);

@@ -60,9 +60,9 @@ const struct dr_subset *analyze_find_subset(const struct analyze_set *s, struct 
 /* Does a destination lead to a subset without endpoints, although its service has some? */
 bool analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
                       const struct vs_destination *d, struct gs_slice host);
-/* Sets the hint of a finding about a subset that is not defined. */
+/* Sets the hint of the latest finding, which is about a subset that is not defined. */
 void analyze_hint_subset(const struct analyze_set *s, struct gs_problems *problems,
-                         struct gs_problem *item, struct gs_slice host, struct gs_slice subset);
+                         struct gs_slice host, struct gs_slice subset);
 /* Reports findings about the objects whose `report` is set. */
 void analyze_run(const struct analyze_set *s, struct gs_problems *problems);
 /* Prepares a reader for the spec of an object. If the object does not come from a file, the field

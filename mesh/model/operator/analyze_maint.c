@@ -17,14 +17,13 @@ struct finding {
     struct gs_arena *arena;
 };
 
-static struct gs_problem *
+static void
 warn(const struct finding *f, const char *code, const char *field, struct policy_place at,
      const char *text)
 {
     READER_IN(f->r, gs_slice_str(field));
-    struct gs_problem *item = reader_problem(f->r, GS_SEV_WARNING, code, at, "%s", text);
 
-    return item;
+    reader_problem(f->r, GS_SEV_WARNING, code, at, "%s", text);
 }
 
 static void
@@ -33,24 +32,21 @@ check_node(const struct finding *f)
     const struct catalog *c = &f->s->m->catalog;
     const struct maintenance *m = &f->e->o->maint;
     const struct catalog_owner *o = owners_find_name(c, m->node.text);
-    struct gs_problem *item;
 
     if (!o && f->e->node_id.len > 0)
         o = owners_find_name(c, f->e->node_id);
     if (m->node.text.len == 0 || (o && o->state != MODEL_NODE_GONE))
         return;
     if (o) {
-        item = warn(
-            f, CODE_POLICY_TARGET, "node", m->node.place,
-            gs_arena_printf(f->arena, "node %.*s has left the mesh", GS_SLICE_FMT(m->node.text)));
-        gs_problem_hint(f->r->problems, item,
-                        "it applies again if the node returns; undrain ends it");
+        warn(f, CODE_POLICY_TARGET, "node", m->node.place,
+             gs_arena_printf(f->arena, "node %.*s has left the mesh", GS_SLICE_FMT(m->node.text)));
+        gs_problem_hint(f->r->problems, "it applies again if the node returns; undrain ends it");
         return;
     }
-    item = warn(f, CODE_POLICY_TARGET, "node", m->node.place,
-                gs_arena_printf(f->arena, "there is no node \"%.*s\"", GS_SLICE_FMT(m->node.text)));
+    warn(f, CODE_POLICY_TARGET, "node", m->node.place,
+         gs_arena_printf(f->arena, "there is no node \"%.*s\"", GS_SLICE_FMT(m->node.text)));
     catalog_suggest(c, m->node.text, MODEL_TARGET_NODE, "it takes effect when one appears",
-                    f->r->problems, item);
+                    f->r->problems);
 }
 
 struct named { /* a list of services; `text` has the first SHOWN_MAX */
@@ -147,27 +143,26 @@ check_service(const struct finding *f, const struct tally *t)
 {
     const struct maintenance *m = &f->e->o->maint;
     const char *target = maint_target_text(f->e, f->arena);
-    struct gs_problem *item;
 
     if (f->e->service.len == 0)
         return;
     if (!t->service) {
-        item = warn(f, CODE_POLICY_TARGET, "service", m->service.place,
-                    gs_arena_printf(f->arena, "there is no service \"%.*s.%.*s\"",
-                                    GS_SLICE_FMT(f->e->service), GS_SLICE_FMT(f->e->ns)));
+        warn(f, CODE_POLICY_TARGET, "service", m->service.place,
+             gs_arena_printf(f->arena, "there is no service \"%.*s.%.*s\"",
+                             GS_SLICE_FMT(f->e->service), GS_SLICE_FMT(f->e->ns)));
         catalog_suggest(&f->s->m->catalog, f->e->service, MODEL_TARGET_SERVICE,
-                        "it takes effect when one appears", f->r->problems, item);
+                        "it takes effect when one appears", f->r->problems);
     } else if (!t->port) {
-        (void)warn(f, CODE_POLICY_PORT, "service", m->service.port.place,
-                   gs_arena_printf(f->arena, "service %.*s.%.*s has no port %u",
-                                   GS_SLICE_FMT(f->e->service), GS_SLICE_FMT(f->e->ns),
-                                   m->service.port.n));
+        warn(f, CODE_POLICY_PORT, "service", m->service.port.place,
+             gs_arena_printf(f->arena, "service %.*s.%.*s has no port %u",
+                             GS_SLICE_FMT(f->e->service), GS_SLICE_FMT(f->e->ns),
+                             m->service.port.n));
     } else if (t->matched == 0 && t->endpoints > 0) {
-        item = warn(f, CODE_POLICY_TARGET, "instance",
-                    m->instance.text.len > 0 ? m->instance.place : m->place,
-                    gs_arena_printf(f->arena, "%s matches none of the %zu endpoints", target,
-                                    t->endpoints));
-        gs_problem_hint(f->r->problems, item,
+        warn(f, CODE_POLICY_TARGET, "instance",
+             m->instance.text.len > 0 ? m->instance.place : m->place,
+             gs_arena_printf(f->arena, "%s matches none of the %zu endpoints", target,
+                             t->endpoints));
+        gs_problem_hint(f->r->problems,
                         "it takes effect when one appears; gossamer endpoints lists them");
     }
 }
@@ -185,26 +180,25 @@ check_effect(const struct finding *f, const struct tally *t)
     const struct maintenance *m = &f->e->o->maint;
 
     if (t->closed.count > 0)
-        (void)warn(f, CODE_POLICY_NOBODY, m->drain.yes ? "drain" : "weight",
-                   m->drain.yes ? m->drain.place : m->weight.place,
-                   gs_arena_printf(f->arena, "%s%s: no endpoint is left, so every request gets 503",
-                                   t->closed.text, more(f, &t->closed)));
+        warn(f, CODE_POLICY_NOBODY, m->drain.yes ? "drain" : "weight",
+             m->drain.yes ? m->drain.place : m->weight.place,
+             gs_arena_printf(f->arena, "%s%s: no endpoint is left, so every request gets 503",
+                             t->closed.text, more(f, &t->closed)));
     if (t->last.count > 0)
-        (void)warn(f, CODE_POLICY_NOBODY, "drain", m->drain.place,
-                   gs_arena_printf(f->arena,
-                                   "%s%s: only drained endpoints are left; they are used until "
-                                   "another one is healthy",
-                                   t->last.text, more(f, &t->last)));
+        warn(f, CODE_POLICY_NOBODY, "drain", m->drain.place,
+             gs_arena_printf(f->arena,
+                             "%s%s: only drained endpoints are left; they are used until "
+                             "another one is healthy",
+                             t->last.text, more(f, &t->last)));
     if (t->single.count > 0)
-        (void)warn(f, CODE_POLICY_IDLE, "weight", m->weight.place,
-                   gs_arena_printf(f->arena, "no effect on %s%s: there is only one endpoint",
-                                   t->single.text, more(f, &t->single)));
+        warn(f, CODE_POLICY_IDLE, "weight", m->weight.place,
+             gs_arena_printf(f->arena, "no effect on %s%s: there is only one endpoint",
+                             t->single.text, more(f, &t->single)));
     if (t->less)
-        (void)warn(f, CODE_POLICY_IDLE, "weight", m->weight.place,
-                   gs_arena_printf(f->arena,
-                                   "the lowest weight applies: %u, of Maintenance %.*s/%.*s",
-                                   t->less->o->maint.weight.n, GS_SLICE_FMT(t->less->o->ns),
-                                   GS_SLICE_FMT(t->less->o->name)));
+        warn(f, CODE_POLICY_IDLE, "weight", m->weight.place,
+             gs_arena_printf(f->arena, "the lowest weight applies: %u, of Maintenance %.*s/%.*s",
+                             t->less->o->maint.weight.n, GS_SLICE_FMT(t->less->o->ns),
+                             GS_SLICE_FMT(t->less->o->name)));
 }
 
 /* Warns if another Maintenance has the same target. Only the one whose name sorts later gets the
@@ -213,17 +207,15 @@ static void
 check_twice(const struct finding *f)
 {
     GS_VEC_EACH(const struct maint_entry, other, f->all) {
-        struct gs_problem *item;
         int order = gs_slice_cmp(other->o->ns, f->e->o->ns);
 
         order = order != 0 ? order : gs_slice_cmp(other->o->name, f->e->o->name);
         if (order >= 0 || !maint_same_target(other, f->e))
             continue;
-        item = reader_problem(f->r, GS_SEV_WARNING, CODE_POLICY_TWICE, f->e->o->place,
-                              "Maintenance %.*s/%.*s has the same target: %s",
-                              GS_SLICE_FMT(other->o->ns), GS_SLICE_FMT(other->o->name),
-                              maint_target_text(f->e, f->arena));
-        gs_problem_hint(f->r->problems, item,
+        reader_problem(f->r, GS_SEV_WARNING, CODE_POLICY_TWICE, f->e->o->place,
+                       "Maintenance %.*s/%.*s has the same target: %s", GS_SLICE_FMT(other->o->ns),
+                       GS_SLICE_FMT(other->o->name), maint_target_text(f->e, f->arena));
+        gs_problem_hint(f->r->problems,
                         "both apply: drained if either drains it, and the lower weight");
         return;
     }

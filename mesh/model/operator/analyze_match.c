@@ -197,11 +197,10 @@ report(struct reader *r, const struct virtual_service *vs, struct policy_place a
 {
     const char *sort = by < vs->rules.count ? "requests" : "connections";
     const char *section = vs_rule_section(vs, &by);
-    struct gs_problem *item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, at,
-                                             "%s is never used: %s[%zu] matches the same %s first",
-                                             what, section, by, sort);
 
-    gs_problem_hint(r->problems, item, "the first match wins: move the more specific one up");
+    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, at,
+                   "%s is never used: %s[%zu] matches the same %s first", what, section, by, sort);
+    gs_problem_hint(r->problems, "the first match wins: move the more specific one up");
 }
 
 static void
@@ -280,8 +279,8 @@ check_possible(struct reader *r, const struct vs_rule *rule)
 
         (void)reader_enter_index(r, i);
         if (why)
-            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->place,
-                                 "no request matches: %s", why);
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->place,
+                           "no request matches: %s", why);
     }
 }
 

@@ -66,12 +66,11 @@ check_port(const struct analyzing *z, struct reader *r, struct gs_slice host,
     if (!z->s->m || port->n == 0)
         return;
     range = catalog_host(&z->s->m->catalog, host, z->a->o->ns);
-    if (range.count > 0 && !catalog_port(range, port->n, 0))
-        gs_problem_hint(r->problems,
-                        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PORT, port->place,
-                                       "service %.*s has no port %u%s", GS_SLICE_FMT(host), port->n,
-                                       effect),
-                        "it has port %u", range.items[0]->port);
+    if (range.count > 0 && !catalog_port(range, port->n, 0)) {
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PORT, port->place,
+                       "service %.*s has no port %u%s", GS_SLICE_FMT(host), port->n, effect);
+        gs_problem_hint(r->problems, "it has port %u", range.items[0]->port);
+    }
 }
 
 /* ---- HTTPRoute ---- */
@@ -84,8 +83,8 @@ check_reference(const struct analyzing *z, struct reader *r, const struct hr_ref
     struct gs_slice host = http_route_host(to, z->a->o->ns, text);
 
     if (host.len == 0) {
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_HOST, to->kind.place,
-                             "this is not a Service%s", effect);
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_HOST, to->kind.place,
+                       "this is not a Service%s", effect);
         return;
     }
     analyze_host(z->s, r, z->a->o, &to->name, host, effect, true);
@@ -127,17 +126,18 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
         bool has_own_warning = is_grpc && b->report;
 
         if (is_other_kind && !has_own_warning && gs_slice_eq(b->o->ns, z->a->o->ns) &&
-            shares_parent(b->o, host, p->to.port.n, false))
+            shares_parent(b->o, host, p->to.port.n, false)) {
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
+                           is_grpc ? "this route replaces HTTPRoute %.*s/%.*s"
+                                   : "GRPCRoute %.*s/%.*s replaces this route",
+                           GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name));
             gs_problem_hint(r->problems,
-                            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
-                                           is_grpc ? "this route replaces HTTPRoute %.*s/%.*s"
-                                                   : "GRPCRoute %.*s/%.*s replaces this route",
-                                           GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name)),
                             "a port has routes of one kind: name different ports in parentRefs");
+        }
         if (!b->report && routes_host(b, POLICY_VIRTUAL_SERVICE, host) && b->o->vs.rules.count > 0)
-            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
-                                 "this route takes precedence over VirtualService %.*s/%.*s",
-                                 GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name));
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
+                           "this route takes precedence over VirtualService %.*s/%.*s",
+                           GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name));
     }
 }
 
@@ -252,16 +252,14 @@ check_hidden(const struct analyzing *z, struct reader *r, const struct hr_rule *
             at = rule_with(&by->route, by->route.rules.count, m);
         }
     }
-    if (at != SIZE_MAX)
-        gs_problem_hint(
-            r->problems,
-            reader_problem(
-                r, GS_SEV_WARNING, CODE_POLICY_UNREACHED,
-                rule->matches.count > 1 ? m->place : rule->place,
-                "%s is never used: rules[%zu] of %.*s/%.*s matches the same requests first",
-                rule->matches.count > 1 ? "a match" : "this rule", at, GS_SLICE_FMT(by->ns),
-                GS_SLICE_FMT(by->name)),
-            "to divide the requests, put all backends into one rule");
+    if (at != SIZE_MAX) {
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED,
+                       rule->matches.count > 1 ? m->place : rule->place,
+                       "%s is never used: rules[%zu] of %.*s/%.*s matches the same requests first",
+                       rule->matches.count > 1 ? "a match" : "this rule", at, GS_SLICE_FMT(by->ns),
+                       GS_SLICE_FMT(by->name));
+        gs_problem_hint(r->problems, "to divide the requests, put all backends into one rule");
+    }
 }
 
 /* ---- features that work against each other ---- */
@@ -287,9 +285,9 @@ check_cors(struct reader *r, const struct hr_rule *rule)
                      allows_origin(e->add.items, e->add.count);
     }
     if (has_cors && has_header)
-        (void)reader_warning(r, "filters", CODE_POLICY_PARTLY, rule->place,
-                             "the header Access-Control-Allow-Origin also allows origins that the "
-                             "CORS filter does not list");
+        reader_warning(r, "filters", CODE_POLICY_PARTLY, rule->place,
+                       "the header Access-Control-Allow-Origin also allows origins that the "
+                       "CORS filter does not list");
 }
 
 static void
@@ -329,10 +327,10 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
     else if (type == TYPE_hr_parent && http_route_is_service(message))
         check_parent(arg, r, message);
     else if (field_base(type) == TYPE_hr_rule && !can_respond(message))
-        (void)reader_warning(r, NULL, CODE_POLICY_WEIGHT, *at,
-                             type == TYPE_gr_rule
-                                 ? "no backend has a weight above 0: calls get UNAVAILABLE"
-                                 : "no backend has a weight above 0: requests get 500");
+        reader_warning(r, NULL, CODE_POLICY_WEIGHT, *at,
+                       type == TYPE_gr_rule
+                           ? "no backend has a weight above 0: calls get UNAVAILABLE"
+                           : "no backend has a weight above 0: requests get 500");
 }
 
 void
@@ -344,10 +342,9 @@ analyze_http_route(const struct analyze_set *s, struct reader *r, const struct a
         return;
     field_visit(r, kind_get(a->o->kind)->spec, route, check_part, &(struct analyzing){ s, a });
     if (route->rules.count == 0 && !route->rules.place.reported)
-        (void)reader_warning(r, "rules", CODE_POLICY_WEIGHT, route->place,
-                             a->o->kind == POLICY_GRPC_ROUTE
-                                 ? "without rules, calls get UNAVAILABLE"
-                                 : "without rules, requests get 500");
+        reader_warning(r, "rules", CODE_POLICY_WEIGHT, route->place,
+                       a->o->kind == POLICY_GRPC_ROUTE ? "without rules, calls get UNAVAILABLE"
+                                                       : "without rules, requests get 500");
 }
 
 /* ---- RateLimit ---- */
@@ -400,26 +397,27 @@ check_limit(struct reader *r, enum field_type type, const void *message, void *a
 
     if (type != TYPE_rl_limit)
         return;
-    if (l->cost.place.given && z->s->m && !has_prices(z->s))
+    if (l->cost.place.given && z->s->m && !has_prices(z->s)) {
+        reader_warning(r, "cost", CODE_POLICY_PARTLY, l->cost.place,
+                       "there are no prices, so all calls under this budget are "
+                       "refused");
+        gs_problem_hint(r->problems, "apply a Pricing object; examples/cost shows how");
+    }
+    if ((l->tokens.place.given || l->cost.place.given) && has_port_without_http(z)) {
+        reader_warning(r, l->cost.place.given ? "cost" : "tokens", CODE_POLICY_NO_EFFECT,
+                       l->cost.place.given ? l->cost.place : l->tokens.place,
+                       "no tokens are counted on a port that carries TCP or TLS");
         gs_problem_hint(r->problems,
-                        reader_warning(r, "cost", CODE_POLICY_PARTLY, l->cost.place,
-                                       "there are no prices, so all calls under this budget are "
-                                       "refused"),
-                        "apply a Pricing object; examples/cost shows how");
-    if ((l->tokens.place.given || l->cost.place.given) && has_port_without_http(z))
-        gs_problem_hint(r->problems,
-                        reader_warning(r, l->cost.place.given ? "cost" : "tokens",
-                                       CODE_POLICY_NO_EFFECT,
-                                       l->cost.place.given ? l->cost.place : l->tokens.place,
-                                       "no tokens are counted on a port that carries TCP or TLS"),
                         "let callers use http://, and the node TLS: see `external` in gossamer "
                         "config --help");
-    if (l->route.place.given && !has_rule(z->s, z->a->hosts[0], l->route.text))
+    }
+    if (l->route.place.given && !has_rule(z->s, z->a->hosts[0], l->route.text)) {
+        reader_warning(r, "route", CODE_POLICY_UNREACHED, l->route.place,
+                       "no rule for this host has this name: nothing is limited");
         gs_problem_hint(r->problems,
-                        reader_warning(r, "route", CODE_POLICY_UNREACHED, l->route.place,
-                                       "no rule for this host has this name: nothing is limited"),
                         "write the `name` of a rule of a VirtualService, HTTPRoute or GRPCRoute, "
                         "or use `match`");
+    }
 }
 
 void
@@ -465,12 +463,11 @@ analyze_pricing(struct reader *r, const struct analyze_object *a)
         GS_VEC_EACH(const struct policy_text, name, &m->names) {
             const char *wider = find_wider_name(l, m, name->text);
 
-            if (wider)
-                gs_problem_hint(r->problems,
-                                reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED,
-                                               name->place, "%s gets the earlier price of %s",
-                                               name->text.ptr, wider),
-                                "the first match applies, so move this item up");
+            if (wider) {
+                reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, name->place,
+                               "%s gets the earlier price of %s", name->text.ptr, wider);
+                gs_problem_hint(r->problems, "the first match applies, so move this item up");
+            }
         }
     }
 }

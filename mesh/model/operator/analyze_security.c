@@ -44,10 +44,9 @@ check_port(struct reader *r, const struct selected *s, const char *field, struct
 
     if (security_value(AUTHZ_PORT, text, &v) || (s->ports[v.addr.port / 8] >> v.addr.port % 8 & 1))
         return;
-    gs_problem_hint(r->problems,
-                    reader_warning(r, field, CODE_POLICY_UNREACHED, at,
-                                   "nothing that this object applies to has this port"),
-                    "write the port %s, such as %u",
+    reader_warning(r, field, CODE_POLICY_UNREACHED, at,
+                   "nothing that this object applies to has this port");
+    gs_problem_hint(r->problems, "write the port %s, such as %u",
                     s->targets > 0 ? "of the service" : "that the instance listens on", s->example);
 }
 
@@ -146,9 +145,9 @@ check_caller(struct reader *r, const struct policy_of *of, enum authz_key key, c
         (void)gs_slice_cut(&name, '/', &ns);
     if (key == AUTHZ_ACCOUNT ? has_account(of->m, ns, name) : !is_unknown_principal(of->m, &v))
         return;
+    reader_warning(r, field, CODE_POLICY_NO_CALLER, text->place,
+                   "no known workload has this identity");
     gs_problem_hint(r->problems,
-                    reader_warning(r, field, CODE_POLICY_NO_CALLER, text->place,
-                                   "no known workload has this identity"),
                     "check the spelling, unless the workload is not running, or has no instance "
                     "and is on another node");
 }
@@ -215,13 +214,12 @@ check_on_tcp(struct reader *r, const struct authorization *a, const struct az_ru
         find_http_field(TYPE_az_when, &rule->when.items[i], &found);
     if (!found.name || found.has_port || gs_slice_eq(a->action.text, GS_SLICE("AUDIT")))
         return;
+    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, found.place,
+                   "%s needs HTTP, but %.*s:%u is a TCP service: %s", found.name,
+                   GS_SLICE_FMT(s->name), s->port,
+                   denies ? "the rule denies its connections without looking at this"
+                          : "the rule allows none of its connections");
     gs_problem_hint(r->problems,
-                    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, found.place,
-                                   "%s needs HTTP, but %.*s:%u is a TCP service: %s", found.name,
-                                   GS_SLICE_FMT(s->name), s->port,
-                                   denies
-                                       ? "the rule denies its connections without looking at this"
-                                       : "the rule allows none of its connections"),
                     "limit the rule to HTTP services with ports, or the policy with a selector");
 }
 
@@ -280,29 +278,32 @@ check_tools(const struct analyze_set *s, struct reader *r, const struct policy_o
             find_condition(rule, MCP_MODEL, false) ?: find_condition(rule, MCP_MODEL, true);
 
         if (models && denies &&
-            selected->targets + o->authz.selector.labels.count + rule->to.count == 0)
+            selected->targets + o->authz.selector.labels.count + rule->to.count == 0) {
+            reader_warning(r, NULL, CODE_POLICY_PARTLY, models->place,
+                           "this rule also denies each POST to all other services, "
+                           "because its model is unreadable");
             gs_problem_hint(r->problems,
-                            reader_warning(r, NULL, CODE_POLICY_PARTLY, models->place,
-                                           "this rule also denies each POST to all other services, "
-                                           "because its model is unreadable"),
                             "limit the policy to the services of models with targetRefs");
+        }
         if (!names)
             continue;
-        if (allows(o) && !may_allow_sessions(s, o))
+        if (allows(o) && !may_allow_sessions(s, o)) {
+            reader_warning(r, NULL, CODE_POLICY_PARTLY, names->place,
+                           "no rule allows initialize or tools/list, which have "
+                           "no mcp-name, so clients cannot start a session");
             gs_problem_hint(
                 r->problems,
-                reader_warning(r, NULL, CODE_POLICY_PARTLY, names->place,
-                               "no rule allows initialize or tools/list, which have "
-                               "no mcp-name, so clients cannot start a session"),
                 "add a rule for mcp-name with notValues: [\"*\"], and the server's path");
-        else if (denies && selected->targets + o->authz.selector.labels.count + rule->to.count == 0)
+        } else if (denies &&
+                   selected->targets + o->authz.selector.labels.count + rule->to.count == 0) {
+            reader_warning(r, NULL, CODE_POLICY_PARTLY, names->place,
+                           "this rule also denies uploads, gRPC and WebSockets of "
+                           "all other services, which are unreadable as MCP");
             gs_problem_hint(r->problems,
-                            reader_warning(r, NULL, CODE_POLICY_PARTLY, names->place,
-                                           "this rule also denies uploads, gRPC and WebSockets of "
-                                           "all other services, which are unreadable as MCP"),
                             "limit the policy to MCP servers with targetRefs or a selector");
-        else
+        } else {
             continue;
+        }
         return;
     }
 }
@@ -330,18 +331,20 @@ check_tool_paths(struct reader *r, const struct policy_object *o, const struct a
         else
             has_any_path = true;
     }
-    if (gs_slice_eq(o->authz.action.text, GS_SLICE("DENY")) && !has_any_path && is_about_mcp)
+    if (gs_slice_eq(o->authz.action.text, GS_SLICE("DENY")) && !has_any_path && is_about_mcp) {
+        reader_warning(r, NULL, CODE_POLICY_PARTLY, path->place,
+                       "a denied tool still runs at other paths: many MCP servers "
+                       "also serve /MCP, or every path");
         gs_problem_hint(r->problems,
-                        reader_warning(r, NULL, CODE_POLICY_PARTLY, path->place,
-                                       "a denied tool still runs at other paths: many MCP servers "
-                                       "also serve /MCP, or every path"),
                         "remove paths, and list the server's other endpoints in notPaths");
-    if (allows(o) && has_any_path && has_only_not_names)
+    }
+    if (allows(o) && has_any_path && has_only_not_names) {
+        reader_warning(r, NULL, CODE_POLICY_PARTLY, others->place,
+                       "this rule also allows requests that are not MCP, such as "
+                       "GET /admin, because they have no mcp-name");
         gs_problem_hint(r->problems,
-                        reader_warning(r, NULL, CODE_POLICY_PARTLY, others->place,
-                                       "this rule also allows requests that are not MCP, such as "
-                                       "GET /admin, because they have no mcp-name"),
                         "add the path of the MCP server: to: [{ operation: { paths: [/mcp] } }]");
+    }
 }
 
 /* ---- tokens ---- */
@@ -378,12 +381,13 @@ check_user(struct reader *r, const struct analyze_set *s, const struct policy_te
 {
     struct authz_value v;
 
-    if (!security_value(AUTHZ_USER, user->text, &v) && has_slash_in_subject(s, &v))
+    if (!security_value(AUTHZ_USER, user->text, &v) && has_slash_in_subject(s, &v)) {
+        reader_warning(r, NULL, CODE_POLICY_UNREACHED, user->place,
+                       "no token matches this value: all before its last slash "
+                       "counts as the issuer, so the subject cannot have one");
         gs_problem_hint(r->problems,
-                        reader_warning(r, NULL, CODE_POLICY_UNREACHED, user->place,
-                                       "no token matches this value: all before its last slash "
-                                       "counts as the issuer, so the subject cannot have one"),
                         "use conditions on request.auth.claims[iss] and request.auth.claims[sub]");
+    }
 }
 
 static void
@@ -463,14 +467,13 @@ check_partner(const struct analyze_set *s, struct reader *r, const struct policy
             share_instance(s->m, o, b->o))
             return;
     }
-    gs_problem_hint(
-        r->problems,
-        reader_warning(r, NULL, CODE_POLICY_TOKENS, o->place,
-                       verifies ? "requests without a token pass, because no policy requires one"
-                                : "no request has a token's principal or claims, because no "
-                                  "RequestAuthentication selects the same instances"),
-        verifies ? "add an AuthorizationPolicy with requestPrincipals: [\"*\"]"
-                 : "add a RequestAuthentication with the issuer");
+    reader_warning(r, NULL, CODE_POLICY_TOKENS, o->place,
+                   verifies ? "requests without a token pass, because no policy requires one"
+                            : "no request has a token's principal or claims, because no "
+                              "RequestAuthentication selects the same instances");
+    gs_problem_hint(r->problems, verifies
+                                     ? "add an AuthorizationPolicy with requestPrincipals: [\"*\"]"
+                                     : "add a RequestAuthentication with the issuer");
 }
 
 /* ---- headers that are made from claims ---- */
@@ -545,14 +548,14 @@ analyze_claim_headers(const struct analyze_set *s, struct reader *r, const struc
                         find_use, &use);
             if (!use.at || !selects_host(s->m, maker->o, user))
                 continue;
+            reader_problem(
+                r, GS_SEV_WARNING, CODE_POLICY_TOKENS, verifies ? header->place : *use.at,
+                "%s %.*s never sees the header %.*s: RequestAuthentication %.*s makes it "
+                "from the token, but only later, on the instance's node",
+                policy_kind_name(user->o->kind), GS_SLICE_FMT(user->o->name),
+                GS_SLICE_FMT(header->text), GS_SLICE_FMT(maker->o->name));
             gs_problem_hint(
                 r->problems,
-                reader_problem(
-                    r, GS_SEV_WARNING, CODE_POLICY_TOKENS, verifies ? header->place : *use.at,
-                    "%s %.*s never sees the header %.*s: RequestAuthentication %.*s makes it "
-                    "from the token, but only later, on the instance's node",
-                    policy_kind_name(user->o->kind), GS_SLICE_FMT(user->o->name),
-                    GS_SLICE_FMT(header->text), GS_SLICE_FMT(maker->o->name)),
                 "routes and limits cannot depend on claims; use the caller, or another header");
             return;
         }
@@ -585,7 +588,7 @@ check_shadowed(const struct analyze_set *s, struct reader *r, const struct analy
 {
     for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
         if (analyze_peer_precedes(b->o, b->born_hlc, a->o, a->born_hlc))
-            (void)reader_problem(
+            reader_problem(
                 r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, a->o->place,
                 "no effect: the older PeerAuthentication %.*s applies to the same instances",
                 GS_SLICE_FMT(b->o->name));
@@ -612,9 +615,9 @@ analyze_security(const struct analyze_set *s, struct reader *r, const struct ana
                     &(struct policy_of){ s->m, o->ns });
     find_selected(s->m, o, &selected);
     if (selected.example == 0) {
+        reader_warning(r, NULL, CODE_POLICY_EMPTY, o->place,
+                       "it applies to no instance, so it protects nothing yet");
         gs_problem_hint(r->problems,
-                        reader_warning(r, NULL, CODE_POLICY_EMPTY, o->place,
-                                       "it applies to no instance, so it protects nothing yet"),
                         "compare its namespace and %s with: gossamer endpoints -o wide",
                         selected.targets > 0 ? "targets" : "labels");
     } else if (o->kind == POLICY_AUTHORIZATION) {

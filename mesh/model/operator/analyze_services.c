@@ -22,18 +22,17 @@ check_protocol(const struct catalog_service *s, struct gs_problems *problems)
 {
     const struct catalog_offer *other = NULL;
     struct gs_slice protocol = offers_protocol(s, &other);
-    struct gs_problem *item;
 
     if (!other)
         return;
     GS_ASSERT(!gs_slice_eq(other->protocol, protocol));
-    item = gs_problems_add(
+    gs_problems_add(
         problems, GS_SEV_WARNING, CODE_POLICY_PROTOCOL, NULL, 0, 0, "services",
         "%.*s.%.*s:%u is %.*s for callers, but node %.*s reports %.*s (%zu of %zu nodes do)",
         GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port, GS_SLICE_FMT(protocol),
         GS_SLICE_FMT(other->owner->name), GS_SLICE_FMT(other->protocol),
         count_protocol(s, other->protocol), s->offers.count);
-    gs_problem_hint(problems, item,
+    gs_problem_hint(problems,
                     other->owner->is_far
                         ? "calls that fail over to that site will fail: use one protocol in both"
                         : "the majority decides: set the same services[].protocol on all nodes");
@@ -42,16 +41,14 @@ check_protocol(const struct catalog_service *s, struct gs_problems *problems)
 static void
 check_room(const struct catalog_service *s, struct gs_problems *problems)
 {
-    struct gs_problem *item;
-
     if (s->left_out == 0)
         return;
     GS_ASSERT(s->shown == SERVICE_ENDPOINTS_MAX);
-    item = gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_TOO_MANY, NULL, 0, 0, "services",
-                           "%.*s.%.*s:%u has %zu endpoints, only %d of them are used",
-                           GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port,
-                           s->shown + s->left_out, SERVICE_ENDPOINTS_MAX);
-    gs_problem_hint(problems, item, "divide it into two services and split the traffic");
+    gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_TOO_MANY, NULL, 0, 0, "services",
+                    "%.*s.%.*s:%u has %zu endpoints, only %d of them are used",
+                    GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port, s->shown + s->left_out,
+                    SERVICE_ENDPOINTS_MAX);
+    gs_problem_hint(problems, "divide it into two services and split the traffic");
 }
 
 static void
@@ -62,13 +59,13 @@ check_selection(const struct catalog_service *s, struct gs_problems *problems)
 
     if (!o || (count > 0 && count < SERVICE_ENDPOINTS_MAX))
         return;
+    gs_problems_add(problems, GS_SEV_WARNING, count > 0 ? CODE_POLICY_TOO_MANY : CODE_POLICY_EMPTY,
+                    NULL, 0, 0, "services",
+                    "for port %u, the workloadSelector of ServiceEntry %.*s/%.*s selects %s",
+                    s->port, GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
+                    count > 0 ? "too many instances; the rest is not used" : "no instance");
     gs_problem_hint(
         problems,
-        gs_problems_add(
-            problems, GS_SEV_WARNING, count > 0 ? CODE_POLICY_TOO_MANY : CODE_POLICY_EMPTY, NULL, 0,
-            0, "services", "for port %u, the workloadSelector of ServiceEntry %.*s/%.*s selects %s",
-            s->port, GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
-            count > 0 ? "too many instances; the rest is not used" : "no instance"),
         "it selects the instances of its namespace that have its labels and its targetPort");
 }
 

@@ -17,8 +17,8 @@ check_cors_headers(struct reader *r, const struct vs_rule *rule)
             i < e->set.count ? &e->set.items[i] : &e->add.items[i - e->set.count];
 
         if (gs_slice_eq_nocase(p->name, GS_SLICE("access-control-allow-origin")))
-            (void)reader_warning(r, "headers.response", CODE_POLICY_PARTLY, p->name_place,
-                                 "this header also allows origins that corsPolicy does not list");
+            reader_warning(r, "headers.response", CODE_POLICY_PARTLY, p->name_place,
+                           "this header also allows origins that corsPolicy does not list");
     }
 }
 
@@ -27,8 +27,8 @@ analyze_backoff(struct reader *r, const char *field, struct policy_place at, uin
                 uint64_t timeout_ms)
 {
     if (timeout_ms > 0 && backoff_ms >= timeout_ms)
-        (void)reader_warning(r, field, CODE_POLICY_PARTLY, at,
-                             "the timeout can end the request before a retry begins");
+        reader_warning(r, field, CODE_POLICY_PARTLY, at,
+                       "the timeout can end the request before a retry begins");
 }
 
 void
@@ -37,8 +37,8 @@ analyze_removal(struct reader *r, const struct policy_text *removed, size_t coun
 {
     for (size_t i = 0; i < count; i++) {
         if (gs_slice_eq_nocase(removed[i].text, set))
-            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, removed[i].place,
-                                 "the header %.*s is removed and also set", GS_SLICE_FMT(set));
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, removed[i].place,
+                           "the header %.*s is removed and also set", GS_SLICE_FMT(set));
     }
 }
 
@@ -64,14 +64,15 @@ analyze_rule_settings(struct reader *r, const struct vs_rule *rule)
                     rule->timeout.ms);
     if (rule->destinations.count > 0 &&
         rule->fault.abort.percentage.value.millionths == 100 * 1000000)
-        (void)reader_warning(r, "route", CODE_POLICY_UNREACHED, rule->destinations.place,
-                             "gets no requests: the fault aborts all of them");
-    if (rule->timeout.ms > 0 && rule->retries.attempt.ms > rule->timeout.ms)
+        reader_warning(r, "route", CODE_POLICY_UNREACHED, rule->destinations.place,
+                       "gets no requests: the fault aborts all of them");
+    if (rule->timeout.ms > 0 && rule->retries.attempt.ms > rule->timeout.ms) {
+        reader_warning(r, "retries.perTryTimeout", CODE_POLICY_NO_EFFECT,
+                       rule->retries.attempt.place,
+                       "has no effect: timeout ends the request first");
         gs_problem_hint(r->problems,
-                        reader_warning(r, "retries.perTryTimeout", CODE_POLICY_NO_EFFECT,
-                                       rule->retries.attempt.place,
-                                       "has no effect: timeout ends the request first"),
                         "timeout covers all attempts, so make it longer than perTryTimeout");
+    }
 }
 
 /* ---- trafficPolicy ---- */
@@ -109,19 +110,19 @@ check_level(struct reader *r, struct policy_place at, struct traffic outer, stru
 {
     const char *lost = lost_section(outer, t);
 
-    if (hashes_by_zone(t) && !(hashes_by_zone(outer) && outer.balancer == t.balancer))
+    if (hashes_by_zone(t) && !(hashes_by_zone(outer) && outer.balancer == t.balancer)) {
+        reader_warning(r, NULL, CODE_POLICY_PARTLY, at,
+                       "outlierDetection makes callers prefer their own zone, so consistentHash "
+                       "gives a key another instance in each zone");
         gs_problem_hint(
             r->problems,
-            reader_warning(
-                r, NULL, CODE_POLICY_PARTLY, at,
-                "outlierDetection makes callers prefer their own zone, so consistentHash "
-                "gives a key another instance in each zone"),
             "add localityLbSetting: { enabled: false } to loadBalancer, or true to keep this");
-    if (lost)
-        gs_problem_hint(r->problems,
-                        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, at,
-                                       "these settings do not inherit %s", lost),
-                        "repeat %s here", lost);
+    }
+    if (lost) {
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, at,
+                       "these settings do not inherit %s", lost);
+        gs_problem_hint(r->problems, "repeat %s here", lost);
+    }
 }
 
 /* Checks the trafficPolicy of a subset, or that of the whole service if `subset` is NULL. */
@@ -159,12 +160,10 @@ check_shadowed(const struct analyze_set *s, struct reader *r, const struct analy
             !gs_slice_eq(b->o->ns, a->o->ns) ||
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) >= 0)
             continue;
-        gs_problem_hint(
-            r->problems,
-            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, a->o->dr.traffic.place,
-                           "trafficPolicy has no effect: that of DestinationRule %.*s/%.*s applies",
-                           GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name)),
-            "put all settings for this host into one rule");
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, a->o->dr.traffic.place,
+                       "trafficPolicy has no effect: that of DestinationRule %.*s/%.*s applies",
+                       GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name));
+        gs_problem_hint(r->problems, "put all settings for this host into one rule");
         return;
     }
 }

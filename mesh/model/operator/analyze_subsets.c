@@ -84,7 +84,6 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
                 const struct dr_subset *subset)
 {
     struct service_range range = catalog_host(&s->m->catalog, a->hosts[0], a->o->ns);
-    struct gs_problem *item;
     size_t endpoints;
     bool is_idle;
 
@@ -92,12 +91,11 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
     if (selects_any(range, subset, &endpoints) || endpoints == 0)
         return;
     is_idle = s->is_stored && !gets_requests(s, a->hosts[0], subset->name.text);
-    item = reader_problem(
-        r, is_idle ? GS_SEV_NOTE : GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
-        "subset \"%.*s\" matches none of the %zu instances of %.*s%s",
-        GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text),
-        is_idle ? ", but no route sends requests to it" : ": requests to it get 503");
-    gs_problem_hint(r->problems, item, "compare its labels with those of the instances");
+    reader_problem(r, is_idle ? GS_SEV_NOTE : GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
+                   "subset \"%.*s\" matches none of the %zu instances of %.*s%s",
+                   GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text),
+                   is_idle ? ", but no route sends requests to it" : ": requests to it get 503");
+    gs_problem_hint(r->problems, "compare its labels with those of the instances");
 }
 
 static void
@@ -113,11 +111,11 @@ check_shadowed(const struct analyze_set *s, struct reader *r, const struct analy
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0 ||
             !object_has_subset(&b->o->dr, subset->name.text))
             continue;
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, subset->place,
-                             "subset \"%.*s\" has no effect: the older DestinationRule %.*s/%.*s "
-                             "defines it for this host",
-                             GS_SLICE_FMT(subset->name.text), GS_SLICE_FMT(b->o->ns),
-                             GS_SLICE_FMT(b->o->name));
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, subset->place,
+                       "subset \"%.*s\" has no effect: the older DestinationRule %.*s/%.*s "
+                       "defines it for this host",
+                       GS_SLICE_FMT(subset->name.text), GS_SLICE_FMT(b->o->ns),
+                       GS_SLICE_FMT(b->o->name));
         return;
     }
 }
@@ -143,12 +141,12 @@ check_target_tls(struct reader *r, enum field_type type, const void *message, vo
 
     if (type != TYPE_dr_tls)
         return;
-    if (t->insecure.yes || t->sni.place.given || t->roots.place.given || t->names.count > 0)
-        gs_problem_hint(r->problems,
-                        reader_warning(r, NULL, CODE_POLICY_PARTLY, t->place,
-                                       "a policy cannot change how the https targets of an "
-                                       "external service are verified"),
-                        "set ca_file in the configuration of each node");
+    if (t->insecure.yes || t->sni.place.given || t->roots.place.given || t->names.count > 0) {
+        reader_warning(r, NULL, CODE_POLICY_PARTLY, t->place,
+                       "a policy cannot change how the https targets of an "
+                       "external service are verified");
+        gs_problem_hint(r->problems, "set ca_file in the configuration of each node");
+    }
 }
 
 void

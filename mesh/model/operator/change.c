@@ -66,8 +66,8 @@ check_deletes(const struct model *m, const struct model_change *c, struct gs_pro
         if (model_find_object(m, k->kind, k->ns, k->name, &o))
             continue;
         missing++;
-        (void)GS_PROBLEM(problems, GS_SEV_ERROR, CODE_POLICY_NOT_FOUND, "there is no %s %.*s/%.*s",
-                         policy_kind_name(k->kind), GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));
+        GS_PROBLEM(problems, GS_SEV_ERROR, CODE_POLICY_NOT_FOUND, "there is no %s %.*s/%.*s",
+                   policy_kind_name(k->kind), GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));
     }
     return missing;
 }
@@ -90,15 +90,15 @@ report_needed(const struct model_change *c, const struct analyze_set *after,
               struct gs_problems *problems)
 {
     const struct policy_object *dr = changed_rule(after, host);
-    struct gs_problem *item = gs_problems_add(
+
+    gs_problems_add(
         problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NEEDED,
         dr ? dr->file : NULL, dr ? dr->place.line : 0, dr ? dr->place.column : 0,
         dr ? "spec.subsets" : NULL,
         "VirtualService %.*s/%.*s needs subset \"%.*s\" of %.*s, which this change removes",
         GS_SLICE_FMT(vs->ns), GS_SLICE_FMT(vs->name), GS_SLICE_FMT(d->to.subset.text),
         GS_SLICE_FMT(d->to.host.text));
-
-    gs_problem_hint(problems, item,
+    gs_problem_hint(problems,
                     c->force
                         ? "requests for it get 503 from now on"
                         : "change both in one apply, or use --force: requests for it then get 503");
@@ -173,7 +173,6 @@ check_hosts(const struct model_change *c, const struct analyze_set *before,
         const struct analyze_object *a = &after->items[i];
         const struct analyze_object *b = a->report ? find_former(before, a->o) : NULL;
         struct gs_slice new, old;
-        struct gs_problem *item;
 
         if (!b || (a->o->kind != POLICY_VIRTUAL_SERVICE && !kind_only_host(a->o)))
             continue;
@@ -181,12 +180,11 @@ check_hosts(const struct model_change *c, const struct analyze_set *before,
         old = host_only_of(after, b, a, true);
         if (new.len == 0 || old.len == 0)
             continue;
-        item =
-            gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_HOST, a->o->file, a->o->place.line,
-                            a->o->place.column, "spec",
-                            "this change replaces the service %.*s with %.*s, which does not exist",
-                            GS_SLICE_FMT(old), GS_SLICE_FMT(new));
-        gs_problem_hint(problems, item, "correct the host, or use --force");
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_HOST, a->o->file, a->o->place.line,
+                        a->o->place.column, "spec",
+                        "this change replaces the service %.*s with %.*s, which does not exist",
+                        GS_SLICE_FMT(old), GS_SLICE_FMT(new));
+        gs_problem_hint(problems, "correct the host, or use --force");
     }
 }
 
@@ -253,19 +251,18 @@ report_failing(const struct model_change *c, const struct policy_object *vs,
                const struct vs_destination *d, struct gs_problems *problems)
 {
     struct policy_place at = d->to.subset.place;
-    struct gs_problem *item =
-        gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
-                        vs->file, at.line, at.column, NULL,
-                        "requests to %.*s would fail: VirtualService %.*s/%.*s sends them to "
-                        "subset \"%.*s\", which "
-                        "has no endpoint",
-                        GS_SLICE_FMT(vs->vs.hosts.items[0].text), GS_SLICE_FMT(vs->ns),
-                        GS_SLICE_FMT(vs->name), GS_SLICE_FMT(d->to.subset.text));
 
-    gs_problem_hint(problems, item,
-                    c->force ? "they get 503 until an instance has the labels of the subset"
-                             : "start an instance with the labels of the subset first, or use "
-                               "--force");
+    gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
+                    vs->file, at.line, at.column, NULL,
+                    "requests to %.*s would fail: VirtualService %.*s/%.*s sends them to "
+                    "subset \"%.*s\", which "
+                    "has no endpoint",
+                    GS_SLICE_FMT(vs->vs.hosts.items[0].text), GS_SLICE_FMT(vs->ns),
+                    GS_SLICE_FMT(vs->name), GS_SLICE_FMT(d->to.subset.text));
+    gs_problem_hint(problems, c->force
+                                  ? "they get 503 until an instance has the labels of the subset"
+                                  : "start an instance with the labels of the subset first, or use "
+                                    "--force");
 }
 
 /* Returns the next destination that has a weight but no endpoint, in a rule with several
@@ -328,12 +325,11 @@ report_shares(const struct analyze_set *after, const struct analyze_object *a,
             if ((rule->destinations.count == 1 || d->weight.n > 0) &&
                 !changed_rule(after, a->hosts[at]) &&
                 analyze_is_empty(after, a->o, d, a->hosts[at]))
-                (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_EMPTY, a->o->file,
-                                      d->to.subset.place.line, d->to.subset.place.column, NULL,
-                                      "subset \"%.*s\" of %.*s has no endpoint: requests to it get "
-                                      "503",
-                                      GS_SLICE_FMT(d->to.subset.text),
-                                      GS_SLICE_FMT(d->to.host.text));
+                gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_EMPTY, a->o->file,
+                                d->to.subset.place.line, d->to.subset.place.column, NULL,
+                                "subset \"%.*s\" of %.*s has no endpoint: requests to it get "
+                                "503",
+                                GS_SLICE_FMT(d->to.subset.text), GS_SLICE_FMT(d->to.host.text));
         }
     }
 }
@@ -413,18 +409,17 @@ report_refused(const struct model_change *c, const struct capacity_claim *claim,
 {
     struct model_object o = name_of(claim->o);
     const struct policy_object *p = replacement(c, &o);
-    struct gs_problem *item;
 
     if (!p && (claim->v->rejected || claim->rank != CLAIM_TRUSTED))
         /* The change does not touch this object. That is no error if the object did not fit before
          * either, or if it belongs to a tenant, whose objects must give way to others. */
         return;
-    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, p ? p->file : NULL,
-                           p ? p->place.line : 0, p ? p->place.column : 0, p ? "spec" : NULL,
-                           "no room for %s %.*s/%.*s: %s", policy_kind_name(o.kind),
-                           GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), claim->refused);
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, p ? p->file : NULL,
+                    p ? p->place.line : 0, p ? p->place.column : 0, p ? "spec" : NULL,
+                    "no room for %s %.*s/%.*s: %s", policy_kind_name(o.kind), GS_SLICE_FMT(o.ns),
+                    GS_SLICE_FMT(o.name), claim->refused);
     if (o.kind != POLICY_SERVICE_ENTRY)
-        gs_problem_hint(problems, item, "delete unused rules, or use prefixes instead of regexes");
+        gs_problem_hint(problems, "delete unused rules, or use prefixes instead of regexes");
 }
 
 /* Refuses a version that is quarantined. This node would not use it, and it would probably crash
@@ -432,12 +427,10 @@ report_refused(const struct model_change *c, const struct capacity_claim *claim,
 static void
 report_quarantined(const struct policy_object *p, struct gs_problems *problems)
 {
-    struct gs_problem *item =
-        gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_VALUE, p->file, p->place.line,
-                        p->place.column, "spec", "%s %.*s/%.*s: " QUARANTINE_WHY,
-                        policy_kind_name(p->kind), GS_SLICE_FMT(p->ns), GS_SLICE_FMT(p->name));
-
-    gs_problem_hint(problems, item, "write the object in another way, and please report the crash");
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_VALUE, p->file, p->place.line,
+                    p->place.column, "spec", "%s %.*s/%.*s: " QUARANTINE_WHY,
+                    policy_kind_name(p->kind), GS_SLICE_FMT(p->ns), GS_SLICE_FMT(p->name));
+    gs_problem_hint(problems, "write the object in another way, and please report the crash");
 }
 
 /* Refuses a change after which not all objects would fit into the limits of capacity.c. --force

@@ -139,15 +139,14 @@ static bool
 name_wanted(struct maintaining *t)
 {
     struct model_object other;
-    struct gs_problem *item;
 
     t->wanted->name = maint_name(&t->target, t->arena);
     if (!model_find_object(t->m, t->wanted->kind, t->wanted->ns, t->wanted->name, &other))
         return true;
-    item = GS_PROBLEM(t->problems, GS_SEV_ERROR, CODE_POLICY_TARGET,
-                      "Maintenance %.*s/%.*s has another target", GS_SLICE_FMT(t->wanted->ns),
-                      GS_SLICE_FMT(t->wanted->name));
-    gs_problem_hint(t->problems, item, "show it: gossamer get Maintenance %.*s -n %.*s -o yaml",
+    GS_PROBLEM(t->problems, GS_SEV_ERROR, CODE_POLICY_TARGET,
+               "Maintenance %.*s/%.*s has another target", GS_SLICE_FMT(t->wanted->ns),
+               GS_SLICE_FMT(t->wanted->name));
+    gs_problem_hint(t->problems, "show it: gossamer get Maintenance %.*s -n %.*s -o yaml",
                     GS_SLICE_FMT(t->wanted->name), GS_SLICE_FMT(t->wanted->ns));
     return false;
 }
@@ -189,14 +188,12 @@ check_left(struct maintaining *t)
         maint_add(&after, t->objects[i], NULL);
     maint_sort(&after);
     GS_VEC_EACH_POINTER(const struct catalog_service, s, &t->m->catalog) {
-        struct gs_problem *item;
-
         if (maint_count(now, s).any == 0 || maint_count(&after, s).any > 0)
             continue;
-        item = GS_PROBLEM(t->problems, GS_SEV_ERROR, CODE_POLICY_NOBODY,
-                          "%.*s.%.*s:%u would have no endpoint left: every request would get 503",
-                          GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port);
-        gs_problem_hint(t->problems, item, "add --force to do it anyway");
+        GS_PROBLEM(t->problems, GS_SEV_ERROR, CODE_POLICY_NOBODY,
+                   "%.*s.%.*s:%u would have no endpoint left: every request would get 503",
+                   GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port);
+        gs_problem_hint(t->problems, "add --force to do it anyway");
     }
     maint_fini(&after);
 }
@@ -235,31 +232,27 @@ report_result(struct maintaining *t)
     bool undrain = t->w->command == MODEL_UNDRAIN;
     bool changed = t->object_count + t->delete_count > 0;
     const char *others = undrain || !changed ? related(t) : NULL;
-    struct gs_problem *item;
 
     if (changed && others)
-        (void)GS_PROBLEM(t->problems, GS_SEV_WARNING, CODE_POLICY_IDLE, "still drained: %s",
-                         others);
+        GS_PROBLEM(t->problems, GS_SEV_WARNING, CODE_POLICY_IDLE, "still drained: %s", others);
     if (changed)
         return;
-    item = GS_PROBLEM(t->problems, GS_SEV_WARNING, CODE_POLICY_IDLE,
-                      undrain ? "%s is not drained" : "%s already has its normal weight",
-                      maint_target_text(&t->target, t->arena));
+    GS_PROBLEM(t->problems, GS_SEV_WARNING, CODE_POLICY_IDLE,
+               undrain ? "%s is not drained" : "%s already has its normal weight",
+               maint_target_text(&t->target, t->arena));
     if (others)
-        gs_problem_hint(t->problems, item, undrain ? "drained: %s" : "with a weight: %s", others);
+        gs_problem_hint(t->problems, undrain ? "drained: %s" : "with a weight: %s", others);
 }
 
 static void
 check_weight(struct maintaining *t)
 {
-    struct gs_problem *item;
-
     if (t->w->command != MODEL_WEIGHT ||
         (t->target.service.len > 0 && (t->target.node.len > 0 || t->target.addr.family != 0)))
         return;
-    item = GS_PROBLEM(t->problems, GS_SEV_ERROR, CODE_POLICY_TARGET,
-                      "a weight applies to single instances of a service");
-    gs_problem_hint(t->problems, item,
+    GS_PROBLEM(t->problems, GS_SEV_ERROR, CODE_POLICY_TARGET,
+               "a weight applies to single instances of a service");
+    gs_problem_hint(t->problems,
                     "write SERVICE/ADDRESS:PORT, or SERVICE/NODE; gossamer endpoints lists them");
 }
 

@@ -31,7 +31,6 @@ read_instance(struct maintaining *t, struct gs_slice text, struct typed *out)
 {
     ptrdiff_t at = gs_slice_rfind(text, '@');
     struct gs_slice addr = at < 0 ? text : gs_slice_head(text, (size_t)at);
-    struct gs_problem *item;
 
     if (at >= 0)
         out->node = gs_slice_from(text, (size_t)at + 1);
@@ -41,8 +40,8 @@ read_instance(struct maintaining *t, struct gs_slice text, struct typed *out)
     }
     if (host_instance(out->instance = addr, &out->addr) && (at < 0 || out->node.len > 0))
         return true;
-    item = REPORT(t, "\"%.*s\" is not an instance", GS_SLICE_FMT(text));
-    gs_problem_hint(t->problems, item,
+    REPORT(t, "\"%.*s\" is not an instance", GS_SLICE_FMT(text));
+    gs_problem_hint(t->problems,
                     "write ADDRESS:PORT, ADDRESS:PORT@NODE, or a node for all its instances: "
                     "gossamer endpoints lists them");
     return false;
@@ -83,7 +82,7 @@ set_service(struct maintaining *t, const struct typed *typed, struct service_ran
         name = range.items[0]->name;
         ns = range.items[0]->ns;
     } else if (!name_is_subdomain(name) || !name_is_label(ns)) {
-        (void)REPORT(t, "\"%.*s\" is not a valid service name", GS_SLICE_FMT(typed->service));
+        REPORT(t, "\"%.*s\" is not a valid service name", GS_SLICE_FMT(typed->service));
         return false;
     }
     t->wanted->ns = gs_arena_copy(t->arena, ns);
@@ -138,13 +137,12 @@ pin_node(struct maintaining *t)
     struct gs_slice typed = t->wanted->maint.node.text;
     const struct catalog_owner *o = typed.len > 0 ? owners_find_name(&t->m->catalog, typed) : NULL;
     size_t count = owners_count_up(&t->m->catalog, typed);
-    struct gs_problem *item;
 
     if (!o || (is_stored(t) && (count <= 1 || t->w->command == MODEL_UNDRAIN)))
         return true;
     if (count > 1) {
-        item = REPORT(t, "%zu nodes have the name %.*s", count, GS_SLICE_FMT(typed));
-        gs_problem_hint(t->problems, item, "use its id from gossamer members -o wide");
+        REPORT(t, "%zu nodes have the name %.*s", count, GS_SLICE_FMT(typed));
+        gs_problem_hint(t->problems, "use its id from gossamer members -o wide");
         return false;
     }
     set_node(t, gs_slice_str(GS_ID_TEXT_OF(&o->id)));
@@ -203,15 +201,14 @@ refuse_several(struct maintaining *t, const struct owners *o)
 {
     struct gs_slice address = t->wanted->maint.instance.text;
     const char *all = "";
-    struct gs_problem *item;
 
     GS_ASSERT(o->count > 1);
     for (size_t i = 0; i < o->count && i < SHOWN_MAX; i++)
         all = gs_arena_printf(t->arena, "%s%s%.*s@%.*s", all, i > 0 ? ", " : "",
                               GS_SLICE_FMT(address), GS_SLICE_FMT(label_of(t, o->found[i])));
-    item = REPORT(t, "several nodes have an instance %.*s of %.*s", GS_SLICE_FMT(address),
-                  GS_SLICE_FMT(t->wanted->maint.service.name.text));
-    gs_problem_hint(t->problems, item, "specify which one: %s%s", all,
+    REPORT(t, "several nodes have an instance %.*s of %.*s", GS_SLICE_FMT(address),
+           GS_SLICE_FMT(t->wanted->maint.service.name.text));
+    gs_problem_hint(t->problems, "specify which one: %s%s", all,
                     o->count > SHOWN_MAX ? ", ..." : "");
 }
 
@@ -223,15 +220,14 @@ refuse_instance(struct maintaining *t, struct service_range range)
     const struct catalog_instance *i;
     struct catalog_cursor at = { 0 };
     const char *all = "";
-    struct gs_problem *item;
     char text[GS_ADDR_TEXT];
     size_t shown = 0;
 
     GS_ASSERT(range.count > 0);
-    item = REPORT(t, "%.*s.%.*s has no instance%s%.*s%s%.*s", GS_SLICE_FMT(m->service.name.text),
-                  GS_SLICE_FMT(t->wanted->ns), m->instance.text.len > 0 ? " " : "",
-                  GS_SLICE_FMT(m->instance.text), m->node.text.len > 0 ? " on node " : "",
-                  GS_SLICE_FMT(m->node.text));
+    REPORT(t, "%.*s.%.*s has no instance%s%.*s%s%.*s", GS_SLICE_FMT(m->service.name.text),
+           GS_SLICE_FMT(t->wanted->ns), m->instance.text.len > 0 ? " " : "",
+           GS_SLICE_FMT(m->instance.text), m->node.text.len > 0 ? " on node " : "",
+           GS_SLICE_FMT(m->node.text));
     while ((i = catalog_next(range.items[0], &at, &offer)) && shown++ < SHOWN_MAX)
         all =
             gs_arena_printf(t->arena, "%s%s%s%s%.*s", all, shown > 1 ? ", " : "",
@@ -241,7 +237,7 @@ refuse_instance(struct maintaining *t, struct service_range range)
                                         : gs_addr_text(&i->addr, text),
                             i->external ? "" : "@", i->external ? 0 : (int)offer->owner->name.len,
                             offer->owner->name.ptr);
-    gs_problem_hint(t->problems, item, "it has %s%s; --force keeps it for when it appears",
+    gs_problem_hint(t->problems, "it has %s%s; --force keeps it for when it appears",
                     shown > 0 ? all : "none now", shown > SHOWN_MAX ? ", ..." : "");
 }
 
@@ -293,11 +289,10 @@ pin_instance(struct maintaining *t, struct service_range range)
 static void
 refuse_service(struct maintaining *t, struct gs_slice name)
 {
-    struct gs_problem *item = REPORT(t, "there is no service \"%.*s\"", GS_SLICE_FMT(name));
-
+    REPORT(t, "there is no service \"%.*s\"", GS_SLICE_FMT(name));
     catalog_suggest(&t->m->catalog, name, MODEL_TARGET_SERVICE,
                     "gossamer services lists them; --force keeps it for when it appears",
-                    t->problems, item);
+                    t->problems);
 }
 
 static bool
@@ -331,7 +326,6 @@ static bool
 find_node(struct maintaining *t, struct gs_slice name)
 {
     bool service = services_of(t, name).count > 0;
-    struct gs_problem *item;
     struct gs_addr addr;
 
     set_node(t, name);
@@ -339,21 +333,19 @@ find_node(struct maintaining *t, struct gs_slice name)
     if (owners_find_name(&t->m->catalog, name) ||
         (may_be_unknown(t) && (!service || t->w->command == MODEL_UNDRAIN)))
         return true;
-    item = REPORT(t, "there is no node \"%.*s\"", GS_SLICE_FMT(name));
+    REPORT(t, "there is no node \"%.*s\"", GS_SLICE_FMT(name));
     if (owners_have_name(&t->m->catalog, name))
-        gs_problem_hint(t->problems, item,
-                        "that node is in another site, so run the command there");
+        gs_problem_hint(t->problems, "that node is in another site, so run the command there");
     else if (gs_addr_parse(&addr, name, NULL) == GS_E_OK)
-        gs_problem_hint(t->problems, item, "for an instance, write SERVICE/%.*s",
-                        GS_SLICE_FMT(name));
+        gs_problem_hint(t->problems, "for an instance, write SERVICE/%.*s", GS_SLICE_FMT(name));
     else if (service)
-        gs_problem_hint(t->problems, item,
+        gs_problem_hint(t->problems,
                         "for instances of this service, write %.*s/NODE or %.*s/ADDRESS:PORT",
                         GS_SLICE_FMT(name), GS_SLICE_FMT(name));
     else
         catalog_suggest(&t->m->catalog, name, MODEL_TARGET_NODE,
                         "gossamer members lists them; --force keeps it for when it appears",
-                        t->problems, item);
+                        t->problems);
     return false;
 }
 

@@ -243,12 +243,11 @@ struct start {
     bool is_routed;
 };
 
-static struct gs_problem *
+static void
 refuse(struct start *s, const char *field, struct policy_place at, const char *text)
 {
-    return gs_problems_add(s->problems, GS_SEV_ERROR, CODE_POLICY_ROLLOUT, s->o->file,
-                           s->o->file ? at.line : 0, at.column, s->o->file ? field : NULL, "%s",
-                           text);
+    gs_problems_add(s->problems, GS_SEV_ERROR, CODE_POLICY_ROLLOUT, s->o->file,
+                    s->o->file ? at.line : 0, at.column, s->o->file ? field : NULL, "%s", text);
 }
 
 /* The rule that `split` would change; NULL: the service has none. */
@@ -370,13 +369,11 @@ check_health(struct start *s, enum rollout_role role)
 
     if (health_of(s->m, s->of, s->versions, role) == VERSION_HEALTHY)
         return true;
-    gs_problem_hint(
-        s->problems,
-        refuse(s, role == ROLLOUT_CANARY ? "spec.to" : "spec.from",
-               role == ROLLOUT_CANARY ? spec->to.place : spec->from.place,
-               gs_arena_printf(s->arena, "version %.*s of %.*s has no healthy instance",
-                               GS_SLICE_FMT(s->versions[role]), GS_SLICE_FMT(spec->host.text))),
-        "gossamer endpoints %.*s", GS_SLICE_FMT(spec->host.text));
+    refuse(s, role == ROLLOUT_CANARY ? "spec.to" : "spec.from",
+           role == ROLLOUT_CANARY ? spec->to.place : spec->from.place,
+           gs_arena_printf(s->arena, "version %.*s of %.*s has no healthy instance",
+                           GS_SLICE_FMT(s->versions[role]), GS_SLICE_FMT(spec->host.text)));
+    gs_problem_hint(s->problems, "gossamer endpoints %.*s", GS_SLICE_FMT(spec->host.text));
     return false;
 }
 
@@ -392,18 +389,18 @@ prepare_start(struct start *s)
     s->of = services_of(s->m, spec->host.text, s->o->ns);
     s->versions[ROLLOUT_CANARY] = all.subset;
     if (s->of.count == 0) {
+        refuse(s, "spec.host", spec->host.place,
+               gs_arena_printf(s->arena, "there is no service \"%.*s\"",
+                               GS_SLICE_FMT(spec->host.text)));
         catalog_suggest(&s->m->catalog, spec->host.text, MODEL_TARGET_SERVICE,
-                        "gossamer services lists them", s->problems,
-                        refuse(s, "spec.host", spec->host.place,
-                               gs_arena_printf(s->arena, "there is no service \"%.*s\"",
-                                               GS_SLICE_FMT(spec->host.text))));
+                        "gossamer services lists them", s->problems);
         return false;
     }
     if (!gs_slice_eq(s->of.items[0]->ns, s->o->ns)) {
-        gs_problem_hint(s->problems,
-                        refuse(s, "spec.host", spec->host.place,
-                               "a Rollout must be in the namespace of its service"),
-                        "set metadata.namespace to %.*s", GS_SLICE_FMT(s->of.items[0]->ns));
+        refuse(s, "spec.host", spec->host.place,
+               "a Rollout must be in the namespace of its service");
+        gs_problem_hint(s->problems, "set metadata.namespace to %.*s",
+                        GS_SLICE_FMT(s->of.items[0]->ns));
         return false;
     }
     /* Check that the final promotion, which sends all requests to the new version, can be planned.
@@ -412,7 +409,8 @@ prepare_start(struct start *s)
                    s->problems) != GS_E_OK)
         return false;
     if ((wrong = find_stable(s))) {
-        gs_problem_hint(s->problems, refuse(s, "spec.to", spec->to.place, wrong),
+        refuse(s, "spec.to", spec->to.place, wrong);
+        gs_problem_hint(s->problems,
                         "first send all requests to the stable version: gossamer split %.*s "
                         "VERSION=100",
                         GS_SLICE_FMT(spec->host.text));
@@ -530,16 +528,16 @@ rollout_check_change(const struct model *m, const struct model_change *c,
 
         if (o->kind != POLICY_ROLLOUT || is_same_run(m, o))
             continue;
-        if (follows_another(m, c, i) || is_in_the_way(m, o, &a))
-            gs_problem_hint(problems,
-                            refuse(&s, "spec.host", o->rollout.host.place,
-                                   "another rollout of this service has not ended yet"),
-                            "wait for it, or end it: gossamer rollout abort %.*s",
+        if (follows_another(m, c, i) || is_in_the_way(m, o, &a)) {
+            refuse(&s, "spec.host", o->rollout.host.place,
+                   "another rollout of this service has not ended yet");
+            gs_problem_hint(problems, "wait for it, or end it: gossamer rollout abort %.*s",
                             GS_SLICE_FMT(o->rollout.host.text));
-        else if (changes_routes(c))
+        } else if (changes_routes(c)) {
             check_canary(&s, c);
-        else if (prepare_start(&s))
+        } else if (prepare_start(&s)) {
             split_rules_warn(&s.promotion, problems);
+        }
     }
 }
 
@@ -670,7 +668,7 @@ rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slic
     move.reason = r.state == ROLLOUT_RUNNING ? "an operator has changed the weights" : NULL;
     add_decision(&r, new_decision(&r, &move, a), a, c);
     if (r.state == ROLLOUT_RUNNING)
-        (void)GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_ROLLOUT,
-                         "this ends the rollout of %.*s to %.*s", GS_SLICE_FMT(host),
-                         GS_SLICE_FMT(r.object->rollout.to.text));
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_ROLLOUT,
+                   "this ends the rollout of %.*s to %.*s", GS_SLICE_FMT(host),
+                   GS_SLICE_FMT(r.object->rollout.to.text));
 }

@@ -329,17 +329,14 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
             to = find_harmful(&unrouted, &is, NULL, &a);
     }
     if (to) {
-        struct gs_problem *item =
-            gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
-                            route->o->file, to->name.place.line, to->name.place.column, NULL,
-                            "%s %s requests to %.*s, which has no healthy instance%s",
-                            shares_rule_text(route->o, to->rule, &a),
-                            is_unsure ? "may move" : "moves", GS_SLICE_FMT(to->name.text),
-                            is_unsure ? "; the matches are too complex to decide" : "");
-
+        gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
+                        route->o->file, to->name.place.line, to->name.place.column, NULL,
+                        "%s %s requests to %.*s, which has no healthy instance%s",
+                        shares_rule_text(route->o, to->rule, &a), is_unsure ? "may move" : "moves",
+                        GS_SLICE_FMT(to->name.text),
+                        is_unsure ? "; the matches are too complex to decide" : "");
         if (!c->force)
-            gs_problem_hint(problems, item,
-                            "start an instance, correct the weights, or use --force");
+            gs_problem_hint(problems, "start an instance, correct the weights, or use --force");
     }
     gs_free(was.shares.items);
     gs_free(unrouted.shares.items);

@@ -82,21 +82,19 @@ check_weights(struct splitting *s)
     for (size_t i = 0; i < s->count; i++) {
         total += s->weights[i].weight;
         if (s->weights[i].weight > INT32_MAX)
-            (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE,
-                             "a weight is at most 2147483647");
+            GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE,
+                       "a weight is at most 2147483647");
         for (size_t k = 0; k < i; k++) {
             if (gs_slice_eq(s->weights[k].subset, s->weights[i].subset))
-                (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_DUPLICATE,
-                                 "subset \"%.*s\" is given twice",
-                                 GS_SLICE_FMT(s->weights[i].subset));
+                GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_DUPLICATE,
+                           "subset \"%.*s\" is given twice", GS_SLICE_FMT(s->weights[i].subset));
         }
     }
     if (s->count == 0 || s->count > ROUTE_BACKENDS_MAX)
-        (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT,
-                         "a split has 1 to 64 shares");
+        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, "a split has 1 to 64 shares");
     else if (total == 0)
-        (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_WEIGHT,
-                         "at least one weight must be above 0");
+        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_WEIGHT,
+                   "at least one weight must be above 0");
 }
 
 static const struct split_weight *
@@ -115,15 +113,14 @@ static bool
 check_service(struct splitting *s)
 {
     struct analyze_cursor at = { 0 };
-    struct gs_problem *item;
 
     if (catalog_host(&s->m->catalog, s->host, GS_SLICE_NONE).count > 0 ||
         analyze_next_subset(&s->stored, s->host, &at))
         return true;
-    item = GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET, "there is no service \"%.*s\"",
-                      GS_SLICE_FMT(s->typed));
+    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET, "there is no service \"%.*s\"",
+               GS_SLICE_FMT(s->typed));
     catalog_suggest(&s->m->catalog, s->typed, MODEL_TARGET_SERVICE, "gossamer services lists them",
-                    s->problems, item);
+                    s->problems);
     return false;
 }
 
@@ -132,12 +129,11 @@ check_service(struct splitting *s)
 static void
 refuse_undefined(struct splitting *s)
 {
-    struct gs_problem *item =
-        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET,
-                   "no DestinationRule defines the subsets of %.*s", GS_SLICE_FMT(s->typed));
     struct gs_slice name, ns;
     GS_BUF_LOCAL(rule, RULE_BYTES_MAX);
 
+    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET,
+               "no DestinationRule defines the subsets of %.*s", GS_SLICE_FMT(s->typed));
     name_service(s, &name, &ns);
     (void)gs_buf_printf(&rule,
                         "label the instances with version, or apply a rule with their labels:\n"
@@ -151,7 +147,7 @@ refuse_undefined(struct splitting *s)
     for (size_t i = 0; i < s->count; i++)
         (void)gs_buf_printf(&rule, "\n      - { name: %.*s, labels: { version: %.*s } }",
                             GS_SLICE_FMT(s->weights[i].subset), GS_SLICE_FMT(s->weights[i].subset));
-    gs_problem_hint(s->problems, item, "%s",
+    gs_problem_hint(s->problems, "%s",
                     rule.failed ? "apply a DestinationRule with these subsets"
                                 : gs_buf_cstr(&rule));
 }
@@ -174,9 +170,9 @@ check_subsets(struct splitting *s)
                           s->versions ? "no instance has version"
                                       : "no DestinationRule defines subset",
                           GS_SLICE_FMT(s->weights[i].subset), GS_SLICE_FMT(s->typed));
-        analyze_hint_subset(&s->stored, s->problems, item, s->host, s->weights[i].subset);
+        analyze_hint_subset(&s->stored, s->problems, s->host, s->weights[i].subset);
         if (s->versions)
-            gs_problem_hint(s->problems, item,
+            gs_problem_hint(s->problems,
                             "a new version first needs an instance with the label version=%.*s; %s",
                             GS_SLICE_FMT(s->weights[i].subset), item->hint);
     }
@@ -188,7 +184,7 @@ check_host(struct splitting *s)
     struct gs_why why;
 
     if (host_check(s->typed, &why) != GS_E_OK)
-        (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE, "%s", why.text);
+        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE, "%s", why.text);
 }
 
 /* ---- weights below 100 in total, such as "v2=10" ---- */
@@ -282,12 +278,11 @@ static void
 refuse_alone(struct splitting *s)
 {
     const struct split_weight *w = &s->weights[0];
-    struct gs_problem *item =
-        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_WEIGHT,
-                   "%" PRIu32 " %% go to %.*s; name the subset that gets the rest", w->weight,
-                   GS_SLICE_FMT(w->subset));
 
-    gs_problem_hint(s->problems, item, "%.*s=100 sends it everything", GS_SLICE_FMT(w->subset));
+    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_WEIGHT,
+               "%" PRIu32 " %% go to %.*s; name the subset that gets the rest", w->weight,
+               GS_SLICE_FMT(w->subset));
+    gs_problem_hint(s->problems, "%.*s=100 sends it everything", GS_SLICE_FMT(w->subset));
 }
 
 /* ---- the object to change ---- */
@@ -342,12 +337,11 @@ static void
 refuse_rules(struct splitting *s, const struct policy_object *o, const char *text)
 {
     const char *kind = policy_kind_name(o->kind);
-    struct gs_problem *item =
-        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT, "%s %.*s/%.*s %s", kind,
-                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name), text);
 
+    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT, "%s %.*s/%.*s %s", kind,
+               GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name), text);
     gs_problem_hint(
-        s->problems, item,
+        s->problems,
         policy_source(o).len > 0
             ? "kubectl edit %s %.*s -n %.*s"
             : "edit it: gossamer get %s %.*s -n %.*s -o yaml > FILE; gossamer apply -f FILE",
@@ -522,8 +516,8 @@ change_backends(struct splitting *s, struct hr_rule *r)
         named[i] =
             (struct split_weight){ overrides_backend_key(at, s->arena), s->weights[i].weight };
         if (named[i].weight > HTTP_ROUTE_WEIGHT_MAX)
-            (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE,
-                             "the weight of a backend is at most %d", HTTP_ROUTE_WEIGHT_MAX);
+            GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE,
+                       "the weight of a backend is at most %d", HTTP_ROUTE_WEIGHT_MAX);
     }
     by_key.weights = named;
     /* This reports a backend that the command names twice under different names, such as "v2" and
@@ -598,11 +592,11 @@ change_http_route(struct splitting *s, const struct policy_object *first)
 static void
 refuse_new_object(struct splitting *s)
 {
+    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT,
+               "%.*s has no route with subsets, and with "
+               "kubernetes.api_policy_only a split cannot create one",
+               GS_SLICE_FMT(s->typed));
     gs_problem_hint(s->problems,
-                    GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT,
-                               "%.*s has no route with subsets, and with "
-                               "kubernetes.api_policy_only a split cannot create one",
-                               GS_SLICE_FMT(s->typed)),
                     "apply a VirtualService and a DestinationRule, or an HTTPRoute, with kubectl");
 }
 

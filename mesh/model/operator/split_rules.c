@@ -228,9 +228,8 @@ split_rules_left_alone(const struct analyze_set *stored, const struct policy_obj
 void
 split_rules_warn(const struct split_plan *plan, struct gs_problems *problems)
 {
-    if (plan->left_alone)
-        gs_problem_hint(
-            problems,
-            GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_PARTLY, "%s", plan->left_alone),
-            "edit each such rule before you stop that version");
+    if (plan->left_alone) {
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_PARTLY, "%s", plan->left_alone);
+        gs_problem_hint(problems, "edit each such rule before you stop that version");
+    }
 }

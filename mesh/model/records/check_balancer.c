@@ -69,8 +69,8 @@ check_hash(struct reader *r, const struct dr_hash *h)
                    h->maglev.size.place, "must be a prime number, such as 65537");
     if (h->ring.size.n > HASH_TABLE_MAX || h->old_ring_size.n > HASH_TABLE_MAX ||
         h->maglev.size.n > HASH_TABLE_MAX)
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, h->place,
-                             "the table is limited to %d entries", HASH_TABLE_MAX);
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, h->place,
+                       "the table is limited to %d entries", HASH_TABLE_MAX);
     if (h->cookie.place.given)
         check_cookie(r, &h->cookie);
 }
@@ -145,10 +145,9 @@ check_priority(struct reader *r, const struct policy_text *t)
         gs_slice_starts(t->text, GS_SLICE("topology.")) ||
         gs_slice_eq(t->text, GS_SLICE("kubernetes.io/hostname")))
         return;
-    gs_problem_hint(r->problems,
-                    reader_error(r, "failoverPriority", CODE_POLICY_UNSUPPORTED, t->place,
-                                 "labels of the caller are not supported here in this version"),
-                    "name the preferred value: %.*s=VALUE", GS_SLICE_FMT(t->text));
+    reader_error(r, "failoverPriority", CODE_POLICY_UNSUPPORTED, t->place,
+                 "labels of the caller are not supported here in this version");
+    gs_problem_hint(r->problems, "name the preferred value: %.*s=VALUE", GS_SLICE_FMT(t->text));
 }
 
 static void

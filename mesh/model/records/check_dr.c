@@ -8,32 +8,29 @@ static void
 check_outliers(struct reader *r, const struct dr_outliers *o)
 {
     READER_IN(r, GS_SLICE("outlierDetection"));
-    struct gs_problem *item;
 
     if (o->errors_local.n > 0 && !o->split.yes) {
-        item = reader_error(r, "consecutiveLocalOriginFailures", CODE_POLICY_VALUE,
-                            o->errors_local.place,
-                            "has no effect without splitExternalLocalOriginErrors");
-        gs_problem_hint(r->problems, item, "add splitExternalLocalOriginErrors: true");
+        reader_error(r, "consecutiveLocalOriginFailures", CODE_POLICY_VALUE, o->errors_local.place,
+                     "has no effect without splitExternalLocalOriginErrors");
+        gs_problem_hint(r->problems, "add splitExternalLocalOriginErrors: true");
     }
     GS_VEC_EACH(const struct policy_int, s, &o->statuses) {
         if (s->place.given && (s->n < 100 || s->n > 599))
-            (void)reader_error(r, "outlierDetectionHttpErrorCodes", CODE_POLICY_VALUE, s->place,
-                               "an HTTP status is between 100 and 599");
+            reader_error(r, "outlierDetectionHttpErrorCodes", CODE_POLICY_VALUE, s->place,
+                         "an HTTP status is between 100 and 599");
     }
     if (o->errors_deprecated.n > 0) {
         size_t field = reader_enter(r, GS_SLICE("consecutiveErrors"));
 
-        item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->errors_deprecated.place,
-                              "is deprecated and has no effect, as in Istio");
-        gs_problem_hint(r->problems, item,
-                        "write consecutive5xxErrors or consecutiveGatewayErrors");
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->errors_deprecated.place,
+                       "is deprecated and has no effect, as in Istio");
+        gs_problem_hint(r->problems, "write consecutive5xxErrors or consecutiveGatewayErrors");
         reader_leave(r, field);
     }
     if (o->max_percent.n == 100) {
         (void)reader_enter(r, GS_SLICE("maxEjectionPercent"));
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->max_percent.place,
-                             "the last usable endpoint of a subset is never ejected");
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->max_percent.place,
+                       "the last usable endpoint of a subset is never ejected");
     }
 }
 
@@ -93,15 +90,15 @@ check_port(struct reader *r, const struct dr_traffic *t, size_t index)
     (void)reader_missing(r, "port", number->place, "a port is required: { number: 1 to 65535 }");
     for (size_t i = 0; i < index && number->n > 0; i++) {
         if (t->ports.items[i].port.number.n == number->n) {
-            (void)reader_error(r, "port", CODE_POLICY_DUPLICATE, number->place,
-                               "this port is already in the list");
+            reader_error(r, "port", CODE_POLICY_DUPLICATE, number->place,
+                         "this port is already in the list");
             break;
         }
     }
     if (number->place.given && !is_written(p->outliers.place) && !is_written(p->pool.place) &&
         !is_written(p->balancer.place) && !is_written(p->tls.place))
-        (void)reader_error(r, NULL, CODE_POLICY_MISSING, number->place,
-                           "at least one field beside port is required");
+        reader_error(r, NULL, CODE_POLICY_MISSING, number->place,
+                     "at least one field beside port is required");
     check_outliers(r, &p->outliers);
     check_pool(r, &p->pool);
     check_tls(r, &p->tls);
@@ -138,13 +135,13 @@ check_subset(struct reader *r, const struct destination_rule *dr, size_t index)
     if (s->place.reported && !s->name.place.given)
         return;
     if (s->name.text.len == 0 && !s->name.place.reported)
-        (void)reader_error(r, "name", CODE_POLICY_MISSING, s->name.place, "a name is required");
+        reader_error(r, "name", CODE_POLICY_MISSING, s->name.place, "a name is required");
     else if (!is_subset_name(s->name.text))
-        (void)reader_error(r, "name", CODE_POLICY_VALUE, s->name.place, SUBSET_NAME_WRONG);
+        reader_error(r, "name", CODE_POLICY_VALUE, s->name.place, SUBSET_NAME_WRONG);
     for (size_t i = 0; i < index && s->name.text.len > 0; i++) {
         if (gs_slice_eq(dr->subsets.items[i].name.text, s->name.text)) {
-            (void)reader_error(r, "name", CODE_POLICY_DUPLICATE, s->name.place,
-                               "a subset of this name is already in the list");
+            reader_error(r, "name", CODE_POLICY_DUPLICATE, s->name.place,
+                         "a subset of this name is already in the list");
             break;
         }
     }

@@ -54,8 +54,8 @@ check_address(struct reader *r, const struct service_entry *se, size_t index)
     if (valid && gs_slice_find(t->text, '/') >= 0 && uses_dns(se))
         reader_require(r, false, NULL, t->place, "a range needs the resolution NONE or STATIC");
     else if (valid && bits < (ip.family == 4 ? 32 : 128))
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, t->place,
-                             "a range has no effect in this version: call the service by its host");
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, t->place,
+                       "a range has no effect in this version: call the service by its host");
 }
 
 static bool
@@ -82,8 +82,8 @@ check_port(struct reader *r, const struct service_entry *se, size_t index)
     for (size_t i = 0; i < index && p->number.n > 0 && p->name.text.len > 0; i++) {
         if (se->ports.items[i].number.n == p->number.n ||
             gs_slice_eq(se->ports.items[i].name.text, p->name.text)) {
-            (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, p->place,
-                               "a port with this name or number is already in the list");
+            reader_error(r, NULL, CODE_POLICY_DUPLICATE, p->place,
+                         "a port with this name or number is already in the list");
             break;
         }
     }
@@ -106,8 +106,8 @@ check_endpoint(struct reader *r, const struct service_entry *se, size_t index)
         reader_missing(r, "address", e->address.place, "an address is required"))
         return;
     if (gs_slice_starts(e->address.text, GS_SLICE("unix://")))
-        (void)reader_error(r, "address", CODE_POLICY_UNSUPPORTED, e->address.place,
-                           "unix sockets are not supported in this version");
+        reader_error(r, "address", CODE_POLICY_UNSUPPORTED, e->address.place,
+                     "unix sockets are not supported in this version");
     else if (se_resolution(se) == SE_STATIC)
         reader_require(r, is_ip, "address", e->address.place,
                        "must be an IP address; for a name, use resolution DNS");
@@ -138,8 +138,8 @@ check_service_entry(struct reader *r, const struct policy_object *o)
     const struct service_entry *se = &o->entry;
 
     if (se->hosts.count == 0 && !se->hosts.place.reported)
-        (void)reader_error(r, "hosts", CODE_POLICY_MISSING, se->hosts.place,
-                           "at least one host is required");
+        reader_error(r, "hosts", CODE_POLICY_MISSING, se->hosts.place,
+                     "at least one host is required");
     reader_require_word(r, "location", &se->location, "MESH_EXTERNAL, MESH_INTERNAL");
     reader_require_word(r, "resolution", &se->resolution,
                         "NONE, STATIC, DNS, DNS_ROUND_ROBIN, DYNAMIC_DNS");
@@ -154,9 +154,9 @@ check_service_entry(struct reader *r, const struct policy_object *o)
                 label_check_value);
     if (se->hosts.count * se->ports.count * (se->endpoints.count > 0 ? se->endpoints.count : 1) >
         SERVICE_ENDPOINTS_MAX)
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, se->place,
-                             "hosts times ports times endpoints must be at most %d",
-                             SERVICE_ENDPOINTS_MAX);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, se->place,
+                       "hosts times ports times endpoints must be at most %d",
+                       SERVICE_ENDPOINTS_MAX);
     if (se->exported.count != 1 || !gs_slice_eq(se->exported.items[0].text, GS_SLICE("~")))
         check_exported(r, se->exported.items, se->exported.count);
     check_each(r, "hosts", se, se->hosts.count, check_entry_host);

@@ -13,7 +13,7 @@
 static void
 wrong(struct reader *r, const char *field, struct policy_place at, const char *text)
 {
-    (void)reader_error(r, field, CODE_POLICY_VALUE, at, text);
+    reader_error(r, field, CODE_POLICY_VALUE, at, text);
 }
 
 /* ---- single fields ---- */
@@ -123,8 +123,8 @@ check_text(struct reader *r, const struct form *f, const struct policy_text *t)
         (void)reader_missing(r, NULL, t->place, "is required");
     if (t->place.given &&
         !(f->is_valid ? f->is_valid(t->text) : gs_slice_among(t->text, f->expected)))
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, t->place, "must be %s%s",
-                             f->is_valid ? "" : "one of: ", f->expected);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, t->place, "must be %s%s",
+                       f->is_valid ? "" : "one of: ", f->expected);
 }
 
 static void
@@ -139,8 +139,7 @@ check_texts(struct reader *r, const struct form *f, const struct field_list *lis
         while (!gs_slice_eq(items[first].text, items[i].text))
             first++;
         if (f->need == UNIQUE && first < i)
-            (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, items[i].place,
-                               "is already in the list");
+            reader_error(r, NULL, CODE_POLICY_DUPLICATE, items[i].place, "is already in the list");
         if (list->count > 1 && gs_slice_among(items[i].text, "*") &&
             gs_slice_among(gs_slice_str(f->field), "allowOrigins allowMethods allowHeaders"))
             wrong(r, NULL, items[i].place, "\"*\" must be the only item");
@@ -186,8 +185,8 @@ check_names(struct reader *r, enum field_type type, const void *message)
                 const struct policy_text *b = field_member(name, field_item(f, list, k));
 
                 if (a->place.given && gs_slice_eq(a->text, b->text))
-                    (void)reader_error(r, f->name, CODE_POLICY_DUPLICATE, a->place,
-                                       "this name is already in the list");
+                    reader_error(r, f->name, CODE_POLICY_DUPLICATE, a->place,
+                                 "this name is already in the list");
             }
         }
     }
@@ -253,8 +252,8 @@ check_filters(struct reader *r, const struct hr_rule *rule, const struct hr_filt
         for (const struct hr_filter *before = items; before < f; before++) {
             if (gs_slice_eq(before->type.text, f->type.text) &&
                 !gs_slice_among(f->type.text, "RequestMirror ExtensionRef"))
-                (void)reader_error(r, "filters", CODE_POLICY_DUPLICATE, f->place,
-                                   "a filter of this type is already in the list");
+                reader_error(r, "filters", CODE_POLICY_DUPLICATE, f->place,
+                             "a filter of this type is already in the list");
             else if (gs_slice_among(before->type.text, "RequestRedirect URLRewrite") &&
                      gs_slice_among(f->type.text, "RequestRedirect URLRewrite"))
                 wrong(r, "filters", f->place, "RequestRedirect and URLRewrite exclude each other");
@@ -379,7 +378,7 @@ check_backend_filters(struct reader *r, const struct hr_backend *b)
     for (size_t i = 0; i < b->filters.count; i++) {
         if (gs_slice_among(b->filters.items[i].type.text,
                            "RequestMirror RequestRedirect URLRewrite CORS"))
-            (void)reader_error(
+            reader_error(
                 r, "filters", CODE_POLICY_UNSUPPORTED, b->filters.items[i].place,
                 "a backend can only change headers in this version: move this filter to the rule");
     }
@@ -413,8 +412,8 @@ check_in_mesh(struct reader *r, enum field_type type, const void *message, void 
         check_edits(r, "requestHeaderModifier", &filter->request, true);
         check_edits(r, "responseHeaderModifier", &filter->response, false);
         if (filter->extension.place.given)
-            (void)reader_error(r, "extensionRef", CODE_POLICY_UNSUPPORTED, filter->extension.place,
-                               "filters of other projects are not supported");
+            reader_error(r, "extensionRef", CODE_POLICY_UNSUPPORTED, filter->extension.place,
+                         "filters of other projects are not supported");
     }
 }
 
@@ -441,19 +440,19 @@ check_parent(struct reader *r, const struct http_route *route, const struct hr_p
 {
     for (const struct hr_parent *before = route->parents.items; before < p; before++) {
         if (overlaps(before, p))
-            (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, p->place,
-                               "this parent is already in the list");
+            reader_error(r, NULL, CODE_POLICY_DUPLICATE, p->place,
+                         "this parent is already in the list");
     }
     if (gs_slice_among(p->to.kind.text, "ServiceEntry"))
-        (void)reader_error(
+        reader_error(
             r, "kind", CODE_POLICY_UNSUPPORTED, p->to.kind.place,
             "a ServiceEntry as parent is not supported in this version: use a VirtualService");
     else if (http_route_is_service(p) && p->section.place.given && p->to.port.n == 0)
-        (void)reader_error(r, "sectionName", CODE_POLICY_UNSUPPORTED, p->section.place,
-                           "ports have no names here: write the number as `port`");
+        reader_error(r, "sectionName", CODE_POLICY_UNSUPPORTED, p->section.place,
+                     "ports have no names here: write the number as `port`");
     else if (!http_route_is_service(p) && http_route_is_for_mesh(route))
-        (void)reader_warning(r, NULL, CODE_POLICY_GATEWAY, p->place,
-                             "this parent is ignored: the rules apply to the mesh only");
+        reader_warning(r, NULL, CODE_POLICY_GATEWAY, p->place,
+                       "this parent is ignored: the rules apply to the mesh only");
 }
 
 void
@@ -464,11 +463,10 @@ check_http_route(struct reader *r, const struct policy_object *o)
 
     field_visit(r, kind_get(o->kind)->spec, route, check_as_crd, &c);
     if (route->rules.place.given && route->rules.count == 0 && o->kind == POLICY_HTTP_ROUTE)
-        (void)reader_error(r, "rules", CODE_POLICY_MISSING, route->rules.place,
-                           "must not be empty");
+        reader_error(r, "rules", CODE_POLICY_MISSING, route->rules.place, "must not be empty");
     if (c.matches > MATCHES_MAX)
-        (void)reader_error(r, "rules", CODE_POLICY_LIMIT, route->rules.place,
-                           "all rules together may have 128 matches");
+        reader_error(r, "rules", CODE_POLICY_LIMIT, route->rules.place,
+                     "all rules together may have 128 matches");
     for (size_t i = 0; i < route->parents.count; i++) {
         READER_IN(r, GS_SLICE("parentRefs"));
 
@@ -476,15 +474,15 @@ check_http_route(struct reader *r, const struct policy_object *o)
         check_parent(r, route, &route->parents.items[i]);
     }
     if (!http_route_is_for_mesh(route)) {
+        reader_warning(r, "parentRefs", CODE_POLICY_GATEWAY, route->parents.place,
+                       "no effect in the mesh: no parent is a Service");
         gs_problem_hint(
             r->problems,
-            reader_warning(r, "parentRefs", CODE_POLICY_GATEWAY, route->parents.place,
-                           "no effect in the mesh: no parent is a Service"),
             "to route requests to a service, add { group: \"\", kind: Service, name: NAME }");
         return;
     }
     field_visit(r, kind_get(o->kind)->spec, route, check_in_mesh, &c);
     if (route->hostnames.count > 0)
-        (void)reader_warning(r, "hostnames", CODE_POLICY_NO_EFFECT, route->hostnames.place,
-                             "has no effect: the rules apply to all names of the Service");
+        reader_warning(r, "hostnames", CODE_POLICY_NO_EFFECT, route->hostnames.place,
+                       "has no effect: the rules apply to all names of the Service");
 }

@@ -64,17 +64,15 @@ check_inline_keys(struct reader *r, const struct policy_text *text)
     struct gs_why why;
     gs_err e = jwt_keys_parse(text->text, &keys, &why);
 
-    if (e != GS_E_OK)
-        gs_problem_hint(
-            r->problems,
-            reader_error(r, "jwks",
-                         e == GS_E_MALFORMED ? CODE_POLICY_VALUE : CODE_POLICY_UNSUPPORTED,
-                         text->place, why.text),
-            "write the issuer's public RSA or EC keys as text: '{\"keys\": [...]}'");
-    else if (why.text[0])
+    if (e != GS_E_OK) {
+        reader_error(r, "jwks", e == GS_E_MALFORMED ? CODE_POLICY_VALUE : CODE_POLICY_UNSUPPORTED,
+                     text->place, why.text);
         gs_problem_hint(r->problems,
-                        reader_warning(r, "jwks", CODE_POLICY_PARTLY, text->place, why.text),
-                        "that key is skipped, so its tokens get 401");
+                        "write the issuer's public RSA or EC keys as text: '{\"keys\": [...]}'");
+    } else if (why.text[0]) {
+        reader_warning(r, "jwks", CODE_POLICY_PARTLY, text->place, why.text);
+        gs_problem_hint(r->problems, "that key is skipped, so its tokens get 401");
+    }
     jwt_keys_unref(keys);
 }
 
@@ -93,15 +91,15 @@ check_source(struct reader *r, const struct ra_rule *rule)
     reader_require(r, !url->place.given || key_url_parse(url->text, &parsed),
                    url == &rule->url ? "jwksUri" : "jwks_uri", url->place,
                    "must be a URL that begins with https:// or http://, without a user name");
-    if (rule->keys.text.len > 0)
+    if (rule->keys.text.len > 0) {
         check_inline_keys(r, &rule->keys);
-    else if (!url->place.given && rule->issuer.text.len > 0 &&
-             !key_url_parse(rule->issuer.text, &parsed))
-        gs_problem_hint(r->problems,
-                        reader_warning(r, "issuer", CODE_POLICY_PARTLY, rule->issuer.place,
-                                       "it is not a URL, so its keys cannot be discovered, and all "
-                                       "its tokens get 401"),
-                        "add jwksUri or jwks");
+    } else if (!url->place.given && rule->issuer.text.len > 0 &&
+               !key_url_parse(rule->issuer.text, &parsed)) {
+        reader_warning(r, "issuer", CODE_POLICY_PARTLY, rule->issuer.place,
+                       "it is not a URL, so its keys cannot be discovered, and all "
+                       "its tokens get 401");
+        gs_problem_hint(r->problems, "add jwksUri or jwks");
+    }
     reader_require(r,
                    !rule->timeout.place.given ||
                        (rule->timeout.ms > 0 && rule->timeout.ms <= JWT_FETCH_MAX_MS),

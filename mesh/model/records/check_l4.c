@@ -22,8 +22,8 @@ void
 check_sni_hosts(struct reader *r, const struct virtual_service *vs, const struct vs_match *m)
 {
     if (m->sni_hosts.count == 0 && !m->sni_hosts.place.reported && !m->place.reported)
-        (void)reader_error(r, "sniHosts", CODE_POLICY_MISSING, m->sni_hosts.place,
-                           "at least one item is required");
+        reader_error(r, "sniHosts", CODE_POLICY_MISSING, m->sni_hosts.place,
+                     "at least one item is required");
     for (size_t i = 0; i < m->sni_hosts.count; i++)
         reader_require(r, has_host(vs, m->sni_hosts.items[i].text), "sniHosts",
                        m->sni_hosts.items[i].place,
@@ -41,10 +41,10 @@ check_subnets(struct reader *r, const struct vs_match *m)
                        "destinationSubnets", m->subnets.items[i].place,
                        "must be an IP address, or a range such as 10.0.0.0/8");
     if (m->subnets.count > 0)
-        (void)reader_warning(r, "destinationSubnets", CODE_POLICY_PARTLY, m->subnets.place,
-                             "matches only connections to an address of a ServiceEntry, not those "
-                             "to a name");
+        reader_warning(r, "destinationSubnets", CODE_POLICY_PARTLY, m->subnets.place,
+                       "matches only connections to an address of a ServiceEntry, not those "
+                       "to a name");
     if (m->source_subnet.place.given)
-        (void)reader_warning(r, "sourceSubnet", CODE_POLICY_NO_EFFECT, m->source_subnet.place,
-                             "has no effect, as in Istio: use sourceLabels or sourceNamespace");
+        reader_warning(r, "sourceSubnet", CODE_POLICY_NO_EFFECT, m->source_subnet.place,
+                       "has no effect, as in Istio: use sourceLabels or sourceNamespace");
 }

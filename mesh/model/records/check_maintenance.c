@@ -12,7 +12,7 @@ check_note(struct reader *r, const struct policy_object *o)
     const struct policy_text *text = &o->note.text;
 
     if (text->text.len == 0 && !text->place.reported)
-        (void)reader_error(r, "text", CODE_POLICY_MISSING, text->place, "a note needs a text");
+        reader_error(r, "text", CODE_POLICY_MISSING, text->place, "a note needs a text");
 }
 
 void
@@ -37,7 +37,7 @@ static bool
 is_filled(struct reader *r, const char *field, const struct policy_text *t)
 {
     if (t->place.given && t->text.len == 0)
-        (void)reader_error(r, field, CODE_POLICY_VALUE, t->place, "must not be empty");
+        reader_error(r, field, CODE_POLICY_VALUE, t->place, "must not be empty");
     return t->text.len > 0;
 }
 
@@ -50,7 +50,7 @@ check_line(struct reader *r, const char *field, const struct policy_text *line)
     for (size_t i = 0; i < line->text.len; i++) {
         if (gs_slice_control(gs_slice_from(line->text, i)) == 0)
             continue;
-        (void)reader_error(r, field, CODE_POLICY_VALUE, line->place, "must be one line of text");
+        reader_error(r, field, CODE_POLICY_VALUE, line->place, "must be one line of text");
         return;
     }
 }
@@ -63,30 +63,29 @@ check_service(struct reader *r, const struct maint_service *s)
     if (s->place.given)
         (void)reader_missing(r, "name", s->name.place, "a name is required");
     if (is_filled(r, "name", &s->name) && !name_is_subdomain(s->name.text))
-        (void)reader_error(r, "name", CODE_POLICY_VALUE, s->name.place,
-                           "not a valid service name: use lower-case letters, digits, '-' and '.'");
+        reader_error(r, "name", CODE_POLICY_VALUE, s->name.place,
+                     "not a valid service name: use lower-case letters, digits, '-' and '.'");
     if (is_filled(r, "namespace", &s->ns) && !name_is_label(s->ns.text))
-        (void)reader_error(r, "namespace", CODE_POLICY_VALUE, s->ns.place, "not a valid namespace");
+        reader_error(r, "namespace", CODE_POLICY_VALUE, s->ns.place, "not a valid namespace");
 }
 
 static void
 check_instance(struct reader *r, const struct maintenance *m)
 {
-    struct gs_problem *item;
     struct gs_addr addr;
 
     if (!is_filled(r, "instance", &m->instance))
         return;
     if (!host_instance(m->instance.text, &addr)) {
-        item = reader_error(r, "instance", CODE_POLICY_VALUE, m->instance.place,
-                            "not an address with a port, or a target's name");
+        reader_error(r, "instance", CODE_POLICY_VALUE, m->instance.place,
+                     "not an address with a port, or a target's name");
         gs_problem_hint(
-            r->problems, item,
+            r->problems,
             "write ADDRESS:PORT, such as 127.0.0.1:9001; gossamer endpoints lists them");
     } else if (!m->service.place.given && !m->service.place.reported) {
-        item = reader_error(r, "instance", CODE_POLICY_MISSING, m->instance.place,
-                            "an instance needs the name of its service");
-        gs_problem_hint(r->problems, item, "write service: { name: NAME } beside it");
+        reader_error(r, "instance", CODE_POLICY_MISSING, m->instance.place,
+                     "an instance needs the name of its service");
+        gs_problem_hint(r->problems, "write service: { name: NAME } beside it");
     }
 }
 
@@ -101,26 +100,24 @@ is_target_reported(const struct maintenance *m)
 static void
 check_weight(struct reader *r, const struct maintenance *m)
 {
-    struct gs_problem *item;
     bool names_instances =
         m->service.place.given && (m->node.place.given || m->instance.place.given);
 
     if (!m->weight.place.given || is_target_reported(m) || names_instances)
         return;
-    item = reader_error(r, "weight", CODE_POLICY_VALUE, m->weight.place,
-                        "a weight needs a service, and one of its nodes or instances");
-    gs_problem_hint(r->problems, item, "add service, and node or instance; or write drain: true");
+    reader_error(r, "weight", CODE_POLICY_VALUE, m->weight.place,
+                 "a weight needs a service, and one of its nodes or instances");
+    gs_problem_hint(r->problems, "add service, and node or instance; or write drain: true");
 }
 
 void
 check_maintenance(struct reader *r, const struct policy_object *o)
 {
     const struct maintenance *m = &o->maint;
-    struct gs_problem *item;
 
     if (is_filled(r, "node", &m->node) && !name_is_subdomain(m->node.text))
-        (void)reader_error(r, "node", CODE_POLICY_VALUE, m->node.place,
-                           "not a valid node name: use lower-case letters, digits, '-' and '.'");
+        reader_error(r, "node", CODE_POLICY_VALUE, m->node.place,
+                     "not a valid node name: use lower-case letters, digits, '-' and '.'");
     check_service(r, &m->service);
     check_instance(r, m);
     check_weight(r, m);
@@ -128,12 +125,12 @@ check_maintenance(struct reader *r, const struct policy_object *o)
     check_line(r, "by", &m->by);
     if (!m->node.place.given && !m->service.place.given && !m->instance.place.given &&
         !is_target_reported(m)) {
-        item = reader_error(r, NULL, CODE_POLICY_MISSING, m->place, "the target is missing");
-        gs_problem_hint(r->problems, item, "write node: NAME, or service: { name: NAME }");
+        reader_error(r, NULL, CODE_POLICY_MISSING, m->place, "the target is missing");
+        gs_problem_hint(r->problems, "write node: NAME, or service: { name: NAME }");
     }
     if (!m->drain.yes && !m->weight.place.given && !m->drain.place.reported &&
         !m->weight.place.reported) {
-        item = reader_error(r, NULL, CODE_POLICY_MISSING, m->drain.place, "the action is missing");
-        gs_problem_hint(r->problems, item, "write drain: true, or weight: PERCENT");
+        reader_error(r, NULL, CODE_POLICY_MISSING, m->drain.place, "the action is missing");
+        gs_problem_hint(r->problems, "write drain: true, or weight: PERCENT");
     }
 }

@@ -10,11 +10,12 @@
 static void
 check_model(struct reader *r, const struct pricing_model *m)
 {
-    if (m->names.count == 0 && !m->names.place.reported)
+    if (m->names.count == 0 && !m->names.place.reported) {
+        reader_error(r, "names", CODE_POLICY_MISSING, m->names.place,
+                     "at least one name of a model is required");
         gs_problem_hint(r->problems,
-                        reader_error(r, "names", CODE_POLICY_MISSING, m->names.place,
-                                     "at least one name of a model is required"),
                         "write names: [\"gpt-5-mini*\"], or [\"*\"] for all other models");
+    }
     for (size_t i = 0; i < m->names.count; i++) {
         struct policy_text name = m->names.items[i];
 
@@ -48,11 +49,12 @@ check_pricing(struct reader *r, const struct policy_object *o)
     bool is_code = l->currency.text.len == 3 &&
                    GS_ALL(i, 3, l->currency.text.ptr[i] >= 'A' && l->currency.text.ptr[i] <= 'Z');
 
-    if (l->models.count == 0 && !l->models.place.reported)
+    if (l->models.count == 0 && !l->models.place.reported) {
+        reader_error(r, "models", CODE_POLICY_MISSING, l->models.place,
+                     "at least one model is required");
         gs_problem_hint(r->problems,
-                        reader_error(r, "models", CODE_POLICY_MISSING, l->models.place,
-                                     "at least one model is required"),
                         "write models: [{ names: [\"gpt-5-mini*\"], input: 0.25, output: 2 }]");
+    }
     reader_require(r, is_code || !l->currency.place.given, "currency", l->currency.place,
                    "a currency has three capital letters, such as USD");
     field_visit(r, TYPE_pricing, l, check_part, NULL);

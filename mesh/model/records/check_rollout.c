@@ -30,9 +30,8 @@ check_steps(struct reader *r, const struct rollout_spec *spec)
             wrong = "each step must be higher than the one before it";
         if (!wrong || step->place.reported)
             continue;
-        gs_problem_hint(r->problems,
-                        reader_error(r, "steps", CODE_POLICY_VALUE, step->place, wrong),
-                        "use steps such as 5, 25, 50");
+        reader_error(r, "steps", CODE_POLICY_VALUE, step->place, wrong);
+        gs_problem_hint(r->problems, "use steps such as 5, 25, 50");
         return;
     }
 }

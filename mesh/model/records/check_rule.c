@@ -30,13 +30,13 @@ check_name(struct reader *r, struct gs_slice name, struct policy_place at, bool 
 {
     if (is_host_header(name)) {
         if (!host_allowed)
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, at,
-                               "the host can only be set, and only in a request");
+            reader_error(r, NULL, CODE_POLICY_VALUE, at,
+                         "the host can only be set, and only in a request");
     } else if (!is_header_name(name)) {
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, at, "not a valid header name");
+        reader_error(r, NULL, CODE_POLICY_VALUE, at, "not a valid header name");
     } else if (is_proxy_header(name)) {
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, at,
-                           "the proxy controls this header, so it cannot be changed");
+        reader_error(r, NULL, CODE_POLICY_VALUE, at,
+                     "the proxy controls this header, so it cannot be changed");
     }
 }
 
@@ -44,27 +44,24 @@ static void
 check_variables(struct reader *r, const struct policy_pair *p)
 {
     struct gs_slice rest = p->value;
-    struct gs_problem *item;
     struct value_part part;
     gs_err e = GS_E_OK;
 
     while (e == GS_E_OK && rest.len > 0) {
         e = texts_value_part(&rest, &part);
         if (e == GS_E_OK && part.source != VALUE_LITERAL && is_host_header(p->name)) {
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, p->place,
-                               "the host cannot have variables");
+            reader_error(r, NULL, CODE_POLICY_VALUE, p->place, "the host cannot have variables");
             return;
         }
     }
     if (e == GS_E_INVALID) {
-        item = reader_error(r, NULL, CODE_POLICY_VALUE, p->place, "a single % is not allowed");
-        gs_problem_hint(r->problems, item, "write %%%% for a percent sign");
+        reader_error(r, NULL, CODE_POLICY_VALUE, p->place, "a single % is not allowed");
+        gs_problem_hint(r->problems, "write %%%% for a percent sign");
     } else if (e != GS_E_OK) {
-        item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, p->place,
-                              "the variable %.*s is not supported in this version",
-                              GS_SLICE_FMT(part.text));
-        gs_problem_hint(r->problems, item,
-                        "supported: REQ(NAME), RESP(NAME), PROTOCOL, RESPONSE_CODE");
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, p->place,
+                       "the variable %.*s is not supported in this version",
+                       GS_SLICE_FMT(part.text));
+        gs_problem_hint(r->problems, "supported: REQ(NAME), RESP(NAME), PROTOCOL, RESPONSE_CODE");
     }
 }
 
@@ -81,8 +78,8 @@ check_value(struct reader *r, const struct policy_pair *p, bool host)
         good = good && (is_visible || (is_blank && !host));
     }
     if (!good)
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, p->place,
-                           host ? "not a valid host" : "a header value has no control characters");
+        reader_error(r, NULL, CODE_POLICY_VALUE, p->place,
+                     host ? "not a valid host" : "a header value has no control characters");
 }
 
 void
@@ -148,8 +145,8 @@ check_url(struct reader *r, const char *field, const struct policy_text *t)
 
         if (c > ' ' && c != 0x7f)
             continue;
-        (void)reader_error(r, field, CODE_POLICY_VALUE, t->place,
-                           "must not contain blanks or control characters");
+        reader_error(r, field, CODE_POLICY_VALUE, t->place,
+                     "must not contain blanks or control characters");
         return;
     }
 }
@@ -166,33 +163,32 @@ check_redirect(struct reader *r, const struct vs_rule *rule)
     if (to->uri.text.len == 0 && to->authority.text.len == 0 && to->scheme.text.len == 0 &&
         to->prefix.text.len == 0 && !to->port.place.given && !to->derive_port.place.given &&
         !to->place.reported)
-        (void)reader_error(r, NULL, CODE_POLICY_MISSING, to->place,
-                           "must have uri, authority, scheme, port or derivePort");
+        reader_error(r, NULL, CODE_POLICY_MISSING, to->place,
+                     "must have uri, authority, scheme, port or derivePort");
     if (to->port.place.given && to->derive_port.place.given)
-        (void)reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
-                           "port and derivePort exclude each other");
+        reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
+                     "port and derivePort exclude each other");
     if (to->prefix.text.len > 0 && to->uri.text.len > 0)
-        (void)reader_error(r, "prefixRewrite", CODE_POLICY_VALUE, to->prefix.place,
-                           "uri and prefixRewrite exclude each other");
+        reader_error(r, "prefixRewrite", CODE_POLICY_VALUE, to->prefix.place,
+                     "uri and prefixRewrite exclude each other");
     for (size_t i = 0; to->prefix.text.len > 0 && i < rule->matches.count; i++) {
         const struct vs_text_match *uri = &rule->matches.items[i].uri;
 
         if (uri->place.given && !uri->prefix.place.given)
-            (void)reader_error(r, "prefixRewrite", CODE_POLICY_VALUE, uri->place,
-                               "needs matches of the uri by prefix");
+            reader_error(r, "prefixRewrite", CODE_POLICY_VALUE, uri->place,
+                         "needs matches of the uri by prefix");
     }
     check_url(r, "prefixRewrite", &to->prefix);
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
     if (to->scheme.text.len > 0 && !gs_slice_among(to->scheme.text, schemes))
-        (void)reader_error(r, "scheme", CODE_POLICY_VALUE, to->scheme.place,
-                           "must be http or https");
+        reader_error(r, "scheme", CODE_POLICY_VALUE, to->scheme.place, "must be http or https");
     if (to->derive_port.place.given && !gs_slice_among(to->derive_port.text, ports))
-        (void)reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
-                           "must be FROM_REQUEST_PORT or FROM_PROTOCOL_DEFAULT");
+        reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
+                     "must be FROM_REQUEST_PORT or FROM_PROTOCOL_DEFAULT");
     if (code != 0 && code != 301 && code != 302 && code != 303 && code != 307 && code != 308)
-        (void)reader_error(r, "redirectCode", CODE_POLICY_VALUE, to->code.place,
-                           "must be 301, 302, 303, 307 or 308");
+        reader_error(r, "redirectCode", CODE_POLICY_VALUE, to->code.place,
+                     "must be 301, 302, 303, 307 or 308");
 }
 
 /* A status that the proxy responds with itself. */
@@ -202,17 +198,16 @@ check_status(struct reader *r, const char *field, const struct policy_int *statu
     if (!status->place.given)
         (void)reader_missing(r, field, status->place, "a status is required");
     else if (status->n < 200 || status->n > 599)
-        (void)reader_error(r, field, CODE_POLICY_VALUE, status->place, "must be from 200 to 599");
+        reader_error(r, field, CODE_POLICY_VALUE, status->place, "must be from 200 to 599");
 }
 
 static void
 check_body(struct reader *r, const struct vs_body *b)
 {
     if (b->string.place.given && b->base64.place.given)
-        (void)reader_error(r, "body", CODE_POLICY_VALUE, b->place,
-                           "string and bytes exclude each other");
+        reader_error(r, "body", CODE_POLICY_VALUE, b->place, "string and bytes exclude each other");
     if (b->base64.place.given && base64_decode(b->base64.text, BASE64_STANDARD, NULL) <= 0)
-        (void)reader_error(r, "body.bytes", CODE_POLICY_VALUE, b->base64.place, "must be base64");
+        reader_error(r, "body.bytes", CODE_POLICY_VALUE, b->base64.place, "must be base64");
 }
 
 static void
@@ -226,11 +221,11 @@ check_replace(struct reader *r, const struct vs_replace *p)
 
     e = gs_replace_compile(p->regex.text, p->by.text, &arena, &compiled, &why);
     if (p->regex.text.len == 0 || p->by.text.len == 0)
-        (void)reader_error(r, NULL, CODE_POLICY_MISSING, p->place, "must have match and rewrite");
+        reader_error(r, NULL, CODE_POLICY_MISSING, p->place, "must have match and rewrite");
     else if (e == GS_E_MALFORMED)
-        (void)reader_error(r, "rewrite", CODE_POLICY_VALUE, p->by.place, why.text);
+        reader_error(r, "rewrite", CODE_POLICY_VALUE, p->by.place, why.text);
     else if (e != GS_E_OK)
-        (void)reader_error(r, "match", CODE_POLICY_REGEX, p->regex.place, why.text);
+        reader_error(r, "match", CODE_POLICY_REGEX, p->regex.place, why.text);
     check_url(r, "rewrite", &p->by);
 }
 
@@ -262,12 +257,12 @@ check_rewrite(struct reader *r, const struct vs_rewrite *to)
     READER_IN(r, GS_SLICE("rewrite"));
 
     if (to->replace.place.given && to->uri.text.len > 0)
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, to->place,
-                           "uri and uriRegexRewrite exclude each other");
+        reader_error(r, NULL, CODE_POLICY_VALUE, to->place,
+                     "uri and uriRegexRewrite exclude each other");
     else if (to->replace.place.given)
         check_replace(r, &to->replace);
     else if (to->uri.text.len == 0 && to->authority.text.len == 0 && !to->place.reported)
-        (void)reader_error(r, NULL, CODE_POLICY_MISSING, to->place, "must have uri or authority");
+        reader_error(r, NULL, CODE_POLICY_MISSING, to->place, "must have uri or authority");
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
 }
@@ -278,13 +273,11 @@ check_rewrite(struct reader *r, const struct vs_rewrite *to)
 static void
 check_share(struct reader *r, struct policy_place at, bool affects)
 {
-    struct gs_problem *item;
-
     if (affects)
         return;
-    item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_NO_FAULT, at,
-                          "without a percentage, no request is affected");
-    gs_problem_hint(r->problems, item, "add percentage: { value: 100 } for all requests");
+    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_NO_FAULT, at,
+                   "without a percentage, no request is affected");
+    gs_problem_hint(r->problems, "add percentage: { value: 100 } for all requests");
 }
 
 static void
@@ -293,7 +286,7 @@ check_fault(struct reader *r, const struct vs_fault *f)
     size_t mark = reader_enter(r, GS_SLICE("fault")), inner;
 
     if (!f->delay.place.given && !f->abort.place.given && !f->place.reported)
-        (void)reader_error(r, NULL, CODE_POLICY_MISSING, f->place, "must have delay or abort");
+        reader_error(r, NULL, CODE_POLICY_MISSING, f->place, "must have delay or abort");
     if (f->delay.place.given && !f->delay.place.reported) {
         READER_IN(r, GS_SLICE("delay"));
         if (!f->delay.time.place.given)
@@ -306,11 +299,11 @@ check_fault(struct reader *r, const struct vs_fault *f)
         if (!f->abort.grpc.place.given)
             check_status(r, "httpStatus", &f->abort.status);
         else if (f->abort.status.place.given)
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, f->abort.place,
-                               "httpStatus and grpcStatus exclude each other");
+            reader_error(r, NULL, CODE_POLICY_VALUE, f->abort.place,
+                         "httpStatus and grpcStatus exclude each other");
         else if (texts_grpc_status(f->abort.grpc.text) < 0)
-            (void)reader_error(r, "grpcStatus", CODE_POLICY_VALUE, f->abort.grpc.place,
-                               "must be the name of a gRPC status, such as UNAVAILABLE");
+            reader_error(r, "grpcStatus", CODE_POLICY_VALUE, f->abort.grpc.place,
+                         "must be the name of a gRPC status, such as UNAVAILABLE");
         check_share(r, f->abort.place, f->abort.percentage.place.given);
         reader_leave(r, inner);
     }
@@ -330,7 +323,7 @@ check_list(struct reader *r, const char *field, const struct policy_text *items,
 
         if (items[i].place.given &&
             (allowed ? !gs_slice_among(items[i].text, allowed) : !is_header_name(items[i].text)))
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place, text);
+            reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place, text);
     }
 }
 
@@ -348,8 +341,8 @@ check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
         check_text_match(r, NULL, &c->origins.items[i], states);
         if (c->origins.items[i].exact.text.len == 0 && !c->origins.items[i].prefix.place.given &&
             !c->origins.items[i].regex.place.given && !c->origins.items[i].place.reported)
-            (void)reader_error(r, NULL, CODE_POLICY_MISSING, c->origins.items[i].place,
-                               "must have exact, prefix or regex");
+            reader_error(r, NULL, CODE_POLICY_MISSING, c->origins.items[i].place,
+                         "must have exact, prefix or regex");
     }
     reader_leave(r, inner);
     check_list(r, "allowMethods", c->methods.items, c->methods.count, methods,
@@ -359,11 +352,10 @@ check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
     check_list(r, "exposeHeaders", c->exposed.items, c->exposed.count, NULL,
                "not a valid header name");
     if (c->max_age.ms % 1000 != 0)
-        (void)reader_error(r, "maxAge", CODE_POLICY_VALUE, c->max_age.place,
-                           "must be whole seconds");
+        reader_error(r, "maxAge", CODE_POLICY_VALUE, c->max_age.place, "must be whole seconds");
     if (c->unmatched.place.given && !gs_slice_among(c->unmatched.text, unmatched))
-        (void)reader_error(r, "unmatchedPreflights", CODE_POLICY_VALUE, c->unmatched.place,
-                           "must be FORWARD or IGNORE");
+        reader_error(r, "unmatchedPreflights", CODE_POLICY_VALUE, c->unmatched.place,
+                     "must be FORWARD or IGNORE");
     reader_leave(r, mark);
 }
 
@@ -386,8 +378,8 @@ check_alone(struct reader *r, const struct vs_rule *rule, const char *action,
         if (!others[i].given || strcmp(others[i].name, action) == 0)
             continue;
         READER_IN(r, gs_slice_str(action));
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
-                             "a rule cannot have both %s and %s", action, others[i].name);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at, "a rule cannot have both %s and %s",
+                       action, others[i].name);
     }
 }
 

@@ -14,16 +14,15 @@ check_host(struct reader *r, const char *field, const struct policy_text *host)
     struct gs_why why;
     gs_err e = host->place.given ? host_check(host->text, &why) : GS_E_OK;
 
-    if (!host->place.given)
+    if (!host->place.given) {
         (void)reader_missing(r, field, host->place, "a host is required");
-    else if (e == GS_E_INVALID && gs_slice_find(host->text, ':') >= 0)
-        gs_problem_hint(r->problems,
-                        reader_error(r, field, CODE_POLICY_VALUE, host->place, why.text),
-                        "write only the name, without a scheme, a port or a path");
-    else if (e != GS_E_OK)
-        (void)reader_error(r, field,
-                           e == GS_E_UNSUPPORTED ? CODE_POLICY_UNSUPPORTED : CODE_POLICY_VALUE,
-                           host->place, why.text);
+    } else if (e == GS_E_INVALID && gs_slice_find(host->text, ':') >= 0) {
+        reader_error(r, field, CODE_POLICY_VALUE, host->place, why.text);
+        gs_problem_hint(r->problems, "write only the name, without a scheme, a port or a path");
+    } else if (e != GS_E_OK) {
+        reader_error(r, field, e == GS_E_UNSUPPORTED ? CODE_POLICY_UNSUPPORTED : CODE_POLICY_VALUE,
+                     host->place, why.text);
+    }
 }
 
 void
@@ -55,19 +54,19 @@ check_exported(struct reader *r, const struct policy_text *items, size_t count)
             ns = GS_SLICE(".");
         for (size_t k = 0; k < i; k++) {
             if (items[i].place.given && gs_slice_eq(items[k].text, ns))
-                (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, items[i].place,
-                                   "this namespace is already in the list");
+                reader_error(r, NULL, CODE_POLICY_DUPLICATE, items[i].place,
+                             "this namespace is already in the list");
         }
         if (gs_slice_eq(ns, GS_SLICE("*")) && count > 1)
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
-                               "\"*\" stands for all namespaces, so it must be the only item");
+            reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
+                         "\"*\" stands for all namespaces, so it must be the only item");
         else if (gs_slice_eq(ns, GS_SLICE("~")))
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
-                               "\"~\" is only allowed in a ServiceEntry");
+            reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
+                         "\"~\" is only allowed in a ServiceEntry");
         else if (!gs_slice_eq(ns, GS_SLICE("*")) && !gs_slice_eq(ns, GS_SLICE(".")) &&
                  !is_namespace(ns))
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
-                               "must be a namespace, \".\" or \"*\"");
+            reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
+                         "must be a namespace, \".\" or \"*\"");
     }
 }
 
@@ -81,9 +80,9 @@ check_pairs(struct reader *r, const char *field, const struct policy_pair *pairs
         struct gs_why why;
 
         if (label_check_key(p->name, &why) != GS_E_OK)
-            (void)reader_error(r, p->name.ptr, CODE_POLICY_VALUE, p->name_place, why.text);
+            reader_error(r, p->name.ptr, CODE_POLICY_VALUE, p->name_place, why.text);
         else if (check && !p->place.reported && check(p->value, &why) != GS_E_OK)
-            (void)reader_error(r, p->name.ptr, CODE_POLICY_VALUE, p->place, why.text);
+            reader_error(r, p->name.ptr, CODE_POLICY_VALUE, p->place, why.text);
     }
 }
 
@@ -102,7 +101,7 @@ check_hosts(struct reader *r, const struct policy_object *o)
     READER_IN(r, GS_SLICE("hosts"));
 
     if (vs->hosts.count == 0 && !vs->hosts.place.reported)
-        (void)reader_problem(
+        reader_problem(
             r, vs->gateways.count > 0 ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_POLICY_MISSING,
             vs->hosts.place,
             "at least one host is required; without one, this is a delegate and has no effect");
@@ -113,15 +112,15 @@ check_hosts(struct reader *r, const struct policy_object *o)
         if (!gs_slice_eq(vs->hosts.items[i].text, GS_SLICE("*")))
             check_hosts_of(r, NULL, &vs->hosts.items[i]);
         else if (vs_is_for_mesh(vs))
-            (void)reader_error(r, NULL, CODE_POLICY_VALUE, vs->hosts.items[i].place,
-                               "the wildcard * is only allowed for gateways, not in the mesh");
+            reader_error(r, NULL, CODE_POLICY_VALUE, vs->hosts.items[i].place,
+                         "the wildcard * is only allowed for gateways, not in the mesh");
         for (size_t k = 0; k < i && vs->hosts.items[i].place.given; k++) {
             if (gs_slice_eq(host, host_canonical(vs->hosts.items[k].text, o->ns, b))) {
                 /* Istio accepts two different names of one service, so that is only a warning. */
                 bool same = gs_slice_eq(vs->hosts.items[i].text, vs->hosts.items[k].text);
 
-                (void)reader_problem(r, same ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_POLICY_DUPLICATE,
-                                     vs->hosts.items[i].place, "this host is already in the list");
+                reader_problem(r, same ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_POLICY_DUPLICATE,
+                               vs->hosts.items[i].place, "this host is already in the list");
                 break;
             }
         }
@@ -157,8 +156,8 @@ check_gateway_names(struct reader *r, const struct policy_text *items, size_t co
 {
     for (size_t i = 0; i < count; i++) {
         if (items[i].place.given && !is_gateway_name(items[i].text))
-            (void)reader_error(r, "gateways", CODE_POLICY_VALUE, items[i].place,
-                               "must be mesh, NAME or NAMESPACE/NAME");
+            reader_error(r, "gateways", CODE_POLICY_VALUE, items[i].place,
+                         "must be mesh, NAME or NAMESPACE/NAME");
     }
 }
 
@@ -167,7 +166,6 @@ check_gateways(struct reader *r, const struct virtual_service *vs)
 {
     size_t mark = reader_enter(r, GS_SLICE("gateways"));
     const struct policy_text *other = NULL;
-    struct gs_problem *item;
 
     for (size_t i = 0; i < vs->gateways.count && !other; i++) {
         if (!vs->gateways.items[i].place.reported &&
@@ -178,12 +176,12 @@ check_gateways(struct reader *r, const struct virtual_service *vs)
         reader_leave(r, mark);
         return;
     }
-    item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_GATEWAY, other->place,
-                          vs_is_for_mesh(vs)
-                              ? "gateway %.*s is ignored: the routes apply to the mesh only"
-                              : "no effect in the mesh: the routes are for gateway %.*s only",
-                          GS_SLICE_FMT(other->text));
-    gs_problem_hint(r->problems, item,
+    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_GATEWAY, other->place,
+                   vs_is_for_mesh(vs)
+                       ? "gateway %.*s is ignored: the routes apply to the mesh only"
+                       : "no effect in the mesh: the routes are for gateway %.*s only",
+                   GS_SLICE_FMT(other->text));
+    gs_problem_hint(r->problems,
                     vs_is_for_mesh(vs)
                         ? "gossamer has no gateways"
                         : "to route requests between services, add `mesh` to gateways");
@@ -196,7 +194,6 @@ void
 check_regex(struct reader *r, const char *field, const struct policy_text *regex, size_t *states)
 {
     const struct gs_regex *compiled = NULL;
-    struct gs_problem *item = NULL;
     GS_ARENA_LOCAL(arena, 4096);
     struct gs_why why;
     gs_err e;
@@ -206,14 +203,16 @@ check_regex(struct reader *r, const char *field, const struct policy_text *regex
     e = gs_regex_compile(regex->text, &arena, &compiled, &why);
     *states += compiled ? gs_regex_states(compiled) : 0;
     if (e != GS_E_OK)
-        item = reader_error(r, field, CODE_POLICY_REGEX, regex->place, why.text);
+        reader_error(r, field, CODE_POLICY_REGEX, regex->place, why.text);
     else if (*states > POLICY_REGEX_STATES_MAX)
-        item = reader_error(r, field, CODE_POLICY_LIMIT, regex->place,
-                            "the regexes of this object are too complex in total");
-    if (item && gs_slice_eq(regex->text, GS_SLICE("*")))
-        gs_problem_hint(r->problems, item, "write {} for any value, or regex: \".*\"");
-    else if (item && e != GS_E_INVALID)
-        gs_problem_hint(r->problems, item, "remove that part, or use exact or prefix");
+        reader_error(r, field, CODE_POLICY_LIMIT, regex->place,
+                     "the regexes of this object are too complex in total");
+    else
+        return;
+    if (gs_slice_eq(regex->text, GS_SLICE("*")))
+        gs_problem_hint(r->problems, "write {} for any value, or regex: \".*\"");
+    else if (e != GS_E_INVALID)
+        gs_problem_hint(r->problems, "remove that part, or use exact or prefix");
 }
 
 void
@@ -226,11 +225,11 @@ check_text_match(struct reader *r, const char *field, const struct vs_text_match
     bool has_empty_prefix = m->prefix.place.given && m->prefix.text.len == 0;
 
     if (forms > 1)
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, m->place,
-                             "must have one of exact, prefix, regex, has %d", forms);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, m->place,
+                       "must have one of exact, prefix, regex, has %d", forms);
     if (has_empty_regex || (has_empty_prefix && !is_uri))
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, m->place,
-                           "a prefix or regex must not be empty: write {} for any value");
+        reader_error(r, NULL, CODE_POLICY_VALUE, m->place,
+                     "a prefix or regex must not be empty: write {} for any value");
     check_regex(r, "regex", &m->regex, states);
     reader_leave(r, mark);
 }
@@ -245,21 +244,20 @@ static void
 check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
 {
     static const char *const ignored[] = { "uri", "scheme", "method", "authority" };
-    struct gs_problem *item;
     READER_IN(r, h->name);
 
     if (gs_slice_starts(h->name, GS_SLICE("@request.auth.claims")))
-        (void)reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, h->name_place,
-                           "only gateways can match claims of a JWT");
+        reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, h->name_place,
+                     "only gateways can match claims of a JWT");
     else if (!is_header_name(h->name) &&
              !gs_slice_among(h->name, ":method :scheme :authority :path"))
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place, "not a valid header name");
+        reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place, "not a valid header name");
     for (size_t i = 0; i < GS_COUNT(ignored); i++) {
         if (!gs_slice_eq(h->name, gs_slice_str(ignored[i])))
             continue;
-        item = reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place,
-                            "a header of this name is never matched");
-        gs_problem_hint(r->problems, item, "write `%s` beside `headers`, not in it", ignored[i]);
+        reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place,
+                     "a header of this name is never matched");
+        gs_problem_hint(r->problems, "write `%s` beside `headers`, not in it", ignored[i]);
     }
     check_text_match(r, NULL, &h->value, states);
 }
@@ -274,12 +272,11 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
     check_pairs(r, "sourceLabels", m->source_labels.items, m->source_labels.count,
                 label_check_value);
     if (!is_subset_name(m->source_ns.text))
-        (void)reader_error(r, "sourceNamespace", CODE_POLICY_VALUE, m->source_ns.place,
-                           "not a valid namespace");
+        reader_error(r, "sourceNamespace", CODE_POLICY_VALUE, m->source_ns.place,
+                     "not a valid namespace");
     if (m->stat_prefix.place.given)
-        (void)reader_warning(
-            r, "statPrefix", CODE_POLICY_NO_EFFECT, m->stat_prefix.place,
-            "only names the match: metrics are by service and subset, not by route");
+        reader_warning(r, "statPrefix", CODE_POLICY_NO_EFFECT, m->stat_prefix.place,
+                       "only names the match: metrics are by service and subset, not by route");
     GS_VEC_EACH(const struct field, f, &fields) {
         const struct field_list *list;
 
@@ -309,7 +306,7 @@ check_target(struct reader *r, const char *field, const struct vs_target *t)
 
     check_hosts_of(r, "host", &t->host);
     if (t->subset.text.len > 0 && !is_subset_name(t->subset.text))
-        (void)reader_error(r, "subset", CODE_POLICY_VALUE, t->subset.place, SUBSET_NAME_WRONG);
+        reader_error(r, "subset", CODE_POLICY_VALUE, t->subset.place, SUBSET_NAME_WRONG);
     if (t->port.place.given)
         (void)reader_missing(r, "port.number", t->port.number.place, "the port number is missing");
 }
@@ -321,11 +318,10 @@ check_route(struct reader *r, const struct vs_rule *rule, const char *missing)
     uint64_t total = 0;
     bool reported = rule->place.reported || rule->destinations.place.reported;
     bool responds = rule->redirect.place.given || rule->response.place.given;
-    struct gs_problem *item;
 
     if (rule->destinations.count == 0 && !responds && !reported) {
-        item = reader_error(r, NULL, CODE_POLICY_MISSING, rule->destinations.place, missing);
-        gs_problem_hint(r->problems, item, "write route: [{ destination: { host: NAME } }]");
+        reader_error(r, NULL, CODE_POLICY_MISSING, rule->destinations.place, missing);
+        gs_problem_hint(r->problems, "write route: [{ destination: { host: NAME } }]");
     }
     for (size_t i = 0; i < rule->destinations.count; i++) {
         const struct vs_destination *d = &rule->destinations.items[i];
@@ -338,9 +334,9 @@ check_route(struct reader *r, const struct vs_rule *rule, const char *missing)
         reported = reported || d->place.reported || d->weight.place.reported;
     }
     if (rule->destinations.count > 1 && total == 0 && !reported) {
-        item = reader_error(r, NULL, CODE_POLICY_WEIGHT, rule->destinations.place,
-                            "total destination weight = 0");
-        gs_problem_hint(r->problems, item,
+        reader_error(r, NULL, CODE_POLICY_WEIGHT, rule->destinations.place,
+                     "total destination weight = 0");
+        gs_problem_hint(r->problems,
                         "a destination without a weight gets no requests: give each one a weight");
     }
 }
@@ -351,19 +347,18 @@ check_mirrors(struct reader *r, const struct vs_rule *rule)
     static const char old[] = "is deprecated: write mirrorPercentage: { value: N }";
 
     if (rule->mirror_percent.place.given)
-        (void)reader_warning(r, "mirrorPercent", CODE_POLICY_OLD, rule->mirror_percent.place, old);
+        reader_warning(r, "mirrorPercent", CODE_POLICY_OLD, rule->mirror_percent.place, old);
     if (rule->mirror_percent_old.place.given)
-        (void)reader_warning(r, "mirror_percent", CODE_POLICY_OLD, rule->mirror_percent_old.place,
-                             old);
+        reader_warning(r, "mirror_percent", CODE_POLICY_OLD, rule->mirror_percent_old.place, old);
     if (rule->mirror.to.place.given)
         check_target(r, "mirror", &rule->mirror.to);
     else if (rule->mirror.percentage.place.given)
-        (void)reader_warning(r, "mirrorPercentage", CODE_POLICY_NO_EFFECT,
-                             rule->mirror.percentage.place, "has no effect without `mirror`");
+        reader_warning(r, "mirrorPercentage", CODE_POLICY_NO_EFFECT, rule->mirror.percentage.place,
+                       "has no effect without `mirror`");
     READER_IN(r, GS_SLICE("mirrors"));
     if (rule->mirror.to.place.given && rule->mirrors.count > 0)
-        (void)reader_error(r, NULL, CODE_POLICY_VALUE, rule->mirrors.place,
-                           "a rule cannot have both mirror and mirrors");
+        reader_error(r, NULL, CODE_POLICY_VALUE, rule->mirrors.place,
+                     "a rule cannot have both mirror and mirrors");
     for (size_t i = 0; i < rule->mirrors.count; i++) {
         READER_IN_INDEX(r, i);
 
@@ -376,21 +371,20 @@ static void
 check_retries(struct reader *r, const struct vs_retries *retries)
 {
     READER_IN(r, GS_SLICE("retries"));
-    struct gs_problem *item;
     struct gs_slice wrong;
     struct retry_on on;
 
     if (retries->count.n == 0 && !retries->count.place.reported &&
         (retries->attempt.place.given || retries->on.place.given)) {
-        item = reader_error(r, "attempts", CODE_POLICY_VALUE, retries->count.place,
-                            "without attempts, the other fields have no effect");
-        gs_problem_hint(r->problems, item, "add attempts: 2, or remove the other fields");
+        reader_error(r, "attempts", CODE_POLICY_VALUE, retries->count.place,
+                     "without attempts, the other fields have no effect");
+        gs_problem_hint(r->problems, "add attempts: 2, or remove the other fields");
     }
     if (retries->on.text.len > 0 && retry_on_parse(retries->on.text, &on, &wrong) != GS_E_OK) {
         (void)reader_enter(r, GS_SLICE("retryOn"));
-        item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, retries->on.place,
-                              "\"%.*s\" is not a condition", GS_SLICE_FMT(wrong));
-        gs_problem_hint(r->problems, item,
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, retries->on.place,
+                       "\"%.*s\" is not a condition", GS_SLICE_FMT(wrong));
+        gs_problem_hint(r->problems,
                         "conditions and status codes, with commas and no blanks: 5xx,reset,429");
     }
 }
@@ -437,8 +431,8 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at, size_t
 
     if (is_tls && rule->matches.count == 0 && !rule->matches.place.reported &&
         !rule->place.reported)
-        (void)reader_error(r, NULL, CODE_POLICY_MISSING, rule->matches.place,
-                           "at least one item is required");
+        reader_error(r, NULL, CODE_POLICY_MISSING, rule->matches.place,
+                     "at least one item is required");
     for (size_t i = 0; i < rule->matches.count; i++) {
         READER_IN_INDEX(r, i);
 
@@ -467,8 +461,8 @@ check_virtual_service(struct reader *r, const struct policy_object *o)
     check_exported(r, vs->exported.items, vs->exported.count);
     if (!vs_rule_at(vs, 0) && !vs->place.reported && !vs->rules.place.reported &&
         !vs->tls.place.reported && !vs->tcp.place.reported)
-        (void)reader_error(r, "http", CODE_POLICY_MISSING, vs->rules.place,
-                           "http, tcp or tls must be provided");
+        reader_error(r, "http", CODE_POLICY_MISSING, vs->rules.place,
+                     "http, tcp or tls must be provided");
     for (size_t i = 0; vs_rule_at(vs, i); i++) {
         size_t mark = enter_vs_rule(r, vs, i);
 

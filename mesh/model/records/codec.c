@@ -291,8 +291,8 @@ static bool get_message(struct reader *r, const msgpack_object *map, enum field_
 static bool
 refuse_type(struct reader *r)
 {
-    (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_TYPE, (struct policy_place){ .line = 0 },
-                         "has a type that this version does not know");
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_TYPE, (struct policy_place){ .line = 0 },
+                   "has a type that this version does not know");
     return false;
 }
 
@@ -395,8 +395,8 @@ get_message(struct reader *r, const msgpack_object *map, enum field_type m, void
     }
     if (!r->strict || known == map->via.map.size)
         return true;
-    (void)reader_error(r, NULL, CODE_POLICY_UNKNOWN, (struct policy_place){ .line = 0 },
-                       "has a field that this version does not know");
+    reader_error(r, NULL, CODE_POLICY_UNKNOWN, (struct policy_place){ .line = 0 },
+                 "has a field that this version does not know");
     return false;
 }
 
@@ -407,9 +407,8 @@ get_object(struct reader *r, const msgpack_object *map, struct policy_object *ou
     const msgpack_object *spec = field(map, CODEC_OBJECT_SPEC);
 
     if (!metadata || !spec) {
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_MISSING,
-                             (struct policy_place){ .line = 0 },
-                             "the record is incomplete; apply the object again");
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_MISSING, (struct policy_place){ .line = 0 },
+                       "the record is incomplete; apply the object again");
         return false;
     }
     if (!get_message(r, metadata, TYPE_policy_metadata, &out->metadata))

@@ -262,8 +262,8 @@ field_check_count(struct reader *r, const struct field *f, struct policy_place a
 {
     if (f->max == 0 || count <= f->max)
         return true;
-    (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, at,
-                         "has %zu items, at most %" PRIu32 " are allowed", count, f->max);
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, at,
+                   "has %zu items, at most %" PRIu32 " are allowed", count, f->max);
     return false;
 }
 
@@ -277,12 +277,12 @@ field_check_number(struct reader *r, const struct field *f, struct policy_place 
     if (n >= port && n <= (port ? UINT16_MAX : most))
         return true;
     if (port)
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
-                             "a port is a number from 1 to 65535, not %" PRId64, n);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
+                       "a port is a number from 1 to 65535, not %" PRId64, n);
     else
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
-                             "must be from 0 to %" PRId64 ", not %" PRId64,
-                             f->max > 0 ? f->max : whole, n);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
+                       "must be from 0 to %" PRId64 ", not %" PRId64, f->max > 0 ? f->max : whole,
+                       n);
     return false;
 }
 
@@ -294,8 +294,8 @@ check_most(struct reader *r, const struct field *f, const void *value, struct po
     if (f->type == TYPE_policy_number)
         n /= FIELD_MILLION;
     if (n > f->max)
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
-                             "must be from 0 to %" PRIu32 ", not %.12g", f->max, n);
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
+                       "must be from 0 to %" PRIu32 ", not %.12g", f->max, n);
 }
 
 static void
@@ -309,8 +309,8 @@ check_value(struct reader *r, const struct field *f, void *value)
         size_t len = ((struct policy_text *)value)->text.len;
 
         if (len > f->max)
-            (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, at,
-                                 "has %zu bytes, at most %" PRIu32 " are allowed", len, f->max);
+            reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, at,
+                           "has %zu bytes, at most %" PRIu32 " are allowed", len, f->max);
     } else if (f->shape == SHAPE_ONE && f->max > 0) {
         check_most(r, f, value, at);
     }

@@ -137,23 +137,22 @@ warn_of_linkerd(struct reader *r, const struct policy_metadata *m)
     GS_VEC_EACH(const struct policy_pair, p, &m->annotations) {
         bool is_retry = gs_slice_starts(p->name, GS_SLICE("retry.linkerd.io/"));
 
-        if (is_retry || gs_slice_starts(p->name, GS_SLICE("timeout.linkerd.io/")))
-            gs_problem_hint(r->problems,
-                            reader_warning(r, p->name.ptr, CODE_POLICY_NO_EFFECT, p->name_place,
-                                           "this annotation of Linkerd has no effect"),
-                            "set %s in the route's rules instead", is_retry ? "retry" : "timeouts");
+        if (is_retry || gs_slice_starts(p->name, GS_SLICE("timeout.linkerd.io/"))) {
+            reader_warning(r, p->name.ptr, CODE_POLICY_NO_EFFECT, p->name_place,
+                           "this annotation of Linkerd has no effect");
+            gs_problem_hint(r->problems, "set %s in the route's rules instead",
+                            is_retry ? "retry" : "timeouts");
+        }
     }
 }
 
 static void
 check_name(struct reader *r, const struct policy_text *name)
 {
-    struct gs_problem *item;
-
     if (name->place.given && !name_is_subdomain(name->text)) {
-        item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, name->place,
-                              "\"%.*s\" is not a valid object name", GS_SLICE_FMT(name->text));
-        gs_problem_hint(r->problems, item,
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, name->place,
+                       "\"%.*s\" is not a valid object name", GS_SLICE_FMT(name->text));
+        gs_problem_hint(r->problems,
                         "a name has at most 253 lower-case letters, digits, '-' and '.'");
     } else if (!name->place.given) {
         (void)reader_missing(r, NULL, name->place, "a name is required");
@@ -163,14 +162,11 @@ check_name(struct reader *r, const struct policy_text *name)
 static void
 check_namespace(struct reader *r, const struct policy_text *ns)
 {
-    struct gs_problem *item;
-
     if (ns->place.reported || name_is_label(ns->text))
         return;
-    item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, ns->place,
-                          "\"%.*s\" is not a valid namespace", GS_SLICE_FMT(ns->text));
-    gs_problem_hint(r->problems, item,
-                    "a namespace has at most 63 lower-case letters, digits and '-'");
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, ns->place,
+                   "\"%.*s\" is not a valid namespace", GS_SLICE_FMT(ns->text));
+    gs_problem_hint(r->problems, "a namespace has at most 63 lower-case letters, digits and '-'");
 }
 
 static void
@@ -193,13 +189,12 @@ read_metadata(struct loading *l, const struct tree *doc, struct policy_object *o
     reader_leave(r, inner);
     inner = reader_enter(r, GS_SLICE("namespace"));
     check_namespace(r, &m->ns);
-    if (l->o->only_ns && !m->ns.place.reported && !gs_slice_eq(m->ns.text, l->o->ns))
-        gs_problem_hint(
-            r->problems,
-            reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, m->ns.place,
-                           "the object is in namespace %.*s, but the command names %.*s",
-                           GS_SLICE_FMT(m->ns.text), GS_SLICE_FMT(l->o->ns)),
-            "leave out -n, or remove metadata.namespace from the file");
+    if (l->o->only_ns && !m->ns.place.reported && !gs_slice_eq(m->ns.text, l->o->ns)) {
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, m->ns.place,
+                       "the object is in namespace %.*s, but the command names %.*s",
+                       GS_SLICE_FMT(m->ns.text), GS_SLICE_FMT(l->o->ns));
+        gs_problem_hint(r->problems, "leave out -n, or remove metadata.namespace from the file");
+    }
     reader_leave(r, inner);
     check_pairs(r, "labels", m->labels.items, m->labels.count, label_check_value);
     check_pairs(r, "annotations", m->annotations.items, m->annotations.count, NULL);
@@ -242,7 +237,7 @@ read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
 
     o->place = reader_place(spec ? spec : doc);
     if (!spec)
-        (void)reader_error(&l->r, "spec", CODE_POLICY_MISSING, o->place, "a spec is required");
+        reader_error(&l->r, "spec", CODE_POLICY_MISSING, o->place, "a spec is required");
     if (!spec || spec->kind != TREE_MAP)
         return;
     mark = reader_enter(&l->r, GS_SLICE("spec"));
@@ -261,10 +256,10 @@ is_twice(struct loading *l, const struct policy_object *o, const struct tree *do
         if (other->kind != o->kind || !gs_slice_eq(other->ns, o->ns) ||
             !gs_slice_eq(other->name, o->name))
             continue;
-        (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DUPLICATE, reader_place(doc),
-                             "%s %.*s/%.*s is already defined (%s:%u)", policy_kind_name(o->kind),
-                             GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
-                             other->file ? other->file : "line", other->place.line);
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DUPLICATE, reader_place(doc),
+                       "%s %.*s/%.*s is already defined (%s:%u)", policy_kind_name(o->kind),
+                       GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
+                       other->file ? other->file : "line", other->place.line);
         return true;
     }
     return false;
@@ -276,8 +271,8 @@ check_size(struct loading *l, const struct policy_object *o, const struct tree *
     GS_BUF_LOCAL(bytes, OBJECT_BYTES_MAX);
 
     if (policy_encode(o, &bytes) != GS_E_OK)
-        (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
-                             "the object is larger than %d bytes", OBJECT_BYTES_MAX);
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
+                       "the object is larger than %d bytes", OBJECT_BYTES_MAX);
 }
 
 static bool
@@ -339,16 +334,16 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
     partial = !policy_kind_guards(kind) && (l->o->allow_unsupported || only_for_gateways) &&
               skip_errors(l->r.problems, first, l->r.problems->errors - errors);
     if (l->m->count >= APPLY_OBJECTS_MAX) {
-        (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
-                             "one apply takes at most %d objects", APPLY_OBJECTS_MAX);
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
+                       "one apply takes at most %d objects", APPLY_OBJECTS_MAX);
         return;
     }
     if (l->r.problems->errors == errors)
         check_size(l, o, doc);
     if (partial && l->r.problems->errors == errors && !is_valid_as_record(l, o)) {
-        (void)reader_warning(&l->r, NULL, CODE_POLICY_SKIPPED, reader_place(doc),
-                             "the whole object is skipped, because it needs what is not supported; "
-                             "an earlier version stays in effect");
+        reader_warning(&l->r, NULL, CODE_POLICY_SKIPPED, reader_place(doc),
+                       "the whole object is skipped, because it needs what is not supported; "
+                       "an earlier version stays in effect");
         skip(l, doc, h);
     } else if (!is_twice(l, o, doc)) {
         if (!l->m->objects)
@@ -387,39 +382,36 @@ refuse_kind(struct loading *l, const struct head *h)
     bool own = in_group(h->group, OWN_GROUP);
     const char *names[KINDS];
     size_t count = 0;
-    struct gs_problem *item;
 
     if (!own && (is_one_of(h->kind, mesh_kinds, GS_COUNT(mesh_kinds)) ||
                  gs_slice_among(h->kind, "IstioOperator") || !in_group(h->group, "istio.io"))) {
-        item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
-                              "kind %.*s (%.*s) is not supported in this version",
-                              GS_SLICE_FMT(h->kind), GS_SLICE_FMT(h->api_version));
-        gs_problem_hint(l->r.problems, item, "remove it from the file%s",
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
+                       "kind %.*s (%.*s) is not supported in this version", GS_SLICE_FMT(h->kind),
+                       GS_SLICE_FMT(h->api_version));
+        gs_problem_hint(l->r.problems, "remove it from the file%s",
                         gs_slice_among(h->kind, SKIPPABLE_KINDS)
                             ? ", or skip it with --allow-unsupported"
                             : "");
         return;
     }
-    item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
-                          "there is no kind %.*s in %.*s", GS_SLICE_FMT(h->kind),
-                          GS_SLICE_FMT(h->api_version));
+    reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
+                   "there is no kind %.*s in %.*s", GS_SLICE_FMT(h->kind),
+                   GS_SLICE_FMT(h->api_version));
     for (size_t i = 0; i < KINDS; i++) {
         bool is_own = gs_slice_starts(gs_slice_str(kind_at(i)->api), GS_SLICE(OWN_GROUP));
 
         if (is_own == own && kind_at(i)->kind != POLICY_ROLLOUT_DECISION)
             names[count++] = kind_at(i)->name;
     }
-    (void)gs_problem_suggest(l->r.problems, item, h->kind, names, count, "kinds");
+    (void)gs_problem_suggest(l->r.problems, h->kind, names, count, "kinds");
 }
 
 static void
 refuse_version(struct loading *l, const struct head *h, const struct kind *k)
 {
-    struct gs_problem *item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_API, h->place,
-                                             "%.*s has no version \"%.*s\"", GS_SLICE_FMT(h->group),
-                                             GS_SLICE_FMT(h->version));
-
-    gs_problem_hint(l->r.problems, item, "write %s", k->api);
+    reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_API, h->place, "%.*s has no version \"%.*s\"",
+                   GS_SLICE_FMT(h->group), GS_SLICE_FMT(h->version));
+    gs_problem_hint(l->r.problems, "write %s", k->api);
 }
 
 static void
@@ -466,8 +458,8 @@ static void
 skip_kind(struct loading *l, const struct tree *doc, const struct head *h, const char *code,
           const char *why)
 {
-    (void)reader_problem(&l->r, GS_SEV_WARNING, code, h->kind_place, "%s: this %.*s is skipped",
-                         why, GS_SLICE_FMT(h->kind));
+    reader_problem(&l->r, GS_SEV_WARNING, code, h->kind_place, "%s: this %.*s is skipped", why,
+                   GS_SLICE_FMT(h->kind));
     skip(l, doc, h);
 }
 
@@ -481,10 +473,9 @@ read_list(struct loading *l, const struct tree *doc, const struct head *h)
     implied.kind.len -= 4; /* without "List"; items of a VirtualServiceList may omit their kind */
     if (!items || items->kind != TREE_SEQ || l->lists >= MANIFEST_LISTS_MAX) {
         mark = reader_enter(&l->r, GS_SLICE("items"));
-        (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_TYPE,
-                             reader_place(items ? items : doc),
-                             l->lists >= MANIFEST_LISTS_MAX ? "lists are nested too deeply"
-                                                            : "items must be a list");
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_TYPE, reader_place(items ? items : doc),
+                       l->lists >= MANIFEST_LISTS_MAX ? "lists are nested too deeply"
+                                                      : "items must be a list");
         reader_leave(&l->r, mark);
         return;
     }
@@ -510,14 +501,13 @@ read_text(struct loading *l, const struct tree *doc, const char *key, struct gs_
     *place = reader_place(t ? t : doc);
     *out = t ? t->text : implied;
     if (!t && implied.len == 0) {
-        struct gs_problem *item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, *place,
-                                                 "not a manifest: `%s` is missing", key);
-
-        gs_problem_hint(l->r.problems, item,
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, *place,
+                       "not a manifest: `%s` is missing", key);
+        gs_problem_hint(l->r.problems,
                         "begin with apiVersion: " ISTIO_GROUP "/v1 and kind: VirtualService");
         e = GS_E_INVALID;
     } else if (t && !parse_is_text(t)) {
-        (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, *place, "must be text");
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, *place, "must be text");
         e = GS_E_INVALID;
     }
     return e;
@@ -544,17 +534,14 @@ read_head(struct loading *l, const struct tree *doc, const struct head *implied,
     gs_err e;
 
     if (doc->kind != TREE_MAP) {
-        (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, reader_place(doc),
-                             "not a manifest: it must be a map");
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, reader_place(doc),
+                       "not a manifest: it must be a map");
         return GS_E_INVALID;
     }
     if (!implied && is_configuration(doc)) {
-        struct gs_problem *item =
-            reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, reader_place(doc),
-                           "this is a configuration file, not a manifest");
-
-        gs_problem_hint(l->r.problems, item, "gossamer run -c %s",
-                        l->o->file ? l->o->file : "FILE");
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DOCUMENT, reader_place(doc),
+                       "this is a configuration file, not a manifest");
+        gs_problem_hint(l->r.problems, "gossamer run -c %s", l->o->file ? l->o->file : "FILE");
         return GS_E_INVALID;
     }
     implied = implied ? implied : &none;
@@ -574,12 +561,10 @@ read_head(struct loading *l, const struct tree *doc, const struct head *implied,
 static void
 refuse_group(struct loading *l, const struct head *h)
 {
-    struct gs_problem *item =
-        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_API, h->place, "\"%.*s\" has no kind %.*s",
-                       GS_SLICE_FMT(h->api_version), GS_SLICE_FMT(h->kind));
-
+    reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_API, h->place, "\"%.*s\" has no kind %.*s",
+                   GS_SLICE_FMT(h->api_version), GS_SLICE_FMT(h->kind));
     if (policy_kind_find(h->kind) != POLICY_NONE)
-        gs_problem_hint(l->r.problems, item, "write apiVersion: %s",
+        gs_problem_hint(l->r.problems, "write apiVersion: %s",
                         policy_kind_api(policy_kind_find(h->kind)));
 }
 
@@ -655,8 +640,8 @@ resembles_object(const struct tree *doc)
 static void
 skip_other(struct loading *l, const struct tree *doc)
 {
-    (void)reader_warning(&l->r, NULL, CODE_POLICY_DOCUMENT, reader_place(doc),
-                         "not a manifest: it is skipped");
+    reader_warning(&l->r, NULL, CODE_POLICY_DOCUMENT, reader_place(doc),
+                   "not a manifest: it is skipped");
     skip(l, doc, &(struct head){ GS_SLICE(""), GS_SLICE("") });
 }
 

@@ -56,16 +56,15 @@ static void read_map(struct reader *r, const struct tree *map, enum field_type m
 
 /* ---- unknown fields ---- */
 
-static bool
-hint_mistake(struct reader *r, struct gs_problem *item, enum field_type m, struct gs_slice key)
+/* The hint for a common mistake with this key, or NULL. */
+static const char *
+find_mistake(enum field_type m, struct gs_slice key)
 {
     for (size_t i = 0; i < GS_COUNT(mistakes); i++) {
-        if (mistakes[i].message == m && gs_slice_eq(gs_slice_str(mistakes[i].name), key)) {
-            gs_problem_hint(r->problems, item, "%s", mistakes[i].hint);
-            return true;
-        }
+        if (mistakes[i].message == m && gs_slice_eq(gs_slice_str(mistakes[i].name), key))
+            return mistakes[i].hint;
     }
-    return false;
+    return NULL;
 }
 
 static void
@@ -73,19 +72,22 @@ report_unknown(struct reader *r, const struct tree_pair *p, enum field_type m)
 {
     size_t mark = reader_enter(r, p->key);
     struct policy_place at = { .line = p->line, .column = p->column };
-    struct gs_problem *item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNKNOWN, at,
-                                             "unknown field \"%.*s\"", GS_SLICE_FMT(p->key));
     struct fields fields = fields_of(m);
+    const char *hint = find_mistake(m, p->key);
     const char *names[NAMES_MAX];
     size_t count = 0;
 
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNKNOWN, at, "unknown field \"%.*s\"",
+                   GS_SLICE_FMT(p->key));
     reader_leave(r, mark);
     for (size_t i = 0; i < fields.count && count < NAMES_MAX; i++) {
         if (fields.items[i].status != FIELD_DROPPED)
             names[count++] = fields.items[i].name;
     }
-    if (!hint_mistake(r, item, m, p->key))
-        (void)gs_problem_suggest(r->problems, item, p->key, names, count, "fields");
+    if (hint)
+        gs_problem_hint(r->problems, "%s", hint);
+    else
+        (void)gs_problem_suggest(r->problems, p->key, names, count, "fields");
 }
 
 /* ---- scalars ---- */
@@ -146,20 +148,20 @@ is_written_as(const struct tree *t, enum field_type type)
 
 /* Shows how to write a value that was given instead of a map. */
 static void
-hint_map(struct reader *r, struct gs_problem *item, const struct tree *t, enum field_type m)
+hint_map(struct reader *r, const struct tree *t, enum field_type m)
 {
     if (m == TYPE_port_selector)
-        gs_problem_hint(r->problems, item, "write { number: %.*s }", GS_SLICE_FMT(t->text));
+        gs_problem_hint(r->problems, "write { number: %.*s }", GS_SLICE_FMT(t->text));
     else if (m == TYPE_vs_target)
-        gs_problem_hint(r->problems, item, "write { host: %.*s }", GS_SLICE_FMT(t->text));
+        gs_problem_hint(r->problems, "write { host: %.*s }", GS_SLICE_FMT(t->text));
     else if (m == TYPE_maint_service)
-        gs_problem_hint(r->problems, item, "write { name: %.*s }", GS_SLICE_FMT(t->text));
+        gs_problem_hint(r->problems, "write { name: %.*s }", GS_SLICE_FMT(t->text));
     else if (m == TYPE_rl_per)
-        gs_problem_hint(r->problems, item,
+        gs_problem_hint(r->problems,
                         "`per` divides an allowance: write { caller: true }, { header: NAME } or { "
                         "baggage: KEY }");
     else if (m == TYPE_vs_text_match)
-        gs_problem_hint(r->problems, item, "write { exact: \"%.*s\" }, or {} for any value",
+        gs_problem_hint(r->problems, "write { exact: \"%.*s\" }, or {} for any value",
                         GS_SLICE_FMT(t->text));
 }
 
@@ -184,39 +186,38 @@ may_be_zero(const struct field *f)
 /* Shows how to write a number that was given instead of a duration. The hint offers two units,
  * because someone who writes `maxLatency: 500` does not mean 500 seconds. */
 static void
-hint_duration(struct reader *r, struct gs_problem *item, const struct tree *t,
-              const struct field *f)
+hint_duration(struct reader *r, const struct tree *t, const struct field *f)
 {
     if (scalar_read(t).value == 0 && !may_be_zero(f))
-        gs_problem_hint(r->problems, item, LEAVE_OUT);
+        gs_problem_hint(r->problems, LEAVE_OUT);
     else
-        gs_problem_hint(r->problems, item, "add a unit: %.*ss or %.*sms", GS_SLICE_FMT(t->text),
+        gs_problem_hint(r->problems, "add a unit: %.*ss or %.*sms", GS_SLICE_FMT(t->text),
                         GS_SLICE_FMT(t->text));
 }
 
 /* Shows how to write a scalar of the wrong type. A hint must not lead to a value that is valid but
  * wrong. For example, if it only said to remove the unit, `tokens: 2M` would become two tokens. */
 static void
-hint_scalar(struct reader *r, struct gs_problem *item, const struct tree *t, const struct field *f)
+hint_scalar(struct reader *r, const struct tree *t, const struct field *f)
 {
     struct tree unquoted = *t;
 
     unquoted.plain = true;
     if (f == field_find(TYPE_vs_abort, GS_SLICE("grpcStatus")))
-        gs_problem_hint(r->problems, item, "write the name of the status, such as UNAVAILABLE");
+        gs_problem_hint(r->problems, "write the name of the status, such as UNAVAILABLE");
     else if (f->type == TYPE_policy_text)
-        gs_problem_hint(r->problems, item, "put it in quotes: \"%.*s\"", GS_SLICE_FMT(t->text));
+        gs_problem_hint(r->problems, "put it in quotes: \"%.*s\"", GS_SLICE_FMT(t->text));
     else if (f->type == TYPE_policy_time)
         return;
     else if (is_written_as(&unquoted, f->type))
-        gs_problem_hint(r->problems, item, "remove the quotes");
+        gs_problem_hint(r->problems, "remove the quotes");
     else if (f == field_find(TYPE_rl_limit, GS_SLICE("requests")) &&
              gs_slice_find(t->text, '/') > 0)
-        gs_problem_hint(r->problems, item, "for 100 a minute, write requests: 100 and period: 1m");
+        gs_problem_hint(r->problems, "for 100 a minute, write requests: 100 and period: 1m");
     else if (f == field_find(TYPE_hr_cors, GS_SLICE("maxAge")))
-        gs_problem_hint(r->problems, item, "write the number of seconds, such as 3600");
+        gs_problem_hint(r->problems, "write the number of seconds, such as 3600");
     else if (f->type != TYPE_policy_bool && scalar_read(&unquoted).type == SCALAR_TEXT)
-        gs_problem_hint(r->problems, item,
+        gs_problem_hint(r->problems,
                         "write it in digits, such as 2000000 for 2M, without %% or a currency");
 }
 
@@ -226,26 +227,25 @@ static void
 report_type(struct reader *r, const struct tree *t, const char *expected, const struct field *f)
 {
     enum field_type type = f ? f->type : TYPE_any;
-    struct gs_problem *item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_TYPE, reader_place(t),
-                                             "must be %s, is %s", expected, found_text(t));
     struct scalar s = { .type = SCALAR_NULL };
 
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_TYPE, reader_place(t), "must be %s, is %s",
+                   expected, found_text(t));
     if (t->kind != TREE_SCALAR && type == TYPE_policy_text)
-        gs_problem_hint(r->problems, item,
-                        "write one value; text that begins with [ or { needs quotes");
+        gs_problem_hint(r->problems, "write one value; text that begins with [ or { needs quotes");
     if (t->kind != TREE_SCALAR)
         return;
     s = scalar_read(t);
     if (s.type == SCALAR_NULL)
-        gs_problem_hint(r->problems, item, "leave the field out, or give it a value%s",
+        gs_problem_hint(r->problems, "leave the field out, or give it a value%s",
                         type == TYPE_policy_text ? "; text that begins with & or # needs quotes"
                                                  : "");
     else if (f && is_duration(f) && s.type != SCALAR_BOOL)
-        hint_duration(r, item, t, f);
+        hint_duration(r, t, f);
     else if (field_is_message(type))
-        hint_map(r, item, t, type);
+        hint_map(r, t, type);
     else if (type != TYPE_any)
-        hint_scalar(r, item, t, f);
+        hint_scalar(r, t, f);
 }
 
 /* Reads a duration, which must be whole milliseconds, as in Istio. */
@@ -255,7 +255,6 @@ read_time(struct reader *r, const struct field *f, const struct tree *t, uint64_
     bool negative = gs_slice_starts(t->text, GS_SLICE("-"));
     bool sign = negative || gs_slice_starts(t->text, GS_SLICE("+"));
     const char *wrong = NULL;
-    struct gs_problem *item;
     uint64_t ns;
     bool is_parsed = scalar_duration_ns(gs_slice_from(t->text, sign), &ns);
 
@@ -268,9 +267,9 @@ read_time(struct reader *r, const struct field *f, const struct tree *t, uint64_
     *ms = ns / (1000 * 1000);
     if (!wrong)
         return true;
-    item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, reader_place(t), "%s \"%.*s\"", wrong,
-                          GS_SLICE_FMT(t->text));
-    gs_problem_hint(r->problems, item, "%s",
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, reader_place(t), "%s \"%.*s\"", wrong,
+                   GS_SLICE_FMT(t->text));
+    gs_problem_hint(r->problems, "%s",
                     is_parsed && ns == 0 ? LEAVE_OUT : "write it as 10s, 1.5m, 1h30m or 500ms");
     return false;
 }
@@ -281,9 +280,9 @@ read_number(struct reader *r, const struct field *f, const struct tree *t, void 
     double v = scalar_read(t).value;
 
     if (!(v >= 0 && v <= INT32_MAX)) {
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, reader_place(t),
-                             "must be from 0 to %" PRId32 ", not %.*s",
-                             f->max > 0 ? (int32_t)f->max : INT32_MAX, GS_SLICE_FMT(t->text));
+        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, reader_place(t),
+                       "must be from 0 to %" PRId32 ", not %.*s",
+                       f->max > 0 ? (int32_t)f->max : INT32_MAX, GS_SLICE_FMT(t->text));
         return false;
     }
     return !out || field_set_number(f, out, llround(v * FIELD_MILLION));
@@ -300,8 +299,8 @@ read_scalar(struct reader *r, const struct tree *t, const struct field *f, void 
     switch (f->type) {
     case TYPE_policy_text:
         if (gs_slice_find(t->text, '\0') >= 0) {
-            (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
-                                 "text must not contain a NUL byte");
+            reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, at,
+                           "text must not contain a NUL byte");
             return false;
         }
         if (out)
@@ -407,12 +406,11 @@ static void
 report_later(struct reader *r, const struct tree_pair *p, enum field_type m)
 {
     struct policy_place at = { .line = p->line, .column = p->column };
-    struct gs_problem *item =
-        reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, at,
-                       "%.*s is not supported in this version", GS_SLICE_FMT(p->key));
 
-    if (!hint_mistake(r, item, m, p->key))
-        gs_problem_hint(r->problems, item, "remove it, or do without this object for now");
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, at,
+                   "%.*s is not supported in this version", GS_SLICE_FMT(p->key));
+    gs_problem_hint(r->problems, "%s",
+                    find_mistake(m, p->key) ?: "remove it, or do without this object for now");
 }
 
 static void
@@ -435,7 +433,7 @@ read_field(struct reader *r, const struct tree_pair *p, enum field_type m, const
         read_list(r, p->value, f, out, reported);
     reader_leave(r, mark);
     if (r->problems->count > problems && !r->problems->items[problems].hint)
-        (void)hint_mistake(r, &r->problems->items[problems], m, p->key);
+        r->problems->items[problems].hint = find_mistake(m, p->key);
 }
 
 static void

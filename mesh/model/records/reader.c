@@ -58,7 +58,7 @@ reader_leave_scope(const struct reader_scope *s)
     reader_leave(s->reader, s->mark);
 }
 
-struct gs_problem *
+void
 reader_problem(struct reader *r, enum gs_severity sev, const char *code, struct policy_place at,
                const char *fmt, ...)
 {
@@ -67,39 +67,41 @@ reader_problem(struct reader *r, enum gs_severity sev, const char *code, struct 
     GS_ASSERT(r->problems);
     GS_ASSERT(r->path[r->path_len] == '\0');
     GS_FORMAT_ARGS(text, sizeof(text), fmt);
-    return gs_problems_add(r->problems, sev, code, r->file, at.line, at.column,
-                           r->path_len > 0 ? r->path : NULL, "%s", text);
+    gs_problems_add(r->problems, sev, code, r->file, at.line, at.column,
+                    r->path_len > 0 ? r->path : NULL, "%s", text);
 }
 
-static struct gs_problem *
+static void
 report(struct reader *r, enum gs_severity sev, const char *field, const char *code,
        struct policy_place at, const char *text)
 {
     size_t mark = field ? reader_enter(r, gs_slice_str(field)) : r->path_len;
-    struct gs_problem *item = reader_problem(r, sev, code, at, "%s", text);
 
+    reader_problem(r, sev, code, at, "%s", text);
     reader_leave(r, mark);
-    return item;
 }
 
-struct gs_problem *
+void
 reader_error(struct reader *r, const char *field, const char *code, struct policy_place at,
              const char *text)
 {
-    return report(r, GS_SEV_ERROR, field, code, at, text);
+    report(r, GS_SEV_ERROR, field, code, at, text);
 }
 
-struct gs_problem *
+void
 reader_warning(struct reader *r, const char *field, const char *code, struct policy_place at,
                const char *text)
 {
-    return report(r, GS_SEV_WARNING, field, code, at, text);
+    report(r, GS_SEV_WARNING, field, code, at, text);
 }
 
-struct gs_problem *
+bool
 reader_missing(struct reader *r, const char *field, struct policy_place at, const char *text)
 {
-    return at.given || at.reported ? NULL : reader_error(r, field, CODE_POLICY_MISSING, at, text);
+    if (at.given || at.reported)
+        return false;
+    reader_error(r, field, CODE_POLICY_MISSING, at, text);
+    return true;
 }
 
 void
@@ -107,7 +109,7 @@ reader_require(struct reader *r, bool valid, const char *field, struct policy_pl
                const char *text)
 {
     if (!valid && !at.reported)
-        (void)reader_error(r, field, CODE_POLICY_VALUE, at, text);
+        reader_error(r, field, CODE_POLICY_VALUE, at, text);
 }
 
 void

@@ -34,18 +34,17 @@ void reader_leave_scope(const struct reader_scope *s);
 #define READER_IN_INDEX(r, i) READER_SCOPE(in_item) = { r, reader_enter_index(r, i) }
 
 /* Reports a finding at the current path. */
-struct gs_problem *reader_problem(struct reader *r, enum gs_severity sev, const char *code,
-                                  struct policy_place at, const char *fmt, ...) GS_PRINTF(5, 6);
+void reader_problem(struct reader *r, enum gs_severity sev, const char *code,
+                    struct policy_place at, const char *fmt, ...) GS_PRINTF(5, 6);
 
 /* Reports an error at a field below the current path, or at the path itself if `field` is NULL. */
-struct gs_problem *reader_error(struct reader *r, const char *field, const char *code,
-                                struct policy_place at, const char *text);
-struct gs_problem *reader_warning(struct reader *r, const char *field, const char *code,
-                                  struct policy_place at, const char *text);
-/* Reports a required field as missing, and returns the error. Does nothing and returns NULL if the
+void reader_error(struct reader *r, const char *field, const char *code, struct policy_place at,
+                  const char *text);
+void reader_warning(struct reader *r, const char *field, const char *code, struct policy_place at,
+                    const char *text);
+/* Reports a required field as missing, and returns true. Does nothing and returns false if the
  * field is given, or if an error about it was reported already. */
-struct gs_problem *reader_missing(struct reader *r, const char *field, struct policy_place at,
-                                  const char *text);
+bool reader_missing(struct reader *r, const char *field, struct policy_place at, const char *text);
 /* Reports an error about a value unless `valid` is true, or the value has an error already. */
 void reader_require(struct reader *r, bool valid, const char *field, struct policy_place at,
                     const char *text);

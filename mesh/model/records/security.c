@@ -276,7 +276,7 @@ check_values(struct reader *r, const char *field, enum authz_key key,
         (void)reader_enter_index(r, i);
         reader_require(r, !wrong, NULL, items[i].place, wrong);
         if (mistake)
-            (void)reader_warning(r, NULL, CODE_POLICY_UNREACHED, items[i].place, mistake);
+            reader_warning(r, NULL, CODE_POLICY_UNREACHED, items[i].place, mistake);
     }
 }
 
@@ -315,29 +315,26 @@ static void
 check_key(struct reader *r, const struct policy_text *key)
 {
     struct security_field f;
-    struct gs_problem *item;
 
     (void)reader_missing(r, "key", key->place, "a key is required");
     if (!key->place.given ||
         (read_key(key->text, &f) && (f.key != AUTHZ_HEADER || is_visible(f.header))))
         return;
     READER_IN(r, GS_SLICE("key"));
-    item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, key->place,
-                          "the key %.*s is not supported in this version", GS_SLICE_FMT(key->text));
-    (void)gs_problem_suggest(r->problems, item, key->text, when_names, GS_COUNT(when_names),
-                             "keys");
+    reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, key->place,
+                   "the key %.*s is not supported in this version", GS_SLICE_FMT(key->text));
+    (void)gs_problem_suggest(r->problems, key->text, when_names, GS_COUNT(when_names), "keys");
 }
 
 static void
 check_target(struct reader *r, const struct az_target *t, struct gs_slice ns)
 {
     if (!gs_slice_among(t->kind.text, "Service") ||
-        (t->group.text.len > 0 && !gs_slice_among(t->group.text, "core")))
-        gs_problem_hint(
-            r->problems,
-            reader_error(r, "kind", CODE_POLICY_UNSUPPORTED, t->kind.place,
-                         "a target other than a Service is not supported in this version"),
-            "write { kind: Service, name: NAME }, or use `selector`");
+        (t->group.text.len > 0 && !gs_slice_among(t->group.text, "core"))) {
+        reader_error(r, "kind", CODE_POLICY_UNSUPPORTED, t->kind.place,
+                     "a target other than a Service is not supported in this version");
+        gs_problem_hint(r->problems, "write { kind: Service, name: NAME }, or use `selector`");
+    }
     reader_require(r, name_is_subdomain(t->name.text), "name", t->name.place,
                    "must be the name of a service");
     reader_require(r, t->ns.text.len == 0 || gs_slice_eq(t->ns.text, ns), "namespace", t->ns.place,
@@ -377,8 +374,8 @@ check_mtls(struct reader *r, const struct pa_mtls *m)
 {
     reader_require_word(r, "mode", &m->mode, "STRICT, PERMISSIVE, DISABLE, UNSET");
     if (gs_slice_among(m->mode.text, "DISABLE"))
-        (void)reader_warning(r, "mode", CODE_POLICY_PARTLY, m->mode.place,
-                             "DISABLE acts like PERMISSIVE: traffic between nodes stays encrypted");
+        reader_warning(r, "mode", CODE_POLICY_PARTLY, m->mode.place,
+                       "DISABLE acts like PERMISSIVE: traffic between nodes stays encrypted");
 }
 
 static void
@@ -445,8 +442,8 @@ check_authorization(struct reader *r, const struct policy_object *o)
     const struct authorization *a = &o->authz;
 
     if (gs_slice_among(a->action.text, "CUSTOM"))
-        (void)reader_error(r, "action", CODE_POLICY_UNSUPPORTED, a->action.place,
-                           "the action CUSTOM is not supported in this version");
+        reader_error(r, "action", CODE_POLICY_UNSUPPORTED, a->action.place,
+                     "the action CUSTOM is not supported in this version");
     else
         reader_require_word(r, "action", &a->action, "ALLOW, DENY, AUDIT");
     reader_require(r, a->rules.count > 0 || !gs_slice_among(a->action.text, "DENY"), "rules",
