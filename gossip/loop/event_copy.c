@@ -24,8 +24,7 @@ bytes_needed(const struct gossip_event *e)
 static void
 move_text(struct gs_slice *s, char **at)
 {
-    if (s->len > 0)
-        memcpy(*at, s->ptr, s->len);
+    gs_slice_copy(*at, *s);
     s->ptr = *at;
     *at += s->len;
 }

@@ -215,12 +215,17 @@ gs_slice_to_u64(struct gs_slice s, uint64_t *out)
 }
 
 char *
+gs_slice_copy(void *out, struct gs_slice s)
+{
+    return s.len > 0 ? mempcpy(out, s.ptr, s.len) : out;
+}
+
+char *
 gs_slice_dup(struct gs_slice s)
 {
     char *copy = gs_alloc(s.len + 1);
 
-    if (s.len > 0)
-        memcpy(copy, s.ptr, s.len);
+    gs_slice_copy(copy, s);
     copy[s.len] = '\0';
     return copy;
 }

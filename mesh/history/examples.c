@@ -69,8 +69,7 @@ examples_add(struct examples *both, const struct proxy_request *r, bool is_saved
 
     *x = (struct example){ *r, bytes, is_saved, !is_saved };
     for (size_t i = 0; i < GS_COUNT(texts); i++) {
-        if (texts[i]->len > 0)
-            memcpy(end, texts[i]->ptr, texts[i]->len);
+        gs_slice_copy(end, *texts[i]);
         texts[i]->ptr = end;
         end += texts[i]->len;
     }

@@ -171,8 +171,7 @@ subscription_new(const struct subscription_options *o)
 
     s->o = *o;
     memcpy(s->body + 1, &length, sizeof(length));
-    if (o->request.len > 0)
-        memcpy(s->body + PREFIX_BYTES, o->request.ptr, o->request.len);
+    gs_slice_copy(s->body + PREFIX_BYTES, o->request);
     s->retry_ms = RETRY_MIN_MS;
     gs_timer_init(&s->timer, on_timer);
     gs_loop_arm(o->loop, &s->timer, 1);

@@ -76,8 +76,7 @@ health_grpc_data(struct health_grpc_response *r, struct gs_slice bytes)
         (void)gs_refuse(&r->error, GS_E_LIMIT, "the response is too large");
     if (r->error.text[0])
         return false;
-    if (bytes.len > 0)
-        memcpy(r->body + r->len, bytes.ptr, bytes.len);
+    gs_slice_copy(r->body + r->len, bytes);
     r->len += bytes.len;
     return true;
 }

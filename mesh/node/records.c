@@ -136,8 +136,7 @@ put_own(struct node *n, uint16_t kind, const struct model_own *own)
 
     p->records = n->records;
     memcpy(p->bytes, own->key.ptr, own->key.len);
-    if (own->value.len > 0)
-        memcpy(p->bytes + own->key.len, own->value.ptr, own->value.len);
+    gs_slice_copy(p->bytes + own->key.len, own->value);
     p->op = (struct gossip_op){ .kind = kind,
                                 .key = gs_slice(p->bytes, own->key.len),
                                 .value = gs_slice(p->bytes + own->key.len, own->value.len),

@@ -117,6 +117,9 @@ bool gs_slice_to_u64(struct gs_slice s, uint64_t *out); /* only digits, no overf
 /* Edit distance (insert, delete, replace, swap neighbours), or `cap` + 1 if it is greater. */
 unsigned gs_slice_distance(struct gs_slice a, struct gs_slice b, unsigned cap);
 struct gs_slice gs_slice_lower(struct gs_slice s, char *out); /* ASCII; out: room for s.len bytes */
+/* Copies the bytes of s to `out`, and returns the end of the copy. Unlike memcpy(), it accepts
+ * an empty slice that has no pointer. */
+char *gs_slice_copy(void *out, struct gs_slice s);
 char *gs_slice_dup(struct gs_slice s); /* allocates a copy with a NUL at the end */
 uint64_t gs_hash(const void *p, size_t len, uint64_t seed);  /* SipHash-1-3 keyed by the seed */
 uint32_t gs_crc32c(uint32_t crc, const void *p, size_t len); /* Castagnoli; start with 0 */

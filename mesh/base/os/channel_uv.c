@@ -99,8 +99,7 @@ gs_channel_send(struct gs_channel *c, const struct gs_message *m)
     struct frame *f = frame_new(sizeof(h) + m->bytes.len, m->fd);
 
     memcpy(f->bytes, &h, sizeof(h));
-    if (m->bytes.len > 0)
-        memcpy(f->bytes + sizeof(h), m->bytes.ptr, m->bytes.len);
+    gs_slice_copy(f->bytes + sizeof(h), m->bytes);
     gs_list_push_back(&c->output, &f->link);
     c->output_bytes += f->len;
     if (c->output_bytes > CHANNEL_BYTES_MAX) {

@@ -96,9 +96,7 @@ copy_behind(char **at, struct gs_slice s)
 {
     struct gs_slice copy = gs_slice(*at, s.len);
 
-    if (s.len > 0)
-        memcpy(*at, s.ptr, s.len);
-    *at += s.len;
+    *at = gs_slice_copy(*at, s);
     return copy;
 }
 

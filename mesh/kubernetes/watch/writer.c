@@ -106,8 +106,7 @@ write_record(struct kube *k, enum policy_kind kind, struct gs_slice object, stru
                           { (uint16_t)kind, gs_slice(c->bytes, key.len),
                             gs_slice(c->bytes + key.len, value.len), .remove = value.len == 0 } };
     memcpy(c->bytes, key.ptr, key.len);
-    if (value.len > 0)
-        memcpy(c->bytes + key.len, value.ptr, value.len);
+    gs_slice_copy(c->bytes + key.len, value);
     gossip_loop_call(k->node->peers.gossip, &c->call);
 }
 

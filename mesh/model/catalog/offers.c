@@ -36,8 +36,7 @@ pack_text(struct packing *p, struct gs_slice s)
 {
     char *at = p->texts;
 
-    if (s.len > 0)
-        memcpy(at, s.ptr, s.len);
+    gs_slice_copy(at, s);
     at[s.len] = '\0';
     p->texts += s.len + 1;
     return gs_slice(at, s.len);

@@ -45,10 +45,8 @@ owners_set_name(struct catalog_owner *o, struct gs_slice name, struct gs_slice z
 {
     char *texts = gs_zalloc(name.len + zone.len + 2);
 
-    if (name.len > 0)
-        memcpy(texts, name.ptr, name.len);
-    if (zone.len > 0)
-        memcpy(texts + name.len + 1, zone.ptr, zone.len);
+    gs_slice_copy(texts, name);
+    gs_slice_copy(texts + name.len + 1, zone);
     gs_free(o->texts); /* only now, because `name` may be part of it */
     o->texts = texts;
     o->name = gs_slice(texts, name.len);
