@@ -131,17 +131,14 @@ side_accepts(struct side *response, const struct head *h)
 
 /* An implementation of side_ops.data, for a side that ignores the body. */
 static inline void
-side_ignore_data(struct side *to, struct gs_slice bytes)
+side_ignore_data(struct side *to GS_UNUSED, struct gs_slice bytes GS_UNUSED)
 {
-    (void)to;
-    (void)bytes;
 }
 
 /* An implementation of side_ops.room, for a side that always accepts data. */
 static inline size_t
-side_always_room(struct side *to)
+side_always_room(struct side *to GS_UNUSED)
 {
-    (void)to;
     return LOOP_SCRATCH_BYTES;
 }
 

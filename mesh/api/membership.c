@@ -79,12 +79,12 @@ run_open(struct gossip_call *call GS_UNUSED, struct gossip *g, uint64_t now_ms,
 }
 
 static void
-run_open_from(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_open_from(struct gossip_call *call, struct gossip *g, uint64_t now_ms,
+              uint64_t wall_ms GS_UNUSED)
 {
     struct change *c = GS_CONTAINER(call, struct change, call);
     struct gossip_node n;
 
-    (void)wall_ms;
     if (c->opened == GS_E_AGAIN) {
         c->opened = gossip_opened_from(g);
         return;

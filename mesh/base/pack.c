@@ -18,7 +18,7 @@ struct scan {
     struct level levels[PACK_LEVELS];
     unsigned depth; /* open levels */
     unsigned depth_max;
-    size_t objects, objects_max;
+    size_t objects;
 };
 
 static size_t
@@ -213,7 +213,6 @@ gs_pack_check(struct gs_slice bytes, unsigned depth_max, size_t objects_max)
          * pointer is undefined. */
         .end = (const uint8_t *)bytes.ptr,
         .depth_max = depth_max,
-        .objects_max = objects_max,
     };
 
     GS_ASSERT(depth_max <= PACK_LEVELS);

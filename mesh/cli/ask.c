@@ -15,7 +15,7 @@ ask_open(struct ask *a)
     const char *usual;
 
     gs_arena_init(&a->arena, NULL, 0, 16384);
-    usual = cli_socket(NULL, &a->arena);
+    usual = cli_socket(&a->arena);
     a->socket = a->socket ? a->socket : usual;
     cli_hint_socket(a->socket && usual && strcmp(a->socket, usual) == 0 ? NULL : a->socket);
 }

@@ -175,9 +175,9 @@ const char *cli_config_peek(const char *file, const char *key, struct gs_arena *
     { 0, "socket", CLI_TEXT, &(path), "PATH", "admin socket of the node" }
 /* clang-format on */
 
-/* Chooses the admin socket. In this order, it takes `option` (--socket), GOSSAMER_SOCKET, the
+/* Chooses the admin socket if --socket is absent. In this order, it takes GOSSAMER_SOCKET, the
  * user's own node, or the system's node. Returns NULL if there is no default. */
-const char *cli_socket(const char *option, struct gs_arena *arena);
+const char *cli_socket(struct gs_arena *arena);
 
 struct cli_answer {
     unsigned status;

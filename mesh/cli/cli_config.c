@@ -118,9 +118,9 @@ exists(const char *path)
 }
 
 const char *
-cli_socket(const char *option, struct gs_arena *arena)
+cli_socket(struct gs_arena *arena)
 {
-    const char *given = option ? option : config_env(environ, "GOSSAMER_SOCKET");
+    const char *given = config_env(environ, "GOSSAMER_SOCKET");
     struct config_paths own;
 
     if (given)

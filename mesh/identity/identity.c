@@ -194,11 +194,11 @@ set_keys(const struct keys_call *c, struct gossip *g, uint64_t now_ms)
 }
 
 static void
-run_keys_call(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+run_keys_call(struct gossip_call *call, struct gossip *g, uint64_t now_ms,
+              uint64_t wall_ms GS_UNUSED)
 {
     struct keys_call *c = GS_CONTAINER(call, struct keys_call, call);
 
-    (void)wall_ms;
     if (c->trust)
         set_keys(c, g, now_ms);
     for (size_t n = 0; n < c->ring.count; n++)

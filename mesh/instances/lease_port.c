@@ -20,16 +20,14 @@ static struct {
 } lender;
 
 static void
-refuse(void *unused, int fd)
+refuse(void *unused GS_UNUSED, int fd)
 {
-    (void)unused;
     gs_fd_close(fd);
 }
 
 static void
-on_timer(struct gs_timer *t)
+on_timer(struct gs_timer *t GS_UNUSED)
 {
-    (void)t;
     gs_listener_resume(lender.refuser);
 }
 

@@ -220,11 +220,11 @@ is_node(const struct node *n, const struct roster_node *member)
 }
 
 void
-api_pods_uninstall_all(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_pods_uninstall_all(struct node *n, struct admin_call *c,
+                       const struct admin_request *r GS_UNUSED)
 {
     struct gather all = uninstalling;
 
-    (void)r;
     all.arg = n;
     all.is_asked = is_node;
     if (!kube_of(n) && clusters_are_several(n))

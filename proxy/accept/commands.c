@@ -43,11 +43,10 @@ on_out_of_descriptors(void *arg)
 /* Usually the command has ended. But one side may only have run out of descriptors, so the worker
  * asks again for as long as the command is registered. */
 static void
-on_ended(void *arg, gs_err unused)
+on_ended(void *arg, gs_err unused GS_UNUSED)
 {
     struct command_port *c = arg;
 
-    (void)unused;
     gs_loop_arm_once(c->port->worker->loop, &c->port->worker->clients.commands_timer, RETRY_MS);
     gs_listener_close(c->listener);
     if (c->channel)

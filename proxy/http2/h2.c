@@ -649,8 +649,6 @@ options_new(const struct h2_options *of)
      * fails only its own stream, and does not end the connection. */
     nghttp2_option_set_max_continuations(o, of->role == H2_SERVER ? H2_CONTINUATIONS_MAX
                                                                   : H2_BLOCK_FRAMES_MAX);
-#else
-    (void)of;
 #endif
     return o;
 }

@@ -275,10 +275,9 @@ test_socket_choice(void **state)
     (void)state;
     gs_arena_init(&arena, NULL, 0, 1024);
     (void)setenv("GOSSAMER_SOCKET", "/from/env", 1);
-    assert_string_equal(cli_socket("/given", &arena), "/given");
-    assert_string_equal(cli_socket(NULL, &arena), "/from/env");
+    assert_string_equal(cli_socket(&arena), "/from/env");
     (void)unsetenv("GOSSAMER_SOCKET");
-    assert_non_null(strstr(cli_socket(NULL, &arena), "admin.sock"));
+    assert_non_null(strstr(cli_socket(&arena), "admin.sock"));
     gs_arena_fini(&arena);
 }
 
