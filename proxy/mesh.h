@@ -108,9 +108,6 @@ void inbound_retire(struct inbound *in);
 void inbound_abort(struct inbound *in);
 void inbound_list_holders(struct inbound *in, struct holders *to);
 bool inbound_empty(const struct inbound *in);
-/* Returns a number for comparing the load of workers. The number of streams decides, and that of
- * connections breaks a tie. Any thread may call it. */
-uint64_t inbound_load(const struct inbound *in);
 
 /* ---- api_relay.c: requests between the control threads of nodes ---- */
 

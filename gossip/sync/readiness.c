@@ -295,9 +295,8 @@ next_wait_ms(const struct gossip *g)
 
     if (!g->readiness.ready_peer_seen)
         return ms;
-    for (size_t i = 0; i < g->seeds.count; i++) {
+    for (size_t i = 0; i < g->seeds.count; i++)
         ms = GS_MAX(ms, READY_WAIT_MS + 4 * g->seeds.items[i].wait_ms);
-    }
     return lag_pause(&g->lag, ms, 16);
 }
 

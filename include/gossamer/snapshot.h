@@ -742,7 +742,6 @@ struct former_names {
     _Atomic uint64_t hashes[FORMER_NAMES_MAX];
     size_t next;
 };
-bool former_names_has(const struct former_names *f, uint64_t hash);
 void former_names_put(struct former_names *f, uint64_t hash); /* may replace the oldest one */
 
 /* Local instances and outside servers that their service no longer lists. Connections to them may
@@ -882,7 +881,6 @@ struct vhost_blob {
 };
 struct vhost_blob *vhost_blob_new(struct stat_names *names);
 void vhost_blob_seal(struct vhost_blob *b);
-void vhost_blob_free(struct vhost_blob *b);
 
 /* The table of host names is split into shards, so that a change rebuilds only a part of it. Hosts
  * with the same first label are in the same shard, which keeps all names of a service together.

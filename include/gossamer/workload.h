@@ -329,7 +329,6 @@ const struct caller *workload_table_instance(const struct workload_table *t,
 /* Finds the running command of `gossamer exec` whose password has the hash `lease`. Returns NULL if
  * there is none. */
 const struct lease_caller *workload_table_lease(const struct workload_table *t, uint64_t lease);
-uint64_t workload_host_key(const char *name); /* computes host_caller.key */
 /* Finds the caller for the containers whose host name has this key, or returns NULL. */
 const struct host_caller *workload_table_host(const struct workload_table *t, uint64_t key);
 /* Finds the caller for the pod with this network namespace. Returns NULL if that pod is not a

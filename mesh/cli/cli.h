@@ -84,9 +84,6 @@ void cli_print_json(enum cli_format format, struct gs_slice json);
  * on whether the stream is a terminal. */
 bool cli_colour(FILE *stream);
 
-/* Returns the width of the terminal in characters, or SIZE_MAX if standard output is not a
- * terminal. */
-size_t cli_width(void);
 /* Appends the text and a line end, wrapped at blanks to the terminal's width. The caller has
  * already written `indent` columns of the first line, and further lines are indented as far. */
 void cli_wrap(struct gs_buf *out, const char *text, size_t indent);

@@ -156,7 +156,9 @@ cli_print_json(enum cli_format format, struct gs_slice json)
 #define WRAP_MIN 24
 #define HANGING_INDENT 4
 
-size_t
+/* Returns the width of the terminal in characters, or SIZE_MAX if standard output is not a
+ * terminal. */
+static size_t
 cli_width(void)
 {
     struct winsize size;

@@ -23,8 +23,8 @@ log_level_name(enum gs_log_level level)
 
 /* The change is always logged, even at the level "error", so that readers of the log can see why
  * lines appear or are missing. */
-static void
-change(struct log_level *l, enum gs_log_level level, uint64_t for_ms)
+void
+log_level_set(struct log_level *l, enum gs_log_level level, uint64_t for_ms)
 {
     gs_log_set_level(level > GS_LOG_WARN ? level : GS_LOG_WARN);
     LOG_WARN("log.level", "level=%s was=%s for_s=%" PRIu64, log_level_name(level),
@@ -68,15 +68,9 @@ log_level_free(struct log_level *l)
 }
 
 void
-log_level_set(struct log_level *l, enum gs_log_level level, uint64_t for_ms)
-{
-    change(l, level, for_ms);
-}
-
-void
 log_level_reset(struct log_level *l)
 {
-    change(l, l->configured, 0);
+    log_level_set(l, l->configured, 0);
 }
 
 void

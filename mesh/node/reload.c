@@ -363,9 +363,7 @@ node_reload_last(const struct node_reload *l, struct reload_last *out)
 {
     if (!l->any)
         return false;
-    *out = (struct reload_last){ .result = l->result,
-                                 .wall_ms = l->wall_ms,
-                                 .errors = l->findings.errors };
+    *out = (struct reload_last){ .result = l->result };
     for (size_t i = 0; i < l->findings.count && !out->error; i++) {
         if (l->findings.items[i].severity == GS_SEV_ERROR)
             out->error = &l->findings.items[i];

@@ -33,9 +33,7 @@ void node_reload_stop(struct node_reload *l);
 
 struct reload_last {
     enum reload_result result;
-    uint64_t wall_ms;
     const struct gs_problem *error; /* the first error, if rejected; valid until the next reload */
-    size_t errors;
 };
 bool node_reload_last(const struct node_reload *l, struct reload_last *out); /* false: none yet */
 uint64_t node_reload_count(const struct node_reload *l, enum reload_result r);

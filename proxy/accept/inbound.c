@@ -874,7 +874,9 @@ hand_off(struct inbound *to, int fd)
     return true;
 }
 
-uint64_t
+/* Returns a number for comparing the load of workers. The number of streams decides, and that of
+ * connections breaks a tie. Any thread may call it. */
+static uint64_t
 inbound_load(const struct inbound *in)
 {
     /* The number of streams matters most. The number of connections only breaks a tie. */

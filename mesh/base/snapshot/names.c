@@ -303,7 +303,7 @@ names_retire(const struct names *before, const struct names *n, struct former_na
     }
 }
 
-bool
+static bool
 former_names_has(const struct former_names *f, uint64_t hash)
 {
     for (size_t i = 0; i < FORMER_NAMES_MAX; i++) {

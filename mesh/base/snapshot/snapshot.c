@@ -188,7 +188,7 @@ vhost_blob_seal(struct vhost_blob *b)
     }
 }
 
-void
+static void
 vhost_blob_free(struct vhost_blob *b)
 {
     if (!b)

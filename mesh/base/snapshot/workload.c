@@ -434,7 +434,7 @@ derive_leases(struct workload_table *t)
 
 /* ---- containers ---- */
 
-uint64_t
+static uint64_t
 workload_host_key(const char *name)
 {
     return gs_hash(name, strlen(name), 0) | (CONTAINER_UNKNOWN + 1);

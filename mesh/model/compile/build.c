@@ -580,7 +580,8 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     outside_subset(z->s, &traffic, out, &b->arena);
 }
 
-uint64_t
+/* Returns the id of the subset variants that this rule defines (subset.selector). */
+static uint64_t
 build_selector(const struct object *rule)
 {
     return gs_hash(rule->key.ptr, rule->key.len, 0) | 1;

@@ -45,9 +45,6 @@ const struct object *resolve_rule_of(const struct model *m, const struct catalog
 /* Is the DestinationRule "selective": only for the callers in its namespace, or some of them? */
 bool resolve_is_selective(const struct model *m, const struct object *o,
                           const struct catalog_service *s);
-/* Returns the id of the subset variants that this rule defines (subset.selector). It is in
- * build.c. */
-uint64_t build_selector(const struct object *rule);
 /* Stores the DestinationRules that apply to only some callers of a service in `out`, by precedence.
  * Returns how many. */
 size_t resolve_selective_rules(const struct model *m, const struct catalog_service *s,

@@ -23,9 +23,8 @@ add(struct changes *c, const char *fmt, ...)
     char text[CHANGE_BYTES_MAX];
 
     GS_FORMAT_ARGS(text, sizeof(text), fmt);
-    if (!c->any) {
+    if (!c->any)
         json_karr(c->j, c->key);
-    }
     c->any = true;
     json_str(c->j, text);
 }

@@ -67,9 +67,8 @@ write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice 
         if (!e.why[0] || strcmp(e.state, "active") == 0 ||
             !names_wanted(m, objects_find(&m->objects, gs_slice_str(key)), ns, name))
             continue;
-        if (count++ == 0) {
+        if (count++ == 0)
             json_kobj(j, "without_effect");
-        }
         (void)snprintf(text, sizeof(text), "%s: %s", e.state, e.why);
         json_kstr(j, key, text);
     }
