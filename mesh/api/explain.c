@@ -239,8 +239,8 @@ near_service(const struct report *t)
                                    GS_SLICE_FMT(a->host_text), s->port);
         distance = gs_slice_distance(s->name, a->host_text, 2);
         if (distance >= best) {
-            struct gs_slice whole = gs_slice_str(
-                gs_arena_printf(a->arena, "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns)));
+            struct gs_slice whole =
+                GS_ARENA_SLICE(a->arena, "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
 
             distance = gs_slice_distance(whole, a->host_text, 2);
         }
@@ -271,10 +271,8 @@ pass_through_reason(const struct report *t)
     struct gs_slice host = t->a->host_text;
     struct gs_addr addr;
 
-    if (gs_addr_parse(
-            &addr,
-            gs_slice_str(gs_arena_printf(t->a->arena, "%.*s:%u", GS_SLICE_FMT(host), t->a->port)),
-            NULL) != GS_E_OK)
+    if (gs_addr_parse(&addr, GS_ARENA_SLICE(t->a->arena, "%.*s:%u", GS_SLICE_FMT(host), t->a->port),
+                      NULL) != GS_E_OK)
         return gs_slice_find(host, '.') < 0 && !gs_slice_eq(host, GS_SLICE("localhost"))
                    ? REASON_NO_ROUTE
                    : REASON_NONE;

@@ -84,8 +84,7 @@ consider(struct search *z, const struct service *s, const char *suffix)
 
     if (!why || s->kind != SERVICE_MESH)
         return;
-    host = gs_slice_str(
-        gs_arena_printf(a, "%.*s.%.*s.%s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), suffix));
+    host = GS_ARENA_SLICE(a, "%.*s.%.*s.%s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), suffix);
     to = snapshot_find(z->root, host, s->port, s->ns);
     if (to.service != s || is_routed(z, s, to.vhost))
         return;

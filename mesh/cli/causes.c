@@ -189,8 +189,8 @@ add_request(struct causes *c, const struct tree *request)
 static struct gs_slice
 hop_key(struct causes *c, const struct tree *request, bool with_service)
 {
-    return gs_slice_str(gs_arena_printf(c->arena, "%s %s", tree_text_or(request, "id", ""),
-                                        with_service ? tree_text_or(request, "service", "") : ""));
+    return GS_ARENA_SLICE(c->arena, "%s %s", tree_text_or(request, "id", ""),
+                          with_service ? tree_text_or(request, "service", "") : "");
 }
 
 /* Adds each request once. Both nodes of a hop record a request, and only the caller's record has

@@ -72,9 +72,9 @@ print_invites(struct ask *a)
 static struct gs_slice
 instance_key(struct ask *a, const struct tree *row)
 {
-    return gs_slice_str(gs_arena_printf(
-        &a->arena, "%s %s %s %s", tree_text_or(row, "node", ""), tree_text_or(row, "namespace", ""),
-        tree_text_or(row, "service", ""), tree_text_or(row, "address", "")));
+    return GS_ARENA_SLICE(&a->arena, "%s %s %s %s", tree_text_or(row, "node", ""),
+                          tree_text_or(row, "namespace", ""), tree_text_or(row, "service", ""),
+                          tree_text_or(row, "address", ""));
 }
 
 /* Some facts about an instance are known only to its own node, so they are placeholders in the

@@ -185,8 +185,8 @@ struct sides {
 static struct gs_slice
 key_of(struct gs_arena *arena, const struct tree *row, const char *port)
 {
-    return gs_slice_str(gs_arena_printf(arena, "%s %s %s", tree_text_or(row, "namespace", ""),
-                                        tree_text_or(row, "service", ""), port));
+    return GS_ARENA_SLICE(arena, "%s %s %s", tree_text_or(row, "namespace", ""),
+                          tree_text_or(row, "service", ""), port);
 }
 
 static struct sides *

@@ -70,8 +70,7 @@ struct calls {
 static struct gs_slice
 hop_key(struct gs_arena *a, const struct tree *r)
 {
-    return gs_slice_str(
-        gs_arena_printf(a, "%s %s", tree_text_or(r, "id", ""), tree_text_or(r, "service", "")));
+    return GS_ARENA_SLICE(a, "%s %s", tree_text_or(r, "id", ""), tree_text_or(r, "service", ""));
 }
 
 /* Returns each call of this trace once, or all calls if `trace` is NULL. Both nodes of a call may

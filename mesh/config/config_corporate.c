@@ -57,7 +57,7 @@ read_proxy(struct config *c, char *const *env, const char *lower, const char *up
         user = config_url_decode(gs_slice_head(rest, (size_t)at), &c->arena);
         rest = gs_slice_from(rest, (size_t)at + 1);
     }
-    rest = gs_slice_str(gs_arena_printf(&c->arena, "http://%.*s", GS_SLICE_FMT(rest)));
+    rest = GS_ARENA_SLICE(&c->arena, "http://%.*s", GS_SLICE_FMT(rest));
     if (strlen(url) > URL_BYTES_MAX || (strstr(url, "://") && strncmp(url, "http://", 7) != 0) ||
         value_parse_list(&(struct value_type){ VALUE_TARGETS, NULL, 1, 1 }, &rest, 1, &c->arena,
                          &parsed, &error) != GS_E_OK) {

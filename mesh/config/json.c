@@ -103,7 +103,7 @@ scalar_text(struct reader *r, const json_t *v)
     case JSON_STRING:
         return gs_arena_copy(r->arena, gs_slice(json_string_value(v), json_string_length(v)));
     case JSON_INTEGER:
-        return gs_slice_str(gs_arena_printf(r->arena, "%" PRId64, (int64_t)json_integer_value(v)));
+        return GS_ARENA_SLICE(r->arena, "%" PRId64, (int64_t)json_integer_value(v));
     case JSON_REAL:
         real_text(json_real_value(v), text);
         return gs_arena_copy(r->arena, gs_slice_str(text));

@@ -150,8 +150,7 @@ address_proxy(struct traces *t, struct fetch_options *o)
             &t->through, corporate_authority(c->server.host, c->server.port, &t->arena), &t->arena);
         return;
     }
-    o->request.path =
-        gs_slice_str(gs_arena_printf(&t->arena, "http://%s%s", c->authority, c->path));
+    o->request.path = GS_ARENA_SLICE(&t->arena, "http://%s%s", c->authority, c->path);
     if (t->through.authorization)
         o->request.fields[o->request.count++] =
             (struct field){ GS_SLICE("proxy-authorization"),

@@ -27,7 +27,7 @@ invites_read_terms(struct gs_arena *arena, struct gs_slice name, const char *own
     uint64_t count = 0;
 
     if (gs_slice_find(name, '@') < 0)
-        name = gs_slice_str(gs_arena_printf(arena, "%.*s@%s", GS_SLICE_FMT(name), own_site));
+        name = GS_ARENA_SLICE(arena, "%.*s@%s", GS_SLICE_FMT(name), own_site);
     if (gs_slice_ends(name, in_default))
         name.len -= in_default.len;
     /* The terms are parsed from one text whose parts are separated by spaces. So replace a name
@@ -35,8 +35,8 @@ invites_read_terms(struct gs_arena *arena, struct gs_slice name, const char *own
     if (gs_slice_find(name, ' ') >= 0)
         name = GS_SLICE("");
     (void)gs_slice_to_u64(nodes, &count);
-    return terms_read(gs_slice_str(gs_arena_printf(arena, "%.*s %" PRIu64 " %.*s",
-                                                   GS_SLICE_FMT(name), count, GS_SLICE_FMT(runs))),
+    return terms_read(GS_ARENA_SLICE(arena, "%.*s %" PRIu64 " %.*s", GS_SLICE_FMT(name), count,
+                                     GS_SLICE_FMT(runs)),
                       out, why);
 }
 

@@ -185,9 +185,8 @@ static void
 set_no_proxy(struct gs_arena *a)
 {
     const char *lower = variable("no_proxy"), *upper = variable("NO_PROXY"), *list = ",";
-    struct gs_slice host,
-        rest = gs_slice_str(gs_arena_printf(a, "%s,%s,localhost,127.0.0.1", lower ? lower : "",
-                                            upper ? upper : ""));
+    struct gs_slice host, rest = GS_ARENA_SLICE(a, "%s,%s,localhost,127.0.0.1", lower ? lower : "",
+                                                upper ? upper : "");
 
     while (gs_slice_cut(&rest, ',', &host)) {
         const char *item = gs_arena_printf(a, ",%.*s,", GS_SLICE_FMT(gs_slice_trim(host)));

@@ -222,12 +222,12 @@ request(struct download *d, const char *url)
     host = full_host(d);
     o.request.authority = host == u->host || u->is_https
                               ? u->authority
-                              : gs_slice_str(gs_arena_printf(&d->arena, "%s:%u", host, u->port));
+                              : GS_ARENA_SLICE(&d->arena, "%s:%u", host, u->port);
     o.request.count += d->source.is_of_tenant && !u->is_https;
-    o.request.path = gs_slice_str(
-        gs_arena_printf(&d->arena, "%s%.*s%s%.*s", u->is_https ? "" : "http://",
-                        u->is_https ? 0 : (int)o.request.authority.len, o.request.authority.ptr,
-                        gs_slice_starts(u->path, GS_SLICE("/")) ? "" : "/", GS_SLICE_FMT(u->path)));
+    o.request.path =
+        GS_ARENA_SLICE(&d->arena, "%s%.*s%s%.*s", u->is_https ? "" : "http://",
+                       u->is_https ? 0 : (int)o.request.authority.len, o.request.authority.ptr,
+                       gs_slice_starts(u->path, GS_SLICE("/")) ? "" : "/", GS_SLICE_FMT(u->path));
     if (u->is_https &&
         (c->roots || tls_context_new(system_roots, &c->roots, &wrong, &why) == GS_E_OK)) {
         d->tls = (struct fetch_tls){ c->roots, u->host };

@@ -59,8 +59,8 @@ name_metadata(struct exchange *x, struct gs_slice challenge)
 {
     const char *url = url_of(x, AUTHN_METADATA_PATH, called_path(x));
 
-    return url ? gs_slice_str(gs_arena_printf(&x->arena, "%.*s" METADATA_PARAMETER "%s\"",
-                                              GS_SLICE_FMT(challenge), url))
+    return url ? GS_ARENA_SLICE(&x->arena, "%.*s" METADATA_PARAMETER "%s\"",
+                                GS_SLICE_FMT(challenge), url)
                : challenge;
 }
 
@@ -172,6 +172,6 @@ login_on_refusal(struct exchange *x, struct head *response)
     if (!gs_slice_starts(called_path(x), prefix) ||
         !(resource = url_of(x, "", gs_slice_from(called_path(x), prefix.len))))
         return GS_SLICE_NONE;
-    return gs_slice_str(gs_arena_printf(&x->arena, "{\"resource\":\"%s\",%.*s", resource,
-                                        GS_SLICE_FMT(gs_slice_from(known, 1))));
+    return GS_ARENA_SLICE(&x->arena, "{\"resource\":\"%s\",%.*s", resource,
+                          GS_SLICE_FMT(gs_slice_from(known, 1)));
 }

@@ -287,9 +287,8 @@ static void
 prefix_path(struct head *h, struct gs_slice prefix, struct gs_arena *arena)
 {
     if (h->path.ptr[0] != '*')
-        h->path =
-            gs_slice_str(gs_arena_printf(arena, "%.*s%s%.*s", GS_SLICE_FMT(prefix),
-                                         h->path.ptr[0] == '/' ? "" : "/", GS_SLICE_FMT(h->path)));
+        h->path = GS_ARENA_SLICE(arena, "%.*s%s%.*s", GS_SLICE_FMT(prefix),
+                                 h->path.ptr[0] == '/' ? "" : "/", GS_SLICE_FMT(h->path));
 }
 
 static bool
@@ -334,7 +333,7 @@ address_corporate_proxy(const struct exchange *x, struct head *h, struct gs_aren
                                         gs_slice_str(authorization) };
 
     to.len -= gs_slice_ends(to, GS_SLICE(":80")) ? 3 : 0;
-    prefix_path(h, gs_slice_str(gs_arena_printf(arena, "http://%.*s", GS_SLICE_FMT(to))), arena);
+    prefix_path(h, GS_ARENA_SLICE(arena, "http://%.*s", GS_SLICE_FMT(to)), arena);
     if (authorization && !secrets_are_echoed(h))
         rule_edit_headers(h, h, &(struct header_edits){ .set = &login, .set_count = 1 }, arena);
 }
@@ -439,7 +438,7 @@ origin_url(struct exchange *x)
     if (x->route.called.len == 0 && (o ? !o->is_target : sent.ptr == x->head.authority.ptr))
         return u;
     sent.len -= gs_slice_ends(sent, port) ? port.len : 0;
-    u.authority = gs_slice_str(gs_arena_printf(&x->arena, "//%.*s", GS_SLICE_FMT(sent)));
+    u.authority = GS_ARENA_SLICE(&x->arena, "//%.*s", GS_SLICE_FMT(sent));
     if (o && o->base_path.len > 0)
         u.base_path = gs_arena_copy(&x->arena, o->base_path);
     return u;
@@ -490,6 +489,6 @@ origin_fix_location(struct exchange *x, struct head *response)
     struct gs_slice rest = f ? f->value : GS_SLICE_NONE;
 
     if (rest.len > 0 && origin_take_url(&u, &rest))
-        response->fields[f - response->fields].value = gs_slice_str(gs_arena_printf(
-            &x->arena, "http://%.*s%.*s", GS_SLICE_FMT(called), GS_SLICE_FMT(rest)));
+        response->fields[f - response->fields].value =
+            GS_ARENA_SLICE(&x->arena, "http://%.*s%.*s", GS_SLICE_FMT(called), GS_SLICE_FMT(rest));
 }

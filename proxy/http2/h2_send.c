@@ -400,8 +400,8 @@ submit_request(struct h2_stream *hs, const struct head *h, const struct field *e
     }
     /* The request had an absolute URL with a query but no path. */
     if (h->path.len > 0 && h->path.ptr[0] == '?')
-        f.items[3] = own_nv(GS_SLICE(":path"),
-                            gs_slice_str(gs_arena_printf(&arena, "/%.*s", GS_SLICE_FMT(h->path))));
+        f.items[3] =
+            own_nv(GS_SLICE(":path"), GS_ARENA_SLICE(&arena, "/%.*s", GS_SLICE_FMT(h->path)));
     if (h->te_trailers || h->is_grpc)
         f.items[f.count++] = own_nv(GS_SLICE("te"), GS_SLICE("trailers"));
     if (extra)

@@ -137,9 +137,8 @@ url_for_client(const struct announcement *a, struct gs_arena *arena)
     struct gs_slice url = gs_slice(a->url, a->url_len);
     bool lacks_slash = origin_take_url(&a->server, &url) && !gs_slice_starts(url, GS_SLICE("/"));
 
-    return gs_slice_str(gs_arena_printf(arena, "%s%.*s%c" PARAMETER "%016" PRIx64,
-                                        lacks_slash ? "/" : "", GS_SLICE_FMT(url),
-                                        gs_slice_find(url, '?') >= 0 ? '&' : '?', a->tag));
+    return GS_ARENA_SLICE(arena, "%s%.*s%c" PARAMETER "%016" PRIx64, lacks_slash ? "/" : "",
+                          GS_SLICE_FMT(url), gs_slice_find(url, '?') >= 0 ? '&' : '?', a->tag);
 }
 
 struct gs_slice
@@ -394,9 +393,8 @@ affinity_on_response(struct exchange *x, struct head *h)
         x->affinity.announcement->server = origin_url(x);
     }
     if (session && session->value.len > 0)
-        session->value =
-            gs_slice_str(gs_arena_printf(&x->arena, "%.*s" TAG_PREFIX "%016" PRIx64,
-                                         GS_SLICE_FMT(session->value), x->attempt.endpoint->hash));
+        session->value = GS_ARENA_SLICE(&x->arena, "%.*s" TAG_PREFIX "%016" PRIx64,
+                                        GS_SLICE_FMT(session->value), x->attempt.endpoint->hash);
     if (x->affinity.cookie) {
         head_keep(h, &x->arena);
         h->fields[h->count++] = (struct field){ .name = GS_SLICE("set-cookie"),

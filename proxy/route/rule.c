@@ -146,8 +146,8 @@ join_path(struct gs_slice first, struct gs_slice rest, struct gs_arena *arena)
 
     if (gs_slice_ends(first, GS_SLICE("/")) && gs_slice_starts(rest, GS_SLICE("/")))
         rest = gs_slice_from(rest, 1); /* avoid "//x" when "/" replaces "/api" in "/api/x" */
-    return gs_slice_str(gs_arena_printf(arena, "%s%.*s%.*s", rooted ? "" : "/", GS_SLICE_FMT(first),
-                                        GS_SLICE_FMT(rest)));
+    return GS_ARENA_SLICE(arena, "%s%.*s%.*s", rooted ? "" : "/", GS_SLICE_FMT(first),
+                          GS_SLICE_FMT(rest));
 }
 
 /* Returns the path after the rule's rewrite, or an empty slice if a regex makes it too long. */
@@ -399,9 +399,8 @@ redirect_target(const struct exchange_route *r, const struct head *request, stru
         host = without_port(host);
     if (!stays && to_port > 0 && to_port != (secure ? 443 : 80))
         (void)snprintf(port, sizeof(port), ":%u", to_port);
-    return gs_slice_str(gs_arena_printf(arena, "%.*s://%.*s%s%s%.*s", GS_SLICE_FMT(scheme),
-                                        GS_SLICE_FMT(host), port, path.ptr[0] == '/' ? "" : "/",
-                                        GS_SLICE_FMT(path)));
+    return GS_ARENA_SLICE(arena, "%.*s://%.*s%s%s%.*s", GS_SLICE_FMT(scheme), GS_SLICE_FMT(host),
+                          port, path.ptr[0] == '/' ? "" : "/", GS_SLICE_FMT(path));
 }
 
 struct rule_response

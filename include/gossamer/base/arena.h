@@ -34,3 +34,5 @@ char *gs_arena_bytes(struct gs_arena *a, size_t bytes);  /* unaligned */
 struct gs_slice gs_arena_copy(struct gs_arena *a, struct gs_slice s);
 const char *gs_arena_strdup(struct gs_arena *a, struct gs_slice s);
 const char *gs_arena_printf(struct gs_arena *a, const char *fmt, ...) GS_PRINTF(2, 3);
+/* gs_arena_printf() for a caller that needs a slice. */
+#define GS_ARENA_SLICE(a, ...) gs_slice_str(gs_arena_printf(a, __VA_ARGS__))

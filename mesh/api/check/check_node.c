@@ -442,8 +442,7 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
             continue;
         while (check_next_share(root, &t, gs_slice_str(n->config->ns), &at)) {
             struct gs_slice ns = t.service ? t.service->ns : GS_SLICE("");
-            struct gs_slice key =
-                gs_slice_str(gs_arena_printf(&arena, "%.*s/%s", GS_SLICE_FMT(ns), at.text));
+            struct gs_slice key = GS_ARENA_SLICE(&arena, "%.*s/%s", GS_SLICE_FMT(ns), at.text);
 
             /* Skip a problem that was already reported for another port of the service. */
             if (gs_map_find(&seen, key))

@@ -50,9 +50,9 @@ static const char *const kinds[] = { "jwks", "jwksUri", "issuer" };
 struct gs_slice
 jwt_source_name(struct jwt_source_parts p, struct gs_arena *arena)
 {
-    return gs_slice_str(gs_arena_printf(arena, "%.*s %s %s %.*s", GS_SLICE_FMT(p.ns),
-                                        p.is_of_tenant ? "tenant" : "trusted", kinds[p.kind],
-                                        GS_SLICE_FMT(p.text)));
+    return GS_ARENA_SLICE(arena, "%.*s %s %s %.*s", GS_SLICE_FMT(p.ns),
+                          p.is_of_tenant ? "tenant" : "trusted", kinds[p.kind],
+                          GS_SLICE_FMT(p.text));
 }
 
 struct jwt_source_parts

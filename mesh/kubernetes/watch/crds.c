@@ -202,9 +202,9 @@ kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o
      * large. */
     if (!t)
         t = tree_from_json(
-            gs_slice_str(gs_arena_printf(
+            GS_ARENA_SLICE(
                 &arena, "{\"metadata\":{\"name\":\"%s\",\"namespace\":\"%s\"},\"tooLarge\":true}",
-                o->name, o->ns)),
+                o->name, o->ns),
             &arena);
     if (kube_translate(kube_resources[kind].policy, t,
                        &k->node->config->kubernetes.trusted_namespaces, &value,

@@ -687,10 +687,10 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     o->kind = kind;
     o->is_too_large = tree_find(t, "tooLarge");
     o->ns = copy(o, ns);
-    o->key = gs_slice_str(gs_arena_printf(
-        &o->arena, "%s/%s%s%s", ns,
-        kind == KUBE_SLICE ? metadata(t, "labels", "kubernetes.io/service-name") : "",
-        kind == KUBE_SLICE ? "/" : "", name));
+    o->key = GS_ARENA_SLICE(&o->arena, "%s/%s%s%s", ns,
+                            kind == KUBE_SLICE ? metadata(t, "labels", "kubernetes.io/service-name")
+                                               : "",
+                            kind == KUBE_SLICE ? "/" : "", name);
     o->name = o->key.ptr + o->key.len - strlen(name);
     /* The text can be longer than its input, because writing JSON may escape more characters. */
     struct json_out j = { &text };

@@ -216,8 +216,8 @@ static bool
 is_needed(struct building *b, const struct kube_object *service)
 {
     return kube_is_labelled(b->view, service->ns) ||
-           model_has_subsets(b->node->model, gs_slice_str(gs_arena_printf(
-                                                 &b->arena, "%s.%s", service->name, service->ns)));
+           model_has_subsets(b->node->model,
+                             GS_ARENA_SLICE(&b->arena, "%s.%s", service->name, service->ns));
 }
 
 static void

@@ -137,8 +137,8 @@ make_groups(struct object_version *v)
     struct gs_slice *out = gs_arena_alloc(&v->arena, v->host_count * sizeof(*out));
 
     for (size_t i = 0; i < v->host_count; i++)
-        out[i] = gs_slice_str(
-            gs_arena_printf(&v->arena, "%.*s/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(v->hosts[i])));
+        out[i] =
+            GS_ARENA_SLICE(&v->arena, "%.*s/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(v->hosts[i]));
     return out;
 }
 

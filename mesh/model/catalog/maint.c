@@ -283,8 +283,8 @@ hashed_name(const char *text, struct gs_arena *a)
             readable[kept++] = '-';
     }
     kept -= kept > 0 && readable[kept - 1] == '-';
-    return gs_slice_str(gs_arena_printf(a, "%.*s-%08x", (int)kept, readable,
-                                        (unsigned)(gs_hash(text, len, 1) & 0xffffffff)));
+    return GS_ARENA_SLICE(a, "%.*s-%08x", (int)kept, readable,
+                          (unsigned)(gs_hash(text, len, 1) & 0xffffffff));
 }
 
 struct gs_slice

@@ -74,15 +74,15 @@ overrides_basis(const struct policy_object *o, size_t i, struct gs_arena *a)
 
     if (has_backends ? i >= o->route.rules.count : !vs_rule_at(&o->vs, i))
         return GS_SLICE_NONE;
-    return gs_slice_str(gs_arena_printf(a, "h%016" PRIx64,
-                                        has_backends ? hash_backends(&o->route.rules.items[i])
-                                                     : hash_destinations(&o->vs, i)));
+    return GS_ARENA_SLICE(a, "h%016" PRIx64,
+                          has_backends ? hash_backends(&o->route.rules.items[i])
+                                       : hash_destinations(&o->vs, i));
 }
 
 struct gs_slice
 overrides_backend_key(size_t i, struct gs_arena *a)
 {
-    return gs_slice_str(gs_arena_printf(a, "backend-%zu", i));
+    return GS_ARENA_SLICE(a, "backend-%zu", i);
 }
 
 bool

@@ -81,9 +81,9 @@ build_join(struct gs_arena *a, const struct policy_text *items, size_t count)
     struct gs_slice out = GS_SLICE("");
 
     for (size_t i = 0; i < count; i++)
-        out = i == 0 ? gs_arena_copy(a, items[i].text)
-                     : gs_slice_str(gs_arena_printf(a, "%.*s,%.*s", GS_SLICE_FMT(out),
-                                                    GS_SLICE_FMT(items[i].text)));
+        out = i == 0
+                  ? gs_arena_copy(a, items[i].text)
+                  : GS_ARENA_SLICE(a, "%.*s,%.*s", GS_SLICE_FMT(out), GS_SLICE_FMT(items[i].text));
     return out;
 }
 
@@ -124,7 +124,7 @@ build_cors(struct gs_arena *a, const struct vs_cors *from)
         .exposed = build_join(a, from->exposed.items, from->exposed.count),
     };
     if (from->max_age.place.given)
-        out->max_age = gs_slice_str(gs_arena_printf(a, "%" PRIu64, from->max_age.ms / 1000));
+        out->max_age = GS_ARENA_SLICE(a, "%" PRIu64, from->max_age.ms / 1000);
     return out;
 }
 
@@ -248,8 +248,7 @@ build_actions(const struct model *m, struct gs_slice ns, struct gs_arena *a, uin
     out->abort_status = from->fault.abort.status.n;
     if (from->fault.abort.grpc.place.given) {
         out->abort_status = 200;
-        out->abort_grpc =
-            gs_slice_str(gs_arena_printf(a, "%d", texts_grpc_status(from->fault.abort.grpc.text)));
+        out->abort_grpc = GS_ARENA_SLICE(a, "%d", texts_grpc_status(from->fault.abort.grpc.text));
     }
     return out;
 }

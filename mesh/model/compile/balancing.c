@@ -269,8 +269,7 @@ build_hash(const struct dr_hash *h, struct gs_arena *a)
     if (h->header.text.len > 0)
         return (struct hash_policy){ HASH_FIELD, build_lower(a, h->header.text) };
     if (h->parameter.text.len > 0)
-        return (struct hash_policy){ HASH_FIELD, gs_slice_str(gs_arena_printf(
-                                                     a, "?%s", h->parameter.text.ptr)) };
+        return (struct hash_policy){ HASH_FIELD, GS_ARENA_SLICE(a, "?%s", h->parameter.text.ptr) };
     if (h->cookie.place.given)
         return (struct hash_policy){ HASH_COOKIE, gs_arena_copy(a, h->cookie.name.text),
                                      cookie_attributes(&h->cookie, a) };

@@ -414,8 +414,8 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
             continue;
         if (of != offer->service) {
             of = offer->service;
-            service = gs_slice_str(gs_arena_printf(a, "%.*s/%.*s:%u", GS_SLICE_FMT(of->ns),
-                                                   GS_SLICE_FMT(of->name), of->port));
+            service = GS_ARENA_SLICE(a, "%.*s/%.*s:%u", GS_SLICE_FMT(of->ns),
+                                     GS_SLICE_FMT(of->name), of->port);
         }
         GS_WORK_ON(subject_of(m, offer, service));
         copy_texts(&texts, offer->owner, a);
@@ -614,8 +614,7 @@ build_variant(const struct subsetting *z, const struct object *rule, const struc
     build_subset(z, &dr->traffic, from, out);
     out->callers = match = gs_arena_alloc(a, sizeof(*match));
     *match = build_match(a, 0, &callers);
-    match->name = gs_slice_str(
-        gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(rule->ns), GS_SLICE_FMT(rule->name)));
+    match->name = GS_ARENA_SLICE(a, "%.*s/%.*s", GS_SLICE_FMT(rule->ns), GS_SLICE_FMT(rule->name));
     /* Ejecting an endpoint affects all callers. So a rule that applies only to one tenant's callers
      * must not change the outlier detection. */
     if (object_is_confined(rule, z->s))

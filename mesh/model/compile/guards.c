@@ -256,8 +256,7 @@ build_value(const struct compiling *c, enum authz_key key, struct gs_slice text)
     if (key == AUTHZ_ACCOUNT) {
         if (gs_slice_find(text, '/') >= 0)
             (void)gs_slice_cut(&text, '/', &ns);
-        v.text = gs_slice_str(
-            gs_arena_printf(c->arena, "%.*s/sa/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(text)));
+        v.text = GS_ARENA_SLICE(c->arena, "%.*s/sa/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(text));
     } else {
         v.text = gs_arena_copy(c->arena, v.text);
     }

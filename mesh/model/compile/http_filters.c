@@ -97,8 +97,8 @@ build_origin(struct gs_arena *a, struct gs_slice origin)
     if (!origin.ptr)
         m.exact = policy_text(before);
     else if (before.len > 0)
-        m.regex = policy_text(gs_slice_str(gs_arena_printf(
-            a, "%.*s[\\w.-]+\\Q%.*s\\E", GS_SLICE_FMT(before), GS_SLICE_FMT(origin))));
+        m.regex = policy_text(GS_ARENA_SLICE(a, "%.*s[\\w.-]+\\Q%.*s\\E", GS_SLICE_FMT(before),
+                                             GS_SLICE_FMT(origin)));
     return build_text_match(a, &m);
 }
 
@@ -119,7 +119,7 @@ build_cors(struct gs_arena *a, const struct hr_cors *from)
         .methods = build_join(a, from->methods.items, from->methods.count),
         .headers = build_join(a, from->headers.items, from->headers.count),
         .exposed = build_join(a, from->exposed.items, from->exposed.count),
-        .max_age = gs_slice_str(gs_arena_printf(a, "%u", max_age_s)),
+        .max_age = GS_ARENA_SLICE(a, "%u", max_age_s),
     };
     return out;
 }

@@ -123,7 +123,7 @@ build_conditions(struct gs_arena *a, const struct hr_match *from)
             fields[count++].value = build_value(a, c->type.text, c->value.text);
     }
     GS_VEC_EACH(const struct hr_condition, c, &from->query) {
-        fields[count].name = gs_slice_str(gs_arena_printf(a, "?%.*s", GS_SLICE_FMT(c->name.text)));
+        fields[count].name = GS_ARENA_SLICE(a, "?%.*s", GS_SLICE_FMT(c->name.text));
         fields[count++].value = build_value(a, c->type.text, c->value.text);
     }
     if (from->method.place.given) {
@@ -264,8 +264,8 @@ add_route(const struct http_building *b, const struct object *o, struct ranking 
         const struct hr_rule *from = route->rules.count > 0 ? &route->rules.items[i] : &empty_rule;
         struct route_rule rule = build_rule(b, from);
 
-        rule.origin = gs_slice_str(gs_arena_printf(b->arena, "%.*s/%.*s rules[%zu]",
-                                                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name), i));
+        rule.origin = GS_ARENA_SLICE(b->arena, "%.*s/%.*s rules[%zu]", GS_SLICE_FMT(o->ns),
+                                     GS_SLICE_FMT(o->name), i);
         for (size_t k = 0; k == 0 || k < from->matches.count; k++)
             add_match(b->arena, rule,
                       from->matches.count > 0 ? &from->matches.items[k] : &empty_match, out);
@@ -322,10 +322,10 @@ build_table(const struct model *m, const struct catalog_service *s,
     gs_free(all.items);
     *ns = gs_arena_copy(a, first->ns);
     return (struct route_table){
-        .policy = gs_slice_str(gs_arena_printf(
-            a, "%s %.*s/%.*s%s %s", policy_kind_name(first->kind), GS_SLICE_FMT(first->ns),
-            GS_SLICE_FMT(first->name), merged > 1 ? " and others" : "",
-            gs_version_short(&first->active->version, version))),
+        .policy = GS_ARENA_SLICE(a, "%s %.*s/%.*s%s %s", policy_kind_name(first->kind),
+                                 GS_SLICE_FMT(first->ns), GS_SLICE_FMT(first->name),
+                                 merged > 1 ? " and others" : "",
+                                 gs_version_short(&first->active->version, version)),
         .rules = rules,
         .rule_count = (uint32_t)all.count,
         .namespaces = ns,

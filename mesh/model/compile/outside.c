@@ -51,7 +51,7 @@ outside_listed(const struct catalog_instance *from, struct endpoint *e, struct g
 
     if (from->addr.family == 0) {
         origin->host = gs_arena_copy(a, gs_slice_str(from->host));
-        origin->text = gs_slice_str(gs_arena_printf(a, "%s:%u", from->host, from->addr.port));
+        origin->text = GS_ARENA_SLICE(a, "%s:%u", from->host, from->addr.port);
     } else {
         origin->host = gs_arena_copy(a, gs_slice_str(gs_addr_ip_text(&from->addr, text)));
         origin->text = gs_arena_copy(a, gs_slice_str(gs_addr_text(&from->addr, text)));

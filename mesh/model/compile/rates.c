@@ -24,13 +24,13 @@ describe(struct gs_arena *a, const struct object *o, size_t index, uint64_t peri
     const struct rl_limit *l = &o->active->object->rate.limits.items[index];
     char period[32];
 
-    return gs_slice_str(gs_arena_printf(
+    return GS_ARENA_SLICE(
         a, "RateLimit %.*s/%.*s %s: %u request%s in %s%s%s", GS_SLICE_FMT(o->ns),
         GS_SLICE_FMT(o->name),
         l->name.place.given ? l->name.text.ptr : gs_arena_printf(a, "limits[%zu]", index),
         l->requests.n, l->requests.n == 1 ? "" : "s", scalar_duration_text(period_ms, period),
         l->burst.place.given ? gs_arena_printf(a, ", burst %u", l->burst.n) : "",
-        per_text(a, &l->per)));
+        per_text(a, &l->per));
 }
 
 /* The id of a rate is a hash of its description, so its state is reset when its name or its numbers
@@ -80,12 +80,11 @@ build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *
                                                              : BUDGET_MONTHLY;
     for (size_t i = 0; i < from->uncounted.count; i++)
         out->allowed |= (uint8_t)(1U << uncounted_of_name(from->uncounted.items[i].text));
-    out->object =
-        gs_slice_str(gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name)));
+    out->object = GS_ARENA_SLICE(a, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
     out->name = gs_arena_copy(a, from->name.text);
-    out->text = gs_slice_str(gs_arena_printf(a, "RateLimit %s %s: %s %s%s", out->object.ptr,
-                                             out->name.ptr, allowance_text(a, out, unit),
-                                             windows[out->reset], per_text(a, &from->per)));
+    out->text =
+        GS_ARENA_SLICE(a, "RateLimit %s %s: %s %s%s", out->object.ptr, out->name.ptr,
+                       allowance_text(a, out, unit), windows[out->reset], per_text(a, &from->per));
     id = gs_arena_printf(a, "%s %s %s %d", out->object.ptr, out->name.ptr, unit, out->per_caller);
     if (out->per_header.len > 0)
         id = gs_arena_printf(a, "%s %s %.*s", id, out->per_header.ptr,
@@ -114,8 +113,7 @@ build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t p
     else
         build_rate(a, o, index, &out);
     if (out.caller.len > 0 && gs_slice_find(out.caller, '/') < 0)
-        out.caller =
-            gs_slice_str(gs_arena_printf(a, "%.*s/%s", GS_SLICE_FMT(o->ns), out.caller.ptr));
+        out.caller = GS_ARENA_SLICE(a, "%.*s/%s", GS_SLICE_FMT(o->ns), out.caller.ptr);
     for (size_t i = 0; i < from->matches.count; i++) {
         const struct vs_match *m = &from->matches.items[i];
 

@@ -62,10 +62,9 @@ build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
     struct route_match out;
 
     for (size_t i = 0; i < count; i++) {
-        fields[i].name =
-            conditions[i].query
-                ? gs_slice_str(gs_arena_printf(a, "?%.*s", GS_SLICE_FMT(conditions[i].name)))
-                : build_lower(a, conditions[i].name);
+        fields[i].name = conditions[i].query
+                             ? GS_ARENA_SLICE(a, "?%.*s", GS_SLICE_FMT(conditions[i].name))
+                             : build_lower(a, conditions[i].name);
         fields[i].value = build_text_match(a, conditions[i].value);
         fields[i].without = conditions[i].without;
     }
@@ -163,7 +162,7 @@ build_table(const struct model *m, const struct object *o, size_t first, size_t 
         const char *section = vs_rule_section(vs, &number);
 
         if (first + i >= vs->rules.count)
-            rules[i].origin = gs_slice_str(gs_arena_printf(a, "%s[%zu]", section, number));
+            rules[i].origin = GS_ARENA_SLICE(a, "%s[%zu]", section, number);
         rules[i].name = gs_arena_copy(a, from->name.text);
         rules[i].matches = build_matches(a, port, from);
         rules[i].match_count = (uint32_t)from->matches.count;
@@ -174,9 +173,9 @@ build_table(const struct model *m, const struct object *o, size_t first, size_t 
         hosts += from->destinations.count;
     }
     GS_ASSERT(hosts <= o->active->hosts + o->active->host_count);
-    out.policy = gs_slice_str(gs_arena_printf(a, "%s %.*s/%.*s %s", policy_kind_name(o->kind),
-                                              GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
-                                              gs_version_short(&o->active->version, version)));
+    out.policy =
+        GS_ARENA_SLICE(a, "%s %.*s/%.*s %s", policy_kind_name(o->kind), GS_SLICE_FMT(o->ns),
+                       GS_SLICE_FMT(o->name), gs_version_short(&o->active->version, version));
     return out;
 }
 

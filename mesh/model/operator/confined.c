@@ -13,8 +13,8 @@ loses_host(const struct model *m, const struct object *o, struct gs_slice host, 
     struct service_range ports;
 
     if (host.ptr[0] == '*')
-        return !gs_slice_ends(host, gs_slice_str(gs_arena_printf(a, ".%.*s%s", GS_SLICE_FMT(o->ns),
-                                                                 host_domain_suffix())));
+        return !gs_slice_ends(
+            host, GS_ARENA_SLICE(a, ".%.*s%s", GS_SLICE_FMT(o->ns), host_domain_suffix()));
     ports = catalog_host(&m->catalog, host, o->ns);
     /* A tenant's object normally loses the callers of other namespaces if its host is not the
      * tenant's own service. But in the Gateway API, a route for a service of another namespace is

@@ -106,11 +106,11 @@ add_match(struct version *v, size_t rule, const struct route_match *from, const 
         to->conditions[to->count++] = from->fields[i];
     GS_EACH(const struct label, l, from->source_labels, from->source_label_count) {
         add_condition(to, gs_arena_printf(a, ":label %.*s", GS_SLICE_FMT(l->name)), MATCH_EXACT,
-                      gs_slice_str(gs_arena_printf(a, "=%.*s", GS_SLICE_FMT(l->value))));
+                      GS_ARENA_SLICE(a, "=%.*s", GS_SLICE_FMT(l->value)));
     }
     add_condition(to, ":sort", MATCH_EXACT, gs_slice_str(sort));
     add_condition(to, ":namespace", MATCH_EXACT, from->source_ns);
-    add_condition(to, ":port", MATCH_EXACT, gs_slice_str(gs_arena_printf(a, "%.0u", port)));
+    add_condition(to, ":port", MATCH_EXACT, GS_ARENA_SLICE(a, "%.0u", port));
     add_connection(to, from, a);
 }
 

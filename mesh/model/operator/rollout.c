@@ -583,8 +583,8 @@ add_decision(const struct rollout *r, struct policy_object *o, struct gs_arena *
     GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     GS_ASSERT(policy_encode(o, &value) == GS_E_OK);
-    o->name = gs_slice_str(
-        gs_arena_printf(a, "%s-%08" PRIx32, r->run, (uint32_t)gs_hash(value.ptr, value.len, 0)));
+    o->name =
+        GS_ARENA_SLICE(a, "%s-%08" PRIx32, r->run, (uint32_t)gs_hash(value.ptr, value.len, 0));
     for (size_t i = 0; i < c->object_count; i++)
         list[i] = c->objects[i];
     list[c->object_count++] = o;

@@ -459,7 +459,7 @@ make(struct splitting *s)
     /* An object with this name may already exist, for other hosts or for the other kind of traffic
      * (HTTP or TCP). The new object then gets another name. */
     if (model_find_object(s->m, o->kind, o->ns, o->name, &taken))
-        o->name = gs_slice_str(gs_arena_printf(s->arena, "%.*s-split", GS_SLICE_FMT(o->name)));
+        o->name = GS_ARENA_SLICE(s->arena, "%.*s-split", GS_SLICE_FMT(o->name));
     return o;
 }
 
@@ -475,8 +475,7 @@ find_backend(const struct splitting *s, const struct hr_rule *r, struct gs_slice
     size_t count = 0;
 
     name_service(s, &service, &ns);
-    names[1] = gs_slice_str(
-        gs_arena_printf(s->arena, "%.*s-%.*s", GS_SLICE_FMT(service), GS_SLICE_FMT(typed)));
+    names[1] = GS_ARENA_SLICE(s->arena, "%.*s-%.*s", GS_SLICE_FMT(service), GS_SLICE_FMT(typed));
     for (size_t n = 0; n < GS_COUNT(names) && count == 0; n++) {
         for (size_t i = 0; i < r->backends.count; i++) {
             if (gs_slice_eq(r->backends.items[i].to.name.text, names[n])) {

@@ -88,7 +88,7 @@ empty_rule(const struct catalog_service *s, struct gs_arena *a)
 
     o->kind = POLICY_DESTINATION_RULE;
     o->ns = gs_arena_copy(a, s->ns);
-    o->name = gs_slice_str(gs_arena_printf(a, "%.*s-versions", GS_SLICE_FMT(s->name)));
+    o->name = GS_ARENA_SLICE(a, "%.*s-versions", GS_SLICE_FMT(s->name));
     o->metadata.place.given = o->metadata.annotations.place.given = true;
     o->metadata.annotations.items = &mark;
     o->metadata.annotations.count = 1;
