@@ -242,7 +242,6 @@ relay_new(struct gs_loop *loop, struct side *downstream)
     r->loop = loop;
     gs_list_init(&r->link);
     gs_timer_init(&r->unread, on_unread);
-    gs_list_init(&r->deferred_free.link);
     return r;
 }
 

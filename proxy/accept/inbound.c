@@ -392,7 +392,6 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
         .refused_outcome = mux_outcome_text(OUTCOME_NOT_PROCESSED),
         .client_drains = true,
     };
-    gs_list_init(&is->deferred_free.link);
     return is;
 }
 

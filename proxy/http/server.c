@@ -811,7 +811,6 @@ conn_new(struct gs_loop *loop, const struct http_server_options *opts, struct gs
     gs_fsm_init(&c->fsm, &conn_fsm, CONN_IDLE);
     gs_timer_init(&c->timer, server_on_timer);
     gs_defer_init(&c->next, feed_pipelined);
-    gs_list_init(&c->deferred_free.link);
     gs_list_push_back(conns, &c->conn.link);
     h1_init(&c->codec, H1_REQUESTS, opts->pool, &codec_ops, c);
     if (opts->connect)

@@ -312,7 +312,6 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     gs_list_init(&m->streams);
     gs_timer_init(&m->resume, on_resume);
     gs_timer_init(&m->probe, h2_request_on_silence);
-    gs_list_init(&m->deferred_free.link);
     gs_defer_init(&m->flush, h2_wire_flush);
     gs_defer_init(&m->changed, on_changed);
     gs_fsm_init(&m->fsm, &h2_fsm, H2_NEW);

@@ -350,7 +350,6 @@ h2_server_start(struct conn *from, const struct http_server_options *opts,
                                          .forwards = true,
                                          .shared = opts->client_drains });
     c->h2->conn = &c->conn;
-    gs_list_init(&c->deferred_free.link);
     gs_timer_init(&c->sweep, on_sweep);
     gs_loop_arm(s->loop, &c->sweep, SWEEP_MS);
     stream_attach(s, &h2_sink_ops, c->h2);

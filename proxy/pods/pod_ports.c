@@ -162,7 +162,6 @@ port_new(struct worker *w, uint64_t netns)
     configure(p, &p->out, w);
     configure(p, &p->in, w);
     gs_timer_init(&p->timer, on_lingered);
-    gs_list_init(&p->deferred_free.link);
     gs_list_push_back(&w->pods, &p->link);
     return p;
 }

@@ -698,7 +698,6 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     gs_fsm_init(&c->fsm, &tcp_fsm, TCP_IDLE);
     gs_timer_init(&c->timer, on_timer);
     gs_defer_init(&c->step, on_step);
-    gs_list_init(&c->deferred_free.link);
     gs_list_push_back(conns, &c->conn.link);
     stream_attach(s, &sink_ops, c);
     stream_end_on_exit(s, STREAM_RESET);
