@@ -9,7 +9,6 @@
  * decided when the versions are merged. */
 #include "gossip/sync/sync.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include <gossamer/base/alloc.h>

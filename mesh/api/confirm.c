@@ -37,7 +37,6 @@
 
 #include "mesh/api/server.h"
 #include "mesh/api/server_peers.h"
-#include "mesh/config/config.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"

@@ -25,7 +25,6 @@
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/server.h"
-#include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
 

@@ -8,7 +8,6 @@
 #include "mesh/api/versions.h"
 #include "mesh/api/object_key.h"
 
-#include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)

@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include <gossamer/addresses.h>
-#include <gossamer/base/buf.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/label.h>
 

@@ -6,7 +6,6 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
 #include <gossamer/base/log.h>
-#include <gossamer/snapshot.h>
 #include <gossamer/base/vec.h>
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/http.h>

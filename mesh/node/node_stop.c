@@ -26,7 +26,6 @@
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
 #include "mesh/identity/identity.h"
-#include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
 #include "mesh/node/ejections.h"
 #include "mesh/node/evidence.h"

@@ -4,7 +4,6 @@
 
 #include <stdio.h>
 
-#include "mesh/config/config.h"
 #include "mesh/host/notify.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"

@@ -15,7 +15,6 @@
 #include "proxy/exchange/exchange.h"
 
 #include <gossamer/base/pulse.h>
-#include <gossamer/mcp_call.h>
 #include <gossamer/limits/io.h>
 
 #include "proxy/agents/agents.h"

@@ -4,7 +4,6 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
-#include "proxy/exchange/hold.h"
 #include "proxy/exchange/request.h"
 #include "proxy/route/rate.h"
 #include "proxy/telemetry/details.h"

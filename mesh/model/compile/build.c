@@ -7,8 +7,6 @@
  * causes a rebuild. */
 #include "mesh/model/compile/build.h"
 
-#include <stdlib.h>
-
 #include <gossamer/base/buf.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/pulse.h>

@@ -10,7 +10,6 @@
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/operator/rollout.h"
-#include "mesh/model/records/http_route.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/model/records/host.h"
 
