@@ -165,7 +165,7 @@ compare_words(const void *left, const void *right)
 {
     const uint32_t *a = left, *b = right;
 
-    return (*a > *b) - (*a < *b);
+    return GS_CMP(*a, *b);
 }
 
 /* Imports the traits that the previous process has learned about each service
@@ -252,7 +252,7 @@ compare_endpoints(const void *left, const void *right)
 {
     const struct endpoint *const *a = left, *const *b = right;
 
-    return ((*a)->hash > (*b)->hash) - ((*a)->hash < (*b)->hash);
+    return GS_CMP((*a)->hash, (*b)->hash);
 }
 
 void

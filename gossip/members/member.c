@@ -462,10 +462,8 @@ compare(const struct member_hot *h, const struct wire_claim *c)
     if (h->state == GOSSIP_UNKNOWN)
         return -1;
     if (h->boot != c->boot)
-        return h->boot < c->boot ? -1 : 1;
-    if (h->incarnation != c->incarnation)
-        return h->incarnation < c->incarnation ? -1 : 1;
-    return rank(h->state) - rank(c->state);
+        return GS_CMP(h->boot, c->boot);
+    return GS_CMP(h->incarnation, c->incarnation) ?: rank(h->state) - rank(c->state);
 }
 
 /* Handles a claim that matches the state that this node already has for the member. The claim is

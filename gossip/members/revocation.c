@@ -14,7 +14,7 @@ compare(const void *a, const void *b)
 {
     const uint64_t *x = a, *y = b;
 
-    return (*x > *y) - (*x < *y);
+    return GS_CMP(*x, *y);
 }
 
 void

@@ -229,9 +229,7 @@ check_record(struct check *k, struct gs_slice bytes)
 static int
 compare_age(const struct wire_claim *c, const struct wire_claim *known)
 {
-    if (c->boot != known->boot)
-        return c->boot < known->boot ? -1 : 1;
-    return (c->incarnation > known->incarnation) - (c->incarnation < known->incarnation);
+    return GS_CMP(c->boot, known->boot) ?: GS_CMP(c->incarnation, known->incarnation);
 }
 
 static void

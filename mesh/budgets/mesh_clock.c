@@ -40,7 +40,7 @@ compare_offsets(const void *left, const void *right)
 {
     const int64_t *a = left, *b = right;
 
-    return (*a > *b) - (*a < *b);
+    return GS_CMP(*a, *b);
 }
 
 static bool

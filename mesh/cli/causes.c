@@ -221,9 +221,7 @@ compare_causes(const void *x, const void *y)
         return a->harm < b->harm ? -1 : 1;
     if (a->is_over != b->is_over)
         return a->is_over ? 1 : -1;
-    if (a->count != b->count)
-        return a->count > b->count ? -1 : 1;
-    return (a->last_ms < b->last_ms) - (a->last_ms > b->last_ms);
+    return GS_CMP(b->count, a->count) ?: GS_CMP(b->last_ms, a->last_ms);
 }
 
 static void

@@ -422,7 +422,7 @@ compare_rates(const void *x, const void *y)
     double a = tree_number(*(struct tree *const *)x, "rps"),
            b = tree_number(*(struct tree *const *)y, "rps");
 
-    return (a < b) - (a > b);
+    return GS_CMP(b, a);
 }
 
 static void

@@ -159,7 +159,7 @@ compare_latencies(const void *x, const void *y)
     double a = latency_ms(*(const struct tree *const *)x);
     double b = latency_ms(*(const struct tree *const *)y);
 
-    return (a < b) - (a > b);
+    return GS_CMP(b, a);
 }
 
 static void

@@ -16,7 +16,7 @@
 static int
 compare(uint64_t a, uint64_t b)
 {
-    return (a > b) - (a < b);
+    return GS_CMP(a, b);
 }
 
 int

@@ -85,9 +85,7 @@ compare_kinds(const void *x, const void *y)
     const struct proxy_request *a = &(*(struct example *const *)x)->request;
     const struct proxy_request *b = &(*(struct example *const *)y)->request;
 
-    if (a->kind != b->kind)
-        return a->kind > b->kind ? 1 : -1;
-    return (a->time_ms > b->time_ms) - (a->time_ms < b->time_ms);
+    return GS_CMP(a->kind, b->kind) ?: GS_CMP(a->time_ms, b->time_ms);
 }
 
 /* Returns an array of all examples, sorted by their kind of failure and then by time. The caller

@@ -186,7 +186,7 @@ compare_entries(const void *a, const void *b)
 {
     uint64_t x = ((const struct entry *)a)->number, y = ((const struct entry *)b)->number;
 
-    return (x > y) - (x < y);
+    return GS_CMP(x, y);
 }
 
 /* A time step may have several entries with counts for the same series. This adds them up into one
@@ -399,9 +399,7 @@ compare_weights(const void *x, const void *y)
         return a->key.is_weighted ? 1 : -1;
     /* Compare the average weight (traffic) per entry. By total weight, an old series would beat a
      * new one only because it has collected more entries. */
-    if (a->weight * b->entries != b->weight * a->entries)
-        return a->weight * b->entries > b->weight * a->entries ? 1 : -1;
-    return (a->number > b->number) - (a->number < b->number);
+    return GS_CMP(a->weight * b->entries, b->weight * a->entries) ?: GS_CMP(a->number, b->number);
 }
 
 /* Merges the series with the least traffic into catch-all series (see merged_key()), to free

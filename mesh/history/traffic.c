@@ -233,7 +233,7 @@ compare_keys(const struct row_key *a, const struct row_key *b)
         if (order != 0)
             return k == DIRECTION ? -order : order; /* outbound first */
     }
-    return (a->port > b->port) - (a->port < b->port);
+    return GS_CMP(a->port, b->port);
 }
 
 /* Finds or adds the row for a key. Once there are TRAFFIC_ROWS_MAX rows, new keys are counted

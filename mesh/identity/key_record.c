@@ -213,10 +213,8 @@ int
 key_record_cmp(const struct key_record *a, const struct key_record *b)
 {
     if (a->number != b->number)
-        return a->number > b->number ? 1 : -1;
-    if (a->time_ms != b->time_ms)
-        return a->time_ms > b->time_ms ? 1 : -1;
-    return compare_items(&a->key, &b->key);
+        return GS_CMP(a->number, b->number);
+    return GS_CMP(a->time_ms, b->time_ms) ?: compare_items(&a->key, &b->key);
 }
 
 void

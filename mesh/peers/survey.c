@@ -203,9 +203,7 @@ compare_order(const void *x, const void *y)
 {
     const struct asked *a = *(struct asked *const *)x, *b = *(struct asked *const *)y;
 
-    if (a->share->bytes != b->share->bytes)
-        return a->share->bytes > b->share->bytes ? 1 : -1;
-    return (a > b) - (a < b);
+    return GS_CMP(a->share->bytes, b->share->bytes) ?: GS_CMP(a, b);
 }
 
 /* Queues the responses of limited nodes for parsing. They are grouped by the invite with which the
@@ -240,9 +238,7 @@ compare_ranks(const void *x, const void *y)
 {
     const struct asked *a = x, *b = y;
 
-    if (a->rank != b->rank)
-        return a->rank > b->rank ? 1 : -1;
-    return memcmp(&a->id, &b->id, sizeof(a->id));
+    return GS_CMP(a->rank, b->rank) ?: memcmp(&a->id, &b->id, sizeof(a->id));
 }
 
 static struct share *

@@ -80,9 +80,7 @@ compare_times(const void *x, const void *y)
 
     /* Sort by state first. The higher state takes precedence, so the decision that is in effect
      * comes last. */
-    if (a->d->state.n != b->d->state.n)
-        return a->d->state.n > b->d->state.n ? 1 : -1;
-    return (a->time_ms > b->time_ms) - (a->time_ms < b->time_ms);
+    return GS_CMP(a->d->state.n, b->d->state.n) ?: GS_CMP(a->time_ms, b->time_ms);
 }
 
 static void

@@ -132,7 +132,7 @@ compare_ejections(const void *left, const void *right)
 {
     const struct handed_ejection *a = left, *b = right;
 
-    return (a->endpoint > b->endpoint) - (a->endpoint < b->endpoint);
+    return GS_CMP(a->endpoint, b->endpoint);
 }
 
 static void

@@ -32,6 +32,9 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
 /* These evaluate one of their arguments twice. */
 #define GS_MIN(a, b) ((b) < (a) ? (b) : (a))
 #define GS_MAX(a, b) ((b) > (a) ? (b) : (a))
+/* Returns -1, 0 or 1, as qsort() expects. It evaluates both arguments twice. To break a tie, write
+ * GS_CMP(a->rank, b->rank) ?: GS_CMP(a->id, b->id). */
+#define GS_CMP(a, b) (((a) > (b)) - ((a) < (b)))
 
 /* Loops in which `item` points to each `type` in turn: of an array, of a struct with the members
  * `items` and `count` (vec.h), and of such a struct whose items are pointers. They read the array

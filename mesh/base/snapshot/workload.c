@@ -286,9 +286,7 @@ compare_uses(const void *a, const void *b)
 
     if (x->cgroup_name[0] || y->cgroup_name[0])
         return strcmp(x->cgroup_name, y->cgroup_name);
-    if (x->uid != y->uid)
-        return x->uid > y->uid ? 1 : -1;
-    return (x->cgroup > y->cgroup) - (x->cgroup < y->cgroup);
+    return GS_CMP(x->uid, y->uid) ?: GS_CMP(x->cgroup, y->cgroup);
 }
 
 /* Adds one caller for a group of struct use entries that recognize the same processes. It adds none

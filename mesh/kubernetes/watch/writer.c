@@ -154,9 +154,7 @@ compare_ages(const void *left, const void *right)
 {
     const struct kube_policy *const *a = left, *const *b = right;
 
-    if ((*a)->born_hlc != (*b)->born_hlc)
-        return (*a)->born_hlc < (*b)->born_hlc ? -1 : 1;
-    return gs_slice_cmp((*a)->name, (*b)->name);
+    return GS_CMP((*a)->born_hlc, (*b)->born_hlc) ?: gs_slice_cmp((*a)->name, (*b)->name);
 }
 
 /* Writes the copies that are due, the oldest object first, because age decides the precedence of

@@ -158,9 +158,7 @@ compare_ranked(const void *a, const void *b)
 {
     const struct ranked *x = a, *y = b;
 
-    if (x->rank != y->rank)
-        return x->rank < y->rank ? -1 : 1;
-    return (x->endpoint->hash > y->endpoint->hash) - (x->endpoint->hash < y->endpoint->hash);
+    return GS_CMP(x->rank, y->rank) ?: GS_CMP(x->endpoint->hash, y->endpoint->hash);
 }
 
 static struct endpoint_group

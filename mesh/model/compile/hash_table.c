@@ -21,7 +21,7 @@ compare_points(const void *a, const void *b)
 {
     const uint64_t *x = a, *y = b;
 
-    return (*x > *y) - (*x < *y);
+    return GS_CMP(*x, *y);
 }
 
 static uint64_t

@@ -198,7 +198,7 @@ compare_ids(const void *left, const void *right)
 {
     const struct rate_limit *a = left, *b = right;
 
-    return (a->id > b->id) - (a->id < b->id);
+    return GS_CMP(a->id, b->id);
 }
 
 void
