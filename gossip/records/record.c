@@ -66,9 +66,8 @@ gs_err
 version_make(const struct wire_record *w, struct version **out)
 {
     GS_BUF_LOCAL(bytes, RECORD_BYTES_MAX);
-    gs_err e;
+    gs_err e = wire_put_record(&bytes, w);
 
-    e = wire_put_record(&bytes, w);
     if (e == GS_E_OK)
         e = version_read(gs_buf_slice(&bytes), out);
     GS_ASSERT(e != GS_E_MALFORMED); /* what we write is always readable */

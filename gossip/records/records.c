@@ -217,10 +217,9 @@ records_install(struct records *g, uint64_t now_ms, struct version *v, enum reco
     struct store_key k = store_key_of(&v->r);
     const struct record *before = store_find(&g->store, &k);
     uint64_t former_transaction = before ? before->current->r.transaction : 0;
-    struct record_merged m;
     struct record *r;
+    struct record_merged m = store_merge(&g->store, v, origin, now_ms, &r);
 
-    m = store_merge(&g->store, v, origin, now_ms, &r);
     if (m.lost.generation != 0 && origin != RECORD_FROM_DISK) {
         g->conflicts++;
         notices_put(&g->notices, GOSSIP_EVENT_CONFLICT, r->current->r.key, &m.lost, sender, 0);

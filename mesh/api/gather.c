@@ -146,9 +146,8 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
     struct gathering *g = arg;
     GS_ARENA_LOCAL(arena, 4096);
     struct tree *item;
-    gs_err e;
+    gs_err e = tree_next_item(from->body, g->o.list, at, &arena, &item, cost);
 
-    e = tree_next_item(from->body, g->o.list, at, &arena, &item, cost);
     if (e == GS_E_OK) {
         if (g->o.node_key)
             set_node(item, g->o.node_key, from->node, &arena);

@@ -76,9 +76,8 @@ api_version(struct node *n GS_UNUSED, struct admin_call *c, const struct admin_r
 void
 api_config(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
-    struct json_out *j;
+    struct json_out *j = admin_json(c);
 
-    j = admin_json(c);
     config_show_json(n->config, j);
     json_kstr(j, "file", n->config->file);
     json_key(j, "reload");

@@ -106,12 +106,11 @@ terms_of(const struct budgets *b, const struct gs_id *id)
 static const struct terms *
 announced_terms(const struct budgets *b, const struct gossip_node *g)
 {
-    struct site_place place;
     struct codec_meta meta;
     GS_ARENA_LOCAL(arena, 512);
-
-    place =
+    struct site_place place =
         codec_place(codec_read_meta(g->meta, &arena, &meta) == GS_E_OK ? &meta : NULL, &g->terms);
+
     return !place.site[0] || strcmp(place.site, b->node->config->site) == 0 ? &g->terms : NULL;
 }
 

@@ -55,9 +55,8 @@ cli_config_load(const struct cli_config *o, struct gs_problems *problems)
     struct config *c = NULL;
     struct config_opts opts;
     GS_ARENA_LOCAL(arena, 1024);
-    bool good;
+    bool good = cli_config_opts(o, &arena, &opts, problems);
 
-    good = cli_config_opts(o, &arena, &opts, problems);
     if (config_load(&opts, &c, problems) != GS_E_OK || !good) {
         config_free(c);
         c = NULL;
@@ -69,10 +68,9 @@ int
 cli_config_need(const struct cli_config *o, struct config **out)
 {
     GS_PROBLEMS_LOCAL(problems);
-    struct config *c;
     GS_BUF_LOCAL(text, FINDINGS_BYTES_MAX);
+    struct config *c = cli_config_load(o, &problems);
 
-    c = cli_config_load(o, &problems);
     /* Notes are left out here; `gossamer check -o json` has them. */
     for (size_t i = 0; i < problems.count; i++) {
         if (problems.items[i].severity != GS_SEV_NOTE)

@@ -142,11 +142,10 @@ cli_http_tcp(struct gs_loop *loop, const struct gs_addr *to, const struct head *
 int
 cli_unreachable(gs_err e, const char *socket, const struct gs_why *why)
 {
-    const char *hint;
     GS_ARENA_LOCAL(arena, 1024);
     int code;
+    const char *hint = cli_hint_sudo(&arena, e, socket);
 
-    hint = cli_hint_sudo(&arena, e, socket);
     if (e == GS_E_NOT_FOUND)
         code = cli_fail(
             CLI_UNREACHABLE,

@@ -124,11 +124,9 @@ print_as_yaml(struct gs_slice json)
 {
     GS_ARENA_LOCAL(arena, 65536);
     GS_BUF_LOCAL(out, TREE_RESPONSE_MAX);
-    struct tree *root;
-    bool good;
+    struct tree *root = tree_parse_response(json, &arena);
+    bool good = root != NULL;
 
-    root = tree_parse_response(json, &arena);
-    good = root != NULL;
     if (good) {
         yaml_value(&out, root, 0);
         good = !out.failed;

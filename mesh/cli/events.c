@@ -222,9 +222,8 @@ on_line(void *arg, struct gs_slice line)
 {
     struct events *e = arg;
     GS_ARENA_LOCAL(arena, 4096);
-    struct tree *event;
+    struct tree *event = tree_from_json(line, &arena);
 
-    event = tree_from_json(line, &arena);
     if (!event || event->kind != TREE_MAP || !is_last(e, event)) {
         e->last_s = event && event->kind == TREE_MAP ? tree_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&

@@ -21,7 +21,6 @@ print(const struct schema_row *row, const void *object, struct gs_buf *out)
 {
     const void *value = config_member_const(object, row);
 
-    gs_buf_init(out, VALUE_BYTES_MAX);
     if (value_present(&row->value, value))
         value_print(&row->value, value, out);
     else
@@ -32,16 +31,13 @@ print(const struct schema_row *row, const void *object, struct gs_buf *out)
 static bool
 same_value(const struct schema_row *row, const void *a, const void *b)
 {
-    struct gs_buf x, y;
-    bool same;
+    GS_BUF_LOCAL(x, VALUE_BYTES_MAX);
+    GS_BUF_LOCAL(y, VALUE_BYTES_MAX);
 
     GS_ASSERT(row->value.kind != VALUE_LIST);
     print(row, a, &x);
     print(row, b, &y);
-    same = gs_slice_eq(gs_buf_slice(&x), gs_buf_slice(&y));
-    gs_buf_fini(&x);
-    gs_buf_fini(&y);
-    return same;
+    return gs_slice_eq(gs_buf_slice(&x), gs_buf_slice(&y));
 }
 
 /* Compares all values except lists of objects. */
@@ -136,7 +132,8 @@ refuse(const struct config *fresh, const struct schema_row *row, const void *for
     const struct config_origin *o = config_origin_of(present, row);
     const char *file =
         o->source == CONFIG_FILE || o->source == CONFIG_DEFAULT ? fresh->file : o->name;
-    struct gs_buf was, is;
+    GS_BUF_LOCAL(was, VALUE_BYTES_MAX);
+    GS_BUF_LOCAL(is, VALUE_BYTES_MAX);
 
     print(row, former, &was);
     print(row, present, &is);
@@ -149,8 +146,6 @@ refuse(const struct config *fresh, const struct schema_row *row, const void *for
                         gs_buf_cstr(&was));
     else
         gs_problem_hint(problems, "use systemctl reload or run --take-over, or remove it again");
-    gs_buf_fini(&was);
-    gs_buf_fini(&is);
 }
 
 /* Does any value come from the file? */

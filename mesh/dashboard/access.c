@@ -110,9 +110,8 @@ has_only_routes(struct gs_slice body, struct gs_arena *arena)
 {
     GS_PROBLEMS_LOCAL(problems);
     struct tree_docs docs;
-    bool good;
+    bool good = body.len > 0 && tree_parse_yaml(body, NULL, arena, &docs, &problems) == GS_E_OK;
 
-    good = body.len > 0 && tree_parse_yaml(body, NULL, arena, &docs, &problems) == GS_E_OK;
     for (size_t i = 0; good && i < docs.count; i++) {
         const struct tree *kind = tree_find(docs.docs[i], "kind");
 

@@ -75,10 +75,9 @@ container_ends_with(const char *root, int pid)
     static const char *const inits[] = { "tini", "docker-init", "dumb-init", "catatonit",
                                          "podman-init" };
     bool has_init = false;
-    struct gs_slice name;
     GS_BUF_LOCAL(text, TEXT_BYTES_MAX);
+    struct gs_slice name = read_text(&text, root, "/proc/1", GS_SLICE(""), "comm");
 
-    name = read_text(&text, root, "/proc/1", GS_SLICE(""), "comm");
     for (size_t i = 0; i < GS_COUNT(inits); i++)
         has_init = has_init || gs_slice_starts(name, gs_slice_str(inits[i]));
     has_init =

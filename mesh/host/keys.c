@@ -33,9 +33,8 @@ static gs_err
 read_file(const char *path, struct config_keys *out, struct gs_why *why)
 {
     GS_PROBLEMS_LOCAL(problems);
-    gs_err e;
+    gs_err e = config_load_keys(path, out, &problems);
 
-    e = config_load_keys(path, out, &problems);
     if (e != GS_E_OK || problems.count > 0) {
         gs_err told = tell(&problems, config_shown_path(path), why);
 

@@ -84,9 +84,8 @@ registration_save(const char *dir, const char *name, struct gs_slice text, struc
     uint64_t number = GS_UID_NONE;
     GS_ARENA_LOCAL(a, 4096);
     GS_BUF_LOCAL(old, TREE_TEXT_MAX);
-    gs_err e;
+    gs_err e = gs_file_read(gs_arena_printf(&a, "%s/%s", dir, name), GS_FILE_REGULAR, &old, NULL);
 
-    e = gs_file_read(gs_arena_printf(&a, "%s/%s", dir, name), GS_FILE_REGULAR, &old, NULL);
     former = e == GS_E_OK && old.len > 0 ? parse(gs_buf_slice(&old), &a) : NULL;
     if (former && !names_owner(parse(text, &a))) {
         uid = tree_find(former, "listener_uid");

@@ -174,10 +174,9 @@ static void
 put_service(struct node *n, const struct local_service *s)
 {
     struct gs_why why = { "" };
-    struct model_service m;
     GS_ARENA_LOCAL(arena, 4096);
+    struct model_service m = service_of(s, &arena);
 
-    m = service_of(s, &arena);
     leave_out_read_models(n, s, &m, (struct model_instance *)(uintptr_t)m.instances);
     if (model_set_service(n->model, &m, &why) != GS_E_OK) {
         while (m.instance_count > 0 && m.instances[m.instance_count - 1].leaving)
@@ -236,9 +235,8 @@ static gs_err
 check_config(struct node *n, struct gs_why *why)
 {
     GS_PROBLEMS_LOCAL(problems);
-    gs_err e;
+    gs_err e = node_services_check(n, n->config, &problems);
 
-    e = node_services_check(n, n->config, &problems);
     if (e != GS_E_OK)
         (void)gs_refuse(why, e, "%s", problems.items[0].message);
     return e;
@@ -344,10 +342,9 @@ check_room(struct node *n, const struct workload_table *t, const char *source, s
 gs_err
 node_services_check_one(const struct node *n, const struct local_service *s, struct gs_why *why)
 {
-    struct model_service m;
     GS_ARENA_LOCAL(arena, 4096);
+    struct model_service m = service_of(s, &arena);
 
-    m = service_of(s, &arena);
     return model_check_service(n->model, &m, why);
 }
 

@@ -334,9 +334,8 @@ static gs_err
 apply_invite(struct running *r, struct gs_why *why)
 {
     GS_PROBLEMS_LOCAL(problems);
-    gs_err e;
+    gs_err e = keys_apply_invite(r->config, &r->key.id, &problems);
 
-    e = keys_apply_invite(r->config, &r->key.id, &problems);
     if (e != GS_E_OK)
         (void)gs_refuse(why, e, "%s: %s; %s", problems.items[0].field, problems.items[0].message,
                         problems.items[0].hint);

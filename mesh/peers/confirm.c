@@ -105,11 +105,10 @@ static void
 read_response(struct member *m)
 {
     GS_ARENA_LOCAL(arena, 1024);
-    const struct tree *root;
     const char *lost;
     struct confirm *c = m->confirm;
+    const struct tree *root = tree_from_json(gs_buf_slice(&m->call.body), &arena);
 
-    root = tree_from_json(gs_buf_slice(&m->call.body), &arena);
     gs_buf_fini(&m->call.body);
     lost = tree_text(root, "key");
     if (lost && !m->is_limited)

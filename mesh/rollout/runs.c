@@ -175,9 +175,8 @@ runs_read(struct runs *c, const struct survey_answer *from, size_t *at, size_t *
     struct run_counts *of = NULL;
     GS_ARENA_LOCAL(arena, 4096);
     struct tree *item;
-    gs_err e;
+    gs_err e = tree_next_item(from->body, "counts", at, &arena, &item, cost);
 
-    e = tree_next_item(from->body, "counts", at, &arena, &item, cost);
     if (e == GS_E_OK)
         of = find(c, gs_slice_str(tree_text(item, "run")));
     if (of && !gs_id_eq(&of->last, &from->id)) {

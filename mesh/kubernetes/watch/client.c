@@ -96,9 +96,8 @@ load_roots(struct kube_client *c, struct gs_why *why)
     struct tls_context *context;
     enum tls_file wrong;
     GS_BUF_LOCAL(text, PEM_FILE_BYTES_MAX);
-    gs_err e;
+    gs_err e = read_file(c, "ca.crt", &text, why);
 
-    e = read_file(c, "ca.crt", &text, why);
     pem[TLS_ROOTS] = gs_slice(gs_buf_cstr(&text), text.len);
     if (e == GS_E_OK && c->roots_hash != gs_hash(text.ptr, text.len, 0) &&
         (e = tls_context_new(pem, &context, &wrong, why)) == GS_E_OK) {

@@ -243,10 +243,9 @@ kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object
 static bool
 was_created_again(const struct kube_policy *p, const struct kube_object *o)
 {
-    const struct tree *t;
     GS_ARENA_LOCAL(arena, 16384);
+    const struct tree *t = p->deleted_ms > 0 ? tree_from_json(o->text, &arena) : NULL;
 
-    t = p->deleted_ms > 0 ? tree_from_json(o->text, &arena) : NULL;
     return t && kube_time_ms(t, "metadata.creationTimestamp") + 1000 > p->deleted_ms;
 }
 

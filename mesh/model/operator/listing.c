@@ -342,10 +342,9 @@ write_effect(const struct policy_object *o, struct json_out *j)
     const struct maintenance *t = &o->maint;
     struct maint_entry e = maint_entry(o, NULL);
     GS_ARENA_LOCAL(arena, 512);
-    const char *text;
+    const char *text = gs_arena_printf(&arena, "%s:%s", maint_target_text(&e, &arena),
+                                       t->drain.yes ? " drained" : "");
 
-    text = gs_arena_printf(&arena, "%s:%s", maint_target_text(&e, &arena),
-                           t->drain.yes ? " drained" : "");
     if (t->weight.place.given)
         text =
             gs_arena_printf(&arena, "%s%s weight %u", text, t->drain.yes ? "," : "", t->weight.n);
