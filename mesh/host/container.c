@@ -74,14 +74,11 @@ container_ends_with(const char *root, int pid)
 {
     static const char *const inits[] = { "tini", "docker-init", "dumb-init", "catatonit",
                                          "podman-init" };
-    bool has_init = false;
     GS_BUF_LOCAL(text, TEXT_BYTES_MAX);
     struct gs_slice name = read_text(&text, root, "/proc/1", GS_SLICE(""), "comm");
-
-    for (size_t i = 0; i < GS_COUNT(inits); i++)
-        has_init = has_init || gs_slice_starts(name, gs_slice_str(inits[i]));
-    has_init =
-        has_init && first_number(read_text(&text, root, "/proc/1/task/1", GS_SLICE(""), "children"),
+    bool has_init = GS_ANY(i, GS_COUNT(inits), gs_slice_starts(name, gs_slice_str(inits[i]))) &&
+                    first_number(read_text(&text, root, "/proc/1/task/1", GS_SLICE(""), "children"),
                                  ' ') == (uint64_t)pid;
+
     return pid == 1 || has_init;
 }

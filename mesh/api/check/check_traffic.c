@@ -197,10 +197,7 @@ check_find_stray_cards(const struct node *n, struct check_names *out)
     char host[PROXY_CARD_HOST_BYTES];
 
     SNAPSHOT_EACH_SERVICE(s, root) {
-        bool found =
-            GS_ANY(k, s->endpoint_count, proxy_stray_card(n->proxy, s->endpoints[k].hash, host));
-
-        if (found)
+        if (GS_ANY(k, s->endpoint_count, proxy_stray_card(n->proxy, s->endpoints[k].hash, host)))
             check_names_add(out, "%.*s names %s", GS_SLICE_FMT(s->name), host);
     }
 }

@@ -17,10 +17,9 @@ is_prime(uint32_t n)
 static void
 check_cookie_text(struct reader *r, const char *field, const struct policy_text *t)
 {
-    bool valid = true;
+    bool valid = GS_ALL(i, t->text.len,
+                        t->text.ptr[i] != ';' && !gs_slice_control(gs_slice_from(t->text, i)));
 
-    for (size_t i = 0; i < t->text.len; i++)
-        valid = valid && t->text.ptr[i] != ';' && !gs_slice_control(gs_slice_from(t->text, i));
     reader_require(r, valid, field, t->place, "must not contain ';' or control characters");
 }
 
