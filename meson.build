@@ -61,6 +61,16 @@ elif optimization != 'plain'
     add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', language: 'c')
 endif
 
+# A release is built with a profile (mesh/install/README.md). By default, gcc then optimizes for size
+# whatever the training has not run, and whatever is outside 99 % of its work. Users have other
+# traffic than the training, so the first two options prevent that.
+has_profile = get_option('b_pgo') == 'use'
+if has_profile
+    profile_args = ['-fprofile-partial-training', '--param=hot-bb-count-ws-permille=1000']
+    add_project_arguments(profile_args, '-Werror=missing-profile', language: 'c')
+    add_project_link_arguments(profile_args, '-flto=auto', language: 'c')
+endif
+
 # <gossamer/base/slice.h> is vocabulary or a module's interface; "mesh/base/os/loop_uv.h" is private. No
 # folder is on its own path (implicit_include_directories): our yaml.h must not hide libyaml's.
 inc = include_directories('include', '.')
@@ -93,7 +103,8 @@ subdir('mesh')
 if is_variable('mesh_dep')
     gossamer = executable('gossamer', 'mesh/main.c',
         implicit_include_directories: false,
-        c_args: portable ? ['-DGS_PORTABLE'] : [],
+        # The portable binary shares the package's profile, although its main() has one more call.
+        c_args: [portable ? '-DGS_PORTABLE' : [], has_profile ? '-Wno-coverage-mismatch' : []],
         dependencies: mesh_dep,
         install: true)
 
@@ -107,7 +118,7 @@ if is_variable('mesh_dep')
             c_args: ['-ffunction-sections', '-fdata-sections', '-fno-sanitize=all'],
             link_args: ['-static', '-Wl,--gc-sections'],
             pie: false,
-            override_options: ['b_sanitize=none', 'b_coverage=false'])
+            override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lto=false', 'b_pgo=off'])
     endif
 
     if meson.can_run_host_binaries()
