@@ -173,7 +173,8 @@ def test_the_example_manifests():
 
 # ---- guides ----
 
-GUIDES = [ROOT / "README.md", *EXAMPLES.glob("**/README.md"), *EXAMPLES.glob("coming-from/[a-z]*.md")]
+GUIDES = [ROOT / "README.md", *EXAMPLES.glob("**/README.md"),
+          *(page for folder in ("coming-from", "kubernetes", "providers") for page in EXAMPLES.glob(f"{folder}/[a-z]*.md"))]
 
 
 def test_guides_use_commands_that_exist():
