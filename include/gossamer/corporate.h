@@ -22,6 +22,8 @@ struct corporate_proxies {
 bool corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t port);
 /* True for loopback and metadata addresses, which no client may reach through a proxy. */
 bool corporate_is_forbidden(const struct gs_addr *addr);
+/* True for those, and for the addresses of private networks. */
+bool corporate_is_internal(const struct gs_addr *addr);
 
 /* ---- tunnels (RFC 9110 9.3.6) ---- */
 

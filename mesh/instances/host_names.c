@@ -1,5 +1,5 @@
-/* host_names.c - looks up the host names of instances every POLL_MS, and has the workload table
- * rebuilt when the addresses of a name have changed. */
+/* host_names.c - looks up the host names of instances every RESOLVE_CONTAINER_MS, and has the
+ * workload table rebuilt when the addresses of a name have changed. */
 #include "mesh/instances/host_names.h"
 
 #include <stdio.h>
@@ -10,12 +10,11 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/resolve.h>
 #include <gossamer/base/vec.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/services.h>
 
 #include "mesh/instances/instances.h"
 #include "mesh/node/node.h"
-
-#define POLL_MS 2000
 
 struct host_name {
     struct host_names *all;
@@ -119,7 +118,7 @@ on_poll(struct gs_timer *t)
             gs_resolve_start(all->node->loop, &all->names.items[i]->lookup);
     }
     if (all->names.count > 0)
-        gs_loop_arm(all->node->loop, t, POLL_MS);
+        gs_loop_arm(all->node->loop, t, RESOLVE_CONTAINER_MS);
 }
 
 /* ---- names ---- */

@@ -39,8 +39,8 @@ corporate_is_forbidden(const struct gs_addr *addr)
            gs_addr_is_metadata(&plain);
 }
 
-static bool
-is_internal(const struct gs_addr *addr)
+bool
+corporate_is_internal(const struct gs_addr *addr)
 {
     static const char *const ranges[] = { "10.0.0.0/8",    "172.16.0.0/12", "192.168.0.0/16",
                                           "100.64.0.0/10", "240.0.0.0/4",   "fc00::/7" };
@@ -97,7 +97,7 @@ corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t por
     bool is_address = gs_addr_parse_ip(&addr, host);
 
     host.len -= gs_slice_ends(host, GS_SLICE(".")) ? 1 : 0;
-    if (is_address ? is_internal(&addr) : !is_public_name(host))
+    if (is_address ? corporate_is_internal(&addr) : !is_public_name(host))
         return true;
     while (gs_slice_cut(&rest, ',', &item)) {
         ptrdiff_t colon = gs_slice_rfind(item = gs_slice_trim(item), ':');

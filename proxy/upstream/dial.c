@@ -203,6 +203,8 @@ connect_next(struct dial *d, enum reason last)
     uint32_t count = d->name ? d->name->count : 1;
     uint16_t port = d->addr.port;
 
+    if (d->name && d->stream)
+        dial_cache_expire(d->name);
     drop_stream(d);
     for (; !d->stream && d->tried < count; d->tried++) {
         if (d->name)
@@ -259,7 +261,9 @@ prepare(struct gs_defer *defer)
         return;
     if (n && dial_cache_wait(&n->entry, defer)) {
         if (n->count > 0)
-            gs_loop_arm(d->worker->loop, &d->timer, RESOLVE_WAIT_MS);
+            gs_loop_arm(d->worker->loop, &d->timer,
+                        d->choice == DIAL_CONFIGURED && !d->tls ? RESOLVE_WAIT_PLAIN_MS
+                                                                : RESOLVE_WAIT_MS);
         return;
     }
     if (d->tls && dial_cache_wait(&d->tls->entry, defer))

@@ -7,6 +7,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/map.h>
+#include <gossamer/corporate.h>
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/io.h>
 
@@ -158,7 +159,16 @@ on_resolved(struct gs_resolve *r)
         if (r->result != GS_RESOLVE_FAILED)
             share_name(n, true);
     }
+    if (GS_ANY(i, n->count, corporate_is_internal(&n->addrs[i])))
+        r->ttl_ms = GS_MIN(r->ttl_ms, RESOLVE_CONTAINER_MS);
+    n->resolved_ms = n->entry.cache->worker->loop->now_ms;
     refreshed(&n->entry, r->ttl_ms);
+}
+
+void
+dial_cache_expire(struct cached_name *n)
+{
+    n->entry.expires_ms = GS_MIN(n->entry.expires_ms, n->resolved_ms + RESOLVE_TTL_MIN_MS);
 }
 
 static void
@@ -169,6 +179,10 @@ refresh_name(struct cache_entry *e)
 
     if (n->count == 0)
         share_name(n, false);
+    /* While the DNS fails, connections do not wait for it. But if the name has not been used for a
+     * while, the DNS has probably recovered, and the addresses may have changed. */
+    if (n->count > 0 && e->cache->worker->loop->now_ms > e->expires_ms + RESOLVE_RETRY_MS)
+        e->outdated = false;
     r->known = n->addrs;
     r->known_count = n->count;
     (void)snprintf(r->host, sizeof(r->host), "%.*s", GS_SLICE_FMT(e->key));

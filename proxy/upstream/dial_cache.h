@@ -27,6 +27,7 @@ struct cached_name {
     struct gs_addr addrs[RESOLVED_MAX]; /* with port 0 */
     uint32_t count;
     struct gs_addr working; /* the last one that accepted a connection */
+    uint64_t resolved_ms;   /* when the last lookup ended */
 };
 
 struct cached_tls {
@@ -52,6 +53,9 @@ struct cached_tls *dial_cache_tls(struct dial_cache *c, const struct tls_policy 
 void dial_cache_unref(struct cache_entry *e);
 /* True: the entry is not ready, and `waiter` will run when it is, unless it is cancelled. */
 bool dial_cache_wait(struct cache_entry *e, struct gs_defer *waiter);
+/* Call this when a connection to the name has failed. Its next use then looks it up again, whatever
+ * its TTL, but at most once in RESOLVE_TTL_MIN_MS. */
+void dial_cache_expire(struct cached_name *n);
 /* Returns true if `addr` is no longer among the name's cached addresses. It ignores the port, and
  * does not wait for a refresh. */
 bool dial_cache_has_moved(struct cached_name *n, struct gs_addr addr);

@@ -71,9 +71,15 @@
 #define RESOLVE_TTL_MIN_MS 1000   /* shortest time to keep addresses; /etc/hosts has no TTL */
 #define RESOLVE_TTL_MAX_MS 300000 /* longest time to keep addresses, whatever their TTL */
 #define RESOLVE_RETRY_MS 2000     /* before a failed lookup is repeated */
+/* The longest time to keep the addresses of what may be a container. Docker's DNS gives them a TTL
+ * of 600 s, although another container can get them at any time. */
+#define RESOLVE_CONTAINER_MS 2000
 /* If a name is being looked up again, a new connection waits this long for the result before it
  * uses the old addresses. */
 #define RESOLVE_WAIT_MS 100
+/* Replaces RESOLVE_WAIT_MS for a target without TLS, because whoever has its old address by now
+ * would get its key. */
+#define RESOLVE_WAIT_PLAIN_MS 1000
 #define LOOKUPS_MAX 32 /* concurrent lookups of the control thread; each has a socket */
 /* Resolved names and TLS contexts in a worker's cache. Beyond this number, the worker drops the
  * least recently used entries, except those that are still in use. */

@@ -272,7 +272,7 @@ gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
     r->lookup = q;
     r->count = 0;
     r->result = GS_RESOLVE_FAILED;
-    r->ttl_ms = RESOLVE_TTL_MAX_MS;
+    r->ttl_ms = strchr(r->host, '.') ? RESOLVE_TTL_MAX_MS : RESOLVE_CONTAINER_MS;
     q->owner = r;
     q->loop = l;
     gs_list_init(&q->sockets);

@@ -1,5 +1,6 @@
 /* external.c - services outside the mesh: `external` of the configuration, and ServiceEntries. No
  * node lists the instances. Instance N is at N.test, and "moving.test" can change its addresses. */
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
 #include "tests/sim/node/operator.h"
@@ -306,9 +307,33 @@ follow_a_name(struct mesh *m, const char *resolution, uint32_t at_first)
     expect(m, instances_used(m) == 1);
     machines.moving_name = "x.test";
     mesh_run(m, 2 * SIM_TTL_MS * MS);
-    (void)get(m); /* after a failed lookup, it does not wait for the next one */
-    mesh_run(m, 10 * MS);
     expect(m, strstr(get(m)->proxy_status, "no such name"));
+}
+
+/* The first target moves to a machine on which its port is closed, so that the second target
+ * responds. The server at its old address stands for another container. */
+static void
+a_target_follows_its_container(struct mesh *m)
+{
+    use_targets(m);
+    machines.moving_name = "0.test";
+    expect(m, last_of(post(m, 0, "last")) == 0);
+    machines.moving_name = "2.test";
+    machines.lookup_ns = 3 * RESOLVE_WAIT_MS * MS;
+    mesh_run(m, (RESOLVE_CONTAINER_MS + 1) * MS);
+    expect(m, last_of(post(m, 0, NULL)) == 1);
+}
+
+static void
+a_failed_connection_causes_a_lookup(struct mesh *m)
+{
+    machines.moving_name = "1.test";
+    use_entry(m, "DNS_ROUND_ROBIN");
+    instance_listen(&m->instances[1], false);
+    expect(m, get(m)->status == 503);
+    machines.moving_name = "2.test";
+    mesh_run(m, RESOLVE_TTL_MIN_MS * MS);
+    expect(m, last_of(get(m)) == 2);
 }
 
 static void
@@ -428,6 +453,8 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(no_request_fails_while_one_provider_works),
     SCENARIO(a_reload_keeps_resolved_endpoints),
     SCENARIO(a_reload_keeps_resolved_names),
+    SCENARIO(a_target_follows_its_container),
+    SCENARIO(a_failed_connection_causes_a_lookup),
     SCENARIO(dns_uses_all_addresses),
     SCENARIO(dns_round_robin_uses_one_address),
     { "external.a_login_is_not_shared", a_login_is_not_shared, .where = ONLY_EVERYWHERE,
