@@ -209,7 +209,8 @@ is_host(struct gs_slice s)
     return s.len > 0;
 }
 
-/* Like is_host(), but it also accepts '_', because the name of a Compose service may have that. */
+/* Like is_host(), but it also accepts '_', because the name of a Compose service may have that.
+ * This is the grammar of every name that the node only looks up. */
 static bool
 is_dns_name(struct gs_slice s)
 {
@@ -404,7 +405,7 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     };
     const struct scheme *is = schemes;
     struct config_target t;
-    struct gs_slice host;
+    struct gs_slice host, labels;
     uint64_t port;
     struct gs_addr v6;
     char with_port[64];
@@ -435,11 +436,14 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     if (port < 1 || port > UINT16_MAX)
         return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has no valid port", GS_SLICE_FMT(text));
     (void)snprintf(with_port, sizeof(with_port), "%.*s:0", GS_SLICE_FMT(host));
-    if (host.len > 253 ||
-        (bracketed ? gs_addr_parse(&v6, gs_slice_str(with_port), NULL) != GS_E_OK : !is_host(host)))
+    labels = gs_slice_head(host, host.len - gs_slice_ends(host, GS_SLICE(".")));
+    if (bracketed ? gs_addr_parse(&v6, gs_slice_str(with_port), NULL) != GS_E_OK
+                  : !is_dns_name(labels))
         return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has no valid host", GS_SLICE_FMT(text));
     if (bracketed)
         host = gs_slice(host.ptr + 1, host.len - 2);
+    else if (t.tls)
+        host = labels; /* the name in a certificate has no final dot */
     t.host = gs_arena_strdup(arena, host);
     t.port = (uint16_t)port;
     *out = t;
@@ -484,14 +488,16 @@ parse_instance(const struct value_type *type, struct gs_slice text, struct gs_ar
 {
     struct config_addr a = { .name = NULL };
     gs_err e = parse_address(type, text, arena, &a.address, error);
-    /* For a URL or "localhost", the error of parse_address() is the one that helps. */
-    bool may_be_name = gs_slice_find(text, ':') > 0 && !gs_slice_contains(text, "://") &&
-                       !gs_slice_starts(text, GS_SLICE("localhost:"));
+    /* For a URL, the error of parse_address() is the one that helps. */
+    bool may_be_name = gs_slice_find(text, ':') > 0 && !gs_slice_contains(text, "://");
 
     if (e != GS_E_OK && may_be_name && !gs_addr_parse_ip(&(struct gs_addr){ 0 }, text))
         e = parse_peer(text, arena, &a, error);
     if (e == GS_E_OK && a.address.port == 0)
         e = fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has no port", GS_SLICE_FMT(text));
+    /* A lookup would make two instances of it, of which one is at ::1. */
+    if (a.name && gs_slice_among(gs_slice_str(a.name), "localhost localhost."))
+        a = (struct config_addr){ .address = { 4, a.address.port, { 127, 0, 0, 1 } } };
     if (e == GS_E_OK)
         memcpy(out, &a, sizeof(a));
     return e;

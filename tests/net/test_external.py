@@ -311,3 +311,12 @@ def test_alpn_chooses_the_version_of_a_target(mesh):
                 frames.read(int.from_bytes(head[:3], "big"))
             s.sendall(bytes.fromhex("000001 01 05 00000001 88"))  # 200, without a body or a length
             assert response.result().status == 200 and response.result().get("Content-Length") == "0"
+
+
+def test_targets_instances_and_collectors_take_the_same_names(mesh):
+    hosts = ["my_model.invalid", "my_model.invalid."]
+    n = mesh.node([{"name": "web", "instances": [{"address": "localhost:9001", "health": {"enabled": False}}]}],
+                  external=[{"name": "llm", "targets": [f"http://{host}:8080" for host in hosts]}],
+                  tracing={"endpoint": f"http://{hosts[0]}:4318"}, start=False).start()
+    assert n.states("llm").keys() == {f"{host}:8080" for host in hosts}
+    assert n.states("web").keys() == {"127.0.0.1:9001"}

@@ -193,8 +193,6 @@ static const struct refusal refusals[] = {
       26, "services[0].instances[0].address", "GS0017" },
     { "services[].instances[].address", SERVICE "  instances: [{ address: billing }]\n", 3, 26,
       "services[0].instances[0].address", "GS0013" },
-    { "services[].instances[].address", SERVICE "  instances: [{ address: localhost:80 }]\n", 3, 26,
-      "services[0].instances[0].address", "GS0013" },
     { "services[].instances[].address", SERVICE "  instances: [{ address: 10.0.0.256:80 }]\n", 3,
       26, "services[0].instances[0].address", "GS0013" },
     { "services[].instances[].address", SERVICE "  instances: [{ address: a:0 }]\n", 3, 26,
