@@ -159,7 +159,7 @@ spec:
         - name: gossamer
           image: "gossamer:dev"
           imagePullPolicy: IfNotPresent
-          args: [pods, run, -c, /etc/gossamer/gossamer.yaml]
+          args: [pods, run, -c, /etc/gossamer/gossamer.yaml, "--cni-conf-dir=/host/etc/cni/net.d"]
           env:
             - name: GOSSAMER_NODE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }

@@ -60,7 +60,8 @@ base_sources = files(
     'snapshot/workload.c',
 )
 
-cni_base_sources = files('alloc.c', 'buf.c', 'check.c', 'err.c', 'fsm.c', 'json_out.c', 'slice.c')
+cni_base_sources = files('alloc.c', 'buf.c', 'check.c', 'err.c', 'fsm.c', 'json_out.c', 'slice.c',
+    'os/file_posix.c')
 
 # Uses the operating system. The simulator replaces these files (tests/sim/path).
 base_os_sources = files(

@@ -15,8 +15,6 @@
 #include "mesh/kubernetes/watch/kube.h"
 #include "mesh/peers/roster.h"
 
-#define RESTORED_RECENTLY_MS 3600000
-
 /* ---- findings ---- */
 
 void
@@ -66,12 +64,12 @@ put_entry(struct check_lines *l, const struct node *n, const struct parent_statu
                   "mount the CNI folders of this cluster; see examples/kubernetes",
                   "the CNI entry is missing, so new pods start before they are captured: %s",
                   s->cni.text);
-    else if (s->restored_ms > 0 && n->loop->now_ms < s->restored_ms + RESTORED_RECENTLY_MS)
-        check_put(l, "pods", "cni", CHECK_WARNING,
-                  "if this repeats, let the network's plugin keep other entries; for Cilium, set "
-                  "cni.exclusive=false",
-                  "another program removed the CNI entry %u s ago; it was restored",
-                  (unsigned)((n->loop->now_ms - s->restored_ms) / 1000));
+    else if (s->is_contested)
+        check_put(
+            l, "pods", "cni", CHECK_ERROR,
+            "let the network's plugin keep other entries; for Cilium, set cni.exclusive=false",
+            "another program keeps removing the CNI entry, so new pods start before they "
+            "are captured");
     if (save_error)
         check_put(l, "pods", "namespaces", CHECK_ERROR, "make room in state_dir",
                   "the CNI plugin has an outdated list of the meshed namespaces: %s", save_error);

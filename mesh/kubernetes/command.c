@@ -13,7 +13,6 @@
 #include "mesh/kubernetes/command_check.h"
 #include "mesh/kubernetes/parent/parent.h"
 
-#define HOST "/host" /* the container has the host's CNI folders below this one */
 #define UNINSTALL_NS UINT64_C(20000000000)
 #define UNINSTALL_AGAIN_MS 100
 
@@ -21,7 +20,8 @@ static struct {
     struct cli_config config;
     struct parent_options parent;
     bool all;
-} given = { .parent = { .cni_conf_dir = HOST CNI_CONF_DIR, .cni_bin_dir = HOST CNI_BIN_DIR } };
+} given = { .parent = { .cni_conf_dir = PARENT_HOST CNI_CONF_DIR,
+                        .cni_bin_dir = PARENT_HOST CNI_BIN_DIR } };
 
 /* clang-format off */
 #define CONF_DIR_OPTION                                                                            \

@@ -88,9 +88,6 @@ put_cni(struct check_lines *l, struct gs_arena *arena)
     else
         check_put(l, GROUP, "cni", CHECK_OK, NULL, "%s has the network plugin %s", chosen.conf_dir,
                   plugin);
-    if (strcmp(plugin, "cilium-cni") == 0)
-        check_put(l, GROUP, "cilium", CHECK_WARNING, "install Cilium with cni.exclusive=false",
-                  "by default, Cilium keeps removing other plugins from its CNI configuration");
 }
 
 /* Looks at the Node's own files, by changing the root of this process to that of the Node. The

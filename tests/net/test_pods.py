@@ -143,7 +143,7 @@ class Pod:
 
     def add(self, netns=None):
         """Starts the installed plugin, as a container runtime does."""
-        config = json.loads(min(self.machine.conf.iterdir()).read_text())["plugins"][-1]
+        config = self.machine.chain()[-1]
         ns = self.manifest["metadata"]["namespace"]
         p = subprocess.Popen(self.machine.bin / config["type"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={
             "CNI_COMMAND": "ADD", "CNI_NETNS": netns or f"/proc/{self.process.pid}/ns/net",
@@ -254,7 +254,12 @@ class Machine:
                 if c["group"] == "pods" and c["result"] != "ok"}
 
     def has_entry(self):
-        return PLUGIN.name in min(self.conf.glob("1*")).read_text()
+        """Whether the network's own list has it. That is written after gossamer's copy."""
+        return PLUGIN.name in (self.conf / "10-pods.conflist").read_text()
+
+    def chain(self):
+        """The plugins that a runtime would run."""
+        return json.loads(min(self.conf.glob("[0-9]*")).read_text())["plugins"]
 
 
 @pytest.fixture
@@ -427,16 +432,57 @@ def test_the_entry_is_restored(machine):
     (machine.bin / "ptp").touch()
     wait_for("the entry", machine.has_entry)
     assert (machine.bin / PLUGIN.name).read_bytes() == PLUGIN.read_bytes()
+    path.write_text(LIST.replace("1.50e3", "1400"))
+    wait_for("the entry", machine.has_entry)
+    assert machine.chain()[0]["mtu"] == 1400
+    path.write_text(LIST)
+    wait_for("the entry", lambda: machine.has_entry() and "cni" not in machine.findings())
+
+    copy = machine.conf / "10-pods-gossamer.conflist"
+    (machine.folder / "new").write_text(json.dumps({**json.loads(copy.read_text()), "plugins": [*machine.chain(), {"type": "istio-cni"}]}))
+    (machine.folder / "new").rename(copy)
     path.write_text(LIST)
     wait_for("the entry", machine.has_entry)
-    wait_for("the finding", lambda: "restored" in machine.findings().get("cni", ""))
+    assert [p["type"] for p in machine.chain()] == ["ptp", PLUGIN.name, "istio-cni"]
 
     single = '{"cniVersion": "0.3.1", "name": "one", "type": "bridge"}'
     (machine.conf / "1-one.conf").write_text(single)
     wait_for("the entry to move", lambda: path.read_text() == LIST)
-    assert [p["type"] for p in json.loads(min(machine.conf.glob("1*")).read_text())["plugins"]] == ["bridge", PLUGIN.name]
+    assert [p["type"] for p in machine.chain()] == ["bridge", PLUGIN.name]
     machine.node.cli("pods", "uninstall")
     assert {p.name: p.read_text() for p in machine.conf.iterdir()} == {"1-one.conf": single, path.name: LIST}
+
+
+def test_the_entry_outlasts_a_rewrite_while_gossamer_is_down(machine):
+    def delete_a_pod():
+        subprocess.run(PLUGIN, input=json.dumps(entry), text=True, env={"CNI_COMMAND": "DEL"}, check=True)
+
+    machine.run()
+    machine.node.stop()
+    path, entry = machine.conf / "10-pods.conflist", machine.chain()[-1]
+    path.write_text(LIST.replace("1.50e3", "1400"))
+    assert [p["type"] for p in machine.chain()] == ["ptp", PLUGIN.name]
+    assert Pod(machine, "plain", "plain").add().wait() == 0 and machine.chain()[0]["mtu"] == 1400
+
+    path.unlink()  # the network is replaced, so its old plugin fails
+    (machine.conf / "20-new.conflist").write_text(new := LIST.replace("ptp", "bridge"))
+    delete_a_pod()
+    assert [p["type"] for p in machine.chain()] == ["bridge", PLUGIN.name]
+    machine.node.cli("pods", "uninstall", "--cni-conf-dir", str(machine.conf))
+    delete_a_pod()
+    assert {p.name: p.read_text() for p in machine.conf.iterdir()} == {"20-new.conflist": new}
+
+
+def test_a_contested_entry_is_an_error(machine):
+    def act_as_cilium():
+        for copy in machine.conf.glob("*-gossamer.conflist"):
+            copy.rename(f"{copy}.cilium_bak")
+        return machine.node.logged("cni.contested")
+
+    machine.run()
+    wait_for("the finding", lambda: act_as_cilium() and "keeps removing" in machine.findings().get("cni", ""))
+    wait_for("its end", lambda: "cni" not in machine.findings())
+    assert sorted(p.name for p in machine.conf.iterdir()) == ["10-pods-gossamer.conflist", "10-pods.conflist"]
 
 
 def test_the_temporary_file_causes_no_new_attempt(machine):

@@ -143,13 +143,13 @@ cni_wrap(struct gs_slice configuration, struct gs_buf *out)
 }
 
 bool
-cni_plugin_type(struct gs_slice list, size_t index, struct gs_slice *type)
+cni_plugin_at(struct gs_slice list, size_t index, struct gs_slice *out)
 {
     struct gs_slice rest = cni_member(list, "plugins"), plugin;
 
     for (size_t i = 0; take(&rest, i == 0 ? '[' : ',') && take_value(&rest, &plugin); i++) {
         if (i == index) {
-            *type = cni_string(plugin, "type");
+            *out = plugin;
             return true;
         }
     }

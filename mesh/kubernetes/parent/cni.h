@@ -22,5 +22,5 @@ gs_err cni_edit_list(struct gs_slice list, struct gs_slice entry, struct gs_buf 
                      struct gs_why *why) GS_MUST_CHECK;
 /* Appends a list whose only plugin is the configuration of a .conf file. */
 void cni_wrap(struct gs_slice configuration, struct gs_buf *out);
-/* The type of the list's plugin at this index. False: it has no more. */
-bool cni_plugin_type(struct gs_slice list, size_t index, struct gs_slice *type);
+/* The JSON text of the list's plugin at this index. False: it has no more. */
+bool cni_plugin_at(struct gs_slice list, size_t index, struct gs_slice *out);

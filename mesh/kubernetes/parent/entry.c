@@ -1,11 +1,17 @@
 /* entry.c - installs and removes gossamer's entry in the CNI configuration. The container runtime
- * uses only the configuration file whose name sorts first in the CNI folder. If that is a
- * .conflist, we add our entry to it. A .conf file holds only one plugin, so in that case we write a
- * new list with both plugins, under a name that sorts before that file. */
+ * uses only the configuration file whose name sorts first in the CNI folder:
+ *
+ *     10-calico-gossamer.conflist    ours: a copy of the next file, with our entry
+ *     10-calico.conflist             the network's own
+ *
+ * Calico, k3s and Cilium rewrite their file at every start. If our entry were only in there, pods
+ * would start outside the mesh after a reboot. We add it there all the same, if the file is a list,
+ * because a runtime or Multus can be set up to use that file by its name. */
 #include "mesh/kubernetes/parent/entry.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
@@ -17,8 +23,8 @@
 
 #include "mesh/kubernetes/parent/cni.h"
 
-/* To name the list that we create for a .conf file, this suffix replaces the file's extension. The
- * list then sorts before that file, because '-' sorts before '.'. */
+/* To name our copy of a file, this suffix replaces the file's extension. The
+ * copy then sorts before that file, because '-' sorts before '.'. */
 #define DERIVED "-gossamer.conflist"
 #define PROGRAM_BYTES_MAX (16u << 20)
 
@@ -40,7 +46,8 @@ replace(const char *dir, const char *name, struct gs_slice bytes, mode_t mode,
     int fd;
     gs_err e = GS_E_OK;
 
-    (void)unlink(join(temporary, dir, ENTRY_TEMPORARY));
+    (void)snprintf(temporary, sizeof(temporary), "%s/" ENTRY_TEMPORARY "%d", dir, getpid());
+    (void)unlink(temporary);
     fd = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (stat(join(path, dir, name), &st) != 0 || !former)
         st = (struct stat){ .st_mode = mode };
@@ -76,10 +83,12 @@ static gs_err
 find_other_plugins(const char *bin_dir, struct gs_slice list, struct gs_why *why)
 {
     char path[PATH_MAX];
-    struct gs_slice type;
+    struct gs_slice plugin;
     struct stat st;
 
-    for (size_t i = 0; cni_plugin_type(list, i, &type); i++) {
+    for (size_t i = 0; cni_plugin_at(list, i, &plugin); i++) {
+        struct gs_slice type = cni_string(plugin, "type");
+
         (void)snprintf(path, sizeof(path), "%s/%.*s", bin_dir, GS_SLICE_FMT(type));
         if (type.len > 0 && !gs_slice_eq(type, GS_SLICE(CNI_PLUGIN)) && lstat(path, &st) == 0)
             return GS_E_OK;
@@ -113,18 +122,6 @@ ends(const char *name, const char *suffix)
     return gs_slice_ends(gs_slice_str(name), gs_slice_str(suffix));
 }
 
-/* Returns the name of the CNI plugin list that gets our entry. That is `name` itself if it is a
- * .conflist file. Any other file is not a list, so we create one, whose name is derived from
- * `name`. */
-static const char *
-list_for(const char *name, char out[NAME_MAX + 1])
-{
-    if (ends(name, ".conflist"))
-        return name;
-    (void)snprintf(out, NAME_MAX + 1, "%.*s" DERIVED, (int)(strrchr(name, '.') - name), name);
-    return out;
-}
-
 /* Reads the configuration file `name` into *text. Then it appends that file's list of plugins to
  * *edited, with `entry` in place of our former entry. */
 static gs_err
@@ -144,36 +141,13 @@ read_and_edit(const char *dir, const char *name, struct gs_slice entry, struct g
     return e == GS_E_OK ? e : gs_refuse(why, e, "cannot use %s/%s: %s", dir, name, reason.text);
 }
 
-/* Puts `entry` into the list of CNI plugins for the configuration file `name` (see list_for()), or
- * removes our entry if `entry` is empty. The plugin's program is installed first, because an entry
- * without its program would keep all pods from starting. */
-static gs_err
-edit(const struct entry_options *o, const char *name, struct gs_slice entry, bool *changed,
-     struct gs_why *why)
-{
-    char derived[NAME_MAX + 1], path[PATH_MAX];
-    const char *dir = o->conf_dir, *list = list_for(name, derived);
-    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
-    GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
-    gs_err e;
-
-    e = read_and_edit(dir, name, entry, &text, &edited, why);
-    if (e == GS_E_OK && entry.len > 0)
-        e = install_program(o->bin_dir, gs_buf_slice(&edited), why);
-    *changed = e == GS_E_OK && !gs_file_has(join(path, dir, list), gs_buf_slice(&edited));
-    if (*changed)
-        e = replace(dir, list, gs_buf_slice(&edited), 0600, list == name ? &text : NULL, why);
-    return e;
-}
-
 struct folder {
     const char *dir;
-    /* The configuration file whose name sorts first, not counting the lists that we have created;
-     * empty: none. */
-    char first[NAME_MAX + 1];
-    /* The name of the plugin list in which our entry must stay. The entry is removed from all other
-     * files. */
-    const char *kept;
+    /* The network's configuration, which is the file whose name sorts first without our copies, and
+     * the name for our copy of it. Both are empty if there is none. */
+    char first[NAME_MAX + 1], copy[NAME_MAX + 1];
+    char former_copy[NAME_MAX + 1]; /* a copy that the folder has now; empty: none */
+    bool changed;                   /* our entry had to be written */
     gs_err result;
     struct gs_why *why;
 };
@@ -184,30 +158,105 @@ find_first(void *arg, const char *name)
     struct folder *f = arg;
     bool is_configuration = ends(name, ".conflist") || ends(name, ".conf") || ends(name, ".json");
 
-    if (is_configuration && !ends(name, DERIVED) && (!f->first[0] || strcmp(name, f->first) < 0))
+    if (ends(name, DERIVED)) {
+        (void)snprintf(f->former_copy, sizeof(f->former_copy), "%s", name);
+    } else if (is_configuration && (!f->first[0] || strcmp(name, f->first) < 0)) {
         (void)snprintf(f->first, sizeof(f->first), "%s", name);
+        (void)snprintf(f->copy, sizeof(f->copy), "%.*s" DERIVED, (int)(strrchr(name, '.') - name),
+                       name);
+    }
 }
 
-/* Removes our entry from the file `name`, unless that file is f->kept, the list in which the entry
- * should stay. A file that is not a valid plugin list is ignored, because the runtime cannot run
- * our plugin from it. */
+/* The JSON text of our entry in a list. Empty: it has none. */
+static struct gs_slice
+entry_in(const struct gs_buf *list)
+{
+    struct gs_slice plugin;
+
+    for (size_t i = 0; cni_plugin_at(gs_buf_slice(list), i, &plugin); i++) {
+        if (gs_slice_eq(cni_string(plugin, "type"), GS_SLICE(CNI_PLUGIN)))
+            return plugin;
+    }
+    return GS_SLICE("");
+}
+
+/* Writes `list` as our copy. Other chained plugins, such as Istio's, add themselves to the file
+ * that sorts first, which is that copy. So it has a hash of what we wrote, and stays as it is for
+ * as long as we would write the same. */
+static gs_err
+write_copy(struct folder *f, struct gs_slice list, struct gs_why *why)
+{
+    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
+    char hash[17];
+
+    (void)snprintf(hash, sizeof(hash), "%016" PRIx64, gs_hash(list.ptr, list.len, 0));
+    if (read_file(f->dir, f->copy, &text, NULL) == GS_E_OK && entry_in(&text).len > 0 &&
+        gs_slice_eq(cni_string(gs_buf_slice(&text), "gossamerHash"), gs_slice_str(hash)))
+        return GS_E_OK;
+    f->changed = true;
+    gs_buf_clear(&text);
+    list = gs_slice_from(list, (size_t)gs_slice_find(list, '{') + 1);
+    if (gs_buf_printf(&text, "{\"gossamerHash\": \"%s\",%.*s", hash, GS_SLICE_FMT(list)) != GS_E_OK)
+        return gs_refuse(why, GS_E_LIMIT, "%s/%s is too large", f->dir, f->first);
+    return replace(f->dir, f->copy, gs_buf_slice(&text), 0600, NULL, why);
+}
+
+/* Puts `entry` into the configuration file `name` and into our copy of it, or removes our entry
+ * from that file if `entry` is empty. Unless bin_dir is NULL, the plugin's program is installed
+ * first, because an entry without its program would keep all pods from starting. */
+static gs_err
+edit(struct folder *f, const char *name, struct gs_slice entry, const char *bin_dir,
+     struct gs_why *why)
+{
+    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
+    GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
+    gs_err e = read_and_edit(f->dir, name, entry, &text, &edited, why);
+
+    if (e == GS_E_OK && bin_dir)
+        e = install_program(bin_dir, gs_buf_slice(&edited), why);
+    if (e == GS_E_OK && entry.len > 0)
+        e = write_copy(f, gs_buf_slice(&edited), why);
+    if (e != GS_E_OK || !ends(name, ".conflist") ||
+        gs_slice_eq(gs_buf_slice(&text), gs_buf_slice(&edited)))
+        return e;
+    f->changed = true;
+    return replace(f->dir, name, gs_buf_slice(&edited), 0600, &text, why);
+}
+
+/* Removes what we have put into the file `name`, unless that is f->first or f->copy. Cilium renames
+ * the files of others, so a copy may have a further suffix. A file that is not a valid plugin list
+ * is ignored, because the runtime cannot run our plugin from it. */
 static void
 remove_from(void *arg, const char *name)
 {
     struct folder *f = arg;
     char path[PATH_MAX];
     struct gs_why why;
-    bool changed;
     gs_err e = GS_E_OK;
 
-    if (strcmp(name, f->kept) == 0)
+    if (strcmp(name, f->first) == 0 || strcmp(name, f->copy) == 0)
         return;
-    if (ends(name, DERIVED))
+    if (strstr(name, DERIVED) || (!f->first[0] && strstr(name, ENTRY_TEMPORARY)))
         e = gs_file_delete(join(path, f->dir, name), &why);
     else if (ends(name, ".conflist"))
-        e = edit(&(struct entry_options){ f->dir }, name, GS_SLICE(""), &changed, &why);
+        e = edit(f, name, GS_SLICE(""), NULL, &why);
     if (e != GS_E_OK && e != GS_E_MALFORMED && e != GS_E_NOT_FOUND)
         f->result = gs_refuse(f->why, e, "%s", why.text);
+}
+
+/* A malformed file may be half written, so our copy outlasts that. But the copy must not hide a
+ * valid configuration that we cannot join. */
+static gs_err
+update(struct folder *f, struct gs_slice entry, const char *bin_dir, struct gs_why *why)
+{
+    gs_err e = f->first[0]
+                   ? edit(f, f->first, entry, bin_dir, why)
+                   : gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", f->dir);
+
+    if (e == GS_E_UNSUPPORTED || e == GS_E_NOT_FOUND)
+        f->copy[0] = '\0';
+    gs_dir_list(f->dir, remove_from, f);
+    return e;
 }
 
 static void
@@ -218,6 +267,7 @@ put_entry(const struct entry_options *o, struct gs_buf *out)
     json_kstr(&j, "type", CNI_PLUGIN);
     json_kstr(&j, "socket", o->socket);
     json_kstr(&j, "namespaces", o->namespaces);
+    json_kstr(&j, "confDir", o->host_conf_dir);
     json_kbool(&j, "failOpen", o->fails_open);
     json_obj_end(&j);
 }
@@ -225,22 +275,26 @@ put_entry(const struct entry_options *o, struct gs_buf *out)
 gs_err
 entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
 {
-    struct folder f = { .dir = o->conf_dir, .kept = "" };
-    char derived[NAME_MAX + 1];
+    struct folder f = { .dir = o->conf_dir };
     GS_BUF_LOCAL(entry, CNI_BYTES_MAX);
     gs_err e;
 
-    *changed = false;
     put_entry(o, &entry);
     gs_dir_list(o->conf_dir, find_first, &f);
-    if (f.first[0]) {
-        f.kept = list_for(f.first, derived);
-        e = edit(o, f.first, gs_buf_slice(&entry), changed, why);
-    } else {
-        e = gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", o->conf_dir);
-    }
-    gs_dir_list(o->conf_dir, remove_from, &f);
+    e = update(&f, gs_buf_slice(&entry), o->bin_dir, why);
+    *changed = f.changed;
     return e;
+}
+
+void
+entry_follow(const char *conf_dir)
+{
+    struct folder f = { .dir = conf_dir };
+    GS_BUF_LOCAL(copy, CNI_BYTES_MAX);
+
+    gs_dir_list(conf_dir, find_first, &f);
+    if (read_file(conf_dir, f.former_copy, &copy, NULL) == GS_E_OK && entry_in(&copy).len > 0)
+        (void)update(&f, entry_in(&copy), NULL, NULL);
 }
 
 gs_err
@@ -250,7 +304,7 @@ entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TE
     struct folder f = { .dir = conf_dir };
     GS_BUF_LOCAL(text, CNI_BYTES_MAX);
     GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
-    struct gs_slice type;
+    struct gs_slice first;
     gs_err e;
 
     gs_dir_list(conf_dir, find_first, &f);
@@ -258,15 +312,15 @@ entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TE
         return gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", conf_dir);
     if ((e = read_and_edit(conf_dir, f.first, GS_SLICE("{}"), &text, &edited, why)) == GS_E_OK)
         e = find_other_plugins(bin_dir, gs_buf_slice(&edited), why);
-    if (e == GS_E_OK && cni_plugin_type(gs_buf_slice(&edited), 0, &type))
-        (void)snprintf(plugin, ENTRY_PLUGIN_TEXT, "%.*s", GS_SLICE_FMT(type));
+    if (e == GS_E_OK && cni_plugin_at(gs_buf_slice(&edited), 0, &first))
+        (void)snprintf(plugin, ENTRY_PLUGIN_TEXT, "%.*s", GS_SLICE_FMT(cni_string(first, "type")));
     return e;
 }
 
 gs_err
 entry_remove(const char *conf_dir, struct gs_why *why)
 {
-    struct folder f = { .dir = conf_dir, .kept = "", .why = why };
+    struct folder f = { .dir = conf_dir, .why = why };
 
     gs_dir_list(conf_dir, remove_from, &f);
     return f.result;

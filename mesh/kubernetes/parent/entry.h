@@ -4,10 +4,12 @@
 
 #include <gossamer/base/buf.h>
 
-#define ENTRY_TEMPORARY ".gossamer.tmp" /* the runtime ignores files with this extension */
+/* The name of a temporary file, before the pid of its writer. The runtime ignores its extension. */
+#define ENTRY_TEMPORARY ".gossamer.tmp"
 
 struct entry_options {
     const char *conf_dir, *bin_dir; /* as mounted in this container */
+    const char *host_conf_dir;      /* as the plugin sees it */
     /* The paths of the parent's socket and of the file with the meshed namespaces. They are passed
      * to the plugin, so they must be the same on the host as in this container. */
     const char *socket, *namespaces;
@@ -18,11 +20,14 @@ struct entry_options {
  * nothing if both are in place. Sets *changed if the entry was missing or different. */
 gs_err entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
     GS_MUST_CHECK;
+/* Brings our copy of the network's list up to date, and keeps the entry that it has. Does nothing
+ * if the folder has no such copy, as after an uninstallation. */
+void entry_follow(const char *conf_dir);
 /* Tests whether entry_install() would find what it needs in these folders, and changes nothing. On
  * success, it writes the type of the network's own plugin to `plugin`, such as "cilium-cni". */
 #define ENTRY_PLUGIN_TEXT 64
 gs_err entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TEXT],
                  struct gs_why *why) GS_MUST_CHECK;
-/* Removes the entry. The plugin's program stays, because the runtime still runs it when it deletes
- * a pod that was added with it. */
+/* Removes the entry and our copy of the list. The plugin's program stays, because the runtime still
+ * runs it when it deletes a pod that was added with it. */
 gs_err entry_remove(const char *conf_dir, struct gs_why *why) GS_MUST_CHECK;

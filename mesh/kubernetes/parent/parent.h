@@ -6,6 +6,8 @@
 #include <gossamer/base/check.h>
 #include <gossamer/base/err.h>
 
+#define PARENT_HOST "/host" /* the container has the host's CNI folders below this one */
+
 struct parent_options {
     const char *const *node_arguments; /* ends with NULL */
     const char *state_dir, *admin_socket;

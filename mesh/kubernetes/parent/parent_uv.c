@@ -48,6 +48,9 @@
  * finished. */
 #define ENTRY_SOON_MS 10
 #define ENTRY_AGAIN_MS 2000
+/* A network that starts may write its list a few times. But if we have to restore our entry this
+ * often without a quiet ENTRY_AGAIN_MS, another program is removing it on purpose. */
+#define CONTESTED_REPAIRS 8
 #define SPIRE_SOCKET_MS 500
 /* The pause after a repair of the pods, so that a pod which keeps changing its routes cannot keep
  * the parent busy. */
@@ -108,7 +111,9 @@ struct parent {
     /* The parent counts as ready once the node's workers serve all captured pods, but at the latest
      * at this time. */
     uint64_t ready_ms;
-    bool has_entry; /* the CNI entry was installed at least once */
+    bool has_entry;   /* the CNI entry was installed at least once */
+    unsigned repairs; /* how often it had to be written again, since it was last left alone */
+    uint64_t repaired_ms;
     unsigned crashes;
     uint64_t crashes_since_ms;
     struct gs_timer deadline, entry, spire, repair_pause, balancing;
@@ -215,8 +220,10 @@ on_conf_dir(uv_fs_event_t *h, const char *name, int events GS_UNUSED, int status
 {
     struct parent *p = h->data;
 
-    /* Ignore our own temporary file. Otherwise each failed write would trigger the next. */
-    if (name && strcmp(name, ENTRY_TEMPORARY) == 0)
+    /* Ignore our own temporary file. Otherwise each failed write would trigger the next. If the
+     * entry is contested, only the timer restores it, because the other program would undo each
+     * write at once. */
+    if ((name && strstr(name, ENTRY_TEMPORARY)) || p->status.is_contested)
         return;
     gs_loop_clock(p->loop);
     gs_loop_arm(p->loop, &p->entry, ENTRY_SOON_MS);
@@ -234,6 +241,20 @@ keeps_entry(const struct parent *p)
     return is_in_charge && !p->status.is_uninstalled;
 }
 
+/* Decides whether the entry is contested, after an attempt that has or has not had to write it. */
+static void
+count_repair(struct parent *p, bool changed)
+{
+    if (changed) {
+        p->repaired_ms = p->loop->now_ms;
+        if (++p->repairs == CONTESTED_REPAIRS)
+            LOG_ERROR("cni.contested", "why=\"another program keeps removing the entry\"");
+    } else if (p->loop->now_ms >= p->repaired_ms + ENTRY_AGAIN_MS) {
+        p->repairs = 0;
+    }
+    p->status.is_contested = p->repairs >= CONTESTED_REPAIRS;
+}
+
 static void
 on_entry(struct gs_timer *t)
 {
@@ -241,6 +262,7 @@ on_entry(struct gs_timer *t)
     char namespaces[PATH_MAX];
     struct entry_options o = { .conf_dir = p->o->cni_conf_dir,
                                .bin_dir = p->o->cni_bin_dir,
+                               .host_conf_dir = p->o->cni_conf_dir,
                                .socket = p->paths.active,
                                .namespaces = namespaces,
                                .fails_open = p->o->fails_open };
@@ -250,23 +272,24 @@ on_entry(struct gs_timer *t)
     if (!keeps_entry(p))
         return;
     (void)snprintf(namespaces, sizeof(namespaces), "%s/" NAMESPACES_FILE, p->o->state_dir);
+    if (gs_slice_starts(gs_slice_str(o.conf_dir), GS_SLICE(PARENT_HOST "/")))
+        o.host_conf_dir += strlen(PARENT_HOST);
     /* Watch the folder. The call has no effect if it is watched already. */
     (void)uv_fs_event_start(&p->conf_dir, on_conf_dir, o.conf_dir, 0);
     if (entry_install(&o, &changed, &why) != GS_E_OK) {
         if (strcmp(why.text, p->status.cni.text) != 0)
             LOG_ERROR("cni.not_installed", "why=\"%s\"", why.text);
-    } else if (changed && p->has_entry) {
-        LOG_WARN("cni.restored", "dir=%s why=\"another program has removed the entry\"",
-                 o.conf_dir);
-        p->status.restored_ms = p->loop->now_ms;
+    } else if (changed && p->has_entry && !p->status.is_contested) {
+        LOG_INFO("cni.updated", "dir=%s why=\"another program has changed the list\"", o.conf_dir);
     } else if (!p->has_entry) {
         LOG_INFO("cni.installed", "dir=%s", o.conf_dir);
         p->has_entry = true;
     }
-    if (why.text[0] || !uv_is_active((uv_handle_t *)&p->conf_dir))
+    count_repair(p, changed && !why.text[0]);
+    if (why.text[0] || p->repairs > 0 || !uv_is_active((uv_handle_t *)&p->conf_dir))
         gs_loop_arm(p->loop, t, ENTRY_AGAIN_MS);
     p->status.cni = why;
-    p->status.has_entry = !why.text[0];
+    p->status.has_entry = !why.text[0] && !p->status.is_contested;
     send_status(p);
 }
 

@@ -16,9 +16,11 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/channel.h>
 #include <gossamer/base/descriptor.h>
+#include <gossamer/base/file.h>
 #include <gossamer/base/json_out.h>
 
 #include "mesh/kubernetes/parent/cni.h"
+#include "mesh/kubernetes/parent/entry.h"
 #include "mesh/kubernetes/parent/wire.h"
 
 /* How long the plugin waits for the capture of a pod that is or may be meshed. This is long enough
@@ -39,6 +41,15 @@ struct request {
     struct gs_why why; /* why the pod is not captured yet */
     bool is_unknown; /* The node has not seen the pod yet, so the pod may turn out to be meshed. */
 };
+
+/* gs_file_read() calls this for a hint. The real function looks up users, which a static program
+ * cannot do, and the plugin runs as root anyway. */
+gs_err
+gs_file_permitted(const char *path GS_UNUSED, enum gs_file_use use GS_UNUSED,
+                  struct gs_why *hint GS_UNUSED)
+{
+    return GS_E_OK;
+}
 
 static int64_t
 now_ms(void)
@@ -122,23 +133,48 @@ await_start(int fd, struct request *r)
     return false;
 }
 
-static bool
-ask(struct request *r, int netns)
+/* Returns a socket that is connected to the parent, or -1. */
+static int
+connect_to_parent(struct gs_slice config)
 {
     struct sockaddr_un parent = { .sun_family = AF_UNIX };
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
-    bool may_start = false;
 
     (void)snprintf(parent.sun_path, sizeof(parent.sun_path), "%.*s",
-                   GS_SLICE_FMT(cni_string(r->config, "socket")));
+                   GS_SLICE_FMT(cni_string(config, "socket")));
+    if (connect(fd, (struct sockaddr *)&parent, sizeof(parent)) == 0)
+        return fd;
+    close(fd);
+    return -1;
+}
+
+static bool
+ask(struct request *r, int netns)
+{
+    int fd = connect_to_parent(r->config);
+    bool may_start = false;
+
     (void)gs_refuse(&r->why, GS_E_IO, "gossamer does not run on this node");
-    if (connect(fd, (struct sockaddr *)&parent, sizeof(parent)) == 0 &&
-        send_pod(fd, r->uid, netns)) {
+    if (fd >= 0 && send_pod(fd, r->uid, netns)) {
         (void)gs_refuse(&r->why, GS_E_IO, "gossamer has not got the pod from the API server yet");
         may_start = await_start(fd, r);
     }
     close(fd);
     return may_start;
+}
+
+/* Suppose that gossamer was deleted without its uninstallation, and that the network later changes
+ * its list. Our copy would hide that change, and could keep all pods from starting. So while no
+ * parent runs, the plugin updates the copy. It gets that chance even if an earlier plugin fails,
+ * because the runtime then runs DEL, beginning with the last plugin. */
+static void
+follow_network(struct gs_slice config)
+{
+    char *dir = gs_slice_dup(cni_string(config, "confDir"));
+
+    if (dir[0] && connect_to_parent(config) < 0)
+        entry_follow(dir);
+    gs_free(dir);
 }
 
 /* ---- commands ---- */
@@ -243,6 +279,7 @@ main(void)
         return 0;
     }
     read_all(STDIN_FILENO, &config);
+    follow_network(gs_buf_slice(&config));
     code = run(command, gs_buf_slice(&config));
     gs_buf_fini(&config);
     return code;

@@ -124,9 +124,8 @@ struct parent_status {
     /* The network plugin replaces a ClusterIP with an endpoint inside connect(), so the node never
      * sees which Service a pod has called. */
     bool is_balanced_at_connect;
-    struct gs_why cni; /* why the CNI plugin is not installed; empty: no error */
-    /* When another program last removed our CNI entry, on the monotonic clock; 0: never. */
-    uint64_t restored_ms;
+    struct gs_why cni;     /* why the CNI plugin is not installed; empty: no error */
+    bool is_contested;     /* another program keeps removing our CNI entry */
     struct gs_why removal; /* why an uninstallation is incomplete; empty: no error */
     bool has_entry;        /* the CNI entry is installed now */
     bool is_uninstalled;

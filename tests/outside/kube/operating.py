@@ -42,8 +42,8 @@ def commands():
     config = json.loads(on_node(1, f"cat {CNI_LIST}"))
     config["plugins"] = [plugin for plugin in config["plugins"] if "gossamer" not in plugin["type"]]
     lab.cluster("node", 1, "sh", "-c", f"cat >{CNI_LIST}.new; mv {CNI_LIST}.new {CNI_LIST}", data=json.dumps(config))
-    expect("check names a removed CNI entry", lambda: gossamer("check"), "CNI")
     expect("the entry is restored", lambda: on_node(1, f"cat {CNI_LIST}"), "gossamer")
+    report("one rewrite of the list is no finding", "CNI entry" not in gossamer("check"))
 
     kubectl("patch", "clusterrole", "gossamer", "--type=json", "-p", '[{"op": "remove", "path": "/rules/1"}]')
     try:
@@ -151,7 +151,7 @@ def expect_no_trace(ns, pods):
     left = {p.name: text for p in pods.values() for text in [p.network("sh", "-c", "nft list tables; ip rule show pref 4140; ip -6 rule show pref 4140; "
                                                                        "ip route show table all | grep -E 'table 41|proto 66'")] if text}
     report("no rule or route is left in the pods", not left, left or "")
-    expect("the CNI entry is gone", lambda: [n for n in lab.nodes() if "gossamer" in on_node(n, f"cat {CNI_LIST}")], [], 0)
+    expect("the CNI entry is gone", lambda: [n for n in lab.nodes() if "gossamer" in on_node(n, f"cat {CNI_LIST}; ls -A /etc/cni/net.d")], [], 0)
     apply(ns, client("late", 1))
     now = ready(ns, len({p.uid for p in pods.values()}) + 1)
     expect("old, unmeshed and new pods reach the Service",
@@ -181,18 +181,25 @@ def preflight():
         status, output = lab.attempt(lab.HERE / "cluster", "node", 0, "env", "PREFLIGHT_WAIT=30s", lab.EXAMPLE / "chart/preflight", *options)
         return f"status {status}: {' '.join(output.split())}"
 
+    def configure_cilium(exclusive):
+        apply("kube-system", {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cilium-config"}, "data": {"cni-exclusive": exclusive}})
+
     expect("it refuses to test an installation", test, "^status 2: .*gossamer check", 0)
     remove_manifests()
     try:
         ready(SYSTEM, 0)
+        configure_cilium("false")
         expect("this cluster passes", test, f"^status 0: .*Nodes tested: {len(lab.nodes())}$", 0)
         on_node(2, "nft 'table ip wall { chain in { type filter hook input priority 0; udp dport 4190 drop; }; }'")
+        configure_cilium("true")
         expect("each obstacle has its cure", lambda: test("--set", "cni.binDir=/usr/share"),
-               r"^status 1: Node n1 .*4190/udp of 10\.89\.255\.12 hint: open.*hint: --set cni.confDir=/etc/cni/net.d,cni.binDir=/opt/cni/bin", 0)
+               r"^status 1: Node n1 .*4190/udp of 10\.89\.255\.12 hint: open.*hint: --set cni.confDir=/etc/cni/net.d,cni.binDir=/opt/cni/bin"
+               r".*\[XX\] Cilium .*cni.exclusive=false", 0)
         expect("a missing image is named", lambda: test("--set", "image.tag=none,image.pullPolicy=Never"), "^status 1: .*gossamer:none", 0)
         expect("nothing is left", lambda: (SYSTEM in kubectl("get", "namespaces"), "gossamer" in on_node(1, f"cat {CNI_LIST}")), (False, False), 0)
     finally:
         on_node(2, "nft delete table ip wall")
+        kubectl("-n", "kube-system", "delete", "configmap", "cilium-config", "--ignore-not-found")
         lab.install()
 
 

@@ -35,7 +35,7 @@ spec:
         # Do not add `ports`. The scheduler would keep the new pod of an update Pending.
         - name: gossamer
           {{- include "gossamer.image" . | nindent 10 }}
-          args: [pods, run, -c, /etc/gossamer/gossamer.yaml{{ if .Values.cni.failOpen }}, --fail-open{{ end }}]
+          args: [pods, run, -c, /etc/gossamer/gossamer.yaml, "--cni-conf-dir=/host{{ .Values.cni.confDir }}"{{ if .Values.cni.failOpen }}, --fail-open{{ end }}]
           env:
             - name: GOSSAMER_NODE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
@@ -92,7 +92,7 @@ spec:
             - { name: config, mountPath: /etc/gossamer, readOnly: true }
             - { name: run, mountPath: /run/gossamer }
             - { name: state, mountPath: /var/lib/gossamer }
-            - { name: cni-conf, mountPath: /host/etc/cni/net.d }
+            - { name: cni-conf, mountPath: /host{{ .Values.cni.confDir }} }
             - { name: cni-bin, mountPath: /host/opt/cni/bin }
             {{- if .Values.spire.enabled }}
             - { name: spire-workload, mountPath: /run/spire/workload, readOnly: true }
