@@ -387,6 +387,20 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
                       : balance_pick(x->worker, s, tried, &x->attempt.trial);
 }
 
+/* A server that the calling pod cannot connect to is not ejected (pod_path_takes_blame()). So if
+ * the balancer picks it, we pick again as if it had been tried, which keeps priorities and
+ * zones. */
+static const struct endpoint *
+choose_for_pod(struct exchange *x, struct tried tried)
+{
+    const struct endpoint *e;
+
+    while ((e = choose_endpoint(x, &tried)) && e->origin && x->attempt.trial.token == 0 &&
+           tried.count < TRIED_MAX && !tried_has(&tried, e) && pod_path_is_denied(x, e))
+        tried.slots[tried.count++] = e->slot;
+    return e;
+}
+
 struct step_result
 attempt_pick(struct exchange *x)
 {
@@ -399,7 +413,8 @@ attempt_pick(struct exchange *x)
     if (x->route.service->has_serving || x->placement)
         placement_on_pick(x);
     if (!e)
-        e = choose_endpoint(x, exchange_tried(x, &room));
+        e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
+                                       : choose_endpoint(x, exchange_tried(x, &room));
     if (e && x->failover)
         e = failover_pick(x, e);
     if (!e)

@@ -23,6 +23,7 @@
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/inference/placement.h"
+#include "proxy/pods/pod_path.h"
 
 /* How long shows_success() remembers a failed task. That is longer than any ejection. */
 #define WORK_FAILED_MS (OUTLIER_MAX_MS + 60000)
@@ -744,6 +745,8 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_CONNECT_TIMEOUT:
     case REASON_DNS:
         record_connection(x, r);
+        if (r != REASON_DNS && pod_path_takes_blame(x))
+            return;
         blame_endpoint(x, OUTLIER_LOCAL);
         break;
     /* Use record_fault(), which excuses an HTTP/2 endpoint that was asked for an upgrade. Such a

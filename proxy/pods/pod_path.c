@@ -84,10 +84,42 @@ is_pod(const struct exchange *x, const struct endpoint *e)
            directory_find(x->worker, &e->addr).endpoint;
 }
 
+static bool
+connects_from_pod(const struct exchange *x, const struct endpoint *e)
+{
+    return x->route.source.netns != 0 && e->origin && !e->origin->is_target;
+}
+
+/* An endpoint that has only a host name cannot be knocked at, so its hash stands for it. */
+static struct gs_addr
+knock_address(const struct exchange *x, const struct endpoint *e)
+{
+    struct gs_addr to = *address_of(x, e);
+
+    if (to.family == 0)
+        memcpy(to.ip, &e->hash, sizeof(e->hash));
+    return to;
+}
+
+bool
+pod_path_takes_blame(const struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    struct gs_addr to = knock_address(x, e);
+
+    if (!connects_from_pod(x, e))
+        return false;
+    knock_deny(x->worker, x->route.source.netns, &to);
+    return true;
+}
+
 bool
 pod_path_is_denied(const struct exchange *x, const struct endpoint *e)
 {
-    return needs_knock(x, e) && knock_is_denied(x->worker, x->route.source.netns, address_of(x, e));
+    struct gs_addr to = knock_address(x, e);
+
+    return (needs_knock(x, e) || connects_from_pod(x, e)) &&
+           knock_is_denied(x->worker, x->route.source.netns, &to);
 }
 
 /* Returns an endpoint that NetworkPolicy has not denied, if possible one that is neither ejected

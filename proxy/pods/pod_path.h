@@ -8,6 +8,10 @@
 /* Completes the attempt's upstream_options. Returns false if NetworkPolicy has to be tested first
  * by a knock (knock.h). The attempt then waits for attempt.knock. */
 bool pod_path_prepare(struct exchange *x);
+/* Call this when the attempt could not connect. Returns true if that connection left from inside
+ * the calling pod. The cause may then be that pod's own NetworkPolicy or routes, so the failure
+ * must not count for other pods. Only this pod avoids the endpoint, as after a failed knock. */
+bool pod_path_takes_blame(const struct exchange *x);
 /* Has a recent knock (knock.h) shown that NetworkPolicy keeps the calling pod from e? */
 bool pod_path_is_denied(const struct exchange *x, const struct endpoint *e);
 /* Returns e, or another endpoint if e is denied in that way. */

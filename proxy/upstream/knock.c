@@ -126,7 +126,7 @@ start(struct knock *k)
     k->started_ms = loop->now_ms;
     gs_list_remove(&k->link);
     gs_list_push_back(&all->by_start, &k->link);
-    k->stream = stream_tcp_connect_by(loop, &path, &k->to, &ops, k);
+    k->stream = k->to.family != 0 ? stream_tcp_connect_by(loop, &path, &k->to, &ops, k) : NULL;
     all->streams += k->stream != NULL;
     gs_loop_arm(loop, &k->timer, k->stream ? KNOCK_TIMEOUT_MS : 1);
     gs_loop_arm_once(loop, &all->sweep, KNOCK_VALID_MS);
@@ -172,7 +172,7 @@ has_verdict(struct knock *k, unsigned verdict, uint64_t renew_ms)
 
     if (!k || k->verdict != verdict || now_ms - k->judged_ms >= KNOCK_VALID_MS)
         return false;
-    if (now_ms - k->started_ms >= renew_ms)
+    if (now_ms - k->started_ms >= renew_ms && k->to.family != 0)
         start(k);
     return true;
 }
@@ -189,8 +189,8 @@ knock_is_denied(struct worker *w, uint64_t netns, const struct gs_addr *to)
     return has_verdict(find(w, netns, to), KNOCK_DENIED, RENEW_DENIED_MS);
 }
 
-void
-knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to, struct knock_waiter *waiter)
+static struct knock *
+find_or_add(struct worker *w, uint64_t netns, const struct gs_addr *to)
 {
     struct knock *k = find(w, netns, to);
 
@@ -209,7 +209,27 @@ knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to, struct k
         gs_timer_init(&k->timer, on_timeout);
         (void)gs_map_put(&w->upstream.knocks->by_key, bytes_of(&k->key), k);
     }
+    return k;
+}
+
+void
+knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to, struct knock_waiter *waiter)
+{
+    struct knock *k = find_or_add(w, netns, to);
+
     gs_list_push_back(&k->waiters, &waiter->link);
+    start(k);
+}
+
+void
+knock_deny(struct worker *w, uint64_t netns, const struct gs_addr *to)
+{
+    struct knock *k = find_or_add(w, netns, to);
+
+    if (has_verdict(k, KNOCK_DENIED, RENEW_DENIED_MS))
+        return;
+    k->verdict = KNOCK_DENIED;
+    k->judged_ms = w->loop->now_ms;
     start(k);
 }
 

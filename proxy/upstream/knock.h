@@ -22,6 +22,9 @@ bool knock_is_denied(struct worker *w, uint64_t netns, const struct gs_addr *to)
  * loop. */
 void knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to,
                  struct knock_waiter *waiter);
+/* Records that a real connection from the pod has failed. That counts as a denial until a knock
+ * succeeds. If `to` has the family 0, it is only a key, and the denial lasts KNOCK_VALID_MS. */
+void knock_deny(struct worker *w, uint64_t netns, const struct gs_addr *to);
 void knock_forget(struct worker *w, uint64_t netns); /* forgets the results for that pod */
 /* Frees the worker's knock state. Call it when no request waits for a knock any more. Returns false
  * if a knock's connection is still closing; then call it again after the next

@@ -948,6 +948,29 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     assert old.wait(DEADLINE_S) == 0
 
 
+@pytest.mark.parametrize("verdict", ["drop", "reject with tcp reset"])
+def test_a_pod_that_cannot_connect_ejects_nothing_for_its_neighbour(machine, verdict):
+    def served_by(caller):
+        return {get(caller, ("10.96.9.9", 80)).rpartition("\n")[2] for _ in range(16)}
+
+    good, denied = Pod(machine, "good").run(), Pod(machine, "denied").run()
+    servers = {name: Pod(machine, name, "plain").run() for name in ("open", "shut")}
+    for name, pod in servers.items():
+        serve(pod, 8000, lambda *_, name=name: f"HTTP/1.1 200 OK\r\nContent-Length: 4\r\nConnection: close\r\n\r\n{name}".encode())
+    servers["shut"].inside(sh, f"nft 'table ip wall {{ chain in {{ type filter hook input priority 0; ip saddr {denied.ip} tcp dport 8000 {verdict}; }}; }}'")
+    machine.api.put(
+        kube.kube_service("web", "plain", target=8000, clusterIPs=["10.96.9.9"]),
+        kube.endpoint_slice("web", *((pod.ip, "n1") for pod in servers.values()), ns="plain", port=8000),
+        manifest("DestinationRule", "web", {"host": "web.plain.svc.cluster.local", "trafficPolicy": {
+            "loadBalancer": {"simple": "ROUND_ROBIN"}, "connectionPool": {"tcp": {"connectTimeout": "2s"}},
+            "outlierDetection": {"consecutive5xxErrors": 1, "baseEjectionTime": "10m", "maxEjectionPercent": 100}}}))
+    machine.run()
+    assert [served_by(pod) for pod in (good, denied, good)] == [{"open", "shut"}, {"open"}, {"open", "shut"}]
+    assert machine.node.counter("gossamer_retries_total") <= 4  # each worker learns by itself what the pod must avoid
+    servers["shut"].inside(sh, "nft delete table ip wall")
+    wait_for("the end of the denial", lambda: "shut" in served_by(denied))
+
+
 def test_modes_of_ports_without_a_service(machine):
     web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()
