@@ -58,6 +58,11 @@ cluster_is_pod_service(struct gs_slice name, uint16_t port)
     return port == POD_INBOUND_PORT && gs_slice_eq(name, GS_SLICE(POD_SERVICE));
 }
 
+/* A node publishes the ports that a pod excludes from the mesh in this label of the pod's
+ * instances, as in "53.8000-8010". Callers connect to those ports directly. */
+#define POD_EXCLUDED_LABEL "gossamer.dev/excluded-ports"
+bool cluster_pod_excludes(const struct endpoint *e, uint16_t port);
+
 struct pod_target { /* where a connection to the address of a pod goes; both NULL: nowhere */
     const struct service *service;
     const struct endpoint *endpoint;

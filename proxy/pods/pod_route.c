@@ -3,6 +3,7 @@
  *
  *     leaving the pod    a port of a Service ─▶ its rules and endpoints, as for any request
  *                        a meshed pod ────────▶ that pod, through its node
+ *                        its excluded port ───▶ unchanged
  *                        inside the cluster ──▶ unchanged
  *                        anything else ───────▶ by SNI or Host: a ServiceEntry; else unchanged
  *
@@ -294,9 +295,9 @@ begin_outbound(struct http_handler *handler, struct side *downstream, struct hea
     if (q.host.len > 0)
         return outbound_route(&p->out, downstream, h, &q, &route);
     t = other_target(w, &c->captured.original);
-    if (t.endpoint)
+    if (t.endpoint && !cluster_pod_excludes(t.endpoint, c->captured.port))
         return begin_at_pod(w, downstream, h, &route, t);
-    if (cluster_contains(w->root->cluster, &c->captured.original))
+    if (t.endpoint || cluster_contains(w->root->cluster, &c->captured.original))
         return pass_through(w, downstream, h, &route);
     return begin_outside(p, downstream, h, &route, &q, name);
 }
@@ -331,7 +332,10 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
 
         accepts = route_accepts(&q);
     } else if (from && (t = other_target(w, to)).endpoint) {
-        accepts = route_accepts_at_pod(t.endpoint);
+        if (cluster_pod_excludes(t.endpoint, to->port))
+            t.endpoint = NULL;
+        else
+            accepts = route_accepts_at_pod(t.endpoint);
     } else if (from && !cluster_contains(w->root->cluster, to) && !workload_port_is_tcp(to->port)) {
         accepts.http = accepts.reads_sni = accepts.has_rules = true;
         o->serves_host = serves_host;

@@ -971,6 +971,27 @@ def test_a_pod_that_cannot_connect_ejects_nothing_for_its_neighbour(machine, ver
     wait_for("the end of the denial", lambda: "shut" in served_by(denied))
 
 
+def test_meshed_callers_skip_the_mesh_only_at_an_excluded_port(machine):
+    """4142 is the port that stands for the whole pod. PORT is beyond the ranges that a pod can exclude."""
+    excluded = ",".join(map(str, [EXCLUDED_PORT, EXCLUDED_PORT + 1, 4142, *range(100, 224, 2), PORT]))
+    web = Pod(machine, "web", annotations={"gossamer.dev/exclude-inbound-ports": excluded}).run()
+    client, plain = Pod(machine, "client").run(), Pod(machine, "plain", "plain").run()
+    ports = [{"name": f"tcp-{port}", "port": port} for port in (PORT, EXCLUDED_PORT)]
+    machine.api.put(kube.kube_service("web", clusterIPs=["10.96.9.9"], ports=ports),
+                    {**kube.endpoint_slice("web", (web.ip, "n1")), "ports": ports},
+                    manifest("AuthorizationPolicy", "web", {"targetRefs": [{"group": "", "kind": "Service", "name": "web"}]}))
+    machine.run()
+    ways = (client, "10.96.9.9"), (client, web.ip), (client, web.ip6), (plain, web.ip)
+    wait_for("the Service", lambda: reaches(*ways[0], EXCLUDED_PORT))
+    assert not any(reaches(*way, PORT) for way in ways) and reaches(client, web.ip, PROBE_PORT)
+    machine.api.put(manifest("AuthorizationPolicy", "nothing", {}))
+    wait_for("the policy for all ports", lambda: not reaches(client, web.ip, PROBE_PORT))
+    assert all(reaches(*way, EXCLUDED_PORT) for way in ways) and web.is_guarded()
+    del web.manifest["metadata"]["annotations"]
+    machine.api.put(web.manifest)
+    wait_for("the end of the exclusion", lambda: not any(reaches(*way, EXCLUDED_PORT) for way in ways))
+
+
 def test_modes_of_ports_without_a_service(machine):
     web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()

@@ -80,3 +80,19 @@ snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns)
     }
     return false;
 }
+
+bool
+cluster_pod_excludes(const struct endpoint *e, uint16_t port)
+{
+    const struct gs_slice *all =
+        label_find(e->labels, e->label_count, GS_SLICE(POD_EXCLUDED_LABEL));
+    struct gs_slice rest = all ? *all : GS_SLICE_NONE, from, to;
+    uint64_t first, last;
+
+    while (gs_slice_cut(&rest, '.', &to) && gs_slice_cut(&to, '-', &from)) {
+        if (gs_slice_to_u64(from, &first) && gs_slice_to_u64(to.ptr ? to : from, &last) &&
+            first <= port && port <= last)
+            return true;
+    }
+    return false;
+}

@@ -9,6 +9,7 @@
 #include <gossamer/limits/inference.h>
 
 #include "mesh/config/json.h"
+#include "mesh/kubernetes/parent/wire.h"
 #include "mesh/kubernetes/watch/client.h"
 
 #define NEW_ARRAY(arena, items, count)                                                             \
@@ -152,9 +153,9 @@ port_at(const struct tree *t, const char *path)
     return port_of(gs_slice_str(kube_text(t, path)));
 }
 
-/* Copies a map of labels, without MODEL_UNMESHED_LABEL. Nodes use that label to mark a pod that is
- * outside the mesh. A pod must not give itself the label, because the mesh's policy would then no
- * longer apply to it. */
+/* Copies a map of labels, without those by which nodes mark a pod or its ports as outside the mesh.
+ * A pod must not give itself such a label, because the mesh's policy would then no longer apply to
+ * it. */
 static struct kube_labels
 read_labels(struct kube_object *o, const struct tree *map)
 {
@@ -163,7 +164,7 @@ read_labels(struct kube_object *o, const struct tree *map)
 
     NEW_ARRAY(&o->arena, out.items, count);
     for (size_t i = 0; i < count; i++) {
-        if (!gs_slice_eq(map->pairs[i].key, GS_SLICE(MODEL_UNMESHED_LABEL)))
+        if (!gs_slice_among(map->pairs[i].key, MODEL_UNMESHED_LABEL " " POD_EXCLUDED_LABEL))
             out.items[out.count++] =
                 (struct label){ gs_arena_copy(&o->arena, map->pairs[i].key),
                                 gs_arena_copy(&o->arena, map->pairs[i].value->text) };
@@ -501,16 +502,21 @@ count_parts(struct gs_slice list)
     return list.len / 2 < EXCLUDED_MAX ? list.len / 2 + 1 : EXCLUDED_MAX;
 }
 
+/* Keeps only as many ranges of ports as the pod's rules can have. A further port would stay
+ * captured, and yet lose the policies of its Service. */
 static struct pod_ports
 excluded_ports(struct kube_object *o, struct gs_slice list)
 {
-    size_t room = count_parts(list), count = 0;
+    size_t room = count_parts(list), count = 0, ranges = 0;
     struct gs_slice part;
     uint16_t *items;
 
     NEW_ARRAY(&o->arena, items, room);
     while (count < room && gs_slice_cut(&list, ',', &part)) {
         items[count] = port_of(gs_slice_trim(part));
+        ranges += items[count] != 0 && (count == 0 || items[count] != items[count - 1] + 1);
+        if (ranges > POD_PORTS_MAX)
+            items[count] = 0;
         o->pod->spec.omits_exclusions |= items[count] == 0 && gs_slice_trim(part).len > 0;
         count += items[count] != 0;
     }

@@ -144,7 +144,7 @@ struct kube_pod {
      * instances are published as pending. */
     bool is_settled;
     /* Some of the pod's instances are left out, because its namespace has reached the limit of
-     * instances on this node. */
+     * instances on this node. Or some of its excluded ports do not fit into their label. */
     bool is_cut;
     /* If the pod has lost its mesh label, the time at which its capture ends. Otherwise 0. */
     uint64_t leave_ms;

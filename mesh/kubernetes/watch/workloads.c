@@ -4,6 +4,7 @@
  *     captured                           an instance of its Services, and a caller
  *     captured, but its mesh label       still both, until other nodes have changed to calling
  *       was removed                      it in plaintext
+ *     captured, with excluded ports      for those ports, a second workload outside the mesh
  *     must be captured, but never was    a pending instance, so that nobody calls it in plaintext
  *     any other                          published as outside the mesh, if other nodes need that */
 #include <gossamer/base/alloc.h>
@@ -242,6 +243,49 @@ name_workload(struct workload *w, struct gs_arena *a)
         add_label(w, WORKLOAD_NAME_LABEL, w->name, a);
 }
 
+/* Moves the instances at the pod's excluded inbound ports from b->ports to a copy of `w`, which is
+ * outside the mesh. The other ports stay in a workload without that mark, and so keep their
+ * policies. */
+static void
+split_off_excluded(struct building *b, struct workload w, struct pod_ports excluded)
+{
+    struct workload_port *moved = gs_arena_alloc(&b->arena, (b->ports.count + 1) * sizeof(*moved));
+    size_t kept = 0;
+
+    w.ports = moved;
+    GS_VEC_EACH(const struct workload_port, port, &b->ports) {
+        if (GS_ANY(i, excluded.count, excluded.items[i] == port->address.port))
+            moved[w.port_count++] = *port;
+        else
+            b->ports.items[kept++] = *port;
+    }
+    b->ports.count = kept;
+    add_label(&w, MODEL_UNMESHED_LABEL, "true", &b->arena);
+    if (w.port_count > 0)
+        *GS_VEC_PUSH(&b->all) = w;
+}
+
+/* Returns the value of POD_EXCLUDED_LABEL, for callers that use the pod's address. Their calls to
+ * the ports that do not fit into a label still pass through the mesh. */
+static const char *
+excluded_text(struct kube_pod *p, struct gs_arena *a)
+{
+    const uint16_t *at = p->spec.excluded_inbound.items, *end = at + p->spec.excluded_inbound.count;
+    const char *text = "", *longer;
+
+    for (; at < end; at++, text = longer) {
+        unsigned first = *at;
+
+        while (at + 1 < end && at[1] == at[0] + 1)
+            at++;
+        longer = gs_arena_printf(a, first == *at ? "%s.%u" : "%s.%u-%u", text, first, *at);
+        if (strlen(longer + 1) > 63)
+            break;
+    }
+    p->is_cut |= at < end;
+    return text + 1;
+}
+
 static void
 add_pod(struct building *b, const struct kube_object *o)
 {
@@ -277,6 +321,8 @@ add_pod(struct building *b, const struct kube_object *o)
     }
     b->ports.count = p->is_cut ? b->room : b->ports.count;
     b->room -= b->ports.count;
+    if (capture && p->spec.excluded_inbound.count > 0)
+        split_off_excluded(b, w, p->spec.excluded_inbound);
     /* Only the node of a captured pod sees its requests, so no other pod has models or slots. */
     for (size_t i = 0; capture && i < b->ports.count; i++) {
         if (b->ports.items[i].protocol != WORKLOAD_TCP)
@@ -296,6 +342,8 @@ add_pod(struct building *b, const struct kube_object *o)
         name_workload(&w, &b->arena);
     if (capture ? !wanted : p->is_settled)
         add_label(&w, MODEL_UNMESHED_LABEL, capture ? MODEL_UNMESHED_SOON : "true", &b->arena);
+    else if (capture && p->spec.excluded_inbound.count > 0)
+        add_label(&w, POD_EXCLUDED_LABEL, excluded_text(p, &b->arena), &b->arena);
     w.port_count = (uint32_t)b->ports.count;
     if (w.port_count > 0)
         w.ports = memcpy(gs_arena_alloc(&b->arena, w.port_count * sizeof(*w.ports)), b->ports.items,

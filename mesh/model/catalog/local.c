@@ -130,12 +130,12 @@ published_tier(const struct local *w, const struct local_record *r,
 
 /* Does the published record of the service s include this label? POD_SERVICE is the built-in
  * service of which each captured pod is an instance. For that service, other nodes need only the
- * addresses, and the label that marks a pod which is leaving the mesh. */
+ * addresses, and the labels that let callers skip the mesh. */
 static bool
 is_published(const struct catalog_service *s, const struct label *l)
 {
     return !cluster_is_pod_service(s->name, s->port) ||
-           gs_slice_eq(l->name, GS_SLICE(MODEL_UNMESHED_LABEL));
+           gs_slice_among(l->name, MODEL_UNMESHED_LABEL " " POD_EXCLUDED_LABEL);
 }
 
 /* Converts an offer to one port of a record. If r is NULL, all values that may change later
