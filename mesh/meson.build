@@ -200,6 +200,7 @@ mesh_sources = files(
     'kubernetes/parent/table.c',
     'kubernetes/parent/wire.c',
     'kubernetes/pods.c',
+    'kubernetes/watch/cilium.c',
     'kubernetes/watch/client.c',
     'kubernetes/watch/crds.c',
     'kubernetes/watch/ignored.c',

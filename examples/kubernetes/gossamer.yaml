@@ -64,6 +64,10 @@ rules:
       - gossamer.dev
     resources: ["*"]
     verbs: [list, watch]
+  # To report layer-7 rules, which have no effect between meshed pods.
+  - apiGroups: [cilium.io]
+    resources: [ciliumnetworkpolicies, ciliumclusterwidenetworkpolicies]
+    verbs: [list, watch]
   - apiGroups: [""]
     resources: [events]
     verbs: [create]

@@ -17,6 +17,7 @@
 /* How long a watch may fail before the warning becomes an error. A restart of the API server takes
  * less. */
 #define STALE_MS 300000
+#define CILIUM_STEPS_MAX 5000000 /* comparisons for all of Cilium's policies, about 0.1 s */
 
 struct watches {
     struct check_names forbidden, failing, missing;
@@ -311,6 +312,34 @@ put_ignored(struct check_lines *l, const struct kube *k)
 }
 
 static void
+put_cilium(struct check_lines *l, const struct kube *k)
+{
+    struct check_names bypassed = { .count = 0 }, skipped = { .count = 0 };
+    int64_t steps = CILIUM_STEPS_MAX;
+
+    GS_VEC_EACH_POINTER(const struct kube_other, kind, &k->discovery.kinds) {
+        GS_VEC_EACH_POINTER(const struct kube_ignored, o, &kind->objects) {
+            if (o->specs && kube_cilium_is_bypassed(k, o, &steps))
+                check_names_add(&bypassed, "%s%s%s", o->ns, o->ns[0] ? "/" : "", o->name);
+            else if (o->specs && (!o->specs[0] || steps <= 0))
+                check_names_add(&skipped, "%s%s%s", o->ns, o->ns[0] ? "/" : "", o->name);
+        }
+    }
+    if (bypassed.count > 0)
+        check_put(l, GROUP, "cilium", CHECK_ERROR,
+                  "list their ports in the annotation gossamer.dev/exclude-inbound-ports of the "
+                  "called pods, or replace the rules with an AuthorizationPolicy",
+                  "Cilium cannot see requests between meshed pods, so the layer-7 rules of these "
+                  "policies allow them all: %s",
+                  check_names_text(&bypassed));
+    if (skipped.count > 0)
+        check_put(l, GROUP, "cilium-unread", CHECK_WARNING,
+                  "make sure that they have no layer-7 rules for meshed pods",
+                  "these policies of Cilium are too large or too many to examine: %s",
+                  check_names_text(&skipped));
+}
+
+static void
 put_confined(struct check_lines *l, const struct model *m)
 {
     struct check_names names = { .count = 0 };
@@ -373,6 +402,7 @@ kube_put_findings(struct check_lines *l, const struct node *n)
     put_side_doors(l, n->config);
     put_limits(l, k);
     put_ignored(l, k);
+    put_cilium(l, k);
     put_namespaces(l, &k->view.kinds[KUBE_NAMESPACE]);
     put_exports(l, &k->view.kinds[KUBE_SERVICE]);
     for (size_t i = 0; i < k->policies.count; i++) {

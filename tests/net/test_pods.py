@@ -992,6 +992,39 @@ def test_meshed_callers_skip_the_mesh_only_at_an_excluded_port(machine):
     wait_for("the end of the exclusion", lambda: not any(reaches(*way, EXCLUDED_PORT) for way in ways))
 
 
+def test_check_fails_for_layer_7_rules_of_cilium_between_meshed_pods(machine):
+    def policy(name, selector, way="ingress", ns="default", protocol="TCP", rules=True, **peers):
+        ports = {"ports": [{"port": str(PORT), "protocol": protocol}], **({"rules": {"http": [{"method": "GET"}]}} if rules else {})}
+        spec = {"endpointSelector": selector, way: [{**peers, "toPorts": [ports]}]}
+        return kube.core("CiliumNetworkPolicy" if ns else "CiliumClusterwideNetworkPolicy", name, ns, apiVersion="cilium.io/v2",
+                         **({"spec": spec} if ns else {"specs": [spec]}))
+
+    def findings():
+        return {c["name"]: (c["result"], set(c["message"].partition(": ")[2].split(", ")))
+                for c in machine.node.api("GET", "check")["check"] if c["name"] in ("cilium", "cilium-unread", "ignored", "permissions")}
+
+    web, _, _ = Pod(machine, "web").run(), Pod(machine, "client").run(), Pod(machine, "plain", "plain").run()
+    to_web, to_plain = {"matchLabels": {"k8s:app": "web"}}, {"matchLabels": {"k8s:io.kubernetes.pod.namespace": "plain"}}
+    machine.api.forbidden.add("ciliumendpoints")
+    machine.api.put(
+        policy("in", to_web), policy("out", {}, "egress", toEndpoints=[to_web]),
+        policy("wide", {"matchExpressions": [{"key": "app", "operator": "NotIn", "values": ["client"]}]}, ns=None),
+        policy("layer-4", to_web, rules=False), policy("udp", to_web, protocol="UDP"), policy("unmeshed", {}, ns="plain"),
+        policy("nobody", {"matchLabels": {"app": "db"}}), policy("to-unmeshed", {}, "egress", toEndpoints=[to_plain]),
+        policy("outside", {}, "egress", toFQDNs=[{"matchName": "example.com"}]),
+        policy("large", to_web, fromCIDR=["192.0.2.0/24"] * 2000), kube.core("CiliumEndpoint", "web", "default", apiVersion="cilium.io/v2"))
+    machine.run()
+    unread = {"cilium-unread": ("warning", {"default/large"})}
+    wait_for("the error", lambda: findings() == {"cilium": ("error", {"default/in", "default/out", "wide"}), **unread})
+    web.manifest["metadata"]["annotations"] = {"gossamer.dev/exclude-inbound-ports": str(PORT)}
+    machine.api.put(web.manifest)
+    wait_for("its end", lambda: findings() == unread)
+    costly = policy("product", {}, "egress", toEndpoints=[{}] * 2500)
+    costly["spec"]["egress"][0]["toPorts"] = [{}] * 2500 + [{"rules": {}}]
+    machine.api.put(costly)
+    wait_for("the limit on its work", lambda: "default/product" in findings()["cilium-unread"][1])
+
+
 def test_modes_of_ports_without_a_service(machine):
     web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()

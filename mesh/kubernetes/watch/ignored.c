@@ -1,4 +1,5 @@
-/* ignored.c - finds the objects of Istio and of the Gateway API that gossamer does not apply.
+/* ignored.c - finds the objects of Istio and of the Gateway API that gossamer does not apply. It
+ * also keeps the network policies of Cilium, for cilium.c.
  *
  *     GET /apis ─▶ GET /apis/GROUP/VERSION ─▶ a watch for each kind that has no other one
  *
@@ -11,6 +12,7 @@
 
 #include "mesh/kubernetes/watch/parts.h"
 
+#define CILIUM_GROUP "cilium.io"
 #define ROUND_MS 8000
 /* The pause between two rounds of discovery grows by this for each Node, to limit the total load on
  * the API server. */
@@ -98,7 +100,7 @@ kube_ignored_matters(const struct kube *k, const struct kube_other *kind,
     bool is_meshed = kube_is_labelled(&k->view, o->ns) ||
                      (k->is_applied && model_has_pods(k->node->model, gs_slice_str(o->ns)));
 
-    if (kind->is_applied || o->concern == KUBE_CONCERNS_GATEWAYS)
+    if (kind->is_applied || o->specs || o->concern == KUBE_CONCERNS_GATEWAYS)
         return false;
     return is_meshed || o->concern == KUBE_CONCERNS_ALL ||
            (o->concern == KUBE_CONCERNS_NAMESPACE &&
@@ -136,6 +138,7 @@ remove_at(struct kube_other *kind, size_t at)
 {
     if (kind->kube->reported == &kind->objects.items[at]->report)
         kind->kube->reported = NULL;
+    gs_free(kind->objects.items[at]->specs);
     gs_free(kind->objects.items[at]);
     GS_VEC_REMOVE(&kind->objects, at);
 }
@@ -163,6 +166,8 @@ on_put(struct kube_watch *w, const struct tree *t)
     o->epoch = w->epoch;
     o->concern = concern_of(kind->name, t);
     o->restricts = restricts(kind, t);
+    gs_free(o->specs);
+    o->specs = strstr(kind->api, CILIUM_GROUP) ? kube_cilium_text(t) : NULL;
 }
 
 static void
@@ -213,9 +218,9 @@ is_mesh_group(struct gs_slice group)
 {
     return (gs_slice_ends(group, GS_SLICE(".istio.io")) &&
             !gs_slice_eq(group, GS_SLICE("install.istio.io"))) ||
-           gs_slice_eq(group, GS_SLICE("gateway.networking.k8s.io")) ||
-           gs_slice_eq(group, GS_SLICE("gateway.networking.x-k8s.io")) ||
-           gs_slice_eq(group, GS_SLICE("gossamer.dev"));
+           gs_slice_among(
+               group,
+               "gateway.networking.k8s.io gateway.networking.x-k8s.io gossamer.dev " CILIUM_GROUP);
 }
 
 static bool
@@ -271,6 +276,7 @@ add_kind(struct kube *k, const char *api, const struct tree *resource)
     struct kube_other *kind;
 
     if (!name_is_label(gs_slice_str(plural)) || is_only_for_gateways(name) ||
+        (strstr(api, CILIUM_GROUP) && !strstr(name, "NetworkPolicy")) ||
         !(kind = get_kind(k, gs_slice(api, strcspn(api, "/")), plural)))
         return;
     if (is_applied(k, path))

@@ -90,6 +90,7 @@ struct kube_ignored { /* an object that gossamer does not apply */
     uint32_t epoch;
     enum kube_concern concern;
     bool restricts; /* the object is meant to restrict access */
+    char *specs;    /* from kube_cilium_text() for a policy of Cilium, and otherwise NULL */
     struct kube_report report;
     char name[];
 };
@@ -251,6 +252,13 @@ void kube_policies_fini(struct kube *k);
 void kube_policies_check(const struct kube *k);
 
 /* ---- ignored.c ---- */
+
+/* Returns the specs of a policy of Cilium as a JSON list, or "" if they are too long. The caller
+ * frees it. */
+char *kube_cilium_text(const struct tree *t);
+/* Does the policy have layer-7 rules for connections between meshed pods? Tenants choose the sizes
+ * of both, so the search counts *steps down, and gives up at 0. */
+bool kube_cilium_is_bypassed(const struct kube *k, const struct kube_ignored *o, int64_t *steps);
 
 void kube_ignored_init(struct kube *k);
 void kube_ignored_run(struct kube *k); /* call it regularly */
