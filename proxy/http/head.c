@@ -595,11 +595,15 @@ check_host(struct head *h, const struct facts *f, struct gs_why *why)
 }
 
 /* Returns the protocol that the request asks to upgrade to, or an empty slice. An upgrade to h2c is
- * ignored, because the requests on the upgraded connection could not be routed separately. */
+ * ignored, because the requests on the upgraded connection could not be routed separately.
+ *
+ * Some servers, such as uvicorn, end a request with Upgrade at its head, and read its body as the
+ * next request, which no policy has seen. So an upgrade with a body is ignored too. */
 static struct gs_slice
 requested_protocol(const struct head *h, const struct facts *f)
 {
-    if (!f->upgrade || h->minor == 0 || h->is_head)
+    if (!f->upgrade || h->minor == 0 || h->is_head || h->framing == FRAMING_CHUNKED ||
+        h->length > 0)
         return GS_SLICE_NONE;
     if (!has_option(h, "upgrade") || has_token(f->upgrade->value, "h2c"))
         return GS_SLICE_NONE;

@@ -165,7 +165,7 @@ def test_what_cannot_be_counted_needs_the_operators_consent(mesh):
         ("other", "POST", "/v1/batches;/files", b"{}", []),
         ("other", "POST", "/v1/responses", b'{"background":true,"background":false}', []),
         ("other", "POST", "/v1/responses", b"{}", [("Content-Encoding", "gzip")]),
-        ("other", "POST", "/v1/responses", b"{}", upgrade),
+        ("other", "POST", "/v1/responses", b"", upgrade),
         ("other", "POST", "/v1/chat/completions", b'{"stream":true}', signed),
         ("other", "POST", "/v1/messages", b"{}", [*signed, ("Accept-Encoding", "gzip")]),
         ("other", "POST", "/v1/messages", b"{}", [("Content-Encoding", "gzip")]),

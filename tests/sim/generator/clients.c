@@ -55,7 +55,7 @@ start(struct party *p)
 {
     party_expect(p, true, gs_slice_eq(message_word(&p->plan, 0), GS_SLICE("HEAD")));
     party_stop_reading(p, message_number(&p->plan, "x-deaf-ms"));
-    if (has_field(&p->plan, "upgrade"))
+    if (has_field(&p->plan, "sec-websocket-version"))
         party_write(p, gs_slice(p->out.ptr, p->sent = p->head_bytes));
     else
         party_send(p);
@@ -135,7 +135,7 @@ send_request(struct request *r, const char *text)
     p->request = r;
     party_plan(p, gs_slice_str(text));
     r->digest = p->digest;
-    r->is_upgrade = has_field(&p->plan, "upgrade");
+    r->is_upgrade = has_field(&p->plan, "sec-websocket-version");
     n->raw_requests += DELIVERIES_MAX; /* this also bounds the children that reach no server */
     machine_trace(n->machine, NULL, "calls", r->id, p->out.len);
     run_trace(gs_slice_str(text), "call %llu: a client of n%u sends", r->id, r->node);

@@ -198,6 +198,9 @@ judge_request(struct party *server)
     run_trace(start, "call %llu: %u has the whole body", r->id, server->delivery->port);
     request_observe(r, start);
     judge_denied(server, server->delivery->port, start);
+    if (has_field(&server->in, "upgrade") && !server->is_websocket && start.len > 0)
+        run_fail(ORACLE_BODY, "call %llu: %u could read the body of an upgrade as a request", r->id,
+                 server->delivery->port);
     /* The frame of a WebSocket is sent only to a server that has accepted the upgrade. */
     if (r->is_upgrade && !server->is_websocket ? start.len > 0
                                                : body_digest(&server->body) != r->digest)

@@ -65,7 +65,7 @@ put_framed(struct party *p, struct gs_slice body)
 {
     struct gs_slice framing = message_field(&p->plan, "x-framing");
     bool is_chunked = gs_slice_eq(framing, GS_SLICE("chunked")) && body.len > 0;
-    bool is_upgrade = has_field(&p->plan, "upgrade");
+    bool is_upgrade = has_field(&p->plan, "sec-websocket-version");
 
     if (is_chunked && !is_upgrade)
         (void)gs_buf_put_str(&p->out, "transfer-encoding: chunked\r\n");
