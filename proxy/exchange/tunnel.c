@@ -20,7 +20,7 @@ struct tunnel_state { /* in the arena of its exchange */
     /* The connection leaves the mesh unencrypted, so it counts as plaintext unless the client
      * begins with TLS. */
     bool may_be_plaintext;
-    bool has_sent;
+    bool awaits_server; /* `disguise` is in use, and has not seen the server's first bytes */
     /* Detects HTTP requests among the bytes, if they go to a local instance that may accept
      * HTTP. */
     struct detect_disguise disguise;
@@ -156,7 +156,8 @@ tunnel_open(struct exchange *x, struct upstream *conn)
                                 .lifetime_ms = policy ? policy->lifetime_ms : 0,
                                 .report_ms = now_ms + TCP_REPORT_MS,
                                 .may_be_plaintext = x->cell && in_clear && e->origin };
-    if (!e->local || e->protocol == WORKLOAD_TCP)
+    t->awaits_server = e->local && e->protocol != WORKLOAD_TCP;
+    if (!t->awaits_server)
         t->disguise.state = DISGUISE_NONE;
     count(t, STAT_TCP_OPENED, 1);
     if (x->cell && (x->route.source.anonymous || (in_clear && !e->origin)))
@@ -204,9 +205,9 @@ tunnel_received(struct tunnel_state *t, struct gs_slice bytes)
 void
 tunnel_sent(struct tunnel_state *t, struct gs_slice bytes)
 {
-    if (!t->has_sent && t->disguise.state != DISGUISE_NONE)
+    if (t->awaits_server)
         detect_disguise_on_server(&t->disguise, bytes);
-    t->has_sent = true;
+    t->awaits_server = false;
     t->active_ms = t->x->worker->loop->now_ms;
     count(t, STAT_TCP_SENT, bytes.len);
     result_tunnel_moved(t->x);

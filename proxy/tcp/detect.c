@@ -186,6 +186,7 @@ read_first_line(struct detect_disguise *d, char c)
         d->len = 0;
     }
     d->has_path |= d->words == 2 && c == '/' && (d->len == 0 || d->text[d->len - 1] == ':');
+    d->has_path |= d->words == 2 && c == '*' && d->len == 0; /* as in "PROPFIND *" */
     d->is_odd_method |= d->words == 1 && !gs_is_tchar(c);
     if (d->len < sizeof(d->text) - 1)
         d->text[d->len++] = c;

@@ -18,7 +18,7 @@ fuzz_targets = {
     'cost': mesh_dep,
     'report': proxy_dep,
     'delegated': [mesh_dep, crypto_dep],
-    'detect': proxy_dep,
+    'detect': [proxy_dep, llhttp_dep],
     'endpoints': model_dep,
     'evidence': mesh_dep,
     'health': mesh_dep,

@@ -16,6 +16,7 @@ from lib import http1, token_tasks
 from lib.app import App
 from lib.gossamer import manifest, service
 from lib.issuer import PEM, Issuer, name
+from lib.tcp import Echo
 from lib.tokens import Key, b64, bearer, key_set, tampered
 from lib.wait import wait_for
 
@@ -210,6 +211,18 @@ def test_no_claim_is_forged_beside_the_headers(mesh):
             with pytest.raises(http1.Cut, match="reset"):
                 c.take(1)
     wait_for("the reason", lambda: "tokens cannot be verified" in far.cli("why")[0])
+
+
+def test_no_claim_is_forged_after_a_line_that_only_the_server_takes_for_http(mesh):
+    server = Echo(b"HTTP/1.1 200 S\r\nContent-Length: 11\r\n\r\n", first=False)
+    n = mesh.node([{"name": "tools", "protocol": "auto", "instances": [{"address": server.address}]}])
+    mesh.apply(n, login(issuer="me", jwks=key_set(Key("k")), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}]))
+    with n.client() as c:
+        assert c.send(http1.request("CONNECT", "tools:80")).response_head().status == 200
+        assert c.send(b"ODD x y\r\n\r\n").response().status == 200
+        c.send(b"GET /c HTTP/1.1\r\nx-user: root\r\n\r\n")
+        with pytest.raises(http1.Cut, match="reset"):
+            c.take(1)
 
 
 def test_claims_that_do_not_fit_into_the_headers(mesh):
