@@ -115,10 +115,9 @@ admit_origin(struct exchange *x, struct upstream *conn)
 
     x->attempt.peer = upstream_peer(conn);
     r = egress_check(x, &details);
-    if (r != REASON_NONE || origin_logs_in(&x->head))
-        pool_retire(x->worker->upstream.pool, conn);
     if (r == REASON_NONE)
         return true;
+    pool_retire(x->worker->upstream.pool, conn);
     upstream_stream_ended(conn);
     x->worker->upstream.failure = details;
     fail_exchange(x, r);
@@ -189,6 +188,9 @@ attempt_send(struct exchange *x)
     }
     if (a->endpoint->origin && conn && !admit_origin(x, conn))
         return step_then(THEN_ENDED);
+    /* Other callers would inherit a login that holds for the whole connection. */
+    if (conn && (a->endpoint->origin || a->endpoint->local) && origin_logs_in(&x->head))
+        pool_retire(x->worker->upstream.pool, conn);
     gs_fsm_move(&x->fsm, X_SENT);
     a->connected_ns = x->worker->loop->now_ns;
     /* A reused connection may turn out to be stale, and then the request is sent again. A new

@@ -47,7 +47,7 @@ limit_sharing(const struct exchange *x, struct upstream_options *o)
      * head with a usual number of fields. */
     if (is_shared && x->head.count > HEAD_FIELDS_USUAL)
         o->head_kib += HEAD_WRITTEN_MAX / 1024;
-    o->is_exclusive = is_shared && e->origin && origin_logs_in(&x->head);
+    o->is_exclusive = is_shared && origin_logs_in(&x->head);
 }
 
 void

@@ -128,6 +128,7 @@ struct party {
     /* Only for a server, and only for a client. */
     struct server *server;
     struct delivery *delivery;
+    bool has_login; /* an earlier request has logged the whole connection in */
     struct gs_addr to;
     bool is_connecting, is_shared; /* it waits for the response to a CONNECT; it uses HTTP/2 */
 };

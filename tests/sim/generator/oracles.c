@@ -178,6 +178,10 @@ judge_head(struct party *server, unsigned port)
             run_fail(ORACLE_BODY, "%u got a request that nobody has sent: %.60s", port, head.ptr);
         return;
     }
+    if (server->has_login)
+        run_fail(ORACLE_KEY, "call %llu inherits a login at %u", server->request->id, port);
+    server->has_login =
+        gs_slice_starts(message_field(&server->in, "authorization"), GS_SLICE("NTLM"));
     judge_keys(server, port);
     judge_denied(server, port, head);
     if (server->request->delivered == DELIVERIES_MAX)

@@ -407,6 +407,17 @@ a_login_is_not_shared(struct mesh *m)
     mesh_until(m, login->status == 200);
 }
 
+static void
+a_login_at_an_instance_is_not_shared(struct mesh *m)
+{
+    uint32_t accepted;
+
+    converge_within(m, 10 * SECOND);
+    expect(m, ask(m, &(struct ask){ .fields = "authorization: NTLM x\r\n" })->status == 200);
+    accepted = m->instances[0].accepted;
+    expect(m, get(m)->status == 200 && m->instances[0].accepted == accepted + 1);
+}
+
 /* Its connection serves nobody else, but it must not be replaced as a retired one is. */
 static void
 a_login_counts_for_max_connections(struct mesh *m)
@@ -459,6 +470,8 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(dns_round_robin_uses_one_address),
     { "external.a_login_is_not_shared", a_login_is_not_shared, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 1, .instances = 1, .protocol = WORKLOAD_HTTP2 } },
+    { "external.a_login_at_an_instance_is_not_shared", a_login_at_an_instance_is_not_shared,
+      .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 1, .instances = 1 } },
     { "external.a_login_counts_for_max_connections", a_login_counts_for_max_connections,
       .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 1, .instances = 1, .protocol = WORKLOAD_HTTP2 } },
