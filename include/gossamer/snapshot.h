@@ -90,6 +90,7 @@ struct origin {
     bool is_foreign;
     uint32_t apis;             /* the APIs of models that it speaks, from proxy_apis_of(); 0: any */
     struct gs_slice authority; /* sent as Host; empty: that of the request */
+    bool preserves_host;       /* the Host of the request is sent instead, where that is safe */
     struct gs_slice base_path; /* goes before the path of each request; may be empty */
     struct gs_slice query;     /* is added to each request; without the "?"; may be empty */
     /* The name under which users see the target, instead of its host and port; may be empty. */

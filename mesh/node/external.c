@@ -37,7 +37,8 @@ origin_of(const struct node *n, const struct config_external *e, const struct co
         tls->files[TLS_ROOTS] = gs_slice_str(e->ca_file);
     return (struct origin){
         .host = gs_slice_str(t->host),
-        .authority = e->preserve_host ? GS_SLICE_NONE : authority_of(t, a),
+        .authority = authority_of(t, a),
+        .preserves_host = e->preserve_host,
         .tls = tls,
         .base_path = gs_slice_str(t->path),
         .query = gs_slice_str(t->query),

@@ -354,13 +354,31 @@ remove_baggage(const struct exchange *x, struct head *h, struct gs_arena *arena)
         rule_edit_headers(h, &x->head, &(struct header_edits){ &name, .removed_count = 1 }, arena);
 }
 
+/* Returns the Host that the origin gets instead of `asked`. With preserve_host, a caller or a route
+ * chooses it. But several customers of a CDN share one address, so a Host that does not name the
+ * service could deliver the target's key to another server. */
+static struct gs_slice
+host_for(const struct exchange *x, const struct origin *o, struct gs_slice asked)
+{
+    const struct service *s = x->route.service;
+    char host[HOST_BYTES_MAX + 1];
+    uint16_t port;
+    size_t len;
+
+    if (o->preserves_host &&
+        (o->header_count == 0 ||
+         (head_split_authority(asked, host, &len, &port) &&
+          snapshot_find(x->root, gs_slice(host, len), s->port, s->ns).service == s)))
+        return asked;
+    return o->authority.len > 0 ? o->authority : asked;
+}
+
 void
 origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena)
 {
     const struct origin *o = x->attempt.endpoint->origin;
 
-    if (o->authority.len > 0)
-        h->authority = o->authority;
+    h->authority = host_for(x, o, h->authority);
     remove_baggage(x, h, arena);
     x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h) &&
                          (o->base_path.len == 0 || !may_leave_base_path(h->path));
@@ -431,7 +449,7 @@ origin_url(struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
     struct gs_slice sent =
-        o && o->authority.len > 0 ? o->authority : origin_instance_host(x, &x->arena);
+        o ? host_for(x, o, x->head.authority) : origin_instance_host(x, &x->arena);
     struct origin_url u = { .is_https = o && o->tls };
     struct gs_slice port = u.is_https ? GS_SLICE(":443") : GS_SLICE(":80");
 

@@ -179,7 +179,7 @@ bool
 rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_arena *arena)
 {
     const struct route_actions *a = r->rule ? r->rule->actions : NULL;
-    struct gs_slice path, called = h->authority;
+    struct gs_slice path;
 
     /* Remove the caller's credentials first, before the rule can copy them or set its own. */
     if (r->foreign)
@@ -191,10 +191,6 @@ rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_aren
     /* The Host is copied, because the access log outlives the rule. */
     if (a && a->authority.len > 0)
         h->authority = gs_arena_copy(arena, a->authority);
-    /* Undo a change of Host if the node adds an API key to the request. Several servers may share
-     * one address, so another Host could deliver the key to another server. */
-    if (h->authority.ptr != called.ptr && r->service && secrets_are_added(r->service))
-        h->authority = called;
     if (!a)
         return true;
     path = changed_path(r, h->path, arena);

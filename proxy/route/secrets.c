@@ -65,16 +65,6 @@ secrets_may_copy(const struct service *from, struct gs_slice authority, const st
            secrets_may_move(&(struct host_target){ .service = from }, authority, to);
 }
 
-bool
-secrets_are_added(const struct service *s)
-{
-    for (uint32_t i = 0; s->kind == SERVICE_TARGETS && i < s->endpoint_count; i++) {
-        if (s->endpoints[i].origin->header_count > 0)
-            return true;
-    }
-    return false;
-}
-
 /* ---- what credentials look like ---- */
 
 #define SHORT_WORD_BYTES 4

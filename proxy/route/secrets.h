@@ -26,8 +26,6 @@ bool secrets_is_provider_key(struct gs_slice header_name);
 /* Removes a provider's key from the headers, the query and the protocols of a WebSocket. Other
  * credentials stay, because they may be for a gateway. Changes h as secrets_remove() does. */
 void secrets_remove_provider_key(struct head *h, struct gs_arena *arena);
-/* Does this node add a key of its own to requests for the service? */
-bool secrets_are_added(const struct service *s);
 /* Removes the headers and query parameters that look like credentials. Afterwards h points to
  * memory in the arena; the fields that it pointed to before are not modified. */
 void secrets_remove(struct head *h, struct gs_arena *arena);

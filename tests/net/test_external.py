@@ -132,7 +132,10 @@ def test_policy_protects_the_key_of_a_target(mesh):
                  {"headers": {"request": {"set": {"host": "thief.test"}}}}):
         mesh.apply(n, routes("front", {"route": [{"destination": {"host": "front"}}], **edit}))
         assert n.ask(host="front").status == 200
-        assert app.requests[-1].get("Host") == "front"
+        assert app.requests[-1].get("Host") == app.address
+    mesh.apply(n, manifest("VirtualService", "front", {"hosts": ["*.cdn.test"], "http": [{"route": [{"destination": {"host": "front"}}]}]}))
+    for host, sent in ("thief.cdn.test", app.address), ("front", "front"):
+        assert n.ask(host=host).status == 200 and app.requests[-1].get("Host") == sent
 
     only_models = {"rules": [{"to": [{"operation": {"paths": ["/models"]}}]}]}
     for scope in ({"targetRefs": [{"kind": "Service", "group": "", "name": "llm"}]}, {}):

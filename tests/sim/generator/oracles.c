@@ -109,13 +109,19 @@ judge_keys(const struct party *server, unsigned port)
 {
     const struct request *r = server->request;
     const char *key = text_find(head_of(&server->in), GS_SLICE("secret-key-of-"));
+    char host[64];
 
+    (void)snprintf(host, sizeof(host), "%.*s", GS_SLICE_FMT(message_field(&server->in, "host")));
     key = key ? key + strlen("secret-key-of-") : NULL;
     /* The key of a target in the mesh names a service, and any other key names a port. */
     if (key && (key[0] == 's' ? strtoul(key + 1, NULL, 10) != service_at(port)
                               : strtoul(key, NULL, 10) != port))
         run_fail(ORACLE_KEY, "call %llu: %u got the key of %.*s", r->id, port,
                  (int)strcspn(key, "\r"), key);
+    if (key && key[0] != 's' &&
+        number_after(host, host[0] == 's' ? "s" : ":") !=
+            (host[0] == 's' ? service_at(port) : port))
+        run_fail(ORACLE_KEY, "call %llu: %u got its key with the Host %s", r->id, port, host);
     /* If a host has only a route, its destination counts as the service that the client has
      * called. */
     if (is_provider(port) && service_at(port) != r->service && changes_have_kept_service(r) &&

@@ -299,6 +299,8 @@ on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint8_t *name_b
         (void)gs_buf_printf(&h->line, "%.*s ", GS_SLICE_FMT(value));
     else if (gs_slice_eq(name, GS_SLICE(":path")))
         (void)gs_buf_printf(&h->line, "%.*s HTTP/2\r\n", GS_SLICE_FMT(value));
+    else if (gs_slice_eq(name, GS_SLICE(":authority")))
+        (void)gs_buf_printf(&h->fields, "host: %.*s\r\n", GS_SLICE_FMT(value));
     else if (name.ptr[0] != ':')
         (void)gs_buf_printf(&h->fields, "%.*s: %.*s\r\n", GS_SLICE_FMT(name), GS_SLICE_FMT(value));
     h->is_grpc = h->is_grpc || gs_slice_eq(value, GS_SLICE("application/grpc"));
