@@ -396,6 +396,28 @@ origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena)
         address_corporate_proxy(x, h, arena);
 }
 
+static struct gs_slice
+key_in(const struct header_value *header) /* what follows "Bearer" */
+{
+    return gs_slice_from(header->value, (size_t)(gs_slice_find(header->value, ' ') + 1));
+}
+
+/* A key can be in a header of any name, such as x-functions-key. So a long value counts as one. */
+static bool
+is_key(const struct header_value *header)
+{
+    return (key_in(header).len >= 16 &&
+            !gs_slice_among_nocase(header->name,
+                                   "accept anthropic-beta content-type http-referer user-agent")) ||
+           secrets_is_credential(header->name);
+}
+
+bool
+origin_has_key(const struct origin *o)
+{
+    return GS_ANY(i, o->header_count, is_key(&o->headers[i]));
+}
+
 struct gs_slice
 origin_keys(struct exchange *x)
 {
@@ -403,10 +425,9 @@ origin_keys(struct exchange *x)
     const char *keys = "";
 
     for (uint32_t i = 0; o && i < o->header_count; i++) {
-        struct gs_slice key = o->headers[i].value;
+        struct gs_slice key = key_in(&o->headers[i]);
 
-        key = gs_slice_from(key, (size_t)(gs_slice_find(key, ' ') + 1)); /* after "Bearer" */
-        if (key.len > 0 && secrets_is_credential(o->headers[i].name))
+        if (key.len > 0 && is_key(&o->headers[i]))
             keys = gs_arena_printf(&x->arena, "%s%.*s\n", keys, (int)key.len, key.ptr);
     }
     return gs_slice_str(keys);

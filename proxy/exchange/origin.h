@@ -16,6 +16,7 @@ void origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena);
 /* Returns the API keys that the node has added to this attempt's request, each followed by a
  * newline. The result is in the arena. */
 struct gs_slice origin_keys(struct exchange *x);
+bool origin_has_key(const struct origin *o); /* is any of its headers a key? */
 
 /* Returns the Host for the attempt's instance. That is x->head.authority, except for a server of
  * models on loopback, which gets its own address. */

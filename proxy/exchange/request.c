@@ -112,7 +112,8 @@ static bool
 wants_uncompressed(const struct exchange *x, const struct head *h)
 {
     if ((x->wishes & REQUEST_UNCOMPRESSED_IF_SIGNED) ||
-        (x->attempt.has_key && (x->failover || x->route.counts_tokens)))
+        (x->attempt.has_key &&
+         (x->failover || x->route.counts_tokens || origin_has_key(x->attempt.endpoint->origin))))
         return true;
     return (x->wishes & REQUEST_UNCOMPRESSED) && !llm_is_signed(h);
 }

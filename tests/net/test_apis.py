@@ -1,6 +1,8 @@
 """Each API of proxy/agents/read/apis.def works alike at a target and at an instance."""
+import contextlib
 import json
 import re
+import socket
 import threading
 from pathlib import Path
 
@@ -235,6 +237,28 @@ def test_a_body_without_a_model_names_no_user(mesh):
     n = llm(mesh, server(mesh).url)
     mesh.apply(n, budgets({"name": "user", "requests": 1, "per": {"baggage": "user.id"}}))
     assert [post(n, "/v1/messages", {"user": user}).status for user in ("bob", "cat")] == [200, 429]
+
+
+def test_a_caller_cannot_make_an_error_show_the_key(mesh):
+    """Not by compression, not by padding, and not if the error breaks off."""
+    def respond(stream, m):
+        body = stream.body(m).body + key
+        encodings.add(m.get("Accept-Encoding"))
+        stream.sock.sendall(b"HTTP/1.1 400 S\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body[:-1] if m.get("X-Cut") else body))
+        stream.sock.shutdown(socket.SHUT_WR)
+
+    app, key, encodings, headers = server(mesh), b"0123456789abcdef", set(), mesh.folder / "headers"
+    app._respond = respond
+    headers.touch(0o600)
+    headers.write_bytes(b"X-Functions-Key: " + key)
+    n = llm(mesh, {"url": app.url, "headers_file": str(headers)})
+    for size in 10, 128 * 1024 - 8, 400000:
+        assert n.ask("POST", "/other", host="llm", fields=[("Accept-Encoding", "gzip")], body=b"x" * size).body[size:] == b"*" * 16
+    assert "gzip" not in encodings
+    with n.client() as client, contextlib.suppress(ConnectionResetError):
+        client.send(request("POST", "/other", "llm", fields=[("X-Cut", "1")], body=b"x" * 100))
+        while part := client.sock.recv(1000):
+            assert key[:8] not in part
 
 
 def test_a_slow_error_shows_no_key(mesh):

@@ -163,6 +163,30 @@ release(struct preview *p)
     return p->state == PREVIEW_PASSING;
 }
 
+static bool
+holds_error_with_keys(const struct preview *p)
+{
+    return p->head.status >= 400 && p->keys.len > 0 &&
+           (p->state == PREVIEW_HOLDING || p->holds_body);
+}
+
+/* Passes on most of an error that has filled the buffer, as a caller can arrange if the provider
+ * repeats the request. Its end stays, because a key may begin there. */
+static void
+release_part(struct preview *p)
+{
+    size_t kept = GS_MIN(p->keys.len, p->len / 2);
+
+    if (p->state == PREVIEW_HOLDING)
+        release_head(p);
+    if (p->state != PREVIEW_PASSING)
+        return;
+    mask_keys(p);
+    side_data(&p->exchange->response, gs_slice(p->body, p->len - kept));
+    memmove(p->body, p->body + p->len - kept, kept);
+    p->len = kept;
+}
+
 /* Is the body declared as neither events nor JSON? `type` may be NULL. */
 static bool
 is_other_type(const struct preview *p, const struct field *type)
@@ -292,7 +316,8 @@ on_data(struct side *to, struct gs_slice bytes)
             p->longest_ms = preview_waited_ms(p);
         p->content_ms = loop_of(p)->now_ms;
     } else if (p->state == PREVIEW_HOLDING || p->holds_body) {
-        bytes = hold(p, bytes);
+        while ((bytes = hold(p, bytes)).len > 0 && holds_error_with_keys(p))
+            release_part(p);
         if (bytes.len == 0 && !p->tokens.has_error)
             return;
     }
@@ -332,6 +357,10 @@ on_reset(struct side *to, enum reason why)
     if (p->state == PREVIEW_STOPPED)
         return;
     x->attempt.upstream = NULL;
+    if (holds_error_with_keys(p)) { /* it may have broken off inside a key */
+        mask_keys(p);
+        p->len -= GS_MIN(p->len, p->keys.len);
+    }
     if (p->state == PREVIEW_HOLDING && p->head.status < 400)
         side_reset(&x->response,
                    why == REASON_OWN_FAULT || why == REASON_MEMORY ? why : REASON_UPSTREAM_BROKE);

@@ -100,7 +100,8 @@ put_key_file(struct machine *m, const char *prefix, unsigned target)
     char path[32], line[64];
 
     (void)snprintf(path, sizeof(path), "/etc/%s%u", prefix, target);
-    (void)snprintf(line, sizeof(line), "x-api-key: secret-key-of-%s%u\n", prefix, target);
+    (void)snprintf(line, sizeof(line), "%s: secret-key-of-%s%u\n",
+                   target % 10 == 6 ? "x-functions-key" : "x-api-key", prefix, target);
     disk_put(m, path, gs_slice_str(line));
 }
 

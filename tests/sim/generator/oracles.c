@@ -76,7 +76,8 @@ judge_response(struct party *client)
     bool is_sent;
 
     request_observe(r, gs_slice(body, strnlen(body, START_BYTES)));
-    if (strstr(body, "secret-key-of-"))
+    /* No body is really compressed, so a header stands for a key that a node could not find. */
+    if (strstr(body, "secret-key-of-") || text_find(head_of(m), GS_SLICE("secret-key-of-")))
         run_fail(ORACLE_KEY, "call %llu: the client got a target's key", r->id);
     r->is_answered_preflight = number == 0 && has_field(m, "access-control-allow-methods");
     if (client->is_websocket) /* the client does not keep the head of the 101 */

@@ -38,7 +38,8 @@ draw(struct party *p, const char *rule, struct gs_buf *out)
     draw_set(&d, "port", "%u", port);
     draw_set(&d, "id", "%llu", r ? r->id : 0);
     draw_set(&d, "delivery", "%u", delivery);
-    draw_set(&d, "key", "%.*s", GS_SLICE_FMT(message_field(&p->in, "x-api-key")));
+    draw_set(&d, "key", "%.*s",
+             GS_SLICE_FMT(message_field(&p->in, port % 10 == 6 ? "x-functions-key" : "x-api-key")));
     grammar_draw(rule, &d, out);
     gs_buf_fini(&subject);
 }
