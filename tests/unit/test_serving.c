@@ -40,6 +40,7 @@ a_model_is_found(void **state)
         { "s3://*", "s3://a/b", true },
         { "gpt://a/*", "gpt://a/b", true },
         { "*", "gpt://a/b", true },
+        { "emb://a/*", "emb:x://a/b", false },
         { "emb://a/*", "gpt://a/b", false },
         { "https://hf.co/*", "x://hf.co/a/big", true },
         { "team/big", "registry.ollama.ai/team/big", true },

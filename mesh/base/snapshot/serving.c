@@ -85,7 +85,7 @@ serving_matches(struct gs_slice name, struct gs_slice pattern)
                gs_slice_contains(name, "://") == gs_slice_contains(pattern, "://");
     /* At some providers, the scheme is the kind of model, as with "emb://" and "gpt://". */
     if (gs_slice_contains(start, "://") && !gs_slice_starts_nocase(start, GS_SLICE("http")) &&
-        !gs_slice_eq_nocase(gs_slice_before(name, ':'), gs_slice_before(start, ':')))
+        !gs_slice_eq_nocase(gs_slice_before(name, '/'), gs_slice_before(start, '/')))
         return false;
     name = without_folder(name);
     /* Most patterns of a long list of prices end here. */

@@ -44,6 +44,7 @@ enum api_trait {
     API_START = 1 << 10,       /* the line matches the start of the path instead of its end */
     API_COMMON = 1 << 11,      /* other vendors offer this path too, so any target may get it */
     API_ADDS_MODEL = 1 << 12,  /* after a success, the server has the model that it names */
+    API_RENAMES = 1 << 13,     /* it makes a model from another one, which no policy can judge */
 };
 
 struct api_path { /* a PATH line */

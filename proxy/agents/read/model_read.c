@@ -69,6 +69,21 @@ names_in_path(struct gs_slice path)
     return count;
 }
 
+/* The line of apis.def that a lenient server would take the path for, as with "/API%2F/copy/". */
+static const struct api_path *
+lenient_row(struct gs_slice path)
+{
+    char plain[PATH_READ_MAX + 1];
+    unsigned matters = 0;
+
+    GS_ASSERT(path.len <= PATH_READ_MAX);
+    if (api_path_of(path)->billing == UNCOUNTED_BATCHES) /* some of their paths have capitals */
+        return api_path_of(path);
+    path = path_read(path, PATH_DECODE_SEPARATORS, plain, &matters);
+    path.len -= gs_slice_ends(path, GS_SLICE("/"));
+    return api_path_of(gs_slice_lower(path, plain));
+}
+
 bool
 model_read_is_list(const struct head *h)
 {
@@ -176,8 +191,10 @@ model_read(const struct head *h, const struct prompt_facts *body, struct gs_aren
         return described_model(h, arena);
     if (!m.unreadable && (!billing_path_is_plain(path) || names_in_path(path) != (in_path.len > 0)))
         m.unreadable = "its path is ambiguous";
-    if (!m.unreadable && billing == UNCOUNTED_BATCHES && in_path.len == 0)
+    if (!m.unreadable && lenient_row(path)->billing == UNCOUNTED_BATCHES && in_path.len == 0)
         m.unreadable = "it is a batch";
+    if (!m.unreadable && (lenient_row(path)->traits & API_RENAMES))
+        m.unreadable = "it could give any model another name";
     if (!m.unreadable && head_has_body(h))
         read_body(&m, api_path_of(path)->traits, body, arena);
     if (!m.unreadable && in_path.len > 0)

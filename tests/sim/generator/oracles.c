@@ -155,6 +155,7 @@ static const struct {
     { "forbidden-signature", "", "authorization" },
     { "forbidden-tool", "" },
     { "forbidden-model", "/v1/" },
+    { "forbidden-model", "/api" },
 };
 
 static void
