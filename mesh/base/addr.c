@@ -219,13 +219,22 @@ gs_addr_covers(const struct gs_addr *bound, const struct gs_addr *to)
 bool
 gs_addr_is_metadata(const struct gs_addr *a)
 {
-    static const struct {
+    static const struct prefix {
         uint8_t bytes, ip[16];
-    } ipv4[] = { { 2, { 169, 254 } },
-                 { 4, { 100, 100, 100, 200 } },         /* Alibaba */
-                 { 4, { 168, 63, 129, 16 } } },         /* Azure */
-        ipv6[] = { { 4, { 0xfd, 0x00, 0x0e, 0xc2 } },   /* AWS */
-                   { 4, { 0xfd, 0x20, 0x00, 0xce } } }; /* Google */
+    } ipv4[] = {
+        { 2, { 169, 254 } },
+        { 4, { 100, 100, 100, 200 } }, /* Alibaba */
+        { 4, { 168, 63, 129, 16 } },   /* Azure */
+        { 4, { 192, 0, 0, 192 } },     /* Oracle */
+    };
+    static const struct prefix ipv6[] = {
+        { 4, { 0xfd, 0x00, 0x0e, 0xc2 } },                                 /* AWS */
+        { 4, { 0xfd, 0x20, 0x00, 0xce } },                                 /* Google */
+        { 6, { 0xfd, 0x00, 0xa9, 0xfe, 0xa9, 0xfe } },                     /* Akamai */
+        { 16, { 0xfd, 0x00, 0x01, 0x00, [12] = 0x01, 0x00, 0x02, 0x00 } }, /* Alibaba */
+        { 16, { 0xfd, 0x00, 0x00, 0xc1, [12] = 0xa9, 0xfe, 0xa9, 0xfe } }, /* Oracle */
+        { 16, { 0xfd, 0x00, 0x00, 0x42, [15] = 0x42 } },                   /* Scaleway */
+    };
     static const uint8_t mapped[12] = { [10] = 0xff, [11] = 0xff };
     static const uint8_t nat64[12] = { 0x00, 0x64, 0xff, 0x9b }; /* RFC 6052 2.1 */
     const uint8_t *ip = a->ip;

@@ -90,9 +90,12 @@ a_broken_host_harms_no_other(struct mesh *m)
 static void
 metadata_is_refused(struct mesh *m)
 {
-    static const char *const hosts[] = { "http://169.254.169.254", "http://[::ffff:a9fe:a9fe]",
-                                         "http://[fe80::1]",       "http://[fd00:ec2::254]",
-                                         "http://100.100.100.200", "http://[64:ff9b::a9fe:a9fe]" };
+    static const char *const hosts[] = {
+        "http://169.254.169.254",      "http://[::ffff:a9fe:a9fe]",  "http://[fe80::1]",
+        "http://[fd00:ec2::254]",      "http://100.100.100.200",     "http://[64:ff9b::a9fe:a9fe]",
+        "http://192.0.0.192",          "http://[fd00:a9fe:a9fe::1]", "http://[fd00:100::100:200]",
+        "http://[fd00:c1::a9fe:a9fe]", "http://[fd00:42::42]"
+    };
 
     for (size_t i = 0; i < GS_COUNT(hosts); i++) {
         expect(m, status_of(m, "GET", hosts[i], m->instances) == 403);
