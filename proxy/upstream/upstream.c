@@ -127,7 +127,7 @@ upstream_ready(struct upstream *u, uint32_t streams_max)
  * connect, so that the port cannot change hands between check and connect. We look at who owns the
  * listening socket. If that socket is gone, we look at who owns the other end of our connection.
  * That end must have been accepted, because closing a listener resets the connections that are
- * still in its queue. */
+ * still in its queue. If that end is closed too, a stranger may have left a response in it. */
 static bool
 has_reached_stranger(const struct upstream *u)
 {
@@ -138,7 +138,9 @@ has_reached_stranger(const struct upstream *u)
     if (!r || r->device == 0)
         return false;
     owner = gs_listen_owner(&r->address, r->device);
-    return workload_is_stranger(r, owner.uid != GS_UID_NONE ? owner : stream_peer_owner(u->stream));
+    if (owner.uid == GS_UID_NONE)
+        owner = stream_peer_owner(u->stream);
+    return owner.uid == GS_UID_NONE || workload_is_stranger(r, owner);
 }
 
 static void
@@ -147,7 +149,8 @@ on_connected(void *sink)
     struct upstream *u = sink;
 
     if (!u->mesh && !u->dial && has_reached_stranger(u)) {
-        upstream_failed(u, REASON_CONNECT_REFUSED, "a stranger listens on the instance's port");
+        upstream_failed(u, REASON_CONNECT_REFUSED,
+                        "a stranger listens on the instance's port, or its owner is unknown");
         return;
     }
     /* Routers and firewalls on the way forget silent connections. */
