@@ -5,6 +5,8 @@
 #include <unistd.h>
 
 #include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
 #include <gossamer/snapshot.h>
@@ -124,6 +126,10 @@ on_descriptor(struct takeover *t, const struct message *m, int fd)
 {
     if (fd < 0) {
         fail(t, "there are too many open files");
+    } else if (!gs_user_trusted(gs_channel_peer_uid(t->other->channel))) {
+        /* We would send it the mesh key. */
+        gs_fd_close(fd);
+        fail(t, "another user listens on admin.socket; run this as the user of the node");
     } else if (m->type == MESSAGE_LISTENER) {
         struct listener l = m->listener;
 

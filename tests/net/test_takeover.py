@@ -111,6 +111,29 @@ def test_another_user_gets_no_sockets(mesh):
         assert b"only root" in data and not fds and s.recv(1) == b""
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="it needs a second user")
+def test_another_user_cannot_pose_as_the_running_process(mesh):
+    """The stranger passes on what the real process sends."""
+    n, path = mesh.node(), str(mesh.folder / "stranger")
+    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as real:
+        listener.bind(path)
+        listener.settimeout(DEADLINE_S)
+        os.seteuid(65534)
+        try:
+            listener.listen()
+        finally:
+            os.seteuid(0)
+        real.connect(n.socket)
+        with subprocess.Popen([BIN, "run", "--take-over", "-c", n.file, f"--set=admin.socket={path}"],
+                              stderr=subprocess.PIPE, text=True, env=environment()) as new:
+            with listener.accept()[0] as s:
+                real.sendall(s.recv(4096))
+                data, fds, _, _ = socket.recv_fds(real, 4096, 1)
+                socket.send_fds(s, [data], fds)
+                os.close(fds[0])
+            assert "another user listens" in new.communicate(timeout=DEADLINE_S)[1]
+
+
 class Manager(socket.socket):
     """The part of systemd that a node talks to."""
 

@@ -43,7 +43,8 @@ void gs_file_remove(const char *path); /* also an empty directory */
  * Fails with GS_E_IO. */
 gs_err gs_file_delete(const char *path, struct gs_why *why) GS_MUST_CHECK;
 
-#define GS_SERVICE_USER "gossamer" /* User= of the systemd unit */
+#define GS_SERVICE_USER "gossamer"  /* User= of the systemd unit */
+bool gs_user_trusted(uint32_t uid); /* is it that user, root, or the current user? */
 enum gs_file_use { GS_FILE_READ, GS_FILE_CONNECT };
 /* Returns GS_E_DENIED if the effective user may not use the file in this way. `hint` then has the
  * command that grants the permission. Otherwise returns GS_E_OK, even if the file does not

@@ -89,10 +89,16 @@ gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *hint)
     return hint_for(at, &st, mode, hint);
 }
 
+bool
+gs_user_trusted(uint32_t uid)
+{
+    return uid == 0 || uid == geteuid() || is_service_user(uid);
+}
+
 static gs_err
 check_owner(const char *path, const struct stat *st, struct gs_why *why)
 {
-    if (st->st_uid == 0 || st->st_uid == geteuid() || is_service_user(st->st_uid))
+    if (gs_user_trusted(st->st_uid))
         return GS_E_OK;
     return gs_refuse(why, GS_E_DENIED,
                      "%s belongs to user %u; run the node as that user, or chown -R %u it", path,

@@ -220,6 +220,12 @@ gs_file_delete(const char *path, struct gs_why *why)
     return GS_E_OK;
 }
 
+bool
+gs_user_trusted(uint32_t uid)
+{
+    return uid == 0;
+}
+
 gs_err
 gs_dir_trusted(const char *path, struct gs_why *why)
 {
