@@ -264,6 +264,7 @@ gather_start(struct node *n, struct admin_call *c, const struct gather *o)
                        .path = o->path,
                        .wait_ms = WAIT_MS,
                        .only_own_site = o->only_own_site,
+                       .is_post = o->is_post,
                        .nodes_max = o->nodes_max,
                        .done = on_answers,
                        .arg = g,

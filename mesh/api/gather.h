@@ -38,6 +38,7 @@ struct gather {
     const char *minor_key;
     size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
     bool only_own_site; /* for questions about policy and budgets (site.h) */
+    bool is_post;       /* the request changes the other nodes, so it must not be a GET */
     /* Selects the nodes to ask. If it is NULL, all nodes are asked. */
     bool (*is_asked)(const struct node *n, const struct roster_node *r);
     /* Optional, to write a long list in parts. It is called before finish(), once in each turn of

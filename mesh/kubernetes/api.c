@@ -199,8 +199,10 @@ uninstall(struct node *n, void *arg, struct json_out *j)
     json_obj_end(j);
 }
 
-static const struct gather uninstalling = { "uninstall", "/api/v1/pods/uninstall", uninstall,
-                                            .node_key = "node", .nodes_max = MEMBERS_MAX };
+static const struct gather uninstalling = {
+    "uninstall",        "/api/v1/pods/uninstall", uninstall,
+    .node_key = "node", .nodes_max = MEMBERS_MAX, .is_post = true
+};
 
 void
 api_pods_uninstall(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)

@@ -138,12 +138,12 @@ list_pending(const struct ask *a, FILE *to)
 }
 
 static int
-await_uninstall(struct ask *a, const char *method, const char *path)
+await_uninstall(struct ask *a, const char *path)
 {
     uint64_t until_ns = gs_clock_ns() + UNINSTALL_NS;
     int code;
 
-    while ((code = ask_node(a, method, path, GS_SLICE_NONE, SURVEY_MS + ASK_MS)) == CLI_GO_ON &&
+    while ((code = ask_node(a, "POST", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS)) == CLI_GO_ON &&
            list_pending(a, NULL) > 0) {
         if (gs_clock_ns() >= until_ns)
             return cli_fail(CLI_REFUSED,
@@ -188,9 +188,9 @@ uninstall(struct invocation *in)
     int code = CLI_GO_ON;
 
     if (given.all)
-        code = await_uninstall(a, "POST", "/api/v1/pods/uninstall-all");
+        code = await_uninstall(a, "/api/v1/pods/uninstall-all");
     else if (ask_try(a, "GET", "/live", GS_SLICE_NONE, ASK_MS, &why) != GS_E_NOT_FOUND)
-        code = await_uninstall(a, "GET", "/api/v1/pods/uninstall");
+        code = await_uninstall(a, "/api/v1/pods/uninstall");
     else if (parent_clean(a->socket ? a->socket : CONFIG_SYSTEM_SOCKET, given.parent.cni_conf_dir,
                           &why) != GS_E_OK)
         code = cli_fail(CLI_REFUSED, NULL, "%s", why.text);

@@ -348,6 +348,7 @@ advance(struct gs_defer *d)
         a->state = ASKED_OPEN;
         s->open++;
         a->share->open++;
+        a->call.post = gs_slice_str(s->o.is_post ? "{}" : "");
         peer_query_ask(s->peers->calls, &a->call, &a->id, &a->mesh, gs_slice_str(s->o.path),
                        s->o.wait_ms);
     }

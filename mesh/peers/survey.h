@@ -40,6 +40,7 @@ struct survey_options {
     /* Which nodes are asked. Full nodes are always asked before limited ones. */
     enum { SURVEY_ALL, SURVEY_FULL, SURVEY_NOBODY } asks;
     bool only_own_site; /* for questions about policy and budgets (site.h) */
+    bool is_post;       /* the request changes the other nodes, so it must not be a GET */
     /* If this is not NULL, a node is asked only if it returns true. */
     bool (*is_asked)(void *arg, const struct roster_node *r);
     /* Parses responses. If it is NULL, a response may have only PEER_QUERY_SMALL_BYTES, and done()

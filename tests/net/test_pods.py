@@ -597,6 +597,7 @@ def test_updates_crashes_and_the_end(machine):
 
     machine.run()
     stream = client.call(web.ip)
+    assert machine.node.request("GET", "/api/v1/pods/uninstall")[0] == 405
     machine.node.cli("pods", "uninstall", "--all")
     assert stream.is_proxied and stream.works() and all(reaches(*way) for way in ways) and not machine.has_entry()
     del stream
@@ -1173,7 +1174,7 @@ def test_with_spire_a_new_node_never_accepts_the_mode_mesh(machine, mesh):
 
 def test_with_api_policy_only_uninstalling_needs_a_label(machine):
     def uninstall():
-        return machine.node.api("GET", "pods/uninstall")["uninstall"][0]
+        return machine.node.api("POST", "pods/uninstall")["uninstall"][0]
 
     machine.node.config["kubernetes"]["api_policy_only"] = True
     machine.node.write()

@@ -119,7 +119,7 @@ def examples(mesh):
     yield post("deregister?wait=60s", instance)
     yield post("debug/log?level=warn&for=10m")
     yield post("pods/uninstall-all")
-    yield from get(a, "pods/uninstall")
+    yield post("pods/uninstall")
     yield post("open")
     yield post("keys/rotate")
     yield post("keys/invite?name=laptop&runs=default/coder&nodes=1")
