@@ -542,7 +542,7 @@ access_log_view(struct access_log *l, const struct exchange *x, struct access_vi
     *e = entry_of(x, ACCESS_STILL_OPEN, &out->last_try);
     stamp(l, e);
     out->head = x->head;
-    out->head.path = access_masked_path(x->head.path, out->path);
+    out->head.path = access_bare_path(x->head.path, out->path);
     e->head = &out->head;
     if (e->to || !s)
         return;

@@ -113,12 +113,13 @@ def test_any_node_shows_what_an_open_request_waits_for(mesh):
     with n2.client() as listening, n2.client() as hanging:
         listening.send(request("CONNECT", "db:5432", "db:5432") + b"hello")
         wait_for("the connection", lambda: "bytes on an open connection" in n1.cli("why", "--open")[0])
-        hanging.send(request(target="/hold", fields=[("X-Request-Id", "hangs")]))
+        hanging.send(request(target="/hold?q=private", fields=[("X-Request-Id", "hangs")]))
         wait_for("the request", lambda: app.requests)
         _, first, last = n1.cli("why", "--open")[0].splitlines()  # one row for each call, although two nodes have it
         assert re.search(rf"n2\S* +tools +{app.address} +hangs +the response \(", first) and " db " in last
         assert len(re.findall(r"still open: it has waited \S+ for the response\n", n2.cli("why", "hangs")[0])) == 2
         assert re.search(r" nobody +n2 +n1 +TCP\n", n1.cli("why", "--open", "-o", "wide")[0])
+        assert "/hold?q=*******" in n1.cli("why", "--open", "-o", "json")[0]
         assert "--slow" in n1.cli("why", "--open", "--slow", code=2)[1]
         app.release()
         assert hanging.response().status == 200
