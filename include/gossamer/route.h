@@ -125,6 +125,9 @@ const struct subset *route_subset_for(const struct subset *s, const struct calle
 /* Iterates over the values that the request has for a name as in struct field_match: a header, a
  * pseudo-header or a query parameter. *at starts at 0. */
 bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
+/* Looks up service `s` in `root`, and returns it with its virtual host if that host has rate limits
+ * or budgets. Otherwise returns a zeroed struct. s may be NULL, or belong to an older snapshot. */
+struct host_target rate_destination(const struct snapshot *root, const struct service *s);
 /* Returns true if the limit counts this request. Servers interpret a path in different ways
  * (base/path.h), and all of those ways are considered. `routes` may be NULL. */
 bool rate_applies(const struct rate_limit *l, const struct caller *from,

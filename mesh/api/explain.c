@@ -499,19 +499,20 @@ explain_body(struct report *t, unsigned reads)
 }
 
 /* Adds a step for each limit that applies. Returns false if the request would be refused because a
- * budget is used up. */
+ * budget is used up. Of a route's destination, only the budgets apply. */
 static bool
-explain_limits(struct report *t)
+explain_limits(struct report *t, struct host_target to)
 {
     bool admits = true;
 
-    if (t->decision.to.vhost && t->decision.to.vhost->reads_body)
-        explain_body(t, t->decision.to.vhost->reads_body);
-    for (uint32_t i = 0; t->decision.to.vhost && i < t->decision.to.vhost->limit_count; i++) {
-        const struct rate_limit *l = &t->decision.to.vhost->limits[i];
+    if (to.vhost && to.vhost->reads_body)
+        explain_body(t, to.vhost->reads_body);
+    for (uint32_t i = 0; to.vhost && i < to.vhost->limit_count; i++) {
+        const struct rate_limit *l = &to.vhost->limits[i];
         char value[SPENDING_VALUE_MAX + 1];
 
-        if (!rate_applies(l, t->from, t->decision.to.routes, &t->a->head))
+        if ((to.vhost != t->decision.to.vhost && l->allowance == 0) ||
+            !rate_applies(l, t->from, to.routes, &t->a->head))
             continue;
         step(t, "limit",
              gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
@@ -679,6 +680,11 @@ predict_forward(struct report *t, const struct route_decision *d, double percent
     double aborted = a ? percent * a->abort_share / SHARE_ALL : 0;
     struct head h = t->a->head;
 
+    if (d->rule && d->service != d->to.service &&
+        !explain_limits(t, rate_destination(t->root, d->service))) {
+        t->percents[REASON_BUDGET] += percent;
+        return;
+    }
     if (!route_preview(d, &h, t->a->arena)) {
         t->percents[REASON_LINE_TOO_LONG] += percent;
         return;
@@ -827,7 +833,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
         explain_rules(&t, t.routes, d->rule_index, d->match_index);
     read_source(&t);
     t.tokens = authn_cache_new(0);
-    if (explain_limits(&t))
+    if (explain_limits(&t, d->to))
         predict(&t, d, 100);
     else
         t.percents[REASON_BUDGET] = 100;

@@ -35,9 +35,6 @@ struct rate_request {
      * must be empty before, and may be NULL. */
     struct spending_value *value;
 };
-/* Looks up service `s` in `root`, and returns it with its virtual host if that host has rate limits
- * or budgets. Otherwise returns a zeroed struct. s may be NULL, or belong to an older snapshot. */
-struct host_target rate_destination(const struct snapshot *root, const struct service *s);
 /* Does service `s` have a budget of its own in `root`? */
 bool rate_has_budget(const struct snapshot *root, const struct service *s);
 /* Might the request meet a limit of the host that applies to only some callers, or to each of them

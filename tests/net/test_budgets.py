@@ -38,7 +38,9 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     assert re.search(r"llm +each +\(all\) +120 +100 +tokens +1 ", b.cli("limits", "llm")[0])
     assert "each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
     assert b.counter("gossamer_budget_used", limit="each") == 120
-    assert re.search("100 tokens a month.*429.*budget used up", b.cli("explain", "POST", "http://llm/")[0], re.S)
+    mesh.apply(a, manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    for url in "http://llm/", "http://alias/":
+        assert re.search("100 tokens a month.*429.*budget used up", b.cli("explain", "POST", url)[0], re.S)
     wait_for("why", lambda: "budget used up" in b.cli("why")[0])
     assert "no usage of the caller" in a.cli("limits", "reset", "llm", "each", "typo", code=1)[1]
     assert "confirmed by 2 of 2 nodes" in a.cli("limits", "reset", "llm", "each")[0]
