@@ -183,15 +183,11 @@ on_answers(void *arg)
 {
     struct gathering *g = arg;
     struct json_out *j = admin_json(g->admin);
-    struct survey_answer a;
 
     json_karr(j, "missing");
     if (g->is_local_cut)
         survey_put_missing(j, gs_slice_str(g->node->config->node), "has too many items");
-    for (size_t at = 0; survey_next(g->survey, &at, &a);) {
-        if (a.status != 200)
-            survey_put_missing(j, a.node, a.why);
-    }
+    survey_put_failed(g->survey, j);
     json_arr_end(j);
     if (survey_unasked(g->survey) > 0)
         json_ku64(j, "unasked", survey_unasked(g->survey));

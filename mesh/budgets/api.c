@@ -287,11 +287,15 @@ api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *
     admin_reply(c, 200, "application/octet-stream", &out);
 }
 
+/* `asked` has the responses of the keepers, and is NULL if none had to be asked. */
+typedef void (*sums_fn)(struct node *n, struct admin_call *c, const struct admin_request *r,
+                        const struct survey *asked);
+
 struct fetching { /* in the arena of the request */
     struct budgets *budgets;
     struct admin_call *admin;
     struct admin_request request;
-    admin_fn then;
+    sums_fn then;
     struct survey *survey;
 };
 
@@ -317,15 +321,16 @@ static void
 on_sums(void *fetching)
 {
     struct fetching *f = fetching;
+    struct survey *asked = f->survey; /* the response may free f */
 
-    survey_free(f->survey);
-    f->then(f->budgets->node, f->admin, &f->request);
+    f->then(f->budgets->node, f->admin, &f->request, asked);
+    survey_free(asked);
 }
 
 /* Runs the handler `then` once this node has the keepers' sums of the users in question. A
  * keeper asks too, because it may have joined a moment ago. */
 static void
-with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, admin_fn then)
+with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, sums_fn then)
 {
     struct budgets *b = feature_state(n, GROUP);
     struct fetching *f = gs_arena_alloc(r->arena, sizeof(*f));
@@ -336,7 +341,7 @@ with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, a
     *f = (struct fetching){ b, c, *r, then };
     keepers_choose(&b->keepers);
     if (!b->has_users || terms_are_limited(&n->config->invite))
-        then(n, c, r);
+        then(n, c, r, NULL);
     else
         f->survey = survey_start(
             &n->peers, &(struct survey_options){ path, CONFIRM_WAIT_MS, .done = on_sums, .arg = f,
@@ -344,7 +349,8 @@ with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, a
 }
 
 static void
-send_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
+send_limits(struct node *n, struct admin_call *c, const struct admin_request *r,
+            const struct survey *asked)
 {
     struct gs_slice value = GS_SLICE("");
     struct json_out *j = admin_json(c);
@@ -356,6 +362,9 @@ send_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
     json_karr(j, "limits");
     for (size_t i = 0; i < all.rows.count; i++)
         put_row(&all.rows.items[i], j);
+    json_arr_end(j);
+    json_karr(j, "missing");
+    survey_put_failed(asked, j);
     json_arr_end(j);
     admin_json_send(c);
     gs_free(all.rows.items);
@@ -531,7 +540,8 @@ confirm_reset(struct resetting *t, const struct rate_limit *budget)
 }
 
 static void
-reset_limits(struct node *n, struct admin_call *c, const struct admin_request *r)
+reset_limits(struct node *n, struct admin_call *c, const struct admin_request *r,
+             const struct survey *asked GS_UNUSED)
 {
     static const char *const names[] = { "service", "namespace", "limit", "caller" };
     struct gs_slice limit = GS_SLICE(""), caller = GS_SLICE("");

@@ -40,6 +40,7 @@ show(struct invocation *in)
         (void)fprintf(
             stderr,
             "there are no budgets: apply a RateLimit with scope: mesh; rates are not listed\n");
+    list_print_missing(a->root);
     return code;
 }
 

@@ -451,3 +451,14 @@ survey_put_missing(struct json_out *j, struct gs_slice node, const char *why)
     json_kstr(j, "why", why);
     json_obj_end(j);
 }
+
+void
+survey_put_failed(const struct survey *s, struct json_out *j)
+{
+    struct survey_answer a;
+
+    for (size_t at = 0; s && survey_next(s, &at, &a);) {
+        if (a.status != 200)
+            survey_put_missing(j, a.node, a.why);
+    }
+}

@@ -63,3 +63,5 @@ bool survey_next(const struct survey *s, size_t *at, struct survey_answer *out);
 size_t survey_unasked(const struct survey *s);
 /* Writes an item of the list in which a response names the nodes that it lacks. */
 void survey_put_missing(struct json_out *j, struct gs_slice node, const char *why);
+/* Writes such an item for each node that has not responded with 200. s may be NULL. */
+void survey_put_failed(const struct survey *s, struct json_out *j);

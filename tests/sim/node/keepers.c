@@ -496,6 +496,17 @@ no_report_waits_for_keepers_that_fail(struct mesh *m)
     end(m);
 }
 
+static void
+limits_names_a_keeper_that_does_not_respond(struct mesh *m)
+{
+    begin_with(m, EACH_USER(5000));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/limits"), "\"missing\":[]"));
+    for (uint32_t i = 1; i < LIMITED; i++)
+        node_kill(&m->nodes[i]);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/limits"), "\"missing\":[{"));
+    end(m);
+}
+
 /* The only full node at first refuses the last report, and reloads as soon as it has taken it. */
 static void
 a_last_report_reaches_the_only_keeper(struct mesh *m)
@@ -756,6 +767,8 @@ const struct scenario_of_path keeper_scenarios[] = {
       a_limited_node_reports_only_its_own_edges, WITH_INVITE },
     { "keepers.no_report_waits_for_keepers_that_fail", no_report_waits_for_keepers_that_fail,
       WITH_INVITE },
+    { "keepers.limits_names_a_keeper_that_does_not_respond",
+      limits_names_a_keeper_that_does_not_respond, WITH_INVITE },
     { "keepers.a_flood_waits_until_it_is_passed_on", a_flood_waits_until_it_is_passed_on,
       WITH_INVITE },
     { "keepers.a_last_report_reaches_the_only_keeper", a_last_report_reaches_the_only_keeper,
