@@ -209,6 +209,15 @@ gs_addr_from_sockaddr(struct gs_addr *a, const struct sockaddr *sa)
     return GS_E_OK;
 }
 
+struct gs_addr
+gs_addr_local(struct gs_addr bound)
+{
+    if (bound.family == 0 || !gs_addr_is_any(&bound))
+        return bound;
+    return bound.family == 4 ? (struct gs_addr){ 4, bound.port, { 127, 0, 0, 1 } }
+                             : (struct gs_addr){ 6, bound.port, { [15] = 1 } };
+}
+
 bool
 gs_addr_covers(const struct gs_addr *bound, const struct gs_addr *to)
 {

@@ -121,7 +121,7 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
 {
     const struct capture *c = capture_of(n);
     const struct gs_addr proxy_port = n->proxy && config_has_proxy_port(n->config)
-                                          ? proxy_outbound_addr(n->proxy, 0)
+                                          ? gs_addr_local(proxy_outbound_addr(n->proxy, 0))
                                           : (struct gs_addr){ 0 };
     struct json_out *j = admin_json(call);
 

@@ -75,10 +75,7 @@ run(struct gs_addr listen, const char *socket, struct access *access)
     if (fd < 0 || gs_listen_addr(fd, &listen) != GS_E_OK)
         return cli_fail(CLI_REFUSED, "gossamer dashboard --listen 127.0.0.1:0 takes a free port",
                         "dashboard: %s", why.text);
-    local = listen;
-    if (gs_addr_is_any(&listen))
-        local = listen.family == 4 ? (struct gs_addr){ 4, listen.port, { 127, 0, 0, 1 } }
-                                   : (struct gs_addr){ 6, listen.port, { [15] = 1 } };
+    local = gs_addr_local(listen);
     (void)signal(SIGPIPE, SIG_IGN);
     loop = gs_loop_new("dashboard", gs_rng_seed_from_system());
     for (size_t i = 0; i < GS_COUNT(signals); i++)

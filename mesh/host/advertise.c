@@ -58,18 +58,6 @@ by_route(const struct interfaces *all, uint8_t family, const struct gs_addr *to,
                       is_usable(all, family, out));
 }
 
-static struct gs_addr
-loopback(uint8_t family)
-{
-    struct gs_addr a = { .family = family };
-
-    if (family == 4)
-        memcpy(a.ip, (const uint8_t[]){ 127, 0, 0, 1 }, 4);
-    else
-        a.ip[15] = 1;
-    return a;
-}
-
 static const char *
 choose(uint8_t family, const struct advertise_hints *h, struct gs_addr *out)
 {
@@ -91,7 +79,7 @@ choose(uint8_t family, const struct advertise_hints *h, struct gs_addr *out)
         if (is_usable(&all, family, out))
             return "interface";
     }
-    *out = loopback(family);
+    *out = gs_addr_local((struct gs_addr){ family });
     return "loopback";
 }
 

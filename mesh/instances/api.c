@@ -103,12 +103,9 @@ fail(struct request *q, unsigned status, const char *hint, const char *message)
 static const char *
 proxy_address(const struct node *n, char out[static GS_ADDR_TEXT])
 {
-    struct gs_addr a = n->workloads->outbounds.items[0];
+    struct gs_addr a = gs_addr_local(n->workloads->outbounds.items[0]);
 
-    if (!gs_addr_is_any(&a))
-        return gs_addr_text(&a, out);
-    (void)snprintf(out, GS_ADDR_TEXT, a.family == AF_INET ? "127.0.0.1:%u" : "[::1]:%u", a.port);
-    return out;
+    return gs_addr_text(&a, out);
 }
 
 static void

@@ -709,3 +709,7 @@ def test_the_example(tmp_path):
                        timeout=DEADLINE_S, env=environment(TMPDIR=str(tmp_path)))
     assert p.returncode == 0 and '"path":"/hello"' in p.stdout, p.stdout + p.stderr
     assert machine() == before and not list(tmp_path.iterdir())
+
+
+def test_a_proxy_port_on_all_addresses_is_named_by_loopback(mesh):
+    assert mesh.node(proxy={"outbound": "0.0.0.0:4140"}).api("GET", "capture")["proxy_port"] == "127.0.0.1:4140"

@@ -45,6 +45,9 @@ int gs_addr_cmp(const struct gs_addr *a, const struct gs_addr *b);
 int gs_addr_cmp_port_first(const struct gs_addr *a, const struct gs_addr *b);
 bool gs_addr_is_any(const struct gs_addr *a); /* 0.0.0.0 or ::, whatever the port */
 bool gs_addr_is_loopback(const struct gs_addr *a);
+/* Where a client on this machine reaches a listener: on loopback, if it is bound to all
+ * addresses. */
+struct gs_addr gs_addr_local(struct gs_addr bound);
 /* Is this a link-local address, or another address at which a cloud serves the credentials of a
  * machine? */
 bool gs_addr_is_metadata(const struct gs_addr *a);
