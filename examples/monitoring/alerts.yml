@@ -4,7 +4,8 @@ groups:
   - name: gossamer
     rules:
       - alert: GossamerNodeDown
-        expr: up{job="gossamer"} == 0
+        # With the chart's annotations, the job also has other pods. So a target counts if it was a node lately.
+        expr: up{job="gossamer"} == 0 or (up == 0 and on (job, instance) last_over_time(gossamer_ready[1d]))
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -12,7 +13,7 @@ groups:
           description: Run `systemctl status gossamer` there.
 
       - alert: GossamerNotScraped
-        expr: absent(up{job="gossamer"})
+        expr: absent(up{job="gossamer"}) and on () absent(gossamer_ready)
         for: 5m
         labels: { severity: warning }
         annotations:

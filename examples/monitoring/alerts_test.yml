@@ -195,3 +195,17 @@ tests:
         eval_time: 25m
         exp_samples:
           - { labels: '{alertname="GossamerNotScraped"}', value: 1 }
+
+  - name: nodes are told from other pods in a job with another name
+    interval: 30s
+    input_series:
+      - series: up{job="kubernetes-pods", instance="node"}
+        values: 1x19 0x10
+      - series: gossamer_ready{job="kubernetes-pods", instance="node"}
+        values: 1x19 stale
+      - series: up{job="kubernetes-pods", instance="other"}
+        values: 0x30
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples: [{ labels: '{alertname="GossamerNodeDown", instance="node"}', value: 1 }]

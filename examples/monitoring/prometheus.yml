@@ -1,4 +1,4 @@
-# Add these to your Prometheus configuration. Rules and dashboard need the job name "gossamer".
+# Add these to your Prometheus configuration. With the job name "gossamer", even a node that never responded raises an alert.
 rule_files:
   - alerts.yml
 

@@ -146,7 +146,7 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
         labels = set(re.findall(r"\w+", " ".join(grouped))) - {"by", "labels"}
         assert used, query
         for name, selector in used:
-            have = {("job", "gossamer"), ("instance", "n2")}
+            have = {("job", "gossamer" if "summary:" in query else "kubernetes-pods"), ("instance", "n2")}
             assert any(s.name == name for s in samples), query
             have.update(*(s.labels.items() for s in samples if s.name == name))
             assert labels.union(re.findall(r"(\w+)=~", selector)) <= {k for k, _ in have}, query

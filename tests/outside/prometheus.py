@@ -3,6 +3,7 @@
 import json
 import pathlib
 import shutil
+import string
 import subprocess
 import sys
 import time
@@ -40,6 +41,13 @@ def query(host, expression):
         return []
 
 
+def dashboard_queries(nodes):
+    """As Grafana sends them if all variables are set to All. Those about models and errors find nothing here."""
+    values = {"instance": "|".join("%s:%d" % n.admin for n in nodes), "namespace": ".*", "service": ".*", "__rate_interval": "1m"}
+    panels = json.loads((ROOT / "examples/monitoring/dashboard.json").read_text())["panels"]
+    return [string.Template(t["expr"]).substitute(values) for panel in panels for t in panel.get("targets", ())]
+
+
 def measure(mesh, host):
     """The names are those of a canary: `web` is the new Deployment, and `web-primary` the old one."""
     web = gossamer.service("web", namespace="shop", v1=mesh.app("primary"), v2=Slow("canary"))
@@ -51,7 +59,7 @@ def measure(mesh, host):
     (mesh.folder / "prometheus.yml").write_text(json.dumps({
         "global": {"scrape_interval": "500ms"}, "rule_files": [str(ROOT / "examples/monitoring/alerts.yml")],
         "scrape_configs": [{"job_name": job, "metrics_path": path, "static_configs": [{"targets": ["%s:%d" % n.admin for n in nodes]}]}
-                           for job, path in (("gossamer", "/metrics"), ("istio", "/metrics/istio"))]}))
+                           for job, path in (("kubernetes-pods", "/metrics"), ("istio", "/metrics/istio"))]}))
     with subprocess.Popen(["prometheus", f"--config.file={mesh.folder}/prometheus.yml", f"--storage.tsdb.path={mesh.folder}/tsdb",
                            f"--web.listen-address={host}:9090"], stderr=subprocess.DEVNULL) as prometheus:
         try:
@@ -66,6 +74,8 @@ def measure(mesh, host):
             found = {(name, target): query(host, q % {"target": target, "window": window})
                      for name, q in (("success", SUCCESS), ("p99 ms", DURATION)) for target in ("web", "web-primary")}
             found["failed scrapes", "all"] = [abs(n) for n in query(host, "min(min_over_time(up[1m])) - 1")]
+            found["nodes", "the dashboard"] = query(host, "count(gossamer_build_info)")
+            found["queries with data", "the dashboard"] = [sum(bool(query(host, q)) for q in dashboard_queries(nodes))]
             for n in nodes:
                 subprocess.run(["promtool", "check", "metrics"], input=n.request("GET", "/metrics")[1], check=True)
             return found
@@ -78,7 +88,8 @@ def main():
         print("prometheus: SKIPPED, it is not installed (apt-get install prometheus)")
         return 77
     expected = {("success", "web"): (74.9, 75.1), ("success", "web-primary"): (100, 100), ("p99 ms", "web"): (300, 500),
-                ("p99 ms", "web-primary"): (0, 250), ("failed scrapes", "all"): (0, 0)}
+                ("p99 ms", "web-primary"): (0, 250), ("failed scrapes", "all"): (0, 0),
+                ("nodes", "the dashboard"): (2, 2), ("queries with data", "the dashboard"): (24, 29)}
     mesh = gossamer.Mesh()
     try:
         found = measure(mesh, new_address())
