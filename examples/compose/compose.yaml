@@ -4,12 +4,14 @@ name: shop
 x-gossamer: &gossamer
   image: gossamer:dev
   pull_policy: never
+  restart: unless-stopped    # after a restart of the engine, which ignores depends_on
   cap_drop: [ALL]
   volumes: [socket:/run/gossamer]
 
 x-agent: &agent
   image: shop-agents:dev
   pull_policy: never
+  restart: unless-stopped
   # A container's address is its identity. Without NET_RAW, it cannot forge the address of another.
   cap_drop: [ALL]
   environment: { http_proxy: "http://gossamer:80" }
@@ -47,15 +49,16 @@ services:
     command: apply -f /policy.yaml
     volumes: [./policy.yaml:/policy.yaml:ro, socket:/run/gossamer]
     network_mode: none
+    restart: on-failure:5
     depends_on:
-      gossamer: { condition: service_healthy }
+      gossamer: { condition: service_healthy, restart: true }
 
   dashboard:    # prints its URL
     <<: *gossamer
     command: dashboard --listen 0.0.0.0:4192
     ports: ["127.0.0.1:4192:4192"]
     depends_on:
-      gossamer: { condition: service_healthy }
+      gossamer: { condition: service_healthy, restart: true }
 
   model: { <<: *agent, command: model.py 8080, networks: [model], build: { context: ../agents, dockerfile: ../compose/Containerfile } }
   tools: { <<: *agent, command: tools.py 8080, networks: [tools] }
@@ -67,6 +70,7 @@ services:
     <<: *agent
     entrypoint: [python3, ask.py]
     profiles: [customer]
+    restart: "no"
     networks: [customer]
     depends_on: {}
 

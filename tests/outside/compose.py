@@ -1,9 +1,11 @@
 #!/usr/bin/python3
-"""Runs examples/compose with the real `docker compose`, against podman's socket. It needs root.
+"""Runs examples/compose with the real `docker compose`, against Docker's engine and podman. It needs root.
+
+    ./run outside compose [docker|podman]
 
 It needs no registry. The agents' image is built from the example's Containerfile on a bootstrapped Debian, and the node's
 image holds build/gossamer with its libraries. The engine has a network namespace of its own, so its bridges and its packet
-filter never touch this machine. Images are kept in the build folder for the next run.
+filter never touch this machine. Images are kept for the next run.
 """
 import contextlib
 import json
@@ -22,6 +24,7 @@ from lib.wait import BIN, ROOT, wait_for
 
 COMPOSE = "docker-compose=5.5.1"
 EXAMPLE, WORK = ROOT / "examples/compose", counterparts.FOLDER / "compose"
+ENGINE = counterparts.HERE / "engine"
 PODMAN = ["podman", "--root", WORK / "storage", "--runroot", WORK / "run", "--tmpdir", WORK / "tmp", "--network-config-dir", WORK / "networks",
           "--runtime", "runc", "--cgroup-manager", "cgroupfs", "--events-backend", "file"]
 # By default podman raises the limits, which fails if this machine is itself a container.
@@ -55,9 +58,9 @@ def ok(text):
 
 # ---- images ----
 
-def import_image(folder, name, *changes):
+def import_image(engine, folder, name, *changes):
     run("tar", "-cf", WORK / "image.tar", "-C", folder, ".")
-    run(*PODMAN, "import", *(f"--change={c}" for c in changes), WORK / "image.tar", name)
+    run(*engine, "import", *(f"--change={c}" for c in changes), WORK / "image.tar", name)
     (WORK / "image.tar").unlink()
 
 
@@ -73,64 +76,31 @@ def build_base():
             shutil.copy(settings["cert"], f"{folder}/etc/pip.pem")
             settings["cert"] = "/etc/pip.pem"
         pathlib.Path(folder, "etc/pip.conf").write_text("[global]\n" + "".join(f"{k} = {v}\n" for k, v in settings.items()))
-        import_image(folder, "base")
+        import_image(PODMAN, folder, "base")
 
 
-def build_images():
-    if "localhost/base" not in run(*PODMAN, "images"):
-        build_base()
-    run(*PODMAN, "build", "--network", "host", "--build-arg", "BASE=base", "-t", "docker.io/library/shop-agents:dev",
-        "-f", EXAMPLE / "Containerfile", ROOT / "examples/agents")
+def import_gossamer(engine):
     with tempfile.TemporaryDirectory() as folder:
         os.chmod(folder, 0o755)
         run("cp", "--parents", "--dereference", *re.findall(r"(/\S+) \(0x", run("ldd", BIN)), folder)
         run("install", "-D", BIN, f"{folder}/usr/bin/gossamer")
-        import_image(folder, "docker.io/library/gossamer:dev", 'ENTRYPOINT ["gossamer"]', "ENV PATH=/usr/bin")
+        import_image(engine, folder, "docker.io/library/gossamer:dev", 'ENTRYPOINT ["gossamer"]', "ENV PATH=/usr/bin")
 
 
 # ---- the engine ----
 
 class Project:
-    def __init__(self, stack, program):
-        self.program, socket = program, pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()), "podman.sock")
-        engine = stack.enter_context(subprocess.Popen(["unshare", "--net", *PODMAN, "system", "service", "--time=0", f"unix://{socket}"],
-                                                      stderr=subprocess.DEVNULL))
-        stack.callback(engine.terminate)
-        wait_for("podman's socket", socket.exists)
-        self.pid, self.inside = engine.pid, ["nsenter", f"--net=/proc/{engine.pid}/ns/net"]
-        run(*self.inside, "ip", "link", "set", "lo", "up")
-        os.environ["DOCKER_HOST"] = f"unix://{socket}"
-        stack.callback(self.down)
-        # A failed run may have left this container, and `down` does not remove those of `compose run`.
-        run(*self.inside, *PODMAN, "rm", "--force", "--ignore", "--time=0", "shop-load")
-
-    def down(self):
-        self.compose("--profile", "customer", "down", "--volumes", "--timeout", "0")
+    """A subclass sets three commands: `program` is Compose, `engine` the engine's client, and `inside` enters the engine's network."""
 
     def up(self, *services, **kw):
-        # Podman leaves health checks to systemd, which this machine may not have.
-        done = threading.Event()
-        checker = threading.Thread(target=self.check_health, args=[done])
-        checker.start()
-        try:
-            self.compose("up", "--detach", "--no-build", "--pull", "never", *services, **kw)
-        finally:
-            done.set()
-            checker.join()
-        self.pin_bridges()
+        self.compose("up", "--detach", "--no-build", "--pull", "never", *services, **kw)
 
-    def pin_bridges(self):
-        """This podman gives its bridges no hardware address, so each uses the lowest one of its ports. A new container
-        can thus change it, and the others then lose the DNS until their ARP entries expire."""
-        for bridge in json.loads(run(*self.inside, "ip", "-json", "link", "show", "type", "bridge")):
-            run(*self.inside, "ip", "link", "set", bridge["ifname"], "address", bridge["address"])
-
-    def check_health(self, done):
-        while not done.wait(1):
-            run(*self.inside, *PODMAN, "healthcheck", "run", "shop-gossamer-1", check=False)
+    def down(self):
+        run(*self.engine, "rm", "--force", "shop-load", check=False)  # `down` does not remove the containers of `compose run`
+        self.compose("--profile", "customer", "down", "--volumes", "--timeout", "0")
 
     def compose(self, *args, **kw):
-        return run(self.program, *args, cwd=EXAMPLE, stdin=subprocess.DEVNULL, **kw)
+        return run(*self.program, *args, cwd=EXAMPLE, stdin=subprocess.DEVNULL, **kw)
 
     def gossamer(self, *args):
         return self.compose("exec", "-T", "gossamer", "gossamer", *args)
@@ -151,6 +121,62 @@ class Project:
     def scale(self, count):
         self.compose("up", "--detach", "--no-build", "--no-deps", "--no-recreate", "--scale", f"billing={count}", "billing")
         self.wait_healthy("billing", count)
+
+
+class Docker(Project):
+    engine, program = [ENGINE, "docker"], [ENGINE, "docker", "compose"]
+
+    def __init__(self, stack):
+        os.environ["ENGINE_HOME"] = str(WORK / "docker")
+        stack.callback(run, ENGINE, "down")
+        run(ENGINE, "up")
+        self.inside = ["nsenter", "--net", "--target", (WORK / "docker/pid").read_text().strip()]
+        if not run(*self.engine, "images", "--quiet", "python"):
+            run(ENGINE, "bases")
+        run(ENGINE, "online", "docker", "compose", "build", "model", cwd=EXAMPLE)
+
+
+class Podman(Project):
+    def __init__(self, stack):
+        self.program = [next(counterparts.conda(COMPOSE).rglob("docker-compose"))]
+        (WORK / "containers.conf").write_text(SETTINGS)
+        os.environ["CONTAINERS_CONF"] = str(WORK / "containers.conf")
+        stack.callback(run, "umount", "--quiet", WORK / "storage/overlay", check=False)
+        if "localhost/base" not in run(*PODMAN, "images"):
+            build_base()
+        run(*PODMAN, "build", "--network", "host", "--build-arg", "BASE=base", "-t", "docker.io/library/shop-agents:dev",
+            "-f", EXAMPLE / "Containerfile", ROOT / "examples/agents")
+        socket = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()), "podman.sock")
+        engine = stack.enter_context(subprocess.Popen(["unshare", "--net", *PODMAN, "system", "service", "--time=0", f"unix://{socket}"],
+                                                      stderr=subprocess.DEVNULL))
+        stack.callback(engine.terminate)
+        wait_for("podman's socket", socket.exists)
+        self.inside = ["nsenter", f"--net=/proc/{engine.pid}/ns/net"]
+        run(*self.inside, "ip", "link", "set", "lo", "up")
+        os.environ["DOCKER_HOST"] = f"unix://{socket}"
+        self.engine = [*self.inside, *PODMAN]
+
+    def up(self, *services, **kw):
+        # Podman leaves health checks to systemd, which this machine may not have.
+        done = threading.Event()
+        checker = threading.Thread(target=self.check_health, args=[done])
+        checker.start()
+        try:
+            super().up(*services, **kw)
+        finally:
+            done.set()
+            checker.join()
+        self.pin_bridges()
+
+    def pin_bridges(self):
+        """This podman gives its bridges no hardware address, so each uses the lowest one of its ports. A new container
+        can thus change it, and the others then lose the DNS until their ARP entries expire."""
+        for bridge in json.loads(run(*self.inside, "ip", "-json", "link", "show", "type", "bridge")):
+            run(*self.inside, "ip", "link", "set", bridge["ifname"], "address", bridge["address"])
+
+    def check_health(self, done):
+        while not done.wait(1):
+            run(*self.inside, *PODMAN, "healthcheck", "run", "shop-gossamer-1", check=False)
 
 
 # ---- checks ----
@@ -186,7 +212,7 @@ def scaling_fails_no_request(p):
     p.compose("run", "--detach", "--use-aliases", "--name", "shop-load", "customer", "Explain the invoice of order 7.", "--times", "9999")
 
     def answers():
-        return run(*PODMAN, "logs", "shop-load").splitlines()
+        return run(*p.engine, "logs", "shop-load").splitlines()
 
     def wait_more(count):
         wanted = len(answers()) + count
@@ -197,12 +223,24 @@ def scaling_fails_no_request(p):
     wait_more(20)
     p.scale(1)
     wait_more(10)
-    assert run(*PODMAN, "inspect", "--format={{.State.Running}}", "shop-load").strip() == "true"
+    assert run(*p.engine, "inspect", "--format={{.State.Running}}", "shop-load").strip() == "true"
     said = answers()
-    run(*p.inside, *PODMAN, "rm", "--force", "--time=0", "shop-load")
+    run(*p.engine, "kill", "shop-load")
     assert not (failed := [line for line in said if not line.startswith("completed: ")]), failed
     assert p.compose("logs", "gossamer").count("/healthz: status 503") >= 2
     ok(f"billing was scaled from 1 to 3 and back: 0 of {len(said)} questions failed, and the two that ended failed their health check first")
+
+
+def it_survives_restarts(p):
+    if not isinstance(p, Docker):
+        return  # podman has no daemon to restart, and leaves health checks to systemd
+    for what, restart in ("docker compose restart", lambda: p.compose("restart")), ("a restart of the engine", lambda: run(ENGINE, "restart")):
+        restart()
+        wait_for("an answer", lambda: "completed: " in p.ask("Explain the invoice of order 7."), pause_s=1)
+        wait_for("the dashboard", lambda: run(*p.inside, "curl", "-sf", "--noproxy", "*", "http://127.0.0.1:4192/", check=False), pause_s=1)
+        p.wait_healthy("shipping", 1)
+        assert p.get("tools", "http://llm/models") == "403"
+        ok(f"after {what}, a question is answered, the policy holds, and the dashboard runs")
 
 
 def a_budget_stops_one_container(p):
@@ -242,29 +280,35 @@ def another_machine_joins(p):
     ok("with machines.yaml, another machine joins; calls pass both ways, and a container keeps its identity there")
 
 
-def main():
-    if os.geteuid() != 0:
-        print("skipped: this test needs root")
-        return 77
-    try:
-        program = next(counterparts.conda(COMPOSE).rglob("docker-compose"))
-    except counterparts.Missing as why:
-        print(f"skipped: {why}")
-        return 77
-    (WORK / "networks").mkdir(parents=True, exist_ok=True)
-    (WORK / "containers.conf").write_text(SETTINGS)
-    os.environ["CONTAINERS_CONF"] = str(WORK / "containers.conf")
+def test(kind):
     with contextlib.ExitStack() as stack:
-        stack.callback(run, "umount", "--quiet", WORK / "storage/overlay", check=False)
-        build_images()
-        p = Project(stack, program)
+        p = kind(stack)
+        stack.callback(p.down)
+        import_gossamer(p.engine)
         try:
-            for check in it_starts, only_triage_calls_the_specialists, scaling_fails_no_request, a_budget_stops_one_container, another_machine_joins:
+            for check in (it_starts, only_triage_calls_the_specialists, scaling_fails_no_request, it_survives_restarts,
+                          a_budget_stops_one_container, another_machine_joins):
                 check(p)
         except BaseException:
             print(p.compose("logs", "--tail", "30"))
             raise
-    print(f"It ran with {run('podman', '--version').strip()} and {COMPOSE}.")
+
+
+def main():
+    if os.geteuid() != 0:
+        print("skipped: this test needs root")
+        return 77
+    engines = {"docker": Docker, "podman": Podman}
+    if set(sys.argv[1:]) - set(engines):
+        sys.exit(__doc__)
+    (WORK / "networks").mkdir(parents=True, exist_ok=True)
+    try:
+        for name in sys.argv[1:] or engines:
+            print(f"---- {name}", flush=True)
+            test(engines[name])
+    except counterparts.Missing as why:
+        print(f"skipped: {why}")
+        return 77
     return 0
 
 
