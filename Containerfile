@@ -14,5 +14,7 @@ RUN ./run image && mkdir /archive /image && \
 
 FROM scratch
 COPY --from=build /image/ /
+LABEL org.opencontainers.image.title=gossamer org.opencontainers.image.licenses=Apache-2.0 \
+    org.opencontainers.image.description="A service mesh in one binary, without a control plane"
 ENV PATH=/usr/sbin:/usr/bin:/bin
 ENTRYPOINT ["gossamer"]

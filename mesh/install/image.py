@@ -1,12 +1,14 @@
 #!/usr/bin/python3
-"""image.py [--arch=ARCH] NAME:TAG SOURCE[=PATH]... [-- COMMAND...] >IMAGE.tar
+"""image.py [--arch=ARCH] [--LABEL=VALUE]... NAME:TAG SOURCE[=PATH]... [-- COMMAND...] >IMAGE.tar
 
 Makes a container image from files and folders of this machine, without a container engine. A program
 that is named as a SOURCE brings its shared libraries. The format is that of `docker save`.
 The same files give the same bytes. With --arch=arm64 on another machine, it needs qemu-user.
+A LABEL is the last word of one of OCI's, such as `version`. An empty value leaves it out.
 """
 import hashlib
 import io
+import itertools
 import json
 import os
 import pathlib
@@ -53,12 +55,14 @@ def make_layer(sources, arch):
     return data.getvalue()
 
 
-def write_image(name, arch, layer, command, out):
+def write_image(name, arch, labels, layer, command, out):
     digest = hashlib.sha256(layer).hexdigest()
     config = json.dumps({
         "os": "linux",
         "architecture": arch,
-        "config": {"Entrypoint": command, "Env": ["PATH=/usr/sbin:/usr/bin:/bin"]},
+        "config": {"Entrypoint": command, "Env": ["PATH=/usr/sbin:/usr/bin:/bin"],
+                   "Labels": {f"org.opencontainers.image.{key}": value for key, value in labels.items() if value}},
+        "created": labels.get("created", "1970-01-01T00:00:00Z"),
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
     }).encode()
     files = {f"{digest}.tar": layer, f"{hashlib.sha256(config).hexdigest()}.json": config}
@@ -72,11 +76,13 @@ def write_image(name, arch, layer, command, out):
 
 
 def main(args):
-    arch = args.pop(0).removeprefix("--arch=") if args and args[0].startswith("--arch=") else NATIVE
+    options = dict(option[2:].split("=", 1) for option in itertools.takewhile(re.compile(r"--\w+=").match, args))
+    args = args[len(options):]
+    arch = options.pop("arch", NATIVE)
     if len(args) < 2 or sys.stdout.isatty():
         sys.exit(__doc__)
     end = args.index("--") if "--" in args else len(args)
-    write_image(args[0], arch, make_layer(args[1:end], arch), args[end + 1:], sys.stdout.buffer)
+    write_image(args[0], arch, options, make_layer(args[1:end], arch), args[end + 1:], sys.stdout.buffer)
 
 
 if __name__ == "__main__":
