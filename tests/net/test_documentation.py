@@ -191,6 +191,10 @@ def test_guides_use_commands_that_exist():
                 assert all(f" {o} " in text for o in options), (path, line)
 
 
+def test_install_names_this_version():
+    assert re.search(r"version=(\S+)", (EXAMPLES / "install/README.md").read_text())[1] in cli("version")[0].split()
+
+
 def test_guides_link_to_files_that_exist():
     for path in GUIDES:
         for link in re.findall(r"\]\(([^)#:]+)[^):]*\)", path.read_text()):
