@@ -162,15 +162,15 @@ end_word(struct detect_disguise *d, char blank)
 static bool
 read_first_line(struct detect_disguise *d, char c)
 {
-    bool follows_cr = d->follows_cr;
+    char before = d->last;
 
-    d->follows_cr = c == '\r';
+    d->last = c;
     if (may_be_blank(c)) {
         if (d->in_word)
             end_word(d, c);
         /* Refuse an ambiguous PROXY line, because servers may disagree with us about where it
          * ends. */
-        if (c == '\n' && d->is_proxy_line && (!follows_cr || may_be_request_line(d)))
+        if (c == '\n' && d->is_proxy_line && (before != '\r' || may_be_request_line(d)))
             return true;
         if (c == '\n' && d->words == 1 && d->len == 1 && d->text[0] == '\0')
             *d = (struct detect_disguise){ DISGUISE_PROXY };
@@ -185,7 +185,7 @@ read_first_line(struct detect_disguise *d, char c)
         d->words += d->words < UINT8_MAX;
         d->len = 0;
     }
-    d->has_path |= d->words == 2 && c == '/' && (d->len == 0 || d->text[d->len - 1] == ':');
+    d->has_path |= d->words == 2 && c == '/' && (d->len == 0 || before == ':');
     d->has_path |= d->words == 2 && c == '*' && d->len == 0; /* as in "PROPFIND *" */
     d->is_odd_method |= d->words == 1 && !gs_is_tchar(c);
     if (d->len < sizeof(d->text) - 1)

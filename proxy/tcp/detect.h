@@ -54,7 +54,8 @@ struct detect_disguise { /* zeroed at first */
      * that header's payload. */
     uint32_t proxy_at, proxy_bytes;
     uint8_t words, len;
-    bool in_word, is_odd_method, is_common_method, is_proxy_line, has_path, follows_cr;
+    bool in_word, is_odd_method, is_common_method, is_proxy_line, has_path;
+    char last; /* the latest byte of the first line, which `text` lacks in a long word */
     /* A header of the PROXY protocol came before this line. A request line of HTTP/1 is allowed
      * after one. */
     bool follows_proxy;

@@ -186,6 +186,7 @@ requests_are_found_in_bytes(void **state)
         { TEXT("PROXY UNKNOWN"), TEXT("\n") },
         { TEXT("PROXY UNKNOWN:/\r"), TEXT("\n") },
         { TEXT("PROPFIND *\r\nl5d-client-id"), TEXT(":") },
+        { TEXT("PURGE aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa://x/\r\nl5d-client-id"), TEXT(":") },
         { TEXT("PURGE / RTSP/1.0\nl5d-client-id"), TEXT(":") },
         { TEXT("GET /\r\n\r\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":"), "hello" },
         { TEXT("junk\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":"), "HTTP/1.1 400" },
