@@ -125,8 +125,8 @@ has_secret_name(struct gs_slice name)
 static bool
 has_secret_value(struct gs_slice value)
 {
-    if (gs_slice_starts_nocase(value, GS_SLICE("bearer ")) ||
-        gs_slice_starts_nocase(value, GS_SLICE("basic ")))
+    if (gs_slice_find(value, ' ') > 0 &&
+        gs_slice_among_nocase(gs_slice_before(value, ' '), "bearer basic digest negotiate ntlm"))
         return true;
     return value.len >= TOKEN_BYTES_MIN &&
            (gs_slice_starts(value, GS_SLICE("eyJ")) /* a JWT */ ||
