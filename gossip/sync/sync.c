@@ -401,7 +401,8 @@ on_probe_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct w
 {
     struct gs_addr address = s->address;
     uint32_t stream = s->stream;
-    bool good = p->probe.type == WIRE_ACK;
+    /* Anyone with an invite could respond at the address of a dead node. */
+    bool good = p->probe.type == WIRE_ACK && s->session.sender == short_id(&s->target);
 
     GS_ASSERT(s->purpose == SYNC_PROBE);
     streams_finish(g, s);

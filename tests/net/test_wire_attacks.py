@@ -8,6 +8,7 @@ import collections
 import contextlib
 import os
 import pathlib
+import socket
 
 import pytest
 from lib import wire
@@ -251,3 +252,21 @@ def test_false_mesh_ids_do_not_split_a_mesh(split):
     mesh.wait_members()
     for n in mesh.nodes:  # faster than a stop
         n.kill()
+
+
+def test_an_invite_cannot_respond_for_a_dead_node(mesh):
+    """It takes the address while the witness is frozen, because a closed port would show the death at once."""
+    def is_suspected():
+        with contextlib.suppress(OSError):
+            acks.append(wire.ack_probe(x, listener.accept()[0]))
+        return any(acks) and {m["name"]: m["state"] for m in witness.api("GET", "members")["members"]}[dead.name] != "alive"
+
+    witness, dead, acks = mesh.node(), mesh.node(), []
+    with joined(credentials(mesh)["invite"], witness) as x, socket.socket(type=socket.SOCK_DGRAM) as udp:
+        witness.freeze()
+        dead.kill()
+        udp.bind(dead.gossip)
+        with socket.create_server(dead.gossip) as listener:
+            listener.settimeout(0.2)
+            witness.signal("CONT")
+            wait_for("a suspicion", is_suspected)

@@ -292,3 +292,22 @@ class Stream:
         self.received = self.peer.proof(self.public, data[:-16], self.received)
         assert data[-16:] == self.received
         return body
+
+
+def ack_probe(peer, connection):
+    """Responds to the probe on a connection from a node, whoever it was meant for. Returns whether it was a probe."""
+    def read():
+        return peer.decrypt(file.read(int.from_bytes(file.read(4), "big"))).body
+
+    def send(body, chain):
+        packet = peer.encrypt(body)
+        proof = peer.proof(hello[PUBLIC_KEY], packet, chain)
+        connection.sendall(struct.pack(">I", len(packet) + 16) + packet + proof)
+        return proof
+
+    with connection, connection.makefile("rb") as file:
+        if not file.peek(1):
+            return False
+        hello = read()
+        chain = send({ECHO: hello[CHALLENGE], CHALLENGE: os.urandom(8), PUBLIC_KEY: peer.public}, NO_PROOF)
+        return bool(file.peek(1) and read().get(PROBE) == PING and send({PROBE: ACK, SEQUENCE: 0, FLAGS: DONE}, chain))
