@@ -712,9 +712,11 @@ member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
     if (was_placed && g->readiness.started && !gs_addr_eq(&m->address, &n.address))
         warn_former_address(g, now_ms, m, v);
     m->public_key = member_key_matches(&n, id) ? n.public_key : NULL;
-    if (m->public_key && g->readiness.started)
-        clone_on_member(g, now_ms, id, &n);
     members_set_grant(g, m, n.grant);
+    /* A limited node could invent any number of clones, at the addresses of honest nodes. Real
+     * clones of one still detect each other, and report that themselves. */
+    if (m->public_key && g->readiness.started && !terms_are_limited(&m->terms))
+        clone_on_member(g, now_ms, id, &n);
     /* Adding a member costs its sender a token of a rate limit (admission.c). Refund that token for
      * a limited member, because its invite already limits the number of such members. */
     if (m->share)

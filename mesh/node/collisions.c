@@ -18,6 +18,8 @@
 /* How long `gossamer check` reports another mesh. Gossip repeats its event for as long as the two
  * meshes are in contact. */
 #define OTHER_FINDING_MS 30000
+/* Anyone with an invite can name a new mesh in each packet, which must not fill the journal. */
+#define OTHER_ENTRY_EVERY_MS 3600000
 #define RENEW_RETRY_MS 60000
 
 static void
@@ -50,9 +52,11 @@ on_other_mesh(struct node *n, const struct gossip_event *e)
     };
 
     (void)snprintf(mesh, sizeof(mesh), "%08" PRIx32, e->mesh);
-    if (c->other_mesh != e->mesh || n->loop->now_ms >= c->other_until_ms)
+    if (n->loop->now_ms >= c->next_entry_ms) {
+        c->next_entry_ms = n->loop->now_ms + OTHER_ENTRY_EVERY_MS;
         journal_add(n->journal, gs_clock_wall_ms(), GS_LOG_ERROR, "mesh.other", fields,
                     GS_COUNT(fields));
+    }
     c->other_node = e->address;
     c->other_mesh = e->mesh;
     c->other_until_ms = n->loop->now_ms + OTHER_FINDING_MS;

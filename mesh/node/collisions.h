@@ -16,7 +16,8 @@ struct collisions {                 /* zeroed at first; times are monotonic */
     struct gs_addr other_node;
     uint32_t other_mesh;
     uint64_t other_until_ms;
-    bool id_lost; /* this node is a clone, and is out of the mesh until it has a new id */
+    uint64_t next_entry_ms; /* when the journal may name another mesh again */
+    bool id_lost;           /* this node is a clone, and is out of the mesh until it has a new id */
     /* Starts the node again with a new id. The timer is initialized only if id_lost is set. */
     struct gs_timer renew;
 };

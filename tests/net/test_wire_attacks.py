@@ -270,3 +270,25 @@ def test_an_invite_cannot_respond_for_a_dead_node(mesh):
             listener.settimeout(0.2)
             witness.signal("CONT")
             wait_for("a suspicion", is_suspected)
+
+
+def test_only_a_full_node_causes_events_about_clones(mesh):
+    n = mesh.node()
+    for port, who in enumerate(("invite", "key"), 1):
+        with joined(credentials(mesh)[who] if who == "invite" else with_key(mesh), n) as x:
+            value = {**wire.unpack(x.node_value), 6: wire.clone_proof(x.key, ("192.0.2.1", port), ("192.0.2.1", port))}
+            x.deliver(n.gossip, {RECORDS: [wire.record(wire.OWNER, wire.KIND_NODE, b"node", wire.now_ms() + 1, 2, x.id, wire.pack(value))]})
+    assert [e["clone"] for e in wait_for("the event", lambda: n.logged("member.cloned"))] == ["192.0.2.1:2"]
+
+
+def test_invented_meshes_do_not_fill_the_journal(mesh):
+    def is_reported():
+        x.send(n.gossip, {FLAGS: wire.READY | wire.POLICY, **x.ping(n.gossip)})
+        return x.mesh.hex() in str(n.api("GET", "check"))
+
+    n = mesh.node()
+    mesh.apply(n, note("sample", "a"))
+    with joined(credentials(mesh)["invite"], n) as x:
+        for x.mesh in b"\7\7\7\1", b"\7\7\7\2":
+            wait_for("the finding", is_reported)
+    assert len(n.logged("mesh.other")) == 1

@@ -40,6 +40,7 @@ def run(node, *args, codes=(0, ), stdin=b""):
 
 
 def show(rng, node, name):
+    assert name != "events" or not node.logged("member.cloned"), "the node has believed a false clone"
     if MARK.encode() in run(node, *rng.choice(LISTS[name]), "-o", rng.choice(("table", "wide", "json"))):
         offered[FORGED_ITEM] += 1
 

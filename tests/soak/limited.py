@@ -449,12 +449,13 @@ async def false_ids(a, node):
 
 @kind("node", "gossip")
 async def lies(a, node):
-    """It declares the full nodes dead, and publishes a service and policy that its invite does not allow."""
+    """It declares the full nodes dead or its clones, and publishes a service and policy that its invite does not allow."""
     me = a.first
     ids = [gossip.digest(first.body[gossip.PUBLIC_KEY]) for first in me.known.values()]
     state = a.pick(gossip.SUSPECT, gossip.DEAD, gossip.LEFT)
     bodies = ({CLAIMS: b"".join(gossip.claim(id, state, gossip.now_ms(), gossip.INCARNATION_MAX, me.id) for id in ids)},
               {RECORDS: [me.owned(KIND_ENDPOINTS, b"default/good-http", pack({}))]},
+              {RECORDS: [me.about(proof=gossip.clone_proof(me.key, node.gossip, node.gossip))]},
               {RECORDS: [gossip.policy(a.rng.randrange(1, 32), b"default/good-http", 2**45, me.id, None)]})
     return any([await me.deliver(node.gossip, body) for body in bodies])
 

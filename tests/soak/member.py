@@ -87,13 +87,13 @@ class Member(gossip.Peer):
         self.version += 1
         return gossip.record(gossip.OWNER, kind, key, self.boot, self.version, self.id, value)
 
-    def about(self, zone=None):
+    def about(self, zone=None, proof=None):
         """The next version of its node record."""
         meta = {ABOUT_VERSION: text("0.3.0"), ABOUT_ZONE: zone and text(zone),
                 ABOUT_INBOUND: self.inbound and text("%s:%d" % self.inbound), ABOUT_IDENTITY: pack(1)}
         fields = [pack(number) + value for number, value in meta.items() if value]
         value = {**gossip.unpack(self.node_value), 3: gossip.pack_head(dict, len(fields)) + b"".join(fields)}
-        return self.owned(gossip.KIND_NODE, b"node", pack(value))
+        return self.owned(gossip.KIND_NODE, b"node", pack(value | ({6: proof} if proof else {})))
 
     def claim(self, state=gossip.ALIVE):
         """Each claim has a new incarnation, so it refutes any suspicion."""

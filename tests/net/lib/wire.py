@@ -311,3 +311,9 @@ def ack_probe(peer, connection):
         hello = read()
         chain = send({ECHO: hello[CHALLENGE], CHALLENGE: os.urandom(8), PUBLIC_KEY: peer.public}, NO_PROOF)
         return bool(file.peek(1) and read().get(PROBE) == PING and send({PROBE: ACK, SEQUENCE: 0, FLAGS: DONE}, chain))
+
+
+def clone_proof(key, *addresses):
+    """Field 6 of a node's record. It states that two processes at these addresses have the key, and have seen each other."""
+    both = b"".join(os.urandom(24) + b"\4" + socket.inet_aton(ip) + struct.pack(">12xH", port) for ip, port in addresses) + b"\1"
+    return key.sign(b"gossamer process 1\0" + both).signature + both
