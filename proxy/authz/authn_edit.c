@@ -1,6 +1,7 @@
 /* authn_edit.c - prepares a verified request for its instance. It removes the tokens that are not
  * to be forwarded, and writes the claims that the rules name into headers. */
 #include <gossamer/authn.h>
+#include <gossamer/base/path.h>
 #include <gossamer/head.h>
 
 static bool
@@ -43,7 +44,7 @@ remove_parameter(struct head *h, struct gs_slice name, struct gs_arena *arena)
     char *start = gs_arena_bytes(arena, rest.len + 1), *at, separator = '?';
 
     (void)gs_slice_cut(&rest, '?', &pair);
-    at = mempcpy(start, pair.ptr, pair.len);
+    at = gs_slice_copy(start, path_without_query(h->path));
     while (gs_slice_cut(&rest, '&', &pair)) {
         if (gs_slice_eq(gs_slice_before(pair, '='), name))
             continue;

@@ -173,6 +173,15 @@ without_keys(struct gs_slice rest, bool (*is_key)(struct gs_slice parameter, cha
     return gs_slice(out, (size_t)(end - out));
 }
 
+static void
+remove_from_path(struct head *h, bool (*is_key)(struct gs_slice parameter, char *plain),
+                 struct gs_arena *a)
+{
+    h->path = without_keys(h->path, is_key, a);
+    if (h->path.len == 0) /* the URL was like "http://host?key=a" */
+        h->path = GS_SLICE("/");
+}
+
 /* Headers such as OpenAI-Project count as credentials too, because they select the
  * account that an API key is used with. */
 bool
@@ -219,7 +228,7 @@ secrets_remove(struct head *h, struct gs_arena *arena)
     }
     h->fields = kept;
     h->count = count;
-    h->path = without_keys(h->path, is_secret_parameter, arena);
+    remove_from_path(h, is_secret_parameter, arena);
 }
 
 bool
@@ -270,7 +279,7 @@ secrets_remove_provider_key(struct head *h, struct gs_arena *arena)
     h->fields = kept;
     h->count = count;
     if (gs_slice_find(h->path, '?') >= 0)
-        h->path = without_keys(h->path, is_key_parameter, arena);
+        remove_from_path(h, is_key_parameter, arena);
 }
 
 static bool

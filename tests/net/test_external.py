@@ -122,6 +122,7 @@ def test_policy_protects_the_key_of_a_target(mesh):
     for method, fields in (("GET", []), ("TRACE", []), ("GET", [("X-HTTP-Method-Override", "trace")])):
         assert n.ask(method, host="llm", fields=fields).status == 200
     assert [r.get("X-Api-Key") for r in app.requests] == ["secret", None, None]
+    assert n.ask(target="http://llm?key=unused", host="llm").status == 200 and app.requests[-1].target == "/"
 
     for weaker in ({"insecureSkipVerify": True}, {"caCertificates": app.ca}):
         rule = documents(with_tls("impostor", mode="SIMPLE", **weaker)).decode()

@@ -252,3 +252,10 @@ def test_the_tasks_of_istios_manual(mesh):
         key=key, url="http://login.default.svc.cluster.local/keys", call=call, expect=expect,
         put=lambda kind, name, **spec: mesh.apply(near, manifest(kind, name, spec)),
         delete=lambda kind, name: near.cli("delete", kind, name)))
+
+
+def test_a_url_with_nothing_but_its_token(mesh):
+    app, key = mesh.app("tools"), Key("k")
+    n = mesh.node([service("tools", v1=app)])
+    mesh.apply(n, login(issuer="me", jwks=key_set(key)))
+    assert n.ask(target=f"http://tools?access_token={key.token('me')}").status == 200 and app.requests[-1].target == "/"
