@@ -649,6 +649,11 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
      * member, which gives it a chance to refute the claim. */
     if (is_dismissal(&c) && member_hot(t, m)->state == GOSSIP_ALIVE)
         c.state = GOSSIP_SUSPECT;
+    /* A node that has joined just after our restart got the member's record without a state, and
+     * has guessed that it is dead (member_missing()). Our state file knows better. */
+    if (member_hot(t, m)->state == GOSSIP_UNKNOWN && m->had_left && c.state == GOSSIP_DEAD &&
+        c.incarnation == 0)
+        c.state = GOSSIP_LEFT;
     if (is_in_grace(g, m, &c))
         return MEMBER_STALE;
     if (is_own_denial(g, m, &c, from))

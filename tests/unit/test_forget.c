@@ -192,6 +192,35 @@ test_restarts_do_not_turn_left_into_dead(void **state)
     cores_free(c);
 }
 
+/* Given  a member that has left, and the only other node, which then restarts
+ * When   a new node joins, and that node restarts again before it has listed the member as left
+ * Then   both list it as left, although the new node has first guessed that it is dead */
+static void
+test_a_leave_outlasts_the_guess_of_a_new_node(void **state)
+{
+    struct cores *c = cores_settled(3);
+
+    (void)state;
+    core_kill(c, 1, false);
+    gossip_leave(c->at[2].g, c->now_ms);
+    core_drain(c, 2);
+    assert_until(c, all_say_left, 2, 60000);
+    core_kill(c, 2, false);
+    for (uint64_t boot = 101; boot <= 102; boot++) {
+        core_kill(c, 0, false);
+        core_new(c, 0, boot);
+        core_restore(c, 0);
+        core_join(c, 0, 1);
+        if (boot == 101) {
+            core_new(c, 1, boot);
+            core_join(c, 1, 0);
+        }
+        cores_run(c, 10000);
+    }
+    assert_until(c, all_say_left, 2, 120000);
+    cores_free(c);
+}
+
 /* Given  a member that an operator has removed while node 1 was down
  * When   node 1 returns, and meets only a node that has joined and restarted since
  * Then   the member does not come back, and its entry ends after a day */
@@ -409,6 +438,7 @@ main(void)
         cmocka_unit_test(test_late_joiner_removes_dead_member_on_time),
         cmocka_unit_test(test_restarts_do_not_delay_removal),
         cmocka_unit_test(test_restarts_do_not_turn_left_into_dead),
+        cmocka_unit_test(test_a_leave_outlasts_the_guess_of_a_new_node),
         cmocka_unit_test(test_a_removal_outlives_the_nodes_that_saw_it),
         cmocka_unit_test(test_state_file_lists_dead_members),
         cmocka_unit_test(test_short_lived_members_leak_nothing),
