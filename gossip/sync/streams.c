@@ -335,8 +335,8 @@ gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *fr
 }
 
 /* Returns the size limit for the next frame of this stream. The peer's first frame carries only a
- * challenge, so it is limited to the size of a datagram. An attacker without the gossip key never
- * gets past that frame, and so cannot make this node buffer more. */
+ * challenge, so it is limited to the size of a datagram. An attacker without the gossip key can
+ * replay such a frame, and then make this node buffer one large frame for each stream. */
 size_t
 gossip_stream_frame_max(struct gossip *g, uint32_t stream)
 {
