@@ -616,6 +616,30 @@ an_object_beyond_a_limit_is_reported_until_it_fits(void **state)
     }
 }
 
+static void
+a_tenant_cannot_fill_the_table_of_hosts(void **state)
+{
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    for (unsigned i = 0; i < VIRTUAL_HOSTS_MAX / 64; i++) {
+        GS_ARENA_LOCAL(a, 4096);
+        GS_BUF_LOCAL(hosts, 4096);
+
+        for (unsigned k = 0; k < 64; k++)
+            (void)gs_buf_printf(&hosts, "h%u-%u.x.y,", i, k);
+        put_text(&w,
+                 gs_arena_printf(&a, VS_AS("a%u", KUBE, "evil", "%s", ""), i, gs_buf_cstr(&hosts)),
+                 (struct deed){ 0 });
+    }
+    (void)model_flush(w.model, 1000);
+    put(&w, LIMIT(TRUSTED, "edge", "web.shop", "") VS(KUBE, "third", "x.com"));
+    assert_non_null(find_from(&w, "web.shop", "third").vhost);
+    assert_non_null(find_from(&w, "x.com", "third").routes);
+    world_fini(&w);
+}
+
 int
 main(void)
 {
@@ -633,6 +657,7 @@ main(void)
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
         cmocka_unit_test(an_object_beyond_a_limit_is_reported_until_it_fits),
+        cmocka_unit_test(a_tenant_cannot_fill_the_table_of_hosts),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

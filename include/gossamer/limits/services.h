@@ -13,6 +13,8 @@
 #define EXTERNAL_SERVICES_MAX (SERVICES_MAX / 2)
 /* Combinations of host and port that have routing rules or rate limits. */
 #define VIRTUAL_HOSTS_MAX 32768
+/* Hosts in the VirtualServices of all untrusted Kubernetes namespaces together. */
+#define TENANT_HOSTS_MAX 7168
 #define SERVICE_PORTS_MAX 256      /* ports of one service on one node; they share a record */
 #define SERVICE_ENDPOINTS_MAX 4096 /* endpoints of one service; further ones are left out */
 /* Priorities or localities of a subset. The number is small because a request may have to look at

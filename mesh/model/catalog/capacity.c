@@ -30,6 +30,8 @@
 #define NUMBER(limit) QUOTED(limit)
 
 _Static_assert(ENTRY_SERVICES_MAX == EXTERNAL_SERVICES_MAX, "the message needs a plain number");
+_Static_assert(SERVICES_MAX + 2 * TENANT_HOSTS_MAX < VIRTUAL_HOSTS_MAX,
+               "tenants must leave room, even while they replace all their hosts");
 
 /* ---- the cost of one object ---- */
 
@@ -258,6 +260,9 @@ charge(struct usage *u, const struct policy_cost *cost)
 {
     if (u->total.bytes + cost->bytes > (size_t)POLICY_RULES_MB << 20)
         return "the rules of the mesh would take more than " NUMBER(POLICY_RULES_MB) " MiB";
+    if (u->total.tenant_hosts + cost->tenant_hosts > TENANT_HOSTS_MAX)
+        return "the VirtualServices of untrusted namespaces would have more than " NUMBER(
+            TENANT_HOSTS_MAX) " hosts";
     if (u->total.regex_bytes + cost->regex_bytes > (size_t)POLICY_REGEX_MB << 20)
         return "the regexes of the mesh would be too complex in total: more than " NUMBER(
             POLICY_REGEX_MB) " MiB";
@@ -276,6 +281,7 @@ charge(struct usage *u, const struct policy_cost *cost)
         group->rules += cost->rules;
         group->states += cost->states;
     }
+    u->total.tenant_hosts += cost->tenant_hosts;
     u->total.bytes += cost->bytes;
     u->total.regex_bytes += cost->regex_bytes;
     return NULL;
@@ -363,7 +369,9 @@ add_to_share(struct policy_cost *asked, const struct policy_cost *cost)
     asked->endpoints += cost->endpoints;
     asked->bytes += cost->bytes;
     asked->regex_bytes += cost->regex_bytes;
-    return asked->services <= ENTRY_SERVICES_MAX / TENANT_SHARES &&
+    asked->tenant_hosts += cost->tenant_hosts;
+    return asked->tenant_hosts <= TENANT_HOSTS_MAX / TENANT_SHARES &&
+           asked->services <= ENTRY_SERVICES_MAX / TENANT_SHARES &&
            asked->endpoints <= ENTRY_ENDPOINTS_MAX / TENANT_SHARES &&
            asked->bytes <= (POLICY_RULES_MB << 20) / TENANT_SHARES &&
            asked->regex_bytes <= (POLICY_REGEX_MB << 20) / TENANT_SHARES;
@@ -411,6 +419,7 @@ charge_all(struct capacity_claims *c, size_t *bytes)
         struct policy_cost cost = claim->v->cost;
 
         if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {
+            cost.tenant_hosts = claim->o->kind == POLICY_VIRTUAL_SERVICE ? cost.host_count : 0;
             add_copies(&cost, c->catalog, claim->o->ns);
             claim->rank = cost.is_foreign                                   ? CLAIM_FOREIGN
                           : add_to_share(group_of(&u, claim->o->ns), &cost) ? CLAIM_IN_SHARE

@@ -31,6 +31,7 @@ struct policy_cost {
     size_t copy_bytes, copy_regex_bytes; /* the size of one copy of the rules */
     const struct gs_slice *hosts;
     size_t host_count;
+    size_t tenant_hosts; /* host_count, while a VirtualService of a tenant is charged; else 0 */
     /* The ports that are named in the matches of a VirtualService, without duplicates. */
     const uint16_t *ports;
     size_t port_count;
