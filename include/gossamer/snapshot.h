@@ -603,6 +603,7 @@ struct rate_limit {
     /* The limit applies to requests that meet all of these conditions. An empty one matches any
      * request. */
     struct gs_slice route, caller;
+    struct gs_slice tenant; /* the namespace to which it is confined; `matches` demand it too */
     const struct route_match *matches;
     uint32_t match_count;
     bool per_caller;

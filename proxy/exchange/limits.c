@@ -126,8 +126,11 @@ static bool
 has_limits(const struct route_query *q, const struct route_decision *d,
            const struct exchange_route *route)
 {
-    return d->to.vhost->limit_count > 0 ||
-           (route_leads_elsewhere(d, route) && rate_destination(q->root, d->service).vhost);
+    const struct caller *from = source_may_hide(&route->source) ? NULL : q->from;
+
+    return rate_traits(d->to.vhost, from) ||
+           (route_leads_elsewhere(d, route) &&
+            rate_traits(rate_destination(q->root, d->service).vhost, from));
 }
 
 /* Until the limits are applied, we assume that a budget counts the request's tokens if one
@@ -137,9 +140,7 @@ leave_to_step(const struct route_query *q, const struct route_decision *d, bool 
               struct exchange_route *route)
 {
     route->limits_query = q;
-    route->counts_tokens = may_go_elsewhere;
-    for (uint32_t i = 0; i < d->to.vhost->limit_count; i++)
-        route->counts_tokens |= d->to.vhost->limits[i].counts_tokens;
+    route->counts_tokens = may_go_elsewhere || (rate_traits(d->to.vhost, q->from) & RATE_TOKENS);
 }
 
 /* Could STEP_TASK change which budgets apply? Suppose that a rule splits the host llm between the
@@ -161,7 +162,8 @@ depends_on_task(const struct route_query *q, const struct route_decision *d,
         if (!s || s->kind != SERVICE_MESH)
             continue;
         has_other |= s != route->service;
-        has_budget |= s != d->to.service && rate_has_budget(q->root, s);
+        has_budget |= s != d->to.service &&
+                      rate_has_budget(q->root, s, source_may_hide(&route->source) ? NULL : q->from);
     }
     return has_other && has_budget;
 }

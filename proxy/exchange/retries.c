@@ -44,7 +44,9 @@ adds_budget(const struct exchange *x, const struct service *s)
     const struct service *called =
         snapshot_service(x->first_root ?: x->root, x->route.called_service);
 
-    return !(called && same_service(called, s)) && rate_has_budget(x->worker->root, s);
+    return !(called && same_service(called, s)) &&
+           rate_has_budget(x->worker->root, s,
+                           source_may_hide(&x->route.source) ? NULL : x->route.from);
 }
 
 /* Three decisions depend on the service. Its kind decides whether the caller's credentials are

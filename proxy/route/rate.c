@@ -199,16 +199,28 @@ rate_destination(const struct snapshot *root, const struct service *s)
     return t.vhost && t.vhost->limit_count > 0 ? t : (struct host_target){ NULL };
 }
 
-bool
-rate_has_budget(const struct snapshot *root, const struct service *s)
+unsigned
+rate_traits(const struct virtual_host *host, const struct caller *from)
 {
-    const struct virtual_host *host = rate_destination(root, s).vhost;
+    unsigned traits = 0;
 
     for (uint32_t i = 0; host && i < host->limit_count; i++) {
-        if (host->limits[i].allowance > 0)
-            return true;
+        const struct rate_limit *l = &host->limits[i];
+
+        if (from && l->tenant.len > 0 && !gs_slice_eq(l->tenant, from->ns))
+            continue;
+        traits |=
+            RATE_ANY | (l->allowance > 0 ? RATE_BUDGET : 0) | (l->counts_tokens ? RATE_TOKENS : 0);
+        if (l->match_count > 0 || l->route.len > 0 || l->per_header.len > 0 || l->counts_tokens)
+            traits |= RATE_NEEDS_HTTP;
     }
-    return false;
+    return traits;
+}
+
+bool
+rate_has_budget(const struct snapshot *root, const struct service *s, const struct caller *from)
+{
+    return rate_traits(rate_destination(root, s).vhost, from) & RATE_BUDGET;
 }
 
 /* Adds the host's budgets that apply to the request to the list. It skips those that are listed

@@ -35,8 +35,19 @@ struct rate_request {
      * must be empty before, and may be NULL. */
     struct spending_value *value;
 };
-/* Does service `s` have a budget of its own in `root`? */
-bool rate_has_budget(const struct snapshot *root, const struct service *s);
+enum rate_trait {
+    RATE_ANY = 1,        /* there is a limit */
+    RATE_BUDGET = 2,     /* one is a budget */
+    RATE_TOKENS = 4,     /* one counts tokens or their cost */
+    RATE_NEEDS_HTTP = 8, /* one depends on the request */
+};
+/* Describes the limits of a host, which may be NULL. A limit changes how calls are treated even if
+ * it does not count them. So those of a tenant are left out for the callers of other namespaces.
+ * from == NULL: the caller may be anyone. */
+unsigned rate_traits(const struct virtual_host *host, const struct caller *from);
+/* Does service `s` have a budget of its own in `root`? `from` is as above. */
+bool rate_has_budget(const struct snapshot *root, const struct service *s,
+                     const struct caller *from);
 /* Might the request meet a limit of the host that applies to only some callers, or to each of them
  * by itself? If so, and its caller is unknown, it must be refused. To charge it to `from`, which is
  * then the node, would let a caller escape its own limit. To charge it to all callers would let a

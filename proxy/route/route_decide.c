@@ -10,6 +10,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/route/affinity.h"
 #include "proxy/route/match.h"
+#include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 
@@ -183,18 +184,6 @@ decide_connection(const struct route_query *q, struct route_decision *d)
     d->action = ROUTE_SPLIT;
 }
 
-static bool
-limits_requests(const struct virtual_host *host)
-{
-    for (uint32_t i = 0; host && i < host->limit_count; i++) {
-        const struct rate_limit *l = &host->limits[i];
-
-        if (l->match_count > 0 || l->route.len > 0 || l->per_header.len > 0 || l->counts_tokens)
-            return true;
-    }
-    return false;
-}
-
 static struct route_accepts
 accepts_of(const struct route_query *q, const struct host_target *to)
 {
@@ -206,13 +195,13 @@ accepts_of(const struct route_query *q, const struct host_target *to)
         a.http = to->service->protocol != WORKLOAD_TCP;
         a.tcp = !a.http || to->service->protocol == WORKLOAD_AUTO;
         if (!a.tcp && to->service->may_be_tls)
-            a.only_tls = !to->routes && !(to->vhost && to->vhost->limit_count > 0);
+            a.only_tls = !to->routes && !rate_traits(to->vhost, q->from);
     }
     a.reads_sni =
         (a.tcp || a.only_tls) &&
         route_table_reads_sni(snapshot_connection_routes(to->vhost, q->from->ns), q->from);
     a.has_rules = a.reads_sni || (a.http && to->routes);
-    a.needs_http = a.http && (to->routes || limits_requests(to->vhost));
+    a.needs_http = a.http && (to->routes || (rate_traits(to->vhost, q->from) & RATE_NEEDS_HTTP));
     return a;
 }
 

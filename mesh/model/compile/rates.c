@@ -131,7 +131,7 @@ confine(struct rate_limit *l, struct gs_slice ns, struct gs_arena *a, uint16_t p
     struct route_match *own = gs_arena_alloc(a, (l->match_count + 1) * sizeof(*own));
 
     own[0] = build_match(a, port, &(struct vs_match){ .source_ns.text = ns });
-    ns = own[0].source_ns;
+    ns = l->tenant = own[0].source_ns;
     for (uint32_t i = 0; i < l->match_count; i++) {
         own[i] = l->matches[i];
         own[i].source_ns =

@@ -222,7 +222,8 @@ billing_find_parties(const struct worker *w, struct billing_parties p)
 
     if (!to.service || (p.called && !called.vhost && !called.service))
         return PARTIES_GONE;
-    if ((called.vhost && called.vhost->limit_count > 0) || rate_destination(w->root, p.to).vhost)
+    if (rate_traits(called.vhost, p.from) ||
+        rate_traits(rate_destination(w->root, p.to).vhost, p.from))
         return PARTIES_LIMITED;
     return PARTIES_FREE;
 }
