@@ -115,6 +115,9 @@ static const struct {
     { ENTRY(KUBE, "evil", "x.com") VS(KUBE, "evil", "x.com") VS(TRUSTED, "third", "x.com"), "x.com",
       has_routes, ALL, true },
 
+    { ENTRY(TRUSTED, "evil", "a.b") LIMIT(TRUSTED, "evil", "a.b", "")
+          VS(TRUSTED, "third", "a.b.evil"),
+      "a.b", is_limited, ALL },
     { ENTRY(KUBE, "evil", "x.com"), "x.com", has_entry, "evil ", true },
     { ENTRY(KUBE, "evil", "x.com"), "192.0.2.7", has_entry, "evil ", true },
     { ENTRY(KUBE, "evil", "'*.com'"), "x.com", has_entry, "evil ", true },
@@ -542,6 +545,38 @@ work_for_each_service_counts_as_progress(void **state)
     world_fini(&w);
 }
 
+/* If each lookup visited all 8,192 ports, this test would not end in its time. */
+static void
+a_host_with_many_ports_is_judged_once(void **state)
+{
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    for (unsigned i = 0; i < 128; i++) {
+        GS_ARENA_LOCAL(a, 4096);
+        GS_BUF_LOCAL(ports, 4096);
+
+        for (unsigned k = 1; k <= 64; k++)
+            (void)gs_buf_printf(&ports, "{ name: p%u, number: %u },", k, 64 * i + k);
+        put_text(&w,
+                 gs_arena_printf(
+                     &a,
+                     OBJECT(ISTIO, "ServiceEntry", "evil", "a%u", KUBE, "hosts: [db], ports: [%s]"),
+                     i, gs_buf_cstr(&ports)),
+                 (struct deed){ 0 });
+    }
+    (void)model_flush(w.model, 1000);
+    for (unsigned i = 0; i < 1000000; i++)
+        assert_int_equal(
+            catalog_host(&w.model->catalog, GS_SLICE("db.evil"), GS_SLICE("shop")).count, 0);
+    set_service(&w, "evil", "db", 80, (const char *const[]){ "v1" }, 1);
+    (void)model_flush(w.model, 1000);
+    assert_int_equal(catalog_host(&w.model->catalog, GS_SLICE("db.evil"), GS_SLICE("shop")).count,
+                     8192);
+    world_fini(&w);
+}
+
 static void
 the_namespace_mesh_takes_no_short_name(void **state)
 {
@@ -655,6 +690,7 @@ main(void)
         cmocka_unit_test(the_subsets_of_a_wildcard_count_for_each_service),
         cmocka_unit_test(an_entry_can_be_deleted_while_routes_name_it),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
+        cmocka_unit_test(a_host_with_many_ports_is_judged_once),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
         cmocka_unit_test(an_object_beyond_a_limit_is_reported_until_it_fits),
         cmocka_unit_test(a_tenant_cannot_fill_the_table_of_hosts),

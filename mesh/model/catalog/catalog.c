@@ -230,12 +230,14 @@ catalog_drop_unoffered(struct catalog *c, struct catalog_service *s)
 void
 catalog_touch(struct catalog *c, const struct catalog_service *s)
 {
+    c->changes++;
     c->changed = c->touched.has[s->shard] = true;
 }
 
 void
 catalog_mark(struct catalog *c, struct catalog_service *s)
 {
+    c->changes++;
     if (!s->is_hidden)
         s->dirty = c->dirty = true;
 }
@@ -430,6 +432,25 @@ catalog_named_hidden(const struct catalog *c, struct gs_slice ns, struct gs_slic
     return (struct service_range){ NULL, 0 };
 }
 
+/* A ServiceEntry for api.corp in the namespace dev is not api.corp.dev. One for corp is corp.dev,
+ * but if it is a tenant's, then only in its own namespace. A host can have thousands of ports, and
+ * this runs for each destination at each of them. So for such a host, the result is kept. */
+static enum catalog_reach
+reach_of(const struct catalog *c, struct service_range ports)
+{
+    struct catalog_service *first = ports.items[0];
+
+    if (ports.count > FEW_PORTS && first->reach_at == c->changes + 1)
+        return first->reach;
+    first->reach_at = c->changes + 1;
+    first->reach = REACH_NOBODY;
+    for (size_t i = 0; i < ports.count && first->reach != REACH_ALL; i++) {
+        if (!external_is_domain(ports.items[i]))
+            first->reach = catalog_is_private(ports.items[i]) ? REACH_NAMESPACE : REACH_ALL;
+    }
+    return first->reach;
+}
+
 struct service_range
 catalog_host(const struct catalog *c, struct gs_slice canonical, struct gs_slice near_ns)
 {
@@ -438,8 +459,13 @@ catalog_host(const struct catalog *c, struct gs_slice canonical, struct gs_slice
 
     if (found.count > 0 || dot <= 0)
         return found;
-    return catalog_named(c, gs_slice_from(canonical, (size_t)dot + 1),
-                         gs_slice_head(canonical, (size_t)dot));
+    found = catalog_named(c, gs_slice_from(canonical, (size_t)dot + 1),
+                          gs_slice_head(canonical, (size_t)dot));
+    if (found.count > 0 &&
+        reach_of(c, found) >=
+            (gs_slice_eq(found.items[0]->ns, near_ns) ? REACH_NAMESPACE : REACH_ALL))
+        return found;
+    return (struct service_range){ NULL, 0 };
 }
 
 struct catalog_service *

@@ -143,6 +143,10 @@ struct catalog_service { /* one namespace, name and port */
     const struct catalog *catalog;
     struct gs_slice ns, name;
     uint16_t port;
+    /* The result of reach_of(), kept in a host's first port. It is valid while reach_at equals
+     * catalog.changes + 1. */
+    enum catalog_reach { REACH_NOBODY, REACH_NAMESPACE, REACH_ALL } reach;
+    uint64_t reach_at;
     uint32_t id; /* in the snapshot */
     GS_VEC(struct catalog_offer *) offers;
     /* The number of endpoints in `offers`. A service with a workloadSelector takes its endpoints
@@ -200,6 +204,7 @@ struct local {                  /* what this node publishes */
 struct catalog {
     struct catalog_service **items; /* sorted by namespace, name, port */
     size_t count, cap;
+    uint64_t changes; /* the calls of catalog_touch() and catalog_mark() */
     /* The services, indexed by their id. An entry is NULL if that id is free. */
     struct catalog_service **by_id;
     uint32_t id_cap;
@@ -752,9 +757,6 @@ void external_fini(struct external *x);
 /* Rebuilds the services outside the mesh, which are the offers of catalog.outside. Call it when
  * their targets or addresses have changed, and also when the active policy objects have changed. */
 void external_update(struct model *m);
-/* Is the service a domain from a ServiceEntry, such as example.com? Such a service has only that
- * name, and no forms like NAME.NS.svc. */
-bool external_is_domain(const struct catalog_service *s);
 /* Returns the service's offer from outside the mesh if that is in use, or NULL if the instances of
  * nodes are used. Instances of nodes take precedence over a ServiceEntry, but `external` in the
  * configuration takes precedence over them. */
@@ -765,6 +767,14 @@ external_offer(const struct catalog_service *s)
         s->offers.count > 0 ? s->offers.items[s->offers.count - 1] : NULL;
 
     return last && last->owner->outside && (s->offers.count == 1 || !last->entry) ? last : NULL;
+}
+
+/* Is the service a domain from a ServiceEntry, such as example.com? Such a service has only that
+ * name, and no forms like NAME.NS.svc. */
+static inline bool
+external_is_domain(const struct catalog_service *s)
+{
+    return external_offer(s) && external_offer(s)->entry && gs_slice_find(s->name, '.') >= 0;
 }
 
 struct origin external_copy_origin(const struct origin *from, struct gs_arena *a);

@@ -519,12 +519,6 @@ external_update(struct model *m)
     gs_free(all.items);
 }
 
-bool
-external_is_domain(const struct catalog_service *s)
-{
-    return external_offer(s) && external_offer(s)->entry && gs_slice_find(s->name, '.') >= 0;
-}
-
 void
 external_init(struct external *x)
 {

@@ -22,12 +22,14 @@
 
 /* ---- the list ---- */
 
+/* The name alone is no key: the service of a ServiceEntry for api.corp in the namespace dev has the
+ * same one as the unrelated host api.corp.dev. */
 static int
-compare(const struct ruled_host *h, struct gs_slice name, uint16_t port)
+compare(const struct ruled_host *h, struct gs_slice name, uint16_t port, bool has_service)
 {
-    int order = gs_slice_cmp(h->name, name);
+    int order = gs_slice_cmp(h->name, name) ?: GS_CMP(h->port, port);
 
-    return order != 0 ? order : (int)h->port - (int)port;
+    return order ?: (h->service != NO_ID) - has_service;
 }
 
 /* The lowest free id. */
@@ -48,12 +50,12 @@ take_id(struct hosts *h)
 /* Finds or adds a host. Returns NULL if the host is new and there are already VIRTUAL_HOSTS_MAX
  * hosts. */
 static struct ruled_host *
-get_host(struct hosts *h, struct gs_slice name, uint16_t port)
+get_host(struct hosts *h, struct gs_slice name, uint16_t port, bool has_service)
 {
-    size_t at = GS_VEC_LOWER_BOUND(h, x, compare(*x, name, port) < 0);
+    size_t at = GS_VEC_LOWER_BOUND(h, x, compare(*x, name, port, has_service) < 0);
     struct ruled_host *host;
 
-    if (at < h->count && compare(h->items[at], name, port) == 0)
+    if (at < h->count && compare(h->items[at], name, port, has_service) == 0)
         return h->items[at];
     if (h->count >= VIRTUAL_HOSTS_MAX) {
         if (!h->full)
@@ -145,7 +147,7 @@ use_host(struct model *m, struct catalog_service *s, struct gs_slice name, uint1
 {
     struct host_policy p;
     struct ruled_host *host =
-        policy_init(&p, m, s, name, port) ? get_host(&m->hosts, name, port) : NULL;
+        policy_init(&p, m, s, name, port) ? get_host(&m->hosts, name, port, s != NULL) : NULL;
 
     left_out_find_routes(m, &m->objects.virtual_services, s, name, p.virtual_services,
                          p.virtual_service_count);
