@@ -532,13 +532,17 @@ struct subsetting {
     struct service_blob *blob;
     const struct object *selective[SELECTIVE_RULES_MAX];
     size_t selective_count;
+    /* The more variants of subsets there are, the smaller their hash tables become, which moves
+     * keys to other endpoints. No tenant may cause that for others. So this number leaves out the
+     * confined rules, and each of those has its own. */
+    uint32_t variants, variants_of_rule[SELECTIVE_RULES_MAX];
 };
 
 /* Builds a subset, except for its counter cells. If `from` is NULL, the subset has all
  * endpoints. */
 static void
 build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
-             const struct dr_subset *from, struct subset *out)
+             const struct dr_subset *from, uint32_t variants, struct subset *out)
 {
     static const struct dr_balancer by_source = { .hash = { .place.given = true,
                                                             .source.yes = true } };
@@ -573,8 +577,7 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     if (out->is_sticky)
         traffic.balancer = &by_source;
     out->cumulative_weight = build_weights(list, count, &b->arena);
-    out->balance = build_balance(
-        z->m, &traffic, out, built->subset_count * (uint32_t)(1 + z->selective_count), &b->arena);
+    out->balance = build_balance(z->m, &traffic, out, variants, &b->arena);
     outside_subset(z->s, &traffic, out, &b->arena);
 }
 
@@ -590,9 +593,10 @@ build_selector(const struct object *rule)
  * `general` is the subset as those rules define it, or NULL. Returns NULL if the selected callers
  * do not have the subset. */
 static struct subset *
-build_variant(const struct subsetting *z, const struct object *rule, const struct subset *base,
+build_variant(const struct subsetting *z, size_t index, const struct subset *base,
               const struct dr_subset *general)
 {
+    const struct object *rule = z->selective[index];
     const struct destination_rule *dr = &rule->active->object->dr;
     const struct vs_match callers = { .source_ns.text = rule->ns,
                                       .source_labels = { .items = dr->selector.labels.items,
@@ -609,7 +613,7 @@ build_variant(const struct subsetting *z, const struct object *rule, const struc
     if (!from && base->name.len > 0)
         return NULL;
     out = gs_arena_alloc(a, sizeof(*out));
-    build_subset(z, &dr->traffic, from, out);
+    build_subset(z, &dr->traffic, from, z->variants_of_rule[index], out);
     out->callers = match = gs_arena_alloc(a, sizeof(*match));
     *match = build_match(a, 0, &callers);
     match->name = GS_ARENA_SLICE(a, "%.*s/%.*s", GS_SLICE_FMT(rule->ns), GS_SLICE_FMT(rule->name));
@@ -624,6 +628,20 @@ build_variant(const struct subsetting *z, const struct object *rule, const struc
 }
 
 static void
+count_variants(struct subsetting *z)
+{
+    size_t open = 0; /* the rules that are not confined, which come first */
+
+    while (open < z->selective_count && !object_is_confined(z->selective[open], z->s))
+        open++;
+    z->variants = resolve_variant_count(z->m, z->s, z->selective, open);
+    for (size_t i = 0; i < z->selective_count; i++)
+        z->variants_of_rule[i] =
+            i < open ? z->variants
+                     : SELECTIVE_RULES_MAX * resolve_variant_count(z->m, z->s, &z->selective[i], 1);
+}
+
+static void
 build_subsets(struct model *m, const struct catalog_service *s, struct service_blob *b)
 {
     const struct dr_subset *from[1 + SUBSETS_MAX] = { [SUBSET_ALL] = NULL };
@@ -633,7 +651,9 @@ build_subsets(struct model *m, const struct catalog_service *s, struct service_b
     struct subsetting z = { m, s, b };
 
     z.selective_count = s->is_over_budget ? 0 : resolve_selective_rules(m, s, z.selective);
-    b->service.subset_count = (uint32_t)count;
+    b->service.subset_count = z.variants = (uint32_t)count;
+    if (z.selective_count > 0)
+        count_variants(&z);
     for (size_t i = 0; i < count; i++) {
         struct subset *last = &out[i], *next;
 
@@ -643,13 +663,13 @@ build_subsets(struct model *m, const struct catalog_service *s, struct service_b
          * particular callers. Such a subset gets only its name here. The loop below adds a variant
          * of it for each of those rules, and only the variants have endpoints. */
         if (i < general)
-            build_subset(&z, resolve_service_traffic(m, s), from[i], &out[i]);
+            build_subset(&z, resolve_service_traffic(m, s), from[i], z.variants, &out[i]);
         else
             out[i] = (struct subset){ .name = gs_arena_copy(&b->arena, from[i]->name.text) };
         out[i].stat_out = stat_cell(m, s, out[i].name, STAT_OUTBOUND);
         out[i].stat_in = stat_cell(m, s, out[i].name, STAT_INBOUND);
         for (size_t k = 0; k < z.selective_count; k++) {
-            next = build_variant(&z, z.selective[k], &out[i], i < general ? from[i] : NULL);
+            next = build_variant(&z, k, &out[i], i < general ? from[i] : NULL);
             last->variant = next;
             last = next ? next : last;
         }

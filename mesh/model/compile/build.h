@@ -55,6 +55,10 @@ size_t resolve_general_subsets(const struct model *m, const struct catalog_servi
 /* Like resolve_general_subsets(), followed by the subsets that only selective rules define. */
 size_t resolve_subsets(const struct model *m, const struct catalog_service *s,
                        const struct dr_subset *out[SUBSETS_MAX]);
+/* The most subsets and variants of them that the service could have with only these selective
+ * rules. */
+uint32_t resolve_variant_count(const struct model *m, const struct catalog_service *s,
+                               const struct object *const *selective, size_t count);
 struct traffic { /* the sections of trafficPolicy that apply; NULL: defaults */
     const struct dr_outliers *outliers;
     const struct dr_pool *pool;

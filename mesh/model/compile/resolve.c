@@ -421,6 +421,18 @@ resolve_subsets(const struct model *m, const struct catalog_service *s,
     return count;
 }
 
+uint32_t
+resolve_variant_count(const struct model *m, const struct catalog_service *s,
+                      const struct object *const *selective, size_t count)
+{
+    const struct dr_subset *subsets[SUBSETS_MAX];
+    size_t names = resolve_general_subsets(m, s, subsets);
+
+    for (size_t i = 0; i < count; i++)
+        names = add_subsets(selective[i], subsets, names);
+    return (uint32_t)((1 + names) * (1 + count));
+}
+
 /* ---- traffic policy ---- */
 
 const struct dr_traffic *
