@@ -3,11 +3,13 @@
 #include "tests/unit/models.h"
 
 #include <gossamer/base/pulse.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/workload.h>
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/effect.h"
 #include "proxy/route/match.h"
+#include "proxy/route/rate.h"
 
 #define OBJECT(api, kind, ns, name, annotations, spec)                                             \
     "---\napiVersion: " api "/v1\nkind: " kind "\nmetadata: { name: " name ", namespace: " ns      \
@@ -675,6 +677,107 @@ a_tenant_cannot_fill_the_table_of_hosts(void **state)
     world_fini(&w);
 }
 
+/* ---- drawn objects ---- */
+
+static const char *const drawn_hosts[] = { "web.shop", "db.x",          "corp",  "corp.evil",
+                                           "api.corp", "api.corp.evil", "x.com", "'*.com'" };
+
+/* Puts one object of a random kind, for a random host. */
+static void
+put_drawn(struct world *w, struct gs_rng *rng, const char *ns, struct gs_buf *story)
+{
+    static const char *const kinds[][4] = {
+        /* the last two surround the host */
+        { ISTIO, "VirtualService", "hosts: [", "], http: [{ directResponse: { status: 204 } }]" },
+        { ISTIO, "VirtualService", "hosts: [",
+          "], tcp: [{ route: [{ destination: { host: web.shop } }] }]" },
+        { ISTIO, "VirtualService",
+          "hosts: [x.com], http: [{ route: [{ destination: { host: ", " } }] }]" },
+        { ISTIO, "ServiceEntry", "hosts: [",
+          "], resolution: STATIC, ports: [{ name: a, number: 80 }], endpoints: [{ address: "
+          "192.0.2.1 }]" },
+        { ISTIO, "DestinationRule", "host: ", ", subsets: [{ name: a }, { name: b }]" },
+        { ISTIO, "DestinationRule", "host: ",
+          ", trafficPolicy: { loadBalancer: { consistentHash: { useSourceIp: true, maglev: { "
+          "tableSize: 9001 } } } }" },
+        { "gossamer.dev", "RateLimit", "host: ", ", limits: [{ requests: 1 }]" },
+        { "gossamer.dev", "RateLimit",
+          "host: ", ", scope: mesh, limits: [{ name: a, tokens: 1, reset: daily }]" },
+    };
+    const char *const *kind = kinds[gs_rng_below(rng, GS_COUNT(kinds))];
+    bool takes_wildcard = strcmp(kind[2], "hosts: [") == 0;
+    size_t at = story->len;
+
+    (void)gs_buf_printf(
+        story, OBJECT("%s", "%s", "%s", "o%zu", KUBE, "%s%s%s"), kind[0], kind[1], at, ns, kind[2],
+        drawn_hosts[gs_rng_below(rng, GS_COUNT(drawn_hosts) - !takes_wildcard)], kind[3]);
+    put(w, gs_buf_cstr(story) + at);
+}
+
+static void
+describe_service(const struct service *s, const struct caller *from, struct gs_buf *out)
+{
+    const struct balance_policy *b = s ? route_subset_for(s->subsets, from)->balance : NULL;
+
+    if (s)
+        (void)gs_buf_printf(out, " to %s/%s, table %u", s->ns.ptr, s->name.ptr,
+                            b && b->group_count > 0 ? b->groups->table_size : 0);
+}
+
+/* Describes what would happen to a call from the namespace "third" to each host. */
+static const char *
+describe_calls(const struct world *w, struct gs_buf *out)
+{
+    const struct caller from = { .ns = GS_SLICE("third") };
+    const struct snapshot *root = snapshot_current(w->hub);
+
+    for (size_t i = 0; i < GS_COUNT(drawn_hosts) - 1; i++) {
+        const struct head h = { .is_connect = true, .authority = gs_slice_str(drawn_hosts[i]) };
+        struct route_accepts a = route_accepts(
+            &(struct route_query){ root, &h, &from, h.authority, 80, .is_ready = true });
+        struct host_target t = find_from(w, drawn_hosts[i], "third");
+
+        (void)gs_buf_printf(out, "\n%s: accepts %d%d%d%d%d, limits %u, %s", drawn_hosts[i], a.http,
+                            a.tcp, a.needs_http, a.has_rules, has_routes(t, &from),
+                            rate_traits(t.vhost, &from),
+                            t.routes ? t.routes->policy.ptr : "no routes");
+        describe_service(t.service, &from, out);
+        if (t.routes && t.routes->rules->backend_count > 0)
+            describe_service(snapshot_service(root, t.routes->rules->backends->service), &from,
+                             out);
+    }
+    return gs_buf_cstr(out);
+}
+
+static void
+a_bystander_notices_no_drawn_objects(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 500; seed++) {
+        GS_BUF_LOCAL(story, 1 << 16);
+        GS_BUF_LOCAL(before, 4096);
+        GS_BUF_LOCAL(after, 4096);
+        struct gs_rng rng;
+        struct world w;
+
+        gs_rng_init(&rng, seed);
+        begin(&w);
+        put(&w, OBJECT(ISTIO, "ServiceEntry", "istio-system", "db", KUBE,
+                       "hosts: [db.x], resolution: STATIC, ports: [{ name: a, number: 80 }], "
+                       "endpoints: [{ address: 192.0.2.1 }, { address: 192.0.2.2 }]"));
+        for (int i = 0; i < 4; i++)
+            put_drawn(&w, &rng, i < 3 ? "istio-system" : "third", &story);
+        (void)describe_calls(&w, &before);
+        for (int i = 0; i < 8; i++)
+            put_drawn(&w, &rng, "evil", &story);
+        if (strcmp(gs_buf_cstr(&before), describe_calls(&w, &after)) != 0) {
+            (void)fprintf(stderr, "%s\nbefore:%s\nafter:%s\n", story.ptr, before.ptr, after.ptr);
+            fail_msg("seed %u", (unsigned)seed);
+        }
+        world_fini(&w);
+    }
+}
+
 int
 main(void)
 {
@@ -694,6 +797,7 @@ main(void)
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
         cmocka_unit_test(an_object_beyond_a_limit_is_reported_until_it_fits),
         cmocka_unit_test(a_tenant_cannot_fill_the_table_of_hosts),
+        cmocka_unit_test(a_bystander_notices_no_drawn_objects),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
