@@ -185,12 +185,9 @@ bool
 origin_logs_in(const struct head *h)
 {
     for (size_t i = 0; i < h->count; i++) {
-        struct gs_slice rest = h->fields[i].value, scheme;
-
         if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("authorization")) &&
-            gs_slice_cut(&rest, ' ', &scheme) &&
-            (gs_slice_eq_nocase(scheme, GS_SLICE("NTLM")) ||
-             gs_slice_eq_nocase(scheme, GS_SLICE("Negotiate"))))
+            gs_slice_among_nocase(gs_slice_before(gs_slice_before(h->fields[i].value, ' '), '\t'),
+                                  "ntlm negotiate nego2 kerberos"))
             return true;
     }
     return false;

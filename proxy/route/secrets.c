@@ -126,7 +126,8 @@ static bool
 has_secret_value(struct gs_slice value)
 {
     if (gs_slice_find(value, ' ') > 0 &&
-        gs_slice_among_nocase(gs_slice_before(value, ' '), "bearer basic digest negotiate ntlm"))
+        gs_slice_among_nocase(gs_slice_before(value, ' '),
+                              "bearer basic digest negotiate nego2 ntlm kerberos"))
         return true;
     return value.len >= TOKEN_BYTES_MIN &&
            (gs_slice_starts(value, GS_SLICE("eyJ")) /* a JWT */ ||

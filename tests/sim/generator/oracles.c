@@ -188,8 +188,8 @@ judge_head(struct party *server, unsigned port)
     }
     if (server->has_login)
         run_fail(ORACLE_KEY, "call %llu inherits a login at %u", server->request->id, port);
-    server->has_login =
-        gs_slice_starts(message_field(&server->in, "authorization"), GS_SLICE("NTLM"));
+    server->has_login = gs_slice_among(
+        gs_slice_before(message_field(&server->in, "authorization"), ' '), "NTLM Kerberos");
     judge_keys(server, port);
     judge_denied(server, port, head);
     if (server->request->delivered == DELIVERIES_MAX)

@@ -413,7 +413,7 @@ a_login_at_an_instance_is_not_shared(struct mesh *m)
     uint32_t accepted;
 
     converge_within(m, 10 * SECOND);
-    expect(m, ask(m, &(struct ask){ .fields = "authorization: NTLM x\r\n" })->status == 200);
+    expect(m, ask(m, &(struct ask){ .fields = "authorization: Kerberos\tx\r\n" })->status == 200);
     accepted = m->instances[0].accepted;
     expect(m, get(m)->status == 200 && m->instances[0].accepted == accepted + 1);
 }
