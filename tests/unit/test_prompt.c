@@ -166,6 +166,8 @@ a_model_is_read_only_if_all_servers_agree(void **state)
         { "/v1/batches/", "{'model':'a'}", "unreadable" },
         { "/v1%2Fbatches", "{'model':'a'}", "unreadable" },
         { "/API%2F/./copy/", "{'model':'a'}", "unreadable" },
+        { "/load_lora_adapter", "{'model':'a'}", "unreadable" },
+        { "/update_weights_from_disk", "{'model':'a'}", "unreadable" },
         { "/api/create", "{'model':'a','from':'b'}", "unreadable" },
         { "/api/copy", "{'model':'a','source':'b','destination':'a'}", "unreadable" },
         { "/v1/responses?model=a", "-", "unreadable" },

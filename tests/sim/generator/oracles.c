@@ -156,6 +156,8 @@ static const struct {
     { "forbidden-tool", "" },
     { "forbidden-model", "/v1/" },
     { "forbidden-model", "/api" },
+    { "forbidden-model", "/load_" },
+    { "forbidden-model", "/update_" },
 };
 
 static void
