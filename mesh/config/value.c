@@ -365,6 +365,28 @@ is_base_path(const char *path)
     return strlen(path) <= 1024 && !strstr(path, "..");
 }
 
+/* Does a query look as if it had a credential? "code" is the key of an Azure function. */
+static bool
+has_credential(struct gs_slice query)
+{
+    static const char *const endings[] = { "key", "token", "secret", "password", "signature" };
+    struct gs_slice name;
+
+    while (gs_slice_cut(&query, '&', &name)) {
+        name = gs_slice_before(name, '=');
+        if (gs_slice_among_nocase(name, "code sig auth"))
+            return true;
+        for (size_t i = 0; i < GS_COUNT(endings); i++) {
+            struct gs_slice end = gs_slice_str(endings[i]);
+
+            if (name.len >= end.len &&
+                gs_slice_eq_nocase(gs_slice_from(name, name.len - end.len), end))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* Moves the query and the path from *rest to t. Returns what is wrong with them, or NULL. */
 static const char *
 cut_path(struct gs_slice *rest, struct gs_arena *arena, struct config_target *t)
@@ -426,6 +448,10 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     host = gs_slice_from(text, strlen(is->prefix));
     if ((problem = cut_path(&host, arena, &t)))
         return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has %s", GS_SLICE_FMT(text), problem);
+    if (has_credential(gs_slice_str(t.query)))
+        return fail(error, CODE_CONFIG_VALUE,
+                    "the query has a key, which a caller could get back in an error or a redirect; "
+                    "send it as a header, with headers_file");
     bracketed = gs_slice_starts(host, GS_SLICE("["));
     colon = gs_slice_rfind(host, ':');
     if (colon >= 0 && !gs_slice_ends(host, GS_SLICE("]"))) {

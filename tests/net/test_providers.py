@@ -519,3 +519,9 @@ def test_why_leaves_out_how_an_mcp_client_negotiates(mesh):
         assert n.ask(method, target, host="tools", fields=fields).status == app.status
     wait_for("only the last two", lambda: {r["path"] for r in n.json("why")["why"]} == {"/other", "/typo"})
     wait_for("all of them in the log", lambda: n.log_file.read_text().count('"path":"/mcp"') == 2)
+
+
+def test_a_key_in_the_url_of_a_target_is_refused(mesh):
+    for query in "key=hidden", "a=b&code=hidden", "acmeApiKey=hidden":
+        n = mesh.node(start=False, external=[{"name": "llm", "targets": [{"url": f"http://127.0.0.1:1/?{query}"}]}])
+        assert "headers_file" in "".join(cli("run", "-c", str(n.file), code=1))
