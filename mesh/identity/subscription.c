@@ -128,7 +128,16 @@ start_call(struct subscription *s)
         { .name = GS_SLICE("content-type"), .value = GS_SLICE("application/grpc") },
         { .name = GS_SLICE("workload.spiffe.io"), .value = GS_SLICE("true") },
     };
+    struct gs_why why;
+    /* The agent chooses our trusted roots, so not just anyone may have created its socket. */
+    gs_err e = s->o.socket ? gs_path_trusted(s->o.socket, &why) : GS_E_OK;
 
+    if (e != GS_E_OK) {
+        retry_later(s, e == GS_E_DENIED ? "any user could have created this socket; let the agent "
+                                          "use a folder that others cannot write to"
+                                        : why.text);
+        return;
+    }
     gs_buf_init_secret(&s->input, MESSAGE_BYTES_MAX);
     s->why.text[0] = '\0';
     s->call = fetch_start(

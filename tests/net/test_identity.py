@@ -137,6 +137,21 @@ def test_the_workload_api_needs_an_address(mesh):
         assert p.returncode == 1 and "needs the address of the Workload API" in p.stderr
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a socket to another user")
+def test_no_other_user_can_pose_as_the_agent(mesh):
+    path = mesh.folder / "shared/agent"
+    path.parent.mkdir()
+    path.parent.chmod(0o1777)
+    with Agent(path) as agent:
+        os.chown(path, 65534, -1)
+        n = mesh.node(start=False, identity={"mode": "spiffe", "socket": f"unix://{path}"}).spawn()
+        wait_for("the refusal", lambda: "any user could" in str(n.logged("identity.not_loaded")))
+        path.parent.chmod(0o755)
+        with agent.next_call():
+            agent.push(Issuer().response("spiffe://x/n"))
+            wait_for("its certificate", n.is_ready)
+
+
 def test_files_and_the_workload_api_in_one_mesh(mesh):
     issuer, path = Issuer(), mesh.folder / "agent"
     a = mesh.node([service("tools", v1=mesh.app("v1"))], identity=issuer.write(mesh.folder / "a", "spiffe://x/a"))

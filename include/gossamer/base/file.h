@@ -57,6 +57,9 @@ gs_err gs_dir_make(const char *path, unsigned mode, struct gs_why *why) GS_MUST_
  * content of the directory, or replace the directory. `why` then has the command that mends
  * this. */
 gs_err gs_dir_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
+/* Returns GS_E_DENIED if a part of the path lies in a directory where everybody can write, and
+ * belongs to none of those users. Returns GS_E_NOT_FOUND if the path cannot be reached. */
+gs_err gs_path_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
 /* Calls name() for each entry, in no order. */
 void gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *arg);
 /* Locks the file until *fd is closed (gs_fd_close) or the process ends. Refuses links.

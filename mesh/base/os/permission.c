@@ -105,29 +105,43 @@ check_owner(const char *path, const struct stat *st, struct gs_why *why)
                      st->st_uid, geteuid());
 }
 
-/* Checks the owner of the directory, and of each part of its path that lies in a directory where
- * everybody can write. In /tmp, for example, any user may have created the next part of the
- * path. */
-gs_err
-gs_dir_trusted(const char *path, struct gs_why *why)
+/* Checks the owner of each part of the path that lies in a directory where everybody can write. In
+ * /tmp, for example, any user may have created the next part. Leaves the last part in *st. */
+static gs_err
+check_parts(const char *path, struct stat *st, struct gs_why *why)
 {
     char part[PATH_MAX] = "";
     size_t len = strnlen(path, sizeof(part) - 1);
-    struct stat st;
+    bool exists = stat(path[0] == '/' ? "/" : ".", st) == 0;
 
-    if (stat(path[0] == '/' ? "/" : ".", &st) != 0)
-        return GS_E_OK;
-    for (size_t i = 1; i <= len; i++) {
-        bool in_shared = st.st_mode & S_IWOTH;
+    for (size_t i = 1; i <= len && exists; i++) {
+        bool in_shared = st->st_mode & S_IWOTH;
 
         if (i < len && path[i] != '/')
             continue;
         memcpy(part, path, i);
-        if (in_shared && lstat(part, &st) == 0 && check_owner(part, &st, why) != GS_E_OK)
+        exists = lstat(part, st) == 0;
+        if (exists && in_shared && check_owner(part, st, why) != GS_E_OK)
             return GS_E_DENIED;
-        if (stat(part, &st) != 0)
-            return GS_E_OK;
+        exists = exists && stat(part, st) == 0;
     }
+    return exists ? GS_E_OK : gs_refuse(why, GS_E_NOT_FOUND, "%s", strerror(errno));
+}
+
+gs_err
+gs_path_trusted(const char *path, struct gs_why *why)
+{
+    return check_parts(path, &(struct stat){ 0 }, why);
+}
+
+gs_err
+gs_dir_trusted(const char *path, struct gs_why *why)
+{
+    struct stat st;
+    gs_err e = check_parts(path, &st, why);
+
+    if (e != GS_E_OK)
+        return e == GS_E_NOT_FOUND ? GS_E_OK : e;
     if (st.st_mode & S_IWOTH)
         return gs_refuse(why, GS_E_DENIED, "every user can write to %s; chmod 700 it", path);
     return check_owner(path, &st, why);

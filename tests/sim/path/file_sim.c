@@ -235,6 +235,12 @@ gs_dir_trusted(const char *path, struct gs_why *why)
 }
 
 gs_err
+gs_path_trusted(const char *path, struct gs_why *why)
+{
+    return gs_dir_trusted(path, why);
+}
+
+gs_err
 gs_dir_make(const char *path, unsigned mode, struct gs_why *why)
 {
     (void)path;
