@@ -449,6 +449,12 @@ put(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
         if (bounds[i + 1] > bounds[i])
             a->error = gossip_put(g, now_ms, wall_ms, a->ops + bounds[i], bounds[i + 1] - bounds[i],
                                   a->results + bounds[i], &a->why);
+        if (a->error != GS_E_OK && bounds[i] > 0) {
+            struct gs_why reason = a->why;
+
+            (void)gs_refuse(&a->why, a->error, "only a part of the change was made: %s",
+                            reason.text);
+        }
     }
 }
 

@@ -381,6 +381,15 @@ a_promotion_waits_for_room(struct mesh *m)
     expect_version(m, 2);
 }
 
+static void
+half_a_promotion_is_reported(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    gossip_sim_refused_kind = POLICY_ROLLOUT_DECISION;
+    expect(m, COMMAND(m, 0, "promote") == 422 && strstr(operator_response(), "only a part"));
+    gossip_sim_refused_kind = 0;
+}
+
 /* It never promotes for lack of data. The counts survive the deciding node, and a take-over. */
 static void
 the_decider_dies(struct mesh *m)
@@ -729,6 +738,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.other_rules_take_part", other_rules_take_part, FIVE },
     { "rollout.only_its_own_namespace", only_its_own_namespace, FIVE },
     { "rollout.a_promotion_waits_for_room", a_promotion_waits_for_room, FIVE },
+    { "rollout.half_a_promotion_is_reported", half_a_promotion_is_reported, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
     { "rollout.the_only_canary_is_killed", the_only_canary_is_killed, FIVE },
