@@ -85,6 +85,11 @@ put_cni(struct check_lines *l, struct gs_arena *arena)
                   "%s has a network configuration too. If the container runtime uses that one, "
                   "pods start before they are captured",
                   known->conf_dir);
+    else if (gs_slice_starts(gs_slice_str(plugin), GS_SLICE("multus")))
+        check_put(l, GROUP, "cni", CHECK_WARNING,
+                  "make sure that multusMasterCNI or --multus-master-cni-file-name names your "
+                  "network's file",
+                  "when Multus restarts, it may take gossamer's CNI list for that of the network");
     else
         check_put(l, GROUP, "cni", CHECK_OK, NULL, "%s has the network plugin %s", chosen.conf_dir,
                   plugin);

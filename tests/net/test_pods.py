@@ -473,6 +473,16 @@ def test_the_entry_outlasts_a_rewrite_while_gossamer_is_down(machine):
     assert {p.name: p.read_text() for p in machine.conf.iterdir()} == {"20-new.conflist": new}
 
 
+def test_lists_that_other_programs_have_taken_over(machine):
+    machine.run()
+    copy, backup = machine.conf / "10-pods-gossamer.conflist", machine.conf / "10-pods.conflist.cilium_bak"
+    (machine.folder / "new").write_text(json.dumps({"cniVersion": "0.3.1", "name": "m", "type": "ptp", "clusterNetwork": str(copy)}))
+    (machine.folder / "backup").write_text((machine.conf / "10-pods.conflist").read_text())
+    (machine.folder / "backup").rename(backup)
+    (machine.folder / "new").rename(machine.conf / "00-multus.conf")
+    wait_for("our entry to leave both", lambda: PLUGIN.name not in copy.read_text() and backup.read_text() == LIST)
+
+
 def test_a_contested_entry_is_an_error(machine):
     def act_as_cilium():
         for copy in machine.conf.glob("*-gossamer.conflist"):
@@ -922,6 +932,10 @@ def test_the_preflight_names_each_obstacle(machine):
         assert status == 1 and text.count("hint:") == 4, text
         for obstacle in f"4190/udp of {there.ip} hint", f"4143/tcp of {there.ip} hint", "none of the network's plugins", "cannot capture":
             assert obstacle in text
+        there.inside(sh, "nft delete table ip wall")
+        (machine.bin / "multus-shim").touch()
+        (machine.conf / "00-multus.conflist").write_text(LIST.replace("ptp", "multus-shim"))
+        assert "multusMasterCNI" in check()[1]
     with here.inside(socket.create_server, ("", 4143)), contextlib.ExitStack() as stack:
         respond(here)
         assert check()[1].count("another program uses port 4143/tcp") == 1

@@ -128,7 +128,7 @@ static gs_err
 read_and_edit(const char *dir, const char *name, struct gs_slice entry, struct gs_buf *text,
               struct gs_buf *edited, struct gs_why *why)
 {
-    bool is_list = ends(name, ".conflist");
+    bool is_list = strstr(name, ".conflist");
     GS_BUF_LOCAL(wrapped, CNI_BYTES_MAX);
     struct gs_why reason;
     gs_err e = read_file(dir, name, text, why);
@@ -146,7 +146,7 @@ struct folder {
     /* The network's configuration, which is the file whose name sorts first without our copies, and
      * the name for our copy of it. Both are empty if there is none. */
     char first[NAME_MAX + 1], copy[NAME_MAX + 1];
-    char former_copy[NAME_MAX + 1]; /* a copy that the folder has now; empty: none */
+    char former_copy[NAME_MAX + 1]; /* the first copy in the folder; empty: none */
     bool changed;                   /* our entry had to be written */
     gs_err result;
     struct gs_why *why;
@@ -159,7 +159,8 @@ find_first(void *arg, const char *name)
     bool is_configuration = ends(name, ".conflist") || ends(name, ".conf") || ends(name, ".json");
 
     if (ends(name, DERIVED)) {
-        (void)snprintf(f->former_copy, sizeof(f->former_copy), "%s", name);
+        if (!f->former_copy[0] || strcmp(name, f->former_copy) < 0)
+            (void)snprintf(f->former_copy, sizeof(f->former_copy), "%s", name);
     } else if (is_configuration && (!f->first[0] || strcmp(name, f->first) < 0)) {
         (void)snprintf(f->first, sizeof(f->first), "%s", name);
         (void)snprintf(f->copy, sizeof(f->copy), "%.*s" DERIVED, (int)(strrchr(name, '.') - name),
@@ -216,15 +217,26 @@ edit(struct folder *f, const char *name, struct gs_slice entry, const char *bin_
         e = install_program(bin_dir, gs_buf_slice(&edited), why);
     if (e == GS_E_OK && entry.len > 0)
         e = write_copy(f, gs_buf_slice(&edited), why);
-    if (e != GS_E_OK || !ends(name, ".conflist") ||
+    if (e != GS_E_OK || !strstr(name, ".conflist") ||
         gs_slice_eq(gs_buf_slice(&text), gs_buf_slice(&edited)))
         return e;
     f->changed = true;
     return replace(f->dir, name, gs_buf_slice(&edited), 0600, &text, why);
 }
 
+/* A Multus that starts after us takes our copy for the network's list, and writes that name into
+ * its own configuration. No pod could start without that file. */
+static bool
+is_referred_to(const struct folder *f, const char *name)
+{
+    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
+
+    return f->first[0] && read_file(f->dir, f->first, &text, NULL) == GS_E_OK &&
+           strstr(gs_buf_cstr(&text), name);
+}
+
 /* Removes what we have put into the file `name`, unless that is f->first or f->copy. Cilium renames
- * the files of others, so a copy may have a further suffix. A file that is not a valid plugin list
+ * the files of others, so a list may have a further suffix. A file that is not a valid plugin list
  * is ignored, because the runtime cannot run our plugin from it. */
 static void
 remove_from(void *arg, const char *name)
@@ -236,9 +248,10 @@ remove_from(void *arg, const char *name)
 
     if (strcmp(name, f->first) == 0 || strcmp(name, f->copy) == 0)
         return;
-    if (strstr(name, DERIVED) || (!f->first[0] && strstr(name, ENTRY_TEMPORARY)))
+    if (strstr(name, DERIVED) ? !is_referred_to(f, name)
+                              : !f->first[0] && strstr(name, ENTRY_TEMPORARY))
         e = gs_file_delete(join(path, f->dir, name), &why);
-    else if (ends(name, ".conflist"))
+    else if (strstr(name, ".conflist"))
         e = edit(f, name, GS_SLICE(""), NULL, &why);
     if (e != GS_E_OK && e != GS_E_MALFORMED && e != GS_E_NOT_FOUND)
         f->result = gs_refuse(f->why, e, "%s", why.text);
