@@ -679,8 +679,10 @@ a_tenant_cannot_fill_the_table_of_hosts(void **state)
 
 /* ---- drawn objects ---- */
 
-static const char *const drawn_hosts[] = { "web.shop", "db.x",          "corp",  "corp.evil",
-                                           "api.corp", "api.corp.evil", "x.com", "'*.com'" };
+#define WILDCARDS 3 /* the last hosts */
+static const char *const drawn_hosts[] = { "web.shop", "db.x",          "corp",     "corp.evil",
+                                           "api.corp", "api.corp.evil", "x.com",    "api.x.com",
+                                           "'*.com'",  "'*.x.com'",     "'*.local'" };
 
 /* Puts one object of a random kind, for a random host. */
 static void
@@ -710,7 +712,8 @@ put_drawn(struct world *w, struct gs_rng *rng, const char *ns, struct gs_buf *st
 
     (void)gs_buf_printf(
         story, OBJECT("%s", "%s", "%s", "o%zu", KUBE, "%s%s%s"), kind[0], kind[1], at, ns, kind[2],
-        drawn_hosts[gs_rng_below(rng, GS_COUNT(drawn_hosts) - !takes_wildcard)], kind[3]);
+        drawn_hosts[gs_rng_below(rng, GS_COUNT(drawn_hosts) - (takes_wildcard ? 0 : WILDCARDS))],
+        kind[3]);
     put(w, gs_buf_cstr(story) + at);
 }
 
@@ -731,7 +734,7 @@ describe_calls(const struct world *w, struct gs_buf *out)
     const struct caller from = { .ns = GS_SLICE("third") };
     const struct snapshot *root = snapshot_current(w->hub);
 
-    for (size_t i = 0; i < GS_COUNT(drawn_hosts) - 1; i++) {
+    for (size_t i = 0; i < GS_COUNT(drawn_hosts) - WILDCARDS; i++) {
         const struct head h = { .is_connect = true, .authority = gs_slice_str(drawn_hosts[i]) };
         struct route_accepts a = route_accepts(
             &(struct route_query){ root, &h, &from, h.authority, 80, .is_ready = true });
@@ -753,7 +756,7 @@ static void
 a_bystander_notices_no_drawn_objects(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 500; seed++) {
+    for (uint64_t seed = 1; seed <= 1000; seed++) {
         GS_BUF_LOCAL(story, 1 << 16);
         GS_BUF_LOCAL(before, 4096);
         GS_BUF_LOCAL(after, 4096);
@@ -762,6 +765,7 @@ a_bystander_notices_no_drawn_objects(void **state)
 
         gs_rng_init(&rng, seed);
         begin(&w);
+        set_service(&w, "shop", "api.x.com", 80, (const char *const[]){ "v1" }, 1);
         put(&w, OBJECT(ISTIO, "ServiceEntry", "istio-system", "db", KUBE,
                        "hosts: [db.x], resolution: STATIC, ports: [{ name: a, number: 80 }], "
                        "endpoints: [{ address: 192.0.2.1 }, { address: 192.0.2.2 }]"));

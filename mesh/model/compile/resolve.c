@@ -84,20 +84,24 @@ static bool
 walk_widen(struct walk *w)
 {
     const struct object_index *index = w->index;
-    struct gs_slice found = GS_SLICE_NONE;
+    struct gs_slice found[2] = { 0 }; /* for each full name: "*.local" must not hide "*.x.com" */
 
     /* Wildcards come first in the index, because '*' sorts before letters and digits. */
     for (size_t i = 0; i < index->count && index->items[i].host.ptr[0] == '*'; i++) {
         struct gs_slice host = index->items[i].host;
 
-        if (host.len > found.len && host.len < w->wildcard &&
-            (includes(host, w->full[0]) || includes(host, w->full[1])))
-            found = host;
+        for (size_t k = 0; k < GS_COUNT(found); k++) {
+            if (host.len > found[k].len && host.len < w->wildcard && includes(host, w->full[k]))
+                found[k] = host;
+        }
     }
-    if (found.len == 0)
+    if (found[0].len + found[1].len == 0)
         return false;
-    w->wildcard = found.len;
-    w->ranges[0] = objects_of_host(index, found);
+    w->wildcard = GS_MAX(found[0].len, found[1].len);
+    if (found[0].len == w->wildcard)
+        w->ranges[0] = objects_of_host(index, found[0]);
+    if (found[1].len == w->wildcard && !gs_slice_eq(found[0], found[1]))
+        w->ranges[1] = objects_of_host(index, found[1]);
     return true;
 }
 
