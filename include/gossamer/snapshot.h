@@ -600,6 +600,9 @@ struct rate_limit {
     uint64_t id;          /* the same in all snapshots */
     uint64_t interval_ns; /* for a rate: one more request is allowed after each such interval */
     uint32_t burst;
+    /* A hash of the namespace, if a tenant has written the limit; else 0. The tables of buckets and
+     * accounts are shared by all limits, and this keeps one tenant from filling them. */
+    uint64_t owner;
     /* The limit applies to requests that meet all of these conditions. An empty one matches any
      * request. */
     struct gs_slice route, caller;

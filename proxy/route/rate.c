@@ -5,7 +5,8 @@
  * Limits per header value have a table of their own, because clients choose those values and could
  * fill it. In a full table, a new value replaces the one that has used the least of its allowance,
  * but never one that has used more than half. Failing that, the new value shares the bucket for
- * requests without the header. */
+ * requests without the header. The exception is a tenant: in a full table, it loses buckets to the
+ * limits of others, whatever those buckets have used. */
 #include "proxy/route/rate.h"
 
 #include <stdio.h>
@@ -19,11 +20,13 @@
 #include "proxy/route/per_value.h"
 #include "proxy/state/local.h"
 
-#define WAYS 16 /* buckets that one key may use */
+#define WAYS 16         /* buckets that one key may use */
+#define OWNER_UNKNOWN 2 /* of a tenant's bucket from a take-over, until it is used */
 #define NS_PER_S UINT64_C(1000000000)
 
 struct bucket {
     _Atomic uint64_t key, full_ns;
+    _Atomic uint64_t owner;    /* see rate_limit.owner */
     _Atomic uint64_t burst_ns; /* only in by_header: the time to refill the whole bucket */
 };
 
@@ -83,76 +86,118 @@ rate_depends_on_caller(struct host_target to, const struct caller *from, const s
     return false;
 }
 
-/* Returns the key's bucket, or claims a bucket that has refilled completely. Returns NULL if other
- * keys use all buckets of its set. If two workers claim one bucket for different keys at the same
- * moment, one request is counted for the wrong key. */
 static struct bucket *
-find_bucket(struct bucket *table, uint64_t key, uint64_t now_ns)
+set_of(struct bucket *table, uint64_t key)
 {
-    struct bucket *set = &table[key % (RATE_BUCKETS / WAYS) * WAYS];
+    return &table[key % (RATE_BUCKETS / WAYS) * WAYS];
+}
 
+static unsigned
+count_owned(const struct bucket *set, uint64_t owner)
+{
+    unsigned count = 0;
+
+    for (const struct bucket *b = set; b < set + WAYS; b++)
+        count += b->owner == owner;
+    return count;
+}
+
+static struct bucket *
+reassign(struct bucket *b, uint64_t key, uint64_t now_ns)
+{
+    if (b && atomic_exchange(&b->key, key) != key)
+        atomic_store(&b->full_ns, now_ns);
+    return b;
+}
+
+/* Returns a bucket of the tenant that holds the most of a full set, or NULL. A tenant that has
+ * buckets there gets one only if that makes their numbers more even. Trusted limits never lose one,
+ * and leave a tenant only its last. */
+static struct bucket *
+find_excess(struct bucket *set, uint64_t owner)
+{
+    unsigned own = count_owned(set, owner), most = own > 0 && owner != 0 ? own + 1 : own > 0;
+    struct bucket *found = NULL;
+
+    for (struct bucket *b = set; b < set + WAYS; b++) {
+        unsigned held = b->owner != 0 && b->owner != owner ? count_owned(set, b->owner) : 0;
+
+        if (held > most) {
+            most = held;
+            found = b;
+        }
+    }
+    return found;
+}
+
+/* Returns the key's bucket, or claims a bucket that has refilled completely, or one of a tenant
+ * that has too many. Otherwise it returns NULL. If two workers claim one bucket for different keys
+ * at the same moment, one request is counted for the wrong key. */
+static struct bucket *
+find_bucket(struct bucket *set, uint64_t key, uint64_t owner, uint64_t now_ns)
+{
     for (struct bucket *b = set; b < set + WAYS; b++) {
         if (atomic_load(&b->key) == key)
             return b;
     }
     for (struct bucket *b = set; b < set + WAYS; b++) {
-        uint64_t owner = atomic_load(&b->key);
+        uint64_t former = atomic_load(&b->key);
 
         if ((atomic_load(&b->full_ns) <= now_ns &&
-             atomic_compare_exchange_strong(&b->key, &owner, key)) ||
+             atomic_compare_exchange_strong(&b->key, &former, key)) ||
             atomic_load(&b->key) == key)
             return b;
     }
-    return NULL;
+    return reassign(find_excess(set, owner), key, now_ns);
 }
 
-/* Each key may use only one set of WAYS token buckets. This finds the bucket in that set that has
- * spent the smallest part of its tokens, and reassigns it to `key`. Returns NULL if every bucket in
- * the set has spent more than half of its tokens. */
+/* Each key may use only one set of WAYS token buckets. This finds the owner's bucket in that set
+ * that has spent the smallest part of its tokens, and reassigns it to `key`. Returns NULL if every
+ * such bucket has spent more than half of its tokens. */
 static struct bucket *
-replace_least_used(struct bucket *table, uint64_t key, uint64_t now_ns)
+replace_least_used(struct bucket *set, uint64_t key, uint64_t owner, uint64_t now_ns)
 {
-    struct bucket *set = &table[key % (RATE_BUCKETS / WAYS) * WAYS], *found = NULL;
+    struct bucket *found = NULL;
     double least = 0.5;
 
     for (struct bucket *b = set; b < set + WAYS; b++) {
         int64_t used_ns = (int64_t)(atomic_load(&b->full_ns) - now_ns);
         double used = (double)used_ns / (double)(atomic_load(&b->burst_ns) + 1);
 
-        if (used <= least) {
+        if (used <= least && b->owner == owner) {
             least = used;
             found = b;
         }
     }
-    if (found && atomic_exchange(&found->key, key) != key)
-        atomic_store(&found->full_ns, now_ns);
-    return found;
+    return reassign(found, key, now_ns);
 }
 
 static struct bucket *
 bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint64_t now_ns)
 {
-    struct bucket *b = find_bucket(r->by_header, key, now_ns);
+    struct bucket *set = set_of(r->by_header, key), *b = find_bucket(set, key, l->owner, now_ns);
 
     if (!b)
-        b = replace_least_used(r->by_header, key, now_ns);
+        b = replace_least_used(set, key, l->owner, now_ns);
     if (b)
         atomic_store_explicit(&b->burst_ns, l->burst * l->interval_ns, memory_order_relaxed);
     return b;
 }
 
 /* Returns the bucket that the request counts against, or NULL if `l` is a budget or does not
- * apply. */
+ * apply. A limit of a tenant also gets none if trusted limits fill its set. */
 static struct bucket *
 bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
 {
     const char *caller = q->from->name;
     struct gs_slice value = GS_SLICE_NONE;
-    struct bucket *b = NULL;
+    struct bucket *b = NULL, *set;
     uint64_t key = l->id;
 
     if (l->allowance > 0 || !rate_applies(l, q->from, q->routes, q->head))
         return NULL;
+    if (l->owner != 0) /* so that a tenant cannot aim at the buckets of another limit */
+        key = gs_hash(&l->id, sizeof(l->id), r->secret ^ l->owner);
     if (l->per_caller)
         key = gs_hash(caller, strlen(caller), key);
     if (l->per_header.len > 0)
@@ -160,9 +205,15 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
     /* The user in the body counts only for budgets, also if one of those has had it read. */
     if (value.ptr && !(q->head->mcp && value.ptr == q->head->mcp->user.ptr))
         b = bucket_of_value(r, l, gs_hash(value.ptr, value.len, key ^ r->secret), q->now_ns);
+    set = set_of(r->configured, key);
     if (!b)
-        b = find_bucket(r->configured, key, q->now_ns);
-    return b ? b : &r->configured[key % RATE_BUCKETS];
+        b = find_bucket(set, key, l->owner, q->now_ns);
+    /* In a full set, share a bucket, but never one whose state another owner decides. */
+    for (unsigned i = 0; !b && i < WAYS; i++)
+        b = set[i].owner == l->owner ? &set[i] : NULL;
+    if (b && b->owner != l->owner)
+        b->owner = l->owner;
+    return b;
 }
 
 /* Takes one token and returns 0. If there is none, returns the nanoseconds until there is one. */
@@ -374,7 +425,7 @@ rate_export(const struct rates *r, uint64_t *at, uint64_t values[static 3])
             continue;
         values[0] = b->key;
         values[1] = b->full_ns;
-        values[2] = b->burst_ns;
+        values[2] = b->burst_ns / 2 * 2 + (b->owner != 0); /* odd: it is a tenant's */
         return true;
     }
     return false;
@@ -385,6 +436,7 @@ rate_import(struct rates *r, uint64_t at, const uint64_t values[static 3])
 {
     struct bucket *b = &(at < RATE_BUCKETS ? r->configured : r->by_header)[at % RATE_BUCKETS];
 
+    b->owner = values[2] % 2 ? OWNER_UNKNOWN : 0;
     b->key = values[0];
     b->full_ns = values[1];
     b->burst_ns = values[2];

@@ -322,6 +322,59 @@ mistakes_are_reported(void **state)
                     "3:39 GS0115 spec.limits[0].period\n", NULL);
 }
 
+#define OF_TENANT(limits)                                                                          \
+    "apiVersion: gossamer.dev/v1\nkind: RateLimit\nmetadata: { name: web, annotations: "           \
+    "{ " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " } }\nspec: { host: web, limits: [" limits      \
+    "] }"
+
+static void
+flood(void)
+{
+    char value[16];
+
+    for (unsigned k = 0; k < 2 * RATE_BUCKETS; k++) {
+        (void)snprintf(value, sizeof(value), "%u", k);
+        (void)ask(value);
+    }
+}
+
+static void
+a_tenant_takes_no_buckets_of_others(void **state)
+{
+    static const char *const floods[] = {
+        OF_TENANT("{ requests: 1, period: 1h, per: { caller: true } }"),
+        OF_TENANT("{ requests: 1, period: 1h, per: { header: k } }")
+    };
+
+    for (size_t i = 0; i < GS_COUNT(floods); i++) {
+        struct rate_limit other;
+        const struct virtual_host bystander = { .limits = &other, .limit_count = 1 };
+        uint64_t values[3];
+
+        rates = rate_new(1);
+        apply(*state, floods[i]);
+        flood();
+        other = host->limits[0];
+        host = &bystander;
+        for (unsigned owner = 2; owner-- > 0;) { /* another tenant, then a trusted limit */
+            other.owner = owner;
+            assert_int_equal(ask("a") + ask("b"), 0);
+            assert_int_equal(ask("a"), 3600);
+        }
+        for (uint64_t at = 0; rate_export(rates, &at, values); at++)
+            rate_import(rates, at, values); /* as in a take-over */
+        for (other.owner = 3; other.owner < 7; other.owner += 2) {
+            assert_int_equal(ask("c") + ask("d"), 0);
+            assert_int_equal(ask("c"), 3600);
+            flood();
+        }
+        other.owner = 0;
+        assert_int_equal(ask("a") + ask("b"), 2 * 3600);
+        host = NULL;
+        rate_free(rates);
+    }
+}
+
 int
 main(void)
 {
@@ -340,6 +393,8 @@ main(void)
         cmocka_unit_test_setup_teardown(a_refused_request_uses_no_other_limit, world_setup,
                                         world_teardown),
         cmocka_unit_test(mistakes_are_reported),
+        cmocka_unit_test_setup_teardown(a_tenant_takes_no_buckets_of_others, world_setup,
+                                        world_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -80,6 +80,6 @@
 /* What a block counts beyond its rows, there and in a report. So tiny blocks cannot be numerous. */
 #define COST_BLOCK_EXTRA_BYTES 2048
 #define COST_GAPS_MAX 256 /* lines in which `cost` names a node whose last calls may be missing */
-/* Token buckets of rate limits per node, of 24 bytes each. Limits per header value have a second
+/* Token buckets of rate limits per node, of 32 bytes each. Limits per header value have a second
  * table of the same size. */
 #define RATE_BUCKETS 65536

@@ -106,6 +106,8 @@ build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t p
                               .per_header = build_lower(a, from->per.header.text),
                               .per_member = gs_arena_copy(a, from->per.baggage.text) };
 
+    if (object_is_of_tenant(o))
+        out.owner = gs_hash(o->ns.ptr, o->ns.len, 0) | 1;
     if (out.per_member.len > 0)
         out.per_header = GS_SLICE("baggage");
     if (from->reset.place.given)
