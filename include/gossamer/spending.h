@@ -134,7 +134,8 @@ enum spending_state {
     /* Nothing is left now, but only because requests in flight have reserved it. More than a fifth
      * of the allowance has not been charged yet, and may become free when they end. */
     SPENDING_RESERVED,
-    SPENDING_USED_UP,
+    SPENDING_USED_UP, /* this and the next state refuse calls until a window ends */
+    SPENDING_NO_ROOM, /* the caller gets no account: see SPENDING_TENANT_BYTES */
 };
 enum spending_state spending_state(struct spending *s, const struct rate_limit *l,
                                    const char *caller, const char *value /* or NULL */,

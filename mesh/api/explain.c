@@ -520,7 +520,7 @@ explain_limits(struct report *t, struct host_target to)
                                               : "on each node"));
         if (l->allowance > 0 &&
             spending_state(t->node->spending, l, t->from->name, rate_value(l, &t->a->head, value),
-                           t->node->loop->now_ms) == SPENDING_USED_UP)
+                           t->node->loop->now_ms) >= SPENDING_USED_UP)
             admits = false;
     }
     return admits || t->decision.action == ROUTE_REFUSE;

@@ -616,9 +616,9 @@ put_findings(struct check_lines *lines, const struct node *n)
                   "at least 80 %% of these budgets is used: %s", check_names_text(&names));
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
         check_put(lines, GROUP, "budget-room", CHECK_WARNING,
-                  "use fewer budgets with per: caller, or a shorter window",
+                  "use fewer budgets with per: caller, a shorter window, or trusted_namespaces",
                   "budgets have too many callers, users and restarts, so some usage is pooled or "
-                  "not counted");
+                  "not counted, or a tenant's calls are refused");
     if (now.pooled_values > b->swept.pooled_values)
         check_put(lines, GROUP, "budget-values", CHECK_WARNING, "use a shorter window",
                   "a budget has too many values on this node, so new ones share one account");

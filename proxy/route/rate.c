@@ -390,12 +390,20 @@ rate_explain(const struct rate_limit *l, const struct rate_request *q,
     uint64_t now_ms = q->now_ns / 1000000;
     char time[GS_TIME_TEXT], text[SPENDING_VALUE_MAX + 1];
     const char *value = rate_value(l, q->head, text);
+    enum spending_state state;
 
     if (l->allowance == 0) {
         (void)snprintf(details, ROUTE_DETAILS_BYTES, "%.*s", GS_SLICE_FMT(l->text));
         return REASON_RATE_LIMITED;
     }
-    if (spending_state(q->spending, l, q->from->name, value, now_ms) == SPENDING_RESERVED) {
+    state = spending_state(q->spending, l, q->from->name, value, now_ms);
+    if (state == SPENDING_NO_ROOM) {
+        (void)snprintf(details, ROUTE_DETAILS_BYTES,
+                       "the budgets of its namespace have too many accounts on this node: %s",
+                       l->text.ptr);
+        return REASON_BUDGET;
+    }
+    if (state == SPENDING_RESERVED) {
         (void)snprintf(details, ROUTE_DETAILS_BYTES, RATE_RESERVED_FORMAT, l->text.ptr);
         *wait_s = RATE_RESERVED_WAIT_S;
         return REASON_RATE_LIMITED;

@@ -837,6 +837,41 @@ a_value_is_safe_to_show(void **state)
     }
 }
 
+static void
+a_tenant_leaves_room_for_other_budgets(void **state)
+{
+    struct spending *s = spending_new(1);
+    struct rate_limit l = { .allowance = 9, .reset = BUDGET_DAILY, .owner = 3 };
+    char caller[16] = "a";
+    struct spending_request r = { (const struct rate_limit *[]){ &l }, 1, caller };
+    struct spending_charge *c;
+    unsigned admitted = 0;
+
+    (void)state;
+    for (l.per_caller = true; !spending_take(s, &r, &c); settle(c, 0))
+        (void)snprintf(caller, sizeof(caller), "%u", ++admitted);
+    assert_int_equal(spending_state(s, &l, "further", NULL, 0),
+                     SPENDING_USED_UP); /* it is pooled */
+    l.per_caller = false;
+    for (l.id = 2; l.id < 2000; l.id++) {
+        r.in_flight = l.id % 2;
+        admitted += !spending_take(s, &r, &c);
+        if (c)
+            settle(c, 0);
+    }
+    assert_in_range(admitted, 300, 400);
+    assert_int_equal(spending_state(s, &l, "a", NULL, 0), SPENDING_NO_ROOM);
+    settle(take(s, "new", 0), 7);
+    assert_int_equal(row_of(s, "new").used, 7);
+    for (unsigned day = 0; day < 2; day++) { /* another tenant at once, and the same one later */
+        l.owner = day == 0 ? 5 : 3;
+        r.now_ms = day * UINT64_C(86400000);
+        assert_null(spending_take(s, &r, &c));
+        settle(c, 0);
+    }
+    spending_free(s);
+}
+
 int
 main(void)
 {
@@ -866,6 +901,7 @@ main(void)
         cmocka_unit_test(an_invite_cannot_fill_the_table),
         cmocka_unit_test(usage_leaves_room_for_the_offers_of_a_group),
         cmocka_unit_test(a_distrusted_record_lowers_no_usage),
+        cmocka_unit_test(a_tenant_leaves_room_for_other_budgets),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -29,6 +29,9 @@
 /* Bytes of the gossip record in which one process reports how much each caller has used of each
  * budget. About 650 accounts fit. */
 #define SPENDING_OWN_BYTES (48 * 1024)
+/* The part of SPENDING_OWN_BYTES that the budgets of untrusted Kubernetes namespaces may use. Each
+ * takes at most half of the room that it finds. Beyond that, its budgets refuse their calls. */
+#define SPENDING_TENANT_BYTES (40 * 1024)
 /* An account counts one budget for one caller in one window of time (spending.h). A node that has
  * this many accounts takes no further ones from other nodes. */
 #define SPENDING_ACCOUNTS_MAX 16384

@@ -52,6 +52,21 @@ accounts_key_has_value(struct gs_slice key)
     return gs_slice_find(gs_slice_from(key, PREFIX_BYTES), '=') >= 0;
 }
 
+static uint32_t
+add_to_group(struct spending *s, uint64_t id, int by)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&s->groups, g, g->id < id);
+    uint32_t count;
+
+    if (at == s->groups.count || s->groups.items[at].id != id)
+        *GS_VEC_INSERT(&s->groups, at) = (struct group_count){ id };
+    GS_ASSERT(by >= 0 || s->groups.items[at].count > 0);
+    count = s->groups.items[at].count += (uint32_t)by;
+    if (count == 0)
+        GS_VEC_REMOVE(&s->groups, at);
+    return count;
+}
+
 /* Adds `by` to the size of the group that has the share with this key and source. Returns the
  * group's new size, or 0 if the share is in no group. Groups exist to limit the number of shares
  * (see accounts.h for the terms). In the accounts of header values, each budget and caller has one
@@ -63,22 +78,18 @@ count_in_group(struct spending *s, struct gs_slice key, uint64_t source, int by)
 {
     uint64_t id = accounts_tag_of(source);
     size_t owner_len = PREFIX_BYTES + gs_slice_before(gs_slice_from(key, PREFIX_BYTES), '=').len;
-    uint32_t count;
-    size_t at;
 
     if (accounts_key_has_value(key))
         id = source == s->source || id == 0 ? gs_hash(key.ptr, owner_len, source == s->source)
                                             : id << 32;
-    if (id == 0)
-        return 0;
-    at = GS_VEC_LOWER_BOUND(&s->groups, g, g->id < id);
-    if (at == s->groups.count || s->groups.items[at].id != id)
-        *GS_VEC_INSERT(&s->groups, at) = (struct group_count){ id };
-    GS_ASSERT(by >= 0 || s->groups.items[at].count > 0);
-    count = s->groups.items[at].count += (uint32_t)by;
-    if (count == 0)
-        GS_VEC_REMOVE(&s->groups, at);
-    return count;
+    return id != 0 ? add_to_group(s, id, by) : 0;
+}
+
+size_t
+accounts_count_owned(struct spending *s, uint64_t owner, int bytes)
+{
+    s->tenant_bytes += (size_t)bytes;
+    return add_to_group(s, owner, bytes);
 }
 
 /* Updates the counters when a share is added (by is 1) or removed (by is -1). */
@@ -335,6 +346,8 @@ free_account(struct spending *s, struct account *a)
         count_share(s, a, accounts_room_of(&a->shares.items[i]), -1);
         accounts_log(&s->changes, &a->shares.items[i].position, NULL, 0);
     }
+    if (a->owner != 0)
+        (void)accounts_count_owned(s, a->owner, -(int)accounts_entry_bytes(a->key));
     accounts_log(&s->announced, &a->position, NULL, 0);
     gs_free(a->shares.items);
     gs_free(a);

@@ -67,6 +67,7 @@ struct account {
     uint64_t voided;          /* the sum of CHARGED over the void shares */
     uint64_t voided_reserved; /* the same for RESERVED */
     uint64_t unpublished;
+    uint64_t owner;   /* rate_limit.owner, once this process has used the account */
     uint32_t charges; /* the open charges that point to this account */
     /* Money is counted in whole millionths of the currency unit. This is the remainder of the last
      * charge, in billionths, which is added to the next charge. */
@@ -121,6 +122,7 @@ struct spending {
     /* `shares` is the number of shares in `accounts`. `own_bytes` is how many bytes this process's
      * own shares take in the gossip record that it publishes. */
     size_t shares, own_bytes;
+    size_t tenant_bytes; /* the part of own_bytes that is for accounts with an owner */
     size_t own_values, foreign_values; /* shares in `values`: this process's, and all others */
     /* The size of each group of shares that has a limit (see count_in_group()). It is sorted by id,
      * and has no empty groups. */
@@ -156,6 +158,9 @@ bool accounts_key_has_value(struct gs_slice key);
 /* May `source`, which identifies a process or a node, get a share in the account with this key?
  * Returns false if a limit on the number of shares is reached. */
 bool accounts_have_room(struct spending *s, struct gs_slice key, uint64_t source);
+/* Adds to the bytes that the accounts of one tenant take in this process's record, and returns the
+ * new total. They are kept in spending.groups. */
+size_t accounts_count_owned(struct spending *s, uint64_t owner, int bytes);
 struct gs_slice accounts_key(uint64_t id, struct spending_window w, const char *caller,
                              char out[static KEY_BYTES_MAX]);
 size_t accounts_entry_bytes(struct gs_slice key);

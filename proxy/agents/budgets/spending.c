@@ -107,13 +107,15 @@ is_nearly_full(const struct spending *s, size_t accounts)
 
 /* If the gossip record in which this process publishes its counts is nearly full, drops the
  * accounts whose time window has ended, so that they do not take the room of new ones. Once an hour
- * is enough, because windows end on the hour. */
+ * is enough, because windows end on the hour. One tenant can run out before half of the tenants'
+ * room is used, so a quarter of that is reason enough. */
 static void
 make_room(struct spending *s, const struct spending_request *r)
 {
     uint64_t hour = spending_wall_ms(s, r->now_ms) / HOUR_MS;
 
-    if (hour == s->cleared_hour || !is_nearly_full(s, r->count))
+    if (hour == s->cleared_hour ||
+        (s->tenant_bytes < SPENDING_TENANT_BYTES / 4 && !is_nearly_full(s, r->count)))
         return;
     s->cleared_hour = hour;
     (void)accounts_drop(s, &s->accounts, r->now_ms, 0);
@@ -153,20 +155,31 @@ account_of_value(struct spending *s, struct gs_slice key)
     return NULL;
 }
 
+/* Does a tenant's budget need a new account, and have no room for it? All tenants share `bytes`.
+ * The owner's bytes count twice, so it gets only half of what the others have left. */
+static bool
+lacks_room(struct spending *s, const struct rate_limit *l, const struct account *a, size_t bytes)
+{
+    return l->owner != 0 && !(a && a->owner != 0) &&
+           s->tenant_bytes + accounts_count_owned(s, l->owner, 0) >= bytes;
+}
+
 /* Returns true if the caller must be charged to the shared account SPENDING_OTHERS, because the
  * record that this process publishes has no room for another account. `a` is the caller's own
  * account, or NULL. If `a` is used up, the result is false, because the shared account would give
- * the caller a second allowance. */
+ * the caller a second allowance. A tenant's callers leave some room for its shared accounts. */
 static bool
-must_pool(const struct spending *s, const struct account *a, struct gs_slice key,
-          uint64_t allowance)
+must_pool(struct spending *s, const struct account *a, struct gs_slice key,
+          const struct rate_limit *l)
 {
     if (accounts_find_share(a, s->source) ||
-        s->own_bytes + accounts_entry_bytes(key) <= SPENDING_OWN_BYTES)
+        (s->own_bytes + accounts_entry_bytes(key) <= SPENDING_OWN_BYTES &&
+         !lacks_room(s, l, a, SPENDING_TENANT_BYTES / 8 * 7)))
         return false;
-    return !a || accounts_used(a) < allowance;
+    return !a || accounts_used(a) < l->allowance;
 }
 
+/* Returns NULL if the tenant that owns the budget has no room for another account. */
 static struct account *
 account_for(struct spending *s, const struct spending_request *r, uint32_t index)
 {
@@ -182,12 +195,21 @@ account_for(struct spending *s, const struct spending_request *r, uint32_t index
         return a;
     key = accounts_key(l->id, w, l->per_caller ? r->caller : "", bytes);
     a = accounts_find(s, key);
-    if (l->per_caller && must_pool(s, a, key, l->allowance)) {
+    if (l->per_caller && must_pool(s, a, key, l)) {
         s->pooled++;
         key = accounts_key(l->id, w, SPENDING_OTHERS, bytes);
         a = accounts_find(s, key);
     }
-    return a ? a : accounts_add(s, key);
+    if (lacks_room(s, l, a, SPENDING_TENANT_BYTES)) {
+        s->dropped++;
+        return NULL;
+    }
+    a = a ?: accounts_add(s, key);
+    if (a->owner == 0 && l->owner != 0) {
+        a->owner = l->owner;
+        (void)accounts_count_owned(s, a->owner, (int)accounts_entry_bytes(key));
+    }
+    return a;
 }
 
 static uint64_t
@@ -234,7 +256,7 @@ new_charge(struct spending *s, const struct spending_request *r)
     for (uint32_t i = 0; i < r->count; i++)
         bytes += r->budgets[i]->text.len + 1;
     c = gs_alloc(bytes);
-    *c = (struct spending_charge){ s, r->count };
+    *c = (struct spending_charge){ s };
     text = (char *)(c->items + r->count);
     for (uint32_t i = 0; i < r->count; i++) {
         const struct rate_limit *l = r->budgets[i];
@@ -266,6 +288,11 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
         const struct rate_limit *l = r->budgets[i];
         struct account *a = c->items[i].account = account_for(s, r, i);
 
+        if (!a) {
+            empty = empty ?: l;
+            continue;
+        }
+        c->items[c->count++] = c->items[i];
         if (!empty && accounts_used(a) + others * one_response(&c->items[i], r) >= l->allowance) {
             empty = l;
             add(s, a, REFUSED, 1);
@@ -299,11 +326,15 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
                           accounts_have_room(s, key, s->source)))
         key = accounts_key(l->id, w, l->per_caller ? caller : "", bytes);
     a = accounts_find(s, key);
+    if (l->per_caller && !accounts_key_has_value(key) && must_pool(s, a, key, l))
+        a = accounts_find(s, key = accounts_key(l->id, w, SPENDING_OTHERS, bytes));
     if (a && accounts_used(a) >= l->allowance)
         state =
             l->counts_tokens && accounts_since_reset(a, CHARGED) < l->allowance - l->allowance / 5
                 ? SPENDING_RESERVED
                 : SPENDING_USED_UP;
+    else if (!accounts_key_has_value(key) && lacks_room(s, l, a, SPENDING_TENANT_BYTES))
+        state = SPENDING_NO_ROOM;
     pthread_mutex_unlock(&s->lock);
     return state;
 }
