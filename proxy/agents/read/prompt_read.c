@@ -112,8 +112,8 @@ may_have(struct gs_slice json, const char *word)
            gs_slice_contains(json, "\\u006") || gs_slice_contains(json, "\\u007");
 }
 
-/* The members that prompt_read() looks for. The five from FALLBACKS on belong to OpenRouter and
- * LiteLLM, and let those choose another model. */
+/* The members that prompt_read() looks for. The six from FALLBACKS on belong to OpenRouter,
+ * LiteLLM and SGLang, and let those choose another model. */
 enum member {
     MODEL,
     NAME,
@@ -123,7 +123,7 @@ enum member {
     TOOLS,
     EXTRA_BODY,
     FALLBACKS,
-    MEMBERS = FALLBACKS + 5
+    MEMBERS = FALLBACKS + 6
 };
 
 /* Might the request use other models than that in "model"? Besides fallbacks, that includes
@@ -152,7 +152,8 @@ prompt_read(struct gs_slice body)
                                                 "models",
                                                 "context_window_fallbacks",
                                                 "content_policy_fallbacks",
-                                                "router_settings_override" };
+                                                "router_settings_override",
+                                                "lora_path" };
     struct gs_slice v[MEMBERS] = { 0 }, usage = GS_SLICE_NONE;
     struct prompt_facts f = { .is_readable = false, .unasked = GS_SLICE("") };
     struct user user = { .rank = api_words(API_USER_KEY)->count };
