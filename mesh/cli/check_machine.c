@@ -263,7 +263,7 @@ check_machine(struct check_lines *l, const struct config *c, const struct tree *
             check_lock(l, c->state_dir);
         check_node_key(l, c->state_dir);
     }
-    if (!running && node_dir_check(c->state_dir, &why) != GS_E_OK)
+    if (!running && node_dir_check(c->state_dir, &why) == GS_E_DENIED)
         check_put(l, GROUP, "state-owner", CHECK_ERROR, "gossamer config show", "%s", why.text);
     (void)snprintf(dir, sizeof(dir), "%s", c->admin.socket);
     slash = strrchr(dir, '/');

@@ -61,10 +61,11 @@ gs_err
 node_dir_check(const char *dir, struct gs_why *why)
 {
     struct gs_why reason;
+    gs_err e = gs_dir_trusted(dir, &reason);
 
-    if (gs_dir_trusted(dir, &reason) == GS_E_OK)
-        return GS_E_OK;
-    return gs_refuse(why, GS_E_DENIED, "state_dir is not safe: %.200s, or set another state_dir",
+    if (e == GS_E_OK)
+        return e;
+    return gs_refuse(why, e, "state_dir is not safe: %.200s, or set another state_dir",
                      reason.text);
 }
 

@@ -14,7 +14,7 @@ gs_err node_dir_open(const char *dir, int *fd, struct gs_why *why)
     __attribute__((warn_unused_result));
 /* Returns GS_E_DENIED if another user controls the directory, because that user would also control
  * the node's policy and keys. If the directory does not exist yet, the existing part of its path is
- * checked. */
+ * checked. If that is safe, the result is GS_E_NOT_FOUND. */
 gs_err node_dir_check(const char *dir, struct gs_why *why) GS_MUST_CHECK;
 /* Has a node saved mesh.state here before? */
 bool node_dir_had_state(const char *dir);

@@ -158,18 +158,27 @@ read_file(struct folder *f, const char *dir, const char *name, uint64_t known, s
 }
 
 /* Reads the files of a folder. Files that are already known are read by their names, and the
- * listing of the folder only finds new ones. So if the listing fails, no file counts as deleted. */
+ * listing of the folder only finds new ones. So if the listing fails, no file counts as deleted,
+ * unless the folder is missing. */
 static void
 read_folder(struct folder *f, const char *dir, struct gs_arena *a)
 {
     struct listing l = { f, .arena = a };
     size_t room = REGISTRY_FILES_MAX - f->documents.count;
+    gs_err e;
 
     f->why.text[0] = '\0';
     if (!dir)
         return;
     gs_dir_list(dir, on_name, &l);
-    if (l.new_names.count + f->documents.count == 0 || gs_dir_trusted(dir, &f->why) == GS_E_OK) {
+    e = l.new_names.count + f->documents.count == 0 ? GS_E_OK : gs_dir_trusted(dir, &f->why);
+    if (e == GS_E_NOT_FOUND) { /* open nothing, because anyone may have created it since */
+        f->why.text[0] = '\0';
+        for (size_t i = 0; i < f->documents.count; i++)
+            *GS_VEC_PUSH(&f->readings) = (struct reading){
+                .name = gs_arena_strdup(a, gs_slice_str(f->documents.items[i].name)), .e = e
+            };
+    } else if (e == GS_E_OK) {
         for (size_t i = 0; i < f->documents.count; i++)
             read_file(f, dir, f->documents.items[i].name, f->documents.items[i].hash, a);
         for (size_t i = 0; i < l.new_names.count && i < room; i++)

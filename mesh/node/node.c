@@ -783,7 +783,7 @@ start_alone(struct running *r, struct gs_why *why)
 
     /* If state_dir does not exist yet, another user could create it between the check and the open
      * below. So running_prepare() checks it again. */
-    if ((e = node_dir_check(r->config->state_dir, why)) != GS_E_OK ||
+    if ((e = node_dir_check(r->config->state_dir, why)) == GS_E_DENIED ||
         (e = node_dir_open(r->config->state_dir, &r->lock_fd, why)) != GS_E_OK)
         return e;
     if (r->options->locked)

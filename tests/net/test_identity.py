@@ -144,7 +144,8 @@ def test_no_other_user_can_pose_as_the_agent(mesh):
     path.parent.chmod(0o1777)
     with Agent(path) as agent:
         os.chown(path, 65534, -1)
-        n = mesh.node(start=False, identity={"mode": "spiffe", "socket": f"unix://{path}"}).spawn()
+        (link := mesh.folder / "link").symlink_to("shared/agent")
+        n = mesh.node(start=False, identity={"mode": "spiffe", "socket": f"unix://{link}"}).spawn()
         wait_for("the refusal", lambda: "any user could" in str(n.logged("identity.not_loaded")))
         path.parent.chmod(0o755)
         with agent.next_call():

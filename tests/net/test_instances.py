@@ -118,6 +118,9 @@ def test_files_in_services_d(mesh):
     n.signal("HUP")
     wait_for("the report", lambda: any("web.yaml:3:9" in r["why"] for r in n.logged("services.rejected")))
     assert n.ask(host="web").status == 200
+    file.parent.rename(n.folder / "gone")
+    wait_for("the end of the service", lambda: n.ask(host="web").status != 200)
+    assert "No such file" not in str(n.logged("services.rejected"))
 
 
 def socket_in(cgroup):

@@ -140,6 +140,7 @@ unit_tests = {
     'mux_random': proxy_dep,
     'pack': base_dep,
     'parts': mesh_dep,
+    'permission': mesh_dep,
     'persist': mesh_dep,
     'policy_dr': [config_dep, model_dep],
     'policy_rule': [config_dep, model_dep],

@@ -54,11 +54,12 @@ gs_err gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *
 /* Creates the directory and its missing parents. Fails with GS_E_IO. */
 gs_err gs_dir_make(const char *path, unsigned mode, struct gs_why *why) GS_MUST_CHECK;
 /* Returns GS_E_DENIED if anyone but the current user, root or GS_SERVICE_USER can change the
- * content of the directory, or replace the directory. `why` then has the command that mends
- * this. */
+ * content of the directory, or replace the directory. `why` then has the command that mends this. A
+ * directory that is missing (GS_E_NOT_FOUND) or unreachable (GS_E_IO) is not trusted either,
+ * because anyone might put one there in the next moment. */
 gs_err gs_dir_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
 /* Returns GS_E_DENIED if a part of the path lies in a directory where everybody can write, and
- * belongs to none of those users. Returns GS_E_NOT_FOUND if the path cannot be reached. */
+ * belongs to none of those users. Its other errors are as above. */
 gs_err gs_path_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
 /* Calls name() for each entry, in no order. */
 void gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *arg);

@@ -105,13 +105,28 @@ check_owner(const char *path, const struct stat *st, struct gs_why *why)
                      st->st_uid, geteuid());
 }
 
-/* Checks the owner of each part of the path that lies in a directory where everybody can write. In
- * /tmp, for example, any user may have created the next part. Leaves the last part in *st. */
-static gs_err
-check_parts(const char *path, struct stat *st, struct gs_why *why)
+#define LINKS_MAX 40 /* as in the kernel */
+
+/* Returns the path to which a link leads. A relative one starts in the link's directory. */
+static const char *
+target_of(const char *link, char out[static 2 * PATH_MAX])
 {
-    char part[PATH_MAX] = "";
+    char *target = mempcpy(out, link, (size_t)(gs_slice_rfind(gs_slice_str(link), '/') + 1));
+    ssize_t len = readlink(link, target, PATH_MAX - 1);
+
+    target[len > 0 ? len : 0] = '\0';
+    return target[0] == '/' ? target : out;
+}
+
+/* Checks the owner of each part of the path that lies in a directory where everybody can write. In
+ * /tmp, for example, any user may have created the next part. It checks the targets of links too;
+ * *links is how many more it may follow. Leaves the last part in *st. */
+static gs_err
+check_parts(const char *path, unsigned *links, struct stat *st, struct gs_why *why)
+{
+    char part[PATH_MAX] = "", target[2 * PATH_MAX];
     size_t len = strnlen(path, sizeof(part) - 1);
+    gs_err e;
     bool exists = stat(path[0] == '/' ? "/" : ".", st) == 0;
 
     for (size_t i = 1; i <= len && exists; i++) {
@@ -123,25 +138,36 @@ check_parts(const char *path, struct stat *st, struct gs_why *why)
         exists = lstat(part, st) == 0;
         if (exists && in_shared && check_owner(part, st, why) != GS_E_OK)
             return GS_E_DENIED;
+        if (exists && S_ISLNK(st->st_mode)) {
+            if ((*links)-- == 0)
+                return gs_refuse(why, GS_E_IO, "%s", strerror(ELOOP));
+            if ((e = check_parts(target_of(part, target), links, st, why)) != GS_E_OK)
+                return e;
+        }
         exists = exists && stat(part, st) == 0;
     }
-    return exists ? GS_E_OK : gs_refuse(why, GS_E_NOT_FOUND, "%s", strerror(errno));
+    return exists
+               ? GS_E_OK
+               : gs_refuse(why, errno == ENOENT ? GS_E_NOT_FOUND : GS_E_IO, "%s", strerror(errno));
 }
 
 gs_err
 gs_path_trusted(const char *path, struct gs_why *why)
 {
-    return check_parts(path, &(struct stat){ 0 }, why);
+    return check_parts(path, &(unsigned){ LINKS_MAX }, &(struct stat){ 0 }, why);
 }
 
 gs_err
 gs_dir_trusted(const char *path, struct gs_why *why)
 {
     struct stat st;
-    gs_err e = check_parts(path, &st, why);
+    struct gs_why reason;
+    gs_err e = check_parts(path, &(unsigned){ LINKS_MAX }, &st, &reason);
 
+    if (e == GS_E_DENIED)
+        return gs_refuse(why, e, "%s", reason.text);
     if (e != GS_E_OK)
-        return e == GS_E_NOT_FOUND ? GS_E_OK : e;
+        return gs_refuse(why, e, "cannot use %s: %s", path, reason.text);
     if (st.st_mode & S_IWOTH)
         return gs_refuse(why, GS_E_DENIED, "every user can write to %s; chmod 700 it", path);
     return check_owner(path, &st, why);

@@ -201,8 +201,9 @@ kube_fetch_key(const struct config *c, struct gs_why *why)
 
     if (!c->kubernetes.enabled || !c->kubernetes.key_secret || keys_find(c, path) == KEYS_KEPT)
         return GS_E_OK;
-    if ((e = node_dir_check(c->state_dir, why)) != GS_E_OK ||
-        (e = gs_dir_make(c->state_dir, 0700, why)) != GS_E_OK)
+    if ((e = node_dir_check(c->state_dir, why)) == GS_E_DENIED ||
+        (e = gs_dir_make(c->state_dir, 0700, why)) != GS_E_OK ||
+        (e = node_dir_check(c->state_dir, why)) != GS_E_OK)
         return e;
     LOG_INFO("node.not_ready", "node=%s why=\"waiting for the mesh key in Secret %s\"", c->node,
              c->kubernetes.key_secret);
