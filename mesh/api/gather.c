@@ -140,6 +140,37 @@ set_node(struct tree *item, const char *key, struct gs_slice node, struct gs_are
     *value = (struct tree){ .kind = TREE_SCALAR, .text = gs_arena_copy(arena, node) };
 }
 
+static bool
+is_flat_map(const struct tree *t)
+{
+    return t->kind == TREE_MAP && GS_ALL(i, t->count, t->pairs[i].value->kind == TREE_SCALAR);
+}
+
+static bool
+has_usual_shape(struct gs_slice key, const struct tree *t)
+{
+    if (gs_slice_eq(key, GS_SLICE("tries")))
+        return t->kind == TREE_SEQ && GS_ALL(i, t->count, is_flat_map(t->items[i]));
+    if (gs_slice_eq(key, GS_SLICE("headers")))
+        return t->kind == TREE_SEQ && GS_ALL(i, t->count, t->items[i]->kind == TREE_SCALAR);
+    return gs_slice_eq(key, GS_SLICE("spent_ms")) ? is_flat_map(t) : t->kind == TREE_SCALAR;
+}
+
+/* Removes the members of a limited node's item that have an unusual shape. If `caller` were a map,
+ * for example, the dashboard would take it for the attributes of an element. */
+static struct tree *
+without_odd_members(struct tree *item)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < item->count; i++) {
+        if (has_usual_shape(item->pairs[i].key, item->pairs[i].value))
+            item->pairs[kept++] = item->pairs[i];
+    }
+    item->count = kept;
+    return item;
+}
+
 static enum survey_piece
 read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
 {
@@ -156,7 +187,7 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
         else if (g->o.merge)
             g->o.merge(g->o.arg, item);
         else
-            keep(g, item, *cost, from);
+            keep(g, from->is_limited ? without_odd_members(item) : item, *cost, from);
     }
     return e == GS_E_OK ? SURVEY_PIECE : e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
 }

@@ -41,7 +41,9 @@ def run(node, *args, codes=(0, ), stdin=b""):
 
 def show(rng, node, name):
     assert name != "events" or not node.logged("member.cloned"), "the node has believed a false clone"
-    if MARK.encode() in run(node, *rng.choice(LISTS[name]), "-o", rng.choice(("table", "wide", "json"))):
+    output = run(node, *rng.choice(LISTS[name]), "-o", rng.choice(("table", "wide", "json")))
+    assert b"misshapen" not in output, "the node has passed on a map where readers expect a text"
+    if MARK.encode() in output:
         offered[FORGED_ITEM] += 1
 
 
