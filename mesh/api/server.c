@@ -4,8 +4,6 @@
  * finds its route, checks that this door and this sender may use it, and calls the handler. */
 #include "mesh/api/server.h"
 
-#include <stdio.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/http.h>
 #include <gossamer/base/json_out.h>

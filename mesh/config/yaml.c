@@ -15,7 +15,6 @@
 #include <gossamer/base/tree.h>
 
 #include <stdarg.h>
-#include <stdio.h>
 #include <yaml.h>
 
 #include <gossamer/base/alloc.h>

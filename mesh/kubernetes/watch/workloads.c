@@ -13,7 +13,6 @@
 #include "mesh/identity/delegated.h"
 #include "mesh/identity/identity.h"
 #include "mesh/kubernetes/watch/parts.h"
-#include "mesh/instances/workloads.h"
 
 /* The most instances that one namespace may have on a node. A node can publish only a limited
  * number of records (OWNER_RECORDS_MAX), and one namespace must not use them all. */
