@@ -180,10 +180,9 @@ void
 api_delete_object(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct model_object present;
-    struct model_key *key;
+    struct model_key *key = gs_arena_zalloc(r->arena, sizeof(*key));
     struct edit *e;
 
-    key = gs_arena_zalloc(r->arena, sizeof(*key));
     if (!object_find_or_refuse(n, c, r, key, &present))
         return;
     e = edit_begin(n, c, r, false);

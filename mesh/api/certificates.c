@@ -107,9 +107,8 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
 {
     const struct identity *i = n->identity;
     const struct credentials *c = identity_credentials(i);
-    struct gs_buf out;
+    struct gs_buf out = { .max = 16u << 20 };
 
-    gs_buf_init(&out, 16u << 20);
     GS_BUF_LOCAL(bundle, 8u << 20);
     struct json_out j = { &out };
     json_obj(&j);

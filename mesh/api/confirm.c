@@ -364,10 +364,9 @@ read_request(const struct admin_request *r, struct waiting *w, uint64_t *wait_ms
 void
 api_confirm(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct waiting *w;
+    struct waiting *w = gs_zalloc(sizeof(*w));
     uint64_t wait_ms;
 
-    w = gs_zalloc(sizeof(*w));
     if (!read_request(r, w, &wait_ms)) {
         gs_free(w);
         admin_error(c, 400, "GS0400", NULL,

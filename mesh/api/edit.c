@@ -194,7 +194,7 @@ make_ops(struct edit *e)
     size_t count = e->object_count + e->delete_count;
     struct gossip_op *ops = gs_arena_zalloc(&e->arena, (count + 1) * sizeof(*ops));
     char key[POLICY_KEY_TEXT];
-    struct gs_buf value = { .max = OBJECT_BYTES_MAX };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
     for (size_t i = 0; i < count; i++) {
         const struct model_key *k = &e->outcomes[i].key;
@@ -216,7 +216,6 @@ make_ops(struct edit *e)
         ops[i].value = gs_arena_copy(&e->arena, gs_buf_slice(&value));
         e->outcomes[i].value = ops[i].value;
     }
-    gs_buf_fini(&value);
     return ops;
 }
 
@@ -413,7 +412,6 @@ look_up(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
 {
     static const struct gs_version none;
     struct gossip_ask *a = GS_CONTAINER(c, struct gossip_ask, call);
-    char text[GS_VERSION_TEXT];
 
     for (size_t i = 0; i < a->count && a->error == GS_E_OK; i++) {
         const struct gossip_op *op = &a->ops[i];
@@ -427,7 +425,7 @@ look_up(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
             continue;
         a->error =
             is ? gs_refuse(&a->why, GS_E_CONFLICT, "%.*s has version %s", GS_SLICE_FMT(op->key),
-                           gs_version_text(&found->version, text))
+                           GS_VERSION_TEXT_OF(&found->version))
                : gs_refuse(&a->why, GS_E_CONFLICT, "%.*s does not exist", GS_SLICE_FMT(op->key));
     }
 }

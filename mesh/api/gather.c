@@ -249,14 +249,13 @@ read_local(struct gathering *g)
 {
     struct survey_answer self = { .node = gs_slice_str(g->node->config->node) };
     enum survey_piece piece = SURVEY_PIECE;
-    struct gs_buf text;
+    GS_BUF_LOCAL(text, 0);
 
     write_local(g->node, &g->o, &text);
     self.body = gs_buf_slice(&text);
     for (size_t at = 0, cost; piece == SURVEY_PIECE;)
         piece = read_item(g, &self, &at, &cost);
     g->is_local_cut = piece == SURVEY_INVALID;
-    gs_buf_fini(&text);
 }
 
 void

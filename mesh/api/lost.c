@@ -76,10 +76,9 @@ on_searched(struct gossip_call *call)
 void
 api_lost(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct question *q;
+    struct question *q = gs_zalloc(sizeof(*q));
     struct gs_slice list;
 
-    q = gs_zalloc(sizeof(*q));
     if (!admin_query(r, "list", &list) || confirm_list_read(list, q->items, &q->count) != GS_E_OK) {
         gs_free(q);
         admin_error(c, 400, "GS0400", NULL, "the parameter is list=");

@@ -128,14 +128,13 @@ reply_manifest(struct history *h, const struct gossip_record *r)
 {
     struct gs_why why = { "" };
     struct policy_object *o;
-    struct gs_buf out;
+    struct gs_buf out = { .max = ANSWER_BYTES_MAX };
 
     if (r->tombstone) {
         admin_error(h->admin, 404, CODE_POLICY_NOT_FOUND, NULL, "this version deleted %s", h->key);
     } else if (policy_decode(r->key, r->value, h->arena, &o, &why) != GS_E_OK) {
         admin_error(h->admin, 422, CODE_POLICY_VALUE, NULL, "%s: %s", h->key, why.text);
     } else {
-        gs_buf_init(&out, ANSWER_BYTES_MAX);
         struct json_out j = { &out };
         policy_export(o, &r->version, r->born_hlc, &j);
         admin_reply_json(h->admin, 200, &out);

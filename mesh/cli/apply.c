@@ -19,7 +19,7 @@ send_files(struct invocation *in)
 {
     const char *command = in->command->name;
     struct change *c = &change;
-    struct gs_buf body = { 0 };
+    GS_BUF_LOCAL(body, 0);
     struct files files;
     const char *path;
     int code;
@@ -35,7 +35,6 @@ send_files(struct invocation *in)
         code = files_request(&files, command, c->ask, &path, &body);
     if (code == CLI_GO_ON)
         code = change_request(c, "POST", path, gs_buf_slice(&body));
-    gs_buf_fini(&body);
     files_fini(&files);
     return code;
 }

@@ -167,11 +167,10 @@ print_slow_table(struct gs_arena *a, const struct tree *requests, enum cli_forma
 {
     struct calls c = calls_of(a, requests, NULL);
     const char *headers[9];
-    struct gs_map rows; /* for each service, how many of its rows were seen */
+    GS_MAP_LOCAL(rows, gs_clock_ns()); /* for each service, how many of its rows were seen */
     struct cli_table t;
 
     qsort(c.items, c.count, sizeof(struct tree *), compare_latencies);
-    gs_map_init(&rows, gs_clock_ns());
     table_init(&t, headers, "AGE");
     for (size_t i = 0; i < c.count; i++) {
         struct gs_slice service = gs_slice_str(causes_service_of(a, c.items[i]));
@@ -183,7 +182,6 @@ print_slow_table(struct gs_arena *a, const struct tree *requests, enum cli_forma
                       c.items[i], format == CLI_WIDE);
     }
     table_print(&t);
-    gs_map_fini(&rows);
 }
 
 static void

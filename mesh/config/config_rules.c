@@ -125,7 +125,6 @@ check_join(const struct rules *r)
     const struct schema_row *own =
         r->c->gossip.advertise.family ? schema_get("gossip.advertise") : bind;
     const struct gs_addr *self = config_member_const(r->c, own);
-    char text[GS_ADDR_TEXT];
 
     for (size_t i = 0; i < r->c->gossip.join.count; i++) {
         const struct gs_addr *to = &r->c->gossip.join.items[i].address;
@@ -134,13 +133,13 @@ check_join(const struct rules *r)
             continue;
         if (gs_addr_is_any(to)) {
             report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
-                   "no node can be reached at %s", gs_addr_text(to, text));
+                   "no node can be reached at %s", GS_ADDR_TEXT_OF(to));
             return;
         }
         if (gs_addr_is_loopback(self) && !gs_addr_is_loopback(to)) {
             report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, own, own->path,
                    "the node at %s cannot reach this node at a loopback address",
-                   gs_addr_text(to, text));
+                   GS_ADDR_TEXT_OF(to));
             gs_problem_hint(r->problems, "use an address that other machines can reach");
             return;
         }

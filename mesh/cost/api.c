@@ -112,11 +112,10 @@ static void
 write_rows(struct ledger_job *job)
 {
     const struct days_question *q = &job->questions[1];
-    struct json_out j;
+    struct json_out j = { &job->out };
 
     ledger_job_update(job);
     totals_sort(q->result);
-    json_init(&j, &job->out);
     json_arr(&j);
     for (size_t i = 0; i < q->result->rows.count; i++) {
         json_obj(&j);

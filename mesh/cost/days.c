@@ -217,7 +217,7 @@ static void
 list_file(void *arg, const char *name)
 {
     struct blocks all = { NULL };
-    struct gs_buf bytes;
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
     struct gs_why why;
     uint64_t day, last;
 
@@ -227,7 +227,6 @@ list_file(void *arg, const char *name)
     read_blocks(gs_buf_slice(&bytes), day, day, &all);
     set_digest(arg, day, digest_of(&all));
     gs_free(all.items);
-    gs_buf_fini(&bytes);
 }
 
 static void
@@ -367,7 +366,7 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
 {
     bool has_news = all->count > 0, is_readable, may_write;
     GS_ARENA_LOCAL(arena, 4096);
-    struct gs_buf bytes;
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
 
     is_readable = read_day(d, day, &bytes, &u->error);
     read_blocks(gs_buf_slice(&bytes), day, day, all);
@@ -388,7 +387,6 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
                    b->id.invite ? get_part(parts, b->id.invite + k, q->result) : q->result);
         }
     }
-    gs_buf_fini(&bytes);
 }
 
 void
@@ -457,12 +455,11 @@ days_put_differing(struct days *d, struct gs_slice digests, struct gs_buf *out)
 void
 days_put_blocks(struct days *d, uint64_t day, struct gs_buf *out)
 {
-    struct gs_buf bytes;
+    GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
     struct gs_why why;
 
     if (read_day(d, day, &bytes, &why))
         (void)gs_buf_put_slice(out, gs_buf_slice(&bytes));
-    gs_buf_fini(&bytes);
 }
 
 /* ---- start and end ---- */

@@ -148,17 +148,16 @@ respond(struct call *c, unsigned status)
                       .framing = c->is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true };
     struct side *to = c->client;
-    struct gs_buf body;
 
     if (to) {
-        gs_buf_init(&body, BODY_BYTES_MAX);
+        GS_BUF_LOCAL(body, BODY_BYTES_MAX);
+
         write_body(c, status, &body);
         h.length = body.len;
         side_head(to, &h);
         if (!c->is_head)
             side_data(to, gs_buf_slice(&body));
         side_end(to);
-        gs_buf_fini(&body);
     }
     call_free(c);
 }

@@ -305,10 +305,9 @@ static unsigned
 ejected_by(struct tour *t, const struct cluster_process *p)
 {
     struct gs_addr at = cluster_address(&t->cluster, p);
-    char address[GS_ADDR_TEXT];
+    const char *address = GS_ADDR_TEXT_OF(&at);
     unsigned count = 0;
 
-    (void)gs_addr_text(&at, address);
     for (unsigned i = 2; i <= 3; i++)
         count += query_count(&t->cluster, i, "endpoints", "endpoints", "address", address, "state",
                              "ejected", NULL);

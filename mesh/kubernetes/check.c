@@ -250,12 +250,10 @@ put_override(struct check_lines *l, const struct model_object *o)
 {
     const struct tree *manifest;
     GS_ARENA_LOCAL(arena, 4096);
-    struct json_out j;
-    struct gs_buf text;
+    GS_BUF_LOCAL(text, TREE_TEXT_MAX);
+    struct json_out j = { &text };
     GS_BUF_LOCAL(hint, TREE_TEXT_MAX);
 
-    gs_buf_init(&text, TREE_TEXT_MAX);
-    json_init(&j, &text);
     policy_export(o->object, NULL, 0, &j);
     manifest = tree_from_json(gs_buf_slice(&text), &arena);
     gs_buf_fini(&text);
@@ -278,7 +276,6 @@ put_override(struct check_lines *l, const struct model_object *o)
               "gossamer split overrides the weights of %s %.*s/%.*s, until they change "
               "in Kubernetes. This patch makes that permanent",
               policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
-    gs_buf_fini(&text);
 }
 
 static void

@@ -388,12 +388,11 @@ static void
 put_served(struct check_lines *l, const struct node *n)
 {
     struct check_names unread = { .count = 0 };
-    char text[GS_ADDR_TEXT];
     struct gs_addr instance;
     const char *why;
 
     for (size_t at = 0; (why = served_next_problem(n->workloads->served, &at, &instance));)
-        check_names_add(&unread, "%s (%s)", gs_addr_text(&instance, text), why);
+        check_names_add(&unread, "%s (%s)", GS_ADDR_TEXT_OF(&instance), why);
     if (unread.count > 0)
         check_put(l, "data plane", "models", CHECK_WARNING,
                   "replace models: auto with a list of names, or of patterns such as lora-*",

@@ -85,13 +85,12 @@ is_listed(struct gs_slice file, struct gs_slice ns)
     char *path = gs_slice_dup(file);
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW);
     struct gs_slice rest, line;
-    struct gs_buf text;
+    GS_BUF_LOCAL(text, CNI_BYTES_MAX);
     bool found = false;
 
     read_all(fd, &text);
     for (rest = gs_buf_slice(&text); !found && gs_slice_cut(&rest, '\n', &line);)
         found = ns.len > 0 && gs_slice_eq(line, ns);
-    gs_buf_fini(&text);
     gs_free(path);
     return found;
 }
@@ -271,8 +270,7 @@ int
 main(void)
 {
     const char *command = getenv("CNI_COMMAND");
-    struct gs_buf config;
-    int code;
+    GS_BUF_LOCAL(config, CNI_BYTES_MAX);
 
     if (!command) {
         (void)fputs("This is gossamer's CNI plugin. The container runtime runs it.\n", stderr);
@@ -280,7 +278,5 @@ main(void)
     }
     read_all(STDIN_FILENO, &config);
     follow_network(gs_buf_slice(&config));
-    code = run(command, gs_buf_slice(&config));
-    gs_buf_fini(&config);
-    return code;
+    return run(command, gs_buf_slice(&config));
 }

@@ -57,13 +57,12 @@ on_put(struct kube_watch *w, const struct tree *t)
 {
     struct kube_secret *s = GS_CONTAINER(w, struct kube_secret, watch);
     const struct tree *data = tree_find(t, "data"), *key = data ? tree_find(data, FIELD) : NULL;
-    struct json_out j;
+    struct json_out j = { &s->json };
 
     clear(s);
     s->epoch = w->epoch;
     s->update_ms = 0;
     gs_buf_init_secret(&s->json, TREE_TEXT_MAX);
-    json_init(&j, &s->json);
     json_tree(&j, t);
     if (key && key->text.len > 0)
         read_keys(s, key->text);

@@ -228,7 +228,7 @@ gs_err
 kube_translate(enum policy_kind kind, const struct tree *t, const struct config_names *trusted,
                struct gs_buf *value, struct gs_buf *refusal)
 {
-    struct gs_buf text;
+    struct gs_buf text = { .max = TREE_TEXT_MAX };
 
     if (tree_find(t, "tooLarge")) {
         (void)gs_buf_printf(refusal, "spec: it is too large, alone or with the others of its "
@@ -236,7 +236,6 @@ kube_translate(enum policy_kind kind, const struct tree *t, const struct config_
     } else if (is_for_gateways(kind, t)) {
         return GS_E_NOT_FOUND;
     } else {
-        gs_buf_init(&text, TREE_TEXT_MAX);
         struct json_out j = { &text };
         begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER, trusted,
                        tree_at(t, "metadata.annotations"));
