@@ -129,9 +129,7 @@ judge(struct waiting *w, size_t i, const struct model_object_status *s)
 
     w->superseded = w->superseded || confirm_item_superseded(item, &s->version);
     w->met[i] = is_met(item, s);
-    if (w->met[i] || s->deleted || !confirm_item_met(item, &s->version))
-        return;
-    if (s->state == MODEL_ACTIVE)
+    if (w->met[i] || s->deleted || !confirm_item_met(item, &s->version) || s->state == MODEL_ACTIVE)
         return;
     if (s->state == MODEL_PENDING && (item->flags & CONFIRM_PENDING)) {
         w->met[i] = w->pends = true;

@@ -49,9 +49,8 @@ static int
 compare_times(const void *x, const void *y)
 {
     const struct item *a = *(struct item *const *)x, *b = *(struct item *const *)y;
-    int order = strcmp(a->time, b->time);
 
-    return order != 0 ? order : (a->number > b->number) - (a->number < b->number);
+    return strcmp(a->time, b->time) ?: GS_CMP(a->number, b->number);
 }
 
 /* Sorts the items that are most worth keeping to the front: those of full nodes, and among them the

@@ -257,9 +257,8 @@ compare_invites(const void *x, const void *y)
 {
     const struct invite_entry *a = *(const struct invite_entry *const *)x,
                               *b = *(const struct invite_entry *const *)y;
-    int order = gs_slice_cmp(a->terms.name, b->terms.name);
 
-    return order != 0 ? order : (a->made_ms > b->made_ms) - (a->made_ms < b->made_ms);
+    return gs_slice_cmp(a->terms.name, b->terms.name) ?: GS_CMP(a->made_ms, b->made_ms);
 }
 
 /* Returns the invites sorted by name, and then by age, in an array that ends with NULL. The caller

@@ -40,9 +40,9 @@ static int
 compare_rows(const void *a, const void *b)
 {
     const struct row *x = a, *y = b;
-    int order = gs_slice_cmp(x->n->name, y->n->name);
 
-    return order != 0 ? order : memcmp(x->n->id.bytes, y->n->id.bytes, GS_ID_BYTES);
+    return gs_slice_cmp(x->n->name, y->n->name)
+               ?: memcmp(x->n->id.bytes, y->n->id.bytes, GS_ID_BYTES);
 }
 
 /* Returns the members, sorted by name; the caller frees the array. The roster follows the gossip

@@ -54,11 +54,9 @@ params_known(struct admin_call *c, const struct admin_request *r, const char *co
     while (gs_slice_cut(&rest, '&', &part)) {
         struct gs_slice key = part;
         const char *near;
-        bool known = false;
 
         (void)gs_slice_cut(&part, '=', &key);
-        for (size_t i = 0; i < count && !known; i++)
-            known = gs_slice_eq(key, gs_slice_str(names[i]));
+        bool known = GS_ANY(i, count, gs_slice_eq(key, gs_slice_str(names[i])));
         if (known && admin_query(&(struct admin_request){ .query = rest, .arena = r->arena },
                                  gs_arena_strdup(r->arena, key), &part)) {
             admin_error(c, 400, "GS0400", NULL, "the parameter \"%.*s\" is given twice",

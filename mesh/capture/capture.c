@@ -184,9 +184,8 @@ plan_host(struct capture *c, const struct named_host *named, const struct gs_map
     line.address = h->address = addresses_from_number(k->ip);
     if (line.name_count > 0)
         *GS_VEC_PUSH(&p->hosts) = line;
-    for (size_t n = 0; n < NAME_KINDS; n++)
-        complete = complete && (!k->verdicts[n].name || k->verdicts[n].state != NAME_UNASKED);
-    return complete;
+    return complete &&
+           GS_ALL(n, NAME_KINDS, !k->verdicts[n].name || k->verdicts[n].state != NAME_UNASKED);
 }
 
 static bool

@@ -19,18 +19,15 @@ struct target {
 static int
 compare_hosts(const struct target *a, const struct target *b)
 {
-    int order = gs_slice_cmp(a->name, b->name);
-
-    return order != 0 ? order : gs_slice_cmp(a->ns, b->ns);
+    return gs_slice_cmp(a->name, b->name) ?: gs_slice_cmp(a->ns, b->ns);
 }
 
 static int
 compare_targets(const void *left, const void *right)
 {
     const struct target *a = left, *b = right;
-    int order = compare_hosts(a, b);
 
-    return order != 0 ? order : a->port - b->port;
+    return compare_hosts(a, b) ?: a->port - b->port;
 }
 
 /* Adds the name NAME + suffix to h, or NAME.NS + suffix if ns is not empty. The name is added only

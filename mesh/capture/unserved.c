@@ -56,10 +56,8 @@ has_route(const struct search *z, const struct route_table *tables, uint32_t cou
     for (uint32_t i = 0; i < count; i++) {
         if (tables[i].namespace_count == 0)
             return true;
-        for (uint32_t k = 0; k < tables[i].namespace_count; k++) {
-            if (gs_map_find(&z->callers, tables[i].namespaces[k]))
-                return true;
-        }
+        if (GS_ANY(k, tables[i].namespace_count, gs_map_find(&z->callers, tables[i].namespaces[k])))
+            return true;
     }
     return false;
 }

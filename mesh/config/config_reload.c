@@ -54,12 +54,10 @@ same_object(enum schema_object kind, const void *a, const void *b)
 bool
 config_same_headers(const struct config_target *a, const struct config_target *b)
 {
-    bool same = a->header_count == b->header_count;
-
-    for (uint32_t i = 0; same && i < a->header_count; i++)
-        same = gs_slice_eq(a->headers[i].name, b->headers[i].name) &&
-               gs_slice_eq(a->headers[i].value, b->headers[i].value);
-    return same;
+    return a->header_count == b->header_count &&
+           GS_ALL(i, a->header_count,
+                  gs_slice_eq(a->headers[i].name, b->headers[i].name) &&
+                      gs_slice_eq(a->headers[i].value, b->headers[i].value));
 }
 
 static bool
@@ -213,9 +211,8 @@ check_service(const struct config *fresh, const struct config_service *former,
 static void
 check_services(const struct config *c, const struct config *fresh, struct gs_problems *problems)
 {
-    GS_VEC_EACH(const struct config_service, s, &fresh->services) {
+    GS_VEC_EACH(const struct config_service, s, &fresh->services)
         check_service(fresh, config_find_service(&c->services, s), s, problems);
-    }
     GS_VEC_EACH(const struct config_service, s, &c->services) {
         if (!config_find_service(&fresh->services, s))
             check_service(fresh, s, NULL, problems);
@@ -227,10 +224,9 @@ check_forwards(const struct config *c, const struct config *fresh, struct gs_pro
 {
     const struct config_origin *o = config_origin_of(fresh, schema_get("proxy.forward"));
     const struct config_forwards *a = &c->proxy.forward, *b = &fresh->proxy.forward;
-    bool same = a->count == b->count;
+    bool same = a->count == b->count &&
+                GS_ALL(i, a->count, same_object(SCHEMA_FORWARD, &a->items[i], &b->items[i]));
 
-    for (size_t i = 0; same && i < a->count; i++)
-        same = same_object(SCHEMA_FORWARD, &a->items[i], &b->items[i]);
     if (!same) {
         gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, fresh->file, o->line,
                         o->column, "proxy.forward",

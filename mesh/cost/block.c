@@ -13,20 +13,14 @@
 #define MARK '\xff'
 #define MARK_NAME_MAX 127 /* so that its length is one byte */
 
-static int
-compare(uint64_t a, uint64_t b)
-{
-    return GS_CMP(a, b);
-}
-
 int
 block_compare_ids(const struct block_id *a, const struct block_id *b)
 {
-    int order = compare(a->day, b->day);
+    int order = GS_CMP(a->day, b->day);
 
-    order = order ?: compare(a->invite, b->invite);
-    order = order ?: compare(a->node, b->node);
-    return order ?: compare(a->nonce, b->nonce);
+    order = order ?: GS_CMP(a->invite, b->invite);
+    order = order ?: GS_CMP(a->node, b->node);
+    return order ?: GS_CMP(a->nonce, b->nonce);
 }
 
 /* Of two copies with equal calls, the closed one wins, and then the longer one, which still has its
@@ -37,11 +31,11 @@ block_compare(const void *left, const void *right)
     const struct block *a = left, *b = right;
     int order = block_compare_ids(&a->id, &b->id);
 
-    order = order ?: compare(b->calls, a->calls);
+    order = order ?: GS_CMP(b->calls, a->calls);
     order =
         order
-            ?: compare(a->open_on.len > 0, b->open_on.len > 0) * (a->calls & BLOCK_BANNED ? -1 : 1);
-    return order ?: compare(b->rows.len, a->rows.len);
+            ?: GS_CMP(a->open_on.len > 0, b->open_on.len > 0) * (a->calls & BLOCK_BANNED ? -1 : 1);
+    return order ?: GS_CMP(b->rows.len, a->rows.len);
 }
 
 static uint32_t

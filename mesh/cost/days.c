@@ -378,10 +378,9 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
     may_write = has_news && is_readable && u->may_write;
     if (may_write && all->count > 0 && !has_digest(d, day, digest_of(all)))
         write_day(d, day, all, &u->error);
-    for (size_t i = 0; i < all->count; i++) {
+    GS_VEC_EACH(const struct block, b, all) {
         for (size_t k = 0; k < u->question_count; k++) {
             const struct days_question *q = &u->questions[k];
-            const struct block *b = &all->items[i];
 
             answer(q, b, fresh,
                    b->id.invite ? get_part(parts, b->id.invite + k, q->result) : q->result);

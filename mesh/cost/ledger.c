@@ -175,9 +175,8 @@ static void
 report_own(struct ledger *l)
 {
     ledger_collect(l);
-    GS_VEC_EACH(struct own_day, o, &l->own) {
+    GS_VEC_EACH(struct own_day, o, &l->own)
         o->is_reported = o->is_reported || put_totals(l, o->id, open_on(l, o), &o->all, NULL);
-    }
 }
 
 /* A replaced process may write no files, but it has acknowledged the blocks of other nodes. So

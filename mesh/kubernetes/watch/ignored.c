@@ -118,9 +118,8 @@ kind_of(struct kube_watch *w)
 static int
 compare(const struct kube_ignored *o, const struct tree *t)
 {
-    int order = strcmp(o->ns, kube_text(t, "metadata.namespace"));
-
-    return order != 0 ? order : strcmp(o->name, kube_text(t, "metadata.name"));
+    return strcmp(o->ns, kube_text(t, "metadata.namespace"))
+               ?: strcmp(o->name, kube_text(t, "metadata.name"));
 }
 
 /* Sets *at to the index of the object, or to the index at which to insert it. */
