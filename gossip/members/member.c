@@ -179,10 +179,8 @@ suspicion_ms(const struct gossip *g, const struct member *m, unsigned confirmati
 static bool
 add_accuser(struct suspicion *s, const struct gs_id *accuser)
 {
-    for (unsigned i = 0; i < s->count; i++) {
-        if (gs_id_eq(&s->accusers[i], accuser))
-            return false;
-    }
+    if (GS_ANY(i, s->count, gs_id_eq(&s->accusers[i], accuser)))
+        return false;
     if (s->count == GS_COUNT(s->accusers))
         return false;
     s->accusers[s->count++] = *accuser;

@@ -276,10 +276,8 @@ put_full_first(struct gossip *g, struct member **to, size_t count)
 {
     struct member *full = members_pick_full(g);
 
-    for (size_t i = 0; i < count; i++) {
-        if (to[i] == full)
-            return;
-    }
+    if (GS_ANY(i, count, to[i] == full))
+        return;
     if (full)
         to[0] = full;
 }

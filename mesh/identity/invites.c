@@ -194,10 +194,8 @@ bool
 invites_is_ended_by(const struct identity *i, const struct identity_rotation *r,
                     const struct invite_entry *e)
 {
-    for (size_t n = 0; n < r->invite_count; n++) {
-        if (gs_slice_eq(r->invites[n], e->terms.name))
-            return true;
-    }
+    if (GS_ANY(n, r->invite_count, gs_slice_eq(r->invites[n], e->terms.name)))
+        return true;
     for (size_t n = 0; n < r->without_count; n++) {
         const struct holder *h = holders_find(&i->keychain, &r->without[n]);
 

@@ -45,11 +45,8 @@ compare_addresses(const void *a, const void *b)
 static bool
 is_own(const struct gs_addr *a, const struct gs_interface *own, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (gs_addr_cmp_ip(a, &own[i].address) == 0)
-            return true;
-    }
-    return gs_addr_is_loopback(a) || gs_addr_is_any(a);
+    return GS_ANY(i, count, gs_addr_cmp_ip(a, &own[i].address) == 0) || gs_addr_is_loopback(a) ||
+           gs_addr_is_any(a);
 }
 
 /* Keeps an answer of the DNS, and returns true if that has changed the instances.
@@ -183,21 +180,13 @@ host_names_has_lost(const struct host_names *all, const char *host, const struct
     size_t at;
     const struct host_name *name = find(all, host, &at);
 
-    for (uint32_t i = 0; name && i < name->instance_count; i++) {
-        if (gs_addr_cmp_ip(&name->instances[i], a) == 0)
-            return false;
-    }
-    return name != NULL;
+    return name && !GS_ANY(i, name->instance_count, gs_addr_cmp_ip(&name->instances[i], a) == 0);
 }
 
 bool
 host_names_are_known(const struct host_names *all)
 {
-    for (size_t i = 0; i < all->names.count; i++) {
-        if (!all->names.items[i]->is_known)
-            return false;
-    }
-    return true;
+    return GS_ALL(i, all->names.count, all->names.items[i]->is_known);
 }
 
 const char *

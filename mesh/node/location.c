@@ -193,11 +193,7 @@ on_updated(struct gossip_call *c)
 static void
 end_settling_if_seed(struct node *n, const struct update *u)
 {
-    bool is_seed = u->count == 0;
-
-    for (size_t i = 0; i < u->count; i++)
-        is_seed = is_seed || gs_addr_eq(&u->seeds[i], &n->gossip_addr);
-    if (is_seed)
+    if (u->count == 0 || GS_ANY(i, u->count, gs_addr_eq(&u->seeds[i], &n->gossip_addr)))
         node_records_end_settling(n->records);
 }
 

@@ -180,10 +180,8 @@ static const struct name *
 find_unanswered(const struct containers *c, uint8_t family, uint64_t oldest_ms)
 {
     GS_VEC_EACH_POINTER(const struct name, n, &c->names) {
-        bool lacks_family = n->count > 0;
+        bool lacks_family = n->count > 0 && GS_ALL(k, n->count, n->addrs[k].family != family);
 
-        for (uint32_t k = 0; k < n->count; k++)
-            lacks_family &= n->addrs[k].family != family;
         if (n->is_incomplete || lacks_family || n->asked_ms < oldest_ms)
             return n;
     }

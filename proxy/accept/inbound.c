@@ -174,16 +174,12 @@ subset_of(const struct service *s, const struct endpoint *e)
     for (uint32_t i = 1; i < s->subset_count; i++) {
         const struct subset *is = &s->subsets[i];
 
-        for (uint32_t k = 0; k < is->count; k++) {
-            if (is->endpoints[k] == e)
-                return is;
-        }
+        if (GS_ANY(k, is->count, is->endpoints[k] == e))
+            return is;
         /* `others` has the endpoints to which this node's balancer sends no requests. Another node
          * may still have chosen one of them. */
-        for (uint32_t k = 0; k < is->other_count; k++) {
-            if (is->others[k] == e)
-                return is;
-        }
+        if (GS_ANY(k, is->other_count, is->others[k] == e))
+            return is;
     }
     return &s->subsets[SUBSET_ALL];
 }

@@ -451,10 +451,8 @@ static bool
 is_looked_at(const struct authz_guard *g, const struct authn_token *in)
 {
     for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
-        for (uint32_t k = 0; k < g->jwt_rules[i]->location_count; k++) {
-            if (is_at(&g->jwt_rules[i]->locations[k], in))
-                return true;
-        }
+        if (GS_ANY(k, g->jwt_rules[i]->location_count, is_at(&g->jwt_rules[i]->locations[k], in)))
+            return true;
     }
     return false;
 }

@@ -124,11 +124,7 @@ lists_identity(const struct authz_condition *c, bool blocks, const struct reques
 static bool
 lists_address(const struct authz_condition *c, const struct gs_addr *a)
 {
-    for (const struct authz_value *v = c->values; v < c->values + c->count; v++) {
-        if (gs_addr_in_range(a, &v->addr, v->bits))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, c->count, gs_addr_in_range(a, &c->values[i].addr, c->values[i].bits));
 }
 
 static bool
@@ -372,10 +368,8 @@ static bool
 one_needs_http(const struct authz_clause *clauses, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        for (uint32_t k = 0; k < clauses[i].count; k++) {
-            if (authz_key_needs_http(clauses[i].conditions[k].key))
-                return true;
-        }
+        if (GS_ANY(k, clauses[i].count, authz_key_needs_http(clauses[i].conditions[k].key)))
+            return true;
     }
     return false;
 }

@@ -46,10 +46,8 @@ egress_route(struct exchange_route *route)
 static bool
 is_own_port(const struct worker *w, uint16_t port)
 {
-    for (uint32_t i = 0; i < w->opts->outbound_count; i++) {
-        if (port == w->proxy->outbound[i].port)
-            return true;
-    }
+    if (GS_ANY(i, w->opts->outbound_count, port == w->proxy->outbound[i].port))
+        return true;
     /* The node may run as the same user as a command of `gossamer exec`. Any client could then get
      * that command's identity, by asking the node for a tunnel to the command's port. */
     GS_VEC_EACH(const struct lease_caller, l, &w->root->workloads->leases) {

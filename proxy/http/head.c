@@ -85,11 +85,7 @@ cgi_char(char c)
 bool
 field_names_alike(struct gs_slice a, struct gs_slice b)
 {
-    for (size_t i = 0; a.len == b.len && i < a.len; i++) {
-        if (cgi_char(a.ptr[i]) != cgi_char(b.ptr[i]))
-            return false;
-    }
-    return a.len == b.len;
+    return a.len == b.len && GS_ALL(i, a.len, cgi_char(a.ptr[i]) == cgi_char(b.ptr[i]));
 }
 
 bool

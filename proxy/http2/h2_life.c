@@ -363,9 +363,7 @@ h2_usage(const struct h2 *m)
 
     if (!h2_running(m))
         return u;
-    GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&m->streams) {
-        const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY(const struct h2_stream, hs, (struct gs_list *)(uintptr_t)&m->streams, link) {
         if (hs->request || !gs_fsm_is(&hs->fsm, HS_OPEN))
             u.bytes += h2_stream_held(hs);
     }
@@ -554,9 +552,7 @@ h2_check(const struct h2 *m)
     uint32_t count = 0;
     uint32_t partial_heads = 0;
 
-    GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&m->streams) {
-        const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
-
+    GS_LIST_EACH_ENTRY(const struct h2_stream, hs, (struct gs_list *)(uintptr_t)&m->streams, link) {
         GS_ASSERT(hs->h2 == m);
         GS_ASSERT(!hs->in_session || hs->id > 0);
         GS_ASSERT(!hs->in_session || h2_running(m));

@@ -204,9 +204,7 @@ on_sweep(struct gs_timer *t)
 
     GS_DEBUG_ASSERT((h2_check(m), true));
     gs_loop_arm(m->loop, t, SWEEP_MS);
-    GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct h2_stream *hs = stream_of_link(n);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
         if (hs->idle_ms > 0 && now - hs->moved_ms >= hs->idle_ms &&
             h2_request_stalled_by(hs) != REASON_NONE)
             h2_request_cancel(hs, h2_request_stalled_by(hs));
@@ -312,9 +310,7 @@ waits_for_client(struct conn *base)
 {
     struct h2 *m = of_conn(base)->h2;
 
-    GS_LIST_EACH(n, &m->streams) {
-        struct h2_stream *hs = stream_of_link(n);
-
+    GS_LIST_EACH_ENTRY(struct h2_stream, hs, &m->streams, link) {
         if (!gs_fsm_is(&hs->fsm, HS_HEADERS) && stream_stalled_ms(&hs->base) < BUDGET_CHECK_MS)
             return h2_own_usage(m).stalled_ms >= BUDGET_CHECK_MS;
     }

@@ -345,11 +345,9 @@ subnet_matches(const struct route_match *m, struct gs_slice authority)
 
     if (m->subnet_count > 0 && gs_addr_parse(&to, authority, NULL) != GS_E_OK)
         return false;
-    for (uint32_t i = 0; i < m->subnet_count; i++) {
-        if (gs_addr_in_range(&to, &m->subnets[i].addr, m->subnets[i].bits))
-            return true;
-    }
-    return m->subnet_count == 0;
+    return m->subnet_count == 0 ||
+           GS_ANY(i, m->subnet_count,
+                  gs_addr_in_range(&to, &m->subnets[i].addr, m->subnets[i].bits));
 }
 
 int

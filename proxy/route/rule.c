@@ -28,11 +28,8 @@ names_header(struct gs_slice wanted, const struct head *h, struct gs_slice name)
 static bool
 is_replaced(const struct header_edits *e, const struct head *h, struct gs_slice name)
 {
-    for (uint32_t i = 0; i < e->removed_count; i++) {
-        if (names_header(e->removed[i], h, name))
-            return true;
-    }
-    return GS_ANY(i, e->set_count, names_header(e->set[i].name, h, name));
+    return GS_ANY(i, e->removed_count, names_header(e->removed[i], h, name)) ||
+           GS_ANY(i, e->set_count, names_header(e->set[i].name, h, name));
 }
 
 /* Returns the value of the first header in `names` that is present. "a?b" means a, or else b. */

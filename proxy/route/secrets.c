@@ -33,10 +33,8 @@ static bool
 is_alias(const struct route_table *t, const struct service *of)
 {
     for (uint32_t r = 0; t && r < t->rule_count; r++) {
-        for (uint32_t b = 0; b < t->rules[r].backend_count; b++) {
-            if (t->rules[r].backends[b].service != of->id)
-                return false;
-        }
+        if (GS_ANY(b, t->rules[r].backend_count, t->rules[r].backends[b].service != of->id))
+            return false;
     }
     return t != NULL;
 }

@@ -125,8 +125,7 @@ masked_value(const struct field *f, char out[static ACCESS_TEXT_MAX])
      * secret. */
     if (!secret && equals > 0 && !user && gs_slice_find(value, '?') < 0)
         secret = access_is_secret(path_decode(value, PATH_OF_NAME, plain));
-    for (size_t i = 0; i < GS_COUNT(marks); i++)
-        secret = secret || has_word(value, gs_slice_str(marks[i]));
+    secret = secret || GS_ANY(i, GS_COUNT(marks), has_word(value, gs_slice_str(marks[i])));
     if (user && at && at > user + 3)
         memset(user + 3, '*', (size_t)(at - user - 3));
     return secret ? GS_SLICE("***") : value;

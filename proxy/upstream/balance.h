@@ -54,11 +54,7 @@ tried_has(const struct tried *t, const struct endpoint *e)
 {
     if (t->model && !endpoint_serves(e, t->model))
         return true;
-    for (uint32_t i = 0; i < t->count; i++) {
-        if (t->slots[i] == e->slot)
-            return true;
-    }
-    return false;
+    return GS_ANY(i, t->count, t->slots[i] == e->slot);
 }
 /* Should this request avoid the endpoint now? A caller that has drawn such an endpoint must let
  * ejected_pick() decide, because that also starts the trials that re-admit endpoints. */

@@ -46,11 +46,8 @@ corporate_is_internal(const struct gs_addr *addr)
                                           "100.64.0.0/10", "240.0.0.0/4",   "fc00::/7" };
     struct gs_addr plain = unmapped(addr);
 
-    for (size_t i = 0; i < GS_COUNT(ranges); i++) {
-        if (is_in_range(&plain, gs_slice_str(ranges[i])))
-            return true;
-    }
-    return corporate_is_forbidden(addr);
+    return GS_ANY(i, GS_COUNT(ranges), is_in_range(&plain, gs_slice_str(ranges[i]))) ||
+           corporate_is_forbidden(addr);
 }
 
 static bool
@@ -82,11 +79,7 @@ is_public_name(struct gs_slice host)
         if (!isalnum((unsigned char)host.ptr[i]) && gs_slice_find(GS_SLICE("-._"), host.ptr[i]) < 0)
             return false;
     }
-    for (size_t i = 0; i < GS_COUNT(local); i++) {
-        if (is_in_domain(host, gs_slice_str(local[i])))
-            return false;
-    }
-    return true;
+    return !GS_ANY(i, GS_COUNT(local), is_in_domain(host, gs_slice_str(local[i])));
 }
 
 bool

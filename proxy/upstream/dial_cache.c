@@ -209,11 +209,7 @@ dial_cache_has_moved(struct cached_name *n, struct gs_addr addr)
 {
     addr.port = 0;
     refresh_if_due(&n->entry);
-    for (uint32_t i = 0; i < n->count; i++) {
-        if (gs_addr_eq(&n->addrs[i], &addr))
-            return false;
-    }
-    return true;
+    return !GS_ANY(i, n->count, gs_addr_eq(&n->addrs[i], &addr));
 }
 
 /* ---- TLS contexts ---- */

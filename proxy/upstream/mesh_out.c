@@ -318,8 +318,7 @@ on_watch(struct gs_timer *t)
         uint64_t heard_ms = mesh_out_heard_ms(o, &p->node);
         bool pending = false;
 
-        GS_LIST_EACH(k, &p->links) {
-            struct link *l = GS_LIST_ENTRY(k, struct link, in_peer);
+        GS_LIST_EACH_ENTRY(struct link, l, &p->links, in_peer) {
             enum link_test result = test_link(l, passed_ms, heard_ms);
 
             pending |= result != LINK_SETTLED;

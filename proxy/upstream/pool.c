@@ -253,9 +253,7 @@ on_sweep(struct gs_timer *t)
 void
 pool_drop_stale_streams(struct pool *p)
 {
-    GS_LIST_EACH_SAFE(n, &p->by_age[POOL_MESH]) {
-        struct upstream *c = of_age(n);
-
+    GS_LIST_EACH_ENTRY_SAFE(struct upstream, c, &p->by_age[POOL_MESH], by_age) {
         if (upstream_is_stale(c))
             upstream_close(c);
     }
@@ -283,8 +281,7 @@ check_idle(const struct pool *p, int kind)
     uint64_t last_ms = 0;
     uint32_t idle = 0;
 
-    GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&p->by_age[kind]) {
-        struct upstream *c = of_age(n);
+    GS_LIST_EACH_ENTRY(struct upstream, c, (struct gs_list *)(uintptr_t)&p->by_age[kind], by_age) {
         const struct pool_queue *q = c->queue;
 
         GS_ASSERT(c->idle_since_ms >= last_ms); /* sweep_kind() relies on the order */

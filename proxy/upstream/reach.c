@@ -52,10 +52,8 @@ set_mark(const struct reach *r, uint32_t slot, bool unreachable)
 static void
 remember_slot(struct unreachable_node *u, uint32_t slot)
 {
-    for (size_t i = 0; i < u->slots.count; i++) {
-        if (u->slots.items[i] == slot)
-            return;
-    }
+    if (GS_ANY(i, u->slots.count, u->slots.items[i] == slot))
+        return;
     *GS_VEC_PUSH(&u->slots) = slot;
 }
 

@@ -89,10 +89,8 @@ bool
 overrides_keeps_destinations(const struct vs_rule *r, const struct split_weight *weights,
                              size_t count)
 {
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        if (r->destinations.items[i].to.subset.text.len == 0)
-            return false;
-    }
+    if (GS_ANY(i, r->destinations.count, r->destinations.items[i].to.subset.text.len == 0))
+        return false;
     for (const struct split_weight *w = weights; w < weights + count; w++) {
         size_t at = 0;
 

@@ -669,11 +669,8 @@ resolve_conditions(const struct vs_match *m, struct condition out[CONDITIONS_MAX
 bool
 resolve_is_for_mesh(const struct vs_match *m)
 {
-    bool mesh = m->gateways.count == 0;
-
-    for (size_t i = 0; i < m->gateways.count; i++)
-        mesh = mesh || gs_slice_eq(m->gateways.items[i].text, GS_SLICE("mesh"));
-    return mesh;
+    return m->gateways.count == 0 ||
+           GS_ANY(i, m->gateways.count, gs_slice_eq(m->gateways.items[i].text, GS_SLICE("mesh")));
 }
 
 struct gs_slice

@@ -23,10 +23,8 @@ is_dropped(const struct model *m, uint32_t service_id, const struct endpoint *e)
 {
     const struct service *s = next_service(m, service_id);
 
-    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
-        if (s->endpoints[i].slot == e->slot)
-            return false;
-    }
+    if (s && GS_ANY(i, s->endpoint_count, s->endpoints[i].slot == e->slot))
+        return false;
     return slots_at(m->o.slots, e->slot)->generation == e->generation;
 }
 

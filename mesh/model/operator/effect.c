@@ -91,10 +91,8 @@ leads_anywhere(const struct subject *j)
 {
     const struct object_version *v = j->stored->active;
 
-    for (size_t i = 0; i < j->o->vs.rules.count; i++) {
-        if (j->o->vs.rules.items[i].destinations.count == 0)
-            return true;
-    }
+    if (GS_ANY(i, j->o->vs.rules.count, j->o->vs.rules.items[i].destinations.count == 0))
+        return true;
     for (size_t h = j->o->vs.hosts.count; h < v->host_count; h++) {
         if (catalog_host(&j->m->catalog, v->hosts[h], j->o->ns).count > 0)
             return true;
@@ -221,10 +219,8 @@ why_destination_rule(const struct subject *j, const struct catalog_service *s, s
     if (resolve_service_traffic(j->m, s) == &dr->traffic)
         return NULL;
     for (size_t i = resolve_subsets(j->m, s, used); i-- > 0;) {
-        for (size_t k = 0; k < dr->subsets.count; k++) {
-            if (used[i] == &dr->subsets.items[k])
-                return NULL;
-        }
+        if (GS_ANY(k, dr->subsets.count, used[i] == &dr->subsets.items[k]))
+            return NULL;
     }
     first = resolve_first_rule(j->m, s);
     if (first && gs_slice_eq(first->ns, j->o->ns))
@@ -237,10 +233,8 @@ static bool
 has_rule(const struct virtual_host *v, struct gs_slice name)
 {
     for (uint32_t t = 0; t < v->table_count; t++) {
-        for (uint32_t r = 0; r < v->tables[t].rule_count; r++) {
-            if (gs_slice_eq(v->tables[t].rules[r].name, name))
-                return true;
-        }
+        if (GS_ANY(r, v->tables[t].rule_count, gs_slice_eq(v->tables[t].rules[r].name, name)))
+            return true;
     }
     return false;
 }

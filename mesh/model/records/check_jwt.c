@@ -25,10 +25,8 @@ read_authority(struct gs_slice host, struct key_url *out)
         if (!gs_addr_parse_ip(&(struct gs_addr){ 0 }, host))
             return false;
     } else {
-        for (size_t i = 0; i < host.len; i++) {
-            if (!gs_is_alnum(host.ptr[i]) && !strchr("-._", host.ptr[i]))
-                return false;
-        }
+        if (GS_ANY(i, host.len, !gs_is_alnum(host.ptr[i]) && !strchr("-._", host.ptr[i])))
+            return false;
     }
     if (host.len == 0 || host.len > HOST_BYTES_MAX || port == 0 || port > UINT16_MAX)
         return false;

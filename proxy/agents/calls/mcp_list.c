@@ -22,11 +22,7 @@ static const struct kind {
 bool
 mcp_list_is_method(struct gs_slice method)
 {
-    for (const struct kind *k = kinds; k < kinds + GS_COUNT(kinds); k++) {
-        if (gs_slice_eq(method, gs_slice_str(k->method)))
-            return true;
-    }
-    return false;
+    return GS_ANY(i, GS_COUNT(kinds), gs_slice_eq(method, gs_slice_str(kinds[i].method)));
 }
 
 /* Clients in Go ignore the case of a key. */

@@ -44,11 +44,8 @@ targets_choose_by_model(const struct exchange *x)
 {
     const struct service *s = x->route.service;
 
-    for (uint32_t i = 0; s->kind == SERVICE_TARGETS && i < s->endpoint_count; i++) {
-        if (s->endpoints[i].origin->serves.len > 0)
-            return true;
-    }
-    return false;
+    return s->kind == SERVICE_TARGETS &&
+           GS_ANY(i, s->endpoint_count, s->endpoints[i].origin->serves.len > 0);
 }
 
 /* The host or the name of a target shows its vendor best. Otherwise its models do. A server for
