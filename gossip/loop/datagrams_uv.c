@@ -67,7 +67,6 @@ datagrams_bind(const struct gs_addr *addr, bool share, int *out, struct gs_why *
     int fd = socket(sa.ss_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     int one = 1;
     int bytes = BUFFER_BYTES;
-    char text[GS_ADDR_TEXT];
     gs_err e;
 
     if (fd < 0)
@@ -85,7 +84,7 @@ datagrams_bind(const struct gs_addr *addr, bool share, int *out, struct gs_why *
         *out = fd;
         return GS_E_OK;
     }
-    e = gs_refuse(why, bind_error(errno), "cannot listen on %s (UDP): %s", gs_addr_text(addr, text),
+    e = gs_refuse(why, bind_error(errno), "cannot listen on %s (UDP): %s", GS_ADDR_TEXT_OF(addr),
                   strerror(errno));
     close(fd);
     return e;

@@ -58,7 +58,6 @@ holders_put(struct keychain *k, const struct gs_id *id)
 {
     struct holder *h = holders_find(k, id);
     size_t at = place(k, id);
-    char text[GS_ID_TEXT];
 
     /* Never add this node itself, or the id zero, which stands for a peer that has not proven an
      * id. */
@@ -67,7 +66,7 @@ holders_put(struct keychain *k, const struct gs_id *id)
         return h;
     h = GS_VEC_INSERT(&k->holders, at);
     *h = (struct holder){ .member = { .id = *id, .level = TRUST_ISSUED },
-                          .name = gs_strdup(gs_id_text(id, text)) };
+                          .name = gs_strdup(GS_ID_TEXT_OF(id)) };
     return h;
 }
 

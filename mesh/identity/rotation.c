@@ -176,7 +176,8 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
     bool bans = has_new_ban(k);
     struct key_record r = { .number = k->record.number + (k->record.number < UINT64_MAX),
                             .time_ms = wall_ms };
-    struct gs_buf members, banned, limited, bytes;
+    struct gs_buf members, banned, limited;
+    GS_BUF_LOCAL(bytes, DOOR_HANDOUT_MAX);
 
     if (bans)
         unlist_unseen(k);
@@ -190,13 +191,11 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
     r.members = put_ids(k, TRUST_LISTED, &members);
     r.banned = put_ids(k, TRUST_BANNED, &banned);
     r.limited = put_limited(k, &limited);
-    gs_buf_init(&bytes, DOOR_HANDOUT_MAX);
     key_record_write(&r, k->self, &bytes);
     rotation_set_record(k, gs_buf_slice(&bytes));
     gs_buf_fini(&members);
     gs_buf_fini(&banned);
     gs_buf_fini(&limited);
-    gs_buf_fini(&bytes);
 }
 
 /* ---- records of other nodes ---- */

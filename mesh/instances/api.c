@@ -386,7 +386,6 @@ static bool
 read_body(struct request *q, struct gs_slice text)
 {
     const struct config_service *s;
-    char address[GS_ADDR_TEXT];
     struct gs_why why;
     struct tree *root;
 
@@ -412,8 +411,7 @@ read_body(struct request *q, struct gs_slice text)
     q->label = s->name;
     if (s->instances.count > 0) {
         q->key.address = s->instances.items->at.address;
-        q->label =
-            gs_arena_printf(q->arena, "%s at %s", s->name, gs_addr_text(&q->key.address, address));
+        q->label = gs_arena_printf(q->arena, "%s at %s", s->name, GS_ADDR_TEXT_OF(&q->key.address));
     }
     q->name = registration_name(q->arena, s->ns, s->name, &q->key.address, q->key.port);
     /* Several commands may run as the same service, so each gets a file named after its lease. */

@@ -306,18 +306,14 @@ note_host_names(const struct workload_table *t, struct gs_map *names)
 static size_t
 count_host_names(const struct node *n, const struct workload_table *t, const char *source)
 {
-    struct gs_map names;
-    size_t count;
+    GS_MAP_LOCAL(names, 0); /* no random seed, because only operators choose the names */
 
-    gs_map_init(&names, 0); /* no random seed, because only operators choose the names */
     note_host_names(t, &names);
     for (size_t i = 0; names.count > 0 && i < n->workloads->sources.count; i++) {
         if (strcmp(n->workloads->sources.items[i].name, source) != 0)
             note_host_names(n->workloads->sources.items[i].table, &names);
     }
-    count = names.count;
-    gs_map_fini(&names);
-    return count;
+    return names.count;
 }
 
 static gs_err

@@ -198,14 +198,13 @@ void
 features_save(void *node, bool is_whole, struct gs_buf *frames)
 {
     struct node *n = node;
-    struct gs_buf bytes;
 
     EACH_WITH(n, save, i) {
-        gs_buf_init(&bytes, SAVED_BYTES_MAX);
+        GS_BUF_LOCAL(bytes, SAVED_BYTES_MAX);
+
         n->features.list[i]->save(n->features.states[i], is_whole, &bytes);
         if (bytes.len > 0)
             frames_put_feature(frames, n->features.list[i]->name, gs_buf_slice(&bytes));
-        gs_buf_fini(&bytes);
     }
 }
 

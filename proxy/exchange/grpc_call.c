@@ -53,7 +53,7 @@ grpc_call_read_status(struct exchange *x, const struct head *h)
 {
     const struct field *status = head_find(h, GS_SLICE("grpc-status")), *message;
     enum reason r = status ? grpc_status_reason(status->value) : REASON_NONE;
-    struct gs_buf text = { .max = MESSAGE_BYTES_MAX + 64 };
+    GS_BUF_LOCAL(text, MESSAGE_BYTES_MAX + 64);
 
     x->result.has_grpc_status = status != NULL;
     if (r == REASON_NONE)
@@ -68,7 +68,6 @@ grpc_call_read_status(struct exchange *x, const struct head *h)
                                                               : MESSAGE_BYTES_MAX));
     }
     x->result.details = gs_arena_strdup(&x->arena, gs_buf_slice(&text));
-    gs_buf_fini(&text);
     return r;
 }
 
@@ -158,7 +157,7 @@ grpc_call_end_with(struct exchange *x, enum reason r)
                               { .name = GS_SLICE("gossamer-outcome"),
                                 .value = gs_slice_str(mux_outcome_text(outcome)),
                                 .dropped = !exchange_is_for_node(x) } };
-    struct gs_buf text = { .max = 2048 };
+    GS_BUF_LOCAL(text, 2048);
 
     if (!x->head.http2 || x->result.status != 200 || x->result.has_grpc_status || x->response_ended)
         return false;
@@ -169,6 +168,5 @@ grpc_call_end_with(struct exchange *x, enum reason r)
     side_reset(x->downstream, REASON_NONE);
     side_trailers(x->downstream, &(struct head){ .fields = fields, .count = GS_COUNT(fields) });
     side_end(x->downstream);
-    gs_buf_fini(&text);
     return true;
 }

@@ -242,11 +242,10 @@ add_endpoint(struct drafts *all, struct draft d, struct external_instance detail
 {
     struct gs_arena *a = &all->external->arena;
     struct gs_slice host = detail.origin.host.len > 0 ? detail.origin.host : d.key.name;
-    char text[GS_ADDR_TEXT];
 
     addr.port = port;
     detail.origin.text =
-        gs_slice_str(addr.family != 0 ? gs_addr_text(&addr, text)
+        gs_slice_str(addr.family != 0 ? GS_ADDR_TEXT_OF(&addr)
                                       : gs_arena_printf(a, "%.*s:%u", GS_SLICE_FMT(host), port));
     if (detail.origin.is_target && detail.origin.name.len == 0)
         detail.origin.name = detail.origin.text;

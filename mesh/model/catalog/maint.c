@@ -162,14 +162,13 @@ maint_find_effect(const struct maint_set *s, const struct catalog_offer *offer,
     struct maint_effect w = { .weight = MAINT_WEIGHT_MAX + 1 };
     const struct catalog_service *svc = offer->service;
     const struct maint_entry *node;
-    char id[GS_ID_TEXT];
     size_t at;
 
     if (s->count > 0) {
         GS_ASSERT(s->sorted);
         node = maint_node(s, offer->owner->name);
         if (!node || !owners_is_called(svc->catalog, offer->owner, offer->owner->name))
-            node = maint_node(s, gs_slice_str(gs_id_text(&offer->owner->id, id)));
+            node = maint_node(s, gs_slice_str(GS_ID_TEXT_OF(&offer->owner->id)));
         if (node)
             add_effect(&w, node);
         at = lower_bound(s, svc->ns, svc->name, GS_SLICE(""));

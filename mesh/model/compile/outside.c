@@ -47,14 +47,13 @@ void
 outside_listed(const struct catalog_instance *from, struct endpoint *e, struct gs_arena *a)
 {
     struct origin *origin = gs_arena_zalloc(a, sizeof(*origin));
-    char text[GS_ADDR_TEXT];
 
     if (from->addr.family == 0) {
         origin->host = gs_arena_copy(a, gs_slice_str(from->host));
         origin->text = GS_ARENA_SLICE(a, "%s:%u", from->host, from->addr.port);
     } else {
-        origin->host = gs_arena_copy(a, gs_slice_str(gs_addr_ip_text(&from->addr, text)));
-        origin->text = gs_arena_copy(a, gs_slice_str(gs_addr_text(&from->addr, text)));
+        origin->host = gs_arena_copy(a, gs_slice_str(GS_ADDR_IP_TEXT_OF(&from->addr)));
+        origin->text = gs_arena_copy(a, gs_slice_str(GS_ADDR_TEXT_OF(&from->addr)));
     }
     origin->stat = NO_ID;
     e->origin = origin;

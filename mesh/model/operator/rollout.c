@@ -638,12 +638,10 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
     } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {
         e = plan_route(m, r, d, ROLLOUT_CANARY, a, out, problems);
     } else if (move->corrects_route) {
-        struct gs_problems ignored; /* nothing may prevent a rollback */
+        GS_PROBLEMS_LOCAL(ignored); /* nothing may prevent a rollback */
 
-        gs_problems_init(&ignored);
         if (plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
             *out = (struct model_change){ .force = out->force };
-        gs_problems_fini(&ignored);
     }
     if (e == GS_E_OK && (move->reason || move->settled > 0))
         add_decision(r, o, a, out);
