@@ -134,8 +134,7 @@ self_exceed(struct gossip *g, uint64_t now_ms, uint64_t boot)
     uint64_t former_boot = g->records.boot;
     uint32_t former = g->members.incarnation;
 
-    if (boot > s->exceed)
-        s->exceed = boot;
+    s->exceed = GS_MAX(s->exceed, boot);
     if (now_ms < s->boot_ms)
         return;
     boot = s->exceed;

@@ -243,9 +243,7 @@ check_claim(struct check *k, struct member *m, const struct wire_claim *c)
                                ? !member_is_presumed_alive(h) || known.restarting
                                : age == 0 && (h->state == GOSSIP_ALIVE || h->state == GOSSIP_LEFT);
 
-    if (age < 0 || changes_nothing)
-        return;
-    if (k->now_ms < m->quiet_ms[accuses] || !may_send(k))
+    if (age < 0 || changes_nothing || k->now_ms < m->quiet_ms[accuses] || !may_send(k))
         return;
     m->quiet_ms[accuses] = k->now_ms + (accuses ? ACCUSE_EVERY_MS : ASK_EVERY_MS);
     hints_ask(k->g, k->now_ms, short_id(&m->id), &m->address, WIRE_ASK_CLAIM);
@@ -419,8 +417,7 @@ hints_on_full_roots(struct gossip *g, uint64_t now_ms, uint64_t sender, const ui
     if (memcmp(ours, roots, sizeof(ours)) == 0 || (!policy_differs && now_ms < h->others_ms))
         return;
     if (now_ms < h->policy_ms || sync_start(g, now_ms, &m->address, true) != GS_E_OK) {
-        if (h->compare_ms > now_ms + POLICY_EVERY_MS)
-            h->compare_ms = now_ms + POLICY_EVERY_MS;
+        h->compare_ms = GS_MIN(h->compare_ms, now_ms + POLICY_EVERY_MS);
         return;
     }
     /* Pause for longer if earlier exchanges have not removed the difference. */

@@ -120,9 +120,7 @@ gs_addr_cmp_ip(const struct gs_addr *a, const struct gs_addr *b)
 int
 gs_addr_cmp(const struct gs_addr *a, const struct gs_addr *b)
 {
-    int order = gs_addr_cmp_ip(a, b);
-
-    return order != 0 ? order : a->port - b->port;
+    return gs_addr_cmp_ip(a, b) ?: a->port - b->port;
 }
 
 int

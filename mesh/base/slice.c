@@ -156,9 +156,7 @@ gs_slice_cmp(struct gs_slice a, struct gs_slice b)
     size_t shared = a.len < b.len ? a.len : b.len;
     int order = shared > 0 ? memcmp(a.ptr, b.ptr, shared) : 0;
 
-    if (order != 0)
-        return order;
-    return a.len < b.len ? -1 : a.len > b.len;
+    return order ?: GS_CMP(a.len, b.len);
 }
 
 ptrdiff_t

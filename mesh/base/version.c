@@ -6,22 +6,12 @@
 #include <stdio.h>
 #include <string.h>
 
-static int
-cmp_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? -1 : a > b;
-}
-
 int
 gs_version_cmp(const struct gs_version *a, const struct gs_version *b)
 {
-    int order = cmp_u64(a->generation, b->generation);
+    int order = GS_CMP(a->generation, b->generation) ?: GS_CMP(a->hlc, b->hlc);
 
-    if (order == 0)
-        order = cmp_u64(a->hlc, b->hlc);
-    if (order == 0)
-        order = memcmp(a->writer.bytes, b->writer.bytes, GS_ID_BYTES);
-    return order;
+    return order ?: memcmp(a->writer.bytes, b->writer.bytes, GS_ID_BYTES);
 }
 
 bool

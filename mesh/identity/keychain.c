@@ -254,8 +254,7 @@ keychain_revoke_former(struct keychain *k, uint64_t now_ms)
     k->revoking = true;
     k->switch_ms = now_ms + BAN_SWITCH_MS;
     for (size_t i = 1; i < k->key_count; i++) {
-        if (k->keys[i].forget_ms > now_ms + BAN_FORGET_MS)
-            k->keys[i].forget_ms = now_ms + BAN_FORGET_MS;
+        k->keys[i].forget_ms = GS_MIN(k->keys[i].forget_ms, now_ms + BAN_FORGET_MS);
     }
 }
 

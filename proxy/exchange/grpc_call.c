@@ -62,10 +62,8 @@ grpc_call_read_status(struct exchange *x, const struct head *h)
     (void)gs_buf_put_str(&text, reason_info(r)->text);
     if (message && message->value.len > 0) {
         (void)gs_buf_put_str(&text, ": ");
-        grpc_message_decode(&text,
-                            gs_slice_head(message->value, message->value.len < MESSAGE_BYTES_MAX
-                                                              ? message->value.len
-                                                              : MESSAGE_BYTES_MAX));
+        grpc_message_decode(
+            &text, gs_slice_head(message->value, GS_MIN(message->value.len, MESSAGE_BYTES_MAX)));
     }
     x->result.details = gs_arena_strdup(&x->arena, gs_buf_slice(&text));
     return r;

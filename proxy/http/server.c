@@ -185,9 +185,8 @@ pass_tunnel_on(struct server_conn *c)
 static void
 message_ended(struct server_conn *c)
 {
-    if (!gs_fsm_is(&c->fsm, CONN_BUSY) || c->response_state != RESPONSE_ENDED)
-        return;
-    if (c->request_state == REQUEST_RECEIVING)
+    if (!gs_fsm_is(&c->fsm, CONN_BUSY) || c->response_state != RESPONSE_ENDED ||
+        c->request_state == REQUEST_RECEIVING)
         return;
     c->request = NULL;
     if (!STREAM_HOLDS(c->conn.stream, c->request_state == REQUEST_ENDED || !c->keep_alive))

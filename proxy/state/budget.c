@@ -152,9 +152,8 @@ budget_keep(struct worker *w, struct replay *r, size_t bytes)
         atomic_fetch_sub(&w->proxy->replay_bytes, more);
         return false;
     }
-    if (r->bytes == 0) {
+    if (r->bytes == 0)
         gs_list_push_back(&w->budget.replays, &r->link);
-    }
     set_replay(w, r, bytes);
     return true;
 }
@@ -209,8 +208,7 @@ watch_heap(struct worker *w)
     struct budget *b = &w->budget;
     size_t bytes = heap_bytes_of(w), limit = budget_limit(w);
 
-    if (bytes > b->heap_peak_bytes)
-        b->heap_peak_bytes = bytes;
+    b->heap_peak_bytes = GS_MAX(b->heap_peak_bytes, bytes);
     if (gs_timer_armed(&b->trim))
         return;
     if (b->heap_peak_bytes - bytes > limit / 32 / w->opts->workers)
@@ -257,10 +255,8 @@ budget_update(struct worker *w)
     if (!p->frugal && w->exchanges.has_paused_uploads)
         worker_wake(w);
     atomic_store_explicit(&w->counters.held_bytes, own, memory_order_relaxed);
-    if (own > b->recent_bytes)
-        b->recent_bytes = own;
-    if (b->recent_bytes > b->peak_bytes)
-        b->peak_bytes = b->recent_bytes;
+    b->recent_bytes = GS_MAX(b->recent_bytes, own);
+    b->peak_bytes = GS_MAX(b->peak_bytes, b->recent_bytes);
     if ((p->pressure != GS_PRESSURE_NONE || b->peak_bytes > BUDGET_BURST_BYTES) &&
         !gs_timer_armed(&b->timer))
         gs_loop_arm(w->loop, &b->timer, BUDGET_CHECK_MS);

@@ -9,9 +9,8 @@ static int
 compare_addresses(const void *a, const void *b)
 {
     const struct cluster_address *x = a, *y = b;
-    int order = gs_addr_cmp_ip(&x->ip, &y->ip);
 
-    return order != 0 ? order : (x->host == NULL) - (y->host == NULL);
+    return gs_addr_cmp_ip(&x->ip, &y->ip) ?: (x->host == NULL) - (y->host == NULL);
 }
 
 struct cluster_table *

@@ -385,17 +385,12 @@ compare_claims(const void *a, const void *b)
     const struct capacity_claim *x = a, *y = b;
     int order = x->last - y->last;
 
-    if (order == 0)
-        order = (int)x->rank - (int)y->rank;
-    if (order == 0)
-        order = (y->o->kind == POLICY_RATE_LIMIT) - (x->o->kind == POLICY_RATE_LIMIT);
-    if (order == 0)
-        order = (x->v->born_hlc > y->v->born_hlc) - (x->v->born_hlc < y->v->born_hlc);
-    if (order == 0)
-        order = gs_slice_cmp(x->o->name, y->o->name);
-    if (order == 0)
-        order = gs_slice_cmp(x->o->ns, y->o->ns);
-    return order != 0 ? order : (int)x->o->kind - (int)y->o->kind;
+    order = order ?: (int)x->rank - (int)y->rank;
+    order = order ?: (y->o->kind == POLICY_RATE_LIMIT) - (x->o->kind == POLICY_RATE_LIMIT);
+    order = order ?: GS_CMP(x->v->born_hlc, y->v->born_hlc);
+    order = order ?: gs_slice_cmp(x->o->name, y->o->name);
+    order = order ?: gs_slice_cmp(x->o->ns, y->o->ns);
+    return order ?: (int)x->o->kind - (int)y->o->kind;
 }
 
 void

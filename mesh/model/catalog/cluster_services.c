@@ -13,9 +13,8 @@ static int
 compare_instances(const void *left, const void *right)
 {
     const struct endpoints_instance *a = left, *b = right;
-    int order = gs_addr_cmp(&a->addr, &b->addr);
 
-    return order != 0 ? order : (int)a->tier - (int)b->tier;
+    return gs_addr_cmp(&a->addr, &b->addr) ?: (int)a->tier - (int)b->tier;
 }
 
 static uint64_t

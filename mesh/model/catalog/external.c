@@ -276,9 +276,8 @@ weight_of(const struct service_entry *se, const struct se_endpoint *e)
 {
     uint64_t heaviest = 1, weight = e->weight.n > 0 ? e->weight.n : 1;
 
-    for (size_t i = 0; i < se->endpoints.count; i++) {
+    for (size_t i = 0; i < se->endpoints.count; i++)
         heaviest = GS_MAX(heaviest, se->endpoints.items[i].weight.n);
-    }
     weight = (weight * NORMAL_WEIGHT + heaviest / 2) / heaviest;
     return weight > 0 ? (uint16_t)weight : 1;
 }

@@ -8,13 +8,8 @@ int
 object_precedence(const struct policy_object *a, uint64_t a_born, const struct policy_object *b,
                   uint64_t b_born)
 {
-    int order;
-
     GS_ASSERT(a->kind == b->kind);
-    if (a_born != b_born)
-        return a_born < b_born ? -1 : 1;
-    order = gs_slice_cmp(a->name, b->name);
-    return order != 0 ? order : gs_slice_cmp(a->ns, b->ns);
+    return GS_CMP(a_born, b_born) ?: gs_slice_cmp(a->name, b->name) ?: gs_slice_cmp(a->ns, b->ns);
 }
 
 static int

@@ -47,24 +47,18 @@ maint_add(struct maint_set *s, const struct policy_object *o, const struct gs_ve
 static int
 compare_key(const struct maint_entry *e, struct gs_slice ns, struct gs_slice service)
 {
-    int order = gs_slice_cmp(e->ns, ns);
-
-    return order != 0 ? order : gs_slice_cmp(e->service, service);
+    return gs_slice_cmp(e->ns, ns) ?: gs_slice_cmp(e->service, service);
 }
 
 static int
 compare(const void *a, const void *b)
 {
     const struct maint_entry *x = a, *y = b;
-    int order = compare_key(x, y->ns, y->service);
+    int order = compare_key(x, y->ns, y->service) ?: gs_slice_cmp(x->node, y->node);
 
-    if (order == 0)
-        order = gs_slice_cmp(x->node, y->node);
     /* If several entries affect an endpoint, the first one is shown as the cause. So break ties by
      * the object's namespace and name, which makes all nodes show the same entry. */
-    if (order == 0)
-        order = gs_slice_cmp(x->o->ns, y->o->ns);
-    return order != 0 ? order : gs_slice_cmp(x->o->name, y->o->name);
+    return order ?: gs_slice_cmp(x->o->ns, y->o->ns) ?: gs_slice_cmp(x->o->name, y->o->name);
 }
 
 void

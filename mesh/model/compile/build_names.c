@@ -102,9 +102,8 @@ static int
 compare_names(const void *a, const void *b)
 {
     const struct catalog_service *const *x = a, *const *y = b;
-    int order = gs_slice_cmp((*x)->name, (*y)->name);
 
-    return order != 0 ? order : gs_slice_cmp((*x)->ns, (*y)->ns);
+    return gs_slice_cmp((*x)->name, (*y)->name) ?: gs_slice_cmp((*x)->ns, (*y)->ns);
 }
 
 /* Adds the services whose name has a dot. With `near`, it adds those of this node's namespace, and

@@ -19,11 +19,7 @@ _Static_assert(ENDPOINTS_KEY_TEXT <= RECORD_KEY_MAX, "every service can be publi
 int
 endpoints_key_compare(const struct endpoints_key *a, const struct endpoints_key *b)
 {
-    int order = gs_slice_cmp(a->ns, b->ns);
-
-    if (order == 0)
-        order = gs_slice_cmp(a->name, b->name);
-    return order != 0 ? order : (int)a->port - (int)b->port;
+    return gs_slice_cmp(a->ns, b->ns) ?: gs_slice_cmp(a->name, b->name) ?: a->port - b->port;
 }
 
 gs_err
