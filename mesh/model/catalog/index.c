@@ -30,12 +30,6 @@ index_add(struct object_index *i, struct gs_slice host, const struct object *o)
     *GS_VEC_PUSH(i) = (struct object_host){ host, o };
 }
 
-static void
-index_sort(struct object_index *i)
-{
-    GS_VEC_SORT(i, compare_hosts);
-}
-
 /* Rebuilds the index of one kind. An object gets an entry for each of its hosts. */
 static void
 index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
@@ -45,7 +39,7 @@ index_kind(const struct objects *s, enum policy_kind kind, struct object_index *
         for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
             index_add(index, o->active->hosts[h], o);
     }
-    index_sort(index);
+    GS_VEC_SORT(index, compare_hosts);
 }
 
 static void
@@ -77,8 +71,8 @@ objects_index(struct objects *s)
         if (o->active && o->kind == POLICY_VIRTUAL_SERVICE)
             index_virtual_service(s, o);
     }
-    index_sort(&s->virtual_services);
-    index_sort(&s->connection_routes);
+    GS_VEC_SORT(&s->virtual_services, compare_hosts);
+    GS_VEC_SORT(&s->connection_routes, compare_hosts);
     maint_sort(&s->maintenances);
 }
 
