@@ -253,9 +253,8 @@ keychain_revoke_former(struct keychain *k, uint64_t now_ms)
 {
     k->revoking = true;
     k->switch_ms = now_ms + BAN_SWITCH_MS;
-    for (size_t i = 1; i < k->key_count; i++) {
+    for (size_t i = 1; i < k->key_count; i++)
         k->keys[i].forget_ms = GS_MIN(k->keys[i].forget_ms, now_ms + BAN_FORGET_MS);
-    }
 }
 
 /* Replaces the keys that come from the key file. Takes ownership of their grants, and wipes the

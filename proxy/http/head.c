@@ -41,11 +41,7 @@ is_spelling_of(struct gs_slice name, struct gs_slice usual)
 {
     if (name.len != usual.len)
         return false;
-    for (size_t i = 0; i < name.len; i++) {
-        if (usual.ptr[i] != '-' && usual.ptr[i] != (name.ptr[i] | 32))
-            return false;
-    }
-    return true;
+    return GS_ALL(i, name.len, usual.ptr[i] == '-' || usual.ptr[i] == (name.ptr[i] | 32));
 }
 
 /* Is this a header in which Istio or Linkerd passes on the caller's identity? An application that

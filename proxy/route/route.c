@@ -217,11 +217,8 @@ source_matches(const struct route_match *m, const struct caller *from)
         return !gs_slice_eq(m->source_ns, GS_SLICE("~"));
     if (m->source_ns.len > 0 && !gs_slice_eq(m->source_ns, from->ns))
         return false;
-    for (uint32_t i = 0; i < m->source_label_count; i++) {
-        if (!label_is_among(from->labels, from->label_count, m->source_labels[i]))
-            return false;
-    }
-    return true;
+    return GS_ALL(i, m->source_label_count,
+                  label_is_among(from->labels, from->label_count, m->source_labels[i]));
 }
 
 const struct subset *

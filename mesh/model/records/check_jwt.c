@@ -40,10 +40,8 @@ key_url_parse(struct gs_slice text, struct key_url *out)
 {
     struct gs_slice rest;
 
-    for (size_t i = 0; i < text.len; i++) {
-        if ((unsigned char)text.ptr[i] <= ' ' || (unsigned char)text.ptr[i] > '~')
-            return false;
-    }
+    if (GS_ANY(i, text.len, (unsigned char)text.ptr[i] <= ' ' || (unsigned char)text.ptr[i] > '~'))
+        return false;
     out->is_https = gs_slice_starts_nocase(text, GS_SLICE("https://"));
     if (text.len > 2 * POLICY_URL_MAX ||
         (!out->is_https && !gs_slice_starts_nocase(text, GS_SLICE("http://"))))

@@ -354,11 +354,8 @@ is_tool_name(struct gs_slice name)
         ['-' ... ':'] = true, ['A' ... 'Z'] = true, ['_'] = true, ['a' ... 'z'] = true
     };
 
-    for (size_t i = 0; i < name.len; i++) {
-        if (!is_usual[(uint8_t)name.ptr[i]])
-            return false;
-    }
-    return name.len < STAT_MODEL_BYTES && name.len < LEXER_TEXT_BYTES;
+    return GS_ALL(i, name.len, is_usual[(uint8_t)name.ptr[i]]) && name.len < STAT_MODEL_BYTES &&
+           name.len < LEXER_TEXT_BYTES;
 }
 
 /* An empty string or null names nothing. */
