@@ -67,6 +67,7 @@ def second_site():
     """Adds the east and the VM to the running cluster, and removes them at the end."""
     with contextlib.ExitStack() as stack:
         stack.callback(gossamer, "node", "forget", "vm")
+        stack.callback(lab.wait, "a ready pod, after the outage of the API server", lambda: 1 in lab.daemons())
         stack.callback(lab.attempt, lab.HERE / "cluster", "down", env={**os.environ, "KUBE_HOME": str(EAST)})
         with east():
             print(lab.cluster("up", 1, env={**os.environ, "KUBE_NET": "10.90"}), end="")
