@@ -67,17 +67,23 @@ def descriptors():
     def count():
         return sum(len(os.listdir(p / "fd")) for p in daemon.processes() if b"ready" not in (p / "cmdline").read_bytes())
 
+    def leases():
+        """The addresses of the node's pods. The plugin host-local has a file for each. With the
+        first pod, it also creates files for itself, and those stay."""
+        return {name for name in lab.on_node(1, "ls /var/lib/cni/networks/pods").split()
+                if re.fullmatch(r"[0-9a-f.:]+", name)}
+
     def churn(names):
         apply(ns, *(small_pod(name, "web") for name in names), verb="create")
         pods = set(ready(ns, len(names)).values())
         lab.settle(ns, web=len(names))
         worked, most = call_from_each(pods, lambda _: "http://web/hosts"), count()
         lab.kubectl("-n", ns, "delete", "pods", "--all", "--wait=false")
-        lab.wait("the end of the pods", lambda: not lab.on_node(1, "ls /var/lib/cni/networks/pods").count(".") > addresses, 180)
+        lab.wait("the end of the pods", lambda: leases() <= leased, 180)
         lab.kubectl("-n", ns, "wait", "--for=delete", "pods", "--all", "--timeout=300s")  # kubelet reports it later
         return worked, most
 
-    addresses, before = lab.on_node(1, "ls /var/lib/cni/networks/pods").count("."), count()
+    leased, before = leases(), count()
     worked, most = zip(*(churn([f"p{batch}-{i}" for i in range(50)]) for batch in range(4)))
     after = lab.poll(count, lambda now: now <= before, lab.DEADLINE_S)
     report("no descriptor is left", after <= before < max(most) and sum(worked) == 200,
