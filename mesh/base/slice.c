@@ -75,6 +75,16 @@ gs_slice_starts(struct gs_slice s, struct gs_slice prefix)
 }
 
 bool
+gs_slice_ends_among_nocase(struct gs_slice s, const char *words)
+{
+    for (struct gs_slice rest = gs_slice_str(words), end; gs_slice_cut(&rest, ' ', &end);) {
+        if (s.len >= end.len && gs_slice_eq_nocase(gs_slice_from(s, s.len - end.len), end))
+            return true;
+    }
+    return false;
+}
+
+bool
 gs_slice_starts_nocase(struct gs_slice s, struct gs_slice prefix)
 {
     return s.len >= prefix.len && gs_mem_eq_nocase(s.ptr, prefix.ptr, prefix.len);

@@ -365,24 +365,17 @@ is_base_path(const char *path)
     return strlen(path) <= 1024 && !strstr(path, "..");
 }
 
-/* Does a query look as if it had a credential? "code" is the key of an Azure function. */
+/* Does a query look as if it had a credential? "code" is the key of an Azure function. The proxy
+ * removes more names from requests (secrets.c). But here a false match, such as "auth_type", would
+ * keep the node from starting. */
 static bool
 has_credential(struct gs_slice query)
 {
-    static const char *const endings[] = { "key", "token", "secret", "password", "signature" };
-    struct gs_slice name;
-
-    while (gs_slice_cut(&query, '&', &name)) {
+    for (struct gs_slice name; gs_slice_cut(&query, '&', &name);) {
         name = gs_slice_before(name, '=');
-        if (gs_slice_among_nocase(name, "code sig auth"))
+        if (gs_slice_among_nocase(name, "code sig auth") ||
+            gs_slice_ends_among_nocase(name, "key token secret password signature"))
             return true;
-        for (size_t i = 0; i < GS_COUNT(endings); i++) {
-            struct gs_slice end = gs_slice_str(endings[i]);
-
-            if (name.len >= end.len &&
-                gs_slice_eq_nocase(gs_slice_from(name, name.len - end.len), end))
-                return true;
-        }
     }
     return false;
 }

@@ -186,17 +186,9 @@ remove_from_path(struct head *h, bool (*is_key)(struct gs_slice parameter, char 
 bool
 secrets_is_credential(struct gs_slice name)
 {
-    static const char *const endings[] = { "authorization", "cookie", "api-key",
-                                           "api_key",       "apikey", "subscription-key",
-                                           "-token",        "-secret" };
-
-    for (size_t i = 0; i < GS_COUNT(endings); i++) {
-        struct gs_slice end = gs_slice_str(endings[i]);
-
-        if (name.len >= end.len && gs_slice_eq_nocase(gs_slice_from(name, name.len - end.len), end))
-            return true;
-    }
-    return secrets_is_provider_key(name) || api_has_word(API_ACCOUNT_HEADER, name);
+    return gs_slice_ends_among_nocase(name, "authorization cookie api-key api_key apikey "
+                                            "subscription-key -token -secret") ||
+           secrets_is_provider_key(name) || api_has_word(API_ACCOUNT_HEADER, name);
 }
 
 bool

@@ -100,6 +100,8 @@ gs_slice_trim(struct gs_slice s) /* removes spaces and tabs from both ends */
 bool gs_slice_starts(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_starts_nocase(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_ends(struct gs_slice s, struct gs_slice suffix);
+/* Does s end with one of the words, which are separated by spaces? Ignores the case. */
+bool gs_slice_ends_among_nocase(struct gs_slice s, const char *words);
 bool gs_slice_contains(struct gs_slice s, const char *part);
 /* Does s match the pattern? Each "*" in the pattern stands for any bytes, or none. */
 bool gs_slice_matches(struct gs_slice s, struct gs_slice pattern);
