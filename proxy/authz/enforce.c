@@ -57,12 +57,6 @@ source_of(const struct exchange *x)
                                   s->node ? s->node->addr : x->worker->root->settings.address };
 }
 
-static char *
-append(char *to, struct gs_slice text)
-{
-    return text.len > 0 ? mempcpy(to, text.ptr, text.len) : to;
-}
-
 struct field
 enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX])
 {
@@ -76,8 +70,8 @@ enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX])
         if (node.len + caller.len > 2 * SPIFFE_ID_MAX)
             return f;
         f.name = GS_SLICE("x-forwarded-client-cert");
-        end = append(append(end, GS_SLICE("By=")), node);
-        end = append(append(end, GS_SLICE(";URI=")), caller);
+        end = gs_slice_copy(gs_slice_copy(end, GS_SLICE("By=")), node);
+        end = gs_slice_copy(gs_slice_copy(end, GS_SLICE(";URI=")), caller);
     } else if (x->route.source.anonymous && x->attempt.mesh) {
         f.name = GS_SLICE("gossamer-client");
         end += callers_write_client(&x->route.source, out).len;

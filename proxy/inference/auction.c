@@ -39,12 +39,6 @@ struct auction { /* in the arena of the exchange, whose pinned snapshot keeps th
     struct bidder bidders[]; /* the first is the balancer's choice */
 };
 
-static uint32_t
-active_on(const struct exchange *x, const struct endpoint *e)
-{
-    return atomic_load_explicit(&worker_slot(x->worker, e)->active, memory_order_relaxed);
-}
-
 /* Is the request placed already, and only looks for a better instance while it waits? */
 static bool
 is_recheck(const struct auction *a)
@@ -64,7 +58,7 @@ complete_bids(struct auction *a)
     uint32_t slots = 1;
 
     for (struct bidder *b = a->bidders; b < a->bidders + a->count; b++) {
-        uint32_t active = active_on(x, b->endpoint);
+        uint32_t active = worker_active(x->worker, b->endpoint);
 
         if (b->endpoint->local) {
             b->bid = load_bid(x->worker, b->endpoint, wait_line_of(x), &x->placement->claim.prefix);
@@ -245,7 +239,7 @@ ask(struct bidder *b, struct gs_slice hashes, struct gs_slice withdraw)
         to.source = gs_slice_str(gs_addr_ip_text(&from->client, source));
     b->response.ops = &ops;
     b->is_withdrawal = withdraw.len > 0;
-    b->active = active_on(x, e);
+    b->active = worker_active(x->worker, e);
     b->request = mesh_out_ask_bid(x->worker->upstream.mesh_out, &to, hashes, &b->response);
     b->auction->open += b->request != NULL;
     counter_add(&x->worker->counters.bids_asked, !b->is_withdrawal);

@@ -58,8 +58,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     at->mesh = e->mesh;
     if (at->remote) {
         at->service = gs_alloc(e->service.len + 1);
-        if (e->service.len > 0)
-            memcpy(at->service, e->service.ptr, e->service.len);
+        (void)gs_slice_copy(at->service, e->service);
         at->service[e->service.len] = '\0';
     }
     return at;

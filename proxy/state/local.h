@@ -366,6 +366,15 @@ worker_slot(const struct worker *w, const struct endpoint *e)
 {
     return slots_at(w->root->slots, e->slot);
 }
+/* Returns the number of exchanges in flight at the endpoint. It already includes those that wait
+ * for a connection, so do not add them again. If they counted twice, an endpoint with a low weight,
+ * which has few open connections, would appear overloaded whenever a few requests arrive at
+ * once. */
+static inline uint32_t
+worker_active(const struct worker *w, const struct endpoint *e)
+{
+    return atomic_load_explicit(&worker_slot(w, e)->active, memory_order_relaxed);
+}
 static inline struct outlier_context
 worker_outlier_context(const struct worker *w, const struct subset *s)
 {

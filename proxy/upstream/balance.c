@@ -254,16 +254,6 @@ struct load {
     double requests;  /* in flight, including the new one */
 };
 
-/* Returns the number of exchanges in flight at the endpoint. It already includes those that wait
- * for a connection, so do not add them again. If they counted twice, an endpoint with a low weight,
- * which has few open connections, would appear overloaded whenever a few requests arrive at
- * once. */
-static uint32_t
-active_on(const struct worker *w, const struct endpoint *e)
-{
-    return atomic_load_explicit(&worker_slot(w, e)->active, memory_order_relaxed);
-}
-
 static struct load
 load_of(struct worker *w, const struct endpoint *e)
 {
@@ -274,7 +264,7 @@ load_of(struct worker *w, const struct endpoint *e)
     GS_ASSERT(at->slot == e->slot);
     return (struct load){ latency_cost(at, w->loop->now_ns),
                           gs_list_empty(&at->awaiting) ? 0 : (double)(w->loop->now_ns - since_ns),
-                          active_on(w, e) + 1.0 };
+                          worker_active(w, e) + 1.0 };
 }
 
 /* Returns the latency of `l` for a comparison with `other`. An endpoint that hangs gets no new
@@ -352,10 +342,10 @@ static bool
 prefer_other(struct worker *w, const struct endpoint *a, const struct endpoint *b)
 {
     double cost = failure_cost(worker_endpoint(w, a), w->loop->now_ns);
-    double share = (active_on(w, b) + 1.0) * a->weight / b->weight;
+    double share = (worker_active(w, b) + 1.0) * a->weight / b->weight;
 
     return cost > SIMILAR_RATIO * failure_cost(worker_endpoint(w, b), w->loop->now_ns) ||
-           active_on(w, a) > 2 * share + WEIGHTED_ALLOWANCE;
+           worker_active(w, a) > 2 * share + WEIGHTED_ALLOWANCE;
 }
 
 /* ---- picking ---- */

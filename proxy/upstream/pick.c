@@ -209,12 +209,6 @@ draw(const struct picking *p, const struct endpoint_group *g, const struct endpo
     return find_available(p, g, gs_rng_below(rng, g->count), except);
 }
 
-static uint32_t
-active_on(const struct picking *p, const struct endpoint *e)
-{
-    return atomic_load_explicit(&worker_slot(p->worker, e)->active, memory_order_relaxed);
-}
-
 /* Draws two endpoints, and returns the less loaded one. The second endpoint never wins if it is
  * less far into its warm-up than the first. Its load is low on purpose then, and is no reason to
  * give it more requests. */
@@ -229,8 +223,8 @@ better_of_two(const struct picking *p, const struct endpoint_group *g)
         return first;
     if (p->subset->balance->kind == BALANCE_LATENCY || first->weight != other->weight)
         return balance_better(p->worker, p->subset, first, other);
-    if (active_on(p, other) + 1 >=
-        (active_on(p, first) + 1) * balance_reliability(p->worker, p->subset, other))
+    if (worker_active(p->worker, other) + 1 >=
+        (worker_active(p->worker, first) + 1) * balance_reliability(p->worker, p->subset, other))
         return first;
     return balance_may_replace(p->worker, first, other) ? other : first;
 }

@@ -267,8 +267,7 @@ new_charge(struct spending *s, const struct spending_request *r)
                                             .per_caller = l->per_caller,
                                             .allowed = l->allowed,
                                             .text = text };
-        if (l->text.len > 0)
-            text = mempcpy(text, l->text.ptr, l->text.len);
+        text = gs_slice_copy(text, l->text);
         *text++ = '\0';
     }
     GS_ASSERT(text <= (char *)c + bytes);
