@@ -483,11 +483,8 @@ stat_table_tool(struct stat_table *t, struct stat_cell *c, const char *name)
 bool
 stat_is_label(struct gs_slice s)
 {
-    for (size_t i = 0; i < s.len; i++) {
-        if (s.ptr[i] <= ' ' || s.ptr[i] > '~' || s.ptr[i] == '"' || s.ptr[i] == '\\')
-            return false;
-    }
-    return true;
+    return !GS_ANY(i, s.len,
+                   s.ptr[i] <= ' ' || s.ptr[i] > '~' || s.ptr[i] == '"' || s.ptr[i] == '\\');
 }
 
 static struct stat_cell *

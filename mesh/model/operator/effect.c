@@ -440,9 +440,6 @@ effect_only_calls(const struct model *m, uint32_t service)
     const struct catalog_service *s =
         service < m->catalog.id_cap ? m->catalog.by_id[service] : NULL;
 
-    for (size_t i = 0; s && i < s->offers.count; i++) {
-        if (s->offers.items[i]->count > 0 || s->offers.items[i]->owner->outside)
-            return false;
-    }
-    return true;
+    return !s || !GS_ANY(i, s->offers.count,
+                         s->offers.items[i]->count > 0 || s->offers.items[i]->owner->outside);
 }
