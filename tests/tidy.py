@@ -165,13 +165,13 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 # A commit that raises a ceiling says why. Lower one when its folder shrinks.
 PRODUCT_MAX = 172000
 CEILINGS = {
-    'gossip': 12735, 'include': 6394, 'mesh': 67, 'mesh/api': 9527, 'mesh/base': 14791,
+    'gossip': 12735, 'include': 6397, 'mesh': 67, 'mesh/api': 9522, 'mesh/base': 14818,
     'mesh/budgets': 1767, 'mesh/capture': 4512, 'mesh/cli': 6712, 'mesh/config': 4953,
     'mesh/cost': 1908, 'mesh/dashboard': 660, 'mesh/demo': 2534, 'mesh/fetch': 385,
     'mesh/history': 3542, 'mesh/host': 2693, 'mesh/identity': 5128, 'mesh/install': 255,
-    'mesh/instances': 4825, 'mesh/issuers': 962, 'mesh/kubernetes': 9983, 'mesh/model': 23080,
+    'mesh/instances': 4825, 'mesh/issuers': 962, 'mesh/kubernetes': 9983, 'mesh/model': 23081,
     'mesh/node': 4829, 'mesh/peers': 2231, 'mesh/rollout': 2512, 'mesh/takeover': 1485,
-    'proxy': 43501,
+    'proxy': 43504,
 }
 
 FILE_MAX = 800

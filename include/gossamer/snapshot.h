@@ -815,6 +815,11 @@ struct host_target { /* what a host and port lead to; all NULL: unknown */
  * namespace. */
 struct host_target snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port,
                                  struct gs_slice ns);
+/* Looks up the service with the namespace, name and port of `of`, which may be from an older
+ * snapshot, and its rules for the callers of `ns`. A host name cannot do that job: the domain of a
+ * ServiceEntry has no form with a namespace, and exportTo may hide it even from its own. */
+struct host_target snapshot_find_service(const struct snapshot *s, const struct service *of,
+                                         struct gs_slice ns);
 /* The tls and tcp rules for callers of a namespace; NULL: none. v may be NULL. */
 const struct route_table *snapshot_connection_routes(const struct virtual_host *v,
                                                      struct gs_slice ns);
@@ -906,6 +911,8 @@ struct names *names_renew(const struct names *from, const struct names_shards *e
  * Returns GS_E_EXISTS if the host and port already lead to other ids. */
 gs_err names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service,
                  uint32_t vhost);
+/* Adds a service for snapshot_find_service(). vhost: the id of its virtual host, or NO_ID. */
+void names_put_service(struct names *n, const struct service *of, uint32_t vhost);
 /* Records `host` as the name of a service of the mesh, whatever the port, for
  * snapshot_has_served(). */
 void names_add_served(struct names *n, struct gs_slice host);

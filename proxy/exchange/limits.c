@@ -237,7 +237,7 @@ find_limits(const struct exchange *x, struct held_limits *held)
     held->query.root = newest;
     d = decide_again(held);
     has_host = d.to.vhost && gs_slice_eq(d.to.vhost->name, x->route.called_host->name);
-    if (!has_host || !snapshot_find(newest, to->name, to->port, to->ns).service) {
+    if (!has_host || !snapshot_find_service(newest, to, to->ns).service) {
         held->query.root = began_with;
         d = decide_again(held);
     }

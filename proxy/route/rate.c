@@ -244,8 +244,7 @@ give_back(struct bucket *b, const struct rate_limit *l)
 struct host_target
 rate_destination(const struct snapshot *root, const struct service *s)
 {
-    struct host_target t =
-        s ? snapshot_find(root, s->name, s->port, s->ns) : (struct host_target){ NULL };
+    struct host_target t = s ? snapshot_find_service(root, s, s->ns) : (struct host_target){ NULL };
 
     return t.vhost && t.vhost->limit_count > 0 ? t : (struct host_target){ NULL };
 }

@@ -6,9 +6,10 @@ import json
 import pytest
 
 from lib import http1
-from lib.gossamer import manifest, service
+from lib.gossamer import manifest, routes, service
 from lib.wait import wait_for
 from test_budgets import budget
+from test_external import entry
 from test_providers import JSON, USAGE as USAGE_DOCUMENT, response
 
 TEXT = b'data: {"model":"m","choices":[{"delta":{"content":"a"}}],"usage":null}\n\n'
@@ -371,9 +372,9 @@ COMPLETED = {"type": "response.completed", "response": {"usage": {"input_tokens"
 
 
 @contextlib.contextmanager
-def model_socket(node, path="/v1/responses"):
+def model_socket(node, path="/v1/responses", host="llm"):
     with node.client() as c:
-        fields = [("Host", "llm"), ("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Extensions", "permessage-deflate")]
+        fields = [("Host", host), ("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Extensions", "permessage-deflate")]
         assert c.send(http1.head(f"GET {path} HTTP/1.1", fields)).line().startswith(b"HTTP/1.1 101") and c.fields()
         yield c
 
@@ -434,6 +435,18 @@ def test_a_socket_cannot_outlive_the_service_that_has_its_budget(mesh, has_budge
         configure(n, [])
         reply = read_frame(c.send(frame([CREATED], is_masked=True)))
         assert "was removed" in reply["error"]["message"] if has_budget else reply == CREATED
+
+
+def test_a_domain_that_is_routed_elsewhere_keeps_its_budget_and_is_checked(mesh):
+    """Unlike other services, the domain of a ServiceEntry has no name of the form NAME.NAMESPACE."""
+    n, limit = external(mesh, echoing_model(mesh)), budget(tokens=100)
+    limit["spec"]["host"] = host = "api.example.com"
+    mesh.apply(n, entry(host, mesh.app("unused")), limit, routes(host, {"route": [{"destination": {"host": "llm"}}]}))
+    with model_socket(n, host=host) as c:
+        assert turn(c, CREATED, COMPLETED) == [CREATED, COMPLETED]
+        assert is_ended_by_budget(c.send(frame([CREATED], is_masked=True)))
+    configure(n, [])
+    assert "all requests to api.example.com fail" in str(n.api("GET", "check"))
 
 
 ERROR, DELTA = {"type": "error"}, {"delta": "a"}

@@ -579,6 +579,30 @@ a_host_with_many_ports_is_judged_once(void **state)
     world_fini(&w);
 }
 
+/* A route's destination is charged by its own limits, whatever its host means in its namespace. */
+static void
+a_service_that_is_exported_to_others_keeps_its_limits(void **state)
+{
+    struct world w;
+    const struct snapshot *root;
+    struct host_target seen;
+
+    (void)state;
+    begin(&w);
+    put_text(&w,
+             OBJECT(ISTIO, "ServiceEntry", "third", "a", OPERATOR,
+                    "hosts: [x.com], exportTo: [shop], ports: [{ name: http, number: 80 }]")
+                 LIMIT(OPERATOR, "third", "x.com", ""),
+             (struct deed){ 0 });
+    (void)model_flush(w.model, 1000);
+    root = snapshot_current(w.hub);
+    seen = snapshot_find(root, GS_SLICE("x.com"), 80, GS_SLICE("shop"));
+    assert_non_null(seen.vhost);
+    assert_null(snapshot_find(root, GS_SLICE("x.com"), 80, GS_SLICE("third")).service);
+    assert_ptr_equal(rate_destination(root, seen.service).vhost, seen.vhost);
+    world_fini(&w);
+}
+
 static void
 the_namespace_mesh_takes_no_short_name(void **state)
 {
@@ -798,6 +822,7 @@ main(void)
         cmocka_unit_test(an_entry_can_be_deleted_while_routes_name_it),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(a_host_with_many_ports_is_judged_once),
+        cmocka_unit_test(a_service_that_is_exported_to_others_keeps_its_limits),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
         cmocka_unit_test(an_object_beyond_a_limit_is_reported_until_it_fits),
         cmocka_unit_test(a_tenant_cannot_fill_the_table_of_hosts),

@@ -183,8 +183,6 @@ bool
 check_next_target(const struct snapshot *root, struct gs_slice ns, uint32_t *at,
                   struct host_target *out)
 {
-    char host[HOST_BYTES_MAX + 1];
-
     while (*at < root->service_count + root->vhost_count) {
         uint32_t i = (*at)++;
         const struct service *s = i < root->service_count ? root->services[i] : NULL;
@@ -193,12 +191,7 @@ check_next_target(const struct snapshot *root, struct gs_slice ns, uint32_t *at,
 
         if (!s && (!v || v->service != NO_ID))
             continue;
-        (void)snprintf(host, sizeof(host), "%.*s%s%.*s", GS_SLICE_FMT(s ? s->name : v->name),
-                       s ? "." : "", s ? (int)s->ns.len : 0, s ? s->ns.ptr : "");
-        *out = snapshot_find(root, gs_slice_str(host), s ? s->port : v->port, ns);
-        /* The lookup did not lead to s, because another service has this host name. */
-        if (s && out->service != s)
-            *out = (struct host_target){ .service = s };
+        *out = s ? snapshot_find_service(root, s, ns) : snapshot_find(root, v->name, v->port, ns);
         if (out->service && (out->service->protocol == WORKLOAD_TCP || !out->routes))
             out->routes = snapshot_connection_routes(out->vhost, ns);
         if (out->service || out->routes)

@@ -14,8 +14,10 @@
 #include <gossamer/base/vec.h>
 #include <gossamer/snapshot.h>
 
+#define SERVICE_KEY_BYTES (2 * HOST_BYTES_MAX + 4)
+
 struct shard {
-    struct gs_map ids;       /* key: lower-case host and 2 bytes of port; value: pack_ids() */
+    struct gs_map ids;       /* key: make_key() or make_service_key(); value: pack_ids() */
     GS_VEC(uint64_t) served; /* sorted names_hash() of hosts, for snapshot_has_served() */
     struct gs_arena arena;   /* owns the keys */
     uint32_t refs;
@@ -49,6 +51,19 @@ make_key(char *out, struct gs_slice host, uint16_t port)
         out[i] = host.ptr[i] >= 'A' && host.ptr[i] <= 'Z' ? (char)(host.ptr[i] | 32) : host.ptr[i];
     memcpy(out + host.len, &port, sizeof(port));
     return gs_slice(out, host.len + sizeof(port));
+}
+
+/* The key that identifies a service itself. It begins with a capital, and the keys of hosts are in
+ * lower case, so no request can name it. */
+static struct gs_slice
+make_service_key(char out[static SERVICE_KEY_BYTES], const struct service *s)
+{
+    char *end = mempcpy(mempcpy(out, "S", 1), &s->port, sizeof(s->port));
+
+    end = gs_slice_copy(end, gs_slice(s->ns.ptr, GS_MIN(s->ns.len, (size_t)HOST_BYTES_MAX)));
+    *end++ = '/';
+    end = gs_slice_copy(end, gs_slice(s->name.ptr, GS_MIN(s->name.len, (size_t)HOST_BYTES_MAX)));
+    return gs_slice(out, (size_t)(end - out));
 }
 
 uint8_t
@@ -115,6 +130,16 @@ names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service
     n->scoped = n->scoped || s->scoped;
     n->wildcards = n->wildcards || host.ptr[0] == '*';
     return GS_E_OK;
+}
+
+void
+names_put_service(struct names *n, const struct service *of, uint32_t vhost)
+{
+    struct shard *s = own_shard(n, of->name);
+    char key[SERVICE_KEY_BYTES];
+
+    (void)gs_map_put(&s->ids, gs_arena_copy(&s->arena, make_service_key(key, of)),
+                     (void *)pack_ids(of->id, vhost));
 }
 
 void
@@ -198,14 +223,10 @@ find_ids(const struct names *n, struct gs_slice host, uint16_t port, struct gs_s
 }
 
 static struct host_target
-find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
+target_of(const struct snapshot *s, uintptr_t ids, struct gs_slice ns)
 {
     struct host_target t = { NULL };
-    uintptr_t ids;
 
-    if (!s->names || host.len == 0 || host.len > HOST_BYTES_MAX)
-        return t;
-    ids = find_ids(s->names, host, port, ns);
     if ((uint32_t)ids != 0)
         t.service = snapshot_service(s, (uint32_t)ids - 1);
     if (ids >> 32 != 0 && (ids >> 32) - 1 < s->vhost_count)
@@ -215,6 +236,23 @@ find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_sl
             t.routes = &t.vhost->tables[i];
     }
     return t;
+}
+
+static struct host_target
+find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
+{
+    bool is_valid = s->names && host.len > 0 && host.len <= HOST_BYTES_MAX;
+
+    return target_of(s, is_valid ? find_ids(s->names, host, port, ns) : 0, ns);
+}
+
+struct host_target
+snapshot_find_service(const struct snapshot *s, const struct service *of, struct gs_slice ns)
+{
+    const struct shard *shard = s->names ? s->names->shards[names_shard(of->name)] : NULL;
+    char key[SERVICE_KEY_BYTES];
+
+    return target_of(s, find_key(shard, make_service_key(key, of)), ns);
 }
 
 const struct route_table *

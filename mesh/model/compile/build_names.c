@@ -212,6 +212,7 @@ add_services(struct naming *n)
 
     for (size_t i = 0; i < n->services.count; i++) {
         served_add(n->m, items[i], n->out);
+        names_put_service(n->out, &items[i]->blob->service, items[i]->vhost);
         if (gs_slice_find(items[i]->name, '.') < 0)
             add_name(n, items[i], ".", items[i]->ns, ".svc");
     }

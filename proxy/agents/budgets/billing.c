@@ -190,26 +190,33 @@ billing_keep_caller(struct exchange *x)
     return from;
 }
 
+static const struct service *
+keep_name(struct gs_arena *a, struct gs_slice ns, struct gs_slice name, uint16_t port)
+{
+    struct service s = { .ns = gs_arena_copy(a, ns), .name = gs_arena_copy(a, name), .port = port };
+
+    return memcpy(gs_arena_alloc(a, sizeof(s)), &s, sizeof(s));
+}
+
 struct billing_parties
 billing_keep_parties(struct exchange *x)
 {
-    const struct virtual_host *called = x->route.called_host;
-    struct gs_arena *a = &x->arena;
-    struct virtual_host *host = called ? gs_arena_alloc(a, sizeof(*host)) : NULL;
-    struct service *to = gs_arena_alloc(a, sizeof(*to));
+    const struct virtual_host *v = x->route.called_host;
+    const struct service *s = v ? snapshot_service(x->first_root ?: x->root, v->service) : NULL;
+    const struct service *to = x->route.service;
+    struct billing_parties p = { .from = billing_keep_caller(x) };
 
-    if (host)
-        *host =
-            (struct virtual_host){ .name = gs_arena_copy(a, called->name), .port = called->port };
-    *to = (struct service){ .ns = gs_arena_copy(a, x->route.service->ns),
-                            .name = gs_arena_copy(a, x->route.service->name),
-                            .port = x->route.service->port };
-    return (struct billing_parties){ billing_keep_caller(x), host, to };
+    if (v)
+        p.called = keep_name(&x->arena, s ? s->ns : GS_SLICE(""), s ? s->name : v->name, v->port);
+    p.to = keep_name(&x->arena, to->ns, to->name, to->port);
+    return p;
 }
 
 static struct host_target
 find_called(const struct worker *w, struct billing_parties p)
 {
+    if (p.called && p.called->ns.len > 0)
+        return snapshot_find_service(w->root, p.called, p.from->ns);
     return p.called ? snapshot_find(w->root, p.called->name, p.called->port, p.from->ns)
                     : (struct host_target){ NULL };
 }
@@ -218,12 +225,11 @@ enum parties_state
 billing_find_parties(const struct worker *w, struct billing_parties p)
 {
     struct host_target called = find_called(w, p);
-    struct host_target to = snapshot_find(w->root, p.to->name, p.to->port, p.to->ns);
+    struct host_target to = snapshot_find_service(w->root, p.to, p.to->ns);
 
     if (!to.service || (p.called && !called.vhost && !called.service))
         return PARTIES_GONE;
-    if (rate_traits(called.vhost, p.from) ||
-        rate_traits(rate_destination(w->root, p.to).vhost, p.from))
+    if (rate_traits(called.vhost, p.from) || rate_traits(to.vhost, p.from))
         return PARTIES_LIMITED;
     return PARTIES_FREE;
 }

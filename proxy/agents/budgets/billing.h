@@ -27,7 +27,9 @@ enum reason billing_admit(struct exchange *x, const struct prompt_facts *facts,
  * Only the names and ports are used, so the pointers may be those of an older snapshot. */
 struct billing_parties {
     const struct caller *from;
-    const struct virtual_host *called; /* NULL: only the budgets of `to` count */
+    /* The host that was called. If it has rules but is no service, its `ns` is empty. NULL: only
+     * the budgets of `to` count. */
+    const struct service *called;
     const struct service *to;
     bool is_exempt; /* Budgets of tokens do not apply to the call; see billing_is_exempt(). */
     /* For a WebSocket, the number of its responses in flight; see struct spending_request. */

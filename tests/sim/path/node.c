@@ -224,6 +224,7 @@ publish(struct node *n)
     service_blob_seal(b);
     GS_ASSERT(names_put(names, GS_SLICE("tools"), 80, 0, rule ? 0 : NO_ID) == GS_E_OK);
     GS_ASSERT(names_put(names, GS_SLICE("tools.default"), 80, 0, rule ? 0 : NO_ID) == GS_E_OK);
+    names_put_service(names, &b->service, rule ? 0 : NO_ID);
     all[1] = m->setup.pods ? build_pods(n, names) : NULL;
     (void)snapshot_publish(
         n->hub, &(struct snapshot_parts){ all, all[1] ? 2 : 1, &rule, rule != NULL, names });
