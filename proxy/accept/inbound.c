@@ -138,34 +138,14 @@ split_service(struct gs_slice text, struct gs_slice *ns, struct gs_slice *name, 
     return name->len + 1 + ns->len <= HOST_BYTES_MAX;
 }
 
-static bool
-is_service(const struct service *s, const struct in_stream *is)
-{
-    return s && s->port == is->port && gs_slice_eq(s->name, is->name) && gs_slice_eq(s->ns, is->ns);
-}
-
-/* Finds the stream's service by the host name NAME.NS. If another service has taken that host name,
- * it searches all services. */
+/* A stream names the service that has the instance, never a ServiceEntry that selects it. */
 static const struct service *
 find_service(const struct snapshot *root, const struct in_stream *is)
 {
-    char host[HOST_BYTES_MAX + 1];
-    const struct service *s;
-    size_t len = is->name.len;
+    const struct service named = { .ns = is->ns, .name = is->name, .port = is->port };
+    const struct service *s = snapshot_find_service(root, &named, GS_SLICE_NONE).service;
 
-    GS_ASSERT(len + 1 + is->ns.len <= HOST_BYTES_MAX); /* split_service() has checked this */
-    memcpy(host, is->name.ptr, len);
-    host[len++] = '.';
-    memcpy(host + len, is->ns.ptr, is->ns.len);
-    len += is->ns.len;
-    s = snapshot_find(root, gs_slice(host, len), is->port, GS_SLICE_NONE).service;
-    if (!s || is_service(s, is))
-        return s;
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        if (is_service(root->services[i], is))
-            return root->services[i];
-    }
-    return NULL;
+    return s && !s->has_entry ? s : NULL;
 }
 
 static const struct subset *

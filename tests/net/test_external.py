@@ -324,3 +324,14 @@ def test_targets_instances_and_collectors_take_the_same_names(mesh):
                   tracing={"endpoint": f"http://{hosts[0]}:4318"}, start=False).start()
     assert n.states("llm").keys() == {f"{host}:8080" for host in hosts}
     assert n.states("web").keys() == {"127.0.0.1:9001"}
+
+
+def test_a_node_finds_its_service_although_the_short_name_is_ambiguous(mesh):
+    """With a service `web` in two namespaces, web.mesh is nobody's name."""
+    app = mesh.app("mine")
+    mesh.node([service("web", namespace="mesh", v1=app), service("web", namespace="shop", v1=mesh.app("other"))])
+    n = mesh.node(egress="deny")
+    mesh.apply(n, manifest("ServiceEntry", "a", {"hosts": ["a.test"], "resolution": "STATIC", "workloadSelector": {"labels": {"version": "v1"}},
+                                                 "ports": [{"name": "http", "number": 80, "protocol": "HTTP"}]}, "mesh"))
+    for host in "web.mesh.svc", "a.test":
+        wait_for(host, lambda: n.ask(target="/", host=host).body == b"mine")
