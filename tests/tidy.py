@@ -165,7 +165,7 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 # A commit that raises a ceiling says why. Lower one when its folder shrinks.
 PRODUCT_MAX = 172000
 CEILINGS = {
-    'gossip': 12735, 'include': 6397, 'mesh': 67, 'mesh/api': 9522, 'mesh/base': 14818,
+    'gossip': 12735, 'include': 6397, 'mesh': 67, 'mesh/api': 9521, 'mesh/base': 14818,
     'mesh/budgets': 1767, 'mesh/capture': 4512, 'mesh/cli': 6712, 'mesh/config': 4953,
     'mesh/cost': 1908, 'mesh/dashboard': 660, 'mesh/demo': 2534, 'mesh/fetch': 385,
     'mesh/history': 3542, 'mesh/host': 2693, 'mesh/identity': 5128, 'mesh/install': 255,

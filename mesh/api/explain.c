@@ -231,23 +231,21 @@ near_service(const struct report *t)
     const char *near = NULL;
 
     SNAPSHOT_EACH_SERVICE(s, t->root) {
-        unsigned distance;
+        bool is_domain = s->has_entry && gs_slice_find(s->name, '.') >= 0;
+        struct gs_slice whole =
+            is_domain
+                ? s->name
+                : GS_ARENA_SLICE(a->arena, "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
+        unsigned distance = gs_slice_distance(s->name, a->host_text, 2);
 
         if (snapshot_find(t->root, a->host_text, s->port, t->from->ns).service == s)
             return gs_arena_printf(a->arena, "did you mean port %u: http://%.*s:%u?", s->port,
                                    GS_SLICE_FMT(a->host_text), s->port);
-        distance = gs_slice_distance(s->name, a->host_text, 2);
-        if (distance >= best) {
-            struct gs_slice whole =
-                GS_ARENA_SLICE(a->arena, "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
-
-            distance = gs_slice_distance(whole, a->host_text, 2);
-        }
-        if (distance >= best)
+        if (distance >= best && (distance = gs_slice_distance(whole, a->host_text, 2)) >= best)
             continue;
         best = distance;
-        near = gs_arena_printf(a->arena, "did you mean http://%.*s.%.*s:%u?", GS_SLICE_FMT(s->name),
-                               GS_SLICE_FMT(s->ns), s->port);
+        near =
+            gs_arena_printf(a->arena, "did you mean http://%.*s:%u?", GS_SLICE_FMT(whole), s->port);
     }
     return near;
 }

@@ -335,3 +335,9 @@ def test_a_node_finds_its_service_although_the_short_name_is_ambiguous(mesh):
                                                  "ports": [{"name": "http", "number": 80, "protocol": "HTTP"}]}, "mesh"))
     for host in "web.mesh.svc", "a.test":
         wait_for(host, lambda: n.ask(target="/", host=host).body == b"mine")
+
+
+def test_explain_suggests_a_domain_without_a_namespace(mesh):
+    n = mesh.node(egress="deny")
+    mesh.apply(n, entry("api.example.test", mesh.app("a")))
+    assert "did you mean http://api.example.test:80?" in n.cli("explain", "GET", "http://api.exmple.test/")[0]
