@@ -449,6 +449,26 @@ def test_a_domain_that_is_routed_elsewhere_keeps_its_budget_and_is_checked(mesh)
     assert "all requests to api.example.com fail" in str(n.api("GET", "check"))
 
 
+@pytest.mark.parametrize("change", ["hidden before", "hidden later", "left to a wildcard"])
+def test_a_socket_ends_if_its_host_means_something_else(mesh, change):
+    """The host ai.shop has a budget. The caller's namespace hides it behind a ServiceEntry, or its route is deleted."""
+    def to_llm(name, host):
+        return manifest("VirtualService", name, {"hosts": [host], "http": [{"route": [{"destination": {"host": "llm.default"}}]}]}, "shop")
+
+    n, hiding = external(mesh, echoing_model(mesh)), entry("ai.shop", mesh.app("unused"), exportTo=["."])
+    mesh.apply(n, manifest("RateLimit", "ai", budget(tokens=1000)["spec"] | {"host": "ai"}, "shop"), to_llm("ai", "ai"), to_llm("all", "*.shop"))
+    if change == "hidden before":
+        mesh.apply(n, hiding)
+    with model_socket(n, host="ai.shop.svc") as c:
+        if change != "hidden before":
+            assert turn(c, CREATED, COMPLETED) == [CREATED, COMPLETED]
+        if change == "hidden later":
+            mesh.apply(n, hiding)
+        if change == "left to a wildcard":
+            n.cli("delete", "VirtualService", "ai", "-n", "shop")
+        assert "connect again" in str(turn(c, CREATED))
+
+
 ERROR, DELTA = {"type": "error"}, {"delta": "a"}
 
 

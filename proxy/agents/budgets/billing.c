@@ -212,13 +212,19 @@ billing_keep_parties(struct exchange *x)
     return p;
 }
 
+/* If the called host was no service, its name may lead elsewhere by now: to a wildcard, or to a
+ * ServiceEntry that the caller has made. Those lack its budgets, so the host counts as gone. */
 static struct host_target
 find_called(const struct worker *w, struct billing_parties p)
 {
-    if (p.called && p.called->ns.len > 0)
+    struct host_target t, none = { NULL };
+
+    if (!p.called)
+        return none;
+    if (p.called->ns.len > 0)
         return snapshot_find_service(w->root, p.called, p.from->ns);
-    return p.called ? snapshot_find(w->root, p.called->name, p.called->port, p.from->ns)
-                    : (struct host_target){ NULL };
+    t = snapshot_find(w->root, p.called->name, p.called->port, p.from->ns);
+    return t.vhost && !t.service && gs_slice_eq(t.vhost->name, p.called->name) ? t : none;
 }
 
 enum parties_state

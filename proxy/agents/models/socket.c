@@ -18,6 +18,7 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/request.h"
+#include "proxy/route/rate.h"
 
 struct model_socket { /* in the arena of the exchange */
     struct direction {
@@ -61,7 +62,10 @@ socket_on_request(struct exchange *x)
     s->total.model = s->model_name;
     s->created_ns = x->time.started_ns;
     s->parties = billing_keep_parties(x);
-    s->was_limited = billing_find_parties(x->worker, s->parties) == PARTIES_LIMITED;
+    /* If the caller has used an alias, the host's main name may lead elsewhere even now. */
+    s->was_limited =
+        rate_traits(x->route.called_host, x->route.from) ||
+        rate_traits(rate_destination(x->worker->root, x->route.service).vhost, x->route.from);
     request_wish(x, REQUEST_NO_EXTENSIONS); /* so that the node can read the provider's messages */
     exchange_charge(x);
 }
@@ -103,8 +107,8 @@ renew(struct exchange *x)
      * would still reach the model without being charged, so refuse it. */
     if (s->was_limited && now == PARTIES_GONE) {
         s->refusal = REASON_DENIED;
-        x->result.details = "denied: the service or route of this socket was removed, so its "
-                            "budgets cannot be charged; connect again";
+        x->result.details = "denied: the service or route of this socket was removed or replaced, "
+                            "so its budgets cannot be charged; connect again";
         return;
     }
     s->was_limited = now == PARTIES_LIMITED;
