@@ -402,7 +402,7 @@ add_counters(struct proxy_counters *out, const struct worker_counters *c)
 void
 proxy_counters(const struct proxy *p, struct proxy_counters *out)
 {
-    *out = (struct proxy_counters){ 0 };
+    *out = (struct proxy_counters){ .rate_overflows = p ? rate_overflows(p->rates) : 0 };
     for (uint32_t i = 0; p && i < p->opts.workers; i++)
         add_counters(out, &p->workers[i]->counters);
 }

@@ -32,6 +32,7 @@ struct bucket {
 
 struct rates {
     uint64_t secret;
+    _Atomic uint64_t overflows;
     struct bucket configured[RATE_BUCKETS], by_header[RATE_BUCKETS]; /* unused pages cost nothing */
 };
 
@@ -110,9 +111,10 @@ reassign(struct bucket *b, uint64_t key, uint64_t now_ns)
     return b;
 }
 
-/* Returns a bucket of the tenant that holds the most of a full set, or NULL. A tenant that has
- * buckets there gets one only if that makes their numbers more even. Trusted limits never lose one,
- * and leave a tenant only its last. */
+/* `owner` needs a bucket in a full set. Returns one of the tenant that holds the most there, or
+ * NULL if none must give one up. An owner without a bucket in the set may take any tenant's. Beyond
+ * that, a tenant gets one only if that makes the numbers more even, and trusted limits (owner 0)
+ * get all but a tenant's last. Trusted limits never lose one. */
 static struct bucket *
 find_excess(struct bucket *set, uint64_t owner)
 {
@@ -134,7 +136,7 @@ find_excess(struct bucket *set, uint64_t owner)
  * that has too many. Otherwise it returns NULL. If two workers claim one bucket for different keys
  * at the same moment, one request is counted for the wrong key. */
 static struct bucket *
-find_bucket(struct bucket *set, uint64_t key, uint64_t owner, uint64_t now_ns)
+find_bucket(struct rates *r, struct bucket *set, uint64_t key, uint64_t owner, uint64_t now_ns)
 {
     for (struct bucket *b = set; b < set + WAYS; b++) {
         if (atomic_load(&b->key) == key)
@@ -148,6 +150,7 @@ find_bucket(struct bucket *set, uint64_t key, uint64_t owner, uint64_t now_ns)
             atomic_load(&b->key) == key)
             return b;
     }
+    r->overflows++;
     return reassign(find_excess(set, owner), key, now_ns);
 }
 
@@ -175,7 +178,7 @@ replace_least_used(struct bucket *set, uint64_t key, uint64_t owner, uint64_t no
 static struct bucket *
 bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint64_t now_ns)
 {
-    struct bucket *set = set_of(r->by_header, key), *b = find_bucket(set, key, l->owner, now_ns);
+    struct bucket *set = set_of(r->by_header, key), *b = find_bucket(r, set, key, l->owner, now_ns);
 
     if (!b)
         b = replace_least_used(set, key, l->owner, now_ns);
@@ -207,7 +210,7 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         b = bucket_of_value(r, l, gs_hash(value.ptr, value.len, key ^ r->secret), q->now_ns);
     set = set_of(r->configured, key);
     if (!b)
-        b = find_bucket(set, key, l->owner, q->now_ns);
+        b = find_bucket(r, set, key, l->owner, q->now_ns);
     /* In a full set, share a bucket, but never one whose state another owner decides. */
     for (unsigned i = 0; !b && i < WAYS; i++)
         b = set[i].owner == l->owner ? &set[i] : NULL;
@@ -417,6 +420,12 @@ rate_explain(const struct rate_limit *l, const struct rate_request *q,
         gs_time_text(spending_window(l->reset, spending_wall_ms(q->spending, now_ms)).end_ms,
                      time));
     return REASON_BUDGET;
+}
+
+uint64_t
+rate_overflows(const struct rates *r)
+{
+    return r->overflows;
 }
 
 /* ---- take-overs ---- */

@@ -73,6 +73,9 @@ const struct rate_limit *rate_take_budgets(const struct virtual_host *host,
 enum reason rate_explain(const struct rate_limit *l, const struct rate_request *q,
                          char details[static ROUTE_DETAILS_BYTES], uint32_t *wait_s);
 
+/* How often a key has found no free bucket, so that it had to take or share another one. */
+uint64_t rate_overflows(const struct rates *r);
+
 /* Exports the token buckets that are in use, for a new process that takes over from this one. Each
  * call finds the next bucket at or after index *at, and returns false if there is none. Use it as
  * in: for (at = 0; rate_export(r, &at, values); at++). */

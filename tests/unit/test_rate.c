@@ -187,7 +187,7 @@ a_flood_of_values_resets_no_allowance(void **state)
 
     rates = rate_new(1);
     apply(*state, LIMITS("{ requests: 1, per: { header: k } }"));
-    assert_int_equal(ask("a"), 0);
+    assert_int_equal(ask("a") + rate_overflows(rates), 0);
     for (unsigned i = 0; i < 2 * RATE_BUCKETS; i++) {
         char value[16];
 
@@ -195,6 +195,7 @@ a_flood_of_values_resets_no_allowance(void **state)
         passed += ask(value) == 0;
     }
     assert_in_range(passed, RATE_BUCKETS - 100, RATE_BUCKETS);
+    assert_in_range(rate_overflows(rates), RATE_BUCKETS, RATE_BUCKETS + 100);
     assert_int_equal(ask("a"), 1);
     now_s++;
     assert_int_equal(ask("b") + ask("c"), 0);

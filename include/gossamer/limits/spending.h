@@ -84,5 +84,5 @@
 #define COST_BLOCK_EXTRA_BYTES 2048
 #define COST_GAPS_MAX 256 /* lines in which `cost` names a node whose last calls may be missing */
 /* Token buckets of rate limits per node, of 32 bytes each. Limits per header value have a second
- * table of the same size. */
+ * table of the same size. gossamer_rate_limit_overflows_total rises when a table is too full. */
 #define RATE_BUCKETS 65536
