@@ -427,6 +427,19 @@ def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
     assert f"VirtualService {route[1]}/full.example (full.example has 63 other" in finding
 
 
+def test_budgets_without_room_are_reported(mesh, api):
+    limits = [{"name": f"l{i}", "requests": 1000, "reset": "monthly"} for i in range(16)]
+    hosts = [f"h{i}" for i in range(30)]
+    api.put(kube_node("n1"), *(direct(host, 200) for host in hosts),
+            *(manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": limits}) for host in hosts))
+    node = mesh.node(kubernetes=api.config())
+    wait_for("the objects", lambda: len(node.api("GET", "objects")["objects"]) == 2 * len(hosts))
+    first, *_, last = (node.ask(target="/", host=host) for host in hosts)
+    assert (first.status, last.status) == (200, 429) and b"too many accounts" in last.body
+    assert ["budget used up" in node.cli("explain", "GET", f"http://{host}/")[0] for host in ("h0", "h29")] == [False, True]
+    assert "a tenant's calls are refused" in str(node.api("GET", "check"))
+
+
 def test_split_overrides_a_route_until_its_weights_change(mesh, api):
     def all_go_to(name):
         for n in (node, vm):

@@ -328,15 +328,18 @@ mistakes_are_reported(void **state)
     "{ " POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER " } }\nspec: { host: web, limits: [" limits      \
     "] }"
 
-static void
+/* Returns the number of requests that have passed. */
+static unsigned
 flood(void)
 {
+    unsigned passed = 0;
     char value[16];
 
     for (unsigned k = 0; k < 2 * RATE_BUCKETS; k++) {
         (void)snprintf(value, sizeof(value), "%u", k);
-        (void)ask(value);
+        passed += ask(value) == 0;
     }
+    return passed;
 }
 
 static void
@@ -376,6 +379,50 @@ a_tenant_takes_no_buckets_of_others(void **state)
     }
 }
 
+/* Each set has 16 buckets. */
+static void
+trusted_limits_leave_a_tenant_one_bucket_of_each_set(void **state)
+{
+    struct rate_limit trusted;
+    const struct virtual_host other = { .limits = &trusted, .limit_count = 1 };
+
+    rates = rate_new(1);
+    apply(*state, OF_TENANT("{ requests: 1, period: 1h, per: { header: k } }"));
+    flood();
+    trusted = host->limits[0];
+    trusted.owner = 0;
+    host = &other;
+    assert_in_range(flood(), RATE_BUCKETS / 16 * 15 - 100, RATE_BUCKETS / 16 * 15 + 1);
+    host = NULL;
+    rate_free(rates);
+}
+
+/* The tenant is alone, so the node's record of budgets is far from full when its callers are
+ * pooled. */
+static void
+a_tenant_has_its_room_again_in_the_next_window(void **state)
+{
+    struct spending *s = spending_new(1);
+    struct rate_limit l = { .allowance = 9, .reset = BUDGET_DAILY, .owner = 3, .per_caller = true };
+    char caller[16];
+    struct spending_request r = { (const struct rate_limit *[]){ &l }, 1, caller };
+    struct spending_charge *c;
+    unsigned callers[2] = { 0 };
+
+    (void)state;
+    for (unsigned day = 0; day < 2; day++) {
+        r.now_ms = day * UINT64_C(86400000);
+        while (spending_counters(s).pooled == day && callers[day] < 1000) {
+            (void)snprintf(caller, sizeof(caller), "%u", callers[day]++);
+            assert_null(spending_take(s, &r, &c));
+            spending_settle(c, (struct spending_cost){ .requests = 1 });
+        }
+    }
+    assert_in_range(callers[0], 200, 400);
+    assert_int_equal(callers[1], callers[0]);
+    spending_free(s);
+}
+
 int
 main(void)
 {
@@ -396,6 +443,9 @@ main(void)
         cmocka_unit_test(mistakes_are_reported),
         cmocka_unit_test_setup_teardown(a_tenant_takes_no_buckets_of_others, world_setup,
                                         world_teardown),
+        cmocka_unit_test_setup_teardown(trusted_limits_leave_a_tenant_one_bucket_of_each_set,
+                                        world_setup, world_teardown),
+        cmocka_unit_test(a_tenant_has_its_room_again_in_the_next_window),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
