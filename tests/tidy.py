@@ -169,7 +169,7 @@ CEILINGS = {
     'mesh/budgets': 1767, 'mesh/capture': 4512, 'mesh/cli': 6712, 'mesh/config': 4953,
     'mesh/cost': 1908, 'mesh/dashboard': 660, 'mesh/demo': 2534, 'mesh/fetch': 385,
     'mesh/history': 3542, 'mesh/host': 2693, 'mesh/identity': 5128, 'mesh/install': 255,
-    'mesh/instances': 4825, 'mesh/issuers': 962, 'mesh/kubernetes': 9983, 'mesh/model': 23081,
+    'mesh/instances': 4825, 'mesh/issuers': 962, 'mesh/kubernetes': 9985, 'mesh/model': 23081,
     'mesh/node': 4829, 'mesh/peers': 2231, 'mesh/rollout': 2512, 'mesh/takeover': 1485,
     'proxy': 43500,
 }

@@ -481,6 +481,8 @@ def test_lists_that_other_programs_have_taken_over(machine):
     (machine.folder / "backup").rename(backup)
     (machine.folder / "new").rename(machine.conf / "00-multus.conf")
     wait_for("our entry to leave both", lambda: PLUGIN.name not in copy.read_text() and backup.read_text() == LIST)
+    machine.node.cli("pods", "uninstall")
+    assert list(machine.conf.glob("*gossamer*")) == [copy]  # Multus could start no pod without it
 
 
 def test_a_contested_entry_is_an_error(machine):

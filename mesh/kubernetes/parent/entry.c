@@ -225,13 +225,16 @@ edit(struct folder *f, const char *name, struct gs_slice entry, const char *bin_
 }
 
 /* A Multus that starts after us takes our copy for the network's list, and writes that name into
- * its own configuration. No pod could start without that file. */
+ * its own configuration. No pod could start without that file, so it even outlasts an
+ * uninstallation. */
 static bool
-is_referred_to(const struct folder *f, const char *name)
+is_referred_to(const char *dir, const char *name)
 {
+    struct folder f = { .dir = dir };
     GS_BUF_LOCAL(text, CNI_BYTES_MAX);
 
-    return f->first[0] && read_file(f->dir, f->first, &text, NULL) == GS_E_OK &&
+    gs_dir_list(dir, find_first, &f);
+    return f.first[0] && read_file(dir, f.first, &text, NULL) == GS_E_OK &&
            strstr(gs_buf_cstr(&text), name);
 }
 
@@ -248,7 +251,7 @@ remove_from(void *arg, const char *name)
 
     if (strcmp(name, f->first) == 0 || strcmp(name, f->copy) == 0)
         return;
-    if (strstr(name, DERIVED) ? !is_referred_to(f, name)
+    if (strstr(name, DERIVED) ? !is_referred_to(f->dir, name)
                               : !f->first[0] && strstr(name, ENTRY_TEMPORARY))
         e = gs_file_delete(join(path, f->dir, name), &why);
     else if (strstr(name, ".conflist"))

@@ -28,6 +28,6 @@ void entry_follow(const char *conf_dir);
 #define ENTRY_PLUGIN_TEXT 64
 gs_err entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TEXT],
                  struct gs_why *why) GS_MUST_CHECK;
-/* Removes the entry and our copy of the list. The plugin's program stays, because the runtime still
- * runs it when it deletes a pod that was added with it. */
+/* Removes the entry, and our copy of the list unless Multus refers to it. The plugin's program
+ * stays, because the runtime still runs it when it deletes a pod that was added with it. */
 gs_err entry_remove(const char *conf_dir, struct gs_why *why) GS_MUST_CHECK;
