@@ -171,7 +171,7 @@ CEILINGS = {
     'mesh/history': 3542, 'mesh/host': 2693, 'mesh/identity': 5128, 'mesh/install': 255,
     'mesh/instances': 4825, 'mesh/issuers': 962, 'mesh/kubernetes': 9985, 'mesh/model': 23081,
     'mesh/node': 4829, 'mesh/peers': 2231, 'mesh/rollout': 2512, 'mesh/takeover': 1485,
-    'proxy': 43500,
+    'proxy': 43501,
 }
 
 FILE_MAX = 800

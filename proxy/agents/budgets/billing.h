@@ -42,7 +42,7 @@ struct billing_parties billing_keep_parties(struct exchange *x);
 /* Like billing_keep_parties(), but copies only the caller, x->route.from. */
 const struct caller *billing_keep_caller(struct exchange *x);
 /* Do the called host and the destination have limits in the newest snapshot? PARTIES_GONE means
- * that one of the two no longer exists. */
+ * that one of the two no longer exists, or that the host's name leads elsewhere. */
 enum parties_state { PARTIES_FREE, PARTIES_LIMITED, PARTIES_GONE };
 enum parties_state billing_find_parties(const struct worker *w, struct billing_parties p);
 /* Charges the budgets of the newest snapshot for something that the exchange starts later: a

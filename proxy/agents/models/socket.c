@@ -107,8 +107,9 @@ renew(struct exchange *x)
      * would still reach the model without being charged, so refuse it. */
     if (s->was_limited && now == PARTIES_GONE) {
         s->refusal = REASON_DENIED;
-        x->result.details = "denied: the service or route of this socket was removed or replaced, "
-                            "so its budgets cannot be charged; connect again";
+        x->result.details = "denied: the service or route of this socket was removed, or a "
+                            "ServiceEntry hides its host, so its budgets cannot be charged; "
+                            "connect again, or remove that entry";
         return;
     }
     s->was_limited = now == PARTIES_LIMITED;
