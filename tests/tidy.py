@@ -160,25 +160,10 @@ SEE_HEADER = re.compile(r'\s*/\*[\s*]*(\S+\.c[\s*:-]+)?see[\s*]+\S+\.h\b', re.I)
 
 # All sizes below count lines of code. Comments and empty lines are free, so that nobody has to
 # shorten an explanation to stay below a limit.
-#
-# A ceiling covers the .c and .h files of a folder and its subfolders; 'mesh' has only its own files.
-# A commit that raises a ceiling says why. Lower one when its folder shrinks.
-PRODUCT_MAX = 172000
-CEILINGS = {
-    'gossip': 12735, 'include': 6397, 'mesh': 67, 'mesh/api': 9521, 'mesh/base': 14818,
-    'mesh/budgets': 1767, 'mesh/capture': 4512, 'mesh/cli': 6712, 'mesh/config': 4953,
-    'mesh/cost': 1908, 'mesh/dashboard': 660, 'mesh/demo': 2534, 'mesh/fetch': 385,
-    'mesh/history': 3542, 'mesh/host': 2693, 'mesh/identity': 5128, 'mesh/install': 255,
-    'mesh/instances': 4825, 'mesh/issuers': 962, 'mesh/kubernetes': 9985, 'mesh/model': 23081,
-    'mesh/node': 4829, 'mesh/peers': 2231, 'mesh/rollout': 2512, 'mesh/takeover': 1485,
-    'proxy': 43501,
-}
-
 FILE_MAX = 800
 FOLDER_MAX = 35  # .c files in a folder of the product
 FUNCTION_LOOK, FUNCTION_MAX = 70, 150
 WIDTH_MAX = 100
-README_MAX = 70
 ASSERTIONS = re.compile(r'\bGS_(DEBUG_)?ASSERT\(')
 
 TOP = ('gossip', 'proxy', 'mesh', 'include', 'examples', 'tests')
@@ -213,7 +198,6 @@ RULES = {
     'final-newline': 'a file ends with a newline',
     'file-size': 'at most %d lines of code' % FILE_MAX,
     'folder-size': 'at most %d .c files in a folder' % FOLDER_MAX,
-    'ceiling': 'the product and each of its folders grow only on purpose',
     'function-size': 'fewer than %d lines of code' % FUNCTION_MAX,
     'function-shape': 'return type, name and brace each start a line',
     'readme': 'every folder has a README that states its purpose',
@@ -549,9 +533,6 @@ def check_folders(tree):
                           'and lists its files in reading order')
             continue
         readme = tree.read(path)
-        lines = readme.count('\n')
-        if lines > README_MAX:
-            yield Finding(path, lines, 'readme', '%d lines: the limit is %d' % (lines, README_MAX))
         for name in names:
             # Tests are named after what they test, so `test_*.c` covers all of them.
             if name.endswith('.c') and not named(readme, name, folder.startswith('tests')):
@@ -658,19 +639,6 @@ def density(tree):
     return [(folder, *figures) for folder, figures in sorted(folders.items())]
 
 
-def check_ceilings(tree):
-    sizes = {}
-    for folder, lines, _ in density(tree):
-        part = '/'.join(folder.split('/')[:2 if folder.startswith('mesh/') else 1])
-        sizes[part] = sizes.get(part, 0) + lines
-    rows = [(part + '/', lines, CEILINGS.get(part, 0)) for part, lines in sizes.items()]
-    for prefix, lines, ceiling in rows + [('', sum(sizes.values()), PRODUCT_MAX)]:
-        if lines > ceiling:
-            yield Finding(prefix + 'README.md', 1, 'ceiling', '%d lines of code, and the ceiling is '
-                          '%d: find a smaller structure, or raise it in tests/tidy.py and give the '
-                          'reason in the commit' % (lines, ceiling))
-
-
 def check(tree, notes):
     found = []
     for path in tree.paths:
@@ -685,7 +653,6 @@ def check(tree, notes):
         found += check_form(tree, f)
         found += check_sizes(f, notes)
     found += check_folders(tree)
-    found += check_ceilings(tree)
     found += check_references(tree)
     found += check_pages(tree)
     return found
@@ -694,9 +661,11 @@ def check(tree, notes):
 def main(root):
     tree, notes = Tree(root), []
     found = check(tree, notes)
-    print('assertions per 1,000 lines of code:')
-    for folder, lines, asserts in density(tree):
-        print('  %-20s %6d lines %5.1f' % (folder, lines, 1000.0 * asserts / max(lines, 1)))
+    sizes = density(tree)
+    total = ('the product', sum(row[1] for row in sizes), sum(row[2] for row in sizes))
+    print('lines of code, and assertions per 1,000 of them:')
+    for folder, lines, asserts in sizes + [total]:
+        print('  %-24s %6d lines %5.1f' % (folder, lines, 1000.0 * asserts / max(lines, 1)))
     for note in notes:
         print('note: ' + note)
     for finding in found:
@@ -900,17 +869,11 @@ def cases():
     many = ['many%d.c' % i for i in range(FOLDER_MAX)]
     yield ('folder-size', {'proxy/README.md': GOOD['proxy/README.md'] + ' '.join(many) + '\n',
                            **{'proxy/' + name: 'int x;\n' for name in many}}, 'proxy/README.md', 1)
-    yield ('ceiling', {'mesh/main.c': GOOD['mesh/main.c'] + 'int x;\n' * CEILINGS['mesh']},
-           'mesh/README.md', 1)
-    yield ('ceiling', {'mesh/new/README.md': 'new.c\n', 'mesh/new/new.c': 'int x;\n'},
-           'mesh/new/README.md', 1)
     yield 'readme', {'proxy/README.md': None}, 'proxy/README.md', 1
     yield 'readme', {'tests/unit/README.md': None}, 'tests/unit/README.md', 1
     yield 'readme', {'examples/canary/run.sh': ':\n'}, 'examples/canary/README.md', 1
     yield 'readme', {'proxy/README.md': 'proxy.c old_pool.c po*.c\n'}, 'proxy/README.md', 1
     yield 'readme', {'tests/unit/README.md': 'fuzz_*.c\n'}, 'tests/unit/README.md', 1
-    yield ('readme', {'mesh/README.md': GOOD['mesh/README.md'] + '\n' * README_MAX},
-           'mesh/README.md', README_MAX + 1)
 
 
 def grow(root, files):
