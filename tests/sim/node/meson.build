@@ -66,6 +66,7 @@ node_dep = declare_dependency(
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
         '-Wl,--wrap=api_decisions,--wrap=api_requests,--wrap=api_traffic',
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
+        '-Wl,--wrap=proxy_new,--wrap=proxy_start,--wrap=pthread_join', # process.c
         '-Wl,--wrap=mux_bid,--wrap=hold_report', # bids.c
         '-Wl,--wrap=mesh_out_call', # crowd.c
         '-Wl,--wrap=gs_buf_consume', # meetings.c

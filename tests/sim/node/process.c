@@ -1,6 +1,7 @@
 /* process.c - starts, stops and inspects a node. */
 #include "tests/sim/node/process.h"
 
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,6 +9,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/model.h>
+#include <gossamer/proxy.h>
 #include <gossamer/workload.h>
 #include <gossamer/limits/gossip.h>
 
@@ -85,7 +87,6 @@ start(struct machine *m, struct node_run_options o, struct gs_why *why)
     bool runs;
 
     o.features = all_features;
-    o.workers = 1;
     o.one_thread = true;
     o.source = &p->source;
     o.notify = &p->notify;
@@ -93,6 +94,7 @@ start(struct machine *m, struct node_run_options o, struct gs_why *why)
     p->machine = machines.here = m;
     p->source = (struct config_opts){ .file = PROCESS_CONFIG, .env = m->env };
     p->config = read_config(&p->source, why);
+    p->options.workers = p->config && p->config->proxy.workers > 0 ? p->config->proxy.workers : 1;
     runs = p->config && running_start(p->config, &p->options, &p->running, why) == GS_E_OK;
     machines.here = here;
     if (!runs) {
@@ -202,6 +204,7 @@ force_stop(void *subject, uint64_t unused)
 void
 process_kill_alone(struct process *p)
 {
+    GS_ASSERT(p->options.workers == 1); /* the loops of other workers would go on */
     p->options.started = NULL;
     loop_freeze(p->loop, false);
     loop_kill_alone(p->loop);
@@ -229,6 +232,36 @@ process_kill_all(struct machine *m)
         process_kill_alone(p);
     }
     disk_unlock(m);
+}
+
+/* ---- several workers ----
+ *
+ * If the configuration asks for several workers, each gets its own loop, as in a real node. They
+ * need no threads, because the simulator runs the turns of all loops. */
+
+struct proxy *__real_proxy_new(const struct proxy_options *o);
+struct proxy *__wrap_proxy_new(const struct proxy_options *o);
+void __wrap_proxy_start(struct proxy *p);
+int __wrap_pthread_join(pthread_t thread, void **result);
+
+struct proxy *
+__wrap_proxy_new(const struct proxy_options *o)
+{
+    struct proxy_options own_loops = *o;
+
+    own_loops.shared = NULL;
+    return __real_proxy_new(o->workers > 1 ? &own_loops : o);
+}
+
+void
+__wrap_proxy_start(struct proxy *p GS_UNUSED)
+{
+}
+
+int
+__wrap_pthread_join(pthread_t thread GS_UNUSED, void **result GS_UNUSED)
+{
+    return 0;
 }
 
 /* ---- state ---- */

@@ -125,13 +125,13 @@ put_usual_config(const struct node *n, struct gs_buf *out)
         gs_buf_printf(out, "node: n%u\n", n->machine->index);
     gs_buf_printf(out,
                   "state_dir: /var/lib/gossamer\n"
-                  "proxy: { outbound: '%s', inbound: '%s', forward: [%s]%s }\n"
+                  "proxy: { outbound: '%s', inbound: '%s', forward: [%s]%s, workers: %u }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
                   "timeouts: { response: %llums, takeover: %llums }\n"
                   "gossip:\n%s  bind: '%s'\n  join:\n",
                   at_port(n, 4140, text[0]), at_port(n, 4143 + n->inbound_shift, text[1]), forward,
-                  budget, at_port(n, 4191, text[2]), (unsigned long long)t->response_ms,
-                  (unsigned long long)n->takeover_ms,
+                  budget, n->mesh->setup.workers ?: 1, at_port(n, 4191, text[2]),
+                  (unsigned long long)t->response_ms, (unsigned long long)n->takeover_ms,
                   n->mesh->keeps_key ? "" : "  key_file: " WHOLE_KEY_FILE "\n",
                   at_port(n, 4190, text[3]));
     for (uint32_t i = 0; i < n->mesh->lost_seeds; i++)

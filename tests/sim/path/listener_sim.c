@@ -20,6 +20,7 @@ struct listening {       /* a listening socket */
     struct tcp_end *waiting[LISTEN_BACKLOG];
     uint32_t first, count;
     bool drops_openings;
+    bool is_shared;           /* SO_REUSEPORT */
     struct gs_list listeners; /* of the processes that accept */
 };
 
@@ -133,17 +134,17 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     struct gs_addr at = *addr;
     char text[GS_ADDR_TEXT];
 
-    (void)share;
     if (gs_addr_is_any(addr))
         memcpy(at.ip, machines.here->address.ip, sizeof(at.ip));
     while (at.port == 0 || (addr->port == 0 && find(&at)))
         at.port = at.port == 0 ? EPHEMERAL : (uint16_t)(at.port + 1);
-    if (find(&at)) {
+    if (find(&at) && !(share && find(&at)->is_shared)) {
         (void)gs_refuse(why, GS_E_IN_USE, "cannot listen on %s", gs_addr_text(&at, text));
         return -1;
     }
     l = gs_zalloc(sizeof(*l));
     l->address = at;
+    l->is_shared = share;
     gs_list_init(&l->listeners);
     gs_list_push_back(&machines.listeners, &l->link);
     return fd_put((struct fd){ .listening = l });
@@ -195,7 +196,7 @@ gs_fd_peer(int fd, struct gs_addr *out)
     return GS_E_OK;
 }
 
-/* A simulated port has one socket, and a simulated machine has no service manager. */
+/* Only a service manager's sockets need this, and a simulated machine has none. */
 void
 gs_listen_share(int fd)
 {
@@ -274,10 +275,25 @@ listener_sim_kill(struct gs_loop *loop)
     }
 }
 
+/* If several workers listen on a port, the kernel gives a connection to any of them. */
+static struct listening *
+pick_socket(const struct gs_addr *a)
+{
+    struct listening *picked = NULL;
+    uint32_t count = 0;
+
+    GS_LIST_EACH_ENTRY(struct listening, l, &machines.listeners, link) {
+        if (gs_addr_eq(&l->address, a) &&
+            (++count == 1 || gs_rng_below(&machines.links, count) == 0))
+            picked = l;
+    }
+    return picked;
+}
+
 enum welcome
 listener_welcome(struct tcp_end *e)
 {
-    struct listening *l = find(&e->address);
+    struct listening *l = pick_socket(&e->address);
 
     if (!l)
         return e->machine->silent ? WELCOME_DROPPED : WELCOME_REFUSED;

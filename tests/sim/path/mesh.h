@@ -176,7 +176,8 @@ struct setup {
     bool greets;                         /* its instances speak first, and serve no HTTP */
     bool forwards; /* the second outbound port leads to it; always with tcp and auto */
     bool two_callers;
-    bool pods; /* each instance is a pod, and the first node has one that calls them */
+    uint32_t workers; /* of each whole node; 0: one. A node with more cannot be killed or frozen */
+    bool pods;        /* each instance is a pod, and the first node has one that calls them */
     enum { HTTP1_CLIENTS, MIXED_CLIENTS, HTTP2_CLIENTS } clients;
     bool mostly_tls;  /* without `identity`, three seeds in four use mutual TLS instead of one */
     bool http_checks; /* whole nodes check /healthz instead of only connecting */
