@@ -50,6 +50,7 @@ free_parts(struct proxy *p)
     (void)pthread_mutex_destroy(&p->hints_lock);
     (void)pthread_mutex_destroy(&p->names_lock);
     (void)pthread_mutex_destroy(&p->cards_lock);
+    (void)pthread_mutex_destroy(&p->line_lock);
     (void)pthread_mutex_destroy(&p->spent_lock);
     totals_clear(&p->spent);
     gs_free(p->names);
@@ -110,6 +111,7 @@ proxy_new(const struct proxy_options *o)
     (void)pthread_mutex_init(&p->hints_lock, NULL);
     (void)pthread_mutex_init(&p->names_lock, NULL);
     (void)pthread_mutex_init(&p->cards_lock, NULL);
+    (void)pthread_mutex_init(&p->line_lock, NULL);
     (void)pthread_mutex_init(&p->spent_lock, NULL);
     totals_init(&p->spent, COST_ROWS_MAX, p->opts.seed);
     p->names_seed = o->seed;

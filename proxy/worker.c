@@ -30,6 +30,7 @@
 #include "proxy/accept/shed.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/begin.h"
+#include "proxy/exchange/connection.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/telemetry/open.h"
 #include "proxy/mesh.h"
@@ -422,6 +423,7 @@ adopt_newer(struct worker *w)
     adopt(w);
     if (w->root != previous) {
         attempt_on_snapshot(w, previous);
+        connection_on_snapshot(w);
         enforce_on_snapshot(w, previous);
         wait_review(w);
     }
@@ -450,6 +452,7 @@ on_wake(void *arg)
         return;
     adopt_newer(w);
     wait_on_wake(w);
+    pool_on_wake(w->upstream.pool);
     open_answer(w);
     budget_update(w);
     if (atomic_exchange(&w->trim_requested, false))
@@ -560,6 +563,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->peers.stream_conns);
     gs_list_init(&w->upstream.lingering);
     gs_list_init(&w->upstream.sessions);
+    gs_list_init(&w->upstream.granted);
     gs_list_init(&w->exchanges.open);
     gs_list_init(&w->exchanges.mirrors);
     gs_list_init(&w->exchanges.admitted);

@@ -7,6 +7,7 @@
 
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/upgrade.h"
+#include "proxy/upstream/fair.h"
 
 /* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in
  * HTTP/2, whatever the service declares, because gRPC servers need that. So is an HTTP/2 request
@@ -82,4 +83,21 @@ connection_for(const struct exchange *x)
             return POOL_NEW;
     }
     return h->idempotent ? POOL_ANY : POOL_CHECKED;
+}
+
+/* Suppose that an operator raises maxConnections because requests are waiting. If those kept the
+ * old limit, new requests would use up the room, and the waiting ones would never get their turn. */
+void
+connection_on_snapshot(struct worker *w)
+{
+    if (!pool_has_waiters(w->upstream.pool))
+        return;
+    GS_LIST_EACH_ENTRY(struct exchange, x, &w->exchanges.open, open) {
+        const struct service *service;
+        const struct subset *newest =
+            x->attempt.waiter.ticket ? retries_newest_subset(x, &service) : NULL;
+
+        if (newest)
+            fair_set_policy(x->attempt.waiter.ticket, newest->connections);
+    }
 }

@@ -12,6 +12,7 @@ pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller
     gs_list_init(&q->more);
     gs_list_init(&q->available);
     gs_list_init(&q->waiters);
+    gs_list_init(&q->pending);
 }
 
 static void

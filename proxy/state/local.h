@@ -35,15 +35,18 @@ struct pool_queue {
     /* The connections that have a free stream, linked by upstream.available, most recently used
      * first. */
     struct gs_list available;
-    struct gs_list waiters; /* pool_waiter.link, first come first served */
-    uint32_t caller;        /* caller.id */
-    uint32_t streams_each;  /* streams that the last connection could carry at once; 0 if unknown */
+    /* The requests that wait for a connect, and those that wait because of maxConnections. Both are
+     * linked by pool_waiter.link, oldest first. */
+    struct gs_list waiters, pending;
+    uint32_t caller;       /* caller.id */
+    uint32_t streams_each; /* streams that the last connection could carry at once; 0 if unknown */
     /* A hash of the options that requests must have in common to share these connections; 0 for
      * plain HTTP/1. */
     uint64_t dial_key;
-    uint32_t idle_count, connecting, waiting;
-    uint32_t open;    /* connections in any state */
-    uint32_t retired; /* those of them with upstream.is_retired */
+    uint32_t idle_count, connecting;
+    uint32_t waiting, admitted; /* the requests in both lists, and those in `waiters` */
+    uint32_t open;              /* connections in any state */
+    uint32_t retired;           /* those of them with upstream.is_retired */
     bool last_connect_failed;
 };
 void pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller);
@@ -215,6 +218,9 @@ struct worker_upstream {
      * send. */
     struct gs_list lingering;
     struct gs_list sessions; /* the HTTP/2 connections of client_h2.c */
+    /* The pending requests that have been granted a place (fair.c). Any worker may add one, so the
+     * list needs proxy.line_lock. */
+    struct gs_list granted;
     /* The details of a failure, while a connection reports it. Otherwise NULL. */
     const char *failure;
 };

@@ -72,6 +72,7 @@ struct proxy {
     /* Each subset's use of its connectionPool limits, by subset.stat_out. STAT_CELLS_MAX
      * entries. */
     struct subset_usage *usages;
+    pthread_mutex_t line_lock; /* for the requests that wait at those limits; see fair.c */
     struct worker *workers[WORKERS_MAX];
     pthread_t threads[WORKERS_MAX];
     _Atomic uint32_t running;

@@ -1,12 +1,27 @@
 /* fair.c - computes each caller's share of a subset's limits (see fair.h). Workers read each
  * other's counts without a lock, so a share may be off by one for a moment. The limits themselves
- * are exact. */
+ * are exact. Only the line of waiting requests has a lock, so traffic within the limits takes
+ * none. */
 #include "proxy/upstream/fair.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/requests.h>
 
+#include "proxy/state/local.h"
+
+enum fair_count { FAIR_PENDING, FAIR_REQUESTS, FAIR_COUNTS };
+
+struct fair_ticket {     /* needs proxy.line_lock */
+    struct gs_list link; /* in share.line, or in its worker's list once it is granted */
+    struct worker *worker;
+    struct pool_waiter *waiter;
+    struct subset_usage *usage;
+    uint32_t caller, max_connections, max_requests;
+    bool is_granted;
+};
+
 struct share {
+    struct gs_list line; /* the caller's tickets, oldest first; needs proxy.line_lock */
     _Atomic uint32_t held[FAIR_COUNTS];
     _Atomic uint32_t turn; /* the value of fair.turns when the caller was last served */
     _Atomic uint32_t peak; /* the most requests that the caller recently had or wanted at once */
@@ -16,6 +31,7 @@ struct share {
 struct fair {
     _Atomic uint64_t known; /* Bit i is set once a caller has used shares[i]. */
     _Atomic uint32_t turns;
+    _Atomic uint64_t scarce_until_ms; /* shares apply until then, because a request was refused */
     struct share shares[FAIR_CALLERS];
 };
 
@@ -41,6 +57,8 @@ fair_arrive(struct subset_usage *u, uint32_t caller, uint64_t now_ms)
     if (!u->fair) {
         struct fair *none = NULL, *made = gs_zalloc(sizeof(*made));
 
+        GS_EACH(struct share, s, made->shares, FAIR_CALLERS)
+            gs_list_init(&s->line);
         if (!atomic_compare_exchange_strong(&u->fair, &none, made))
             gs_free(made);
     }
@@ -65,7 +83,10 @@ fair_free(struct subset_usage *all, size_t count)
 }
 
 /* Returns the limit for this caller. That is `max`, less the places that are kept free for other
- * active callers. The result is at least 1, unless max is 0. */
+ * active callers. The result is at least 1, unless max is 0.
+ *
+ * Places are kept only while they are scarce. Suppose that one agent has just finished 50 calls, and
+ * another now starts 90 under a limit of 100. Nobody would gain if 40 of those were refused. */
 static uint32_t
 limit_for(const struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
 {
@@ -73,7 +94,9 @@ limit_for(const struct subset_usage *u, enum fair_count what, uint32_t max, uint
     const struct share *active[FAIR_CALLERS];
     uint32_t others = 0, share;
 
-    for (uint64_t rest = max > 0 ? u->fair->known : 0; rest != 0; rest &= rest - 1) {
+    if (max == 0 || own->asked_ms >= u->fair->scarce_until_ms)
+        return max;
+    for (uint64_t rest = u->fair->known; rest != 0; rest &= rest - 1) {
         const struct share *s = share_of(u, (uint32_t)__builtin_ctzll(rest));
 
         if (s != own && s->asked_ms + FAIR_ACTIVE_MS > own->asked_ms)
@@ -91,18 +114,12 @@ limit_for(const struct subset_usage *u, enum fair_count what, uint32_t max, uint
     return max;
 }
 
-bool
-fair_allows(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
-{
-    return max == 0 || *total_of(u, what) < limit_for(u, what, max, caller);
-}
-
-bool
-fair_take(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
+static bool
+take(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
 {
     struct share *own = share_of(u, caller);
 
-    if (!usage_take(total_of(u, what), limit_for(u, what, max, caller)))
+    if (!usage_take(total_of(u, what), max))
         return false;
     own->held[what]++;
     if (what == FAIR_REQUESTS && u->pending > 0)
@@ -110,11 +127,32 @@ fair_take(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t c
     return true;
 }
 
-void
-fair_release(struct subset_usage *u, enum fair_count what, uint32_t caller)
+static bool
+take_of_share(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
+{
+    if (take(u, what, limit_for(u, what, max, caller), caller))
+        return true;
+    u->fair->scarce_until_ms = share_of(u, caller)->asked_ms + FAIR_ACTIVE_MS;
+    return false;
+}
+
+static void
+release(struct subset_usage *u, enum fair_count what, uint32_t caller)
 {
     usage_release(&share_of(u, caller)->held[what]);
     usage_release(total_of(u, what));
+}
+
+bool
+fair_take(struct subset_usage *u, uint32_t max, uint32_t caller)
+{
+    return take_of_share(u, FAIR_REQUESTS, max, caller);
+}
+
+void
+fair_release(struct subset_usage *u, uint32_t caller)
+{
+    release(u, FAIR_REQUESTS, caller);
 }
 
 bool
@@ -132,4 +170,128 @@ fair_rank(const struct subset_usage *u, uint32_t caller)
     uint32_t turn = s->turn;
 
     return (uint64_t)s->held[FAIR_REQUESTS] << 32 | (UINT32_MAX - (u->fair->turns - turn));
+}
+
+/* ---- the line ----
+ *
+ * No wake-up is lost, because both sides write before they read, in sequential consistency. A
+ * request first counts itself as pending, and then looks for room. Whoever frees room does that
+ * first, and then looks for pending requests. So at least one of them sees the other. */
+
+static bool
+has_room(const struct fair_ticket *t)
+{
+    return (t->max_connections == 0 || t->usage->connections < t->max_connections) &&
+           (t->max_requests == 0 || t->usage->requests < t->max_requests);
+}
+
+/* Returns the ticket whose turn it is, or NULL if there is room for none. Each has its own limits,
+ * because a DestinationRule may apply to only some callers. */
+static struct fair_ticket *
+find_next(const struct subset_usage *u)
+{
+    struct fair_ticket *best = NULL;
+
+    for (uint64_t rest = u->fair->known; rest != 0; rest &= rest - 1) {
+        const struct gs_list *line = &share_of(u, (uint32_t)__builtin_ctzll(rest))->line;
+        struct fair_ticket *t;
+
+        if (gs_list_empty(line))
+            continue;
+        t = GS_LIST_ENTRY(line->next, struct fair_ticket, link);
+        if (has_room(t) && (!best || fair_rank(u, t->caller) < fair_rank(u, best->caller)))
+            best = t;
+    }
+    return best;
+}
+
+/* Takes each free place for a waiting request before it wakes that request's worker. Otherwise the
+ * new requests of a busy worker would always be faster. The caller holds the lock. */
+static void
+grant_places(struct subset_usage *u)
+{
+    struct fair_ticket *t;
+
+    while ((t = find_next(u))) {
+        if (!usage_take(&u->connections, t->max_connections))
+            continue;
+        if (!take(u, FAIR_REQUESTS, t->max_requests, t->caller)) {
+            usage_release(&u->connections);
+            continue;
+        }
+        release(u, FAIR_PENDING, t->caller);
+        t->is_granted = true;
+        gs_list_remove(&t->link);
+        gs_list_push_back(&t->worker->upstream.granted, &t->link);
+        worker_wake(t->worker);
+    }
+}
+
+void
+fair_serve_line(struct proxy *p, struct subset_usage *u)
+{
+    if (u->pending == 0)
+        return;
+    (void)pthread_mutex_lock(&p->line_lock);
+    grant_places(u);
+    (void)pthread_mutex_unlock(&p->line_lock);
+}
+
+struct fair_ticket *
+fair_join_line(struct worker *w, struct subset_usage *u, const struct connection_policy *policy,
+               uint32_t caller, struct pool_waiter *waiter)
+{
+    struct fair_ticket *t;
+
+    if (!take_of_share(u, FAIR_PENDING, policy->max_pending, caller))
+        return NULL;
+    t = gs_alloc(sizeof(*t));
+    *t = (struct fair_ticket){ .worker = w,
+                               .waiter = waiter,
+                               .usage = u,
+                               .caller = caller,
+                               .max_connections = policy->max_connections,
+                               .max_requests = policy->max_requests };
+    (void)pthread_mutex_lock(&w->proxy->line_lock);
+    gs_list_push_back(&share_of(u, caller)->line, &t->link);
+    grant_places(u);
+    (void)pthread_mutex_unlock(&w->proxy->line_lock);
+    return t;
+}
+
+bool
+fair_leave_line(struct fair_ticket *t)
+{
+    bool is_granted;
+
+    (void)pthread_mutex_lock(&t->worker->proxy->line_lock);
+    gs_list_remove(&t->link);
+    is_granted = t->is_granted;
+    if (!is_granted)
+        release(t->usage, FAIR_PENDING, t->caller);
+    (void)pthread_mutex_unlock(&t->worker->proxy->line_lock);
+    gs_free(t);
+    return is_granted;
+}
+
+void
+fair_set_policy(struct fair_ticket *t, const struct connection_policy *policy)
+{
+    (void)pthread_mutex_lock(&t->worker->proxy->line_lock);
+    t->max_connections = policy ? policy->max_connections : 0;
+    t->max_requests = policy ? policy->max_requests : 0;
+    grant_places(t->usage);
+    (void)pthread_mutex_unlock(&t->worker->proxy->line_lock);
+}
+
+struct pool_waiter *
+fair_next_granted(struct worker *w)
+{
+    struct pool_waiter *waiter = NULL;
+
+    (void)pthread_mutex_lock(&w->proxy->line_lock);
+    if (!gs_list_empty(&w->upstream.granted))
+        waiter = GS_LIST_ENTRY(w->upstream.granted.next, struct fair_ticket, link)->waiter;
+    (void)pthread_mutex_unlock(&w->proxy->line_lock);
+    return waiter;
 }

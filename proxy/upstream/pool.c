@@ -6,9 +6,10 @@
  *                  └▶ else the request is queued, and a connect starts. The first waiter gets
  *                     whichever is ready first: the new connection, or one that is released.
  *
- * connectionPool of a DestinationRule limits the connections, waiters and active requests of a
- * subset over all workers. As in Envoy, each worker may open one connection to each endpoint even
- * if the limit is reached. Callers get fair shares of these limits (fair.h).
+ * connectionPool of a DestinationRule limits what a subset has in use over all workers, so an idle
+ * connection does not count. There are therefore two kinds of waiters. An *admitted* one is within
+ * the limits, and only waits for a connect. A *pending* one has found maxConnections reached. It
+ * waits in a line that all workers share, until somebody frees a place (fair.h).
  *
  * One timer closes all connections that were idle for too long. Connections to instances are closed
  * soon, before the instance would close them. Streams between nodes are kept longer. */
@@ -16,6 +17,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
 #include "proxy/upstream/fair.h"
@@ -110,10 +112,18 @@ connects_enough(const struct pool_queue *q, const struct upstream_options *l, ui
            q->connecting * waiters_of_new(q, l) >= waiting;
 }
 
+static struct pool_waiter *
+first_waiter(const struct pool_queue *q)
+{
+    GS_ASSERT(q->waiting > 0);
+    return GS_LIST_ENTRY(q->admitted > 0 ? q->waiters.next : q->pending.next, struct pool_waiter,
+                         link);
+}
+
 static const struct upstream_options *
 first_options(const struct pool_queue *q)
 {
-    return &GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options;
+    return &first_waiter(q)->options;
 }
 
 static enum pool_kind
@@ -136,25 +146,18 @@ first_available(const struct pool_queue *q)
     return GS_LIST_ENTRY(q->available.next, struct upstream, available);
 }
 
+/* Makes sure that the sweep runs when the oldest idle connection of this kind is due. All kinds
+ * share the timer, so it may be armed already, but for a much later time. */
 static void
-sweep_arm(struct pool *p)
+sweep_arm(struct pool *p, enum pool_kind kind)
 {
-    uint64_t now = p->worker->loop->now_ms;
-    uint64_t next_ms = UINT64_MAX;
+    uint64_t now_ms = p->worker->loop->now_ms, due_ms;
 
-    if (gs_timer_armed(&p->sweep))
+    if (kind == POOL_OWN_LIMIT || gs_list_empty(&p->by_age[kind]))
         return;
-    for (size_t kind = 0; kind < GS_COUNT(idle_max_ms); kind++) {
-        uint64_t age;
-
-        if (gs_list_empty(&p->by_age[kind]))
-            continue;
-        age = now - of_age(p->by_age[kind].next)->idle_since_ms;
-        age = age < idle_max_ms[kind] ? idle_max_ms[kind] - age : 1;
-        next_ms = age < next_ms ? age : next_ms;
-    }
-    if (next_ms != UINT64_MAX)
-        gs_loop_arm(p->worker->loop, &p->sweep, next_ms);
+    due_ms = of_age(p->by_age[kind].next)->idle_since_ms + idle_max_ms[kind];
+    if (!gs_timer_armed(&p->sweep) || due_ms + LOOP_TICK_MS < p->sweep.due_ms)
+        gs_loop_arm(p->worker->loop, &p->sweep, due_ms > now_ms ? due_ms - now_ms : 1);
 }
 
 /* ---- which connections are available ---- */
@@ -173,7 +176,7 @@ begin_idle(struct pool *p, struct upstream *c)
     counter_add(&p->worker->counters.upstream_idle, 1);
     if (c->idle_ms > 0)
         gs_loop_arm(p->worker->loop, &c->timer, c->idle_ms);
-    sweep_arm(p);
+    sweep_arm(p, kind_of(c));
 }
 
 static void
@@ -185,6 +188,26 @@ end_idle(struct pool *p, struct upstream *c)
     counter_sub(&p->worker->counters.upstream_idle, 1);
     if (c->idle_ms > 0)
         gs_loop_disarm(p->worker->loop, &c->timer);
+}
+
+static void
+release_connection(struct pool *p, struct subset_usage *usage)
+{
+    if (!usage)
+        return;
+    usage_release(&usage->connections);
+    fair_serve_line(p->worker->proxy, usage);
+}
+
+/* Makes the connection count for `usage`, in which a place was taken for it, or for nothing if that
+ * is NULL. It gives up the place that it had before. */
+static void
+set_usage(struct pool *p, struct upstream *c, struct subset_usage *usage)
+{
+    struct subset_usage *former = c->usage;
+
+    c->usage = usage;
+    release_connection(p, former);
 }
 
 /* This is the only function that adds a connection to the lists of available and idle ones, or
@@ -201,6 +224,8 @@ pool_update(struct pool *p, struct upstream *c)
         begin_idle(p, c);
     else if (!idle && gs_list_linked(&c->by_age))
         end_idle(p, c);
+    if (c->usage && (idle || upstream_is_closing(c)))
+        set_usage(p, c, NULL);
 }
 
 void
@@ -247,7 +272,8 @@ on_sweep(struct gs_timer *t)
     sweep_kind(p, POOL_INSTANCES);
     sweep_kind(p, POOL_MESH);
     GS_DEBUG_ASSERT((pool_check(p), true));
-    sweep_arm(p);
+    sweep_arm(p, POOL_INSTANCES);
+    sweep_arm(p, POOL_MESH);
 }
 
 void
@@ -288,6 +314,7 @@ check_idle(const struct pool *p, int kind)
         GS_ASSERT(gs_list_linked(&c->available));
         GS_ASSERT(is_available(c));
         GS_ASSERT(c->streams == 0);
+        GS_ASSERT(!c->usage);
         GS_ASSERT(c->mesh == (kind == POOL_MESH));
         GS_ASSERT(q->idle_count > 0);
         last_ms = c->idle_since_ms;
@@ -337,6 +364,12 @@ pool_empty(const struct pool *p)
     return p->open == 0;
 }
 
+bool
+pool_has_waiters(const struct pool *p)
+{
+    return p->waiting > 0;
+}
+
 void
 pool_close(struct pool *p)
 {
@@ -354,59 +387,36 @@ static bool
 take_request(struct pool_waiter *w)
 {
     GS_ASSERT(!w->active);
-    w->active = w->options.usage && fair_take(w->options.usage, FAIR_REQUESTS,
-                                              w->options.policy->max_requests, w->caller);
+    w->active =
+        w->options.usage && fair_take(w->options.usage, w->options.policy->max_requests, w->caller);
     return w->active || !w->options.usage;
 }
 
 static void
-release_request(struct pool_waiter *w)
+release_request(struct pool *p, struct pool_waiter *w)
 {
-    if (w->active)
-        fair_release(w->options.usage, FAIR_REQUESTS, w->caller);
+    if (!w->active)
+        return;
     w->active = false;
+    fair_release(w->options.usage, w->caller);
+    fair_serve_line(p->worker->proxy, w->options.usage);
 }
 
-/* Counts the request as pending and returns true, if the limits let it wait for a connection. If a
- * new connection would be opened for the request, the limit on active requests must have room too,
- * because otherwise the request could not use that connection. */
+/* An HTTP/2 connection carries the requests of only one queue, and may never become idle. So as in
+ * Envoy, a queue may exceed maxConnections by one such connection, if it has none in use that takes
+ * new requests. Otherwise its requests could wait for days. */
 static bool
-take_pending(const struct upstream_options *l, uint32_t caller)
+may_exceed(const struct pool_queue *q, const struct upstream_options *l)
 {
-    const struct connection_policy *p = l->policy;
-    bool connects = p->max_connections == 0 || l->usage->connections < p->max_connections;
-
-    return (!connects || fair_allows(l->usage, FAIR_REQUESTS, p->max_requests, caller)) &&
-           fair_take(l->usage, FAIR_PENDING, p->max_pending, caller);
+    return streams_of_new(q, l) > 1 && q->open == q->retired + q->idle_count;
 }
 
-/* Counts one more connection, if maxConnections allows it. An endpoint may exceed the limit if all
- * its connections are retired, which means that they take no new requests. Otherwise its requests
- * would have to wait for the last streams on those connections, which may last for days. */
+/* Counts one more connection as in use, if maxConnections allows it. */
 static bool
 take_connection(struct pool_queue *q, const struct upstream_options *l)
 {
-    if (!l->usage || usage_take(&l->usage->connections, l->policy->max_connections))
-        return true;
-    return q->open == q->retired && l->tunnel_key == 0 && usage_take(&l->usage->connections, 0);
-}
-
-/* Subsets can share an endpoint, and so its connections, but each connection counts against the
- * limit of only one subset. This makes `c` count for the subset in l->usage. Returns false if that
- * subset is at its limit, unless `always` is set. */
-static bool
-move_connection(struct upstream *c, const struct upstream_options *l, bool always)
-{
-    struct subset_usage **at = &c->usage;
-
-    if (*at == l->usage)
-        return true;
-    if (l->usage && !usage_take(&l->usage->connections, always ? 0 : l->policy->max_connections))
-        return false;
-    if (*at)
-        usage_release(&(*at)->connections);
-    *at = l->usage;
-    return true;
+    return !l->usage ||
+           usage_take(&l->usage->connections, may_exceed(q, l) ? 0 : l->policy->max_connections);
 }
 
 static void
@@ -425,21 +435,12 @@ take_stream(struct pool *p, struct upstream *c, const struct pool_waiter *w)
 
 enum connect_start { CONNECT_STARTED, CONNECT_LIMITED, CONNECT_FAILED };
 
-/* Starts one connect. After CONNECT_LIMITED, a waiter can stay in the queue, because the endpoint
- * has connections, and one of them will be released or closed. */
+/* Starts one connect, for which a place was taken in l->usage. */
 static enum connect_start
-start_connect(struct pool *p, struct pool_queue *q, const struct upstream_options *l)
+open_connection(struct pool *p, struct pool_queue *q, const struct upstream_options *l)
 {
-    if (!take_connection(q, l)) {
-        /* maxConnections is reached. If a connection is available, the waiter cannot use it, so
-         * close it to make room for a new one. */
-        if (!gs_list_empty(&q->available))
-            pool_retire(p, first_available(q));
-        return CONNECT_LIMITED;
-    }
     if (!upstream_connect(p->worker, q, l)) {
-        if (l->usage)
-            usage_release(&l->usage->connections);
+        release_connection(p, l->usage);
         return CONNECT_FAILED;
     }
     q->connecting++;
@@ -449,6 +450,28 @@ start_connect(struct pool *p, struct pool_queue *q, const struct upstream_option
     counter_add(&p->worker->counters.upstream_open, 1);
     atomic_fetch_add_explicit(&slot_of(p, q)->pooled, 1, memory_order_relaxed);
     return CONNECT_STARTED;
+}
+
+/* Takes a place for a new connection. If there is none, an HTTP/2 connection may be in use that the
+ * request must not share. That one is then retired, so that may_exceed() allows another. */
+static bool
+make_room(struct pool *p, struct pool_queue *q, const struct upstream_options *l)
+{
+    if (take_connection(q, l))
+        return true;
+    if (gs_list_empty(&q->available) || first_available(q)->streams == 0)
+        return false;
+    pool_retire(p, first_available(q));
+    return take_connection(q, l);
+}
+
+/* Does one more waiter need a connect? With HTTP/1.1, each one starts its own, up to
+ * POOL_CONNECTS_MAX. It does not rely on a connect that is already in progress, because that may be
+ * a hanging one whose waiter has given up. */
+static bool
+needs_connect(const struct pool_queue *q, const struct upstream_options *l)
+{
+    return !connects_enough(q, l, l->protocol->streams > 1 ? q->admitted + 1 : UINT32_MAX);
 }
 
 static bool
@@ -484,22 +507,121 @@ is_fit_for(struct upstream *c, enum pool_want want)
 }
 
 /* A connection with a free stream that is not stale, or NULL. */
-static struct upstream *
-find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
-               const struct upstream_options *l)
+static inline struct upstream *
+find_available(struct pool *p, struct pool_queue *q, enum pool_want want)
 {
-    GS_ASSERT(want != POOL_NEW);
-    while (!gs_list_empty(&q->available)) {
+    while (want != POOL_NEW && !gs_list_empty(&q->available)) {
         struct upstream *quiet = want == POOL_CHECKED ? find_quiet(q) : NULL;
         struct upstream *c = quiet ? quiet : first_available(q);
 
-        if (!move_connection(c, l, false))
-            return NULL;
         if (GS_HOLDS(is_available(c)) && (quiet || is_fit_for(c, want)))
             return c;
         pool_retire(p, c);
     }
     return NULL;
+}
+
+/* Makes the available connection `c` count for the waiter's subset, and returns it. At the limit,
+ * it instead returns an HTTP/2 connection that counts already and has a free stream, or NULL. */
+static struct upstream *
+claim(struct pool *p, struct upstream *c, const struct pool_waiter *w)
+{
+    if (take_connection(c->queue, &w->options)) {
+        set_usage(p, c, w->options.usage);
+        return c;
+    }
+    if (c->streams_max == 1)
+        return NULL;
+    GS_LIST_EACH_ENTRY(struct upstream, other, &c->queue->available, available) {
+        if (other->usage == w->options.usage && is_fit_for(other, w->want))
+            return other;
+    }
+    return NULL;
+}
+
+/* ---- waiters ---- */
+
+static void
+waiter_add(struct pool *p, struct pool_queue *q, struct pool_waiter *w)
+{
+    w->queue = q;
+    gs_list_push_back(w->ticket ? &q->pending : &q->waiters, &w->link);
+    q->admitted += !w->ticket;
+    q->waiting++;
+    p->waiting++;
+    atomic_fetch_add_explicit(&slot_of(p, q)->pending, 1, memory_order_relaxed);
+}
+
+/* Returns true if the waiter was pending, and has been granted its place. Its request is counted
+ * then, and the caller must use or release the place for its connection. */
+static bool
+waiter_unlink(struct pool *p, struct pool_waiter *w)
+{
+    struct pool_queue *q = w->queue;
+    bool has_place = w->ticket && fair_leave_line(w->ticket);
+
+    GS_ASSERT(q->waiting > 0);
+    GS_ASSERT(p->waiting > 0);
+    gs_list_remove(&w->link);
+    q->admitted -= !w->ticket;
+    w->queue = NULL;
+    w->ticket = NULL;
+    w->active = w->active || has_place;
+    q->waiting--;
+    p->waiting--;
+    atomic_fetch_sub_explicit(&slot_of(p, q)->pending, 1, memory_order_release);
+    return has_place;
+}
+
+static void
+waiter_remove(struct pool *p, struct pool_waiter *w)
+{
+    if (waiter_unlink(p, w))
+        release_connection(p, w->options.usage);
+}
+
+/* Makes the request pending, because maxConnections is reached. A tunnel is refused instead,
+ * because the other tunnels may stay open for days. */
+static enum reason
+wait_for_place(struct pool *p, struct pool_queue *q, struct pool_waiter *w)
+{
+    const struct upstream_options *l = &w->options;
+
+    GS_ASSERT(!w->active);
+    if (l->tunnel_key == 0)
+        w->ticket = fair_join_line(p->worker, l->usage, l->policy, w->caller, w);
+    if (!w->ticket)
+        return REASON_OVERFLOW;
+    waiter_add(p, q, w);
+    return REASON_NONE;
+}
+
+/* Starts a connect for the request, for which a place was taken, and lets it wait for that. */
+static enum reason
+wait_for_connect(struct pool *p, struct pool_queue *q, struct pool_waiter *w)
+{
+    if (open_connection(p, q, &w->options) == CONNECT_FAILED && q->connecting == 0)
+        return REASON_LIMIT; /* there are no descriptors */
+    waiter_add(p, q, w);
+    return REASON_NONE;
+}
+
+/* Queues a request for which no connection is available. */
+static enum reason
+enqueue(struct pool *p, struct pool_queue *q, struct pool_waiter *w)
+{
+    bool connects = needs_connect(q, &w->options);
+
+    if (connects && !make_room(p, q, &w->options))
+        return wait_for_place(p, q, w);
+    if (!take_request(w)) {
+        release_connection(p, connects ? w->options.usage : NULL);
+        return REASON_OVERFLOW;
+    }
+    if (connects)
+        return wait_for_connect(p, q, w);
+    waiter_add(p, q, w);
+    return REASON_NONE;
 }
 
 enum reason
@@ -509,66 +631,31 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
     struct endpoint_state *at = worker_endpoint(p->worker, e);
     const struct upstream_options *l = &waiter->options;
     struct pool_queue *q = queue_of(at, caller, key_of(l));
-    enum connect_start started = CONNECT_STARTED;
+    struct upstream *c = find_available(p, q, want);
 
     GS_ASSERT(!waiter->queue);
     at->mesh = e->mesh; /* the node's address may have changed */
     *out = NULL;
     waiter->caller = caller;
+    waiter->want = want;
     if (l->usage)
         fair_arrive(l->usage, caller, p->worker->loop->now_ms);
-    if (want != POOL_NEW && !gs_list_empty(&q->available)) {
-        if (!take_request(waiter))
-            return REASON_OVERFLOW;
-        *out = find_available(p, q, want, l);
-        if (*out) {
-            take_stream(p, *out, waiter);
-            return REASON_NONE;
-        }
-        release_request(waiter);
+    if (c && c->usage != l->usage)
+        c = claim(p, c, waiter);
+    if (c && !take_request(waiter)) {
+        pool_update(p, c); /* if it stays idle, it gives its place back */
+        return REASON_OVERFLOW;
+    }
+    if (c) {
+        take_stream(p, c, waiter);
+        *out = c;
+        return REASON_NONE;
     }
     /* Requests to hosts outside the mesh get only half of the places for waiters, so that a dead
      * host leaves room for the mesh's own services. */
     if (p->waiting >= POOL_WAITERS_MAX / (e->origin && !e->origin->is_target ? 2 : 1))
         return REASON_LIMIT;
-    if (l->usage && !take_pending(l, caller))
-        return REASON_OVERFLOW;
-    /* With HTTP/1.1, each new waiter starts its own connect, up to POOL_CONNECTS_MAX. It does not
-     * rely on a connect that is already in progress, because that may be a hanging one whose waiter
-     * has given up. */
-    if (!connects_enough(q, l, l->protocol->streams > 1 ? q->waiting + 1 : UINT32_MAX))
-        started = start_connect(p, q, l);
-    if ((started == CONNECT_FAILED && q->connecting == 0) || /* there are no descriptors */
-        (started == CONNECT_LIMITED && l->tunnel_key != 0)) {
-        /* A tunnel does not wait for a free connection, because the other tunnels may stay open for
-         * days. */
-        if (l->usage)
-            fair_release(l->usage, FAIR_PENDING, caller);
-        return started == CONNECT_FAILED ? REASON_LIMIT : REASON_OVERFLOW;
-    }
-    waiter->queue = q;
-    waiter->want = want;
-    gs_list_push_back(&q->waiters, &waiter->link);
-    q->waiting++;
-    p->waiting++;
-    atomic_fetch_add_explicit(&slot_of(p, q)->pending, 1, memory_order_relaxed);
-    return REASON_NONE;
-}
-
-static void
-waiter_remove(struct pool *p, struct pool_waiter *w)
-{
-    struct pool_queue *q = w->queue;
-
-    GS_ASSERT(q->waiting > 0);
-    GS_ASSERT(p->waiting > 0);
-    gs_list_remove(&w->link);
-    w->queue = NULL;
-    if (w->options.usage)
-        fair_release(w->options.usage, FAIR_PENDING, w->caller);
-    q->waiting--;
-    p->waiting--;
-    atomic_fetch_sub_explicit(&slot_of(p, q)->pending, 1, memory_order_release);
+    return enqueue(p, q, waiter);
 }
 
 void
@@ -576,23 +663,59 @@ pool_cancel(struct pool *p, struct pool_waiter *waiter)
 {
     if (waiter->queue)
         waiter_remove(p, waiter);
-    release_request(waiter);
+    release_request(p, waiter);
 }
 
-/* Returns the first waiter of the caller whose turn it is. For a reused connection, it skips the
- * waiters that want POOL_NEW. */
-static struct pool_waiter *
-find_waiter(struct pool_queue *q, bool reused)
+/* Gives a connection to a pending request that has been granted its place. */
+static void
+serve_granted(struct pool *p, struct pool_waiter *w)
+{
+    struct pool_queue *q = w->queue;
+    struct upstream *c = find_available(p, q, w->want);
+    enum reason r;
+
+    GS_ASSERT(waiter_unlink(p, w));
+    if (c) {
+        set_usage(p, c, w->options.usage);
+        take_stream(p, c, w);
+        w->ready(w, c, REASON_NONE);
+    } else if (!needs_connect(q, &w->options)) {
+        release_connection(p, w->options.usage);
+        waiter_add(p, q, w);
+    } else if ((r = wait_for_connect(p, q, w)) != REASON_NONE) {
+        w->ready(w, NULL, r);
+    }
+}
+
+void
+pool_on_wake(struct pool *p)
+{
+    struct pool_waiter *w;
+
+    while (p->waiting > 0 && (w = fair_next_granted(p->worker)))
+        serve_granted(p, w);
+}
+
+/* Returns the waiter that gets the next free stream of `c`, or NULL. A pending one qualifies only
+ * for an HTTP/2 connection, which keeps its place anyway. The place of an HTTP/1 connection goes to
+ * the line instead, in which a request of another worker may be next. */
+static inline struct pool_waiter *
+find_waiter(const struct upstream *c)
 {
     struct pool_waiter *best = NULL;
 
-    GS_LIST_EACH_ENTRY(struct pool_waiter, w, &q->waiters, link) {
+    GS_LIST_EACH_ENTRY(struct pool_waiter, w, &c->queue->waiters, link) {
+        if (!c->reused || w->want != POOL_NEW)
+            return w;
+    }
+    if (c->streams_max == 1)
+        return NULL;
+    GS_LIST_EACH_ENTRY(struct pool_waiter, w, &c->queue->pending, link) {
         const struct subset_usage *u = w->options.usage;
 
-        GS_ASSERT(w->queue == q);
-        if (reused && w->want == POOL_NEW)
+        if (c->reused && w->want == POOL_NEW)
             continue;
-        if (!best && (!u || q->at->remote || !fair_others_wait(u, w->caller)))
+        if (!best && (c->mesh || !fair_others_wait(u, w->caller)))
             return w;
         if (!best || (w->caller != best->caller && u == best->options.usage &&
                       fair_rank(u, w->caller) < fair_rank(u, best->caller)))
@@ -601,48 +724,48 @@ find_waiter(struct pool_queue *q, bool reused)
     return best;
 }
 
+/* Removes the first waiter, which is an admitted one if there is any. The queue must have one. */
 static struct pool_waiter *
-first_waiter(struct pool *p, struct pool_queue *q, bool reused)
+pop_waiter(struct pool *p, struct pool_queue *q)
 {
-    struct pool_waiter *w = find_waiter(q, reused);
+    struct pool_waiter *w = first_waiter(q);
 
-    if (w)
-        waiter_remove(p, w);
+    waiter_remove(p, w);
     return w;
 }
 
-/* Start enough connects for all waiters. If none can be started and none is in progress, all
- * waiters fail. */
+/* Is a connect needed, or possible, that is not in progress yet? */
+static bool
+lacks_connect(const struct pool_queue *q)
+{
+    if (q->admitted > 0)
+        return !connects_enough(q, first_options(q), q->admitted);
+    return q->waiting > 0 && may_exceed(q, first_options(q));
+}
+
+/* Starts enough connects for all waiters, for example after a server has allowed fewer streams than
+ * expected. A waiter for which there is no place becomes pending. If there are no descriptors, and
+ * no connect is in progress, the waiters fail. */
 static void
 serve_waiters(struct pool *p, struct pool_queue *q)
 {
-    enum connect_start started = CONNECT_STARTED;
-    struct pool_waiter *w;
+    while (lacks_connect(q)) {
+        const struct upstream_options *l = first_options(q);
+        enum connect_start started =
+            make_room(p, q, l) ? open_connection(p, q, l) : CONNECT_LIMITED;
+        struct pool_waiter *w;
+        enum reason r;
 
-    while (started == CONNECT_STARTED && q->waiting > 0 &&
-           !connects_enough(q, first_options(q), q->waiting))
-        started = start_connect(p, q, first_options(q));
-    if (started == CONNECT_LIMITED && first_options(q)->tunnel_key == 0)
-        return;
-    while (q->connecting == 0 && (w = first_waiter(p, q, false)))
-        w->ready(w, NULL, started == CONNECT_LIMITED ? REASON_OVERFLOW : REASON_LIMIT);
-}
-
-/* Each caller has its own queue and streams for a remote endpoint. Returns the queue of another
- * caller that waits because of maxConnections and has fewer than `open` connections, or NULL. */
-static struct pool_queue *
-find_starved(struct pool_queue *q, const struct subset_usage *usage, uint32_t open)
-{
-    struct pool_queue *found = NULL;
-
-    GS_LIST_EACH(n, &q->more) { /* a ring of all queues of the endpoint */
-        struct pool_queue *other = GS_LIST_ENTRY(n, struct pool_queue, more);
-
-        if (other->waiting > other->connecting && other->open < (found ? found->open : open) &&
-            first_options(other)->usage == usage)
-            found = other;
+        if (started == CONNECT_STARTED)
+            continue;
+        if (started == CONNECT_FAILED && q->connecting > 0)
+            return;
+        w = pop_waiter(p, q);
+        release_request(p, w);
+        r = started == CONNECT_LIMITED ? wait_for_place(p, q, w) : REASON_LIMIT;
+        if (r != REASON_NONE)
+            w->ready(w, NULL, r);
     }
-    return found;
 }
 
 static bool
@@ -662,7 +785,7 @@ void
 pool_stream_freed(struct pool *p, struct upstream *c)
 {
     struct pool_queue *q = c->queue;
-    struct pool_waiter *w = find_waiter(q, c->reused);
+    struct pool_waiter *w = find_waiter(c);
     bool checked = w && c->reused && w->want == POOL_CHECKED;
 
     if (c->last || upstream_is_closing(c) || ((checked || c->doubtful) && upstream_is_stale(c))) {
@@ -670,19 +793,20 @@ pool_stream_freed(struct pool *p, struct upstream *c)
         serve_waiters(p, q);
         return;
     }
-    if (w && c->reused && w->options.usage && find_starved(q, w->options.usage, q->open - 1)) {
-        pool_retire(p, c); /* pool_closed() then lets the starved caller connect */
-        return;
-    }
-    for (; w && is_available(c); w = find_waiter(q, c->reused)) {
+    for (; w && is_available(c); w = find_waiter(c)) {
+        struct subset_usage *usage = w->options.usage;
+
         waiter_remove(p, w);
-        if (take_request(w)) {
-            (void)move_connection(c, &w->options, true);
-            take_stream(p, c, w);
-            w->ready(w, c, REASON_NONE);
-        } else {
+        if (!w->active && !take_request(w)) {
             w->ready(w, NULL, REASON_OVERFLOW);
+            continue;
         }
+        /* Subsets can share an endpoint, and so its connections, but each connection counts for
+         * only one of them. */
+        if (c->usage != usage && (!usage || usage_take(&usage->connections, 0)))
+            set_usage(p, c, usage);
+        take_stream(p, c, w);
+        w->ready(w, c, REASON_NONE);
     }
     if (is_available(c) && !gs_list_linked(&c->by_age) && !is_worth_keeping(p, c))
         pool_retire(p, c);
@@ -737,7 +861,6 @@ pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
     const char *details = p->worker->upstream.failure;
     uint32_t count = 0;
-    struct pool_waiter *w;
 
     GS_ASSERT(q->connecting > 0);
     q->connecting--;
@@ -746,8 +869,9 @@ pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
         q->last_connect_failed = true;
         counter_add(&p->worker->counters.upstream_connect_failures, 1);
     }
-    for (count = count < q->waiting ? count : q->waiting;
-         count > 0 && (w = first_waiter(p, q, false)); count--) {
+    for (count = GS_MIN(count, q->waiting); count > 0 && q->waiting > 0; count--) {
+        struct pool_waiter *w = pop_waiter(p, q);
+
         p->worker->upstream.failure = details;
         w->ready(w, NULL, why);
     }
@@ -757,20 +881,16 @@ pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 void
 pool_closed(struct pool *p, struct upstream *c)
 {
-    struct pool_queue *q = c->queue, *starved;
+    struct pool_queue *q = c->queue;
 
     GS_ASSERT(p->open > 0);
     GS_ASSERT(q->open > 0);
-    if (c->usage)
-        usage_release(&c->usage->connections);
+    GS_ASSERT(!c->usage);
     p->open--;
     q->open--;
     q->retired -= c->is_retired;
     counter_sub(&p->worker->counters.upstream_open, 1);
     atomic_fetch_sub_explicit(&slot_of(p, q)->pooled, 1, memory_order_release);
-    starved = c->usage ? find_starved(q, c->usage, q->open) : NULL;
-    if (starved)
-        serve_waiters(p, starved);
     serve_waiters(p, q);
     worker_part_closed(p->worker);
 }

@@ -16,7 +16,8 @@ enum pool_want {
  * reason. */
 struct pool_waiter {
     struct gs_list link;
-    struct pool_queue *queue; /* NULL: not waiting */
+    struct pool_queue *queue;   /* NULL: not waiting */
+    struct fair_ticket *ticket; /* set while it is pending, that is, waits for maxConnections */
     enum pool_want want;
     uint32_t caller;
     struct upstream_options options; /* set before pool_acquire() */
@@ -29,6 +30,7 @@ void pool_free(struct pool *p); /* after pool_close(), when it is empty */
 /* Closes idle connections now, and others when they are released. */
 void pool_close(struct pool *p);
 bool pool_empty(const struct pool *p);
+bool pool_has_waiters(const struct pool *p);
 /* Closes idle connections that have TLS or HTTP/2, until about `bytes` are freed. Returns the
  * estimate of what was freed. */
 size_t pool_shed_idle(struct pool *p, size_t bytes);
@@ -45,6 +47,8 @@ enum reason pool_acquire(struct pool *p, const struct endpoint *e, uint32_t call
                          enum pool_want want, struct pool_waiter *waiter, struct upstream **out);
 /* The request does not need a connection any more: it has ended, or is sent again. */
 void pool_cancel(struct pool *p, struct pool_waiter *waiter);
+/* Serves the pending requests for which any worker has freed a place. */
+void pool_on_wake(struct pool *p);
 /* The connection gets no more requests, and closes as soon as its streams have ended. */
 void pool_retire(struct pool *p, struct upstream *u);
 

@@ -206,12 +206,6 @@ on_refused(void *sink, enum stream_end how GS_UNUSED)
 
     if (u->tries_other_family && connect_in_own_family(u))
         return;
-    if (r.may_reopen && u->is_tunnel && u->usage) {
-        /* The pool is about to connect again for this tunnel. A tunnel fails instead of waiting if
-         * maxConnections is reached, so stop counting the failed connection first. */
-        usage_release(&u->usage->connections);
-        u->usage = NULL;
-    }
     if (r.may_reopen)
         upstream_failed(u, REASON_NONE, NULL);
     else if (r.response && u->is_tunnel)

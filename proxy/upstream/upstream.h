@@ -109,7 +109,7 @@ struct upstream {
      * had some in flight. */
     bool is_retired;
     struct pool_queue *queue;
-    struct subset_usage *usage; /* where it is counted; NULL: nowhere */
+    struct subset_usage *usage; /* where it counts while it is in use; otherwise NULL */
     struct gs_list available;   /* in pool_queue.available, while it has a stream to give out */
     struct gs_list by_age;      /* in the pool's list of idle connections, while it is idle */
     uint32_t requests;          /* how many it has carried so far */

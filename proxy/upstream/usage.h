@@ -10,9 +10,9 @@
 struct fair;
 
 struct subset_usage {
-    _Atomic uint32_t connections; /* including idle ones, and streams to other nodes */
-    _Atomic uint32_t pending;     /* requests that wait for a connection */
-    _Atomic uint32_t requests;    /* requests that have a connection */
+    _Atomic uint32_t connections; /* in use or connecting, including streams to other nodes */
+    _Atomic uint32_t pending;     /* requests that wait because of maxConnections */
+    _Atomic uint32_t requests;    /* requests that have a connection, or a connect */
     _Atomic uint32_t retries;     /* requests between a failure and the next response headers */
     struct fair *_Atomic fair;    /* the counts of each caller (fair.h); allocated on first use */
 };
@@ -21,13 +21,12 @@ struct subset_usage {
 static inline bool
 usage_take(_Atomic uint32_t *count, uint32_t max)
 {
-    uint32_t n = atomic_load_explicit(count, memory_order_relaxed);
+    uint32_t n = atomic_load(count);
 
     do {
         if (max > 0 && n >= max)
             return false;
-    } while (!atomic_compare_exchange_weak_explicit(count, &n, n + 1, memory_order_relaxed,
-                                                    memory_order_relaxed));
+    } while (!atomic_compare_exchange_weak(count, &n, n + 1));
     return true;
 }
 
@@ -46,7 +45,7 @@ usage_take_retry(struct subset_usage *u, const struct connection_policy *p)
 static inline void
 usage_release(_Atomic uint32_t *count)
 {
-    uint32_t before = atomic_fetch_sub_explicit(count, 1, memory_order_relaxed);
+    uint32_t before = atomic_fetch_sub(count, 1);
 
     GS_ASSERT(before > 0);
 }

@@ -43,6 +43,11 @@ check_pool(struct reader *r, const struct dr_pool *p)
 
     if (p->place.given && !p->tcp.place.given && !p->http.place.given && !p->place.reported)
         (void)reader_missing(r, NULL, p->tcp.place, "tcp or http is required");
+    if (p->http.max_pending.n > 0 && p->tcp.max_connections.n == 0)
+        reader_warning(r, "http.http1MaxPendingRequests", CODE_POLICY_NO_EFFECT,
+                       p->http.max_pending.place,
+                       "has no effect, because requests wait only for tcp.maxConnections; set "
+                       "that too, or limit them with http2MaxRequests");
     (void)reader_enter(r, GS_SLICE("http.h2UpgradePolicy"));
     reader_require_word(r, NULL, upgrade, "DEFAULT, DO_NOT_UPGRADE, UPGRADE");
     reader_require(r, !is_upgrade || !p->http.client_protocol.yes, NULL, upgrade->place,

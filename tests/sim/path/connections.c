@@ -246,14 +246,16 @@ a_greedy_caller_harms_only_itself(struct mesh *m)
     expect(m, served >= 30 && m->instances[0].asked >= 270); /* of at most 8 x 45 */
 }
 
+/* A place is kept for the other caller only once the limit has refused a request. */
 static void
 a_share_expires(struct mesh *m)
 {
     (void)ask(m, &(struct ask){ .caller = 1 });
+    expect(m, refused_of_many(m) == MANY - 5);
     expect(m, refused_of_many(m) == MANY - 4);
     mesh_run(m, FAIR_ACTIVE_MS * MS);
     expect(m, refused_of_many(m) == MANY - 5);
-    expect(m, node_counters(&m->nodes[0]).upstream_connects <= 10); /* none for a refused request */
+    expect(m, node_counters(&m->nodes[0]).upstream_connects <= 11); /* none for a refused request */
 }
 
 static const struct rate_limit ten_a_second = {
