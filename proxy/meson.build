@@ -81,7 +81,6 @@ proxy_sources = files(
     'agents/providers/model_list.c',
     'agents/providers/model_names.c',
     'agents/providers/preview.c',
-    'agents/providers/silence.c',
     'agents/providers/targets.c',
     'agents/read/api_paths.c',
     'agents/read/blame.c',
@@ -194,6 +193,7 @@ proxy_sources = files(
     'upstream/pool.c',
     'upstream/reach.c',
     'upstream/retry.c',
+    'upstream/silence.c',
     'upstream/upstream.c',
 )
 

@@ -7,11 +7,11 @@
 #include <gossamer/totals.h>
 
 #include "proxy/agents/models/relayed.h"
-#include "proxy/agents/providers/silence.h"
 #include "proxy/state/inbox.h"
 #include "proxy/state/invited.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
+#include "proxy/upstream/silence.h"
 
 /* The finished trace spans of all workers, which wait to be exported. See
  * proxy/telemetry/trace.c. */

@@ -1,6 +1,6 @@
 /* silence.c - detects targets that send no content. The table is a set-associative cache without a
  * lock. An evicted record, or two updates at once, cost at most a few more silent calls. */
-#include "proxy/agents/providers/silence.h"
+#include "proxy/upstream/silence.h"
 
 #include <stddef.h>
 
