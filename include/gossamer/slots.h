@@ -20,7 +20,7 @@ struct slot {                    /* one cache line; any worker accesses it, with
     _Atomic uint64_t ejection; /* 0: not ejected; otherwise see ejection_word() */
     _Atomic uint64_t readmitted_ms;
     _Atomic uint64_t succeeded_ms; /* last successful response; 0: none yet */
-    _Atomic uint32_t panics; /* how often the endpoint was used although unhealthy or ejected */
+    _Atomic uint32_t inbound;      /* those of `active` that other nodes have sent */
     /* Consecutive ejections; reduced by one for each interval without failures. */
     _Atomic uint32_t ejections;
     /* Control thread: how many compiled services (blobs) that are still in use list the
@@ -37,10 +37,22 @@ struct slot {                    /* one cache line; any worker accesses it, with
 } __attribute__((aligned(64)));
 _Static_assert(sizeof(struct slot) == 64, "a slot is one cache line");
 
-/* The rest of an endpoint's state. It is kept apart from struct slot, because successful requests
- * do not need it. */
+/* An endpoint's recent latencies; see proxy/upstream/latency.h. Initially all zero. */
+struct latency_record {
+    _Atomic uint64_t at_ms;             /* of the last sample */
+    _Atomic float weight;               /* about how many samples the averages cover */
+    _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
+};
+
+/* The rest of an endpoint's state. It is kept apart from struct slot, because most requests only
+ * read it. */
 struct slot_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
+    struct latency_record latency;
+    _Atomic uint64_t asked_ms; /* when this node last picked it for a request */
+    /* When the endpoint last answered anybody, when a caller last gave up waiting for it, and when
+     * that last counted as a fault (proxy/exchange/hang.h); 0: never. */
+    _Atomic uint64_t answered_ms, timed_out_ms, hung_ms;
     /* When the last pause ends that the endpoint has asked for with Retry-After. */
     _Atomic uint64_t cooling_until_ms;
     /* Until when requests fail at once if the endpoint is unreachable (proxy/upstream/reach.c). */

@@ -26,6 +26,7 @@
 #include "proxy/exchange/connection.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
+#include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
@@ -73,6 +74,8 @@ attempt_cancel(struct exchange *x, enum reason r)
     if (a->slot) {
         if (a->trial.token != 0)
             outlier_trial_cancelled(a->slot, &a->trial);
+        if (x->route.inbound)
+            atomic_fetch_sub_explicit(&a->slot->inbound, 1, memory_order_relaxed);
         snapshot_request_ended(x->worker->opts->hub, a->slot);
         a->slot = NULL;
     }
@@ -343,6 +346,10 @@ await_response(struct exchange *x)
     if (gs_list_empty(&at->awaiting))
         at->waiting_since_ns = a->started_ns;
     at->asked_ns = a->started_ns;
+    if (at->evidence->asked_ms < w->loop->now_ms) /* so that workers rarely write to it */
+        at->evidence->asked_ms = w->loop->now_ms;
+    if (hang_is_possible(at->evidence, w->loop->now_ms))
+        silence_on_call(&w->proxy->silences, hang_key(x, at->evidence), w->loop->now_ms);
     gs_list_push_back(&at->awaiting, &a->link);
     if (at->remote && !gs_list_linked(&at->watched))
         mesh_out_watch(w->upstream.mesh_out, at);
@@ -371,6 +378,8 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->to.name = x->to.target && x->to.target[0] ? x->to.target : x->to.origin;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
+    if (x->route.inbound)
+        atomic_fetch_add_explicit(&a->slot->inbound, 1, memory_order_relaxed);
     await_response(x);
 }
 
@@ -385,8 +394,9 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
 
     if (e || (s->is_sticky && (e = affinity_recall(x))))
         return e;
-    return s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
-                      : balance_pick(x->worker, s, tried, &x->attempt.trial);
+    e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
+                   : balance_pick(x->worker, s, tried, &x->attempt.trial);
+    return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
 }
 
 /* A server that the calling pod cannot connect to is not ejected (pod_path_takes_blame()). So if
@@ -838,7 +848,7 @@ attempt_judge_status(struct exchange *x, const struct head *h)
 
 /* A trial is a request that tests an ejected endpoint. Returns how long its response must go on
  * without an error before the trial counts as a success. That is at most half of the ejection time,
- * because a trial that lasts longer than the ejection time is ignored. */
+ * because after the whole time, another trial replaces this one. */
 static uint64_t
 trial_limit_ms(const struct exchange *x)
 {

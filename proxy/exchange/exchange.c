@@ -627,6 +627,8 @@ response_data(struct side *to, struct gs_slice bytes)
 {
     struct exchange *x = of_response(to);
 
+    if (x->result.sent == 0 && x->result.is_event_stream)
+        result_first_event(x);
     x->result.sent += bytes.len;
     x->time.moved_ms = x->worker->loop->now_ms;
     if (x->placement)

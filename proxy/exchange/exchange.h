@@ -465,7 +465,8 @@ void result_failure(struct exchange *x, enum reason r); /* no response, or an in
 /* Call it when a reused connection has closed before the response. Returns true if the connection
  * was probably just stale, and false if this counts as a failure of the endpoint. */
 bool result_forgive_stale(struct exchange *x);
-void result_abandoned(struct exchange *x); /* the caller has left */
+void result_first_event(struct exchange *x); /* the body of an event stream has begun */
+void result_abandoned(struct exchange *x);   /* the caller has left */
 /* Call it when the response to a trial, a request that tests an ejected endpoint, has been good for
  * long enough. The trial can then end. */
 void result_trial_lasts(struct exchange *x);

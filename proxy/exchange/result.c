@@ -10,7 +10,7 @@
  *                                         └────────────────▶ success
  *
  * Only requests of this node's applications can eject an endpoint, because other nodes count their
- * own requests. A caller's cancellation or slowness is never a fault. */
+ * own requests. A caller's slowness is never a fault, and hang.h decides about one that gives up. */
 #include <gossamer/limits/http.h>
 
 #include "proxy/exchange/grpc_call.h"
@@ -21,9 +21,12 @@
 
 #include "proxy/agents/agents.h"
 #include "proxy/exchange/canary.h"
+#include "proxy/exchange/hang.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/inference/placement.h"
 #include "proxy/pods/pod_path.h"
+#include "proxy/upstream/latency.h"
 
 /* How long shows_success() remembers a failed task. That is longer than any ejection. */
 #define WORK_FAILED_MS (OUTLIER_MAX_MS + 60000)
@@ -68,14 +71,19 @@ attempt_age_ns(const struct exchange *x)
 
 /* The time of an upload depends on the client, so it is not part of the endpoint's latency. */
 static uint64_t
-latency_ns(const struct exchange *x)
+waited_ns(const struct exchange *x, uint64_t until_ns)
 {
-    uint64_t sent_ns = attempt_uploaded_ns(x),
-             until_ns = x->time.answered_ns ?: x->worker->loop->now_ns;
+    uint64_t sent_ns = attempt_uploaded_ns(x);
 
     return until_ns - (sent_ns > x->attempt.started_ns && sent_ns <= until_ns
                            ? sent_ns
                            : x->attempt.started_ns);
+}
+
+static uint64_t
+latency_ns(const struct exchange *x)
+{
+    return waited_ns(x, x->time.answered_ns ?: x->worker->loop->now_ns);
 }
 
 bool
@@ -165,10 +173,13 @@ asks_http2_for_upgrade(const struct exchange *x, const struct endpoint *e)
            (e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC);
 }
 
+/* Other nodes ignore the fault if the endpoint has answered them after since_ms. */
 static void
-blame_endpoint(struct exchange *x, enum outlier_fault f)
+blame_endpoint(struct exchange *x, enum outlier_fault f, uint64_t since_ms)
 {
-    struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->attempt.subset_stat };
+    struct observation o = { .kind = OBSERVED_FAILURE,
+                             .at_ms = (int64_t)since_ms,
+                             .subset = x->attempt.subset_stat };
     struct subject to;
 
     if (!exchange_is_balanced(x) || !find_subject(x, &to))
@@ -186,7 +197,7 @@ record_fault(struct exchange *x, enum outlier_fault f)
     struct subject to;
 
     if (find_subject(x, &to) && !asks_http2_for_upgrade(x, to.endpoint))
-        blame_endpoint(x, f);
+        blame_endpoint(x, f, x->worker->loop->now_ms);
 }
 
 static void
@@ -201,6 +212,16 @@ record_success(struct exchange *x)
         count_readmission(x);
 }
 
+/* Does the caller have the headers of a response, but still wait for the answer in it? A framework
+ * sends the headers of a stream before the application has done anything. */
+static inline bool
+awaits_answer(const struct exchange *x)
+{
+    if (!x->result.is_event_stream || x->head.idempotent || x->response_ended)
+        return false;
+    return call_is_work(x) ? x->time.answered_ns == 0 : x->result.sent == 0;
+}
+
 void
 result_trial_lasts(struct exchange *x)
 {
@@ -210,18 +231,15 @@ result_trial_lasts(struct exchange *x)
         return;
     if (x->tunnel) /* no bytes have passed yet, so the trial proves nothing */
         outlier_trial_cancelled(a->slot, &a->trial);
-    else if (x->result.reason == REASON_NONE && !call_is_work(x))
-        /* For a task or a tool call, only the result of that work can end the trial. */
+    else if (x->result.reason != REASON_NONE || call_is_work(x))
+        return; /* for a task or a tool call, only the result of that work can end the trial */
+    else if (awaits_answer(x))
+        gs_loop_arm(x->worker->loop, &a->timer, OUTLIER_TRIAL_MS);
+    else
         record_success(x);
 }
 
 /* ---- for operators ---- */
-
-static struct slot_evidence *
-evidence_of(const struct exchange *x, const struct endpoint_state *at)
-{
-    return slots_evidence(x->worker->root->slots, at->slot);
-}
 
 /* Records whether the connect to a server outside the mesh has worked. Such servers have no health
  * check, so operators see this instead. An endpoint that takes its host from the request stands for
@@ -284,9 +302,9 @@ result_tunnel_moved(struct exchange *x)
 static void
 record_failed_work(struct exchange *x, struct endpoint_state *at)
 {
-    unsigned blamed = call_compare_siblings(x, true, evidence_of(x, at)->work_successes);
+    unsigned blamed = call_compare_siblings(x, true, at->evidence->work_successes);
 
-    evidence_of(x, at)->work_failed_ms = x->worker->loop->now_ms;
+    at->evidence->work_failed_ms = x->worker->loop->now_ms;
     balance_count(x->worker, at, blamed > 0 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
     for (blamed = x->attempt.trial.token != 0 ? 1 : blamed; blamed > 0; blamed--)
         record_fault(x, OUTLIER_5XX);
@@ -310,7 +328,7 @@ shows_success(struct exchange *x, const struct endpoint_state *at, enum call_ver
         return true;
     if (at->error_rate == 0 && a->slot->faults == 0 && a->trial.token == 0)
         return true; /* the instance has no errors that a success would clear */
-    failed_ms = evidence_of(x, at)->work_failed_ms;
+    failed_ms = at->evidence->work_failed_ms;
     return failed_ms == 0 || failed_ms + WORK_FAILED_MS < x->worker->loop->now_ms;
 }
 
@@ -332,7 +350,7 @@ decide_by_verdict(struct exchange *x, struct endpoint_state *at, enum reason r)
     else if (v == VERDICT_MISTAKE)
         balance_count(x->worker, at, BALANCE_CLIENT_ERROR);
     else if (v == VERDICT_SUCCESS)
-        (void)call_compare_siblings(x, false, ++evidence_of(x, at)->work_successes);
+        (void)call_compare_siblings(x, false, ++at->evidence->work_successes);
     return v < VERDICT_MISTAKE && r != REASON_TASK_UNKNOWN && shows_success(x, at, v);
 }
 
@@ -581,8 +599,8 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     if (x->canary)
         canary_on_response(x, status, latency_ns(x));
     at->stale_forgiven = false;
-    if (e->may_be_tls && status / 100 == 2 && !x->tunnel && !evidence_of(x, at)->speaks_http)
-        evidence_of(x, at)->speaks_http = true;
+    if (e->may_be_tls && status / 100 == 2 && !x->tunnel && !at->evidence->speaks_http)
+        at->evidence->speaks_http = true;
     record_connection(x, REASON_NONE);
     if (result != BALANCE_SUCCESS)
         balance_observe_error(x->worker, e, latency_ns(x));
@@ -591,7 +609,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
          * comes after the headers. */
         balance_observe(x->worker, e, latency_ns(x));
     if (hidden != REASON_NONE)
-        evidence_of(x, at)->hidden_failure = (uint8_t)hidden;
+        at->evidence->hidden_failure = (uint8_t)hidden;
     /* Count no fault if the caller may have caused it. Also count none for a target that is a
      * service of the mesh, because failing instances of that service are ejected one by one, and
      * because the service may be refusing only this caller. */
@@ -638,6 +656,33 @@ decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned statu
     return fault != OUTLIER_FAULTS;
 }
 
+/* Records that the endpoint has answered after took_ns, so that it does not hang. */
+static inline void
+record_answer(struct exchange *x, struct slot_evidence *evidence, uint64_t took_ns)
+{
+    uint64_t now_ms = x->worker->loop->now_ms;
+    bool is_good = x->result.status < 400 && x->result.reason == REASON_NONE &&
+                   !(x->call && x->call->verdict >= VERDICT_MISTAKE);
+
+    /* All workers share the evidence, so they write to it at most once in a millisecond. */
+    if (evidence->answered_ms < now_ms)
+        evidence->answered_ms = now_ms;
+    if (!exchange_is_balanced(x))
+        return;
+    if (is_good && evidence->latency.at_ms < now_ms)
+        latency_add(&evidence->latency, took_ns, now_ms);
+    if (hang_is_possible(evidence, now_ms) && !x->failover)
+        silence_on_content(&x->worker->proxy->silences, hang_key(x, evidence), took_ns / 1000000,
+                           now_ms);
+}
+
+void
+result_first_event(struct exchange *x)
+{
+    if (x->attempt.undecided && !call_is_work(x) && !x->head.idempotent)
+        record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->worker->loop->now_ns));
+}
+
 /* Decides between success and fault when a response with good headers has ended. A broken upgraded
  * connection is no fault, because its end reveals nothing about the endpoint. */
 static void
@@ -660,20 +705,24 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
             return;
         }
         if (r == REASON_STREAM_ERROR)
-            evidence_of(x, at)->hidden_failure = (uint8_t)r;
+            at->evidence->hidden_failure = (uint8_t)r;
         balance_count(x->worker, at, BALANCE_FAILURE);
         record_fault(x, is_broken ? OUTLIER_LOCAL : OUTLIER_GATEWAY);
         return;
     }
     if (result != RESULT_FAILURE)
         record_outcome(x, at, result);
+    if (awaits_answer(x))
+        return;
+    if (!x->result.is_event_stream || call_is_work(x)) /* otherwise see result_first_event() */
+        record_answer(x, at->evidence, latency_ns(x));
     if (!exchange_is_balanced(x) || !decide_by_verdict(x, at, r))
         return;
     if (x->result.status < 400 && grpc == 0) {
         balance_count(x->worker, at, BALANCE_SUCCESS);
         if ((x->llm || x->failover || x->attempt.has_key) &&
-            evidence_of(x, at)->hidden_failure != REASON_NONE)
-            evidence_of(x, at)->hidden_failure = REASON_NONE;
+            at->evidence->hidden_failure != REASON_NONE)
+            at->evidence->hidden_failure = REASON_NONE;
     }
     record_success(x);
 }
@@ -702,20 +751,44 @@ result_end(struct exchange *x, enum reason r)
     a->cell = NULL;
 }
 
-/* A caller that leaves causes no ejection, but the balancer learns how long it has waited. */
+static void
+record_timeout(struct exchange *x, const struct subject *to)
+{
+    struct attempt *a = &x->attempt;
+    struct worker *w = x->worker;
+    /* The endpoint has not had the request while that was waiting for maxConnections. */
+    uint64_t took_ns = GS_MIN(waited_ns(x, w->loop->now_ns), w->loop->now_ns - a->connected_ns);
+    enum hang_verdict verdict = hang_on_timeout(x, to->subset, to->endpoint, took_ns);
+
+    balance_observe_error(w, to->endpoint, took_ns);
+    if (verdict == HANG_LIKELY) {
+        balance_count(w, worker_endpoint(w, to->endpoint), BALANCE_FAILURE);
+        blame_endpoint(x, OUTLIER_LOCAL, w->loop->now_ms - took_ns / 1000000);
+    } else if (verdict == HANG_UNCLEAR && a->trial.token != 0) {
+        /* Otherwise the very next call would test the endpoint again. */
+        outlier_trial_postponed(a->slot, &a->trial,
+                                w->loop->now_ms + outlier_policy_of(to->subset)->base_ms);
+    }
+}
+
 void
 result_abandoned(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
+    bool awaits_headers = gs_list_linked(&a->link);
+    struct subject to;
 
-    if (!gs_list_linked(&a->link) || result_waits_for_caller(x) || wait_is_open(x) ||
-        slot_is_unreachable(a->slot))
+    if (!awaits_headers && !(a->undecided && exchange_is_balanced(x) && awaits_answer(x)))
         return;
-    /* A caller that gives up a call to a model does not affect the balancer, which all callers
-     * share. Instead, silence.c may send that one caller's later calls to another target. */
-    if (!x->failover)
-        balance_abandoned(x->worker, a->endpoint, latency_ns(x));
-    record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
+    if (result_waits_for_caller(x) || wait_is_open(x) || slot_is_unreachable(a->slot))
+        return;
+    if (awaits_headers)
+        record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
+    /* A hard prompt can keep a provider silent, so that never affects other callers. failover.c
+     * records it for this one. */
+    if (!x->failover && !a->waiter.ticket && !hold_may_cause(x, REASON_RESPONSE_TIMEOUT) &&
+        find_subject(x, &to))
+        record_timeout(x, &to);
 }
 
 void
@@ -739,7 +812,7 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_PEER_REFUSED: /* the other node is starting, stopping or short of memory */
     case REASON_MISDIRECTED:
         if (a->trial.token != 0)
-            outlier_trial_postponed(a->slot, &a->trial, x->worker->loop->now_ms);
+            outlier_trial_postponed(a->slot, &a->trial, x->worker->loop->now_ms + OUTLIER_RETRY_MS);
         break;
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:
@@ -747,7 +820,7 @@ result_failure(struct exchange *x, enum reason r)
         record_connection(x, r);
         if (r != REASON_DNS && pod_path_takes_blame(x))
             return;
-        blame_endpoint(x, OUTLIER_LOCAL);
+        blame_endpoint(x, OUTLIER_LOCAL, x->worker->loop->now_ms);
         break;
     /* Use record_fault(), which excuses an HTTP/2 endpoint that was asked for an upgrade. Such a
      * server may refuse a TLS handshake that offers only HTTP/1.1. */
@@ -765,7 +838,7 @@ result_failure(struct exchange *x, enum reason r)
             record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
-        if (result_waits_for_caller(x))
+        if (result_waits_for_caller(x) || a->waiter.ticket)
             return;
         balance_observe_error(x->worker, a->endpoint, latency_ns(x));
         record_fault(x, OUTLIER_LOCAL);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "proxy/accept/callers.h"
+#include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
 
 #define RANDOM_BIDDERS (BIDDERS_MAX / 4)
@@ -87,7 +88,9 @@ cheapest(struct auction *a)
 
         if (!b->has_bid)
             continue;
-        cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) /
+        /* An instance that hangs looks idle once its callers have given up. */
+        cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) *
+               (1 + hang_load(x, b->endpoint)) /
                (b->endpoint->weight * pick_chance(x->worker, x->route.subset, b->endpoint));
         if (!best || cost < best_cost ||
             (cost == best_cost && bid_wins_tie(&b->bid, &best->bid, x->placement->claim.model))) {
@@ -292,7 +295,8 @@ offer(struct ranking *r, const struct endpoint *e, uint64_t key)
 static bool
 is_candidate(const struct exchange *x, const struct endpoint *e, const struct tried *tried)
 {
-    return !e->origin && !tried_has(tried, e) && !balance_avoids(x->worker, e, tried);
+    return !e->origin && balance_may_use(x->worker, e, tried) &&
+           hang_load(x, e) != SILENCE_PASSED_OVER;
 }
 
 /* Lists the bidders beside `picked`, and returns their number. If there are too many candidates,

@@ -142,7 +142,7 @@ models_insist(struct exchange *x)
     if (!e)
         return refuse_without_model(x);
     if (e->tier != TIER_HEALTHY)
-        balance_count_panic(x->worker, e);
+        counter_add(&x->worker->counters.panics, 1);
     x->attempt.picked = e;
     return step_then(THEN_NEXT);
 }

@@ -53,6 +53,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     at->client_errors = at->cancelled = 0;
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
     at->slot = e->slot;
+    at->evidence = slots_evidence(w->root->slots, e->slot);
     at->addr = e->addr;
     at->remote = !e->local && !e->origin;
     at->owner = e->owner;

@@ -77,6 +77,7 @@ struct endpoint_state {
     struct gs_list watched;
     /* All members from here on are reset when the slot gets another endpoint. */
     uint32_t slot;
+    struct slot_evidence *evidence; /* of that slot */
     /* A reused connection has closed before its response, and that was not counted as a failure.
      * See result_forgive_stale(). */
     bool stale_forgiven;
@@ -88,12 +89,8 @@ struct endpoint_state {
     bool has_just_failed; /* the last attempt was a failure */
     double ewma_ns;       /* peak EWMA of the time to the response headers */
     uint64_t ewma_at_ns;
-    uint64_t success_ns;       /* latency of the last successful response */
     uint64_t waiting_since_ns; /* When `awaiting` last changed from empty to not empty. */
     uint64_t asked_ns;         /* When `awaiting` last got an attempt. */
-    /* When a caller last gave up waiting for this endpoint, and that counted as a failure of the
-     * endpoint. */
-    uint64_t abandoned_ms;
     /* A penalty for failed connections, which the balancer treats like a latency. It is 0 after a
      * success. See balance_failed(). */
     double failure_cost_ns;
@@ -375,11 +372,18 @@ worker_slot(const struct worker *w, const struct endpoint *e)
 /* Returns the number of exchanges in flight at the endpoint. It already includes those that wait
  * for a connection, so do not add them again. If they counted twice, an endpoint with a low weight,
  * which has few open connections, would appear overloaded whenever a few requests arrive at
- * once. */
+ * once.
+ *
+ * The requests of other nodes are left out. This node sees them only at its own instances, so these
+ * would always seem busier than the others. */
 static inline uint32_t
 worker_active(const struct worker *w, const struct endpoint *e)
 {
-    return atomic_load_explicit(&worker_slot(w, e)->active, memory_order_relaxed);
+    const struct slot *s = worker_slot(w, e);
+    uint32_t active = atomic_load_explicit(&s->active, memory_order_relaxed);
+    uint32_t inbound = atomic_load_explicit(&s->inbound, memory_order_relaxed);
+
+    return active > inbound ? active - inbound : 0;
 }
 static inline struct outlier_context
 worker_outlier_context(const struct worker *w, const struct subset *s)
@@ -387,6 +391,6 @@ worker_outlier_context(const struct worker *w, const struct subset *s)
     return (struct outlier_context){ w->root->slots, s, &w->proxy->outlier_lock, w->loop->now_ms };
 }
 
-/* Reports an observation about the endpoint to the control thread, after filling in the endpoint
- * and the time. See observe.c. */
+/* Reports an observation about the endpoint to the control thread, after filling in the endpoint,
+ * and the time if that is 0. See observe.c. */
 void observe_put(struct worker *w, const struct endpoint *e, struct observation o);

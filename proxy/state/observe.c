@@ -14,7 +14,7 @@ observe_put(struct worker *w, const struct endpoint *e, struct observation o)
         return;
     o.slot = e->slot;
     o.endpoint = slots_evidence(w->root->slots, e->slot)->id;
-    o.at_ms = (int64_t)w->loop->now_ms;
+    o.at_ms = o.at_ms ?: (int64_t)w->loop->now_ms;
     if (gs_ring_put(w->observations, &o) && !atomic_exchange(&w->observed, true))
         gs_wake_send(w->opts->observations);
 }

@@ -1,9 +1,10 @@
 /* balance.c - picks an endpoint of a subset: two are drawn at random, and the one with the lower
- * cost is used. Cost = peak EWMA of the latency x (exchanges in flight there from this node + 1).
+ * cost is used. The cost is the number of exchanges in flight there from this node, plus 1. If many
+ * calls have shown that one of the two is slower, its cost is multiplied by that ratio (latency.h).
  *
- * The peak EWMA (from Finagle) is a moving average that jumps up at once after a slow response, and
- * falls slowly. It also decays with time, so that an endpoint that was slow once is used again. An
- * endpoint that was never used has the lowest cost.
+ * If the costs are equal, a mere suspicion can do no harm, so the recent latency decides. That is a
+ * peak EWMA (from Finagle), a moving average that jumps up at once after a slow response, and falls
+ * slowly. It also decays with time, so that an endpoint that was slow once is used again.
  *
  * Errors are fast and keep few requests in flight, so the cost alone would favor a broken endpoint.
  * Three rules prevent that. An error never lowers the latency. An endpoint's chance to be the first
@@ -26,6 +27,7 @@
 #include <gossamer/base/vec.h>
 
 #include "proxy/state/local.h"
+#include "proxy/upstream/latency.h"
 
 #define DECAY_NS 10e9     /* time constant of the average */
 #define FLOOR_NS 1e6      /* lower latencies count as 1 ms, because smaller differences are noise */
@@ -43,7 +45,13 @@
 #define LASTING_MAX (1.0 / 16) /* a higher one would only delay the return of a repaired endpoint */
 #define LASTING_POWER 96       /* each recent failure about halves the reliability */
 #define RELIABILITY_MIN (1.0 / 8)
-#define COMPARED_MAX 16 /* endpoints with which a lasting rate is compared */
+#define COMPARED_MAX 16 /* endpoints with which a lasting rate, or a load, is compared */
+#define QUICK_NS 10e6 /* calls that take less are not worth a search for the least busy endpoint */
+/* One in this many comparisons ignores that an endpoint is slower, so that its recovery shows. */
+#define EXPLORE_ONE_IN 16
+#define LONG_CALL_NS 100e6 /* see take_turns() */
+#define TURNS_MS 600000    /* how long after a cool-down endpoints take turns */
+#define TURN_GAP_MS 2000   /* calls that are further apart need not take turns */
 /* A failure rate of up to 28 % does not lower an endpoint's health. pick.c uses the same factor. */
 #define OVERPROVISIONED 1.4
 /* draw_first() gives up after this many draws, which happens if most endpoints have errors. It then
@@ -249,6 +257,7 @@ latency_cost(const struct endpoint_state *at, uint64_t now_ns)
 }
 
 struct load {
+    const struct endpoint_state *at;
     double latency_ns;
     double silent_ns; /* for how long requests have waited without any response */
     double requests;  /* in flight, including the new one */
@@ -262,7 +271,7 @@ load_of(struct worker *w, const struct endpoint *e)
         at->waiting_since_ns > at->ewma_at_ns ? at->waiting_since_ns : at->ewma_at_ns;
 
     GS_ASSERT(at->slot == e->slot);
-    return (struct load){ latency_cost(at, w->loop->now_ns),
+    return (struct load){ at, latency_cost(at, w->loop->now_ns),
                           gs_list_empty(&at->awaiting) ? 0 : (double)(w->loop->now_ns - since_ns),
                           worker_active(w, e) + 1.0 };
 }
@@ -278,16 +287,60 @@ latency_beside(const struct load *l, const struct load *other)
     return silent_ns > l->latency_ns ? silent_ns : l->latency_ns;
 }
 
+/* Returns the factor by which recent failures make the endpoint dearer than `other`. */
+static double
+failure_factor(const struct worker *w, const struct load *l, const struct load *other)
+{
+    if (l->at->failure_cost_ns == 0)
+        return 1;
+    return fmax(failure_cost(l->at, w->loop->now_ns) / latency_beside(other, l), 1);
+}
+
+static bool
+has_short_calls(const struct load *l)
+{
+    return l->at->ewma_ns > 0 && l->at->ewma_ns < LONG_CALL_NS;
+}
+
+/* Should the endpoint that has had the latest request leave this one to the other? Suppose that each
+ * instance accepts two calls a second. Chance, or a lower load, would then give one of them several
+ * calls in a row, and it would refuse some, although round robin stays within the limit.
+ *
+ * So equally busy endpoints take turns at long calls, whose recent latency shows little anyway.
+ * After a Retry-After, endpoints take turns unless one is far busier. */
+static bool
+take_turns(const struct worker *w, const struct load *a, const struct load *b)
+{
+    const struct slot_evidence *x = a->at->evidence, *y = b->at->evidence;
+    uint64_t cooled_ms = GS_MAX(x->cooling_until_ms, y->cooling_until_ms);
+    bool are_alike;
+
+    if (cooled_ms != 0 && w->loop->now_ms < cooled_ms + TURNS_MS)
+        are_alike = fmax(a->requests, b->requests) <= 2 * fmin(a->requests, b->requests) + 2;
+    else
+        are_alike = a->requests == b->requests && !has_short_calls(a) && !has_short_calls(b);
+    return are_alike && x->asked_ms != y->asked_ms &&
+           w->loop->now_ms < GS_MAX(x->asked_ms, y->asked_ms) + TURN_GAP_MS;
+}
+
 /* Is b better than a? Similar latencies count as equal. Otherwise the slightly faster endpoint
  * would get all requests of a client that sends one at a time. */
 static bool
-costs_less(const struct load *b, const struct load *a)
+costs_less(struct worker *w, const struct load *b, const struct load *a)
 {
-    double a_ns = latency_beside(a, b), b_ns = latency_beside(b, a);
+    double ratio =
+        latency_ratio(&b->at->evidence->latency, &a->at->evidence->latency, w->loop->now_ms);
 
-    if (b_ns < a_ns * SIMILAR_RATIO && a_ns < b_ns * SIMILAR_RATIO)
+    if (ratio != 1 && gs_rng_below(&w->loop->rng, EXPLORE_ONE_IN) == 0)
+        ratio = 1;
+    ratio *= failure_factor(w, b, a) / failure_factor(w, a, b);
+    if (ratio >= SIMILAR_RATIO || ratio <= 1 / SIMILAR_RATIO)
+        return b->requests * ratio < a->requests;
+    if (take_turns(w, a, b))
+        return b->at->evidence->asked_ms < a->at->evidence->asked_ms;
+    if (b->requests != a->requests)
         return b->requests < a->requests;
-    return b_ns * b->requests < a_ns * a->requests;
+    return latency_beside(b, a) * SIMILAR_RATIO <= latency_beside(a, b);
 }
 
 /* ---- weights ---- */
@@ -362,15 +415,46 @@ balance_better(struct worker *w, const struct subset *s, const struct endpoint *
                                                                                      : first;
     load_first = load_of(w, first);
     load_other = load_of(w, other);
-    if (!costs_less(&load_other, &load_first))
+    if (!costs_less(w, &load_other, &load_first))
         return first;
     if (!worker_endpoint(w, other)->has_errors)
         return other;
     /* An unreliable endpoint has little load because it is rarely drawn first. That must not win it
      * the requests back, but it may still replace an endpoint that is far slower. */
     load_other.requests /= balance_reliability(w, s, other);
-    return costs_less(&load_other, &load_first) && balance_may_replace(w, first, other) ? other
-                                                                                        : first;
+    return costs_less(w, &load_other, &load_first) && balance_may_replace(w, first, other) ? other
+                                                                                           : first;
+}
+
+/* Has the endpoint just answered quickly? */
+static bool
+is_quick(struct worker *w, const struct endpoint *e)
+{
+    const struct endpoint_state *at = worker_endpoint(w, e);
+
+    return at->ewma_ns < QUICK_NS && w->loop->now_ns - at->ewma_at_ns < (uint64_t)QUICK_NS;
+}
+
+/* Suppose that an agent starts three long calls at three instances. Round robin gives each instance
+ * one, but two random draws would often miss the idle instance. */
+const struct endpoint *
+balance_least_busy(struct worker *w, const struct subset *s, const struct endpoint_group *g,
+                   const struct tried *tried, const struct endpoint *best)
+{
+    uint32_t from;
+
+    if (g->count <= 2 || worker_active(w, best) == 0 || is_quick(w, best))
+        return best;
+    from = gs_rng_below(&w->loop->rng, g->count);
+    for (uint32_t i = 0; i < GS_MIN(g->count, COMPARED_MAX); i++) {
+        const struct endpoint *e = g->endpoints[(from + i) % g->count];
+        bool is_rival = e != best && e->weight == best->weight && worker_slot(w, e)->faults == 0;
+
+        if (is_rival && worker_active(w, e) <= worker_active(w, best) &&
+            balance_may_use(w, e, tried))
+            best = balance_better(w, s, best, e);
+    }
+    return best;
 }
 
 static void
@@ -392,61 +476,64 @@ draw_two(struct worker *w, const struct subset *s, const struct endpoint *two[2]
 #define REDRAWS 4      /* draws in a large subset, before ejected.c looks at every endpoint */
 #define LARGE_SUBSET 8 /* a subset with more endpoints is large */
 
-/* Draws two usable endpoints. Returns false if every draw included an endpoint that must be
- * avoided, for example because it is ejected or unreachable. It also returns false as soon as it
- * draws an endpoint whose ejection time is over, because that one needs a trial request. */
+/* Lets the request test `e` if that is ejected, and its time is over. */
 static bool
-draw_usable(struct worker *w, const struct subset *s, const struct tried *tried,
-            const struct endpoint *two[2])
+start_trial(struct worker *w, const struct subset *s, const struct endpoint *e,
+            const struct tried *tried, struct outlier_trial *trial)
+{
+    struct outlier_context context = worker_outlier_context(w, s);
+
+    return balance_is_due(w, e, tried) &&
+           outlier_trial_start(&context, worker_slot(w, e), false, trial);
+}
+
+/* Picks for a first attempt. Returns NULL if every draw included an endpoint that must be avoided,
+ * for example because it is ejected or unreachable.
+ *
+ * A request becomes a trial only if its very first draw is the ejected endpoint, so that trials
+ * take no more than that endpoint's normal share. Otherwise, if calls are further apart than the
+ * ejection time, every call would go to the broken endpoint. */
+static const struct endpoint *
+pick_by_draws(struct worker *w, const struct subset *s, const struct tried *tried,
+              struct outlier_trial *trial)
 {
     for (int i = 0; i < (s->count > LARGE_SUBSET ? REDRAWS : 1); i++) {
-        const struct slot *a, *b;
-        uint64_t ejected_a, ejected_b;
+        const struct endpoint *two[2];
 
         draw_two(w, s, two);
-        a = worker_slot(w, two[0]);
-        b = worker_slot(w, two[1]);
-        ejected_a = atomic_load_explicit(&a->ejection, memory_order_relaxed);
-        ejected_b = atomic_load_explicit(&b->ejection, memory_order_relaxed);
-        if (!balance_avoids(w, two[0], tried) && !balance_avoids(w, two[1], tried))
-            return true;
-        if ((ejected_a && ejection_until_ms(ejected_a) <= w->loop->now_ms) ||
-            (ejected_b && ejection_until_ms(ejected_b) <= w->loop->now_ms))
-            return false;
+        if (!tried->is_narrowed && !balance_avoids(w, two[0], tried) &&
+            !balance_avoids(w, two[1], tried))
+            return balance_better(w, s, two[0], two[1]);
+        if (i == 0 && start_trial(w, s, two[0], tried, trial))
+            return two[0];
     }
-    return false;
+    return NULL;
 }
 
 const struct endpoint *
 balance_pick(struct worker *w, const struct subset *s, const struct tried *tried,
              struct outlier_trial *trial)
 {
-    const struct endpoint *two[2];
-    const struct endpoint *e;
+    const struct endpoint *e = NULL;
 
     if (s->count == 0)
         return NULL;
-    if (tried->count > 0 || tried->is_narrowed)
-        e = ejected_pick(w, s, tried, trial);
-    else if (s->count == 1 && !outlier_is_ejected(worker_slot(w, s->endpoints[0])))
+    if (tried->count == 0 && s->count > 1)
+        e = pick_by_draws(w, s, tried, trial);
+    else if (tried->count == 0 && !outlier_is_ejected(worker_slot(w, s->endpoints[0])))
         e = s->endpoints[0];
-    else if (s->count > 1 && draw_usable(w, s, tried, two))
-        e = balance_better(w, s, two[0], two[1]);
-    else
+    if (!e)
         e = ejected_pick(w, s, tried, trial);
+    if (s->count > 2 && tried->count == 0 && trial->token == 0)
+        e = balance_least_busy(
+            w, s, &(struct endpoint_group){ .endpoints = s->endpoints, .count = s->count }, tried,
+            e);
     GS_ASSERT(e);
     if (s->panic && !outlier_is_ejected(worker_slot(w, e)))
         /* Count the use of an unhealthy endpoint. If it is also ejected, ejected_pick() has already
          * counted it. */
-        balance_count_panic(w, e);
+        counter_add(&w->counters.panics, 1);
     return e;
-}
-
-void
-balance_count_panic(struct worker *w, const struct endpoint *e)
-{
-    atomic_fetch_add_explicit(&worker_slot(w, e)->panics, 1, memory_order_relaxed);
-    counter_add(&w->counters.panics, 1);
 }
 
 /* ---- results ---- */
@@ -476,7 +563,6 @@ balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_ns)
 
         set_latency(w, at, at->ewma_ns * keep + took * (1 - keep));
     }
-    at->success_ns = took_ns;
     at->failure_cost_ns = 0;
 }
 
@@ -487,30 +573,6 @@ balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_
 
     if ((double)took_ns > decayed(at->ewma_ns, at->ewma_at_ns, w->loop->now_ns, DECAY_NS))
         set_latency(w, at, (double)took_ns);
-}
-
-/* Handles a caller that has given up waiting for the response headers. If it has waited no longer
- * than the endpoint usually takes, that reveals nothing about the endpoint. After a clearly longer
- * wait, the endpoint may be hanging. That counts as a failure only if, since this request began, no
- * other request to the endpoint has succeeded or was abandoned and counted as a failure. So a burst
- * of cancellations counts as one failure, or as none if other requests succeed meanwhile. */
-void
-balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns)
-{
-    struct endpoint_state *at = worker_endpoint(w, e);
-    uint64_t started_ms = w->loop->now_ms - waited_ns / 1000000;
-
-    balance_observe_error(w, e, waited_ns);
-    if ((double)waited_ns <= SIMILAR_RATIO * fmax((double)at->success_ns, FLOOR_NS))
-        return;
-    if (started_ms < at->good_ms || started_ms < at->abandoned_ms) {
-        at->error_rate = next_rate(at->error_rate, 1);
-        at->has_errors = true;
-        at->counted_ms = w->loop->now_ms;
-        return;
-    }
-    at->abandoned_ms = w->loop->now_ms;
-    balance_count(w, at, BALANCE_FAILURE);
 }
 
 void

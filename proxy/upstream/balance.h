@@ -56,8 +56,7 @@ tried_has(const struct tried *t, const struct endpoint *e)
         return true;
     return GS_ANY(i, t->count, t->slots[i] == e->slot);
 }
-/* Should this request avoid the endpoint now? A caller that has drawn such an endpoint must let
- * ejected_pick() decide, because that also starts the trials that re-admit endpoints. */
+/* Should this request avoid the endpoint now? It may still go there as a trial. */
 static inline bool
 balance_avoids(const struct worker *w, const struct endpoint *e, const struct tried *request)
 {
@@ -67,6 +66,25 @@ balance_avoids(const struct worker *w, const struct endpoint *e, const struct tr
            (atomic_load_explicit(&s->cooling, memory_order_relaxed) &&
             cooling_until_ms(w, e, request->head) > 0);
 }
+/* Is the endpoint usable for this request, and not tried yet? */
+static inline bool
+balance_may_use(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    return !tried_has(request, e) && !balance_avoids(w, e, request);
+}
+/* Is the endpoint's ejection time over, so that this request could test it? Only a first attempt
+ * may be such a trial. */
+static inline bool
+balance_is_due(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    const struct slot *s = worker_slot(w, e);
+    uint64_t ejection = atomic_load_explicit(&s->ejection, memory_order_relaxed);
+
+    if (ejection == 0 || ejection_until_ms(ejection) > w->loop->now_ms || request->count > 0)
+        return false;
+    return !tried_has(request, e) && !slot_is_unreachable(s) &&
+           cooling_until_ms(w, e, request->head) == 0;
+}
 /* Pick an endpoint of the subset: if possible, one that was not tried and is not ejected. NULL: the
  * subset is empty. trial: set if the endpoint is ejected and this request tests it. */
 const struct endpoint *balance_pick(struct worker *w, const struct subset *s,
@@ -74,8 +92,11 @@ const struct endpoint *balance_pick(struct worker *w, const struct subset *s,
 /* Returns the better one of two endpoints. Pass them in the order in which they were drawn. */
 const struct endpoint *balance_better(struct worker *w, const struct subset *s,
                                       const struct endpoint *first, const struct endpoint *other);
-/* Count the use of an endpoint that is ejected or unhealthy, because there was no better one. */
-void balance_count_panic(struct worker *w, const struct endpoint *e);
+/* Returns `best`, which is the better of two, or an endpoint of its group that is better still
+ * because it has fewer requests in flight. */
+const struct endpoint *balance_least_busy(struct worker *w, const struct subset *s,
+                                          const struct endpoint_group *g, const struct tried *tried,
+                                          const struct endpoint *best);
 /* When the balancer draws an endpoint, it accepts the draw only with a certain probability. Both
  * functions return such a probability, above 0 and up to 1. The score falls with any recent error,
  * including 4xx responses. The health falls only with failures, and ignores rare ones. */
@@ -107,9 +128,6 @@ void balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_n
 void balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_ns);
 /* Records an attempt that got no valid response. Calls balance_count() itself. */
 void balance_failed(struct worker *w, const struct endpoint *e, uint64_t started_ns);
-/* Records that the caller has given up after waiting waited_ns for the response headers. If that
- * counts as a failure of the endpoint, this function calls balance_count() itself. */
-void balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns);
 /* Records that the endpoint has responded without a failure. For a while after that, the node
  * trusts this success more than a report by gossip that the endpoint's node is dead. */
 void balance_succeeded(struct worker *w, const struct endpoint *e);

@@ -155,7 +155,7 @@ ejected_prefers_local(const struct worker *w, const struct subset *s, const stru
     for (uint32_t i = 0; i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
 
-        if (e->local && !tried_has(tried, e) && !balance_avoids(w, e, tried))
+        if (e->local && balance_may_use(w, e, tried))
             return true;
     }
     return false;
@@ -165,7 +165,7 @@ ejected_prefers_local(const struct worker *w, const struct subset *s, const stru
 static const struct endpoint *
 panic_pick(struct worker *w, const struct endpoint *e)
 {
-    balance_count_panic(w, e);
+    counter_add(&w->counters.panics, 1);
     return e;
 }
 
@@ -234,8 +234,8 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
     e = c.usable.count > 0 ? better(w, s, &c.usable) : c.next_cooling;
     if (c.next_ejected && tried->count == 0 &&
         cooling_until_ms(w, c.next_ejected, tried->head) == 0 &&
-        outlier_trial_start(&context, worker_slot(w, c.next_ejected),
-                            may_try_early(w, policy, e, c.next_ejected), trial))
+        may_try_early(w, policy, e, c.next_ejected) &&
+        outlier_trial_start(&context, worker_slot(w, c.next_ejected), true, trial))
         return c.next_ejected;
     return e;
 }

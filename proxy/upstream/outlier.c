@@ -273,6 +273,12 @@ finish_trial(struct slot *s, struct outlier_trial *trial, uint64_t becomes)
 bool
 outlier_trial_succeeded(struct slot *s, struct outlier_trial *trial, uint64_t now_ms)
 {
+    uint64_t running = atomic_load_explicit(&s->ejection, memory_order_acquire);
+
+    /* If calls take longer than the ejection time, each trial is replaced before it ends. Its
+     * success must still count, or the endpoint would never return. */
+    if (running & EJECTION_TRIED)
+        trial->token = running;
     if (!finish_trial(s, trial, 0))
         return false;
     atomic_store_explicit(&s->faults, 0, memory_order_relaxed);
@@ -317,10 +323,9 @@ outlier_trial_cancelled(struct slot *s, struct outlier_trial *trial)
 }
 
 void
-outlier_trial_postponed(struct slot *s, struct outlier_trial *trial, uint64_t now_ms)
+outlier_trial_postponed(struct slot *s, struct outlier_trial *trial, uint64_t again_ms)
 {
     uint64_t until_ms = ejection_until_ms(trial->before);
-    uint64_t again_ms = now_ms + OUTLIER_RETRY_MS;
 
     GS_ASSERT(trial->before != 0);
     (void)finish_trial(s, trial,

@@ -99,11 +99,11 @@ struct outlier_trial { /* part of a request; all zero: the request is not a tria
 };
 
 /* Starts a trial. Returns false if the ejection time is not over, or if another trial is in flight.
- * With `early`, a trial may start before that time is over. A trial that lasts longer than the
- * ejection time no longer counts, and another one can then start. */
+ * With `early`, a trial may start before that time is over. If a trial lasts longer than the
+ * ejection time, another one can replace it. */
 bool outlier_trial_start(const struct outlier_context *p, struct slot *s, bool early,
                          struct outlier_trial *trial);
-/* True: the endpoint was re-admitted. False: another trial has replaced this one. */
+/* True: the endpoint was re-admitted. False: a later trial has already ended. */
 bool outlier_trial_succeeded(struct slot *s, struct outlier_trial *trial, uint64_t now_ms);
 /* Records that the trial request has failed. Returns true if the endpoint was ejected again, for a
  * longer time. Returns false in three cases: the policy does not count such faults, so the endpoint
@@ -112,6 +112,5 @@ bool outlier_trial_succeeded(struct slot *s, struct outlier_trial *trial, uint64
 bool outlier_trial_failed(const struct outlier_context *p, struct slot *s,
                           struct outlier_trial *trial, enum outlier_fault f);
 void outlier_trial_cancelled(struct slot *s, struct outlier_trial *trial);
-/* The request did not reach the endpoint. The next trial starts after OUTLIER_RETRY_MS at the
- * earliest. */
-void outlier_trial_postponed(struct slot *s, struct outlier_trial *trial, uint64_t now_ms);
+/* The trial has proved nothing, and the next one should not start before again_ms. */
+void outlier_trial_postponed(struct slot *s, struct outlier_trial *trial, uint64_t again_ms);

@@ -33,17 +33,7 @@ struct picking {
 static bool
 is_available(const struct picking *p, const struct endpoint *e)
 {
-    const struct slot *s = worker_slot(p->worker, e);
-    uint64_t ejection = atomic_load_explicit(&s->ejection, memory_order_relaxed);
-    bool is_due;
-
-    if (tried_has(p->tried, e))
-        return false;
-    if (!balance_avoids(p->worker, e, p->tried))
-        return true;
-    is_due = ejection != 0 && ejection_until_ms(ejection) <= p->worker->loop->now_ms;
-    return is_due && p->tried->count == 0 && !slot_is_unreachable(s) &&
-           cooling_until_ms(p->worker, e, p->tried->head) == 0;
+    return balance_may_use(p->worker, e, p->tried) || balance_is_due(p->worker, e, p->tried);
 }
 
 /* Returns how much the endpoint adds to its group's health, from 0 to 1. One that mostly fails adds
@@ -211,7 +201,7 @@ draw(const struct picking *p, const struct endpoint_group *g, const struct endpo
 
 /* Draws two endpoints, and returns the less loaded one. The second endpoint never wins if it is
  * less far into its warm-up than the first. Its load is low on purpose then, and is no reason to
- * give it more requests. */
+ * give it more requests. The same holds for an ejected endpoint. */
 static const struct endpoint *
 better_of_two(const struct picking *p, const struct endpoint_group *g)
 {
@@ -219,7 +209,8 @@ better_of_two(const struct picking *p, const struct endpoint_group *g)
     const struct endpoint *other = first ? draw(p, g, first) : NULL;
 
     if (!other || warmth_of(p, other) < warmth_of(p, first) ||
-        outlier_is_ejected(worker_slot(p->worker, first)))
+        outlier_is_ejected(worker_slot(p->worker, first)) ||
+        outlier_is_ejected(worker_slot(p->worker, other)))
         return first;
     if (p->subset->balance->kind == BALANCE_LATENCY || first->weight != other->weight)
         return balance_better(p->worker, p->subset, first, other);
@@ -227,6 +218,19 @@ better_of_two(const struct picking *p, const struct endpoint_group *g)
         (worker_active(p->worker, first) + 1) * balance_reliability(p->worker, p->subset, other))
         return first;
     return balance_may_replace(p->worker, first, other) ? other : first;
+}
+
+static const struct endpoint *
+by_load(const struct picking *p, const struct endpoint_group *g)
+{
+    const struct balance_policy *b = p->subset->balance;
+    const struct endpoint *e = better_of_two(p, g);
+
+    /* LEAST_REQUEST compares only two, as in Envoy, and a warm-up relies on the draws. */
+    if (!e || b->kind != BALANCE_LATENCY || b->warmup.duration_ms > 0 ||
+        outlier_is_ejected(worker_slot(p->worker, e)))
+        return e;
+    return balance_least_busy(p->worker, p->subset, g, p->tried, e);
 }
 
 /* Picks by consistent hash. If a key's endpoint is not available, the next one in the table is
@@ -257,7 +261,7 @@ pick_in_group(const struct picking *p, const struct endpoint_group *g)
     switch (p->subset->balance->kind) {
     case BALANCE_LATENCY:
     case BALANCE_LEAST_REQUEST:
-        return better_of_two(p, g);
+        return by_load(p, g);
     case BALANCE_RING_HASH:
     case BALANCE_MAGLEV:
         return p->hints->key ? by_hash(p, g) : draw(p, g, NULL);
@@ -294,7 +298,7 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
                !outlier_trial_start(&context, worker_slot(w, e), false, trial)))
         return balance_pick(w, s, tried, trial);
     if (s->panic)
-        balance_count_panic(w, e);
+        counter_add(&w->counters.panics, 1);
     return e;
 }
 

@@ -1,4 +1,4 @@
-/* silence.c - detects targets that send no content. The table is a set-associative cache without a
+/* silence.c - detects endpoints that send no content. The table is a set-associative cache without a
  * lock. An evicted record, or two updates at once, cost at most a few more silent calls. */
 #include "proxy/upstream/silence.h"
 
@@ -8,8 +8,10 @@
 #include <gossamer/limits/requests.h>
 
 #define WAYS 8
-/* A target is skipped after this many calls in a row to which it has sent no content. */
+/* An endpoint is skipped after this many calls in a row to which it has sent no content. */
 #define CALLS_MIN 3
+/* A silent call counts as load for this many times its own wait. */
+#define SUSPECTED_WAITS 20
 
 static struct silence *
 set_of(struct silences *all, uint64_t key)
@@ -66,13 +68,16 @@ silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint6
     s->calls = s->trials = 0;
 }
 
-/* Counts a call that has got no content from the target. After CALLS_MIN such calls, the target is
+/* Counts a call that has got no content from the endpoint. After CALLS_MIN such calls, the endpoint is
  * skipped for a while. A caller might cancel many calls at the same moment, which proves nothing
- * about the target. So the last of the calls must have begun after the first one had ended. */
+ * about the endpoint. So the last of the calls must have begun after the first one had ended. */
 static void
 count_call(struct silence *s, uint64_t began_ms, uint64_t now_ms)
 {
-    if (s->trial_ms > 0 || began_ms < s->content_ms)
+    if (began_ms < s->content_ms)
+        return;
+    s->suspected_until_ms = now_ms + SUSPECTED_WAITS * (now_ms - began_ms);
+    if (s->trial_ms > 0)
         return;
     if (s->calls == 0)
         s->round_ms = now_ms;
@@ -82,9 +87,9 @@ count_call(struct silence *s, uint64_t began_ms, uint64_t now_ms)
         s->trial_ms = now_ms + OUTLIER_BASE_MS;
 }
 
-/* Reasoning models can take minutes before their first token. Suppose that this target has just
+/* Reasoning models can take minutes before their first token. Suppose that this endpoint has just
  * sent content after 90 s. If the caller then gives a call up after 30 s, that does not count,
- * unless the target has sent no content for OUTLIER_MAX_MS. */
+ * unless the endpoint has sent no content for OUTLIER_MAX_MS. */
 void
 silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms)
 {
@@ -109,6 +114,16 @@ silence_passes_over(struct silences *all, uint64_t key, uint64_t now_ms)
     const struct silence *s = find(all, key);
 
     return s && s->trial_ms > now_ms;
+}
+
+uint32_t
+silence_load(struct silences *all, uint64_t key, uint64_t now_ms)
+{
+    const struct silence *s = find(all, key);
+
+    if (s && s->trial_ms > now_ms)
+        return SILENCE_PASSED_OVER;
+    return s && s->suspected_until_ms > now_ms ? s->calls : 0;
 }
 
 void

@@ -1,7 +1,7 @@
-/* silence.h - detects targets that accept model calls, but send no content before the caller gives
- * up. Such a call is *silent*. How long is too long depends on the caller, and a hard prompt can
- * cause silence too. So each caller has its own record for each target, and only that caller's
- * calls pass over the target.
+/* silence.h - detects endpoints that accept calls, but send no content before the caller gives up.
+ * Such a call is *silent*. How long is too long depends on the caller, and a hard prompt can cause
+ * silence too. So each caller has its own record for each endpoint, and only that caller's calls
+ * pass over the endpoint.
  *
  *     in use ──several calls end in silence──▶ passed over ──time is over──▶ one trial
  *        ▲                                          ▲                          │    │
@@ -14,18 +14,22 @@
 
 #define SILENCE_RECORDS 1024
 /* If a caller leaves sooner than this, its call counts as cancelled, and not as a call for which
- * the target has sent no content. */
+ * the endpoint has sent no content. */
 #define SILENCE_MIN_MS 250
+/* How long after the last silent call of any caller the records of an instance are still read. */
+#define SILENCE_KEPT_MS 3600000
+#define SILENCE_PASSED_OVER (1u << 30) /* a result of silence_load(), above any real load */
 
 struct silence {
-    _Atomic uint64_t key;        /* a hash of the target and the caller */
+    _Atomic uint64_t key;        /* a hash of the endpoint and the caller */
     _Atomic uint64_t content_ms; /* when a call last ended with content */
     /* When the first call without content ended, counting from content_ms. */
     _Atomic uint64_t round_ms;
-    /* When the next trial is due, which is a call that tests a skipped target. It is 0 if the
-     * target is not being skipped. */
+    /* When the next trial is due, which is a call that tests a skipped endpoint. It is 0 if the
+     * endpoint is not being skipped. */
     _Atomic uint64_t trial_ms;
-    _Atomic uint32_t slowest_ms; /* the longest recent wait that led to content */
+    _Atomic uint64_t suspected_until_ms; /* `calls` count as load until then */
+    _Atomic uint32_t slowest_ms;         /* the longest recent wait that led to content */
     _Atomic uint16_t calls, trials;
 };
 
@@ -40,10 +44,14 @@ struct silences {
 void silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
 void silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
 /* Call this when a call has got an error instead of content, if the error came too late for a
- * failover and is not of a kind that ejects a target. The call then counts like one that got no
+ * failover and is not of a kind that ejects an endpoint. The call then counts like one that got no
  * content at all. */
 void silence_on_error(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
 bool silence_passes_over(struct silences *all, uint64_t key, uint64_t now_ms);
-/* Call this when a call goes to the target. If the target is being skipped and a test of it is due,
+/* Returns how many requests the caller should add to those that the endpoint has in flight: one for
+ * each of its last few calls there that were silent. So after a single timeout, a caller that makes
+ * one call at a time goes elsewhere, but a burst is still spread. */
+uint32_t silence_load(struct silences *all, uint64_t key, uint64_t now_ms);
+/* Call this when a call goes to the endpoint. If the endpoint is being skipped and a test of it is due,
  * this call counts as that test (a trial). */
 void silence_on_call(struct silences *all, uint64_t key, uint64_t now_ms);

@@ -306,9 +306,9 @@ test_trial_that_ends_without_a_verdict(void **state)
     /* No result for as long as the ejection lasted: another request may test it. */
     b.pool.now_ms += 1;
     assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &other));
+    assert_true(outlier_trial_failed(&b.pool, slot(&b, 0), &other, OUTLIER_LOCAL));
     assert_false(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms)); /* too late */
     assert_true(outlier_is_ejected(slot(&b, 0)));
-    assert_true(outlier_trial_failed(&b.pool, slot(&b, 0), &other, OUTLIER_LOCAL));
     assert_int_equal(out_for(&b, 0), 2 * OUTLIER_BASE_MS);
     bench_fini(&b);
 }

@@ -509,7 +509,6 @@ test_ejected_endpoint_is_not_picked(void **state)
     assert_int_equal(p.hits[0], PICKS);
     assert_int_equal(p.trials[0], 1);
     assert_int_equal(atomic_load(&b.worker.counters.panics), PICKS - 1);
-    assert_int_equal(atomic_load(&slots_at(b.root.slots, 0)->panics), PICKS - 1);
     bench_fini(&b);
 }
 

@@ -128,7 +128,6 @@ slot_release(struct slots *s, uint32_t n)
     atomic_store_explicit(&c->ejection, 0, memory_order_relaxed);
     atomic_store_explicit(&c->readmitted_ms, 0, memory_order_relaxed);
     atomic_store_explicit(&c->succeeded_ms, 0, memory_order_relaxed);
-    atomic_store_explicit(&c->panics, 0, memory_order_relaxed);
     atomic_store_explicit(&c->ejections, 0, memory_order_relaxed);
     atomic_store_explicit(&c->unreachable, false, memory_order_relaxed);
     atomic_store_explicit(&c->watched, false, memory_order_relaxed);

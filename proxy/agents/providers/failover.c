@@ -13,13 +13,9 @@
 
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/preview.h"
+#include "proxy/exchange/hang.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/request.h"
-
-/* hash_caller() distinguishes the clients of one caller by headers such as User-Agent, but only
- * into this many kinds. Otherwise a caller could fill the table of silence.h by changing those
- * headers. */
-#define CLIENT_KINDS 64
 
 /* How much an error helps the caller, from least to most. If all targets fail, the caller gets the
  * error with the highest rank, and among errors of that rank the one that came first. */
@@ -35,9 +31,7 @@ struct kept_error {
 struct failover { /* in the arena of the exchange */
     /* Reads the response of the current attempt. It is NULL until the request is sent. */
     struct preview *preview;
-    /* The result of hash_caller(), or 0 if the node does not track which targets send this caller
-     * no content (silence.h). */
-    uint64_t caller;
+    bool tracks_silence; /* the node records which targets send this caller no content */
     /* A hash of the caller and the current target; the key of their record in silence.h. */
     uint64_t key;
     bool has_callers_key; /* the caller may have chosen the current target's key or account */
@@ -72,26 +66,6 @@ failover_error_shape(const struct head *h)
     return a->id != API_OPENAI || is_for_model(h) ? a->error : NULL;
 }
 
-/* Identifies the caller for silence.h. Applications without an identity share one name, although
- * one may wait much longer than another. So the hash includes the User-Agent, and the magnitude of
- * the timeout that the SDKs of OpenAI and Anthropic send in a header. */
-static uint64_t
-hash_caller(const struct exchange *x)
-{
-    const struct field *agent = head_find(&x->head, GS_SLICE("user-agent"));
-    const struct field *timeout = head_find(&x->head, GS_SLICE("x-stainless-read-timeout"));
-    uint64_t kind = agent ? gs_hash(agent->value.ptr, agent->value.len, 0) : 0, seconds = 0;
-    const char *name = x->caller ? x->caller : "";
-    struct gs_slice rest, whole;
-
-    if (!timeout)
-        timeout = head_find(&x->head, GS_SLICE("x-stainless-timeout"));
-    rest = timeout ? timeout->value : GS_SLICE_NONE;
-    if (gs_slice_cut(&rest, '.', &whole) && gs_slice_to_u64(whole, &seconds))
-        kind += 64 - (uint64_t)__builtin_clzll(seconds | 1);
-    return gs_hash(name, strlen(name), x->worker->opts->seed + kind % CLIENT_KINDS) | 1;
-}
-
 void
 failover_begin(struct exchange *x)
 {
@@ -102,8 +76,7 @@ failover_begin(struct exchange *x)
     if (h->is_grpc || h->is_connect || h->upgrade.len > 0 || !is_for_model(h))
         return;
     x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
-    if (x->route.subset->count > 1 && !h->idempotent)
-        x->failover->caller = hash_caller(x);
+    x->failover->tracks_silence = x->route.subset->count > 1 && !h->idempotent;
     request_wish(x, REQUEST_UNCOMPRESSED);
 }
 
@@ -112,13 +85,13 @@ failover_begin(struct exchange *x)
 static uint64_t
 key_of(const struct exchange *x, const struct endpoint *e)
 {
-    return gs_hash(&e->hash, sizeof(e->hash), x->failover->caller);
+    return hang_key(x, slots_evidence(x->worker->root->slots, e->slot));
 }
 
 static bool
 is_silent(const struct exchange *x, const struct endpoint *e)
 {
-    return x->failover->caller != 0 &&
+    return x->failover->tracks_silence &&
            silence_passes_over(&x->worker->proxy->silences, key_of(x, e), x->worker->loop->now_ms);
 }
 
@@ -162,7 +135,7 @@ failover_pick(struct exchange *x, const struct endpoint *picked)
      * that the caller gets the real result of this attempt. */
     if (!f->kept.response && f->kept.reason == REASON_RESPONSE_TIMEOUT && is_silent(x, e))
         f->kept.rank = RANK_NONE;
-    if (f->caller != 0) {
+    if (f->tracks_silence) {
         f->key = key_of(x, e);
         silence_on_call(&x->worker->proxy->silences, f->key, x->worker->loop->now_ms);
     }
@@ -208,7 +181,7 @@ record_silence(struct exchange *x, const struct preview *p, enum reason r)
     bool gave_up =
         r == REASON_RESPONSE_TIMEOUT || (r == REASON_CLIENT_LEFT && waited_ms >= SILENCE_MIN_MS);
 
-    GS_ASSERT(x->failover->caller != 0); /* otherwise `key` is not set */
+    GS_ASSERT(x->failover->tracks_silence); /* otherwise `key` is not set */
     if (gave_up && !p->has_ended && waited_ms > p->longest_ms) {
         if (!result_waits_for_caller(x) && x->time.blocked_since_ms == 0)
             silence_on_nothing(all, x->failover->key, waited_ms, now_ms);
@@ -413,13 +386,13 @@ failover_on_attempt_end(struct exchange *x, enum reason r)
     preview_stop(p);
     if (r == REASON_STREAM_ERROR && p->blame != BLAME_NOBODY && p->blame != BLAME_SERVER)
         x->attempt.caller_erred = refusal_of(x, p->blame) == REASON_NONE || f->has_callers_key;
-    if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->caller != 0 &&
+    if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->tracks_silence &&
         x->time.responded_ns)
         silence_on_error(&x->worker->proxy->silences, f->key, preview_waited_ms(p),
                          x->worker->loop->now_ms);
     if (p->head.status >= 300 || p->blame != BLAME_NOBODY)
         return;
-    if (f->caller != 0)
+    if (f->tracks_silence)
         record_silence(x, p, r);
     if (r == REASON_CLIENT_LEFT && !p->has_content && !p->has_ended)
         /* The caller has left after the headers but before any content, so the status must not

@@ -105,6 +105,191 @@ idle_connections_close_on_time(struct mesh *m)
     }
 }
 
+/* ---- balancing ---- */
+
+static void
+set_moods(struct mesh *m, const char *first, const char *others)
+{
+    GS_EACH(struct instance, i, m->instances, m->instance_count) {
+        instance_mood(i, i->index == 0 ? first : others);
+        i->asked = 0;
+    }
+}
+
+/* Starts calls at regular gaps, without waiting for their ends. */
+static void
+trickle(struct mesh *m, uint32_t count, uint64_t gap_ns, const struct ask *a)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        (void)ask_start(m, a);
+        mesh_run(m, gap_ns);
+    }
+}
+
+static void
+expect_even_burst(struct mesh *m, uint32_t each, const struct ask *a)
+{
+    burst(m, each * m->instance_count, a);
+    GS_EACH(const struct instance, i, m->instances, m->instance_count)
+        expect(m, i->asked == each);
+    (void)finish(m);
+}
+
+static void
+a_fan_out_is_even(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    for (uint32_t each = 8; each > 0; each--) {
+        expect_even_burst(m, each, POST(.how = "late:1000"));
+        (void)ask(m, POST(.how = "late:12000"));
+    }
+}
+
+/* Node 1 sees the calls of node 0 at its own instance, but not those at the other one. */
+static void
+calls_of_other_nodes_skew_nothing(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    burst(m, 20, POST(.how = "late:5000"));
+    expect_even_burst(m, 10, POST(.how = "late:1000", .node = &m->nodes[1]));
+}
+
+static void
+a_slower_instance_gets_less(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "late:10000", "late:1000");
+    trickle(m, 80, 30 * SECOND, POST());
+    expect(m, m->instances[0].asked <= 20);
+    burst(m, 30, POST());
+    expect(m, m->instances[0].asked > 0 && m->instances[0].asked <= 11);
+    (void)finish(m);
+    set_moods(m, "late:1000", "late:1000");
+    burst(m, 30, POST());
+    (void)finish(m);
+    expect_even_burst(m, 15, POST());
+}
+
+/* ---- ejection ---- */
+
+#define OTHER_CLIENT .fields = "user-agent: other\r\n"
+
+static bool
+is_ejected(const struct mesh *m)
+{
+    return node_ejects(&m->nodes[0], &m->instances[0]);
+}
+
+static void
+eject(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "ok");
+    ask_until(m, is_ejected(m));
+}
+
+/* No other call runs meanwhile, so nothing shows that the other instance would have answered. */
+static void
+a_timeout_steers_its_caller(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "hang", "late:1000");
+    trickle(m, 14, 40 * SECOND, POST(.leaves_ms = 30000));
+    expect(m, finish(m) == 1 && !is_ejected(m));
+    expect_even_burst(m, 10, POST(.how = "late:1000", OTHER_CLIENT));
+    burst(m, 20, POST(.how = "late:1000"));
+    expect(m, m->instances[0].asked >= 9);
+}
+
+static void
+expect_ejection(struct mesh *m, const char *hang)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, hang, "late:10000");
+    trickle(m, 30, 300 * MS, POST(.leaves_ms = 29000));
+    expect(m, finish(m) >= OUTLIER_ERRORS && is_ejected(m));
+}
+
+static void
+a_hang_is_ejected(struct mesh *m)
+{
+    expect_ejection(m, "hang");
+}
+
+static void
+a_hang_after_the_headers_is_ejected(struct mesh *m)
+{
+    expect_ejection(m, "open_events");
+}
+
+/* In the first round, the first instance answers others. In the second, it is known to take longer
+ * than the caller waits. */
+static void
+an_impatient_caller_ejects_nothing(struct mesh *m)
+{
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }");
+    set_moods(m, "late:20000", "late:1000");
+    for (int i = 0; i < 20; i++) {
+        trickle(m, 2, 300 * MS, POST(.leaves_ms = 10000));
+        burst(m, 4, POST(.how = "late:10", OTHER_CLIENT));
+        expect(m, node_slot(&m->nodes[0], &m->instances[0])->faults == 0);
+    }
+    trickle(m, 200, 100 * MS, POST(OTHER_CLIENT));
+    (void)finish(m);
+    trickle(m, 30, 300 * MS, POST(.leaves_ms = 10000, .fields = "user-agent: third\r\n"));
+    (void)finish(m);
+    expect(m, m->instances[0].asked > 100 && !is_ejected(m));
+}
+
+static void
+ended_long_polls_eject_nothing(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "hang", "late:5000");
+    burst(m, 40, POST(.leaves_ms = 20000));
+    expect(m, finish(m) == 20 && !is_ejected(m));
+}
+
+static void
+an_abandoned_trial_is_not_repeated(struct mesh *m)
+{
+    eject(m);
+    mesh_run(m, OUTLIER_BASE_MS * MS);
+    set_moods(m, "hang", "ok");
+    for (int i = 0; i < 40 && m->instances[0].asked == 0; i++)
+        (void)ask(m, POST(.leaves_ms = 20000));
+    trickle(m, 20, SECOND, POST(.leaves_ms = 20000, OTHER_CLIENT));
+    expect(m, m->instances[0].asked == 1);
+}
+
+/* The first policy is served by pick.c, and the second one by balance.c. */
+static void
+trials_take_a_normal_share(struct mesh *m)
+{
+    static const char *const policies[] = {
+        "outlierDetection: { baseEjectionTime: 1ms }, loadBalancer: { simple: LEAST_REQUEST }",
+        "outlierDetection: { baseEjectionTime: 1ms }, "
+        "loadBalancer: { localityLbSetting: { enabled: false } }",
+    };
+
+    for (size_t i = 0; i < GS_COUNT(policies); i++) {
+        whole_use_policy(m, policies[i]);
+        eject(m);
+        set_moods(m, "500", "late:5000");
+        trickle(m, 100, SECOND, POST());
+        expect(m, m->instances[0].asked > 0 && m->instances[0].asked <= 65);
+    }
+}
+
+static void
+a_trial_of_minutes_readmits(struct mesh *m)
+{
+    eject(m);
+    set_moods(m, "late:120000", "late:120000");
+    trickle(m, 180, SECOND, POST());
+    expect(m, !is_ejected(m));
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "pace." #run, run, .where = place, .setup = { WHOLE, .workers = 4, __VA_ARGS__ }           \
@@ -115,5 +300,16 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(waiters_of_all_workers_take_turns, ANYWHERE),
     SCENARIO(a_raised_limit_reaches_waiters, ANYWHERE),
     SCENARIO(idle_connections_close_on_time, ONLY_THERE),
+    SCENARIO(a_fan_out_is_even, ANYWHERE, .instances = 3),
+    SCENARIO(calls_of_other_nodes_skew_nothing, ONLY_THERE),
+    SCENARIO(a_slower_instance_gets_less, ONLY_HERE),
+    SCENARIO(a_timeout_steers_its_caller, ANYWHERE),
+    SCENARIO(a_hang_is_ejected, ANYWHERE),
+    SCENARIO(a_hang_after_the_headers_is_ejected, ANYWHERE),
+    SCENARIO(an_impatient_caller_ejects_nothing, ONLY_THERE),
+    SCENARIO(ended_long_polls_eject_nothing, ONLY_THERE),
+    SCENARIO(an_abandoned_trial_is_not_repeated, ONLY_THERE),
+    SCENARIO(trials_take_a_normal_share, ONLY_THERE),
+    SCENARIO(a_trial_of_minutes_readmits, ONLY_THERE),
     { NULL },
 };

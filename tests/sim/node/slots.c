@@ -589,7 +589,7 @@ a_lost_race_is_handed_back(struct mesh *m)
 
         mesh_until(m, a->over && b->over);
         expect(m, has_succeeded(a) && has_succeeded(b) && a->arrivals[0].at != b->arrivals[0].at);
-        mesh_run(m, 100 * MS);
+        mesh_run(m, 3 * SECOND); /* otherwise the nodes may take turns so that they never meet */
     }
     for (const struct node *n = m->nodes; n < m->nodes + m->node_count; n++) {
         struct stat_sum s = node_stat(n);

@@ -1,0 +1,168 @@
+/* hang.c - steers a caller away from the endpoints at which it has timed out, and decides whether
+ * such a timeout also concerns other callers. */
+#include "proxy/exchange/hang.h"
+
+#include "proxy/upstream/latency.h"
+
+/* hang_key() distinguishes the clients of one caller by headers such as User-Agent, but only into
+ * this many kinds. Otherwise a caller could fill the table of silence.h by changing those
+ * headers. */
+#define CLIENT_KINDS 64
+#define UNUSUAL_RATIO 1.25 /* a wait of this many times the endpoint's usual latency is unusual */
+/* A wait below SILENCE_MIN_MS is still a timeout if it was this many times the usual latency, as
+ * with a deadline of 100 ms for a cache. */
+#define EXTREME_RATIO 20
+#define WITNESSES_MAX 64 /* other endpoints among which has_witness() looks */
+
+static struct slot_evidence *
+evidence_of(const struct exchange *x, const struct endpoint *e)
+{
+    return slots_evidence(x->worker->root->slots, e->slot);
+}
+
+/* Applications without an identity share one name, although one may wait much longer than another.
+ * So the key includes the User-Agent, and the magnitude of the timeout that the SDKs of OpenAI and
+ * Anthropic send in a header. */
+uint64_t
+hang_key(const struct exchange *x, const struct slot_evidence *endpoint)
+{
+    const struct field *agent = head_find(&x->head, GS_SLICE("user-agent"));
+    const struct field *timeout = head_find(&x->head, GS_SLICE("x-stainless-read-timeout"));
+    uint64_t kind = agent ? gs_hash(agent->value.ptr, agent->value.len, 0) : 0, seconds = 0;
+    const char *name = x->caller ? x->caller : "";
+    struct gs_slice rest, whole;
+
+    if (!timeout)
+        timeout = head_find(&x->head, GS_SLICE("x-stainless-timeout"));
+    rest = timeout ? timeout->value : GS_SLICE_NONE;
+    if (gs_slice_cut(&rest, '.', &whole) && gs_slice_to_u64(whole, &seconds))
+        kind += 64 - (uint64_t)__builtin_clzll(seconds | 1);
+    return gs_hash(name, strlen(name), x->worker->opts->seed + endpoint->id + kind % CLIENT_KINDS);
+}
+
+/* ---- the caller's own calls ---- */
+
+uint32_t
+hang_load(const struct exchange *x, const struct endpoint *e)
+{
+    const struct slot_evidence *evidence = evidence_of(x, e);
+    uint64_t now_ms = x->worker->loop->now_ms;
+
+    if (!hang_is_possible(evidence, now_ms))
+        return 0;
+    return silence_load(&x->worker->proxy->silences, hang_key(x, evidence), now_ms);
+}
+
+/* A timeout is only a suspicion, so it moves no request that belongs to a certain endpoint. A call
+ * to a provider has its own order of targets, which failover.c follows. */
+static bool
+may_go_anywhere(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    bool is_bound = x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
+
+    return !is_bound && !x->failover && !outlier_is_disabled(outlier_policy_of(s));
+}
+
+/* Returns the endpoint that the balancer picks if it leaves out those in `tried`, or NULL if that
+ * one is not usable. */
+static const struct endpoint *
+pick_other(struct exchange *x, const struct tried *tried)
+{
+    const struct subset *s = x->route.subset;
+    struct outlier_trial trial = { .token = 0 };
+    const struct endpoint *e;
+
+    if (!GS_ANY(i, s->count, balance_may_use(x->worker, s->endpoints[i], tried)))
+        return NULL;
+    e = s->balance ? pick_endpoint(x->worker, s, tried, &(struct pick_hints){ 0 }, &trial)
+                   : balance_pick(x->worker, s, tried, &trial);
+    if (trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, e), &trial);
+    return balance_may_use(x->worker, e, tried) ? e : NULL;
+}
+
+static bool
+is_in_same_group(const struct subset *s, const struct endpoint *a, const struct endpoint *b)
+{
+    uint32_t count;
+
+    return pick_group_of(s, a, &count) == pick_group_of(s, b, &count);
+}
+
+/* A request leaves its zone or priority only if the caller passes over the endpoint there. */
+const struct endpoint *
+hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried *tried)
+{
+    const struct endpoint *best = picked, *e = picked;
+    uint32_t load = may_go_anywhere(x) ? hang_load(x, picked) : 0, best_load = load;
+    struct tried seen = *tried;
+
+    while (load > 0 && seen.count < TRIED_MAX) {
+        seen.slots[seen.count++] = e->slot;
+        e = pick_other(x, &seen);
+        if (!e || (best_load != SILENCE_PASSED_OVER && !is_in_same_group(x->route.subset, best, e)))
+            break;
+        load = hang_load(x, e);
+        if (load < best_load &&
+            load + worker_active(x->worker, e) <= best_load + worker_active(x->worker, best)) {
+            best = e;
+            best_load = load;
+        }
+    }
+    if (best != picked && x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+    return best;
+}
+
+/* ---- everybody's calls ---- */
+
+/* Returns when the endpoint last gave anybody what this request has waited for. A server that hangs
+ * may still send the headers of a stream, so these count only if this request has got none. */
+static uint64_t
+answered_ms(const struct exchange *x, const struct endpoint *e)
+{
+    uint64_t answer_ms = evidence_of(x, e)->answered_ms;
+    uint64_t headers_ms = x->time.responded_ns == 0 ? worker_slot(x->worker, e)->succeeded_ms : 0;
+
+    return GS_MAX(answer_ms, headers_ms);
+}
+
+/* Has another endpoint answered since then? One at which a caller has timed out even later does not
+ * count, because the callers then seem to give up everywhere. */
+static bool
+has_witness(const struct exchange *x, const struct subset *s, uint64_t since_ms)
+{
+    for (uint32_t i = 0; i < s->count; i += s->count / WITNESSES_MAX + 1) {
+        uint64_t at_ms = answered_ms(x, s->endpoints[i]);
+
+        if (at_ms >= since_ms && at_ms > evidence_of(x, s->endpoints[i])->timed_out_ms)
+            return true;
+    }
+    return false;
+}
+
+enum hang_verdict
+hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
+                uint64_t waited_ns)
+{
+    struct slot_evidence *evidence = evidence_of(x, e);
+    uint64_t now_ms = x->worker->loop->now_ms, waited_ms = waited_ns / 1000000;
+    uint64_t began_ms = now_ms - waited_ms;
+    double usual_ns = latency_usual_ns(&evidence->latency);
+    bool is_extreme = usual_ns > 0 && (double)waited_ns > EXTREME_RATIO * usual_ns;
+
+    if (waited_ms < SILENCE_MIN_MS && !is_extreme)
+        return HANG_NONE;
+    evidence->timed_out_ms = now_ms;
+    silence_on_nothing(&x->worker->proxy->silences, hang_key(x, evidence), waited_ms, now_ms);
+    if ((double)waited_ns <= UNUSUAL_RATIO * usual_ns)
+        return HANG_NONE;
+    if (answered_ms(x, e) > began_ms || !has_witness(x, s, began_ms + 1))
+        return HANG_UNCLEAR;
+    /* A worker that stops ends all its long polls in one moment, which counts only once. */
+    if (now_ms < evidence->hung_ms + SILENCE_MIN_MS)
+        return HANG_UNCLEAR;
+    evidence->hung_ms = now_ms;
+    return HANG_LIKELY;
+}

@@ -1,0 +1,39 @@
+/* hang.h - recognizes an endpoint that hangs, from the callers who give up waiting for it.
+ *
+ * Most calls have no timeout in the mesh, so the node only sees that a caller has left. The
+ * endpoint may hang, but the caller may also be impatient, or have ended a long poll. So such a
+ * timeout has two effects, which need different evidence:
+ *
+ *     for the caller itself    its next calls prefer other endpoints, at once (silence.h)
+ *     for all other callers    it counts towards an ejection, but only if the endpoint has
+ *                              answered nobody meanwhile, while another endpoint has */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+
+/* Returns the key under which silence.h records this caller's calls to the endpoint. */
+uint64_t hang_key(const struct exchange *x, const struct slot_evidence *endpoint);
+
+/* Has any caller recently timed out at the endpoint? If not, no caller has a reason to avoid it. */
+static inline bool
+hang_is_possible(const struct slot_evidence *endpoint, uint64_t now_ms)
+{
+    uint64_t at_ms = atomic_load_explicit(&endpoint->timed_out_ms, memory_order_relaxed);
+
+    return at_ms != 0 && now_ms < at_ms + SILENCE_KEPT_MS;
+}
+
+/* Returns silence_load() for this caller at the endpoint. */
+uint32_t hang_load(const struct exchange *x, const struct endpoint *e);
+/* Returns `picked`, or a better endpoint if this caller has recently timed out at that one. */
+const struct endpoint *hang_steer(struct exchange *x, const struct endpoint *picked,
+                                  const struct tried *tried);
+
+enum hang_verdict {
+    HANG_NONE,    /* the caller has left too early to learn anything about the endpoint */
+    HANG_UNCLEAR, /* it has waited unusually long, but the endpoint may still work */
+    HANG_LIKELY,  /* count a fault */
+};
+/* Records that the caller has given up after waiting waited_ns for an answer of `e`. */
+enum hang_verdict hang_on_timeout(struct exchange *x, const struct subset *s,
+                                  const struct endpoint *e, uint64_t waited_ns);
