@@ -158,6 +158,14 @@ is_public(const struct evidence *e, const struct observation *o)
            atomic_load(&slots_at(slots_of(e), o->slot)->ejection) != 0;
 }
 
+static int64_t
+refresh_ms(const struct evidence *e, const struct observation *published)
+{
+    int64_t age_ms = published->kind == OBSERVED_FAILURE ? e->published_ms - published->at_ms : 0;
+
+    return GS_MAX(age_ms / 4, EVIDENCE_REFRESH_MS);
+}
+
 /* When the record should be written again; INT64_MAX: never. */
 static int64_t
 due_ms(const struct evidence *e)
@@ -168,7 +176,7 @@ due_ms(const struct evidence *e)
         const struct observation *is = &e->own.items[i].seen, *was = &e->own.items[i].published;
 
         if (was->kind != 0)
-            due = e->published_ms + EVIDENCE_REFRESH_MS;
+            due = GS_MIN(due, e->published_ms + refresh_ms(e, was));
         if (is_public(e, is) && (was->kind == 0 || is->until_ms > was->until_ms + EXTENDED_MS ||
                                  memcmp(is->failures, was->failures, sizeof(is->failures)) != 0))
             due = 0;

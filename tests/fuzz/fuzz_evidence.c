@@ -12,7 +12,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     for (size_t i = 0; i < count; i++) {
         GS_ASSERT(items[i].at_ms <= 0);
-        GS_ASSERT(items[i].until_ms <= COOLING_MAX_MS);
+        GS_ASSERT(items[i].until_ms <=
+                  (items[i].kind == OBSERVED_COOLING ? COOLING_MAX_MS : EVIDENCE_TTL_MS));
         for (size_t k = 0; k < GS_COUNT(items[i].failures); k++)
             GS_ASSERT(items[i].failures[k] <= EVIDENCE_FAILURES);
     }

@@ -47,9 +47,12 @@
 /* After this many failures of an endpoint in a row, a node publishes them to the other nodes.
  * Further failures do not raise the published count. */
 #define EVIDENCE_FAILURES 2
-#define EVIDENCE_TTL_MS 30000 /* how long evidence counts after the last failure */
+/* How long evidence counts after the last failure, unless a success refutes it. At one call in ten
+ * seconds, minutes can pass before the next node meets the same endpoint. */
+#define EVIDENCE_TTL_MS 600000
 /* How often a node rewrites its record of evidence. The times in the record are relative, so this
- * limits how wrong they are for a node that gets the record late. */
+ * limits how wrong they are for a node that gets the record late. Old evidence is rewritten
+ * less often, after a quarter of its age. */
 #define EVIDENCE_REFRESH_MS 5000
 /* How many times in a row a node may rewrite its record of evidence without a pause. */
 #define EVIDENCE_BURST 10

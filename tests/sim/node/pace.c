@@ -290,6 +290,17 @@ a_trial_of_minutes_readmits(struct mesh *m)
     expect(m, !is_ejected(m));
 }
 
+/* Five nodes together make one call in ten seconds. */
+static void
+rare_failures_are_shared(struct mesh *m)
+{
+    whole_use_policy(m, "outlierDetection: { baseEjectionTime: 1h }");
+    set_moods(m, "503", "ok");
+    for (uint32_t i = 0; i < 150; i++)
+        trickle(m, 1, 10 * SECOND, POST(.node = &m->nodes[i % m->node_count]));
+    expect(m, finish(m) <= 10);
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "pace." #run, run, .where = place, .setup = { WHOLE, .workers = 4, __VA_ARGS__ }           \
@@ -311,5 +322,6 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(an_abandoned_trial_is_not_repeated, ONLY_THERE),
     SCENARIO(trials_take_a_normal_share, ONLY_THERE),
     SCENARIO(a_trial_of_minutes_readmits, ONLY_THERE),
+    SCENARIO(rare_failures_are_shared, ONLY_EVERYWHERE, .nodes = 5, .instances = 3),
     { NULL },
 };
