@@ -364,7 +364,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->retries.tried.slots[x->retries.attempts++ % TRIED_MAX] = e->slot;
     x->retries.tried.count = x->retries.attempts < TRIED_MAX ? x->retries.attempts : TRIED_MAX;
     a->endpoint = e;
-    x->retries.tried.limited = false;
+    x->retries.tried.limited = x->retries.tried.may_return = false;
     x->to.addr = e->addr;
     x->to.node = copy_text(x, ACCESS_NODE_MAX, e->origin ? GS_SLICE_NONE : e->node);
     x->to.origin = copy_text(x, ACCESS_NAME_MAX,
@@ -551,7 +551,24 @@ attempt_pause(struct exchange *x)
     struct gs_rng *rng = &x->worker->loop->rng;
     uint64_t pause_ms = policy ? retry_pause_ms(policy, x->retries.attempts, gs_rng_next(rng)) : 0;
 
+    pause_ms = GS_MAX(pause_ms, x->retries.wait_ms);
+    x->retries.waited_ms += x->retries.wait_ms;
+    x->retries.wait_ms = 0;
     return pause_ms > 0 ? hold_start(x, WAIT_PAUSE, pause_ms, NULL, NULL) : step_then(THEN_NEXT);
+}
+
+/* May the endpoint that has just failed well succeed the next time? That is so after an error
+ * status, and after a single reset or timeout, but not if it has refused the connection. A failover
+ * always moves on, because it has only one attempt for each target. */
+static bool
+may_be_accident(const struct exchange *x, const struct failure *why)
+{
+    const struct retry_policy *policy = exchange_retries(x);
+
+    if (why->is_listed || (policy && policy == x->route.subset->failover))
+        return false;
+    return why->reason == REASON_NONE ||
+           (x->retries.attempts == 1 && why->progress != REQUEST_UNPROCESSED);
 }
 
 /* Sends the request again if the failure allows that. Returns false if it does not. */
@@ -593,6 +610,7 @@ retry(struct exchange *x, const struct failure *why)
             x->affinity.session = 0;
         if (x->failover)
             failover_on_retry(x, r);
+        x->retries.tried.may_return = may_be_accident(x, why);
         failed = retries_record(x, r);
         exchange_charge(x);
         if (x->trace)
@@ -793,10 +811,21 @@ attempt_fail_over(struct exchange *x, enum reason r)
            retry(x, &(struct failure){ r, REQUEST_PROCESSED, .is_listed = true });
 }
 
+/* Does the policy ask for a retry of this response? A rule's `retries` also wait for a short
+ * Retry-After. If every endpoint has sent a long one, the caller gets the response at once, because
+ * only the caller can decide whether to wait that long. */
 static bool
-may_move_after_429(const struct exchange *x, const struct retry_policy *policy)
+wants_retry(struct exchange *x, const struct retry_policy *policy, const struct head *h)
 {
-    return policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&
+    bool is_listed = retry_lists_response(policy, h);
+
+    if (!is_listed && !(h->status == 429 && (policy->on.failures & RETRY_ON_429_ELSEWHERE)))
+        return false;
+    if ((h->status == 429 || h->status == 503) && policy != x->route.subset->failover &&
+        !retries_plan_wait(x, h))
+        return false;
+    x->retries.tried.limited |= x->retries.wait_ms > 0;
+    return is_listed || x->retries.wait_ms > 0 ||
            ejected_has_usable(x->worker, x->route.subset, &x->retries.tried);
 }
 
@@ -832,7 +861,7 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         if (is_endpoints_limit)
             cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
     }
-    if (retry_lists_response(policy, h) || (h->status == 429 && may_move_after_429(x, policy))) {
+    if (policy && wants_retry(x, policy, h)) {
         x->result.status = h->status;
         if (retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false }))
             return true;

@@ -1,6 +1,9 @@
 /* retries.c - finds the endpoints that a retry may use and how far a failed attempt had come,
  * and counts the retry against its limits. A retry stays in the subset that the rule has chosen,
  * but moves to the newest snapshot, so that it sees the current endpoints. */
+#include <gossamer/base/clock.h>
+#include <gossamer/limits/io.h>
+
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
@@ -159,6 +162,55 @@ bool
 retries_have_usable(const struct exchange *x)
 {
     return has_untried(x, true);
+}
+
+/* Returns the time until any endpoint accepts the request again, given that the current one has
+ * asked for delay_ms. An ejected endpoint does not count, because a short wait is the better bet. */
+static uint64_t
+shortest_delay_ms(const struct exchange *x, uint64_t delay_ms)
+{
+    const struct service *service;
+    const struct subset *s = retries_newest_subset(x, &service) ?: x->route.subset;
+    const struct tried *tried = &x->retries.tried;
+    uint64_t now_ms = x->worker->loop->now_ms;
+
+    if (x->affinity.session != 0 || x->route.only)
+        return delay_ms;
+    for (uint32_t i = 0; i < s->count && delay_ms > 0; i++) {
+        const struct endpoint *e = s->endpoints[i];
+        const struct slot *slot = worker_slot(x->worker, e);
+        uint64_t until_ms = cooling_until_ms(x->worker, e, &x->head);
+
+        if (slot == x->attempt.slot || outlier_is_ejected(slot) || slot_is_unreachable(slot))
+            continue;
+        if (until_ms > 0 && (!tried->model || endpoint_serves(e, tried->model)))
+            delay_ms = GS_MIN(delay_ms, until_ms - now_ms);
+        else if (!tried_has(tried, e))
+            delay_ms = 0;
+    }
+    return delay_ms;
+}
+
+bool
+retries_plan_wait(struct exchange *x, const struct head *response)
+{
+    struct gs_loop *loop = x->worker->loop;
+    uint64_t wait_ms = shortest_delay_ms(x, cooling_delay_ms(response, gs_clock_wall_ms()));
+    uint64_t left_ms = RETRY_AFTER_MAX_MS - x->retries.waited_ms, jitter_ms;
+
+    if (wait_ms == 0)
+        return true;
+    if (gs_timer_armed(&x->time.timer)) { /* the rule's timeout, or the deadline of a gRPC call */
+        if (x->time.timer.due_ms <= loop->now_ms + wait_ms + LOOP_TICK_MS)
+            return false;
+        left_ms = GS_MIN(left_ms, x->time.timer.due_ms - loop->now_ms);
+    }
+    if (wait_ms > left_ms)
+        return false;
+    /* The calls of a burst all get the same Retry-After, and must not return in one moment. */
+    jitter_ms = GS_MIN(wait_ms * x->retries.attempts / 2, (left_ms - wait_ms) / 2);
+    x->retries.wait_ms = (uint16_t)(wait_ms + gs_rng_below(&loop->rng, (uint32_t)jitter_ms + 1));
+    return true;
 }
 
 /* A request is normally sent to the same endpoint again only once. If there is no other endpoint,

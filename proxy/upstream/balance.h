@@ -11,7 +11,11 @@
 struct tried {
     uint32_t slots[TRIED_MAX];
     uint32_t count;
-    bool limited; /* the last response had the status 429 */
+    bool
+        limited; /* the last response had the status 429, or the retry has waited for Retry-After */
+    /* The last failure may well have been an accident, so an endpoint that was tried is still
+     * better than an ejected one. */
+    bool may_return;
     /* Some instances of the subset lack `model`, so a random draw might miss those that have it. */
     bool is_narrowed;
     const struct head *head; /* of the request, for its credential; may be NULL */

@@ -3,14 +3,13 @@
  *
  * It picks the first of these that exists:
  *
- *   1. On a first attempt, an ejected endpoint whose ejection time is over. The request is then
- *      a trial of whether that endpoint works again. Sometimes the endpoints in use fail too,
- *      and only the limit on ejections keeps them in use. Then an ejected endpoint may get a
- *      trial before its time is over, once per OUTLIER_RETRY_MS.
- *   2. The better one of two usable endpoints.
+ *   1. The better one of two usable endpoints. Sometimes that one fails too, and only the limit on
+ *      ejections keeps it in use. Then a first attempt may instead test an ejected endpoint before
+ *      its time is over, once per OUTLIER_RETRY_MS.
+ *   2. For a retry, an endpoint that the request has already tried, if that usually works. One 503
+ *      or 429 there is no reason to prefer an endpoint that has failed five times in a row.
  *   3. The endpoint whose cool-down, the pause that it has asked for with Retry-After, ends
- *      next (cooling.h). But after a 429, a usable endpoint is preferred to that one, even if
- *      this request has already tried it.
+ *      next (cooling.h).
  *   4. The endpoint whose ejection ends next, because a bad endpoint is better than none. */
 #include <math.h>
 
@@ -67,6 +66,12 @@ add_candidate(struct worker *w, const struct subset *s, struct best_two *t,
     t->count++;
 }
 
+static bool
+has_model(const struct tried *request, const struct endpoint *e)
+{
+    return !request->model || endpoint_serves(e, request->model);
+}
+
 static void
 classify(struct worker *w, const struct subset *s, const struct endpoint *e,
          const struct tried *tried, struct candidates *c)
@@ -75,15 +80,17 @@ classify(struct worker *w, const struct subset *s, const struct endpoint *e,
     uint64_t ejection = atomic_load_explicit(&slot->ejection, memory_order_relaxed);
     bool unreachable = slot_is_unreachable(slot);
     uint64_t cooling_ms = cooling_until_ms(w, e, tried->head);
+    bool is_only_cooling = cooling_ms > 0 && ejection == 0 && !unreachable;
 
     c->usable_count += ejection == 0 && !unreachable;
-    if (tried_has(tried, e))
+    /* After a wait for Retry-After, another request may have extended that cool-down a little. */
+    if (tried_has(tried, e) && !(tried->limited && is_only_cooling && has_model(tried, e)))
         return;
     if (unreachable) {
         add_candidate(w, s, &c->unreachable, e);
         return;
     }
-    if (cooling_ms > 0 && ejection == 0) {
+    if (is_only_cooling) {
         if (!c->next_cooling || cooling_ms < c->cooling_until_ms) {
             c->next_cooling = e;
             c->cooling_until_ms = cooling_ms;
@@ -178,7 +185,7 @@ find_usable(const struct worker *w, const struct subset *s, const struct tried *
     for (uint32_t i = 0; i < s->count; i++) {
         const struct endpoint *e = s->endpoints[(from + i) % s->count];
 
-        if (!balance_avoids(w, e, tried))
+        if (has_model(tried, e) && !balance_avoids(w, e, tried))
             return e;
     }
     return NULL;
@@ -210,8 +217,11 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
 
     GS_ASSERT(s->count > 0);
     GS_ASSERT(trial->token == 0);
-    if (c.usable.count == 0 && tried->limited && ejected_has_usable(w, s, tried))
-        return pick_again(w, s, tried);
+    if (c.usable.count == 0 && (tried->limited || tried->may_return)) {
+        e = find_usable(w, s, tried, gs_rng_below(&w->loop->rng, s->count));
+        if (e && (tried->limited || !outlier_over_threshold(policy, worker_slot(w, e))))
+            return e;
+    }
     if (c.all.count == 0 && c.next_cooling)
         return c.next_cooling;
     if (c.all.count == 0 && c.unreachable.count > 0)

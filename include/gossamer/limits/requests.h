@@ -23,6 +23,8 @@
 /* A service that does not use its RETRY_BUDGET_FLOOR_PER_S can save up at most this many
  * retries. */
 #define RETRY_BUDGET_FLOOR_MAX 100
+/* The longest time for which one request waits because of Retry-After, over all its retries. */
+#define RETRY_AFTER_MAX_MS 10000
 #define OUTLIER_ERRORS 5 /* consecutive errors before an ejection; as in Envoy */
 /* Each time that a re-admitted endpoint has been in use for this long, one of its earlier ejections
  * is forgotten. */

@@ -185,7 +185,7 @@ all_are_cooling(struct mesh *m)
     expect(m, m->instances[1].asked + m->instances[2].asked + m->instances[3].asked == 3);
     c = ask(m, &(struct ask){ .how = "429" }); /* without Retry-After, it is tried again */
     expect(m, c->status == 200 && c->arrived == 2 && c->arrivals[1].at == &m->instances[0]);
-    instance_mood(&m->instances[0], "limited:10");
+    instance_mood(&m->instances[0], "limited:20");
     for (uint32_t i = 0; i < m->node_count; i++) {
         c = ask(m, &(struct ask){ .node = &m->nodes[i] });
         expect(m, c->status == 429 && c->arrived == 1 && c->arrivals[0].at == &m->instances[0]);

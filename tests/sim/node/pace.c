@@ -301,6 +301,89 @@ rare_failures_are_shared(struct mesh *m)
     expect(m, finish(m) <= 10);
 }
 
+/* ---- retries ---- */
+
+static void
+use_retries(struct mesh *m, const char *more)
+{
+    static const struct retry_policy any;
+    char yaml[512];
+
+    m->setup.retries = &any; /* so that the oracles let a POST be repeated */
+    (void)snprintf(yaml, sizeof(yaml),
+                   "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
+                   "metadata: { name: tools }\nspec: { hosts: [tools], http: [{ %s\n"
+                   "  route: [{ destination: { host: tools } }],\n"
+                   "  retries: { attempts: 3, perTryTimeout: 500ms,\n"
+                   "    retryOn: '5xx,reset,retriable-4xx' } }] }\n",
+                   more);
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], yaml) == 200);
+}
+
+static void
+a_retry_prefers_what_works(struct mesh *m)
+{
+    eject(m);
+    use_retries(m, "");
+    set_moods(m, "hang", "ok");
+    expect(m, ask(m, POST(.how = "503"))->status == 200);
+    expect(m, ask(m, POST(.how = "reset"))->status == 200);
+    expect(m, ask(m, POST(.how = "limited:1"))->status == 200);
+    expect(m, m->instances[0].asked == 0);
+}
+
+static void
+a_short_retry_after_is_awaited(struct mesh *m)
+{
+    static const struct {
+        const char *rule, *how, *then;
+        unsigned status;
+        uint32_t arrivals;
+        uint64_t least_ms, most_ms;
+    } rows[] = {
+        { "", "limited:1", "ok", 200, 2, 1000, 1550 },
+        { "", "busy:2", "ok", 200, 2, 2000, 3050 },
+        { "", "limited:10", "ok", 200, 2, 10000, 10050 },
+        { "", "limited:1", "limited:1", 429, 4, 3000, 6100 },
+        { "", "limited:4", "limited:4", 429, 3, 8000, 10050 },
+        { "", "limited:11", "ok", 429, 1, 0, 20 },
+        { "", "busy:11", "ok", 503, 1, 0, 20 },
+        { "timeout: 3s,", "limited:2", "ok", 200, 2, 2000, 2550 },
+        { "timeout: 3s,", "limited:3", "ok", 429, 1, 0, 20 },
+    };
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct call *c;
+        uint64_t took_ms;
+
+        use_retries(m, rows[i].rule);
+        c = ask(m, POST(.how = rows[i].how, .then = rows[i].then));
+        took_ms = (c->over_ns - c->asked_ns) / MS;
+        if (c->status != rows[i].status || c->arrived != rows[i].arrivals ||
+            took_ms < rows[i].least_ms || took_ms > rows[i].most_ms)
+            mesh_fail(m, PATH_EXPECTED, "row %zu: %u after %u arrivals and %u ms", i, c->status,
+                      c->arrived, (unsigned)took_ms);
+        mesh_run(m, 11 * SECOND);
+    }
+}
+
+/* The other instance has asked for a minute. The calls return spread out, and none earlier than it
+ * was asked to. */
+static void
+a_burst_awaits_the_first_endpoint(struct mesh *m)
+{
+    use_retries(m, "");
+    set_moods(m, "limited:2", "limited:60");
+    burst(m, 40, POST());
+    set_moods(m, "ok", "limited:60");
+    mesh_run(m, 1940 * MS);
+    expect(m, count_arrived(m) == 0);
+    mesh_run(m, 500 * MS);
+    expect(m, count_arrived(m) > 0 && count_arrived(m) < 35);
+    expect(m, finish(m) == 0 && m->instances[1].asked == 0);
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "pace." #run, run, .where = place, .setup = { WHOLE, .workers = 4, __VA_ARGS__ }           \
@@ -323,5 +406,8 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(trials_take_a_normal_share, ONLY_THERE),
     SCENARIO(a_trial_of_minutes_readmits, ONLY_THERE),
     SCENARIO(rare_failures_are_shared, ONLY_EVERYWHERE, .nodes = 5, .instances = 3),
+    SCENARIO(a_retry_prefers_what_works, ANYWHERE),
+    SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
+    SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
     { NULL },
 };
