@@ -14,6 +14,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "gossip/core.h"
+#include "gossip/sync/floor.h"
 #include "gossip/sync/pull.h"
 
 #define EVENT_PAUSE_MAX_MS 400
@@ -260,8 +261,10 @@ merge_all(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct sour
     struct wire_claim_at at = { 0 };
     struct wire_claim c;
 
-    for (size_t i = 0; i < p->record_count; i++)
-        (void)gossip_merge_record(g, now_ms, wall_ms, from, p->records[i]);
+    for (size_t i = 0; i < p->record_count; i++) {
+        if (!floor_is_missing_for(g, from, p, p->records[i]))
+            (void)gossip_merge_record(g, now_ms, wall_ms, from, p->records[i]);
+    }
     while (wire_next_claim(p, &at, &c)) {
         if (c.boot > records_ceiling(wall_ms))
             g->n.refused++;
@@ -678,7 +681,8 @@ gossip_next_event(struct gossip *g, struct gossip_event *out)
         return false;
     /* READY comes last, so the caller has seen all policy events by then. */
     g->readiness.reported = true;
-    *out = (struct gossip_event){ .type = GOSSIP_EVENT_READY };
+    *out = (struct gossip_event){ .type = GOSSIP_EVENT_READY,
+                                  .has_caught_up = g->readiness.has_caught_up };
     return true;
 }
 

@@ -30,6 +30,7 @@ gossip_sources = files(
     'roles/invites.c',
     'roles/senders.c',
     'sync/digest.c',
+    'sync/floor.c',
     'sync/mesh_id.c',
     'sync/pull.c',
     'sync/readiness.c',

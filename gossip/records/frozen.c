@@ -4,6 +4,7 @@
  *
  *     GOSSIP_FRAME_RECORD   the bytes of one version of a record, either current or former
  *     GOSSIP_FRAME_FLOOR    store.floor_hlc, 8 bytes little endian
+ *     GOSSIP_FRAME_DOUBT    the key_hash of a doubtful record, 8 bytes big endian
  *     GOSSIP_FRAME_MESH     the mesh id, 4 bytes big endian
  *     GOSSIP_FRAME_DEAD     id of a member, and since when it is dead: wall clock, big endian
  *     GOSSIP_FRAME_LEFT     the same for a member that has left
@@ -23,6 +24,7 @@
 #include "gossip/core.h"
 
 #define FLOOR_BYTES 8
+#define DOUBT_BYTES 8
 #define MESH_BYTES 4
 #define DEAD_BYTES (GS_ID_BYTES + 8)
 #define REMOVED_BYTES (DEAD_BYTES + 8)
@@ -53,6 +55,15 @@ add_floor(struct gossip_frozen *f, uint64_t floor)
 
     *frame = (struct small_frame){ .kind = GOSSIP_FRAME_FLOOR, .len = FLOOR_BYTES };
     gs_put_le(frame->bytes, floor, FLOOR_BYTES);
+}
+
+static void
+add_doubt(struct gossip_frozen *f, const struct record *r)
+{
+    struct small_frame *frame = GS_VEC_PUSH(&f->others);
+
+    *frame = (struct small_frame){ .kind = GOSSIP_FRAME_DOUBT, .len = DOUBT_BYTES };
+    gs_put_be(frame->bytes, r->key_hash, DOUBT_BYTES);
 }
 
 static void
@@ -93,6 +104,8 @@ gossip_freeze(const struct gossip *g)
         add_version(f, r->current);
         for (unsigned k = 0; k < r->former_count; k++)
             add_version(f, r->former[k].v);
+        if (record_is_doubtful(r))
+            add_doubt(f, r);
     }
     if (g->mesh.id != 0)
         add_mesh(f, g->mesh.id);
@@ -152,6 +165,19 @@ restore_floor(struct store *s, struct gs_slice bytes, struct gs_why *why)
         return gs_refuse(why, GS_E_MALFORMED, "a floor must have %d bytes", FLOOR_BYTES);
     floor = gs_get_le(bytes.ptr, FLOOR_BYTES);
     s->floor_hlc = GS_MAX(s->floor_hlc, floor);
+    return GS_E_OK;
+}
+
+static gs_err
+restore_doubt(struct records *g, struct gs_slice bytes, struct gs_why *why)
+{
+    struct record *r;
+
+    if (bytes.len != DOUBT_BYTES)
+        return gs_refuse(why, GS_E_MALFORMED, "the hash of a key must have %d bytes", DOUBT_BYTES);
+    r = store_find_hash(&g->store, gs_get_be(bytes.ptr, DOUBT_BYTES));
+    if (r && r->current->r.class == GOSSIP_OPERATOR && !r->current->r.tombstone)
+        records_doubt(g, r);
     return GS_E_OK;
 }
 
@@ -231,6 +257,8 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
         return restore_record(g, now_ms, wall_ms, bytes, why);
     case GOSSIP_FRAME_FLOOR:
         return restore_floor(&g->records.store, bytes, why);
+    case GOSSIP_FRAME_DOUBT:
+        return restore_doubt(&g->records, bytes, why);
     case GOSSIP_FRAME_DEAD:
     case GOSSIP_FRAME_LEFT:
         return restore_gone(&g->members, now_ms, wall_ms, kind == GOSSIP_FRAME_LEFT, bytes, why);

@@ -65,8 +65,8 @@ struct record {
     struct rumor rumor;
     /* A hash of the class, the owner and the key, which identifies the record in digests. */
     uint64_t key_hash;
-    /* The record counts in the store's digests. That is true for all records except old tombstones
-     * (see store.c). */
+    /* The record counts in the store's digests. That is true for all records except doubtful
+     * policy, and tombstones of nodes that are about to be removed. */
     bool in_digests;
     /* These two fields are used only if the record lists the objects (members) of a transaction.
      * Such a list is needed as long as one of its members is still the current version of its key.
@@ -76,6 +76,13 @@ struct record {
     uint32_t witness_at;
     uint64_t dead_since_ms; /* when the current tombstone was stored here */
 };
+
+/* Is r policy that may have been deleted, and that no peer must get? See ../sync/floor.h. */
+static inline bool
+record_is_doubtful(const struct record *r)
+{
+    return r->current->r.class == GOSSIP_OPERATOR && !r->in_digests;
+}
 
 enum gossip_merged {
     GOSSIP_NEWS,  /* it is now the current version: spread it */

@@ -23,12 +23,14 @@
  * transaction wrote, and checking it takes up to APPLY_OBJECTS_MAX lookups. */
 #define LISTS_PER_TICK 16
 #define LISTS_AFTER_MS 500
+/* Surplus tombstones are dropped after this time, so that many deletions share one search. */
+#define SWEEP_AFTER_MS 1000
 
 void
 records_init(struct records *g, const struct gossip_options *o)
 {
     *g = (struct records){ .self = o->self, .clock.last = o->hlc, .boot = o->boot };
-    g->lists_ms = UINT64_MAX;
+    g->lists_ms = g->sweep_ms = UINT64_MAX;
     g->standalone = o->address.family == 0;
     store_init(&g->store);
     gs_list_init(&g->changed);
@@ -117,16 +119,30 @@ drop_lists_later(struct records *g, uint64_t now_ms)
 static void
 sweep(struct records *g, uint64_t now_ms)
 {
-    size_t gone = store_sweep(&g->store, now_ms);
+    size_t gone = g->is_catching_up ? 0 : store_sweep(&g->store, now_ms);
 
     g->dropped += gone;
-    /* If there are still too many tombstones, the remaining ones cannot be dropped yet. Wait a
-     * millisecond before the next search, so that a flood of records does not cause one search
-     * each. */
-    if (store_over_budget(&g->store))
-        g->sweep_ms = now_ms + 1;
+    g->sweep_ms = store_over_budget(&g->store) ? now_ms + SWEEP_AFTER_MS : UINT64_MAX;
     if (gone > 0)
         drop_lists_later(g, now_ms);
+}
+
+void
+records_raise_floor(struct records *g, uint64_t now_ms, uint64_t floor_hlc)
+{
+    if (floor_hlc <= g->store.floor_hlc)
+        return;
+    g->store.floor_hlc = floor_hlc;
+    drop_lists_later(g, now_ms);
+}
+
+void
+records_doubt(struct records *g, struct record *r)
+{
+    store_leave_digests(&g->store, r);
+    gs_list_remove(&r->unsent);
+    gs_list_remove(&r->rumor.link);
+    enqueue(g, r);
 }
 
 void
@@ -230,7 +246,8 @@ records_install(struct records *g, uint64_t now_ms, struct version *v, enum reco
         return m;
     /* Queue the record for sending even if the new version has lost against a concurrent edit (a
      * conflict), so that every node can show what happened to that edit. */
-    if (origin != RECORD_FROM_DISK && !g->standalone && !gs_list_linked(&r->unsent))
+    if (origin != RECORD_FROM_DISK && !g->standalone && !record_is_doubtful(r) &&
+        !gs_list_linked(&r->unsent))
         gs_list_push_back(&g->unsent, &r->unsent);
     if (m.outcome != GOSSIP_NEWS)
         return m;
@@ -241,23 +258,33 @@ records_install(struct records *g, uint64_t now_ms, struct version *v, enum reco
         drop_list(g, former_transaction, r);
     if (r->current->r.class == GOSSIP_OPERATOR)
         drop_lists_later(g, now_ms);
-    if (store_over_budget(&g->store) && now_ms >= g->sweep_ms)
-        sweep(g, now_ms);
+    if (store_over_budget(&g->store) && g->sweep_ms == UINT64_MAX)
+        g->sweep_ms = now_ms + SWEEP_AFTER_MS;
     return m;
 }
 
 /* ---- merging and restoring ---- */
 
-/* The floor is the time of the newest tombstone that this node has dropped. Does v belong to an
- * object that this node does not have, and is v no newer than the floor? Then the object's
- * tombstone may have been dropped too, so accepting v could restore a deleted object. */
+/* The floor is the time of the newest tombstone that was dropped. Does v belong to an object that
+ * this node lacks or doubts, and is v no newer than the floor? Then the object's tombstone may have
+ * been dropped too, so accepting v could restore a deleted object. */
 static bool
 is_below_floor(const struct records *g, const struct version *v, const struct record *r)
 {
     bool has_floor = !g->filling && g->store.floor_hlc > 0;
+    bool is_object = v->r.class == GOSSIP_OPERATOR && !v->r.tombstone;
 
-    return !r && has_floor && v->r.class == GOSSIP_OPERATOR &&
+    return has_floor && is_object && (!r || record_is_doubtful(r)) &&
            v->r.version.hlc <= g->store.floor_hlc;
+}
+
+/* Is v a tombstone that deletes nothing here, and that this node would drop at once? If it were
+ * news each time, nodes would pass it around without end. */
+static bool
+is_surplus(const struct records *g, const struct version *v, const struct record *r)
+{
+    return !r && v->r.class == GOSSIP_OPERATOR && v->r.tombstone && !g->is_catching_up &&
+           store_is_surplus(&g->store, &v->r);
 }
 
 static void
@@ -301,12 +328,10 @@ merge_version(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct versi
         return GOSSIP_REFUSED;
     }
     if (is_below_floor(g, v, r)) {
-        if (!v->r.tombstone) { /* an old tombstone would change nothing, so it is not reported */
-            g->below_floor++;
-            notices_put(&g->notices, GOSSIP_EVENT_BELOW_FLOOR, v->r.key, &v->r.version, sender, 0);
-        }
+        g->below_floor++;
+        notices_put(&g->notices, GOSSIP_EVENT_BELOW_FLOOR, v->r.key, &v->r.version, sender, 0);
         version_free(v);
-    } else if (is_obsolete_list(g, v) || is_of_former_boot(g, &v->r) ||
+    } else if (is_surplus(g, v, r) || is_obsolete_list(g, v) || is_of_former_boot(g, &v->r) ||
                key_list_is_obsolete(&g->store, &v->r)) {
         version_free(v);
     } else {
@@ -419,7 +444,7 @@ records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct gs_
 void
 records_tick(struct records *g, uint64_t now_ms)
 {
-    if (now_ms >= store_deadline_ms(&g->store))
+    if (now_ms >= g->sweep_ms)
         sweep(g, now_ms);
     if (now_ms >= g->lists_ms)
         drop_lists(g, now_ms);
@@ -430,9 +455,7 @@ records_tick(struct records *g, uint64_t now_ms)
 uint64_t
 records_deadline_ms(const struct records *g)
 {
-    uint64_t due_ms = store_deadline_ms(&g->store);
-
-    return g->lists_ms < due_ms ? g->lists_ms : due_ms;
+    return GS_MIN(g->lists_ms, g->sweep_ms);
 }
 
 /* ---- events ---- */
@@ -463,7 +486,9 @@ records_next_event(struct records *g, struct gossip_event *out)
         const struct record *r = GS_LIST_ENTRY(link, struct record, changed);
 
         GS_ASSERT(r->current);
-        *out = (struct gossip_event){ .type = GOSSIP_EVENT_RECORD, .record = r->current->r };
+        *out = (struct gossip_event){ .type = GOSSIP_EVENT_RECORD,
+                                      .record = r->current->r,
+                                      .is_doubtful = record_is_doubtful(r) };
         if (out->record.kind >= GOSSIP_KIND_USER && !key_list_is(&out->record))
             return true;
         if (out->record.kind == GOSSIP_KIND_TRANSACTION && out->record.class == GOSSIP_OPERATOR &&

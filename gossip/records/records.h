@@ -20,7 +20,10 @@ struct records {
      * it is no newer than the last dropped tombstone (store.floor_hlc). That check is off while
      * this is set, because the records arrive in any order. */
     bool filling;
-    uint64_t sweep_ms; /* no search for surplus tombstones before this time */
+    /* This node has joined, but is not ready yet. It drops no tombstones meanwhile, because a
+     * higher floor would make it refuse old objects that it has yet to fetch. */
+    bool is_catching_up;
+    uint64_t sweep_ms; /* when to drop surplus tombstones; UINT64_MAX: there are none */
     uint64_t boot;
     /* The sequence number of the last record that this node wrote about itself in this boot. */
     uint64_t seq;
@@ -77,6 +80,10 @@ void records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot);
 gs_err records_merge(struct records *g, uint64_t now_ms, uint64_t wall_ms,
                      const struct gs_id *sender, struct gs_slice bytes, enum gossip_merged *out,
                      struct record **record, struct gs_why *why) GS_MUST_CHECK;
+/* Marks a live record of policy as doubtful (../sync/floor.h), and queues an event about that. */
+void records_doubt(struct records *g, struct record *r);
+/* Takes over the floor of a peer, if it is higher. This node must have all policy of that peer. */
+void records_raise_floor(struct records *g, uint64_t now_ms, uint64_t floor_hlc);
 void records_tick(struct records *g, uint64_t now_ms);
 uint64_t records_deadline_ms(const struct records *g);
 bool records_next_event(struct records *g, struct gossip_event *out);

@@ -59,7 +59,10 @@ draft_op(const struct records *g, const struct gossip_op *op, struct draft *d, s
     if (op->remove && gone)
         return gs_refuse(why, GS_E_NOT_FOUND, "%.*s does not exist", GS_SLICE_FMT(op->key));
     is_same = !op->remove && !gone && p->kind == op->kind && gs_slice_eq(p->value, op->value);
-    d->unchanged = is_same && !(op->settle && has_conflicts(d->former));
+    /* Peers refuse the version of a doubtful object, so an operator who wants it needs a new
+     * one. */
+    d->unchanged =
+        is_same && !record_is_doubtful(d->former) && !(op->settle && has_conflicts(d->former));
     return GS_E_OK;
 }
 
@@ -107,8 +110,6 @@ write_op(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct goss
          uint64_t hlc, uint64_t transaction, uint32_t count, struct gossip_member *member)
 {
     struct store_key k = { .class = GOSSIP_OPERATOR, .key = op->key };
-    /* Look the record up again instead of using the one that draft_all() found, because draft_all()
-     * may have removed a tombstone to make room. */
     const struct record *r = store_find(&g->store, &k);
     const struct version *former = r ? r->current : NULL;
     char lineage[WIRE_TAG_BYTES * RECORD_LINEAGE_MAX];

@@ -3,6 +3,7 @@
  * takes 18 comparisons. */
 #include "gossip/records/store.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
@@ -12,9 +13,7 @@
 void
 store_init(struct store *s)
 {
-    *s = (struct store){ .oldest_tombstone_ms = UINT64_MAX,
-                         .digest_due_ms = UINT64_MAX,
-                         .retry_ms = UINT64_MAX };
+    *s = (struct store){ 0 };
     /* The seed is secret, because a writer could otherwise search for keys that collide. */
     gs_map_init(&s->by_hash, gs_rng_seed_from_system());
 }
@@ -193,49 +192,12 @@ insert(struct store *s, struct record *r)
         (void)gs_map_put(&s->by_hash, hash_key(&r->key_hash), r);
 }
 
-/* Is r a tombstone that expires by age? That is true only for the tombstones of operators' records.
- * After one expires, store.floor_hlc rejects records up to its time, so that the deleted record
- * cannot come back. That does not work for a record that a node wrote about itself, which has a
- * sequence number instead of a time. The tombstone of such a record is removed when the node
- * writes its key list (key_list.h), or has a new boot. */
-static bool
-expires(const struct record *r)
-{
-    return r->current->r.tombstone && r->current->r.class == GOSSIP_OPERATOR;
-}
-
-/* Returns how long ago a tombstone was written. A node keeps a tombstone for a day after receiving
- * it, but includes it in the digests only for half a day after it was written. The digests go by
- * the time of writing because it is the same on all nodes. With the time of arrival, they could
- * differ for hours. If this node's clock is wrong, its digests differ, but nothing else happens. */
-static uint64_t
-age_ms(const struct store *s, const struct record *r, uint64_t now_ms)
-{
-    uint64_t written_ms = r->current->r.version.hlc >> 16;
-    uint64_t wall_ms = now_ms + s->wall_ahead_ms;
-
-    return wall_ms > written_ms ? wall_ms - written_ms : 0;
-}
-
-static bool
-is_too_old(const struct store *s, const struct record *r, uint64_t now_ms)
-{
-    return expires(r) && age_ms(s, r, now_ms) >= TOMBSTONE_DIGEST_MS;
-}
-
 static void
-digest_add(struct store *s, struct record *r, uint64_t now_ms)
+digest_add(struct store *s, struct record *r)
 {
     GS_ASSERT(!r->in_digests);
-    if (is_too_old(s, r, now_ms))
-        return;
     r->in_digests = true;
     s->roots[r->current->r.class] += record_digest(r);
-    if (expires(r)) {
-        uint64_t due_ms = now_ms + TOMBSTONE_DIGEST_MS - age_ms(s, r, now_ms);
-
-        s->digest_due_ms = due_ms < s->digest_due_ms ? due_ms : s->digest_due_ms;
-    }
 }
 
 static void
@@ -250,20 +212,8 @@ digest_remove(struct store *s, struct record *r)
 void
 store_leave_digests(struct store *s, struct record *r)
 {
-    GS_ASSERT(r->current->r.tombstone);
+    GS_ASSERT(r->current->r.tombstone == (r->current->r.class == GOSSIP_OWNER));
     digest_remove(s, r);
-}
-
-static void
-refresh_digests(struct store *s, uint64_t now_ms)
-{
-    s->digest_due_ms = UINT64_MAX;
-    GS_VEC_EACH_POINTER(struct record, r, s) {
-        if (!r->in_digests || !expires(r))
-            continue;
-        digest_remove(s, r);
-        digest_add(s, r, now_ms); /* this leaves it out if it is too old now */
-    }
 }
 
 /* Updates the count and the times of tombstones after the current version of r has changed. `was`
@@ -275,10 +225,8 @@ note_tombstone(struct store *s, struct record *r, bool was, uint64_t now_ms)
 
     GS_ASSERT(!was || s->use[r->current->r.class].tombstones > 0);
     s->use[r->current->r.class].tombstones += (size_t)is - (size_t)was;
-    if (!is || r->current->r.class != GOSSIP_OPERATOR)
-        return;
-    r->dead_since_ms = now_ms;
-    s->oldest_tombstone_ms = GS_MIN(s->oldest_tombstone_ms, now_ms);
+    if (is)
+        r->dead_since_ms = now_ms;
 }
 
 struct record_merged
@@ -289,9 +237,8 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
     struct record *r = store_find(s, &k);
     struct record_merged m = { .outcome = GOSSIP_NEWS, .bytes_added = version_bytes(v) };
     bool was = r && r->current->r.tombstone;
-    /* Such a tombstone is about to be dropped. No peer would accept it, so it stays out of the
-     * digests. */
-    bool is_leaving = r && k.class == GOSSIP_OWNER && !r->in_digests;
+    /* No peer would accept the current version of such a record, so it stays out of the digests. */
+    bool is_left_out = r && !r->in_digests;
 
     if (r) {
         digest_remove(s, r);
@@ -301,8 +248,8 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
         r = record_new(v);
         insert(s, r);
     }
-    if (!is_leaving || m.outcome == GOSSIP_NEWS)
-        digest_add(s, r, now_ms);
+    if (!is_left_out || m.outcome == GOSSIP_NEWS)
+        digest_add(s, r);
     if (m.outcome == GOSSIP_NEWS)
         note_tombstone(s, r, was, now_ms);
     s->use[k.class].bytes += m.bytes_added;
@@ -351,38 +298,45 @@ store_remove(struct store *s, struct record *r)
 
 /* ---- tombstones ---- */
 
-/* If an expired tombstone cannot be dropped because its event or its rumor is still queued, the
- * sweep is repeated after this time. */
-#define SWEEP_AGAIN_MS 1000
+/* Only the tombstones of policy are dropped here. Those of a node's own records are removed when
+ * that node writes its key list (key_list.h), or has a new boot. */
+static bool
+is_deleted_policy(const struct record *r)
+{
+    return r->current->r.tombstone && r->current->r.class == GOSSIP_OPERATOR;
+}
 
 static bool
-droppable(const struct record *r)
+is_queued(const struct record *r)
 {
-    return expires(r) && !gs_list_linked(&r->changed) && !gs_list_linked(&r->unsent) &&
-           !gs_list_linked(&r->rumor.link);
+    return gs_list_linked(&r->changed) || gs_list_linked(&r->unsent) ||
+           gs_list_linked(&r->rumor.link);
 }
 
 /* Drops a tombstone, and raises floor_hlc to the time at which it was written, so that the deleted
  * record cannot come back. If that time is in the future, floor_hlc rises only to the time at which
  * the tombstone arrived. Otherwise every node would reject new keys until that future time. */
 static void
-drop_tombstone(struct store *s, size_t at, uint64_t now_ms)
+drop_tombstone(struct store *s, struct record *r, uint64_t now_ms)
 {
-    uint64_t hlc = s->items[at]->current->r.version.hlc;
+    uint64_t hlc = r->current->r.version.hlc;
     uint64_t now = (now_ms + s->wall_ahead_ms) << 16;
 
     if (hlc > now)
-        hlc = (s->items[at]->dead_since_ms + s->wall_ahead_ms) << 16;
+        hlc = (r->dead_since_ms + s->wall_ahead_ms) << 16;
     s->floor_hlc = GS_MAX(s->floor_hlc, hlc);
-    remove_at(s, at);
+    store_remove(s, r);
 }
 
 static size_t
 tombstones_max(const struct store *s)
 {
     size_t live = s->use[GOSSIP_OPERATOR].records - s->use[GOSSIP_OPERATOR].tombstones;
+    size_t room = live < RECORDS_SHARED_MAX ? RECORDS_SHARED_MAX - live : 0;
+    /* Tombstones do not expire, so they must leave room for new objects. */
+    size_t most = GS_MIN(live, room / 2);
 
-    return live > TOMBSTONES_MIN ? live : TOMBSTONES_MIN;
+    return GS_MAX(most, TOMBSTONES_MIN);
 }
 
 bool
@@ -391,71 +345,55 @@ store_over_budget(const struct store *s)
     return s->use[GOSSIP_OPERATOR].tombstones > tombstones_max(s);
 }
 
-/* The index of the oldest tombstone that can be dropped, SIZE_MAX if none. */
-static size_t
-oldest(const struct store *s)
+/* Orders tombstones by the time of writing. Unlike the time of arrival, that is the same on all
+ * nodes, so they all keep the same tombstones, and their digests agree. */
+static int
+compare_ages(const struct gossip_record *a, const struct gossip_record *b)
 {
-    size_t found = SIZE_MAX;
+    if (a->version.hlc != b->version.hlc)
+        return a->version.hlc < b->version.hlc ? -1 : 1;
+    return gs_slice_cmp(a->key, b->key);
+}
 
-    for (size_t i = 0; i < s->count; i++) {
-        if (droppable(s->items[i]) &&
-            (found == SIZE_MAX || s->items[i]->dead_since_ms < s->items[found]->dead_since_ms))
-            found = i;
-    }
-    return found;
+static int
+oldest_first(const void *a, const void *b)
+{
+    const struct record *const *x = a, *const *y = b;
+
+    return compare_ages(&(*x)->current->r, &(*y)->current->r);
+}
+
+bool
+store_is_surplus(const struct store *s, const struct gossip_record *tombstone)
+{
+    const struct store_use *policy = &s->use[GOSSIP_OPERATOR]; /* it comes first in the table */
+
+    return policy->tombstones >= tombstones_max(s) &&
+           !GS_ANY(i, policy->records,
+                   is_deleted_policy(s->items[i]) &&
+                       compare_ages(&s->items[i]->current->r, tombstone) < 0);
 }
 
 size_t
 store_sweep(struct store *s, uint64_t now_ms)
 {
-    size_t before = s->count;
-    size_t at;
+    size_t before = s->count, kept = tombstones_max(s), count = 0;
+    struct record **tombstones;
 
-    refresh_digests(s, now_ms);
-    s->oldest_tombstone_ms = UINT64_MAX;
-    for (size_t i = s->count; i-- > 0;) {
-        const struct record *r = s->items[i];
-        uint64_t since_ms;
-
-        if (!expires(r))
-            continue;
-        since_ms = r->dead_since_ms;
-        if (now_ms - since_ms >= TOMBSTONE_KEPT_MS) {
-            if (droppable(r)) {
-                drop_tombstone(s, i, now_ms);
-                continue;
-            }
-            since_ms = now_ms - TOMBSTONE_KEPT_MS + SWEEP_AGAIN_MS;
-        }
-        s->oldest_tombstone_ms = GS_MIN(s->oldest_tombstone_ms, since_ms);
+    if (!store_over_budget(s))
+        return 0;
+    tombstones = gs_calloc(s->use[GOSSIP_OPERATOR].tombstones, sizeof(struct record *));
+    for (size_t i = 0; i < s->use[GOSSIP_OPERATOR].records; i++) {
+        if (is_deleted_policy(s->items[i]))
+            tombstones[count++] = s->items[i];
     }
-    while (store_over_budget(s) && (at = oldest(s)) != SIZE_MAX) {
-        uint64_t since_ms = s->items[at]->dead_since_ms;
-
-        /* Drop all tombstones that arrived at that same time, without a new search for each. */
-        while (at < s->count && store_over_budget(s)) {
-            if (droppable(s->items[at]) && s->items[at]->dead_since_ms == since_ms)
-                drop_tombstone(s, at, now_ms);
-            else
-                at++;
-        }
+    qsort(tombstones, count, sizeof(struct record *), oldest_first);
+    for (size_t i = 0; i + kept < count; i++) {
+        if (!is_queued(tombstones[i]))
+            drop_tombstone(s, tombstones[i], now_ms);
     }
-    s->retry_ms = store_over_budget(s) && s->oldest_tombstone_ms != UINT64_MAX
-                      ? now_ms + SWEEP_AGAIN_MS
-                      : UINT64_MAX;
-    GS_ASSERT(s->count <= before);
+    gs_free(tombstones);
     return before - s->count;
-}
-
-uint64_t
-store_deadline_ms(const struct store *s)
-{
-    uint64_t due_ms = s->oldest_tombstone_ms == UINT64_MAX
-                          ? UINT64_MAX
-                          : s->oldest_tombstone_ms + TOMBSTONE_KEPT_MS;
-
-    due_ms = s->retry_ms < due_ms ? s->retry_ms : due_ms;
-    return s->digest_due_ms < due_ms ? s->digest_due_ms : due_ms;
 }
 
 void
@@ -474,7 +412,7 @@ store_check(const struct store *s)
         use[r->current->r.class].tombstones += r->current->r.tombstone;
         use[r->current->r.class].bytes += record_bytes(r);
         roots[r->current->r.class] += r->in_digests ? record_digest(r) : 0;
-        GS_ASSERT(r->in_digests || r->current->r.tombstone);
+        GS_ASSERT(r->in_digests || r->current->r.tombstone != record_is_doubtful(r));
         GS_ASSERT(store_find_hash(s, r->key_hash) == r);
         if (i > 0) {
             struct store_key k = store_key_of(&r->current->r);

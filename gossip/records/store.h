@@ -1,5 +1,5 @@
 /* store.h - keeps all records of a node, sorted by class, owner and key. It also tracks their size
- * and digests, and drops old tombstones. */
+ * and digests, and drops surplus tombstones. */
 #pragma once
 
 #include <gossamer/base/map.h>
@@ -20,18 +20,12 @@ struct store {
     /* For each class, false if no record has a former version that could be dropped to make
      * room. */
     bool has_history[GOSSIP_OWNER + 1];
-    /* The clock value of the newest policy tombstone that was dropped. A record with an unknown key
-     * is refused unless it is newer, because it may have been deleted. */
+    /* The clock value of the newest policy tombstone that was dropped, here or by a peer. A record
+     * with an unknown key is refused unless it is newer, because it may have been deleted. */
     uint64_t floor_hlc;
-    /* Every policy tombstone in the store arrived at this time or later; UINT64_MAX if there are
-     * none. */
-    uint64_t oldest_tombstone_ms;
     struct gs_map by_hash; /* key_hash -> record */
     /* For each class, the sum of record_digest() over the records that are in_digests. */
     uint64_t roots[GOSSIP_OWNER + 1];
-    uint64_t digest_due_ms; /* when the next tombstone leaves the digests; UINT64_MAX: none */
-    /* When to sweep again, after a sweep has left too many tombstones; UINT64_MAX: not needed. */
-    uint64_t retry_ms;
     /* The wall clock minus the monotonic clock, as of the last time that the core was given
      * both. */
     uint64_t wall_ahead_ms;
@@ -52,8 +46,8 @@ struct record *store_find_hash(const struct store *s, uint64_t key_hash);    /* 
 size_t store_start_of(const struct store *s, const struct gs_id *owner);
 size_t store_end_of(const struct store *s, const struct gs_id *owner);
 struct store_use store_use_of(const struct store *s, const struct gs_id *owner);
-/* Takes a tombstone out of the digests. Call this for a tombstone that will soon be removed from
- * the store. */
+/* Takes a record out of the digests until it gets a new version. Call this for doubtful policy, and
+ * for a node's tombstone that will soon be removed from the store. */
 void store_leave_digests(struct store *s, struct record *r);
 /* How much of the store each kind of write may fill. Local edits leave room for concurrent edits on
  * other nodes, and all edits leave room for deletions. */
@@ -81,11 +75,12 @@ struct record_merged store_merge(struct store *s, struct version *v, enum record
                                  uint64_t now_ms, struct record **out);
 /* Removes and frees the record. The caller must have unlinked it from all queues. */
 void store_remove(struct store *s, struct record *r);
-/* Drop tombstones that are too old or too many, unless their event is undelivered. This raises
- * floor_hlc, so that the deleted objects cannot come back. Returns how many were dropped. */
+/* If there are too many tombstones of policy, drops the oldest ones, unless their event or rumor is
+ * still queued. This raises floor_hlc, so that the deleted objects cannot come back. Returns how
+ * many were dropped. */
 size_t store_sweep(struct store *s, uint64_t now_ms);
 /* Are there too many tombstones? */
 bool store_over_budget(const struct store *s);
-/* When the next sweep is due; UINT64_MAX: none. */
-uint64_t store_deadline_ms(const struct store *s);
+/* Would this tombstone of policy, whose key the store lacks, be the next one to be dropped? */
+bool store_is_surplus(const struct store *s, const struct gossip_record *tombstone);
 void store_check(const struct store *s);

@@ -68,8 +68,13 @@ digest_take_buckets(const struct gossip *g, uint64_t from[WIRE_CLASSES], uint64_
     }
 }
 
-/* Old tombstones are left out of the digest sums, but this function lists them too. Otherwise a
- * peer that missed the deletion would keep the record. */
+static bool
+is_listed(const struct record *r, enum gossip_class class, uint64_t mask)
+{
+    return r->current->r.class == class && (mask >> (r->key_hash >> 58) & 1) &&
+           !record_is_doubtful(r);
+}
+
 size_t
 digest_entries(const struct gossip *g, enum gossip_class class, uint64_t mask, struct gs_buf *out)
 {
@@ -78,7 +83,7 @@ digest_entries(const struct gossip *g, enum gossip_class class, uint64_t mask, s
     GS_VEC_EACH_POINTER(const struct record, r, st) {
         char entry[WIRE_ENTRY_BYTES];
 
-        if (r->current->r.class != class || !(mask >> (r->key_hash >> 58) & 1))
+        if (!is_listed(r, class, mask))
             continue;
         gs_put_be(entry, r->key_hash, 8);
         gs_put_be(entry + 8, record_digest(r), 8);
@@ -116,8 +121,15 @@ by_key(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
+static bool
+is_object_below(const struct gossip_record *r, uint64_t floor_hlc)
+{
+    return floor_hlc > 0 && r->class == GOSSIP_OPERATOR && !r->tombstone &&
+           r->version.hlc <= floor_hlc;
+}
+
 void
-digest_queue_records(const struct gossip *g, const struct wire_packet *p, enum gossip_class class,
+digest_queue_records(struct gossip *g, const struct wire_packet *p, enum gossip_class class,
                      struct sync *s)
 {
     const struct store *st = &g->records.store;
@@ -126,15 +138,17 @@ digest_queue_records(const struct gossip *g, const struct wire_packet *p, enum g
 
     GS_ASSERT(class == GOSSIP_OPERATOR || class == GOSSIP_OWNER);
     qsort(sorted, theirs, WIRE_ENTRY_BYTES, by_key);
-    GS_VEC_EACH_POINTER(const struct record, r, st) {
+    GS_VEC_EACH_POINTER(struct record, r, st) {
         char key[8];
         const char *at;
 
-        if (r->current->r.class != class || !(p->masks[class] >> (r->key_hash >> 58) & 1))
+        if (!is_listed(r, class, p->masks[class]))
             continue;
         gs_put_be(key, r->key_hash, 8);
         at = bsearch(key, sorted, theirs, WIRE_ENTRY_BYTES, by_key);
-        if (at ? gs_get_be(at + 8, 8) != record_digest(r) : r->in_digests)
+        if (!at && is_object_below(&r->current->r, s->peer_floor_hlc))
+            records_doubt(&g->records, r);
+        else if (at ? gs_get_be(at + 8, 8) != record_digest(r) : r->in_digests)
             sync_queue_record(s, r->key_hash);
     }
     gs_free(sorted);

@@ -25,6 +25,7 @@ void digest_request_records(const struct gossip *g, const struct wire_packet *p,
                             enum gossip_class class, struct gs_buf *pull);
 /* Queues on s the records that the peer needs. p lists the peer's records for the buckets in
  * p->masks. A record in one of those buckets is queued if p does not list it, or lists another
- * version. */
-void digest_queue_records(const struct gossip *g, const struct wire_packet *p,
-                          enum gossip_class class, struct sync *s);
+ * version. But an object that the peer lacks becomes doubtful instead, if it is below the peer's
+ * floor (floor.h). */
+void digest_queue_records(struct gossip *g, const struct wire_packet *p, enum gossip_class class,
+                          struct sync *s);

@@ -117,7 +117,7 @@ pull_requested(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs
         const struct record *r =
             store_find_hash(&g->records.store, gs_get_be(notes.ptr + i * WIRE_NOTE_BYTES, 8));
 
-        if (!r)
+        if (!r || record_is_doubtful(r))
             continue;
         put_pulled(g, now_ms, &out, r->current);
         for (unsigned k = 0; k < r->former_count; k++) {

@@ -43,6 +43,8 @@ become_ready(struct gossip *g)
     g->readiness.lost = false;
     g->readiness.is_new = false;
     g->records.filling = false;
+    g->records.is_catching_up = false;
+    g->readiness.has_caught_up = g->readiness.policy_matches;
     g->readiness.create_ms = UINT64_MAX;
     g->readiness.wait_until_ms = UINT64_MAX;
 }
@@ -131,6 +133,7 @@ readiness_join(struct gossip *g, uint64_t now_ms)
     s->wait_until_ms = now_ms + READY_WAIT_MS;
     s->create_ms = now_ms + CREATE_WAIT_MS;
     g->records.filling = !s->had_policy || s->lost;
+    g->records.is_catching_up = true;
     if (s->lost || (s->is_new && gossip_is_limited(g)))
         return;
     if (g->members.count == g->members.by_state[GOSSIP_LEFT] &&
@@ -163,8 +166,10 @@ readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_
 void
 readiness_exchanged(struct gossip *g)
 {
-    if (g->readiness.started && !g->readiness.ready)
-        become_ready(g);
+    if (!g->readiness.started || g->readiness.ready)
+        return;
+    become_ready(g);
+    g->readiness.has_caught_up = true;
 }
 
 /* Suppose that a ready peer responds, but no exchange with it has finished, for example because

@@ -5,10 +5,11 @@
 
 struct readiness {
     bool ready;
-    bool started;     /* gossip_join() was called */
-    bool reported;    /* GOSSIP_EVENT_READY was delivered. */
-    bool had_policy;  /* policy was restored from disk */
-    bool had_members; /* members or a mesh id were restored from disk */
+    bool has_caught_up; /* it became ready with the policy of a ready peer */
+    bool started;       /* gossip_join() was called */
+    bool reported;      /* GOSSIP_EVENT_READY was delivered. */
+    bool had_policy;    /* policy was restored from disk */
+    bool had_members;   /* members or a mesh id were restored from disk */
     /* This node has never been ready, so the state that it restored from disk may be incomplete. */
     bool is_new;
     /* This node may create a mesh only if more than half of the nodes at its seed addresses have
@@ -44,7 +45,7 @@ void readiness_join(struct gossip *g, uint64_t now_ms);
 /* A full peer sent its flags and digest roots. */
 void readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_t *roots);
 /* Call this when a digest exchange with a ready peer has finished, so that this node has all
- * records of that peer. The digests of the two nodes may still differ, because of a wrong clock or
+ * records of that peer. The digests of the two nodes may still differ, for example because of
  * a tombstone that only one of them has dropped. */
 void readiness_exchanged(struct gossip *g);
 void readiness_tick(struct gossip *g, uint64_t now_ms);

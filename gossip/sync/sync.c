@@ -16,6 +16,7 @@
 
 #include "gossip/core.h"
 #include "gossip/sync/digest.h"
+#include "gossip/sync/floor.h"
 
 #define SEEN_AS_EVERY_MS 1000
 /* Longest pause between exchanges, if they keep leaving a difference. */
@@ -46,6 +47,7 @@ send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
         p->seen_as = s->address;
     p->has_roots = s->purpose != SYNC_PROBE;
     gossip_roots(g, p->roots);
+    p->floor_hlc = floor_to_send(g);
     bytes = transmit_encrypt(g, &s->session, p, &len);
     if (!s->sending) {
         s->sending = true;
@@ -213,7 +215,7 @@ send_records(struct gossip *g, struct sync *s)
         if (r && !fits_frame(r, bytes))
             break;
         s->queued_at++;
-        if (r)
+        if (r && !record_is_doubtful(r))
             put_versions(r, list, &p.record_count, &bytes);
     }
     if (s->queued_at == s->queued.count && (s->purpose != SYNC_SERVE || s->done_in)) {
@@ -380,6 +382,9 @@ adjust_pause(struct gossip *g, uint64_t now_ms, const struct sync *s, const stru
 
     if (s->purpose != SYNC_DIGEST || !p->has_roots)
         return;
+    /* A record that has found no room must still be accepted later, so the floor stays below it. */
+    if (s->peer_was_ready && g->n.no_room_ms < s->since_ms)
+        records_raise_floor(&g->records, now_ms, s->peer_floor_hlc);
     if (s->peer_was_ready)
         readiness_exchanged(g);
     if (s->donor == s->session.sender && s->has_entries) {
@@ -505,6 +510,18 @@ source_of(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
     return from;
 }
 
+/* A peer's floor holds for this node too, once this node has all policy of that peer. That is so if
+ * their digests are equal, and otherwise at the end of the exchange. */
+static void
+on_floor(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p,
+         uint64_t floor_hlc)
+{
+    if (!s->has_entries)
+        s->peer_floor_hlc = floor_hlc;
+    if (p->has_roots && p->roots[GOSSIP_OPERATOR] == g->records.store.roots[GOSSIP_OPERATOR])
+        records_raise_floor(&g->records, now_ms, floor_hlc);
+}
+
 static void
 on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
          const struct session_packet *o, const struct wire_packet *p)
@@ -528,6 +545,7 @@ on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
     s->is_current = true;
     gossip_process(g, now_ms, wall_ms, &from, p);
     s->is_current = false;
+    on_floor(g, now_ms, s, p, floor_of_peer(&from, p, wall_ms));
     if (p->has_roots && from.role == ROLE_FULL)
         readiness_heard(g, now_ms, p->flags, p->roots);
     if (s->purpose == SYNC_SERVE)

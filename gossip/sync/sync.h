@@ -86,8 +86,9 @@ struct sync {
     bool join;       /* opened to join the mesh */
     bool done_in;    /* the peer has sent everything */
     bool done_out;
-    bool has_entries;    /* client: the first frame with the server's entries has arrived */
-    bool peer_was_ready; /* client: the server was ready when it began to list its records */
+    bool has_entries;        /* client: the first frame with the server's entries has arrived */
+    bool peer_was_ready;     /* client: the server was ready when it began to list its records */
+    uint64_t peer_floor_hlc; /* client: the floor that the server had at that time (floor.h) */
     /* Server: for each class, a mask of the buckets that differ and whose entries were not sent
      * yet. */
     uint64_t unlisted[WIRE_CLASSES];

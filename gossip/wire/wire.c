@@ -181,7 +181,7 @@ packet_fields(const struct wire_packet *w)
            (size_t)(w->entries[1].len > 0) + (size_t)(w->entries[2].len > 0) +
            (size_t)(w->pad.len > 0) + (size_t)has_digest(w) + (size_t)(w->marks.len > 0) +
            (size_t)(w->ages.len > 0) + (size_t)(w->seen_as.family != 0) +
-           (size_t)(w->public_key != NULL);
+           (size_t)(w->public_key != NULL) + (size_t)(w->floor_hlc != 0);
 }
 
 static void
@@ -276,6 +276,8 @@ wire_put_packet(struct gs_buf *out, const struct wire_packet *w)
         put_address(&p, WIRE_PACKET_SEEN_AS, &w->seen_as);
     if (w->public_key)
         put_bin(&p, WIRE_PACKET_KEY, w->public_key, CRYPTO_PUBLIC_BYTES);
+    if (w->floor_hlc != 0)
+        put_uint(&p, WIRE_PACKET_FLOOR, w->floor_hlc);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -655,6 +657,8 @@ get_packet(struct fields *c, struct wire_packet *w, struct gs_slice *records)
     w->pad = get_list(c, WIRE_PACKET_PAD, 1);
     if (field(c, WIRE_PACKET_SEEN_AS))
         get_address(c, WIRE_PACKET_SEEN_AS, &w->seen_as);
+    if (field(c, WIRE_PACKET_FLOOR))
+        w->floor_hlc = get_uint(c, WIRE_PACKET_FLOOR, 1, UINT64_MAX);
 }
 
 gs_err

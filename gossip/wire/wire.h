@@ -155,6 +155,7 @@ struct wire_packet {
     size_t record_count;
     /* The following fields are used only on streams. */
     struct gs_addr seen_as; /* the receiver's address as the sender sees it; family 0: absent */
+    uint64_t floor_hlc;     /* the sender's floor (../sync/floor.h); 0: absent */
     /* The sender's digest: an 8-byte sum for each of the DIGEST_BUCKETS buckets of each class.
      * Empty if absent. */
     struct gs_slice buckets;

@@ -440,6 +440,12 @@ struct gossip_transaction {
 struct gossip_event { /* pointers are valid until the next call on the gossip */
     enum gossip_event_type type;
     struct gossip_record record;
+    /* With GOSSIP_EVENT_RECORD: the object may have been deleted while this node was away, so this
+     * node keeps it, but does not pass it on. The doubt ends when the key is written again. */
+    bool is_doubtful;
+    /* With GOSSIP_EVENT_READY: this node has the records of a ready peer, and not only those of its
+     * own disk. */
+    bool has_caught_up;
     struct gossip_transaction transaction;
     struct gs_slice key;
     struct gs_version version;
@@ -556,6 +562,7 @@ enum gossip_frame_kind {
     GOSSIP_FRAME_LEFT = 6,    /* when a member left */
     GOSSIP_FRAME_NEW = 7,     /* empty; marks that this node has never been ready */
     GOSSIP_FRAME_REMOVED = 8, /* when an operator removed a member */
+    GOSSIP_FRAME_DOUBT = 9,   /* a record that may have been deleted */
 };
 
 struct gossip_frame {

@@ -284,6 +284,7 @@ struct model_record {
     /* If that newer version is quarantined, because reading it crashes the node, this is its
      * gs_subject_id() (base/quarantine.h); otherwise 0. */
     uint64_t quarantined;
+    bool is_doubtful; /* the object may have been deleted while this node was away */
 };
 
 /* Passes in the current version of a policy record. If that version cannot be used, it is listed as
@@ -298,8 +299,11 @@ struct model_member {
 /* Lists the records that one transaction has written, so that they can take effect together. */
 void model_on_transaction(struct model *m, uint64_t id, const struct model_member *members,
                           size_t count);
-/* Call this when the node becomes ready, before the flush. It then has all records of its peer, so
- * the objects that have no active version stop waiting for other objects. */
+/* Call this when a starting node has got all records of a ready peer. Whatever a transaction still
+ * lacks was probably deleted long ago, so its other objects stop waiting, as on a new node. */
+void model_on_caught_up(struct model *m);
+/* Call this when the node becomes ready, before the flush. The objects that have no active version
+ * then stop waiting for other objects. */
 void model_on_ready(struct model *m);
 
 /* Passes in the current version of a record of kind MODEL_KIND_ENDPOINTS. version.writer is the
@@ -468,6 +472,7 @@ struct model_object { /* borrowed until the next change */
     const struct policy_object *active; /* the version in effect; NULL if there is none */
     const char *why;                    /* why the newest version is not active; NULL if it is */
     bool from_cluster;                  /* Kubernetes owns it */
+    bool is_doubtful;                   /* as in struct model_record */
     /* For a VirtualService, the rules whose weights a WeightOverride has set, as indexes for
      * vs_rule_at(). */
     const uint32_t *overridden;

@@ -241,8 +241,7 @@ report_conflict(struct gs_problems *problems, const struct gossip_record *curren
 
 /* Adds a finding for each stored version that has lost a conflict. Runs on the gossip thread. */
 static void
-find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
-               uint64_t wall_ms GS_UNUSED)
+find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED, uint64_t wall_ms)
 {
     struct analysis *a = GS_CONTAINER(c, struct analysis, call);
     struct gossip_former former[RECORD_HISTORY_MAX];
@@ -253,7 +252,7 @@ find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSE
                            ? gossip_history(g, r.key, former, GS_COUNT(former))
                            : 0;
 
-        for (size_t i = 0; i < count; i++) {
+        for (size_t i = 0; i < count && !core_view_is_settled(&r, wall_ms); i++) {
             if (former[i].conflict && site_strip(a->own.site, &former[i].record.key))
                 report_conflict(&a->problems, &r, &former[i].record);
         }

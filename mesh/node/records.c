@@ -428,8 +428,9 @@ warn_if_left_behind(const struct node *n, const struct gossip_event *e)
 }
 
 static void
-on_record(struct node *n, const struct gossip_record *r)
+on_record(struct node *n, const struct gossip_event *e)
 {
+    const struct gossip_record *r = &e->record;
     struct gs_why why = { "" };
     struct model_record m = { .kind = r->kind,
                               .key = r->key,
@@ -439,7 +440,8 @@ on_record(struct node *n, const struct gossip_record *r)
                               .born_hlc = r->born_hlc,
                               .transaction = r->transaction,
                               .transaction_count = r->transaction_count,
-                              .hash = r->hash };
+                              .hash = r->hash,
+                              .is_doubtful = e->is_doubtful };
 
     if (r->class == GOSSIP_OWNER) {
         /* Records that a node owns are identified by their key alone. So a record of another kind
@@ -518,13 +520,15 @@ static bool
 update_model(struct node *n, const struct gossip_event *e)
 {
     if (e->type == GOSSIP_EVENT_RECORD)
-        on_record(n, &e->record);
+        on_record(n, e);
     else if (e->type == GOSSIP_EVENT_TRANSACTION)
         on_transaction(n, &e->transaction);
     else if (e->type == GOSSIP_EVENT_NODE)
         on_node(n, &e->node);
     else if (e->type == GOSSIP_EVENT_FORGOTTEN)
         model_remove_node(n->model, &e->node.id);
+    else if (e->type == GOSSIP_EVENT_READY && e->has_caught_up)
+        model_on_caught_up(n->model);
     else
         return false;
     return true;

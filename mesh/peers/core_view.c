@@ -14,6 +14,8 @@
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/peers.h"
 
+#define DELETION_SETTLED_MS (24 * 3600 * 1000)
+
 static bool
 is_from_kubernetes(const struct gossip_record *r)
 {
@@ -30,14 +32,22 @@ core_view_is_security_conflict(const struct gossip_record *current,
            !is_from_kubernetes(current) && !is_from_kubernetes(lost);
 }
 
+bool
+core_view_is_settled(const struct gossip_record *current, uint64_t wall_ms)
+{
+    return current->tombstone && (current->version.hlc >> 16) + DELETION_SETTLED_MS <= wall_ms;
+}
+
 static uint64_t
-count_security_conflicts(const struct gossip *g)
+count_security_conflicts(const struct gossip *g, uint64_t wall_ms)
 {
     struct gossip_former former[RECORD_HISTORY_MAX];
     struct gossip_record r;
     uint64_t count = 0;
 
     for (size_t at = 0; gossip_next_record(g, &at, &r) && r.class == GOSSIP_OPERATOR;) {
+        if (core_view_is_settled(&r, wall_ms))
+            continue;
         for (size_t i = gossip_history(g, r.key, former, GS_COUNT(former)); i-- > 0;)
             count += former[i].conflict && core_view_is_security_conflict(&r, &former[i].record);
     }
@@ -53,7 +63,7 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 
     gossip_counters(g, &v->counters);
     gossip_fill(g, &v->fill);
-    v->security_conflicts = count_security_conflicts(g);
+    v->security_conflicts = count_security_conflicts(g, wall_ms);
     v->ready = gossip_is_ready(g);
     v->mesh = gossip_mesh(g);
     v->other_seeds = gossip_other_seeds(g);

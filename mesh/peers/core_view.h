@@ -45,5 +45,9 @@ void core_view_get(struct peers *peers, struct core_view *v, void (*done)(struct
  * only copies of an object that the Kubernetes API decides. */
 bool core_view_is_security_conflict(const struct gossip_record *current,
                                     const struct gossip_record *lost);
+/* Do the conflicts of this record no longer matter? An operator ends a conflict by choosing a
+ * version, but cannot choose a deletion. So a deletion that has stood for a day counts as
+ * chosen. */
+bool core_view_is_settled(const struct gossip_record *current, uint64_t wall_ms);
 void core_view_fini(struct core_view *v);
 const struct core_view_node *core_view_find(const struct core_view *v, const struct gs_id *id);

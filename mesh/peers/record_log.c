@@ -123,6 +123,14 @@ log_record(struct line *t, const struct gossip_record *r)
 }
 
 static void
+log_doubt(struct line *t, const struct gossip_record *r)
+{
+    add(t, journal_text("key", r->key));
+    add_version(t, &r->version);
+    log_event(t, GS_LOG_WARN, "policy.doubtful");
+}
+
+static void
 log_notice(struct line *t, const struct gossip_event *e, const char *event)
 {
     if (e->key.len > 0)
@@ -147,7 +155,10 @@ record_log_event(struct journal *j, const struct gossip_event *e, const struct r
 
     switch (e->type) {
     case GOSSIP_EVENT_RECORD:
-        log_record(&t, &e->record);
+        if (e->is_doubtful)
+            log_doubt(&t, &e->record);
+        else
+            log_record(&t, &e->record);
         break;
     case GOSSIP_EVENT_CONFLICT:
         log_notice(&t, e, "policy.conflict");

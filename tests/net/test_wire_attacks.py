@@ -148,7 +148,7 @@ def test_an_object_at_the_highest_generation_can_be_corrected_and_deleted(t, sha
 
 
 def test_a_starting_node_does_not_wait_for_the_rest_of_a_transaction(mesh):
-    """The same happens without a lie, when the other object was deleted and its tombstone has expired."""
+    """The same happens without a lie, when the other object was deleted and its tombstone was dropped."""
     old = mesh.node()
     mesh.apply(old, note("sample", "text"))
     with joined(with_key(mesh), old) as x:

@@ -153,28 +153,16 @@ record_text(const struct gossip_record *r, bool there, char out[96])
     return there;
 }
 
-/* The next record that must be on all hosts. If clocks jump, a new tombstone may already be older
- * than TOMBSTONE_DIGEST_MS for some hosts. Hosts without the record do not need to get it. */
 static bool
-next_record(const struct world *w, const struct host *h, size_t *at, struct gossip_record *out)
-{
-    while (gossip_next_record(h->core, at, out)) {
-        if (!out->tombstone || out->class != GOSSIP_OPERATOR || w->tally[FAULT_CLOCK].fired == 0)
-            return true;
-    }
-    return false;
-}
-
-static bool
-stores_equal(const struct world *w, const struct host *a, const struct host *b, char why[256])
+stores_equal(const struct host *a, const struct host *b, char why[256])
 {
     size_t at_a = 0, at_b = 0;
     struct gossip_record x, y;
     char text_a[96], text_b[96];
 
     for (;;) {
-        bool more_a = next_record(w, a, &at_a, &x);
-        bool more_b = next_record(w, b, &at_b, &y);
+        bool more_a = gossip_next_record(a->core, &at_a, &x);
+        bool more_b = gossip_next_record(b->core, &at_b, &y);
 
         if (!more_a && !more_b)
             return true;
@@ -198,7 +186,7 @@ rest_stores_agree(const struct world *w, char why[256])
 
         if (!host_is_up(h))
             continue;
-        if (first && !stores_equal(w, first, h, why))
+        if (first && !stores_equal(first, h, why))
             return false;
         first = first ? first : h;
     }

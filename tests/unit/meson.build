@@ -91,6 +91,7 @@ unit_tests = {
     'forget': [gossip_dep, live_memory_dep],
     'forgotten': gossip_dep,
     'key_list': gossip_dep,
+    'floor': gossip_dep,
     'frames': base_dep,
     'frozen': gossip_dep,
     'endpoints': [config_dep, model_dep],

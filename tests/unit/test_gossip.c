@@ -232,34 +232,36 @@ notices_may_be_dropped_but_not_records(void **state)
 
 /* ---- tombstones ---- */
 
+/* Deletes so many objects that all earlier tombstones are dropped. */
 static void
-a_tombstone_expires_after_a_day_and_raises_the_floor(void **state)
+displace_tombstones(struct gossip *g, int count)
+{
+    char key[16];
+
+    for (int i = 0; i < count; i++) {
+        (void)snprintf(key, sizeof(key), "key%d", i);
+        (void)put(g, WALL + 10, key, "v");
+        (void)put(g, WALL + 10, key, NULL);
+    }
+    gossip_tick(g, 5000);
+    /* No tombstone is dropped before its event was delivered. */
+    assert_true(drain(g, GOSSIP_EVENT_RECORD) >= (unsigned)count);
+    gossip_tick(g, 6000);
+}
+
+static void
+a_dropped_tombstone_raises_the_floor(void **state)
 {
     struct gossip *g = node_new(0);
     struct gossip *other = node_new(1);
     struct gossip_record old, r;
-    struct gossip_op op = { KIND, GS_SLICE("k"), GS_SLICE_NONE, true, NULL };
-    struct gossip_put_result result;
 
     (void)state;
     (void)put(other, WALL, "k", "old");
     assert_int_equal(pass_on(other, g, "k"), GOSSIP_NEWS);
     old = get(other, "k");
-    assert_int_equal(gossip_put(g, 1000, WALL + 5, &op, 1, &result, NULL), GS_E_OK);
-    gossip_tick(g, 1000 + TOMBSTONE_DIGEST_MS - 1);
-    /* Then it leaves the digests. */
-    assert_int_equal(gossip_deadline_ms(g), 1000 + TOMBSTONE_DIGEST_MS);
-    gossip_tick(g, 1000 + TOMBSTONE_DIGEST_MS);
-    assert_int_equal(gossip_deadline_ms(g), 1000 + TOMBSTONE_KEPT_MS);
-    gossip_tick(g, 1000 + TOMBSTONE_KEPT_MS - 1);
-    assert_int_equal(gossip_deadline_ms(g), 1000 + TOMBSTONE_KEPT_MS);
-    gossip_tick(g, 1000 + TOMBSTONE_KEPT_MS);
-    /* Its event was not delivered yet. */
-    assert_true(gossip_find(g, GOSSIP_OPERATOR, NULL, GS_SLICE("k"), &r));
-    (void)drain(g, GOSSIP_EVENT_RECORD);
-    gossip_tick(g, 1000 + TOMBSTONE_KEPT_MS + 999); /* checked again a second later */
-    assert_true(gossip_find(g, GOSSIP_OPERATOR, NULL, GS_SLICE("k"), &r));
-    gossip_tick(g, 1000 + TOMBSTONE_KEPT_MS + 1000);
+    (void)put(g, WALL + 5, "k", NULL);
+    displace_tombstones(g, TOMBSTONES_MIN);
     assert_false(gossip_find(g, GOSSIP_OPERATOR, NULL, GS_SLICE("k"), &r));
     assert_int_equal(give(g, &old), GOSSIP_STALE); /* an old backup does not bring it back */
     assert_false(gossip_find(g, GOSSIP_OPERATOR, NULL, GS_SLICE("k"), &r));
@@ -274,15 +276,9 @@ the_number_of_tombstones_is_limited(void **state)
 {
     struct gossip *g = node_new(0);
     struct gossip_counters c;
-    char key[16];
 
     (void)state;
-    for (int i = 0; i < TOMBSTONES_MIN + 100; i++) {
-        (void)snprintf(key, sizeof(key), "key%d", i);
-        (void)put(g, WALL, key, "v");
-        (void)put(g, WALL, key, NULL);
-        (void)drain(g, GOSSIP_EVENT_RECORD);
-    }
+    displace_tombstones(g, TOMBSTONES_MIN + 100);
     gossip_counters(g, &c);
     assert_true(c.tombstones <= TOMBSTONES_MIN + 1);
     assert_true(c.tombstones_dropped >= 99);
@@ -355,7 +351,7 @@ a_restart_restores_the_floor(void **state)
     (void)put(g, WALL, "k", "v");
     (void)put(g, WALL, "k", NULL);
     (void)drain(g, GOSSIP_EVENT_RECORD);
-    gossip_tick(g, TOMBSTONE_KEPT_MS);
+    displace_tombstones(g, TOMBSTONES_MIN);
     restore_all(g, again);
     assert_int_equal(pass_on(other, again, "k"), GOSSIP_STALE);
     gossip_free(g);
@@ -414,7 +410,7 @@ main(void)
         cmocka_unit_test(an_obsolete_transaction_list_is_not_stored),
         cmocka_unit_test(a_changed_key_is_queued_once),
         cmocka_unit_test(notices_may_be_dropped_but_not_records),
-        cmocka_unit_test(a_tombstone_expires_after_a_day_and_raises_the_floor),
+        cmocka_unit_test(a_dropped_tombstone_raises_the_floor),
         cmocka_unit_test(the_number_of_tombstones_is_limited),
         cmocka_unit_test(a_restart_restores_all_records),
         cmocka_unit_test(a_restart_restores_the_floor),

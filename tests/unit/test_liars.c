@@ -144,7 +144,7 @@ flood(struct cores *c, bool deletions)
 {
     struct source from = { SOURCE_ACCEPTED, c->at[2].address, short_id(&c->at[1].id), 0,
                            ROLE_FULL };
-    uint64_t tomorrow = (cores_wall(c) + TOMBSTONE_KEPT_MS) << 16;
+    uint64_t tomorrow = (cores_wall(c) + 24 * 3600000) << 16;
     char key[16];
 
     for (unsigned i = 0; i < RECORDS_SHARED_MAX + WRITER_RECORDS_MAX; i++) {

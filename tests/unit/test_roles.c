@@ -433,10 +433,10 @@ replayed_records_bring_nothing_back(void **state)
         }
         send_claim(c, EVIL, fresh, alive);
         cores_run(c, 3000);
-        assert_int_equal(has_object(c, fresh, "allow"), has_key);
+        assert_false(has_object(c, fresh, "allow"));
         assert_int_equal(members_find(&c->at[fresh].g->members, &c->at[L3].id) != NULL, has_key);
         assert_true(has_key ||
-                    (counters(c, fresh).hints >= 2 && !has_offer(c, fresh, L2, "shop/web")));
+                    (counters(c, fresh).hints >= 1 && !has_offer(c, fresh, L2, "shop/web")));
         /* An offer's tombstone stays, so even a full node must raise the version. */
         assert_int_equal(delivers(&a, forged(&a, GOSSIP_OWNER, L2, "shop/web", "x")), has_key);
         gossip_frozen_free(recorded);

@@ -275,84 +275,6 @@ test_partition_heals(void **state)
     cores_free(c);
 }
 
-/* ---- tombstones ---- */
-
-static bool
-no_tombstones(const struct cores *c, unsigned unused)
-{
-    (void)unused;
-    for (unsigned i = 0; i < c->count; i++) {
-        if (c->at[i].g && counters(c, i).tombstones > 0)
-            return false;
-    }
-    return true;
-}
-
-/* Given  three nodes, a deleted key, and a node that joins ten hours later
- * When   more than a day has passed since then
- * Then   digests were almost always equal, and no node has the tombstone any more */
-static void
-test_expiring_tombstones_cause_no_differences(void **state)
-{
-    struct cores *c = cores_new(4);
-    uint64_t syncs = 0;
-
-    (void)state;
-    c->tuning.probe_ms = 60000;
-    for (unsigned i = 0; i < 3; i++) {
-        core_new(c, i, 100);
-        core_join(c, i, 0);
-    }
-    assert_until(c, is_settled, 0, 600000);
-    (void)core_put(c, 0, "k", GS_SLICE("v"), false);
-    cores_run(c, 1000);
-    (void)core_put(c, 1, "k", GS_SLICE_NONE, true);
-    cores_run(c, 10 * 3600000);
-    core_new(c, 3, 100);
-    core_join(c, 3, 1);
-    assert_until(c, is_settled, 0, 600000);
-    for (unsigned hour = 0; hour < 28; hour++) {
-        cores_run(c, 3600000);
-        assert_true(roots_equal(c, 0));
-    }
-    assert_true(no_tombstones(c, 0));
-    for (unsigned i = 0; i < 4; i++)
-        syncs += counters(c, i).syncs;
-    assert_true(syncs < 30);
-    cores_free(c);
-}
-
-/* Given  a tombstone from a clock that is years ahead
- * When   it is dropped
- * Then   new keys are still accepted, because the floor is not above our own clock */
-static void
-test_floor_is_not_in_the_future(void **state)
-{
-    struct cores *c = cores_new(2);
-    struct gossip_op op = { CORES_KIND, GS_SLICE("k"), GS_SLICE("v"), false, NULL };
-    struct gossip_put_result result;
-    struct gs_why why;
-
-    (void)state;
-    c->tuning.probe_ms = 60000;
-    cores_start(c);
-    assert_until(c, is_settled, 0, 600000);
-    for (int i = 0; i < 2; i++) {
-        assert_int_equal(gossip_put(c->at[0].g, c->now_ms,
-                                    cores_wall(c) + 10 * UINT64_C(31536000000), &op, 1, &result,
-                                    &why),
-                         GS_E_OK);
-        core_drain(c, 0);
-        cores_run(c, 1000);
-        op.remove = true;
-    }
-    cores_run(c, TOMBSTONE_KEPT_MS + 60000);
-    assert_true(no_tombstones(c, 0));
-    last_put = core_put(c, 1, "key199", GS_SLICE("v"), false);
-    assert_until(c, all_have_the_last, 0, 1000);
-    cores_free(c);
-}
-
 /* ---- misuse of streams ---- */
 
 /* Given  a server
@@ -666,8 +588,6 @@ main(void)
         cmocka_unit_test(test_many_frames),
         cmocka_unit_test(test_entries_span_frames),
         cmocka_unit_test(test_partition_heals),
-        cmocka_unit_test(test_expiring_tombstones_cause_no_differences),
-        cmocka_unit_test(test_floor_is_not_in_the_future),
         cmocka_unit_test(test_invalid_data_closes_a_stream),
         cmocka_unit_test(test_unverified_client_is_not_served),
         cmocka_unit_test(test_wrong_order),

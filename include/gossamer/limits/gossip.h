@@ -42,12 +42,8 @@
 #define RECORDS_SHARED_BYTES (16u << 20) /* the size of that part */
 #define WRITER_RECORDS_MAX 512           /* records in a member's quota */
 #define WRITER_BYTES_MAX (1u << 20)      /* the size of that quota */
-/* How long the tombstone of a deleted record is kept, so that the deletion outlasts a partition. */
-#define TOMBSTONE_KEPT_MS (24 * 3600 * UINT64_C(1000))
-/* Older tombstones are left out of the digests by which nodes compare their stores. */
-#define TOMBSTONE_DIGEST_MS (TOMBSTONE_KEPT_MS / 2)
-/* A store keeps as many tombstones of policy as it has live records of policy, but it always has
- * room for this many. */
+/* A node remembers at least this many deletions of policy, without a limit of time. If it has more
+ * objects than that, it remembers one deletion for each, in up to half of its free room. */
 #define TOMBSTONES_MIN 1024
 /* Queued events of the types that may be lost, such as conflicts. Further ones are dropped and
  * counted. */

@@ -13,7 +13,8 @@
  *
  * Unless a limited node asks, that response also names problems that the responding node sees.
  * "failing" has the destinations to which its requests fail, and "stray_cards" has the services
- * whose A2A agent card names a host that bypasses the mesh. */
+ * whose A2A agent card names a host that bypasses the mesh. "doubtful" has the objects that may
+ * have been deleted while it was away. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 
@@ -158,7 +159,7 @@ api_check(struct node *n, struct admin_call *c, const struct admin_request *r GS
 void
 api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct check_names failures[CHECK_RESULTS] = { 0 }, cards = { 0 };
+    struct check_names failures[CHECK_RESULTS] = { 0 }, cards = { 0 }, doubtful = { 0 };
     char digest[CHECK_DIGEST_TEXT];
     struct json_out *j;
 
@@ -166,10 +167,12 @@ api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
     if (!r->limited) {
         check_find_failures(n, failures);
         check_find_stray_cards(n, &cards);
+        check_find_doubtful(n, &doubtful);
     }
     j = admin_json(c);
     json_kstr(j, "digest", digest);
     json_kstr(j, "failing", check_names_text(&failures[CHECK_ERROR]));
     json_kstr(j, "stray_cards", check_names_text(&cards));
+    json_kstr(j, "doubtful", check_names_text(&doubtful));
     admin_json_send(c);
 }

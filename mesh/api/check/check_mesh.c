@@ -317,6 +317,43 @@ put_left_out(struct check_lines *l, const struct model *m)
 }
 
 void
+check_find_doubtful(const struct node *n, struct check_names *out)
+{
+    struct model_object o;
+
+    for (size_t at = 0; model_next_object(n->model, &at, &o);) {
+        if (o.is_doubtful)
+            check_names_add(out, "%s %.*s/%.*s", policy_kind_name(o.kind), GS_SLICE_FMT(o.ns),
+                            GS_SLICE_FMT(o.name));
+    }
+}
+
+static void
+put_doubtful(struct check_lines *l, const struct node *n, const struct survey *digests)
+{
+    struct check_names own = { .count = 0 }, all = { .count = 0 };
+    char objects[CHECK_FIELD_TEXT];
+    struct survey_answer a;
+
+    check_find_doubtful(n, &own);
+    if (own.count > 0)
+        check_names_add(&all, "%s on this node", check_names_text(&own));
+    for (size_t at = 0; survey_next(digests, &at, &a);) {
+        if (a.status != 200)
+            continue;
+        check_read_field(&a, "doubtful", objects);
+        if (objects[0] != '\0')
+            check_names_add(&all, "%s on %.*s", objects, GS_SLICE_FMT(a.node));
+    }
+    if (all.count > 0)
+        check_put(l, "policy", "doubtful", CHECK_ERROR,
+                  "run `gossamer delete KIND NAME` on that node, or apply the object again to keep "
+                  "it; on a limited node, stop gossamer and delete mesh.state",
+                  "a node that was away still uses objects that the mesh may have deleted: %s",
+                  check_names_text(&all));
+}
+
+void
 check_policy_put(struct check_lines *l, const struct node *n, const struct check_answers *found)
 {
     struct check_names other = { .count = 0 }, silent = { .count = 0 };
@@ -329,6 +366,7 @@ check_policy_put(struct check_lines *l, const struct node *n, const struct check
                 "this node cannot use them, but others may");
     check_quarantine_put(l, n);
     put_left_out(l, n->model);
+    put_doubtful(l, n, found->digests);
     differing(n, found->digests, &other);
     for (size_t at = 0; survey_next(found->digests, &at, &a);) {
         unknown += a.status != 200;

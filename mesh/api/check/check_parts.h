@@ -42,6 +42,8 @@ size_t check_invites_put(struct check_lines *l, const struct node *n, const stru
 void check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_quarantine_put(struct check_lines *l, const struct node *n);
+/* Adds the objects that may have been deleted while this node was away. */
+void check_find_doubtful(const struct node *n, struct check_names *out);
 void check_policy_put(struct check_lines *l, const struct node *n,
                       const struct check_answers *found);
 void check_network_put(struct check_lines *l, const struct node *n,

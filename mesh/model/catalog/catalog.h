@@ -509,6 +509,7 @@ struct object {
      * table of host names. A bit is set if such a host is in that shard. */
     uint64_t left_out[LEFT_OUT_KINDS][NAMES_SHARDS / 64];
     bool has_ended;
+    bool is_doubtful; /* as in struct model_record */
     /* The version that was active before the node restarted could not be restored, because it is
      * quarantined for crashing the node. */
     bool lacks_former;

@@ -17,7 +17,7 @@
  * the objects that use their subsets, so both become active together, in either order of arrival.
  *
  * Some transactions can never be complete, for example because one of their objects was deleted,
- * and its tombstone has expired before this node joined. */
+ * and its tombstone was dropped before this node joined. */
 #include "mesh/model/catalog/catalog.h"
 
 #include <stdio.h>
@@ -146,6 +146,7 @@ object_view(const struct object *o, struct model_object *out)
         .from_cluster = shown->refusal || (shown->object && policy_source(shown->object).len > 0),
     };
     out->has_ended = o->has_ended;
+    out->is_doubtful = o->is_doubtful;
     out->quarantined = shown->quarantined;
     if (o->overridden) {
         out->overridden = o->overridden->rules;
@@ -237,6 +238,7 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
         overrides_apply(m, find_override(s, o), o, &r, &arena);
     e = put_version(s, o, &r, why);
     o->has_ended = false;
+    o->is_doubtful = from->is_doubtful;
     if (o->kind == POLICY_WEIGHT_OVERRIDE)
         route = objects_override_target(s, o->ns, o->name);
     if (route && overrides_original(route, &r, &arena)) {
@@ -380,6 +382,19 @@ awaits_transaction(const struct objects *s, const struct object *o, size_t *arri
 {
     return !is_current(o) && !o->latest->is_released && !is_new_deny(o) &&
            !is_complete(s, o->latest, arrived);
+}
+
+void
+model_on_caught_up(struct model *m)
+{
+    size_t arrived;
+
+    GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
+        /* model_on_ready() releases the objects without an active version. */
+        if (o->active && awaits_transaction(&m->objects, o, &arrived))
+            o->latest->is_released = true;
+    }
+    m->objects.changed = true;
 }
 
 void

@@ -1,18 +1,21 @@
-/* churn.c - the life of an autoscaling group. Machines join with empty disks, leave, vanish and
- * return from snapshots, until none of the first ones is left. Meanwhile operators apply, mistype
- * and delete policy, pods move, and users call a model. Start reading at churn().
+/* churn.c - the life of an autoscaling group. Machines join with empty disks, leave, vanish, are
+ * switched off for minutes or months, and return from snapshots, until none of the first ones is
+ * left. Meanwhile operators apply, mistype and delete policy, pods move, and users call a model.
+ * Start reading at churn().
  *
  * The scenario keeps the truth: the latest edit of each object, and the provider's bill. Now and
  * then it starts a new node, and both that and all older ones must agree with the truth.
  *
- * A run covers weeks, so that everything that expires does so. Probes for all that time would take
+ * A run covers months, so that everything that expires does so. Probes for all that time would take
  * minutes, so the quiet hours pass while all processes are paused. */
 #include <stdlib.h>
 #include <time.h>
 
 #include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/limits/gossip.h>
 #include <gossamer/limits/policy.h>
+#include <gossamer/model.h>
 
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
@@ -24,7 +27,11 @@
 #define RUNNING_MIN 3
 #define STEPS 80
 #define HOUR (3600 * SECOND)
+#define DAY (24 * HOUR)
+/* All long absences of a run together. `cost` must still have the first day at the end. */
+#define ABSENCES_NS (280 * DAY)
 #define DENIALS 3
+#define ALLOWS 2
 #define PODS 4
 #define USERS 3
 #define TOKENS 100 /* of each call to the model */
@@ -33,7 +40,7 @@
 #define REPAIR_NS (30 * SECOND)
 
 enum { V1, V2, PROVIDER, SERVERS }; /* on each machine, from port 9001 on */
-enum { ROUTE = DENIALS, RULE, OBJECTS };
+enum { ROUTE = DENIALS + ALLOWS, RULE, OBJECTS };
 
 struct bill {
     uint64_t calls, of_user[USERS]; /* the latter only in this month */
@@ -49,10 +56,17 @@ static struct {
         struct bill recent;      /* what it may not have reported yet */
         uint64_t spent_ns;
     } hosts[PLACES_MAX];
+    struct {                 /* the machine that is switched off */
+        struct machine disk; /* only its files are used */
+        uint32_t serial;
+        uint64_t until_ns; /* 0: there is none */
+    } absent;
+    uint64_t absences_ns;
     uint32_t machines_made;
     uint64_t lost_ns[2]; /* when the last two processes were lost, the earlier one first */
     /* The latest edit of each object; 0 means that it does not exist. The route sends all requests
-     * to the subset vN, the rule defines v1 to vN, and a denial closes its path if N is odd. */
+     * to the subset vN, the rule defines v1 to vN, and if N is odd, a denial closes its path and an
+     * ALLOW opens its path. */
     uint32_t objects[OBJECTS];
     struct bill bill, may_lack;
     int month;
@@ -147,20 +161,29 @@ draw_node(struct mesh *m, const struct node *other)
     return &m->nodes[i];
 }
 
+/* Returns a free address, with an empty disk. */
 static struct node *
-add_machine(struct mesh *m)
+place_machine(struct mesh *m, uint32_t serial)
 {
     uint32_t i = draw(m, PLACES_MAX);
 
     while (m->nodes[i].process)
         i = (i + 1) % PLACES_MAX;
-    truth.hosts[i].serial = truth.machines_made++;
+    truth.hosts[i].serial = serial;
     truth.hosts[i].snapshot_ns = 0;
     disk_lose(&machines.at[i]);
     trouble_cut_off(m, i, false);
-    node_start(&m->nodes[i]);
-    converge_within(m, 60 * SECOND);
     return &m->nodes[i];
+}
+
+static struct node *
+add_machine(struct mesh *m)
+{
+    struct node *n = place_machine(m, truth.machines_made++);
+
+    node_start(n);
+    converge_within(m, 60 * SECOND);
+    return n;
 }
 
 /* Three keepers survive two losses at a time. So a third one waits until the mesh has noticed the
@@ -232,14 +255,13 @@ take_over(struct mesh *m, struct node *n)
     mesh_until(m, n->process == p && process_count(n->machine) == 1);
 }
 
-/* Takes a snapshot, or returns to the last one. An older one could bring back policy whose deletion
- * has expired, as the manual warns, so it is not used. */
+/* Takes a snapshot, or returns to the last one. */
 static void
 use_snapshot(struct mesh *m, struct node *n)
 {
     struct host *h = host_of(n);
 
-    if (h->snapshot_ns == 0 || machines.now_ns > h->snapshot_ns + TOMBSTONE_DIGEST_MS * MS - HOUR) {
+    if (h->snapshot_ns == 0 || draw(m, 4) == 0) {
         mesh_run(m, SECOND);
         disk_clone(&h->snapshot, n->machine);
         h->snapshot_ns = machines.now_ns;
@@ -260,17 +282,23 @@ move_pods(struct mesh *m, struct node *n)
 }
 
 static void
-let_hours_pass(struct mesh *m, struct node *n)
+pause_all(struct mesh *m, uint64_t ns)
 {
-    (void)n;
     mesh_run(m, UNREPORTED_NS);
     for (int is_paused = 1; is_paused >= 0; is_paused--) {
         for (uint32_t i = 0; i < PLACES_MAX; i++) {
             if (m->nodes[i].process)
                 loop_freeze(m->nodes[i].loop, is_paused);
         }
-        mesh_run(m, is_paused ? (1 + draw(m, 100)) * HOUR : 10 * SECOND);
+        mesh_run(m, is_paused ? ns : 10 * SECOND);
     }
+}
+
+static void
+let_hours_pass(struct mesh *m, struct node *n)
+{
+    (void)n;
+    pause_all(m, (1 + draw(m, 100)) * HOUR);
 }
 
 /* ---- operators ---- */
@@ -278,12 +306,13 @@ let_hours_pass(struct mesh *m, struct node *n)
 static void
 put_object(struct gs_buf *out, uint32_t object, uint32_t edit)
 {
-    if (object < DENIALS)
+    if (object < ROUTE)
         gs_buf_printf(out,
                       "---\n{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, "
-                      "metadata: { name: d%u }, spec: { action: DENY, "
+                      "metadata: { name: d%u }, spec: { action: %s, "
                       "rules: [{ to: [{ operation: { paths: [/%s%u, /edit%u] } }] }] } }\n",
-                      object, edit % 2 ? "d" : "other", object, edit);
+                      object, object < DENIALS ? "DENY" : "ALLOW", edit % 2 ? "d" : "other", object,
+                      edit);
     else if (object == ROUTE)
         gs_buf_printf(out,
                       "---\n{ apiVersion: networking.istio.io/v1, kind: VirtualService, "
@@ -412,10 +441,10 @@ judge_requests(struct mesh *m, struct node *n)
 {
     uint32_t version = truth.objects[ROUTE];
 
-    for (uint32_t i = 0; i <= DENIALS; i++) {
+    for (uint32_t i = 0; i <= ROUTE; i++) {
         const char path[] = { '/', 'd', (char)('0' + i), '\0' };
         const char *response = operator_fetch(n, "web", path);
-        bool is_denied = i < DENIALS && truth.objects[i] % 2 == 1;
+        bool is_denied = i < ROUTE && truth.objects[i] % 2 == (i < DENIALS);
         unsigned right = version > truth.objects[RULE] ? 503 : is_denied ? 403 : 200;
 
         n->raw_requests++;
@@ -424,6 +453,28 @@ judge_requests(struct mesh *m, struct node *n)
                       host_of(n)->serial, path, response, right);
         else if (right == 200 && version > 0 && number_in(response, "\"version\":") != version)
             mesh_fail(m, PATH_DIVERGED, "m%u does not route to v%u", host_of(n)->serial, version);
+    }
+}
+
+/* Compares the node's security policy with what the operator has last confirmed. Unlike a request,
+ * this takes no time, so it can judge the moment at which the node becomes ready. */
+static void
+judge_objects(struct mesh *m, const struct node *n)
+{
+    for (uint32_t i = 0; i < ROUTE; i++) {
+        const char name[] = { 'd', (char)('0' + i), '\0' };
+        struct model_object o;
+        bool exists = model_find_object(process_model(n->process), POLICY_AUTHORIZATION,
+                                        GS_SLICE("default"), gs_slice_str(name), &o);
+        struct gs_buf text = { .max = 65536 };
+
+        if (exists && o.active)
+            policy_export(o.active, &o.active_version, o.born_hlc, &(struct json_out){ &text });
+        if (number_in(gs_buf_cstr(&text), "/edit") != truth.objects[i])
+            mesh_fail(m, PATH_DIVERGED, "m%u %s %s %s", host_of(n)->serial,
+                      truth.objects[i] == 0 ? "uses the deleted" : "lacks the latest",
+                      i < DENIALS ? "DENY" : "ALLOW", name);
+        gs_buf_fini(&text);
     }
 }
 
@@ -457,7 +508,7 @@ judge_sum(struct node *n, const char *path, uint64_t shown, uint64_t billed, uin
 static void
 judge_money(struct node *n)
 {
-    char path[64] = "/api/v1/cost?since=100d", name[32];
+    char path[64] = "/api/v1/cost?since=400d", name[32];
 
     judge_sum(n, path, number_in(strstr(operator_get(n, path), "\"total\""), "\"calls\":"),
               truth.bill.calls, truth.may_lack.calls);
@@ -479,6 +530,7 @@ judge(struct mesh *m, struct node *old)
     new = add_machine(m);
     for (struct node *n = m->nodes; n < m->nodes + PLACES_MAX; n++) {
         if (n->process) {
+            judge_objects(m, n);
             judge_requests(m, n);
             judge_pods(m, n);
         }
@@ -486,6 +538,62 @@ judge(struct mesh *m, struct node *old)
     judge_money(new);
     judge_money(old);
     scale_in(m, draw(m, 2) ? new : old);
+}
+
+/* ---- absences ---- */
+
+/* The machine stays away for at least a time between two minutes and half a year. */
+static void
+switch_off(struct mesh *m, struct node *n)
+{
+    uint64_t ns = 120 * SECOND << draw(m, 18);
+
+    if (count_running(m) == RUNNING_MIN)
+        (void)add_machine(m);
+    node_stop(n);
+    disk_clone(&truth.absent.disk, n->machine);
+    ns = GS_MIN(ns, ABSENCES_NS - truth.absences_ns);
+    truth.absences_ns += ns;
+    truth.absent.serial = host_of(n)->serial;
+    truth.absent.until_ns = machines.now_ns + ns;
+}
+
+static struct node *
+switch_on(struct mesh *m)
+{
+    struct node *n;
+
+    if (machines.now_ns < truth.absent.until_ns)
+        pause_all(m, truth.absent.until_ns - machines.now_ns);
+    truth.absent.until_ns = 0;
+    n = place_machine(m, truth.absent.serial);
+    disk_clone(n->machine, &truth.absent.disk);
+    node_start(n);
+    mesh_until(m, process_is_ready(n->process));
+    return n;
+}
+
+static void
+replace_all(struct mesh *m, uint32_t below_serial)
+{
+    for (struct node *n = m->nodes; n < m->nodes + PLACES_MAX && !m->failed; n++) {
+        if (n->process && host_of(n)->serial < below_serial)
+            scale_in(m, n);
+    }
+}
+
+static void
+begin_or_end_absence(struct mesh *m, struct node *n)
+{
+    if (truth.absent.until_ns == 0) {
+        switch_off(m, n);
+        return;
+    }
+    if (draw(m, 4) == 0)
+        replace_all(m, truth.machines_made);
+    else if (count_running(m) == PLACES_MAX - 1)
+        scale_in(m, n);
+    judge_objects(m, switch_on(m));
 }
 
 /* ---- the scenario ---- */
@@ -498,18 +606,19 @@ take_step(struct mesh *m, struct node *n)
         void (*take)(struct mesh *m, struct node *n);
         uint32_t percent;
     } steps[] = {
-        { "join", join, 8 },
+        { "join", join, 6 },
+        { "absence", begin_or_end_absence, 8 },
         { "scale in", scale_in, 7 },
         { "vanish", vanish, 4 },
         { "restart", restart, 4 },
         { "take over", take_over, 4 },
-        { "snapshot", use_snapshot, 12 },
-        { "pods", move_pods, 8 },
+        { "snapshot", use_snapshot, 9 },
+        { "pods", move_pods, 7 },
         { "hours", let_hours_pass, 9 },
         { "apply", apply_some, 9 },
         { "delete", delete_some, 7 },
         { "both sides", edit_on_both_sides, 3 },
-        { "spend", spend, 20 },
+        { "spend", spend, 18 },
         { "judge", judge, 5 },
     };
     size_t i = 0;
@@ -529,6 +638,8 @@ begin(struct mesh *m)
     truth.bill = truth.may_lack = (struct bill){ 0 };
     truth.machines_made = PLACES_MAX;
     truth.lost_ns[0] = truth.lost_ns[1] = 0;
+    truth.absent.until_ns = truth.absences_ns = 0;
+    gs_list_init(&truth.absent.disk.files);
     m->instances[0].listed = false; /* this scenario has servers of its own */
     for (uint32_t i = 0; i < PLACES_MAX; i++) {
         gs_list_init(&truth.hosts[i].snapshot.files);
@@ -540,7 +651,24 @@ begin(struct mesh *m)
                     "{ apiVersion: gossamer.dev/v1, kind: RateLimit, metadata: { name: llm }, "
                     "spec: { host: llm, scope: mesh, limits: [{ name: each, tokens: 1000000000, "
                     "reset: monthly, per: { header: x-user } }] } }") == 200);
+    /* This allows all paths that are requested, except those of the other ALLOW policies. */
+    expect(m, apply(&m->nodes[0],
+                    "{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, "
+                    "metadata: { name: base }, spec: { action: ALLOW, "
+                    "rules: [{ to: [{ operation: { notPaths: [/d3, /d4] } }] }] } }") == 200);
     scale_in(m, draw_node(m, NULL));
+}
+
+static void
+end(struct mesh *m)
+{
+    disk_lose(&truth.absent.disk);
+    for (uint32_t i = 0; i < PLACES_MAX; i++) {
+        trouble_cut_off(m, i, false);
+        disk_lose(&truth.hosts[i].snapshot);
+        for (uint32_t s = 0; s < SERVERS; s++)
+            server_stop(&truth.hosts[i].servers[s]);
+    }
 }
 
 static void
@@ -555,23 +683,111 @@ churn(struct mesh *m)
         n = n && n->process && draw(m, 2) ? n : draw_node(m, NULL);
         take_step(m, n);
     }
-    for (n = m->nodes; n < m->nodes + PLACES_MAX && !m->failed; n++) {
-        if (n->process && host_of(n)->serial < PLACES_MAX)
-            scale_in(m, n);
-    }
+    replace_all(m, PLACES_MAX);
+    if (truth.absent.until_ns != 0 && !m->failed)
+        begin_or_end_absence(m, draw_node(m, NULL));
     follow_calendar(m);
     if (!m->failed)
         judge(m, draw_node(m, NULL));
-    for (uint32_t i = 0; i < PLACES_MAX; i++) {
-        trouble_cut_off(m, i, false);
-        disk_lose(&truth.hosts[i].snapshot);
-        for (uint32_t s = 0; s < SERVERS; s++)
-            server_stop(&truth.hosts[i].servers[s]);
+    end(m);
+}
+
+/* ---- deletions ---- */
+
+/* Writes the objects whose bits are set in one transaction. The edit 0 deletes them. */
+static void
+edit_objects(struct node *n, uint32_t objects, uint32_t edit)
+{
+    struct gs_buf text = { .max = 65536 };
+
+    for (uint32_t i = 0; i < OBJECTS; i++) {
+        if (objects >> i & 1)
+            put_object(&text, i, truth.objects[i] = edit);
     }
+    post(n, edit == 0 ? "/api/v1/delete?force=true" : "/api/v1/apply?force=true", &text);
+}
+
+static void
+displace_tombstones(struct node *n)
+{
+    for (uint32_t i = 0; i < 2 * TOMBSTONES_MIN / APPLY_OBJECTS_MAX; i++) {
+        struct gs_buf text = { .max = 1 << 20 };
+
+        for (uint32_t k = 0; k < APPLY_OBJECTS_MAX; k++)
+            gs_buf_printf(&text,
+                          "---\n{ apiVersion: gossamer.dev/v1, kind: Note, "
+                          "metadata: { name: n%u-%u }, spec: { text: x } }\n",
+                          i / 2, k);
+        post(n, i % 2 ? "/api/v1/delete" : "/api/v1/apply", &text);
+    }
+    mesh_run(n->mesh, 30 * SECOND);
+}
+
+static bool
+check_doubts_allow(struct node *n)
+{
+    return strstr(operator_get(n, "/api/v1/check"),
+                  "may have deleted: AuthorizationPolicy default/d3 on ") != NULL;
+}
+
+/* Given  a machine that is off while an ALLOW is deleted, and while a DENY is changed together with
+ *        an object that is deleted later
+ * When   the mesh drops those tombstones, all its machines are replaced, and the machine returns
+ * Then   it enforces the DENY once it is ready, keeps the ALLOW to itself, and `check` names it */
+static void
+return_after_too_many_deletions(struct mesh *m)
+{
+    enum { DENY = 1 << 0, TRIAL = 1 << 1, ALLOW = 1 << DENIALS };
+    struct node *back, *new;
+
+    begin(m);
+    edit_objects(draw_node(m, NULL), DENY | ALLOW, 1);
+    switch_off(m, draw_node(m, NULL));
+    edit_objects(draw_node(m, NULL), DENY | TRIAL, 2);
+    edit_objects(draw_node(m, NULL), TRIAL | ALLOW, 0);
+    displace_tombstones(draw_node(m, NULL));
+    replace_all(m, truth.machines_made);
+    back = switch_on(m);
+    truth.objects[DENIALS] = 1; /* only a tombstone may delete it */
+    judge_objects(m, back);
+    truth.objects[DENIALS] = 0;
+    restart(m, back);
+    node_start(new = place_machine(m, truth.machines_made++));
+    mesh_run(m, 20 * SECOND);
+    judge_objects(m, new);
+    expect(m, check_doubts_allow(back) && check_doubts_allow(new));
+    edit_objects(back, ALLOW, 0);
+    converge_within(m, 10 * SECOND);
+    expect(m, !check_doubts_allow(new));
+    end(m);
+}
+
+/* The tombstone stays, but `check` must not fail for ever because of an edit that it has beaten. */
+static void
+a_deletion_ends_its_conflict(struct mesh *m)
+{
+    struct node *n;
+
+    begin(m);
+    edit_objects(n = draw_node(m, NULL), 1, 1);
+    trouble_cut_off(m, n->machine->index, true);
+    edit_objects(n, 1, 2);
+    edit_objects(draw_node(m, n), 1, 0);
+    trouble_cut_off(m, n->machine->index, false);
+    converge_within(m, 90 * SECOND);
+    expect(m, strstr(operator_get(n, "/api/v1/analyze"), "lost against") != NULL);
+    pause_all(m, DAY);
+    expect(m, strstr(operator_get(n, "/api/v1/analyze"), "lost against") == NULL);
+    end(m);
 }
 
 const struct scenario_of_path churn_scenarios[] = {
     { "node.churn", churn, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
+    { "node.return_after_too_many_deletions", return_after_too_many_deletions,
+      .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
+    { "node.a_deletion_ends_its_conflict", a_deletion_ends_its_conflict, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
     { NULL },
 };
