@@ -18,10 +18,18 @@ struct mesh_target { /* destination of a stream; borrowed */
     struct gs_slice client, source, withdraw;
 };
 
-/* Called when the node of this endpoint has stopped responding. It should retry the requests that
- * wait for the endpoint since before_ms or earlier. Without is_certain, a few lost packets may be
- * the only cause, and a second call follows if the silence lasts. */
-typedef void (*mesh_silent_cb)(struct endpoint_state *at, bool is_certain, uint64_t before_ms);
+/* How long a connection to another node has been silent. */
+enum mesh_silence {
+    MESH_SILENCE_NONE,
+    MESH_SILENCE_BRIEF,   /* an acknowledgement is late; a few lost packets may be the only cause */
+    MESH_SILENCE_LONG,    /* a PING has had no response for REACH_SILENT_MS */
+    MESH_SILENCE_CERTAIN, /* nor for REACH_CERTAIN_MS */
+};
+
+/* Called when the node of this endpoint has stopped responding, and again at each further stage. It
+ * should retry the requests that wait for the endpoint since before_ms or earlier. */
+typedef void (*mesh_silent_cb)(struct endpoint_state *at, enum mesh_silence silence,
+                               uint64_t before_ms);
 struct mesh_out *mesh_out_new(struct worker *w, mesh_silent_cb on_silent);
 void mesh_out_free(struct mesh_out *o);
 /* Open a stream. Like stream_tcp_connect(): the sink gets connected(), or ended(REFUSED). NULL: a
@@ -44,9 +52,11 @@ bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);
 void mesh_out_watch(struct mesh_out *o, struct endpoint_state *at);
 /* When anything last arrived from the node; 0: there is no connection. */
 uint64_t mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node);
-/* Is there an established connection to the node that takes new streams? */
+/* Is there an established connection to the node that takes new streams, and is not suspect? */
 bool mesh_out_is_connected(const struct mesh_out *o, const struct gs_id *node);
-/* Call this when the node has not accepted a stream in time. It drains all connections to that node
+/* Returns the time that the node may need to accept a stream because of the link's round trip. */
+uint64_t mesh_out_patience_ms(const struct mesh_out *o, const struct gs_id *node);
+/* Call this when the node has not accepted a stream in time. It tests all connections to that node
  * on which nothing was received after since_ms. */
 void mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_ms);
 /* Closes or drains the connections to nodes that the worker's current trust settings no longer
@@ -65,8 +75,10 @@ bool mesh_out_empty(const struct mesh_out *o);
 struct reach *reach_new(struct worker *w);
 void reach_free(struct reach *r);
 void reach_stop(struct reach *r);
-/* Marks the node's endpoints as unreachable. Returns false if they already were. */
+/* Marks the node's endpoints as suspect. Returns false if they were already unreachable. */
 bool reach_set_unreachable(struct reach *r, const struct gs_id *node);
+/* Turns the suspicion about a node into a certainty. */
+void reach_confirm(struct reach *r, const struct gs_id *node);
 /* Reports that a connection to the node last received input at heard_ms, or never if that is 0. The
  * node then counts as reachable again, unless this input came before the node failed. */
 void reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms);

@@ -148,6 +148,10 @@ struct conn_usage h2_own_usage(const struct h2 *m);
 struct conn_usage h2_usage(const struct h2 *m);
 bool h2_running(const struct h2 *m); /* it has started, and has not begun to close */
 uint32_t h2_streams(const struct h2 *m);
+/* Marks the connection as suspect until the peer sends something. Meanwhile its streams count as
+ * stale, so that a pool entrusts no further request to them. */
+void h2_suspect(struct h2 *m);
+bool h2_is_suspect(const struct h2 *m);
 uint64_t h2_heard_ms(const struct h2 *m); /* when the peer last sent something; 0: never */
 /* Why the connection failed. REASON_NONE: it is open, or ended normally. */
 enum reason h2_failure(const struct h2 *m);

@@ -10,6 +10,13 @@
 #include <gossamer/base/slice.h>
 #include <gossamer/limits/shared.h>
 
+/* Can the endpoint's node be reached? See proxy/upstream/reach.c. */
+enum slot_reach {
+    SLOT_REACHABLE,
+    SLOT_SUSPECT, /* it has not responded for a moment, perhaps because of a few lost packets */
+    SLOT_GONE,    /* it refuses connections, or has been silent for REACH_CERTAIN_MS */
+};
+
 struct slot {                    /* one cache line; any worker accesses it, with relaxed atomics */
     _Atomic uint32_t generation; /* odd while the slot is in use */
     _Atomic uint32_t active;     /* requests in flight to this endpoint, from all workers */
@@ -26,8 +33,8 @@ struct slot {                    /* one cache line; any worker accesses it, with
     /* Control thread: how many compiled services (blobs) that are still in use list the
      * endpoint. */
     uint32_t roots;
-    uint8_t listed;           /* control thread: the slot is assigned to an endpoint */
-    _Atomic bool unreachable; /* its node cannot be reached (proxy/upstream/reach.c) */
+    uint8_t listed;              /* control thread: the slot is assigned to an endpoint */
+    _Atomic uint8_t unreachable; /* enum slot_reach */
     /* snapshot_drain_active() sets this flag so that the control thread is woken when the next
      * request to the endpoint ends. */
     _Atomic bool watched;
@@ -88,10 +95,25 @@ ejection_word(uint64_t until_ms, unsigned state)
     return until_ms << 2 | state;
 }
 
+static inline enum slot_reach
+slot_reach(const struct slot *s)
+{
+    return atomic_load_explicit(&s->unreachable, memory_order_relaxed);
+}
+
+/* This includes a mere suspicion. Before you move a session, test for SLOT_GONE instead. */
 static inline bool
 slot_is_unreachable(const struct slot *s)
 {
-    return atomic_load_explicit(&s->unreachable, memory_order_relaxed);
+    return slot_reach(s) != SLOT_REACHABLE;
+}
+
+/* Must a request avoid the endpoint because of its node? A request is bound if it belongs to a
+ * session or a sticky client, and then a suspicion is not enough. */
+static inline bool
+slot_is_out_of_reach(const struct slot *s, bool is_bound)
+{
+    return slot_is_unreachable(s) && (!is_bound || slot_reach(s) == SLOT_GONE);
 }
 
 /* One slot that all hosts unknown to the mesh share. It is always in use. */

@@ -625,25 +625,37 @@ retry(struct exchange *x, const struct failure *why)
     return false;
 }
 
-/* Connects to the same endpoint again after a connect has timed out, and returns true if it did.
- * timeouts.connect is short, so that requests move to another endpoint quickly, but that means that
+/* timeouts.connect is short, so that requests move to another endpoint quickly, but that means that
  * a single lost SYN causes a timeout. So if no other endpoint is usable, we try this one again,
- * unless a policy has set the connect timeout. */
+ * unless a policy has set the connect timeout. A session or a sticky client also stays while its
+ * node is only suspect. */
+static bool
+may_reconnect(struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    const struct attempt *a = &x->attempt;
+
+    if (exchange_is_for_node(x) || x->body.state != BODY_KEPT)
+        return false;
+    if (affinity_binds(&x->affinity) && attempt_may_be_false_alarm(x))
+        return true;
+    if (x->retries.reconnects == RECONNECTS_MAX ||
+        (s->connections && s->connections->connect_ms > 0))
+        return false;
+    return a->endpoint->tier == TIER_HEALTHY && !outlier_is_ejected(a->slot) &&
+           !retries_have_usable(x);
+}
+
+/* Connects to the same endpoint again after a connect has timed out, and returns true if it did. */
 static bool
 reconnect(struct exchange *x)
 {
-    const struct subset *s = x->route.subset;
     struct attempt *a = &x->attempt;
     struct side *upstream = a->upstream;
 
-    if (x->retries.reconnects == RECONNECTS_MAX || exchange_is_for_node(x) ||
-        x->body.state != BODY_KEPT)
+    if (!may_reconnect(x))
         return false;
-    if (s->connections && s->connections->connect_ms > 0)
-        return false;
-    if (a->endpoint->tier != TIER_HEALTHY || outlier_is_ejected(a->slot) || retries_have_usable(x))
-        return false;
-    x->retries.reconnects++;
+    x->retries.reconnects += x->retries.reconnects < RECONNECTS_MAX;
     x->result.details = NULL;
     a->upstream = NULL;
     if (upstream)

@@ -3,6 +3,7 @@
  * waiting requests away from an endpoint that has failed. */
 #pragma once
 
+#include "proxy/mesh.h"
 #include "proxy/state/local.h"
 
 struct exchange_source { /* who has sent a request */
@@ -140,4 +141,5 @@ extern const struct exchange_actions exchange_all_actions; /* for worker.exchang
  * response of an endpoint that became unhealthy or unreachable. */
 void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);
 /* Retries the requests that wait for an endpoint whose node has stopped responding. */
-void attempt_on_silent_node(struct endpoint_state *at, bool is_certain, uint64_t before_ms);
+void attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence,
+                            uint64_t before_ms);

@@ -200,13 +200,13 @@ count_for_key(const struct worker *w, uint64_t id, bool has_failed)
 /* ---- versions without a usable endpoint ---- */
 
 static bool
-is_usable(struct worker *w, const struct route_backend *b)
+is_usable(struct worker *w, const struct route_backend *b, uint64_t key)
 {
     const struct service *to = snapshot_service(w->root, b->service);
     const struct subset *s = to && b->subset < to->subset_count ? &to->subsets[b->subset] : NULL;
 
     for (uint32_t i = 0; s && i < s->count && s->endpoints[i]->tier == TIER_HEALTHY; i++) {
-        if (!slot_is_unreachable(worker_slot(w, s->endpoints[i])))
+        if (!slot_is_out_of_reach(worker_slot(w, s->endpoints[i]), key != 0))
             return true;
     }
     return false;
@@ -222,8 +222,9 @@ canary_divert(struct worker *w, const struct route_rule *rule, const struct rout
     bool is_held =
         is_canary && (has_left(w, r, key) || (is_braked(w, r) && !passes_brake(w, chosen, key)));
 
-    return r->has_fallback && (is_held || !is_usable(w, chosen)) && is_usable(w, other) ? other
-                                                                                        : NULL;
+    return r->has_fallback && (is_held || !is_usable(w, chosen, key)) && is_usable(w, other, key)
+               ? other
+               : NULL;
 }
 
 /* A retry moves to the stable version if all endpoints of the canary are unreachable. The headers
@@ -243,7 +244,7 @@ canary_replacement(const struct exchange *x)
         stable->edits[EDIT_REQUEST] || canary->edits[EDIT_REQUEST])
         return GS_SLICE_NONE;
     for (uint32_t i = 0; i < s->count; i++) {
-        if (!slot_is_unreachable(worker_slot(x->worker, s->endpoints[i])))
+        if (!slot_is_out_of_reach(worker_slot(x->worker, s->endpoints[i]), x->affinity.key != 0))
             return GS_SLICE_NONE;
     }
     return stable->subset_name;
@@ -365,7 +366,7 @@ canary_begin(struct exchange *x)
      * counted over the same period. Also skip a session or hash key that was moved from the canary
      * to the stable version after repeated failures, because it would count for both. */
     if (!cell || x->canary || has_left(x->worker, r, x->route.steered_by) ||
-        !is_usable(x->worker, &x->route.rule->backends[r->backends[!is_canary]]))
+        !is_usable(x->worker, &x->route.rule->backends[r->backends[!is_canary]], 0))
         return;
     atomic_store_explicit(&cell->is_weighted, true, memory_order_relaxed);
     stat_active(cell, 1);

@@ -411,6 +411,8 @@ bool attempt_may_reach(const struct exchange *x, const struct endpoint *e);
 
 /* For unhealthy.c: retries a waiting request at another endpoint, if that is possible. */
 void attempt_retry_elsewhere(struct exchange *x);
+/* Could a few lost packets between the nodes be all that has made the connect time out? */
+bool attempt_may_be_false_alarm(const struct exchange *x);
 
 /* retries.c */
 enum retry_cause retries_cause(enum reason r); /* the cause under which a retry is counted */

@@ -3,6 +3,8 @@
  * endpoint for it. */
 #include "proxy/exchange/exchange.h"
 
+#include <gossamer/limits/http.h>
+
 static bool
 subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
 {
@@ -45,18 +47,21 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
     }
 }
 
-/* Would a retry do no harm if the node turned out to be healthy? A session would be lost. And a
- * route that retries a POST after a reset does not mean that a few lost packets should run it
- * twice. */
-static bool
-is_harmless_to_move(const struct exchange *x)
+/* The more harm a retry does if the node turns out to be healthy, the longer the request waits. A
+ * session or a sticky client would lose its state. And a route that retries a POST after a reset
+ * does not mean that a few lost packets should run it twice. */
+static enum mesh_silence
+silence_that_moves(const struct exchange *x)
 {
-    return x->affinity.session == 0 &&
-           (x->head.idempotent || retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED);
+    if (affinity_binds(&x->affinity))
+        return MESH_SILENCE_CERTAIN;
+    if (x->head.idempotent || retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED)
+        return MESH_SILENCE_BRIEF;
+    return MESH_SILENCE_LONG;
 }
 
 void
-attempt_on_silent_node(struct endpoint_state *at, bool is_certain, uint64_t before_ms)
+attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence, uint64_t before_ms)
 {
     struct gs_list waiting;
     struct exchange *x;
@@ -67,11 +72,25 @@ attempt_on_silent_node(struct endpoint_state *at, bool is_certain, uint64_t befo
         const struct service *service;
         const struct subset *newest = retries_newest_subset(x, &service);
 
-        if (x->attempt.started_ns / 1000000 <= before_ms &&
-            (is_certain || is_harmless_to_move(x)) &&
+        if (x->attempt.started_ns / 1000000 <= before_ms && silence >= silence_that_moves(x) &&
             ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
             attempt_retry_elsewhere(x);
     }
+}
+
+/* For TCP, the other node first connects to its instance. So a timeout may be the fault of that
+ * instance, unless there is an alarm about the node. */
+bool
+attempt_may_be_false_alarm(const struct exchange *x)
+{
+    const struct attempt *a = &x->attempt;
+    bool is_remote = !a->endpoint->local && !a->endpoint->origin;
+
+    if (x->worker->loop->now_ns - a->started_ns >= REACH_CERTAIN_MS * UINT64_C(1000000))
+        return false;
+    if (slot_is_unreachable(a->slot))
+        return slot_reach(a->slot) == SLOT_SUSPECT;
+    return is_remote && gs_fsm_is(&x->fsm, X_WAITING) && !x->head.is_connect;
 }
 
 void

@@ -204,6 +204,10 @@ below_data(void *sink, struct gs_slice bytes)
     struct h2 *m = sink;
 
     m->heard_ms = m->loop->now_ms;
+    if (m->is_suspect) {
+        m->is_suspect = false;
+        gs_loop_defer(m->loop, &m->changed);
+    }
     if (m->role == H2_CLIENT && m->forwards && !m->to_node) {
         feed_responses(m, bytes);
         return;
@@ -374,6 +378,21 @@ uint32_t
 h2_streams(const struct h2 *m)
 {
     return m->stream_count;
+}
+
+void
+h2_suspect(struct h2 *m)
+{
+    if (!h2_running(m))
+        return;
+    m->is_suspect = true;
+    gs_loop_defer(m->loop, &m->changed);
+}
+
+bool
+h2_is_suspect(const struct h2 *m)
+{
+    return m->is_suspect;
 }
 
 uint64_t

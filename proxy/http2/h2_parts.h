@@ -148,6 +148,7 @@ struct h2 {
     uint64_t rtt_ms;       /* from the start to the SETTINGS ack; may include a handshake */
     uint64_t idle_ms;      /* when the session last became empty of streams */
     uint64_t last_head_ms; /* when the last headers began */
+    bool is_suspect;       /* see h2_suspect() */
     uint64_t heard_ms;     /* when the peer last sent something; 0: never */
     uint64_t blocked_ms;   /* since when output waits for the peer; 0: none does */
     uint64_t stalled_ms;   /* since when the peer has accepted none of the waiting output */

@@ -409,7 +409,7 @@ hs_stale(struct stream *s)
     struct h2_stream *hs = h2_stream_of(s);
 
     return !gs_fsm_is(&hs->fsm, HS_OPEN) || !hs->in_session || hs->input != INPUT_OPEN ||
-           hs->in.bytes > 0 || hs->h2->draining;
+           hs->in.bytes > 0 || hs->h2->draining || hs->h2->is_suspect;
 }
 
 static size_t

@@ -346,7 +346,7 @@ affinity_recall(const struct exchange *x)
         const struct slot *slot = worker_slot(x->worker, e);
 
         if ((uint32_t)e->hash == (uint32_t)word && !tried_has(&x->retries.tried, e) &&
-            !outlier_is_ejected(slot) && !slot_is_unreachable(slot))
+            !outlier_is_ejected(slot) && slot_reach(slot) != SLOT_GONE)
             return e;
     }
     return NULL;
@@ -369,6 +369,7 @@ affinity_on_request(struct exchange *x)
     x->affinity.key = key_of_request(x->worker, &x->head, x->downstream, hash);
     if (x->affinity.key == 0 && hash->source == HASH_COOKIE && hash->cookie_attributes)
         x->affinity.key = new_cookie(x, hash);
+    x->retries.tried.is_bound = x->affinity.key != 0;
 }
 
 static bool

@@ -17,6 +17,13 @@ struct affinity {       /* the affinity of one request; all zero if it has none 
     struct announcement *announcement;
 };
 
+/* Does the request belong to one endpoint, which may have state for it? */
+static inline bool
+affinity_binds(const struct affinity *a)
+{
+    return a->session != 0 || a->key != 0;
+}
+
 /* The number of hexadecimal digits in a session tag, which identifies the endpoint that has an MCP
  * session. */
 #define AFFINITY_DIGITS 16

@@ -18,6 +18,7 @@ struct tried {
     bool may_return;
     /* Some instances of the subset lack `model`, so a random draw might miss those that have it. */
     bool is_narrowed;
+    bool is_bound;           /* see slot_is_out_of_reach() */
     const struct head *head; /* of the request, for its credential; may be NULL */
     /* The model that the request asks for, or NULL. Endpoints that do not serve this model are
      * skipped, as if they had been tried. */
@@ -66,7 +67,7 @@ balance_avoids(const struct worker *w, const struct endpoint *e, const struct tr
 {
     const struct slot *s = worker_slot(w, e);
 
-    return outlier_is_ejected(s) || slot_is_unreachable(s) ||
+    return outlier_is_ejected(s) || slot_is_out_of_reach(s, request->is_bound) ||
            (atomic_load_explicit(&s->cooling, memory_order_relaxed) &&
             cooling_until_ms(w, e, request->head) > 0);
 }

@@ -43,12 +43,13 @@ struct link { /* one connection to another node */
     bool is_limited;
     struct invited_link invited;
     enum trust_level level;
-    uint64_t principal;   /* hash of the SPIFFE ID that this node has presented on the link */
-    uint64_t pinged_ms;   /* when the PING was sent that has no response yet; 0: there is none */
-    uint64_t waited_ms;   /* since that PING, without the pauses of this process */
-    uint64_t alarmed_ms;  /* when give_up() was called for that PING; 0: not yet */
-    bool is_given_up;     /* it was called with is_certain */
-    bool has_asked_twice; /* for the acknowledgement that is owed */
+    uint64_t principal;  /* hash of the SPIFFE ID that this node has presented on the link */
+    uint64_t pinged_ms;  /* when the PING was sent that has no response yet; 0: there is none */
+    uint64_t waited_ms;  /* since that PING, without the pauses of this process */
+    uint64_t alarmed_ms; /* when the first alarm was raised for that PING; 0: not yet */
+    enum mesh_silence silence; /* of the latest such alarm */
+    bool is_probe;             /* it was opened to test the node, and no request has used it yet */
+    bool has_asked_twice;      /* for the acknowledgement that is owed */
     uint64_t owed_ms; /* since when the peer's kernel owes an acknowledgement; 0: it owes none */
     uint64_t acked_bytes; /* tcp->sent when it last owed none */
 };
@@ -129,14 +130,28 @@ mesh_out_on_trust(struct mesh_out *o)
     }
 }
 
+/* Returns `ms`, or more if the link's round trip is so long that the node may need more. */
+static uint64_t
+patience_ms(const struct link *l, uint64_t ms)
+{
+    uint64_t rtt_ms = h2_running(l->mux) ? stream_tcp_acks(l->tcp).rtt_ms : 0;
+
+    rtt_ms = GS_MIN(rtt_ms, REACH_ROUND_TRIP_MAX_MS);
+    return GS_MAX(ms, REACH_ROUND_TRIPS * rtt_ms);
+}
+
 static void
 on_sweep(struct gs_timer *t)
 {
     struct mesh_out *o = GS_CONTAINER(t, struct mesh_out, sweep);
 
     GS_LIST_EACH_ENTRY_SAFE(struct link, l, &o->links, in_all) {
+        uint64_t hello_ms = o->worker->root->settings.connect_ms;
+
+        if (hello_ms > 0 && h2_heard_ms(l->mux) == 0)
+            hello_ms = patience_ms(l, hello_ms);
         GS_DEBUG_ASSERT((h2_check(l->mux), true));
-        h2_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, o->worker->root->settings.connect_ms);
+        h2_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, hello_ms);
         if (!secure_is_live(o->worker, &l->peer->node, &l->mesh))
             h2_sweep_dead(l->mux);
     }
@@ -161,7 +176,12 @@ node_unreachable(struct mesh_out *o, const struct gs_id *node)
  * distinguishes both cases from an instance that is only slow, because the other node responds to
  * the PING itself. A busy node may need most of a second for that. But its kernel acknowledges the
  * bytes within 40 ms, whereas a machine that is gone acknowledges nothing. So a link gets a short
- * time for the acknowledgement, and a long one for the response. */
+ * time for the acknowledgement, and a long one for the response.
+ *
+ * Either alarm may be false, and on a slow network a new link would take several round trips. So
+ * the link is only suspect, and works as before once it receives something. Meanwhile a request
+ * needs a new stream, and is not sent until the node has accepted that. So even a POST can still go
+ * elsewhere if the node turns out to be gone. */
 
 static void
 start_testing(struct mesh_out *o, struct peer *p)
@@ -179,7 +199,7 @@ ping(struct link *l)
     l->pinged_ms = l->out->worker->loop->now_ms;
     l->waited_ms = 0;
     l->alarmed_ms = 0;
-    l->is_given_up = false;
+    l->silence = MESH_SILENCE_NONE;
     h2_ping(l->mux);
     start_testing(l->out, l->peer);
 }
@@ -203,20 +223,25 @@ find_awaited_peers(struct mesh_out *o)
 /* Returns true if the node had counted as reachable until now. If it has responded on a new link
  * since the first alarm, only this link is lost, and so later requests stay where they are. */
 static bool
-give_up(struct link *l, bool is_certain)
+raise_alarm(struct link *l, enum mesh_silence silence)
 {
     struct mesh_out *o = l->out;
     bool is_replaced = l->alarmed_ms != 0 && mesh_out_heard_ms(o, &l->peer->node) > l->alarmed_ms;
     bool was_reachable = is_replaced || node_unreachable(o, &l->peer->node);
 
     l->alarmed_ms = l->alarmed_ms ?: o->worker->loop->now_ms;
-    l->is_given_up = is_certain;
-    /* Drain the link instead of aborting it, because requests that cannot be retried may still get
-     * a response. */
-    h2_drain(l->mux);
+    l->silence = silence;
+    h2_suspect(l->mux);
+    if (silence == MESH_SILENCE_CERTAIN) {
+        /* Drain the link instead of aborting it, because requests that cannot be retried may still
+         * get a response. */
+        h2_drain(l->mux);
+        if (!is_replaced)
+            reach_confirm(o->worker->upstream.reach, &l->peer->node);
+    }
     GS_LIST_EACH_ENTRY(struct endpoint_state, at, &o->watched, watched) {
         if (gs_id_eq(&at->owner, &l->peer->node))
-            o->on_silent(at, is_certain, is_replaced ? l->alarmed_ms : UINT64_MAX);
+            o->on_silent(at, silence, is_replaced ? l->alarmed_ms : UINT64_MAX);
     }
     return was_reachable;
 }
@@ -281,13 +306,14 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
 
     if (heard_ms >= l->pinged_ms)
         l->pinged_ms = 0;
-    if (heard_ms == 0 || !h2_running(l->mux) || (l->pinged_ms != 0 && l->is_given_up))
+    if (heard_ms == 0 || !h2_running(l->mux) ||
+        (l->pinged_ms != 0 && l->silence == MESH_SILENCE_CERTAIN))
         return LINK_SETTLED;
     if (is_awaited && !(l->pinged_ms != 0 && l->alarmed_ms != 0) &&
         w->loop->now_ms - heard_ms >= REACH_TICK_MS && lacks_ack(l)) {
         ping(l); /* its response shows when the link works again */
         /* If the node is reachable at each alarm, the alarms before have proved false. */
-        l->peer->alarms += give_up(l, false);
+        l->peer->alarms += raise_alarm(l, MESH_SILENCE_BRIEF);
         l->peer->alarm_ms = w->loop->now_ms;
         return LINK_OVERDUE;
     }
@@ -297,8 +323,12 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
         return l->pinged_ms != 0 ? LINK_PINGED : LINK_SETTLED;
     }
     l->waited_ms += passed_ms;
-    if (l->waited_ms >= limit_ms)
-        give_up(l, true);
+    if (l->waited_ms >= limit_ms && l->waited_ms >= patience_ms(l, 0)) {
+        if (l->silence < MESH_SILENCE_LONG)
+            (void)raise_alarm(l, MESH_SILENCE_LONG);
+        else if (l->waited_ms >= REACH_CERTAIN_MS)
+            (void)raise_alarm(l, MESH_SILENCE_CERTAIN);
+    }
     return was_early && l->waited_ms >= limit_ms / 2 ? LINK_OVERDUE : LINK_PINGED;
 }
 
@@ -442,6 +472,21 @@ peer_of(struct mesh_out *o, const struct mesh_target *to)
 
 /* ---- links ---- */
 
+/* The end of an established link, or a timeout, is only a reason to suspect the node. It is certain
+ * that the node cannot be used if it refuses a new link. */
+static void
+on_failure(const struct link *l, enum reason why)
+{
+    struct mesh_out *o = l->out;
+
+    /* The alarm that has started this probe has proved false meanwhile. */
+    if (l->is_probe && mesh_out_is_connected(o, &l->peer->node))
+        return;
+    node_unreachable(o, &l->peer->node);
+    if (h2_heard_ms(l->mux) == 0 && why != REASON_CONNECT_TIMEOUT)
+        reach_confirm(o->worker->upstream.reach, &l->peer->node);
+}
+
 static void
 on_changed(void *arg)
 {
@@ -449,10 +494,10 @@ on_changed(void *arg)
     struct worker *w = l->out->worker;
 
     if (h2_failure(l->mux) != REASON_NONE)
-        node_unreachable(l->out, &l->peer->node);
-    else
+        on_failure(l, h2_failure(l->mux));
+    else if (!h2_is_suspect(l->mux))
         reach_on_input(w->upstream.reach, &l->peer->node, h2_heard_ms(l->mux));
-    if (h2_open_room(l->mux) == 0)
+    if (h2_open_room(l->mux) == 0 || h2_is_suspect(l->mux))
         pool_drop_stale_streams(w->upstream.pool);
 }
 
@@ -490,7 +535,7 @@ on_closed(void *arg, enum reason why)
     GS_ASSERT(gs_list_linked(&l->in_all));
     GS_ASSERT(gs_list_linked(&l->in_peer));
     if (!o->closing && why != REASON_NONE) {
-        node_unreachable(l->out, &l->peer->node);
+        on_failure(l, why);
         reach_on_failure(w->upstream.reach, &l->peer->node, why, h2_heard_ms(l->mux));
     } else if (!o->closing) {
         proxy_suspect_hint(w->proxy, &l->peer->node);
@@ -587,12 +632,13 @@ suits(const struct link *l, const struct mesh_target *to)
 
 /* Returns a link for one more stream. It prefers a link that has room and is not congested, and
  * otherwise opens a new one. But if several links have room and all of them are congested, it
- * returns the one with the fewest streams. */
-static struct h2 *
-mux_to(struct mesh_out *o, const struct mesh_target *to)
+ * returns the one with the fewest streams. A suspect link is used until another one is established,
+ * because it will probably respond sooner. */
+static struct link *
+link_to(struct mesh_out *o, const struct mesh_target *to)
 {
     struct gs_list *links = links_to(o, &to->node);
-    struct link *least_loaded = NULL;
+    struct link *least_loaded = NULL, *unproven = NULL;
     uint32_t usable = 0;
     struct link *l;
 
@@ -600,31 +646,58 @@ mux_to(struct mesh_out *o, const struct mesh_target *to)
         l = GS_LIST_ENTRY(n, struct link, in_peer);
         if (!suits(l, to) || h2_open_room(l->mux) == 0)
             continue;
+        if (h2_is_suspect(l->mux) || h2_heard_ms(l->mux) == 0) {
+            unproven = unproven ?: l; /* the oldest link comes first */
+            continue;
+        }
         if (!h2_congested(l->mux))
-            return l->mux;
+            return l;
         usable++;
         if (!least_loaded || h2_streams(l->mux) < h2_streams(least_loaded->mux))
             least_loaded = l;
     }
     GS_ASSERT(usable == 0 || least_loaded);
-    if (usable > 1)
-        return least_loaded->mux;
-    l = link_new(o, to);
+    if (unproven)
+        return unproven;
+    return usable > 1 ? least_loaded : link_new(o, to) ?: least_loaded;
+}
+
+static struct h2 *
+mux_to(struct mesh_out *o, const struct mesh_target *to)
+{
+    struct link *l = link_to(o, to);
+
     if (!l)
-        l = least_loaded;
-    return l ? l->mux : NULL;
+        return NULL;
+    l->is_probe = false;
+    return l->mux;
 }
 
 bool
 mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
 {
     struct gs_list *links = links_to(o, &to->node);
+    struct link *probe;
 
     GS_LIST_EACH_ENTRY(const struct link, l, links, in_peer) {
         if (suits(l, to) && h2_heard_ms(l->mux) == 0)
             return true;
     }
-    return link_new(o, to) != NULL;
+    probe = link_new(o, to);
+    if (probe)
+        probe->is_probe = true;
+    return probe != NULL;
+}
+
+uint64_t
+mesh_out_patience_ms(const struct mesh_out *o, const struct gs_id *node)
+{
+    struct gs_list *links = links_to(o, node);
+    uint64_t ms = 0;
+
+    GS_LIST_EACH_ENTRY(const struct link, l, links, in_peer)
+        ms = patience_ms(l, ms);
+    return ms;
 }
 
 uint64_t
@@ -648,7 +721,7 @@ mesh_out_is_connected(const struct mesh_out *o, const struct gs_id *node)
     GS_LIST_EACH(n, links) {
         struct h2 *m = GS_LIST_ENTRY(n, struct link, in_peer)->mux;
 
-        if (h2_heard_ms(m) > 0 && h2_open_room(m) > 0)
+        if (h2_heard_ms(m) > 0 && h2_open_room(m) > 0 && !h2_is_suspect(m))
             return true;
     }
     return false;
@@ -663,8 +736,12 @@ mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_
         if (!gs_id_eq(&l->peer->node, node) || h2_heard_ms(l->mux) > since_ms)
             continue;
         silent = true;
-        if (h2_heard_ms(l->mux) > 0)
-            h2_drain(l->mux); /* requests in flight may still get a response */
+        if (h2_heard_ms(l->mux) == 0)
+            continue;
+        ping(l);
+        h2_suspect(l->mux);
+        l->alarmed_ms = l->alarmed_ms ?: o->worker->loop->now_ms;
+        watch_later(o);
     }
     if (silent)
         node_unreachable(o, node);

@@ -5,6 +5,10 @@
  *   a connection fails, or the node does not respond ─▶ its endpoints are `unreachable`
  *        every REACH_PROBE_MS a new connection is tried ─▶ the node responds ─▶ usable again
  *
+ * At first that is only a suspicion (SLOT_SUSPECT), which steers the requests that could go
+ * anywhere. Sessions and sticky clients stay until it is certain (SLOT_GONE), because the node
+ * refuses a new connection, or is silent for REACH_CERTAIN_MS.
+ *
  * Unreachable endpoints are picked only if there is no other. A request then waits for several
  * connect timeouts, which gets it through a short partition. But once the node has been silent for
  * REACH_LOST_MS, its endpoints count as lost, and requests to them fail at once. */
@@ -18,6 +22,8 @@ struct unreachable_node {
     struct gs_list link;
     struct gs_id node;
     uint64_t since_ms;
+    enum slot_reach mark;
+    uint32_t probes; /* they measure the silence, so that a pause of this process does not count */
     bool was_silent; /* a connection has broken after a long silence */
     /* The slots that were marked for this node. They are remembered because a slot may leave the
      * snapshot and return with its mark still set. */
@@ -40,12 +46,18 @@ find_node(const struct reach *r, const struct gs_id *node)
     return NULL;
 }
 
+/* All workers share the mark, so the suspicion of one must not replace the certainty of another. */
 static void
-set_mark(const struct reach *r, uint32_t slot, bool unreachable)
+set_mark(const struct reach *r, uint32_t slot, enum slot_reach mark)
 {
-    atomic_store_explicit(&slots_at(r->worker->root->slots, slot)->unreachable, unreachable,
-                          memory_order_relaxed);
-    if (!unreachable)
+    _Atomic uint8_t *shared = &slots_at(r->worker->root->slots, slot)->unreachable;
+    uint8_t expected = SLOT_REACHABLE;
+
+    if (mark == SLOT_SUSPECT)
+        (void)atomic_compare_exchange_strong(shared, &expected, SLOT_SUSPECT);
+    else
+        atomic_store_explicit(shared, (uint8_t)mark, memory_order_relaxed);
+    if (mark == SLOT_REACHABLE)
         slots_evidence(r->worker->root->slots, slot)->lost_until_ms = 0;
 }
 
@@ -72,7 +84,7 @@ mark_endpoints(const struct reach *r, struct unreachable_node *u)
 
             if (e->local || e->origin || !gs_id_eq(&e->owner, &u->node))
                 continue;
-            set_mark(r, e->slot, true);
+            set_mark(r, e->slot, u->mark);
             remember_slot(u, e->slot);
             any = e;
         }
@@ -86,7 +98,7 @@ static void
 remove_node(const struct reach *r, struct unreachable_node *u)
 {
     for (size_t i = 0; i < u->slots.count && !r->worker->draining; i++)
-        set_mark(r, u->slots.items[i], false);
+        set_mark(r, u->slots.items[i], SLOT_REACHABLE);
     gs_list_remove(&u->link);
     gs_free(u->slots.items);
     gs_free(u);
@@ -98,8 +110,13 @@ remove_node(const struct reach *r, struct unreachable_node *u)
 static void
 probe(struct reach *r, struct unreachable_node *u)
 {
-    const struct endpoint *e = mark_endpoints(r, u);
+    uint64_t patience_ms = mesh_out_patience_ms(r->worker->upstream.mesh_out, &u->node);
+    uint64_t silent_ms = (uint64_t)u->probes++ * REACH_PROBE_MS;
+    const struct endpoint *e;
 
+    if (silent_ms >= GS_MAX(patience_ms, REACH_CERTAIN_MS))
+        u->mark = SLOT_GONE;
+    e = mark_endpoints(r, u);
     if (!e || !mesh_out_probe(r->worker->upstream.mesh_out,
                               &(struct mesh_target){ .node = e->owner, .mesh = e->mesh }))
         remove_node(r, u);
@@ -153,6 +170,7 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
         return true;
     u = gs_zalloc(sizeof(*u));
     u->node = *node;
+    u->mark = SLOT_SUSPECT;
     u->since_ms = r->worker->loop->now_ms;
     gs_list_push_back(&r->nodes, &u->link);
     if (!mark_endpoints(r, u)) {
@@ -162,6 +180,17 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
     /* Probe at once, because the failure may have been brief. */
     gs_loop_arm_once(r->worker->loop, &r->probe_timer, 1);
     return true;
+}
+
+void
+reach_confirm(struct reach *r, const struct gs_id *node)
+{
+    struct unreachable_node *u = find_node(r, node);
+
+    if (!u || u->mark == SLOT_GONE)
+        return;
+    u->mark = SLOT_GONE;
+    (void)mark_endpoints(r, u);
 }
 
 void
@@ -188,6 +217,7 @@ reach_on_failure(struct reach *r, const struct gs_id *node, enum reason why, uin
     u->was_silent |= heard_ms != 0 && now_ms - heard_ms >= STREAM_DEAD_MS / 2;
     if (why != REASON_CONNECT_TIMEOUT || (!u->was_silent && now_ms - u->since_ms < REACH_LOST_MS))
         return;
+    reach_confirm(r, node);
     for (size_t i = 0; i < u->slots.count; i++)
         slots_evidence(root->slots, u->slots.items[i])->lost_until_ms =
             now_ms + root->settings.connect_ms + REACH_LOST_MS;

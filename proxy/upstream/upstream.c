@@ -252,6 +252,21 @@ on_dial_failed(struct dial_owner *o, enum reason why, const char *details)
     upstream_failed(GS_CONTAINER(o, struct upstream, dial_owner), why, details);
 }
 
+/* A connect timeout is meant for one round trip, but a stream to another node may take several.
+ * Returns true if this has extended the timeout for that reason. */
+static bool
+wait_for_slow_link(struct upstream *u)
+{
+    struct worker *w = u->worker;
+    uint64_t until_ms =
+        u->idle_since_ms + mesh_out_patience_ms(w->upstream.mesh_out, &u->queue->at->owner);
+
+    if (until_ms <= w->loop->now_ms)
+        return false;
+    gs_loop_arm(w->loop, &u->timer, until_ms - w->loop->now_ms);
+    return true;
+}
+
 static void
 on_timer(struct gs_timer *t)
 {
@@ -261,6 +276,8 @@ on_timer(struct gs_timer *t)
         upstream_close(u);
         return;
     }
+    if (u->mesh && wait_for_slow_link(u))
+        return;
     if (u->mesh && !u->started)
         mesh_out_timed_out(u->worker->upstream.mesh_out, &u->queue->at->owner, u->idle_since_ms);
     upstream_failed(u, REASON_CONNECT_TIMEOUT,

@@ -123,16 +123,23 @@
 #define REACH_QUIET_MS 50
 /* While no further request is sent to that node, the pause between PINGs doubles up to this. */
 #define REACH_WATCH_MS 250
-/* A node gives up a connection that requests wait for if the other machine has acknowledged nothing
+/* A node suspects another one that requests wait for if that machine has acknowledged nothing
  * for this long, plus two round trips. Linux delays an acknowledgement by 40 ms. */
 #define REACH_ACK_MS 100
 /* That time doubles after so many false alarms about one node, because each costs a handshake. */
 #define REACH_ALARMS 3
 #define REACH_ALARMS_MS 60000 /* false alarms are forgotten after this time without one */
-/* How long a node waits for the response to its PING (see REACH_WATCH_MS) before it gives up the
- * connection. If timeouts.connect is longer, that applies instead. */
+/* How long a node waits for the response to its PING (see REACH_WATCH_MS) before it suspects that
+ * the other process is frozen. If timeouts.connect is longer, that applies instead. */
 #define REACH_SILENT_MS 1000
-#define MESH_SWEEP_MS 1000 /* between checks for idle and stalled connections */
+/* Only after so long a silence does a node give up a connection to another node, and move sessions
+ * and sticky clients. TCP may need 1.4 s to recover from a loss of 0.7 s. */
+#define REACH_CERTAIN_MS 3000
+/* On a slow link, a node waits at least so many round trips for another node, whatever the connect
+ * timeout is. TCP, TLS, HTTP/2's settings and the first stream take up to one each. */
+#define REACH_ROUND_TRIPS 5
+#define REACH_ROUND_TRIP_MAX_MS 2000 /* a longer round trip counts as this long */
+#define MESH_SWEEP_MS 1000           /* between checks for idle and stalled connections */
 /* Connections from other nodes that one worker has accepted and queued for another worker, which
  * has not taken them yet. */
 #define MESH_HANDOFF_MAX 256

@@ -129,7 +129,7 @@ slot_release(struct slots *s, uint32_t n)
     atomic_store_explicit(&c->readmitted_ms, 0, memory_order_relaxed);
     atomic_store_explicit(&c->succeeded_ms, 0, memory_order_relaxed);
     atomic_store_explicit(&c->ejections, 0, memory_order_relaxed);
-    atomic_store_explicit(&c->unreachable, false, memory_order_relaxed);
+    atomic_store_explicit(&c->unreachable, SLOT_REACHABLE, memory_order_relaxed);
     atomic_store_explicit(&c->watched, false, memory_order_relaxed);
     atomic_store_explicit(&c->cooling, false, memory_order_relaxed);
     s->keys[n].next_free = s->free_first;

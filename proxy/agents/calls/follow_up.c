@@ -169,11 +169,12 @@ static bool
 find_conversation(const struct exchange *x, const struct handle *h, struct place *out)
 {
     const struct route_rollout *r = x->route.rule ? x->route.rule->rollout : NULL;
+    struct tried turn = x->retries.tried;
 
+    turn.is_bound = true;
     if (h->key == 0 || !find_in_rule(x, h->endpoint, out))
         return false;
-    if (out->endpoint->tier != TIER_HEALTHY ||
-        balance_avoids(x->worker, out->endpoint, &x->retries.tried))
+    if (out->endpoint->tier != TIER_HEALTHY || balance_avoids(x->worker, out->endpoint, &turn))
         return false;
     return !(r && r->is_rolled_back &&
              out->backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]]);
@@ -289,7 +290,7 @@ static bool
 may_ask(const struct exchange *x, const struct search *s, const struct endpoint *e)
 {
     return is_up(e) && !was_asked(s, e->hash) && !tried_has(&x->retries.tried, e) &&
-           !slot_is_unreachable(worker_slot(x->worker, e));
+           slot_reach(worker_slot(x->worker, e)) != SLOT_GONE;
 }
 
 /* Finds an instance that has not been asked yet. It begins at a random place, so a client that

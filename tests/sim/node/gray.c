@@ -10,6 +10,7 @@
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
+#include "tests/sim/path/agents.h"
 #include "tests/sim/path/end.h"
 #include "tests/sim/path/flow.h"
 #include "tests/sim/path/trouble.h"
@@ -264,6 +265,116 @@ a_false_alarm_ends_no_session(struct mesh *m)
     trouble_cut_off(m, at->machine->index, false);
     mesh_until(m, c->over);
     expect(m, c->status == 200 && c->arrived == 1);
+}
+
+/* The request `a` belongs to the instance `home`. It stays there during a loss of packets and a
+ * pause of that node, whether it begins before the alarm or after it. It moves if the silence
+ * lasts, and does not fail then. */
+static void
+expect_to_stay(struct mesh *m, const struct ask *a, const struct instance *home)
+{
+    uint32_t node = home->machine->index;
+    struct call *calls[5], *c;
+
+    for (uint32_t i = 0; i < 4; i++) {
+        (i % 2 ? trouble_hang : trouble_cut_off)(m, node, true);
+        for (size_t k = 0; k < GS_COUNT(calls); k++) {
+            calls[k] = ask_start(m, a);
+            mesh_run(m, (i < 2 ? 60 : 350) * MS);
+        }
+        (i % 2 ? trouble_hang : trouble_cut_off)(m, node, false);
+        mesh_until(m, m->calls_open == 0);
+        for (size_t k = 0; k < GS_COUNT(calls); k++)
+            expect(m, went_straight_to(calls[k], home));
+        mesh_run(m, 10 * SECOND);
+    }
+    trouble_cut_off(m, node, true);
+    (void)ask_start(m, a);
+    mesh_run(m, 2 * NOTICED_NS);
+    c = ask_start(m, a);
+    mesh_run(m, REACH_CERTAIN_MS * MS);
+    expect(m, c->status == 200 && served_by(c) != home);
+    trouble_cut_off(m, node, false);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+a_false_alarm_moves_no_hash_key(struct mesh *m)
+{
+    static const char *const policies[] = {
+        "loadBalancer: { consistentHash: { httpHeaderName: x-user } }",
+        "loadBalancer: { consistentHash: { httpCookie: { name: u, ttl: 0s } } }, "
+        "connectionPool: { tcp: { connectTimeout: 30ms } }",
+    };
+    const struct ask a = { .fields = "x-user: a\r\ncookie: u=a\r\n" };
+
+    for (size_t i = 0; i < GS_COUNT(policies); i++) {
+        whole_use_policy(m, policies[i]);
+        mesh_run(m, REACH_ALARMS_MS * MS);
+        expect_to_stay(m, &a, served_by(ask(m, &a)));
+    }
+}
+
+static void
+a_false_alarm_moves_no_call_of_a_session(struct mesh *m)
+{
+    const struct instance *home;
+    char field[128];
+
+    begin(m);
+    m->response_headers = "mcp-session-id: a\r\n";
+    home = served_by(get(m));
+    (void)snprintf(field, sizeof(field), "mcp-session-id: %.*s\r\n",
+                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
+    expect_to_stay(m, &(struct ask){ .method = "POST", .fields = field }, home);
+}
+
+static void
+a_false_alarm_moves_no_conversation(struct mesh *m)
+{
+    char text[128];
+    const struct ask turn = {
+        .method = "POST", .how = COMPLETES, .then = COMPLETES, .fields = A2A, .text = text
+    };
+    struct task t;
+
+    begin(m);
+    t = start_task(m, (struct ask){ .how = COMPLETES });
+    (void)snprintf(text, sizeof(text),
+                   "{\"method\":\"SendMessage\",\"params\":{\"message\":{\"contextId\":\"c%s\"}}}",
+                   t.id + 1);
+    expect_to_stay(m, &turn, t.at);
+}
+
+/* No new link can be made, so the calls succeed only if the old one is kept. */
+static void
+a_false_alarm_drains_no_link(struct mesh *m)
+{
+    begin(m);
+    machines.at[1].dropped_tcp = 4143;
+    for (uint64_t ms = 300; ms <= 1500; ms += 1200) {
+        (void)ask_start(m, &(struct ask){ .method = "POST" });
+        trouble_cut_both(m, 0, true);
+        mesh_run(m, ms * MS);
+        expect(m, slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+        trouble_cut_both(m, 0, false);
+        mesh_run(m, 5 * SECOND);
+        expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+        expect(m, get(m)->status == 200);
+    }
+}
+
+/* The handshakes together take longer than timeouts.connect. */
+static void
+a_slow_link_can_be_made(struct mesh *m)
+{
+    uint64_t usual_ns = machines.delay_ns;
+
+    converge_within(m, 20 * SECOND);
+    mesh_run(m, SECOND);
+    machines.delay_ns = 400 * MS;
+    expect(m, count_of(m, 5, 200) == 5 && connects(m) == 1);
+    machines.delay_ns = usual_ns;
 }
 
 /* Returns how many new links it has cost that the network stalls ten times for a moment. */
@@ -556,6 +667,11 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_false_alarm_repeats_no_post, .instances = 2),
     SCENARIO(a_lost_link_moves_nothing_from_its_successor, .instances = 2),
     SCENARIO(a_false_alarm_ends_no_session, .instances = 2),
+    SCENARIO(a_false_alarm_moves_no_hash_key, .instances = 2),
+    SCENARIO(a_false_alarm_moves_no_call_of_a_session, .instances = 2),
+    SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
+    SCENARIO(a_false_alarm_drains_no_link, .instances = 1),
+    SCENARIO(a_slow_link_can_be_made, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
     SCENARIO(nothing_waits_for_a_frozen_node, .instances = 1),
     SCENARIO(a_frozen_caller_frees_the_instance, .instances = 1, .identity = "mode: mesh"),
