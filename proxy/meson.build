@@ -115,6 +115,7 @@ proxy_sources = files(
     'exchange/memory.c',
     'exchange/mirror.c',
     'exchange/origin.c',
+    'exchange/pace.c',
     'exchange/request.c',
     'exchange/result.c',
     'exchange/retries.c',

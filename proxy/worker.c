@@ -35,6 +35,7 @@
 #include "proxy/telemetry/open.h"
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"
+#include "proxy/exchange/pace.h"
 #include "proxy/inference/placement.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/state/directory.h"
@@ -191,6 +192,7 @@ worker_stop(struct worker *w)
     gs_loop_disarm(w->loop, &w->retire_timer);
     gs_loop_disarm(w->loop, &w->drain_timer);
     gs_loop_disarm(w->loop, &w->sample_timer);
+    gs_loop_disarm(w->loop, &w->exchanges.pace.rest);
     pthread_mutex_lock(&w->wake_lock);
     gs_wake_close(w->wake);
     w->wake = NULL;
@@ -451,6 +453,7 @@ on_wake(void *arg)
     if (w->stopped)
         return;
     adopt_newer(w);
+    pace_on_wake(w);
     wait_on_wake(w);
     pool_on_wake(w->upstream.pool);
     open_answer(w);
@@ -569,6 +572,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->exchanges.admitted);
     gs_list_init(&w->exchanges.keyless);
     gs_list_init(&w->exchanges.queued);
+    pace_init(w);
     w->upstream.pool = pool_new(w);
     w->upstream.dial_cache = dial_cache_new(w);
     w->upstream.mesh_out = mesh_out_new(w, attempt_on_silent_node);

@@ -28,6 +28,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/pace.h"
 #include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/state/secure.h"
@@ -386,6 +387,8 @@ read_call(struct exchange *x, const struct authz_guard *g, const struct authz_so
         request_drop_upgrade(x);
     if (mcp_hold_lacks_body(x, &x->head, g->reads_body))
         return mcp_hold_start(x, WAIT_GUARD_BODY, &x->head, g->reads_body, on_body);
+    if (!pace_take(x, x->body.kept.len))
+        return hold_for_turn(x, WAIT_GUARD_BODY, x->body.kept.len, on_body, NULL);
     request_set_call(x, mcp_hold_read(x, &x->head, g->reads_body));
     return step_then(THEN_NEXT);
 }
@@ -530,6 +533,26 @@ enforce_on_trailers(struct exchange *x, struct head *t)
         f->dropped = f->dropped || !e || (e->guard && authn_uses_header(e->guard, f->name));
 }
 
+static void decide_again(struct exchange *x, const struct endpoint *e);
+
+static void
+decide_in_turn(struct exchange *x)
+{
+    if (gs_list_linked(&x->attempt.admitted))
+        decide_again(x, current_pod_endpoint(x) ?: enforce_current_endpoint(x));
+}
+
+/* A new policy may need the bodies of very many open requests. Those that this turn cannot read are
+ * judged by their heads for now, and again when their turn has come. */
+static const struct mcp_call *
+read_call_late(struct exchange *x, const struct authz_guard *g)
+{
+    if (!x->request_ended || pace_take(x, x->body.kept.len))
+        return mcp_hold_read_late(x, g->reads_body);
+    pace_later(x, x->body.kept.len, decide_in_turn);
+    return &ignored_call;
+}
+
 static void
 decide_again(struct exchange *x, const struct endpoint *e)
 {
@@ -559,8 +582,7 @@ decide_again(struct exchange *x, const struct endpoint *e)
     g = guard_of(x, e, &copy);
     if (!reads_tokens(g, &from) || review_tokens(x, e, &from, &tokens, &h, &arena)) {
         if (g->reads_body && !is_read(x, g)) {
-            h.mcp = depends_on_body(x, g, &from, h) ? mcp_hold_read_late(x, g->reads_body)
-                                                    : &ignored_call;
+            h.mcp = depends_on_body(x, g, &from, h) ? read_call_late(x, g) : &ignored_call;
             request_set_call(x, h.mcp);
         }
         v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;

@@ -6,6 +6,7 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/agents/calls/follow_up.h"
+#include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/exchange.h"
 
@@ -45,16 +46,38 @@ body_facts(struct exchange *x)
 
     GS_ASSERT(x->request_ended && x->body.state == BODY_KEPT);
     if (!x->body.facts) {
-        facts = prompt_read(gs_buf_slice(&x->body.kept));
+        facts = prompt_read(gs_buf_slice(&x->body.kept), x->body.outline);
         facts.user = prompt_read_user(&facts, &x->arena);
         x->body.facts = memcpy(gs_arena_alloc(&x->arena, sizeof(facts)), &facts, sizeof(facts));
     }
     return x->body.facts;
 }
 
+bool
+body_outline(struct exchange *x)
+{
+    struct mcp_outline *o = x->body.outline;
+    bool is_done;
+
+    if (!x->request_ended || x->body.state != BODY_KEPT || x->body.kept.len <= TURN_HELD_BYTES)
+        return true;
+    if (!o) {
+        o = x->body.outline = gs_arena_zalloc(&x->arena, sizeof(*o));
+        o->text = gs_buf_slice(&x->body.kept);
+        for (size_t i = 0; i < OUTLINE_LEVELS; i++)
+            o->spans[i] = body_new_buffer(x, o->text.len);
+    }
+    is_done = mcp_read_outline(o, TURN_HELD_BYTES);
+    exchange_charge(x);
+    return is_done;
+}
+
 void
 body_drop(struct exchange *x, enum request_body why)
 {
+    for (size_t i = 0; x->body.outline && i < OUTLINE_LEVELS; i++)
+        gs_buf_fini(x->body.outline->spans[i]);
+    x->body.outline = NULL;
     gs_block_pool_recycle(&x->worker->loop->blocks, &x->body.kept);
     x->body.state = why;
     x->body.unsent = 0;

@@ -26,6 +26,7 @@
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/exchange/pace.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/http/grpc.h"
 #include "proxy/inference/placement.h"
@@ -114,6 +115,8 @@ exchange_done(struct exchange *x)
     gs_fsm_move(&x->fsm, X_DONE);
     if (x->mirrors)
         mirror_cancel(x);
+    if (x->paced)
+        pace_cancel(x);
     attempt_cancel(x,
                    x->result.reason); /* the upstream may still wait for the rest of the request */
     gs_loop_disarm(w->loop, &x->time.timer);

@@ -88,6 +88,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     struct head *trailers;      /* kept for a retry; NULL: none */
     const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
     const struct prompt_facts *facts; /* see body_facts(); NULL until they are needed */
+    struct mcp_outline *outline;      /* see body_outline(); NULL for a small body */
     struct estimate prompt;           /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got
@@ -206,6 +207,7 @@ struct exchange {
     /* Features that most requests do not use. Each has a file of its own, and its pointer is NULL
      * unless the request uses it. */
     struct hold *hold;             /* holds the request before it is sent */
+    struct pace_job *paced;        /* work on its body that has had to wait for a turn */
     struct held_limits *limits;    /* the limits that STEP_LIMITS has yet to apply */
     struct mirror *mirrors;        /* the copies that wait for the rest of the request */
     struct llm_watch *llm;         /* reads the response of a model */

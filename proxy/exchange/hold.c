@@ -2,6 +2,9 @@
  * the attempt limits a hold. */
 #include "proxy/exchange/hold.h"
 
+#include <gossamer/limits/agents.h>
+
+#include "proxy/exchange/pace.h"
 #include "proxy/inference/placement.h"
 
 #define FIELD_HELD "gossamer-held"
@@ -133,6 +136,31 @@ hold_read_ahead(struct exchange *x, size_t bytes)
     side_resume(x->downstream); /* reading may have stopped during an earlier attempt */
 }
 
+static void
+on_turn(struct exchange *x)
+{
+    if (x->hold && x->hold->awaits_turn)
+        hold_end(x, HOLD_RELEASED);
+}
+
+/* The hold's time begins again. Otherwise a client could end its bodies just before their timeouts,
+ * which would then release them all in one turn. */
+static void
+await_turn(struct exchange *x, size_t bytes)
+{
+    x->hold->awaits_turn = true;
+    gs_loop_arm(x->worker->loop, &x->attempt.timer, MCP_HOLD_MS);
+    pace_later(x, bytes, on_turn);
+}
+
+struct step_result
+hold_for_turn(struct exchange *x, enum wait wait, size_t bytes, hold_cb on_over, void *arg)
+{
+    (void)hold_start(x, wait, MCP_HOLD_MS, on_over, arg);
+    await_turn(x, bytes);
+    return step_then(THEN_WAIT);
+}
+
 static bool
 lacks_body(const struct exchange *x, size_t bytes, hold_check_cb has_seen_enough)
 {
@@ -148,8 +176,11 @@ hold_for_body(struct exchange *x, const struct body_wait *h)
     uint64_t waited_ms = x->time.waited_ns[PHASE_UPLOAD] / 1000000;
     uint64_t left_ms = waited_ms < h->limit_ms ? h->limit_ms - waited_ms : 1;
 
-    if (!lacks_body(x, h->bytes, h->has_seen_enough))
+    if (!lacks_body(x, h->bytes, h->has_seen_enough)) {
+        if (h->bytes > 0 && !pace_take(x, x->body.kept.len))
+            return hold_for_turn(x, h->wait, x->body.kept.len, h->on_over, NULL);
         return h->on_over(x, HOLD_RELEASED, NULL);
+    }
     (void)hold_start(x, h->wait, left_ms, h->on_over, NULL);
     x->hold->body_bytes = h->bytes;
     x->hold->has_seen_enough = h->has_seen_enough;
@@ -205,6 +236,10 @@ hold_on_request(struct exchange *x)
      * short. A small body is never dropped, so it needs no report. */
     if (x->body.kept.len > REPLAY_BYTES_MAX && !x->continue_sent)
         hold_report(x, x->wait);
-    if (!lacks_body(x, h->body_bytes, h->has_seen_enough))
+    if (lacks_body(x, h->body_bytes, h->has_seen_enough))
+        return;
+    if (pace_take(x, x->body.kept.len))
         hold_end(x, HOLD_RELEASED);
+    else
+        await_turn(x, x->body.kept.len);
 }

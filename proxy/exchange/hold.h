@@ -22,6 +22,7 @@ struct hold { /* in the arena of the exchange */
     hold_check_cb has_seen_enough;
     hold_cb on_over; /* NULL: the request simply goes on */
     void *arg;
+    bool awaits_turn; /* all has arrived, but the worker has other bodies to read first */
 };
 
 /* Holds the request until hold_end() is called, or at most for limit_ms. Sets x->hold. The step
@@ -40,8 +41,12 @@ struct body_wait {
 };
 /* Holds the request until its body is complete, until x->body.kept has more than h->bytes, or until
  * it has seen enough. If that is the case already, or if h->bytes is 0, this calls on_over at once,
- * and returns its result. A client that waits for a 100 response gets it now. */
+ * and returns its result. A client that waits for a 100 response gets it now. A large body may also
+ * have to wait for its turn (pace.h), because on_over will read it. */
 struct step_result hold_for_body(struct exchange *x, const struct body_wait *h);
+/* Holds a request whose step must read so many bytes, after pace_take() has refused that. */
+struct step_result hold_for_turn(struct exchange *x, enum wait wait, size_t bytes, hold_cb on_over,
+                                 void *arg);
 /* Goes on reading the body during a long hold, up to this size and while memory is plentiful.
  * Otherwise the upload would stall, and timeouts.body_idle would end it. */
 void hold_read_ahead(struct exchange *x, size_t bytes);

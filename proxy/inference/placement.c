@@ -12,6 +12,7 @@
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 
 /* ---- reading the request ---- */
@@ -90,9 +91,9 @@ read_request(struct exchange *x, struct placement *p)
     } else if (is_form(&x->head)) {
         name = model_of_form(body);
     } else {
-        json = prefix_read(body, &p->claim.prefix);
+        json = prefix_read(body, x->body.outline, &p->claim.prefix);
         if (api_path_of(x->head.path)->traits & API_NAME)
-            json = prompt_read(body).model_or_name_json;
+            json = body_facts(x)->model_or_name_json;
         if (json.len == 0 || mcp_read_name(json, plain, &name))
             name = model_read_path(x->head.path, &x->arena);
     }

@@ -21,6 +21,9 @@ struct placement { /* in the arena of the exchange */
     bool is_read;             /* the node no longer waits for the body */
     uint8_t moves;            /* how often an instance's node has handed the request back */
     struct auction *auction;  /* NULL until the first one */
+    /* What the body of an MCP message has shown. POSTPONED: it had no turn to be read (pace.h), so
+     * the request needs a slot for now. */
+    enum { MESSAGE_UNREAD, MESSAGE_POSTPONED, MESSAGE_ASKS, MESSAGE_ASKS_NOTHING } message;
 
     /* The rest is about the current attempt. */
     struct stay stay;
@@ -44,7 +47,7 @@ bool placement_manages_models(const struct head *h); /* such as Ollama's /api/pu
 /* These return the number that identifies a caller's line in the queues. */
 uint32_t wait_line(const struct worker *w, struct gs_slice caller);
 uint32_t wait_line_of(const struct exchange *x);
-bool wait_needs_slot(const struct exchange *x, const struct endpoint *e);
+bool wait_needs_slot(struct exchange *x, const struct endpoint *e);
 
 /* ---- placement.c ---- */
 

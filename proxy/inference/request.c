@@ -5,6 +5,7 @@
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/exchange/pace.h"
 
 struct placement *
 placement_of(struct exchange *x)
@@ -44,9 +45,9 @@ wait_line_of(const struct exchange *x)
 
 /* Is the body a response or a notification of JSON-RPC, and nothing else? */
 static bool
-asks_for_nothing(struct gs_slice body)
+asks_for_nothing(struct gs_slice body, const struct mcp_outline *outline)
 {
-    struct mcp_part p = { body };
+    struct mcp_part p = { body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
     bool is_rpc = false;
 
     while (mcp_read_next(&p) && !p.is_broken) {
@@ -66,22 +67,29 @@ asks_for_nothing(struct gs_slice body)
  * session. Each of those messages is a request of its own. If it waited for the slot of the call
  * that it belongs to, both could wait for ever. */
 static bool
-belongs_to_mcp_call(const struct exchange *x)
+belongs_to_mcp_call(struct exchange *x)
 {
+    struct gs_slice body = gs_buf_slice(&x->body.kept);
+    struct placement *p = x->placement;
     bool is_mcp = x->head.has_mcp_session || head_find(&x->head, GS_SLICE("mcp-protocol-version"));
 
     if (!is_mcp || placement_is_model_call(&x->head))
         return false;
     if (gs_slice_eq(x->head.method, GS_SLICE("DELETE")))
         return x->head.has_mcp_session;
-    return x->request_ended && x->body.kept.len > 0 &&
-           asks_for_nothing(gs_buf_slice(&x->body.kept));
+    if (x->request_ended && body.len > 0 && p->message <= MESSAGE_POSTPONED) {
+        p->message = MESSAGE_POSTPONED;
+        if (pace_take(x, body.len))
+            p->message =
+                asks_for_nothing(body, x->body.outline) ? MESSAGE_ASKS_NOTHING : MESSAGE_ASKS;
+    }
+    return p->message == MESSAGE_ASKS_NOTHING;
 }
 
 /* A server of models answers some requests beside its slots, such as for its health or to cancel a
  * call, and those must not wait behind the calls. Of any other server we cannot know that. */
 bool
-wait_needs_slot(const struct exchange *x, const struct endpoint *e)
+wait_needs_slot(struct exchange *x, const struct endpoint *e)
 {
     const struct head *h = &x->head;
     const struct api_path *p = api_path_of(h->path);

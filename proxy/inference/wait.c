@@ -11,6 +11,7 @@
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/pace.h"
 
 /* ---- handing a request back ---- */
 
@@ -161,6 +162,21 @@ add_prompt(struct exchange *x)
     counter_add(&x->worker->counters.prompt_blocks_seen, seen_blocks);
 }
 
+static void
+read_message(struct exchange *x)
+{
+    x->placement->message = MESSAGE_UNREAD;
+    if (x->hold && wait_is_open(x))
+        wait_on_body_end(x);
+}
+
+static void
+read_message_later(struct exchange *x)
+{
+    if (x->placement->message == MESSAGE_POSTPONED)
+        pace_later(x, x->body.kept.len, read_message);
+}
+
 struct step_result
 wait_for_slot(struct exchange *x)
 {
@@ -187,6 +203,7 @@ wait_for_slot(struct exchange *x)
     hold_read_ahead(x, REPLAY_LARGE_BYTES_MAX);
     gs_list_push_back(&w->exchanges.queued, &x->hold->link);
     hold_report(x, WAIT_SLOT);
+    read_message_later(x);
     if (exchange_is_balanced(x))
         auction_on_wait(x);
     return step_then(THEN_WAIT);
@@ -195,8 +212,10 @@ wait_for_slot(struct exchange *x)
 void
 wait_on_body_end(struct exchange *x)
 {
-    if (wait_needs_slot(x, x->attempt.endpoint))
+    if (wait_needs_slot(x, x->attempt.endpoint)) {
+        read_message_later(x);
         return;
+    }
     load_leave(&x->placement->stay);
     hold_end(x, HOLD_RELEASED);
 }

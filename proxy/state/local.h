@@ -244,6 +244,12 @@ struct worker_exchanges {
     /* A cache of the JWTs that requests have presented. NULL until it is first needed. */
     struct authn_cache *tokens;
     size_t mirror_backlog_bytes;
+    struct worker_pace { /* see exchange/pace.h */
+        struct gs_list jobs;
+        const struct exchange *running; /* the exchange whose job runs now, or NULL */
+        size_t used_bytes;              /* read outside of jobs since the worker's last wake */
+        struct gs_timer rest;           /* no job runs while it is armed */
+    } pace;
     struct exchange *spare; /* freed ones, for the next requests */
     uint32_t spare_count;
 };

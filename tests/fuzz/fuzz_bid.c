@@ -72,7 +72,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     GS_ASSERT(prefix_parse(input, &p) ? 8 * (size_t)p.count == size : p.count == 0);
     check_text(&p);
 
-    model = prefix_read(input, &p);
+    model = prefix_read(input, NULL, &p);
     GS_ASSERT(model.len == 0 ||
               (model.ptr >= input.ptr && model.ptr + model.len <= input.ptr + size));
     GS_ASSERT(prefix_blocks(p.count) <= size / PREFIX_BLOCK_BYTES);

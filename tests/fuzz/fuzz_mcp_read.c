@@ -69,7 +69,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (body.len == 0)
         return 0;
     gs_arena_init(&arena, NULL, 0, 4096);
-    c = mcp_read(&h, body, &arena);
+    c = mcp_read(&h, body, NULL, &arena);
     mcp_read_describe(&c, text, sizeof(text));
     message = json_loadb(body.ptr, body.len, FLAGS, &error);
     if (!c.unreadable && message)

@@ -27,7 +27,7 @@ int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct gs_slice body = gs_slice(data, size);
-    struct prompt_facts f = prompt_read(body), after;
+    struct prompt_facts f = prompt_read(body, NULL), after;
     struct gs_buf changed;
 
     check_model(GS_SLICE("/v1/responses"), &f);
@@ -39,7 +39,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     (void)gs_buf_put_slice(&changed, gs_slice_head(body, f.at));
     (void)gs_buf_put_slice(&changed, f.asked);
     (void)gs_buf_put_slice(&changed, gs_slice_from(body, f.at + f.unasked.len));
-    after = prompt_read(gs_buf_slice(&changed));
+    after = prompt_read(gs_buf_slice(&changed), NULL);
     GS_ASSERT(after.is_readable && after.asked.len == 0 && after.model == f.model);
     gs_buf_fini(&changed);
     return 0;

@@ -23,7 +23,7 @@ read_call(const char *request, const char *json, struct head *h, struct field fi
     read_message(request, h, fields);
     h->length = len;
     h->upgrade = head_value(h, GS_SLICE("upgrade"));
-    return mcp_read(h, gs_slice(body, len), &arena);
+    return mcp_read(h, gs_slice(body, len), NULL, &arena);
 }
 
 static void

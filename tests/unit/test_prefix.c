@@ -28,7 +28,7 @@ hash(const char *before, size_t len, size_t odd, const char *after)
     (void)gs_buf_printf(&body, "\"%s}", after);
     if (odd > 0)
         body.ptr[1 + strlen(before) + odd] = 'b';
-    (void)prefix_read(gs_buf_slice(&body), &p);
+    (void)prefix_read(gs_buf_slice(&body), NULL, &p);
     gs_buf_fini(&body);
     return p;
 }
@@ -133,7 +133,7 @@ the_model_is_returned(void **state)
         struct prefix p = { 1 };
 
         assert_true(
-            gs_slice_eq(prefix_read(gs_slice_str(rows[i][0]), &p), gs_slice_str(rows[i][1])));
+            gs_slice_eq(prefix_read(gs_slice_str(rows[i][0]), NULL, &p), gs_slice_str(rows[i][1])));
         assert_int_equal(p.count, 0);
     }
 }

@@ -7,11 +7,14 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/rng.h>
 #include <gossamer/limits/access.h>
+#include <gossamer/limits/agents.h>
 #include <gossamer/limits/requests.h>
 #include <gossamer/snapshot.h>
 
 #include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 
@@ -51,7 +54,7 @@ a_stream_gets_the_field_once(void **state)
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct prompt_facts f = prompt_read(json_of(rows[i][0], body));
+        struct prompt_facts f = prompt_read(json_of(rows[i][0], body), NULL);
 
         assert_true(f.is_readable && !f.is_background);
         (void)snprintf(got, sizeof(got), "%.*s%.*s%s", (int)f.at, body, GS_SLICE_FMT(f.asked),
@@ -83,7 +86,7 @@ what_servers_read_differently_is_unreadable(void **state)
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct prompt_facts f = prompt_read(json_of(rows[i], body));
+        struct prompt_facts f = prompt_read(json_of(rows[i], body), NULL);
 
         assert_true(!f.is_readable && f.asked.len == 0);
     }
@@ -100,7 +103,7 @@ model_of(const char *path, const char *json, struct gs_arena *arena)
                       .path = gs_slice_str(path),
                       .upgrade = gs_slice_str(json && !has_body ? "websocket" : NULL),
                       .length = body.len };
-    struct prompt_facts f = prompt_read(body);
+    struct prompt_facts f = prompt_read(body, NULL);
     struct named_model m = model_read(&h, &f, arena);
 
     return m.unreadable ? "unreadable" : m.name.ptr ?: "none";
@@ -253,12 +256,88 @@ a_charset_may_have_quotes(void **state)
     assert_false(model_names_can_read(&h));
 }
 
+static void
+very_many_or_long_keys_are_unreadable(void **state)
+{
+    static char text[8 * PROMPT_MEMBERS_MAX];
+
+    (void)state;
+    for (int over = 0; over <= 1; over++) {
+        char *end = stpcpy(text, "{");
+
+        for (int i = 0; i < PROMPT_MEMBERS_MAX + over; i++)
+            end = stpcpy(end, "\"a\":1,");
+        end[-1] = '}';
+        assert_int_equal(prompt_read(gs_slice_str(text), NULL).is_readable, !over);
+        (void)snprintf(text, sizeof(text), "{\"%0*d\":1}", PROMPT_KEY_BYTES_MAX + over, 0);
+        assert_int_equal(prompt_read(gs_slice_str(text), NULL).is_readable, !over);
+    }
+}
+
+/* Returns whether the text is readable. */
+static bool
+compare_with_outline(struct gs_slice text, size_t step_bytes)
+{
+    struct field none[1];
+    const struct head h = { .framing = FRAMING_CHUNKED, .fields = none };
+    GS_BUF_LOCAL(outer, 4096);
+    GS_BUF_LOCAL(inner, 4096);
+    GS_ARENA_LOCAL(arena, 1024);
+    struct mcp_outline o = { text, { &outer, &inner } };
+    struct prompt_facts plain = prompt_read(text, NULL), fast;
+
+    for (size_t before = 0; !mcp_read_outline(&o, step_bytes); before = o.at)
+        assert_true(o.at - before <= step_bytes + 16 || !plain.is_readable);
+    fast = prompt_read(text, &o);
+    assert_int_equal(fast.is_readable, plain.is_readable);
+    assert_true(gs_slice_eq(fast.model_json, plain.model_json) &&
+                gs_slice_eq(fast.user_json, plain.user_json));
+    assert_true(gs_slice_eq(mcp_read(&h, text, &o, &arena).values[MCP_NAME],
+                            mcp_read(&h, text, NULL, &arena).values[MCP_NAME]));
+    assert_true(!plain.is_readable || outer.len > 0);
+    return plain.is_readable;
+}
+
+static void
+an_outline_changes_no_result(void **state)
+{
+    static const char parts[] = "[ -1.5e3,true,null,{ },[],{\"k\\n\" : \"\\u00e9é😀\\\\\"}]";
+    static const char changes[] = "\"\\{}[],: 1u\n\xf0\x80";
+    char text[2000], *end;
+    struct gs_rng rng;
+
+    (void)state;
+    gs_rng_init(&rng, 1);
+    for (unsigned i = 0; i < 20000; i++) {
+        uint32_t len = (uint32_t)snprintf(
+            text, sizeof(text),
+            "{\"params\":{\"a\":[%s,\"%0250d\"],\"name\":\"n\"},\"method\":\"tools/call\","
+            "\"metadata\":{\"b\":\"%0256d\",\"c\":%s,\"user_id\":\"u\"},\"model\":\"m\"}",
+            parts, 0, 0, parts);
+
+        if (i % 8 > 1)
+            text[gs_rng_below(&rng, len)] = changes[gs_rng_below(&rng, sizeof(changes) - 1)];
+        len = i % 8 == 1 ? 1 + gs_rng_below(&rng, len) : len;
+        assert_true(compare_with_outline(gs_slice(text, len), 1 + gs_rng_below(&rng, 40)) ||
+                    i % 8 > 0);
+    }
+    for (size_t depth = MCP_DEPTH_MAX - 1; depth <= MCP_DEPTH_MAX; depth++) {
+        end = stpcpy(text, "{\"a\":");
+        memset(end, '[', depth);
+        memset(end + depth, ']', depth);
+        (void)stpcpy(end + 2 * depth, "}");
+        assert_int_equal(compare_with_outline(gs_slice_str(text), 7), depth < MCP_DEPTH_MAX);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_stream_gets_the_field_once),
         cmocka_unit_test(a_model_is_read_only_if_all_servers_agree),
+        cmocka_unit_test(very_many_or_long_keys_are_unreadable),
+        cmocka_unit_test(an_outline_changes_no_result),
         cmocka_unit_test(a_long_name_is_not_cut),
         cmocka_unit_test(a_renamed_body_may_end_with_trailers_or_a_reset),
         cmocka_unit_test(a_charset_may_have_quotes),

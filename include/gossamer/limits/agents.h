@@ -1,6 +1,15 @@
 /* agents.h - the limits of calls to models, tools and agents. */
 #pragma once
 
+/* ---- reading bodies that a node holds ---- */
+/* Bytes of held bodies, such as prompts, that a worker reads before it serves its other connections
+ * again. Further bodies wait for their turn, and a larger one takes several turns. */
+#define TURN_HELD_BYTES (256 * 1024)
+/* Members at the top level of a prompt's JSON, or of an MCP request and its params. A request with
+ * more counts as unreadable. */
+#define PROMPT_MEMBERS_MAX 1024
+#define PROMPT_KEY_BYTES_MAX 256 /* the key of such a member; a longer one is unreadable too */
+
 /* ---- lists of models ---- */
 /* To answer a request for the list of models, a node asks every target of the service for its list,
  * and waits this long. Lists that come later are left out. */

@@ -19,6 +19,7 @@
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/body.h"
+#include "proxy/exchange/pace.h"
 #include "proxy/exchange/request.h"
 
 /* The limit for a filtered list. It can exceed the original, because its cacheScope is replaced
@@ -262,6 +263,7 @@ release(struct filter *f, const char *flaw)
                   out = { .max = OUT_BYTES_MAX };
     bool is_replaced;
 
+    pace_charge(x, held.len);
     if (f->has_events)
         message = gs_slice_trim(split_event(held, &data, &others));
     /* On MCP's old transport (HTTP with SSE), the first event has the path to which the client
@@ -448,10 +450,23 @@ on_reset(struct side *to, enum reason why)
     side_reset(of_side(to)->client, why);
 }
 
+static void
+read_on(struct exchange *x)
+{
+    side_resume(&x->request);
+}
+
+/* The next read may complete a large list. So it waits if this turn has filtered enough. */
 static size_t
 room(struct side *to)
 {
-    return side_room(of_side(to)->client);
+    struct filter *f = of_side(to);
+
+    if (f->held && pace_is_spent(f->exchange, f->held->len)) {
+        pace_later(f->exchange, f->held->len, read_on);
+        return 0;
+    }
+    return side_room(f->client);
 }
 
 static void

@@ -36,13 +36,14 @@ mcp_hold_bytes(const struct head *h, unsigned reads)
  * use only one model can still find that model. */
 static struct mcp_call
 read_call(const struct head *h, unsigned reads, struct gs_slice body,
-          const struct prompt_facts *facts, struct gs_arena *arena)
+          const struct mcp_outline *outline, const struct prompt_facts *facts,
+          struct gs_arena *arena)
 {
     struct mcp_call c = { .unreadable = NULL };
     struct named_model m;
 
     if (reads & READS_MCP)
-        c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, arena);
+        c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, outline, arena);
     c.unread = (READS_MCP | READS_MODEL) & ~reads;
     c.user = facts && (reads & READS_USER) ? facts->user : GS_SLICE_NONE;
     if (!(reads & READS_MODEL))
@@ -59,7 +60,7 @@ read_call(const struct head *h, unsigned reads, struct gs_slice body,
 struct mcp_call
 mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena)
 {
-    return read_call(h, reads, GS_SLICE_NONE, NULL, arena);
+    return read_call(h, reads, GS_SLICE_NONE, NULL, NULL, arena);
 }
 
 bool
@@ -89,7 +90,8 @@ mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
                                           .unread = READS_MCP | READS_MODEL });
     if (bytes > 0 && (reads & (READS_MODEL | READS_USER)))
         facts = x->request_ended ? body_facts(x) : hold_has_other_body(x) ? &no_json : NULL;
-    return keep(x, read_call(h, reads, gs_buf_slice(&x->body.kept), facts, &x->arena));
+    return keep(
+        x, read_call(h, reads, gs_buf_slice(&x->body.kept), x->body.outline, facts, &x->arena));
 }
 
 /* Reads the call for a policy that has arrived while the request was in flight. By then the server

@@ -12,6 +12,7 @@
 
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/exchange/pace.h"
 
 /* The most bytes of a response that are held back. This is large because the first events of a
  * response may repeat all tools of the request. */
@@ -89,7 +90,7 @@ mask_keys(struct preview *p)
 /* Does the request refer to something that the provider has stored, such as an earlier response?
  * Then no other target can serve it. */
 static bool
-is_follow_up(const struct exchange *x)
+is_follow_up(struct exchange *x)
 {
     enum { STORED = 1, TYPE };
     static const struct lexer_field fields[] = {
@@ -104,6 +105,7 @@ is_follow_up(const struct exchange *x)
     struct lexer_token t;
     struct lexer l;
 
+    pace_charge(x, body.len);
     lexer_init(&l, fields, "", LEXER_DOCUMENTS);
     while (lexer_next(&l, &body, &t)) {
         if ((t.id == STORED && t.kind != LEXER_WORD) ||
@@ -124,8 +126,10 @@ judge(struct preview *p)
     p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
     if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
         p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
-    /* Gemini's error does not show what it has not found. */
-    if (p->head.status == 404 && p->blame == BLAME_REQUEST && is_follow_up(p->exchange))
+    /* Gemini's error does not show what it has not found. If this turn has no time left to read the
+     * request, we assume a follow-up, which at worst asks the other targets in vain. */
+    if (p->head.status == 404 && p->blame == BLAME_REQUEST &&
+        (pace_is_spent(p->exchange, p->exchange->body.kept.len) || is_follow_up(p->exchange)))
         p->blame = BLAME_STORED;
     if (is_cut && p->blame == BLAME_SERVER) {
         p->blame = BLAME_MODEL;
@@ -400,6 +404,8 @@ on_timer(struct gs_timer *t)
         gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
     else if (p->head.status >= 400 && p->keys.len > 0 && p->state == PREVIEW_HOLDING)
         release_head(p);
+    else if (pace_is_spent(p->exchange, p->exchange->body.kept.len))
+        gs_loop_arm(loop_of(p), t, 1); /* is_follow_up() would read the whole request */
     else if (p->head.status >= 400 || p->limit_ms == 0 || is_follow_up(p->exchange) ||
              !p->on_late(p->exchange, REASON_RESPONSE_TIMEOUT))
         (void)release(p);

@@ -13,6 +13,7 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/child.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/pace.h"
 
 #define EMPTY_LIST "{\"object\":\"list\",\"data\":[]}"
 
@@ -200,9 +201,8 @@ targets_held(const struct exchange *x)
 }
 
 static struct step_result
-on_lists(struct exchange *x, enum hold_result result GS_UNUSED, void *listing)
+merge(struct exchange *x, struct listing *l)
 {
-    struct listing *l = listing;
     struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
     GS_BUF_LOCAL(merged, 2 * MODEL_LIST_BYTES_MAX);
     struct gs_slice path = gs_slice_before(x->head.path, '?');
@@ -227,6 +227,17 @@ on_lists(struct exchange *x, enum hold_result result GS_UNUSED, void *listing)
     targets_end_list(x);
     has_replied = count > 0 && exchange_actions(x)->reply_json(x, gs_buf_slice(&merged));
     return step_then(has_replied ? THEN_ENDED : THEN_NEXT);
+}
+
+static struct step_result
+on_lists(struct exchange *x, enum hold_result result GS_UNUSED, void *listing)
+{
+    struct listing *l = listing;
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < l->count; i++)
+        bytes += l->parts[i].body->len;
+    return pace_take(x, bytes) ? merge(x, l) : hold_for_turn(x, WAIT_LISTS, bytes, on_lists, l);
 }
 
 static void

@@ -20,7 +20,8 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/json_scan.h"
 
-#define SHOWN_BYTES 80 /* how much of a method or a name is shown */
+#define SHOWN_BYTES 80     /* how much of a method or a name is shown */
+#define SPAN_BYTES_MIN 256 /* a shorter value is not in the outline, and so is read again */
 
 enum scope { IN_MESSAGE, IN_PARAMS, ELSEWHERE };
 enum member { MEMBER_METHOD, MEMBER_PARAMS, MEMBER_NAME, MEMBER_URI, MEMBER_ID, MEMBER_OTHER };
@@ -31,6 +32,12 @@ struct reader {
      * empty. */
     struct gs_slice found[ELSEWHERE][MEMBER_OTHER];
     const char *flaw; /* the first reason why it is unreadable */
+    const struct mcp_outline *outline;
+    uint32_t members; /* of the message and of its params, so far */
+};
+
+struct span {            /* a value in an outline, by its offsets */
+    uint32_t start, end; /* `end` is 0 if the value is invalid */
 };
 
 static void
@@ -51,11 +58,14 @@ take(struct reader *r, char c)
     return true;
 }
 
-static void
+static inline void
 skip_blanks(struct reader *r)
 {
-    while (take(r, ' ') || take(r, '\n') || take(r, '\r') || take(r, '\t'))
-        ;
+    const char *at = r->at;
+
+    while (at < r->end && (*at == ' ' || *at == '\n' || *at == '\r' || *at == '\t'))
+        at++;
+    r->at = at;
 }
 
 static bool
@@ -135,6 +145,22 @@ read_string(struct reader *r)
     return false;
 }
 
+/* Reads a key with its quotes. It fails for one that is longer than max_bytes. */
+static bool
+read_key(struct reader *r, size_t max_bytes)
+{
+    const char *end = r->end;
+    bool is_valid;
+
+    if (!take(r, '"'))
+        return false;
+    if ((size_t)(end - r->at) > max_bytes)
+        r->end = r->at + max_bytes + 1;
+    is_valid = read_string(r);
+    r->end = end;
+    return is_valid;
+}
+
 /* Identifies a key of the message or of its params, and notes a flaw if a server might read the key
  * differently. Keys must be ASCII, because Go, for example, takes U+017F for an "s". */
 static enum member
@@ -158,13 +184,45 @@ member_of(struct reader *r, enum scope scope, struct gs_slice key)
 
 static bool read_value(struct reader *r, enum scope scope, unsigned depth);
 
+static int
+compare_spans(const void *a, const void *b)
+{
+    const struct span *x = a, *y = b;
+
+    return (x->start > y->start) - (x->start < y->start);
+}
+
+/* Passes a value whose members do not matter. If the outline has it, it is not read again. */
+static bool
+skip_value(struct reader *r, unsigned depth)
+{
+    const struct mcp_outline *o = r->outline;
+
+    for (unsigned level = 0; o && level < OUTLINE_LEVELS; level++) {
+        const struct gs_buf *all = o->spans[level];
+        const struct span key = { (uint32_t)(r->at - o->text.ptr) }, *s;
+
+        if (all->len > 0 &&
+            (s = bsearch(&key, all->ptr, all->len / sizeof(key), sizeof(key), compare_spans))) {
+            r->at = o->text.ptr + (s->end ?: s->start);
+            return s->end > 0;
+        }
+    }
+    return read_value(r, ELSEWHERE, depth);
+}
+
 static bool
 read_member(struct reader *r, enum scope scope, unsigned depth)
 {
     const char *start = r->at;
     enum member m = MEMBER_OTHER;
+    bool is_params;
 
-    if (!take(r, '"') || !read_string(r))
+    if (scope != ELSEWHERE && ++r->members > PROMPT_MEMBERS_MAX) {
+        note_flaw(r, "it has too many members");
+        return false;
+    }
+    if (!read_key(r, scope == ELSEWHERE ? SIZE_MAX : PROMPT_KEY_BYTES_MAX))
         return false;
     if (scope != ELSEWHERE)
         m = member_of(r, scope, gs_slice(start + 1, (size_t)(r->at - start) - 2));
@@ -173,7 +231,10 @@ read_member(struct reader *r, enum scope scope, unsigned depth)
         return false;
     skip_blanks(r);
     start = r->at;
-    if (!read_value(r, scope == IN_MESSAGE && m == MEMBER_PARAMS ? IN_PARAMS : ELSEWHERE, depth))
+    if (scope == ELSEWHERE)
+        return read_value(r, ELSEWHERE, depth);
+    is_params = scope == IN_MESSAGE && m == MEMBER_PARAMS && start < r->end && *start == '{';
+    if (!(is_params ? read_value(r, IN_PARAMS, depth) : skip_value(r, depth)))
         return false;
     /* A value at the very end of the input is ignored, because it may be a number that is cut
      * off. */
@@ -211,8 +272,11 @@ read_value(struct reader *r, enum scope scope, unsigned depth)
         return read_items(r, '}', scope, depth + 1);
     if (take(r, '['))
         return read_items(r, ']', scope, depth + 1);
-    return take_word(r, GS_SLICE("true")) || take_word(r, GS_SLICE("false")) ||
-           take_word(r, GS_SLICE("null")) || read_number(r);
+    if (take(r, 't'))
+        return take_word(r, GS_SLICE("rue"));
+    if (take(r, 'f'))
+        return take_word(r, GS_SLICE("alse"));
+    return take(r, 'n') ? take_word(r, GS_SLICE("ull")) : read_number(r);
 }
 
 static void
@@ -235,7 +299,7 @@ bool
 mcp_read_next(struct mcp_part *p)
 {
     const char *rest = p->rest.ptr ?: ""; /* an empty body has no buffer */
-    struct reader r = { rest, rest + p->rest.len };
+    struct reader r = { rest, rest + p->rest.len, .outline = p->outline };
     bool is_first = !p->closer;
 
     skip_blanks(&r);
@@ -251,9 +315,11 @@ mcp_read_next(struct mcp_part *p)
         return false;
     }
     p->is_broken = !is_first && !take(&r, ',');
+    p->is_broken |= p->count_max > 0 && ++p->count > p->count_max;
     skip_blanks(&r);
     p->key.ptr = r.at;
-    p->is_broken |= p->closer == '}' && !(take(&r, '"') && read_string(&r));
+    p->is_broken |=
+        p->closer == '}' && !read_key(&r, p->count_max > 0 ? PROMPT_KEY_BYTES_MAX : SIZE_MAX);
     p->key.len = (size_t)(r.at - p->key.ptr);
     skip_blanks(&r);
     p->is_broken |= p->closer == '}' && !take(&r, ':');
@@ -261,10 +327,107 @@ mcp_read_next(struct mcp_part *p)
         return false;
     skip_blanks(&r);
     p->value.ptr = r.at;
-    p->is_broken = !read_value(&r, ELSEWHERE, 1);
+    p->is_broken = !skip_value(&r, 1);
     p->value.len = (size_t)((p->is_broken ? r.end : r.at) - p->value.ptr);
     p->rest = gs_slice(r.at, (size_t)(r.end - r.at));
     return true;
+}
+
+/* ---- the outline; each of these functions returns the next state ---- */
+
+static enum outline_state
+end_value(struct mcp_outline *o, const struct reader *r)
+{
+    if (o->depth == 0)
+        return OUTLINE_DONE;
+    if (o->depth <= OUTLINE_LEVELS) {
+        struct span s = { o->starts[o->depth - 1], (uint32_t)(r->at - o->text.ptr) };
+
+        if (s.end - s.start >= SPAN_BYTES_MIN)
+            (void)gs_buf_put(o->spans[o->depth - 1], &s, sizeof(s));
+        o->starts[o->depth - 1] = 0;
+    }
+    return OUTLINE_AFTER;
+}
+
+static enum outline_state
+end_as_invalid(struct mcp_outline *o)
+{
+    for (unsigned level = 0; level < OUTLINE_LEVELS && o->starts[level] > 0; level++)
+        (void)gs_buf_put(o->spans[level], &(struct span){ o->starts[level] }, sizeof(struct span));
+    return OUTLINE_DONE;
+}
+
+static enum outline_state
+begin_value(struct mcp_outline *o, struct reader *r)
+{
+    char closer;
+
+    if (o->depth > 0 && o->depth <= OUTLINE_LEVELS)
+        o->starts[o->depth - 1] = (uint32_t)(r->at - o->text.ptr);
+    if (take(r, '"'))
+        return OUTLINE_STRING;
+    closer = take(r, '{') ? '}' : take(r, '[') ? ']' : '\0';
+    if (!closer)
+        return read_value(r, ELSEWHERE, 0) ? end_value(o, r) : end_as_invalid(o);
+    if (o->depth == MCP_DEPTH_MAX)
+        return end_as_invalid(o);
+    skip_blanks(r);
+    if (take(r, closer))
+        return end_value(o, r);
+    o->closers[o->depth++] = closer;
+    return OUTLINE_ITEM;
+}
+
+/* Reads a key or a string up to its next escape, its end, or `stop`. */
+static enum outline_state
+continue_string(struct mcp_outline *o, struct reader *r, const char *stop)
+{
+    const char *end = r->end;
+    bool is_valid;
+
+    r->end = end - stop > 4 ? stop + 4 : end; /* a character that begins before `stop` is whole */
+    is_valid = read_text(r);
+    r->end = end;
+    if (r->at >= stop)
+        return o->state;
+    if (is_valid && take(r, '\\'))
+        return read_escape(r) ? o->state : end_as_invalid(o);
+    if (!is_valid || !take(r, '"'))
+        return end_as_invalid(o);
+    if (o->state == OUTLINE_STRING)
+        return end_value(o, r);
+    skip_blanks(r);
+    return take(r, ':') ? OUTLINE_VALUE : end_as_invalid(o);
+}
+
+static enum outline_state
+advance(struct mcp_outline *o, struct reader *r, const char *stop)
+{
+    if (o->state == OUTLINE_KEY || o->state == OUTLINE_STRING)
+        return continue_string(o, r, stop);
+    skip_blanks(r);
+    if (o->state == OUTLINE_ITEM && o->closers[o->depth - 1] == '}')
+        return take(r, '"') ? OUTLINE_KEY : end_as_invalid(o);
+    if (o->state != OUTLINE_AFTER)
+        return begin_value(o, r);
+    if (take(r, ','))
+        return OUTLINE_ITEM;
+    return take(r, o->closers[--o->depth]) ? end_value(o, r) : end_as_invalid(o);
+}
+
+bool
+mcp_read_outline(struct mcp_outline *o, size_t bytes)
+{
+    struct reader r = { o->text.ptr + o->at, o->text.ptr + o->text.len };
+    const char *stop = r.at + GS_MIN(bytes, o->text.len - o->at);
+
+    while (o->state != OUTLINE_DONE && r.at < stop)
+        o->state = advance(o, &r, stop);
+    if (o->state != OUTLINE_DONE && r.at == r.end)
+        o->state = end_as_invalid(o);
+    o->at = (uint32_t)(r.at - o->text.ptr);
+    return o->state == OUTLINE_DONE;
 }
 
 /* ---- the values ---- */
@@ -477,14 +640,18 @@ mcp_read_bytes(const struct head *h)
 }
 
 struct mcp_call
-mcp_read(const struct head *h, struct gs_slice body, struct gs_arena *arena)
+mcp_read(const struct head *h, struct gs_slice body, const struct mcp_outline *outline,
+         struct gs_arena *arena)
 {
-    struct reader r = { .flaw = mcp_read_flaw(h) };
+    struct reader r = { .flaw = mcp_read_flaw(h), .outline = outline };
     struct mcp_call c = { .unreadable = NULL };
 
     if (!r.flaw && body.len > 0) {
-        if (is_declared_large(h) || body.len > MCP_BODY_BYTES_MAX)
+        if (is_declared_large(h) || body.len > MCP_BODY_BYTES_MAX) {
             note_flaw(&r, "its body is larger than 4 MiB");
+            /* Only the id is of use, which is not worth a long turn. */
+            body.len = outline ? body.len : GS_MIN(body.len, (size_t)TURN_HELD_BYTES);
+        }
         r.at = body.ptr;
         r.end = body.ptr + body.len;
         read_message(&r);

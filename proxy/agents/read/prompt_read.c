@@ -23,7 +23,8 @@ is_alike(struct gs_slice key, const char *name)
 
 struct user { /* the best key for the end user so far */
     struct gs_slice json;
-    size_t rank; /* the index of that key among those of API_USER_KEY */
+    size_t rank;      /* the index of that key among those of API_USER_KEY */
+    uint32_t members; /* how many inner members were searched, for all keys together */
 };
 
 static bool
@@ -38,14 +39,17 @@ find_user(const struct mcp_part *member, struct user *u)
 {
     for (size_t i = 0; i < u->rank; i++) {
         struct gs_slice inner = api_words(API_USER_KEY)->items[i], outer, json;
+        struct mcp_part p = { member->value, .count = u->members, .count_max = PROMPT_MEMBERS_MAX,
+                              .outline = member->outline };
 
         if (!gs_slice_cut(&inner, '.', &outer) || !has_key(member, outer))
             continue;
         json = inner.len > 0 ? GS_SLICE_NONE : member->value;
-        for (struct mcp_part p = { member->value }; json.len == 0 && mcp_read_next(&p);)
+        while (json.len == 0 && mcp_read_next(&p))
             json = has_key(&p, inner) ? p.value : json;
+        u->members = p.count;
         if (json.len > 2 && json.ptr[0] == '"')
-            *u = (struct user){ json, i };
+            *u = (struct user){ json, i, u->members };
     }
 }
 
@@ -64,10 +68,10 @@ prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena)
  * value of a missing member stays empty. Returns false if a server might read other values, for
  * example because a key occurs twice. The top of mcp_read.c explains how servers differ. */
 static bool
-find_members(struct gs_slice object, const char *const *names, struct gs_slice *values,
-             size_t count, struct user *user)
+find_members(struct gs_slice object, const struct mcp_outline *outline, const char *const *names,
+             struct gs_slice *values, size_t count, struct user *user)
 {
-    struct mcp_part p = { .rest = object };
+    struct mcp_part p = { .rest = object, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
 
     while (mcp_read_next(&p) && p.closer == '}') {
         struct gs_slice key = gs_slice(p.key.ptr + 1, p.key.len - 2);
@@ -139,7 +143,7 @@ names_other_models(const struct gs_slice values[static MEMBERS])
 }
 
 struct prompt_facts
-prompt_read(struct gs_slice body)
+prompt_read(struct gs_slice body, const struct mcp_outline *outline)
 {
     static const char *const names[MEMBERS] = { "model",
                                                 "name",
@@ -160,11 +164,11 @@ prompt_read(struct gs_slice body)
     const char *at;
     bool has_options;
 
-    if (body.len == 0 || !find_members(body, names, v, MEMBERS, &user))
+    if (body.len == 0 || !find_members(body, outline, names, v, MEMBERS, &user))
         return f;
     has_options = v[OPTIONS].len > 0 && !gs_slice_eq(v[OPTIONS], GS_SLICE("null"));
     if (has_options &&
-        !find_members(v[OPTIONS], &(const char *){ "include_usage" }, &usage, 1, NULL))
+        !find_members(v[OPTIONS], outline, &(const char *){ "include_usage" }, &usage, 1, NULL))
         return f;
     f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
     f.is_background = is_true(v[BACKGROUND]);

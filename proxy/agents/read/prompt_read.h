@@ -4,6 +4,8 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/slice.h>
 
+struct mcp_outline;
+
 struct prompt_facts {
     /* If false, servers might read the body differently, and the other members mean nothing. */
     bool is_readable;
@@ -20,6 +22,7 @@ struct prompt_facts {
     size_t at;
     struct gs_slice unasked, asked;
 };
-struct prompt_facts prompt_read(struct gs_slice body); /* has no side effects */
+/* It has no side effects. `outline` is that of the body (mcp_read.h), or NULL. */
+struct prompt_facts prompt_read(struct gs_slice body, const struct mcp_outline *outline);
 /* Returns the decoded user_json, in the arena. Its ptr is NULL if the request names no user. */
 struct gs_slice prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena);

@@ -2,6 +2,8 @@
  * queues. */
 #include "tests/sim/node/slots.h"
 
+#include <gossamer/limits/agents.h>
+
 /* ---- the limit ---- */
 
 static void
@@ -168,6 +170,7 @@ the_old_transport_of_mcp_frees_its_slot(struct mesh *m)
 static void
 a_reply_or_cancellation_of_mcp_needs_no_slot(struct mesh *m)
 {
+    static char large[TURN_HELD_BYTES + 100]; /* it has to wait for its turn to be read */
     static const struct {
         const char *method, *text;
         bool passes;
@@ -175,12 +178,14 @@ a_reply_or_cancellation_of_mcp_needs_no_slot(struct mesh *m)
         { "POST", RPC("\"id\":0,\"result\":{}"), true },
         { "POST", RPC("\"method\":\"notifications/cancelled\",\"params\":{}"), true },
         { "DELETE", NULL, true },
+        { "POST", large, true },
         { "POST", RPC("\"id\":1,\"method\":\"tools/call\""), false },
         { "POST", RPC("\"method\":\"notifications/x\",\"method\":\"tools/call\""), false },
         { "POST", RPC("\"result\":{},\"code\":\"run()\""), false },
         { "POST", "[" RPC("\"id\":1,\"method\":\"tools/call\"") "]", false },
     };
 
+    (void)snprintf(large, sizeof(large), RPC("\"result\":\"%*s\""), (int)TURN_HELD_BYTES, "");
     use_slots(m, 1);
     occupy(m);
     for (size_t i = 0; i < GS_COUNT(rows); i++) {

@@ -379,6 +379,76 @@ limits_count_by_the_body(struct mesh *m)
 
 static const struct retry_policy by_its_route; /* so the oracles accept a repeated POST */
 
+/* ---- many large bodies at once ---- */
+
+enum { CROWD = 16, CROWD_BYTES = TURN_HELD_BYTES / 3 };
+
+/* Runs until the first node has ended all requests. Returns the most that one turn has ended. */
+static uint64_t
+most_ended_at_once(struct mesh *m)
+{
+    uint64_t open = node_counters(&m->nodes[0]).exchanges_open, most = 0;
+
+    expect(m, open == CROWD);
+    for (int i = 0; i < CROWD && open > 0; i++) {
+        uint64_t before = open;
+
+        mesh_until(m, (open = node_counters(&m->nodes[0]).exchanges_open) < before);
+        most = GS_MAX(most, before - open);
+    }
+    return most;
+}
+
+/* The calls are denied, so each one ends in the turn in which its body is read. */
+static void
+bodies_that_end_together_take_turns(struct mesh *m)
+{
+    char *text = large_call("delete_all", CROWD_BYTES), head[200];
+    struct line *lines[CROWD];
+
+    use_node(m, 0);
+    put(m, DENY_DELETE);
+    (void)snprintf(head, sizeof(head),
+                   "POST / HTTP/1.1\r\nhost: tools\r\ncontent-length: %zu\r\n\r\n",
+                   strlen(text) + 1);
+    for (int i = 0; i < CROWD; i++) {
+        line_say(lines[i] = line_open(m, &m->nodes[0]), head);
+        line_say(lines[i], text);
+    }
+    mesh_run(m, 2 * SECOND);
+    loop_freeze(m->nodes[0].loop, true);
+    for (int i = 0; i < CROWD; i++)
+        line_say(lines[i], " ");
+    mesh_run(m, 10 * MS);
+    loop_freeze(m->nodes[0].loop, false);
+    expect(m, most_ended_at_once(m) <= CROWD / 2);
+    for (int i = 0; i < CROWD; i++) {
+        mesh_until(m, lines[i]->answers == 1);
+        line_close(lines[i]);
+    }
+    gs_free(text);
+}
+
+static void
+a_new_policy_reads_bodies_in_turns(struct mesh *m)
+{
+    char *text = large_call("delete_all", CROWD_BYTES);
+    struct call *calls[CROWD];
+    struct apply change = { NULL };
+
+    use_node(m, 0);
+    put(m, RULE("route: [{ destination: { host: tools, subset: v1 } }], retries: { attempts: 1 }"));
+    for (int i = 0; i < CROWD; i++)
+        calls[i] = start(m, (struct ask){ .text = text, .how = "late:4000" });
+    mesh_run(m, SECOND);
+    apply_start(&change, &m->nodes[0], DENY_DELETE);
+    expect(m, most_ended_at_once(m) <= CROWD / 2);
+    for (int i = 0; i < CROWD; i++)
+        expect(m, strstr(finish(m, calls[i])->proxy_status, "delete_all"));
+    mesh_until(m, change.over);
+    gs_free(text);
+}
+
 #define TWO                                                                                        \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = 2, .instances = 2, .identity = "mode: mesh" }
@@ -394,6 +464,8 @@ const struct scenario_of_path tool_rule_scenarios[] = {
     { "tools.a_dry_run_is_counted_but_denies_nothing", a_dry_run_is_counted_but_denies_nothing,
       TWO },
     { "tools.a_new_policy_spares_other_tools", a_new_policy_spares_other_tools, TWO },
+    { "tools.bodies_that_end_together_take_turns", bodies_that_end_together_take_turns, TWO },
+    { "tools.a_new_policy_reads_bodies_in_turns", a_new_policy_reads_bodies_in_turns, TWO },
     { "tools.a_retry_is_held", a_retry_is_held, TWO },
     { "tools.a_held_request_fails_over", a_held_request_fails_over, TWO },
     { "tools.a_hold_ends_with_the_newest_snapshot", a_hold_ends_with_the_newest_snapshot,
