@@ -66,6 +66,7 @@ struct request {
     enum { UNCHECKED, FAILED, PASSED } check; /* the last health check since the change was saved */
     struct registry_job *job;
     struct announce *announce;
+    struct node_commit workers; /* waits until the workers use the registration of a lease */
     struct instance_watch watch;
     struct gs_timer deadline, recheck, reclose;
     struct gs_problems problems;
@@ -79,6 +80,7 @@ request_free(struct request *q)
     if (q->job)
         registry_detach(q->job);
     announce_free(q->announce);
+    gs_list_remove(&q->workers.link);
     gs_list_remove(&q->watch.link);
     gs_loop_disarm(q->node->loop, &q->deadline);
     gs_loop_disarm(q->node->loop, &q->recheck);
@@ -327,6 +329,12 @@ on_use_changed(struct instance_watch *w)
 /* ---- saving ---- */
 
 static void
+on_adopted(struct node_commit *c)
+{
+    respond(GS_CONTAINER(c, struct request, workers));
+}
+
+static void
 on_saved(void *arg, const char *error)
 {
     struct request *q = arg;
@@ -334,6 +342,11 @@ on_saved(void *arg, const char *error)
     q->job = NULL;
     if (error) {
         fail(q, 507, "gossamer check", error);
+    } else if (q->wait_ms == 0 && q->adds && q->lease.id != 0) {
+        /* After this response, `gossamer exec` takes each new connection to its port for the
+         * command's. So all workers must refuse tunnels to that port by then. */
+        q->workers.done = on_adopted;
+        node_when_adopted(q->node, &q->workers);
     } else if (q->wait_ms == 0 && !q->closes) {
         respond(q);
     } else if (q->key.address.family == 0) {
@@ -459,6 +472,7 @@ request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
         .watch = { .checked = on_checked, .use_changed = on_use_changed, .stopped = on_stopped }
     };
     gs_problems_init(&q->problems);
+    gs_list_init(&q->workers.link);
     gs_timer_init(&q->deadline, on_deadline);
     gs_timer_init(&q->recheck, on_recheck);
     gs_timer_init(&q->reclose, on_reclose);

@@ -619,10 +619,13 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
     bool new_egress = w->root->names != previous->names ||
                       w->root->settings.egress_denied != previous->settings.egress_denied;
     bool new_keys = w->root->keys != previous->keys;
+    /* A tunnel may have been opened to the port of a command just before that was registered. */
+    bool new_leases =
+        w->root->workloads != previous->workloads && w->root->workloads->leases.count > 0;
 
     if (new_guards || new_keys)
         release_keyless(w);
-    if (!new_guards && !new_egress && !new_keys)
+    if (!new_guards && !new_egress && !new_keys && !new_leases)
         return;
     gs_list_init(&open);
     gs_list_splice(&open, &w->exchanges.admitted);
@@ -632,7 +635,7 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
         bool has_keys_now = new_keys && x->user && x->user->is_undecided;
         const struct endpoint *of_pod = new_guards || has_keys_now ? current_pod_endpoint(x) : NULL;
         const char *details = NULL;
-        enum reason r = new_guards ? egress_check(x, &details) : REASON_NONE;
+        enum reason r = new_guards || new_leases ? egress_check(x, &details) : REASON_NONE;
 
         gs_list_push_back(&w->exchanges.admitted, n);
         if (r != REASON_NONE)

@@ -2,11 +2,14 @@
 import base64
 import concurrent.futures
 import contextlib
+import ctypes
 import http.client
 import http.server
 import json
 import os
+import pathlib
 import signal
+import select
 import socket
 import socketserver
 import subprocess
@@ -317,6 +320,42 @@ print(int(port.recv(99).split()[1]), len(lender.recvmsg(8, 99)[1]))"""
         file, = (n.state / "registered").iterdir()
         rest = [str(p.proxy[1]), json.loads(file.read_text())["exec"]["lease"]]
         assert [subprocess.check_output([sys.executable, "-Sc", script, uid, *rest], timeout=DEADLINE_S) for uid in ("0", "65534")] == [b"200 1\n", b"403 0\n"]
+
+
+@contextlib.contextmanager
+def frozen_worker(node):
+    """Stops only the thread of the first worker."""
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
+    ptrace = ctypes.CDLL(None).ptrace
+    thread, = (int(t.name) for t in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir() if "worker0" in (t / "comm").read_text())
+    if ptrace(seize, thread, None, None) != 0:
+        pytest.skip("needs ptrace")
+    try:
+        ptrace(interrupt, thread, None, None)
+        os.waitpid(thread, any_thread)
+        yield
+    finally:
+        ptrace(detach, thread, None, None)
+
+
+def test_the_port_of_exec_is_confirmed_only_once_no_tunnel_leads_there(mesh):
+    n = mesh.node(proxy={"workers": 2})
+    with command(n, "triage"), socket.create_server(("127.0.0.1", 0)) as port, n.client() as tunnel, socket.socket(socket.AF_UNIX) as api:
+        address = "%s:%d" % port.getsockname()
+        assert tunnel.send(request("CONNECT", address, host=address)).response_head().status == 200
+        file, = (n.state / "registered").iterdir()
+        registration = json.loads(file.read_text())
+        registration["exec"]["port"] = port.getsockname()[1]
+        api.settimeout(DEADLINE_S)
+        api.connect(n.socket)
+        with frozen_worker(n):
+            api.sendall(request("POST", "/api/v1/register?wait=0ms", "localhost", body=json.dumps(registration).encode()))
+            wait_for("the file", lambda: json.loads(file.read_text()) == registration)
+            n.cli("register", "later", "--uid", "4321", "--no-wait")  # registrations are handled in order
+            assert not select.select([api], [], [], 0)[0]
+        assert api.recv(99).startswith(b"HTTP/1.1 200")
+        with pytest.raises(ConnectionResetError):
+            tunnel.sock.recv(1)
 
 
 def test_exec_uses_the_main_port_of_an_older_node(mesh):
