@@ -91,7 +91,8 @@ struct exchange_route { /* destination of a request */
     /* The request is one of several that the node sends for another request, as for a list of
      * models. Only that other request is counted. */
     bool is_part;
-    bool is_mirror; /* a copy of another request */
+    bool has_rerouted_parent; /* with is_part: route_is_rerouted() holds for that other request */
+    bool is_mirror;           /* a copy of another request */
     /* The request is inbound, but no other node reads its response or retries it. For example, the
      * caller's node only relays the bytes of a TCP connection. */
     bool is_only_proxy;
@@ -109,6 +110,14 @@ struct exchange_route { /* destination of a request */
     bool needs_entry; /* with `egress: deny`, the request needs a ServiceEntry */
     bool foreign;     /* the caller's credentials are meant for another service: secrets.h */
 };
+
+/* Has the caller called another host than that of route->service? */
+static inline bool
+route_is_rerouted(const struct exchange_route *route)
+{
+    return route->is_mirror || route->has_rerouted_parent ||
+           (route->rule && route->called_service != route->service->id);
+}
 
 /* Does the rule send the request to another service than the one that was called? */
 static inline bool

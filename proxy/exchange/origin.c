@@ -4,6 +4,7 @@
 #include <gossamer/corporate.h>
 
 #include "proxy/agents/read/api_paths.h"
+#include "proxy/agents/read/model_read.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -215,31 +216,52 @@ query_chooses_account(struct gs_slice path, bool has_lost_key)
            gs_slice_contains(query, "%");
 }
 
+/* Returns the first target that speaks the API, or whose vendor is unknown; or else NULL. */
+static const struct endpoint *
+first_to_speak(const struct service *s, const struct api *api)
+{
+    const struct endpoint *first = NULL;
+
+    GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
+        if ((!first || e->priority < first->priority) &&
+            (e->origin->apis == 0 || (e->origin->apis & 1U << api->id)))
+            first = e;
+    }
+    return first;
+}
+
+static bool
+is_same_server(const struct endpoint *a, const struct endpoint *b)
+{
+    return gs_slice_eq(a->origin->host, b->origin->host) && a->addr.port == b->addr.port &&
+           !a->origin->tls == !b->origin->tls &&
+           gs_slice_eq(a->origin->base_path, b->origin->base_path);
+}
+
 /* With several vendors, a caller writes its credentials for the first target that speaks its API,
- * which need not be the first one of the list. The model does not show whose key it is: a mistyped
- * name reaches the target that serves all other models. */
+ * which need not be the first one of the list. Only the request's head decides that. The model does
+ * not show whose key it is, because a mistyped name reaches another target. */
 bool
 origin_is_foreign(const struct exchange *x)
 {
-    const struct endpoint *first = x->attempt.endpoint;
-    const struct origin *o = first->origin;
-    bool is_rerouted =
-        x->route.is_mirror || (x->route.rule && x->route.called_service != x->route.service->id);
+    const struct endpoint *e = x->attempt.endpoint, *owner;
 
     /* If the caller has called another host, its credentials are for that host. They have got this
      * far because the first target of the list stands for it (secrets_may_move()). */
-    if (!o->is_foreign || !x->model || !(o->apis & x->model->api) || is_rerouted ||
-        o->apis == UINT32_MAX || !api_find(&x->head))
-        return o->is_foreign;
-    GS_EACH(const struct endpoint, e, x->route.service->endpoints,
-            x->route.service->endpoint_count) {
-        if (e->priority < first->priority &&
-            (e->origin->apis == 0 || (e->origin->apis & x->model->api)))
-            first = e;
-    }
-    return !gs_slice_eq(o->host, first->origin->host) ||
-           x->attempt.endpoint->addr.port != first->addr.port || !o->tls != !first->origin->tls ||
-           !gs_slice_eq(o->base_path, first->origin->base_path);
+    if (x->route.service->kind != SERVICE_TARGETS || x->route.service->endpoint_count == 1 ||
+        route_is_rerouted(&x->route) || (api_path_of(x->head.path)->traits & API_COMMON))
+        return e->origin->is_foreign;
+    owner = first_to_speak(x->route.service, api_of(&x->head));
+    if (!owner || !owner->origin->is_foreign)
+        return e->origin->is_foreign;
+    /* The request shows no vendor. If it asks for the list, it goes to all targets, and its key may
+     * be for the first one or for OpenAI. So neither gets it, unless OpenAI needs none. */
+    if (!api_find(&x->head))
+        return e->origin->is_foreign ||
+               (model_read_is_list(&x->head) && !replaces_key(owner->origin));
+    /* A later target gets the key only if it is known to be that vendor's. */
+    return owner->origin->apis == 0 || owner->origin->apis == UINT32_MAX ||
+           !is_same_server(e, owner);
 }
 
 bool

@@ -242,3 +242,22 @@ def test_the_key_for_another_host_reaches_only_that_host(mesh):
         n.ask("POST", "/v1/messages", host=host, fields=[*JSON, ("Authorization", "Bearer k")], body=b'{"model":"m"}')
     chat(n, "mistyped", ("Authorization", "Bearer k"))
     assert [m.get("authorization") for m in paid.seen] == [None, "Bearer k", None]
+    for host in "model", "llm":
+        n.ask("GET", "/v1/models", host=host, fields=[("anthropic-version", "1"), ("x-api-key", host)])
+    assert {m.get("x-api-key") for m in paid.seen} == {None, "llm"}
+
+
+def test_the_first_target_gets_no_key_of_another_vendor(mesh):
+    def who_gets_key(host, method, path, *fields, body=None):
+        gpt.seen.clear(), claude.seen.clear()
+        assert n.ask(method, path, host, [*JSON, *fields, ("Authorization", "Bearer k")], body).status == 200
+        return [app.name for app in (gpt, claude) if any(m.get("authorization") for m in app.seen)]
+
+    gpt, claude, version = server(mesh, "gpt"), server(mesh, "claude"), ("anthropic-version", "1")
+    targets = [{"url": app.url, "serves": [app.name + "-*"]} for app in (gpt, claude)]
+    n = mesh.node(external=[{"name": "llm", "targets": targets}, {"name": "reversed", "targets": targets[::-1]}])
+    assert who_gets_key("llm", "GET", "/v1/models", version) == who_gets_key("reversed", "GET", "/v1/models", version) == ["claude"]
+    assert who_gets_key("llm", "GET", "/v1/models") == ["gpt"]
+    assert who_gets_key("reversed", "GET", "/v1/models") == []
+    assert who_gets_key("llm", "GET", "/v1/models/gpt-1", version) == []
+    assert who_gets_key("llm", "POST", "/v1/messages", version, body=b'{"model":"gpt-1"}') == []
