@@ -40,6 +40,7 @@ struct client_conn {
     uint8_t steady_reads;
     bool busy; /* from the request's head until both messages have ended */
     bool request_ended;
+    bool is_feeding; /* the codec is reading, so its callbacks are on the stack */
     bool keep_alive; /* The last response allows the connection to be reused. */
     bool upgrade;    /* the request asks for another protocol */
     bool switched;   /* The server has switched to the protocol that the request asked for. */
@@ -158,11 +159,13 @@ on_linger(struct gs_timer *t)
     gs_loop_arm(w->loop, &c->linger, LINGER_MS);
 }
 
-/* Call after the request or the response may have ended. */
+/* Call after the request or the response may have ended. The exchange may end its request from
+ * inside a callback of the codec. The connection must not be reused then, because more bytes may
+ * follow the response. sink_data() calls this again when it has seen them. */
 static void
 on_direction_ended(struct client_conn *c)
 {
-    if (!c->busy || c->progress != RESPONSE_ENDED)
+    if (!c->busy || c->is_feeding || c->progress != RESPONSE_ENDED)
         return;
     if (!c->request_ended) {
         if (!c->keep_alive && !c->switched)
@@ -443,7 +446,9 @@ sink_data(void *sink, struct gs_slice bytes)
     }
     if (c->progress == RESPONSE_NONE)
         c->progress = RESPONSE_STARTED;
+    c->is_feeding = true;
     r = h1_feed(&c->codec, bytes, &used, &why);
+    c->is_feeding = false;
     if (upstream_is_closing(&c->up))
         return;
     if (r != REASON_NONE) {

@@ -261,3 +261,19 @@ def test_the_first_target_gets_no_key_of_another_vendor(mesh):
     assert who_gets_key("reversed", "GET", "/v1/models") == []
     assert who_gets_key("llm", "GET", "/v1/models/gpt-1", version) == []
     assert who_gets_key("llm", "POST", "/v1/messages", version, body=b'{"model":"gpt-1"}') == []
+
+
+def test_bytes_after_an_early_response_reach_no_other_call(mesh):
+    def respond_first(stream, m, _):
+        app._do_v1 = usual
+        stream.sock.sendall(http1.head("HTTP/1.1 200 S", [*JSON, ("Transfer-Encoding", "chunked")]) + b"0\r\n\r\n" + response({"model": "extra"}))
+        answered.wait()
+
+    app, answered = server(mesh, "own"), threading.Event()
+    usual, app._do_v1 = app._do_v1, respond_first
+    n = llm(mesh, app.url, server(mesh, "other").url)
+    try:
+        assert chat(n, padding="x" * 4_100_000).status == 200
+        assert who(n) == "own"
+    finally:
+        answered.set()
