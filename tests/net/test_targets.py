@@ -277,3 +277,16 @@ def test_bytes_after_an_early_response_reach_no_other_call(mesh):
         assert who(n) == "own"
     finally:
         answered.set()
+
+
+def test_the_lists_of_an_ordinary_api_are_not_joined(mesh):
+    first, second = (server(mesh, name, lambda m, name=name: response(document(name))) for name in "ab")
+    n = llm(mesh, first.url, second.url)
+    for document in (lambda name: {"data": [{"id": 1, "name": name}], "object": "list"},
+                     lambda name: {"data": [{"id": name, "type": "cars"}]},
+                     lambda name: {"models": [{"name": name}, {"name": name}]},
+                     lambda name: {"data": [{"id": name}] if name == "b" else []}):
+        assert json.loads(n.ask("GET", "/v1/models", host="llm").body) == document("a")
+    for document, count in ((lambda name: {"models": [{"name": name, "digest": "0"}]}, 2),
+                            (lambda name: {"data": [{"id": name, "type": "model"}] if name == "b" else []}, 1)):
+        assert [len(items) for items in json.loads(n.ask("GET", "/v1/models", host="llm").body).values()] == [count]

@@ -9,6 +9,8 @@
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/upstream/balance.h"
 
+#define START_BYTES 16384 /* model_list_content() looks for the first item within these */
+
 /* The state while the targets' lists under one JSON key, "data" or "models", are merged. */
 struct merging {
     struct gs_buf *out;
@@ -73,6 +75,45 @@ has_more_pages(struct gs_slice json)
             return true;
     }
     return false;
+}
+
+/* These members are from OpenAI, Anthropic, OpenRouter, Gemini, Ollama and Codex. */
+static bool
+describes_model(struct gs_slice item)
+{
+    for (struct mcp_part p = { item }; mcp_read_next(&p);) {
+        if (gs_slice_among(unquoted(p.key), "object type")
+                ? gs_slice_eq(p.value, GS_SLICE("\"model\""))
+                : gs_slice_among(unquoted(p.key), "context_length supportedGenerationMethods "
+                                                  "digest supported_reasoning_levels"))
+            return true;
+    }
+    return false;
+}
+
+enum list_content
+model_list_content(struct gs_slice json)
+{
+    bool is_empty = false, has_name = false, has_sign = false;
+    char text[MCP_NAME_BYTES_MAX];
+
+    json.len = GS_MIN(json.len, (size_t)START_BYTES);
+    for (struct mcp_part p = { json }; mcp_read_next(&p);) {
+        const char *keys = model_list_name_keys(p.key);
+        struct mcp_part first = { p.value };
+
+        has_sign |= gs_slice_eq(p.key, GS_SLICE("\"object\"")) &&
+                    gs_slice_eq(p.value, GS_SLICE("\"list\""));
+        if (keys && !mcp_read_next(&first)) {
+            is_empty = true;
+        } else if (keys && !model_list_name(first.value, keys, text).unreadable) {
+            has_name = true;
+            has_sign |= describes_model(first.value);
+        }
+    }
+    if (has_name && has_sign)
+        return LIST_OF_MODELS;
+    return is_empty ? LIST_EMPTY : LIST_OF_OTHERS;
 }
 
 static size_t

@@ -22,6 +22,11 @@ struct model_list {
 size_t model_list_merge(const struct model_list *lists, size_t count, uint64_t seed,
                         struct gs_buf *out);
 
+enum list_content { LIST_OF_OTHERS, LIST_EMPTY, LIST_OF_MODELS };
+/* An ordinary API may have lists under the same paths and keys. This tells them apart by members
+ * that only servers of models write. It reads only the start of the document. */
+enum list_content model_list_content(struct gs_slice json);
+
 /* Would it take too long to compare this list with the models that are declared for its instance?
  * The work is the product of both lengths, and the instance's node chooses both. */
 bool model_list_is_too_long(struct gs_slice json, const struct endpoint *target);

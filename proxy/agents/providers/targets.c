@@ -35,10 +35,22 @@ struct part { /* the request to one target */
 struct listing {
     struct exchange *exchange;
     uint32_t count, open;
+    /* What the configuration, or else the responses so far, have shown. Only lists of models are
+     * joined, because GET /api/tags may as well ask a blog for its tags. */
+    enum list_content content;
     struct part parts[];
 };
 
 /* ---- which target ---- */
+
+bool
+targets_are_for_models(const struct service *s)
+{
+    if (s->kind != SERVICE_TARGETS)
+        return s->has_models;
+    return GS_ANY(i, s->endpoint_count,
+                  s->endpoints[i].origin->apis != 0 || s->endpoints[i].origin->models.len > 0);
+}
 
 bool
 targets_choose_by_model(const struct exchange *x)
@@ -151,7 +163,9 @@ on_data(struct side *to, struct gs_slice bytes)
 static void
 count_end(struct listing *l)
 {
-    if (--l->open == 0 && l->exchange->hold)
+    /* The request to an ordinary service does not wait for a fallback that hangs. */
+    if ((--l->open == 0 || l->content == LIST_OF_OTHERS) && l->exchange->listing &&
+        l->exchange->hold)
         hold_end(l->exchange, HOLD_RELEASED);
 }
 
@@ -161,6 +175,12 @@ on_end(struct side *to)
     struct part *p = of_response(to);
 
     p->request = NULL;
+    if (p->is_good && p->listing->content == LIST_EMPTY) {
+        enum list_content found = model_list_content(gs_buf_slice(p->body));
+
+        if (found == LIST_OF_MODELS || p->target->priority == 0)
+            p->listing->content = found;
+    }
     count_end(p->listing);
 }
 
@@ -178,10 +198,7 @@ targets_end_list(struct exchange *x)
 {
     struct listing *l = x->listing;
 
-    x->listing = NULL;
-    /* Raise `open` first, so that count_end() cannot bring it to 0 and resume the exchange during
-     * the resets below. */
-    l->open += l->count + 1;
+    x->listing = NULL; /* so count_end() does not resume the exchange during the resets below */
     for (struct part *p = l->parts; p < l->parts + l->count; p++) {
         if (p->request)
             side_reset(p->request, REASON_CLIENT_LEFT);
@@ -235,6 +252,10 @@ on_lists(struct exchange *x, enum hold_result result GS_UNUSED, void *listing)
     struct listing *l = listing;
     size_t bytes = 0;
 
+    if (l->content != LIST_OF_MODELS) {
+        targets_end_list(x);
+        return step_then(THEN_NEXT);
+    }
     for (uint32_t i = 0; i < l->count; i++)
         bytes += l->parts[i].body->len;
     return pace_take(x, bytes) ? merge(x, l) : hold_for_turn(x, WAIT_LISTS, bytes, on_lists, l);
@@ -320,7 +341,8 @@ targets_list(struct exchange *x)
         return step_then(THEN_NEXT);
     count = choose_parts(x, asked);
     x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
-    *l = (struct listing){ x, count, count };
+    *l = (struct listing){ x, count, count,
+                           targets_are_for_models(x->route.service) ? LIST_OF_MODELS : LIST_EMPTY };
     for (uint32_t i = 0; i < count; i++)
         l->parts[i] = (struct part){ .response = { &ops },
                                      .listing = l,

@@ -5,6 +5,9 @@
 
 #include "proxy/exchange/exchange.h"
 
+/* Does the configuration show that the service serves models? It does if it names any model, or a
+ * target of a known vendor. Any other service may be an ordinary one with similar paths. */
+bool targets_are_for_models(const struct service *s);
 /* Is any target of the service configured to serve only certain models? */
 bool targets_choose_by_model(const struct exchange *x);
 /* Returns the value for named_model.api. It is 0 unless the service has targets of several

@@ -214,7 +214,7 @@ a_mirror_meets_a_target_that_leads_back(struct mesh *m)
 static void
 lists_of_models_meet_the_memory_budget(struct mesh *m)
 {
-    char *list = padded("\"data\":[{\"id\":\"m\"}]", 1000000);
+    char *list = padded("\"object\":\"list\",\"data\":[{\"id\":\"m\"}]", 1000000);
     struct line *lines[40];
     size_t most_bytes = 0;
 

@@ -296,7 +296,8 @@ a_broken_list_of_models_is_left_out(struct mesh *m)
 
     use_providers(m, "0s");
     l = ask_by_line(m, "GET", "/v1/models");
-    instance_say(&m->instances[0], CHUNKED_JSON "15\r\n{\"data\":[{\"id\":\"a\"}]}\r\n0\r\n\r\n");
+    instance_say(&m->instances[0],
+                 CHUNKED_JSON "25\r\n{\"object\":\"list\",\"data\":[{\"id\":\"a\"}]}\r\n0\r\n\r\n");
     instance_say(&m->instances[1], CHUNKED_JSON "15\r\n{\"data\":[{\"id\":\"b\"}]}\r\n");
     mesh_run(m, 100 * MS);
     instance_say(&m->instances[1], "no chunk\r\n");
