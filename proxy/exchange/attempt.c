@@ -135,7 +135,7 @@ open_response(struct exchange *x)
 
     if (x->failover)
         return failover_open(x);
-    if (!(o ? o->is_target : calls_own_model) || x->head.is_connect)
+    if (!((o ? o->is_target : calls_own_model) || x->body.edit) || x->head.is_connect)
         return &x->response;
     x->attempt.errors = preview_new_for_errors(x);
     return &x->attempt.errors->side;

@@ -111,8 +111,7 @@ struct proxy {
      * (agents/models/prompt.c). Each item packs the upper half of the pair's hash, and the second
      * at which the item expires. */
     _Atomic uint64_t rejections[PROMPT_REJECTIONS_MAX];
-    /* The hashes of the pairs of endpoint and model that have accepted a request in which the node
-     * asks for token usage. */
+    /* The same for the pairs that have accepted such a request. */
     _Atomic uint64_t acceptances[PROMPT_REJECTIONS_MAX];
     /* Hashes of what endpoints have done before, such as marking the end of a stream
      * (agents/models/llm.c). A new one may replace another, which is then learned again. */

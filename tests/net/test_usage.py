@@ -118,11 +118,33 @@ def test_an_upload_that_is_no_json_is_not_held(mesh, has_limit):
         wait_for("the head", lambda: app.requests)
 
 
+def refusal(text):
+    return http1.head("HTTP/1.1 400 S", [("Content-Length", len(text)), ("Connection", "close")]) + text.encode()
+
+
+def test_a_status_alone_repeats_only_a_call_to_a_model(mesh):
+    def asked(host, **call):
+        app.calls.clear()
+        r = n.ask("POST", "/v1/chat/completions", host, JSON, json.dumps({"model": host, "stream": True, **call}).encode())
+        return r.status, [is_asking(c) for c in app.calls]
+
+    app = provider(mesh, lambda call: refusal(f"cannot do {call}") if call.get("invalid") else like_openai(call))
+    url = f"http://{app.address}"
+    n = mesh.node([service("agent", v1=app)], external=[{"name": "outside", "targets": [url]}, {"name": "llm", "targets": [{"url": url, "serves": ["*"]}]}])
+    for host in "agent", "outside":
+        assert [asked(host, invalid=True), asked(host)] == [(400, [True]), (200, [False])]
+    assert asked("llm", invalid=True) == (400, [True, False])
+    for host in "agent", "llm":
+        assert [asked(host, model="good", invalid=bad) for bad in (False, True, False)] == [(200, [True]), (400, [True]), (200, [True])]
+    mesh.apply(n, routes("llm", {"route": [{"destination": {"host": "llm"}}], "retries": {"attempts": 0}}))
+    assert asked("llm", invalid=True) == (400, [True])
+
+
 def test_a_server_that_rejects_the_field_is_not_asked_again(mesh):
     """Only for that model, and not because of a request that is invalid anyway."""
     def serve(call):
         is_refused = call.get("invalid") or (call["model"] == "old" and is_asking(call))
-        return http1.head("HTTP/1.1 400 S", [("Content-Length", 2), ("Connection", "close")]) + b"{}" if is_refused else like_openai(call)
+        return refusal("unknown field stream_options") if is_refused else like_openai(call)
 
     def asked(node, **call):
         app.calls.clear()
@@ -139,8 +161,7 @@ def test_a_server_that_rejects_the_field_is_not_asked_again(mesh):
 
 
 def test_the_field_is_taken_back_also_if_no_body_can_be_kept_for_a_retry(mesh):
-    refusal = http1.head("HTTP/1.1 400 S", [("Content-Length", 0), ("Connection", "close")])
-    app = provider(mesh, lambda call: refusal if is_asking(call) else like_openai(call))
+    app = provider(mesh, lambda call: refusal("include_usage is not allowed") if is_asking(call) else like_openai(call))
     assert chat(external(mesh, app, proxy={"buffer_mb": 8}), messages="x" * 4_100_000).status == 200
     assert [is_asking(call) for call in app.calls] == [True, False]
 

@@ -45,7 +45,9 @@ async def send_completion(t):
         sent += data
     is_asked = b'"include_usage":true' in sent
     if is_asked and sent.startswith(b'{"model":"old'):
-        return t.out.send_head({":status": "400"}, end=True)
+        t.begin({":status": "400", "content-type": "application/json"})
+        await t.out.send(b'{"error":{"message":"Unrecognized request argument supplied: stream_options"}}')
+        return await t.out.finish()
     t.begin({"x-soak-asked": int(is_asked)})
     for piece in MODEL_TEXT + MODEL_USAGE[:30] * is_asked, MODEL_USAGE[30:] * is_asked + MODEL_DONE:
         await t.out.send(piece)

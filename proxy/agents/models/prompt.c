@@ -18,6 +18,7 @@ struct prompt {                      /* in the arena of the exchange */
     uint64_t model;                  /* a hash of the model's name */
     /* The hash of the endpoint that has just responded to include_usage with 400 or 422, or 0. */
     uint64_t rejected_by;
+    bool is_field_blamed; /* the error of the current attempt names that field */
 };
 
 /* ---- before the first attempt ---- */
@@ -128,48 +129,107 @@ key_of(const struct exchange *x)
     return gs_hash(parts, sizeof(parts), x->worker->opts->seed);
 }
 
-static _Atomic uint64_t *
-item_of(const struct exchange *x, uint64_t key)
+/* The key of a rejection that is only suspected, and so holds only for this caller. */
+static uint64_t
+key_of_caller(const struct exchange *x)
 {
-    return &x->worker->proxy->rejections[key % PROMPT_REJECTIONS_MAX];
+    return gs_hash(x->caller, strlen(x->caller), key_of(x));
+}
+
+/* An item of these tables has the upper half of its key, and the second at which it expires. */
+static void
+remember(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
+{
+    uint64_t until_s = (x->worker->loop->now_ms + PROMPT_REJECTED_MS) / 1000;
+
+    table[key % PROMPT_REJECTIONS_MAX] = key >> 32 << 32 | (uint32_t)until_s;
 }
 
 static bool
-is_known_to_reject(const struct exchange *x)
+recalls(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
 {
-    uint64_t key = key_of(x), item = *item_of(x, key);
+    uint64_t item = table[key % PROMPT_REJECTIONS_MAX];
 
     return item >> 32 == key >> 32 && (uint32_t)item > x->worker->loop->now_ms / 1000;
 }
 
-static _Atomic uint64_t *
-acceptance_of(const struct exchange *x, uint64_t key)
+static bool
+has_accepted(const struct exchange *x)
 {
-    return &x->worker->proxy->acceptances[key % PROMPT_REJECTIONS_MAX];
+    return recalls(x, x->worker->proxy->acceptances, key_of(x));
+}
+
+static void
+record_rejection(const struct exchange *x, uint64_t key)
+{
+    remember(x, x->worker->proxy->rejections, key);
+    counter_add(&x->worker->counters.llm_usage_rejected, 1);
 }
 
 void
 prompt_prepare(struct exchange *x)
 {
+    _Atomic uint64_t *rejections = x->worker->proxy->rejections;
     struct prompt *p = x->prompt;
-    bool asks = p->rejected_by != x->attempt.endpoint->hash && !is_known_to_reject(x);
+    bool is_unproven = !has_accepted(x);
+    /* Under a budget, a caller must not turn its counts into estimates with an invalid request. */
+    bool is_suspected =
+        is_unproven && !x->route.counts_tokens && recalls(x, rejections, key_of_caller(x));
+    bool asks = p->rejected_by != x->attempt.endpoint->hash && !is_suspected &&
+                !recalls(x, rejections, key_of(x));
 
-    x->body.is_needed = asks && *acceptance_of(x, key_of(x)) != key_of(x);
+    p->is_field_blamed = false;
+    x->body.is_needed = asks && is_unproven;
     x->body.edit = asks ? &p->asks_for_usage : NULL;
 }
 
-/* Any 400 or 422 counts as a rejection, because servers word this error in many ways, and some do
- * not name the field. So a request that is wrong for another reason is sent twice. Providers bill
- * neither attempt. */
+/* Does the error name the field? It does not if the field's value follows, because the error then
+ * only quotes the request. */
+static bool
+names_field(struct gs_slice error, struct gs_slice name, struct gs_slice value)
+{
+    for (const char *at;
+         error.len > 0 && (at = memmem(error.ptr, error.len, name.ptr, name.len));) {
+        error = gs_slice_from(error, (size_t)(at - error.ptr) + name.len);
+        while (error.len > 0 && gs_slice_find(GS_SLICE("\\\"': ="), error.ptr[0]) >= 0)
+            error = gs_slice_from(error, 1);
+        if (!gs_slice_starts_nocase(error, value))
+            return true;
+    }
+    return false;
+}
+
+void
+prompt_on_error(struct exchange *x, struct gs_slice body)
+{
+    x->prompt->is_field_blamed = names_field(body, GS_SLICE("stream_options"), GS_SLICE("{")) ||
+                                 names_field(body, GS_SLICE("include_usage"), GS_SLICE("true"));
+}
+
+/* Some servers reject the field without naming it. A server of models does nothing for a call that
+ * it refuses, so we can simply try without the field. But any other service may be an agent that
+ * has run a tool, and then passes on the 400 of its own model. */
+static bool
+may_try_without(const struct exchange *x)
+{
+    const struct retry_policy *written = x->route.rule ? x->route.rule->retries : NULL;
+
+    return targets_are_for_models(x->route.service) && !(written && written->count == 0);
+}
+
 bool
 prompt_is_rejected(struct exchange *x, const struct head *h)
 {
-    if (!x->body.edit || (h->status != 400 && h->status != 422))
+    if (!x->body.edit || !prompt_may_reject(h) || (!x->prompt->is_field_blamed && has_accepted(x)))
         return false;
-    if (x->body.state != BODY_KEPT || x->prompt->rejected_by == x->attempt.endpoint->hash)
-        return false;
-    x->prompt->rejected_by = x->attempt.endpoint->hash;
-    return true;
+    if (x->body.state == BODY_KEPT && (x->prompt->is_field_blamed || may_try_without(x))) {
+        x->prompt->rejected_by = x->attempt.endpoint->hash;
+        return true;
+    }
+    /* This call has failed, but the caller's next ones must not fail because of the field. */
+    if (!x->route.counts_tokens)
+        record_rejection(x, key_of_caller(x));
+    return false;
 }
 
 /* The node remembers that an endpoint rejects include_usage only if the same request then gets a
@@ -178,16 +238,13 @@ prompt_is_rejected(struct exchange *x, const struct head *h)
 bool
 prompt_on_response(struct exchange *x, const struct head *h)
 {
-    uint64_t until_s = (x->worker->loop->now_ms + PROMPT_REJECTED_MS) / 1000;
-
     if (h->status != 200 || !head_is_event_stream(h))
         return false;
-    if (x->body.is_needed)
-        *acceptance_of(x, key_of(x)) = key_of(x);
+    if (x->body.edit)
+        remember(x, x->worker->proxy->acceptances, key_of(x));
     if (x->prompt->rejected_by == x->attempt.endpoint->hash) {
-        *acceptance_of(x, key_of(x)) = 0;
-        *item_of(x, key_of(x)) = key_of(x) >> 32 << 32 | (uint32_t)until_s;
-        counter_add(&x->worker->counters.llm_usage_rejected, 1);
+        x->worker->proxy->acceptances[key_of(x) % PROMPT_REJECTIONS_MAX] = 0;
+        record_rejection(x, key_of(x));
     }
     return x->body.edit != NULL;
 }

@@ -20,12 +20,20 @@ prompt_is_wanted(const struct exchange *x)
  * sets x->prompt if the node has to ask for the usage, and x->model if it has read the model. */
 struct step_result prompt_admit(struct exchange *x);
 
+/* Might this response be a rejection of include_usage? Its body is then needed. */
+static inline bool
+prompt_may_reject(const struct head *response)
+{
+    return response->status == 400 || response->status == 422;
+}
+
 /* The functions below require x->prompt. */
 /* Call it each time before the request is sent. It decides whether this endpoint gets
  * include_usage, which it does unless it has rejected that field. */
 void prompt_prepare(struct exchange *x);
-/* Call it with each final response. Returns true if the endpoint may have rejected include_usage.
- * The request must then be sent again, and will not have that field. */
+void prompt_on_error(struct exchange *x, struct gs_slice body); /* before prompt_is_rejected() */
+/* Call it with each final response. Returns true if the endpoint may have rejected include_usage,
+ * and has done nothing else. The request must then be sent again, and will not have that field. */
 bool prompt_is_rejected(struct exchange *x, const struct head *h);
 /* Call it with the response that the caller gets. Returns true if the stream may have an event with
  * a usage that the caller has not asked for. */

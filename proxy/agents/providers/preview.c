@@ -10,6 +10,7 @@
  * end the attempt, so the code checks the state again after such a call. */
 #include "proxy/agents/providers/preview.h"
 
+#include "proxy/agents/models/prompt.h"
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
@@ -136,6 +137,8 @@ judge(struct preview *p)
         p->exchange->attempt.is_error_cut = true;
         counter_add(&p->exchange->worker->counters.llm_long_errors, 1);
     }
+    if (p->exchange->body.edit && prompt_may_reject(&p->head))
+        prompt_on_error(p->exchange, body);
     mask_keys(p);
 }
 
@@ -199,6 +202,20 @@ is_other_type(const struct preview *p, const struct field *type)
            !gs_slice_starts_nocase(type->value, GS_SLICE("application/json"));
 }
 
+/* Of an endpoint that is no target, only a few errors are held, and none that comes from its node.
+ * The 500 is among them because Ollama and llama.cpp respond to many bad requests with it. */
+static bool
+needs_body(const struct exchange *x, const struct head *h)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+
+    if (o && o->is_target)
+        return true;
+    if (h->status < 400 || head_find(h, GS_SLICE("gossamer-outcome")))
+        return false;
+    return (x->body.edit && prompt_may_reject(h)) || (x->placement && h->status == 500);
+}
+
 static void
 on_head(struct side *to, struct head *h)
 {
@@ -211,10 +228,7 @@ on_head(struct side *to, struct head *h)
         side_head(&x->response, h);
         return;
     }
-    /* Ollama and llama.cpp respond to many bad requests with 500. So that is the only response of
-     * an instance that is held, and not if it comes from the instance's node. */
-    if (p->reads_only_errors && !x->attempt.endpoint->origin &&
-        (h->status != 500 || head_find(h, GS_SLICE("gossamer-outcome")))) {
+    if (p->reads_only_errors && !needs_body(x, h)) {
         p->state = PREVIEW_PASSING;
         p->has_content = true;
         side_head(&x->response, h);
