@@ -280,6 +280,8 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
         route.original = is->addr;
     if (h->has_own_field && !is->is_tcp && (client = head_find(h, GS_SLICE("gossamer-client"))))
         read_client(is->link, client->value, &route.source);
+    if (h->has_own_field && !is->is_tcp)
+        route.client_host = head_value(h, GS_SLICE(FIELD_CLIENT_HOST));
     return exchange_begin(w, downstream, h, &route);
 }
 

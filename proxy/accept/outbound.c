@@ -251,7 +251,7 @@ static struct side *
 begin(struct outbound_port *port, struct side *downstream, struct head *h,
       const struct gs_slice *sni, struct gs_slice called)
 {
-    struct exchange_route route = { .stat = NO_ID, .called = called };
+    struct exchange_route route = { .stat = NO_ID, .called = called, .client_host = called };
     struct conn *client = side_conn(downstream);
     char authority[AUTHORITY_TEXT];
     struct route_query q;

@@ -411,6 +411,39 @@ find_policy(struct exchange *x, struct mcp_policy *out)
     out->from.token_count = out->tokens.fault == JWT_VALID ? out->tokens.count : 0;
 }
 
+/* ---- the Host of a forwarded port's client ---- */
+
+static bool
+is_address_or_localhost(struct gs_slice authority)
+{
+    char host[HOST_BYTES_MAX + 1];
+    struct gs_addr ip;
+    uint16_t port;
+    size_t len;
+
+    return head_split_authority(authority, host, &len, &port) &&
+           (gs_slice_eq(gs_slice(host, len), GS_SLICE("localhost")) ||
+            gs_addr_parse_ip(&ip,
+                             host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len)));
+}
+
+/* The policy has allowed the request under the name of the port's service. But it may keep this
+ * caller from another Host, such as admin.example, and then the instance must not get that one. An
+ * address only stands for the forwarded port, so no ALLOW rule has to list it. */
+static void
+review_client_host(struct exchange *x, const struct authz_guard *g, const struct authz_source *from,
+                   struct head h)
+{
+    struct authz_verdict v;
+
+    h.authority = x->route.client_host;
+    h.mcp = is_read(x, g) ? h.mcp : NULL;
+    v = authz_decide(g, from, secure_trust_domain(x->worker), &h).enforced;
+    if (v.result != AUTHZ_ALLOWED &&
+        (v.by != &g->fallback || !is_address_or_localhost(h.authority)))
+        x->route.client_host = GS_SLICE_NONE;
+}
+
 /* ---- attempts, and open requests ---- */
 
 /* This runs again after each hold, so it counts nothing until the last hold is over. Tokens are
@@ -438,6 +471,8 @@ pass_guard(struct exchange *x, const struct endpoint *e)
                    (struct authz_verdict){ AUTHZ_TOKEN_ACCEPTED, &from.tokens[i].rule->name },
                    NULL);
     d = authz_decide(g, &from, secure_trust_domain(x->worker), &x->head);
+    if (x->route.client_host.len > 0)
+        review_client_host(x, g, &from, x->head);
     if (d.audit)
         apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
     if (d.dry_run.by)
@@ -586,6 +621,8 @@ decide_again(struct exchange *x, const struct endpoint *e)
             request_set_call(x, h.mcp);
         }
         v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;
+        if (x->route.client_host.len > 0)
+            review_client_host(x, g, &from, h);
     }
     if (v.result != AUTHZ_ALLOWED)
         apply_verdict(x, e, &from, v);

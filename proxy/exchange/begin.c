@@ -164,6 +164,8 @@ take_route(struct exchange *x, const struct exchange_route *route)
         retry_earn(&worker_service(x->worker, x->service_id)->retry, x->worker->loop->now_ms);
     if (route->called.len > 0)
         x->route.called = gs_arena_copy(&x->arena, route->called);
+    if (route->client_host.len > 0)
+        x->route.client_host = gs_arena_copy(&x->arena, route->client_host);
     if (route->is_mirror || route->is_inner) /* it may outlive the snapshot of its parent */
         x->route.from = billing_keep_caller(x);
     if (route->is_part) /* its parent reads the response */

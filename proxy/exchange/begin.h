@@ -6,6 +6,8 @@
 #include "proxy/mesh.h"
 #include "proxy/state/local.h"
 
+#define FIELD_CLIENT_HOST "gossamer-host" /* carries exchange_route.client_host between nodes */
+
 struct exchange_source { /* who has sent a request */
     /* The other node that has sent the request. NULL if the sender is not a node, in which case
      * route.caller identifies it. */
@@ -105,6 +107,9 @@ struct exchange_route { /* destination of a request */
      * request now has another Host, or if that header does not name the service as it is defined.
      * Redirects use it, so that they lead the client back to the same port. */
     struct gs_slice called;
+    /* The Host that a client has sent to a forwarded port, here or on the calling node; or empty.
+     * It chooses nothing, but an instance gets it back, because S3's clients sign it. */
+    struct gs_slice client_host;
     uint16_t service_port; /* used only when exchange_respond() sends a redirect */
     bool egress;      /* the request goes to a host that the mesh does not have; see egress.h */
     bool needs_entry; /* with `egress: deny`, the request needs a ServiceEntry */

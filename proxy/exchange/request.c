@@ -118,6 +118,41 @@ wants_uncompressed(const struct exchange *x, const struct head *h)
     return (x->wishes & REQUEST_UNCOMPRESSED) && !llm_is_signed(h);
 }
 
+/* One server may be an instance of two services, and tell them apart by the Host. The client of one
+ * must not reach the other in that way, past its policies. */
+static bool
+may_get_client_host(const struct exchange *x)
+{
+    const struct service *own = x->route.service, *named;
+    char host[HOST_BYTES_MAX + 1];
+    uint16_t port;
+    size_t len;
+
+    if (!head_split_authority(x->route.client_host, host, &len, &port))
+        return false;
+    named = snapshot_find(x->root, gs_slice(host, len), port ?: own->port, own->ns).service
+                ?: snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service;
+    return !named || same_service(named, own) ||
+           !GS_ANY(i, named->endpoint_count,
+                   gs_addr_eq(&named->endpoints[i].addr, &x->attempt.endpoint->addr));
+}
+
+/* Gives an instance the Host that its client has sent to a forwarded port, unless a rule or
+ * origin_instance_host() has chosen one. Another node gets it in a header, because its policies
+ * must see the port's service. */
+static void
+restore_host(const struct exchange *x, struct head *h)
+{
+    if (h->authority.ptr != x->asked->authority.ptr)
+        return;
+    if (x->attempt.mesh)
+        h->fields[h->count++] =
+            (struct field){ GS_SLICE(FIELD_CLIENT_HOST), x->route.client_host, FIELD_GOSSAMER };
+    else if (x->attempt.endpoint->local && may_get_client_host(x))
+        h->authority = x->route.client_host;
+}
+
+/* The new array has room for the claim, and for the header of restore_host(). */
 static void
 edit_fields(const struct exchange *x, struct head *h, struct field claim, struct gs_arena *scratch)
 {
@@ -125,7 +160,7 @@ edit_fields(const struct exchange *x, struct head *h, struct field claim, struct
     struct gs_slice timeout = grpc_call_timeout_left(x, scratch);
     bool is_uncompressed = wants_uncompressed(x, h);
 
-    h->fields = gs_arena_alloc(scratch, (h->count + 1) * sizeof(*h->fields));
+    h->fields = gs_arena_alloc(scratch, (h->count + 2) * sizeof(*h->fields));
     for (h->count = 0; from < end; from++) {
         struct field *f = &h->fields[h->count++];
 
@@ -154,6 +189,8 @@ request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scr
     else if (x->placement)
         r.head.authority = origin_instance_host(x, scratch);
     edit_fields(x, &r.head, claim, scratch);
+    if (!o && x->route.client_host.len > 0)
+        restore_host(x, &r.head);
     /* The length comes last. It follows from the caller's, and from this attempt's two edits of the
      * body, so it cannot be that of an earlier attempt. */
     if (x->body.edit && r.head.has_length)

@@ -424,6 +424,31 @@ def test_redirects_keep_a_forwarded_port(mesh):
         assert [c.ask(target=t, host="here:5181").get("Location") for t in ("/old", "/raw")] == ["http://here:5181/new"] * 2
 
 
+def test_an_instance_gets_the_host_of_a_forwarded_ports_client(mesh):
+    def hosts_seen(host, port=5181):
+        seen = set()
+        for ip in addresses:
+            with Client((ip, port)) as c:
+                assert c.ask(host=host, fields=[("gossamer-host", "forged")]).status == 200 and not app.requests[-1].get("gossamer-host")
+            seen.add(app.requests[-1].get("Host"))
+        return seen
+
+    def policy(action, host):
+        return manifest("AuthorizationPolicy", action.lower(), {"action": action, "rules": [{"to": [{"operation": {"hosts": [host]}}]}]})
+
+    app, addresses = mesh.app("a"), (new_address(), new_address())
+    for ip, services in zip(addresses, ([service("tools", v1=app), service("admin", v1=app)], [])):
+        n = mesh.node(services, external=[{"name": "out", "preserve_host": True, "targets": [f"http://{app.address}"]}],
+                      proxy={"forward": [{"listen": f"{ip}:5181", "to": "tools:80"}, {"listen": f"{ip}:5182", "to": "out:80"}]})
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    assert [hosts_seen(h) for h in ("s3.example:5181", "admin", "admin:1")] == [{"s3.example:5181"}, {"tools"}, {"tools"}]
+    assert hosts_seen("s3.example", 5182) == {"out"}
+    mesh.apply(n, policy("ALLOW", "tools"), policy("DENY", "localhost*"))
+    assert [hosts_seen(h) for h in ("127.0.0.1:5181", "[::1]:5181", "s3.example", "localhost")] == [{"127.0.0.1:5181"}, {"[::1]:5181"}, {"tools"}, {"tools"}]
+    mesh.apply(n, routes("tools", {"rewrite": {"authority": "tools"}, "route": [{"destination": {"host": "tools"}}]}))
+    assert hosts_seen("127.0.0.1:5181") == {"tools"}
+
+
 def test_no_spelling_avoids_a_rule_or_a_limit(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
     mesh.apply(n, routes("tools", {"match": [{"queryParams": {"debug": {"exact": "all"}}}], "directResponse": {"status": 403}},

@@ -228,7 +228,7 @@ def test_the_protocol_is_detected(pair):
         assert s.recv(4) == b"220\n" and echoes(s)
     with Client((host, 7003)) as c:
         seen = c.ask(target="/echo", host="localhost").body
-        assert b"web:7003" in seen and b"x-forwarded-client-cert" in seen.lower()
+        assert b'"localhost"' in seen and b"x-forwarded-client-cert" in seen.lower()
     assert "accepts the tunnel" in here.cli("explain", "CONNECT", "mail:7002")[0]
     assert "accepts the tunnel" not in here.cli("explain", "CONNECT", "mysql:11211")[0]
 

@@ -474,7 +474,9 @@ a_forwarded_port_ignores_the_host(struct mesh *m)
         line_say(l, text);
         mesh_until(m, l->answers == i + 1);
         expect(m, l->answer.status == 200);
-        expect(m, gs_slice_eq(message_field(&m->last_request, "host"), GS_SLICE("tools")));
+        /* The Host has chosen nothing, but the instance gets it. */
+        expect(m, gs_slice_eq(message_field(&m->last_request, "host"),
+                              gs_slice_str(strrchr(starts[i], ' ') + 1)));
     }
     line_say(l, "CONNECT example.com:443 HTTP/1.1\r\nhost: example.com\r\n\r\n");
     mesh_until(m, l->answers == 3);
