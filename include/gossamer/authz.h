@@ -144,12 +144,21 @@ struct authz_source {
     struct gs_slice principal; /* a verified SPIFFE ID; empty: plaintext */
     struct gs_addr addr;       /* family 0: unknown */
     bool unidentified; /* the caller could not be identified, and might have any principal */
+    /* The caller has no principal, but is a process on the machine of a node that has one. So its
+     * request has not crossed the network as plaintext. */
+    bool is_on_node;
     /* The valid tokens of the request. If there are several, the request must be allowed with each
      * of them. */
     uint32_t token_count;
     const struct authn_token *tokens;
     enum authz_waiver waiver;
 };
+
+static inline bool
+authz_is_plaintext(const struct authz_source *from)
+{
+    return from->principal.len == 0 && !from->is_on_node;
+}
 
 enum authz_result {
     AUTHZ_ALLOWED,

@@ -130,6 +130,8 @@ callers_identify(const struct outbound_port *port, struct conn *conn, struct exc
                                                    : identify_process(port->worker, listener, conn,
                                                                       &from, &route->source))) {
         route->source.anonymous = route->source.unidentified = true;
+        /* A port on loopback does not prove this, because NAT can lead other hosts there. */
+        route->source.is_local = conn_is_local(conn);
         route->source.client = port->worker->root->settings.address;
     }
     route->caller = from->id;
@@ -157,7 +159,9 @@ struct gs_slice
 callers_write_client(const struct exchange_source *s, char out[static CALLERS_CLIENT_TEXT])
 {
     (void)snprintf(out, CALLERS_CLIENT_TEXT, "%s%s", GS_ADDR_IP_TEXT_OF(&s->client),
-                   s->unidentified ? ";unidentified" : "");
+                   s->is_local       ? ";local"
+                   : s->unidentified ? ";unidentified"
+                                     : "");
     return gs_slice_str(out);
 }
 
@@ -168,6 +172,7 @@ callers_read_client(struct gs_slice value, struct exchange_source *s)
 
     s->anonymous = true;
     s->unidentified = mark >= 0;
+    s->is_local = gs_slice_ends(value, GS_SLICE(";local"));
     if (!gs_addr_parse_ip(&s->client, mark < 0 ? value : gs_slice_head(value, (size_t)mark)))
         s->client = (struct gs_addr){ 0 };
 }

@@ -504,7 +504,7 @@ authz_decide(const struct authz_guard *g, const struct authz_source *from, struc
     struct request r = { .guard = g, .from = from, .head = h };
     struct authz_decision d = { .audit = NULL };
 
-    if (g->strict && from->principal.len == 0)
+    if (g->strict && authz_is_plaintext(from))
         return (struct authz_decision){ .enforced = { AUTHZ_PLAINTEXT_REFUSED, g->strict } };
     read_principal(&r, domain);
     for (uint32_t i = 0; i == 0 || i < from->token_count; i++) {

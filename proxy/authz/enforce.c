@@ -47,13 +47,21 @@ principal_of(const struct exchange *x)
     return s->node ? s->node->principal : secure_principal(x->worker, x->route.caller);
 }
 
+/* A peer gains nothing by a false claim here, because its own principal would pass STRICT too. */
+static bool
+is_on_node(struct worker *w, const struct exchange_source *s)
+{
+    return s->is_local && (s->node ? s->node->principal : secure_principal(w, 0)).len > 0;
+}
+
 static struct authz_source
 source_of(const struct exchange *x)
 {
     const struct exchange_source *s = &x->route.source;
 
     if (s->anonymous || s->client.family != 0)
-        return (struct authz_source){ principal_of(x), s->client, s->unidentified };
+        return (struct authz_source){ principal_of(x), s->client, s->unidentified,
+                                      is_on_node(x->worker, s) };
     return (struct authz_source){ principal_of(x),
                                   s->node ? s->node->addr : x->worker->root->settings.address };
 }
@@ -195,7 +203,7 @@ is_plaintext(const struct exchange *x)
 {
     const struct exchange_source *s = &x->route.source;
 
-    return s->anonymous ||
+    return source_is_plaintext(s) ||
            (s->node && s->node->principal.len == 0 && secure_principal(x->worker, 0).len > 0);
 }
 
@@ -232,7 +240,7 @@ guard_of(const struct exchange *x, const struct endpoint *e, struct authz_guard 
 static bool
 reads_tokens(const struct authz_guard *g, const struct authz_source *from)
 {
-    return g->jwt_rule_count > 0 && !(g->strict && from->principal.len == 0);
+    return g->jwt_rule_count > 0 && !(g->strict && authz_is_plaintext(from));
 }
 
 /* Refuses a request for its token. The refusal is counted under its cause, such as "expired",
@@ -524,7 +532,8 @@ enforce_may_admit(struct worker *w, const struct endpoint *e, const struct excha
     struct authz_source from = { .principal = s->anonymous ? GS_SLICE_NONE : s->node->principal,
                                  .addr =
                                      s->anonymous || s->client.family ? s->client : s->node->addr,
-                                 .unidentified = s->unidentified };
+                                 .unidentified = s->unidentified,
+                                 .is_on_node = is_on_node(w, s) };
 
     return allows_any(w, e, from, s);
 }

@@ -212,7 +212,7 @@ attempt_send(struct exchange *x)
         tunnel_open(x, conn);
         return step_then(THEN_NEXT);
     }
-    if (x->cell && (x->route.source.anonymous || leaves_unencrypted(x, conn)))
+    if (x->cell && (source_is_plaintext(&x->route.source) || leaves_unencrypted(x, conn)))
         stat_add(&x->cell->plaintext, 1);
     x->body.unsent = (uint32_t)x->body.kept.len;
     body_send(x, false);

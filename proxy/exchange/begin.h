@@ -19,6 +19,8 @@ struct exchange_source { /* who has sent a request */
     /* The sender counts as anonymous only because it could not be identified. It may be a caller
      * that hides its principal. */
     bool unidentified;
+    /* With `unidentified`: the kernel has shown that the sender is on its node's own machine. */
+    bool is_local;
     /* The sender is a process of root outside any declared cgroup, so it may be an operator's tool
      * such as curl. */
     bool may_be_tool;
@@ -35,6 +37,13 @@ static inline bool
 source_may_hide(const struct exchange_source *s)
 {
     return s->unidentified && !s->is_for_tenant;
+}
+
+/* May the request have reached the first node over a network, without mutual TLS? */
+static inline bool
+source_is_plaintext(const struct exchange_source *s)
+{
+    return s->anonymous && !s->is_local;
 }
 
 /* Is the sender barred from leaving the mesh through this node? Otherwise a port that other hosts

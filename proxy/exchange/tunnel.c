@@ -160,7 +160,7 @@ tunnel_open(struct exchange *x, struct upstream *conn)
     if (!t->awaits_server)
         t->disguise.state = DISGUISE_NONE;
     count(t, STAT_TCP_OPENED, 1);
-    if (x->cell && (x->route.source.anonymous || (in_clear && !e->origin)))
+    if (x->cell && (source_is_plaintext(&x->route.source) || (in_clear && !e->origin)))
         stat_add(&x->cell->plaintext, 1);
     gs_timer_init(&t->timer, on_timer);
     arm(t);

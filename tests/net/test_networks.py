@@ -222,6 +222,10 @@ def test_a_container_is_an_instance_and_a_caller(mesh):
         assert caller("eth0", "[fe80::2%25eth0]") == "unknown"
         addresses.update({socket.AF_INET: None, socket.AF_INET6: "fd77::3"})
         wait_for("half an answer to name nobody", lambda: caller("10.77.0.3") == "unknown")
+        mesh.apply(n, manifest("AuthorizationPolicy", "p", {"rules": [{}]}))
+        assert caller("10.77.0.3") == "web"
+        mesh.apply(n, manifest("PeerAuthentication", "all", {"mtls": {"mode": "STRICT"}}))
+        assert caller("10.77.0.3") != "web"  # it is unknown like a process that has closed its socket, but not local
         assert "is a host name" in n.cli("register", "web", "web:8081", code=1)[1]
         n.stop()
 

@@ -388,3 +388,27 @@ def test_http_0_9_avoids_no_rule(mesh, kind, spec):
             s.recv(1) if line.endswith(b"\n") else read_all(s)
     with connect(host, 7001) as s:
         assert echoes(s, b"*1\r\n$4\r\nPING\r\n")
+
+
+def test_strict_admits_a_local_client_that_writes_and_closes(mesh):
+    def write_and_close(node, ip):
+        node.freeze()
+        with connect(ip, 7001) as s:
+            s.sendall(b"line")
+        node.signal("CONT")
+
+    addresses, other = (new_address(), new_address()), {"name": "other", "identity": {"uid": 4321}, "instances": []}
+    with socket.create_server((new_address(), 0)) as server:
+        server.settimeout(DEADLINE_S)
+        address = "%s:%d" % server.getsockname()
+        log = {"name": "log", "port": 7001, "protocol": "tcp", "instances": [{"address": address, "health": {"enabled": False}}]}
+        nodes = [mesh.node(services, proxy={"forward": forward(ip, log=7001)}) for ip, services in zip(addresses, ([other, log], [other]))]
+        mesh.wait_endpoints("log", {address: "healthy"})
+        mesh.apply(nodes[0], manifest("PeerAuthentication", "all", {"mtls": {"mode": "STRICT"}}))
+        for node, ip in zip(nodes, addresses):
+            write_and_close(node, ip)
+            with server.accept()[0] as s:
+                assert s.recv(9) == b"line"
+        mesh.apply(nodes[0], manifest("AuthorizationPolicy", "known", {"rules": [{"from": [{"source": {"principals": ["*"]}}]}]}))
+        write_and_close(nodes[1], addresses[1])
+        wait_for("the denial", lambda: "could not be identified" in str(nodes[0].logged("authz.denied")))
