@@ -17,7 +17,8 @@
 
 /* The health check of an instance. */
 struct workload_check {
-    const char *http; /* the path to request; NULL: no HTTP request */
+    const char *http;     /* the path to request; NULL: no HTTP request */
+    const char *statuses; /* with which an HTTP check passes, as "200 204"; NULL: 200 to 399 */
     /* The gRPC service to check, or "" for the whole server. If `http` and `grpc` are both NULL,
      * the check only connects. */
     const char *grpc;

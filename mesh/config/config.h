@@ -101,7 +101,8 @@ struct config_instance {
     const char *models; /* a list of serving.h; MODELS_UNREAD for `auto`; NULL: not given */
     uint32_t slots;     /* CONFIG_UINT_NONE: not given */
     struct {
-        const char *http; /* path; NULL: no HTTP check */
+        const char *http;     /* path; NULL: no HTTP check */
+        const char *statuses; /* with which an HTTP check passes, as "200 204"; NULL: 200 to 399 */
         const char *grpc; /* a gRPC service; "" or "true": the whole server; NULL: no gRPC check */
         const char *host; /* the Host header of the check; NULL: the name of the service */
         bool enabled, tcp;

@@ -464,6 +464,7 @@ apply_row(const struct config_apply *a, const struct place *at, const struct sch
         return;
     case VALUE_ADDRESSES:
     case VALUE_NAMES:
+    case VALUE_STATUSES:
         if (!tree_is_null(t))
             apply_texts(a, at, row, t);
         return;

@@ -170,6 +170,12 @@ check_health(const struct rules *r, const struct config_instance *in, const char
     else if (is_tcp && !in->health.tcp)
         report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, tcp, at,
                "must be true; to turn the check off, write enabled: false");
+    (void)snprintf(at, sizeof(at), "%s.health.status", field);
+    if (in->health.statuses && !config_is_given(in, http))
+        report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in,
+               schema_get("services[].instances[].health.status"), at,
+               "only an HTTP check has a status; add its path, such as http: /healthz, or --health "
+               "/healthz in a command");
 }
 
 /* Refuses the settings of a health check that is turned off. Keys that have a default are allowed,
@@ -177,7 +183,7 @@ check_health(const struct rules *r, const struct config_instance *in, const char
 static void
 check_health_off(const struct rules *r, const struct config_instance *in, const char *field)
 {
-    static const char *const keys[] = { "port", "http", "grpc", "host", "tcp" };
+    static const char *const keys[] = { "port", "http", "status", "grpc", "host", "tcp" };
     char path[64], at[CONFIG_FIELD_MAX + 32];
 
     for (size_t i = 0; i < GS_COUNT(keys); i++) {

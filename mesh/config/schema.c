@@ -37,6 +37,7 @@ static const char required_marker[] = "";
 #define VALUE_C_NAMES struct config_names
 #define VALUE_C_TARGETS struct config_targets
 #define VALUE_C_LABELS struct config_labels
+#define VALUE_C_STATUSES const char *
 #define VALUE_C_MODELS const char *
 #define VALUE_C_LIST struct config_services
 #include "mesh/config/schema.def"

@@ -603,6 +603,22 @@ parse_models(const struct gs_slice *texts, size_t count, struct gs_arena *arena,
     return GS_E_OK;
 }
 
+static gs_err
+parse_statuses(const struct gs_slice *texts, size_t count, struct gs_arena *arena, const char **out,
+               struct value_error *error)
+{
+    const char *all = "";
+    uint64_t status;
+
+    for (error->item = 0; error->item < count; error->item++) {
+        if (!gs_slice_to_u64(texts[error->item], &status) || status < 200 || status > 599)
+            return fail(error, CODE_CONFIG_VALUE, "not an HTTP status from 200 to 599");
+        all = gs_arena_printf(arena, "%s%s%" PRIu64, all, all[0] ? " " : "", status);
+    }
+    *out = all;
+    return GS_E_OK;
+}
+
 gs_err
 value_parse_list(const struct value_type *type, const struct gs_slice *texts, size_t count,
                  struct gs_arena *arena, void *out, struct value_error *error)
@@ -618,6 +634,8 @@ value_parse_list(const struct value_type *type, const struct gs_slice *texts, si
         return parse_names(texts, count, arena, out, error);
     if (type->kind == VALUE_MODELS)
         return parse_models(texts, count, arena, out, error);
+    if (type->kind == VALUE_STATUSES)
+        return parse_statuses(texts, count, arena, out, error);
     GS_ASSERT(type->kind == VALUE_TARGETS);
     return parse_targets(texts, count, arena, out, error);
 }

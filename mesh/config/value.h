@@ -26,6 +26,7 @@ enum value_kind {
     VALUE_TARGETS,   /* struct config_targets   list of SCHEME://HOST[:PORT] */
     VALUE_LABELS,    /* struct config_labels    map of strings */
     VALUE_MODELS,    /* const char *     auto, or a list; see serving.h */
+    VALUE_STATUSES,  /* const char *     list of HTTP statuses; kept as "200 204" */
     VALUE_LIST,      /* items and count         a list of objects; see config_apply.c */
 };
 
@@ -47,7 +48,7 @@ struct value_error {
  * returns GS_E_OK, or GS_E_INVALID with *error */
 gs_err value_parse(const struct value_type *type, struct gs_slice text, struct gs_arena *arena,
                    void *out, struct value_error *error) GS_MUST_CHECK;
-/* Like value_parse(), for a list of addresses, names, targets or models. */
+/* Like value_parse(), for a list of addresses, names, targets, models or statuses. */
 gs_err value_parse_list(const struct value_type *type, const struct gs_slice *texts, size_t count,
                         struct gs_arena *arena, void *out, struct value_error *error) GS_MUST_CHECK;
 /* Checks a label as Kubernetes does. Plain scalars that YAML 1.1 reads as number, boolean or null

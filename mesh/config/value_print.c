@@ -24,6 +24,7 @@ value_present(const struct value_type *type, const void *value)
     case VALUE_PATH:
     case VALUE_URLPATH:
     case VALUE_MODELS:
+    case VALUE_STATUSES:
         memcpy(&text, value, sizeof(text));
         return text != NULL;
     case VALUE_UINT:
@@ -113,6 +114,16 @@ print_served(struct gs_slice rest, struct gs_buf *out)
 
     for (struct gs_slice name; rest.len > 0 && gs_slice_cut(&rest, '\0', &name); before = ", ")
         (void)gs_buf_printf(out, "%s\"%s\"", before, name.ptr);
+    (void)gs_buf_put_str(out, "]");
+}
+
+static void
+print_statuses(struct gs_slice rest, struct gs_buf *out)
+{
+    const char *before = "[";
+
+    for (struct gs_slice status; gs_slice_cut(&rest, ' ', &status); before = ", ")
+        (void)gs_buf_printf(out, "%s%.*s", before, GS_SLICE_FMT(status));
     (void)gs_buf_put_str(out, "]");
 }
 
@@ -268,6 +279,10 @@ value_print(const struct value_type *type, const void *value, struct gs_buf *out
         memcpy(&text, value, sizeof(text));
         print_model_list(text, out);
         return;
+    case VALUE_STATUSES:
+        memcpy(&text, value, sizeof(text));
+        print_statuses(gs_slice_str(text), out);
+        return;
     case VALUE_LIST:
         break;
     }
@@ -292,6 +307,7 @@ value_describe(const struct value_type *type, struct gs_buf *out)
         [VALUE_RANGE] = "ADDRESS/BITS",
         [VALUE_TARGETS] = "[http|https|tcp|tls://HOST[:PORT], ...]",
         [VALUE_LABELS] = "{NAME: \"VALUE\", ...}",
+        [VALUE_STATUSES] = "[STATUS, ...]",
         [VALUE_MODELS] = "auto|[NAME, ...]",
         [VALUE_LIST] = "list",
     };

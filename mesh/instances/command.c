@@ -32,7 +32,7 @@ struct instance {
     uint32_t port, uid;    /* If they are not given, `port` is 0 and `uid` is CONFIG_UINT_NONE. */
     uint32_t listener_uid; /* CONFIG_UINT_NONE: not given */
     uint32_t health_port;  /* 0: not given */
-    struct cli_texts labels;
+    struct cli_texts labels, health_statuses;
     uint64_t timeout_ms;
     bool no_wait, closes;
     /* A node that is stopping responds with 503, and the request is then repeated. This is the last
@@ -86,6 +86,12 @@ put_instance(struct instance *in, struct json_out *j)
         json_kstr(j, "grpc", in->health[4] ? in->health + 5 : "true");
     else if (in->health && strcmp(in->health, "off") == 0)
         json_kbool(j, "enabled", false);
+    if (in->health_statuses.count > 0) {
+        json_karr(j, "status");
+        for (size_t i = 0; i < in->health_statuses.count; i++)
+            json_str(j, in->health_statuses.items[i]);
+        json_arr_end(j);
+    }
     if (in->health_port != 0)
         json_ku64(j, "port", in->health_port);
     json_obj_end(j);
@@ -373,7 +379,8 @@ check_options(const struct instance *in)
 {
     const char *h = in->health;
     bool describes_instance = h || in->when_unhealthy || in->health_port != 0 ||
-                              in->labels.count > 0 || in->models || in->slots > 0;
+                              in->health_statuses.count > 0 || in->labels.count > 0 || in->models ||
+                              in->slots > 0;
     bool names_caller = in->cgroup || in->uid != CONFIG_UINT_NONE;
 
     if (in->address && strstr(in->address, "://"))
@@ -429,6 +436,8 @@ static const struct cli_option register_options[] = {
       "an HTTP path, grpc, grpc:NAME, tcp (default) or off" },
     { 0, "health-port", CLI_VALUE, &given.health_port, "PORT",
       "port for the check (that of ADDRESS)", CLI_NUMBER(1, 65535) },
+    { 0, "health-status", CLI_TEXTS, &given.health_statuses, "N",
+      "a status that passes; repeatable (200 to 399)" },
     { 0, "when-unhealthy", CLI_TEXT, &given.when_unhealthy, "WHAT",
       "avoid it (default), refuse new connections, close all" },
     { 0, "models", CLI_TEXT, &given.models, "A,B", "its models, or auto to read them from it" },

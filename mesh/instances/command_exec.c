@@ -36,7 +36,7 @@ enum { EXIT_NOT_STARTED = 125, EXIT_CANNOT_RUN = 126, EXIT_NOT_FOUND = 127 };
 static struct {
     const char *service, *ns, *protocol, *health;
     uint32_t port;
-    struct cli_texts labels;
+    struct cli_texts labels, health_statuses;
 } given;
 
 struct wrapper {
@@ -102,6 +102,12 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
         put_labels(&j, a);
         json_kobj(&j, "health");
         json_kstr_optional(&j, "http", given.health);
+        if (given.health_statuses.count > 0) {
+            json_karr(&j, "status");
+            for (size_t i = 0; i < given.health_statuses.count; i++)
+                json_str(&j, given.health_statuses.items[i]);
+            json_arr_end(&j);
+        }
         json_obj_end(&j);
         json_obj_end(&j);
         json_arr_end(&j);
@@ -503,6 +509,9 @@ check_options(void)
     if (!given.service)
         return cli_fail(CLI_USAGE, "gossamer exec --as triage -- python triage.py",
                         "exec: --as is missing");
+    if (given.health_statuses.count > 0 && !given.health)
+        return cli_fail(CLI_USAGE, "add --health /healthz",
+                        "exec: --health-status needs a path to check");
     if (given.port == 0 && (given.protocol || given.health))
         return cli_fail(CLI_USAGE, "add --port", "exec: --%s is for an instance",
                         given.health ? "health" : "protocol");
@@ -554,6 +563,8 @@ static const struct cli_option options[] = {
     { 0, "label", CLI_TEXTS, &given.labels, "NAME=VALUE", "a label, such as version=v2" },
     { 0, "protocol", CLI_TEXT, &given.protocol, "P", "http (default), http2, grpc, tcp or auto" },
     { 0, "health", CLI_TEXT, &given.health, "PATH", "check this HTTP path, not only the port" },
+    { 0, "health-status", CLI_TEXTS, &given.health_statuses, "N",
+      "a status that passes; repeatable (200 to 399)" },
     { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "namespace (default: that of the node)" },
 };
 

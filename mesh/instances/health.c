@@ -79,6 +79,7 @@ check_copy(const struct health_check *c)
     copy.ns = gs_strdup(c->ns);
     copy.service = gs_strdup(c->service);
     copy.http = c->http ? gs_strdup(c->http) : NULL;
+    copy.statuses = c->statuses ? gs_strdup(c->statuses) : NULL;
     copy.grpc = c->grpc ? gs_strdup(c->grpc) : NULL;
     copy.host = c->host ? gs_strdup(c->host) : NULL;
     return copy;
@@ -90,6 +91,7 @@ check_fini(struct health_check *c)
     gs_free((void *)(uintptr_t)c->ns);
     gs_free((void *)(uintptr_t)c->service);
     gs_free((void *)(uintptr_t)c->http);
+    gs_free((void *)(uintptr_t)c->statuses);
     gs_free((void *)(uintptr_t)c->grpc);
     gs_free((void *)(uintptr_t)c->host);
     *c = (struct health_check){ .service = NULL };
@@ -114,7 +116,8 @@ same_settings(const struct health_check *a, const struct health_check *b)
     return same_text(a->http, b->http) && a->http2 == b->http2 && same_text(a->grpc, b->grpc) &&
            same_text(a->host, b->host) && a->interval_ms == b->interval_ms &&
            a->timeout_ms == b->timeout_ms && a->rise == b->rise && a->fall == b->fall &&
-           a->other_port == b->other_port && a->is_off == b->is_off;
+           a->other_port == b->other_port && a->is_off == b->is_off &&
+           same_text(a->statuses, b->statuses);
 }
 
 static size_t
@@ -263,12 +266,15 @@ static void
 on_head(void *arg, const struct head *h)
 {
     struct probe *p = arg;
-    char status[24];
+    const char *good = p->check.statuses;
+    char number[12], status[24];
 
+    (void)snprintf(number, sizeof(number), "%u", h->status);
     (void)snprintf(status, sizeof(status), "status %u", h->status);
     p->body_bytes = 0;
     gs_loop_arm(p->health->loop, &p->timer, p->check.interval_ms / 2 + 1);
-    probe_finish(p, h->status < 400, NULL, status);
+    probe_finish(p, good ? gs_slice_among(gs_slice_str(number), good) : h->status < 400, NULL,
+                 status);
 }
 
 /* Stops reading a body that is too large or too slow. The server may then log a broken pipe for

@@ -20,9 +20,10 @@ struct health_check {
     const char *grpc;
     const char *host; /* the Host header; NULL: the service's name, as its callers write it */
     uint64_t interval_ms, timeout_ms;
-    uint32_t rise, fall; /* consecutive results that change the status */
-    uint16_t other_port; /* the port to check instead of that of `address`; 0: none */
-    bool is_off;         /* each check passes without a connection */
+    uint32_t rise, fall;  /* consecutive results that change the status */
+    uint16_t other_port;  /* the port to check instead of that of `address`; 0: none */
+    bool is_off;          /* each check passes without a connection */
+    const char *statuses; /* with which an HTTP check passes, as "200 204"; NULL: 200 to 399 */
 };
 
 enum health_verdict {

@@ -212,6 +212,7 @@ watch_service(struct health *h, const struct local_service *s)
         char address[GS_ADDR_TEXT];
 
         check.http = how->http;
+        check.statuses = how->statuses;
         check.grpc = how->grpc;
         check.http2 = s->protocol == WORKLOAD_HTTP2 || s->protocol == WORKLOAD_GRPC;
         check.host = how->host;

@@ -150,6 +150,7 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
         .address = in->at.address,
         .host = in->at.name,
         .check = { .http = in->health.http,
+                   .statuses = in->health.statuses,
                    .grpc = in->health.grpc && strcmp(in->health.grpc, "true") == 0
                                ? ""
                                : in->health.grpc,

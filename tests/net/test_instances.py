@@ -451,3 +451,15 @@ def test_the_credential_of_exec_is_refused_for_another_user(mesh):
     call = "import os, urllib.request as u; u.urlopen('http://tools/echo'); print('ok'); os.setuid(65534); u.urlopen('http://tools/echo')"
     out, error = cli("exec", "--socket", n.socket, "--as", "a", sys.executable, "-c", call, code=1)
     assert out == "ok\n" and "403" in error
+
+
+def test_a_health_check_names_its_good_statuses(mesh):
+    app, n = mesh.app("standby"), mesh.node()
+    for status, good, state in (303, [], "healthy"), (303, [200], "unhealthy"), (429, [200, 429], "healthy"):
+        app.raw = b"HTTP/1.1 %d S\r\nContent-Length: 0\r\n\r\n" % status
+        check = {"http": "/raw", "interval": "100ms", "timeout": "5m", **({"status": good} if good else {})}
+        assert n.request("POST", "/api/v1/register?wait=0ms", json.dumps(service("web", check, v1=app)))[0] == 200
+        mesh.wait_endpoints("web", {app.address: state})
+    options = "--health", "/raw", "--health-status", "200", "--health-status", "429"
+    n.cli("register", "other", app.address, *options)
+    assert '"status":["200","429"]' in cli("exec", "--socket", n.socket, "--as", "third", "--port", "1", *options, "grep", "-rh", "third", str(n.state / "registered"))[0]

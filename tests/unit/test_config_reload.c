@@ -359,6 +359,7 @@ static const char *const samples[][3] = {
     { "services[].instances[].address", "127.0.0.1:9001", "127.0.0.1:9002" },
     { "services[].instances[].labels", "{ a: b }", "{ a: c }" },
     { "services[].instances[].health.http", "/a", "/b" },
+    { "services[].instances[].health.status", "[200], http: /", "[200, 204], http: /" },
     { "services[].instances[].health.interval", "3s", "4s" },
     { "external[].protocol", "http", "http2" },
     { "external[].targets", "[https://a]", "[https://b]" },

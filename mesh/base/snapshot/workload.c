@@ -38,6 +38,7 @@ copy_workload(struct gs_arena *a, const struct workload *from)
         ports[i].serving.models = copy_text(a, ports[i].serving.models);
         ports[i].check.http = copy_text(a, ports[i].check.http);
         ports[i].check.grpc = copy_text(a, ports[i].check.grpc);
+        ports[i].check.statuses = copy_text(a, ports[i].check.statuses);
         ports[i].check.host = copy_text(a, ports[i].check.host);
     }
     w.ns = copy_text(a, from->ns);
@@ -82,7 +83,8 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                              * service name has. */
                             c->grpc ? c->grpc : " ", c->host ? c->host : "",
                             w->cgroup ? w->cgroup : "", w->host ? w->host : "",
-                            p->reserved_cgroup ? p->reserved_cgroup : "", p->serving.models ?: "" };
+                            p->reserved_cgroup ? p->reserved_cgroup : "", p->serving.models ?: "",
+                            c->statuses ?: "" };
     const uint64_t numbers[] = {
         w->uid,  p->protocol, c->interval_ms,    c->timeout_ms,   c->rise,
         c->fall, w->state,    p->is_reserved,    p->reserved_uid, c->tier,
