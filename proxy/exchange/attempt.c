@@ -873,7 +873,11 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         if (is_endpoints_limit)
             cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
     }
-    if (policy && wants_retry(x, policy, h)) {
+    if (x->placement && x->placement->lacks_model && retries_have_usable(x)) {
+        x->result.status = h->status;
+        if (retry(x, &(struct failure){ REASON_NONE, REQUEST_UNPROCESSED, false }))
+            return true;
+    } else if (policy && wants_retry(x, policy, h)) {
         x->result.status = h->status;
         if (retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false }))
             return true;

@@ -9,6 +9,7 @@
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/inference/placement.h"
 
 struct body_buffer { /* in the arena of the exchange */
     struct gs_buf buf;
@@ -22,7 +23,7 @@ attempt_may_repeat(const struct exchange *x)
         return true;
     if (exchange_retries(x) && exchange_retries(x)->count > 0)
         return true;
-    return x->call && follow_up_may_search(x);
+    return models_have_chosen(x) || (x->call && follow_up_may_search(x));
 }
 
 void

@@ -140,7 +140,7 @@ placement_on_pick(struct exchange *x)
     struct placement *p = placement_of(x);
 
     p->queued_ns = p->dequeued_ns = 0;
-    p->has_responded = false;
+    p->has_responded = p->lacks_model = false;
     p->cached_percent = -1;
     if (!exchange_is_balanced(x))
         return;
@@ -206,7 +206,7 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
         loads_put_pull(x->worker, p->claim.model, p->endpoint);
     /* A model may also have been added or removed directly at the server. A 404 hints at that.
      * And a caller that lists the models will expect to reach each of them. */
-    if (has_managed || x->result.status == 404 || model_read_is_list(&x->head))
+    if (has_managed || p->lacks_model || x->result.status == 404 || model_read_is_list(&x->head))
         loads_mark_stale(x->worker);
     if (p->auction)
         auction_cancel(p->auction);

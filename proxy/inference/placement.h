@@ -26,6 +26,7 @@ struct placement { /* in the arena of the exchange */
     enum { MESSAGE_UNREAD, MESSAGE_POSTPONED, MESSAGE_ASKS, MESSAGE_ASKS_NOTHING } message;
 
     /* The rest is about the current attempt. */
+    bool lacks_model; /* the instance has responded that it does not have the model */
     struct stay stay;
     uint64_t endpoint;  /* its endpoint.hash, once the request is sent */
     bool takes_slot;    /* it has been sent to an instance with `slots`, and needs one there */
@@ -59,6 +60,15 @@ struct field placement_on_send(struct exchange *x, struct gs_arena *arena);
 void placement_on_attempt_end(struct exchange *x, enum reason r); /* may be called twice */
 
 /* ---- models.c ---- */
+
+/* Has this node chosen the instance because it lists the request's model? That list may be out of
+ * date, so the request is kept for another instance. */
+static inline bool
+models_have_chosen(const struct exchange *x)
+{
+    return x->placement && x->placement->claim.model != 0 && exchange_is_balanced(x) &&
+           x->affinity.session == 0;
+}
 
 /* Would the request remove its model from only one of several instances, as `ollama rm` does? */
 bool models_is_partial_removal(const struct exchange *x);

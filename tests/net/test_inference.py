@@ -44,6 +44,32 @@ def test_a_call_goes_to_the_instance_with_its_model(mesh):
         assert b"qwen3" in refusal.body and b"gemma" in refusal.body
 
 
+def test_a_call_moves_on_if_its_instance_has_lost_the_model(mesh):
+    def statuses(node, model):
+        """Calls until the instance that has lost its models is asked."""
+        def call():
+            seen.add(node.ask("POST", "/v1/chat/completions", "llm", body=json.dumps({"model": model, "pad": "x" * 100000}).encode()).status)
+            return lost.requests
+
+        seen = set()
+        lost.requests.clear()
+        wait_for("a call to that instance", call)
+        return seen
+
+    a, b, lost = mesh.node(), mesh.node(), mesh.app("lost")
+    lost._do_v1 = lambda stream, m, _: lost._send(stream, stream.body(m), status, json.dumps({"error": error}).encode())
+    mesh.apps.append(good := ModelServer("good"))
+    register(mesh, a, lost, "--models", "qwen3,phi")
+    register(mesh, a, good, "--models", "qwen3")
+    mesh.apply(a, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"loadBalancer": {"simple": "ROUND_ROBIN"}}}))
+    for node in a, b:
+        for status, error in ((404, "model 'qwen3' not found"), (404, 'model "qwen3" not found, try pulling it first'),
+                              (404, {"message": "The model `qwen3` does not exist."}), (400, {"code": 400, "message": "model not found"})):
+            assert statuses(node, "qwen3") == {200} and statuses(node, "phi") == {status}
+        status, error = 404, "file not found"
+        assert 404 in statuses(node, "qwen3")
+
+
 def test_a_model_is_removed_only_if_one_instance_has_it(mesh):
     n = mesh.node()
     register(mesh, n, mesh.app("a"), "--models", "qwen3,phi")

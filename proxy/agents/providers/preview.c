@@ -14,6 +14,7 @@
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
+#include "proxy/inference/placement.h"
 
 /* The most bytes of a response that are held back. This is large because the first events of a
  * response may repeat all tools of the request. */
@@ -116,6 +117,13 @@ is_follow_up(struct exchange *x)
     return false;
 }
 
+/* Might this response of an instance mean "model not found"? */
+static bool
+may_lack_model(const struct exchange *x, const struct head *h)
+{
+    return (h->status == 404 || h->status == 400) && models_have_chosen(x);
+}
+
 /* Sets p->blame from the held body. An error that is too long to hold never blames the server, and
  * so ejects nothing. A caller can cause such an error if the provider repeats the request in it. */
 static void
@@ -137,6 +145,9 @@ judge(struct preview *p)
         p->exchange->attempt.is_error_cut = true;
         counter_add(&p->exchange->worker->counters.llm_long_errors, 1);
     }
+    if (p->blame == BLAME_MODEL && may_lack_model(p->exchange, &p->head))
+        p->exchange->placement->lacks_model =
+            p->head.status == 404 || gs_slice_contains(body, "found");
     if (p->exchange->body.edit && prompt_may_reject(&p->head))
         prompt_on_error(p->exchange, body);
     mask_keys(p);
@@ -213,6 +224,8 @@ needs_body(const struct exchange *x, const struct head *h)
         return true;
     if (h->status < 400 || head_find(h, GS_SLICE("gossamer-outcome")))
         return false;
+    if (may_lack_model(x, h))
+        return true;
     return (x->body.edit && prompt_may_reject(h)) || (x->placement && h->status == 500);
 }
 
