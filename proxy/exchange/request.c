@@ -106,6 +106,38 @@ request_without_secrets(const struct exchange *x, struct gs_arena *arena)
     return h;
 }
 
+/* Is the attempt's target the only one that serves the request's model? */
+static bool
+is_only_target(const struct exchange *x)
+{
+    const struct service *s = x->route.service;
+
+    return x->model && x->model->name.ptr &&
+           GS_ALL(i, s->endpoint_count,
+                  endpoint_serves(&s->endpoints[i], x->model) ==
+                      (s->endpoints[i].slot == x->attempt.endpoint->slot));
+}
+
+/* Providers find the cache of a conversation by these headers. They are removed with the
+ * credentials, because a session at one target is no business of its fallback. But if only one
+ * target serves the model, the caller has written them for that one. A value that a rule has
+ * changed stays out, because it may be a copy of a credential. */
+static void
+restore_session(const struct exchange *x, struct head *h, struct gs_arena *arena)
+{
+    static const char *const names[] = { "x-session-affinity", "x-session-id", "session_id" };
+    struct field *fields = gs_arena_alloc(arena, (h->count + GS_COUNT(names)) * sizeof(*fields));
+
+    h->fields = memcpy(fields, h->fields, h->count * sizeof(*fields));
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        const struct field *f = head_find(&x->head, gs_slice_str(names[i]));
+
+        if (f && gs_slice_eq(f->value, head_value(x->asked, f->name)) &&
+            !secrets_is_in_header(f->name, f->value))
+            h->fields[h->count++] = *f;
+    }
+}
+
 /* If the node has added an API key, it must read the response even if the request is signed: an
  * error may quote that key, and a budget needs the tokens in the response. */
 static bool
@@ -181,9 +213,13 @@ struct request_of_attempt
 request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scratch)
 {
     const struct origin *o = x->attempt.endpoint->origin;
-    struct request_of_attempt r = { o && origin_is_foreign(x) ? request_without_secrets(x, scratch)
-                                                              : x->head };
+    struct request_of_attempt r = { x->head };
 
+    if (o && origin_is_foreign(x)) {
+        r.head = request_without_secrets(x, scratch);
+        if (is_only_target(x))
+            restore_session(x, &r.head, scratch);
+    }
     if (o)
         origin_edit(x, &r.head, scratch);
     else if (x->placement)

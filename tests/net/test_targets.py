@@ -290,3 +290,14 @@ def test_the_lists_of_an_ordinary_api_are_not_joined(mesh):
     for document, count in ((lambda name: {"models": [{"name": name, "digest": "0"}]}, 2),
                             (lambda name: {"data": [{"id": name, "type": "model"}] if name == "b" else []}, 1)):
         assert [len(items) for items in json.loads(n.ask("GET", "/v1/models", host="llm").body).values()] == [count]
+
+
+def test_the_only_target_of_a_model_gets_the_session_but_no_credential(mesh):
+    def passed(model, value):
+        assert chat(n, model, *((name, value) for name in names)).status == 200
+        return [name for name in names if second.seen[-1].get(name)]
+
+    names = ["X-Session-Affinity", "x-session-id", "session_id", "x-session-token", "Cookie", "Authorization"]
+    first, second = server(mesh, "first", lambda m: error(503, "busy")), server(mesh, "second")
+    n = llm(mesh, {"url": first.url, "serves": ["both"]}, {"url": second.url, "serves": ["both", "own"]})
+    assert [passed("own", "42"), passed("both", "42"), passed("own", "Bearer k")] == [names[:3], [], []]
