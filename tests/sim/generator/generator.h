@@ -74,6 +74,9 @@ struct delivery { /* of a request to a server */
     uint64_t tokens; /* that the response reports */
     bool is_sent;    /* the whole response */
     bool is_good;    /* and it gave the node no reason to try again */
+    bool is_final;   /* the response has x-final */
+    /* The service names no models, and got the call neither as a copy nor through another one. */
+    bool is_ordinary;
 };
 
 struct request {

@@ -82,6 +82,8 @@ judge_response(struct party *client)
     r->is_answered_preflight = number == 0 && has_field(m, "access-control-allow-methods");
     if (client->is_websocket) /* the client does not keep the head of the 101 */
         number = number_after(body, "\"delivery\":");
+    if (number == 0 && strstr(body, "an-ordinary-api") && r->deliveries[0].is_ordinary)
+        run_fail(ORACLE_BODY, "call %llu: a node has rewritten an ordinary list", r->id);
     /* The node has made this response, or has reported in it that the server's has failed. */
     if (number == 0 || m->grpc_status != 0 || strstr(body, "\"gossamer: "))
         return;
@@ -128,6 +130,11 @@ judge_keys(const struct party *server, unsigned port)
     if (is_provider(port) && service_at(port) != r->service && changes_have_kept_service(r) &&
         text_find(head_of(&server->in), GS_SLICE("secret-of-the-caller")))
         run_fail(ORACLE_KEY, "call %llu to s%u: %u got the caller's key", r->id, r->service, port);
+    if (service_at(port) == r->service && has_field(&server->in, "anthropic-version") &&
+        !has_field(&server->in, "x-gossamer-mirror") &&
+        gs_slice_starts(message_word(&server->in, 1), GS_SLICE("/v1/models?not-anthropic")) &&
+        text_find(head_of(&server->in), GS_SLICE("secret-of-the-caller")))
+        run_fail(ORACLE_KEY, "call %llu: %u got a key for Anthropic", r->id, port);
 }
 
 void
@@ -274,6 +281,9 @@ judge_call(const struct request *r)
         run_fail(ORACLE_REST, "call %llu has no end", r->id);
     for (unsigned i = 0; i < r->delivered; i++)
         good += r->deliveries[i].is_good;
+    if (r->deliveries[0].is_ordinary && r->deliveries[0].is_final && r->deliveries[1].is_ordinary &&
+        r->deliveries[1].port == r->deliveries[0].port)
+        run_fail(ORACLE_FAN_OUT, "call %llu was repeated after a 400", r->id);
     if (good > GOOD_DELIVERIES_MAX)
         run_fail(ORACLE_FAN_OUT, "call %llu was served %u times", r->id, good);
     judge_budget(r, r->service);

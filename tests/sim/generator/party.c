@@ -64,7 +64,8 @@ static void
 put_framed(struct party *p, struct gs_slice body)
 {
     struct gs_slice framing = message_field(&p->plan, "x-framing");
-    bool is_chunked = gs_slice_eq(framing, GS_SLICE("chunked")) && body.len > 0;
+    bool is_chunked = gs_slice_eq(framing, GS_SLICE("chunked")) &&
+                      (body.len > 0 || has_field(&p->plan, "x-surplus"));
     bool is_upgrade = has_field(&p->plan, "sec-websocket-version");
 
     if (is_chunked && !is_upgrade)
@@ -106,6 +107,8 @@ party_plan(struct party *p, struct gs_slice text)
     if (!p->server || !gs_slice_eq(message_word(&p->in, 0), GS_SLICE("HEAD")))
         put_padded(&body, gs_slice_trim(text));
     put_framed(p, gs_slice_str(gs_buf_cstr(&body)));
+    if (has_field(&p->plan, "x-surplus"))
+        (void)gs_buf_put_str(&p->out, "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nextra");
     p->digest = body_digest(&body);
     gs_buf_fini(&body);
     p->sent = p->is_websocket ? p->head_bytes : 0;

@@ -76,6 +76,7 @@ on_sent(struct party *p)
 {
     if (p->request) {
         p->delivery->is_sent = true;
+        p->delivery->is_final = has_field(&p->plan, "x-final");
         p->delivery->is_good =
             !has_field(&p->plan, "x-fails") && !has_field(&p->plan, "x-pause-at");
     }
@@ -93,6 +94,9 @@ note_delivery(struct party *p)
 
     p->delivery = &r->deliveries[r->delivered++];
     p->delivery->port = port;
+    p->delivery->is_ordinary = gs_slice_contains(message_word(&p->in, 1), "?ordinary") &&
+                               message_number(&p->in, "x-gossamer-hops") == 1 &&
+                               !has_field(&p->in, "x-gossamer-mirror");
     machine_trace(at->machine, NULL, "arrives", r->id, port);
     run_trace(head_of(&p->in), "call %llu: %u gets", r->id, port);
     request_observe(r, head_of(&p->in));
@@ -123,6 +127,8 @@ on_head(struct party *p)
         party_stop_reading(p, deaf_ms);
     } else if (strcmp(gs_buf_cstr(&conduct), "early") == 0) {
         respond(p, "early_response");
+        if (has_field(&p->plan, "x-surplus")) /* so a part of a large request is still unsent */
+            party_stop_reading(p, 50);
     } else if (strcmp(conduct.ptr, "upgrade") == 0) {
         party_write(
             p, GS_SLICE("HTTP/1.1 101 S\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n"));
