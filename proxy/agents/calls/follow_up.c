@@ -164,17 +164,18 @@ find_state(struct exchange *x, const struct handle *h, struct place *out)
 
 /* Finds the instance that has a conversation, but only if that instance can still get new work,
  * because each turn of a conversation is new work. It is better to lose the conversation's history
- * than to fail all further turns. */
+ * than to fail all further turns. A cool-down after Retry-After passes, so it is no such reason. */
 static bool
 find_conversation(const struct exchange *x, const struct handle *h, struct place *out)
 {
     const struct route_rollout *r = x->route.rule ? x->route.rule->rollout : NULL;
-    struct tried turn = x->retries.tried;
+    const struct slot *slot;
 
-    turn.is_bound = true;
     if (h->key == 0 || !find_in_rule(x, h->endpoint, out))
         return false;
-    if (out->endpoint->tier != TIER_HEALTHY || balance_avoids(x->worker, out->endpoint, &turn))
+    slot = worker_slot(x->worker, out->endpoint);
+    if (out->endpoint->tier != TIER_HEALTHY || outlier_is_ejected(slot) ||
+        slot_reach(slot) == SLOT_GONE)
         return false;
     return !(r && r->is_rolled_back &&
              out->backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]]);

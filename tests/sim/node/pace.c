@@ -5,6 +5,7 @@
 
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/whole.h"
+#include "tests/sim/path/agents.h"
 
 #define BREAKER                                                                                    \
     "connectionPool: { tcp: { maxConnections: 100 }, "                                             \
@@ -384,6 +385,18 @@ a_burst_awaits_the_first_endpoint(struct mesh *m)
     expect(m, finish(m) == 0 && m->instances[1].asked == 0);
 }
 
+static void
+a_cool_down_moves_no_conversation(struct mesh *m)
+{
+    struct task t;
+
+    converge_within(m, 10 * SECOND);
+    t = start_task(m, (struct ask){ .how = COMPLETES });
+    instance_mood(t.at, "limited:1");
+    ask_until(m, node_counters(&m->nodes[0]).coolings > 0);
+    expect(m, went_straight_to(continue_conversation(m, &t), t.at));
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "pace." #run, run, .where = place, .setup = { WHOLE, .workers = 4, __VA_ARGS__ }           \
@@ -409,5 +422,6 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_retry_prefers_what_works, ANYWHERE),
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
+    SCENARIO(a_cool_down_moves_no_conversation, ONLY_THERE),
     { NULL },
 };
