@@ -730,7 +730,6 @@ member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
     m->address = n.address;
     m->name = n.name;
     m->meta = n.meta;
-    m->has_key_lists = n.has_key_lists;
     m->removing = false;
     member_hot(&g->members, m)->has_record = true;
     if (!was_placed && member_is_live(&g->members, m))

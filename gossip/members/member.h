@@ -76,7 +76,6 @@ struct member {
     /* The index plus 1 of the account that paid a token when this member was added (admission.c).
      * It is 0 if there is no token to refund. */
     uint8_t account;
-    bool has_key_lists; /* as in struct wire_node */
     bool proven;        /* it has responded to this process */
     bool had_left;      /* the state file lists it as left; used only while its state is UNKNOWN */
     bool predates_mesh; /* it was a member before this node adopted its mesh id */

@@ -20,26 +20,6 @@
 
 /* ---- key lists ---- */
 
-/* An older node does not understand key lists, so it would keep what a list deletes. If such a node
- * is limited or away, it counts only while the store has few tombstones. Otherwise one hostile or
- * vanished machine could let them fill every store.
- *
- * A limited node needs no list, because it has at most one record for each service of its
- * invite. */
-static bool
-must_keep_tombstones(const struct gossip *g)
-{
-    bool has_room = g->records.store.use[GOSSIP_OWNER].tombstones < KEY_LIST_TOMBSTONES_MAX;
-
-    GS_VEC_EACH(const struct member_hot, h, &g->members) {
-        bool is_gone = h->state == GOSSIP_DEAD || h->state == GOSSIP_LEFT;
-
-        if (h->has_record && !h->cold->has_key_lists && (has_room || (!is_gone && !h->limited)))
-            return true;
-    }
-    return gossip_is_limited(g);
-}
-
 void
 self_plan_list(struct gossip *g, uint64_t now_ms)
 {
@@ -48,11 +28,12 @@ self_plan_list(struct gossip *g, uint64_t now_ms)
 }
 
 /* A process that is not ready may not have written all its records yet, so its list could delete
- * endpoints that the former process has published. */
+ * endpoints that the former process has published. A limited node needs no list, because it has at
+ * most one record for each service of its invite. */
 bool
 self_write_list(struct gossip *g, uint64_t now_ms)
 {
-    if (!g->readiness.ready || g->clone.state >= CLONE_YIELDING || must_keep_tombstones(g))
+    if (!g->readiness.ready || g->clone.state >= CLONE_YIELDING || gossip_is_limited(g))
         return false;
     g->own.list_ms = 0;
     records_put_key_list(&g->records, now_ms);
@@ -67,8 +48,7 @@ self_publish(struct gossip *g, uint64_t now_ms)
     struct wire_node n = { .name = g->name,
                            .address = g->address,
                            .meta = g->meta,
-                           .grant = gs_buf_slice(&g->senders.grant),
-                           .has_key_lists = true };
+                           .grant = gs_buf_slice(&g->senders.grant) };
     struct gossip_op op = { .kind = GOSSIP_KIND_NODE, .key = GS_SLICE("node") };
     struct gossip_put_result ignored;
     GS_BUF_LOCAL(value, NODE_RECORD_BYTES_MAX + INVITE_BYTES_MAX);
@@ -186,7 +166,7 @@ self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
     }
     if (w->r.kind == GOSSIP_KIND_NODE)
         clone_on_record(g, now_ms, &w->r);
-    else if (!have && key_list_is(&w->r) && !must_keep_tombstones(g))
+    else if (!have && key_list_is(&w->r) && !gossip_is_limited(g))
         g->own.list_ms = 1; /* the former list must stay in effect until a new one replaces it */
     else if (!have && !w->r.tombstone)
         withdraw(g, now_ms, &w->r);

@@ -29,7 +29,7 @@ void self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
                 const struct wire_record *w, struct gs_slice bytes);
 /* Plans to replace this node's tombstones with a key list. */
 void self_plan_list(struct gossip *g, uint64_t now_ms);
-/* Writes that list now. Returns false if it is too early, or if the mesh has an older node. */
+/* Writes that list now. Returns false if it is too early, or if this node is limited. */
 bool self_write_list(struct gossip *g, uint64_t now_ms);
 void self_tick(struct gossip *g, uint64_t now_ms);
 uint64_t self_deadline_ms(const struct gossip *g);

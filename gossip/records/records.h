@@ -7,9 +7,9 @@
 #include "gossip/notice.h"
 #include "gossip/records/store.h"
 
-/* If this node has more tombstones of its own records than this, it writes its key list early. In a
- * mesh with older nodes it raises its boot number instead, as if it had restarted. That removes
- * them too, because tombstones from an earlier boot are not kept. */
+/* If this node has more tombstones of its own records than this, it writes its key list early. If
+ * it cannot write one, it raises its boot number instead, as if it had restarted. That removes them
+ * too, because tombstones from an earlier boot are not kept. */
 #define OWN_TOMBSTONES_MAX 256
 
 struct records {

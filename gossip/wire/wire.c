@@ -139,7 +139,7 @@ wire_put_node(struct gs_buf *out, const struct wire_node *n)
     GS_ASSERT(n->meta.len <= GOSSIP_META_MAX);
     msgpack_packer_init(&p, out, on_bytes);
     (void)msgpack_pack_map(&p, 3 + (size_t)(n->public_key != NULL) + (size_t)(n->proof.len > 0) +
-                                   (size_t)(n->grant.len > 0) + (size_t)n->has_key_lists);
+                                   (size_t)(n->grant.len > 0));
     put_bin(&p, WIRE_NODE_NAME, n->name.ptr, n->name.len);
     put_address(&p, WIRE_NODE_ADDRESS, &n->address);
     put_bin(&p, WIRE_NODE_META, n->meta.ptr, n->meta.len);
@@ -149,8 +149,6 @@ wire_put_node(struct gs_buf *out, const struct wire_node *n)
         put_bin(&p, WIRE_NODE_PROOF, n->proof.ptr, n->proof.len);
     if (n->grant.len > 0)
         put_bin(&p, WIRE_NODE_GRANT, n->grant.ptr, n->grant.len);
-    if (n->has_key_lists)
-        put_uint(&p, WIRE_NODE_KEY_LISTS, 1);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -559,7 +557,6 @@ wire_read_node(struct gs_slice bytes, struct wire_node *out)
     n.public_key = get_public_key(&c, WIRE_NODE_KEY);
     n.grant = get_list(&c, WIRE_NODE_GRANT, 1);
     n.proof = get_list(&c, WIRE_NODE_PROOF, 1);
-    n.has_key_lists = field(&c, WIRE_NODE_KEY_LISTS) != NULL;
     e = map_close(&u, &c);
     if (e == GS_E_OK)
         *out = n;

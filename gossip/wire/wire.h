@@ -51,7 +51,6 @@ struct wire_node {
     struct gs_slice proof;
     /* The signed statement of what this node may do (see grant.h); empty: absent. */
     struct gs_slice grant;
-    bool has_key_lists; /* it drops the records that a key list makes obsolete */
 };
 
 gs_err wire_put_node(struct gs_buf *out, const struct wire_node *n) GS_MUST_CHECK;

@@ -27,8 +27,8 @@ enum gossip_class {
 
 /* Record kinds below this number are internal to gossip, and cause no GOSSIP_EVENT_RECORD. */
 #define GOSSIP_KIND_USER 16
-/* The list of a node's live records is internal too. It has such a high number because version
- * 0.4.0 then stores and forwards it, so that the digests of a mixed mesh agree. */
+/* The list of a node's live records is internal too. It has a high number nevertheless, which state
+ * files rely on. */
 #define GOSSIP_KIND_KEY_LIST 63
 /* The records that this node writes about itself are saved by gossip_freeze() only if their kind is
  * at least this number. See also gossip_frame_is_own(). */

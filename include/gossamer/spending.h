@@ -40,9 +40,6 @@ uint64_t spending_source(const struct terms *own, uint64_t random);
 /* `source` is the number under which this process's usage is recorded in each account
  * (spending_source()). It must not be 0. */
 struct spending *spending_new(uint64_t source);
-/* Sets the source under which version 0.4.0 has saved this node's counts for header values. It was
- * the same for all processes of the node. */
-void spending_set_node(struct spending *s, uint64_t source);
 void spending_free(struct spending *s); /* accepts NULL */
 /* Makes spending_merge() trust the records of other nodes less (for kubernetes.api_policy_only). A
  * merge then ignores resets of accounts, and does not let a process's share of an account release

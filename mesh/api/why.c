@@ -175,8 +175,6 @@ api_requests(struct node *n, struct admin_call *c, const struct admin_request *r
     ask(n, c, r, NULL, false);
 }
 
-/* This is a route of its own, because a node of version 0.4.0 would ignore open=true, and list its
- * failures. It lacks this route, and so is reported as missing. */
 void
 api_open_requests(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
@@ -190,13 +188,6 @@ api_why(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     if (params_switch(c, r, "open", &is_open))
         ask(n, c, r, is_open ? "open-requests?" : "requests?", is_open);
-}
-
-/* Nodes of version 0.4.0 ask for the slowest requests under this route, with slow=true. */
-void
-api_slowest(struct node *n, struct admin_call *c, const struct admin_request *r)
-{
-    api_requests(n, c, r);
 }
 
 /* ---- tap ---- */

@@ -5,7 +5,8 @@
  *
  *     GET  /api/v1/limits[?service=&namespace=&value=]         {"limits": [...]}
  *     POST /api/v1/limits/reset?service=&limit=[&caller=...]   {"reset": [...], "asked", "missing"}
- *     GET  /api/v1/usage[?budget=&reset=]                      clocks and "cleared", for peers
+ *     GET  /api/v1/usage                                       clocks, for peers
+ *     POST /api/v1/cleared?budget=&reset=                      "cleared", for peers
  *     POST /api/v1/user-report                                 see keepers.h
  *     GET  /api/v1/user-sums?source=&reset=[&value=&caller=]   the sums of users, for peers */
 #include <inttypes.h>
@@ -397,18 +398,27 @@ cleared_of(const struct node *n, uint64_t id, enum budget_reset reset, bool with
 }
 
 void
-api_usage(struct node *n, struct admin_call *c, const struct admin_request *r)
+api_usage(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
 {
     struct budgets *b = feature_state(n, GROUP);
-    struct json_out *j = admin_json(c);
+
+    mesh_clock_put(&b->clock, admin_json(c));
+    admin_json_send(c);
+}
+
+void
+api_cleared(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct budgets *b = feature_state(n, GROUP);
     uint64_t id, reset;
 
-    mesh_clock_put(&b->clock, j);
-    if (read_number(r, "budget", &id) && read_number(r, "reset", &reset) &&
-        reset <= BUDGET_MONTHLY) {
-        json_ku64(j, "cleared", cleared_of(n, id, (enum budget_reset)reset, !r->limited));
-        keepers_hurry(&b->keepers); /* the resets of users come from there */
+    if (!read_number(r, "budget", &id) || !read_number(r, "reset", &reset) ||
+        reset > BUDGET_MONTHLY) {
+        admin_error(c, 400, "GS0400", NULL, "the parameters are budget= and reset=");
+        return;
     }
+    json_ku64(admin_json(c), "cleared", cleared_of(n, id, (enum budget_reset)reset, true));
+    keepers_hurry(&b->keepers); /* the resets of users come from there */
     admin_json_send(c);
 }
 
@@ -471,6 +481,7 @@ on_pause(struct gs_timer *timer)
 
     survey_free(t->survey);
     t->survey = survey_start(&t->node->peers, &(struct survey_options){ .path = t->path,
+                                                                        .is_post = true,
                                                                         .wait_ms = CONFIRM_WAIT_MS,
                                                                         .nodes_max = MEMBERS_MAX,
                                                                         .only_own_site = true,
@@ -533,7 +544,7 @@ confirm_reset(struct resetting *t, const struct rate_limit *budget)
     for (int is_limited = 0; is_limited <= 1; is_limited++)
         t->cleared[is_limited] = cleared_of(t->node, budget->id, budget->reset, !is_limited);
     t->until_ms = t->node->loop->now_ms + CONFIRM_MS;
-    t->path = gs_arena_printf(t->arena, MESH_CLOCK_PATH "?budget=%" PRIu64 "&reset=%u", budget->id,
+    t->path = gs_arena_printf(t->arena, "/api/v1/cleared?budget=%" PRIu64 "&reset=%u", budget->id,
                               budget->reset);
     gs_timer_init(&t->pause, on_pause);
     on_pause(&t->pause);

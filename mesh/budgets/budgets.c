@@ -635,8 +635,6 @@ budgets_new(struct node *n)
     gs_arena_init(&b->arena, NULL, 0, 4096);
     b->source = spending_source(&n->config->invite, gs_rng_seed_from_system());
     n->spending = spending_new(b->source);
-    spending_set_node(n->spending,
-                      spending_source(&n->config->invite, gs_hash(&n->id, sizeof(n->id), 0)));
     if (n->config->kubernetes.api_policy_only)
         spending_distrust(n->spending);
     mesh_clock_init(&b->clock, n, on_clock);

@@ -26,7 +26,6 @@
 static const struct {
     const char *key, *word, *text;
 } parts[] = {
-    { "held", "waiting", "waiting before the first attempt" }, /* from nodes of version 0.4.0 */
 #define X(name, key, word, text) { key, word, text },
 #include <gossamer/phases.def>
 #undef X

@@ -46,7 +46,7 @@ checksum(struct gs_slice bytes)
 
 /* ---- writing ---- */
 
-/* Version 0.4.0 has let a limited node set the bit itself, but such a block has no name. */
+/* The bit alone is no mark of a ban. The block must also have the name. */
 bool
 block_ban(struct block *b, const struct invite_bans *bans)
 {

@@ -6,7 +6,7 @@
  *     mark:   the name of the node | its length again | 0xff        (only in an open block)
  *
  * Numbers are LEB128. Names, and the list of a row's numbers, come after their length. No row
- * ends with 0xff, and version 0.4.0 skips the mark as an incomplete row. */
+ * ends with 0xff, so the last byte shows whether there is a mark. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -39,7 +39,7 @@ struct block {
 };
 
 /* This bit of block.calls marks a block whose invite was banned, and open_on then has the name of
- * that invite. Such a copy counts as the newest, also in version 0.4.0. So no node brings the
+ * that invite. Such a copy counts as the newest. So no node brings the
  * unmarked one back, even if the name is invited again, or the mesh has forgotten the invite. */
 #define BLOCK_BANNED (UINT64_C(1) << 63)
 

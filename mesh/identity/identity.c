@@ -278,7 +278,6 @@ identity_meta(const struct identity *i, struct codec_meta *out)
 
     keychain_meta(&i->keychain, out);
     out->identity[META_LEVEL] = i->level;
-    out->identity[META_PROVES_KEY] = i->level == TRUST_ISSUED;
     if (i->issued)
         out->identity[META_PRINCIPAL] =
             trust_principal_hash(gs_slice_str(credentials_principal(i->issued, NULL, id)));

@@ -500,7 +500,7 @@ invite_table_write(const struct invite_table *t, struct gs_buf *out)
         cursor_put_bytes(out, e->terms.text);
         cursor_put_bytes(out, gs_slice(e->joined.items, e->joined.count * sizeof(struct gs_id)));
     }
-    cursor_put_be(out, t->entries.count, 8); /* version 0.4.0 neither writes nor reads the rest */
+    cursor_put_be(out, t->entries.count, 8);
     for (size_t i = 0; i < t->entries.count; i++)
         cursor_put_be(out, t->entries.items[i].is_banned, 1);
 }
@@ -550,9 +550,8 @@ invite_table_read(struct gs_slice bytes, struct invite_table *out)
 }
 
 /* All tables without entries have the digest 1, whatever their other fields, because nodes without
- * invites have nothing to agree on. It leaves out is_banned, so that version 0.4.0 gets the same
- * digest. Between later versions that flag spreads anyway, because each ban hands out a new key
- * with the table. */
+ * invites have nothing to agree on. It leaves out is_banned. That flag spreads anyway, because each
+ * ban hands out a new key with the table. */
 uint64_t
 invite_table_digest(const struct invite_table *t)
 {

@@ -486,14 +486,12 @@ prepare(struct wrapper *w)
     w->caller = registration_of(a, &lease, NULL);
     if (!add(w, w->caller))
         return false;
-    /* A node of an earlier build does not report its user, and serves only its main port. */
-    proxy = node = tree_text_or(w->ask->root, "proxy", ":");
-    if (gs_slice_to_u64(gs_slice_str(tree_text_or(w->ask->root, "uid", "")), &w->port.node_uid))
-        proxy = gs_arena_printf(a, "127.0.0.1:%u", (unsigned)lease.port);
-    else
-        (void)fputs(
-            "gossamer: warning: until the node is upgraded, Java's calls count as its own\n",
-            stderr);
+    if (!gs_slice_to_u64(gs_slice_str(tree_text_or(w->ask->root, "uid", "")), &w->port.node_uid)) {
+        (void)cli_fail(CLI_REFUSED, "gossamer version", "exec: the node has not reported its user");
+        return false;
+    }
+    node = tree_text_or(w->ask->root, "proxy", ":");
+    proxy = gs_arena_printf(a, "127.0.0.1:%u", (unsigned)lease.port);
     set_environment(a, node, proxy, password);
     if (given.port == 0)
         return true;

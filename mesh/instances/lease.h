@@ -27,7 +27,7 @@ struct lease {
     uint64_t id;
     uint64_t cgroup; /* of the command; 0: not known */
     uint64_t uid;
-    uint64_t port; /* 0: the command is of an earlier build, which has no such listener */
+    uint64_t port; /* of the command's listener; 0: the registration names none */
     struct label *labels;
     uint32_t label_count;
 };

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/vec.h>
 
 #include "mesh/host/build_text.h"
@@ -206,6 +207,8 @@ read_meta(const struct roster *r, struct entry *e, const struct gossip_node *g)
     e->n.inbound = a.inbound;
     e->n.services = a.services;
     e->n.features = a.features;
+    /* Every build publishes its version. Without that, the features are not known either. */
+    e->n.is_incompatible = a.version.len > 0 && (a.features & META_REQUIRED) != META_REQUIRED;
     place = codec_place(e->n.has_meta ? &a : NULL, &g->terms);
     (void)snprintf(e->n.site, sizeof(e->n.site), "%s", place.site[0] ? place.site : r->o.site.ptr);
     e->n.is_in_other_site = strcmp(e->n.site, r->o.site.ptr) != 0;
@@ -236,7 +239,7 @@ roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, s
                             .cluster = gs_slice_str(cluster),
                             .site = gs_slice_str(c->site),
                             .services = (uint32_t)services,
-                            .features = META_KEEPS };
+                            .features = META_KEEPS | META_REQUIRED };
 
     memcpy(a.identity, identity, sizeof(a.identity));
     if (gs_addr_is_any(&mesh)) { /* a wildcard: use an address that others can reach */
@@ -324,6 +327,22 @@ log_change(const struct roster *r, const struct entry *e, const char *event, con
     journal_add(r->o.journal, wall_ms, GS_LOG_INFO, event, fields, count);
 }
 
+static void
+log_if_incompatible(const struct roster *r, const struct entry *e, uint64_t wall_ms)
+{
+    const struct journal_field fields[] = {
+        journal_text("name", e->n.name),
+        journal_text("version", e->n.version),
+        journal_text("commit", e->n.commit),
+        journal_text("hint", GS_SLICE("upgrade that node")),
+        journal_text("invite", e->n.terms.name),
+    };
+
+    if (e->n.is_incompatible && gossip_is_live(e->n.state))
+        journal_add(r->o.journal, wall_ms, GS_LOG_WARN, "member.incompatible", fields,
+                    GS_COUNT(fields) - !terms_are_limited(&e->n.terms));
+}
+
 struct former {
     enum gossip_state state; /* UNKNOWN: a new node */
     uint64_t boot;
@@ -403,6 +422,7 @@ roster_restore(struct roster *r, const struct gossip_node *g, uint64_t since_ms)
     set_state(e, g);
     e->up = gossip_is_live(g->state);
     check_duplicate_name(r, e, since_ms);
+    log_if_incompatible(r, e, gs_clock_wall_ms());
 }
 
 static void
@@ -411,6 +431,7 @@ on_node(struct roster *r, const struct gossip_event *event, uint64_t wall_ms)
     const struct gossip_node *g = &event->node;
     struct former was = { .state = GOSSIP_UNKNOWN };
     struct entry *e = find(r, &g->id);
+    bool is_reported = e && e->n.is_incompatible && gossip_is_live(e->n.state);
 
     if (e)
         was = (struct former){ e->n.state, e->n.boot, e->n.restarting, is_unchanged(e, g) };
@@ -422,6 +443,8 @@ on_node(struct roster *r, const struct gossip_event *event, uint64_t wall_ms)
         e->n.since_ms = wall_ms;
     set_state(e, g);
     log_node(r, e, &was, &event->sender, wall_ms);
+    if (!is_reported)
+        log_if_incompatible(r, e, wall_ms);
     check_duplicate_name(r, e, wall_ms);
 }
 

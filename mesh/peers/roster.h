@@ -33,7 +33,8 @@ struct roster_node {
     struct gs_slice cluster;
     struct gs_slice inbound; /* "10.0.0.1:4143"; empty: the node has no proxy */
     uint32_t services;
-    uint64_t features; /* the bits of enum meta_feature */
+    uint64_t features;    /* the bits of enum meta_feature */
+    bool is_incompatible; /* its build lacks a feature of META_REQUIRED */
     /* The terms of the invite with which the node has joined. Zeroed for a full node, which has
      * joined without an invite. */
     struct terms terms;

@@ -4,7 +4,7 @@
  *     GET  /api/v1/rollouts[?service=&namespace=]   their state, with the counts of all nodes
  *     POST /api/v1/rollouts/COMMAND                 {"service", "namespace"}; parameters as for
  *                                                   apply. COMMAND: pause, resume, promote or abort
- *     GET  /api/v1/rollout-counts[?by=NODE]         for other nodes: runs.h */
+ *     POST /api/v1/rollout-counts[?by=NODE]         for other nodes: runs.h */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -253,6 +253,7 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
         gather_start(n, c,
                      &(struct gather){ .list = "counts",
                                        .path = COUNTS_PATH,
+                                       .is_post = true,
                                        .only_own_site = true,
                                        .merge = merge_counts,
                                        .finish = finish_status,

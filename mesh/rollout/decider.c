@@ -522,6 +522,7 @@ ask_all(struct decider *d)
     d->survey = survey_start(&d->node->peers,
                              &(struct survey_options){ .path = path,
                                                        .wait_ms = ASK_MS,
+                                                       .is_post = true,
                                                        .only_own_site = true,
                                                        .nodes_max = decider_members(d->node),
                                                        .done = on_answers,

@@ -1,5 +1,5 @@
 /* runs.h - counts the requests and their results for each run of a rollout. This node's counts come
- * from its history. Other nodes send theirs in response to GET COUNTS_PATH, and all are added up:
+ * from its history. Other nodes send theirs in response to POST COUNTS_PATH, and all are added up:
  *
  *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...], "braked": [...]}]}
  *

@@ -110,27 +110,14 @@ read_details(const struct head *response, char text[static DETAILS_NODE_MAX])
     return gs_slice(text, len);
 }
 
-/* Version 0.4.0 does not send the reason's name. Its details are a flag, a blank, and the reason's
- * text. Remove this function once upgrades no longer begin at that version. */
-static bool
-is_in_details(const struct reason_info *info, struct gs_slice details)
-{
-    struct gs_slice flag = GS_SLICE("");
-
-    (void)gs_slice_cut(&details, ' ', &flag);
-    return info->status > 0 && gs_slice_eq(flag, gs_slice_str(info->flag)) &&
-           gs_slice_starts(details, gs_slice_str(info->text));
-}
-
 /* Returns REASON_NONE for a name that this version does not have. */
 static enum reason
-read_reason(const struct head *response, struct gs_slice details)
+read_reason(const struct head *response)
 {
     const struct field *name = head_find(response, GS_SLICE(LOCAL_REPLY_REASON));
 
-    for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++) {
-        if (name ? gs_slice_eq(name->value, gs_slice_str(reason_info(r)->name))
-                 : is_in_details(reason_info(r), details))
+    for (enum reason r = REASON_NONE + 1; name && r < REASON_COUNT; r++) {
+        if (gs_slice_eq(name->value, gs_slice_str(reason_info(r)->name)))
             return r;
     }
     return REASON_NONE;
@@ -143,7 +130,7 @@ details_from_node(struct exchange *x, const struct head *response)
     struct gs_slice details = read_details(response, text);
 
     x->result.details = details.len > 0 ? gs_arena_strdup(&x->arena, details) : NULL;
-    x->attempt.node_reason = (uint8_t)read_reason(response, details);
+    x->attempt.node_reason = (uint8_t)read_reason(response);
 }
 
 enum reason
@@ -155,7 +142,7 @@ details_of_refusal(const struct head *response, char out[static DETAILS_NODE_MAX
     enum reason r;
 
     text[read_details(response, text).len] = '\0';
-    r = read_reason(response, gs_slice_str(text));
+    r = read_reason(response);
     blank = strchr(text, ' ');
     /* Cut off the endpoint, because this node adds it again. */
     if ((endpoint = strstr(text, ", endpoint ")))

@@ -83,7 +83,7 @@ class Member(wire.Peer):
         super().__init__(credentials, f"127.{20 + number // 250}.{number % 250}.1")
         self.boot, self.written, self.queue = wire.now_ms(), 1, []
         self.ips = {}  # by service; an empty set stands for a tombstone
-        meta = wire.pack({1: "0.4.0", 3: f"{self.address[0]}:4143", 4: 50})
+        meta = wire.pack({1: "0.5.0", 3: f"{self.address[0]}:4143", 4: 50, 19: 2})  # 2: META_POSTS
         self.record = wire.record(wire.OWNER, wire.KIND_NODE, b"node", self.boot, 1, self.id,
                                   wire.pack({**wire.unpack(self.node_value), 3: meta}))
 

@@ -8,10 +8,9 @@ import http.server
 import json
 import os
 import pathlib
-import signal
 import select
+import signal
 import socket
-import socketserver
 import subprocess
 import sys
 import threading
@@ -356,22 +355,6 @@ def test_the_port_of_exec_is_confirmed_only_once_no_tunnel_leads_there(mesh):
         assert api.recv(99).startswith(b"HTTP/1.1 200")
         with pytest.raises(ConnectionResetError):
             tunnel.sock.recv(1)
-
-
-def test_exec_uses_the_main_port_of_an_older_node(mesh):
-    class OlderNode(http.server.BaseHTTPRequestHandler):
-        def do_POST(self):
-            self.rfile.read(int(self.headers.get("content-length", 0)))
-            body = b'{"proxy": "127.0.0.1:4140"}'
-            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
-
-        do_DELETE = do_POST
-
-    with socketserver.UnixStreamServer(str(mesh.folder / "older"), OlderNode) as node:
-        threading.Thread(target=node.serve_forever, args=[0.01], daemon=True).start()
-        out, err = cli("exec", "--socket", node.server_address, "--as", "a", "printenv", "http_proxy")
-        node.shutdown()
-    assert out.endswith("@127.0.0.1:4140\n") and "until the node is upgraded" in err
 
 
 def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):

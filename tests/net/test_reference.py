@@ -102,10 +102,12 @@ def examples(mesh):
     yield from get(a, "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
                    "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
                    "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
-                   "rollout-counts limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests slowest authz "
+                   "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz "
                    f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}")
     yield from get(b, "failed-checks own-load decisions")
     yield a, "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"), None
+    yield post("rollout-counts")
+    yield post("cleared?budget=1&reset=1")
     yield post("rollouts/abort?wait=60s", {"service": "web"})
     yield post("split?wait=60s", {"service": "web", "weights": [{"subset": "v1", "weight": 90}, {"subset": "v2", "weight": 10}]})
     yield post("limits/reset?service=llm&limit=each-agent")

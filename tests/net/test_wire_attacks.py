@@ -147,6 +147,17 @@ def test_an_object_at_the_highest_generation_can_be_corrected_and_deleted(t, sha
     wait_for("the deletion", lambda: texts(shared, name) == {None})
 
 
+def test_a_member_without_a_required_feature_is_named(mesh):
+    n = mesh.node()
+    with joined(with_key(mesh), n) as x:
+        value = wire.pack({**wire.unpack(x.node_value), 1: b"elder", 3: wire.pack({1: "0.1.0"})})
+        boot = wire.now_ms() + 1
+        x.deliver(n.gossip, {RECORDS: [wire.record(wire.OWNER, wire.KIND_NODE, b"node", boot, 1, x.id, value)],
+                             wire.CLAIMS: wire.claim(x.id, wire.ALIVE, boot, 1)})
+        wait_for("the log", lambda: n.logged("member.incompatible", name="elder"))
+        assert "incompatible with this one: elder" in str(n.api("GET", "check"))
+
+
 def test_a_starting_node_does_not_wait_for_the_rest_of_a_transaction(mesh):
     """The same happens without a lie, when the other object was deleted and its tombstone was dropped."""
     old = mesh.node()

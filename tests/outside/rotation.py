@@ -6,7 +6,6 @@
     spiffe   a real SPIRE with SVIDs of 20 s and a CA of 90 s; its server stops for a sixth of the time
     upgrade  a full and a limited node are taken over in turn, from --previous to this version and back.
              Then the mixed mesh runs for --pause seconds, the other nodes follow, and the key is rotated.
-             --previous is a build of commit 847d7a4a (version 0.4.0), the oldest one from which upgrades are supported
 
 Every 15 s one node restarts and one is taken over if they can, because open connections would hide a bad certificate.
 """

@@ -31,10 +31,10 @@ MARK = "forged"  # is in each valid item, so that the operator can see that such
 KIND_ENDPOINTS, ENDPOINTS_PORT, ENDPOINTS_MORE = 32, 3, 5
 ENDPOINTS_INSTANCES, INSTANCE_ADDRESS, INSTANCE_SLOTS = 2, 1, 8
 # The routes of mesh/api/routes.def that a limited node may use, and some that it may not.
-ALLOWED = ("digest", "usage", "usage?budget=1&reset=1", "ports?node={id}", "issuer-keys?source=1",
+ALLOWED = ("digest", "usage", "ports?node={id}", "issuer-keys?source=1",
            "confirm?wait=0&owner={id}&list={versions}")
-FORBIDDEN = ("requests", "open-requests", "slowest", "journal", "traffic/stat", "decisions", "tapped?id=1", "failed-checks", "members",
-             "load", "own-load", "rollout-counts", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why",
+FORBIDDEN = ("requests", "open-requests", "journal", "traffic/stat", "decisions", "tapped?id=1", "failed-checks", "members",
+             "load", "own-load", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why",
              "user-sums", "cost-totals", "cost-days")
 
 REQUEST = {"time": "2099-01-01T00:00:00.000Z", "at": "n1", "direction": "outbound", "id": "#", "caller": "node/n1",

@@ -192,26 +192,6 @@ a_list_frees_a_full_quota(void **state)
     cores_free(c);
 }
 
-static void
-no_list_is_written_while_an_older_node_runs(void **state)
-{
-    struct cores *c = begin();
-    struct store_use *use = &c->at[OWNER].g->records.store.use[GOSSIP_OWNER];
-
-    (void)state;
-    members_find(&c->at[OWNER].g->members, &c->at[2].id)->has_key_lists = false;
-    core_put_own(c, OWNER, "goes", NULL);
-    cores_run(c, LISTED_MS);
-    assert_int_equal(tombstones(c, 0), 1);
-    core_kill(c, 2, false); /* it may return, so it counts until tombstones pile up */
-    cores_run(c, LISTED_MS);
-    assert_int_equal(tombstones(c, 0), 1);
-    use->tombstones += KEY_LIST_TOMBSTONES_MAX;
-    assert_true(self_write_list(c->at[OWNER].g, c->now_ms));
-    use->tombstones -= KEY_LIST_TOMBSTONES_MAX;
-    end(c);
-}
-
 /* The list leaves a tombstone with its own version, until the deletion is reported. Some of the
  * values lose against that tombstone. */
 static void
@@ -255,7 +235,6 @@ main(void)
         cmocka_unit_test(a_new_boot_keeps_a_key_that_the_former_list_lacks),
         cmocka_unit_test(the_owner_corrects_a_forged_list),
         cmocka_unit_test(a_list_frees_a_full_quota),
-        cmocka_unit_test(no_list_is_written_while_an_older_node_runs),
         cmocka_unit_test(a_record_with_the_version_of_the_list_leaves_no_tombstone),
         cmocka_unit_test(a_node_that_leaves_leaves_no_tombstones),
     };

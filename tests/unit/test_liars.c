@@ -268,7 +268,8 @@ forged_services(void **state)
     assert_int_equal(counters(c, 0).records, 2 + OWNER_RECORDS_MAX);
     core_put_own(c, 1, "service", "v");
     cores_run(c, 15000);
-    assert_int_equal(counters(c, 0).records, 4);
+    assert_non_null(key_list_find(&c->at[0].g->records.store, &c->at[1].id));
+    assert_int_equal(counters(c, 0).records, 5); /* three nodes, the service and that list */
     assert_true(counters(c, 0).tombstones <= OWN_TOMBSTONES_MAX);
     assert_true(roots_equal(c, 0));
     cores_free(c);

@@ -316,7 +316,7 @@ a_full_node_counts_what_it_denies(void **state)
                                     &(struct gossip_op){ CORES_KIND, GS_SLICE("shop/db") }, &result,
                                     NULL),
                      GS_E_DENIED);
-    /* Version 0.4.0 would evict a limited node that has a key list. */
+    /* No invite allows a key list. */
     assert_false(self_write_list(a.c->at[L2].g, a.c->now_ms));
     assert_false(terms_allow_record(&a.c->at[L2].g->senders.terms, KEY_LIST_KEY));
     assert_int_equal(gossip_forget(a.c->at[L2].g, 1, &a.c->at[L3].id), GS_E_DENIED);

@@ -216,7 +216,8 @@ metadata_is_decoded(void **state)
 {
     static const struct codec_meta meta = { .version = GS_SLICE("9.9"),
                                             .inbound = GS_SLICE("1.2.3.4:5"),
-                                            .services = 7 };
+                                            .services = 7,
+                                            .features = META_REQUIRED };
     struct world *w = *state;
     struct gossip_node n = node(1, "n1", GOSSIP_ALIVE);
     const struct roster_node *r;

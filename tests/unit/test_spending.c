@@ -785,31 +785,6 @@ a_release_after_a_reset_hides_no_call_in_flight(void **state)
 }
 
 static void
-the_increments_of_the_former_version_count_once(void **state)
-{
-    struct gs_buf former = { .max = 4096 }, saved = former;
-
-    (void)state;
-    put_share("a=u", 9, 10, 0, &former);
-    put_share("a=u", 9, 5, 0, &former);
-    put_share("a=u", 11, 100, 0, &former); /* of another node */
-    for (uint64_t source = 1; source <= 5; source += 2) {
-        struct spending *s = spending_new(source);
-
-        spending_set_node(s, 9);
-        assert_true(spending_merge(s, gs_buf_slice(&former))); /* as a gossip record */
-        spending_load_values(s, gs_buf_slice(&former), true, 0);
-        spending_load_values(s, gs_buf_slice(&saved), true, 0);
-        assert_int_equal(row_of(s, "a=u").used, 15);
-        gs_buf_clear(&saved);
-        spending_save_values(s, true, &saved);
-        spending_free(s);
-    }
-    gs_buf_fini(&former);
-    gs_buf_fini(&saved);
-}
-
-static void
 a_value_is_safe_to_show(void **state)
 {
     static const char *const rows[][3] = {
@@ -886,7 +861,6 @@ main(void)
         cmocka_unit_test(a_release_after_a_reset_hides_no_call_in_flight),
         cmocka_unit_test(nobody_fills_a_keeper),
         cmocka_unit_test(only_a_ban_lowers_the_sum_from_a_keeper),
-        cmocka_unit_test(the_increments_of_the_former_version_count_once),
         cmocka_unit_test(a_void_share_counts_only_for_a_distrustful_node),
         cmocka_unit_test(callers_that_invent_values_leave_room_for_others),
         cmocka_unit_test(a_value_is_safe_to_show),

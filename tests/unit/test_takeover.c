@@ -92,7 +92,7 @@ read_instance(const struct gs_buf *bytes)
     return (struct local_instance *)(uintptr_t)m.go.former.services.items[0].instances;
 }
 
-/* They are appended to the message only if an instance has any, as version 0.4.0 does it. */
+/* They are appended to the message only if an instance has any. */
 static void
 models_and_slots_are_handed_over(void **state)
 {

@@ -29,9 +29,6 @@
 /* So long after a node has deleted one of its records, for example because a pod has left, it
  * replaces its tombstones with one list of its live records. */
 #define KEY_LIST_AFTER_MS 60000
-/* Nodes keep their tombstones while a member runs version 0.4.0. If that member is a limited node
- * or is away, they do so only until the mesh has this many. */
-#define KEY_LIST_TOMBSTONES_MAX 4096
 #define OWNER_RECORDS_MAX 2048 /* records about one node: twice the services that it can have */
 /* Exported Services that a Node publishes for the VMs of its site, without having a pod of them. */
 #define CLUSTER_EXPORTS_MAX 512

@@ -196,6 +196,22 @@ put_sites(struct check_lines *l, const struct node *n)
 }
 
 static void
+put_incompatible(struct check_lines *l, const struct node *n)
+{
+    struct check_names names = { .count = 0 };
+    const struct roster_node *m;
+
+    for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
+        if (m->is_incompatible && gossip_is_live(m->state))
+            check_names_add(&names, "%.*s", GS_SLICE_FMT(m->name));
+    }
+    if (names.count > 0)
+        check_put(l, "mesh", "incompatible", CHECK_WARNING, "upgrade those nodes",
+                  "these nodes run a build that is incompatible with this one: %s",
+                  check_names_text(&names));
+}
+
+static void
 put_exports(struct check_lines *l, const struct node *n)
 {
     struct check_names unshared = { .count = 0 };
@@ -217,6 +233,7 @@ check_membership_put(struct check_lines *l, const struct node *n, const struct c
 {
     put_addresses(l, n);
     put_collisions(l, n, v);
+    put_incompatible(l, n);
     put_sites(l, n);
     put_exports(l, n);
 }

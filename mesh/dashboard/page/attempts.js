@@ -59,9 +59,9 @@ export function openCalls(requests) {
   return [...calls.filter((r) => !r.only_listens), ...calls.filter((r) => r.only_listens)];
 }
 
-// The members of `spent_ms`, as in include/gossamer/phases.def. Only nodes of version 0.4.0 report the first one.
+// The members of `spent_ms`, as in include/gossamer/phases.def.
 const PARTS = [
-  ['held', 'waiting before the first attempt'], ['delay', 'in a delay that a rule has injected'],
+  ['delay', 'in a delay that a rule has injected'],
   ['lists', 'waiting for the lists of models'], ['paused', 'waiting between attempts'],
   ['bids', 'waiting for the bids of instances'], ['keys', "waiting for the keys of the token's issuer"],
   ['queued', 'waiting for a slot of the instance'], ['knock', 'testing whether NetworkPolicy allows the connection'],

@@ -50,18 +50,20 @@ enum meta_identity {
      * key, but they do have the gossip keys. */
     META_GOSSIP_PROOF,
     META_NEXT_GOSSIP_PROOF,
-    /* 1 if the node uses issued certificates, and its handshakes with them prove its node id.
-     * Only nodes of version 0.4.0 read this. Without it, they would not demand the proof. */
-    META_PROVES_KEY,
+    META_RETIRED, /* unused; it keeps the numbers of the fields after it */
     /* The invite_table_digest() of the node's table of invites. Only full nodes publish it. */
     META_INVITES,
     META_IDENTITY_FIELDS,
 };
 
-/* What a node's build can do that version 0.4.0 could not. Never change or reuse a bit. */
+/* What a node's build can do. Never change or reuse a bit. */
 enum meta_feature {
     META_KEEPS = 1 << 0, /* it takes reports as a keeper (mesh/budgets/keepers.h) */
+    META_POSTS = 1 << 1, /* it uses POST for the counts of rollouts and for resets of budgets */
 };
+/* A member that lacks one of these features is reported as incompatible. If you change what nodes
+ * send each other, and do not support the former way, add a bit here. */
+#define META_REQUIRED META_POSTS
 
 struct codec_meta {
     struct gs_slice version, commit, zone, inbound, cluster, site; /* empty: not published */

@@ -389,15 +389,8 @@ spending_new(uint64_t source)
 
     GS_ASSERT(source != RESET);
     GS_ASSERT(pthread_mutex_init(&s->lock, NULL) == 0);
-    s->source = s->node_source = source;
+    s->source = source;
     return s;
-}
-
-void
-spending_set_node(struct spending *s, uint64_t source)
-{
-    GS_ASSERT(source != RESET && s->values.count == 0);
-    s->node_source = source;
 }
 
 void

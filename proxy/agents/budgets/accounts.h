@@ -28,7 +28,7 @@
  * receiver. Its number VOIDED is the account's `voided`, and RESERVED has the sum TRUSTED. */
 #define SUMS 2
 #define VOIDED RELEASED
-/* In a reset, this number is the sum TRUSTED at that time, plus 1. Version 0.4.0 leaves it 0. */
+/* In a reset, this number is the sum TRUSTED at that time, plus 1; 0: the reset lacks it. */
 #define RESET_TRUSTED RELEASED
 /* How long an account is kept after its time window has ended. The margin is needed because the
  * clocks of nodes differ, and because a stream may end after the window. */
@@ -40,8 +40,7 @@
 
 /* The counters of a share, which is the part of an account that one process or node has charged.
  * They only grow, so the amount that is reserved now is RESERVED - RELEASED. A share of a limited
- * node is *void* if its REFUSED is NUMBER_MAX. That mark wins every merge, and earlier builds pass
- * it on. */
+ * node is *void* if its REFUSED is NUMBER_MAX. That mark wins every merge. */
 enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 #define TRUSTED NUMBERS /* one more sum of an account: what full nodes have CHARGED */
 
@@ -112,7 +111,7 @@ struct group_count {
 
 struct spending {
     pthread_mutex_t lock;
-    uint64_t source, node_source;
+    uint64_t source;
     _Atomic int64_t offset_ms;
     _Atomic bool is_confirmed;
     bool distrusts;

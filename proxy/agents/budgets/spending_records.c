@@ -151,9 +151,8 @@ spending_merge_if(struct spending *s, struct gs_slice record,
         return false;
     /* Lock for each share, so that workers never wait for a whole record. */
     for (c.rest = record; next_entry(&c, &e);) {
-        /* Version 0.4.0 has gossiped the shares of values. A node of that version reports them
-         * after its upgrade, but it has their resets only in its records. */
-        if (accounts_key_has_value(e.key) && e.share.source != RESET)
+        /* The accounts of values go to the keepers, and never into gossip. */
+        if (accounts_key_has_value(e.key))
             continue;
         /* By voiding its own shares, a limited node would make room for more. */
         if (counts && (accounts_is_void(&e.share) || !counts(arg, gs_get_be(e.key.ptr, 8))))
@@ -511,8 +510,7 @@ spending_merge_sums(struct spending *s, struct gs_slice sums)
 
 /* ---- the accounts of values: on disk ----
  *
- * Version 0.4.0 has saved increments of one share for the whole node. To tell the two apart, shares
- * now follow two zero bytes, at which that version stops reading. */
+ * The shares follow two zero bytes, which identify the format. */
 
 void
 spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out)
@@ -524,26 +522,20 @@ spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out)
     }
 }
 
-/* Increments of another node are ignored. They come from a copy of that node's state directory. */
 void
 spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved, uint64_t now_ms)
 {
-    bool has_increments = !gs_slice_starts(bytes, gs_slice("\0", 2));
+    struct cursor c = { bytes };
     struct entry e;
 
-    for (struct cursor c = { has_increments ? bytes : gs_slice_from(bytes, 2) };
-         next_value(&c, &e);) {
-        const struct share *former;
+    if (cursor_be(&c, 2) != 0)
+        return;
+    while (next_value(&c, &e)) {
         bool is_all_saved;
 
         pthread_mutex_lock(&s->lock);
         is_all_saved = is_saved && s->saved == s->changes.last;
-        former =
-            has_increments ? accounts_find_share(accounts_find(s, e.key), e.share.source) : NULL;
-        for (unsigned i = 0; former && i < NUMBERS; i++)
-            e.share.n[i] += former->n[i];
-        if (accounts_is_current(s, e.key, now_ms, 0) &&
-            (!has_increments || e.share.source == s->node_source))
+        if (accounts_is_current(s, e.key, now_ms, 0))
             merge_entry(s, &e);
         s->saved = is_all_saved ? s->changes.last : s->saved;
         pthread_mutex_unlock(&s->lock);

@@ -507,7 +507,7 @@ rollout_decisions(struct mesh *m)
     expect(m, rollout_is(m, "running"));
     mesh_run(m, 20 * SECOND);
     expect(m, role == FULL || shows(m, 1, "/api/v1/rollouts", "\"decider\":\"n0\""));
-    run = strstr(operator_get(&m->nodes[0], "/api/v1/rollout-counts"), "\"run\":");
+    run = strstr(operator_command(&m->nodes[0], "/api/v1/rollout-counts"), "\"run\":");
     (void)text_of(lie, "{\"counts\":[{%.*s,\"decisions\":99}]}", (int)strcspn(run, ","), run);
     for (uint32_t i = 1; i <= 2; i++)
         process_respond_with(at(m, i), lie);

@@ -78,6 +78,11 @@ respond(struct gs_timer *t)
 }
 
 static void
+on_data(struct side *to GS_UNUSED, struct gs_slice bytes GS_UNUSED)
+{
+}
+
+static void
 on_end(struct side *to)
 {
     (void)to;
@@ -152,7 +157,9 @@ struct side *
 __wrap_mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct head *h,
                      struct side *response)
 {
-    static const struct side_ops ops = { .end = on_end, .reset = on_reset, .resume = on_resume };
+    static const struct side_ops ops = {
+        .data = on_data, .end = on_end, .reset = on_reset, .resume = on_resume
+    };
     uint32_t number = to->node.bytes[4] * 256u + to->node.bytes[5];
     struct responder *r;
 
@@ -175,7 +182,8 @@ static void
 add_members(struct mesh *m, uint32_t first, uint32_t last, const char *terms)
 {
     const struct codec_meta meta = { .version = GS_SLICE("1"),
-                                     .inbound = GS_SLICE("10.9.9.9:4143") };
+                                     .inbound = GS_SLICE("10.9.9.9:4143"),
+                                     .features = META_REQUIRED };
     struct gossip_node g = { .id = { MARK }, .state = GOSSIP_ALIVE };
     struct gs_buf bytes;
     char name[16];
@@ -384,7 +392,7 @@ one_node_decides_about_a_rollout(struct mesh *m)
                   "spec: { host: tools, to: v2 } }");
     mesh_until(m, a.over);
     mesh_run(m, 100 * MS);
-    run = strstr(operator_get(&m->nodes[0], "/api/v1/rollout-counts"), "\"run\":");
+    run = strstr(operator_command(&m->nodes[0], "/api/v1/rollout-counts"), "\"run\":");
     (void)snprintf(crowd.run, sizeof(crowd.run), "%.*s", (int)strcspn(run, ","), run);
     mesh_run(m, 40 * SECOND);
     decider = crowd.counts[1] > 0;

@@ -186,3 +186,13 @@ apply(struct node *n, const char *yaml)
         ;
     return a.status;
 }
+
+const char *
+operator_command(struct node *n, const char *path)
+{
+    struct apply a = { NULL };
+
+    operator_post(&a, n, path, "{}");
+    mesh_until(n->mesh, a.over);
+    return operator_response();
+}

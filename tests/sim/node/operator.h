@@ -24,6 +24,7 @@ void operator_ask(struct apply *a, struct node *n, const char *path); /* the sam
 const char *operator_response(void);
 /* Runs time until there is a response, which is valid until the next call. */
 const char *operator_get(struct node *n, const char *path);
+const char *operator_command(struct node *n, const char *path); /* the same with POST */
 /* The status of a GET through the proxy. No oracle follows it, and nothing of it is kept. */
 unsigned operator_call(struct node *n, const char *host);
 const char *operator_fetch(struct node *n, const char *host, const char *path); /* its response */

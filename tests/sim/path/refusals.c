@@ -162,7 +162,7 @@ in_the_middle_of_a_body(struct mesh *m)
     "say:HTTP/1.1 503 S\r\n$gossamer-outcome: unknown\r\n" fields                                  \
     "proxy-status: gossamer; details=\"" details "\"\r\ncontent-length: 0\r\n\r\n"
 
-/* The name of the reason decides, whatever the text says. Version 0.4.0 sends only the text. */
+/* The name of the reason decides, whatever the text says. */
 static void
 the_reason_has_a_name(struct mesh *m)
 {
@@ -175,7 +175,7 @@ the_reason_has_a_name(struct mesh *m)
     for (size_t i = 0; i < GS_COUNT(scripts); i++) {
         meet(m, &(struct peer_script){ .at_request = scripts[i] }, true,
              &(struct outcome){ 503, 0 });
-        expect(m, node_stat(&m->nodes[0]).reasons[REASON_UPSTREAM_RESET] == i + 1);
+        expect(m, node_stat(&m->nodes[0]).reasons[REASON_UPSTREAM_RESET] == 1);
     }
     local_reply_build(&(struct local_reply){ REASON_NO_SLOT, .via = "v", .outcome = "unknown" },
                       &own);
