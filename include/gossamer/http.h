@@ -184,6 +184,11 @@ struct http_server_options {
     void (*hand_over)(struct http_handler *handler, int fd, const char *tunnel);
 };
 
+/* May an upload go on waiting, after the upstream has read none of it for blocked_ms? The default
+ * of body_idle_ms is meant for clients. It holds for the upstream only if an operator has set it,
+ * which stream_idle_ms shows. */
+bool http_waits_for_upstream(const struct http_server_options *o, uint64_t blocked_ms);
+
 /* Serves HTTP/1.x on an accepted descriptor. The options are borrowed until the connection closes.
  * The new connection's struct conn is added to the list `conns`. */
 struct server_conn;

@@ -245,6 +245,7 @@ on_head(void *sink, struct head *h)
     c->response_state = RESPONSE_AWAITED;
     c->request_state = REQUEST_RECEIVING;
     c->expects_100 = h->expects_100;
+    c->is_paused = false;
     c->input_ms = c->loop->now_ms;
     server_arm_busy(c, h->framing != FRAMING_NONE ? c->opts->body_idle_ms : 0);
     if (c->conn.destination || h->is_connect)
@@ -461,7 +462,12 @@ response_room(struct side *to)
 static void
 response_resume(struct side *to)
 {
-    stream_resume(conn_of(to)->conn.stream);
+    struct server_conn *c = conn_of(to);
+
+    if (c->is_paused)
+        c->input_ms = c->loop->now_ms;
+    c->is_paused = false;
+    stream_resume(c->conn.stream);
 }
 
 static struct conn *
@@ -487,6 +493,7 @@ static size_t
 sink_room(void *sink)
 {
     struct server_conn *c = sink;
+    size_t room;
 
     switch ((enum conn_state)c->fsm.state) {
     case CONN_IDLE:
@@ -503,7 +510,9 @@ sink_room(void *sink)
         c->is_last = false;
         if (c->request_state == REQUEST_ENDED || !c->request || c->pipelined.len > 0)
             return 0;
-        return side_room(c->request);
+        room = side_room(c->request);
+        c->is_paused = room == 0;
+        return room;
     case CONN_LINGER:
         return LOOP_SCRATCH_BYTES;
     default:

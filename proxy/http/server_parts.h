@@ -47,6 +47,7 @@ struct server_conn {
     bool handing_over;
     bool is_adopted;  /* the connection is from another process, which may have served requests */
     bool expects_100; /* the client sends the body after an interim response */
+    bool is_paused;   /* the handler had no room for the body, and has not resumed since */
     bool feeding;     /* inside h1_feed */
     bool shut;        /* the client has sent FIN, and waits for responses */
     bool eof;         /* The client has sent FIN, and all of its input was read. */

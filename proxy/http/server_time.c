@@ -58,6 +58,12 @@ server_is_abandoned(const struct server_conn *c)
     return owes && !c->switched && !has_just_sent(c) && stream_peer_left(c->conn.stream);
 }
 
+bool
+http_waits_for_upstream(const struct http_server_options *o, uint64_t blocked_ms)
+{
+    return o->stream_idle_ms == 0 && blocked_ms < UPLOAD_BLOCKED_MS;
+}
+
 static void
 body_timer(struct server_conn *c)
 {
@@ -79,9 +85,13 @@ body_timer(struct server_conn *c)
         return;
     }
     /* If the handler has no room, the upstream has stopped reading, so the client is not to
-     * blame. */
-    if (c->request && side_room(c->request) == 0)
+     * blame. That also holds if it has a little room again, but too little to resume. */
+    if (c->request && (c->is_paused || side_room(c->request) == 0))
         why = REASON_RESPONSE_TIMEOUT;
+    if (why == REASON_RESPONSE_TIMEOUT && http_waits_for_upstream(c->opts, idle)) {
+        server_arm_busy(c, c->opts->body_idle_ms);
+        return;
+    }
     if (c->response_state == RESPONSE_AWAITED)
         server_reset_request(c, why);
     else

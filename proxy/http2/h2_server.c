@@ -205,9 +205,13 @@ on_sweep(struct gs_timer *t)
     GS_DEBUG_ASSERT((h2_check(m), true));
     gs_loop_arm(m->loop, t, SWEEP_MS);
     GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
-        if (hs->idle_ms > 0 && now - hs->moved_ms >= hs->idle_ms &&
-            h2_request_stalled_by(hs) != REASON_NONE)
-            h2_request_cancel(hs, h2_request_stalled_by(hs));
+        uint64_t idle_ms = now - hs->moved_ms;
+        enum reason why =
+            hs->idle_ms > 0 && idle_ms >= hs->idle_ms ? h2_request_stalled_by(hs) : REASON_NONE;
+
+        if (why != REASON_NONE &&
+            !(why == REASON_RESPONSE_TIMEOUT && http_waits_for_upstream(c->opts, idle_ms)))
+            h2_request_cancel(hs, why);
     }
     if (m->awaits_ping && h2_running(m) && now - c->retired_ms >= H2_GOAWAY_MS)
         h2_wire_goaway(m);

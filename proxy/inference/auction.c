@@ -18,6 +18,7 @@
 /* A request that waits for a warm instance moves to a cold one only after this time for each block
  * that it would lose. That is what bid_cost() accepts, if a GPU reads 20,000 tokens a second. */
 #define PATIENCE_MS_PER_BLOCK 150
+#define PATIENCE_MAX_MS 30000
 
 struct bidder {
     struct side response;
@@ -385,7 +386,7 @@ move_if_free(struct auction *a, const struct bid *b)
     uint64_t lost_blocks = a->seen_blocks > seen_blocks ? a->seen_blocks - seen_blocks : 0;
     uint64_t waited_ms = wait_us(x->placement, x->worker->loop->now_ns) / 1000;
     bool is_overdue =
-        waited_ms >= lost_blocks * PATIENCE_MS_PER_BLOCK || waited_ms >= SLOT_WAIT_MS / 2;
+        waited_ms >= lost_blocks * PATIENCE_MS_PER_BLOCK || waited_ms >= PATIENCE_MAX_MS;
 
     if (!can_leave(x) || b->position > 0 || !is_overdue)
         return false;

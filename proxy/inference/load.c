@@ -347,7 +347,7 @@ load_retry_after_s(const struct stay *s)
     double ns = l->call_ns * l->queue.waiting / (l->queue.slots ?: 1);
 
     unlock(t);
-    return (uint32_t)fmin(ns / 1e9, SLOT_WAIT_MS / 1000 - 1) + 1;
+    return (uint32_t)fmin(ns / 1e9, SLOT_RETRY_AFTER_MS / 1000 - 1) + 1;
 }
 
 /* ---- the speed of an instance ---- */

@@ -158,6 +158,8 @@ on_connected(void *sink)
         stream_keep_alive(u->stream, u->probes ? &u->probing : NULL);
     if (u->protocol->fallback && tls_is_used(u->stream) && !tls_chose_http2(u->stream))
         u->protocol = u->protocol->fallback;
+    if (u->idle_ms == 0 && u->dial && tls_is_used(u->stream))
+        u->idle_ms = u->protocol->streams > 1 ? POOL_HTTP2_TLS_IDLE_MS : POOL_TLS_IDLE_MS;
     u->started = true;
     u->protocol->start(u);
 }
@@ -337,8 +339,7 @@ upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_optio
     u->is_tunnel = o->tunnel_key != 0;
     u->usage = o->usage;
     u->idle_since_ms = w->loop->now_ms;
-    u->idle_ms =
-        policy->idle_ms == 0 && o->dial && o->dial->tls ? POOL_TLS_IDLE_MS : policy->idle_ms;
+    u->idle_ms = policy->idle_ms;
     u->expires_ms = policy->lifetime_ms > 0 ? w->loop->now_ms + policy->lifetime_ms : 0;
     u->streams_limit = o->is_exclusive ? 1 : policy->streams_max;
     u->has_large_heads = o->head_kib > 0;

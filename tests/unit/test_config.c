@@ -425,7 +425,7 @@ test_defaults(void **state)
     assert_int_equal(config->timeouts.head_ms, 10000);
     assert_int_equal(config->timeouts.body_idle_ms, 60000);
     assert_int_equal(config->timeouts.response_ms, 0);
-    assert_int_equal(config->timeouts.idle_ms, 60000);
+    assert_int_equal(config->timeouts.idle_ms, 62 * 60000);
     assert_int_equal(config->timeouts.drain_ms, 30000);
     assert_int_equal(config->identity.mode, CONFIG_IDENTITY_MESH);
     assert_int_equal(config->capture.range.base.ip[0], 240);

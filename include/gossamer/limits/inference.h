@@ -15,9 +15,10 @@
 
 /* ---- slots ---- */
 /* A request that has waited this long for a slot gets 503. If its route has a timeout, that applies
- * instead, up to SLOT_WAIT_MAX_MS. */
-#define SLOT_WAIT_MS 60000
-#define SLOT_WAIT_MAX_MS 3600000 /* the longest wait for a slot, whatever the route's timeout is */
+ * instead, up to SLOT_WAIT_MAX_MS. The SDKs of OpenAI and Anthropic wait just as long. */
+#define SLOT_WAIT_MS 600000
+#define SLOT_RETRY_AFTER_MS 60000 /* the longest Retry-After of that 503; SDKs ignore longer ones */
+#define SLOT_WAIT_MAX_MS 3600000  /* the longest wait for a slot, whatever the route's timeout is */
 /* Requests that wait for one instance. Beyond that, the caller with the most loses its newest. */
 #define SLOT_WAITING_MAX 1024
 

@@ -40,6 +40,9 @@
 #define OUTLIER_MAX_PERCENT 30
 /* The default for that percentage if the policy has outlierDetection; as in Istio. */
 #define OUTLIER_WRITTEN_PERCENT 10
+/* How long an upload waits for a server that does not read it, unless timeouts.body_idle is set. A
+ * server that works on one call at a time reads a large prompt only when its turn has come. */
+#define UPLOAD_BLOCKED_MS 900000
 #define EXCHANGE_ARENA_BYTES 2048 /* memory that a request can use without another allocation */
 /* Finished exchanges (the state of one request) that a worker keeps for reuse. */
 #define EXCHANGES_KEPT_MAX 256
@@ -132,9 +135,12 @@
 /* How long an idle connection stays in the pool. That is shorter than the keep-alive timeout of
  * common servers. */
 #define POOL_IDLE_MS 1500
-/* Replaces POOL_IDLE_MS with TLS. It is longer, because a new handshake with a distant server is
- * slow. */
-#define POOL_TLS_IDLE_MS 20000
+/* Replaces POOL_IDLE_MS with TLS. It is longer, because a new handshake is slow, but still below
+ * the 5 s after which uvicorn and Node.js close. */
+#define POOL_TLS_IDLE_MS 4000
+/* Replaces POOL_IDLE_MS with HTTP/2 over TLS. The load balancers in front of such servers often
+ * close after a minute. */
+#define POOL_HTTP2_TLS_IDLE_MS 20000
 /* Replaces POOL_IDLE_MS with HTTP/2. It can be long, because an HTTP/2 server announces that it
  * closes a connection. */
 #define POOL_HTTP2_IDLE_MS 60000

@@ -397,6 +397,36 @@ a_cool_down_moves_no_conversation(struct mesh *m)
     expect(m, went_straight_to(continue_conversation(m, &t), t.at));
 }
 
+/* ---- the node's own time limits ---- */
+
+/* The server is busy with another call, and reads nothing for minutes. */
+static void
+a_prompt_waits_for_a_busy_server(struct mesh *m)
+{
+    struct gs_loop *server = m->instances[0].loop;
+    const struct call *c;
+
+    converge_within(m, 10 * SECOND);
+    loop_freeze(server, true);
+    c = ask_start(m, POST(.body = 8 << 20));
+    mesh_run(m, (UPLOAD_BLOCKED_MS - 300000) * MS);
+    burst(m, 4, POST(.body = 8 << 20));
+    mesh_run(m, 400 * SECOND);
+    expect(m, c->status == 504);
+    loop_freeze(server, false);
+    expect(m, finish(m) == 1);
+}
+
+static void
+a_fan_out_waits_for_one_slot(struct mesh *m)
+{
+    m->instances[0].slots = 1;
+    whole_publish(m);
+    burst(m, 50, POST(.how = "late:2000"));
+    mesh_run(m, 90 * SECOND);
+    expect(m, m->calls_open > 0 && finish(m) == 0);
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "pace." #run, run, .where = place, .setup = { WHOLE, .workers = 4, __VA_ARGS__ }           \
@@ -423,5 +453,8 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
     SCENARIO(a_cool_down_moves_no_conversation, ONLY_THERE),
+    SCENARIO(a_prompt_waits_for_a_busy_server, ONLY_THERE, .instances = 1,
+             .clients = MIXED_CLIENTS),
+    SCENARIO(a_fan_out_waits_for_one_slot, ONLY_THERE, .instances = 1),
     { NULL },
 };

@@ -226,7 +226,7 @@ callers_take_turns(struct mesh *m)
 /* ---- the end of a wait ---- */
 
 /* So many requests would eject the instance if they counted as its failures. The last one is too
- * large to finish its upload, so it also reaches timeouts.body_idle. */
+ * large to finish its upload. */
 static void
 expect_refusals_after(struct mesh *m, uint64_t ms)
 {
@@ -263,7 +263,7 @@ a_timeout_extends_the_wait(struct mesh *m)
     struct call *c;
 
     use_slots(m, 1);
-    expect(m, apply(&m->nodes[0], RULE("timeout: 600s")) == 200);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 3000s")) == 200);
     occupy(m);
     c = enqueue(m, &(struct ask){ .method = "POST", .body = 1 << 20 });
     mesh_run(m, 3 * SLOT_WAIT_MS * MS);
@@ -414,7 +414,7 @@ a_paused_upload_resumes(struct mesh *m)
     struct call *c;
 
     use_slots(m, 1);
-    expect(m, apply(&m->nodes[0], RULE("timeout: 600s")) == 200);
+    expect(m, apply(&m->nodes[0], RULE("timeout: 3000s")) == 200);
     occupy(m);
     c = enqueue(m, &(struct ask){ .method = "POST", .body = 1 << 20, .pauses_ms = 1000 });
     mesh_run(m, 500 * MS);
