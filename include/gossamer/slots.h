@@ -60,6 +60,7 @@ struct slot_evidence {
     /* When the endpoint last answered anybody, when a caller last gave up waiting for it, and when
      * that last counted as a fault (proxy/exchange/hang.h); 0: never. */
     _Atomic uint64_t answered_ms, timed_out_ms, hung_ms;
+    _Atomic uint64_t hung_key; /* the consistent hash of that request; 0: it had none */
     /* When the last pause ends that the endpoint has asked for with Retry-After. */
     _Atomic uint64_t cooling_until_ms;
     /* Until when requests fail at once if the endpoint is unreachable (proxy/upstream/reach.c). */

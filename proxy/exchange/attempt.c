@@ -552,6 +552,10 @@ attempt_pause(struct exchange *x)
     uint64_t pause_ms = policy ? retry_pause_ms(policy, x->retries.attempts, gs_rng_next(rng)) : 0;
 
     pause_ms = GS_MAX(pause_ms, x->retries.wait_ms);
+    /* maxRetries protects the servers from a storm. A call that returns when it was asked to is no
+     * part of one, and would keep other callers from their retries for seconds. */
+    if (x->retries.wait_ms > 0)
+        retries_end(x);
     x->retries.waited_ms += x->retries.wait_ms;
     x->retries.wait_ms = 0;
     return pause_ms > 0 ? hold_start(x, WAIT_PAUSE, pause_ms, NULL, NULL) : step_then(THEN_NEXT);
@@ -968,6 +972,11 @@ on_ready(struct pool_waiter *waiter, struct upstream *conn, enum reason why)
     GS_ASSERT(gs_fsm_is(&x->fsm, X_WAITING));
     hold_set_wait(x, WAIT_NONE);
     x->attempt.connection = conn;
+    /* A wait for maxConnections is not the endpoint's delay, so that gets its whole timeout. */
+    if (waiter->was_pending && gs_timer_armed(&x->attempt.timer))
+        attempt_restart_timer(x);
+    if (waiter->was_pending)
+        x->attempt.resent_ns = x->worker->loop->now_ns;
     if (conn)
         steps_resume(x, step_then(THEN_NEXT));
     else

@@ -129,17 +129,29 @@ answered_ms(const struct exchange *x, const struct endpoint *e)
 }
 
 /* Has another endpoint answered since then? One at which a caller has timed out even later does not
- * count, because the callers then seem to give up everywhere. */
+ * count, because the callers then seem to give up everywhere. Nor does one at which this caller has
+ * given up too, as a worker does that keeps long polls open at all endpoints. */
 static bool
 has_witness(const struct exchange *x, const struct subset *s, uint64_t since_ms)
 {
     for (uint32_t i = 0; i < s->count; i += s->count / WITNESSES_MAX + 1) {
         uint64_t at_ms = answered_ms(x, s->endpoints[i]);
 
-        if (at_ms >= since_ms && at_ms > evidence_of(x, s->endpoints[i])->timed_out_ms)
+        if (at_ms >= since_ms && at_ms > evidence_of(x, s->endpoints[i])->timed_out_ms &&
+            hang_load(x, s->endpoints[i]) == 0)
             return true;
     }
     return false;
+}
+
+/* A client that is bound to the endpoint returns there after each long poll that it has ended. That
+ * keeps the endpoint busy, so the balancer may send nobody else whom it could answer. A real hang
+ * also meets the calls that begin sessions, or those with other hash keys, and these count. */
+static bool
+may_be_same_client(const struct exchange *x, const struct slot_evidence *endpoint)
+{
+    return x->affinity.key != 0 ? x->affinity.key == endpoint->hung_key
+                                : affinity_binds(&x->affinity);
 }
 
 enum hang_verdict
@@ -161,8 +173,9 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
     if (answered_ms(x, e) > began_ms || !has_witness(x, s, began_ms + 1))
         return HANG_UNCLEAR;
     /* A worker that stops ends all its long polls in one moment, which counts only once. */
-    if (now_ms < evidence->hung_ms + SILENCE_MIN_MS)
+    if (now_ms < evidence->hung_ms + SILENCE_MIN_MS || may_be_same_client(x, evidence))
         return HANG_UNCLEAR;
     evidence->hung_ms = now_ms;
+    evidence->hung_key = x->affinity.key;
     return HANG_LIKELY;
 }

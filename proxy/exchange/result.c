@@ -756,8 +756,7 @@ record_timeout(struct exchange *x, const struct subject *to)
 {
     struct attempt *a = &x->attempt;
     struct worker *w = x->worker;
-    /* The endpoint has not had the request while that was waiting for maxConnections. */
-    uint64_t took_ns = GS_MIN(waited_ns(x, w->loop->now_ns), w->loop->now_ns - a->connected_ns);
+    uint64_t took_ns = waited_ns(x, w->loop->now_ns);
     enum hang_verdict verdict = hang_on_timeout(x, to->subset, to->endpoint, took_ns);
 
     balance_observe_error(w, to->endpoint, took_ns);

@@ -592,6 +592,7 @@ wait_for_place(struct pool *p, struct pool_queue *q, struct pool_waiter *w)
         w->ticket = fair_join_line(p->worker, l->usage, l->policy, w->caller, w);
     if (!w->ticket)
         return REASON_OVERFLOW;
+    w->was_pending = true;
     waiter_add(p, q, w);
     return REASON_NONE;
 }
@@ -638,6 +639,7 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
     *out = NULL;
     waiter->caller = caller;
     waiter->want = want;
+    waiter->was_pending = false;
     if (l->usage)
         fair_arrive(l->usage, caller, p->worker->loop->now_ms);
     if (c && c->usage != l->usage)

@@ -22,6 +22,7 @@ struct pool_waiter {
     uint32_t caller;
     struct upstream_options options; /* set before pool_acquire() */
     bool active;                     /* the request is counted in options.usage->requests */
+    bool was_pending;                /* it has had a ticket since pool_acquire() */
     void (*ready)(struct pool_waiter *w, struct upstream *conn, enum reason why);
 };
 

@@ -1,6 +1,8 @@
 /* pace.c - pools, balancing, ejection and retries at the pace of agents: calls are rare or come in
  * bursts, and take seconds or minutes. Each node has four workers. ../baseline draws such traffic
  * at random; these scenarios pin each rule. */
+#include <stdio.h>
+
 #include <gossamer/limits/requests.h>
 
 #include "tests/sim/node/operator.h"
@@ -252,6 +254,33 @@ ended_long_polls_eject_nothing(struct mesh *m)
 }
 
 static void
+find_user_of(struct mesh *m, const struct instance *i, char field[static 32])
+{
+    int user = 0;
+
+    do
+        (void)snprintf(field, 32, "x-user: %d\r\n", user++);
+    while (served_by(ask(m, POST(.fields = field))) != i && user < 100);
+}
+
+/* The first instance answers nobody, but only because nobody else calls it. */
+static void
+polls_of_a_bound_client_eject_nothing(struct mesh *m)
+{
+    char poller[32], other[32];
+
+    whole_use_policy(m, "loadBalancer: { consistentHash: { httpHeaderName: x-user } }");
+    find_user_of(m, &m->instances[0], poller);
+    find_user_of(m, &m->instances[1], other);
+    for (int i = 0; i < 2 * OUTLIER_ERRORS; i++) {
+        burst(m, 1, POST(.how = "hang", .leaves_ms = 2000, .fields = poller));
+        (void)ask(m, POST(.fields = other));
+        (void)finish(m);
+        expect(m, !is_ejected(m));
+    }
+}
+
+static void
 an_abandoned_trial_is_not_repeated(struct mesh *m)
 {
     eject(m);
@@ -386,6 +415,24 @@ a_burst_awaits_the_first_endpoint(struct mesh *m)
 }
 
 static void
+a_wait_for_the_pool_shortens_no_attempt(struct mesh *m)
+{
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 10 } }");
+    use_retries(m, "");
+    burst(m, 20, POST(.how = "late:400"));
+    expect(m, finish(m) == 0 && count_arrived(m) == 20);
+}
+
+static void
+a_wait_for_retry_after_blocks_no_retry(struct mesh *m)
+{
+    whole_use_policy(m, "connectionPool: { http: { maxRetries: 1 } }");
+    use_retries(m, "");
+    trickle(m, 4, 100 * MS, POST(.how = "limited:2"));
+    expect(m, finish(m) == 0);
+}
+
+static void
 a_cool_down_moves_no_conversation(struct mesh *m)
 {
     struct task t;
@@ -445,6 +492,7 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_hang_after_the_headers_is_ejected, ANYWHERE),
     SCENARIO(an_impatient_caller_ejects_nothing, ONLY_THERE),
     SCENARIO(ended_long_polls_eject_nothing, ONLY_THERE),
+    SCENARIO(polls_of_a_bound_client_eject_nothing, ONLY_THERE),
     SCENARIO(an_abandoned_trial_is_not_repeated, ONLY_THERE),
     SCENARIO(trials_take_a_normal_share, ONLY_THERE),
     SCENARIO(a_trial_of_minutes_readmits, ONLY_THERE),
@@ -452,6 +500,8 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_retry_prefers_what_works, ANYWHERE),
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
+    SCENARIO(a_wait_for_the_pool_shortens_no_attempt, ANYWHERE),
+    SCENARIO(a_wait_for_retry_after_blocks_no_retry, ONLY_THERE, .instances = 1),
     SCENARIO(a_cool_down_moves_no_conversation, ONLY_THERE),
     SCENARIO(a_prompt_waits_for_a_busy_server, ONLY_THERE, .instances = 1,
              .clients = MIXED_CLIENTS),
