@@ -317,13 +317,14 @@ on_packet(void *subject, uint64_t unused)
 /* ---- cuts ---- */
 
 static void
-on_silence(void *subject, uint64_t unused)
+on_silence(void *subject, uint64_t since_ns)
 {
     struct tcp_end *e = subject;
+    const struct machine *to = e->peer->machine;
+    bool is_same_cut = is_cut(e->machine, to) && e->machine->cut_ns[to->index] <= since_ns;
 
-    (void)unused;
     connection_of(e)->flying--;
-    if (!e->closed && (e->stranded || is_cut(e->machine, e->peer->machine)))
+    if (!e->closed && (e->stranded || is_same_cut))
         on_reset(e);
     maybe_free(connection_of(e));
 }
@@ -334,7 +335,8 @@ time_out_later(struct tcp_end *e)
     if (!e->watched || e->closed)
         return;
     connection_of(e)->flying++;
-    machines_at(machines.now_ns + STREAM_DEAD_MS * UINT64_C(1000000), on_silence, e, 0);
+    machines_at(machines.now_ns + STREAM_DEAD_MS * UINT64_C(1000000), on_silence, e,
+                machines.now_ns);
 }
 
 void

@@ -139,6 +139,8 @@ machine_trace(const struct machine *m, const struct machine *about, const char *
 void
 machines_cut(struct machine *from, struct machine *to, bool cut)
 {
+    if (!from->cut[to->index])
+        from->cut_ns[to->index] = machines.now_ns;
     from->cut[to->index] = cut;
     machine_trace(from, to, cut ? "cut" : "joined", 0, 0);
     if (cut)

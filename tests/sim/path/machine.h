@@ -27,9 +27,10 @@ struct machine {
     uint8_t bits;           /* the length of its network's prefix; 0: 24 */
     struct gs_addr ipv6;    /* optional, in a /64; its TCP ports accept connections to it too */
     bool cut[MACHINES_MAX]; /* the machines that its packets do not reach, by index */
-    bool silent;            /* closed ports drop packets instead of refusing connections */
-    int64_t clock_ns;       /* offset of its wall clock */
-    struct gs_list files;   /* file_sim.c */
+    uint64_t cut_ns[MACHINES_MAX]; /* since when */
+    bool silent;                   /* closed ports drop packets instead of refusing connections */
+    int64_t clock_ns;              /* offset of its wall clock */
+    struct gs_list files;          /* file_sim.c */
     bool disk_full;
     char *const *env;                  /* of the processes that start; may be NULL */
     uint32_t client_uid, listener_uid; /* the users of all its sockets; 0: they are not reported */
