@@ -5,6 +5,7 @@
 #include <gossamer/limits/requests.h>
 #include <gossamer/stats.h>
 
+#include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "tests/fuzz/fuzz.h"
@@ -23,6 +24,22 @@ check_model(struct gs_slice path, const struct prompt_facts *body)
     gs_arena_fini(&arena);
 }
 
+/* A large body is validated in steps, which must not change what the node reads in it. */
+static void
+check_outline(struct gs_slice body, const struct prompt_facts *plain)
+{
+    GS_BUF_LOCAL(outer, 4096);
+    GS_BUF_LOCAL(inner, 4096);
+    struct mcp_outline o = { body, { &outer, &inner } };
+    struct prompt_facts f;
+
+    for (size_t steps = 0; !mcp_read_outline(&o, body.len % 61 + 1); steps++)
+        GS_ASSERT(steps <= 4 * body.len + 4);
+    f = prompt_read(body, &o);
+    GS_ASSERT(f.is_readable == plain->is_readable);
+    GS_ASSERT(!f.is_readable || (f.model == plain->model && f.at == plain->at));
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -30,6 +47,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct prompt_facts f = prompt_read(body, NULL), after;
     struct gs_buf changed;
 
+    check_outline(body, &f);
     check_model(GS_SLICE("/v1/responses"), &f);
     check_model(body, &(struct prompt_facts){ .is_readable = true });
     if (f.asked.len == 0)
