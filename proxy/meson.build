@@ -104,6 +104,7 @@ proxy_sources = files(
     'exchange/body.c',
     'exchange/canary.c',
     'exchange/child.c',
+    'exchange/choice.c',
     'exchange/connection.c',
     'exchange/egress.c',
     'exchange/exchange.c',

@@ -383,58 +383,6 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     await_response(x);
 }
 
-static const struct endpoint *
-choose_endpoint(struct exchange *x, const struct tried *tried)
-{
-    const struct subset *s = x->route.subset;
-    const struct retry_policy *retries = exchange_retries(x);
-    const struct endpoint *e =
-        x->affinity.session ? affinity_endpoint(s, x->affinity.session) : NULL;
-    struct pick_hints hints = { x->affinity.key, retries && retries->other_groups };
-
-    if (e || (s->is_sticky && (e = affinity_recall(x))))
-        return e;
-    e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
-                   : balance_pick(x->worker, s, tried, &x->attempt.trial);
-    return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
-}
-
-/* A server that the calling pod cannot connect to is not ejected (pod_path_takes_blame()). So if
- * the balancer picks it, we pick again as if it had been tried, which keeps priorities and
- * zones. */
-static const struct endpoint *
-choose_for_pod(struct exchange *x, struct tried tried)
-{
-    const struct endpoint *e;
-
-    while ((e = choose_endpoint(x, &tried)) && e->origin && x->attempt.trial.token == 0 &&
-           tried.count < TRIED_MAX && !tried_has(&tried, e) && pod_path_is_denied(x, e))
-        tried.slots[tried.count++] = e->slot;
-    return e;
-}
-
-struct step_result
-attempt_pick(struct exchange *x)
-{
-    const struct endpoint *e = x->route.only;
-    struct tried room;
-
-    GS_ASSERT(x->attempt.trial.token == 0);
-    if (x->user)
-        request_set_claims(x, NULL);
-    if (x->route.service->has_serving || x->placement)
-        placement_on_pick(x);
-    if (!e)
-        e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
-                                       : choose_endpoint(x, exchange_tried(x, &room));
-    if (e && x->failover)
-        e = failover_pick(x, e);
-    if (!e)
-        return step_refuse(REASON_NO_ENDPOINT, details_of_subset(x));
-    x->attempt.picked = e;
-    return x->placement ? models_insist(x) : step_then(THEN_NEXT);
-}
-
 struct step_result
 attempt_use(struct exchange *x)
 {

@@ -377,7 +377,7 @@ void exchange_end_stream(struct exchange *x);
 uint64_t exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t limit_ms);
 void exchange_release_root(struct exchange *x); /* unpins the snapshot, once no retry is possible */
 
-/* attempt.c: its steps */
+/* attempt.c and choice.c: the steps of an attempt */
 struct step_result attempt_pause(struct exchange *x);
 struct step_result attempt_pick(struct exchange *x);
 struct step_result attempt_use(struct exchange *x);
