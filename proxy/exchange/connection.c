@@ -86,7 +86,8 @@ connection_for(const struct exchange *x)
 }
 
 /* Suppose that an operator raises maxConnections because requests are waiting. If those kept the
- * old limit, new requests would use up the room, and the waiting ones would never get their turn. */
+ * old limit, new requests would use up the room, and the waiting ones would never get their
+ * turn. */
 void
 connection_on_snapshot(struct worker *w)
 {

@@ -10,7 +10,8 @@
  *                                         └────────────────▶ success
  *
  * Only requests of this node's applications can eject an endpoint, because other nodes count their
- * own requests. A caller's slowness is never a fault, and hang.h decides about one that gives up. */
+ * own requests. A caller's slowness is never a fault, and hang.h decides about one that gives
+ * up. */
 #include <gossamer/limits/http.h>
 
 #include "proxy/exchange/grpc_call.h"

@@ -165,7 +165,8 @@ retries_have_usable(const struct exchange *x)
 }
 
 /* Returns the time until any endpoint accepts the request again, given that the current one has
- * asked for delay_ms. An ejected endpoint does not count, because a short wait is the better bet. */
+ * asked for delay_ms. An ejected endpoint does not count, because a short wait is the better
+ * bet. */
 static uint64_t
 shortest_delay_ms(const struct exchange *x, uint64_t delay_ms)
 {

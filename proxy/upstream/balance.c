@@ -302,9 +302,9 @@ has_short_calls(const struct load *l)
     return l->at->ewma_ns > 0 && l->at->ewma_ns < LONG_CALL_NS;
 }
 
-/* Should the endpoint that has had the latest request leave this one to the other? Suppose that each
- * instance accepts two calls a second. Chance, or a lower load, would then give one of them several
- * calls in a row, and it would refuse some, although round robin stays within the limit.
+/* Should the endpoint that has had the latest request leave this one to the other? Suppose that
+ * each instance accepts two calls a second. Chance, or a lower load, would then give one of them
+ * several calls in a row, and it would refuse some, although round robin stays within the limit.
  *
  * So equally busy endpoints take turns at long calls, whose recent latency shows little anyway.
  * After a Retry-After, endpoints take turns unless one is far busier. */

@@ -85,8 +85,8 @@ fair_free(struct subset_usage *all, size_t count)
 /* Returns the limit for this caller. That is `max`, less the places that are kept free for other
  * active callers. The result is at least 1, unless max is 0.
  *
- * Places are kept only while they are scarce. Suppose that one agent has just finished 50 calls, and
- * another now starts 90 under a limit of 100. Nobody would gain if 40 of those were refused. */
+ * Places are kept only while they are scarce. Suppose that one agent has just finished 50 calls,
+ * and another now starts 90 under a limit of 100. Nobody would gain if 40 of those were refused. */
 static uint32_t
 limit_for(const struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
 {

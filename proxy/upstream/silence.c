@@ -1,5 +1,5 @@
-/* silence.c - detects endpoints that send no content. The table is a set-associative cache without a
- * lock. An evicted record, or two updates at once, cost at most a few more silent calls. */
+/* silence.c - detects endpoints that send no content. The table is a set-associative cache without
+ * a lock. An evicted record, or two updates at once, cost at most a few more silent calls. */
 #include "proxy/upstream/silence.h"
 
 #include <stddef.h>
@@ -68,8 +68,8 @@ silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint6
     s->calls = s->trials = 0;
 }
 
-/* Counts a call that has got no content from the endpoint. After CALLS_MIN such calls, the endpoint is
- * skipped for a while. A caller might cancel many calls at the same moment, which proves nothing
+/* Counts a call that has got no content from the endpoint. After CALLS_MIN such calls, the endpoint
+ * is skipped for a while. A caller might cancel many calls at the same moment, which proves nothing
  * about the endpoint. So the last of the calls must have begun after the first one had ended. */
 static void
 count_call(struct silence *s, uint64_t began_ms, uint64_t now_ms)

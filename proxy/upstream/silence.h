@@ -52,6 +52,6 @@ bool silence_passes_over(struct silences *all, uint64_t key, uint64_t now_ms);
  * each of its last few calls there that were silent. So after a single timeout, a caller that makes
  * one call at a time goes elsewhere, but a burst is still spread. */
 uint32_t silence_load(struct silences *all, uint64_t key, uint64_t now_ms);
-/* Call this when a call goes to the endpoint. If the endpoint is being skipped and a test of it is due,
- * this call counts as that test (a trial). */
+/* Call this when a call goes to the endpoint. If the endpoint is being skipped and a test of it is
+ * due, this call counts as that test (a trial). */
 void silence_on_call(struct silences *all, uint64_t key, uint64_t now_ms);
