@@ -166,6 +166,11 @@ static const struct bad bad_policies[] = {
     { "a field of old", HEAD OUTLIERS "{ consecutiveErrors: 5 }\n",
       "w 7:44 GS0211" PLACE "consecutiveErrors\n",
       "write consecutive5xxErrors or consecutiveGatewayErrors" },
+    { "a queue without a limit",
+      HEAD "  host: web\n  trafficPolicy:\n"
+           "    connectionPool: { http: { http1MaxPendingRequests: 1 } }\n",
+      "w 7:56 GS0221 spec.trafficPolicy.connectionPool.http.http1MaxPendingRequests\n",
+      "wait only for tcp.maxConnections" },
     { "an empty pool", HEAD "  host: web\n  trafficPolicy: { connectionPool: {} }\n",
       "6:36 GS0105 spec.trafficPolicy.connectionPool\n", "tcp or http is required" },
     { "HTTP/2 to instances",
