@@ -3,6 +3,7 @@
 subdir('path')
 subdir('node')
 subdir('generator')
+subdir('baseline')
 
 simulator_lib = static_library('simulator',
     files(

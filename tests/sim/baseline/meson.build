@@ -1,0 +1,25 @@
+# The traffic of agents, through whole nodes and without them.
+baseline_lib = static_library('baseline',
+    files(
+        'agents.c',
+        'judge.c',
+        'run.c',
+        'servers.c',
+        'workload.c',
+    ),
+    dependencies: node_dep)
+baseline_dep = declare_dependency(link_whole: baseline_lib, dependencies: node_dep)
+
+# CI also runs this sample with sanitizers, and all kinds without.
+test('sim_baseline',
+    executable('sim_baseline', 'sim_baseline.c', dependencies: baseline_dep),
+    args: ['--kind', '@(bursts.*.breaker|*s.limited.retries|sessions.s*.none)'],
+    suite: 'sim',
+    timeout: 600)
+
+test('sim_baseline_bites',
+    executable('sim_baseline_bites', 'sim_baseline_bites.c',
+        dependencies: baseline_dep,
+        link_args: '-Wl,--wrap=latency_ratio,--wrap=retries_plan_wait'),
+    suite: ['sim', 'oracles'],
+    timeout: 600)

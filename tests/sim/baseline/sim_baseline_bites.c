@@ -1,0 +1,60 @@
+/* sim_baseline_bites.c - stands between two functions of the product and their callers, to put a
+ * fault back. The test passes if the comparison then reports that fault. */
+#include <math.h>
+
+#include "proxy/upstream/latency.h"
+#include "tests/sim/baseline/baseline.h"
+
+#define SEEDS 8
+
+struct exchange;
+struct head;
+
+double __wrap_latency_ratio(const struct latency_record *a, const struct latency_record *b,
+                            uint64_t now_ms);
+bool __wrap_retries_plan_wait(struct exchange *x, const struct head *response);
+
+/* One old latency outweighs the requests in flight. */
+double
+__wrap_latency_ratio(const struct latency_record *a, const struct latency_record *b,
+                     uint64_t now_ms GS_UNUSED)
+{
+    return exp(a->last - b->last);
+}
+
+/* A retry never waits for Retry-After. */
+bool
+__wrap_retries_plan_wait(struct exchange *x GS_UNUSED, const struct head *response GS_UNUSED)
+{
+    return true;
+}
+
+/* Returns the number of workloads in which a single call has broken a rule. */
+static uint32_t
+run_kind(struct kind kind, struct tally *t)
+{
+    static struct plan plan;
+    static struct run mesh, control;
+    uint32_t broken = 0, call;
+
+    *t = (struct tally){ 0 };
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        workload_draw(&plan, kind, seed);
+        run_control(&control, &plan, NULL);
+        run_mesh(&mesh, &plan, NULL);
+        judge_add(t, &mesh, &control);
+        broken += judge_calls(&mesh, &call) != NULL;
+    }
+    return broken;
+}
+
+int
+main(void)
+{
+    struct tally t;
+
+    GS_ASSERT(run_kind((struct kind){ BURSTS, HEALTHY, NO_RULE }, &t) == 0);
+    GS_ASSERT(judge_is_worse(&t, OVER_P90));
+    GS_ASSERT(run_kind((struct kind){ BURSTS, LIMITED, RULE_RETRIES }, &t) > 0);
+    return 0;
+}
