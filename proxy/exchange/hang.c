@@ -179,3 +179,16 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
     evidence->hung_key = x->affinity.key;
     return HANG_LIKELY;
 }
+
+bool
+hang_on_own_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
+                    uint64_t waited_ns)
+{
+    uint64_t now_ms = x->worker->loop->now_ms, began_ms = now_ms - waited_ns / 1000000;
+
+    evidence_of(x, e)->timed_out_ms = now_ms;
+    if (answered_ms(x, e) > began_ms || (x->affinity.session != 0 && x->retries.attempts > 1))
+        return false;
+    return s->count == 1 ||
+           GS_ANY(i, s->count, evidence_of(x, s->endpoints[i])->timed_out_ms <= began_ms);
+}

@@ -37,3 +37,10 @@ enum hang_verdict {
 /* Records that the caller has given up after waiting waited_ns for an answer of `e`. */
 enum hang_verdict hang_on_timeout(struct exchange *x, const struct subset *s,
                                   const struct endpoint *e, uint64_t waited_ns);
+/* Records that a timeout of the node, such as perTryTimeout, has ended the wait for `e`. Returns
+ * true if that counts as a fault. It does not if the endpoint has answered others meanwhile, or if
+ * calls time out at all endpoints. The service is then overloaded, or the timeout is too short,
+ * and an ejection would make that worse. The retries of a session stay at `e`, so only its first
+ * attempt counts. */
+bool hang_on_own_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
+                         uint64_t waited_ns);

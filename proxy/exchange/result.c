@@ -791,6 +791,16 @@ result_abandoned(struct exchange *x)
         record_timeout(x, &to);
 }
 
+static bool
+is_timeout_a_fault(struct exchange *x)
+{
+    struct subject to;
+
+    return x->failover || !find_subject(x, &to) ||
+           hang_on_own_timeout(x, to.subset, to.endpoint, latency_ns(x)) ||
+           x->attempt.trial.token != 0;
+}
+
 void
 result_failure(struct exchange *x, enum reason r)
 {
@@ -841,7 +851,8 @@ result_failure(struct exchange *x, enum reason r)
         if (result_waits_for_caller(x) || a->waiter.ticket)
             return;
         balance_observe_error(x->worker, a->endpoint, latency_ns(x));
-        record_fault(x, OUTLIER_LOCAL);
+        if (is_timeout_a_fault(x))
+            record_fault(x, OUTLIER_LOCAL);
         break;
     default:
         record_fault(x, OUTLIER_GATEWAY);

@@ -433,6 +433,30 @@ a_wait_for_retry_after_blocks_no_retry(struct mesh *m)
 }
 
 static void
+timeouts_at_a_busy_instance_eject_nothing(struct mesh *m)
+{
+    use_retries(m, "");
+    set_moods(m, "hang", "ok");
+    burst(m, 40, POST());
+    burst(m, 100, POST(.how = "late:100"));
+    expect(m, m->instances[0].asked > 0 && finish(m) == 0 && !is_ejected(m));
+}
+
+static void
+a_timeout_moves_no_session(struct mesh *m)
+{
+    struct task t;
+
+    use_retries(m, "");
+    t = start_task(m, (struct ask){ .how = COMPLETES });
+    set_moods(m, "hang", "hang");
+    for (uint32_t i = 1; i <= 2; i++) {
+        expect(m, poll_task(m, &t, (struct ask){ .how = NULL })->status == 504);
+        expect(m, t.at->asked == 4 * i && !node_ejects(&m->nodes[0], t.at));
+    }
+}
+
+static void
 a_cool_down_moves_no_conversation(struct mesh *m)
 {
     struct task t;
@@ -502,6 +526,8 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
     SCENARIO(a_wait_for_the_pool_shortens_no_attempt, ANYWHERE),
     SCENARIO(a_wait_for_retry_after_blocks_no_retry, ONLY_THERE, .instances = 1),
+    SCENARIO(timeouts_at_a_busy_instance_eject_nothing, ONLY_THERE),
+    SCENARIO(a_timeout_moves_no_session, ONLY_THERE),
     SCENARIO(a_cool_down_moves_no_conversation, ONLY_THERE),
     SCENARIO(a_prompt_waits_for_a_busy_server, ONLY_THERE, .instances = 1,
              .clients = MIXED_CLIENTS),
