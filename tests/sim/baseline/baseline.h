@@ -108,6 +108,7 @@ struct outcome {
     uint32_t in_flight;  /* the most calls that its machine had open before it arrived */
     bool met_overload;   /* its machine had just exceeded the circuit breaker's limit */
     bool exceeded_a_try; /* a server that was going to answer has had it for PER_TRY_NS */
+    bool met_repeats;    /* it has queued behind the repeated work of such calls */
 };
 
 struct run {

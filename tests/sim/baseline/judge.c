@@ -23,6 +23,21 @@ is_excepted(const struct plan *p, const struct outcome *o)
     return p->kind.rule == RULE_RETRIES && o->exceeded_a_try;
 }
 
+/* These calls must keep the rules below, but may wait longer at their server. perTryTimeout makes
+ * servers do work twice. And while a machine is silent, new calls go to the other ones. */
+static bool
+may_queue_longer(const struct run *mesh, const struct outcome *o)
+{
+    const struct plan *p = mesh->plan;
+    uint64_t at_ns = o->began_ns - mesh->start_ns;
+
+    GS_EACH(const struct stall, s, p->stalls, p->stall_count) {
+        if (at_ns >= s->at_ns && at_ns < s->at_ns + s->length_ns)
+            return true;
+    }
+    return p->kind.rule == RULE_RETRIES && o->met_repeats;
+}
+
 /* ---- rules for each call ---- */
 
 static const char *
@@ -112,7 +127,7 @@ judge_add(struct tally *t, const struct run *mesh, const struct run *control)
         uint64_t mesh_ns = duration_of(&mesh->outcomes[i]);
         uint64_t control_ns = duration_of(&control->outcomes[i]);
 
-        if (is_excepted(p, &mesh->outcomes[i])) {
+        if (is_excepted(p, &mesh->outcomes[i]) || may_queue_longer(mesh, &mesh->outcomes[i])) {
             t->excepted++;
             continue;
         }

@@ -13,6 +13,7 @@ struct server {
     struct gs_listener *listener;
     struct gs_list queue; /* of connections whose call waits for capacity */
     uint32_t busy;
+    bool has_repeats; /* it has been full ever since it got a call that perTryTimeout had ended */
     uint64_t second, accepted; /* the window of the rate limit, and the calls in it */
 };
 
@@ -206,6 +207,8 @@ on_request(struct connection *c)
         return;
     }
     c->work_ns = call_of(c)->work_ns * (has_trouble(s, SLOW) ? run->plan->slowdown : 1);
+    s->has_repeats = o->exceeded_a_try || (s->has_repeats && s->busy == s->plan->capacity);
+    o->met_repeats |= s->has_repeats;
     gs_list_push_back(&s->queue, &c->queued);
     start_work(s);
 }
