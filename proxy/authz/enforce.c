@@ -421,20 +421,6 @@ find_policy(struct exchange *x, struct mcp_policy *out)
 
 /* ---- the Host of a forwarded port's client ---- */
 
-static bool
-is_address_or_localhost(struct gs_slice authority)
-{
-    char host[HOST_BYTES_MAX + 1];
-    struct gs_addr ip;
-    uint16_t port;
-    size_t len;
-
-    return head_split_authority(authority, host, &len, &port) &&
-           (gs_slice_eq(gs_slice(host, len), GS_SLICE("localhost")) ||
-            gs_addr_parse_ip(&ip,
-                             host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len)));
-}
-
 /* The policy has allowed the request under the name of the port's service. But it may keep this
  * caller from another Host, such as admin.example, and then the instance must not get that one. An
  * address only stands for the forwarded port, so no ALLOW rule has to list it. */
@@ -448,7 +434,7 @@ review_client_host(struct exchange *x, const struct authz_guard *g, const struct
     h.mcp = is_read(x, g) ? h.mcp : NULL;
     v = authz_decide(g, from, secure_trust_domain(x->worker), &h).enforced;
     if (v.result != AUTHZ_ALLOWED &&
-        (v.by != &g->fallback || !is_address_or_localhost(h.authority)))
+        (v.by != &g->fallback || !request_host_is_address(h.authority)))
         x->route.client_host = GS_SLICE_NONE;
 }
 

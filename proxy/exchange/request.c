@@ -150,8 +150,52 @@ wants_uncompressed(const struct exchange *x, const struct head *h)
     return (x->wishes & REQUEST_UNCOMPRESSED) && !llm_is_signed(h);
 }
 
+bool
+request_host_is_address(struct gs_slice authority)
+{
+    char host[HOST_BYTES_MAX + 1];
+    struct gs_addr ip;
+    uint16_t port;
+    size_t len;
+
+    return head_split_authority(authority, host, &len, &port) &&
+           (gs_slice_eq(gs_slice(host, len), GS_SLICE("localhost")) ||
+            gs_addr_parse_ip(&ip,
+                             host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len)));
+}
+
+/* The same address means another server in another site, or on the loopback of another node. */
+static bool
+is_server_at(const struct endpoint *e, const struct gs_addr *addr)
+{
+    return gs_addr_eq(&e->addr, addr) && !e->is_far &&
+           (e->local || e->origin || !gs_addr_is_loopback(addr));
+}
+
+/* Is the attempt's instance also an endpoint of another service? The search covers the whole mesh,
+ * so its result is kept until the snapshot changes. */
+static bool
+is_shared_server(const struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    struct endpoint_state *at = worker_endpoint(x->worker, e);
+
+    if (at->shared_seq == x->root->seq)
+        return at->is_shared;
+    at->shared_seq = x->root->seq;
+    at->is_shared = false;
+    for (uint32_t i = 0; i < x->root->service_count && !at->is_shared; i++) {
+        const struct service *s = x->root->services[i];
+
+        at->is_shared = s && !same_service(s, x->route.service) &&
+                        GS_ANY(k, s->endpoint_count, is_server_at(&s->endpoints[k], &e->addr));
+    }
+    return at->is_shared;
+}
+
 /* One server may be an instance of two services, and tell them apart by the Host. The client of one
- * must not reach the other in that way, past its policies. */
+ * must not reach the other in that way, past its policies. We cannot list the names that the server
+ * takes for the other service, so it gets only an address, or a name of the port's service. */
 static bool
 may_get_client_host(const struct exchange *x)
 {
@@ -162,11 +206,11 @@ may_get_client_host(const struct exchange *x)
 
     if (!head_split_authority(x->route.client_host, host, &len, &port))
         return false;
-    named = snapshot_find(x->root, gs_slice(host, len), port ?: own->port, own->ns).service
+    if (!is_shared_server(x))
+        return true;
+    named = snapshot_find(x->root, gs_slice(host, len), port, own->ns).service
                 ?: snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service;
-    return !named || same_service(named, own) ||
-           !GS_ANY(i, named->endpoint_count,
-                   gs_addr_eq(&named->endpoints[i].addr, &x->attempt.endpoint->addr));
+    return named ? same_service(named, own) : request_host_is_address(x->route.client_host);
 }
 
 /* Gives an instance the Host that its client has sent to a forwarded port, unless a rule or

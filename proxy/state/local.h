@@ -98,6 +98,9 @@ struct endpoint_state {
     /* When the last trial request began that was sent before the ejection time was over; see
      * ejected.c. */
     uint64_t early_trial_ms;
+    /* Whether another service has an endpoint at this address, as of the snapshot shared_seq. */
+    uint64_t shared_seq;
+    bool is_shared;
     struct gs_addr addr, mesh;
     struct gs_id owner;
     char *service; /* "NS/NAME:PORT", if remote; otherwise NULL */

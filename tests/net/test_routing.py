@@ -426,7 +426,7 @@ def test_redirects_keep_a_forwarded_port(mesh):
 
 def test_an_instance_gets_the_host_of_a_forwarded_ports_client(mesh):
     def hosts_seen(host, port=5181):
-        seen = set()
+        seen, app = set(), alone if port == 5181 else shared
         for ip in addresses:
             with Client((ip, port)) as c:
                 assert c.ask(host=host, fields=[("gossamer-host", "forged")]).status == 200 and not app.requests[-1].get("gossamer-host")
@@ -436,12 +436,18 @@ def test_an_instance_gets_the_host_of_a_forwarded_ports_client(mesh):
     def policy(action, host):
         return manifest("AuthorizationPolicy", action.lower(), {"action": action, "rules": [{"to": [{"operation": {"hosts": [host]}}]}]})
 
-    app, addresses = mesh.app("a"), (new_address(), new_address())
-    for ip, services in zip(addresses, ([service("tools", v1=app), service("admin", v1=app)], [])):
-        n = mesh.node(services, external=[{"name": "out", "preserve_host": True, "targets": [f"http://{app.address}"]}],
-                      proxy={"forward": [{"listen": f"{ip}:5181", "to": "tools:80"}, {"listen": f"{ip}:5182", "to": "out:80"}]})
-    mesh.wait_endpoints("tools", {app.address: "healthy"})
-    assert [hosts_seen(h) for h in ("s3.example:5181", "admin", "admin:1")] == [{"s3.example:5181"}, {"tools"}, {"tools"}]
+    alone, shared, addresses = mesh.app("a"), mesh.app("b"), (new_address(), new_address())
+    on_one_server = [service("pub", v1=shared), service("admin", port=9000, v1=shared), service("ops", namespace="other", v1=shared)]
+    for ip, services in zip(addresses, ([service("tools", v1=alone), *on_one_server], [])):
+        n = mesh.node(services, external=[{"name": "out", "preserve_host": True, "targets": [f"http://{shared.address}"]}],
+                      proxy={"forward": [{"listen": f"{ip}:{port}", "to": f"{to}:80"} for port, to in enumerate(("tools", "out", "pub"), 5181)]})
+    mesh.wait_endpoints("tools", {alone.address: "healthy"})
+    mesh.wait_endpoints("pub", {shared.address: "healthy"})
+    assert hosts_seen("s3.example:5181") == {"s3.example:5181"}
+    for host in ("admin:9000", "admin", "admin:1", "ops", "alias.example"):
+        assert hosts_seen(host, 5183) == {"pub"}
+    for host in ("127.0.0.1:5183", "localhost:5183", "pub.default:5183"):
+        assert hosts_seen(host, 5183) == {host}
     assert hosts_seen("s3.example", 5182) == {"out"}
     mesh.apply(n, policy("ALLOW", "tools"), policy("DENY", "localhost*"))
     assert [hosts_seen(h) for h in ("127.0.0.1:5181", "[::1]:5181", "s3.example", "localhost")] == [{"127.0.0.1:5181"}, {"[::1]:5181"}, {"tools"}, {"tools"}]
