@@ -195,6 +195,10 @@ struct authz_decision {
 struct authz_decision authz_decide(const struct authz_guard *g, const struct authz_source *from,
                                    struct gs_slice domain, const struct head *h);
 
+/* Does a condition of an enforced policy exclude this Host, whatever the rest of its rule is? An
+ * ALLOW policy that merely does not list the Host in `hosts` does not count. */
+bool authz_excludes_host(const struct authz_guard *g, struct gs_slice authority);
+
 /* Returns what must be read from a request's body, as bits of enum body_reading. Only the policies
  * that can refuse a request count, so AUDIT and dry-run policies are left out. */
 unsigned authz_restricts_body(const struct authz_guard *g);

@@ -522,6 +522,36 @@ authz_decide(const struct authz_guard *g, const struct authz_source *from, struc
     return d;
 }
 
+static bool
+clause_excludes_host(const struct authz_policy *p, const struct authz_clause *clause,
+                     struct gs_slice authority)
+{
+    GS_EACH(const struct authz_condition, c, clause->conditions, clause->count) {
+        if (c->key != AUTHZ_HOST)
+            continue;
+        if (lists_host(c, authority) ? is_blocklist(p, c) : p->action == AUTHZ_DENY && c->negated)
+            return true;
+    }
+    return false;
+}
+
+bool
+authz_excludes_host(const struct authz_guard *g, struct gs_slice authority)
+{
+    for (uint32_t i = 0; i < g->policy_count; i++) {
+        const struct authz_policy *p = g->policies[i];
+
+        if (p->dry_run || p->action == AUTHZ_AUDIT)
+            continue;
+        GS_EACH(const struct authz_rule, u, p->rules, p->rule_count) {
+            if (clause_excludes_host(p, &u->when, authority) ||
+                GS_ANY(k, u->to_count, clause_excludes_host(p, &u->to[k], authority)))
+                return true;
+        }
+    }
+    return false;
+}
+
 unsigned
 authz_restricts_body(const struct authz_guard *g)
 {

@@ -423,7 +423,7 @@ find_policy(struct exchange *x, struct mcp_policy *out)
 
 /* The policy has allowed the request under the name of the port's service. But it may keep this
  * caller from another Host, such as admin.example, and then the instance must not get that one. An
- * address only stands for the forwarded port, so no ALLOW rule has to list it. */
+ * address only stands for the forwarded port, so no ALLOW rule has to list it. But a rule may exclude it with notHosts. */
 static void
 review_client_host(struct exchange *x, const struct authz_guard *g, const struct authz_source *from,
                    struct head h)
@@ -434,7 +434,8 @@ review_client_host(struct exchange *x, const struct authz_guard *g, const struct
     h.mcp = is_read(x, g) ? h.mcp : NULL;
     v = authz_decide(g, from, secure_trust_domain(x->worker), &h).enforced;
     if (v.result != AUTHZ_ALLOWED &&
-        (v.by != &g->fallback || !request_host_is_address(h.authority)))
+        (v.by != &g->fallback || !request_host_is_address(h.authority) ||
+         authz_excludes_host(g, h.authority)))
         x->route.client_host = GS_SLICE_NONE;
 }
 

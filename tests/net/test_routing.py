@@ -433,8 +433,8 @@ def test_an_instance_gets_the_host_of_a_forwarded_ports_client(mesh):
             seen.add(app.requests[-1].get("Host"))
         return seen
 
-    def policy(action, host):
-        return manifest("AuthorizationPolicy", action.lower(), {"action": action, "rules": [{"to": [{"operation": {"hosts": [host]}}]}]})
+    def policy(action, host, key="hosts"):
+        return manifest("AuthorizationPolicy", action.lower(), {"action": action, "rules": [{"to": [{"operation": {key: [host]}}]}]})
 
     alone, shared, addresses = mesh.app("a"), mesh.app("b"), (new_address(), new_address())
     on_one_server = [service("pub", v1=shared), service("admin", port=9000, v1=shared), service("ops", namespace="other", v1=shared)]
@@ -451,6 +451,8 @@ def test_an_instance_gets_the_host_of_a_forwarded_ports_client(mesh):
     assert hosts_seen("s3.example", 5182) == {"out"}
     mesh.apply(n, policy("ALLOW", "tools"), policy("DENY", "localhost*"))
     assert [hosts_seen(h) for h in ("127.0.0.1:5181", "[::1]:5181", "s3.example", "localhost")] == [{"127.0.0.1:5181"}, {"[::1]:5181"}, {"tools"}, {"tools"}]
+    mesh.apply(n, policy("ALLOW", "127.0.0.2*", "notHosts"))
+    assert [hosts_seen(h) for h in ("127.0.0.1:5181", "127.0.0.2:5181")] == [{"127.0.0.1:5181"}, {"tools"}]
     mesh.apply(n, routes("tools", {"rewrite": {"authority": "tools"}, "route": [{"destination": {"host": "tools"}}]}))
     assert hosts_seen("127.0.0.1:5181") == {"tools"}
 
