@@ -152,6 +152,8 @@ uint32_t h2_streams(const struct h2 *m);
  * stale, so that a pool entrusts no further request to them. */
 void h2_suspect(struct h2 *m);
 bool h2_is_suspect(const struct h2 *m);
+/* Cancels the tunnels that the peer has not accepted yet. They are refused with may_reopen. */
+void h2_withdraw_tunnels(struct h2 *m);
 uint64_t h2_heard_ms(const struct h2 *m); /* when the peer last sent something; 0: never */
 /* Why the connection failed. REASON_NONE: it is open, or ended normally. */
 enum reason h2_failure(const struct h2 *m);

@@ -60,6 +60,13 @@ silence_that_moves(const struct exchange *x)
     return MESH_SILENCE_LONG;
 }
 
+/* Returns when the attempt was sent, or UINT64_MAX if it still waits for a connection. */
+static uint64_t
+sent_ms(const struct exchange *x)
+{
+    return gs_fsm_is(&x->fsm, X_WAITING) ? UINT64_MAX : x->attempt.connected_ns / 1000000;
+}
+
 void
 attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence, uint64_t before_ms)
 {
@@ -72,7 +79,7 @@ attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence, uin
         const struct service *service;
         const struct subset *newest = retries_newest_subset(x, &service);
 
-        if (x->attempt.started_ns / 1000000 <= before_ms && silence >= silence_that_moves(x) &&
+        if (sent_ms(x) <= before_ms && silence >= silence_that_moves(x) &&
             ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
             attempt_retry_elsewhere(x);
     }

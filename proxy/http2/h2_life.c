@@ -389,6 +389,17 @@ h2_suspect(struct h2 *m)
     gs_loop_defer(m->loop, &m->changed);
 }
 
+void
+h2_withdraw_tunnels(struct h2 *m)
+{
+    GS_LIST_EACH_ENTRY(struct h2_stream, hs, &m->streams, link) {
+        if (hs->request || !gs_fsm_is(&hs->fsm, HS_OPENING))
+            continue;
+        hs->refusal.may_reopen = true;
+        h2_wire_reset(hs, H2_CODE_CANCEL);
+    }
+}
+
 bool
 h2_is_suspect(const struct h2 *m)
 {

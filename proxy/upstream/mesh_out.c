@@ -220,13 +220,22 @@ find_awaited_peers(struct mesh_out *o)
     }
 }
 
-/* Returns true if the node had counted as reachable until now. If it has responded on a new link
- * since the first alarm, only this link is lost, and so later requests stay where they are. */
+/* Has the node responded on another link since the first alarm about this one? Then only this link
+ * is lost, for example because a NAT has forgotten it. */
+static bool
+is_lost_alone(const struct link *l)
+{
+    return h2_is_suspect(l->mux) && l->alarmed_ms != 0 &&
+           mesh_out_heard_ms(l->out, &l->peer->node) > l->alarmed_ms;
+}
+
+/* Returns true if the node had counted as reachable until now. If only this link is lost, the
+ * requests that were not sent before the first alarm stay where they are. */
 static bool
 raise_alarm(struct link *l, enum mesh_silence silence)
 {
     struct mesh_out *o = l->out;
-    bool is_replaced = l->alarmed_ms != 0 && mesh_out_heard_ms(o, &l->peer->node) > l->alarmed_ms;
+    bool is_replaced = is_lost_alone(l);
     bool was_reachable = is_replaced || node_unreachable(o, &l->peer->node);
 
     l->alarmed_ms = l->alarmed_ms ?: o->worker->loop->now_ms;
@@ -322,6 +331,8 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
             ping(l);
         return l->pinged_ms != 0 ? LINK_PINGED : LINK_SETTLED;
     }
+    if (is_lost_alone(l))
+        h2_withdraw_tunnels(l->mux); /* their pools open them again, on another link */
     l->waited_ms += passed_ms;
     if (l->waited_ms >= limit_ms && l->waited_ms >= patience_ms(l, 0)) {
         if (l->silence < MESH_SILENCE_LONG)
@@ -632,13 +643,12 @@ suits(const struct link *l, const struct mesh_target *to)
 
 /* Returns a link for one more stream. It prefers a link that has room and is not congested, and
  * otherwise opens a new one. But if several links have room and all of them are congested, it
- * returns the one with the fewest streams. A suspect link is used until another one is established,
- * because it will probably respond sooner. */
+ * returns the one with the fewest streams. A suspect link is used until the node responds on another one, of any account, because it will probably respond sooner than a new link. */
 static struct link *
 link_to(struct mesh_out *o, const struct mesh_target *to)
 {
     struct gs_list *links = links_to(o, &to->node);
-    struct link *least_loaded = NULL, *unproven = NULL;
+    struct link *least_loaded = NULL, *unproven = NULL, *lost = NULL;
     uint32_t usable = 0;
     struct link *l;
 
@@ -646,6 +656,10 @@ link_to(struct mesh_out *o, const struct mesh_target *to)
         l = GS_LIST_ENTRY(n, struct link, in_peer);
         if (!suits(l, to) || h2_open_room(l->mux) == 0)
             continue;
+        if (is_lost_alone(l)) {
+            lost = l;
+            continue;
+        }
         if (h2_is_suspect(l->mux) || h2_heard_ms(l->mux) == 0) {
             unproven = unproven ?: l; /* the oldest link comes first */
             continue;
@@ -659,7 +673,7 @@ link_to(struct mesh_out *o, const struct mesh_target *to)
     GS_ASSERT(usable == 0 || least_loaded);
     if (unproven)
         return unproven;
-    return usable > 1 ? least_loaded : link_new(o, to) ?: least_loaded;
+    return usable > 1 ? least_loaded : link_new(o, to) ?: least_loaded ?: lost;
 }
 
 static struct h2 *

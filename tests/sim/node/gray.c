@@ -346,6 +346,48 @@ a_false_alarm_moves_no_conversation(struct mesh *m)
     expect_to_stay(m, &turn, t.at);
 }
 
+/* The user 1000 has a service account, and so a link, of its own. Starts a session of `uid`, writes
+ * its header to `field`, and returns its instance. */
+static const struct instance *
+begin_session_of(struct mesh *m, uint32_t uid, char field[static 128])
+{
+    const struct instance *home;
+
+    converge_within(m, 20 * SECOND);
+    m->more_config = "services: [{ name: agent, identity: { uid: 1000, service_account: a } }]\n";
+    node_publish(&m->nodes[0]);
+    machines.at[0].client_uid = uid;
+    begin(m);
+    m->response_headers = "mcp-session-id: a\r\n";
+    home = served_by(get(m));
+    (void)snprintf(field, 128, "mcp-session-id: %.*s\r\n",
+                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
+    return home;
+}
+
+/* A firewall forgets the link of one account, and the probe's link has another. The first call
+ * waits for a stream before the alarm. All calls outlast the last alarm about the old link. */
+static void
+a_lost_link_is_replaced_for_its_account(struct mesh *m)
+{
+    char field[128];
+    const struct instance *home = begin_session_of(m, 1000, field);
+    const struct ask slow = { .how = "late:5000", .fields = field };
+    struct call *calls[3];
+
+    (void)ask_start(m, &(struct ask){ .method = "POST", .how = slow.how, .fields = field });
+    mesh_run(m, 20 * MS); /* that call has taken the only idle stream */
+    ends_strand(&machines.at[0]);
+    for (size_t i = 0; i < GS_COUNT(calls); i++) {
+        calls[i] = ask_start(m, &slow);
+        mesh_run(m, 2 * NOTICED_NS);
+        expect(m, calls[i]->arrived == 1);
+    }
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, went_straight_to(calls[i], home));
+}
+
 /* No new link can be made, so the calls succeed only if the old one is kept. */
 static void
 a_false_alarm_drains_no_link(struct mesh *m)
@@ -670,6 +712,7 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_false_alarm_moves_no_hash_key, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_call_of_a_session, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
+    SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = "mode: mesh"),
     SCENARIO(a_false_alarm_drains_no_link, .instances = 1),
     SCENARIO(a_slow_link_can_be_made, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
