@@ -84,6 +84,12 @@ links_to(const struct mesh_out *o, const struct gs_id *node)
     return p ? &p->links : &none;
 }
 
+static bool
+works(const struct link *l)
+{
+    return h2_heard_ms(l->mux) > 0 && h2_open_room(l->mux) > 0 && !h2_is_suspect(l->mux);
+}
+
 static void
 sweep_later(struct mesh_out *o)
 {
@@ -313,8 +319,11 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
     uint64_t limit_ms = connect_ms > REACH_SILENT_MS ? connect_ms : REACH_SILENT_MS;
     bool is_awaited = l->peer->asked_ms != 0, was_early = l->waited_ms < limit_ms / 2;
 
-    if (heard_ms >= l->pinged_ms)
+    if (l->pinged_ms != 0 && heard_ms >= l->pinged_ms) {
         l->pinged_ms = 0;
+        if (works(l))
+            reach_on_input(w->upstream.reach, &l->peer->node, heard_ms);
+    }
     if (heard_ms == 0 || !h2_running(l->mux) ||
         (l->pinged_ms != 0 && l->silence == MESH_SILENCE_CERTAIN))
         return LINK_SETTLED;
@@ -484,7 +493,7 @@ peer_of(struct mesh_out *o, const struct mesh_target *to)
 /* ---- links ---- */
 
 /* The end of an established link, or a timeout, is only a reason to suspect the node. It is certain
- * that the node cannot be used if it refuses a new link. */
+ * that the node cannot be used if it refuses a new link, and no other link works. A node at its limit of connections still serves the links that it has, so a PING tests those. */
 static void
 on_failure(const struct link *l, enum reason why)
 {
@@ -494,8 +503,15 @@ on_failure(const struct link *l, enum reason why)
     if (l->is_probe && mesh_out_is_connected(o, &l->peer->node))
         return;
     node_unreachable(o, &l->peer->node);
-    if (h2_heard_ms(l->mux) == 0 && why != REASON_CONNECT_TIMEOUT)
+    if (mesh_out_is_connected(o, &l->peer->node)) {
+        GS_LIST_EACH_ENTRY(struct link, other, &l->peer->links, in_peer) {
+            if (works(other))
+                ping(other);
+        }
+        watch_later(o);
+    } else if (h2_heard_ms(l->mux) == 0 && why != REASON_CONNECT_TIMEOUT) {
         reach_confirm(o->worker->upstream.reach, &l->peer->node);
+    }
 }
 
 static void
@@ -732,10 +748,8 @@ mesh_out_is_connected(const struct mesh_out *o, const struct gs_id *node)
 {
     struct gs_list *links = links_to(o, node);
 
-    GS_LIST_EACH(n, links) {
-        struct h2 *m = GS_LIST_ENTRY(n, struct link, in_peer)->mux;
-
-        if (h2_heard_ms(m) > 0 && h2_open_room(m) > 0 && !h2_is_suspect(m))
+    GS_LIST_EACH_ENTRY(const struct link, l, links, in_peer) {
+        if (works(l))
             return true;
     }
     return false;

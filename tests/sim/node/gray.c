@@ -388,6 +388,32 @@ a_lost_link_is_replaced_for_its_account(struct mesh *m)
         expect(m, went_straight_to(calls[i], home));
 }
 
+/* The session's node is at its limit of connections, so it refuses a link for another account. */
+static void
+a_refused_extra_link_moves_no_session(struct mesh *m)
+{
+    char field[128];
+    const struct instance *home = begin_session_of(m, 1001, field);
+    const struct node *full = &m->nodes[home->machine->index];
+    const struct ask call = { .fields = field };
+
+    /* An open call keeps the node from closing the first link to make room. */
+    (void)ask_start(m, &(struct ask){ .how = "late:8000", .fields = field });
+    mesh_run(m, 20 * MS);
+    full->proxy->mesh_connections += MUX_CONNECTIONS_MAX;
+    machines.at[0].client_uid = 1000;
+    (void)ask_start(m, &call);
+    for (int ms = 0; ms < 2 * REACH_CERTAIN_MS; ms++) {
+        mesh_run(m, MS);
+        expect(m, slot_reach(node_slot(&m->nodes[0], home)) != SLOT_GONE);
+    }
+    expect(m, node_counters(full).mesh_refused > 0);
+    machines.at[0].client_uid = 1001;
+    expect(m, went_straight_to(ask(m, &call), home));
+    full->proxy->mesh_connections -= MUX_CONNECTIONS_MAX;
+    mesh_until(m, m->calls_open == 0);
+}
+
 /* No new link can be made, so the calls succeed only if the old one is kept. */
 static void
 a_false_alarm_drains_no_link(struct mesh *m)
@@ -713,6 +739,7 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_false_alarm_moves_no_call_of_a_session, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
     SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = "mode: mesh"),
+    SCENARIO(a_refused_extra_link_moves_no_session, .instances = 2, .identity = "mode: mesh"),
     SCENARIO(a_false_alarm_drains_no_link, .instances = 1),
     SCENARIO(a_slow_link_can_be_made, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
