@@ -391,10 +391,11 @@ def test_http_0_9_avoids_no_rule(mesh, kind, spec):
 
 
 def test_strict_admits_a_local_client_that_writes_and_closes(mesh):
-    def write_and_close(node, ip):
+    def write_and_close(node, ip, resets=False):
         node.freeze()
         with connect(ip, 7001) as s:
             s.sendall(b"line")
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
         node.signal("CONT")
 
     addresses, other = (new_address(), new_address()), {"name": "other", "identity": {"uid": 4321}, "instances": []}
@@ -406,9 +407,10 @@ def test_strict_admits_a_local_client_that_writes_and_closes(mesh):
         mesh.wait_endpoints("log", {address: "healthy"})
         mesh.apply(nodes[0], manifest("PeerAuthentication", "all", {"mtls": {"mode": "STRICT"}}))
         for node, ip in zip(nodes, addresses):
-            write_and_close(node, ip)
-            with server.accept()[0] as s:
-                assert s.recv(9) == b"line"
+            for resets in (False, True):
+                write_and_close(node, ip, resets)
+                with server.accept()[0] as s:
+                    assert s.recv(9) == b"line"
         mesh.apply(nodes[0], manifest("AuthorizationPolicy", "known", {"rules": [{"from": [{"source": {"principals": ["*"]}}]}]}))
         write_and_close(nodes[1], addresses[1])
         wait_for("the denial", lambda: "could not be identified" in str(nodes[0].logged("authz.denied")))

@@ -32,8 +32,11 @@ union answer {
     char bytes[1024];
 };
 
+/* After a reset, getpeername() fails, although the bytes that came before can still be read.
+ * SO_PEERNAME still works, but only with the exact length of the address. Do not look up a socket
+ * with `even_if_reset`, because another user's connection may have the same addresses by now. */
 static bool
-addresses_of(int fd, struct gs_addr *here, struct gs_addr *there)
+read_addresses(int fd, bool even_if_reset, struct gs_addr *here, struct gs_addr *there)
 {
     struct sockaddr_storage sa;
     socklen_t len = sizeof(sa);
@@ -41,9 +44,16 @@ addresses_of(int fd, struct gs_addr *here, struct gs_addr *there)
     if (getsockname(fd, (struct sockaddr *)&sa, &len) != 0 ||
         gs_addr_from_sockaddr(here, (struct sockaddr *)&sa) != GS_E_OK)
         return false;
-    len = sizeof(sa);
-    return getpeername(fd, (struct sockaddr *)&sa, &len) == 0 &&
-           gs_addr_from_sockaddr(there, (struct sockaddr *)&sa) == GS_E_OK;
+    if (getpeername(fd, (struct sockaddr *)&sa, &len) != 0 &&
+        (!even_if_reset || getsockopt(fd, SOL_SOCKET, SO_PEERNAME, &sa, &len) != 0))
+        return false;
+    return gs_addr_from_sockaddr(there, (struct sockaddr *)&sa) == GS_E_OK;
+}
+
+static bool
+addresses_of(int fd, struct gs_addr *here, struct gs_addr *there)
+{
+    return read_addresses(fd, false, here, there);
 }
 
 /* Asks the kernel for the socket whose own address is `there`: see sock_diag(7). A socket that is
@@ -135,7 +145,7 @@ peer_is_here(int fd)
 {
     struct gs_addr here, there;
 
-    return addresses_of(fd, &here, &there) &&
+    return read_addresses(fd, true, &here, &there) &&
            (gs_addr_is_loopback(&there) || gs_addr_cmp_ip(&here, &there) == 0 ||
             device_of(&there) > 0);
 }
