@@ -366,7 +366,8 @@ put_doubtful(struct check_lines *l, const struct node *n, const struct survey *d
         check_put(l, "policy", "doubtful", CHECK_ERROR,
                   "run `gossamer delete KIND NAME` on that node, or apply the object again to keep "
                   "it; on a limited node, stop gossamer and delete mesh.state",
-                  "a node that was away still uses objects that the mesh may have deleted: %s",
+                  "a node that was away still uses objects that the mesh may have deleted: %s; "
+                  "nodes that join later do not enforce them until they are applied again",
                   check_names_text(&all));
 }
 
