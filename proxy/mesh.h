@@ -27,7 +27,8 @@ enum mesh_silence {
 };
 
 /* Called when the node of this endpoint has stopped responding, and again at each further stage. It
- * should retry the requests that were sent to the endpoint at before_ms or earlier. UINT64_MAX includes those that are not sent yet. */
+ * should retry the requests that were sent to the endpoint at before_ms or earlier. UINT64_MAX
+ * includes those that are not sent yet. */
 typedef void (*mesh_silent_cb)(struct endpoint_state *at, enum mesh_silence silence,
                                uint64_t before_ms);
 struct mesh_out *mesh_out_new(struct worker *w, mesh_silent_cb on_silent);

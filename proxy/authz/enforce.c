@@ -423,7 +423,8 @@ find_policy(struct exchange *x, struct mcp_policy *out)
 
 /* The policy has allowed the request under the name of the port's service. But it may keep this
  * caller from another Host, such as admin.example, and then the instance must not get that one. An
- * address only stands for the forwarded port, so no ALLOW rule has to list it. But a rule may exclude it with notHosts. */
+ * address only stands for the forwarded port, so no ALLOW rule has to list it. But a rule may
+ * exclude it with notHosts. */
 static void
 review_client_host(struct exchange *x, const struct authz_guard *g, const struct authz_source *from,
                    struct head h)

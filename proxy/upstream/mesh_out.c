@@ -493,7 +493,8 @@ peer_of(struct mesh_out *o, const struct mesh_target *to)
 /* ---- links ---- */
 
 /* The end of an established link, or a timeout, is only a reason to suspect the node. It is certain
- * that the node cannot be used if it refuses a new link, and no other link works. A node at its limit of connections still serves the links that it has, so a PING tests those. */
+ * that the node cannot be used if it refuses a new link, and no other link works. A node at its
+ * limit of connections still serves the links that it has, so a PING tests those. */
 static void
 on_failure(const struct link *l, enum reason why)
 {
@@ -659,7 +660,8 @@ suits(const struct link *l, const struct mesh_target *to)
 
 /* Returns a link for one more stream. It prefers a link that has room and is not congested, and
  * otherwise opens a new one. But if several links have room and all of them are congested, it
- * returns the one with the fewest streams. A suspect link is used until the node responds on another one, of any account, because it will probably respond sooner than a new link. */
+ * returns the one with the fewest streams. A suspect link is used until the node responds on
+ * another one, of any account, because it will probably respond sooner than a new link. */
 static struct link *
 link_to(struct mesh_out *o, const struct mesh_target *to)
 {
